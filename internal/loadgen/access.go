@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 const (
@@ -60,11 +61,11 @@ func access(ctx context.Context, c Config) ([]Measurement, error) {
 			return nil, err
 		}
 	}
-	question := dnsQuestion(typeA)
-	loads := map[string]func(a *agents) Load{
-		"get": func(a *agents) Load { return a.read(readerSecret) },
-		"DNS A": func(a *agents) Load {
-			return Load{Address: net.JoinHostPort(a.procs[0].Spec.Bind, "8600"), Dial: dialDNS(count), Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) }}
+	question := load.Question(load.TypeA)
+	loads := map[string]func(a *agents) load.Loop{
+		"get": func(a *agents) load.Loop { return a.read(readerSecret) },
+		"DNS A": func(a *agents) load.Loop {
+			return load.Loop{Address: net.JoinHostPort(a.procs[0].Spec.Bind, "8600"), Dial: load.DialDNS(count), Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) }}
 		},
 	}
 	var out []Measurement
@@ -133,9 +134,9 @@ func (a *agents) flooded(ctx context.Context, c Config, out []Measurement) ([]Me
 }
 
 // read returns a load of reads of keys with a token.
-func (a *agents) read(token string) Load {
+func (a *agents) read(token string) load.Loop {
 	address := a.procs[0].Spec.HTTPAddr()
-	return Load{Address: address, Request: func(buf []byte, _, _ int) []byte { return readRequest(buf, address, token) }}
+	return load.Loop{Address: address, Request: func(buf []byte, _, _ int) []byte { return readRequest(buf, address, token) }}
 }
 
 func readRequest(buf []byte, host, token string) []byte {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 // oneWay is the time of a packet from one datacenter to the other.
@@ -90,8 +91,8 @@ func (a *agents) acrossBorder(ctx context.Context, c Config, border string) ([]M
 			{"?dc= through a server here", a.procs[0].Spec.HTTPAddr(), "?dc=dc2"},
 			{"?dc= through a client agent here", a.procs[1].Spec.HTTPAddr(), "?dc=dc2"},
 		} {
-			request := getRequest(nil, k.address, path+k.query)
-			m, err := a.loop(ctx, c, Load{Address: k.address, Clients: 16, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
+			request := load.Get(nil, k.address, path+k.query)
+			m, err := a.loop(ctx, c, load.Loop{Address: k.address, Clients: 16, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
 			if err != nil {
 				return out, err
 			}

@@ -10,11 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 // manyConns allows the number of connections from one address that a scenario opens.
@@ -22,26 +22,14 @@ func manyConns(n int) map[string]any {
 	return map[string]any{"limits": map[string]any{"http_max_conns_per_client": n + 100}}
 }
 
-// bodyRequest appends a PUT with a JSON body.
-func bodyRequest(buf []byte, host, path string, body []byte) []byte {
-	buf = append(buf, "PUT "...)
-	buf = append(buf, path...)
-	buf = append(buf, " HTTP/1.1\r\nHost: "...)
-	buf = append(buf, host...)
-	buf = append(buf, "\r\nContent-Length: "...)
-	buf = strconv.AppendInt(buf, int64(len(body)), 10)
-	buf = append(buf, "\r\n\r\n"...)
-	return append(buf, body...)
-}
-
 // put sends one request and fails unless its status is 200.
 func put(address, path, body string) error {
-	c, err := dial(address, 4096)
+	c, err := load.Dial(address, 4096)
 	if err != nil {
 		return err
 	}
-	defer c.nc.Close()
-	status, answer, err := c.do(bodyRequest(nil, address, path, []byte(body)))
+	defer c.Close()
+	status, answer, err := c.Do(load.Put(nil, address, path, []byte(body)))
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("%s: status %d: %s", path, status, answer)
 	}
@@ -86,8 +74,8 @@ func (a *agents) register(ctx context.Context, c Config, leader, agent, clients 
 		return m, all, err
 	}
 	began := time.Now()
-	r, err := counted(ctx, address, clients, c.Services, func(buf []byte, n int) []byte {
-		return bodyRequest(buf, address, "/v1/agent/service/register", fmt.Appendf(nil, `{"Name":"%s%04d","Port":%d,"Tags":["bench"],"Check":{"TTL":"1h","Status":"passing"}}`, prefix, n, 10000+n))
+	r, err := load.Counted(ctx, address, clients, c.Services, func(buf []byte, n int) []byte {
+		return load.Put(buf, address, "/v1/agent/service/register", fmt.Appendf(nil, `{"Name":"%s%04d","Port":%d,"Tags":["bench"],"Check":{"TTL":"1h","Status":"passing"}}`, prefix, n, 10000+n))
 	})
 	if err != nil {
 		return m, all, err
@@ -114,15 +102,15 @@ func (a *agents) register(ctx context.Context, c Config, leader, agent, clients 
 // prefix.
 func (a *agents) awaitCatalog(ctx context.Context, agent int, begin string, n int) error {
 	address := a.procs[agent].Spec.HTTPAddr()
-	c, err := dial(address, 4096)
+	c, err := load.Dial(address, 4096)
 	if err != nil {
 		return err
 	}
-	defer c.nc.Close()
-	request := getRequest(nil, address, "/v1/catalog/services")
+	defer c.Close()
+	request := load.Get(nil, address, "/v1/catalog/services")
 	have := 0
 	for range 6000 {
-		status, body, err := c.do(request)
+		status, body, err := c.Do(request)
 		if err != nil || status != http.StatusOK {
 			return fmt.Errorf("list services: status %d: %w", status, err)
 		}
@@ -135,59 +123,6 @@ func (a *agents) awaitCatalog(ctx context.Context, agent int, begin string, n in
 		}
 	}
 	return fmt.Errorf("%s has %d of %d services after a minute", address, have, n)
-}
-
-// counted sends n requests in a closed loop of clients.
-func counted(ctx context.Context, address string, clients, n int, request func(buf []byte, n int) []byte) (Result, error) {
-	var next atomic.Int64
-	done := make(chan struct {
-		tally
-		err error
-	}, clients)
-	began := time.Now()
-	for range clients {
-		go func() { // awaited below
-			var out struct {
-				tally
-				err error
-			}
-			defer func() { done <- out }()
-			s, err := dialHTTP(address, began.Add(5*time.Minute))
-			if err != nil {
-				out.err = err
-				return
-			}
-			defer s.shut()
-			var buf []byte
-			for k := next.Add(1) - 1; k < int64(n) && ctx.Err() == nil; k = next.Add(1) - 1 {
-				start := time.Now()
-				buf = request(buf[:0], int(k))
-				problem, end := s.try(buf)
-				if problem == "" {
-					out.latencies = append(out.latencies, time.Since(start))
-				} else {
-					out.errors, out.problem = out.errors+1, problem
-				}
-				if end {
-					out.err = fmt.Errorf("request %d: the connection ended: %s", k, problem)
-					return
-				}
-			}
-		}()
-	}
-	var tallies []tally
-	var first error
-	for range clients {
-		one := <-done
-		tallies = append(tallies, one.tally)
-		if first == nil {
-			first = one.err
-		}
-	}
-	if first == nil {
-		first = ctx.Err()
-	}
-	return merge(tallies, time.Since(began)), first
 }
 
 // instances registers n nodes without agents, each with an instance of the service "web" and a passing
@@ -251,8 +186,8 @@ func health(ctx context.Context, c Config) ([]Measurement, error) {
 	} {
 		for _, clients := range c.few() {
 			address := a.procs[k.agent].Spec.HTTPAddr()
-			request := getRequest(nil, address, "/v1/health/service/web"+k.query)
-			m, err := a.loop(ctx, c, Load{Address: address, Clients: clients, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
+			request := load.Get(nil, address, "/v1/health/service/web"+k.query)
+			m, err := a.loop(ctx, c, load.Loop{Address: address, Clients: clients, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
 			if err != nil {
 				return out, err
 			}
@@ -360,13 +295,13 @@ func (c Config) services(ctx context.Context, n, tcp int) ([]Measurement, error)
 		return nil, err
 	}
 	began := time.Now()
-	r, err := counted(ctx, p.Spec.HTTPAddr(), 16, n, func(buf []byte, i int) []byte {
+	r, err := load.Counted(ctx, p.Spec.HTTPAddr(), 16, n, func(buf []byte, i int) []byte {
 		check := map[string]string{"TTL": "24h", "Status": "passing"}
 		if i%10 < tcp {
 			check = map[string]string{"TCP": l.Addr().String(), "Interval": "30s", "Status": "passing"}
 		}
 		body, _ := json.Marshal(map[string]any{"Name": fmt.Sprintf("svc-%04d", i), "Port": 10000 + i, "Tags": []string{"bench"}, "Check": check}) // strings and numbers never fail
-		return bodyRequest(buf, p.Spec.HTTPAddr(), "/v1/agent/service/register", body)
+		return load.Put(buf, p.Spec.HTTPAddr(), "/v1/agent/service/register", body)
 	})
 	if err != nil || r.Errors > 0 {
 		return nil, fmt.Errorf("%d errors: %s: %w", r.Errors, r.Problem, err)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 const (
@@ -22,17 +24,17 @@ func entries(ctx context.Context, c Config) ([]Measurement, error) {
 	}
 	defer p.Kill()
 	address := p.Spec.HTTPAddr()
-	client, err := dial(address, 4096)
+	client, err := load.Dial(address, 4096)
 	if err != nil {
 		return nil, err
 	}
-	defer client.nc.Close()
+	defer client.Close()
 	var buf []byte
 	write := func(name string) (time.Duration, error) {
 		body := fmt.Appendf(nil, `{"Kind":"service-resolver","Name":%q,"Subsets":{"v1":{"Filter":"Service.Meta.version == v1"}},"Failover":{"*":{"Service":"%s-backup"}}}`, name, name)
-		buf = bodyRequest(buf[:0], address, "/v1/config", body)
+		buf = load.Put(buf[:0], address, "/v1/config", body)
 		begin := time.Now()
-		status, answer, err := client.do(buf)
+		status, answer, err := client.Do(buf)
 		if err == nil && status != 200 {
 			err = fmt.Errorf("write entry %s: status %d: %s", name, status, answer)
 		}
@@ -51,7 +53,7 @@ func entries(ctx context.Context, c Config) ([]Measurement, error) {
 			many.Times = append(many.Times, took)
 		}
 	}
-	ratio := float64(percentile(sortedTimes(many.Times), 50)) / float64(percentile(sortedTimes(few.Times), 50))
+	ratio := float64(load.Percentile(sortedTimes(many.Times), 50)) / float64(load.Percentile(sortedTimes(few.Times), 50))
 	fmt.Fprintf(c.Log, "one more entry beside %d takes %.2f times as long as beside few\n", entryServices, ratio)
 	return []Measurement{few, many}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 // lockClients is the number of clients of the scenarios for locks and transactions.
@@ -38,43 +39,43 @@ func (c Config) threeServers(ctx context.Context, name string, run func(a *agent
 
 // locker is a client with a session, which locks and unlocks keys.
 type locker struct {
-	*conn
+	*load.Conn
 	host, id string
 	buf      []byte
 }
 
-func dialLocker(address string, until time.Time) (session, error) {
-	s, err := dialHTTP(address, until)
+func dialLocker(address string, until time.Time) (load.Session, error) {
+	s, err := load.DialSession(address, until)
 	if err != nil {
 		return nil, err
 	}
-	l := &locker{conn: s.(*conn), host: address}
-	status, body, err := l.do(bodyRequest(nil, address, "/v1/session/create", []byte(`{"LockDelay":"0s"}`)))
+	l := &locker{Conn: s.(*load.Conn), host: address}
+	status, body, err := l.Do(load.Put(nil, address, "/v1/session/create", []byte(`{"LockDelay":"0s"}`)))
 	if err != nil {
-		l.shut()
+		l.Close()
 		return nil, err
 	}
 	var created struct{ ID string }
 	if json.Unmarshal(body, &created) != nil || created.ID == "" {
-		l.shut()
+		l.Close()
 		return nil, fmt.Errorf("create a session: status %d: %s", status, body)
 	}
 	l.id = created.ID
 	return l, nil
 }
 
-// try locks a key and unlocks it.
-func (l *locker) try(key []byte) (problem string, end bool) {
+// Try locks a key and unlocks it.
+func (l *locker) Try(key []byte) (problem string, end bool) {
 	for _, verb := range []string{"?acquire=", "?release="} {
 		l.buf = append(append(l.buf[:0], "PUT /v1/kv/"...), key...)
 		l.buf = append(append(l.buf, verb...), l.id...)
 		l.buf = append(append(l.buf, " HTTP/1.1\r\nHost: "...), l.host...)
 		l.buf = append(l.buf, "\r\nContent-Length: 6\r\n\r\nholder"...)
-		if problem, end = l.conn.try(l.buf); problem != "" || end {
+		if problem, end = l.Conn.Try(l.buf); problem != "" || end {
 			return problem, end
 		}
-		if string(l.body) != "true" {
-			return verb[1:] + " was answered with " + string(l.body), false
+		if string(l.Body()) != "true" {
+			return verb[1:] + " was answered with " + string(l.Body()), false
 		}
 	}
 	return "", false
@@ -82,7 +83,7 @@ func (l *locker) try(key []byte) (problem string, end bool) {
 
 func locks(ctx context.Context, c Config) ([]Measurement, error) {
 	return c.threeServers(ctx, "locks", func(a *agents, leader string) ([]Measurement, error) {
-		m, err := a.loop(ctx, c, Load{Address: leader, Clients: lockClients, Dial: dialLocker, Request: func(buf []byte, client, n int) []byte {
+		m, err := a.loop(ctx, c, load.Loop{Address: leader, Clients: lockClients, Dial: dialLocker, Request: func(buf []byte, client, n int) []byte {
 			return append(buf, benchKey(client+n%16*lockClients)...)
 		}})
 		m.Scenario, m.Case = "locks: three servers, each client with its own keys", "acquire and release"
@@ -101,8 +102,8 @@ func transactions(ctx context.Context, c Config) ([]Measurement, error) {
 		}
 		var out []Measurement
 		for _, verb := range []string{"set", "get"} {
-			m, err := a.loop(ctx, c, Load{Address: leader, Clients: lockClients, Request: func(buf []byte, client, n int) []byte {
-				return bodyRequest(buf, leader, "/v1/txn", transaction(verb, client, n))
+			m, err := a.loop(ctx, c, load.Loop{Address: leader, Clients: lockClients, Request: func(buf []byte, client, n int) []byte {
+				return load.Put(buf, leader, "/v1/txn", transaction(verb, client, n))
 			}})
 			if err != nil {
 				return out, err
@@ -173,7 +174,7 @@ func expiry(ctx context.Context, c Config) ([]Measurement, error) {
 			Scenario: "expiry: three servers, keys with a TTL; latency is the time from their end to their deletion",
 			Case:     "keys with a TTL of " + expiryTTL.String(), Clients: expiryClients,
 			Rate: float64(len(e.late)) / e.took.Seconds(), Ops: len(e.late), Errors: e.early,
-			P50: percentile(e.late, 50), P99: percentile(e.late, 99), CPU: (after - before) / time.Duration(total),
+			P50: load.Percentile(e.late, 50), P99: load.Percentile(e.late, 99), CPU: (after - before) / time.Duration(total),
 		}
 		if e.early > 0 {
 			m.Problem = "keys were deleted before their time"
@@ -249,20 +250,20 @@ func writeAtRate(ctx context.Context, address string, n int) error {
 	var writing sync.WaitGroup
 	for client := range expiryClients {
 		writing.Go(func() {
-			c, err := dial(address, 4096)
+			c, err := load.Dial(address, 4096)
 			if err != nil {
 				errs[client] = err
 				return
 			}
-			defer c.shut()
+			defer c.Close()
 			var buf []byte
 			for i := client; i < n; i += expiryClients {
 				if !backoff.Pause(ctx, time.Until(began.Add(time.Duration(i)*time.Second/expiryRate))) {
 					errs[client] = ctx.Err()
 					return
 				}
-				buf = putRequest(buf[:0], address, "ttl/"+strconv.Itoa(i)+"?ttl="+expiryTTL.String(), client, i, valueBytes)
-				if problem, _ := c.try(buf); problem != "" {
+				buf = load.PutKey(buf[:0], address, "ttl/"+strconv.Itoa(i)+"?ttl="+expiryTTL.String(), client, i, valueBytes)
+				if problem, _ := c.Try(buf); problem != "" {
 					errs[client] = fmt.Errorf("write a key with a TTL: %s", problem)
 					return
 				}

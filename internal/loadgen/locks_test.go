@@ -59,11 +59,11 @@ func TestLockerCountsRefusals(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.shut()
-	if problem, end := l.try([]byte("a")); problem != "" || end {
+	defer l.Close()
+	if problem, end := l.Try([]byte("a")); problem != "" || end {
 		t.Errorf("first lock: %q, %t", problem, end)
 	}
-	if problem, end := l.try([]byte("b")); !strings.Contains(problem, "acquire") || end {
+	if problem, end := l.Try([]byte("b")); !strings.Contains(problem, "acquire") || end {
 		t.Errorf("refused lock: %q, %t", problem, end)
 	}
 	want := "PUT /v1/session/create, PUT /v1/kv/a?acquire=s1, PUT /v1/kv/a?release=s1, PUT /v1/kv/b?acquire=s1"

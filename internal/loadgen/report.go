@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"text/tabwriter"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 // Measurement is one row of a report. Fields that do not apply are zero and omitted.
@@ -74,7 +76,7 @@ func (m Measurement) value() string {
 		return millis(m.Times[0]) + " ms"
 	case len(m.Times) > 0:
 		sorted := sortedTimes(m.Times)
-		return fmt.Sprintf("median %s ms, worst %s ms of %d", millis(percentile(sorted, 50)), millis(sorted[len(sorted)-1]), len(sorted))
+		return fmt.Sprintf("median %s ms, worst %s ms of %d", millis(load.Percentile(sorted, 50)), millis(sorted[len(sorted)-1]), len(sorted))
 	case m.Bytes != 0:
 		return fmt.Sprintf("%.1f MiB", float64(m.Bytes)/(1<<20))
 	case m.Share != 0:

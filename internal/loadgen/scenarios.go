@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 // Config configures the scenarios.
@@ -75,6 +76,12 @@ func (c Config) dir(name string) (string, error) {
 	return os.MkdirTemp(c.Dir, name+"-")
 }
 
+// Number of keys and size of values in the KV scenarios.
+const (
+	benchKeys  = 1000
+	valueBytes = 128
+)
+
 func benchKey(n int) string { return fmt.Sprintf("bench/%06d", n) }
 
 // fill writes n keys through an agent and fails if not all were acknowledged.
@@ -94,15 +101,15 @@ func fill(ctx context.Context, address string, n int) error {
 }
 
 func fillPart(ctx context.Context, address string, id, clients, n int) error {
-	c, err := dial(address, 4096)
+	c, err := load.Dial(address, 4096)
 	if err != nil {
 		return err
 	}
-	defer c.nc.Close()
+	defer c.Close()
 	var buf []byte
 	for k := id; k < n && ctx.Err() == nil; k += clients {
-		buf = putRequest(buf[:0], address, benchKey(k), id, k, valueBytes)
-		status, body, err := c.do(buf)
+		buf = load.PutKey(buf[:0], address, benchKey(k), id, k, valueBytes)
+		status, body, err := c.Do(buf)
 		if err != nil {
 			return err
 		}
@@ -165,19 +172,19 @@ func kv(ctx context.Context, c Config) ([]Measurement, error) {
 // load runs one closed loop of KV requests against an agent.
 func (a *agents) load(ctx context.Context, c Config, name string, agent, clients int, query string, put bool) (Measurement, error) {
 	address := a.procs[agent].Spec.HTTPAddr()
-	m, err := a.loop(ctx, c, Load{Address: address, Clients: clients, Request: func(buf []byte, client, n int) []byte {
+	m, err := a.loop(ctx, c, load.Loop{Address: address, Clients: clients, Request: func(buf []byte, client, n int) []byte {
 		key := benchKey((client*7919 + n*104729) % benchKeys)
 		if put {
-			return putRequest(buf, address, key, client, n, valueBytes)
+			return load.PutKey(buf, address, key, client, n, valueBytes)
 		}
-		return getRequest(buf, address, "/v1/kv/"+key+query)
+		return load.Get(buf, address, "/v1/kv/"+key+query)
 	}})
 	m.Scenario, m.Case = "kv: three servers, writes flushed, values of 128 B", name
 	return m, err
 }
 
 // loop runs one closed loop with the processor time of all agents.
-func (a *agents) loop(ctx context.Context, c Config, l Load) (Measurement, error) {
+func (a *agents) loop(ctx context.Context, c Config, l load.Loop) (Measurement, error) {
 	var before, after time.Duration
 	var cpuErr error
 	l.Warmup, l.Duration = c.Duration/5, c.Duration
@@ -229,13 +236,13 @@ func calm(ctx context.Context, c Config) ([]Measurement, error) {
 	address := a.procs[leader].Spec.HTTPAddr()
 	reads := make(chan error, 1)
 	go func() { // awaited below
-		_, err := Load{Address: a.procs[follower].Spec.HTTPAddr(), Clients: 64, Duration: c.Calm, Request: func(buf []byte, client, n int) []byte {
-			return getRequest(buf, "bench", "/v1/kv/bench/ready")
+		_, err := load.Loop{Address: a.procs[follower].Spec.HTTPAddr(), Clients: 64, Duration: c.Calm, Request: func(buf []byte, client, n int) []byte {
+			return load.Get(buf, "bench", "/v1/kv/bench/ready")
 		}}.Run(ctx)
 		reads <- err
 	}()
-	r, err := Load{Address: address, Clients: 64, Duration: c.Calm, Request: func(buf []byte, client, n int) []byte {
-		return putRequest(buf, address, benchKey((client*7919+n)%benchKeys), client, n, valueBytes)
+	r, err := load.Loop{Address: address, Clients: 64, Duration: c.Calm, Request: func(buf []byte, client, n int) []byte {
+		return load.PutKey(buf, address, benchKey((client*7919+n)%benchKeys), client, n, valueBytes)
 	}}.Run(ctx)
 	if readErr := <-reads; err == nil {
 		err = readErr

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
 
@@ -142,16 +143,16 @@ func secureSettings(dir string) (*tls.Config, map[string]any, error) {
 }
 
 // dialHTTPS returns the dialer of a load over TLS, or nil, for plain text, if secure is nil.
-func dialHTTPS(secure *tls.Config) func(string, time.Time) (session, error) {
+func dialHTTPS(secure *tls.Config) func(string, time.Time) (load.Session, error) {
 	if secure == nil {
 		return nil
 	}
-	return func(address string, until time.Time) (session, error) {
-		c, err := dialOver(secure, address, 4096)
+	return func(address string, until time.Time) (load.Session, error) {
+		c, err := load.DialTLS(secure, address, 4096)
 		if err != nil {
 			return nil, err
 		}
-		_ = c.nc.SetDeadline(until) // without a deadline a hanging agent would block the client
+		c.SetDeadline(until)
 		return c, nil
 	}
 }
@@ -164,10 +165,10 @@ func (a *agents) putLoad(ctx context.Context, c Config, agent int, secure *tls.C
 	}
 	var before, after time.Duration
 	var cpuErr error
-	r, err := Load{
+	r, err := load.Loop{
 		Address: address, Dial: dialHTTPS(secure), Clients: secureClients, Warmup: c.Duration / 5, Duration: c.Duration,
 		Request: func(buf []byte, client, n int) []byte {
-			return putRequest(buf, address, benchKey((client*7919+n*104729)%benchKeys), client, n, valueBytes)
+			return load.PutKey(buf, address, benchKey((client*7919+n*104729)%benchKeys), client, n, valueBytes)
 		},
 		Measure: func(end bool) {
 			if end {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 // The limits of the scenario snapshots for a state of largeState bytes or more.
@@ -263,9 +264,9 @@ func (a *agents) write(ctx context.Context, address string) *writers {
 	ctx, cancel := context.WithCancel(ctx)
 	w, ended := &writers{}, make(chan error, 1)
 	go func() { // ended by stop
-		r, err := Load{Address: address, Clients: 16, Duration: time.Hour, Request: func(buf []byte, client, n int) []byte {
+		r, err := load.Loop{Address: address, Clients: 16, Duration: time.Hour, Request: func(buf []byte, client, n int) []byte {
 			w.sent.Add(1)
-			return putRequest(buf, address, benchKey((client*7919+n)%benchKeys), client, n, valueBytes)
+			return load.PutKey(buf, address, benchKey((client*7919+n)%benchKeys), client, n, valueBytes)
 		}}.Run(ctx)
 		if errors.Is(err, context.Canceled) {
 			err = nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 // watchers sends many blocking queries for one key to one server, writes the key and measures
@@ -102,25 +103,25 @@ func (w *watch) round(ctx context.Context) ([]Measurement, error) {
 	if err != nil {
 		return nil, err
 	}
-	conns := make([]*conn, w.n)
+	conns := make([]*load.Conn, w.n)
 	dials := make(chan struct{}, 64) // at the same time
 	var wg sync.WaitGroup
 	answers := make([]time.Time, w.n)
 	errs := make([]error, w.n)
-	request := getRequest(nil, w.address(), w.path+"?wait=60s&index="+strconv.FormatUint(index, 10)+w.query)
+	request := load.Get(nil, w.address(), w.path+"?wait=60s&index="+strconv.FormatUint(index, 10)+w.query)
 	for i := range conns {
 		wg.Go(func() {
 			dials <- struct{}{}
-			c, err := dial(w.address(), 1024)
+			c, err := load.Dial(w.address(), 1024)
 			<-dials
 			if err != nil {
 				errs[i] = err
 				return
 			}
 			conns[i] = c
-			status, _, err := c.do(request)
-			if err == nil && (status != 200 || c.index <= index) {
-				err = fmt.Errorf("status %d, index %d after %d", status, c.index, index)
+			status, _, err := c.Do(request)
+			if err == nil && (status != 200 || c.Index() <= index) {
+				err = fmt.Errorf("status %d, index %d after %d", status, c.Index(), index)
 			}
 			answers[i], errs[i] = time.Now(), err
 		})
@@ -137,7 +138,7 @@ func (w *watch) round(ctx context.Context) ([]Measurement, error) {
 	defer func() {
 		for _, c := range conns {
 			if c != nil {
-				c.nc.Close()
+				c.Close()
 			}
 		}
 	}()
@@ -149,7 +150,7 @@ func (w *watch) round(ctx context.Context) ([]Measurement, error) {
 		times = append(times, answers[i].Sub(began))
 	}
 	for _, c := range conns {
-		c.nc.Close()
+		c.Close()
 	}
 	after, err := w.settled(ctx, before)
 	if err != nil {
@@ -168,16 +169,16 @@ func (w *watch) round(ctx context.Context) ([]Measurement, error) {
 
 // index returns the path's index.
 func (w *watch) index() (uint64, error) {
-	c, err := dial(w.address(), 1024)
+	c, err := load.Dial(w.address(), 1024)
 	if err != nil {
 		return 0, err
 	}
-	defer c.nc.Close()
-	status, body, err := c.do(getRequest(nil, w.address(), w.path+"?"+strings.TrimPrefix(w.query, "&")))
+	defer c.Close()
+	status, body, err := c.Do(load.Get(nil, w.address(), w.path+"?"+strings.TrimPrefix(w.query, "&")))
 	if err == nil && status != 200 {
 		err = fmt.Errorf("status %d: %s", status, body)
 	}
-	return c.index, err
+	return c.Index(), err
 }
 
 // parked waits until all queries have arrived, and the server no longer returns memory that it needed for their requests.

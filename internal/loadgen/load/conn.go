@@ -1,4 +1,4 @@
-package loadgen
+package load
 
 import (
 	"bufio"
@@ -8,14 +8,15 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"strconv"
 	"time"
 )
 
-// conn is one persistent HTTP/1.1 connection. It reads bodies with Content-Length and chunked
+// Conn is one persistent HTTP/1.1 connection. It reads bodies with Content-Length and chunked
 // bodies, which is enough for ctl agents, and allocates nothing for most requests. Only one
 // goroutine may use it.
-type conn struct {
+type Conn struct {
 	nc    net.Conn
 	r     *bufio.Reader
 	body  []byte
@@ -23,34 +24,71 @@ type conn struct {
 	close bool   // the server closes the connection after the answer
 }
 
-func dial(address string, buffer int) (*conn, error) { return dialOver(nil, address, buffer) }
+// Dial connects in plain text. buffer is the size of the read buffer in bytes, which must hold the longest header.
+func Dial(address string, buffer int) (*Conn, error) { return DialTLS(nil, address, buffer) }
 
-// dialOver connects, over TLS if there is a configuration for it.
-func dialOver(secure *tls.Config, address string, buffer int) (*conn, error) {
+// DialTLS connects, over TLS if there is a configuration for it.
+func DialTLS(secure *tls.Config, address string, buffer int) (*Conn, error) {
 	dialer := &net.Dialer{Timeout: 5 * time.Second}
 	if secure != nil {
 		nc, err := tls.DialWithDialer(dialer, "tcp", address, secure)
 		if err != nil {
 			return nil, err
 		}
-		return &conn{nc: nc, r: bufio.NewReaderSize(nc, buffer)}, nil
+		return &Conn{nc: nc, r: bufio.NewReaderSize(nc, buffer)}, nil
 	}
 	nc, err := dialer.Dial("tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	return &conn{nc: nc, r: bufio.NewReaderSize(nc, buffer)}, nil
+	return &Conn{nc: nc, r: bufio.NewReaderSize(nc, buffer)}, nil
 }
 
-// do sends a request and reads the answer. body is valid until the next call.
-func (c *conn) do(request []byte) (status int, body []byte, err error) {
+// Do sends a request and reads the answer. body is valid until the next call.
+func (c *Conn) Do(request []byte) (status int, body []byte, err error) {
 	if _, err := c.nc.Write(request); err != nil {
 		return 0, nil, err
 	}
 	return c.answer()
 }
 
-func (c *conn) answer() (status int, body []byte, err error) {
+// DialSession opens a session for HTTP in plain text, whose requests fail after until.
+func DialSession(address string, until time.Time) (Session, error) {
+	c, err := Dial(address, 4096)
+	if err != nil {
+		return nil, err
+	}
+	c.SetDeadline(until)
+	return c, nil
+}
+
+// Try implements Session. Every status but 200 is a problem.
+func (c *Conn) Try(request []byte) (problem string, end bool) {
+	status, body, err := c.Do(request)
+	if err != nil {
+		return err.Error(), true
+	}
+	if status != http.StatusOK {
+		problem = "status " + strconv.Itoa(status) + ": " + string(body)
+	}
+	return problem, c.close
+}
+
+// Close closes the connection.
+func (c *Conn) Close() { c.nc.Close() }
+
+// SetDeadline makes requests fail after until, so that a hanging agent does not block the client.
+func (c *Conn) SetDeadline(until time.Time) {
+	_ = c.nc.SetDeadline(until) // fails only if the connection is closed, which the next request reports
+}
+
+// Index returns the X-Consul-Index of the last answer that had one.
+func (c *Conn) Index() uint64 { return c.index }
+
+// Body returns the body of the last answer. It is valid until the next request.
+func (c *Conn) Body() []byte { return c.body }
+
+func (c *Conn) answer() (status int, body []byte, err error) {
 	line, err := c.line()
 	if err != nil {
 		return 0, nil, err
@@ -77,7 +115,7 @@ func (c *conn) answer() (status int, body []byte, err error) {
 	return status, c.body, err
 }
 
-func (c *conn) line() ([]byte, error) {
+func (c *Conn) line() ([]byte, error) {
 	line, err := c.r.ReadSlice('\n')
 	if err != nil {
 		return nil, err
@@ -86,7 +124,7 @@ func (c *conn) line() ([]byte, error) {
 }
 
 // headers reads up to the empty line. length is -1 if the answer has no Content-Length.
-func (c *conn) headers() (length int, chunked bool, err error) {
+func (c *Conn) headers() (length int, chunked bool, err error) {
 	length = -1
 	for {
 		line, err := c.line()
@@ -117,7 +155,7 @@ func is(b []byte, lower string) bool {
 	return len(b) == len(lower) && bytes.EqualFold(b, []byte(lower))
 }
 
-func (c *conn) more(n int) error {
+func (c *Conn) more(n int) error {
 	at := len(c.body)
 	for cap(c.body) < at+n {
 		c.body = append(c.body[:cap(c.body)], 0)
@@ -127,7 +165,7 @@ func (c *conn) more(n int) error {
 	return err
 }
 
-func (c *conn) chunks() error {
+func (c *Conn) chunks() error {
 	for {
 		line, err := c.line()
 		if err != nil {

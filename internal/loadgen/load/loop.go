@@ -1,20 +1,19 @@
-package loadgen
+package load
 
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
-	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
 )
 
-// Load is one closed loop: each of the clients has a connection to Address and sends its next
+// Loop is one closed loop: each of the clients has a connection to Address and sends its next
 // request after the last answer.
-type Load struct {
+type Loop struct {
 	Address  string
 	Clients  int
 	Warmup   time.Duration // before measuring
@@ -24,41 +23,20 @@ type Load struct {
 	Request func(buf []byte, client, n int) []byte
 	// Dial opens a client's connection, whose requests fail after until. If it is nil, the
 	// load uses HTTP.
-	Dial func(address string, until time.Time) (session, error)
+	Dial func(address string, until time.Time) (Session, error)
 	// Measure is called at the end of the warm-up and at the end of the measured part. It
 	// may be nil.
 	Measure func(end bool)
 }
 
-// session is the connection of one client to a server.
-type session interface {
-	// try sends a request and waits for its answer. It returns the problem of the answer, or
+// Session is the connection of one client to a server.
+type Session interface {
+	// Try sends a request and waits for its answer. It returns the problem of the answer, or
 	// "", and whether the session has ended.
-	try(request []byte) (problem string, end bool)
-	shut()
+	Try(request []byte) (problem string, end bool)
+	// Close closes the connection.
+	Close()
 }
-
-func dialHTTP(address string, until time.Time) (session, error) {
-	c, err := dial(address, 4096)
-	if err != nil {
-		return nil, err
-	}
-	_ = c.nc.SetDeadline(until) // without a deadline a hanging agent would block the client
-	return c, nil
-}
-
-func (c *conn) try(request []byte) (problem string, end bool) {
-	status, body, err := c.do(request)
-	if err != nil {
-		return err.Error(), true
-	}
-	if status != http.StatusOK {
-		problem = "status " + strconv.Itoa(status) + ": " + string(body)
-	}
-	return problem, c.close
-}
-
-func (c *conn) shut() { c.nc.Close() }
 
 // Result is the result of the measured part of a loop.
 type Result struct {
@@ -86,15 +64,15 @@ type tally struct {
 
 // Run runs the loop. A client opens a new connection after a failure. Run returns an error only
 // if the first connection fails or ctx ends.
-func (l Load) Run(ctx context.Context) (Result, error) {
+func (l Loop) Run(ctx context.Context) (Result, error) {
 	if l.Dial == nil {
-		l.Dial = dialHTTP
+		l.Dial = DialSession
 	}
 	probe, err := l.Dial(l.Address, time.Now().Add(time.Second))
 	if err != nil {
 		return Result{}, fmt.Errorf("load %s: %w", l.Address, err)
 	}
-	probe.shut()
+	probe.Close()
 	begin := time.Now().Add(l.Warmup)
 	end := begin.Add(l.Duration)
 	tallies := make([]tally, l.Clients)
@@ -108,7 +86,7 @@ func (l Load) Run(ctx context.Context) (Result, error) {
 	return merge(tallies, l.Duration), ctx.Err()
 }
 
-func (l Load) mark(ctx context.Context, at time.Time, end bool) {
+func (l Loop) mark(ctx context.Context, at time.Time, end bool) {
 	timer := time.NewTimer(time.Until(at))
 	defer timer.Stop()
 	select {
@@ -122,13 +100,13 @@ func (l Load) mark(ctx context.Context, at time.Time, end bool) {
 
 // client sends requests until end. It counts only requests that were sent after begin and
 // answered before end.
-func (l Load) client(ctx context.Context, id int, begin, end time.Time) tally {
+func (l Loop) client(ctx context.Context, id int, begin, end time.Time) tally {
 	var t tally
-	var c session
+	var c Session
 	var buf []byte
 	defer func() {
 		if c != nil {
-			c.shut()
+			c.Close()
 		}
 	}()
 	for n := 0; ctx.Err() == nil; n++ {
@@ -146,8 +124,8 @@ func (l Load) client(ctx context.Context, id int, begin, end time.Time) tally {
 		if c != nil {
 			buf = l.Request(buf[:0], id, n)
 			over := false
-			if problem, over = c.try(buf); over {
-				c.shut()
+			if problem, over = c.Try(buf); over {
+				c.Close()
 				c = nil
 			}
 		}
@@ -179,49 +157,69 @@ func merge(tallies []tally, elapsed time.Duration) Result {
 	}
 	slices.Sort(all)
 	r.Ops = len(all)
-	r.P50, r.P99 = percentile(all, 50), percentile(all, 99)
+	r.P50, r.P99 = Percentile(all, 50), Percentile(all, 99)
 	return r
 }
 
-// percentile returns the smallest of the sorted values for which at least p percent of them are
+// Percentile returns the smallest of the sorted values for which at least p percent of them are
 // not larger, and 0 without values.
-func percentile(sorted []time.Duration, p int) time.Duration {
+func Percentile(sorted []time.Duration, p int) time.Duration {
 	if len(sorted) == 0 {
 		return 0
 	}
 	return sorted[max(0, (len(sorted)*p+99)/100-1)]
 }
 
-// Number of keys and size of values in the KV scenarios.
-const (
-	benchKeys  = 1000
-	valueBytes = 128
-)
-
-// putRequest appends a PUT with a new value each time, because the same value would change
-// nothing.
-func putRequest(buf []byte, host, key string, client, n, size int) []byte {
-	buf = append(buf, "PUT /v1/kv/"...)
-	buf = append(buf, key...)
-	buf = append(buf, " HTTP/1.1\r\nHost: "...)
-	buf = append(buf, host...)
-	buf = append(buf, "\r\nContent-Length: "...)
-	buf = strconv.AppendInt(buf, int64(size), 10)
-	buf = append(buf, "\r\n\r\n"...)
-	at := len(buf)
-	buf = strconv.AppendInt(buf, int64(client), 36)
-	buf = append(buf, '.')
-	buf = strconv.AppendInt(buf, int64(n), 36)
-	for i := len(buf) - at; i < size; i++ {
-		buf = append(buf, 'a'+byte(i*7+n)%26)
+// Counted sends the requests 0 to n-1 over HTTP in a closed loop of clients, each once. It fails if a
+// connection ends; refused requests are counted in the result.
+func Counted(ctx context.Context, address string, clients, n int, request func(buf []byte, n int) []byte) (Result, error) {
+	var next atomic.Int64
+	done := make(chan struct {
+		tally
+		err error
+	}, clients)
+	began := time.Now()
+	for range clients {
+		go func() { // awaited below
+			var out struct {
+				tally
+				err error
+			}
+			defer func() { done <- out }()
+			s, err := DialSession(address, began.Add(5*time.Minute))
+			if err != nil {
+				out.err = err
+				return
+			}
+			defer s.Close()
+			var buf []byte
+			for k := next.Add(1) - 1; k < int64(n) && ctx.Err() == nil; k = next.Add(1) - 1 {
+				start := time.Now()
+				buf = request(buf[:0], int(k))
+				problem, end := s.Try(buf)
+				if problem == "" {
+					out.latencies = append(out.latencies, time.Since(start))
+				} else {
+					out.errors, out.problem = out.errors+1, problem
+				}
+				if end {
+					out.err = fmt.Errorf("request %d: the connection ended: %s", k, problem)
+					return
+				}
+			}
+		}()
 	}
-	return buf
-}
-
-func getRequest(buf []byte, host, path string) []byte {
-	buf = append(buf, "GET "...)
-	buf = append(buf, path...)
-	buf = append(buf, " HTTP/1.1\r\nHost: "...)
-	buf = append(buf, host...)
-	return append(buf, "\r\n\r\n"...)
+	var tallies []tally
+	var first error
+	for range clients {
+		one := <-done
+		tallies = append(tallies, one.tally)
+		if first == nil {
+			first = one.err
+		}
+	}
+	if first == nil {
+		first = ctx.Err()
+	}
+	return merge(tallies, time.Since(began)), first
 }

@@ -1,4 +1,4 @@
-package loadgen
+package load
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 func TestQuestionsAreWellFormed(t *testing.T) {
 	t.Parallel()
 	var m dns.Msg
-	if err := m.Unpack(dnsQuestion(typeSRV)); err != nil {
+	if err := m.Unpack(Question(TypeSRV)); err != nil {
 		t.Fatal(err)
 	}
 	q := m.Question[0]
@@ -94,9 +94,9 @@ func TestLoadOverUDP(t *testing.T) {
 			}
 		}
 	}()
-	question := dnsQuestion(typeA)
-	r, err := Load{
-		Address: pc.LocalAddr().String(), Clients: 4, Warmup: 20 * time.Millisecond, Duration: time.Hour, Dial: dialDNS(3),
+	question := Question(TypeA)
+	r, err := Loop{
+		Address: pc.LocalAddr().String(), Clients: 4, Warmup: 20 * time.Millisecond, Duration: time.Hour, Dial: DialDNS(3),
 		Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) },
 		Measure: func(bool) { warm.Store(true) },
 	}.Run(ctx)
