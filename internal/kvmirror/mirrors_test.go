@@ -237,9 +237,9 @@ func TestMirrors(t *testing.T) {
 		time.Sleep(11 * time.Minute)
 		same("after the comparison that follows")
 
-		// A token that may not read all keys any more deletes nothing.
+		// A token that may not read all keys any more copies and deletes nothing.
 		p.there.hidden.Store("config/new")
-		source("x", "1") // a read has begun before
+		p.there.put("config/x", "1") // the read that waits had all rights when it began
 		time.Sleep(time.Second)
 		p.there.put("config/y", "1")
 		time.Sleep(time.Minute)
@@ -248,7 +248,7 @@ func TestMirrors(t *testing.T) {
 			t.Errorf("error %v with hidden keys", s[0].Err)
 		}
 		p.there.hidden.Store("")
-		want["copy/y"] = "1"
+		want["copy/x"], want["copy/y"] = "1", "1"
 		time.Sleep(time.Minute)
 		same("with all keys")
 
