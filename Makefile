@@ -39,6 +39,7 @@ SCHEDULES ?= 100
 SIMULATE ?=
 LONG     ?=
 BENCH    ?= all
+PEERS    ?=
 BROWSER  ?=
 TUI      ?=
 FUZZTIME ?= 1m
@@ -141,12 +142,12 @@ chaos: ## Test three servers under faults: make chaos CYCLES=200 CHAOS='-seed 1'
 simulate: ## Test random schedules in one process with fake time: make simulate SCHEDULES=900 SIMULATE='-seed 1'
 	$(GO) run ./internal/simulation/cmd -schedules $(SCHEDULES) $(SIMULATE)
 
-bench: ## Measure the program: make bench BENCH='kv health dns register services'
-	$(GO) run ./internal/loadgen/cmd $(BENCH)
+bench: ## Measure the program, also beside others: make bench BENCH='kv health dns' PEERS='consul=PROGRAM etcd=PROGRAM before=PROGRAM'
+	$(GO) run ./internal/loadgen/cmd -peers '$(PEERS)' $(BENCH)
 
 # The name of the run is a goal for make, too, with nothing to do.
 NAMES := $(if $(filter long,$(MAKECMDGOALS)),$(filter-out long,$(MAKECMDGOALS)))
-long: ## Run a long test: make long schedules (or locks, simulation, chaos, datacenters, powercuts, upgrade, outage, snapshots, mesh, fleet, states, keys, rights, intentions, patroni, containers, packages, migrate, browser, proxy, grpc, conformance) LONG='-seed 1'
+long: ## Run a long test: make long schedules (or locks, simulation, chaos, datacenters, powercuts, upgrade, outage, snapshots, mesh, fleet, growth, calm, states, keys, rights, intentions, patroni, containers, packages, migrate, browser, proxy, grpc, conformance) LONG='-seed 1'
 	GO=$(GO) ./scripts/long.sh $(NAMES) $(LONG)
 $(filter-out chaos browser,$(NAMES)): ; @:
 $(filter chaos,$(NAMES)): GO := @:

@@ -16,6 +16,8 @@ outage      go test ./internal/e2e/outage -count=1 -timeout=1h -long -v        #
 snapshots   go run ./internal/loadgen/cmd snapshots            # a save and a restore of 1 GiB: time, memory, and writes meanwhile; needs 8 GiB of disk and memory
 mesh        go run ./internal/meshbench/cmd                     # 5,000 services and 100 proxies: from a changed instance to the configuration of the proxies that call it
 fleet       go run ./internal/fleetbench/cmd                    # 5,000 agents: what they cost three servers at rest, and after the leader or all servers were killed
+growth      ./scripts/growth.sh                                # up to 1,000,000 keys and 10,000 services: draws the curves in docs/explanation/growth.md
+calm        go run ./internal/loadgen/cmd calm -calm 1h        # elections in an hour of full load
 states      go test ./internal/agent -count=1 -run TestRandomStates -v -states=1000   # random states, saved and restored
 rights      go test ./internal/acl/rules -count=1 -timeout=1h -run Model -v -sets=10000000   # random rules and questions, compared with a slow model
 intentions  go test ./internal/intention -count=1 -timeout=1h -run Model -v -cases=1000000    # random rules about calls and requests with hostile paths, compared with a slow model

@@ -32,12 +32,12 @@ func access(ctx context.Context, c Config) ([]Measurement, error) {
 	}
 	var alloc agentproc.Allocator
 	limits := map[string]any{"http_max_conns_per_client": 1000}
-	open, err := startAgentsAt(ctx, c.Binary, filepath.Join(dir, "off"), alloc.Loopback(1), 1, map[string]any{"limits": limits})
+	open, err := c.startAgentsAt(ctx, filepath.Join(dir, "off"), alloc.Loopback(1), 1, map[string]any{"limits": limits})
 	if err != nil {
 		return nil, err
 	}
 	defer open.close()
-	guarded, err := startAgentsAt(ctx, c.Binary, filepath.Join(dir, "on"), alloc.Loopback(1), 1, map[string]any{"limits": limits, "acl": map[string]any{
+	guarded, err := c.startAgentsAt(ctx, filepath.Join(dir, "on"), alloc.Loopback(1), 1, map[string]any{"limits": limits, "acl": map[string]any{
 		"enabled": true, "default_policy": "deny",
 		"tokens": map[string]string{"initial_management": managementSecret, "default": managementSecret, "dns": readerSecret},
 	}})

@@ -73,7 +73,7 @@ func (c Config) checkMemory(ctx context.Context, t *testing.T) {
 			t.Fatal(err)
 		}
 		defer p.Kill()
-		if err := fill(ctx, p.Spec.HTTPAddr(), m.keys); err != nil {
+		if err := c.fill(ctx, p.Spec.HTTPAddr(), m.keys); err != nil {
 			t.Fatal(err)
 		}
 		var u agentproc.Usage

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"path/filepath"
 	"strconv"
@@ -20,30 +19,34 @@ import (
 type agents struct {
 	procs   []*agentproc.Process
 	servers int
+	kind    Kind
 	http    *http.Client
 }
 
-// startAgents starts three servers and client agents with the defaults of ctl and
-// waits until each acknowledges a write.
-func startAgents(ctx context.Context, binary, dir string, clients int, extra map[string]any) (*agents, error) {
+// startAgents starts three servers and client agents with the defaults of the program and
+// waits until each acknowledges a write. etcd has no client agents.
+func (c Config) startAgents(ctx context.Context, dir string, clients int, extra map[string]any) (*agents, error) {
 	const servers = 3
+	if c.Kind == Etcd {
+		clients = 0
+	}
 	var alloc agentproc.Allocator
-	return startAgentsAt(ctx, binary, dir, alloc.Loopback(servers+clients), servers, extra)
+	return c.startAgentsAt(ctx, dir, alloc.Loopback(servers+clients), servers, extra)
 }
 
 // startAgentsAt is startAgents with given addresses, those of the servers first.
-func startAgentsAt(ctx context.Context, binary, dir string, addresses []string, servers int, extra map[string]any) (*agents, error) {
-	a := &agents{servers: servers, http: &http.Client{}}
+func (c Config) startAgentsAt(ctx context.Context, dir string, addresses []string, servers int, extra map[string]any) (*agents, error) {
+	a := &agents{servers: servers, kind: c.Kind, http: &http.Client{}}
 	for i, address := range addresses {
 		spec := agentproc.Spec{
-			Binary: binary, Bind: address, Name: "server" + strconv.Itoa(i),
+			Binary: c.Binary, Bind: address, Name: "server" + strconv.Itoa(i),
 			Server: true, Expect: servers, Join: addresses[:servers], Extra: extra,
 		}
 		if i >= servers {
 			spec.Name, spec.Server, spec.Expect = "client"+strconv.Itoa(i-servers), false, 0
 		}
 		spec.Dir = filepath.Join(dir, spec.Name)
-		p, err := agentproc.Start(spec)
+		p, err := agentproc.Start(c.Kind.protocol().spec(spec))
 		if err != nil {
 			a.close()
 			return nil, err
@@ -60,11 +63,12 @@ func startAgentsAt(ctx context.Context, binary, dir string, addresses []string, 
 }
 
 func (a *agents) awaitWrite(ctx context.Context, i int, bound time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, bound)
-	defer cancel()
-	return a.procs[i].Await(ctx, 2*time.Millisecond, func(ctx context.Context) bool {
-		return a.procs[i].Put(ctx, a.http, "bench/ready", strconv.FormatInt(time.Now().UnixNano(), 36))
-	})
+	return awaitWrite(ctx, a.kind, a.procs[i], bound)
+}
+
+// alone returns a set of agents that has only p.
+func (c Config) alone(p *agentproc.Process) *agents {
+	return &agents{procs: []*agentproc.Process{p}, servers: 1, kind: c.Kind, http: &http.Client{}}
 }
 
 func (a *agents) close() {
@@ -90,21 +94,11 @@ func (a *agents) cpu() (time.Duration, error) {
 // leader returns the number of the leader and of one follower.
 func (a *agents) leader(ctx context.Context) (leader, follower int, err error) {
 	for i := range a.servers {
-		if !a.procs[i].Running() {
-			continue
-		}
-		var address string
-		if err := a.json(ctx, i, "/v1/status/leader", &address); err != nil {
-			continue
-		}
-		host, _, _ := net.SplitHostPort(address) // an empty address matches no server
-		for j := range a.servers {
-			if a.procs[j].Spec.Bind == host && a.procs[j].Running() {
-				return j, (j + 1) % a.servers, nil
-			}
+		if a.procs[i].Running() && a.kind.protocol().leads(ctx, a, i) {
+			return i, (i + 1) % a.servers, nil
 		}
 	}
-	return 0, 0, errors.New("no server names a running leader")
+	return 0, 0, errors.New("no running server is the leader")
 }
 
 func (a *agents) json(ctx context.Context, i int, path string, into any) error {

@@ -5,57 +5,39 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
-	"strings"
+	"slices"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
-// contactReads is the number of reads that contact sends. It is much larger than the number
-// of requests that agents send by themselves meanwhile.
-const contactReads = 100
+// contactReads is the number of reads that contact sends. They cost a server much more processor
+// time than its other work meanwhile, and several of the kernel's steps of 10 ms.
+const contactReads = 3000
 
 // contact returns the number of the server to which a client agent forwards its requests: the
-// one that receives most of its stale reads, which servers do not forward.
+// one that uses most processor time for its stale reads, which servers do not forward.
 func (a *agents) contact(ctx context.Context, agent int) (int, error) {
-	before, err := a.received(ctx)
+	before, err := a.usages()
 	if err != nil {
 		return 0, err
 	}
-	for range contactReads {
-		var entries []any
-		if err := a.json(ctx, agent, "/v1/kv/bench/ready?stale", &entries); err != nil {
-			return 0, err
-		}
-	}
-	after, err := a.received(ctx)
+	address := a.procs[agent].Spec.HTTPAddr()
+	_, err = load.Counted(ctx, load.DialSession, address, 4, contactReads, func(buf []byte, _ int) []byte {
+		return load.Get(buf, address, "/v1/kv/bench/ready?stale")
+	})
 	if err != nil {
 		return 0, err
 	}
-	for i := range after {
-		if after[i]-before[i] > contactReads/2 {
-			return i, nil
-		}
+	after, err := a.usages()
+	if err != nil {
+		return 0, err
 	}
-	return 0, fmt.Errorf("client agent %d changes its server too often", agent)
-}
-
-// received returns the number of requests that each server has received.
-func (a *agents) received(ctx context.Context) ([]int64, error) {
-	var all []int64
-	for i := range a.servers {
-		text, err := a.send(ctx, http.MethodGet, i, "/v1/agent/metrics?format=prometheus")
-		if err != nil {
-			return nil, err
-		}
-		_, rest, _ := strings.Cut(text, "\nconsul_rpc_request ")
-		line, _, _ := strings.Cut(rest, "\n")
-		n, err := strconv.ParseInt(line, 10, 64)
-		if err != nil {
-			return nil, fmt.Errorf("read the number of requests at server %d: %w", i, err)
-		}
-		all = append(all, n)
+	used := make([]time.Duration, a.servers)
+	for i := range used {
+		used[i] = after[i].CPU - before[i].CPU
 	}
-	return all, nil
+	return slices.Index(used, slices.Max(used)), nil
 }
 
 // leadAtContact transfers the leadership to the server to which a client agent forwards its

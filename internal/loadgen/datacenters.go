@@ -134,13 +134,11 @@ func (a *agents) watchBorder(ctx context.Context, c Config, n int) (out []Measur
 		}}
 		m := Measurement{Scenario: name, Case: "a change until the answers"}
 		for range max(3, c.Trials/3) {
-			rows, err := w.round(ctx)
+			r, err := w.round(ctx)
 			if err != nil {
 				return out, err
 			}
-			for _, row := range rows {
-				m.Times = append(m.Times, row.Times...)
-			}
+			m.Times = append(m.Times, r.times...)
 		}
 		out = append(out, m, Measurement{Scenario: name, Case: "blocking queries at the server there", Count: evaluations})
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
-	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
 	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
@@ -44,7 +43,7 @@ func register(ctx context.Context, c Config) ([]Measurement, error) {
 		return nil, err
 	}
 	counts := []int{1, 16}
-	a, err := startAgents(ctx, c.Binary, dir, len(counts), nil)
+	a, err := c.startAgents(ctx, dir, len(counts), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +73,7 @@ func (a *agents) register(ctx context.Context, c Config, leader, agent, clients 
 		return m, all, err
 	}
 	began := time.Now()
-	r, err := load.Counted(ctx, address, clients, c.Services, func(buf []byte, n int) []byte {
+	r, err := load.Counted(ctx, load.DialSession, address, clients, c.Services, func(buf []byte, n int) []byte {
 		return load.Put(buf, address, "/v1/agent/service/register", fmt.Appendf(nil, `{"Name":"%s%04d","Port":%d,"Tags":["bench"],"Check":{"TTL":"1h","Status":"passing"}}`, prefix, n, 10000+n))
 	})
 	if err != nil {
@@ -146,7 +145,7 @@ func (c Config) discovering(ctx context.Context, name string, conns int) (a *age
 	if err != nil {
 		return nil, 0, 0, err
 	}
-	if a, err = startAgents(ctx, c.Binary, dir, 1, manyConns(conns)); err != nil {
+	if a, err = c.startAgents(ctx, dir, 1, manyConns(conns)); err != nil {
 		return nil, 0, 0, err
 	}
 	if leader, follower, err = a.leader(ctx); err != nil {
@@ -216,7 +215,7 @@ func fanout(ctx context.Context, c Config) ([]Measurement, error) {
 		name  string
 		agent int
 	}{{"leader", leader}, {"client agent", a.servers}} {
-		asked := &agents{procs: []*agentproc.Process{a.procs[k.agent]}, servers: 1, http: a.http}
+		asked := c.alone(a.procs[k.agent])
 		w := watch{agents: asked, path: "/v1/health/service/web", n: n, change: func(context.Context, int) error {
 			changes++
 			return put(at, "/v1/catalog/register", fmt.Sprintf(
@@ -228,16 +227,12 @@ func fanout(ctx context.Context, c Config) ([]Measurement, error) {
 			return nil, err
 		}
 		for range max(3, c.Trials/3) {
-			rows, err := w.round(ctx)
+			r, err := w.round(ctx)
 			if err != nil {
 				return nil, fmt.Errorf("fanout at the %s: %w", k.name, err)
 			}
-			for _, row := range rows {
-				if len(row.Times) > 0 {
-					fmt.Fprintf(c.Log, "%s: %s\n", m.Case, row.value())
-					m.Times = append(m.Times, row.Times...)
-				}
-			}
+			fmt.Fprintf(c.Log, "%s: %s\n", m.Case, r)
+			m.Times = append(m.Times, r.times...)
 		}
 		after, err := a.cpu()
 		if err != nil {
@@ -295,7 +290,7 @@ func (c Config) services(ctx context.Context, n, tcp int) ([]Measurement, error)
 		return nil, err
 	}
 	began := time.Now()
-	r, err := load.Counted(ctx, p.Spec.HTTPAddr(), 16, n, func(buf []byte, i int) []byte {
+	r, err := load.Counted(ctx, load.DialSession, p.Spec.HTTPAddr(), 16, n, func(buf []byte, i int) []byte {
 		check := map[string]string{"TTL": "24h", "Status": "passing"}
 		if i%10 < tcp {
 			check = map[string]string{"TCP": l.Addr().String(), "Interval": "30s", "Status": "passing"}
@@ -306,7 +301,7 @@ func (c Config) services(ctx context.Context, n, tcp int) ([]Measurement, error)
 	if err != nil || r.Errors > 0 {
 		return nil, fmt.Errorf("%d errors: %s: %w", r.Errors, r.Problem, err)
 	}
-	a := &agents{procs: []*agentproc.Process{p}, servers: 1, http: &http.Client{}}
+	a := c.alone(p)
 	defer a.http.CloseIdleConnections()
 	if err := a.awaitCatalog(ctx, 0, `"svc-`, n); err != nil {
 		return nil, err

@@ -2,6 +2,8 @@ package loadgen
 
 import (
 	"context"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -43,16 +45,47 @@ memory
 // TestScenariosWork runs every scenario with small numbers against the real program. It checks
 // that the scenarios work, and not their results.
 func TestScenariosWork(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), guard)
 	defer cancel()
-	c := DefaultConfig()
-	c.Dir, c.Log = t.TempDir(), testLog{t}
-	c.Clients, c.Duration, c.Trials, c.Keys, c.Watchers, c.Services, c.Calm, c.State = []int{4}, 200*time.Millisecond, 1, 500, 200, 50, time.Second, 4<<20
+	c := small(t)
 	var err error
 	if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
 		t.Fatal(err)
 	}
+	c.runScenarios(ctx, t)
+}
+
+// TestScenariosWorkWithEtcd does the same with the scenarios that compare ctl with etcd.
+func TestScenariosWorkWithEtcd(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	defer cancel()
+	c := small(t)
+	c.Kind = Etcd
+	var err error
+	if c.Binary, err = exec.LookPath("etcd"); err != nil {
+		if os.Getenv("CI") == "true" {
+			t.Fatal(err)
+		}
+		t.Skip("etcd is missing: make test-deps installs it")
+	}
+	c.runScenarios(ctx, t)
+}
+
+// small returns a configuration with which each scenario takes a few seconds at most.
+func small(t *testing.T) Config {
+	c := DefaultConfig()
+	c.Dir, c.Log = t.TempDir(), testLog{t}
+	c.Clients, c.Duration, c.Trials, c.Keys, c.Watchers, c.Services, c.Calm, c.State = []int{4}, 200*time.Millisecond, 1, 500, 200, 50, time.Second, 4<<20
+	return c
+}
+
+func (c Config) runScenarios(ctx context.Context, t *testing.T) {
 	for _, s := range Scenarios() {
+		if c.Kind > s.Peers {
+			continue
+		}
 		t.Run(s.Name, func(t *testing.T) {
 			rows, err := s.Run(ctx, c)
 			// A busy machine may need longer until the first answer.

@@ -25,7 +25,7 @@ func (c Config) threeServers(ctx context.Context, name string, run func(a *agent
 	if err != nil {
 		return nil, err
 	}
-	a, err := startAgents(ctx, c.Binary, dir, 0, map[string]any{"limits": map[string]any{"http_max_conns_per_client": 1000}})
+	a, err := c.startAgents(ctx, dir, 0, map[string]any{"limits": map[string]any{"http_max_conns_per_client": 1000}})
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ const txnOps = 16
 
 func transactions(ctx context.Context, c Config) ([]Measurement, error) {
 	return c.threeServers(ctx, "txn", func(a *agents, leader string) ([]Measurement, error) {
-		if err := fill(ctx, leader, benchKeys); err != nil {
+		if err := c.fill(ctx, leader, benchKeys); err != nil {
 			return nil, err
 		}
 		var out []Measurement

@@ -14,6 +14,7 @@ import (
 type Measurement struct {
 	Scenario string        `json:"scenario"`
 	Case     string        `json:"case"`
+	Size     int           `json:"size,omitempty"` // keys or services in the state, in the scenario "growth"
 	Clients  int           `json:"clients,omitempty"`
 	Rate     float64       `json:"ops_per_second,omitempty"`
 	Ops      int           `json:"ops,omitempty"`
@@ -26,6 +27,7 @@ type Measurement struct {
 	// Times are single trials, of a start or a failover for example.
 	Times []time.Duration `json:"times_ns,omitempty"`
 	Bytes int64           `json:"bytes,omitempty"`
+	Each  bool            `json:"each,omitempty"`  // Bytes is the share of one of many objects, and so small
 	Count int64           `json:"count,omitempty"` // goroutines, elections
 	// Share is the processor time of an idle agent, as a share of one processor.
 	Share float64 `json:"cpu_share,omitempty"`
@@ -77,6 +79,8 @@ func (m Measurement) value() string {
 	case len(m.Times) > 0:
 		sorted := sortedTimes(m.Times)
 		return fmt.Sprintf("median %s ms, worst %s ms of %d", millis(load.Percentile(sorted, 50)), millis(sorted[len(sorted)-1]), len(sorted))
+	case m.Bytes != 0 && m.Each:
+		return fmt.Sprintf("%.1f KiB", float64(m.Bytes)/(1<<10))
 	case m.Bytes != 0:
 		return fmt.Sprintf("%.1f MiB", float64(m.Bytes)/(1<<20))
 	case m.Share != 0:

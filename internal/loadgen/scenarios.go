@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -16,7 +15,8 @@ import (
 
 // Config configures the scenarios.
 type Config struct {
-	Binary   string
+	Binary   string        // path of the program
+	Kind     Kind          // of the program
 	Dir      string        // for the agents' data; flushing costs nothing unless it is on a disk
 	Clients  []int         // numbers of clients of the KV scenarios
 	Duration time.Duration // of one load
@@ -41,6 +41,8 @@ func DefaultConfig() Config {
 type Scenario struct {
 	Name string
 	What string // a description for the usage text
+	// Peers is the last kind of program that runs the scenario.
+	Peers Kind
 	// Optional scenarios run only if they are named.
 	Optional bool
 	Run      func(context.Context, Config) ([]Measurement, error)
@@ -49,138 +51,33 @@ type Scenario struct {
 // Scenarios returns all scenarios in the order in which they run.
 func Scenarios() []Scenario {
 	return []Scenario{
-		{"kv", "KV put and get through leader, follower and client agent of three servers", false, kv},
-		{"tls", "KV put in plain text and under full TLS, side by side", false, secure},
-		{"locks", "64 clients that lock and unlock keys", false, locks},
-		{"txn", "transactions of 16 operations", false, transactions},
-		{"expiry", "keys with a TTL, 1,000 a second: time from their end to their deletion", false, expiry},
-		{"startup", "exec to first write: dev, one server on disk, restart with many keys", false, startup},
-		{"failover", "SIGKILL of the leader to the first write through a survivor", false, failover},
-		{"silent", "a suspended or disconnected leader to the first write through a survivor", false, silent},
-		{"memory", "resident memory, idle and with many keys", false, memory},
-		{"watchers", "blocking queries on one key: the last answer, and memory and goroutines afterwards", false, watchers},
-		{"register", "registration of services with an agent, until the leader's catalog has all", false, register},
-		{"health", "health of a service of 100 instances, through leader, follower and client agent", false, health},
-		{"acl", "KV get and DNS without and with access control, and beside a client with wrong tokens", false, access},
-		{"entries", "one more configuration entry, beside few and beside 5,000", false, entries},
-		{"dns", "DNS A and SRV of a service of 3 instances over UDP, at a server and at a client agent", false, questions},
-		{"fanout", "1,000 blocking queries on one service: the last answer", false, fanout},
-		{"datacenters", "reads and 1,000 blocking queries over a border with a delay, and their number behind it", false, datacenters},
-		{"services", "many services with checks on one agent: memory and processor time at rest", false, services},
-		{"calm", "elections under full load (takes -calm)", true, calm},
-		{"snapshots", "saving and restoring a large state: time, memory, and writes meanwhile (takes -state)", true, snapshots},
+		{"kv", "KV put and get through leader, follower and client agent of three servers", Etcd, false, kv},
+		{"lists", "lists of 1,000 and 10,000 keys, unchanged and after a change", Etcd, false, lists},
+		{"tls", "KV put in plain text and under full TLS, side by side", Ctl, false, secure},
+		{"locks", "64 clients that lock and unlock keys", Consul, false, locks},
+		{"txn", "transactions of 16 operations", Consul, false, transactions},
+		{"expiry", "keys with a TTL, 1,000 a second: time from their end to their deletion", Ctl, false, expiry},
+		{"startup", "exec to first write: dev, one server on disk, restart with many keys", Etcd, false, startup},
+		{"failover", "SIGKILL of the leader to the first write through a survivor", Etcd, false, failover},
+		{"silent", "a suspended or disconnected leader to the first write through a survivor", Ctl, false, silent},
+		{"memory", "resident memory, idle and with many keys", Etcd, false, memory},
+		{"watchers", "blocking queries on one key: the last answer, and memory and goroutines afterwards", Etcd, false, watchers},
+		{"register", "registration of services with an agent, until the leader's catalog has all", Consul, false, register},
+		{"health", "health of a service of 100 instances, through leader, follower and client agent", Consul, false, health},
+		{"acl", "KV get and DNS without and with access control, and beside a client with wrong tokens", Ctl, false, access},
+		{"entries", "one more configuration entry, beside few and beside 5,000", Ctl, false, entries},
+		{"dns", "DNS A and SRV of a service of 3 instances over UDP, at a server and at a client agent", Consul, false, questions},
+		{"fanout", "1,000 blocking queries on one service: the last answer", Consul, false, fanout},
+		{"datacenters", "reads and 1,000 blocking queries over a border with a delay, and their number behind it", Ctl, false, datacenters},
+		{"services", "many services with checks on one agent: memory and processor time at rest", Consul, false, services},
+		{"calm", "elections under full load (takes -calm)", Ctl, true, calm},
+		{"growth", "reads, writes, lists, snapshots, restarts and memory up to ten times -keys and -services", Ctl, true, growth},
+		{"snapshots", "saving and restoring a large state: time, memory, and writes meanwhile (takes -state)", Ctl, true, snapshots},
 	}
 }
 
 func (c Config) dir(name string) (string, error) {
 	return os.MkdirTemp(c.Dir, name+"-")
-}
-
-// Number of keys and size of values in the KV scenarios.
-const (
-	benchKeys  = 1000
-	valueBytes = 128
-)
-
-func benchKey(n int) string { return fmt.Sprintf("bench/%06d", n) }
-
-// fill writes n keys through an agent and fails if not all were acknowledged.
-func fill(ctx context.Context, address string, n int) error {
-	const clients = 64
-	errs := make(chan error, clients)
-	for id := range clients {
-		go func() { errs <- fillPart(ctx, address, id, clients, n) }() // awaited below
-	}
-	var first error
-	for range clients {
-		if err := <-errs; err != nil && first == nil {
-			first = fmt.Errorf("fill %s with %d keys: %w", address, n, err)
-		}
-	}
-	return first
-}
-
-func fillPart(ctx context.Context, address string, id, clients, n int) error {
-	c, err := load.Dial(address, 4096)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	var buf []byte
-	for k := id; k < n && ctx.Err() == nil; k += clients {
-		buf = load.PutKey(buf[:0], address, benchKey(k), id, k, valueBytes)
-		status, body, err := c.Do(buf)
-		if err != nil {
-			return err
-		}
-		if status != 200 || string(body[:min(4, len(body))]) != "true" {
-			return fmt.Errorf("key %d: status %d: %s", k, status, body)
-		}
-	}
-	return ctx.Err()
-}
-
-func kv(ctx context.Context, c Config) ([]Measurement, error) {
-	dir, err := c.dir("kv")
-	if err != nil {
-		return nil, err
-	}
-	a, err := startAgents(ctx, c.Binary, dir, 1, map[string]any{"limits": map[string]any{"http_max_conns_per_client": 1000}})
-	if err != nil {
-		return nil, err
-	}
-	defer a.close()
-	// A server that forwards requests to the leader does more work, and runs would differ.
-	if err := a.leadAtContact(ctx, 3); err != nil {
-		return nil, err
-	}
-	leader, follower, err := a.leader(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := fill(ctx, a.procs[leader].Spec.HTTPAddr(), benchKeys); err != nil {
-		return nil, err
-	}
-	var out []Measurement
-	for _, k := range []struct {
-		name  string
-		agent int
-		query string
-		put   bool
-	}{
-		{"put leader", leader, "", true},
-		{"put follower", follower, "", true},
-		{"put client agent", 3, "", true},
-		{"get default leader", leader, "", false},
-		{"get default follower", follower, "", false},
-		{"get default client agent", 3, "", false},
-		{"get stale leader", leader, "?stale", false},
-		{"get stale follower", follower, "?stale", false},
-	} {
-		for _, clients := range c.Clients {
-			m, err := a.load(ctx, c, k.name, k.agent, clients, k.query, k.put)
-			if err != nil {
-				return out, err
-			}
-			fmt.Fprintf(c.Log, "%s, %d clients: %.0f/s, p50 %s ms, p99 %s ms, %s µs CPU\n", m.Case, clients, m.Rate, millis(m.P50), millis(m.P99), micros(m.CPU))
-			out = append(out, m)
-		}
-	}
-	return out, nil
-}
-
-// load runs one closed loop of KV requests against an agent.
-func (a *agents) load(ctx context.Context, c Config, name string, agent, clients int, query string, put bool) (Measurement, error) {
-	address := a.procs[agent].Spec.HTTPAddr()
-	m, err := a.loop(ctx, c, load.Loop{Address: address, Clients: clients, Request: func(buf []byte, client, n int) []byte {
-		key := benchKey((client*7919 + n*104729) % benchKeys)
-		if put {
-			return load.PutKey(buf, address, key, client, n, valueBytes)
-		}
-		return load.Get(buf, address, "/v1/kv/"+key+query)
-	}})
-	m.Scenario, m.Case = "kv: three servers, writes flushed, values of 128 B", name
-	return m, err
 }
 
 // loop runs one closed loop with the processor time of all agents.
@@ -220,7 +117,7 @@ func calm(ctx context.Context, c Config) ([]Measurement, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, err := startAgents(ctx, c.Binary, dir, 0, nil)
+	a, err := c.startAgents(ctx, dir, 0, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -271,7 +168,7 @@ func memory(ctx context.Context, c Config) ([]Measurement, error) {
 			return err
 		}
 		defer p.Kill()
-		if err := fill(ctx, p.Spec.HTTPAddr(), keys); err != nil {
+		if err := c.fill(ctx, p.Spec.HTTPAddr(), keys); err != nil {
 			return err
 		}
 		backoff.Pause(ctx, c.Duration)
@@ -279,11 +176,19 @@ func memory(ctx context.Context, c Config) ([]Measurement, error) {
 		if err != nil {
 			return err
 		}
-		out = append(out, Measurement{Scenario: name, Case: what, Bytes: u.RSS})
+		own, err := p.OwnMemory()
+		if err != nil {
+			return err
+		}
+		out = append(out,
+			Measurement{Scenario: name, Case: what, Bytes: u.RSS},
+			Measurement{Scenario: name, Case: what + ", without pages of files", Bytes: own})
 		return nil
 	}
-	if err := measure("dev agent, idle", true, 0); err != nil {
-		return nil, err
+	if c.Kind != Etcd {
+		if err := measure("dev agent, idle", true, 0); err != nil {
+			return nil, err
+		}
 	}
 	if err := measure("one server, idle", false, 0); err != nil {
 		return out, err
@@ -292,7 +197,7 @@ func memory(ctx context.Context, c Config) ([]Measurement, error) {
 		return out, err
 	}
 	if info, err := os.Stat(c.Binary); err == nil {
-		out = append(out, Measurement{Scenario: name, Case: "program " + filepath.Base(c.Binary), Bytes: info.Size()})
+		out = append(out, Measurement{Scenario: name, Case: "file of the program", Bytes: info.Size()})
 	}
 	return out, nil
 }

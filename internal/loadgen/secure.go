@@ -36,13 +36,13 @@ func secure(ctx context.Context, c Config) ([]Measurement, error) {
 	}
 	limits := map[string]any{"http_max_conns_per_client": 1000}
 	var alloc agentproc.Allocator // one for both clusters, so that their addresses differ
-	plain, err := startAgentsAt(ctx, c.Binary, filepath.Join(dir, "plain"), alloc.Loopback(4), 3, map[string]any{"limits": limits})
+	plain, err := c.startAgentsAt(ctx, filepath.Join(dir, "plain"), alloc.Loopback(4), 3, map[string]any{"limits": limits})
 	if err != nil {
 		return nil, err
 	}
 	defer plain.close()
 	settings["limits"] = limits
-	tlsAgents, err := startAgentsAt(ctx, c.Binary, filepath.Join(dir, "tls"), alloc.Loopback(4), 3, settings)
+	tlsAgents, err := c.startAgentsAt(ctx, filepath.Join(dir, "tls"), alloc.Loopback(4), 3, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func secureSettings(dir string) (*tls.Config, map[string]any, error) {
 }
 
 // dialHTTPS returns the dialer of a load over TLS, or nil, for plain text, if secure is nil.
-func dialHTTPS(secure *tls.Config) func(string, time.Time) (load.Session, error) {
+func dialHTTPS(secure *tls.Config) load.Dialer {
 	if secure == nil {
 		return nil
 	}

@@ -48,7 +48,7 @@ func snapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
 	}
 	// The files have several times the size of the state.
 	defer os.RemoveAll(dir)
-	a, err := startAgents(ctx, c.Binary, dir, 0, map[string]any{
+	a, err := c.startAgents(ctx, dir, 0, map[string]any{
 		"enable_debug": true, // to take profiles during a run
 		// The rates of writes can only be compared if the servers take no snapshots of their own.
 		"raft_snapshot_threshold": 100_000_000,

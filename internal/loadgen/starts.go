@@ -3,7 +3,6 @@ package loadgen
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strconv"
 	"time"
 
@@ -15,10 +14,10 @@ import (
 func (c Config) singleSpec(name string, dev bool, extra map[string]any) (agentproc.Spec, error) {
 	dir, err := c.dir(name)
 	var alloc agentproc.Allocator
-	return agentproc.Spec{
+	return c.Kind.protocol().spec(agentproc.Spec{
 		Binary: c.Binary, Dir: dir, Name: name, Bind: alloc.Loopback(1)[0],
 		Dev: dev, Server: true, Expect: 1, Extra: extra,
-	}, err
+	}), err
 }
 
 // single starts one agent and waits for its first write.
@@ -27,23 +26,18 @@ func (c Config) single(ctx context.Context, name string, dev bool, extra map[str
 	if err != nil {
 		return nil, err
 	}
-	p, _, err := timedStart(ctx, spec)
+	p, _, err := timedStart(ctx, c.Kind, spec)
 	return p, err
 }
 
 // timedStart starts an agent and returns the time from exec to its first
 // acknowledged write.
-func timedStart(ctx context.Context, spec agentproc.Spec) (*agentproc.Process, time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, 60*time.Second)
-	defer cancel()
-	client := &http.Client{}
-	defer client.CloseIdleConnections()
+func timedStart(ctx context.Context, k Kind, spec agentproc.Spec) (*agentproc.Process, time.Duration, error) {
 	p, err := agentproc.Start(spec)
 	if err != nil {
 		return nil, 0, err
 	}
-	err = p.Await(ctx, time.Millisecond, func(ctx context.Context) bool { return p.Put(ctx, client, "bench/first", "1") })
-	if err != nil {
+	if err := awaitWrite(ctx, k, p, 2*time.Minute); err != nil {
 		p.Kill()
 		return nil, 0, err
 	}
@@ -54,6 +48,9 @@ func startup(ctx context.Context, c Config) ([]Measurement, error) {
 	const name = "startup: exec to first acknowledged write"
 	var out []Measurement
 	for _, dev := range []bool{true, false} {
+		if dev && c.Kind == Etcd {
+			continue
+		}
 		m := Measurement{Scenario: name, Case: map[bool]string{true: "dev agent", false: "one server on disk, empty"}[dev]}
 		for range c.Trials {
 			took, err := c.timedFirst(ctx, dev)
@@ -74,7 +71,7 @@ func (c Config) timedFirst(ctx context.Context, dev bool) (time.Duration, error)
 	if err != nil {
 		return 0, err
 	}
-	p, took, err := timedStart(ctx, spec)
+	p, took, err := timedStart(ctx, c.Kind, spec)
 	if err != nil {
 		return 0, err
 	}
@@ -88,7 +85,7 @@ func (c Config) restarts(ctx context.Context, name string) ([]Measurement, error
 	if err != nil {
 		return nil, err
 	}
-	if err := fill(ctx, p.Spec.HTTPAddr(), c.Keys); err != nil {
+	if err := c.fill(ctx, p.Spec.HTTPAddr(), c.Keys); err != nil {
 		p.Kill()
 		return nil, err
 	}
@@ -106,7 +103,7 @@ func (c Config) restarts(ctx context.Context, name string) ([]Measurement, error
 			}
 		}
 		var took time.Duration
-		if p, took, err = timedStart(ctx, p.Spec); err != nil {
+		if p, took, err = timedStart(ctx, c.Kind, p.Spec); err != nil {
 			return nil, err
 		}
 		m.Times = append(m.Times, took)
@@ -121,7 +118,7 @@ func failover(ctx context.Context, c Config) ([]Measurement, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, err := startAgents(ctx, c.Binary, dir, 0, nil)
+	a, err := c.startAgents(ctx, dir, 0, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +142,7 @@ func (a *agents) failOver(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	trial, stop := context.WithTimeout(ctx, 30*time.Second)
+	trial, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
 	done := make(chan time.Duration, a.servers)
 	began := time.Now()
@@ -157,7 +154,7 @@ func (a *agents) failOver(ctx context.Context) (time.Duration, error) {
 		}
 		pollers++
 		go func() { // ends with the context of the trial
-			if err := a.awaitWrite(trial, i, 30*time.Second); err != nil {
+			if err := a.awaitWrite(trial, i, time.Minute); err != nil {
 				done <- 0
 				return
 			}
@@ -171,9 +168,9 @@ func (a *agents) failOver(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	if took == 0 {
-		return 0, fmt.Errorf("no write within 30 s\n%s", a.procs[(leader+1)%a.servers].LogTail(3000))
+		return 0, fmt.Errorf("no write within a minute\n%s", a.procs[(leader+1)%a.servers].LogTail(3000))
 	}
-	p, _, err := timedStart(ctx, a.procs[leader].Spec)
+	p, _, err := timedStart(ctx, a.kind, a.procs[leader].Spec)
 	if err != nil {
 		return 0, err
 	}

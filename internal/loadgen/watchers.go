@@ -1,45 +1,44 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
-	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
+	"github.com/ctl-sh/ctl/internal/loadgen/etcd"
 	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
 
 // watchers sends many blocking queries for one key to one server, writes the key and measures
-// the times of the answers. Then it closes all connections and compares the server's memory and
-// goroutines with those before.
+// the times of the answers, and the memory while the queries wait.
 func watchers(ctx context.Context, c Config) ([]Measurement, error) {
-	p, err := c.single(ctx, "watchers", false, map[string]any{"limits": map[string]any{"http_max_conns_per_client": 2 * c.Watchers}})
+	p, err := c.single(ctx, "watchers", false, manyConns(2*c.Watchers))
 	if err != nil {
 		return nil, err
 	}
 	defer p.Kill()
-	a := &agents{procs: []*agentproc.Process{p}, servers: 1, http: &http.Client{}}
-	w := keyWatch(a, c.Watchers)
-	w.name = "watchers: " + strconv.Itoa(c.Watchers) + " blocking queries on one key"
-	// The first round warms up: memory that the server keeps after it does not grow again.
-	var out []Measurement
-	for round := range 3 {
-		rows, err := w.round(ctx)
+	w := keyWatch(c.alone(p), c.Watchers)
+	name := "watchers: " + strconv.Itoa(c.Watchers) + " blocking queries on one key"
+	last := Measurement{Scenario: name, Case: "write to the last answer"}
+	each := Measurement{Scenario: name, Case: "resident memory for each", Each: true}
+	for i := range 3 {
+		r, err := w.round(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("watchers, round %d: %w", round+1, err)
+			return nil, fmt.Errorf("round %d: %w", i+1, err)
 		}
-		for _, m := range rows {
-			m.Case = "round " + strconv.Itoa(round+1) + ": " + m.Case
-			out = append(out, m)
-			fmt.Fprintf(c.Log, "%s: %s\n", m.Case, m.value())
+		fmt.Fprintf(c.Log, "round %d: %s\n", i+1, r)
+		last.Times = append(last.Times, slices.Max(r.times))
+		if i == 0 { // later rounds use the memory that a server has kept
+			each.Bytes = max(1, (r.waiting.rss-r.before.rss)/int64(c.Watchers))
 		}
 	}
-	return out, nil
+	return []Measurement{last, each}, nil
 }
 
 // watch sends n blocking queries for one path to one agent.
@@ -50,40 +49,37 @@ type watch struct {
 	// change changes the data of path for the n-th time.
 	change  func(ctx context.Context, n int) error
 	n       int
-	name    string
 	changes int
 }
 
 // keyWatch watches a key.
 func keyWatch(a *agents, n int) watch {
-	return watch{agents: a, path: "/v1/kv/watched", n: n, change: func(ctx context.Context, n int) error {
-		if !a.procs[0].Put(ctx, a.http, "watched", strconv.Itoa(n)) {
-			return fmt.Errorf("write %d of the watched key was not acknowledged", n)
-		}
-		return nil
+	return watch{agents: a, path: "/v1/kv/watched", n: n, change: func(context.Context, int) error {
+		return writeKey(a.kind, a.procs[0].Spec.HTTPAddr(), "watched", time.Minute)
 	}}
 }
 
 func (w *watch) address() string { return w.agents.procs[0].Spec.HTTPAddr() }
 
-// held has the blocking queries, the goroutines and the memory of a server at one moment.
+// held has the state of a server at one moment. Only ctl reports its blocking queries and goroutines.
 type held struct {
 	blocking   int64
 	goroutines int64
 	rss        int64
+	cpu        time.Duration
 }
 
 func (w *watch) held(ctx context.Context) (held, error) {
-	n, err := w.agents.stat(ctx, 0, "runtime", "goroutines")
-	if err != nil {
-		return held{}, err
-	}
-	blocking, err := w.agents.stat(ctx, 0, "consul", "blocking_queries")
-	if err != nil {
-		return held{}, err
-	}
 	u, err := w.agents.procs[0].Usage()
-	return held{blocking, n, u.RSS}, err
+	h := held{rss: u.RSS, cpu: u.CPU}
+	if err != nil || w.agents.kind != Ctl {
+		return h, err
+	}
+	if h.goroutines, err = w.agents.stat(ctx, 0, "runtime", "goroutines"); err != nil {
+		return h, err
+	}
+	h.blocking, err = w.agents.stat(ctx, 0, "consul", "blocking_queries")
+	return h, err
 }
 
 func (w *watch) write(ctx context.Context) error {
@@ -91,80 +87,93 @@ func (w *watch) write(ctx context.Context) error {
 	return w.change(ctx, w.changes)
 }
 
-func (w *watch) round(ctx context.Context) ([]Measurement, error) {
+// round is the result of one change.
+type round struct {
+	times                  []time.Duration // from the change to each answer
+	before, waiting, after held
+}
+
+func (r round) String() string {
+	return fmt.Sprintf("%s; before, while waiting and after: %d, %d and %d MiB, %d, %d and %d goroutines",
+		Measurement{Times: r.times}.value(),
+		r.before.rss>>20, r.waiting.rss>>20, r.after.rss>>20, r.before.goroutines, r.waiting.goroutines, r.after.goroutines)
+}
+
+// round sends the queries, changes the data, and closes the connections after the answers.
+func (w *watch) round(ctx context.Context) (r round, err error) {
 	if err := w.write(ctx); err != nil {
-		return nil, err
+		return r, err
 	}
-	before, err := w.held(ctx)
+	if r.before, err = w.held(ctx); err != nil {
+		return r, err
+	}
+	open := w.queries
+	if w.agents.kind == Etcd {
+		open = w.etcdWatches
+	}
+	connected, disconnect := context.WithCancel(ctx)
+	defer disconnect()
+	answers, err := open(connected)
 	if err != nil {
-		return nil, err
+		return r, err
 	}
+	if r.waiting, err = w.parked(ctx, r.before); err != nil {
+		return r, err
+	}
+	began := time.Now()
+	if err := w.write(ctx); err != nil {
+		return r, err
+	}
+	arrivals, err := answers()
+	if err != nil {
+		return r, err
+	}
+	for _, at := range arrivals {
+		r.times = append(r.times, at.Sub(began))
+	}
+	disconnect()
+	r.after, err = w.settled(ctx, r.before)
+	return r, err
+}
+
+// queries sends the blocking queries, each on a connection that is closed when ctx ends. The returned function waits for
+// all answers, and returns the times of their arrival.
+func (w *watch) queries(ctx context.Context) (answers func() ([]time.Time, error), err error) {
 	index, err := w.index()
 	if err != nil {
 		return nil, err
 	}
-	conns := make([]*load.Conn, w.n)
-	dials := make(chan struct{}, 64) // at the same time
 	var wg sync.WaitGroup
-	answers := make([]time.Time, w.n)
-	errs := make([]error, w.n)
-	request := load.Get(nil, w.address(), w.path+"?wait=60s&index="+strconv.FormatUint(index, 10)+w.query)
-	for i := range conns {
-		wg.Go(func() {
-			dials <- struct{}{}
-			c, err := load.Dial(w.address(), 1024)
-			<-dials
-			if err != nil {
-				errs[i] = err
-				return
-			}
-			conns[i] = c
+	arrivals, errs := make([]time.Time, w.n), make([]error, w.n)
+	request := load.Get(nil, w.address(), w.path+"?wait=5m&index="+strconv.FormatUint(index, 10)+w.query)
+	for i := range w.n {
+		c, err := load.Dial(w.address(), 1024)
+		if err != nil {
+			return nil, fmt.Errorf("watcher %d: %w", i, err)
+		}
+		context.AfterFunc(ctx, c.Close)
+		wg.Go(func() { // ends with the connection
 			status, _, err := c.Do(request)
 			if err == nil && (status != 200 || c.Index() <= index) {
 				err = fmt.Errorf("status %d, index %d after %d", status, c.Index(), index)
 			}
-			answers[i], errs[i] = time.Now(), err
+			arrivals[i], errs[i] = time.Now(), err
 		})
 	}
-	parked, err := w.parked(ctx, before)
-	if err != nil {
-		return nil, err
-	}
-	began := time.Now()
-	if err := w.write(ctx); err != nil {
-		return nil, err
-	}
-	wg.Wait()
-	defer func() {
-		for _, c := range conns {
-			if c != nil {
-				c.Close()
-			}
-		}
-	}()
-	times := make([]time.Duration, 0, w.n)
-	for i := range answers {
-		if errs[i] != nil {
-			return nil, fmt.Errorf("watcher %d: %w", i, errs[i])
-		}
-		times = append(times, answers[i].Sub(began))
-	}
-	for _, c := range conns {
-		c.Close()
-	}
-	after, err := w.settled(ctx, before)
-	if err != nil {
-		return nil, err
-	}
-	return []Measurement{
-		{Scenario: w.name, Case: "write to answer (the worst is the last watcher)", Times: times},
-		{Scenario: w.name, Case: "resident before", Bytes: before.rss},
-		{Scenario: w.name, Case: "resident while parked", Bytes: parked.rss},
-		{Scenario: w.name, Case: "resident after", Bytes: after.rss},
-		{Scenario: w.name, Case: "goroutines before", Count: before.goroutines},
-		{Scenario: w.name, Case: "goroutines while parked", Count: parked.goroutines},
-		{Scenario: w.name, Case: "goroutines after", Count: after.goroutines},
+	return func() ([]time.Time, error) {
+		wg.Wait()
+		return arrivals, cmp.Or(errs...)
 	}, nil
+}
+
+// etcdWatches is queries for etcd, which has only the key of keyWatch.
+func (w *watch) etcdWatches(ctx context.Context) (answers func() ([]time.Time, error), err error) {
+	c, err := etcd.Dial(w.address(), time.Now().Add(5*time.Minute))
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, c.Close)
+	return c.Watch("watched", w.n)
 }
 
 // index returns the path's index.
@@ -184,6 +193,9 @@ func (w *watch) index() (uint64, error) {
 // parked waits until all queries have arrived, and the server no longer returns memory that it needed for their requests.
 func (w *watch) parked(ctx context.Context, before held) (held, error) {
 	return w.until(ctx, func(now, last held) bool {
+		if w.agents.kind != Ctl { // the server has all queries when it has become idle
+			return last.rss > 0 && now.cpu-last.cpu <= 30*time.Millisecond
+		}
 		return now.blocking >= before.blocking+int64(w.n) && now.goroutines >= last.goroutines-1 && now.rss > last.rss-last.rss/100
 	}, "the queries are not all parked")
 }

@@ -2,7 +2,7 @@ package loadgen
 
 import (
 	"context"
-	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -28,22 +28,20 @@ func TestTenThousandWatchers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Kill()
-	a := &agents{procs: []*agentproc.Process{p}, servers: 1, http: &http.Client{}}
+	a := c.alone(p)
 	w := keyWatch(a, n)
 	first, err := w.held(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		rows, err := w.round(ctx)
+		r, err := w.round(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range rows {
-			t.Logf("%s: %s", m.Case, m.value())
-			if times := sortedTimes(m.Times); len(times) > 0 && times[n-1] > 20*time.Second {
-				t.Errorf("the last of %d answers came %v after the write", n, times[n-1])
-			}
+		t.Log(r)
+		if last := slices.Max(r.times); last > 20*time.Second {
+			t.Errorf("the last of %d answers came %v after the write", n, last)
 		}
 	}
 	began := time.Now()

@@ -41,6 +41,9 @@ type Spec struct {
 	// Extra has further keys of the configuration file, which override the others.
 	Extra map[string]any
 	Env   []string // further environment variables, NAME=value
+	// Args is the command line of another program than an agent, which gets no configuration
+	// file. It is nil for agents.
+	Args []string
 	// Spawn starts the command, for example in another network namespace. If it is nil,
 	// Start uses (*exec.Cmd).Start.
 	Spawn func(*exec.Cmd) error
@@ -76,6 +79,8 @@ func (s Spec) auditPath() string {
 	return filepath.Join(s.Dir, "audit.json")
 }
 
+func (s Spec) logPath() string { return filepath.Join(s.Dir, "agent.log") }
+
 func (s Spec) client() string {
 	if s.Client == "" {
 		return s.Bind
@@ -100,36 +105,27 @@ type Process struct {
 // Start writes the configuration and executes the agent, without waiting until it serves. The
 // caller must end it with Kill or Stop. All runs in the same directory append to one log.
 func Start(s Spec) (*Process, error) {
-	written := s
-	if records.Enabled() {
-		written.Extra = records.Settings(s.auditPath())
-		maps.Copy(written.Extra, s.Extra)
-	}
-	conf, err := written.Config()
-	if err != nil {
-		return nil, fmt.Errorf("encode configuration of %s: %w", s.Name, err)
-	}
-	confDir := filepath.Join(s.Dir, "config")
-	if err := os.MkdirAll(confDir, 0o700); err != nil {
+	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(filepath.Join(confDir, "agent.json"), conf, 0o600); err != nil {
-		return nil, err
+	args := s.Args
+	var record *records.Agent
+	if args == nil {
+		var err error
+		if args, err = s.configure(); err != nil {
+			return nil, err
+		}
+		record = records.Begin(s.Name, records.Files{Log: s.logPath(), Audit: s.auditPath(), Data: filepath.Join(s.Dir, "data")})
 	}
-	log, err := os.OpenFile(filepath.Join(s.Dir, "agent.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(s.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close() // the child has its own descriptor
 
-	args := []string{"agent", "-config-dir", confDir}
-	if s.Dev {
-		args = []string{"agent", "-dev", "-config-dir", confDir}
-	}
 	cmd := exec.Command(s.Binary, args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.Dir, "TMPDIR=" + os.TempDir()}, s.Env...)
-	record := records.Begin(s.Name, records.Files{Log: log.Name(), Audit: s.auditPath(), Data: filepath.Join(s.Dir, "data")})
 	p := &Process{Spec: s, Started: time.Now(), cmd: cmd, exited: make(chan struct{})}
 	if s.Spawn != nil {
 		err = s.Spawn(cmd)
@@ -148,6 +144,30 @@ func Start(s Spec) (*Process, error) {
 		close(p.exited)
 	}()
 	return p, nil
+}
+
+// configure writes the configuration file and returns the command line of the agent.
+func (s Spec) configure() ([]string, error) {
+	written := s
+	if records.Enabled() {
+		written.Extra = records.Settings(s.auditPath())
+		maps.Copy(written.Extra, s.Extra)
+	}
+	conf, err := written.Config()
+	if err != nil {
+		return nil, fmt.Errorf("encode configuration of %s: %w", s.Name, err)
+	}
+	confDir := filepath.Join(s.Dir, "config")
+	if err := os.MkdirAll(confDir, 0o700); err != nil {
+		return nil, err
+	}
+	if err := os.WriteFile(filepath.Join(confDir, "agent.json"), conf, 0o600); err != nil {
+		return nil, err
+	}
+	if s.Dev {
+		return []string{"agent", "-dev", "-config-dir", confDir}, nil
+	}
+	return []string{"agent", "-config-dir", confDir}, nil
 }
 
 // PID returns the process id.
@@ -199,7 +219,7 @@ func (p *Process) Stop(grace time.Duration) error {
 }
 
 // LogPath returns the path of the file with the agent's output.
-func (p *Process) LogPath() string { return filepath.Join(p.Spec.Dir, "agent.log") }
+func (p *Process) LogPath() string { return p.Spec.logPath() }
 
 // LogTail returns about the last n bytes of the agent's output, for messages.
 func (p *Process) LogTail(n int64) string {

@@ -33,6 +33,20 @@ func (p *Process) Usage() (Usage, error) {
 	return parseStat(stat, os.Getpagesize())
 }
 
+// OwnMemory returns the resident bytes of the process without the pages of files, such as its program, which the
+// system can take back. Source: proc(5), statm.
+func (p *Process) OwnMemory() (int64, error) {
+	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.PID()))
+	if err != nil {
+		return 0, err
+	}
+	var size, resident, shared int64
+	if _, err := fmt.Sscan(string(statm), &size, &resident, &shared); err != nil {
+		return 0, fmt.Errorf("read /proc statm: %w", err)
+	}
+	return (resident - shared) * int64(os.Getpagesize()), nil
+}
+
 // parseStat reads one line of /proc/<pid>/stat. The command name, in
 // parentheses, may itself contain spaces and parentheses. Source: proc(5).
 func parseStat(stat []byte, pageSize int) (Usage, error) {

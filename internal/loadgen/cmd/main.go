@@ -2,12 +2,14 @@
 //
 //	go run ./internal/loadgen/cmd                 all scenarios except the optional ones
 //	go run ./internal/loadgen/cmd kv failover     these two
+//	go run ./internal/loadgen/cmd -peers etcd=etcd kv    side by side with another program
 //	go run ./internal/loadgen/cmd -h              flags and scenarios
 package main
 
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
 	"github.com/ctl-sh/ctl/internal/loadgen"
+	"github.com/ctl-sh/ctl/internal/loadgen/compare"
 )
 
 func main() {
@@ -43,6 +46,8 @@ func run(ctx context.Context, args []string) error {
 	fs.DurationVar(&c.Calm, "calm", c.Calm, "duration of the scenario calm")
 	fs.Int64Var(&c.State, "state", c.State, "size of the state in the scenario snapshots, in bytes")
 	fs.StringVar(&c.Binary, "binary", "", "the ctl program to measure (default: built from this module)")
+	peerList := fs.String("peers", "", "other programs to compare with: 'consul=PROGRAM etcd=PROGRAM'; any other name is a version of ctl")
+	rounds := fs.Int("rounds", 3, "number of times that each program runs a scenario, with -peers")
 	dir := fs.String("dir", "", "parent directory for the agents' data, on a real disk (default: the system's temporary directory)")
 	jsonFile := fs.String("json", "", "also write the measurements to this file, as JSON")
 	fs.Usage = func() {
@@ -70,6 +75,16 @@ func run(ctx context.Context, args []string) error {
 	if c.Clients, err = numbers(*clients); err != nil {
 		return err
 	}
+	peers, err := compare.ParsePeers(*peerList)
+	if err != nil {
+		return fmt.Errorf("-peers: %w", err)
+	}
+	if *rounds < 1 || c.Trials < 1 {
+		return errors.New("-rounds and -trials must be at least 1")
+	}
+	if len(peers) == 0 {
+		*rounds = 1
+	}
 	if c.Dir, err = os.MkdirTemp(*dir, "ctl-bench-"); err != nil {
 		return err
 	}
@@ -79,28 +94,32 @@ func run(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	var all []loadgen.Measurement
-	for _, s := range chosen {
-		rows, runErr := s.Run(ctx, c)
-		all = append(all, rows...)
-		if runErr != nil {
-			err = fmt.Errorf("%s: %w", s.Name, runErr)
-			break
-		}
+	programs := append([]compare.Program{{Name: "ctl", Path: c.Binary}}, peers...)
+	results, err := compare.Run(ctx, c, programs, chosen, *rounds)
+	return errors.Join(err, writeTable(programs, results), writeJSON(*jsonFile, results))
+}
+
+func writeTable(programs []compare.Program, results []compare.Result) error {
+	if len(programs) > 1 {
+		return compare.WriteTable(os.Stdout, programs, results)
 	}
-	if writeErr := loadgen.WriteTable(os.Stdout, all); err == nil {
-		err = writeErr
+	var rows []loadgen.Measurement
+	for _, r := range results {
+		rows = append(rows, r.Measurement)
 	}
-	if *jsonFile != "" {
-		data, encErr := json.MarshalIndent(all, "", "  ")
-		if encErr != nil {
-			return encErr
-		}
-		if writeErr := os.WriteFile(*jsonFile, append(data, '\n'), 0o644); err == nil {
-			err = writeErr
-		}
+	return loadgen.WriteTable(os.Stdout, rows)
+}
+
+// writeJSON writes the results to a file, unless its name is empty.
+func writeJSON(name string, results []compare.Result) error {
+	if name == "" {
+		return nil
 	}
-	return err
+	data, err := json.MarshalIndent(results, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(name, append(data, '\n'), 0o644)
 }
 
 // choose returns the named scenarios. Without names, or for "all", it returns all scenarios

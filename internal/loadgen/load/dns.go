@@ -24,7 +24,7 @@ type dnsSession struct {
 }
 
 // DialDNS returns the dialer of a loop over UDP that expects the given number of records in each answer.
-func DialDNS(answers int) func(string, time.Time) (Session, error) {
+func DialDNS(answers int) Dialer {
 	return func(address string, _ time.Time) (Session, error) {
 		nc, err := net.Dial("udp", address)
 		if err != nil {

@@ -21,13 +21,15 @@ type Loop struct {
 	// Request appends the n-th request of a client to buf[:0]. It is called
 	// from every client's goroutine.
 	Request func(buf []byte, client, n int) []byte
-	// Dial opens a client's connection, whose requests fail after until. If it is nil, the
-	// load uses HTTP.
-	Dial func(address string, until time.Time) (Session, error)
+	// Dial opens a client's connection. If it is nil, the loop uses HTTP.
+	Dial Dialer
 	// Measure is called at the end of the warm-up and at the end of the measured part. It
 	// may be nil.
 	Measure func(end bool)
 }
+
+// Dialer opens a session whose requests fail after until.
+type Dialer func(address string, until time.Time) (Session, error)
 
 // Session is the connection of one client to a server.
 type Session interface {
@@ -36,6 +38,35 @@ type Session interface {
 	Try(request []byte) (problem string, end bool)
 	// Close closes the connection.
 	Close()
+}
+
+// Before returns a dialer whose sessions send another request before each request, so that both count as one operation.
+// request appends the n-th of them to buf.
+func Before(dial Dialer, request func(buf []byte, n int) []byte) Dialer {
+	return func(address string, until time.Time) (Session, error) {
+		s, err := dial(address, until)
+		if err != nil {
+			return nil, err
+		}
+		return &pairs{Session: s, first: request}, nil
+	}
+}
+
+// pairs is a session of Before.
+type pairs struct {
+	Session
+	first func(buf []byte, n int) []byte
+	buf   []byte
+	sent  int
+}
+
+func (p *pairs) Try(request []byte) (problem string, end bool) {
+	p.buf = p.first(p.buf[:0], p.sent)
+	p.sent++
+	if problem, end = p.Session.Try(p.buf); problem != "" || end {
+		return problem, end
+	}
+	return p.Session.Try(request)
 }
 
 // Result is the result of the measured part of a loop.
@@ -170,9 +201,9 @@ func Percentile(sorted []time.Duration, p int) time.Duration {
 	return sorted[max(0, (len(sorted)*p+99)/100-1)]
 }
 
-// Counted sends the requests 0 to n-1 over HTTP in a closed loop of clients, each once. It fails if a
+// Counted sends the requests 0 to n-1 in a closed loop of clients, each once. It fails if a
 // connection ends; refused requests are counted in the result.
-func Counted(ctx context.Context, address string, clients, n int, request func(buf []byte, n int) []byte) (Result, error) {
+func Counted(ctx context.Context, dial Dialer, address string, clients, n int, request func(buf []byte, n int) []byte) (Result, error) {
 	var next atomic.Int64
 	done := make(chan struct {
 		tally
@@ -186,7 +217,7 @@ func Counted(ctx context.Context, address string, clients, n int, request func(b
 				err error
 			}
 			defer func() { done <- out }()
-			s, err := DialSession(address, began.Add(5*time.Minute))
+			s, err := dial(address, began.Add(15*time.Minute))
 			if err != nil {
 				out.err = err
 				return

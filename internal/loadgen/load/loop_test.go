@@ -42,7 +42,7 @@ func TestCountedSendsEachOnce(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	r, err := Counted(t.Context(), srv.Listener.Addr().String(), 4, 100, func(buf []byte, n int) []byte {
+	r, err := Counted(t.Context(), DialSession, srv.Listener.Addr().String(), 4, 100, func(buf []byte, n int) []byte {
 		return Put(buf, "h", fmt.Sprintf("/%d", n), nil)
 	})
 	if err != nil {

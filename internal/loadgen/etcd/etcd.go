@@ -1,0 +1,202 @@
+// Package etcd is a small client of etcd's gRPC API, with which measurements compare etcd and ctl.
+//
+// It is not for other purposes: it has only the calls that the scenarios of package loadgen need. It encodes their few
+// fields itself, so that ctl does not depend on etcd's modules, and does not decode the keys of a response, like the clients
+// for HTTP. Source: the service definitions of etcd v3, rpc.proto.
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// Args returns the command line of the member at host, with its data in dir and its API at the address api. members are the
+// hosts of all members. All other settings are etcd's defaults.
+func Args(dir, api, host string, members []string) []string {
+	peerURL := func(host string) string { return "http://" + net.JoinHostPort(host, "2380") }
+	var cluster []string
+	for _, m := range members {
+		cluster = append(cluster, m+"="+peerURL(m))
+	}
+	return []string{
+		"--name", host,
+		"--data-dir", dir,
+		"--listen-client-urls", "http://" + api,
+		"--advertise-client-urls", "http://" + api,
+		"--listen-peer-urls", peerURL(host),
+		"--initial-advertise-peer-urls", peerURL(host),
+		"--initial-cluster", strings.Join(cluster, ","),
+	}
+}
+
+// The first byte of a request is its method. The message follows.
+const (
+	methodPut = iota
+	methodRange
+)
+
+// Numbers of the fields of messages.
+const (
+	fieldKey          = 1  // PutRequest, RangeRequest, WatchCreateRequest
+	fieldValue        = 2  // PutRequest
+	fieldRangeEnd     = 2  // RangeRequest
+	fieldSerializable = 7  // RangeRequest
+	fieldCount        = 4  // RangeResponse
+	fieldHeader       = 1  // all responses
+	fieldMember       = 2  // ResponseHeader
+	fieldLeader       = 4  // StatusResponse
+	fieldCreate       = 1  // WatchRequest
+	fieldCreated      = 3  // WatchResponse
+	fieldEvents       = 11 // WatchResponse
+)
+
+// Put appends a request that writes a key.
+func Put(buf []byte, key string, value []byte) []byte {
+	return appendField(appendField(append(buf, methodPut), fieldKey, []byte(key)), fieldValue, value)
+}
+
+// Get appends a request that reads a key. The read is linearizable unless it is stale.
+func Get(buf []byte, key string, stale bool) []byte {
+	buf = appendField(append(buf, methodRange), fieldKey, []byte(key))
+	if stale {
+		buf = protowire.AppendVarint(protowire.AppendTag(buf, fieldSerializable, protowire.VarintType), 1)
+	}
+	return buf
+}
+
+// List appends a request that reads all keys with a prefix, which must end with an ASCII character.
+func List(buf []byte, prefix string) []byte {
+	buf = appendField(Get(buf, prefix, false), fieldRangeEnd, []byte(prefix))
+	buf[len(buf)-1]++
+	return buf
+}
+
+// Conn is a connection to one member. Only one goroutine may use it.
+type Conn struct {
+	grpc     *grpc.ClientConn
+	ctx      context.Context
+	cancel   context.CancelFunc
+	response []byte
+}
+
+// Dial returns a connection whose calls fail after until. It connects at the first call.
+func Dial(address string, until time.Time) (*Conn, error) {
+	cc, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(),
+		grpc.WithDefaultCallOptions(grpc.ForceCodec(encoded{}), grpc.MaxCallRecvMsgSize(1<<30)))
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithDeadline(context.Background(), until)
+	return &Conn{grpc: cc, ctx: ctx, cancel: cancel}, nil
+}
+
+// Close closes the connection.
+func (c *Conn) Close() {
+	c.cancel()
+	c.grpc.Close()
+}
+
+// Try sends a request of Put, Get or List, as a session of package load does. A read that finds no key is a problem.
+func (c *Conn) Try(request []byte) (problem string, end bool) {
+	method, message := "/etcdserverpb.KV/Put", request[1:]
+	if request[0] == methodRange {
+		method = "/etcdserverpb.KV/Range"
+	}
+	if err := c.grpc.Invoke(c.ctx, method, &message, &c.response); err != nil {
+		return err.Error(), true
+	}
+	if request[0] == methodRange && number(c.response, fieldCount) == 0 {
+		return "no key was found", false
+	}
+	return "", false
+}
+
+// Leads reports whether the member is the leader.
+func (c *Conn) Leads() (bool, error) {
+	if err := c.grpc.Invoke(c.ctx, "/etcdserverpb.Maintenance/Status", new([]byte), &c.response); err != nil {
+		return false, err
+	}
+	header, _ := protowire.ConsumeBytes(field(c.response, fieldHeader))
+	leader := number(c.response, fieldLeader)
+	return leader != 0 && leader == number(header, fieldMember), nil
+}
+
+// Watch creates n watches of a key on one stream, which is etcd's cheapest form, and waits until the member has confirmed all.
+// The returned function waits for one event of each, and returns the times of their arrival. Close ends the watches.
+func (c *Conn) Watch(key string, n int) (events func() ([]time.Time, error), err error) {
+	stream, err := c.grpc.NewStream(c.ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/etcdserverpb.Watch/Watch")
+	if err != nil {
+		return nil, err
+	}
+	receive := func(want protowire.Number) error {
+		if err := stream.RecvMsg(&c.response); err != nil {
+			return err
+		}
+		if field(c.response, want) == nil {
+			return fmt.Errorf("watch %s: the response %q lacks field %d", key, c.response, want)
+		}
+		return nil
+	}
+	create := appendField(nil, fieldCreate, appendField(nil, fieldKey, []byte(key)))
+	for range n {
+		if err := errors.Join(stream.SendMsg(&create), receive(fieldCreated)); err != nil {
+			return nil, err
+		}
+	}
+	return func() ([]time.Time, error) {
+		times := make([]time.Time, n)
+		for i := range times {
+			if err := receive(fieldEvents); err != nil {
+				return nil, err
+			}
+			times[i] = time.Now()
+		}
+		return times, nil
+	}, nil
+}
+
+func appendField(buf []byte, n protowire.Number, value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(buf, n, protowire.BytesType), value)
+}
+
+// field returns the encoded value of the first field n of a message, or nil if it has none or is malformed.
+func field(message []byte, n protowire.Number) []byte {
+	for len(message) > 0 {
+		found, _, size := protowire.ConsumeField(message)
+		if size < 0 {
+			return nil
+		}
+		if found == n {
+			return message[protowire.SizeTag(n):size]
+		}
+		message = message[size:]
+	}
+	return nil
+}
+
+// number returns the integer in field n of a message, or 0 if it has none.
+func number(message []byte, n protowire.Number) uint64 {
+	value, _ := protowire.ConsumeVarint(field(message, n))
+	return value
+}
+
+// encoded is the codec of messages that are encoded already, of type *[]byte.
+type encoded struct{}
+
+func (encoded) Name() string { return "proto" }
+
+func (encoded) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
+
+func (encoded) Unmarshal(data []byte, v any) error {
+	into := v.(*[]byte)
+	*into = append((*into)[:0], data...)
+	return nil
+}
