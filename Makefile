@@ -16,6 +16,11 @@ LDFLAGS   := -s -w -X $(PKG)/internal/buildinfo.Version=$(VERSION) \
 # Releases have no build tags. TAGS=failpoint builds in the failpoints of internal/failpoint.
 TAGS      :=
 
+# Tests and generators are compiled with the settings of the program, so that each package is compiled once. With
+# two sets of them, a fresh machine needs four minutes more.
+export CGO_ENABLED := 0
+export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+
 GOLANGCI_LINT := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 GORELEASER    := github.com/goreleaser/goreleaser/v2@v2.16.0
 # Debian's package works, too. Where there is none, the first run compiles Hugo.
@@ -47,7 +52,7 @@ PUSH     ?=
 FUZZ     ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run build install image test test-deps vet words unit race process browser check-generated lint fmt generate docs site check bench bench-tui demo chaos simulate long fuzz release-check snapshot clean
+.PHONY: help run build install image test test-deps vet words unit race race-build process browser check-generated lint fmt generate docs site check bench bench-tui demo chaos simulate long fuzz release-check snapshot clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -80,7 +85,8 @@ run: build ## Build ctl and start one server for development, with its data in m
 demo: build ## Build ctl and start a cluster with broken services, to try the dashboard and the commands
 	@trap 'exit 0' INT; CTL=$(BIN)/ctl ./scripts/demo.sh
 
-test: test-deps vet check-generated unit race process browser ## Run all tests and checks that a change must pass
+test: ## Run all tests and checks that a change must pass
+	MAKE=$(MAKE) ./scripts/test.sh
 
 test-deps: ## Install the programs that the tests need (on Debian as root; elsewhere list the missing ones)
 	./scripts/test-deps.sh
@@ -99,7 +105,11 @@ unit: ## Run the tests that start no processes
 	$(GO) test -C tools ./...
 
 race: ## Run the tests of concurrent packages with the race detector
-	$(GO) test -vet=off -race $(RACE_PKGS)
+	CGO_ENABLED=1 $(GO) test -vet=off -race $(RACE_PKGS)
+
+# Compiles the packages of make race and their imports, without running anything.
+race-build:
+	CGO_ENABLED=1 $(GO) list -race -test -export -deps $(RACE_PKGS) >/dev/null
 
 process: ## Run the tests that start real agents
 	programs=$$(mktemp -d) && trap 'rm -rf "$$programs"' EXIT INT TERM && \
