@@ -65,6 +65,9 @@ func (n *connection) call(ctx context.Context, c callInfo, req, resp codec.Messa
 		if err == nil {
 			return nil // ctx ended after the response had arrived
 		}
+		if unimplemented(err) {
+			return n.callAlone(ctx, c, req, resp) // an older server has no call streams
+		}
 		if sent || !reused || ctx.Err() != nil {
 			return fromStatus(ctx, c, err, sent)
 		}

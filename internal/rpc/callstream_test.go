@@ -4,11 +4,13 @@ import (
 	"context"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/failure"
+	"google.golang.org/grpc"
 )
 
 // idleStreams returns the number of idle call streams to addr.
@@ -136,4 +138,32 @@ func TestServerStopEndsIdleCallStreams(t *testing.T) {
 	}
 	stop()
 	callers.Wait()
+}
+
+// During an upgrade, agents call servers of a version that has no call streams.
+func TestCallsReachAServerWithoutCallStreams(t *testing.T) {
+	s, err := NewServer(ServerConfig{Listener: listen(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.grpc = grpc.NewServer(serverOptions(s.cfg)...)
+	methods := []grpc.MethodDesc{Handle(echoWrite, echoHandler).desc(s)}
+	s.grpc.RegisterService(&grpc.ServiceDesc{ServiceName: serviceName, Methods: methods}, nil)
+	run(t, s.Run)
+	got, err := Call(t.Context(), newPool(t, PoolConfig{}), s.cfg.Listener.Addr().String(), echoWrite, &note{ID: 7})
+	if err != nil || got.ID != 7 {
+		t.Errorf("echo of id 7 = %+v, %v, want id 7", got, err)
+	}
+}
+
+func TestWriteThatIsRefusedAsUnsupportedRunsOnce(t *testing.T) {
+	var runs atomic.Int32
+	addr, _ := serve(t, ServerConfig{}, Handle(echoWrite, func(context.Context, *note) (*note, error) {
+		runs.Add(1)
+		return nil, failure.New(failure.Unsupported, "unknown command")
+	}))
+	_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echoWrite, &note{})
+	if !failure.Is(err, failure.Unsupported) || runs.Load() != 1 {
+		t.Errorf("got %v after %d runs of the handler, want Unsupported after 1", err, runs.Load())
+	}
 }

@@ -67,6 +67,13 @@ func remoteKind(s *status.Status) (failure.Kind, bool) {
 	return failure.Internal, false
 }
 
+// unimplemented reports whether the server does not know the path of a call, so that no handler has run.
+func unimplemented(err error) bool {
+	s := status.Convert(err)
+	_, handled := remoteKind(s)
+	return s.Code() == codes.Unimplemented && !handled
+}
+
 // fromStatus converts the error of a call to an error with a kind. sent is true if any part of the
 // request may have been sent.
 func fromStatus(ctx context.Context, c callInfo, err error, sent bool) error {
