@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/tinylib/msgp/msgp"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 )
 
 // Opening and closing a gRPC stream takes three quarters of the processor time of a small call
@@ -42,6 +43,9 @@ type connection struct {
 
 // call calls a method on a call stream.
 func (n *connection) call(ctx context.Context, c callInfo, req, resp codec.Message) error {
+	if err := ctx.Err(); err != nil { // an idle stream would send req before it is closed
+		return fromStatus(ctx, c, status.FromContextError(err).Err(), false)
+	}
 	timed := &timedRequest{Message: req}
 	if end, ok := ctx.Deadline(); ok {
 		timed.Left = max(time.Until(end), 1)

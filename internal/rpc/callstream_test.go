@@ -167,3 +167,20 @@ func TestWriteThatIsRefusedAsUnsupportedRunsOnce(t *testing.T) {
 		t.Errorf("got %v after %d runs of the handler, want Unsupported after 1", err, runs.Load())
 	}
 }
+
+func TestWriteIsNotSentAfterItsContextHasEnded(t *testing.T) {
+	onBothStreams(t, echoWrite, func(t *testing.T, m Method[note, note]) {
+		addr, _ := serve(t, ServerConfig{}, Handle(m, echoHandler))
+		p := newPool(t, PoolConfig{})
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		for range 20 {
+			if _, err := Call(t.Context(), p, addr, m, &note{}); err != nil { // leaves an idle stream
+				t.Fatal(err)
+			}
+			if _, err := Call(ended, p, addr, m, &note{}); !failure.Is(err, failure.Timeout) {
+				t.Fatalf("write with a cancelled context = %v (%v), want Timeout", err, failure.KindOf(err))
+			}
+		}
+	})
+}
