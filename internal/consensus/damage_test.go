@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -497,5 +499,45 @@ func TestSnapshotBeforeAReplayIsLong(t *testing.T) {
 			t.Errorf("got another snapshot, of index %d after %d, for 0.3 s of work", index, first)
 		}
 		c.stopAll()
+	})
+}
+
+// unsavedMachine counts its snapshots, all of which fail.
+type unsavedMachine struct {
+	slowMachine
+	attempts *atomic.Int32
+}
+
+// Snapshot implements raft.FSM.
+func (m unsavedMachine) Snapshot() (raft.FSMSnapshot, error) {
+	m.attempts.Add(1)
+	return nil, syscall.ENOSPC
+}
+
+// Each attempt to write a snapshot that does not fit fills the disk, which the log needs.
+func TestFailedEarlySnapshotIsRetriedAfterAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		defer c.stopAll()
+		var attempts atomic.Int32
+		s := soleOnDisk(t, c, t.TempDir(), func(c *consensus.Config) {
+			c.Machine = unsavedMachine{slowMachine{c.Machine}, &attempts}
+		})
+		time.Sleep(time.Second) // until the start is complete: fake time stands still while it waits for a slow batch
+		work := func() {
+			for range 60 {
+				s.apply(t, "x")
+			}
+			time.Sleep(5 * time.Second)
+		}
+		work()
+		work()
+		if got := attempts.Load(); got != 1 {
+			t.Errorf("%d attempts within 13 s, want 1", got)
+		}
+		time.Sleep(30 * time.Second)
+		if got := attempts.Load(); got != 2 {
+			t.Errorf("%d attempts within 43 s, want 2", got)
+		}
 	})
 }

@@ -31,6 +31,9 @@ type snapshotter struct {
 
 	machine *machine
 	took    time.Duration // by the last snapshot
+	// failed is the time of the last failed snapshot. One that only shortens a replay is not retried at
+	// once, because each attempt may fill the disk.
+	failed time.Time
 }
 
 func newSnapshotter(c *Config, r *raft.Raft, m *machine, s *storage, ended <-chan struct{}) *snapshotter {
@@ -72,10 +75,15 @@ func (s *snapshotter) takeDue(ctx context.Context) {
 		s.replayed = 0
 		s.try(ctx)
 	}
-	if s.owed || s.store.wantsSnapshot(s.raft) || time.Duration(s.machine.replay.Load()) > max(maxReplay, 2*s.took) {
-		begun := time.Now()
-		if s.owed = !s.try(ctx); !s.owed {
-			s.took = time.Since(begun)
-		}
+	needed := s.owed || s.store.wantsSnapshot(s.raft)
+	early := time.Duration(s.machine.replay.Load()) > max(maxReplay, 2*s.took) && time.Since(s.failed) > shrinkPause
+	if !needed && !early {
+		return
+	}
+	begun := time.Now()
+	if s.try(ctx) {
+		s.owed, s.took = false, time.Since(begun)
+	} else {
+		s.owed, s.failed = needed, time.Now()
 	}
 }
