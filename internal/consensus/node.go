@@ -228,6 +228,7 @@ func (n *Node) serve(ctx context.Context, r *running) {
 	n.wg.Go(func() { r.tracker.run(ctx) })
 	n.wg.Go(func() { r.reads.run(ctx) })
 	n.wg.Go(func() { r.maintain(ctx) })
+	n.wg.Go(func() { r.snapshots.run(ctx) })
 	n.wg.Go(func() { r.recovery.catchUp(ctx, &n.leadership, r.reads.barrier) })
 	n.wg.Go(func() { r.space.watch(ctx) })
 	n.wg.Go(func() { r.space.shrinkLogs(ctx) })
@@ -250,8 +251,6 @@ func (r *running) maintain(ctx context.Context) {
 	for {
 		select {
 		case <-t.C:
-		case <-r.store.again:
-			r.snapshots.owed = true
 		case <-ctx.Done():
 			return
 		}
@@ -259,7 +258,6 @@ func (r *running) maintain(ctx context.Context) {
 			r.store.syncMark()
 		}
 		r.elections.review(r.store.logs)
-		r.snapshots.takeDue(ctx)
 		r.tracker.reviewStall()
 	}
 }

@@ -69,6 +69,23 @@ func (s *snapshotter) try(ctx context.Context) bool {
 	return err == nil
 }
 
+// run checks every second whether a snapshot is due, until ctx ends. It has its own goroutine, because
+// a snapshot may take long, and waits for a stalled disk.
+func (s *snapshotter) run(ctx context.Context) {
+	t := time.NewTicker(time.Second)
+	defer t.Stop()
+	for {
+		select {
+		case <-t.C:
+		case <-s.store.again:
+			s.owed = true
+		case <-ctx.Done():
+			return
+		}
+		s.takeDue(ctx)
+	}
+}
+
 // takeDue takes a snapshot if one is due. Only one goroutine may call it.
 func (s *snapshotter) takeDue(ctx context.Context) {
 	if s.replayed > 0 && s.cfg.Machine.Applied() >= s.replayed {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/failure"
 )
 
@@ -115,6 +116,29 @@ func TestStalledLeaderIsReplaced(t *testing.T) {
 		}
 		for _, s := range c.servers {
 			s.mustSee(t, "before", "after")
+		}
+	})
+}
+
+// A snapshot waits for raft, and so for a stalled disk.
+func TestStallIsNoticedDuringASnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		defer c.stopAll()
+		disks := onDisks(c)
+		c.bootstrap(1, func(c *consensus.Config) { c.Machine = slowMachine{c.Machine} })
+		s := c.leader()
+		time.Sleep(time.Second) // until the start is complete: fake time stands still while it waits for a slow batch
+		for range 60 {          // a snapshot is due at the next check
+			s.apply(t, "x")
+		}
+		var writing sync.WaitGroup
+		defer writing.Wait()
+		defer disks[s.id].hold()()
+		writing.Go(func() { _, _, _ = s.Apply(t.Context(), []byte("held")) })
+		time.Sleep(10 * time.Second)
+		if l := s.Leadership().Get(); l.IsLeader {
+			t.Errorf("leadership after a stall of 10 s = %+v, want no leader", l)
 		}
 	})
 }
