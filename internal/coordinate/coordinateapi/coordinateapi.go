@@ -171,6 +171,10 @@ func (a *api) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	return nil, a.take(e)
 }
 
+// maxPlaceBytes limits the names of node and segment together. The store refuses very long keys, and
+// would refuse all other updates in the same log entry, too.
+const maxPlaceBytes = 4096
+
 func parseUpdate(r *httpapi.Request) (*coordinate.Entry, error) {
 	var body updateBody
 	if err := r.DecodeBody(&body, false); err != nil {
@@ -179,6 +183,8 @@ func parseUpdate(r *httpapi.Request) (*coordinate.Entry, error) {
 	switch {
 	case body.Node == "":
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
+	case len(body.Node)+len(body.Segment) > maxPlaceBytes:
+		return nil, failure.Newf(failure.BadRequest, "Node and Segment are longer than %d bytes together", maxPlaceBytes)
 	case len(body.Coord) == 0 || string(body.Coord) == "null":
 		return nil, failure.Newf(failure.BadRequest, "Missing coordinate of node %s: give Coord with Vec, Error, Adjustment and Height", body.Node)
 	}

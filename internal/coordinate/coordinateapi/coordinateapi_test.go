@@ -206,6 +206,22 @@ func TestBadUpdatesAreRefused(t *testing.T) {
 	})
 }
 
+func TestLongSegmentDoesNotFailOtherUpdates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		defer s.lead()()
+		long := strings.Replace(body("n1", 1), "{", `{"Segment":"`+strings.Repeat("s", 1<<16)+`",`, 1)
+		if w := s.do("PUT", "/v1/coordinate/update", long); w.Code != 400 {
+			t.Errorf("update with a segment of 64 KiB: got status %d, want 400", w.Code)
+		}
+		s.send("n2", 2)
+		time.Sleep(time.Minute)
+		if got := s.do("GET", "/v1/coordinate/nodes", "").Body.String(); !strings.Contains(got, entry("n2", 2)) {
+			t.Errorf("coordinates = %s, want that of n2", got)
+		}
+	})
+}
+
 func TestUpdatesShareFewLogEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
