@@ -1,6 +1,7 @@
 package catalog_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -139,5 +140,23 @@ func TestDeregister(t *testing.T) {
 			}
 			storetest.Module(t, log, catalog.Module())
 		})
+	}
+}
+
+func TestObjectsWithTheLongestIDsCanBeRemoved(t *testing.T) {
+	const maxKeyBytes = 1<<16 - 1 // in an index of the store
+	service := strings.Repeat("s", maxKeyBytes-len("w\x00n\x00"))
+	check := strings.Repeat("c", maxKeyBytes-len("n\x00\x00"))
+	db := storetest.Open(t, catalog.Module())
+	storetest.Apply(t, db, 1, catalog.TypeRegister, &catalog.Registration{
+		Node:    catalog.Node{Node: "n", Address: "10.0.0.1"},
+		Service: &catalog.Service{ID: service, Service: "w"},
+		Checks:  []*catalog.Check{{CheckID: check}},
+	})
+	for i, r := range []*catalog.Removal{{ServiceID: service}, {CheckID: check}} {
+		r.Node, r.Remember, r.Member = "n", true, true
+		if _, err := storetest.TryApply(t, db, uint64(2+i), catalog.TypeDeregister, r); err != nil {
+			t.Errorf("removal of an id of %d bytes: %v, want success", len(r.ServiceID+r.CheckID), err)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -8,12 +9,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/store"
 )
 
-// objectKey returns the key that identifies a removed service or check of a node.
+// objectKey returns the key that identifies a removed service or check of a node. The prefix has one
+// byte, so that the key is not longer than those of the object itself: the store limits their length.
 func (r *Removed) objectKey() string {
 	if r.ServiceID != "" {
-		return "service/" + r.ServiceID
+		return "s" + r.ServiceID
 	}
-	return "check/" + r.CheckID
+	return "c" + r.CheckID
 }
 
 // rememberRemoved records a removal for the agent of the node, and reports whether there is such an
@@ -30,7 +32,7 @@ func rememberRemoved(tx *store.WriteTxn, r *Removal) (bool, error) {
 func forgetRemoved(tx *store.WriteTxn, r *Removed) error {
 	row, err := tx.First(TableRemoved, store.IndexID, strings.ToLower(r.Node), r.objectKey())
 	if err != nil {
-		return fmt.Errorf("get the removal of %s on %s: %w", r.objectKey(), r.Node, err)
+		return fmt.Errorf("get the removal of %s on %s: %w", cmp.Or(r.ServiceID, r.CheckID), r.Node, err)
 	}
 	if row == nil {
 		return nil
