@@ -471,6 +471,7 @@ func TestSnapshotBeforeAReplayIsLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		s := soleOnDisk(t, c, t.TempDir(), func(c *consensus.Config) { c.Machine = slowMachine{c.Machine} })
+		time.Sleep(time.Second) // until the start is complete: fake time stands still while it waits for a slow batch
 		covered := func() int {
 			time.Sleep(2 * time.Second) // until the next check
 			synctest.Wait()
