@@ -19,6 +19,7 @@ func peerings(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config 
 		return c
 	}
 	c.Listeners, c.Dial = a.leading.peers, peerlink.Dialer(a.dialer(rt))
+	c.Host = rt.RPC.Advertise.Addr().String()
 	c.Leads = func() bool { return s.Raft().Leadership().Get().IsLeader }
 	c.Servers = func() (addresses []string, leader string) {
 		leads := s.Raft().Leadership().Get().LeaderAddr

@@ -14,7 +14,7 @@ import (
 // proxies here connect to its gateways: it could lead them to ports that only this cluster can reach.
 func (a *api) outer(p *peering.Peering, from peering.Cluster) peering.Cluster {
 	servers, _ := a.Servers()
-	if slices.ContainsFunc(servers, func(s string) bool { host, _, _ := net.SplitHostPort(s); return onlyHere(host) }) {
+	if onlyHere(a.Host) || slices.ContainsFunc(servers, func(s string) bool { host, _, _ := net.SplitHostPort(s); return onlyHere(host) }) {
 		return from // the servers have such an address themselves: all clusters are on one machine, for a test
 	}
 	tx, _ := a.DB.Read()

@@ -49,6 +49,8 @@ type Config struct {
 	// Servers returns the addresses at which other clusters reach the servers of this one, the leader first, and that of the
 	// leader alone, or "" if there is none. It must not block.
 	Servers func() (addresses []string, leader string)
+	// Host is the IP address of this server for the agents of its cluster. It is known even if no server has a port for other clusters.
+	Host string
 	// Leads reports whether this server is the leader. Its duties may begin a moment later.
 	Leads func() bool
 	// MaxImported limits the size of the services of each other cluster in bytes; 0 is maxImportedBytes.
