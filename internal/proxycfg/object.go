@@ -397,6 +397,10 @@ func (k *key) endpoints(rows []row) *Endpoints {
 		default: // a gateway has the certificates of the services behind it
 			one.Service, one.Gateway = k.name, true
 		}
+		if k.kind == instances {
+			// The catalog ignores letter case, but rights and certificates do not: a token for DB must not receive the calls to db.
+			one.Service = k.name
+		}
 		if k.peer != "" {
 			one.Gateway = true
 		}

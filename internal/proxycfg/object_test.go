@@ -18,8 +18,10 @@ func TestInstances(t *testing.T) {
 		name, row string
 		want      proxycfg.Endpoint
 	}{
-		{"address of the node", `"Service":{"ID":"1","Kind":"connect-proxy","Port":2,"Proxy":{"DestinationServiceName":"API"}}`,
-			proxycfg.Endpoint{Address: "10.0.0.1", Port: 2, Service: "API", Passing: true, Weight: 1, Node: "n", ID: "1"}},
+		{"address of the node", `"Service":{"ID":"1","Kind":"connect-proxy","Port":2,"Proxy":{"DestinationServiceName":"api"}}`,
+			proxycfg.Endpoint{Address: "10.0.0.1", Port: 2, Service: "api", Passing: true, Weight: 1, Node: "n", ID: "1"}},
+		{"another letter case needs the certificate of the called service", `"Service":{"ID":"1","Kind":"connect-proxy","Proxy":{"DestinationServiceName":"API"}}`,
+			proxycfg.Endpoint{Address: "10.0.0.1", Service: "api", Passing: true, Weight: 1, Node: "n", ID: "1"}},
 		{"own address, without a proxy", `"Service":{"ID":"1","Service":"api","Address":"h.example","Port":2,"Weights":{"Passing":7,"Warning":3}}`,
 			proxycfg.Endpoint{Address: "h.example", Port: 2, Service: "api", Passing: true, Weight: 7, Node: "n", ID: "1"}},
 		{"gateway", `"Service":{"ID":"1","Service":"gw","Kind":"terminating-gateway","Port":8443}`,
