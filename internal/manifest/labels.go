@@ -1,10 +1,13 @@
 package manifest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -33,9 +36,9 @@ func ValidLabel(label string) error {
 }
 
 // Labelled returns the kinds and names of the objects that were applied with a label. Those that were also applied with
-// another label are in shared instead of own.
+// another label are in shared instead of own. It fails if the token may not read the records of all labels.
 func Labelled(ctx context.Context, a Agent, label string) (own, shared []Document, err error) {
-	records, _, err := keys{below: RecordPrefix}.List(ctx, a)
+	records, _, err := keys{below: RecordPrefix}.List(ctx, allRecords{a})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -62,6 +65,20 @@ func Labelled(ctx context.Context, a Agent, label string) (own, shared []Documen
 		}
 	}
 	return own, shared, nil
+}
+
+// allRecords is an agent that refuses a filtered list of records: objects with another label would seem to have none, and would be
+// deleted.
+type allRecords struct{ Agent }
+
+// Do implements Agent.
+func (a allRecords) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
+	resp, err := a.Agent.Do(ctx, method, path, query, body)
+	if err == nil && cmp.Or(resp.Header.Get("X-Consul-Results-Filtered-By-ACLs"), resp.Header.Get("X-Ctl-Incomplete")) != "" {
+		resp.Body.Close()
+		return nil, failure.Newf(failure.PermissionDenied, "the token may not read which objects have other labels: it needs to read all keys below %s", RecordPrefix)
+	}
+	return resp, err
 }
 
 // parseRecord returns the objects in the record of a label. It is a JSON object with the names of each kind, so that the

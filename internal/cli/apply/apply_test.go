@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -91,6 +92,14 @@ func TestApply(t *testing.T) {
 				"DELETE /v1/kv/b?cas=3":                {Body: "true"},
 			},
 			Out: "Deleted key b\n",
+		},
+		{
+			Name: "a token that may not read the records of other labels", Args: "apply -f - -l x -prune -yes", In: a, Code: 12,
+			Answers: answers{"GET /v1/kv/ctl/apply/?recurse=": {
+				Body: records(map[string]string{"x": "a b"}).Body, Header: http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}},
+			}},
+			Err:   "Error reading what was applied with the label x: the token may not read which objects have other labels",
+			Asked: []string{"GET /v1/kv/ctl/apply/?recurse="},
 		},
 		{
 			Name: "files with nothing of the label", Args: "apply -f - -l x -prune -yes", In: "# comment", Code: 1,
