@@ -8,37 +8,22 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/store"
 )
 
 // outer returns the description of another cluster without mesh gateways at addresses of this one. That cluster is not trusted, and all
 // proxies here connect to its gateways: it could lead them to ports that only this cluster can reach.
 func (a *api) outer(p *peering.Peering, from peering.Cluster) peering.Cluster {
-	servers, _ := a.Servers()
-	if onlyHere(a.Host) || slices.ContainsFunc(servers, func(s string) bool { host, _, _ := net.SplitHostPort(s); return onlyHere(host) }) {
-		return from // the servers have such an address themselves: all clusters are on one machine, for a test
-	}
 	tx, _ := a.DB.Read()
-	nodes, _, err := catalog.Nodes(nil, tx)
+	isInner, err := innerHosts(tx, &a.Config)
 	if err != nil {
 		a.Logger.Warn("cannot check the mesh gateways of another cluster", "peer", p.Name, "error", err)
 		from.Gateways = nil
 		return from
 	}
-	own := map[netip.Addr]bool{}
-	add := func(text string) {
-		if ip, err := netip.ParseAddr(text); err == nil {
-			own[ip.Unmap()] = true
-		}
-	}
-	for _, n := range nodes {
-		add(n.Address)
-		for _, address := range n.TaggedAddresses {
-			add(address)
-		}
-	}
 	var outer, inner []peering.Gateway
 	for _, g := range from.Gateways {
-		if ip, err := netip.ParseAddr(g.Host); onlyHere(g.Host) || err == nil && own[ip.Unmap()] {
+		if isInner(g.Host) {
 			inner = append(inner, g)
 		} else {
 			outer = append(outer, g)
@@ -52,6 +37,35 @@ func (a *api) outer(p *peering.Peering, from peering.Cluster) peering.Cluster {
 	}
 	from.Gateways = outer
 	return from
+}
+
+// innerHosts returns a function that reports whether a host belongs to this cluster, so that another one must not name it.
+func innerHosts(tx *store.Txn, c *Config) (func(host string) bool, error) {
+	servers, _ := c.Servers()
+	if onlyHere(c.Host) || slices.ContainsFunc(servers, func(s string) bool { host, _, _ := net.SplitHostPort(s); return onlyHere(host) }) {
+		// The servers have such an address themselves: all clusters are on one machine, for a test.
+		return func(string) bool { return false }, nil
+	}
+	nodes, _, err := catalog.Nodes(nil, tx)
+	if err != nil {
+		return nil, err
+	}
+	own := map[netip.Addr]bool{}
+	add := func(text string) {
+		if ip, err := netip.ParseAddr(text); err == nil {
+			own[ip.Unmap()] = true
+		}
+	}
+	for _, n := range nodes {
+		add(n.Address)
+		for _, address := range n.TaggedAddresses {
+			add(address)
+		}
+	}
+	return func(host string) bool {
+		ip, err := netip.ParseAddr(host)
+		return onlyHere(host) || err == nil && own[ip.Unmap().WithZone("")]
+	}, nil
 }
 
 // onlyHere reports whether a host leads each machine to itself or to its direct neighbours.

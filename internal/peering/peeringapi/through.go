@@ -1,11 +1,14 @@
 package peeringapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
@@ -117,16 +120,31 @@ func (a *api) servers(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	if leader != "" {
 		addresses = []string{leader}
 	}
-	all[own.ServerName] = addresses
-	a.introduced.Range(func(name, addresses any) bool {
-		all[name.(string)] = addresses.([]string)
+	all[strings.ToLower(own.ServerName)] = addresses
+	tx, _ := a.DB.Read()
+	isInner, err := innerHosts(tx, &a.Config)
+	if err != nil {
+		return nil, err
+	}
+	// Other clusters choose their names and addresses, and any client can connect to a gateway. So a name belongs to the first
+	// cluster that has it, in any letter case, and never leads into this one.
+	add := func(name string, addresses []string) {
+		if name = strings.ToLower(name); all[name] == nil && !strings.EqualFold(name, own.ServerName) {
+			all[name] = slices.DeleteFunc(append([]string{}, addresses...), func(address string) bool {
+				host, _, _ := net.SplitHostPort(address)
+				return isInner(host)
+			})
+		}
+	}
+	a.introduced.Range(func(name, addresses any) bool { // a new token may replace the addresses of a peering
+		add(name.(string), addresses.([]string))
 		return true
 	})
-	tx, _ := a.DB.Read()
 	peers, _, err := peering.List(nil, tx)
+	slices.SortStableFunc(peers, func(a, b *peering.Peering) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
 	for _, p := range peers {
-		if p.PeerID != "" && p.State != peering.Deleting && p.State != peering.Terminated && p.Remote.ServerName != own.ServerName {
-			all[p.Remote.ServerName] = p.Addresses
+		if p.PeerID != "" && p.State != peering.Deleting && p.State != peering.Terminated {
+			add(p.Remote.ServerName, p.Addresses)
 		}
 	}
 	return &httpapi.Response{Body: all}, err

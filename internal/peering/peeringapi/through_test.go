@@ -94,3 +94,31 @@ func TestThroughMeshGateways(t *testing.T) {
 		t.Errorf("gateways find %s, want the gateway of the other cluster, %s", body, outer)
 	}
 }
+
+// TestServersOfHostileClusters checks where mesh gateways pass connections if other clusters name this one, or each other.
+func TestServersOfHostileClusters(t *testing.T) {
+	t.Parallel()
+	a := start(t, "dc1", idA, authz.Open{})
+	a.configure("mesh", "mesh", `{"Kind":"mesh","Peering":{"PeerThroughMeshGateways":true}}`)
+	a.register("n1", "web", catalog.Passing) // the node has the address 10.0.0.1
+	a.servers.Store(&[]string{"10.0.0.9:8503"})
+	const own = "server.dc1.peering." + idA + ".consul"
+	for _, p := range []struct {
+		name, server string
+		addresses    []string
+	}{
+		{"honest", "server.dc1.peering.b.consul", []string{"192.0.2.1:8443"}},
+		{"impostor", "server.dc1.peering.b.consul", []string{"192.0.2.2:8443"}},
+		{"like-this", strings.Replace(own, "dc1", "DC1", 1), []string{"192.0.2.3:8443"}},
+		{"inwards", "server.dc1.peering.c.consul", []string{"127.0.0.1:8501", "localhost:8501", "10.0.0.1:8501", "192.0.2.4:8443"}},
+	} {
+		row := &peering.Peering{ID: p.name, PeerID: p.name, State: peering.Active, Addresses: p.addresses, Remote: peering.Cluster{ServerName: p.server}}
+		if done, err := a.Apply(t.Context(), peering.TypeChange, &peering.Change{Name: p.name, Peering: row}); err != nil || done != true {
+			t.Fatalf("store the peering %s: %v, %v", p.name, done, err)
+		}
+	}
+	want := `{"` + own + `":["10.0.0.9:8503"],"server.dc1.peering.b.consul":["192.0.2.1:8443"],"server.dc1.peering.c.consul":["192.0.2.4:8443"]}`
+	if _, got := a.do("GET /v1/ctl/peering-servers"); strings.TrimSpace(got) != want {
+		t.Errorf("gateways find\n%s, want\n%s", got, want)
+	}
+}
