@@ -163,8 +163,8 @@ func TestMeshGateway(t *testing.T) {
 		}
 		// Others name the address of this gateway as theirs.
 		f.set(registrationPath, `{"Kind":"mesh-gateway","ID":"web-proxy","Service":"gw","Address":"192.0.2.9","Port":443,"Datacenter":"dc1","Proxy":{},
-			"TaggedAddresses":{"wan":{"Address":"192.0.2.1"}}}`)
-		for _, name := range []string{"api.default.dc1.internal.y.consul", "any.default.dc2.internal.x.consul"} {
+			"TaggedAddresses":{"wan":{"Address":"192.0.2.1"},"other":{"Address":"192.0.2.8","Port":8503}}}`)
+		for _, name := range []string{"api.default.dc1.internal.y.consul", "any.default.dc2.internal.x.consul", "server.dc1.peering.y.consul"} {
 			if to, known := w.snapshot().Gateway.Passes(name); !known || to == nil || len(to.Instances) != 0 {
 				t.Errorf("connections for %s go to %+v, want no gateway but this one, which is left out", name, to)
 			}

@@ -80,9 +80,6 @@ func (b *gatewayBuilder) servers(ctx context.Context) {
 		if !strings.HasPrefix(name, "server.") || !strings.Contains(name, ".peering.") {
 			continue // another cluster has named itself like services of this one
 		}
-		if name != own {
-			name = "*." + strings.TrimPrefix(name, "server.") // other clusters choose their addresses, see Gateway.Names
-		}
 		e := &Endpoints{}
 		for _, address := range addresses {
 			host, number, err := net.SplitHostPort(address)
@@ -90,6 +87,9 @@ func (b *gatewayBuilder) servers(ctx context.Context) {
 			if err == nil && invalid == nil {
 				e.Instances = append(e.Instances, Endpoint{Address: host, Port: port, Passing: true, Weight: 1})
 			}
+		}
+		if name != own {
+			name, e = "*."+strings.TrimPrefix(name, "server."), b.others(e) // other clusters choose their addresses, see Gateway.Names
 		}
 		b.g.Names[name] = e
 	}
