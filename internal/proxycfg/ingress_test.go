@@ -36,3 +36,12 @@ func TestIngressLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestMaxConnections(t *testing.T) {
+	for value, want := range map[any]string{100.0: "100 true", 1e7: "10000000 true", "100": "100 true", "many": "0 false", nil: "0 false"} {
+		u := UpstreamSettings{Config: map[string]any{"limits": map[string]any{"max_connections": value}}}
+		if got := fmt.Sprint(u.MaxConnections()); got != want {
+			t.Errorf("the limit for %#v is %s, want %s", value, got, want)
+		}
+	}
+}

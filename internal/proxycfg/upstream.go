@@ -3,9 +3,11 @@ package proxycfg
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -247,8 +249,8 @@ func (u *UpstreamSettings) MaxConnections() (n int, limited bool) {
 	for name, value := range limits {
 		// Registrations contain max_connections, and configuration entries MaxConnections.
 		if strings.EqualFold(strings.ReplaceAll(name, "_", ""), "maxconnections") {
-			number, ok := value.(float64)
-			return max(int(number), 0), ok
+			number, err := strconv.ParseFloat(fmt.Sprint(value), 64) // it may be a text, as for Envoy
+			return max(int(number), 0), err == nil
 		}
 	}
 	return 0, false
