@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -176,8 +177,12 @@ func (a *api) agentToken(ctx context.Context, datacenter, name string) (string, 
 	if err := a.call(ctx, http.MethodGet, "/v1/acl/tokens", nil, &all); err != nil {
 		return "", cli.Failf("Error reading the tokens of agents: %w", err)
 	}
-	if i := slices.IndexFunc(all, func(t token) bool { return t.Description == wanted.Description }); i >= 0 {
-		return all[i].SecretID, nil
+	for _, t := range all {
+		// The description is not enough: a token for another purpose or datacenter may have it, and the machine gets the secret.
+		ofNode := slices.ContainsFunc(t.NodeIdentities, func(i map[string]string) bool { return maps.Equal(i, wanted.NodeIdentities[0]) })
+		if ofNode && t.Description == wanted.Description {
+			return t.SecretID, nil
+		}
 	}
 	return a.newToken(ctx, wanted)
 }

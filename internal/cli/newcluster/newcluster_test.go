@@ -288,6 +288,25 @@ func TestGossipKeyWhileAServerIsDown(t *testing.T) {
 	}
 }
 
+// TestAgentToken checks which existing token an added machine gets.
+func TestAgentToken(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ name, rights, want string }{
+		{"that of its node", `"NodeIdentities":[{"NodeName":"web","Datacenter":"dc1"}]`, "old"},
+		{"not one with only the same description", `"Policies":[{"Name":"global-management"}]`, "new"},
+		{"not that of another datacenter", `"NodeIdentities":[{"NodeName":"web","Datacenter":"dc2"}]`, "new"},
+	} {
+		agent := clitest.NewAgent(t, map[string]clitest.Answer{
+			"GET /v1/acl/tokens": {Body: `[{"SecretID":"old","Description":"Agent web",` + c.rights + `}]`},
+			"PUT /v1/acl/token":  {Body: `{"SecretID":"new"}`},
+		})
+		a := &api{http: http.DefaultClient, url: agent.URL}
+		if got, err := a.agentToken(t.Context(), "dc1", "web"); got != c.want || err != nil {
+			t.Errorf("%s: token %q, %v, want %q", c.name, got, err, c.want)
+		}
+	}
+}
+
 func TestInvitationIsAWord(t *testing.T) {
 	t.Parallel()
 	i := &invitation{machine: "web", urls: []string{"https://10.0.0.1:8501", "https://[fd00::1]:8501"}}
