@@ -27,16 +27,29 @@ import (
 	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"github.com/rogpeppe/go-internal/testscript"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
+// xdsVerb prints the configuration of a proxy. With !, it prints why the agent refuses it.
 func xdsVerb(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "xds ADDRESS PROXY [TOKEN]")
+	usage(ts, false, args, 2, "[!] xds ADDRESS PROXY [TOKEN]")
 	out, err := configured(args)()
-	ts.Check(err)
+	for end := time.Now().Add(patience); neg && out == "" && status.Code(err) == codes.DeadlineExceeded && time.Now().Before(end); {
+		out, err = configured(args)() // the machine is busy
+	}
+	switch {
+	case !neg:
+		ts.Check(err)
+	case err == nil || out != "":
+		ts.Fatalf("the proxy got a configuration: %s", out)
+	default:
+		out = err.Error()
+	}
 	_, err = io.WriteString(ts.Stdout(), out)
 	ts.Check(err)
 }
