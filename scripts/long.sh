@@ -29,6 +29,7 @@ packages    ./scripts/packages.sh                             # deb, rpm and apk
 grpc        go test ./internal/compat/programs -run=TestGRPC -count=1 -v -languages    # gRPC programs in Go, Python and JavaScript that call each other without a proxy
 browser     ./scripts/browser.sh goals                        # speed and memory of the web UI with 5,000 services, on an idle machine
 faults      go test ./internal/compat/programs -run=TestProxiesUnderFaults -count=1 -timeout=1h -v -faults=20 -connections=1000    # 1,000 connections through proxies while agents are killed and certificates replaced
+denial      go test ./internal/compat/programs -run=TestMySQLThroughProxies -count=5 -v -denial=1s    # an intention ends a connection to MariaDB within a second, on a quiet machine
 proxy       go run ./internal/proxy/bench -rounds 5            # the built-in proxy beside HAProxy: streams, new connections and memory
 conformance go test ./internal/compat/conformance -count=1 -timeout=1h -all    # all tests of the official Go client, some minutes
 '

@@ -2,6 +2,7 @@ package programs
 
 import (
 	"bufio"
+	"flag"
 	"fmt"
 	"io"
 	"os/exec"
@@ -9,6 +10,8 @@ import (
 	"testing"
 	"time"
 )
+
+var denialTime = flag.Duration("denial", patience, "longest time until an intention ends a connection in TestMySQLThroughProxies")
 
 // TestMySQLThroughProxies tests docs/how-to/connect-services.md with a real server and client.
 func TestMySQLThroughProxies(t *testing.T) {
@@ -67,21 +70,21 @@ func TestMySQLThroughProxies(t *testing.T) {
 		return output(mariadb, "--no-defaults", "--socket="+m.dir+"/socket", "--user=root", "--batch", "--skip-column-names",
 			"--execute=SELECT COUNT(*) FROM information_schema.processlist WHERE user = 'app'")
 	}
+	denied := time.Now()
 	_, err = output(shared.binary, "intention", "create", api, "-deny", "shop", "mysql")
 	must(t, err)
 	t.Cleanup(func() {
 		_, err := output(shared.binary, "intention", "delete", api, "shop", "mysql")
 		must(t, err)
 	})
-	denied := time.Now()
-	eventually(t, "the open connection ends", func() error {
+	took := within(t, denied, *denialTime, "the open connection ends", func() error {
 		n, err := threads()
 		if err == nil && n != "0" {
 			err = fmt.Errorf("%s connections of the client are open", n)
 		}
 		return err
 	})
-	t.Logf("the open connection has ended %v after the intention was created", time.Since(denied))
+	t.Logf("the open connection has ended %v after the command for the intention was started", took)
 	if err := query(); err == nil {
 		t.Error("a denied client has reached the server")
 	}
