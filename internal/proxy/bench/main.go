@@ -1,11 +1,12 @@
 // Command bench compares the built-in proxy with HAProxy: two proxies with mutual TLS between a client and a server on this
 // machine. It prints the throughput, the rate of new connections, the processor time of both proxies, and their memory for
-// idle connections. `make long proxy` runs it.
+// idle connections, and fails if the built-in proxy misses a goal. `make long proxy` runs it.
 //
 // The kinds take turns, because other programs use the machine, too. Processor times depend less on them than rates.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,6 +18,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime/pprof"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -107,17 +109,48 @@ func (o *options) run(ctx context.Context) error {
 		o.idle = allowed
 	}
 	fmt.Println("kind     MiB/s  CPU ms/GiB  connections/s  CPU µs/connection  KiB/idle connection (client, server)")
+	all := map[string][]result{}
 	for range o.rounds {
 		for kind := range strings.SplitSeq(o.kinds, ",") {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err := o.measure(kind, dir); err != nil {
+			r, err := o.measure(kind, dir)
+			if err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
+			all[kind] = append(all[kind], r)
 		}
 	}
-	return nil
+	return missedGoals(all["ctl"], all["haproxy"])
+}
+
+// result is a measurement of one kind: MiB and connections in a second, and the KiB for an idle connection in the larger proxy.
+type result struct{ streams, connections, memory float64 }
+
+// maxMemory is the goal for an idle connection, in KiB.
+const maxMemory = 24
+
+// missedGoals compares the medians of the built-in proxy with its goals. It must be at least as fast as HAProxy, if that was measured.
+func missedGoals(own, other []result) error {
+	median := func(all []result, of func(result) float64) float64 {
+		if len(all) == 0 {
+			return 0
+		}
+		return of(slices.SortedFunc(slices.Values(all), func(a, b result) int { return cmp.Compare(of(a), of(b)) })[len(all)/2])
+	}
+	var missed []error
+	compare := func(unit string, of func(result) float64) {
+		if got, want := median(own, of), median(other, of); len(own) > 0 && got < want {
+			missed = append(missed, fmt.Errorf("the built-in proxy has %.0f %s, HAProxy %.0f", got, unit, want))
+		}
+	}
+	compare("MiB/s", func(r result) float64 { return r.streams })
+	compare("connections/s", func(r result) float64 { return r.connections })
+	if got := median(own, func(r result) float64 { return r.memory }); got > maxMemory {
+		missed = append(missed, fmt.Errorf("the built-in proxy needs %.1f KiB for an idle connection, the goal is %d", got, maxMemory))
+	}
+	return errors.Join(missed...)
 }
 
 // further is the number of connections for which HAProxy has room besides the idle ones.
@@ -163,11 +196,11 @@ func serve(l net.Listener) {
 }
 
 // measure starts two proxies and prints their results.
-func (o *options) measure(kind, dir string) error {
+func (o *options) measure(kind, dir string) (result, error) {
 	for _, port := range []int{clientPort, meshPort} {
 		l, err := net.Listen("tcp", o.at(port))
 		if err != nil {
-			return fmt.Errorf("a proxy needs this port: %w%s", err, portowner.Find("tcp", o.at(port)))
+			return result{}, fmt.Errorf("a proxy needs this port: %w%s", err, portowner.Find("tcp", o.at(port)))
 		}
 		_ = l.Close()
 	}
@@ -176,21 +209,22 @@ func (o *options) measure(kind, dir string) error {
 	for _, role := range []string{"server", "client"} {
 		cmd, err := o.command(kind, role, dir)
 		if err != nil {
-			return err
+			return result{}, err
 		}
 		p, err := start(role, cmd)
 		if err != nil {
-			return err
+			return result{}, err
 		}
 		both = append(both, p)
 	}
 	if err := o.await(both); err != nil {
-		return err
+		return result{}, err
 	}
-	if err := o.results(kind, both); err != nil {
-		return errors.Join(err, both.ended()) // a proxy that has ended refuses connections
+	r, err := o.results(kind, both)
+	if err != nil {
+		return result{}, errors.Join(err, both.ended()) // a proxy that has ended refuses connections
 	}
-	return nil
+	return r, nil
 }
 
 // await waits until a connection passes both proxies. On a busy machine their start can take minutes, so there is no limit as long as
@@ -209,23 +243,24 @@ func (o *options) await(both pair) error {
 }
 
 // results prints one line with all results.
-func (o *options) results(kind string, both pair) error {
+func (o *options) results(kind string, both pair) (result, error) {
 	bytes, streamCPU, err := o.transfer(both)
 	if err != nil {
-		return err
+		return result{}, err
 	}
 	connections, connectionCPU, err := o.connect(both)
 	if err != nil {
-		return err
+		return result{}, err
 	}
 	client, server, err := o.hold(both)
 	if err != nil {
-		return err
+		return result{}, err
 	}
+	r := result{float64(bytes) / (1 << 20) / o.duration.Seconds(), float64(connections) / o.duration.Seconds(), max(client, server)}
 	fmt.Printf("%-8s %5.0f  %10.0f  %13.0f  %17.0f  %.1f, %.1f\n", kind,
-		float64(bytes)/(1<<20)/o.duration.Seconds(), float64(streamCPU.Milliseconds())/(float64(bytes)/(1<<30)),
-		float64(connections)/o.duration.Seconds(), float64(connectionCPU.Microseconds())/float64(connections), client, server)
-	return nil
+		r.streams, float64(streamCPU.Milliseconds())/(float64(bytes)/(1<<30)),
+		r.connections, float64(connectionCPU.Microseconds())/float64(connections), client, server)
+	return r, nil
 }
 
 func (o *options) command(kind, role, dir string) (*exec.Cmd, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
@@ -17,5 +18,25 @@ func TestEndedProxyIsReported(t *testing.T) {
 	err = o.await(pair{p})
 	if want := "the proxy of the client has ended: exit status 3"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("await returned %v, want %s", err, want)
+	}
+}
+
+func TestMissedGoals(t *testing.T) {
+	t.Parallel()
+	other := []result{{100, 10, 50}}
+	for _, c := range []struct {
+		name       string
+		own, other []result
+		want       string
+	}{
+		{"one slow round", []result{{100, 10, 24}, {1, 1, 99}, {200, 20, 20}}, other, "<nil>"},
+		{"only HAProxy", nil, other, "<nil>"},
+		{"slower streams", []result{{99, 10, 24}}, other, "the built-in proxy has 99 MiB/s, HAProxy 100"},
+		{"fewer connections", []result{{100, 9, 24}}, other, "the built-in proxy has 9 connections/s, HAProxy 10"},
+		{"too much memory", []result{{1, 1, 25}}, nil, "the built-in proxy needs 25.0 KiB for an idle connection, the goal is 24"},
+	} {
+		if got := fmt.Sprint(missedGoals(c.own, c.other)); got != c.want {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
 	}
 }
