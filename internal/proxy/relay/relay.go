@@ -187,8 +187,12 @@ func (c *Conn) sendPlain(to *Conn) error {
 		case err != nil:
 			return err
 		}
+		more := len(c.in.data) == bufferSize
 		err := to.write(c.in.data)
 		c.in.consume(len(c.in.data))
+		if err == nil && more && to.tls == nil {
+			err = spliceArrived(to.raw, c.raw)
+		}
 		if err != nil {
 			return err
 		}

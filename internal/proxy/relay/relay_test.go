@@ -1,6 +1,8 @@
 package relay_test
 
 import (
+	"bytes"
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -24,7 +26,7 @@ func (s slow) SetWriteDeadline(d time.Time) error {
 }
 
 // connected returns both ends of a connection.
-func connected(t *testing.T) (client, server *net.TCPConn) {
+func connected(t testing.TB) (client, server *net.TCPConn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -75,5 +77,52 @@ func TestEndWaitsForSlowPeer(t *testing.T) {
 	_ = peer.CloseWrite() // the relay notices a failure
 	if err := <-ended; err != nil {
 		t.Errorf("the relay ended with %v", err)
+	}
+}
+
+// plainRelay returns the ends of a relay without TLS, and a channel with its result.
+func plainRelay(t testing.TB) (sender, receiver *net.TCPConn, ended <-chan error) {
+	sender, in := connected(t)
+	out, receiver := connected(t)
+	result := make(chan error, 1)
+	relay.Join(relay.Plain(in), relay.Plain(out), func(err error) { result <- err })
+	return sender, receiver, result
+}
+
+// TestPlainStreamKeepsItsOrder sends much more than a buffer holds, so that the relay both copies and splices.
+func TestPlainStreamKeepsItsOrder(t *testing.T) {
+	t.Parallel()
+	sender, receiver, ended := plainRelay(t)
+	want := make([]byte, 16<<20+1)
+	rand.Read(want)
+	go func() { // the receiver notices a failure
+		_, _ = sender.Write(want)
+		_ = sender.CloseWrite()
+	}()
+	if got, err := io.ReadAll(receiver); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("received %d bytes, %v, want the %d bytes that were sent, and their end", len(got), err, len(want))
+	}
+	_ = receiver.CloseWrite() // the relay notices a failure
+	if err := <-ended; err != nil {
+		t.Errorf("the relay ended with %v", err)
+	}
+}
+
+// BenchmarkPlain passes a stream as a mesh gateway does. Its time includes that of the sender and the receiver.
+func BenchmarkPlain(b *testing.B) {
+	sender, receiver, _ := plainRelay(b)
+	go func() { // ends with the connection
+		for buf := make([]byte, 1<<20); ; {
+			if _, err := receiver.Read(buf); err != nil {
+				return
+			}
+		}
+	}()
+	block := make([]byte, 1<<20)
+	b.SetBytes(int64(len(block)))
+	for b.Loop() {
+		if _, err := sender.Write(block); err != nil {
+			b.Fatal(err)
+		}
 	}
 }
