@@ -19,7 +19,7 @@ type Policy struct {
 // Set contains the rules of a token, prepared for decisions. It implements authz.Authorizer.
 //
 // A decision takes one lookup for the exact name, and one for each different length of a prefix for which
-// there are rules. It allocates nothing.
+// there are rules. It allocates nothing, except for a write to a service with capital letters.
 type Set struct {
 	revision uint64
 	unnamed  map[authz.Resource]grant
@@ -28,12 +28,20 @@ type Set struct {
 	fallback Level
 	// readSome and writeAll decide who may read and write the intentions for all services.
 	readSome, writeAll decision
+	// services has the grants for services, in the order of the rules.
+	services []folded
 }
 
 // decision is a level and the grant that gave it, which is zero if there is no rule.
 type decision struct {
 	level Level
 	grant grant
+}
+
+// folded is a grant with the name of its rule in lower case.
+type folded struct {
+	name string
+	grant
 }
 
 // grant is the result of all rules with the same name.
@@ -87,6 +95,13 @@ func NewSet(policies []Policy, allow bool) *Set {
 		slices.SortFunc(n.lengths, func(a, b int) int { return cmp.Compare(b, a) })
 		n.lengths = slices.Compact(n.lengths)
 	}
+	for _, p := range policies {
+		for _, r := range p.Rules {
+			if r.Resource == authz.Service {
+				s.services = append(s.services, folded{strings.ToLower(r.Name), s.named[authz.Service].of(r)})
+			}
+		}
+	}
 	s.readSome, s.writeAll = s.allServices(policies, authz.Read), s.allServices(policies, authz.Write)
 	return s
 }
@@ -104,10 +119,7 @@ func (s *Set) allServices(policies []Policy, a authz.Access) decision {
 			if r.Resource != authz.Service {
 				continue
 			}
-			g := n.exact[r.Name]
-			if r.Prefix {
-				g = n.prefix[r.Name]
-			}
+			g := n.of(r)
 			if level := s.intentions(g, true); level.permits(a) == (a == authz.Read) {
 				return decision{level, g}
 			}
@@ -123,6 +135,14 @@ func (g grant) add(from string, r Rule) grant {
 	}
 	g.intentions = max(g.intentions, r.Intentions)
 	return g
+}
+
+// of returns the grant to which a rule belongs.
+func (n *names) of(r Rule) grant {
+	if r.Prefix {
+		return n.prefix[r.Name]
+	}
+	return n.exact[r.Name]
 }
 
 // find returns the grant for a name: that of the exact rule, else that of the longest prefix.
@@ -150,6 +170,37 @@ func (n *names) longest(name string) (grant, bool) {
 // decide returns the level that has effect for an access to a resource, and the grant with its rule. The grant is zero
 // if there is no rule.
 func (s *Set) decide(r authz.Resource, name string, a authz.Access) (Level, grant) {
+	level, g := s.asWritten(r, name, a)
+	if a != authz.Write || level != Write || r != authz.Service && r != authz.Intention {
+		return level, g
+	}
+	// The catalog, intentions and configuration entries ignore the letter case of a service. So a rule that protects "db" from a
+	// general right to write must protect "DB", too.
+	if g.level != 0 && !g.rule.Prefix {
+		return level, g
+	}
+	lower := strings.ToLower(name)
+	for _, other := range s.services {
+		specific := other.name == lower
+		if other.rule.Prefix {
+			specific = strings.HasPrefix(lower, other.name) && len(other.rule.Name) > len(g.rule.Name)
+		}
+		if !specific {
+			continue
+		}
+		refused := other.level
+		if r == authz.Intention {
+			refused = s.intentions(other.grant, true)
+		}
+		if refused != Write {
+			return refused, other.grant
+		}
+	}
+	return level, g
+}
+
+// asWritten is decide with the rules that match the name in its letter case.
+func (s *Set) asWritten(r authz.Resource, name string, a authz.Access) (Level, grant) {
 	switch r {
 	case authz.Intention:
 		if name == authz.AllServices {
