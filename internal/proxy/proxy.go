@@ -142,7 +142,8 @@ func Supports(kind string) bool {
 	}
 }
 
-// apply changes the listeners and rules to those of a snapshot. Without one, the proxy accepts no connections.
+// apply changes the listeners and rules to those of a snapshot. Without one, the proxy accepts no connections,
+// and closes those from other services.
 func (p *Proxy) apply(ctx context.Context, s *proxycfg.Snapshot) {
 	if s == p.snapshot {
 		return
@@ -160,6 +161,8 @@ func (p *Proxy) apply(ctx context.Context, s *proxycfg.Snapshot) {
 	if problem != "" {
 		p.c.Logger.Warn("the proxy accepts no connections", logging.KeyReason, problem)
 		p.ports.set(ctx, nil)
+		// No new intention could close them any more. Those to other services are checked by their proxies.
+		p.resetWhere(func(s *session) bool { return s.in != nil })
 		return
 	}
 	in := settingsOf(s.Registration, p.c.Logger)

@@ -545,6 +545,9 @@ func TestNoValidConfiguration(t *testing.T) {
 	if c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(p.dbProxy.port)); err == nil {
 		t.Errorf("the port for other proxies is still open: %v", c.Close())
 	}
+	if _, err := db.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("a connection from another service got %v without intentions, want a reset", err)
+	}
 }
 
 // TestApplicationThatGivesUp closes a connection while the proxy tries to reach the first of two instances, which do not
