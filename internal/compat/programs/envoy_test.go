@@ -9,21 +9,26 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// TestEnvoy connects two services through real Envoy proxies. Debian has no package of Envoy, so the test is skipped without the
-// program, also in CI.
+// TestEnvoy connects two services through real Envoy proxies. Debian has no package of Envoy, so without the program the test
+// logs that, and takes the same steps with the built-in proxy.
 func TestEnvoy(t *testing.T) {
-	if _, err := exec.LookPath("envoy"); err != nil {
-		t.Skip("no real Envoy was tested, because PATH contains no program envoy")
+	_, noEnvoy := exec.LookPath("envoy")
+	if noEnvoy != nil {
+		t.Log("no real Envoy is tested, because PATH contains no program envoy: the built-in proxy takes its place")
 	}
 	settings := map[string]any{"ports": map[string]any{"grpc": 8502}}
 	near, far := newNode(t, "envoy-near", settings), newNode(t, "envoy-far", settings)
 	address := connected(t, near, far)
-	from, to := "caller-"+near.name(), "echo-"+far.name()
+	from, to := "caller-"+near.name(), "called-"+far.name()
 	for service, a := range map[string]*agent{from: near, to: far} {
+		if noEnvoy != nil {
+			ownProxy(t, a)
+			continue
+		}
 		launch(t, t.TempDir(), shared.binary, "connect", "envoy", "-http-addr", a.p.Spec.HTTPAddr(), "-sidecar-for", service,
 			"-admin-bind", net.JoinHostPort(a.host(), "19000"))
 	}
-	c := newCaller(t, address)
+	c := newCaller(t, address, exchange)
 	c.continues(t, "the start")
 	c.stop(t)
 

@@ -37,15 +37,18 @@ const (
 	shortLife = 5 * time.Second
 )
 
-// TestProxiesUnderFaults has a client that exchanges data over long-lived connections all the time, and opens new ones,
-// through a pair of proxies. Meanwhile the agent of the called service is killed and started again, the certificates are
+// TestProxiesUnderFaults has a client that sends queries to MariaDB over long-lived connections all the time, and opens
+// new ones, through a pair of proxies. Meanwhile the agent of the called service is killed and started again, the certificates are
 // renewed because of their age, and the root is rotated. No connection may break, and none be refused.
 func TestProxiesUnderFaults(t *testing.T) {
 	near, far := shared.client(), newNode(t, "faults", nil)
-	address := connected(t, near, far)
+	database := newMySQL(t)
+	database.host = far.host()
+	database.start(t)
+	address := registerPair(t, near, far, 3306)
 	ownProxy(t, near)
 	ownProxy(t, far)
-	c := newCaller(t, address)
+	c := newCaller(t, address, queryMySQL)
 
 	for range *faultRounds {
 		first := presented(t, far)
@@ -82,20 +85,27 @@ func TestProxiesUnderFaults(t *testing.T) {
 	c.stop(t)
 }
 
-// connected registers a service at each of two agents, with proxies that do not run yet. It returns the address at which the first one
-// calls the second one, which returns what it receives.
+// connected is registerPair with a called service that returns what it receives.
 func connected(t *testing.T, near, far *agent) (address string) {
 	t.Helper()
 	const port = 7000
-	callers, called := "caller-"+near.name(), "echo-"+far.name() // other tests have such services at the same time
 	echo(t, net.JoinHostPort(far.host(), fmt.Sprint(port)))
+	return registerPair(t, near, far, port)
+}
+
+// registerPair registers a service at each of two agents, with proxies that do not run yet. It returns the address at which the first one
+// calls the second one, which listens at calledPort.
+func registerPair(t *testing.T, near, far *agent, calledPort int) (address string) {
+	t.Helper()
+	const port = 7000
+	callers, called := "caller-"+near.name(), "called-"+far.name() // other tests have such services at the same time
 	sidecar := func(a *agent, upstreams ...api.Upstream) *api.AgentServiceConnect {
 		return &api.AgentServiceConnect{SidecarService: &api.AgentServiceRegistration{
 			Checks: api.AgentServiceChecks{{Name: "listening", TCP: proxyAddress(a), Interval: "1s"}},
 			Proxy:  &api.AgentServiceConnectProxyConfig{LocalServiceAddress: a.host(), Upstreams: upstreams},
 		}}
 	}
-	serve(t, far, &api.AgentServiceRegistration{Name: called, Address: far.host(), Port: port, Connect: sidecar(far)})
+	serve(t, far, &api.AgentServiceRegistration{Name: called, Address: far.host(), Port: calledPort, Connect: sidecar(far)})
 	serve(t, near, &api.AgentServiceRegistration{Name: callers, Address: near.host(), Connect: sidecar(near, api.Upstream{
 		DestinationName: called, LocalBindAddress: near.host(), LocalBindPort: port,
 	})})
@@ -142,7 +152,7 @@ func TestProxiesWhileAgentsStop(t *testing.T) {
 			address := connected(t, near, far)
 			ownProxy(t, near)
 			ownProxy(t, far)
-			c := newCaller(t, address)
+			c := newCaller(t, address, exchange)
 			near.terminate(t)
 			c.continues(t, "the agent of the caller has stopped")
 			near.restart(t)
@@ -162,7 +172,7 @@ func TestProxiesWhileAgentsStop(t *testing.T) {
 		t.Run(fmt.Sprintf("proxies in the agents, leave_on_terminate = %v", leave), func(t *testing.T) {
 			t.Parallel()
 			near, far := stoppable(t, "inner-near", true), stoppable(t, "inner-far", true)
-			c := &caller{address: connected(t, near, far)}
+			c := &caller{address: connected(t, near, far), exchange: exchange}
 			eventually(t, "the service is reached through the proxies", c.connectOnce)
 			for _, a := range []*agent{far, near} {
 				open, err := c.connect()
@@ -289,12 +299,14 @@ func echo(t *testing.T, address string) {
 	}()
 }
 
-// caller is a client of echo. It exchanges data over long-lived connections, and opens a new connection after the other.
+// caller exchanges data over long-lived connections, and opens a new connection after the other.
 type caller struct {
 	address string
-	began   time.Time
-	end     context.CancelFunc
-	running sync.WaitGroup
+	// exchange makes the n-th exchange on a connection, from 0.
+	exchange func(c net.Conn, n uint64) error
+	began    time.Time
+	end      context.CancelFunc
+	running  sync.WaitGroup
 	// exchanges counts those of each long-lived connection, and opened the other connections.
 	exchanges []atomic.Int64
 	opened    atomic.Int64
@@ -323,10 +335,10 @@ const (
 )
 
 // newCaller opens the long-lived connections.
-func newCaller(t *testing.T, address string) *caller {
+func newCaller(t *testing.T, address string, exchange func(net.Conn, uint64) error) *caller {
 	t.Helper()
 	ctx, end := context.WithCancel(context.Background())
-	c := &caller{address: address, began: time.Now(), end: end, exchanges: make([]atomic.Int64, *faultConnections)}
+	c := &caller{address: address, exchange: exchange, began: time.Now(), end: end, exchanges: make([]atomic.Int64, *faultConnections)}
 	t.Cleanup(func() { end(); c.running.Wait() })
 	eventually(t, "the service is reached through the proxies", c.connectOnce)
 	for i := range c.exchanges {
@@ -362,7 +374,7 @@ func (c *caller) connect() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := exchange(conn, 0); err != nil {
+	if err := c.exchange(conn, 0); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}

@@ -1,7 +1,9 @@
 package programs
 
 import (
+	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -24,7 +26,7 @@ func newMySQL(t *testing.T) *mysql {
 	m := &mysql{server: tool(t, "mariadbd"), dir: t.TempDir(), host: shared.client().host()}
 	_, err := output(tool(t, "mariadb-install-db"), "--no-defaults", "--user=root", "--datadir="+m.dir+"/data", "--auth-root-authentication-method=normal", "--skip-test-db")
 	must(t, err)
-	write(t, m.dir, "init.sql", "CREATE USER IF NOT EXISTS app IDENTIFIED BY 'app';\n")
+	write(t, m.dir, "init.sql", "CREATE USER IF NOT EXISTS app IDENTIFIED BY 'app';\nCREATE USER IF NOT EXISTS guest;\n")
 	return m
 }
 
@@ -33,7 +35,7 @@ func (m *mysql) start(t *testing.T) {
 	t.Helper()
 	m.running = launch(t, m.dir, m.server, "--no-defaults", "--user=root", "--datadir="+m.dir+"/data", "--socket="+m.dir+"/socket",
 		"--pid-file="+m.dir+"/pid", "--bind-address="+m.host, "--port=3306", "--init-file="+m.dir+"/init.sql",
-		"--skip-name-resolve", "--innodb-buffer-pool-size=16M", "--innodb-log-file-size=8M", "--performance-schema=off")
+		"--skip-name-resolve", "--max-connections=2000", "--innodb-buffer-pool-size=16M", "--innodb-log-file-size=8M", "--performance-schema=off")
 	eventually(t, "MariaDB greets", func() error {
 		if err := m.running.alive(); err != nil {
 			t.Fatal(err)
@@ -60,6 +62,38 @@ func (m *mysql) greets() error {
 		return fmt.Errorf("greeting %q", buf[:n])
 	}
 	return nil
+}
+
+// queryMySQL logs in as the user without a password if n is 0, and otherwise sends a query. The program mariadb would need a process for
+// each connection. Source: MariaDB's documentation of its client/server protocol.
+func queryMySQL(c net.Conn, n uint64) error {
+	const protocol41, secureConnection, commandQuery, ok = 1 << 9, 1 << 15, 3, 0
+	_ = c.SetDeadline(time.Now().Add(patience)) // if this fails, so does the read
+	receive := func() ([]byte, error) {
+		head := make([]byte, 4)
+		if _, err := io.ReadFull(c, head); err != nil {
+			return nil, err
+		}
+		packet := make([]byte, binary.LittleEndian.Uint32(head)&0xffffff)
+		_, err := io.ReadFull(c, packet)
+		return packet, err
+	}
+	request, sequence := fmt.Appendf([]byte{commandQuery}, "SET @n = %d", n), 0
+	if n == 0 {
+		if _, err := receive(); err != nil { // the greeting
+			return err
+		}
+		request, sequence = binary.LittleEndian.AppendUint32(nil, protocol41|secureConnection), 1
+		request = append(append(request, make([]byte, 28)...), "guest\x00\x00"...)
+	}
+	if _, err := c.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(request)|sequence<<24)), request...)); err != nil {
+		return err
+	}
+	answer, err := receive()
+	if err == nil && (len(answer) == 0 || answer[0] != ok) {
+		err = fmt.Errorf("MariaDB answered %q", answer)
+	}
+	return err
 }
 
 // finds fails if an agent does not return exactly one healthy instance of the service, or none,
