@@ -36,7 +36,7 @@ type Config struct {
 	Changes int
 	// Rest is the time before memory is measured, in which the agent returns unused memory.
 	Rest time.Duration
-	// Limit is the longest permitted 99th percentile of the time until a proxy knows a change, or 0.
+	// Limit is the longest permitted time until a proxy knows a change, or 0.
 	Limit time.Duration
 	Out   io.Writer
 }
@@ -272,8 +272,8 @@ func (m *mesh) change(ctx context.Context, name string, rate int) error {
 		median, p99, last := times[len(times)/2], times[len(times)*99/100], times[len(times)-1]
 		fmt.Fprintf(m.Out, "; known to %d proxies after %v (median), %v (99 %%), %v (last)",
 			len(times), median.Round(100*time.Microsecond), p99.Round(100*time.Microsecond), last.Round(100*time.Microsecond))
-		if m.Limit > 0 && p99 > m.Limit {
-			late = fmt.Errorf("%s: 1 %% of the proxies knew a change only after %v or more; the limit is %v", name, p99, m.Limit)
+		if m.Limit > 0 && last > m.Limit {
+			late = fmt.Errorf("%s: a proxy knew a change only after %v; the limit is %v", name, last, m.Limit)
 		}
 	}
 	fmt.Fprintln(m.Out)

@@ -30,7 +30,7 @@ func run() error {
 	flag.BoolVar(&c.Tokens, "tokens", false, "give each proxy a token of its own, so that the agent shares no queries among them")
 	flag.IntVar(&c.Changes, "changes", 1000, "number of changed instances in each part")
 	flag.DurationVar(&c.Rest, "rest", 5*time.Second, "time before memory is measured")
-	flag.DurationVar(&c.Limit, "limit", 200*time.Millisecond, "longest permitted 99th percentile until a proxy knows a change")
+	flag.DurationVar(&c.Limit, "limit", 200*time.Millisecond, "longest permitted time until a proxy knows a change")
 	flag.Parse()
 	if c.Services < 10 || c.Proxies < 1 || c.Changes < 1 || c.Changes > min(c.Services, 10000) {
 		return errors.New("there must be at least 10 services, 1 proxy and 1 change, and at most as many changes as services, or 10,000")
