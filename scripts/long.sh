@@ -24,7 +24,7 @@ intentions  go test ./internal/intention -count=1 -timeout=1h -run Model -v -cas
 keys        go test ./internal/e2e/keys -count=20 -timeout=1h -within=1s -v    # ends and versions of keys under faults, on a quiet machine
 patroni     go test ./internal/compat/programs -run=TestPatroni -count=1 -timeout=2h -v -failovers=30    # a PostgreSQL cluster that loses its primary 30 times
 migrate     go test ./internal/e2e/migrate -count=1 -timeout=1h -v -consul=consul    # a running Consul cluster, whose program must be in PATH, moves while clients use it
-containers  go test ./internal/e2e/container -count=1 -timeout=30m -v -docker    # the container image with Docker and Docker Compose, as root on Linux
+containers  go test ./internal/e2e/container -count=1 -timeout=30m -v -docker    # the container image with Docker and Docker Compose 2, which must be installed, as root on Linux
 packages    ./scripts/packages.sh                             # deb, rpm and apk in clean root directories, with systemd and OpenRC, as root on Debian
 grpc        go test ./internal/compat/programs -run=TestGRPC -count=1 -v -languages    # gRPC programs in Go, Python and JavaScript that call each other without a proxy
 browser     ./scripts/browser.sh goals                        # speed and memory of the web UI with 5,000 services, on an idle machine
@@ -38,7 +38,11 @@ if [ -z "$command" ]; then
   echo "the long tests are:$runs" >&2
   exit 2
 fi
-[ "$1" != grpc ] || ./scripts/test-deps.sh python3-grpcio
+case $1 in
+  grpc) ./scripts/test-deps.sh python3-grpcio ;;
+  containers) command -v dockerd >/dev/null || ./scripts/test-deps.sh docker.io ;;
+  packages) ./scripts/test-deps.sh debootstrap rpm ;;
+esac
 shift
 # shellcheck disable=SC2086 # the command is several words
 exec ${command/#go /${GO:-go} } "$@"

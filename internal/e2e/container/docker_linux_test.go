@@ -21,6 +21,7 @@ func (s *site) startEngines(archive string) {
 		defer log.Close() // the engine has its own descriptor
 		host := "unix://" + dir + "/docker.sock"
 		engine := exec.Command("unshare", "--uts", "--mount", "sh", "-c", `hostname "$0" && exec dockerd "$@"`, m.name,
+			"--iptables=false", "--bridge=none", "--storage-driver=vfs", // these work on every kernel
 			"--data-root="+dir+"/data", "--exec-root="+dir+"/run", "--pidfile="+dir+"/pid", "--host="+host)
 		engine.Stdout, engine.Stderr = log, log
 		if err := s.network.Spawn(i, engine); err != nil {
