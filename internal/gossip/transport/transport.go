@@ -179,7 +179,11 @@ func (t *Transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	if !t.cfg.Filter.Allows(a.Addr) {
 		return time.Now(), nil // dropped, as a network does with a packet that it loses
 	}
-	return t.Carrier.WriteToAddress(b, a)
+	sent, err := t.Carrier.WriteToAddress(b, a)
+	if errors.Is(err, net.ErrClosed) { // memberlist shuts its transport down before it stops sending, and would log an error
+		return time.Now(), nil
+	}
+	return sent, err
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport. It does not filter addresses

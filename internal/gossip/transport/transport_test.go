@@ -185,6 +185,19 @@ func TestFilter(t *testing.T) {
 	}
 }
 
+func TestPacketsAfterShutdownAreDropped(t *testing.T) {
+	tr, err := Open(Config{BindAddr: "127.0.0.1", Filter: &Filter{}, Logger: slog.New(slog.DiscardHandler), LibraryLog: log.New(io.Discard, "", 0)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := tr.Shutdown(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := tr.WriteToAddress([]byte("late"), memberlist.Address{Addr: "127.0.0.1:9"}); err != nil {
+		t.Errorf("a packet after the shutdown failed with %v, want no error", err)
+	}
+}
+
 func TestOpenExplainsWhyItCannotListen(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
