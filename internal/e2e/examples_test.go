@@ -85,7 +85,9 @@ var notRun = map[string]string{
 	"ctl connect envoy -sidecar-for web":                                            "needs Envoy; the script connect/envoy runs it with -bootstrap",
 	"ctl connect envoy -sidecar-for web -- --log-level debug":                       "the same",
 	"ctl connect envoy -sidecar-for web -bootstrap > web.json && envoy -c web.json": "the same",
+	"ctl connect envoy -gateway=mesh -register -address 10.0.0.7:8443":              "the same",
 	"ctl connect proxy -sidecar-for web":                                            "runs until it is stopped; the script connect/proxy runs it",
+	"ctl connect proxy -gateway=mesh -register -address 10.0.0.7:8443":              "the same",
 	"ctl connect proxy -service me -upstream db:5432   # db at 127.0.0.1:5432":      "the same",
 	"ctl connect proxy -service db -service-addr 127.0.0.1:5432 -listen :21000":     "the same",
 }
