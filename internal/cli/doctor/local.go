@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/ctl-sh/ctl/internal/cli/validate"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/source"
 	"github.com/ctl-sh/ctl/internal/disk"
@@ -41,6 +42,10 @@ func readLocal(paths []string) *local {
 	}
 	rt, warnings, err := conf.Resolve(config.ThisMachine())
 	l.note(warnings)
+	if err == nil {
+		warnings, err = validate.Contents(rt)
+		l.note(warnings)
+	}
 	if err != nil {
 		l.invalid(err)
 		return l

@@ -177,3 +177,14 @@ func TestSettingsThatAreNotUnderstood(t *testing.T) {
 		t.Errorf("exit code %d, output %q, error %q", got.Code, got.Out, got.Err)
 	}
 }
+
+func TestMissingCertificateFile(t *testing.T) {
+	dir := t.TempDir()
+	text := `{"data_dir": "/var/lib/ctl", "bind_addr": "127.0.0.1", "tls": {"defaults": {"ca_file": "/no/ca.pem"}}}`
+	if err := os.WriteFile(filepath.Join(dir, "ctl.json"), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if l := readLocal([]string{dir}); l.rt != nil || !strings.Contains(fmt.Sprint(l.findings), "/no/ca.pem") {
+		t.Errorf("findings for a ca_file that does not exist: %+v, want one that names it", l.findings)
+	}
+}

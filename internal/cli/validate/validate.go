@@ -152,34 +152,52 @@ func check(paths []string, format string) ([]config.Warning, error) {
 // inspect validates a configuration and the state of this machine, without keeping a port open.
 // Problems of this machine only are warnings.
 func inspect(c *config.Config, m config.Machine) (*config.Runtime, []config.Warning, error) {
-	var warnings []config.Warning
-	var problems config.Problems
-	add := func(more []config.Warning, err error) {
-		warnings = append(warnings, more...)
-		if found, ok := errors.AsType[config.Problems](err); ok {
-			problems = append(problems, found...)
-		} else if err != nil {
-			problems = append(problems, config.Problem{What: err.Error()})
-		}
-	}
-	rt, more, err := c.Resolve(m)
-	add(more, err)
-	problems = slices.DeleteFunc(problems, func(p config.Problem) bool {
+	var found findings
+	rt, warnings, err := c.Resolve(m)
+	found.add(warnings, err)
+	found.problems = slices.DeleteFunc(found.problems, func(p config.Problem) bool {
 		if p.Here { // the configuration may be for another machine
-			warnings = append(warnings, config.Warning{Where: p.Where, Key: p.Key, Text: "the agent cannot start on this machine: " + p.What})
+			found.warnings = append(found.warnings, config.Warning{Where: p.Where, Key: p.Key, Text: "the agent cannot start on this machine: " + p.What})
 		}
 		return p.Here
 	})
-	_, err = tlsconf.New(rt.TLSConfig(nil))
-	add(nil, err)
-	add(services(rt.Config))
-	add(nil, watches(rt.Config))
+	found.add(Contents(rt))
+	return rt, found.warnings, found.err()
+}
+
+// Contents checks the parts of a configuration that package config does not know: certificate files, services, checks, watches and
+// configuration entries. Its error is a config.Problems.
+func Contents(rt *config.Runtime) ([]config.Warning, error) {
+	var found findings
+	_, err := tlsconf.New(rt.TLSConfig(nil))
+	found.add(nil, err)
+	found.add(services(rt.Config))
+	found.add(nil, watches(rt.Config))
 	_, err = declared.Entries(rt.Config)
-	add(nil, err)
-	if len(problems) > 0 {
-		return rt, warnings, problems
+	found.add(nil, err)
+	return found.warnings, found.err()
+}
+
+// findings collects the results of several checks.
+type findings struct {
+	warnings []config.Warning
+	problems config.Problems
+}
+
+func (f *findings) add(warnings []config.Warning, err error) {
+	f.warnings = append(f.warnings, warnings...)
+	if found, ok := errors.AsType[config.Problems](err); ok {
+		f.problems = append(f.problems, found...)
+	} else if err != nil {
+		f.problems = append(f.problems, config.Problem{What: err.Error()})
 	}
-	return rt, warnings, nil
+}
+
+func (f *findings) err() error {
+	if len(f.problems) > 0 {
+		return f.problems
+	}
+	return nil
 }
 
 // foreign returns warnings for listen addresses that this machine does not have.
