@@ -73,6 +73,9 @@ func (r *report) summary() error {
 		parts = append(parts, fmt.Sprintf("%s %d", kind, r.copied[kind]))
 	}
 	text := "Nothing to copy: the new cluster has everything"
+	if len(r.left) > 0 {
+		text = "Nothing to copy, but the objects above were left: the clusters differ in them"
+	}
 	if all > 0 {
 		text = fmt.Sprintf("%s %s: %s", r.verb, cli.Count(all, "object", "objects"), strings.Join(parts, ", "))
 	}

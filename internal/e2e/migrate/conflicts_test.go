@@ -69,7 +69,7 @@ func TestConflicts(t *testing.T) {
 	// Clients of the new cluster change and delete copies. The next run leaves this.
 	now.do("DELETE", "/v1/kv/deleted", "")
 	now.put("/v1/kv/changed", "2")
-	contains(o.run(migrate), "Nothing to copy")
+	contains(o.run(migrate), "Nothing to copy, but the objects above were left")
 	if got := []string{value(now, "deleted"), value(now, "changed")}; got[0] != "status 404" || got[1] != "2" {
 		t.Errorf("a deleted and a changed key are %q after the next run, want status 404 and 2", got)
 	}
