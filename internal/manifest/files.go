@@ -108,7 +108,7 @@ func filesBelow(path string) ([]string, error) {
 		return nil
 	})
 	if err == nil && len(files) == 0 {
-		err = fmt.Errorf("%s contains no file whose name ends in .yaml, .yml or .json", path)
+		err = fmt.Errorf("%s contains no file whose name ends in .yaml, .yml or .json; an empty file describes no objects", path)
 	}
 	return files, err
 }

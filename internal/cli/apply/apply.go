@@ -73,6 +73,9 @@ func (s *source) plan(ctx context.Context, want []manifest.Document) ([]manifest
 				"Nothing was changed. Check the label and the files, or give --prune-all.", s.label, cli.Count(len(own), "object", "objects"))
 		}
 		read = slices.Concat(want, own)
+		for _, d := range manifest.Without(shared, want) {
+			fmt.Fprintf(s.f.Streams.Err, "Not deleting %s %s: it also has another label. `ctl kv get -recurse %s` lists the labels.\n", d.Kind, d.Name, manifest.RecordPrefix)
+		}
 	}
 	have, err := manifest.Read(ctx, s.conn, read)
 	if err != nil {

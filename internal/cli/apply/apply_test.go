@@ -91,6 +91,7 @@ func TestApply(t *testing.T) {
 				"PUT /v1/kv/ctl/apply/x?cas=4&flags=0": {Body: "true"},
 				"DELETE /v1/kv/b?cas=3":                {Body: "true"},
 			},
+			Err: "Not deleting key c: it also has another label.",
 			Out: "Deleted key b\n",
 		},
 		{
