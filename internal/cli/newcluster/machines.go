@@ -116,7 +116,7 @@ func (c *cluster) include(ctx context.Context, flag string, entries []string, se
 	if len(c.Machines) > 1 {
 		for _, m := range c.Machines {
 			if m.Address.IsLoopback() {
-				return cli.Failf("%s has the address %s, at which other machines cannot reach it: give its address in their network", m.Name, m.Address)
+				return cli.Failf("%s has the address %s, at which other machines cannot reach it: give its address in their network. `ctl demo` starts a cluster on this machine", m.Name, m.Address)
 			}
 		}
 	}
