@@ -21,7 +21,8 @@ func TestMySQLThroughProxies(t *testing.T) {
 	host := `"address": "` + client.host() + `", "port": 3306,`
 	// Without a check of its port, the proxy is found immediately.
 	sidecar := `"sidecar_service": { "checks": [{"alias_service": "mysql"}], "proxy": {"local_service_address": "` + client.host() + `"} }`
-	definition := shown(t, "connect-services.md", "json", 0, `"port": 3306,`, host, `"sidecar_service": {}`, sidecar)
+	definition := shown(t, "connect-services.md", "json", 0, `"port": 3306,`, host, `"sidecar_service": {}`, sidecar,
+		"127.0.0.1:3306", client.host()+":3306")
 	_, err := output(shared.binary, "services", "register", api, write(t, m.dir, "mysql.json", definition))
 	must(t, err)
 	t.Cleanup(func() { retire(t, client, "mysql") })
