@@ -16,7 +16,7 @@ func TestWriteTable(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	err := WriteTable(&out, []Measurement{
-		{Scenario: "kv", Case: "put leader", Clients: 64, Rate: 8000.4, P50: 7 * time.Millisecond, P99: 20 * time.Millisecond, CPU: 180 * time.Microsecond},
+		{Scenario: "kv", Case: "put leader", Clients: 64, Rate: 8000.4, Ops: 8000, P50: 7 * time.Millisecond, P99: 20 * time.Millisecond, CPU: 180 * time.Microsecond},
 		{Scenario: "kv", Case: "get leader", Clients: 1, Rate: 100, Errors: 2, Problem: "status 500"},
 		{Scenario: "failover", Case: "defaults", Times: []time.Duration{3 * time.Millisecond, time.Millisecond, 2 * time.Millisecond}},
 		{Scenario: "memory", Case: "idle", Bytes: 30 << 20},

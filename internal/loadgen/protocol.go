@@ -24,6 +24,9 @@ const (
 	Etcd               // has only keys, and neither client agents nor a mode for development
 )
 
+// String returns the name of the program.
+func (k Kind) String() string { return [...]string{Ctl: "ctl", Consul: "Consul", Etcd: "etcd"}[k] }
+
 // protocol starts the servers of a kind of program, and reads and writes their keys.
 type protocol interface {
 	// spec returns the specification of a server that corresponds to the agent s.

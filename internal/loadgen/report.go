@@ -33,6 +33,9 @@ type Measurement struct {
 	Share float64 `json:"cpu_share,omitempty"`
 }
 
+// NothingMeasured is the remark in tables for a load without operations.
+const NothingMeasured = "no operation ended in time: raise -duration"
+
 // WriteTable writes measurements as text, with a table for each scenario.
 func WriteTable(w io.Writer, all []Measurement) error {
 	for len(all) > 0 {
@@ -67,6 +70,8 @@ func writeScenario(w io.Writer, rows []Measurement) error {
 	for _, m := range rows {
 		if m.Problem != "" {
 			fmt.Fprintf(w, "%s, %d clients: %s\n", m.Case, m.Clients, m.Problem)
+		} else if m.Clients > 0 && m.Ops == 0 {
+			fmt.Fprintf(w, "%s, %d clients: %s\n", m.Case, m.Clients, NothingMeasured)
 		}
 	}
 	return nil

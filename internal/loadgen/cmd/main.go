@@ -25,7 +25,8 @@ import (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	// SIGPIPE would end this process without its agents.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
 	defer stop()
 	if err := run(ctx, os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -37,8 +38,8 @@ func run(ctx context.Context, args []string) error {
 	c := loadgen.DefaultConfig()
 	c.Log = os.Stderr
 	fs := flag.NewFlagSet("bench", flag.ExitOnError)
-	clients := fs.String("clients", "1,16,64,256", "numbers of clients for KV loads, separated by commas")
-	fs.DurationVar(&c.Duration, "duration", c.Duration, "duration of one KV load")
+	clients := fs.String("clients", "1,16,64,256", "numbers of clients in the scenario kv, separated by commas; health and dns use them if they are fewer than three")
+	fs.DurationVar(&c.Duration, "duration", c.Duration, "duration of one load")
 	fs.IntVar(&c.Trials, "trials", c.Trials, "number of starts and failovers")
 	fs.IntVar(&c.Keys, "keys", c.Keys, "number of keys in the restart and memory scenarios")
 	fs.IntVar(&c.Watchers, "watchers", c.Watchers, "number of blocking queries at the same time")
@@ -46,7 +47,7 @@ func run(ctx context.Context, args []string) error {
 	fs.DurationVar(&c.Calm, "calm", c.Calm, "duration of the scenario calm")
 	fs.Int64Var(&c.State, "state", c.State, "size of the state in the scenario snapshots, in bytes")
 	fs.StringVar(&c.Binary, "binary", "", "the ctl program to measure (default: built from this module)")
-	peerList := fs.String("peers", "", "other programs to compare with: 'consul=PROGRAM etcd=PROGRAM'; any other name is a version of ctl")
+	peerList := fs.String("peers", "", "other programs to compare with, separated by spaces: 'consul=PROGRAM etcd=PROGRAM'; any other name is a version of ctl")
 	rounds := fs.Int("rounds", 3, "number of times that each program runs a scenario, with -peers")
 	dir := fs.String("dir", "", "parent directory for the agents' data, on a real disk (default: the system's temporary directory)")
 	jsonFile := fs.String("json", "", "also write the measurements to this file, as JSON")
@@ -79,8 +80,11 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return fmt.Errorf("-peers: %w", err)
 	}
-	if *rounds < 1 || c.Trials < 1 {
-		return errors.New("-rounds and -trials must be at least 1")
+	if *rounds < 1 || c.Trials < 1 || c.Duration <= 0 {
+		return errors.New("-rounds, -trials and -duration must be above 0")
+	}
+	if err := writeJSON(*jsonFile, nil); err != nil { // fail before the measurements
+		return fmt.Errorf("-json: %w", err)
 	}
 	if len(peers) == 0 {
 		*rounds = 1

@@ -29,8 +29,8 @@ func ParsePeers(list string) ([]Program, error) {
 	var peers []Program
 	for word := range strings.FieldsSeq(list) {
 		name, path, _ := strings.Cut(word, "=")
-		if name == "" || path == "" {
-			return nil, fmt.Errorf("%q is not NAME=PROGRAM, such as consul=/usr/bin/consul", word)
+		if name == "" || path == "" || strings.Contains(path, "=") {
+			return nil, fmt.Errorf("%q is not NAME=PROGRAM: separate them by spaces, as in 'consul=/usr/bin/consul etcd=etcd'", word)
 		}
 		if name == "ctl" || slices.ContainsFunc(peers, func(p Program) bool { return p.Name == name }) {
 			return nil, fmt.Errorf("%s: the name %s is in use; choose another, such as %[2]s2", word, name)
@@ -70,13 +70,13 @@ func Run(ctx context.Context, c loadgen.Config, programs []Program, scenarios []
 				if p.Kind > s.Peers {
 					continue
 				}
-				fmt.Fprintf(c.Log, "%s, round %d of %d: %s\n", s.Name, round+1, rounds, p.Name)
+				fmt.Fprintf(c.Log, "%s, round %d of %d: %s, run as %s\n", s.Name, round+1, rounds, p.Name, p.Kind)
 				rows, err := runOnce(ctx, c, p, s)
 				for _, m := range rows {
 					results = append(results, Result{Measurement: m, Program: p.Name, Round: round})
 				}
 				if err != nil {
-					failures = errors.Join(failures, fmt.Errorf("%s with %s: %w", s.Name, p.Name, err))
+					failures = errors.Join(failures, fmt.Errorf("%s with %s, run as %s: %w", s.Name, p.Name, p.Kind, err))
 				}
 				if ctx.Err() != nil {
 					return results, failures

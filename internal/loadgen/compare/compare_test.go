@@ -29,6 +29,7 @@ func TestParsePeers(t *testing.T) {
 			{"Consul1.16", program, loadgen.Consul}, {"etcd", program, loadgen.Etcd}, {"before", program, loadgen.Ctl},
 		}},
 		{name: "a program without a name", list: "P", wantErr: "is not NAME=PROGRAM"},
+		{name: "commas", list: "a=P,b=P", wantErr: "separate them by spaces"},
 		{name: "a name twice", list: "etcd=P etcd=P", wantErr: "the name etcd is in use"},
 		{name: "the name of the first column", list: "ctl=P", wantErr: "the name ctl is in use"},
 		{name: "a program that does not exist", list: "etcd=/no/etcd", wantErr: "etcd=/no/etcd"},
@@ -65,7 +66,7 @@ func TestProgramsTakeTurns(t *testing.T) {
 	if got, want := strings.Join(order, ""), "abcbca"+"abba"; got != want {
 		t.Errorf("order of the programs = %s, want %s", got, want)
 	}
-	if want := "kv with consul: no leader"; err == nil || err.Error() != want || len(results) != 9 {
+	if want := "kv with consul, run as Consul: no leader"; err == nil || err.Error() != want || len(results) != 9 {
 		t.Errorf("%d results and error %v, want 9 and %s", len(results), err, want)
 	}
 }
@@ -73,7 +74,7 @@ func TestProgramsTakeTurns(t *testing.T) {
 func TestWriteTable(t *testing.T) {
 	t.Parallel()
 	put := func(program string, round int, rate float64) Result {
-		return Result{loadgen.Measurement{Scenario: "kv", Case: "put", Clients: 64, Rate: rate, CPU: time.Millisecond}, program, round}
+		return Result{loadgen.Measurement{Scenario: "kv", Case: "put", Clients: 64, Rate: rate, Ops: 1, CPU: time.Millisecond}, program, round}
 	}
 	failed := put("etcd", 2, 1000)
 	failed.Errors, failed.Problem = 2, "timeout"
@@ -81,6 +82,7 @@ func TestWriteTable(t *testing.T) {
 	err := WriteTable(&out, []Program{{Name: "ctl"}, {Name: "etcd"}}, []Result{
 		// The ratio of the medians would be 3.
 		put("ctl", 0, 2000), put("etcd", 0, 1000), put("ctl", 1, 8000), put("etcd", 1, 4000), put("ctl", 2, 3000), failed,
+		{loadgen.Measurement{Scenario: "kv", Case: "get", Clients: 1}, "ctl", 0},
 		{loadgen.Measurement{Scenario: "memory", Case: "dev agent", Bytes: 30 << 20}, "ctl", 0},
 	})
 	if err != nil {
@@ -89,18 +91,20 @@ func TestWriteTable(t *testing.T) {
 	const want = `
 kv
 
-|           |          | ctl  | etcd | ctl/etcd |
-| ---       | ---      | ---  | ---  | ---      |
-| put, c=64 | a second | 3000 | 1000 | ×2.00    |
-| put, c=64 | µs CPU   | 1000 | 1000 | ×1.00    |
+| case      | unit   | ctl  | etcd | ctl/etcd |
+| ---       | ---    | ---  | ---  | ---      |
+| put, c=64 | ops/s  | 3000 | 1000 | ×2.00    |
+| put, c=64 | µs CPU | 1000 | 1000 | ×1.00    |
 
 memory
 
-|           |     | ctl  | etcd | ctl/etcd |
-| ---       | --- | ---  | ---  | ---      |
-| dev agent | MiB | 30.0 | -    | -        |
-
+| case      | unit | ctl  | etcd | ctl/etcd |
+| ---       | ---  | ---  | ---  | ---      |
+| dev agent | MiB  | 30.0 | -    | -        |
+` + legend + `
 etcd, put, c=64: 2 errors, such as: timeout
+
+ctl, get, c=1: no operation ended in time: raise -duration
 `
 	if got := out.String(); got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)

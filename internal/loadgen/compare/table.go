@@ -24,10 +24,12 @@ type figure struct {
 func figures(m loadgen.Measurement) []figure {
 	millis := func(d time.Duration) float64 { return d.Seconds() * 1e3 }
 	switch cpu := (figure{"µs CPU", m.CPU.Seconds() * 1e6}); {
+	case m.Clients > 0 && m.Ops == 0:
+		return nil
 	case m.Clients == 1:
 		return []figure{{"ms", millis(m.P50)}, cpu}
 	case m.Clients > 1:
-		return []figure{{"a second", m.Rate}, cpu}
+		return []figure{{"ops/s", m.Rate}, cpu}
 	case len(m.Times) > 0:
 		var all []float64
 		for _, d := range m.Times {
@@ -44,6 +46,11 @@ func figures(m loadgen.Measurement) []figure {
 		return []figure{{"", float64(m.Count)}}
 	}
 }
+
+const legend = `
+Values are medians of the rounds. More is better for ops/s, less for all other units. c is the number of clients, µs CPU the
+processor time of all servers and agents for one operation. "-" marks a case that a program does not have or has not finished.
+`
 
 // row identifies a line of the table.
 type row struct{ scenario, work, unit string }
@@ -65,6 +72,9 @@ func WriteTable(w io.Writer, programs []Program, results []Result) error {
 		if r.Errors > 0 {
 			problems = append(problems, fmt.Sprintf("\n%s, %s: %d errors, such as: %s\n", r.Program, work, r.Errors, r.Problem))
 		}
+		if r.Clients > 0 && r.Ops == 0 {
+			problems = append(problems, fmt.Sprintf("\n%s, %s: %s\n", r.Program, work, loadgen.NothingMeasured))
+		}
 		for _, f := range figures(r.Measurement) {
 			at := row{r.Scenario, work, f.unit}
 			if values[at] == nil {
@@ -81,7 +91,7 @@ func WriteTable(w io.Writer, programs []Program, results []Result) error {
 	first := programs[0].Name
 	for i, at := range order {
 		if i == 0 || at.scenario != order[i-1].scenario {
-			titles := []string{"", "", first}
+			titles := []string{"case", "unit", first}
 			for _, p := range programs[1:] {
 				titles = append(titles, p.Name, first+"/"+p.Name)
 			}
@@ -96,7 +106,7 @@ func WriteTable(w io.Writer, programs []Program, results []Result) error {
 		}
 		line(cells)
 	}
-	fmt.Fprint(t, strings.Join(problems, ""))
+	fmt.Fprint(t, legend, strings.Join(problems, ""))
 	return t.Flush()
 }
 
