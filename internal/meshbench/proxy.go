@@ -190,7 +190,7 @@ func (p *proxy) snapshot(s, last *proxycfg.Snapshot) {
 	switch {
 	case !ready && known == p.calls && s.Node != "" && s.Peers != nil:
 		close(p.ready)
-	case ready && same:
+	case ready && same && s.EqualBase(last): // a proxy needs every change of its own registration, certificate or rules
 		p.of.arrived(p, "a snapshot", nil)
 	}
 }
