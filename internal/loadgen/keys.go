@@ -4,6 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
@@ -49,7 +54,9 @@ func kv(ctx context.Context, c Config) ([]Measurement, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, err := c.startAgents(ctx, dir, 1, manyConns(1000))
+	settings := manyConns(1000)
+	settings["enable_debug"] = c.Profiles != ""
+	a, err := c.startAgents(ctx, dir, 1, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -104,9 +111,15 @@ func (a *agents) keyLoad(ctx context.Context, c Config, k keyCase, clients int) 
 		}
 		return p.get(buf, address, benchKey(spread(client, n, benchKeys)), k.mode)
 	}
+	var profiles errgroup.Group
+	if c.Profiles != "" && c.Kind == Ctl {
+		name := filepath.Join(c.Profiles, fmt.Sprintf("%s-%d.pprof", strings.ReplaceAll(k.name, " ", "-"), clients))
+		url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", address, max(1, c.Duration/time.Second))
+		profiles.Go(func() error { return a.save(ctx, url, name) })
+	}
 	m, err := a.loop(ctx, c, load.Loop{Address: address, Dial: p.dial, Clients: clients, Request: request})
 	m.Case = k.name
-	return m, err
+	return m, errors.Join(err, profiles.Wait())
 }
 
 // lists measures the lists of all keys with a prefix. An agent keeps the answer for an unchanged list, so a second case

@@ -26,6 +26,7 @@ type Config struct {
 	Services int           // number in the scenario "register"; "services" has five times as many
 	Calm     time.Duration // of the scenario that counts elections
 	State    int64         // bytes of the values in the scenario "snapshots"
+	Profiles string        // directory for processor profiles of the agent that receives each load of "kv"; empty for none
 	Log      io.Writer     // progress
 }
 

@@ -70,7 +70,7 @@ func snapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
 	if err != nil {
 		return nil, err
 	}
-	save := func() error { return a.save(ctx, address, file) }
+	save := func() error { return a.save(ctx, "http://"+address+"/v1/snapshot", file) }
 	name := fmt.Sprintf("snapshots: three servers with %d MiB", c.State>>20)
 	add := func(what string, u usage) {
 		rows = append(rows,
@@ -191,12 +191,13 @@ func (a *agents) stream(ctx context.Context, method, url string, body io.Reader,
 	return err
 }
 
-func (a *agents) save(ctx context.Context, address, name string) error {
+// save writes the body of an answer to a file.
+func (a *agents) save(ctx context.Context, url, name string) error {
 	file, err := os.Create(name)
 	if err != nil {
 		return err
 	}
-	return errors.Join(a.stream(ctx, http.MethodGet, "http://"+address+"/v1/snapshot", nil, file), file.Close())
+	return errors.Join(a.stream(ctx, http.MethodGet, url, nil, file), file.Close())
 }
 
 func (a *agents) restore(ctx context.Context, address, name string) error {
