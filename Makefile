@@ -26,11 +26,12 @@ GORELEASER    := github.com/goreleaser/goreleaser/v2@v2.16.0
 # Debian's package works, too. Where there is none, the first run compiles Hugo.
 HUGO           = $(shell command -v hugo || echo '$(GO) run github.com/gohugoio/hugo@v0.162.1')
 
-# Packages whose tests start real processes run alone, one after the other, and
-# always: go does not know that they depend on the program they build. What one of
-# them has built the others take over.
-# Two cores cannot hold two clusters and a compiler at once.
-PROCESS_PKGS := ./internal/simulation/cmd ./internal/e2e/... ./internal/compat/... ./internal/chaos/... ./internal/loadgen/... ./internal/watchbench/... ./internal/meshbench/... ./internal/fleetbench/...
+# Packages whose tests start real processes always run: go does not know that they
+# depend on the program they build. What one of them has built the others take over.
+# They wait half of the time, so two run at once. CROWDED_PKG starts so many agents
+# that it needs two cores for itself; it runs first, and builds the program.
+CROWDED_PKG  := ./internal/e2e/outage
+PROCESS_PKGS := ./internal/e2e/... ./internal/chaos/... ./internal/compat/... ./internal/loadgen/... ./internal/simulation/cmd ./internal/watchbench/... ./internal/meshbench/... ./internal/fleetbench/...
 # Packages whose tests also run under the race detector in `make test`.
 RACE_PKGS    := ./internal/changes/... ./internal/tui/... \
                 ./internal/gossip/... ./internal/discover/... ./internal/agentapi ./internal/backup ./internal/checks ./internal/cli/doctor \
@@ -114,7 +115,8 @@ race-build:
 process: ## Run the tests that start real agents
 	programs=$$(mktemp -d) && trap 'rm -rf "$$programs"' EXIT INT TERM && \
 	export CTL_TEST_PROGRAMS=$$programs CTL_TEST_RECORDS=$$programs && \
-	$(GO) test -vet=off -p 1 -count=1 -timeout 15m $$($(GO) list ./... | ./scripts/except.sh -only $(PROCESS_PKGS)) && \
+	$(GO) test -vet=off -count=1 $(CROWDED_PKG) && \
+	$(GO) test -vet=off -p 2 -count=1 -timeout 15m $$($(GO) list $(PROCESS_PKGS) | ./scripts/except.sh $(CROWDED_PKG)) && \
 	./scripts/records.sh $$programs/agents
 
 browser: ## Test the web UI and the documentation site in Chromium: make browser BROWSER='screen nodes'
