@@ -69,7 +69,7 @@ var chapters = []chapter{
 	{"replace-a-server.md", "A server that still runs", func(s *site) { s.cluster(3); s.install(3, "server04") }, servers(1, 3, 4)},
 
 	{"recover.md", "Keep a copy", func(s *site) { s.cluster(1) }, servers(1)},
-	{"recover.md", "No leader", func(s *site) {
+	{"recover.md", "No cluster leader", func(s *site) {
 		s.cluster(3)
 		s.machine("server02").stop()
 		s.machine("server03").stop()
