@@ -33,7 +33,9 @@ test('the focus returns from dialogs and pages, and survives the end of its row'
   await focused(page, 'main')
 
   // The list shows the row from which the page was opened.
-  await keys('3', 'Home', 'ArrowDown')
+  await keys('3')
+  await page.getByRole('grid', {name: 'services'}).getByRole('row').nth(2).waitFor()
+  await keys('Home', 'ArrowDown')
   await until('a row', async () => /^grid services ./.test(await focus(page)))
   const row = await focus(page)
   await keys('Enter')
