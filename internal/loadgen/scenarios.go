@@ -62,7 +62,7 @@ func Scenarios() []Scenario {
 		{"failover", "SIGKILL of the leader to the first write through a survivor", Etcd, false, failover},
 		{"silent", "a suspended or disconnected leader to the first write through a survivor", Ctl, false, silent},
 		{"memory", "resident memory, idle and with many keys", Etcd, false, memory},
-		{"watchers", "blocking queries on one key: the last answer, and memory and goroutines afterwards", Etcd, false, watchers},
+		{"watchers", "blocking queries on one key: the last answer, and the memory for each", Etcd, false, watchers},
 		{"register", "registration of services with an agent, until the leader's catalog has all", Consul, false, register},
 		{"health", "health of a service of 100 instances, through leader, follower and client agent", Consul, false, health},
 		{"acl", "KV get and DNS without and with access control, and beside a client with wrong tokens", Ctl, false, access},
