@@ -226,7 +226,7 @@ func New(cfg Config) (_ *Agent, err error) {
 		}
 	}
 	a.leaves = leafcert.New(leafcert.Config{
-		API: selfapi.New(a.clientAPI()), Datacenter: rt.Datacenter, Nodes: func() int { return len(a.lan.Members()) },
+		API: selfapi.New(a.clientAPI()), Datacenter: rt.Datacenter, Nodes: a.lan.Size,
 		Logger: a.log.With(logging.KeyComponent, "agent.certificates"),
 	})
 	if a.services, err = a.newServices(rt); err != nil {
@@ -567,7 +567,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 		return err
 	}
 	a.left = true
-	if alone := len(a.lan.Members()) <= 1; !alone {
+	if alone := a.lan.Size() <= 1; !alone {
 		backoff.Pause(ctx, a.rt.Load().Performance.LeaveDrainTime)
 	}
 	return err

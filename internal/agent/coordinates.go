@@ -22,7 +22,7 @@ func (a *Agent) coordinatesPart(rt *config.Runtime) lifecycle.Part {
 	s := coordinatesync.New(coordinatesync.Config{
 		Node:       rt.NodeName,
 		Here:       func() coordinate.Coordinate { return coordinate.Coordinate(a.lan.Coordinate()) },
-		Nodes:      func() int { return len(a.lan.Members()) },
+		Nodes:      a.lan.Size,
 		RateTarget: rt.SyncCoordinateRateTarget, MinInterval: rt.SyncCoordinateIntervalMin,
 		Logger: a.log.With(logging.KeyComponent, "agent.coordinates"),
 	}, selfapi.New(untilLeft{a.ownAPI(), &a.services.left}))

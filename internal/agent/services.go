@@ -78,7 +78,7 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 		ExposedPorts:  local.PortRange{Min: rt.Ports.ExposeMin, Max: rt.Ports.ExposeMax},
 	}, s.runner)
 	s.sync = antientropy.New(antientropy.Config{
-		Nodes: func() int { return len(a.lan.Members()) }, NameTaken: a.lan.Yield, ServiceToken: a.access.tokens.ConfigFile, Logger: log,
+		Nodes: a.lan.Size, NameTaken: a.lan.Yield, ServiceToken: a.access.tokens.ConfigFile, Logger: log,
 	}, s.state, selfapi.New(untilLeft{a.ownAPI(), &s.left}))
 	if rt.EnableCentralServiceConfig {
 		s.defaults = proxydefaults.New(s.state, selfapi.New(a.ownAPI()), log)

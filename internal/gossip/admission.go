@@ -557,6 +557,13 @@ func (a *admission) observe(event serf.EventType, m *serf.Member) {
 	}
 }
 
+// size returns the number of alive and failed members.
+func (a *admission) size() int {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return len(a.byName)
+}
+
 // holder implements [Pool.Holder].
 func (a *admission) holder(name string) (id, address string, alive bool) {
 	a.mu.RLock()

@@ -258,10 +258,19 @@ func (p *Pool) Kind() Kind { return p.cfg.Kind }
 // sorted by name. The slice is the caller's, the tags are read-only.
 func (p *Pool) Members() []Member { return p.members.all() }
 
+// Size returns the number of [Pool.Members], without listing them.
+func (p *Pool) Size() int {
+	if s := p.members.session.Load(); s != nil {
+		return s.serf.NumNodes()
+	}
+	return 0
+}
+
 // LocalMember returns this agent as the pool sees it, or the zero Member.
 func (p *Pool) LocalMember() Member { return p.members.local() }
 
-// Changes counts changes of members. Read it before [Pool.Members], so that no change is missed.
+// Changes counts changes of members. Read it before [Pool.Members], so that no change is missed. A change of a server counts
+// at once. Changes of client agents that follow each other count together, at most 0.2 ms for each member later.
 func (p *Pool) Changes() *signal.Value[uint64] { return &p.members.changes }
 
 // Previous returns the gossip addresses (host:port) of the members that were alive when this

@@ -195,7 +195,7 @@ func (r *RetryJoin) join(ctx context.Context, again bool) error {
 		if report.joined > 0 {
 			r.publish(JoinProgress{State: JoinDone, Attempts: attempt})
 			r.log.Info("joined pool", "pool", r.pool.Kind().String(), "attempt", attempt,
-				"members", len(r.pool.Members()))
+				"members", r.pool.Size())
 			return nil
 		}
 		if !again && r.exceeded(start, report) {
