@@ -41,6 +41,9 @@ const (
 	// entry. It accepts fewer bytes with io.EOF, and reads again if the entry is longer.
 	guessSize  = 64 << 10
 	windowSize = 128 << 10
+	// offsetSize is the size of an element of the index at the end of a full segment. raft-wal reads one before each entry.
+	offsetSize      = 4
+	indexWindowSize = 4 << 10
 
 	// frameHeader is the size of a frame's header: a type, three zeros, and the length of the
 	// payload.
@@ -178,9 +181,33 @@ type segmentFile struct {
 	named bool  // the file name was flushed
 	torn  bool  // the rest of an incomplete batch may follow the newest one
 
-	mu     sync.Mutex
-	window []byte // a part of the file, from the offset start; nil before the first read
-	start  int64
+	mu sync.Mutex
+	// Reads of entries and of the index alternate, so each has a window of its own.
+	entries, index window
+}
+
+// window is a part of a file in memory. The zero value is empty.
+type window struct {
+	bytes []byte
+	start int64 // offset of bytes in the file
+}
+
+// read returns n bytes from off, or as many as the file has. If they are outside the window, it first reads size bytes from off.
+// The result is valid until the next call.
+func (w *window) read(file io.ReaderAt, off int64, n, size int) ([]byte, error) {
+	if off < w.start || off+int64(n) > w.start+int64(len(w.bytes)) {
+		if w.bytes == nil {
+			w.bytes = make([]byte, size)
+		}
+		got, err := file.ReadAt(w.bytes[:size], off)
+		if err != nil && !errors.Is(err, io.EOF) {
+			w.bytes = w.bytes[:0]
+			return nil, err
+		}
+		w.bytes, w.start = w.bytes[:got], off
+	}
+	rest := w.bytes[off-w.start:]
+	return rest[:min(n, len(rest))], nil
 }
 
 // allocate allocates disk space for the whole segment, or as much as is free. It fails if that is
@@ -229,17 +256,21 @@ func (s *segmentFile) ReadAt(p []byte, off int64) (int, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	want := len(p)
-	if want == guessSize {
+	from, want, size := &s.entries, len(p), windowSize
+	switch want {
+	case offsetSize:
+		from, size = &s.index, indexWindowSize
+	case guessSize:
 		var err error
 		if want, err = s.entryAt(off); err != nil {
 			return 0, err
 		}
 	}
-	if err := s.cover(off, want); err != nil {
+	b, err := from.read(s.File, off, want, size)
+	if err != nil {
 		return 0, err
 	}
-	n := copy(p[:want], s.window[min(off-s.start, int64(len(s.window))):])
+	n := copy(p, b)
 	if n < len(p) {
 		return n, io.EOF
 	}
@@ -251,36 +282,14 @@ func (s *segmentFile) ReadAt(p []byte, off int64) (int, error) {
 // header. These bytes begin with the index of the entry. They would look like a frame only if the
 // index was 1, and no entry of that size has it.
 func (s *segmentFile) entryAt(off int64) (int, error) {
-	if err := s.cover(off, frameHeader); err != nil {
+	h, err := s.entries.read(s.File, off, frameHeader, windowSize)
+	if err != nil {
 		return 0, err
 	}
-	h := s.window[min(off-s.start, int64(len(s.window))):]
 	if len(h) < frameHeader || h[0] != frameEntry {
 		return guessSize, nil
 	}
 	return int(min(frameHeader+uint64(binary.LittleEndian.Uint32(h[4:])), guessSize)), nil
-}
-
-// cover moves the window so that it has n bytes from off, or as many as the file has.
-func (s *segmentFile) cover(off int64, n int) error {
-	if off >= s.start && off+int64(n) <= s.start+int64(len(s.window)) {
-		return nil
-	}
-	return s.fill(off)
-}
-
-// fill reads the window from off. mu is held.
-func (s *segmentFile) fill(off int64) error {
-	if s.window == nil {
-		s.window = make([]byte, windowSize)
-	}
-	n, err := s.File.ReadAt(s.window[:windowSize], off)
-	if err != nil && !errors.Is(err, io.EOF) {
-		s.window = s.window[:0]
-		return err
-	}
-	s.window, s.start = s.window[:n], off
-	return nil
 }
 
 // WriteAt implements io.WriterAt. Each write of raft-wal is one batch.
@@ -306,11 +315,11 @@ func (s *segmentFile) WriteAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// forget removes the window after a write and frees its memory: recent has the newest entries.
+// forget removes the windows after a write and frees their memory: recent has the newest entries.
 func (s *segmentFile) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.window = nil
+	s.entries, s.index = window{}, window{}
 }
 
 // Sync implements types.WritableFile. The first call also flushes the file name.
