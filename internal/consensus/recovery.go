@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"fmt"
+	"io"
 	"sync/atomic"
 	"time"
 
@@ -81,11 +82,7 @@ func (c *recovery) restore() (raft.SnapshotStore, error) {
 		return nil, err
 	}
 	if len(snaps) > 0 {
-		_, state, err := c.store.snaps.Open(snaps[0].ID)
-		if err == nil {
-			err = c.machine.Restore(state)
-		}
-		if err != nil {
+		if err := c.load(snaps[0].ID); err != nil {
 			c.cfg.Logger.Warn("could not restore the newest snapshot", logging.KeyError, err)
 			return c.store.snaps, nil // raft tries older snapshots
 		}
@@ -99,6 +96,16 @@ func (c *recovery) restore() (raft.SnapshotStore, error) {
 	s := &startingPoint{SnapshotStore: c.store.snaps}
 	s.first.Store(to)
 	return s, nil
+}
+
+// load replaces the state by a snapshot that openDisk has verified.
+func (c *recovery) load(id string) error {
+	frame, err := c.store.files.OpenVerified(id)
+	if err != nil {
+		return err
+	}
+	defer frame.Close() // only read
+	return c.machine.Restore(io.NopCloser(frame))
 }
 
 // replay applies the entries after at up to last, in batches of size entries, and updates at.

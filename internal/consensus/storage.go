@@ -34,6 +34,7 @@ type storage struct {
 	snaps  raft.SnapshotStore
 
 	disk      *raftlog.Disk   // nil in memory
+	files     *snapshot.Store // snaps on disk; nil in memory
 	memory    *raftlog.Memory // nil on disk
 	probation *probation      // nil when this server may vote
 	log       *slog.Logger
@@ -114,7 +115,7 @@ func openDisk(c *Config, log *slog.Logger) (_ *storage, err error) {
 	}
 	log.Info("raft state verified", "snapshot", newest.Index, "first", report.First, "last", report.Last,
 		"trimmed", report.Trimmed, logging.KeyDuration, time.Since(start))
-	s.logs, s.stable, s.snaps = s.disk, s.disk, snaps
+	s.logs, s.stable, s.snaps, s.files = s.disk, s.disk, snaps, snaps
 	return s, nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/ctl-sh/ctl/internal/consensus/durable"
 	"github.com/ctl-sh/ctl/internal/logging"
@@ -46,7 +47,8 @@ type Config struct {
 	// Full is called when the disk has no space for a snapshot. It must not block. It may be nil.
 	Full func()
 
-	// Damaged is called after a damaged snapshot was moved away. It must not block. It may be nil.
+	// Damaged is called after a damaged snapshot was moved away. It must not block, and may be called
+	// concurrently. It may be nil.
 	Damaged func(*durable.Damage)
 }
 
@@ -80,20 +82,24 @@ func Open(c Config) (*Store, error) {
 	return s, err
 }
 
-// Verify reads every snapshot to its end and moves damaged ones away. It returns the newest intact
+// Verify reads all snapshots to their ends, at the same time, and moves damaged ones away. It returns the newest intact
 // one, nil if there is none.
 func (s *Store) Verify() (*raft.SnapshotMeta, error) {
 	names, err := os.ReadDir(s.dir)
 	if err != nil {
 		return nil, err
 	}
+	var checks errgroup.Group
 	for _, n := range names {
-		if !n.IsDir() {
-			continue
+		if n.IsDir() {
+			checks.Go(func() error {
+				_, err := s.checked(n.Name())
+				return err
+			})
 		}
-		if _, err := s.checked(n.Name()); err != nil {
-			return nil, err
-		}
+	}
+	if err := checks.Wait(); err != nil {
+		return nil, err
 	}
 	metas, err := s.inner.List()
 	if err != nil || len(metas) == 0 {
@@ -245,4 +251,10 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		return nil, nil, d
 	}
 	return s.inner.Open(id)
+}
+
+// OpenVerified opens the frame of a snapshot that [Store.Verify] has just read, without reading it twice. The caller must use
+// [NewReader], and discard the state unless that reader reaches io.EOF.
+func (s *Store) OpenVerified(id string) (io.ReadCloser, error) {
+	return os.Open(filepath.Join(s.dir, id, stateName))
 }
