@@ -12,8 +12,9 @@ import (
 // Growth of the heap between two garbage collections. Go's default, doubling the live heap,
 // collects a small heap far too often under load and lets a large one use twice its size. Here a
 // small heap may grow by a fixed size, a larger one by a quarter, and one above half a GiB by a fixed
-// size again, so that saving a snapshot of a large state needs little memory. After a period of load,
-// unused memory is returned to the system.
+// size again, so that saving a snapshot of a large state needs little memory. While collections are
+// costly, a heap below half a GiB may grow by that fixed size, too, but at most double. After a period
+// of load, unused memory is returned to the system.
 const (
 	roomBytes  = 24 << 20
 	midPercent = 25
@@ -21,6 +22,11 @@ const (
 	minPercent = 8 // less would collect a heap of several GiB too often
 	maxPercent = 200
 	tuneEvery  = 500 * time.Millisecond
+	// Collections are costly if they have taken more than costlyTime of processor time between two
+	// checks, and for costlyTicks checks after that. Lower uses memory sooner; higher uses processor time.
+	costlyTime    = tuneEvery / 10
+	costlyTicks   = 10
+	costlyPercent = 100
 	// quietTicks is the number of idle checks after which memory is returned, and idleBytes the
 	// minimum amount.
 	quietTicks = 2
@@ -36,12 +42,16 @@ const (
 )
 
 // gcPercent returns the GC percentage for a live heap of this size.
-func gcPercent(live uint64) int {
+func gcPercent(live uint64, costly bool) int {
 	if live == 0 {
 		return maxPercent
 	}
 	small, large := int(roomBytes*100/live), int(largeBytes*100/live)
-	return min(max(small, min(midPercent, large), minPercent), maxPercent)
+	mid := midPercent
+	if costly {
+		mid = costlyPercent
+	}
+	return min(max(small, min(mid, large), minPercent), maxPercent)
 }
 
 // memoryTuner compares the heap with the previous check.
@@ -52,10 +62,16 @@ type memoryTuner struct {
 	last    uint64 // goroutines at the last check
 	most    uint64 // maximum since memory was last returned
 	quiet   int    // number of idle checks in a row
+	costly  int    // number of further checks at which collections count as costly
+	marking time.Duration
 }
 
 // heap is the state of the heap at a check; sizes are in bytes.
-type heap struct{ live, objects, free, unused, cycles, goroutines uint64 }
+type heap struct {
+	live, objects, free, unused, cycles, goroutines uint64
+	// marking is the time of all collections so far, without that on processors that had nothing else to do.
+	marking time.Duration
+}
 
 // step processes a check and returns the GC percentage to set, and whether to return memory to the
 // system.
@@ -64,7 +80,11 @@ func (t *memoryTuner) step(h heap) (percent int, release bool) {
 	if h.cycles != t.cycles || h.objects > t.objects+busyBytes || h.goroutines*goroutineBytes+idleBytes < t.last*goroutineBytes {
 		t.quiet = 0
 	}
-	t.cycles, t.objects, t.last = h.cycles, h.objects, h.goroutines
+	t.costly = max(0, t.costly-1)
+	if h.marking-t.marking > costlyTime {
+		t.costly = costlyTicks
+	}
+	t.cycles, t.objects, t.last, t.marking = h.cycles, h.objects, h.goroutines, h.marking
 	t.most = max(t.most, h.goroutines)
 	garbage := h.objects - min(h.live, h.objects)
 	ended := (t.most - h.goroutines) * goroutineBytes
@@ -72,7 +92,7 @@ func (t *memoryTuner) step(h heap) (percent int, release bool) {
 	if release {
 		t.most = h.goroutines
 	}
-	return gcPercent(h.live), release
+	return gcPercent(h.live, t.costly > 0), release
 }
 
 // tuneMemory checks the heap periodically until ctx ends. It does nothing if the operator has set
@@ -101,7 +121,8 @@ func tuneMemory(ctx context.Context, ready func()) error {
 		}
 		if release {
 			giveBack()
-			t.cycles = readHeap().cycles // the collection by giveBack is not activity
+			after := readHeap()
+			t.cycles, t.marking = after.cycles, after.marking // the collections by giveBack are not activity
 		}
 		select {
 		case <-tick.C:
@@ -126,8 +147,11 @@ func readHeap() heap {
 		{Name: "/memory/classes/heap/unused:bytes"},
 		{Name: "/gc/cycles/total:gc-cycles"},
 		{Name: "/sched/goroutines:goroutines"},
+		{Name: "/cpu/classes/gc/mark/assist:cpu-seconds"},
+		{Name: "/cpu/classes/gc/mark/dedicated:cpu-seconds"},
 	}
 	metrics.Read(samples)
 	v := func(i int) uint64 { return samples[i].Value.Uint64() }
-	return heap{live: v(0), objects: v(1), free: v(2), unused: v(3), cycles: v(4), goroutines: v(5)}
+	marking := time.Duration((samples[6].Value.Float64() + samples[7].Value.Float64()) * float64(time.Second))
+	return heap{live: v(0), objects: v(1), free: v(2), unused: v(3), cycles: v(4), goroutines: v(5), marking: marking}
 }

@@ -9,24 +9,48 @@ import (
 
 func TestGCPercent(t *testing.T) {
 	for _, c := range []struct {
-		name string
-		live uint64
-		want int
+		name         string
+		live         uint64
+		want, costly int
 	}{
-		{"before the first collection", 0, 200},
-		{"idle", 8 << 20, 200},
-		{"small", 16 << 20, 150},
-		{"100,000 keys", 68 << 20, 35},
-		{"medium", 512 << 20, 25},
-		{"large", 1 << 30, 12},
-		{"very large", 4 << 30, 8},
+		{"before the first collection", 0, 200, 200},
+		{"idle", 8 << 20, 200, 200},
+		{"small", 16 << 20, 150, 150},
+		{"100,000 keys", 68 << 20, 35, 100},
+		{"a million keys", 320 << 20, 25, 40},
+		{"medium", 512 << 20, 25, 25},
+		{"large", 1 << 30, 12, 12},
+		{"very large", 4 << 30, 8, 8},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := gcPercent(c.live); got != c.want {
+			if got := gcPercent(c.live, false); got != c.want {
 				t.Errorf("got %d, want %d", got, c.want)
+			}
+			if got := gcPercent(c.live, true); got != c.costly {
+				t.Errorf("while collections are costly: got %d, want %d", got, c.costly)
 			}
 		})
 	}
+}
+
+func TestHeapGrowsMoreWhileCollectionsAreCostly(t *testing.T) {
+	var m memoryTuner
+	h := heap{live: 100 << 20}
+	check := func(marking time.Duration, want int) {
+		t.Helper()
+		h.marking += marking
+		if got, _ := m.step(h); got != want {
+			t.Fatalf("percent after %s of marking in all = %d, want %d", h.marking, got, want)
+		}
+	}
+	for range 20 {
+		check(costlyTime, 25)
+	}
+	check(2*costlyTime, 100)
+	for range costlyTicks - 1 {
+		check(0, 100)
+	}
+	check(0, 25)
 }
 
 func TestMemoryGoesBackOnceAfterALoad(t *testing.T) {
