@@ -158,11 +158,12 @@ func requestText(r *http.Request) []byte {
 func (q parkedRequest) wait(rights any, p *query.Parked, begun time.Time) {
 	q.mux.blocking.Add(1)
 	next := &note{begun: begun, rights: rights, state: p.State}
+	end := p.End // p itself would keep its channels in memory
 	q.link.Park(parking.Wait{
 		Changes: p.Changes, Until: p.Until,
 		Continue: func(c *parking.Change) { q.repeat(next, c) },
 		End: func() {
-			p.End()
+			end()
 			q.mux.endBlocking()
 		},
 	})
