@@ -40,7 +40,7 @@ func (c Config) startAgentsAt(ctx context.Context, dir string, addresses []strin
 	for i, address := range addresses {
 		spec := agentproc.Spec{
 			Binary: c.Binary, Bind: address, Name: "server" + strconv.Itoa(i),
-			Server: true, Expect: servers, Join: addresses[:servers], Extra: extra,
+			Server: true, Expect: servers, Join: addresses[:servers], Extra: c.withProfiles(extra),
 		}
 		if i >= servers {
 			spec.Name, spec.Server, spec.Expect = "client"+strconv.Itoa(i-servers), false, 0

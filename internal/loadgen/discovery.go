@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -54,7 +55,11 @@ func register(ctx context.Context, c Config) ([]Measurement, error) {
 	}
 	var rows, whole []Measurement
 	for i, clients := range counts {
-		m, all, err := a.register(ctx, c, leader, a.servers+i, clients)
+		var m, all Measurement
+		err := a.profile(ctx, c, "register c"+strconv.Itoa(clients), 2*time.Second, func() (err error) {
+			m, all, err = a.register(ctx, c, leader, a.servers+i, clients)
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -186,11 +191,11 @@ func health(ctx context.Context, c Config) ([]Measurement, error) {
 		for _, clients := range c.few() {
 			address := a.procs[k.agent].Spec.HTTPAddr()
 			request := load.Get(nil, address, "/v1/health/service/web"+k.query)
-			m, err := a.loop(ctx, c, load.Loop{Address: address, Clients: clients, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
+			m, err := a.profiledLoop(ctx, c, "health", k.name, load.Loop{Address: address, Clients: clients, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
 			if err != nil {
 				return out, err
 			}
-			m.Scenario, m.Case = "health: /v1/health/service of 100 instances, three servers and a client agent", k.name
+			m.Scenario = "health: /v1/health/service of 100 instances, three servers and a client agent"
 			c.log(m)
 			out = append(out, m)
 		}
@@ -328,5 +333,5 @@ func (c Config) services(ctx context.Context, n, tcp int) ([]Measurement, error)
 		{Case: "resident", Bytes: after.RSS},
 		{Case: "at rest", Share: max(share, 1e-6)},
 		{Case: "registered after", Times: []time.Duration{took}},
-	}, ctx.Err()
+	}, cmp.Or(ctx.Err(), a.profileHeap(ctx, c, "services tcp"+strconv.Itoa(tcp)))
 }

@@ -31,11 +31,11 @@ func questions(ctx context.Context, c Config) ([]Measurement, error) {
 		question := load.Question(k.qtype)
 		at := net.JoinHostPort(a.procs[k.agent].Spec.Bind, "8600")
 		for _, clients := range c.few() {
-			m, err := a.loop(ctx, c, load.Loop{Address: at, Clients: clients, Dial: load.DialDNS(count), Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) }})
+			m, err := a.profiledLoop(ctx, c, "dns", k.name, load.Loop{Address: at, Clients: clients, Dial: load.DialDNS(count), Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) }})
 			if err != nil {
 				return out, err
 			}
-			m.Scenario, m.Case = "dns: a service of 3 instances over UDP, three servers and a client agent", k.name
+			m.Scenario = "dns: a service of 3 instances over UDP, three servers and a client agent"
 			c.log(m)
 			out = append(out, m)
 		}

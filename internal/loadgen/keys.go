@@ -4,11 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"strings"
-	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/ctl-sh/ctl/internal/loadgen/load"
 )
@@ -54,9 +49,7 @@ func kv(ctx context.Context, c Config) ([]Measurement, error) {
 	if err != nil {
 		return nil, err
 	}
-	settings := manyConns(1000)
-	settings["enable_debug"] = c.Profiles != ""
-	a, err := c.startAgents(ctx, dir, 1, settings)
+	a, err := c.startAgents(ctx, dir, 1, manyConns(1000))
 	if err != nil {
 		return nil, err
 	}
@@ -111,15 +104,7 @@ func (a *agents) keyLoad(ctx context.Context, c Config, k keyCase, clients int) 
 		}
 		return p.get(buf, address, benchKey(spread(client, n, benchKeys)), k.mode)
 	}
-	var profiles errgroup.Group
-	if c.Profiles != "" && c.Kind == Ctl {
-		name := filepath.Join(c.Profiles, fmt.Sprintf("%s-%d.pprof", strings.ReplaceAll(k.name, " ", "-"), clients))
-		url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", address, max(1, c.Duration/time.Second))
-		profiles.Go(func() error { return a.save(ctx, url, name) })
-	}
-	m, err := a.loop(ctx, c, load.Loop{Address: address, Dial: p.dial, Clients: clients, Request: request})
-	m.Case = k.name
-	return m, errors.Join(err, profiles.Wait())
+	return a.profiledLoop(ctx, c, "kv", k.name, load.Loop{Address: address, Dial: p.dial, Clients: clients, Request: request})
 }
 
 // lists measures the lists of all keys with a prefix. An agent keeps the answer for an unchanged list, so a second case
@@ -146,11 +131,11 @@ func lists(ctx context.Context, c Config) ([]Measurement, error) {
 			if k.change {
 				l.Dial = load.Before(p.dial, func(buf []byte, n int) []byte { return p.put(buf, leader, benchKey(0), 1, n) })
 			}
-			m, err := a.loop(ctx, c, l)
+			m, err := a.profiledLoop(ctx, c, "lists", k.name, l)
 			if err != nil {
 				return out, err
 			}
-			m.Scenario, m.Case = "lists: keys with values of 128 B, at the leader of three servers", k.name
+			m.Scenario = "lists: keys with values of 128 B, at the leader of three servers"
 			c.log(m)
 			out = append(out, m)
 		}

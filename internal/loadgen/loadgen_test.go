@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -71,6 +72,30 @@ func TestScenariosWorkWithEtcd(t *testing.T) {
 		t.Skip("etcd is missing: make test-deps installs it")
 	}
 	c.runScenarios(ctx, t)
+}
+
+func TestProfilesAreWritten(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	defer cancel()
+	c := small(t)
+	c.Profiles = t.TempDir()
+	var err error
+	if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := memory(ctx, c); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := register(ctx, c); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"memory-one-server-idle-heap.pprof", "register-c16-client1-cpu.pprof", "register-c1-server2-cpu.pprof"} {
+		const gzipMagic = "\x1f\x8b"
+		if b, err := os.ReadFile(filepath.Join(c.Profiles, name)); err != nil || !strings.HasPrefix(string(b), gzipMagic) {
+			t.Errorf("%s = %.20q, %v; want a compressed profile", name, b, err)
+		}
+	}
 }
 
 // small returns a configuration with which each scenario takes a few seconds at most.

@@ -26,7 +26,7 @@ type Config struct {
 	Services int           // number in the scenario "register"; "services" has five times as many
 	Calm     time.Duration // of the scenario that counts elections
 	State    int64         // bytes of the values in the scenario "snapshots"
-	Profiles string        // directory for processor profiles of the agent that receives each load of "kv"; empty for none
+	Profiles string        // directory for profiles of the agents; empty for none
 	Log      io.Writer     // progress
 }
 
@@ -184,7 +184,7 @@ func memory(ctx context.Context, c Config) ([]Measurement, error) {
 		out = append(out,
 			Measurement{Scenario: name, Case: what, Bytes: u.RSS},
 			Measurement{Scenario: name, Case: what + ", without pages of files", Bytes: own})
-		return nil
+		return c.alone(p).profileHeap(ctx, c, "memory "+what)
 	}
 	if c.Kind != Etcd {
 		if err := measure("dev agent, idle", true, 0); err != nil {

@@ -16,7 +16,7 @@ func (c Config) singleSpec(name string, dev bool, extra map[string]any) (agentpr
 	var alloc agentproc.Allocator
 	return c.Kind.protocol().spec(agentproc.Spec{
 		Binary: c.Binary, Dir: dir, Name: name, Bind: alloc.Loopback(1)[0],
-		Dev: dev, Server: true, Expect: 1, Extra: extra,
+		Dev: dev, Server: true, Expect: 1, Extra: c.withProfiles(extra),
 	}), err
 }
 

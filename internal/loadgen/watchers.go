@@ -26,7 +26,16 @@ func watchers(ctx context.Context, c Config) ([]Measurement, error) {
 	w := keyWatch(c.alone(p), c.Watchers)
 	name := "watchers: " + strconv.Itoa(c.Watchers) + " blocking queries on one key"
 	last := Measurement{Scenario: name, Case: "write to the last answer"}
-	each := Measurement{Scenario: name, Case: "resident memory for each", Each: true}
+	arrived := Measurement{Scenario: name, Case: "resident memory for each, when all have arrived", Each: true}
+	rested := Measurement{Scenario: name, Case: "resident memory for each, " + (3 * c.Duration).String() + " later", Each: true}
+	w.waiting = func(r round) error { // for the first round; later ones use the memory that a server has kept
+		w.waiting = nil
+		backoff.Pause(ctx, 3*c.Duration)
+		u, err := p.Usage()
+		arrived.Bytes = max(1, (r.waiting.rss-r.before.rss)/int64(c.Watchers))
+		rested.Bytes = max(1, (u.RSS-r.before.rss)/int64(c.Watchers))
+		return cmp.Or(err, w.agents.profileHeap(ctx, c, "watchers"))
+	}
 	for i := range 3 {
 		r, err := w.round(ctx)
 		if err != nil {
@@ -34,11 +43,8 @@ func watchers(ctx context.Context, c Config) ([]Measurement, error) {
 		}
 		fmt.Fprintf(c.Log, "round %d: %s\n", i+1, r)
 		last.Times = append(last.Times, slices.Max(r.times))
-		if i == 0 { // later rounds use the memory that a server has kept
-			each.Bytes = max(1, (r.waiting.rss-r.before.rss)/int64(c.Watchers))
-		}
 	}
-	return []Measurement{last, each}, nil
+	return []Measurement{last, arrived, rested}, nil
 }
 
 // watch sends n blocking queries for one path to one agent.
@@ -48,6 +54,7 @@ type watch struct {
 	query  string  // more parameters, each with a leading &
 	// change changes the data of path for the n-th time.
 	change  func(ctx context.Context, n int) error
+	waiting func(round) error // called while all queries wait; may be nil
 	n       int
 	changes int
 }
@@ -119,6 +126,11 @@ func (w *watch) round(ctx context.Context) (r round, err error) {
 	}
 	if r.waiting, err = w.parked(ctx, r.before); err != nil {
 		return r, err
+	}
+	if w.waiting != nil {
+		if err := w.waiting(r); err != nil {
+			return r, err
+		}
 	}
 	began := time.Now()
 	if err := w.write(ctx); err != nil {
