@@ -20,11 +20,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/chaos"
@@ -33,7 +31,7 @@ import (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	code, err := run(ctx, os.Args[1:])
 	if err != nil {

@@ -2,15 +2,12 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
@@ -42,7 +39,7 @@ func run() error {
 	if c.Watches < 0 {
 		return errors.New("-watches must be at least 0")
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	dir, err := os.MkdirTemp("", "ctl-fleetbench-")
 	if err != nil {

@@ -2,13 +2,10 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
@@ -35,7 +32,7 @@ func run() error {
 	if c.Services < 10 || c.Proxies < 1 || c.Changes < 1 || c.Changes > min(c.Services, 10000) {
 		return errors.New("there must be at least 10 services, 1 proxy and 1 change, and at most as many changes as services, or 10,000")
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	dir, err := os.MkdirTemp("", "ctl-meshbench-")
 	if err != nil {

@@ -3,11 +3,9 @@
 package main
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
@@ -30,7 +28,7 @@ func run() error {
 	watch := flag.String("watch", "", "internal: watch the agent at this URL")
 	noStream := flag.Bool("no-stream", false, "internal: use blocking queries")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	if *watch != "" {
 		return watchbench.Watch(ctx, *watch, *noStream, os.Stdin, os.Stdout)
