@@ -55,12 +55,13 @@ const compareEvery = 10 * time.Minute
 // newServer creates the server role with the cluster port ln.
 func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) {
 	log := a.log.With(logging.KeyComponent, "agent.server")
+	r := &serverRole{log: a.log, measured: newServerGauges(a.metrics, rt.Datacenter), snapshots: a.leading.snapshots, mirrors: a.leading.mirrors}
 	port, err := rpc.NewMux(rpc.MuxConfig{
 		Listener: ln, Logger: log, Advertise: net.TCPAddrFromAddrPort(rt.RPC.Advertise),
 		Dial: a.tls.Dialer(tlsconf.ProtocolRaft, a.dialer(rt)), Security: a.tls, Identity: a.identity,
 		HandshakeTimeout: rt.Limits.RPCHandshakeTimeout, MaxConnsPerClient: rt.Limits.RPCMaxConnsPerClient,
-		Datacenter: rt.Datacenter,
-		Metrics:    rpc.MuxMetrics{Accepted: a.metrics.Counter("rpc.accept_conn"), Raft: a.metrics.Counter("rpc.raft_handoff")},
+		Datacenter: rt.Datacenter, Servers: r.serverAddresses,
+		Metrics: rpc.MuxMetrics{Accepted: a.metrics.Counter("rpc.accept_conn"), Raft: a.metrics.Counter("rpc.raft_handoff")},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("prepare the cluster port: %w", err)
@@ -68,7 +69,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	calls := rpc.DefaultServerConfig()
 	calls.MaxRequestBytes, calls.Logger = maxRequestBytes(rt), log
 	calls.Metrics = rpc.ServerMetrics{Requests: a.metrics.Counter("rpc.request"), Errors: a.metrics.Counter("rpc.request_error")}
-	r := &serverRole{log: a.log, port: port, measured: newServerGauges(a.metrics, rt.Datacenter), snapshots: a.leading.snapshots, mirrors: a.leading.mirrors}
+	r.port = port
 	acts := a.remoteActs(rt)
 	acts.Port = port
 	r.acts = remoteacts.New(acts)
@@ -133,6 +134,14 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	})
 	r.access = a.access.phasePart(r.Server, a.lan, a.log)
 	return r, nil
+}
+
+// serverAddresses returns the addresses of the servers of this datacenter, without going through all members.
+func (r *serverRole) serverAddresses() (addrs []string) {
+	for _, s := range r.Forwarder.Servers() {
+		addrs = append(addrs, s.Addr)
+	}
+	return addrs
 }
 
 // parts implements backend.

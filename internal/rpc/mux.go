@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -76,8 +77,11 @@ type MuxConfig struct {
 	// MaxConnsPerClient bounds the connections per IP address; zero means no limit.
 	MaxConnsPerClient int
 	// MaxSilent bounds the connections that have not sent anything yet; zero means 512.
-	// Further ones are closed at once.
+	// Further ones are closed at once, unless they come from one of Servers.
 	MaxSilent int
+	// Servers returns the addresses (host:port) of the servers of this datacenter. Their hosts have a further MaxSilent
+	// connections, so that Raft can connect while thousands of agents do. It must not block; nil means none.
+	Servers func() []string
 }
 
 func (c MuxConfig) withDefaults() MuxConfig {
@@ -112,6 +116,7 @@ type Mux struct {
 	log     *slog.Logger
 	limiter *connlimit.Limiter
 	silent  chan struct{} // has an element for each connection being classified
+	reserve chan struct{} // the same for connections from servers that do not fit into silent
 	raft    *queue
 	grpc    *queue
 	sign    *queue
@@ -132,6 +137,7 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 		log:     cfg.Logger,
 		limiter: connlimit.New(cfg.MaxConnsPerClient),
 		silent:  make(chan struct{}, cfg.MaxSilent),
+		reserve: make(chan struct{}, cfg.MaxSilent),
 		raft:    newQueue(cfg.Advertise),
 		grpc:    newQueue(cfg.Listener.Addr()),
 		sign:    newQueue(cfg.Listener.Addr()),
@@ -206,8 +212,12 @@ func (m *Mux) admit(ctx context.Context, c net.Conn, classifying *sync.WaitGroup
 		return
 	}
 	c = connlimit.NewConn(c, release)
+	slots := m.silent
+	if len(slots) == cap(slots) && m.fromServer(c) {
+		slots = m.reserve
+	}
 	select {
-	case m.silent <- struct{}{}:
+	case slots <- struct{}{}:
 	default:
 		m.cfg.Metrics.Refused.Inc()
 		c.Close()
@@ -217,8 +227,17 @@ func (m *Mux) admit(ctx context.Context, c net.Conn, classifying *sync.WaitGroup
 	m.pending[c] = struct{}{}
 	m.mu.Unlock()
 	classifying.Go(func() {
-		defer func() { <-m.silent }()
+		defer func() { <-slots }()
 		m.handOver(ctx, c)
+	})
+}
+
+// fromServer reports whether c comes from the host of a server.
+func (m *Mux) fromServer(c net.Conn) bool {
+	from, _, err := net.SplitHostPort(c.RemoteAddr().String())
+	return err == nil && m.cfg.Servers != nil && slices.ContainsFunc(m.cfg.Servers(), func(addr string) bool {
+		host, _, _ := net.SplitHostPort(addr) // an invalid address matches no host
+		return host == from
 	})
 }
 

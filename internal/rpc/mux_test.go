@@ -188,6 +188,25 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 	in.Close()
 }
 
+func TestServersConnectBesideSilentConnections(t *testing.T) {
+	var server atomic.Value
+	server.Store("192.0.2.1:8300")
+	m, _ := startMux(t, MuxConfig{MaxSilent: 1, Servers: func() []string { return []string{server.Load().(string)} }})
+	addr := m.cfg.Listener.Addr().String()
+	dial(t, addr)
+	ended(t, dial(t, addr)) // from another host than the server's
+
+	server.Store(addr)
+	fromServer := dial(t, addr)
+	ended(t, dial(t, addr)) // the reserve is bounded, too
+	fromServer.Write([]byte{firstByteRaft})
+	in, err := m.raft.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	in.Close()
+}
+
 func TestStopClosesConnectionsThatWereNotAccepted(t *testing.T) {
 	handedOver := make(signalCounter)
 	m, stop := startMux(t, MuxConfig{Metrics: MuxMetrics{Raft: handedOver}})
