@@ -9,8 +9,8 @@ import (
 // Txn is a transaction. All its reads see the same state and, if it writes, its own changes. One that only reads may be used
 // concurrently, and needs no end.
 type Txn struct {
-	tables map[string]*table
-	trees  []*tree // without the changes of this transaction
+	of    *DB
+	trees []*tree // without the changes of this transaction
 
 	db       *DB   // nil unless the transaction writes and has not ended
 	touched  []int // positions in db.changed
@@ -29,7 +29,7 @@ type Iterator interface {
 
 // search returns how to search an index, and the key for args.
 func (tx *Txn) search(table, name string, args []any) (search, []byte, error) {
-	t := tx.tables[table]
+	t := tx.of.tables[table]
 	if t == nil {
 		return search{}, nil, errNoTable(table)
 	}
@@ -91,7 +91,11 @@ func (tx *Txn) FirstWatch(table, index string, args ...any) (<-chan struct{}, an
 		return nil, nil, err
 	}
 	if s.exact(args) {
-		row, watch, _ := tx.read(s.index).GetWatch(key)
+		of := tx.read(s.index)
+		if _, found := of.Get(key); !found {
+			return tx.of.watchAbsent(s.index, key), nil, nil
+		}
+		row, watch, _ := of.GetWatch(key)
 		return watch, row, nil
 	}
 	of := tx.read(s.index)
@@ -153,9 +157,7 @@ func (r *rows) WatchCh() <-chan struct{} {
 	watch := watchPrefix(r.of, r.prefix)
 	select {
 	case <-watch: // part returns the same closed channel for all states before a change
-		own := make(chan struct{})
-		close(own)
-		return own
+		return newClosed()
 	default:
 		return watch
 	}

@@ -23,6 +23,7 @@ type DB struct {
 	writing sync.Mutex              // held by the transaction that writes
 	// changed contains, during a transaction that writes, the trees that it has changed, by position. It is kept to save memory.
 	changed []*part.Txn[any]
+	absent  absences
 }
 
 // Schema contains the checked declarations of tables.
@@ -79,12 +80,12 @@ func New(s *Schema) *DB {
 }
 
 // Read returns the current state. It never blocks.
-func (db *DB) Read() *Txn { return &Txn{tables: db.tables, trees: *db.trees.Load()} }
+func (db *DB) Read() *Txn { return &Txn{of: db, trees: *db.trees.Load()} }
 
 // Write begins a transaction that can change rows. It waits for the end of the one before. The caller must end it with Commit or Abort.
 func (db *DB) Write() *Txn {
 	db.writing.Lock()
-	return &Txn{tables: db.tables, trees: *db.trees.Load(), db: db}
+	return &Txn{of: db, trees: *db.trees.Load(), db: db}
 }
 
 func errNoTable(name string) error { return fmt.Errorf("there is no table %q", name) }

@@ -358,6 +358,54 @@ func TestOneWriteWakesItsReaders(t *testing.T) {
 	}
 }
 
+func TestReadersOfAnAbsentKeyWakeWhenItAppears(t *testing.T) {
+	db := open(t)
+	write := func(id string, end func(*tables.Txn)) {
+		tx := db.Write()
+		if err := tx.Insert(table, &row{id: id}); err != nil {
+			t.Fatal(err)
+		}
+		end(tx)
+	}
+	write("service/web", (*tables.Txn).Commit)
+	absent, old := query{true, "id", []any{"service/db"}}, db.Read()
+	changed, _ := absent.run(t, old)
+
+	write("service/web", (*tables.Txn).Commit)
+	write("service/db", (*tables.Txn).Abort)
+	write("service/dc", (*tables.Txn).Commit)
+	if closed(changed) {
+		t.Error("the channel is closed after changes of other keys and an aborted insertion")
+	}
+	write("service/db", (*tables.Txn).Commit)
+	if late, _ := absent.run(t, old); !closed(changed) || !closed(late) {
+		t.Errorf("after the insertion, the channel is closed: %v, a new one from the old state: %v; want both", closed(changed), closed(late))
+	}
+}
+
+// TestReadersMissNoNewKey has a reader wait for each key in turn while they are inserted. If it missed one, it would wait endlessly.
+func TestReadersMissNoNewKey(t *testing.T) {
+	db := open(t)
+	next := make(chan string)
+	go func() {
+		defer close(next)
+		for i := range 3000 {
+			key := fmt.Sprint("key-", i)
+			next <- key
+			if changed, rows := (query{true, "id", []any{key}}).run(t, db.Read()); rows[0] == nil {
+				<-changed
+			}
+		}
+	}()
+	for key := range next {
+		tx := db.Write()
+		if err := tx.Insert(table, &row{id: key}); err != nil {
+			t.Error(err)
+		}
+		tx.Commit()
+	}
+}
+
 // TestChannelsIdentifyRows compares channels of several states, as caches do.
 func TestChannelsIdentifyRows(t *testing.T) {
 	db := open(t)

@@ -35,7 +35,7 @@ func (tx *Txn) writable(name string) (*table, error) {
 	if tx.db == nil {
 		return nil, errEnded
 	}
-	if t := tx.tables[name]; t != nil {
+	if t := tx.of.tables[name]; t != nil {
 		return t, nil
 	}
 	return nil, errNoTable(name)
@@ -89,6 +89,9 @@ func (tx *Txn) insert(x *index, key []byte, row any) (before any) {
 	before, replaced := to.Insert(key, row)
 	if replaced {
 		return before
+	}
+	if x.Unique {
+		tx.db.absent.insert(x, key)
 	}
 	read := tx.trees[x.tree] // what readers may watch
 	if read.Len() == 0 {
@@ -184,6 +187,7 @@ func (tx *Txn) Commit() {
 	for _, c := range changed {
 		c.Notify()
 	}
+	db.absent.notify()
 	tx.Abort()
 }
 
@@ -196,6 +200,7 @@ func (tx *Txn) Abort() {
 		tx.db.changed[at] = nil
 	}
 	db := tx.db
+	clear(db.absent.filled[:])
 	tx.db = nil
 	db.writing.Unlock()
 }
