@@ -182,9 +182,8 @@ func (a *access) followServers(lan *gossip.Pool, datacenter string, log *slog.Lo
 		for {
 			_, changed := lan.Changes().Watch()
 			known, strictest := false, acl.Off
-			for _, m := range lan.Members() {
-				s, ok := gossip.ServerOf(m)
-				if !ok || s.Datacenter != datacenter || s.Status == gossip.StatusLeft {
+			for _, s := range lan.Servers() {
+				if s.Datacenter != datacenter || s.Status == gossip.StatusLeft {
 					continue
 				}
 				known = true

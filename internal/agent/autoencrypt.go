@@ -22,8 +22,8 @@ func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Part {
 			TLS: a.tls, Dial: dialer(rt), Roots: a.leaves, Node: rt.NodeName, Token: a.access.tokens.Own, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
 			Request: func(trustDomain string) issue.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
-				for _, m := range a.lan.Members() {
-					if s, ok := gossip.ServerOf(m); ok && s.Status == gossip.StatusAlive {
+				for _, s := range a.lan.Servers() {
+					if s.Status == gossip.StatusAlive {
 						addresses = append(addresses, s.Addr)
 					}
 				}

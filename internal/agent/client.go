@@ -93,8 +93,8 @@ type clientIdentity struct{ lan *gossip.Pool }
 
 // Hello implements rpc.Identity.
 func (c clientIdentity) Hello() identity.Peer {
-	for _, m := range c.lan.Members() {
-		if s, ok := gossip.ServerOf(m); ok && s.Status == gossip.StatusAlive && s.ClusterID != "" {
+	for _, s := range c.lan.Servers() {
+		if s.Status == gossip.StatusAlive && s.ClusterID != "" {
 			return identity.Peer{Cluster: s.ClusterID}
 		}
 	}

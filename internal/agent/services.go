@@ -198,8 +198,8 @@ func (s *services) watchServers(ctx context.Context, ready func()) error {
 	for known := 0; ; {
 		_, changed := s.lan.Changes().Watch()
 		alive := 0
-		for _, m := range s.lan.Members() {
-			if _, ok := gossip.ServerOf(m); ok && m.Status == gossip.StatusAlive {
+		for _, server := range s.lan.Servers() {
+			if server.Status == gossip.StatusAlive {
 				alive++
 			}
 		}

@@ -68,15 +68,28 @@ func (m *membership) othersAlive() bool {
 	return slices.ContainsFunc(m.all(), func(one Member) bool { return one.Name != m.self && one.Status == StatusAlive })
 }
 
-// otherServers returns the servers among the members, except this agent.
-func (m *membership) otherServers() []Server {
+// servers returns the servers among the members, sorted by name.
+func (m *membership) servers() []Server {
+	s := m.session.Load()
+	if s == nil {
+		return nil
+	}
 	var servers []Server
-	for _, one := range m.all() {
-		if s, ok := ServerOf(one); ok && one.Name != m.self {
-			servers = append(servers, s)
+	for _, one := range s.serf.Members() {
+		if !isServer(one) {
+			continue // without converting thousands of clients
+		}
+		if server, ok := ServerOf(memberOf(one)); ok {
+			servers = append(servers, server)
 		}
 	}
+	slices.SortFunc(servers, func(a, b Server) int { return strings.Compare(a.Name, b.Name) })
 	return servers
+}
+
+// otherServers returns the servers among the members, except this agent.
+func (m *membership) otherServers() []Server {
+	return slices.DeleteFunc(m.servers(), func(s Server) bool { return s.Name == m.self })
 }
 
 func sortMembers(ms []Member) {

@@ -258,6 +258,9 @@ func (p *Pool) Kind() Kind { return p.cfg.Kind }
 // sorted by name. The slice is the caller's, the tags are read-only.
 func (p *Pool) Members() []Member { return p.members.all() }
 
+// Servers returns the servers among [Pool.Members], sorted by name. The slice is the caller's.
+func (p *Pool) Servers() []Server { return p.members.servers() }
+
 // Size returns the number of [Pool.Members], without listing them.
 func (p *Pool) Size() int {
 	if s := p.members.session.Load(); s != nil {

@@ -23,8 +23,8 @@ func (a *addresses) of(pool *gossip.Pool) func(id string) string {
 		defer a.mu.Unlock()
 		if a.byID == nil || event != a.event {
 			a.byID, a.event = map[string]string{}, event
-			for _, m := range pool.Members() {
-				if s, ok := gossip.ServerOf(m); ok && s.Status == gossip.StatusAlive {
+			for _, s := range pool.Servers() {
+				if s.Status == gossip.StatusAlive {
 					a.byID[s.RaftID] = s.Addr
 				}
 			}

@@ -492,7 +492,7 @@ func (s *Server) members() ([]gossip.Member, <-chan struct{}) {
 }
 
 // Servers returns the servers among the LAN members.
-func (s *Server) Servers() []gossip.Server { return serversAmong(s.cfg.LAN.Members()) }
+func (s *Server) Servers() []gossip.Server { return s.cfg.LAN.Servers() }
 
 func serversAmong(members []gossip.Member) []gossip.Server {
 	var out []gossip.Server

@@ -33,7 +33,7 @@ func joinWAN(ctx context.Context, id string, lan, wan *gossip.Pool, log *slog.Lo
 				in[strings.ToLower(m.Name)] = true
 			}
 		}
-		for _, server := range serversAmong(lan.Members()) {
+		for _, server := range lan.Servers() {
 			name := strings.ToLower(gossip.WANName(server.Name, server.Datacenter))
 			if server.Status != gossip.StatusAlive || server.WANAddr == "" || in[name] || server.RaftID == id {
 				continue
