@@ -48,8 +48,12 @@ const (
 	servers = 3
 	// instances is the number of instances of each service.
 	instances = 10
-	// starting is the number of agents that join at the same time.
-	starting = 16
+	// starting is the number of agents that join at the same time. With more, this process gets too little of two cores to answer
+	// for thousands of agents in time, and they lose their connections.
+	starting = 2
+	// maxReconnecting is the number of agents that this process can connect again at once. With 5,000 on two cores, it needs longer
+	// for its handshakes than agents wait for them, and never finishes.
+	maxReconnecting = 2000
 	// patience is the longest time until something must be complete, even on a busy machine.
 	patience = 15 * time.Minute
 
@@ -142,6 +146,10 @@ func Run(ctx context.Context, c Config) error {
 	})
 	if err != nil {
 		return err
+	}
+	if len(f.agents) > maxReconnecting {
+		fmt.Fprintf(c.Out, "the loss of all servers is not measured with more than %d agents\n", maxReconnecting)
+		return nil
 	}
 	return f.measure("all servers are killed and started again", func() error {
 		if err := errors.Join(f.restart(f.procs...), f.announce(ctx)); err != nil {

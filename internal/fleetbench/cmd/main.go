@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"time"
@@ -39,6 +40,7 @@ func run() error {
 	if c.Watches < 0 {
 		return errors.New("-watches must be at least 0")
 	}
+	debug.SetGCPercent(300) // each collection stops the answers of all agents for long
 	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	dir, err := os.MkdirTemp("", "ctl-fleetbench-")
