@@ -2,37 +2,42 @@ package tables
 
 import (
 	"hash/crc32"
-	"math/bits"
 	"sync"
 )
 
-// buckets is the number of channels that all absent keys share. With fewer, a new key wakes more readers who wait for another one.
-const buckets = 1024
+// buckets is the number of channels that the absent keys of an index share. With fewer, a new key wakes more readers who wait for
+// another one; with more, readers of many different keys use more memory, now at most 1 MiB for each index.
+const buckets = 8192
+
+// bucket identifies the absent keys that share a channel.
+type bucket struct {
+	tree int
+	hash uint32
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func bucketOf(x *index, key []byte) bucket {
+	return bucket{x.tree, crc32.Checksum(key, castagnoli) % buckets}
+}
 
 // absences has the channels of readers who wait for a key that a unique index does not contain. The tree could only give them the
 // channel of a node above the key, which every change of a similar key closes: thousands of agents that wait for a service would
 // all read again at each change of any service.
 type absences struct {
 	mu       sync.Mutex
-	channels [buckets]chan struct{} // nil until a reader asks
-	// filled has a bit for each bucket into which the transaction that writes has inserted a new key. It belongs to that transaction.
-	filled [buckets / 64]uint64
-}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-func bucketOf(x *index, key []byte) uint32 {
-	return crc32.Update(uint32(x.tree), castagnoli, key) % buckets //nolint:gosec // a few hundred trees
+	channels map[bucket]chan struct{}
 }
 
 // watchAbsent returns a channel that is closed when key is inserted into an index, also if that has already happened.
 func (db *DB) watchAbsent(x *index, key []byte) <-chan struct{} {
-	a, bucket := &db.absent, bucketOf(x, key)
+	a, b := &db.absent, bucketOf(x, key)
 	a.mu.Lock()
-	if a.channels[bucket] == nil {
-		a.channels[bucket] = make(chan struct{})
+	watch := a.channels[b]
+	if watch == nil {
+		watch = make(chan struct{})
+		a.channels[b] = watch
 	}
-	watch := a.channels[bucket]
 	a.mu.Unlock()
 	// A commit stores its trees before it closes channels. So it either closes watch, or its key is found here.
 	if _, inserted := (*db.trees.Load())[x.tree].Get(key); inserted {
@@ -41,22 +46,14 @@ func (db *DB) watchAbsent(x *index, key []byte) <-chan struct{} {
 	return watch
 }
 
-// insert records a new key of the transaction that writes.
-func (a *absences) insert(x *index, key []byte) {
-	bucket := bucketOf(x, key)
-	a.filled[bucket/64] |= 1 << (bucket % 64)
-}
-
-// notify closes the channels for the new keys of the transaction that writes.
-func (a *absences) notify() {
+// notify closes the channels for new keys.
+func (a *absences) notify(inserted []bucket) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for word, set := range a.filled {
-		for ; set != 0; set &= set - 1 {
-			if watch := &a.channels[word*64+bits.TrailingZeros64(set)]; *watch != nil {
-				close(*watch)
-				*watch = nil
-			}
+	for _, b := range inserted {
+		if watch := a.channels[b]; watch != nil {
+			close(watch)
+			delete(a.channels, b)
 		}
 	}
 }

@@ -12,8 +12,9 @@ type Txn struct {
 	of    *DB
 	trees []*tree // without the changes of this transaction
 
-	db       *DB   // nil unless the transaction writes and has not ended
-	touched  []int // positions in db.changed
+	db       *DB      // nil unless the transaction writes and has not ended
+	touched  []int    // positions in db.changed
+	inserted []bucket // of the new keys in unique indexes
 	tracking bool
 	changes  []Change
 }

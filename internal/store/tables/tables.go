@@ -70,6 +70,7 @@ func (s *Schema) Check(table string, row any) error {
 // New returns empty tables.
 func New(s *Schema) *DB {
 	db := &DB{tables: s.tables, changed: make([]*part.Txn[any], s.trees)}
+	db.absent.channels = map[bucket]chan struct{}{}
 	trees := make([]*tree, s.trees)
 	for i := range trees {
 		empty := part.New[any]()

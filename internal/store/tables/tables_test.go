@@ -383,6 +383,27 @@ func TestReadersOfAnAbsentKeyWakeWhenItAppears(t *testing.T) {
 	}
 }
 
+func TestNewKeysWakeNoReaderOfAnotherTable(t *testing.T) {
+	other := declared()
+	other.Name = "other"
+	s, err := tables.Compile([]*tables.Table{declared(), other})
+	if err != nil {
+		t.Fatal(err)
+	}
+	db := tables.New(s)
+	changed, _ := query{true, "id", []any{"key-7"}}.run(t, db.Read())
+	tx := db.Write()
+	for i := range 50_000 {
+		if err := tx.Insert(other.Name, &row{id: fmt.Sprint("key-", i)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	tx.Commit()
+	if closed(changed) {
+		t.Error("the channel of an absent key is closed by new keys of another table")
+	}
+}
+
 // TestReadersMissNoNewKey has a reader wait for each key in turn while they are inserted. If it missed one, it would wait endlessly.
 func TestReadersMissNoNewKey(t *testing.T) {
 	db := open(t)

@@ -91,7 +91,7 @@ func (tx *Txn) insert(x *index, key []byte, row any) (before any) {
 		return before
 	}
 	if x.Unique {
-		tx.db.absent.insert(x, key)
+		tx.inserted = append(tx.inserted, bucketOf(x, key))
 	}
 	read := tx.trees[x.tree] // what readers may watch
 	if read.Len() == 0 {
@@ -187,7 +187,7 @@ func (tx *Txn) Commit() {
 	for _, c := range changed {
 		c.Notify()
 	}
-	db.absent.notify()
+	db.absent.notify(tx.inserted)
 	tx.Abort()
 }
 
@@ -200,7 +200,6 @@ func (tx *Txn) Abort() {
 		tx.db.changed[at] = nil
 	}
 	db := tx.db
-	clear(db.absent.filled[:])
-	tx.db = nil
+	tx.db, tx.inserted = nil, nil
 	db.writing.Unlock()
 }
