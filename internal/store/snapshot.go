@@ -173,16 +173,25 @@ func readPieces(r io.Reader, visit func(kind byte, b []byte) error) error {
 			if n <= 0 || want != rows {
 				return failure.Newf(failure.Invalid, "it contains %d rows instead of %d", rows, want)
 			}
-			if _, err := in.ReadByte(); err != io.EOF {
-				return failure.New(failure.Invalid, "there is data after its end")
-			}
-			return nil
+			return atEnd(in)
 		default:
 			return failure.Newf(failure.Invalid, "piece of unknown kind %q", kind)
 		}
 		if err := visit(kind, b); err != nil {
 			return err
 		}
+	}
+}
+
+// atEnd fails unless in has no more data. A reader that verifies a checksum reports a mismatch here.
+func atEnd(in io.ByteReader) error {
+	switch _, err := in.ReadByte(); {
+	case err == nil:
+		return failure.New(failure.Invalid, "there is data after its end")
+	case err == io.EOF: //nolint:errorlint // a wrapped EOF is a failure
+		return nil
+	default:
+		return failure.Wrap(failure.Invalid, err)
 	}
 }
 

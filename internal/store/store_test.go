@@ -3,7 +3,9 @@ package store_test
 import (
 	"bytes"
 	"errors"
+	"io"
 	"testing"
+	"testing/iotest"
 
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -184,6 +186,10 @@ func TestLoadRefusesDamagedSnapshots(t *testing.T) {
 	}
 	if err := into.Load(bytes.NewReader(append(bytes.Clone(good), 'x'))); err == nil {
 		t.Error("data after the end: no error")
+	}
+	mismatch := errors.New("the hash does not match")
+	if err := into.Load(io.MultiReader(bytes.NewReader(good), iotest.ErrReader(mismatch))); !errors.Is(err, mismatch) {
+		t.Errorf("a reader that fails at the end: %v, want its error", err)
 	}
 	other := storetest.Open(t)
 	if err := other.Load(bytes.NewReader(good)); err == nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -19,7 +20,10 @@ var servers = raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a:1"
 
 func openStore(t *testing.T, dir string, damaged *[]*durable.Damage) *Store {
 	t.Helper()
+	var mu sync.Mutex
 	s, err := Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), Damaged: func(d *durable.Damage) {
+		mu.Lock()
+		defer mu.Unlock()
 		if damaged != nil {
 			*damaged = append(*damaged, d)
 		}
@@ -199,7 +203,20 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 	s := openStore(t, dir, &damaged)
 	save(t, s, 10, "older state")
 	newest := save(t, s, 20, "newest state")
-	path := filepath.Join(dir, snapshotsDir, newest, stateName)
+	flipState(t, dir, newest)
+	if _, _, err := s.Open(newest); !durable.IsDamage(err) || len(damaged) != 1 {
+		t.Errorf("Open = %v, reported %v", err, damaged)
+	}
+	kept, err := s.List()
+	if err != nil || len(kept) != 1 || kept[0].Index != 10 {
+		t.Errorf("kept %v, %v", kept, err)
+	}
+}
+
+// flipState changes a bit near the end of the state in a snapshot.
+func flipState(t *testing.T, dir, id string) {
+	t.Helper()
+	path := filepath.Join(dir, snapshotsDir, id, stateName)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -208,12 +225,40 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := s.Open(newest); !durable.IsDamage(err) || len(damaged) != 1 {
-		t.Errorf("Open = %v, reported %v", err, damaged)
+}
+
+func TestVerifyFindsTwoDamagedSnapshots(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	var damaged []*durable.Damage
+	s := openStore(t, dir, &damaged)
+	flipState(t, dir, save(t, s, 10, "older state"))
+	flipState(t, dir, save(t, s, 20, "newest state"))
+	if newest, err := s.Verify(); newest != nil || err != nil || len(damaged) != 2 {
+		t.Errorf("Verify = %v, %v, and reported %v; want no snapshot and two reports", newest, err, damaged)
 	}
-	kept, err := s.List()
-	if err != nil || len(kept) != 1 || kept[0].Index != 10 {
-		t.Errorf("kept %v, %v", kept, err)
+}
+
+func TestDamageAfterVerifyIsFoundByTheReader(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s := openStore(t, dir, nil)
+	id := save(t, s, 10, "a state of the server")
+	if _, err := s.Verify(); err != nil {
+		t.Fatal(err)
+	}
+	flipState(t, dir, id)
+	frame, err := s.OpenVerified(id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frame.Close()
+	_, state, err := NewReader(frame)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := io.ReadAll(state); err == nil {
+		t.Errorf("read %q from a damaged snapshot without an error", got)
 	}
 }
 
