@@ -13,8 +13,8 @@ import (
 // collects a small heap far too often under load and lets a large one use twice its size. Here a
 // small heap may grow by a fixed size, a larger one by a quarter, and one above half a GiB by a fixed
 // size again, so that saving a snapshot of a large state needs little memory. While collections are
-// costly, a heap below half a GiB may grow by that fixed size, too, but at most double. After a period
-// of load, unused memory is returned to the system.
+// costly, a heap below half a GiB may grow by that fixed size, too, but at most double. Go adds the same
+// percentage of the stacks. After a period of load, unused memory is returned to the system.
 const (
 	roomBytes  = 24 << 20
 	midPercent = 25
@@ -22,8 +22,8 @@ const (
 	minPercent = 8 // less would collect a heap of several GiB too often
 	maxPercent = 200
 	tuneEvery  = 500 * time.Millisecond
-	// Collections are costly if they have taken more than costlyTime of processor time between two
-	// checks, and for costlyTicks checks after that. Lower uses memory sooner; higher uses processor time.
+	// Collections are costly if they have taken more than costlyTime of processor time for each check since
+	// the one before, and for costlyTicks checks after that. Lower uses memory sooner; higher uses processor time.
 	costlyTime    = tuneEvery / 10
 	costlyTicks   = 10
 	costlyPercent = 100
@@ -64,6 +64,7 @@ type memoryTuner struct {
 	quiet   int    // number of idle checks in a row
 	costly  int    // number of further checks at which collections count as costly
 	marking time.Duration
+	ticks   int // since marking has changed, which happens at the end of a collection
 }
 
 // heap is the state of the heap at a check; sizes are in bytes.
@@ -81,8 +82,12 @@ func (t *memoryTuner) step(h heap) (percent int, release bool) {
 		t.quiet = 0
 	}
 	t.costly = max(0, t.costly-1)
-	if h.marking-t.marking > costlyTime {
+	t.ticks++
+	if h.marking-t.marking > time.Duration(t.ticks)*costlyTime {
 		t.costly = costlyTicks
+	}
+	if h.marking != t.marking {
+		t.ticks = 0
 	}
 	t.cycles, t.objects, t.last, t.marking = h.cycles, h.objects, h.goroutines, h.marking
 	t.most = max(t.most, h.goroutines)

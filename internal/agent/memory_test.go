@@ -51,6 +51,7 @@ func TestHeapGrowsMoreWhileCollectionsAreCostly(t *testing.T) {
 		check(0, 100)
 	}
 	check(0, 25)
+	check(5*costlyTime, 25) // a long collection after a longer pause
 }
 
 func TestMemoryGoesBackOnceAfterALoad(t *testing.T) {
