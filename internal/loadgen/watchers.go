@@ -18,7 +18,7 @@ import (
 // watchers sends many blocking queries for one key to one server, writes the key and measures
 // the times of the answers, and the memory while the queries wait.
 func watchers(ctx context.Context, c Config) ([]Measurement, error) {
-	p, err := c.single(ctx, "watchers", false, manyConns(2*c.Watchers))
+	p, err := c.single(ctx, "watchers", false, manyConns(c.Watchers*3/2)) // Consul refuses a limit above that of open files
 	if err != nil {
 		return nil, err
 	}
@@ -26,11 +26,12 @@ func watchers(ctx context.Context, c Config) ([]Measurement, error) {
 	w := keyWatch(c.alone(p), c.Watchers)
 	name := "watchers: " + strconv.Itoa(c.Watchers) + " blocking queries on one key"
 	last := Measurement{Scenario: name, Case: "write to the last answer"}
+	rest := min(3*c.Duration, time.Minute) // the queries end after five
 	arrived := Measurement{Scenario: name, Case: "resident memory for each, when all have arrived", Each: true}
-	rested := Measurement{Scenario: name, Case: "resident memory for each, " + (3 * c.Duration).String() + " later", Each: true}
+	rested := Measurement{Scenario: name, Case: "resident memory for each, " + rest.String() + " later", Each: true}
 	w.waiting = func(r round) error { // for the first round; later ones use the memory that a server has kept
 		w.waiting = nil
-		backoff.Pause(ctx, 3*c.Duration)
+		backoff.Pause(ctx, rest)
 		u, err := p.Usage()
 		arrived.Bytes = max(1, (r.waiting.rss-r.before.rss)/int64(c.Watchers))
 		rested.Bytes = max(1, (u.RSS-r.before.rss)/int64(c.Watchers))

@@ -85,6 +85,9 @@ func run(ctx context.Context, args []string) error {
 		return fmt.Errorf("-json: %w", err)
 	}
 	if c.Profiles != "" {
+		if len(peers) > 0 {
+			return errors.New("-profiles slows ctl down, and so excludes -peers: measure twice")
+		}
 		if err := os.MkdirAll(c.Profiles, 0o755); err != nil {
 			return fmt.Errorf("-profiles: %w", err)
 		}

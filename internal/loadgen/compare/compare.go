@@ -59,7 +59,7 @@ type Result struct {
 }
 
 // Run runs each scenario the given number of times with each program that can run it. It continues after a scenario has failed,
-// and returns all results together with all errors. It stops when ctx ends. Profiles are written for the first program only.
+// and returns all results together with all errors. It stops when ctx ends.
 func Run(ctx context.Context, c loadgen.Config, programs []Program, scenarios []loadgen.Scenario, rounds int) ([]Result, error) {
 	var results []Result
 	var failures error
@@ -71,11 +71,7 @@ func Run(ctx context.Context, c loadgen.Config, programs []Program, scenarios []
 					continue
 				}
 				fmt.Fprintf(c.Log, "%s, round %d of %d: %s, run as %s\n", s.Name, round+1, rounds, p.Name, p.Kind)
-				own := c
-				if p != programs[0] {
-					own.Profiles = ""
-				}
-				rows, err := runOnce(ctx, own, p, s)
+				rows, err := runOnce(ctx, c, p, s)
 				for _, m := range rows {
 					results = append(results, Result{Measurement: m, Program: p.Name, Round: round})
 				}
