@@ -45,6 +45,15 @@ func (e entries) Check(name string, spec json.RawMessage) (json.RawMessage, erro
 	return encode(wanted), nil
 }
 
+// Warnings describes the values of a checked document that agents store but do not know.
+func (d Document) Warnings() []string {
+	e, err := entries{d.Kind}.decode(d.Name, d.Spec)
+	if err != nil { // it is no configuration entry
+		return nil
+	}
+	return entry.Warnings(e)
+}
+
 // decode returns the entry with a name and a spec.
 func (e entries) decode(name string, spec json.RawMessage) (entry.Entry, error) {
 	members, err := fields(spec)

@@ -60,6 +60,11 @@ func (s *source) plan(ctx context.Context, want []manifest.Document) ([]manifest
 	if _, err := s.conn.Client(); err != nil {
 		return nil, err
 	}
+	for _, d := range want {
+		for _, w := range d.Warnings() {
+			fmt.Fprintf(s.f.Streams.Err, "Warning: %s: %s\n", d.At, w)
+		}
+	}
 	read := want
 	if s.prune {
 		own, shared, err := manifest.Labelled(ctx, s.conn, s.label)

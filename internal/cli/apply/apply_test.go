@@ -50,6 +50,12 @@ func TestApply(t *testing.T) {
 			Out:     "Created key a\n",
 		},
 		{
+			Name: "an unknown protocol", Args: "apply -f -", In: `{"kind":"service-defaults","name":"web","spec":{"Protocol":"htp"}}`,
+			Answers: answers{"GET /v1/config/service-defaults": {Body: "[]"}, "PUT /v1/config?cas=0": {Body: "true"}},
+			Out:     "Created service-defaults web\n",
+			Err:     "Warning: standard input:1: protocol \"htp\" is unknown; valid values: tcp, http, http2, grpc\n",
+		},
+		{
 			Name: "an existing key", Args: "apply -f -", In: a,
 			Answers: answers{"GET /v1/kv/a": {Body: theirs}, "PUT /v1/kv/a?cas=9&flags=0": {Body: "true"}},
 			Out:     "Updated key a\n",

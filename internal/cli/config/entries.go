@@ -152,7 +152,7 @@ ctl config write -cas -modify-index 42 web.yaml`,
 					return cli.Failf("%s: %w", source(args[0]), err)
 				}
 			}
-			for _, w := range warnings(e) {
+			for _, w := range entry.Warnings(e) {
 				fmt.Fprintf(f.Streams.Err, "Warning: %s: %s\n", source(args[0]), w)
 			}
 			kind, name := e.Key()

@@ -1,20 +1,18 @@
-package config
+package entry
 
 import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
 )
 
-// warnings describes the values of an entry that agents store but do not know. As in Consul, they are no errors.
-func warnings(e entry.Entry) []string {
+// Warnings describes the values of an entry that agents store but do not know. As in Consul, they are no errors.
+func Warnings(e Entry) []string {
 	var protocol, mode string
 	switch e := e.(type) {
-	case *entry.ServiceDefaults:
+	case *ServiceDefaults:
 		protocol, mode = e.Protocol, e.MeshGateway.Mode
-	case *entry.ProxyDefaults:
+	case *ProxyDefaults:
 		protocol, _ = e.Config["protocol"].(string)
 		mode = e.MeshGateway.Mode
 	}
