@@ -161,7 +161,9 @@ func TestYieldedNameComesBack(t *testing.T) {
 		awaitAt(t, time.Minute, "node-1=1 node-2=2 web01=5", s1, s2, five)
 		keeps(t, 3*time.Minute, "node-1=1 node-2=2 web01=5", s1, s2, five)
 		five.kill()
-		awaitAt(t, time.Minute, "node-1=1 node-2=2 web01=6", s1, s2, six)
+		// A server notices the failure within 15 s and keeps the name for 30 s. If it has refused the gossip about the other agent
+		// meanwhile, it learns of that agent at its next exchange of members, within 30 s.
+		awaitAt(t, 80*time.Second, "node-1=1 node-2=2 web01=6", s1, s2, six)
 	})
 }
 
