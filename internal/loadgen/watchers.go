@@ -40,9 +40,9 @@ func watchers(ctx context.Context, c Config) ([]Measurement, error) {
 	for i := range 3 {
 		r, err := w.round(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("round %d: %w", i+1, err)
+			return nil, fmt.Errorf("change %d: %w", i+1, err)
 		}
-		fmt.Fprintf(c.Log, "round %d: %s\n", i+1, r)
+		fmt.Fprintf(c.Log, "change %d: %s\n", i+1, r)
 		last.Times = append(last.Times, slices.Max(r.times))
 	}
 	return []Measurement{last, arrived, rested}, nil
