@@ -9,10 +9,10 @@ import (
 // Txn is a transaction. All its reads see the same state and, if it writes, its own changes. One that only reads may be used
 // concurrently, and needs no end.
 type Txn struct {
-	of    *DB
+	db    *DB
 	trees []*tree // without the changes of this transaction
 
-	db       *DB      // nil unless the transaction writes and has not ended
+	writes   bool     // until the end of a transaction that may change rows
 	touched  []int    // positions in db.changed
 	inserted []bucket // of the new keys in unique indexes
 	tracking bool
@@ -30,7 +30,7 @@ type Iterator interface {
 
 // search returns how to search an index, and the key for args.
 func (tx *Txn) search(table, name string, args []any) (search, []byte, error) {
-	t := tx.of.tables[table]
+	t := tx.db.tables[table]
 	if t == nil {
 		return search{}, nil, errNoTable(table)
 	}
@@ -47,7 +47,7 @@ func (tx *Txn) search(table, name string, args []any) (search, []byte, error) {
 
 // read returns the current tree of an index.
 func (tx *Txn) read(x *index) *tree {
-	if tx.db != nil {
+	if tx.writes {
 		if changed := tx.db.changed[x.tree]; changed != nil {
 			now := changed.Clone()
 			return &now
@@ -65,7 +65,7 @@ func (tx *Txn) First(table, index string, args ...any) (any, error) {
 	}
 	if s.exact(args) {
 		var row any
-		if tx.db != nil && tx.db.changed[s.tree] != nil {
+		if tx.writes && tx.db.changed[s.tree] != nil {
 			row, _ = tx.db.changed[s.tree].Get(key)
 		} else {
 			row, _ = tx.trees[s.tree].Get(key)
@@ -92,11 +92,10 @@ func (tx *Txn) FirstWatch(table, index string, args ...any) (<-chan struct{}, an
 		return nil, nil, err
 	}
 	if s.exact(args) {
-		of := tx.read(s.index)
-		if _, found := of.Get(key); !found {
-			return tx.of.watchAbsent(s.index, key), nil, nil
+		row, watch, found := tx.read(s.index).GetWatch(key)
+		if !found {
+			watch = tx.db.watchAbsent(s.index, key)
 		}
-		row, watch, _ := of.GetWatch(key)
 		return watch, row, nil
 	}
 	of := tx.read(s.index)

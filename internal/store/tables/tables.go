@@ -81,12 +81,12 @@ func New(s *Schema) *DB {
 }
 
 // Read returns the current state. It never blocks.
-func (db *DB) Read() *Txn { return &Txn{of: db, trees: *db.trees.Load()} }
+func (db *DB) Read() *Txn { return &Txn{db: db, trees: *db.trees.Load()} }
 
 // Write begins a transaction that can change rows. It waits for the end of the one before. The caller must end it with Commit or Abort.
 func (db *DB) Write() *Txn {
 	db.writing.Lock()
-	return &Txn{of: db, trees: *db.trees.Load(), db: db}
+	return &Txn{db: db, trees: *db.trees.Load(), writes: true}
 }
 
 func errNoTable(name string) error { return fmt.Errorf("there is no table %q", name) }

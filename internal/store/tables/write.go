@@ -32,10 +32,10 @@ func (tx *Txn) write(x *index) *part.Txn[any] {
 
 // writable returns a table in which the transaction may change rows.
 func (tx *Txn) writable(name string) (*table, error) {
-	if tx.db == nil {
+	if !tx.writes {
 		return nil, errEnded
 	}
-	if t := tx.of.tables[name]; t != nil {
+	if t := tx.db.tables[name]; t != nil {
 		return t, nil
 	}
 	return nil, errNoTable(name)
@@ -173,7 +173,7 @@ func (tx *Txn) Changes() []Change {
 
 // Commit makes the changes visible, and then closes the channels of readers that watch what has changed.
 func (tx *Txn) Commit() {
-	if tx.db == nil {
+	if !tx.writes {
 		return
 	}
 	db, changed := tx.db, make([]*part.Txn[any], len(tx.touched))
@@ -193,13 +193,12 @@ func (tx *Txn) Commit() {
 
 // Abort discards the changes. It does nothing after Commit.
 func (tx *Txn) Abort() {
-	if tx.db == nil {
+	if !tx.writes {
 		return
 	}
 	for _, at := range tx.touched {
 		tx.db.changed[at] = nil
 	}
-	db := tx.db
-	tx.db, tx.inserted = nil, nil
-	db.writing.Unlock()
+	tx.writes, tx.inserted = false, nil
+	tx.db.writing.Unlock()
 }
