@@ -47,8 +47,11 @@ func (e entries) Check(name string, spec json.RawMessage) (json.RawMessage, erro
 
 // Warnings describes the values of a checked document that agents store but do not know.
 func (d Document) Warnings() []string {
+	if !slices.Contains(entry.Kinds(), d.Kind) {
+		return nil
+	}
 	e, err := entries{d.Kind}.decode(d.Name, d.Spec)
-	if err != nil { // it is no configuration entry
+	if err != nil { // Check reports it
 		return nil
 	}
 	return entry.Warnings(e)
