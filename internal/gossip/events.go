@@ -23,26 +23,32 @@ const pausePerMember = 200 * time.Microsecond
 // drain receives serf's events until done is closed. It must be fast, because serf drops events
 // when its buffer is full.
 func (p *Pool) drain(done <-chan struct{}) {
-	signals := pacer{signal: p.members.changed}
+	signals := &pacer{signal: p.members.changed}
 	for {
 		select {
 		case e := <-p.events:
-			switch e := e.(type) {
-			case serf.MemberEvent:
-				for i := range e.Members {
-					p.admission.observe(e.Type, &e.Members[i])
-				}
-				// Serf is not asked for the size, because it sends events while it holds the lock of its members.
-				signals.changed(slices.ContainsFunc(e.Members, isServer), time.Duration(p.admission.size())*pausePerMember)
-			case serf.UserEvent:
-				if p.cfg.OnUserEvent != nil {
-					p.cfg.OnUserEvent(UserEvent{LTime: uint64(e.LTime), Name: e.Name, Payload: e.Payload, Coalesce: e.Coalesce})
-				}
-			}
+			p.handle(e, signals)
 		case <-signals.due:
 			signals.flush()
 		case <-done:
 			return
+		}
+	}
+}
+
+func (p *Pool) handle(e serf.Event, signals *pacer) {
+	switch e := e.(type) {
+	case serf.MemberEvent:
+		for i := range e.Members {
+			p.admission.observe(e.Type, &e.Members[i])
+		}
+		// Serf is not asked for the size, because it sends events while it holds the lock of its members.
+		signals.changed(slices.ContainsFunc(e.Members, isServer), time.Duration(p.admission.size())*pausePerMember)
+	case serf.UserEvent:
+		if p.cfg.OnUserEvent != nil {
+			p.cfg.OnUserEvent(UserEvent{
+				LTime: uint64(e.LTime), Name: e.Name, Payload: e.Payload, Coalesce: e.Coalesce,
+			})
 		}
 	}
 }
