@@ -40,10 +40,10 @@ type wide struct {
 func (w wide) datacenters() []coordinateapi.Datacenter {
 	servers := map[string][]coordinateapi.Entry{w.datacenter: {}}
 	if w.pool != nil {
-		for _, m := range w.pool.Members() {
-			if s, ok := gossip.ServerOf(m); ok && (m.Status == gossip.StatusAlive || m.Status == gossip.StatusFailed) {
+		for _, s := range w.pool.Servers() {
+			if s.Status == gossip.StatusAlive || s.Status == gossip.StatusFailed {
 				servers[s.Datacenter] = append(servers[s.Datacenter], coordinateapi.Entry{
-					Node: strings.TrimSuffix(m.Name, "."+s.Datacenter), Coord: w.of(m.Name),
+					Node: strings.TrimSuffix(s.Name, "."+s.Datacenter), Coord: w.of(s.Name),
 				})
 			}
 		}
