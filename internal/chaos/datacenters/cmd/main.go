@@ -15,10 +15,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/chaos/datacenters"
@@ -27,7 +25,7 @@ import (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	broken, err := run(ctx, os.Args[1:])
 	switch {
