@@ -44,7 +44,7 @@ func run(ctx context.Context, args []string) error {
 	fs.DurationVar(&c.Calm, "calm", c.Calm, "duration of the scenario calm")
 	fs.Int64Var(&c.State, "state", c.State, "size of the state in the scenario snapshots, in bytes")
 	fs.StringVar(&c.Binary, "binary", "", "the ctl program to measure (default: built from this module)")
-	fs.StringVar(&c.Profiles, "profiles", "", "directory for profiles of ctl: processor time in kv, lists, health, dns and register; heap in memory, watchers and services")
+	fs.StringVar(&c.Profiles, "profiles", "", "directory for profiles of ctl: processor time in kv, lists, health, dns and register; heap in memory, watchers and services; not with -peers")
 	peerList := fs.String("peers", "", "other programs to compare with, separated by spaces: 'consul=PROGRAM etcd=PROGRAM'; any other name is a version of ctl")
 	rounds := fs.Int("rounds", 3, "number of times that each program runs a scenario, with -peers")
 	dir := fs.String("dir", "", "parent directory for the agents' data, on a real disk (default: the system's temporary directory)")
