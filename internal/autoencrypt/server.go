@@ -32,7 +32,7 @@ import (
 )
 
 // method is the only call that agents without a certificate may use.
-var method = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "agent.certificate"}
+var method = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "agent.certificate", Callers: rpc.Agents}
 
 // Handle returns the call by which a server receives the requests of agents without a certificate.
 // serve answers the permitted ones.

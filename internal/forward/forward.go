@@ -25,7 +25,7 @@ import (
 )
 
 // method is the call that carries a request. Whether it writes depends on the request.
-var method = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "http.forward"}
+var method = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "http.forward", Callers: rpc.Agents}
 
 // Handle returns the call by which a server receives forwarded requests; serve answers them.
 func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse) rpc.Registration {

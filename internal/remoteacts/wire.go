@@ -42,4 +42,4 @@ type Part struct {
 }
 
 // method is the call of every step.
-var method = rpc.Stream[Request, Part]{Name: "node.act"}
+var method = rpc.Stream[Request, Part]{Name: "node.act", Callers: rpc.Agents}

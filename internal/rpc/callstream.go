@@ -206,6 +206,9 @@ func (r Registration) callStreamDesc(s *Server) grpc.StreamDesc {
 // answerCalls answers the calls on a call stream until the caller closes it, a call fails, or the server
 // stops. A stopping server finishes the current call and runs no further one.
 func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
+	if err := s.authorizeCaller(stream.Context(), r); err != nil {
+		return err
+	}
 	var busy sync.Mutex // held during a call
 	var stopped bool    // guarded by busy
 	ended := make(chan error, 1)

@@ -13,6 +13,6 @@
 //     that have sent nothing yet, streams, message sizes, and time.
 //
 // The dialer of a [Pool] or [Mux] adds TLS on the client's side, the [Security] of the mux on the
-// server's side; gRPC sees plain connections. A method with [Method.ServersOnly] refuses callers
-// whose certificate is not that of a server.
+// server's side; gRPC sees plain connections. Every method and stream declares its [Callers]. By
+// default it denies callers whose certificate is not that of a server.
 package rpc

@@ -89,7 +89,7 @@ func TestConnectionsIdentifyBothSides(t *testing.T) {
 func TestOtherDatacenter(t *testing.T) {
 	m, _ := startMux(t, MuxConfig{Identity: member(t, "s1", "b"), Datacenter: "dc2"})
 	serversOnly := echo
-	serversOnly.Name, serversOnly.ServersOnly = "secret", true
+	serversOnly.Name, serversOnly.Callers = "secret", Servers
 	s, err := NewServer(ServerConfig{Listener: m.GRPC()}, Handle(echo, echoHandler), Handle(serversOnly, echoHandler))
 	if err != nil {
 		t.Fatal(err)

@@ -22,9 +22,8 @@ type Method[Req, Resp any] struct {
 	// Write marks calls that must not run twice: if the answer is lost, they fail as
 	// failure.OutcomeUnknown.
 	Write bool
-	// ServersOnly refuses callers that are not servers according to their certificate, as
-	// failure.PermissionDenied.
-	ServersOnly bool
+	// Callers is who may call the method. The zero value allows only servers.
+	Callers Callers
 	// Waits marks calls that may wait for minutes, such as blocking queries. Each has a gRPC stream
 	// of its own, which costs more processor time but less memory than a call stream.
 	Waits bool
@@ -34,7 +33,7 @@ type Method[Req, Resp any] struct {
 type Registration struct {
 	name    string
 	write   bool
-	servers bool
+	callers Callers
 	request func() codec.Message // returns an empty request
 	run     func(context.Context, codec.Message) (codec.Message, error)
 	// For a Stream, stream is set instead of request and run.
@@ -58,7 +57,7 @@ func Handle[Req, Resp any, PReq interface {
 	return Registration{
 		name:    m.Name,
 		write:   m.Write,
-		servers: m.ServersOnly,
+		callers: m.Callers,
 		request: func() codec.Message { return PReq(new(Req)) },
 		run: func(ctx context.Context, req codec.Message) (codec.Message, error) {
 			resp, err := fn(ctx, (*Req)(req.(PReq)))
@@ -78,6 +77,9 @@ func (r Registration) desc(s *Server) grpc.MethodDesc {
 	return grpc.MethodDesc{
 		MethodName: r.name,
 		Handler: func(_ any, ctx context.Context, dec func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+			if err := s.authorizeCaller(ctx, r); err != nil {
+				return nil, err
+			}
 			req := r.request()
 			if err := dec(req); err != nil {
 				return nil, toStatus(failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err))
@@ -100,11 +102,6 @@ func (s *Server) answer(ctx context.Context, r Registration, req codec.Message) 
 			err = toStatus(err)
 		}
 	}()
-	if r.servers {
-		if err := s.serversOnly(ctx, r.name); err != nil {
-			return nil, err
-		}
-	}
 	return r.run(ctx, req)
 }
 

@@ -390,7 +390,7 @@ func (m *Mux) classifyTLS(ctx context.Context, c net.Conn) (*queue, net.Conn, er
 	case tlsconf.ProtocolRPC:
 		want = m.grpc
 	case tlsconf.ProtocolSign:
-		return m.sign, conn, nil
+		return m.sign, &peerConn{Conn: conn}, nil
 	default:
 		return nil, nil, &refusal{errors.New("it uses TLS, but none of the protocols of agents (ALPN)")}
 	}

@@ -52,19 +52,38 @@ func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
 // OverrideServerName implements credentials.TransportCredentials.
 func (peerCredentials) OverrideServerName(string) error { return nil }
 
-// serversOnly returns an error if the caller is not a server.
-func (s *Server) serversOnly(ctx context.Context, method string) error {
+// Callers declares who may call a method or open a stream. Other callers get failure.PermissionDenied before their
+// request is read.
+type Callers uint8
+
+const (
+	// Servers allows only the servers of this datacenter, as proven by their certificate. It is the default. Without
+	// verify_incoming and verify_server_hostname nobody proves a role, and every caller counts as a server.
+	Servers Callers = iota
+	// Agents allows everyone who can connect: servers, client agents, and servers of other datacenters. The handler
+	// must authorize each request by its token, and must not trust what the request says about its sender.
+	Agents
+)
+
+// authorizeCaller returns a gRPC status if the caller is not allowed to call r.
+func (s *Server) authorizeCaller(ctx context.Context, r Registration) error {
+	if r.callers == Agents {
+		return nil
+	}
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return failure.Newf(failure.Internal, "%s: the caller is unknown", method)
+		return toStatus(failure.Newf(failure.Internal, "%s: the caller is unknown", r.name))
 	}
-	if info, ok := p.AuthInfo.(peerInfo); ok && info.Server {
+	info, _ := p.AuthInfo.(peerInfo) // the zero value is not a server
+	if info.Server {
 		return nil
 	}
 	name := "a caller without a certificate"
-	if info, ok := p.AuthInfo.(peerInfo); ok && info.Name != "" {
+	if info.Name != "" {
 		name = "a certificate for " + info.Name
 	}
-	s.log.Warn("refused a request that only servers may send", "method", method, "peer", p.Addr.String(), "certificate", name)
-	return failure.Newf(failure.PermissionDenied, "%s: only servers may send this request, the caller is %s", method, name)
+	s.metrics.Requests.Inc()
+	s.metrics.Errors.Inc()
+	s.log.Warn("refused a request that only servers may send", "method", r.name, "peer", p.Addr.String(), "certificate", name)
+	return toStatus(failure.Newf(failure.PermissionDenied, "%s: only servers may send this request, the caller is %s", r.name, name))
 }

@@ -16,7 +16,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var (
-	echo      = Method[note, note]{Name: "test.echo"}
+	echo      = Method[note, note]{Name: "test.echo", Callers: Agents}
 	echoWrite = Method[note, note]{Name: "test.echo", Write: true}
 	unknown   = Method[note, note]{Name: "test.unknown"}
 )

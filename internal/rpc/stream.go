@@ -18,6 +18,8 @@ import (
 type Stream[Req, Msg any] struct {
 	// Name is noun.verb. A name is never reused with other types.
 	Name string
+	// Callers is who may open the stream. The zero value allows only servers.
+	Callers Callers
 }
 
 // HandleStream binds the handler fn to m. Each call runs fn on its own goroutine, with a context
@@ -32,7 +34,8 @@ func HandleStream[Req, Msg any, PReq interface {
 	codec.Message
 }](m Stream[Req, Msg], fn func(ctx context.Context, req *Req, send func(*Msg) error) error) Registration {
 	return Registration{
-		name: m.Name,
+		name:    m.Name,
+		callers: m.Callers,
 		stream: func(s grpc.ServerStream) error {
 			req := PReq(new(Req))
 			if err := s.RecvMsg(req); err != nil {
@@ -49,6 +52,9 @@ func (r Registration) streamDesc(s *Server) grpc.StreamDesc {
 		StreamName:    r.name,
 		ServerStreams: true,
 		Handler: func(_ any, stream grpc.ServerStream) (err error) {
+			if err := s.authorizeCaller(stream.Context(), r); err != nil {
+				return err
+			}
 			s.metrics.Requests.Inc()
 			defer func() {
 				if p := recover(); p != nil {

@@ -129,7 +129,7 @@ func tcp(ctx context.Context, addr string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 }
 
-var forServers = Method[note, note]{Name: "test.servers", ServersOnly: true}
+var forServers = Method[note, note]{Name: "test.servers"}
 
 // port is a shared port with its listeners for Raft and gRPC.
 type port struct {

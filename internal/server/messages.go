@@ -52,7 +52,7 @@ type hashResponse struct {
 
 // The calls between servers, except those of consensus and httpapi.
 var (
-	methodBootstrap = rpc.Method[bootstrapRequest, bootstrapResponse]{Name: "server.bootstrap", ServersOnly: true}
-	methodHash      = rpc.Method[hashRequest, hashResponse]{Name: "server.state-hash", ServersOnly: true}
-	methodProgress  = rpc.Method[none, progress]{Name: "server.progress", ServersOnly: true}
+	methodBootstrap = rpc.Method[bootstrapRequest, bootstrapResponse]{Name: "server.bootstrap"}
+	methodHash      = rpc.Method[hashRequest, hashResponse]{Name: "server.state-hash"}
+	methodProgress  = rpc.Method[none, progress]{Name: "server.progress"}
 )

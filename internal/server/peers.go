@@ -9,9 +9,9 @@ import (
 
 // The calls of consensus.
 var (
-	methodReadIndex = rpc.Method[consensus.ReadIndexRequest, consensus.ReadIndexResponse]{Name: "raft.read-index", ServersOnly: true}
-	methodTerm      = rpc.Method[consensus.TermRequest, consensus.TermReply]{Name: "raft.term", ServersOnly: true}
-	methodReplace   = rpc.Method[consensus.ReplaceRequest, consensus.ReplaceReply]{Name: "raft.replace-leader", ServersOnly: true}
+	methodReadIndex = rpc.Method[consensus.ReadIndexRequest, consensus.ReadIndexResponse]{Name: "raft.read-index"}
+	methodTerm      = rpc.Method[consensus.TermRequest, consensus.TermReply]{Name: "raft.term"}
+	methodReplace   = rpc.Method[consensus.ReplaceRequest, consensus.ReplaceReply]{Name: "raft.replace-leader"}
 )
 
 // peers implements consensus.Peers over the connections between servers.

@@ -21,4 +21,4 @@ type Chunk struct {
 }
 
 // Stream is the name of the RPC method that Serve implements.
-var Stream = rpc.Stream[Request, Chunk]{Name: "changes.stream"}
+var Stream = rpc.Stream[Request, Chunk]{Name: "changes.stream", Callers: rpc.Agents}
