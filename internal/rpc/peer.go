@@ -58,10 +58,10 @@ type Callers uint8
 
 const (
 	// Servers allows only the servers of this datacenter, as proven by their certificate. It is the default. Without
-	// verify_incoming and verify_server_hostname nobody proves a role, and every caller counts as a server.
+	// verify_incoming and verify_server_hostname no role is proven, and every caller counts as a server.
 	Servers Callers = iota
 	// Agents allows everyone who can connect: servers, client agents, and servers of other datacenters. The handler
-	// must authorize each request by its token, and must not trust what the request says about its sender.
+	// must authorize each request by its token, and must not trust what the request claims about its sender.
 	Agents
 )
 
