@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"maps"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -144,7 +145,7 @@ func (i *introduction) first(ctx context.Context) error {
 		if tags, ok := self["Member"]["Tags"].(map[string]any); ok {
 			cluster, _ = tags["cluster"].(string)
 		}
-		i.file = filepath.Join(filepath.Dir(contexts), "management-"+cluster[:min(8, len(cluster))]+".token")
+		i.file = filepath.Join(filepath.Dir(contexts), tokenFileName(cluster))
 	}
 	stored, err := os.ReadFile(i.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -189,6 +190,12 @@ func (i *introduction) first(ctx context.Context) error {
 		hint = ", which the context " + used + " uses from now on"
 	}
 	return i.change.Made(i.file, "The first token may do everything. Its secret is in %s%s.", i.file, hint)
+}
+
+// tokenFileName returns the name of the file for the first token of a cluster. The agent reports the cluster's ID, so
+// it is escaped: the file is read and written, and must stay in its directory.
+func tokenFileName(cluster string) string {
+	return "management-" + url.QueryEscape(cluster[:min(8, len(cluster))]) + ".token"
 }
 
 // manages reports whether requests have a management token.

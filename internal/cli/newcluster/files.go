@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 	"github.com/google/uuid"
@@ -283,25 +284,56 @@ func (f files) top() []string {
 	return append(dirs, plain...)
 }
 
-// replace writes files into a directory. Each file is complete or unchanged.
+// checkNames returns an error if a name is not a clean path below the directory. The author of an invitation chooses
+// the names.
+func (f files) checkNames() error {
+	for name := range f {
+		if _, err := filepath.Localize(name); err != nil || name == "." || strings.ContainsFunc(name, unicode.IsControl) {
+			return fmt.Errorf("the file name %q is not a path inside the directory", name)
+		}
+	}
+	return nil
+}
+
+// replace writes files into a directory, and never outside of it, not even through a symbolic link. Each file is
+// complete or unchanged.
 func (f files) replace(dir string) error {
+	if err := f.checkNames(); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
 	for name, data := range f {
-		to := filepath.Join(dir, filepath.FromSlash(name))
-		if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
-			return err
+		if err := replaceFile(root, name, data); err != nil {
+			return fmt.Errorf("write %s: %w", filepath.Join(dir, name), err)
 		}
-		temp, err := os.CreateTemp(filepath.Dir(to), unfinished) // mode 0600
-		if err != nil {
-			return err
-		}
-		_, err = temp.Write(data)
-		err = errors.Join(err, temp.Chmod(mode(name)), temp.Sync(), temp.Close())
-		if err == nil {
-			err = os.Rename(temp.Name(), to)
-		}
-		if err != nil {
-			return errors.Join(fmt.Errorf("write %s: %w", to, err), os.Remove(temp.Name()))
-		}
+	}
+	return nil
+}
+
+// replaceFile atomically replaces one file below root.
+func replaceFile(root *os.Root, name string, data []byte) error {
+	if err := root.MkdirAll(path.Dir(name), 0o700); err != nil {
+		return err
+	}
+	tempName := path.Join(path.Dir(name), unfinished+rand.Text())
+	temp, err := root.OpenFile(tempName, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = temp.Write(data)
+	err = errors.Join(err, temp.Chmod(mode(name)), temp.Sync(), temp.Close())
+	if err == nil {
+		err = root.Rename(tempName, name)
+	}
+	if err != nil {
+		return errors.Join(err, root.Remove(tempName))
 	}
 	return nil
 }

@@ -274,6 +274,29 @@ func TestInterruptedWrite(t *testing.T) {
 	}
 }
 
+func TestFilesStayInTheDirectory(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{
+		"../escaped", "../../escaped", "a/../../../escaped", "/escaped", "a/../b", "./a", "a/", "a//b", "..", ".", "",
+		"a\x00b", "a\nb",
+	} {
+		parent := t.TempDir()
+		if err := (files{"name": nil, name: nil}).write(filepath.Join(parent, "above", "files")); err == nil {
+			t.Errorf("write(%q) succeeded, want an error", name)
+		}
+		if written, err := read(parent); len(written) > 0 || err != nil {
+			t.Errorf("write(%q) left %v, %v, want no files", name, written, err)
+		}
+	}
+	dir, outside := t.TempDir(), t.TempDir()
+	if err := os.Symlink(outside, filepath.Join(dir, "link")); err != nil {
+		t.Fatal(err)
+	}
+	if err := (files{"link/escaped": nil}).replace(dir); err == nil {
+		t.Error("replace wrote through a symbolic link, want an error")
+	}
+}
+
 // TestGossipKeyWhileAServerIsDown has the responses of a cluster of three servers, one of which is down, during a rotation.
 func TestGossipKeyWhileAServerIsDown(t *testing.T) {
 	t.Parallel()

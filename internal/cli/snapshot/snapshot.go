@@ -142,6 +142,9 @@ func extended(name string, parts []string, config map[string]any) (string, error
 		if key == "Server" {
 			value = map[string]string{"true": "leader"}[value]
 		}
+		if strings.ContainsAny(value, `/\`) {
+			return "", cli.Failf("-append-filename: the agent reports %q as %s, which cannot be part of a file name", value, part)
+		}
 		if value != "" {
 			name += "-" + value
 		}
