@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/agentapi"
 	"github.com/ctl-sh/ctl/internal/agentapi/connectapi"
 	"github.com/ctl-sh/ctl/internal/dnsserver/dnsapi"
@@ -79,7 +80,21 @@ func (l apiView) Self() agentapi.Self {
 		"checks": strconv.Itoa(len(a.services.state.Checks())), "services": strconv.Itoa(len(a.services.state.Services())),
 	}
 	s.Stats["consul"]["blocking_queries"] = strconv.FormatInt(a.mux.Blocking(), 10)
+	s.Stats["consul"]["acl"] = aclState(a.access.gate.Phase())
 	return s
+}
+
+// aclState returns the value of Stats.consul.acl. Scripts that audit an agent compare it with "enabled", so the
+// permissive phase, which denies almost nothing, has a value of its own.
+func aclState(p acl.Phase) string {
+	switch p {
+	case acl.Enforcing:
+		return "enabled"
+	case acl.Permissive:
+		return "permissive"
+	default:
+		return "disabled"
+	}
 }
 
 // Members implements agentapi.Agent.

@@ -130,7 +130,7 @@ func (r *clientRole) leave(ctx context.Context) error { return r.lan.Leave(ctx) 
 // stats implements backend.
 func (r *clientRole) stats() map[string]map[string]string {
 	return map[string]map[string]string{"consul": {
-		"server": "false", "acl": "disabled", "known_servers": strconv.Itoa(len(r.Servers())),
+		"server": "false", "known_servers": strconv.Itoa(len(r.Servers())),
 	}}
 }
 

@@ -145,7 +145,15 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 		return out
 	}
 
+	wantState := func(want string) {
+		t.Helper()
+		if out := run("info"); !strings.Contains(out, "\tacl = "+want+"\n") {
+			t.Errorf("ctl info printed\n%s\nwant acl = %s", out, want)
+		}
+	}
+
 	more()
+	wantState("disabled")
 	before := filepath.Join(c.dir, "before.snap")
 	run("snapshot", "save", before)
 	out := run("acl", "init", "-token-out", filepath.Join(c.dir, "management.token"))
@@ -164,6 +172,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 		}
 	}
 	more()
+	wantState("permissive")
 	run("acl", "enforce", "--yes")
 	for _, host := range hosts {
 		err := c.procs[0].Await(ctx, 20*time.Millisecond, func(ctx context.Context) bool {
@@ -174,6 +183,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 		}
 	}
 	more()
+	wantState("enabled")
 
 	// After a restart, an agent enforces the rights, and has its tokens.
 	p := c.procs[3]

@@ -479,7 +479,6 @@ func (s *Server) Stats() map[string]map[string]string {
 			"leader_addr":       l.LeaderAddr,
 			"bootstrap":         strconv.FormatBool(s.cfg.BootstrapExpect == 1),
 			"known_datacenters": "1",
-			"acl":               "disabled",
 		},
 		"raft": maps.Clone(s.node.Stats()),
 	}

@@ -23,7 +23,10 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "info [options]",
 		Short: "Show the agent's version, role and internal counters",
-		Long:  "Show the agent's version, role, leader, Raft and gossip numbers.",
+		Long: `Show the agent's version, role, leader, Raft and gossip numbers.
+
+The value of "acl" is enabled, disabled, or permissive between "ctl acl init" and
+"ctl acl enforce".`,
 		Example: `ctl info
 ctl info -format json`,
 		Args: cli.NoArguments,

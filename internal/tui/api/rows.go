@@ -232,7 +232,8 @@ type Self struct {
 func (j *Self) Agent(ep Endpoint) source.Agent {
 	a := source.Agent{
 		Node: j.Config.NodeName, ID: j.Config.NodeID, Datacenter: j.Config.Datacenter,
-		Server: j.Config.Server, Version: j.Config.Version, DNS: j.dns(ep), ACL: string(j.DebugConfig["ACLsEnabled"]) == "true",
+		Server: j.Config.Server, Version: j.Config.Version, DNS: j.dns(ep),
+		ACL: string(j.DebugConfig["ACLsEnabled"]) == "true" || j.Stats["consul"]["acl"] == "enabled",
 	}
 	if j.Config.CtlVersion != "" {
 		a.Build = "ctl " + j.Config.CtlVersion
