@@ -30,11 +30,12 @@ func (f *Factory) describe(err error) report {
 // print writes the report as text. The message is alone on the first line, unchanged, so that
 // scripts that search for Consul's texts find them.
 func (r report) print(s *iostreams.Streams) {
-	message := r.Message
+	tone := iostreams.Plain
 	if s.ColorErr() {
-		message = "\x1b[31m" + message + "\x1b[0m"
+		tone = iostreams.Bad
 	}
-	fmt.Fprintln(s.Err, message)
+	s.Err.WriteColored(tone, r.Message)
+	fmt.Fprintln(s.Err)
 	if r.Hint == "" {
 		return
 	}
@@ -62,6 +63,8 @@ func (f *Factory) Report(cmd *cobra.Command, err error) {
 
 // finish reports the error that cmd returned and returns its exit code.
 func (f *Factory) finish(cmd *cobra.Command, err error) int {
+	f.Streams.Out.Flush()
+	f.Streams.Err.Flush()
 	var e *exitError
 	special := errors.As(err, &e)
 	if err != nil && !(special && e.err == nil) {

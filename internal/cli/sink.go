@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"fmt"
 	"io"
@@ -20,7 +19,7 @@ type Sink[T any] struct {
 	out   *Output
 	v     View[T]
 	form  form
-	w     *bufio.Writer
+	w     *iostreams.Buffer
 	n     int // rows so far
 	table *iostreams.Table
 	kept  []any // for a template, and for --jq
@@ -28,7 +27,7 @@ type Sink[T any] struct {
 
 // NewSink returns a Sink for the output format of o.
 func NewSink[T any](o *Output, v View[T]) *Sink[T] {
-	s := &Sink[T]{out: o, v: v, form: o.shape(), w: bufio.NewWriterSize(o.f.Streams.Out, 64<<10)}
+	s := &Sink[T]{out: o, v: v, form: o.shape(), w: iostreams.NewBuffer(o.f.Streams.Out)}
 	if v.Document && s.form == formPretty {
 		s.form = formJSON
 	}
@@ -102,11 +101,11 @@ func (o *Output) document(indent string, document any, text func(io.Writer) erro
 	case f == formTemplate:
 		return true, executeTemplate(out, o.template, document)
 	case f == formJQ:
-		b := bufio.NewWriter(out)
+		b := iostreams.NewBuffer(out)
 		err := o.writeFiltered(b, document, indentOf(indent))
 		return true, cmp.Or(err, b.Flush())
 	case f == formPretty && text != nil:
-		b := bufio.NewWriter(out)
+		b := iostreams.NewBuffer(out)
 		if err := text(b); err != nil {
 			return true, err
 		}
@@ -119,7 +118,7 @@ func (o *Output) document(indent string, document any, text func(io.Writer) erro
 // contain a table. It does not flush w.
 func WriteTable[T any](w io.Writer, o *Output, v View[T], rows []T) error {
 	s := NewSink(o, v)
-	s.form, s.w = formTable, bufio.NewWriter(w)
+	s.form, s.w = formTable, iostreams.NewBuffer(w)
 	for _, r := range rows {
 		if err := s.Add(r); err != nil {
 			return err

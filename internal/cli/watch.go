@@ -297,6 +297,7 @@ func (s *watching[T]) repaint(d Document[T]) error {
 	if !s.f.Streams.OutTerminal {
 		return d.show(s.out, s.view)
 	}
-	fmt.Fprintf(s.f.Streams.Out, "\x1b[H\x1b[2J\x1b[3J%s, watching; Ctrl-C ends\n\n", time.Now().Format(time.TimeOnly))
+	s.f.Streams.Out.ClearScreen()
+	fmt.Fprintf(s.f.Streams.Out, "%s, watching; Ctrl-C ends\n\n", time.Now().Format(time.TimeOnly))
 	return d.show(s.out, s.view)
 }

@@ -4,8 +4,8 @@
 //
 // It is not for prompts and does not depend on commands. Rules: results are written to Out and
 // everything else to Err; output does not depend on whether a stream is a terminal, except for
-// colour and the StatusLine; the first failed write is stored, so that a command with incomplete
-// output does not report success.
+// colour, the StatusLine and the escaping of control characters (see [Writer]); the first failed
+// write is stored, so that a command with incomplete output does not report success.
 package iostreams
 
 import (
@@ -46,12 +46,8 @@ type Streams struct {
 
 // System returns the streams of this process.
 func System() *Streams {
-	s := &Streams{
-		In:        os.Stdin,
-		Out:       NewWriter(os.Stdout),
-		Err:       NewWriter(os.Stderr),
-		LookupEnv: os.LookupEnv,
-	}
+	s := newStreams(os.Stdin, os.Stdout, os.Stderr)
+	s.LookupEnv = os.LookupEnv
 	_, s.InTerminal = terminalWidth(os.Stdin.Fd())
 	s.Columns, s.OutTerminal = terminalWidth(os.Stdout.Fd())
 	s.Lines = terminalLines(os.Stdout.Fd())
@@ -67,11 +63,14 @@ func System() *Streams {
 // buffers receive the output.
 func Test(in string) (s *Streams, out, errOut *bytes.Buffer) {
 	out, errOut = &bytes.Buffer{}, &bytes.Buffer{}
-	return &Streams{
-		In:  bytes.NewBufferString(in),
-		Out: NewWriter(out),
-		Err: NewWriter(errOut),
-	}, out, errOut
+	return newStreams(bytes.NewBufferString(in), out, errOut), out, errOut
+}
+
+func newStreams(in io.Reader, out, errOut io.Writer) *Streams {
+	s := &Streams{In: in}
+	s.Out = &Writer{w: out, terminal: &s.OutTerminal}
+	s.Err = &Writer{w: errOut, terminal: &s.ErrTerminal}
+	return s
 }
 
 // Width returns the maximum number of columns of a line on Out: COLUMNS if it is a positive number,
@@ -142,33 +141,3 @@ func (s *Streams) env(name string) string {
 	v, _ := s.LookupEnv(name)
 	return v
 }
-
-// Writer forwards data and stores the first error. After an error it writes no more, and every
-// Write returns that error. It must not be used concurrently.
-type Writer struct {
-	w      io.Writer
-	err    error
-	status *StatusLine // is removed before each write; nil if there is none
-}
-
-// NewWriter returns a Writer to w.
-func NewWriter(w io.Writer) *Writer { return &Writer{w: w} }
-
-// Write implements io.Writer.
-func (w *Writer) Write(p []byte) (int, error) {
-	if w.err != nil {
-		return 0, w.err
-	}
-	if w.status != nil {
-		defer w.status.makeWay(p)()
-	}
-	n, err := w.w.Write(p)
-	w.err = err
-	return n, err
-}
-
-// Raw returns the underlying writer, for a program that writes there itself.
-func (w *Writer) Raw() io.Writer { return w.w }
-
-// Failed returns the first error of a Write, or nil.
-func (w *Writer) Failed() error { return w.err }

@@ -42,7 +42,7 @@ func (l *StatusLine) Draw(text string) {
 	if !l.s.CanDraw() || l.inLine {
 		return
 	}
-	runes := []rune(printable(text))
+	runes := []rune(EscapeLine(text))
 	l.write(eraseLine + string(runes[:min(len(runes), l.Width())]))
 	l.shown = true
 }
@@ -51,6 +51,9 @@ func (l *StatusLine) Draw(text string) {
 // Streams.Err, it may be used concurrently with the goroutine that writes there.
 func (l *StatusLine) Print(text string) {
 	defer l.makeWay([]byte("\n"))()
+	if l.s.ErrTerminal {
+		text = escape(text, allowLines)
+	}
 	l.write(text + "\n")
 }
 

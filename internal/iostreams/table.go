@@ -1,14 +1,11 @@
 package iostreams
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
@@ -28,8 +25,8 @@ const (
 // ansi contains escape sequences for the 16 colours that every terminal supports.
 var ansi = [...]string{Plain: "", Good: "\x1b[32m", Warn: "\x1b[33m", Bad: "\x1b[31m", Faint: "\x1b[2m"}
 
-// Paint returns text in the colour of tone. Callers check ColorOut or ColorErr first.
-func Paint(tone Tone, text string) string {
+// paint returns text in the colour of tone.
+func paint(tone Tone, text string) string {
 	if tone == Plain || text == "" {
 		return text
 	}
@@ -57,7 +54,7 @@ type Table struct {
 }
 
 // Row adds a row. Rows may differ in length. Control characters are escaped, so that a name cannot
-// break the table or control the terminal.
+// break the table or change its colors.
 func (t *Table) Row(texts ...string) {
 	cells := make([]Cell, len(texts))
 	for i, text := range texts {
@@ -69,7 +66,7 @@ func (t *Table) Row(texts ...string) {
 // Cells adds a row. The table keeps and modifies the slice.
 func (t *Table) Cells(cells []Cell) {
 	for i := range cells {
-		cells[i].Text = printable(cells[i].Text)
+		cells[i].Text = EscapeLine(cells[i].Text)
 	}
 	t.rows = append(t.rows, cells)
 }
@@ -90,12 +87,15 @@ func (t *Table) Write(w io.Writer) error {
 		}
 	}
 	t.shorten()
-	b := bufio.NewWriter(w)
+	var b bytes.Buffer
 	for _, row := range t.rows {
-		t.writeRow(b, row)
+		t.writeRow(&b, row)
 	}
 	t.rows = t.rows[:0]
-	return b.Flush()
+	if b.Len() == 0 {
+		return nil
+	}
+	return WriteStyled(w, b.Bytes())
 }
 
 // minFit is the length that cells keep on terminals that are too narrow.
@@ -127,7 +127,7 @@ func (t *Table) shorten() {
 	}
 }
 
-func (t *Table) writeRow(b *bufio.Writer, row []Cell) {
+func (t *Table) writeRow(b *bytes.Buffer, row []Cell) {
 	last := len(row) - 1
 	for last >= 0 && strings.TrimRight(row[last].Text, " ") == "" {
 		last--
@@ -138,7 +138,7 @@ func (t *Table) writeRow(b *bufio.Writer, row []Cell) {
 			text, padding = strings.TrimRight(text, " "), 0
 		}
 		if t.Color {
-			text = Paint(c.Tone, text)
+			text = paint(c.Tone, text)
 		}
 		b.WriteString(text)
 		for range padding {
@@ -146,22 +146,6 @@ func (t *Table) writeRow(b *bufio.Writer, row []Cell) {
 		}
 	}
 	b.WriteByte('\n')
-}
-
-func printable(s string) string {
-	if strings.IndexFunc(s, unicode.IsControl) < 0 {
-		return s
-	}
-	var b strings.Builder
-	for _, r := range s {
-		if unicode.IsControl(r) {
-			q := strconv.QuoteRune(r)
-			b.WriteString(q[1 : len(q)-1])
-			continue
-		}
-		b.WriteRune(r)
-	}
-	return b.String()
 }
 
 // JSON encodes v like encoding/json, but does not escape >, < and &, which is only necessary for

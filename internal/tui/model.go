@@ -483,7 +483,7 @@ func (m *Model) draw() (tea.View, []string) {
 	m.dirty = false
 	v := tea.NewView("")
 	v.AltScreen = true
-	v.WindowTitle = "ctl " + m.history.current.page.Path()
+	v.WindowTitle = "ctl " + ui.Clean(m.history.current.page.Path())
 	if m.mouse.on {
 		v.MouseMode = tea.MouseModeCellMotion
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/pages"
 	"github.com/ctl-sh/ctl/internal/tui/search"
@@ -49,8 +50,7 @@ func Once(ctx context.Context, c Config, w io.Writer, form Form, width int) erro
 		lines = Plain(lines)
 	}
 	lines = removeFillers(lines, m.screen.Theme.Glyphs.Vertical)
-	_, err = io.WriteString(w, strings.TrimRight(strings.Join(lines, "\n"), "\n ")+"\n")
-	return err
+	return iostreams.WriteStyled(w, []byte(strings.TrimRight(strings.Join(lines, "\n"), "\n ")+"\n"))
 }
 
 // removeFillers keeps only one of consecutive lines that contain nothing, or only the line between

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/spf13/cobra"
 )
 
@@ -50,7 +51,10 @@ func (c *Conn) Complete(what Live, n int) cobra.CompletionFunc {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		directive := cobra.ShellCompDirectiveNoFileComp
-		names := slices.DeleteFunc(c.live(cmd.Context(), what, typed), func(s string) bool { return !strings.HasPrefix(s, typed) })
+		names := slices.DeleteFunc(c.live(cmd.Context(), what, typed), func(s string) bool {
+			// The shell reads the names from a pipe, and shows them on the terminal as they are.
+			return !strings.HasPrefix(s, typed) || iostreams.EscapeLine(s) != s
+		})
 		for _, s := range names {
 			if what == LiveKeys && strings.HasSuffix(s, "/") {
 				directive |= cobra.ShellCompDirectiveNoSpace // the next level follows

@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
@@ -322,9 +323,7 @@ func (b *branch) draw(w io.Writer, indent string, depth int) {
 			edge, below = "└── ", "    "
 		}
 		cut := depth != 0 && c.Depth >= depth && len(c.children) > 0
-		// Control characters in keys must not reach the terminal.
-		quoted := strconv.QuoteToGraphic(c.name)
-		fmt.Fprint(w, indent, edge, quoted[1:len(quoted)-1])
+		fmt.Fprint(w, indent, edge, iostreams.EscapeLine(c.name))
 		if cut {
 			fmt.Fprintf(w, " (%d keys)", c.Keys)
 		}

@@ -19,12 +19,14 @@ package paint
 import (
 	"context"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/charmbracelet/x/ansi"
+	"github.com/ctl-sh/ctl/internal/iostreams"
 )
 
 // Frame is the content of the screen. Its lines must not be modified afterwards.
@@ -42,6 +44,21 @@ type Frame struct {
 	// Redraw is a counter: if it differs from that of the previous frame, the whole screen is
 	// written.
 	Redraw int
+}
+
+// escaped returns f, or a copy if it contains something that could control the terminal.
+func (f *Frame) escaped() *Frame {
+	unsafe := func(line string) bool { return iostreams.EscapeStyledLine(line) != line }
+	title := iostreams.EscapeLine(f.Title)
+	if title == f.Title && !slices.ContainsFunc(f.Lines, unsafe) {
+		return f
+	}
+	safe := *f
+	safe.Title, safe.Lines = title, make([]string, len(f.Lines))
+	for i, line := range f.Lines {
+		safe.Lines[i] = ansi.Truncate(iostreams.EscapeStyledLine(line), f.Width, "")
+	}
+	return &safe
 }
 
 // Pause is the minimum time between two frames.
@@ -92,8 +109,9 @@ func (p *Painter) Run(ctx context.Context) {
 	}
 }
 
-// Show sets the frame to be shown.
+// Show sets the frame to be shown. Control characters in it, other than styles, are escaped.
 func (p *Painter) Show(f *Frame) {
+	f = f.escaped()
 	p.mu.Lock()
 	p.next = f
 	p.mu.Unlock()

@@ -1,0 +1,115 @@
+package iostreams
+
+import (
+	"bufio"
+	"io"
+	"sync"
+)
+
+// Writer is standard output or standard error. If it is a terminal, control characters other than tabs and line ends
+// are escaped, so that no text from a cluster can control it; anything else receives the bytes unchanged. The program's
+// own colors therefore need [WriteStyled].
+//
+// It stores the first error. After an error it writes no more, and every Write returns that error. Writes may be
+// concurrent.
+type Writer struct {
+	w        io.Writer
+	terminal *bool       // the field of Streams; nil if there is none
+	status   *StatusLine // is removed before each write; nil if there is none
+
+	mu      sync.Mutex // locked after that of status
+	err     error
+	partial string // the beginning of a character, which the next write may complete
+}
+
+// NewWriter returns a Writer to w, which is not a terminal.
+func NewWriter(w io.Writer) *Writer { return &Writer{w: w} }
+
+func (w *Writer) isTerminal() bool { return w.terminal != nil && *w.terminal }
+
+// Write implements io.Writer.
+func (w *Writer) Write(p []byte) (int, error) { return w.write(p, allowLines) }
+
+func (w *Writer) writeStyled(p []byte) (int, error) { return w.write(p, allowLines|allowStyles) }
+
+func (w *Writer) write(p []byte, keep allowed) (n int, err error) {
+	if w.status != nil {
+		defer w.status.makeWay(p)()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.err != nil {
+		return 0, w.err
+	}
+	if !w.isTerminal() {
+		n, w.err = w.w.Write(p)
+		return n, w.err
+	}
+	text := w.partial + string(p)
+	end := len(text) - incompleteSuffix(text)
+	w.partial = text[end:]
+	if _, w.err = io.WriteString(w.w, escape(text[:end], keep)); w.err != nil {
+		return 0, w.err
+	}
+	return len(p), nil
+}
+
+// Flush writes the bytes of an incomplete character at the end of the output. Failed reports an error.
+func (w *Writer) Flush() { w.writeSequence("") }
+
+// ClearScreen clears the terminal and its scrollback buffer. Failed reports an error.
+func (w *Writer) ClearScreen() { w.writeSequence("\x1b[H\x1b[2J\x1b[3J") }
+
+// writeSequence ends the previous text and writes a control sequence.
+func (w *Writer) writeSequence(sequence string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if text := EscapeLine(w.partial) + sequence; text != "" && w.err == nil {
+		_, w.err = io.WriteString(w.w, text)
+	}
+	w.partial = ""
+}
+
+// WriteColored writes text in the color of tone. Unlike with WriteStyled, text may come from anywhere. Callers check
+// ColorOut or ColorErr first. Failed reports an error.
+func (w *Writer) WriteColored(tone Tone, text string) {
+	if w.isTerminal() {
+		text = escape(text, allowLines)
+	}
+	_, _ = w.writeStyled([]byte(paint(tone, text))) // the error is stored
+}
+
+// Raw returns the underlying writer, for a program of the operator that writes there itself.
+func (w *Writer) Raw() io.Writer { return w.w }
+
+// Failed returns the first error of a Write, or nil.
+func (w *Writer) Failed() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.err
+}
+
+// WriteStyled writes text with colors to w, which keeps them also if it is a Writer to a terminal or a Buffer before
+// one. The caller must have escaped whatever the text contains from a cluster.
+func WriteStyled(w io.Writer, text []byte) (err error) {
+	switch w := w.(type) {
+	case *Writer:
+		_, err = w.writeStyled(text)
+	case *Buffer:
+		if err = w.Flush(); err == nil {
+			err = WriteStyled(w.next, text)
+		}
+	default:
+		_, err = w.Write(text)
+	}
+	return err
+}
+
+// Buffer is a bufio.Writer through which WriteStyled reaches a Writer.
+type Buffer struct {
+	*bufio.Writer
+	next io.Writer
+}
+
+// NewBuffer returns a Buffer that writes to w.
+func NewBuffer(w io.Writer) *Buffer { return &Buffer{bufio.NewWriterSize(w, 64<<10), w} }
