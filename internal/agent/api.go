@@ -28,7 +28,12 @@ func (a *Agent) routes() []httpapi.Route {
 		Certificates: a.leaves, Authz: a.access, Datacenter: rt.Datacenter,
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
 	}
-	names := &dnsapi.API{Authz: a.access, NodeName: rt.NodeName, Domains: []string{strings.TrimSuffix(rt.Domain, ".")}}
+	names := &dnsapi.API{
+		Authz:    a.access,
+		DNSToken: a.access.tokens.DNS,
+		NodeName: rt.NodeName,
+		Domains:  []string{strings.TrimSuffix(rt.Domain, ".")},
+	}
 	if a.dns != nil {
 		names.Server, names.Address = a.dns, rt.DNS[0].Local()
 	}

@@ -2,11 +2,13 @@
 // DNS themselves.
 //
 // The query has the same rights, limits and result as over TCP: those of the agent's DNS token, not of the client's. The
-// client's token therefore needs a right for the agent, as someone without access to the DNS port may use the route.
+// route may be reachable for clients that cannot reach the DNS port. So the client's token needs agent:read, and must be
+// allowed to read whatever the DNS token could reveal.
 package dnsapi
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/netip"
@@ -31,6 +33,8 @@ type API struct {
 	// Server is nil if DNS is disabled.
 	Server Server
 	Authz  authz.Resolver
+	// DNSToken returns the token with which the server answers, or "" for the anonymous token. nil is the same as "".
+	DNSToken func() string
 	// NodeName is the name in permissions for the agent.
 	NodeName string
 	// Domains are the domains of the agent, without a dot at the end.
@@ -42,6 +46,23 @@ type API struct {
 // Routes returns the route.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{{Method: http.MethodGet, Pattern: "/v1/ctl/dns", Where: httpapi.Local, Handle: a.ask}}
+}
+
+// authorize requires agent:read and, if the server has permissions that the client cannot use itself, read permission
+// for all services and nodes.
+func (a *API) authorize(ctx context.Context, token string) error {
+	if err := authz.Require(ctx, a.Authz, token, authz.Agent, a.NodeName, authz.Read); err != nil {
+		return err
+	}
+	if a.DNSToken == nil || a.DNSToken() == "" || a.DNSToken() == token {
+		return nil
+	}
+	for _, r := range []authz.Resource{authz.Service, authz.Node} {
+		if err := authz.RequirePrefix(ctx, a.Authz, token, r, "", authz.Read); err != nil {
+			return fmt.Errorf("%w; the response comes from the agent's DNS token, so it needs %s_prefix \"\"", err, r)
+		}
+	}
+	return nil
 }
 
 // answer is the response body.
@@ -71,7 +92,7 @@ type record struct {
 var defaultTypes = []uint16{dns.TypeSRV, dns.TypeA, dns.TypeAAAA}
 
 func (a *API) ask(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Agent, a.NodeName, authz.Read); err != nil {
+	if err := a.authorize(ctx, r.Options.Token); err != nil {
 		return nil, err
 	}
 	if a.Server == nil {

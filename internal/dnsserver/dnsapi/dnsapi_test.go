@@ -13,6 +13,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/ctl-sh/ctl/internal/acl/rules"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 )
@@ -48,6 +49,45 @@ type here struct{}
 func (here) Here(httpapi.Where, string) bool { return true }
 func (here) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("the route is local")
+}
+
+// rulesAsToken resolves a token whose secret is the text of its rules.
+type rulesAsToken struct{}
+
+func (rulesAsToken) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+	list, err := rules.Parse(token)
+	return rules.NewSet([]rules.Policy{{Name: "p", Rules: list}}, false), err
+}
+
+func TestDNSTokenRevealsNothingToNarrowerTokens(t *testing.T) {
+	const (
+		agent    = `agent "n1" { policy = "read" } `
+		services = `service_prefix "" { policy = "read" } `
+		nodes    = `node_prefix "" { policy = "read" } `
+	)
+	for _, c := range []struct {
+		name, dnsToken, token string
+		want                  int
+	}{
+		{"the server is anonymous", "", agent, 200},
+		{"the client has the DNS token", agent, agent, 200},
+		{"the client may read everything", "dns", agent + services + nodes, 200},
+		{"no permission for the agent", "", services + nodes, 403},
+		{"no permission for services", "dns", agent + nodes, 403},
+		{"no permission for nodes", "dns", agent + services, 403},
+		{"one service is denied", "dns", agent + services + nodes + `service "db" { policy = "deny" }`, 403},
+	} {
+		a := &API{Server: zone{}, Authz: rulesAsToken{}, DNSToken: func() string { return c.dnsToken }, NodeName: "n1"}
+		mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes(), Dispatcher: here{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w := httptest.NewRecorder()
+		target := "/v1/ctl/dns?name=db.service.consul&token=" + url.QueryEscape(c.token)
+		if mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil)); w.Code != c.want {
+			t.Errorf("%s: got %d %s, want %d", c.name, w.Code, w.Body, c.want)
+		}
+	}
 }
 
 func TestQueries(t *testing.T) {
