@@ -64,7 +64,7 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	s.runner = checks.New(checks.Config{
 		FollowAnywhere: rt.CheckRedirectsToOtherHosts, AllowedNetworks: allowed,
 		AgentTLS: agentTLS, OutputMaxSize: rt.CheckOutputMaxSize, DiscardOutput: rt.DiscardCheckOutput,
-		API: selfapi.New(a.ownAPI()), DockerHost: os.Getenv("DOCKER_HOST"),
+		API: selfapi.New(registrationAPI(a)), DockerHost: os.Getenv("DOCKER_HOST"),
 	})
 	dir := rt.DataDir
 	if rt.DevMode {
@@ -72,18 +72,18 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	}
 	s.state = local.New(local.Config{
 		Node: a.catalogNode(rt), Server: rt.Server, Dir: dir, CheckUpdateInterval: rt.CheckUpdateInterval,
-		AllowScripts: rt.EnableScriptChecks, Logger: log,
+		AllowScripts: rt.EnableScriptChecks, Authz: registrationTokens{a.access}, Logger: log,
 		ProxyDefaults: rt.EnableCentralServiceConfig,
 		SidecarPorts:  local.PortRange{Min: rt.Ports.SidecarMin, Max: rt.Ports.SidecarMax},
 		ExposedPorts:  local.PortRange{Min: rt.Ports.ExposeMin, Max: rt.Ports.ExposeMax},
 	}, s.runner)
 	s.sync = antientropy.New(antientropy.Config{
 		Nodes: a.lan.Size, NameTaken: a.lan.Yield, ServiceToken: a.access.tokens.ConfigFile, Logger: log,
-	}, s.state, selfapi.New(untilLeft{a.ownAPI(), &s.left}))
+	}, s.state, selfapi.New(untilLeft{registrationAPI(a), &s.left}))
 	if rt.EnableCentralServiceConfig {
-		s.defaults = proxydefaults.New(s.state, selfapi.New(a.ownAPI()), log)
+		s.defaults = proxydefaults.New(s.state, selfapi.New(registrationAPI(a)), log)
 	}
-	s.sidecars = sidecars.New(rt.Connect.RunProxies, s.state.Proxies(), selfapi.New(a.ownAPI()), a.log.With(logging.KeyComponent, "agent.proxy"))
+	s.sidecars = sidecars.New(rt.Connect.RunProxies, s.state.Proxies(), selfapi.New(registrationAPI(a)), a.log.With(logging.KeyComponent, "agent.proxy"))
 	s.events = s.newEvents(rt)
 	if err := s.state.Load(); err != nil {
 		return nil, fmt.Errorf("load the services stored in data_dir: %w", err)
@@ -156,6 +156,7 @@ func (s *services) api(rt *config.Runtime, log *logging.Logs) *serviceapi.API {
 	return &serviceapi.API{
 		State: s.state, Push: soon{s}, Authz: s.access, Logger: log.Logger(),
 		NodeName: rt.NodeName, Datacenter: rt.Datacenter, AllowScripts: rt.EnableScriptChecks,
+		AnonymousToken: registrationTokens{s.access}.anonymous,
 	}
 }
 
@@ -181,6 +182,7 @@ func (s *services) parts() []lifecycle.Part {
 	parts := []lifecycle.Part{
 		{Name: "checks", Run: s.runner.Run},
 		{Name: "services", Run: s.state.Run},
+		{Name: "permissions of alias checks", Run: s.state.AuthorizeAliases},
 		{Name: "anti-entropy", Run: s.sync.Run},
 		{Name: "new servers", Run: s.watchServers},
 		{Name: "proxies of services", Run: s.sidecars.Run},

@@ -84,13 +84,16 @@ type catalogNode struct {
 // lacks returns the output of an alias whose node or service does not exist, or "" if both exist.
 func (n *catalogNode) lacks(d *Definition) string {
 	if n == nil {
-		return fmt.Sprintf("Node %s could not be found", d.AliasNode)
+		return NodeAbsent(d.AliasNode)
 	}
 	if _, ok := n.Services[d.AliasService]; !ok && d.AliasService != "" {
 		return ServiceAbsent(d.AliasService, d.AliasNode)
 	}
 	return ""
 }
+
+// NodeAbsent returns the output of an alias of a node that does not exist.
+func NodeAbsent(node string) string { return fmt.Sprintf("Node %s could not be found", node) }
 
 // ServiceAbsent returns the output of an alias of a service that the node does not have.
 func ServiceAbsent(service, node string) string {

@@ -18,7 +18,7 @@ func (r *registry) compared(catalog *Remote) map[syncstate.Key]bool {
 	if !r.compares {
 		r.compares = true
 		for _, theirs := range catalog.Checks {
-			if c := r.checks[theirs.CheckID]; c != nil && !r.isLocalAlias(c) {
+			if c := r.checks[theirs.CheckID]; c != nil && !r.aliases.isComputedAlias(c) {
 				c.keepStatus(theirs)
 			}
 		}

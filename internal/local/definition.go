@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -65,7 +66,49 @@ type Connect struct {
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (c *Connect) UnmarshalJSON(b []byte) error {
-	type plain Connect
+	v := struct {
+		Native         bool
+		SidecarService *sidecarDefinition
+	}{c.Native, (*sidecarDefinition)(c.SidecarService)}
+	err := checks.Decode(b, &v)
+	c.Native, c.SidecarService = v.Native, (*ServiceDefinition)(v.SidecarService)
+	return err
+}
+
+// sidecarDefinition decodes a SidecarService. It does not decode one that is nested in it, which Validate rejects:
+// every level would multiply the work.
+type sidecarDefinition ServiceDefinition
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (d *sidecarDefinition) UnmarshalJSON(b []byte) error {
+	type plain ServiceDefinition
+	wide := struct {
+		*plain
+		ServiceID string
+		Connect   *sidecarConnect
+	}{plain: (*plain)(d)}
+	if err := checks.Decode(b, &wide); err != nil {
+		return err
+	}
+	d.ID = cmp.Or(d.ID, wide.ServiceID)
+	if wide.Connect != nil {
+		d.Connect = &Connect{Native: wide.Connect.Native}
+		if wide.Connect.SidecarService != nil {
+			d.Connect.SidecarService = &ServiceDefinition{}
+		}
+	}
+	return nil
+}
+
+// sidecarConnect is the Connect of a sidecarDefinition.
+type sidecarConnect struct {
+	Native         bool
+	SidecarService *json.RawMessage
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (c *sidecarConnect) UnmarshalJSON(b []byte) error {
+	type plain sidecarConnect
 	return checks.Decode(b, (*plain)(c))
 }
 
@@ -168,15 +211,23 @@ func (d *ServiceDefinition) validate() error {
 // Violations are the rules that a definition violates.
 type Violations []string
 
+// maxViolations is the number of violations that an error lists.
+const maxViolations = 20
+
 // Error implements error.
-func (v Violations) Error() string { return failure.ListText(v...) }
+func (v Violations) Error() string {
+	if len(v) > maxViolations {
+		return failure.ListText(v[:maxViolations]...) + fmt.Sprintf("%d more are not shown", len(v)-maxViolations)
+	}
+	return failure.ListText(v...)
+}
 
 func (d *ServiceDefinition) rules() (broken Violations) {
 	for _, rule := range []struct {
 		broken bool
 		text   string
 	}{
-		{d.ID == consulService, fmt.Sprintf("the service id %q is reserved for the servers", consulService)},
+		{strings.EqualFold(d.ID, consulService), fmt.Sprintf("the service id %q is reserved for the servers", consulService)},
 		{d.SocketPath != "" && (d.Address != "" || d.Port != 0), "SocketPath is set, but Address or Port is, too"},
 		{d.Port < 0 || d.Port > 65535, fmt.Sprintf("Port %d is not between 0 and 65535", d.Port)},
 		{d.Namespace != "" && d.Namespace != "default", "Namespaces are a Consul Enterprise feature"},
@@ -221,14 +272,6 @@ func validateMeta(meta map[string]string) error {
 		}
 	}
 	return nil
-}
-
-// Represents returns the service whose calls a proxy receives, or "" if this is no proxy.
-func (d *ServiceDefinition) Represents() string {
-	if d.Kind != kindProxy || d.Proxy == nil {
-		return ""
-	}
-	return d.Proxy.DestinationServiceName
 }
 
 // AllChecks returns all checks of the service, Check first. It ignores a Check without any value,
@@ -279,6 +322,9 @@ func (d *ServiceDefinition) validateChecks() error {
 		}
 		if id := c.Key(); id != "" && seen[id] {
 			return fmt.Errorf("Invalid check: the id %q is used twice", id) //nolint:staticcheck // Consul's text
+		}
+		if isReservedCheck(c.Key()) {
+			return errReservedCheck(c.Key())
 		}
 		seen[c.Key()] = true
 		if c.Status != "" && !checks.ValidStatus(c.Status) {
@@ -374,8 +420,12 @@ func ValidateCheck(d *checks.Definition) error {
 	if d.ID == "" {
 		d.ID = d.Name
 	}
-	if strings.HasPrefix(d.ID, serviceMaintenance) || d.ID == NodeMaintenance || d.ID == serfHealth {
-		return failure.Newf(failure.BadRequest, "Invalid check: the id %q is reserved", d.ID)
+	if isReservedCheck(d.ID) {
+		return errReservedCheck(d.ID)
 	}
 	return nil
+}
+
+func errReservedCheck(id string) error {
+	return failure.Newf(failure.BadRequest, "Invalid check: the id %q is reserved", id)
 }

@@ -16,23 +16,28 @@ import (
 // only accepts connections of its proxy can be checked. The agent selects the ports. Source: the public documentation of
 // the proxy configuration, "expose".
 
+// exposedService identifies the service whose checks a proxy exposes. The proxy receives these checks and decides their
+// results, and its registration was authorized for the name. So a service with the same ID and another name, which may
+// be registered at any time, is not exposed.
+type exposedService struct{ id, name string }
+
 // exposure has the ports for exposed checks of this node.
 type exposure struct {
 	ports PortRange
 	log   *slog.Logger
-	// addresses has the address of the proxy that exposes the checks of a service, by the id of the service.
-	addresses map[string]string
+	// addresses has the address of the proxy that exposes the checks of a service.
+	addresses map[exposedService]string
 	taken     map[int]bool
 }
 
 func newExposure(ports PortRange, log *slog.Logger) *exposure {
-	return &exposure{ports: ports, log: log, addresses: map[string]string{}, taken: map[int]bool{}}
+	return &exposure{ports: ports, log: log, addresses: map[exposedService]string{}, taken: map[int]bool{}}
 }
 
 // assign sets the port at which a proxy exposes a check. It keeps a port that the check already has. Without a proxy or a
 // free port, it removes the port from the check.
 func (e *exposure) assign(c *check) {
-	address, exposed := e.addresses[c.row.ServiceID]
+	address, exposed := e.addresses[exposedService{id: c.row.ServiceID, name: c.row.ServiceName}]
 	if !exposed || c.def == nil || !c.def.Exposable() {
 		e.release(c)
 		return
@@ -71,8 +76,16 @@ func (c *check) setExposed(port int, at string) {
 	c.exposedAt = at
 }
 
-// probed returns the definition that the runner receives: with the port of the proxy, if the check has one.
-func (c *check) probed() *checks.Definition { return c.def.Through(c.exposedAt) }
+// probed returns the definition that the runner receives: with the port of the proxy, if the check has one, and with the
+// client's token, if it is an alias.
+func (c *check) probed() *checks.Definition {
+	if c.def.AliasNode == "" || !c.belongsToClient() {
+		return c.def.Through(c.exposedAt)
+	}
+	d := *c.def
+	d.Token = c.token
+	return &d
+}
 
 // ExposedChecks returns what a proxy must forward so that the checks of its service reach it, sorted by port. It is empty for a
 // proxy without Expose.Checks.
@@ -82,8 +95,8 @@ func ExposedChecks(s *State, proxy string) []ExposePath {
 	defer r.mu.Unlock()
 	service := r.services[proxy].exposes()
 	var list []ExposePath
-	for id := range r.ofService[service] {
-		if c := r.checks[id]; service != "" && c.row.ExposedPort > 0 {
+	for _, c := range r.ofService[service.id] {
+		if c.row.ServiceName == service.name && c.row.ExposedPort > 0 {
 			path, port, http2 := c.def.Exposed()
 			one := ExposePath{ListenerPort: c.row.ExposedPort, Path: path, LocalPathPort: port, Protocol: "http", ParsedFromCheck: true}
 			if http2 {
@@ -96,19 +109,19 @@ func ExposedChecks(s *State, proxy string) []ExposePath {
 	return list
 }
 
-// exposes returns the id of the service whose checks the instance exposes, or "". i may be nil.
-func (i *instance) exposes() string {
+// exposes returns the service whose checks the instance exposes, or the zero value. i may be nil.
+func (i *instance) exposes() exposedService {
 	if i == nil || i.row.Kind != kindProxy || i.row.Proxy == nil || !i.row.Proxy.Expose.Checks {
-		return ""
+		return exposedService{}
 	}
-	return i.row.Proxy.DestinationServiceID
+	return exposedService{id: i.row.Proxy.DestinationServiceID, name: i.represents()}
 }
 
 // updateExposed assigns ports to the checks of services, or takes them back, after a change of a proxy that exposes them
 // or did before. Ids may be "". If several proxies expose the checks of a service, the one with the lowest id is used.
-func (r *registry) updateExposed(services ...string) {
+func (r *registry) updateExposed(services ...exposedService) {
 	for _, service := range services {
-		if service == "" {
+		if service.id == "" {
 			continue
 		}
 		delete(r.exposure.addresses, service)
@@ -119,7 +132,7 @@ func (r *registry) updateExposed(services ...string) {
 				r.exposure.addresses[service] = cmp.Or(i.row.Address, loopback)
 			}
 		}
-		for _, id := range slices.Sorted(maps.Keys(r.ofService[service])) {
+		for _, id := range slices.Sorted(maps.Keys(r.ofService[service.id])) {
 			c := r.checks[id]
 			before := *c
 			r.exposure.assign(c)

@@ -122,7 +122,14 @@ func (l *loader) check(id string) bool {
 		l.disk.log.Warn("a stored check is skipped: it runs a program, which is no longer allowed", logging.KeyCheck, id)
 		return true
 	}
+	if k.ChkType != nil && isReservedCheck(id) { // earlier versions accepted it in the definition of a service
+		l.disk.log.Warn("a stored check is deleted: its ID is reserved", logging.KeyCheck, id)
+		return false
+	}
 	k.Check.Node = l.registry.cfg.Node.Name
+	if i := l.registry.services[k.Check.ServiceID]; i != nil {
+		k.Check.ServiceName = i.row.Service // it determines the permissions, and the service may have been renamed
+	}
 	c := &check{row: k.Check, def: k.ChkType, token: k.Token, source: FromAPI, persistedPending: k.Untold}
 	c.row.Output, c.row.ExposedPort = "", 0 // the port is assigned again
 	if c.def != nil {

@@ -13,6 +13,8 @@
 //
 //   - A registration over HTTP is on disk before the client receives the response, and is
 //     restored after a restart. Definitions from configuration files are not written.
+//   - A client's change is authorized by the rows that it creates, replaces, deletes or names, under the
+//     lock that it is made under: see [State.WithAuthorizer].
 //   - Rows are replaced, never changed, so that callers may keep them.
 //   - A change that must reach the catalog signals Changed at once. A change of only a check's
 //     output waits for Config.CheckUpdateInterval, unless it is the reason of a failure.
@@ -28,6 +30,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/journal"
@@ -129,6 +132,9 @@ type Config struct {
 	// CheckUpdateInterval is how long changes of only the output wait on average before they are
 	// synced. The reason of a failure does not wait, unless it changes often. 0 syncs all at once.
 	CheckUpdateInterval time.Duration
+	// Authz resolves the tokens of alias checks. If it is set, AuthorizeAliases must run; if it is nil, aliases may read
+	// everything on this node.
+	Authz authz.Resolver
 	// Logger receives the log; nil discards it.
 	Logger *slog.Logger
 }
@@ -136,12 +142,16 @@ type Config struct {
 // State has the registrations of this agent. Create it with New, call Load and Reload, and then
 // Run. Any number of goroutines may call its methods. Only those that register and deregister wait
 // for the disk.
-//
-// State keeps its registry, which is in memory, and its disk consistent.
 type State struct {
+	*storage
+	caller
+}
+
+// storage keeps the registry, which is in memory, and the disk consistent.
+type storage struct {
 	log  *slog.Logger
 	disk disk
-	// registering is held from a write to disk until the registry has the same data, but not during
+	// registering is held from the authorization of a change until the disk and the registry have it, but not during
 	// the flush. It is locked before registry.mu.
 	registering sync.Mutex
 	registry    *registry
@@ -152,7 +162,8 @@ func New(cfg Config, runner Runner) *State {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &State{log: cfg.Logger, disk: disk{dir: cfg.Dir, log: cfg.Logger}, registry: newRegistry(cfg, runner)}
+	r := newRegistry(cfg, runner)
+	return &State{&storage{log: cfg.Logger, disk: disk{dir: cfg.Dir, log: cfg.Logger}, registry: r}, caller{target: r}}
 }
 
 // Services returns the services by id. The map is the caller's; the rows are read-only.
@@ -253,20 +264,31 @@ func (s *State) Close() error { return s.disk.close() }
 // UpdateTTL sets the result of a TTL check. It fails with NotFound if there is no such check, and
 // with Invalid if the check has no TTL.
 func (s *State) UpdateTTL(id, status, output string) error {
-	row := s.Check(id)
-	if row == nil {
-		return errUnknownCheck(id)
-	}
-	if err := s.registry.runner.Report(id, status, output); err != nil {
+	differs, err := s.reportTTL(id, status, output)
+	if err != nil {
 		return err
 	}
-	s.saveTTL(id, row.Status != status || row.Output != output)
+	s.saveTTL(id, differs)
 	return nil
+}
+
+// reportTTL authorizes and sets the result of a TTL check, and reports whether it is a new one.
+func (s *State) reportTTL(id, status, output string) (differs bool, err error) {
+	s.registering.Lock()
+	defer s.registering.Unlock()
+	row := s.Check(id)
+	if row == nil {
+		return false, errUnknownCheck(id)
+	}
+	if err := s.requireWrite(row.ServiceName); err != nil {
+		return false, err
+	}
+	return row.Status != status || row.Output != output, s.registry.runner.Report(id, status, output)
 }
 
 // saveTTL writes the last result of a TTL check to disk. It does not flush: after a power failure
 // the latest results may be missing, until the service reports again.
-func (s *State) saveTTL(id string, differs bool) {
+func (s *storage) saveTTL(id string, differs bool) {
 	if s.disk.file == nil {
 		return
 	}

@@ -11,7 +11,8 @@ import (
 
 // RegisterService registers a validated service with its checks. It replaces a service with the
 // same id. Existing checks of that service remain unless replace is set; those that are registered
-// again keep their status. If the definition has a sidecar, the same applies to the sidecar.
+// again keep their status. If the name changes, the checks of other clients do not remain. If the
+// definition has a sidecar, the same applies to the sidecar.
 //
 // It returns when the registration survives a power failure. Registrations at the same time share a
 // flush. If the write fails, nothing changes. If only the flush fails, the registration is active
@@ -21,9 +22,6 @@ import (
 // others already wait for a flush, after it. The registration may be sent to the catalog then.
 // After a power failure the data directory decides, and the next full sync corrects the catalog.
 func (s *State) RegisterService(d *ServiceDefinition, from Source, replace bool, meanwhile func()) error {
-	if what := d.Unfindable(); what != "" && s.Service(d.ID) == nil {
-		s.log.Warn("a service cannot be found by DNS: "+what+" is not a valid DNS label", logging.KeyService, d.ID)
-	}
 	own, err := s.registration(d, from)
 	if err != nil {
 		return err
@@ -31,6 +29,9 @@ func (s *State) RegisterService(d *ServiceDefinition, from Source, replace bool,
 	mark, err := s.addService(own, d.sidecar, replace)
 	if err != nil {
 		return err
+	}
+	if what := d.Unfindable(); what != "" && own.isNew {
+		s.log.Warn("a service cannot be found by DNS: "+what+" is not a valid DNS label", logging.KeyService, d.ID)
 	}
 	return s.disk.flush(mark, meanwhile)
 }
@@ -41,9 +42,10 @@ type registration struct {
 	checks   map[string]*check
 	records  []journal.Record // the same for the disk
 	replaced []string         // existing checks to deregister
+	isNew    bool             // whether no service had its ID
 }
 
-func (s *State) registration(d *ServiceDefinition, from Source) (*registration, error) {
+func (s *storage) registration(d *ServiceDefinition, from Source) (*registration, error) {
 	i := &instance{row: d.service(), tags: d.Tags, token: d.Token, source: from, sidecar: d.parent != ""}
 	i.registered = i.row.Proxy
 	list := s.registry.serviceChecks(d, i, from)
@@ -55,54 +57,78 @@ func (s *State) registration(d *ServiceDefinition, from Source) (*registration, 
 func (s *State) addService(own *registration, sidecar *ServiceDefinition, replace bool) (journal.Mark, error) {
 	s.registering.Lock()
 	defer s.registering.Unlock()
-	all := []*registration{own}
-	if sidecar != nil {
-		with, err := s.sidecarOf(sidecar, own.instance.source)
-		if err != nil {
-			return 0, err
-		}
-		all = append(all, with)
+	all, err := s.planService(own, sidecar, replace)
+	if err != nil {
+		return 0, err
 	}
-	r := s.registry
 	var records []journal.Record
 	for _, one := range all {
-		records = append(records, one.records...)
-		if !replace {
-			continue
-		}
-		r.mu.Lock()
-		one.replaced = r.replaced(one.instance.row.ID, one.checks)
-		r.mu.Unlock()
 		for _, id := range one.replaced {
 			records = append(records, withoutCheck(id)...)
 		}
+	}
+	for _, one := range all {
+		records = append(records, one.records...)
 	}
 	mark, err := s.disk.write(records)
 	if err != nil {
 		return 0, err
 	}
+	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, one := range all {
-		r.put(one)
-	}
-	r.updateAliases()
+	r.put(all)
 	return mark, nil
 }
 
-// put registers a service with its checks.
-func (r *registry) put(one *registration) {
-	r.putService(one.instance)
-	for id, c := range one.checks {
-		r.putCheck(id, c)
+// planService authorizes the registration of a service and its sidecar, which may be nil, and returns them with the
+// checks that they deregister. The caller holds registering.
+func (s *State) planService(own *registration, sidecar *ServiceDefinition, replace bool) ([]*registration, error) {
+	r := s.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := s.authorizeService(own); err != nil {
+		return nil, err
 	}
-	for _, id := range one.replaced {
-		r.dropCheck(id)
+	all := []*registration{own}
+	if sidecar != nil {
+		with, err := s.sidecarOf(sidecar, own.instance.source)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, with)
 	}
+	for _, one := range all {
+		id := one.instance.row.ID
+		one.isNew = r.services[id] == nil
+		one.replaced = r.foreignChecks(one.instance)
+		if replace {
+			one.replaced = append(one.replaced, r.replaced(id, one.checks)...)
+		}
+	}
+	return all, nil
+}
+
+// put registers services with their checks.
+func (r *registry) put(all []*registration) {
+	for _, one := range all {
+		for _, id := range one.replaced {
+			if r.checks[id] != nil { // it can be listed twice
+				r.dropCheck(id)
+			}
+		}
+	}
+	for _, one := range all {
+		r.putService(one.instance)
+		for id, c := range one.checks {
+			r.putCheck(id, c)
+		}
+	}
+	r.updateAliases()
 }
 
 // addCheck writes a check to disk and to the registry. The caller holds registering.
-func (s *State) addCheck(id string, c *check) (journal.Mark, error) {
+func (s *storage) addCheck(id string, c *check) (journal.Mark, error) {
 	records, err := s.disk.records(nil, map[string]*check{id: c})
 	if err != nil {
 		return 0, err
@@ -125,7 +151,7 @@ func (s *State) DeregisterService(id string, meanwhile func()) error {
 		if r.services[id] == nil {
 			return selection{}, errUnknownService(id)
 		}
-		return selection{services: []string{id}}, nil
+		return selection{services: []string{id}}, s.authorizeDeregistration(r.services[id])
 	}, meanwhile)
 }
 
@@ -136,12 +162,12 @@ func (s *State) DeregisterCheck(id string, meanwhile func()) error {
 		if r.checks[id] == nil {
 			return selection{}, errUnknownCheck(id)
 		}
-		return selection{checks: []string{id}}, nil
+		return selection{checks: []string{id}}, s.requireWrite(r.checks[id].row.ServiceName)
 	}, meanwhile)
 }
 
 // remove deletes the selection that find returns from disk and from the registry.
-func (s *State) remove(find func(r *registry) (selection, error), meanwhile func()) error {
+func (s *storage) remove(find func(r *registry) (selection, error), meanwhile func()) error {
 	mark, err := func() (journal.Mark, error) {
 		s.registering.Lock()
 		defer s.registering.Unlock()
@@ -172,18 +198,42 @@ func (s *State) RegisterCheck(d *checks.Definition, from Source, meanwhile func(
 	mark, err := func() (journal.Mark, error) {
 		s.registering.Lock()
 		defer s.registering.Unlock()
-		var of *Service
-		if d.ServiceID != "" {
-			if of = s.Service(d.ServiceID); of == nil {
-				return 0, failure.Newf(failure.NotFound, "ServiceID %q does not exist", d.ServiceID)
-			}
+		c, err := s.planCheck(d, from)
+		if err != nil {
+			return 0, err
 		}
-		return s.addCheck(d.ID, s.registry.newCheck(d.ID, d, of, from))
+		return s.addCheck(d.ID, c)
 	}()
 	if err != nil {
 		return err
 	}
 	return s.disk.flush(mark, meanwhile)
+}
+
+// AuthorizeCheck returns the error with which RegisterCheck would reject a check now. It changes nothing.
+func (s *State) AuthorizeCheck(d *checks.Definition) error {
+	_, err := s.planCheck(d, FromAPI)
+	return err
+}
+
+// planCheck authorizes the registration of a check, and returns it. The result is valid while the caller holds
+// registering.
+func (cl caller) planCheck(d *checks.Definition, from Source) (*check, error) {
+	r := cl.target
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var of *Service
+	if i := r.services[d.ServiceID]; i != nil {
+		of = i.row
+	}
+	c := r.newCheck(d.ID, d, of, from)
+	if err := cl.requireWrite(c.row.ServiceName); err != nil {
+		return nil, err
+	}
+	if d.ServiceID != "" && of == nil {
+		return nil, failure.Newf(failure.NotFound, "ServiceID %q does not exist", d.ServiceID)
+	}
+	return c, cl.authorizeCheck(d.ID, c)
 }
 
 // Usable returns the error with which Reload would refuse the definitions. It changes nothing.
@@ -271,46 +321,68 @@ func (s *State) SetNodeMaintenance(on bool, reason string, meanwhile func()) err
 	if reason == "" {
 		reason = nodeReason
 	}
-	return s.maintain(NodeMaintenance, "Node Maintenance Mode", reason, on, nil, meanwhile)
+	d := &checks.Definition{ID: NodeMaintenance, Name: "Node Maintenance Mode", Notes: reason}
+	return s.maintain(d, on, meanwhile)
 }
 
 // SetServiceMaintenance starts or ends the maintenance of a service. It fails with NotFound if
 // there is no such service. meanwhile has the same meaning as in RegisterService.
 func (s *State) SetServiceMaintenance(serviceID string, on bool, reason string, meanwhile func()) error {
-	of := s.Service(serviceID)
-	if of == nil {
+	if serviceID == "" {
 		return errUnknownService(serviceID)
 	}
 	if reason == "" {
 		reason = serviceReason
 	}
-	return s.maintain(serviceMaintenance+serviceID, "Service Maintenance Mode", reason, on, of, meanwhile)
+	d := &checks.Definition{
+		ID:        serviceMaintenance + serviceID,
+		Name:      "Service Maintenance Mode",
+		Notes:     reason,
+		ServiceID: serviceID,
+	}
+	return s.maintain(d, on, meanwhile)
 }
 
 // maintain registers or removes the check for the maintenance of a service or the node.
-func (s *State) maintain(id, name, reason string, on bool, of *Service, meanwhile func()) error {
+func (s *State) maintain(d *checks.Definition, on bool, meanwhile func()) error {
 	if !on {
-		if err := s.DeregisterCheck(id, meanwhile); !failure.Is(err, failure.NotFound) {
-			return err
-		}
-		return nil
+		return s.remove(func(r *registry) (found selection, err error) {
+			if r.checks[d.ID] != nil {
+				found.checks = []string{d.ID}
+			}
+			_, err = s.planMaintenance(d)
+			return found, err
+		}, meanwhile)
 	}
 	mark, err := func() (journal.Mark, error) {
 		s.registering.Lock()
 		defer s.registering.Unlock()
-		if s.Check(id) != nil {
-			return 0, nil
+		s.registry.mu.Lock()
+		c, err := s.planMaintenance(d)
+		s.registry.mu.Unlock()
+		if err != nil || s.Check(d.ID) != nil {
+			return 0, err
 		}
-		c := s.registry.newCheck(id, &checks.Definition{Name: name, Notes: reason}, of, FromAPI)
-		c.def = nil
-		c.row.Type, c.row.Interval, c.row.Timeout = typeMaintenance, "", ""
-		if of != nil {
-			c.token = s.registry.token(of.ID)
-		}
-		return s.addCheck(id, c)
+		return s.addCheck(d.ID, c)
 	}()
 	if err != nil {
 		return err
 	}
 	return s.disk.flush(mark, meanwhile)
+}
+
+// planMaintenance authorizes a change of maintenance mode, and returns the check that represents it. The caller holds
+// registering and registry.mu.
+func (cl caller) planMaintenance(d *checks.Definition) (*check, error) {
+	var of *Service
+	token := ""
+	if i := cl.target.services[d.ServiceID]; i != nil {
+		of, token = i.row, i.token
+	} else if d.ServiceID != "" {
+		return nil, errUnknownService(d.ServiceID)
+	}
+	c := cl.target.newCheck(d.ID, d, of, FromAPI)
+	c.def, c.token = nil, token
+	c.row.Type, c.row.Interval, c.row.Timeout = typeMaintenance, "", ""
+	return c, cl.requireWrite(c.row.ServiceName)
 }

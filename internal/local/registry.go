@@ -34,7 +34,7 @@ type registry struct {
 	proxies    map[string]*instance
 	registered signal.Value[map[string]RegisteredProxy]
 	exposure   *exposure
-	aliases    int // number of checks for which isLocalAlias is true
+	aliases    localAliases
 	// persistedPending is false only if no registration on disk is marked as pending.
 	persistedPending bool
 	// compares is whether the registrations have been compared with the catalog.
@@ -71,6 +71,8 @@ type check struct {
 	persistedPending bool
 	// exposedAt is the address at which a proxy exposes the check, or "".
 	exposedAt string
+	// alias has the permissions of a local alias.
+	alias aliasAccess
 
 	criticalSince time.Time   // zero if it is not critical
 	deferred      *time.Timer // runs while the sync of a new output is deferred
@@ -82,12 +84,14 @@ type check struct {
 }
 
 func newRegistry(cfg Config, runner Runner) *registry {
-	return &registry{
+	r := &registry{
 		cfg: cfg, runner: runner, node: cfg.Node,
 		services: map[string]*instance{}, checks: map[string]*check{}, ofService: map[string]map[string]*check{},
 		sync: syncstate.NewTracker(), defaults: defaults{}, proxies: map[string]*instance{},
 		exposure: newExposure(cfg.ExposedPorts, cfg.Logger),
 	}
+	r.aliases = localAliases{registry: r, targetChanged: make(chan struct{}, 1)}
+	return r
 }
 
 // serviceChecks returns the checks of a service definition by id. It needs no lock.
@@ -135,7 +139,8 @@ func (r *registry) putService(i *instance) {
 	r.complete(i)
 	r.putProxy(i)
 	r.updateExposed(old.exposes(), i.exposes())
-	if old != nil && old.row.EnableTagOverride && i.row.EnableTagOverride && slices.Equal(old.tags, i.tags) {
+	renamed := old != nil && old.row.Service != i.row.Service
+	if old != nil && !renamed && old.row.EnableTagOverride && i.row.EnableTagOverride && slices.Equal(old.tags, i.tags) {
 		row := *i.row
 		row.Tags, i.row = old.row.Tags, &row // the catalog's tags remain
 	}
@@ -154,6 +159,9 @@ func (r *registry) putService(i *instance) {
 		c.row = &row
 		r.sync.Change(checkKey(id))
 	}
+	if renamed {
+		r.updateExposed(exposedService{id: i.row.ID, name: i.row.Service})
+	}
 }
 
 // reregister records that a registration was repeated without a change. A client wants it in the
@@ -164,23 +172,28 @@ func (r *registry) reregister(k syncstate.Key, from Source) {
 	}
 }
 
-// putCheck registers and starts a check. It replaces one with the same id and keeps its status.
+// putCheck registers and starts a check. It replaces one with the same id, and keeps its status unless it belonged to
+// a service with another name.
 func (r *registry) putCheck(id string, c *check) {
 	old := r.checks[id]
+	if old != nil && old.row.ServiceName != c.row.ServiceName {
+		r.dropCheck(id)
+		old = nil
+	}
 	if old != nil {
 		c.row.Status, c.row.Output, c.row.ExposedPort = old.row.Status, old.row.Output, old.row.ExposedPort
 		c.criticalSince, c.saved = old.criticalSince, old.saved
 		c.reported, c.outputsUsed = old.reported, old.outputsUsed
 		old.cancelDeferred()
 		if r.isLocalAlias(old) {
-			r.aliases--
+			r.aliases.count--
 		}
 	}
 	c.note(time.Now())
 	r.exposure.assign(c)
 	r.insert(id, c)
 	if r.isLocalAlias(c) {
-		r.aliases++
+		r.aliases.count++
 	}
 	if old == nil || old.token != c.token || !reflect.DeepEqual(old.row, c.row) {
 		r.sync.Register(checkKey(id))
@@ -239,7 +252,7 @@ func (r *registry) dropCheck(id string) {
 	c := r.checks[id]
 	c.cancelDeferred()
 	if r.isLocalAlias(c) {
-		r.aliases--
+		r.aliases.count--
 	}
 	r.runner.Stop(id)
 	r.exposure.release(c)
@@ -295,12 +308,16 @@ func (r *registry) replaced(serviceID string, list map[string]*check) (ids []str
 	return ids
 }
 
-// token returns the token of a service, or "" if there is no such service. It locks mu.
-func (r *registry) token(serviceID string) string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if i := r.services[serviceID]; i != nil {
-		return i.token
+// foreignChecks returns the IDs of the checks that must not pass to i, because it replaces a service with another name
+// and they were registered with another token. Their owner was never authorized for the new service.
+func (r *registry) foreignChecks(i *instance) (ids []string) {
+	if old := r.services[i.row.ID]; old == nil || old.row.Service == i.row.Service {
+		return nil
 	}
-	return ""
+	for id, c := range r.ofService[i.row.ID] {
+		if c.belongsToClient() && c.token != i.token {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }

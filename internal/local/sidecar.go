@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/logging"
@@ -22,10 +23,6 @@ const loopback = "127.0.0.1"
 
 // PortRange contains the ports from Min to Max. It is empty if one of them is 0.
 type PortRange struct{ Min, Max int }
-
-// Sidecar returns the definition of the sidecar of a validated definition, or nil if it has none. Its
-// port is 0 if the agent selects it.
-func (d *ServiceDefinition) Sidecar() *ServiceDefinition { return d.sidecar }
 
 // newSidecar returns the definition of the service's sidecar with all settings that follow from the
 // service, or nil if it has no sidecar.
@@ -86,16 +83,15 @@ func (d *ServiceDefinition) allCheckIDs() []string {
 	return ids
 }
 
-// sidecarOf returns the registration of a sidecar with its port. The caller holds registering.
+// sidecarOf returns the authorized registration of a sidecar with its port. The caller holds registering and
+// registry.mu.
 func (s *State) sidecarOf(d *ServiceDefinition, from Source) (*registration, error) {
-	s.registry.mu.Lock()
-	defer s.registry.mu.Unlock()
-	port, err := s.registry.sidecarPort(d)
+	port, noPort := s.registry.sidecarPort(d)
+	with, err := s.registration(d.listening(port), from)
 	if err != nil {
 		return nil, err
 	}
-	with, err := s.registration(d.listening(port), from)
-	if err != nil {
+	if err := cmp.Or(s.authorizeService(with), noPort); err != nil {
 		return nil, err
 	}
 	switch other := s.registry.samePort(with.instance.row); {
@@ -103,6 +99,9 @@ func (s *State) sidecarOf(d *ServiceDefinition, from Source) (*registration, err
 	case from == FromFile:
 		// An agent must be able to start with the files of Consul, which does not notice this.
 		s.log.Warn("two sidecars have the same port: one of them will not be able to listen", logging.KeyService, d.ID, "other", other, "port", port)
+	case s.require(authz.Service, s.registry.services[other].row.Service, authz.Read) != nil:
+		return nil, failure.Newf(failure.Conflict, "the sidecar %q cannot use port %d, because another sidecar has it: "+
+			"choose another port, or leave it out so that the agent selects one", d.ID, port)
 	default:
 		return nil, failure.Newf(failure.Conflict, "the sidecar %q cannot use port %d, because %q has it: choose another port, leave it out so that the agent selects one, or deregister %q",
 			d.ID, port, other, strings.TrimSuffix(other, sidecarSuffix))

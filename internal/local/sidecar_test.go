@@ -90,7 +90,7 @@ func TestSettingsOfSidecars(t *testing.T) {
 		s := meshState(t, "", &log)
 		d := service(t, text)
 		must(t, s.RegisterService(d, local.FromAPI, false, nil))
-		got, err := json.Marshal(s.Service(d.Sidecar().ID).Proxy)
+		got, err := json.Marshal(s.Service(d.ID + "-sidecar-proxy").Proxy)
 		if err != nil || !strings.HasPrefix(string(got), want) {
 			t.Errorf("%s: got %s, %v, want %s", text, got, err, want)
 		}

@@ -1,9 +1,7 @@
 package local
 
 import (
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -184,62 +182,4 @@ func (r *registry) overdue(now time.Time) map[string]string {
 		}
 	}
 	return list
-}
-
-// isLocalAlias reports whether a check is an alias of a service on this node. updateAliases sets its
-// status, not the runner.
-func (r *registry) isLocalAlias(c *check) bool {
-	return c.def != nil && c.def.Kind() == checks.Alias && (c.def.AliasNode == "" || strings.EqualFold(c.def.AliasNode, r.cfg.Node.Name))
-}
-
-// updateAliases computes the status of the aliases of local services. They begin as passing, and
-// are updated until no status changes. That also works for aliases of aliases, and aliases of each
-// other do not remain critical.
-func (r *registry) updateAliases() {
-	if r.aliases == 0 {
-		return
-	}
-	now := make(map[string]checks.Seen, r.aliases)
-	for id, c := range r.checks {
-		if r.isLocalAlias(c) {
-			now[id] = checks.Seen{Status: checks.Passing}
-		}
-	}
-	for settled := false; !settled; {
-		settled = true
-		next := maps.Clone(now)
-		for id, old := range now {
-			status, output := r.aliasStatus(id, r.checks[id].def.AliasService, now)
-			if status != old.Status || old.Output == "" {
-				next[id] = checks.Seen{Status: status, Output: output}
-				settled = settled && status == old.Status
-			}
-		}
-		now = next
-	}
-	for id, c := range now {
-		r.setStatus(id, c.Status, c.Output)
-	}
-}
-
-// aliasStatus returns the status and output of an alias of a service, given the status of the other
-// aliases.
-func (r *registry) aliasStatus(id, serviceID string, aliases map[string]checks.Seen) (status, output string) {
-	if serviceID != "" && r.services[serviceID] == nil && !(r.cfg.Server && serviceID == consulService) {
-		return checks.Critical, checks.ServiceAbsent(serviceID, r.cfg.Node.Name)
-	}
-	var seen []checks.Seen
-	for other, c := range r.checksOf(serviceID) {
-		if other == id {
-			continue
-		}
-		state := checks.Seen{Status: c.row.Status, Output: c.row.Output}
-		if alias, ok := aliases[other]; ok {
-			state = alias
-		}
-		state.Name = c.row.Name
-		seen = append(seen, state)
-	}
-	slices.SortFunc(seen, func(a, b checks.Seen) int { return strings.Compare(a.Name, b.Name) })
-	return checks.Mirror(seen)
 }

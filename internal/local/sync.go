@@ -48,7 +48,7 @@ func serviceKey(id string) syncstate.Key { return syncstate.Key{Kind: syncstate.
 func checkKey(id string) syncstate.Key   { return syncstate.Key{Kind: syncstate.Check, ID: id} }
 
 // Item is a pending write to the catalog. One of its fields is set and describes the object. Token
-// authorizes the write; "" is the agent's own token.
+// authorizes the write; it is "" for the registrations of the agent itself.
 type Item struct {
 	Node           bool
 	Service        *Service
@@ -201,7 +201,7 @@ func (s *State) Compare(catalog *Remote) {
 	r.sync.Compare(r.compared(catalog))
 }
 
-func (s *State) logRemoved(removed selection) {
+func (s *storage) logRemoved(removed selection) {
 	for _, id := range removed.services {
 		s.log.Info("deregistering a service that was removed from the catalog", logging.KeyService, id)
 	}
@@ -251,7 +251,7 @@ func (s *State) PersistAcknowledged() error {
 }
 
 // persistSync writes the registrations whose mark on disk is outdated.
-func (s *State) persistSync() error {
+func (s *storage) persistSync() error {
 	mark, err := func() (journal.Mark, error) {
 		s.registering.Lock()
 		defer s.registering.Unlock()

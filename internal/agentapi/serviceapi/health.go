@@ -117,9 +117,27 @@ func aggregated(list []*local.Check) string {
 	return status
 }
 
-func (a *API) health(s *local.Service) instanceHealth {
+// health returns the health of an instance that the token may read. The checks of the node count toward its status, but
+// are only listed if the token may read the node.
+func (a *API) health(r *httpapi.Request, auth authz.Authorizer, s *local.Service) instanceHealth {
 	list := a.State.ChecksOf(s.ID)
-	return instanceHealth{AggregatedStatus: aggregated(list), Service: a.shown(s), Checks: list}
+	status := aggregated(list)
+	list = slices.DeleteFunc(list, func(c *local.Check) bool {
+		if c.ServiceID == "" {
+			return !r.Visible(auth.Allow(authz.Node, a.NodeName, authz.Read))
+		}
+		return c.ServiceName != s.Service // another service has taken the ID since s was read
+	})
+	return instanceHealth{AggregatedStatus: status, Service: a.shown(s), Checks: list}
+}
+
+// authorizeRead returns the authorizer of the request's token, and fails unless it may read the service.
+func (a *API) authorizeRead(ctx context.Context, r *httpapi.Request, service string) (authz.Authorizer, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err == nil && !auth.Allow(authz.Service, service, authz.Read) {
+		err = authz.Denied(auth, authz.Service, service, authz.Read)
+	}
+	return auth, err
 }
 
 // code returns the HTTP status for the status of a service, for load balancers.
@@ -156,10 +174,11 @@ func (a *API) healthByID(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 	if s == nil {
 		return verdict(r, http.StatusNotFound, "ServiceId "+id+" not found", instanceHealth{AggregatedStatus: checks.Critical}), nil
 	}
-	if err := a.mayService(ctx, r, s.Service, authz.Read); err != nil {
+	auth, err := a.authorizeRead(ctx, r, s.Service)
+	if err != nil {
 		return nil, err
 	}
-	h := a.health(s)
+	h := a.health(r, auth, s)
 	return verdict(r, code(h.AggregatedStatus), h.AggregatedStatus, h), nil
 }
 
@@ -168,13 +187,14 @@ func (a *API) healthByName(ctx context.Context, r *httpapi.Request) (*httpapi.Re
 	if name == "" {
 		return nil, errMissingName
 	}
-	if err := a.mayService(ctx, r, name, authz.Read); err != nil {
+	auth, err := a.authorizeRead(ctx, r, name)
+	if err != nil {
 		return nil, err
 	}
 	list, status := []instanceHealth{}, checks.Passing
 	for _, s := range a.State.Services() {
 		if s.Service == name {
-			h := a.health(s)
+			h := a.health(r, auth, s)
 			list, status = append(list, h), worse(status, h.AggregatedStatus)
 		}
 	}

@@ -4,7 +4,7 @@
 // The agent that receives a request answers it without a server. A change is stored on disk and
 // sent to the catalog before the response. If the catalog cannot be reached, this is only logged:
 // the change is effective on this agent, and anti-entropy sends it later. This package reads
-// requests, checks permissions with authz and formats responses; package local applies the rules.
+// requests, authorizes reads and formats responses; package local authorizes and applies changes.
 //
 // Source: the public documentation of the agent's service, check and health HTTP API.
 package serviceapi
@@ -44,6 +44,9 @@ type API struct {
 	// AllowScripts allows checks that run programs to be registered over HTTP
 	// (enable_script_checks).
 	AllowScripts bool
+	// AnonymousToken returns the token that is stored with a registration whose client sent none. It is used for all
+	// later work for that registration; "" makes the registration the agent's own. nil is the same as "".
+	AnonymousToken func() string
 }
 
 // Routes returns the routes.
@@ -54,19 +57,22 @@ func (a *API) Routes() []httpapi.Route {
 		{Method: http.MethodGet, Pattern: "/v1/agent/checks", Handle: a.checks},
 		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/id/{id}", Handle: a.healthByID},
 		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/name/{name}", Handle: a.healthByName},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/register", Handle: a.registerService},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/deregister/{id}", Handle: a.deregisterService},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/maintenance/{id}", Handle: a.serviceMaintenance},
-		{Method: http.MethodPut, Pattern: "/v1/agent/maintenance", Handle: a.nodeMaintenance},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/register", Handle: a.registerCheck},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/deregister/{id}", Handle: a.deregisterCheck},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/pass/{id}", Handle: a.report(checks.Passing)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/warn/{id}", Handle: a.report(checks.Warning)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/fail/{id}", Handle: a.report(checks.Critical)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/update/{id}", Handle: a.update},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/register", Handle: a.write(a.registerService)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/deregister/{id}", Handle: a.write(a.deregisterService)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/maintenance/{id}", Handle: a.write(a.serviceMaintenance)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/maintenance", Handle: a.write(a.nodeMaintenance)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/register", Handle: a.write(a.registerCheck)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/deregister/{id}", Handle: a.write(a.deregisterCheck)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/pass/{id}", Handle: a.write(a.report(checks.Passing))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/warn/{id}", Handle: a.write(a.report(checks.Warning))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/fail/{id}", Handle: a.write(a.report(checks.Critical))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/update/{id}", Handle: a.write(a.update)},
 	}
 	for i := range routes {
-		routes[i].Where, routes[i].Handle = httpapi.Local, a.knownToken(routes[i].Handle)
+		routes[i].Where = httpapi.Local
+		if routes[i].Method == http.MethodGet {
+			routes[i].Handle = a.knownToken(routes[i].Handle)
+		}
 	}
 	return routes
 }
@@ -100,72 +106,69 @@ func (a *API) mayService(ctx context.Context, r *httpapi.Request, name string, a
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, name, access)
 }
 
-// mayCheck fails if the request's token may not change the check. A check of a service requires the
-// permission for the service, any other check that for the node.
-func (a *API) mayCheck(ctx context.Context, r *httpapi.Request, serviceName string) error {
-	if serviceName != "" {
-		return a.mayService(ctx, r, serviceName, authz.Write)
-	}
-	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, a.NodeName, authz.Write)
-}
+// change is the handler of a write. state has the permissions of the request's token.
+type change func(ctx context.Context, r *httpapi.Request, state *local.State) error
 
-const textScripts = "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' to true"
-
-func (a *API) registerService(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d := &local.ServiceDefinition{}
-	if err := decode(r, d); err != nil {
-		return nil, err
-	}
-	if d.Token == "" {
-		d.Token = r.Options.Token
-	}
-	if err := d.Validate(); err != nil {
-		return nil, err
-	}
-	for _, one := range []*local.ServiceDefinition{d, d.Sidecar()} {
-		if one == nil {
-			continue
-		}
-		if err := a.mayRegister(ctx, r, one); err != nil {
+// write returns the handler for a change.
+func (a *API) write(apply change) httpapi.Handler {
+	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+		auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+		if err != nil {
 			return nil, err
 		}
+		return nil, apply(ctx, r, a.State.WithAuthorizer(auth))
+	}
+}
+
+// registrationToken returns the token to store with a registration. inBody is that of its definition.
+func (a *API) registrationToken(r *httpapi.Request, inBody string) string {
+	token := cmp.Or(inBody, r.Options.Token)
+	if token == "" && a.AnonymousToken != nil {
+		return a.AnonymousToken()
+	}
+	return token
+}
+
+var errScripts = failure.New(failure.Invalid,
+	"Scripts are disabled on this agent; to enable, configure 'enable_script_checks' to true")
+
+func (a *API) registerService(ctx context.Context, r *httpapi.Request, state *local.State) error {
+	d := &local.ServiceDefinition{}
+	if err := r.DecodeBody(d, true); err != nil {
+		return err
+	}
+	if err := limitChecks(d); err != nil {
+		return err
+	}
+	d.Token = a.registrationToken(r, d.Token)
+	if err := d.Validate(); err != nil {
+		return err
 	}
 	if d.RunsProgram() && !a.AllowScripts {
-		return nil, failure.New(failure.Invalid, textScripts)
+		return cmp.Or(a.mayService(ctx, r, d.Name, authz.Write), errScripts)
 	}
 	replace, err := flag(r, "replace-existing-checks")
 	if err != nil {
-		return nil, err
-	}
-	return nil, a.State.RegisterService(d, local.FromAPI, replace, a.pushing(ctx))
-}
-
-// mayRegister fails if the request's token may not register the service, write the service that it represents as a proxy,
-// which receives the calls to that one, or replace the services and checks that have the same ids.
-func (a *API) mayRegister(ctx context.Context, r *httpapi.Request, d *local.ServiceDefinition) error {
-	if err := a.mayService(ctx, r, d.Name, authz.Write); err != nil {
 		return err
 	}
-	if destination := d.Represents(); destination != "" {
-		if err := a.mayService(ctx, r, destination, authz.Write); err != nil {
-			return err
-		}
+	return state.RegisterService(d, local.FromAPI, replace, a.pushing(ctx))
+}
+
+// maxChecks is the number of checks in the definition of one service. Each is a row in the catalog, and they are sent
+// in one request. It applies only to requests: configuration files and stored registrations have no limit.
+const maxChecks = 1024
+
+// limitChecks fails if a service or its sidecar has more than maxChecks checks.
+func limitChecks(d *local.ServiceDefinition) error {
+	n := len(d.Checks)
+	if d.Connect != nil && d.Connect.SidecarService != nil {
+		n = max(n, len(d.Connect.SidecarService.Checks))
 	}
-	if old := a.State.Service(d.ID); old != nil && old.Service != d.Name {
-		if err := a.mayService(ctx, r, old.Service, authz.Write); err != nil {
-			return err
-		}
-	}
-	for _, c := range d.AllChecks() {
-		if err := a.mayKnownCheck(ctx, r, cmp.Or(c.CheckID, c.ID)); err != nil {
-			return err
-		}
+	if n > maxChecks {
+		return failure.Newf(failure.TooLarge, "Checks has too many entries (%d > %d): register fewer", n, maxChecks)
 	}
 	return nil
 }
-
-// decode decodes the body into a type with its own decoder, which reports unknown names.
-func decode(r *httpapi.Request, v any) error { return r.DecodeBody(v, true) }
 
 // flag returns a boolean parameter. Without a value it is true.
 func flag(r *httpapi.Request, name string) (bool, error) {
@@ -183,91 +186,56 @@ func flag(r *httpapi.Request, name string) (bool, error) {
 	return on, nil
 }
 
-func (a *API) deregisterService(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id := r.PathValue("id")
-	if s := a.State.Service(id); s != nil {
-		if err := a.mayService(ctx, r, s.Service, authz.Write); err != nil {
-			return nil, err
-		}
-	}
-	return nil, a.State.DeregisterService(id, a.pushing(ctx))
+func (a *API) deregisterService(ctx context.Context, r *httpapi.Request, state *local.State) error {
+	return state.DeregisterService(r.PathValue("id"), a.pushing(ctx))
 }
 
-func (a *API) registerCheck(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) registerCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
 	d := &checks.Definition{}
-	if err := decode(r, d); err != nil {
-		return nil, err
+	if err := r.DecodeBody(d, true); err != nil {
+		return err
 	}
 	if err := local.ValidateCheck(d); err != nil {
-		return nil, err
+		return err
 	}
-	if d.Token == "" {
-		d.Token = r.Options.Token
-	}
-	if err := a.mayKnownCheck(ctx, r, d.ID); err != nil { // it would be replaced
-		return nil, err
-	}
-	name := ""
-	if s := a.State.Service(d.ServiceID); s != nil {
-		name = s.Service
-	}
-	if err := a.mayCheck(ctx, r, name); err != nil {
-		return nil, err
-	}
-	if d.ServiceID != "" && name == "" {
-		return nil, failure.Newf(failure.NotFound, "ServiceID %q does not exist", d.ServiceID)
-	}
+	d.Token = a.registrationToken(r, d.Token)
 	if d.Runs() && !a.AllowScripts {
-		return nil, failure.New(failure.Invalid, textScripts)
+		return cmp.Or(state.AuthorizeCheck(d), errScripts)
 	}
-	return nil, a.State.RegisterCheck(d, local.FromAPI, a.pushing(ctx))
+	return state.RegisterCheck(d, local.FromAPI, a.pushing(ctx))
 }
 
-func (a *API) deregisterCheck(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id := r.PathValue("id")
-	if err := a.mayKnownCheck(ctx, r, id); err != nil {
-		return nil, err
-	}
-	return nil, a.State.DeregisterCheck(id, a.pushing(ctx))
-}
-
-// mayKnownCheck is mayCheck for a check that may not exist.
-func (a *API) mayKnownCheck(ctx context.Context, r *httpapi.Request, id string) error {
-	c := a.State.Check(id)
-	if c == nil {
-		return nil // State returns the error
-	}
-	return a.mayCheck(ctx, r, c.ServiceName)
+func (a *API) deregisterCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
+	return state.DeregisterCheck(r.PathValue("id"), a.pushing(ctx))
 }
 
 // report returns the handler that stores a status with a note.
-func (a *API) report(status string) httpapi.Handler {
-	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-		return a.reported(ctx, r, status, r.Query.Get("note"))
+func (a *API) report(status string) change {
+	return func(ctx context.Context, r *httpapi.Request, state *local.State) error {
+		return a.updateTTL(ctx, r, state, result{Status: status, Output: r.Query.Get("note")})
 	}
 }
 
-func (a *API) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var body struct{ Status, Output string }
+// result is the result of a TTL check.
+type result struct{ Status, Output string }
+
+func (a *API) update(ctx context.Context, r *httpapi.Request, state *local.State) error {
+	var body result
 	if err := r.DecodeBody(&body, false); err != nil {
-		return nil, err
+		return err
 	}
 	if !checks.ValidStatus(body.Status) {
-		return nil, failure.Newf(failure.BadRequest, "Invalid check status: '%s'", body.Status)
+		return failure.Newf(failure.BadRequest, "Invalid check status: '%s'", body.Status)
 	}
-	return a.reported(ctx, r, body.Status, body.Output)
+	return a.updateTTL(ctx, r, state, body)
 }
 
-func (a *API) reported(ctx context.Context, r *httpapi.Request, status, output string) (*httpapi.Response, error) {
-	id := r.PathValue("id")
-	if err := a.mayKnownCheck(ctx, r, id); err != nil {
-		return nil, err
-	}
-	if err := a.State.UpdateTTL(id, status, output); err != nil {
-		return nil, err
+func (a *API) updateTTL(ctx context.Context, r *httpapi.Request, state *local.State, res result) error {
+	if err := state.UpdateTTL(r.PathValue("id"), res.Status, res.Output); err != nil {
+		return err
 	}
 	a.push(ctx)
-	return nil, nil
+	return nil
 }
 
 var errMissingEnable = failure.New(failure.BadRequest, "Missing value for enable")
@@ -285,32 +253,24 @@ func enable(r *httpapi.Request) (bool, error) {
 	return on, nil
 }
 
-func (a *API) serviceMaintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) serviceMaintenance(ctx context.Context, r *httpapi.Request, state *local.State) error {
 	id := r.PathValue("id")
 	if id == "" {
-		return nil, failure.New(failure.BadRequest, "Missing service ID")
+		return failure.New(failure.BadRequest, "Missing service ID")
 	}
 	on, err := enable(r)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if s := a.State.Service(id); s != nil {
-		if err := a.mayService(ctx, r, s.Service, authz.Write); err != nil {
-			return nil, err
-		}
-	}
-	return nil, a.State.SetServiceMaintenance(id, on, r.Query.Get("reason"), a.pushing(ctx))
+	return state.SetServiceMaintenance(id, on, r.Query.Get("reason"), a.pushing(ctx))
 }
 
-func (a *API) nodeMaintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) nodeMaintenance(ctx context.Context, r *httpapi.Request, state *local.State) error {
 	on, err := enable(r)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := a.mayCheck(ctx, r, ""); err != nil {
-		return nil, err
-	}
-	return nil, a.State.SetNodeMaintenance(on, r.Query.Get("reason"), a.pushing(ctx))
+	return state.SetNodeMaintenance(on, r.Query.Get("reason"), a.pushing(ctx))
 }
 
 // selecting compiles the filter of the request and resolves its token.

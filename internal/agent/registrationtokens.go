@@ -1,0 +1,54 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/selfapi"
+)
+
+// registrationTokens selects the tokens for the work that the agent does for registered services and checks:
+// anti-entropy, alias checks, proxy defaults and built-in proxies. A registration without a stored token is the agent's
+// own, and gets its token. A client's registration always has one.
+type registrationTokens struct{ access *access }
+
+// anonymous returns the token to store with the registration of a client that sent none.
+//
+// While the cluster has no ACLs and the agent has no token, there are no permissions to borrow, and the registration
+// becomes the agent's own: `ctl acl init` grants the agent the services of its node, so that they keep working.
+func (t registrationTokens) anonymous() string {
+	tokens := t.access.tokens
+	if t.access.gate.Phase() == acl.Off && tokens.Own() == "" && tokens.ConfigFile() == "" {
+		return ""
+	}
+	return acl.AnonymousSecret
+}
+
+// effective returns the token to use for a stored one. An anonymous registration has the permissions that its client
+// would have now, which are those of acl.tokens.default if that is set.
+func (t registrationTokens) effective(stored string) string {
+	switch stored {
+	case "":
+		return t.access.tokens.Own()
+	case acl.AnonymousSecret:
+		return cmp.Or(t.access.tokens.Default(), stored)
+	default:
+		return stored
+	}
+}
+
+// Resolve implements authz.Resolver for stored tokens.
+func (t registrationTokens) Resolve(ctx context.Context, stored string) (authz.Authorizer, error) {
+	return t.access.Resolve(ctx, t.effective(stored))
+}
+
+// registrationAPI is like Agent.ownAPI, for requests with the stored token of a registration.
+func registrationAPI(a *Agent) selfapi.Transport {
+	return selfapi.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
+		r.Token = registrationTokens{a.access}.effective(r.Token)
+		return a.mux.Do(ctx, r)
+	})
+}

@@ -1,0 +1,37 @@
+package agent
+
+import (
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/config"
+)
+
+func TestAnonymousRegistrationDoesNotGetAgentToken(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		enabled             bool
+		agent, defaultToken string
+		want                string // the token for later work, after the agent has got the token "later"
+	}{
+		{name: "ACLs are enabled", enabled: true, agent: "agent", want: "anonymous"},
+		{name: "the agent gets its token later", enabled: true, want: "anonymous"},
+		{name: "only the servers have ACLs", agent: "agent", want: "anonymous"},
+		{name: "the default token applies", enabled: true, agent: "agent", defaultToken: "default", want: "default"},
+		{name: "the agent adopts what was registered before ACLs", want: "later"},
+	} {
+		rt := &config.Runtime{Config: &config.Config{}}
+		rt.ACL.Enabled, rt.ACL.Tokens.Agent, rt.ACL.Tokens.Default = c.enabled, c.agent, c.defaultToken
+		access, err := newAccess(rt)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tokens := registrationTokens{access}
+		stored := tokens.anonymous()
+		if err := access.tokens.Set("agent", "later"); err != nil {
+			t.Fatal(err)
+		}
+		if got := tokens.effective(stored); got != c.want {
+			t.Errorf("%s: got token %q, want %q", c.name, got, c.want)
+		}
+	}
+}
