@@ -13,6 +13,8 @@
 //     services.
 //   - A change that the catalog refuses is logged, and not sent again before the next full sync.
 //     It does not delay other changes.
+//   - A client's registration is sent with the client's token. If that is denied, the agent's token
+//     only deregisters it or reports that its checks fail.
 //
 // Source: the public documentation of anti-entropy.
 package antientropy
@@ -45,8 +47,8 @@ type Config struct {
 	// NameTaken is called with the address of another alive agent that has this agent's name at the
 	// leader and had it first. It may be nil.
 	NameTaken func(address string)
-	// ServiceToken returns the token for services and checks that were registered without one; nil uses
-	// that of the agent.
+	// ServiceToken returns the token for the agent's own services and checks, which have none: those of
+	// configuration files, and those registered before there were ACLs. nil uses that of the agent.
 	ServiceToken func() string
 	// Logger receives the log; nil discards it.
 	Logger *slog.Logger

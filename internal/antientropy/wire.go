@@ -173,6 +173,7 @@ func (s *Syncer) write(ctx context.Context) error {
 		}
 		phases[phase] = append(phases[phase], item)
 	}
+	var failing []*local.Check
 	for _, items := range phases {
 		batches, err := s.batches(items)
 		if err != nil {
@@ -181,8 +182,9 @@ func (s *Syncer) write(ctx context.Context) error {
 		if err := s.sendAll(ctx, batches); err != nil {
 			return err
 		}
+		failing = append(failing, deniedFailures(batches)...)
 	}
-	return nil
+	return s.reportFailures(ctx, failing)
 }
 
 // message is a change in the form in which it is sent.
@@ -191,6 +193,7 @@ type message struct {
 	change json.RawMessage // body for the route that takes a single change
 	remove bool
 	what   string
+	denied bool // whether the catalog denied it to its token
 }
 
 // batch has the changes of one request. They do not depend on each other and have the same token.
@@ -355,6 +358,10 @@ func (s *Syncer) done(m *message, err error) error {
 	case failure.Is(err, failure.PermissionDenied):
 		s.log.Warn("the catalog refused a change: blocked by ACLs", "what", m.what, logging.KeyError, err)
 		s.cfg.Blocked(kindOf(m.item))
+		m.denied = true
+		if m.remove && m.item.Token != "" {
+			s.Recheck() // a full sync removes what this agent does not have, with the agent's token
+		}
 	case failure.Is(err, failure.Invalid), failure.Is(err, failure.NotFound):
 		s.log.Warn("the catalog refused a change", "what", m.what, logging.KeyError, err)
 	default:
