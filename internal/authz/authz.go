@@ -80,6 +80,13 @@ type Below interface {
 	AllowBelow(r Resource, prefix string, a Access) bool
 }
 
+// AllowAnyBelow reports whether the token may access any resource whose name begins with prefix. It is true if auth
+// cannot search its rules, so the caller must still check each name.
+func AllowAnyBelow(auth Authorizer, r Resource, prefix string, a Access) bool {
+	b, ok := auth.(Below)
+	return !ok || b.AllowBelow(r, prefix, a)
+}
+
 // Lenient is implemented by an Authorizer that also allows what the rules of its token do not, and records that as a refusal.
 type Lenient interface {
 	// Strict returns the Authorizer with these rules, which records nothing.
@@ -125,6 +132,15 @@ func RequirePrefix(ctx context.Context, res Resolver, token string, r Resource, 
 // ReadsIntention reports whether a token may read an intention: it needs the right for the source or for the destination.
 func ReadsIntention(auth Authorizer, source, destination string) bool {
 	return auth.Allow(Intention, destination, Read) || auth.Allow(Intention, source, Read)
+}
+
+// DeniedStored is like Denied for a name that comes from the state instead of the request. The error contains the name
+// only if the token may read the resource.
+func DeniedStored(auth Authorizer, r Resource, name string, a Access) error {
+	if !auth.Allow(r, name, Read) {
+		name = ""
+	}
+	return Denied(auth, r, name, a)
 }
 
 // Denied returns the error for a token that may not access the resource with a name.

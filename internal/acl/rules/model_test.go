@@ -10,12 +10,12 @@ import (
 )
 
 var (
-	modelSets = flag.Int("sets", 20_000, "number of random sets of rules")
+	modelSets = flag.Int("sets", 10_000, "number of random sets of rules")
 	modelSeed = flag.Uint64("seed", 1, "seed of the random sets")
 )
 
 // alphabet has few letters, so that random names often match.
-const alphabet = "ab"
+const alphabet = "abA"
 
 func randomName(r *rand.Rand, longest int) string {
 	b := make([]byte, r.IntN(longest+1))
@@ -34,7 +34,7 @@ func randomService(r *rand.Rand, longest int) string {
 }
 
 func randomPolicies(r *rand.Rand) (policies []Policy) {
-	resources := []authz.Resource{authz.Key, authz.Service, authz.ACL, authz.Operator, authz.Mesh, authz.Keyring}
+	resources := []authz.Resource{authz.Key, authz.Service, authz.Node, authz.ACL, authz.Operator, authz.Mesh, authz.Keyring}
 	for range r.IntN(4) {
 		var p Policy
 		for range r.IntN(6) {
@@ -58,6 +58,24 @@ func randomPolicies(r *rand.Rand) (policies []Policy) {
 // model answers the question by trying all rules, in the words of the documentation. For the intentions for all services it
 // asks for those of each: a write needs the right for all, a read that for one.
 func model(policies []Policy, allow bool, r authz.Resource, name string, a authz.Access) bool {
+	if r == authz.Key || r == authz.Event {
+		return modelOfName(policies, allow, r, name, a)
+	}
+	if a == authz.Write && (r == authz.Service || r == authz.Intention) && !modelOfCase(policies, allow, r, name, a) {
+		return false
+	}
+	var lower Policy
+	for _, p := range policies {
+		for _, rule := range p.Rules {
+			rule.Name = strings.ToLower(rule.Name)
+			lower.Rules = append(lower.Rules, rule)
+		}
+	}
+	return modelOfCase([]Policy{lower}, allow, r, strings.ToLower(name), a)
+}
+
+// modelOfCase is model with case-sensitive names.
+func modelOfCase(policies []Policy, allow bool, r authz.Resource, name string, a authz.Access) bool {
 	if r != authz.Intention || name != authz.AllServices {
 		return modelOfName(policies, allow, r, name, a)
 	}

@@ -19,7 +19,7 @@ type Policy struct {
 // Set contains the rules of a token, prepared for decisions. It implements authz.Authorizer.
 //
 // A decision takes one lookup for the exact name, and one for each different length of a prefix for which
-// there are rules. It allocates nothing, except for a write to a service with capital letters.
+// there are rules. It allocates nothing, except for a case-insensitive name with capital letters.
 type Set struct {
 	revision uint64
 	unnamed  map[authz.Resource]grant
@@ -28,20 +28,14 @@ type Set struct {
 	fallback Level
 	// readSome and writeAll decide who may read and write the intentions for all services.
 	readSome, writeAll decision
-	// services has the grants for services, in the order of the rules.
-	services []folded
+	// exactCase contains the service rules again, with case-sensitive names; see decide.
+	exactCase *names
 }
 
 // decision is a level and the grant that gave it, which is zero if there is no rule.
 type decision struct {
 	level Level
 	grant grant
-}
-
-// folded is a grant with the name of its rule in lower case.
-type folded struct {
-	name string
-	grant
 }
 
 // grant is the result of all rules with the same name.
@@ -59,6 +53,43 @@ type names struct {
 	exact, prefix map[string]grant
 	// lengths contains the different lengths of the prefixes in bytes, the longest first.
 	lengths []int
+	// fold is true if names are case-insensitive. The keys of exact and prefix are then in lower case.
+	fold bool
+}
+
+// foldsCase reports whether the names of a resource are case-insensitive. It must be true wherever the store folds case.
+// Otherwise another spelling reaches the same object without matching the rule that protects it. Agent and session rules
+// name nodes.
+func foldsCase(r authz.Resource) bool { return r != authz.Key && r != authz.Event }
+
+func newNames(fold bool) *names {
+	return &names{
+		exact:  map[string]grant{},
+		prefix: map[string]grant{},
+		fold:   fold,
+	}
+}
+
+// key returns the form in which a name is compared. It folds case exactly as the store's indexes do.
+func (n *names) key(name string) string {
+	if n.fold {
+		return strings.ToLower(name)
+	}
+	return name
+}
+
+// add merges a rule with those that have the same name.
+func (n *names) add(policy string, r Rule) {
+	key := n.key(r.Name)
+	if !r.Prefix {
+		n.exact[key] = n.exact[key].add(policy, r)
+		return
+	}
+	n.prefix[key] = n.prefix[key].add(policy, r)
+	at, found := slices.BinarySearchFunc(n.lengths, len(key), func(a, b int) int { return cmp.Compare(b, a) })
+	if !found {
+		n.lengths = slices.Insert(n.lengths, at, len(key))
+	}
 }
 
 // created is the number of sets that exist or existed.
@@ -76,41 +107,27 @@ func NewSet(policies []Policy, allow bool) *Set {
 				s.unnamed[r.Resource] = s.unnamed[r.Resource].add(p.Name, r)
 				continue
 			}
-			n := s.named[r.Resource]
-			if n == nil {
-				n = &names{exact: map[string]grant{}, prefix: map[string]grant{}}
-				s.named[r.Resource] = n
+			if s.named[r.Resource] == nil {
+				s.named[r.Resource] = newNames(foldsCase(r.Resource))
 			}
-			rules := n.exact
-			if r.Prefix {
-				rules = n.prefix
-			}
-			rules[r.Name] = rules[r.Name].add(p.Name, r)
-		}
-	}
-	for _, n := range s.named {
-		for prefix := range n.prefix {
-			n.lengths = append(n.lengths, len(prefix))
-		}
-		slices.SortFunc(n.lengths, func(a, b int) int { return cmp.Compare(b, a) })
-		n.lengths = slices.Compact(n.lengths)
-	}
-	for _, p := range policies {
-		for _, r := range p.Rules {
+			s.named[r.Resource].add(p.Name, r)
 			if r.Resource == authz.Service {
-				s.services = append(s.services, folded{strings.ToLower(r.Name), s.named[authz.Service].of(r)})
+				if s.exactCase == nil {
+					s.exactCase = newNames(false)
+				}
+				s.exactCase.add(p.Name, r)
 			}
 		}
 	}
-	s.readSome, s.writeAll = s.allServices(policies, authz.Read), s.allServices(policies, authz.Write)
+	s.readSome = s.allServices(s.named[authz.Service], policies, authz.Read)
+	s.writeAll = s.allServices(s.exactCase, policies, authz.Write)
 	return s
 }
 
 // allServices decides about an access to the intentions for all services. They apply to each service, so a write needs
 // the right for every name: the first rule that refuses it decides. For a read, the right for one name is enough: the
 // first rule that permits it decides. Without such a rule, that for the prefix "" decides, or the default policy.
-func (s *Set) allServices(policies []Policy, a authz.Access) decision {
-	n := s.named[authz.Service]
+func (s *Set) allServices(n *names, policies []Policy, a authz.Access) decision {
 	if n == nil {
 		return decision{level: s.fallback}
 	}
@@ -140,9 +157,9 @@ func (g grant) add(from string, r Rule) grant {
 // of returns the grant to which a rule belongs.
 func (n *names) of(r Rule) grant {
 	if r.Prefix {
-		return n.prefix[r.Name]
+		return n.prefix[n.key(r.Name)]
 	}
-	return n.exact[r.Name]
+	return n.exact[n.key(r.Name)]
 }
 
 // find returns the grant for a name: that of the exact rule, else that of the longest prefix.
@@ -150,12 +167,14 @@ func (n *names) find(name string) (grant, bool) {
 	if n == nil {
 		return grant{}, false
 	}
+	name = n.key(name)
 	if g, ok := n.exact[name]; ok {
 		return g, true
 	}
 	return n.longest(name)
 }
 
+// longest returns the grant of the longest prefix of name, which is a result of key.
 func (n *names) longest(name string) (grant, bool) {
 	for _, length := range n.lengths {
 		if length <= len(name) {
@@ -169,38 +188,28 @@ func (n *names) longest(name string) (grant, bool) {
 
 // decide returns the level that has effect for an access to a resource, and the grant with its rule. The grant is zero
 // if there is no rule.
+//
+// A write to a service or its intentions must also be allowed by the rules that match the name in its exact case.
+// Certificates and the sources of intentions are case-sensitive, so a token for "web" must not be able to act as "WEB",
+// which an intention that denies "web" would not match.
 func (s *Set) decide(r authz.Resource, name string, a authz.Access) (Level, grant) {
-	level, g := s.asWritten(r, name, a)
-	if a != authz.Write || level != Write || r != authz.Service && r != authz.Intention {
-		return level, g
-	}
-	// The catalog, intentions and configuration entries ignore the letter case of a service. So a rule that protects "db" from a
-	// general right to write must protect "DB", too.
-	if g.level != 0 && !g.rule.Prefix {
-		return level, g
-	}
-	lower := strings.ToLower(name)
-	for _, other := range s.services {
-		specific := other.name == lower
-		if other.rule.Prefix {
-			specific = strings.HasPrefix(lower, other.name) && len(other.rule.Name) > len(g.rule.Name)
+	level, g := s.match(r, name, a)
+	switch {
+	case a != authz.Write || level != Write:
+	case r == authz.Service:
+		if exact, ok := s.exactCase.find(name); ok {
+			return exact.level, exact
 		}
-		if !specific {
-			continue
-		}
-		refused := other.level
-		if r == authz.Intention {
-			refused = s.intentions(other.grant, true)
-		}
-		if refused != Write {
-			return refused, other.grant
-		}
+		return s.fallback, grant{}
+	case r == authz.Intention && name != authz.AllServices:
+		exact, ok := s.exactCase.find(name)
+		return s.intentions(exact, ok), exact
 	}
 	return level, g
 }
 
-// asWritten is decide with the rules that match the name in its letter case.
-func (s *Set) asWritten(r authz.Resource, name string, a authz.Access) (Level, grant) {
+// match is decide without the additional condition for writes to services.
+func (s *Set) match(r authz.Resource, name string, a authz.Access) (Level, grant) {
 	switch r {
 	case authz.Intention:
 		if name == authz.AllServices {
@@ -271,7 +280,14 @@ func (s *Set) Allow(r authz.Resource, name string, a authz.Access) bool {
 // AllowPrefix implements authz.Authorizer. Every rule for a name that begins with prefix must permit the
 // access, too.
 func (s *Set) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool {
-	for level := range s.levels(r, prefix) {
+	if r == authz.Service && a == authz.Write && !s.permitsAll(s.exactCase, prefix, a) {
+		return false
+	}
+	return s.permitsAll(s.named[r], prefix, a)
+}
+
+func (s *Set) permitsAll(n *names, prefix string, a authz.Access) bool {
+	for level := range s.levels(n, prefix) {
 		if !level.permits(a) {
 			return false
 		}
@@ -281,7 +297,7 @@ func (s *Set) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool 
 
 // AllowBelow implements authz.Below.
 func (s *Set) AllowBelow(r authz.Resource, prefix string, a authz.Access) bool {
-	for level := range s.levels(r, prefix) {
+	for level := range s.levels(s.named[r], prefix) {
 		if level.permits(a) {
 			return true
 		}
@@ -291,13 +307,13 @@ func (s *Set) AllowBelow(r authz.Resource, prefix string, a authz.Access) bool {
 
 // levels yields the levels of all names that begin with prefix: that of names without a rule of their own, and those of
 // the rules for such names.
-func (s *Set) levels(r authz.Resource, prefix string) iter.Seq[Level] {
+func (s *Set) levels(n *names, prefix string) iter.Seq[Level] {
 	return func(yield func(Level) bool) {
-		n := s.named[r]
 		if n == nil {
 			yield(s.fallback)
 			return
 		}
+		prefix := n.key(prefix)
 		level := s.fallback
 		if g, ok := n.longest(prefix); ok {
 			level = g.level

@@ -6,7 +6,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/authz"
 )
 
-func TestRulesProtectServicesInEveryLetterCase(t *testing.T) {
+func TestRulesFoldCaseLikeTheStore(t *testing.T) {
 	t.Parallel()
 	rules, err := Parse(`
 		service_prefix "" { policy = "write" intentions = "write" }
@@ -16,6 +16,17 @@ func TestRulesProtectServicesInEveryLetterCase(t *testing.T) {
 		service_prefix "Pay-Test" { policy = "write" }
 		service "cache" { policy = "read" }
 		service "Cache" { policy = "write" }
+		node_prefix "" { policy = "write" }
+		node "kiosk" { policy = "deny" }
+		node_prefix "Vault" { policy = "read" }
+		session_prefix "" { policy = "write" }
+		session "kiosk" { policy = "deny" }
+		agent_prefix "" { policy = "write" }
+		agent "Kiosk" { policy = "deny" }
+		query_prefix "" { policy = "write" }
+		query "geo" { policy = "deny" }
+		event_prefix "" { policy = "write" }
+		event "deploy" { policy = "deny" }
 		key_prefix "" { policy = "write" }
 		key "db" { policy = "read" }`)
 	if err != nil {
@@ -37,7 +48,17 @@ func TestRulesProtectServicesInEveryLetterCase(t *testing.T) {
 		{"a longer prefix in the same letter case", authz.Service, "Pay-Test-1", authz.Write, true},
 		{"an exact rule in the same letter case", authz.Service, "Cache", authz.Write, true},
 		{"another service", authz.Service, "DB2", authz.Write, true},
-		{"reads are as in Consul", authz.Service, "PAY-cards", authz.Read, true},
+		{"a read of a protected prefix", authz.Service, "PAY-cards", authz.Read, false},
+		{"a read of its intentions", authz.Intention, "PAY-cards", authz.Read, false},
+		{"a write to a protected node", authz.Node, "KIOSK", authz.Write, false},
+		{"a read of a protected node", authz.Node, "Kiosk", authz.Read, false},
+		{"letters outside ASCII that the store folds", authz.Node, "\u212a\u0130osk", authz.Write, false},
+		{"a node prefix with capitals", authz.Node, "vault1", authz.Write, false},
+		{"another node", authz.Node, "KIOSK2", authz.Write, true},
+		{"the sessions of a protected node", authz.Session, "KIOSK", authz.Write, false},
+		{"the agent of a protected node", authz.Agent, "kiosk", authz.Read, false},
+		{"a protected query", authz.Query, "GEO", authz.Write, false},
+		{"events are case-sensitive", authz.Event, "DEPLOY", authz.Write, true},
 		{"keys distinguish the letter case", authz.Key, "DB", authz.Write, true},
 	}
 	for _, tt := range tests {
@@ -47,5 +68,24 @@ func TestRulesProtectServicesInEveryLetterCase(t *testing.T) {
 				t.Errorf("Allow(%s, %q, %s) = %t, want %t", tt.resource, tt.asked, tt.access, got, tt.want)
 			}
 		})
+	}
+	if s.AllowPrefix(authz.Query, "GE", authz.Write) {
+		t.Error(`AllowPrefix(query, "GE", write) = true, want false because "geo" is denied`)
+	}
+}
+
+func TestServiceWriteNeedsTheExactCase(t *testing.T) {
+	t.Parallel()
+	rules, err := Parse(`service_prefix "web" { policy = "write" intentions = "write" } node "web1" { policy = "write" }`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := NewSet([]Policy{{Rules: rules}}, false)
+	if s.Allow(authz.Service, "WEB", authz.Write) || s.Allow(authz.Intention, "WEB", authz.Write) ||
+		s.AllowPrefix(authz.Service, "WEB", authz.Write) {
+		t.Error(`a rule for "web" allows a write to "WEB", which is another identity in certificates`)
+	}
+	if !s.Allow(authz.Service, "WEB", authz.Read) || !s.Allow(authz.Node, "WEB1", authz.Write) {
+		t.Error("a rule does not allow access to the same object in another case")
 	}
 }
