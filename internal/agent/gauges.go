@@ -171,16 +171,19 @@ func truth(b bool) float64 {
 // applySamples returns the functions that record the duration of each noun's writes.
 func applySamples(m *telemetry.Metrics) func(typ uint8, began time.Time) {
 	samples := [256]*telemetry.Sample{
-		kv.TypeChange:          m.Sample("kvs.apply"),
-		kv.TypeExpiring:        m.Sample("kvs.apply"),
-		session.TypeLock:       m.Sample("kvs.apply"),
-		session.TypeCreate:     m.Sample("session.apply"),
-		session.TypeEnd:        m.Sample("session.apply"),
-		txn.TypeApply:          m.Sample("txn.apply"),
-		kv.TypeReap:            m.Sample("leader.reapTombstones"),
-		catalog.TypeRegister:   m.Sample("catalog.register"),
-		catalog.TypeDeregister: m.Sample("catalog.deregister"),
-		autopilot.TypeChange:   m.Sample("autopilot.apply"),
+		kv.TypeChange:                m.Sample("kvs.apply"),
+		kv.TypeExpiring:              m.Sample("kvs.apply"),
+		session.TypeLock:             m.Sample("kvs.apply"),
+		session.TypeCreate:           m.Sample("session.apply"),
+		session.TypeEnd:              m.Sample("session.apply"),
+		txn.TypeApply:                m.Sample("txn.apply"),
+		kv.TypeReap:                  m.Sample("leader.reapTombstones"),
+		catalog.TypeRegister:         m.Sample("catalog.register"),
+		catalog.TypeDeregister:       m.Sample("catalog.deregister"),
+		txn.TypeScopedApply:          m.Sample("txn.apply"),
+		catalog.TypeScopedRegister:   m.Sample("catalog.register"),
+		catalog.TypeScopedDeregister: m.Sample("catalog.deregister"),
+		autopilot.TypeChange:         m.Sample("autopilot.apply"),
 	}
 	return func(typ uint8, began time.Time) {
 		if s := samples[typ]; s != nil {

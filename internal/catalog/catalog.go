@@ -26,6 +26,9 @@ const (
 	TypeRegister   uint8 = 1
 	TypeDeregister uint8 = 2
 	TypeForget     uint8 = 3
+	// The scoped commands are those of clients. They fail with ErrOutOfScope if they would exceed their Scope.
+	TypeScopedRegister   uint8 = 4
+	TypeScopedDeregister uint8 = 5
 )
 
 // Table names.
@@ -55,6 +58,8 @@ func Module() store.Module {
 			store.NewCommand(TypeRegister, "catalog.register", applyRegister),
 			store.NewCommand(TypeDeregister, "catalog.deregister", applyDeregister),
 			store.NewCommand(TypeForget, "catalog.forget", applyForget),
+			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).Since(5),
+			store.NewCommand(TypeScopedDeregister, "catalog.deregister-scoped", applyScopedDeregister).Since(5),
 		},
 		Triggers: []store.Trigger{
 			{Name: "catalog.services-of-node", Table: TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {

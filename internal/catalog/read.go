@@ -234,15 +234,6 @@ func (h *Health) Passing() bool {
 	return true
 }
 
-// ServiceName returns the name of the service with the id on the node, or "" if there is none.
-func ServiceName(tx *store.Txn, node, id string) (string, error) {
-	s, err := ServiceOn(tx, node, id)
-	if err != nil || s == nil {
-		return "", err
-	}
-	return s.Service, nil
-}
-
 // CheckOn returns a check, or nil.
 func CheckOn(tx *store.Txn, node, id string) (*Check, error) {
 	row, err := tx.First(TableChecks, store.IndexID, strings.ToLower(node), id)

@@ -142,6 +142,33 @@ type Removal struct {
 	Member bool `msg:"m,omitempty"`
 }
 
+// Owner is a node or a service, by name, to which rows belong. A node owns itself and its checks. A service owns its
+// instances, their checks, and the proxies that represent it.
+type Owner struct {
+	// Service is false for a node.
+	Service bool   `msg:"s,omitempty"`
+	Name    string `msg:"n"`
+}
+
+// Scope is the precondition under which the leader authorized a write: it changes only rows of these owners.
+type Scope struct {
+	// Owners have names in lower case.
+	Owners []Owner `msg:"o"`
+}
+
+// ScopedRegistration is the body of the log entry that applies a Registration within a Scope.
+type ScopedRegistration struct {
+	Scope        Scope        `msg:"s"`
+	Registration Registration `msg:"r"`
+}
+
+// ScopedRemoval is the body of the log entry that applies a Removal within a Scope. A scope with the node allows every
+// removal from that node.
+type ScopedRemoval struct {
+	Scope   Scope   `msg:"s"`
+	Removal Removal `msg:"r"`
+}
+
 // Removed records that a service or check was removed from the catalog by another client than the
 // agent of its node, so that the agent deletes it, too, instead of registering it again. The record
 // is deleted when the same object is registered again.

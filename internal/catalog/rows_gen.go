@@ -687,6 +687,82 @@ func (z *Node) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z Owner) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Service == false {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "s"
+			o = append(o, 0xa1, 0x73)
+			o = msgp.AppendBool(o, z.Service)
+		}
+		// string "n"
+		o = append(o, 0xa1, 0x6e)
+		o = msgp.AppendString(o, z.Name)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Owner) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "s":
+			z.Service, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Service")
+				return
+			}
+		case "n":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Owner) Msgsize() (s int) {
+	s = 1 + 2 + msgp.BoolSize + 2 + msgp.StringPrefixSize + len(z.Name)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Registration) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -1100,6 +1176,449 @@ func (z *Removed) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Removed) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Node) + 2 + msgp.StringPrefixSize + len(z.ServiceID) + 2 + msgp.StringPrefixSize + len(z.CheckID) + 3 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Scope) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "o"
+	o = append(o, 0x81, 0xa1, 0x6f)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Owners)))
+	for za0001 := range z.Owners {
+		// check for omitted fields
+		zb0002Len := uint32(2)
+		var zb0002Mask uint8 /* 2 bits */
+		_ = zb0002Mask
+		if z.Owners[za0001].Service == false {
+			zb0002Len--
+			zb0002Mask |= 0x1
+		}
+		// variable map header, size zb0002Len
+		o = append(o, 0x80|uint8(zb0002Len))
+
+		// skip if no fields are to be emitted
+		if zb0002Len != 0 {
+			if (zb0002Mask & 0x1) == 0 { // if not omitted
+				// string "s"
+				o = append(o, 0xa1, 0x73)
+				o = msgp.AppendBool(o, z.Owners[za0001].Service)
+			}
+			// string "n"
+			o = append(o, 0xa1, 0x6e)
+			o = msgp.AppendString(o, z.Owners[za0001].Name)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Scope) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "o":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Owners")
+				return
+			}
+			if cap(z.Owners) >= int(zb0002) {
+				z.Owners = (z.Owners)[:zb0002]
+			} else {
+				z.Owners = make([]Owner, zb0002)
+			}
+			for za0001 := range z.Owners {
+				var zb0003 uint32
+				zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Owners", za0001)
+					return
+				}
+				for zb0003 > 0 {
+					zb0003--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Owners", za0001)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "s":
+						z.Owners[za0001].Service, bts, err = msgp.ReadBoolBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Owners", za0001, "Service")
+							return
+						}
+					case "n":
+						z.Owners[za0001].Name, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Owners", za0001, "Name")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Owners", za0001)
+							return
+						}
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Scope) Msgsize() (s int) {
+	s = 1 + 2 + msgp.ArrayHeaderSize
+	for za0001 := range z.Owners {
+		s += 1 + 2 + msgp.BoolSize + 2 + msgp.StringPrefixSize + len(z.Owners[za0001].Name)
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ScopedRegistration) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "s"
+	o = append(o, 0x82, 0xa1, 0x73)
+	// map header, size 1
+	// string "o"
+	o = append(o, 0x81, 0xa1, 0x6f)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Scope.Owners)))
+	for za0001 := range z.Scope.Owners {
+		// check for omitted fields
+		zb0003Len := uint32(2)
+		var zb0003Mask uint8 /* 2 bits */
+		_ = zb0003Mask
+		if z.Scope.Owners[za0001].Service == false {
+			zb0003Len--
+			zb0003Mask |= 0x1
+		}
+		// variable map header, size zb0003Len
+		o = append(o, 0x80|uint8(zb0003Len))
+
+		// skip if no fields are to be emitted
+		if zb0003Len != 0 {
+			if (zb0003Mask & 0x1) == 0 { // if not omitted
+				// string "s"
+				o = append(o, 0xa1, 0x73)
+				o = msgp.AppendBool(o, z.Scope.Owners[za0001].Service)
+			}
+			// string "n"
+			o = append(o, 0xa1, 0x6e)
+			o = msgp.AppendString(o, z.Scope.Owners[za0001].Name)
+		}
+	}
+	// string "r"
+	o = append(o, 0xa1, 0x72)
+	o, err = z.Registration.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Registration")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ScopedRegistration) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "s":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Scope")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Scope")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "o":
+					var zb0003 uint32
+					zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Scope", "Owners")
+						return
+					}
+					if cap(z.Scope.Owners) >= int(zb0003) {
+						z.Scope.Owners = (z.Scope.Owners)[:zb0003]
+					} else {
+						z.Scope.Owners = make([]Owner, zb0003)
+					}
+					for za0001 := range z.Scope.Owners {
+						var zb0004 uint32
+						zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Scope", "Owners", za0001)
+							return
+						}
+						for zb0004 > 0 {
+							zb0004--
+							field, bts, err = msgp.ReadMapKeyZC(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Scope", "Owners", za0001)
+								return
+							}
+							switch msgp.UnsafeString(field) {
+							case "s":
+								z.Scope.Owners[za0001].Service, bts, err = msgp.ReadBoolBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Scope", "Owners", za0001, "Service")
+									return
+								}
+							case "n":
+								z.Scope.Owners[za0001].Name, bts, err = msgp.ReadStringBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Scope", "Owners", za0001, "Name")
+									return
+								}
+							default:
+								bts, err = msgp.Skip(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Scope", "Owners", za0001)
+									return
+								}
+							}
+						}
+					}
+				default:
+					bts, err = msgp.Skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Scope")
+						return
+					}
+				}
+			}
+		case "r":
+			bts, err = z.Registration.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Registration")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ScopedRegistration) Msgsize() (s int) {
+	s = 1 + 2 + 1 + 2 + msgp.ArrayHeaderSize
+	for za0001 := range z.Scope.Owners {
+		s += 1 + 2 + msgp.BoolSize + 2 + msgp.StringPrefixSize + len(z.Scope.Owners[za0001].Name)
+	}
+	s += 2 + z.Registration.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ScopedRemoval) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "s"
+	o = append(o, 0x82, 0xa1, 0x73)
+	// map header, size 1
+	// string "o"
+	o = append(o, 0x81, 0xa1, 0x6f)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Scope.Owners)))
+	for za0001 := range z.Scope.Owners {
+		// check for omitted fields
+		zb0003Len := uint32(2)
+		var zb0003Mask uint8 /* 2 bits */
+		_ = zb0003Mask
+		if z.Scope.Owners[za0001].Service == false {
+			zb0003Len--
+			zb0003Mask |= 0x1
+		}
+		// variable map header, size zb0003Len
+		o = append(o, 0x80|uint8(zb0003Len))
+
+		// skip if no fields are to be emitted
+		if zb0003Len != 0 {
+			if (zb0003Mask & 0x1) == 0 { // if not omitted
+				// string "s"
+				o = append(o, 0xa1, 0x73)
+				o = msgp.AppendBool(o, z.Scope.Owners[za0001].Service)
+			}
+			// string "n"
+			o = append(o, 0xa1, 0x6e)
+			o = msgp.AppendString(o, z.Scope.Owners[za0001].Name)
+		}
+	}
+	// string "r"
+	o = append(o, 0xa1, 0x72)
+	o, err = z.Removal.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Removal")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ScopedRemoval) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "s":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Scope")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Scope")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "o":
+					var zb0003 uint32
+					zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Scope", "Owners")
+						return
+					}
+					if cap(z.Scope.Owners) >= int(zb0003) {
+						z.Scope.Owners = (z.Scope.Owners)[:zb0003]
+					} else {
+						z.Scope.Owners = make([]Owner, zb0003)
+					}
+					for za0001 := range z.Scope.Owners {
+						var zb0004 uint32
+						zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Scope", "Owners", za0001)
+							return
+						}
+						for zb0004 > 0 {
+							zb0004--
+							field, bts, err = msgp.ReadMapKeyZC(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Scope", "Owners", za0001)
+								return
+							}
+							switch msgp.UnsafeString(field) {
+							case "s":
+								z.Scope.Owners[za0001].Service, bts, err = msgp.ReadBoolBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Scope", "Owners", za0001, "Service")
+									return
+								}
+							case "n":
+								z.Scope.Owners[za0001].Name, bts, err = msgp.ReadStringBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Scope", "Owners", za0001, "Name")
+									return
+								}
+							default:
+								bts, err = msgp.Skip(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Scope", "Owners", za0001)
+									return
+								}
+							}
+						}
+					}
+				default:
+					bts, err = msgp.Skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Scope")
+						return
+					}
+				}
+			}
+		case "r":
+			bts, err = z.Removal.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Removal")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ScopedRemoval) Msgsize() (s int) {
+	s = 1 + 2 + 1 + 2 + msgp.ArrayHeaderSize
+	for za0001 := range z.Scope.Owners {
+		s += 1 + 2 + msgp.BoolSize + 2 + msgp.StringPrefixSize + len(z.Scope.Owners[za0001].Name)
+	}
+	s += 2 + z.Removal.Msgsize()
 	return
 }
 

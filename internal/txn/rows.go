@@ -11,6 +11,12 @@ type Txn struct {
 	At int64 `msg:"t"`
 }
 
+// Scoped is the body of the log entry that applies a Txn if its operations change only catalog rows within a scope.
+type Scoped struct {
+	Scope catalog.Scope `msg:"s"`
+	Txn   Txn           `msg:"t"`
+}
+
 // Op is one operation. On determines which members it uses.
 type Op struct {
 	On   Object `msg:"n"`

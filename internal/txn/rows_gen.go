@@ -306,6 +306,149 @@ func (z *Op) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *Scoped) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "s"
+	o = append(o, 0x82, 0xa1, 0x73)
+	o, err = z.Scope.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Scope")
+		return
+	}
+	// string "t"
+	o = append(o, 0xa1, 0x74)
+	// map header, size 2
+	// string "o"
+	o = append(o, 0x82, 0xa1, 0x6f)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Txn.Ops)))
+	for za0001 := range z.Txn.Ops {
+		if z.Txn.Ops[za0001] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Txn.Ops[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Txn", "Ops", za0001)
+				return
+			}
+		}
+	}
+	// string "t"
+	o = append(o, 0xa1, 0x74)
+	o = msgp.AppendInt64(o, z.Txn.At)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Scoped) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "s":
+			bts, err = z.Scope.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Scope")
+				return
+			}
+		case "t":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Txn")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Txn")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "o":
+					var zb0003 uint32
+					zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Txn", "Ops")
+						return
+					}
+					if cap(z.Txn.Ops) >= int(zb0003) {
+						z.Txn.Ops = (z.Txn.Ops)[:zb0003]
+					} else {
+						z.Txn.Ops = make([]*Op, zb0003)
+					}
+					for za0001 := range z.Txn.Ops {
+						if msgp.IsNil(bts) {
+							bts, err = msgp.ReadNilBytes(bts)
+							if err != nil {
+								return
+							}
+							z.Txn.Ops[za0001] = nil
+						} else {
+							if z.Txn.Ops[za0001] == nil {
+								z.Txn.Ops[za0001] = new(Op)
+							}
+							bts, err = z.Txn.Ops[za0001].UnmarshalMsg(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Txn", "Ops", za0001)
+								return
+							}
+						}
+					}
+				case "t":
+					z.Txn.At, bts, err = msgp.ReadInt64Bytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Txn", "At")
+						return
+					}
+				default:
+					bts, err = msgp.Skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Txn")
+						return
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Scoped) Msgsize() (s int) {
+	s = 1 + 2 + z.Scope.Msgsize() + 2 + 1 + 2 + msgp.ArrayHeaderSize
+	for za0001 := range z.Txn.Ops {
+		if z.Txn.Ops[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Txn.Ops[za0001].Msgsize()
+		}
+	}
+	s += 2 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Txn) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2

@@ -10,6 +10,7 @@ package txn
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -20,12 +21,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/store"
 )
 
-// TypeApply is the command type of transactions in the log. The number is never reused.
-const TypeApply uint8 = 90
+// Command types of transactions in the log. Numbers are never reused.
+const (
+	TypeApply       uint8 = 90
+	TypeScopedApply uint8 = 91
+)
 
-// Module returns the command. It uses the tables of packages catalog, kv and session.
+// Module returns the commands. They use the tables of packages catalog, kv and session.
 func Module() store.Module {
-	return store.Module{Name: "txn", Commands: []store.Command{store.NewCommand(TypeApply, "txn.apply", apply).Since(2)}}
+	return store.Module{Name: "txn", Commands: []store.Command{
+		store.NewCommand(TypeApply, "txn.apply", apply).Since(2),
+		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScoped).Since(5),
+	}}
 }
 
 // Result is an object that an operation returned; one member is set. Its value must not be changed.
@@ -66,19 +73,53 @@ func (o *Op) Reads() bool {
 	}
 }
 
-// Checks reports whether the operation only compares a key, and fails if it differs.
-func (o *Op) Checks() bool {
-	return o.Verb == CheckIndex || o.Verb == CheckSession || o.Verb == CheckNotExists
-}
-
 // apply applies a transaction. Its result is a []Result. It fails with Errors if operations failed.
 func apply(tx *store.WriteTxn, t *Txn) (any, error) {
-	return run(t.Ops, func(o *Op) ([]Result, error) {
-		if o.Reads() {
-			return o.read(tx.Txn)
+	return run(t.Ops, func(o *Op) ([]Result, error) { return o.apply(tx, t.At) })
+}
+
+// applyScoped is like apply, and fails with catalog.ErrOutOfScope if an operation would exceed the scope in the state
+// that the operations before it have left.
+func applyScoped(tx *store.WriteTxn, s *Scoped) (any, error) {
+	return run(s.Txn.Ops, func(o *Op) ([]Result, error) {
+		if o.WritesCatalog() {
+			if err := s.Scope.Check(o.Effects(tx.Txn)); err != nil {
+				return nil, err
+			}
 		}
-		return o.write(tx, t.At)
+		return o.apply(tx, s.Txn.At)
 	})
+}
+
+func (o *Op) apply(tx *store.WriteTxn, at int64) ([]Result, error) {
+	if o.Reads() {
+		return o.read(tx.Txn)
+	}
+	return o.write(tx, at)
+}
+
+// WritesCatalog reports whether the operation writes or deletes a node, service or check.
+func (o *Op) WritesCatalog() bool { return o.On != Key && !o.Reads() }
+
+// Deletes reports whether the operation deletes one object.
+func (o *Op) Deletes() bool { return o.Verb == Delete || o.Verb == DeleteCAS }
+
+// Effects returns the effects on the state tx of an operation that writes the catalog.
+func (o *Op) Effects(tx *store.Txn) *catalog.Effects {
+	e := catalog.NewEffects(tx)
+	switch {
+	case o.On == Node:
+		e.ChangeNode(o.Node)
+	case o.On == Service && o.Deletes():
+		e.DeleteService(o.Node.Node, o.Service)
+	case o.On == Service:
+		e.PutService(o.Node.Node, o.Service)
+	case o.On == Check && o.Deletes():
+		e.DeleteCheck(o.Check)
+	case o.On == Check:
+		e.PutCheck(o.Check.Node, o.Check, nil)
+	}
+	return e
 }
 
 // Read performs operations that only read.
@@ -92,7 +133,7 @@ func run(ops []*Op, do func(*Op) ([]Result, error)) ([]Result, error) {
 	for i, o := range ops {
 		results, err := do(o)
 		switch {
-		case failure.Is(err, failure.Internal) && err != nil:
+		case failure.Is(err, failure.Internal) && err != nil, errors.Is(err, catalog.ErrOutOfScope):
 			return nil, err
 		case err != nil:
 			failed = append(failed, Error{i, err.Error()})
@@ -147,7 +188,7 @@ func (o *Op) read(tx *store.Txn) ([]Result, error) {
 	case Node, Service, Check:
 		found, _, err := o.object(tx)
 		if err == nil && found == (Result{}) {
-			err = o.missing()
+			err = o.NotFound()
 		}
 		return []Result{found}, err
 	default:
@@ -308,14 +349,15 @@ func (o *Op) name() string {
 	}
 }
 
-func (o *Op) missing() error { return refuse("%s doesn't exist", o.name()) }
+// NotFound returns the error of an operation that reads a node, service or check that does not exist.
+func (o *Op) NotFound() error { return refuse("%s doesn't exist", o.name()) }
 
 func (o *Op) writeObject(tx *store.WriteTxn, at int64) ([]Result, error) {
 	_, index, err := o.object(tx.Txn)
 	if err != nil {
 		return nil, err
 	}
-	deletes := o.Verb == Delete || o.Verb == DeleteCAS
+	deletes := o.Deletes()
 	switch {
 	case deletes && index == 0:
 		return nil, nil

@@ -17,13 +17,6 @@ type change struct {
 	Deregister *deregisterBody
 }
 
-func (c *change) node() string {
-	if c.Register != nil {
-		return c.Register.Node
-	}
-	return c.Deregister.Node
-}
-
 // refused is the response for a failed write: status and text as in a separate request.
 type refused struct {
 	Status int
@@ -33,6 +26,9 @@ type refused struct {
 // atOnce is the number of writes of a request that are proposed concurrently. It is the maximum
 // that an agent sends.
 const atOnce = 64
+
+// maxChanges limits the writes in a request, and with them the errors in its response.
+const maxChanges = 1024
 
 var errOneChange = failure.New(failure.BadRequest, `Each change must be one of {"Register": …} and {"Deregister": …}`)
 
@@ -45,17 +41,17 @@ func (a *api) several(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	if err := decode(r, &changes); err != nil {
 		return nil, err
 	}
-	checked := map[string]bool{}
+	if len(changes) > maxChanges {
+		return nil, failure.Newf(failure.TooLarge, "The request has more than %d changes: send them in several requests", maxChanges)
+	}
 	for i := range changes {
 		if (changes[i].Register == nil) == (changes[i].Deregister == nil) {
 			return nil, errOneChange
 		}
-		if name := changes[i].node(); !checked[name] {
-			if err := a.ownNode(ctx, r, name); err != nil {
-				return nil, err
-			}
-			checked[name] = true
-		}
+	}
+	c, err := a.newCaller(ctx, r)
+	if err != nil {
+		return nil, err
 	}
 	errs := make([]error, len(changes))
 	var (
@@ -65,7 +61,7 @@ func (a *api) several(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	for range min(atOnce, len(changes)) {
 		group.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(changes)); i = next.Add(1) - 1 {
-				errs[i] = a.change(ctx, r, &changes[i])
+				errs[i] = a.change(ctx, c, &changes[i])
 			}
 		})
 	}
@@ -74,7 +70,7 @@ func (a *api) several(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	for i, err := range errs {
 		switch kind := failure.KindOf(err); {
 		case err == nil:
-		case kind.Retryable(), kind == failure.OutcomeUnknown, ctx.Err() != nil:
+		case kind.Retryable(), kind == failure.OutcomeUnknown, ctx.Err() != nil, errors.Is(err, errOtherAgent):
 			return nil, err
 		default:
 			answer[i] = refusalOf(err)
@@ -83,11 +79,11 @@ func (a *api) several(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	return &httpapi.Response{Body: answer}, nil
 }
 
-func (a *api) change(ctx context.Context, r *httpapi.Request, c *change) error {
+func (a *api) change(ctx context.Context, by *caller, c *change) error {
 	if c.Register != nil {
-		return a.enter(ctx, r, c.Register)
+		return a.enter(ctx, by, c.Register)
 	}
-	return a.remove(ctx, r, c.Deregister)
+	return a.remove(ctx, by, c.Deregister)
 }
 
 func refusalOf(err error) *refused {

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"slices"
+	"errors"
 	"strings"
 	"time"
 
@@ -18,6 +18,10 @@ import (
 
 // reservedService is the id and name of the service of the servers themselves.
 const reservedService = "consul"
+
+// maxChecks limits the checks in one registration, which all servers compare with its scope while they apply it. It is
+// above the limit for a service at an agent.
+const maxChecks = 2048
 
 func isReserved(service string) bool { return strings.EqualFold(service, reservedService) }
 
@@ -127,10 +131,11 @@ func (a *api) register(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	if err := decode(r, &body); err != nil {
 		return nil, err
 	}
-	if err := a.ownNode(ctx, r, body.Node); err != nil {
+	c, err := a.newCaller(ctx, r)
+	if err != nil {
 		return nil, err
 	}
-	return taken(a.enter(ctx, r, &body))
+	return taken(a.enter(ctx, c, &body))
 }
 
 func (a *api) deregister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -138,17 +143,39 @@ func (a *api) deregister(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 	if err := decode(r, &body); err != nil {
 		return nil, err
 	}
-	if err := a.ownNode(ctx, r, body.Node); err != nil {
+	c, err := a.newCaller(ctx, r)
+	if err != nil {
 		return nil, err
 	}
-	return taken(a.remove(ctx, r, &body))
+	return taken(a.remove(ctx, c, &body))
 }
+
+// caller is the client of a write.
+type caller struct {
+	auth authz.Authorizer
+	// nodeID is the value of ?node-id=, with which agents identify themselves.
+	nodeID string
+	// isAgent is true if an agent removes its own services and checks.
+	isAgent bool
+}
+
+func (a *api) newCaller(ctx context.Context, r *httpapi.Request) (*caller, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	return &caller{
+		auth:    auth,
+		nodeID:  r.Query.Get("node-id"),
+		isAgent: r.Query.Get("origin") == originAgent,
+	}, err
+}
+
+// errOtherAgent marks the errors of ownNode.
+var errOtherAgent = errors.New("if both run, set another node_name on one of them and restart it")
 
 // ownNode refuses writes of an agent to a node that belongs to another agent. Otherwise the second
 // of two machines with the same name would register its services on the first one's node, and
-// remove those of the first. Agents identify themselves with ?node-id=.
-func (a *api) ownNode(ctx context.Context, r *httpapi.Request, name string) error {
-	own := r.Query.Get("node-id")
+// remove those of the first. The write must be authorized first.
+func (a *api) ownNode(ctx context.Context, c *caller, name string) error {
+	own := c.nodeID
 	if own == "" {
 		return nil
 	}
@@ -169,8 +196,11 @@ func (a *api) ownNode(ctx context.Context, r *httpapi.Request, name string) erro
 	if id == "" || strings.EqualFold(id, own) {
 		return nil
 	}
-	return failure.Newf(failure.Conflict, "the node %s is the agent at %s with the node id %s, not the one with the node id %s: "+
-		"if both run, set another node_name on one of them and restart it", name, address, id, own)
+	other := "another agent"
+	if c.auth.Allow(authz.Node, name, authz.Read) {
+		other = "the agent at " + address + " with the node id " + id
+	}
+	return failure.Newf(failure.Conflict, "the node %s is %s, not the one with the node id %s: %w", name, other, own, errOtherAgent)
 }
 
 // member returns the gossip member with a node name, as the leader knows it. An agent that finds
@@ -202,7 +232,7 @@ func taken(err error) (*httpapi.Response, error) {
 }
 
 // enter applies a registration with the permissions of a request.
-func (a *api) enter(ctx context.Context, r *httpapi.Request, body *registerBody) error {
+func (a *api) enter(ctx context.Context, c *caller, body *registerBody) error {
 	if err := a.here(body.Datacenter); err != nil {
 		return err
 	}
@@ -218,21 +248,36 @@ func (a *api) enter(ctx context.Context, r *httpapi.Request, body *registerBody)
 			return err
 		}
 	}
-	if err := a.mayRegister(ctx, r, reg); err != nil {
-		return err
-	}
+	_, err = RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
+		if err := a.authorizeEffects(ctx, c.auth, scope, func(e *catalog.Effects) { e.Register(reg) }); err != nil {
+			return nil, err
+		}
+		if err := a.ownNode(ctx, c, reg.Node.Node); err != nil {
+			return nil, err
+		}
+		return nil, a.applyRegistration(ctx, scope, reg)
+	})
+	return err
+}
+
+// applyRegistration proposes an authorized registration.
+func (a *api) applyRegistration(ctx context.Context, scope *catalog.Scope, reg *catalog.Registration) error {
 	if reg.Service != nil && a.Mesh != nil {
 		if err := SetVirtualAddress(ctx, a.Mesh, reg.Service); err != nil {
 			return err
 		}
 	}
 	reg.At = time.Now().Unix()
-	_, err = a.Applier.Apply(ctx, catalog.TypeRegister, reg)
+	_, err := a.Applier.Apply(ctx, catalog.TypeScopedRegister, &catalog.ScopedRegistration{Scope: *scope, Registration: *reg})
+	if failure.Is(err, failure.Unsupported) { // older servers cannot check the scope
+		reg.SkipNodeUpdate = reg.SkipNodeUpdate || !scope.Contains(catalog.Owner{Name: reg.Node.Node})
+		_, err = a.Applier.Apply(ctx, catalog.TypeRegister, reg)
+	}
 	return err
 }
 
 // remove applies a deregistration with the permissions of a request.
-func (a *api) remove(ctx context.Context, r *httpapi.Request, body *deregisterBody) error {
+func (a *api) remove(ctx context.Context, c *caller, body *deregisterBody) error {
 	if err := a.here(body.Datacenter); err != nil {
 		return err
 	}
@@ -242,7 +287,7 @@ func (a *api) remove(ctx context.Context, r *httpapi.Request, body *deregisterBo
 	case isReserved(body.ServiceID):
 		return errReserved
 	}
-	remember, member := r.Query.Get("origin") != originAgent, false
+	remember, member := !c.isAgent, false
 	if remember && a.Member != nil {
 		_, address, _ := a.Member(body.Node)
 		member = address != ""
@@ -251,10 +296,19 @@ func (a *api) remove(ctx context.Context, r *httpapi.Request, body *deregisterBo
 		Node: body.Node, ServiceID: body.ServiceID, CheckID: body.CheckID,
 		Remember: remember, At: time.Now().Unix(), Member: member,
 	}
-	if err := a.mayDeregister(ctx, r, removal); err != nil {
-		return err
-	}
-	learns, err := a.Applier.Apply(ctx, catalog.TypeDeregister, removal)
+	learns, err := RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
+		if err := a.authorizeRemoval(ctx, c.auth, scope, removal); err != nil {
+			return nil, err
+		}
+		if err := a.ownNode(ctx, c, removal.Node); err != nil {
+			return nil, err
+		}
+		learns, err := a.Applier.Apply(ctx, catalog.TypeScopedDeregister, &catalog.ScopedRemoval{Scope: *scope, Removal: *removal})
+		if failure.Is(err, failure.Unsupported) { // older servers cannot check the scope
+			return a.Applier.Apply(ctx, catalog.TypeDeregister, removal)
+		}
+		return learns, err
+	})
 	if err != nil {
 		return err
 	}
@@ -267,6 +321,9 @@ func (a *api) remove(ctx context.Context, r *httpapi.Request, body *deregisterBo
 func (b *registerBody) registration(datacenter string) (*catalog.Registration, error) {
 	if !validNodeID(b.ID) {
 		return nil, failure.Newf(failure.Invalid, "Bad node ID: %q is not a UUID", b.ID)
+	}
+	if len(b.Checks) > maxChecks {
+		return nil, failure.Newf(failure.TooLarge, "Checks has more than %d checks: send them in several registrations", maxChecks)
 	}
 	reg := &catalog.Registration{
 		Node: catalog.Node{
@@ -338,6 +395,11 @@ func (b *serviceBody) row() (*catalog.Service, error) {
 	if err := json.Unmarshal(b.Proxy, &known); err != nil {
 		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
 	}
+	if countFolded(members, "DestinationServiceName") > 1 {
+		// The last one counts, and the fields are stored in another order: readers would see another destination than
+		// the one that is authorized.
+		return nil, failure.New(failure.BadRequest, "Request decode failed: Proxy has DestinationServiceName more than once")
+	}
 	s.Destination = known.DestinationServiceName
 	for member, empty := range map[string]string{"Mode": `""`, "MeshGateway": "{}", "Expose": "{}"} {
 		if _, ok := members[member]; !ok {
@@ -348,6 +410,16 @@ func (b *serviceBody) row() (*catalog.Service, error) {
 		s.Proxy = nil // equivalent to no proxy
 	}
 	return s, err
+}
+
+// countFolded returns the number of fields that encoding/json would decode into the field with a name.
+func countFolded(members map[string]json.RawMessage, name string) (n int) {
+	for member := range members {
+		if strings.EqualFold(member, name) {
+			n++
+		}
+	}
+	return n
 }
 
 // noProxySorted is noProxy with its fields sorted.
@@ -430,142 +502,4 @@ func object(raw json.RawMessage, name string) (map[string]json.RawMessage, error
 		members[member] = bytes.ToValidUTF8(compact.Bytes(), []byte("\uFFFD"))
 	}
 	return members, nil
-}
-
-// mayRegister fails with failure.PermissionDenied unless the token may write everything that reg
-// changes: the node unless it is left unchanged, the service, the service that previously had the
-// id, and the services of the checks.
-func (a *api) mayRegister(ctx context.Context, r *httpapi.Request, reg *catalog.Registration) error {
-	var ids []string
-	node := !reg.SkipNodeUpdate
-	need := func(ctx context.Context, service string) error {
-		return authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Write)
-	}
-	if reg.Service != nil {
-		ids = append(ids, reg.Service.ID)
-		if err := need(ctx, reg.Service.Service); err != nil {
-			return err
-		}
-		if destination := reg.Service.Represents(); destination != "" { // it receives the calls to this service
-			if err := need(ctx, destination); err != nil {
-				return err
-			}
-		}
-	}
-	for _, c := range reg.Checks {
-		if c.ServiceID == "" {
-			node = true
-		} else {
-			ids = append(ids, c.ServiceID)
-		}
-	}
-	if node {
-		if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, reg.Node.Node, authz.Write); err != nil {
-			same, readErr := a.sameNode(ctx, reg)
-			if readErr != nil {
-				return readErr
-			}
-			if !same {
-				return err
-			}
-			reg.SkipNodeUpdate = true // the node may change before this is applied
-		}
-	}
-	names, err := a.namesOf(ctx, reg.Node.Node, ids)
-	if err != nil {
-		return err
-	}
-	others, err := a.takenChecks(ctx, reg)
-	if err != nil {
-		return err
-	}
-	for _, name := range append(names, others...) {
-		if name == "" {
-			err = authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, reg.Node.Node, authz.Write)
-		} else {
-			err = need(ctx, name)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// sameNode reports whether a registration of a service repeats its node as it is, as those who may write only the service
-// do.
-func (a *api) sameNode(ctx context.Context, reg *catalog.Registration) (same bool, err error) {
-	if reg.Service == nil || slices.ContainsFunc(reg.Checks, func(c *catalog.Check) bool { return c.ServiceID == "" }) {
-		return false, nil
-	}
-	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
-		same, err = catalog.Registered(tx, &catalog.Registration{Node: reg.Node})
-		return query.Result{}, err
-	})
-	return same, err
-}
-
-// takenChecks returns the names of the services that lose a check because the registration has one with its ID; "" stands
-// for the node.
-func (a *api) takenChecks(ctx context.Context, reg *catalog.Registration) (names []string, err error) {
-	if len(reg.Checks) == 0 {
-		return nil, nil
-	}
-	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
-		for _, c := range reg.Checks {
-			old, err := catalog.CheckOn(tx, reg.Node.Node, c.CheckID)
-			if err != nil {
-				return query.Result{}, err
-			}
-			if old != nil && old.ServiceID != c.ServiceID {
-				names = append(names, old.ServiceName)
-			}
-		}
-		return query.Result{}, nil
-	})
-	return names, err
-}
-
-// namesOf returns the names of the services that currently have the ids on a node.
-func (a *api) namesOf(ctx context.Context, node string, ids []string) (names []string, err error) {
-	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
-		for _, id := range ids {
-			name, err := catalog.ServiceName(tx, node, id)
-			if err != nil {
-				return query.Result{}, err
-			}
-			if name != "" {
-				names = append(names, name)
-			}
-		}
-		return query.Result{}, nil
-	})
-	return names, err
-}
-
-// mayDeregister fails with failure.PermissionDenied unless the token may write the node, or the
-// service that is deregistered or to which the check belongs.
-func (a *api) mayDeregister(ctx context.Context, r *httpapi.Request, removal *catalog.Removal) error {
-	denied := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, removal.Node, authz.Write)
-	if denied == nil || removal.ServiceID == "" && removal.CheckID == "" {
-		return denied
-	}
-	id := removal.ServiceID
-	if id == "" {
-		_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
-			c, err := catalog.CheckOn(tx, removal.Node, removal.CheckID)
-			if c != nil {
-				id = c.ServiceID
-			}
-			return query.Result{}, err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	names, err := a.namesOf(ctx, removal.Node, []string{id})
-	if err != nil || len(names) == 0 {
-		return denied
-	}
-	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, names[0], authz.Write)
 }

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/catalog/catalogapi"
 	"github.com/ctl-sh/ctl/internal/edge"
+	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/query"
@@ -46,7 +48,7 @@ type api struct {
 func New(d edge.Deps, c Config) edge.Edge {
 	a := &api{d, c}
 	return edge.Edge{Module: txn.Module(), Routes: []httpapi.Route{{
-		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: where, Handle: a.apply,
+		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.where, Handle: a.apply,
 		MaxBody: int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",
 	}}}
 }
@@ -78,22 +80,14 @@ func (a *api) apply(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if reads(ops) {
 		return a.read(ctx, r, auth, ops)
 	}
-	failed, err := a.prepare(ctx, auth, ops)
+	results, err := catalogapi.RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
+		return a.write(ctx, auth, scope, ops)
+	})
+	if failed, ok := errors.AsType[txn.Errors](err); ok {
+		return &httpapi.Response{Status: http.StatusConflict, Body: response{Errors: failed}}, nil
+	}
 	if err != nil {
 		return nil, err
-	}
-	var results any
-	if len(failed) == 0 {
-		if err := a.complete(ctx, ops); err != nil {
-			return nil, err
-		}
-		results, err = a.Applier.Apply(ctx, txn.TypeApply, &txn.Txn{Ops: ops, At: time.Now().Unix()})
-		if err != nil && !errors.As(err, &failed) {
-			return nil, err
-		}
-	}
-	if len(failed) > 0 {
-		return &httpapi.Response{Status: http.StatusConflict, Body: response{Errors: failed}}, nil
 	}
 	a.notify(ops)
 	all, _ := results.([]txn.Result)
@@ -101,9 +95,49 @@ func (a *api) apply(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	return &httpapi.Response{Body: response{Results: shown}}, nil
 }
 
-// complete completes the services that the operations register.
+// write authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if operations were
+// rejected or failed.
+func (a *api) write(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
+	var p *plan
+	// A stale read is enough, because Apply checks the scope again.
+	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
+		p, err = authorize(tx, auth, scope, ops)
+		return query.Result{}, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(p.rejected) > 0 {
+		return nil, p.rejected
+	}
+	if err := a.complete(ctx, p.ops); err != nil {
+		return nil, err
+	}
+	results, err := a.propose(ctx, scope, &txn.Txn{Ops: p.ops, At: time.Now().Unix()})
+	if failed, ok := errors.AsType[txn.Errors](err); ok {
+		return nil, p.restoreErrors(failed)
+	}
+	return results, err
+}
+
+// propose applies a transaction, within its scope if it writes the catalog and all servers can check that.
+func (a *api) propose(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (any, error) {
+	if slices.ContainsFunc(t.Ops, (*txn.Op).WritesCatalog) {
+		results, err := a.Applier.Apply(ctx, txn.TypeScopedApply, &txn.Scoped{Scope: *scope, Txn: *t})
+		if !failure.Is(err, failure.Unsupported) {
+			return results, err
+		}
+	}
+	return a.Applier.Apply(ctx, txn.TypeApply, t)
+}
+
+// complete adds what only the leader knows to the operations that write the catalog.
 func (a *api) complete(ctx context.Context, ops []*txn.Op) error {
 	for _, o := range ops {
+		if a.Member != nil && o.WritesCatalog() {
+			_, address, _ := a.Member(nodeName(o))
+			o.Member = address != ""
+		}
 		if a.Complete == nil || o.Service == nil || o.Verb != txn.Set && o.Verb != txn.CAS {
 			continue
 		}
@@ -117,10 +151,15 @@ func (a *api) complete(ctx context.Context, ops []*txn.Op) error {
 func (a *api) read(ctx context.Context, r *httpapi.Request, auth authz.Authorizer, ops []*txn.Op) (*httpapi.Response, error) {
 	var found []txn.Result
 	var failed txn.Errors
+	var p *plan
 	meta, err := a.Reader.Read(ctx, r.Options, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		found, err = txn.Read(tx, ops)
-		if errors.As(err, &failed) {
-			err = nil
+		if p, err = authorize(tx, auth, &catalog.Scope{}, ops); err != nil {
+			return res, err
+		}
+		if failed = p.rejected; len(failed) == 0 {
+			if found, err = txn.Read(tx, p.ops); errors.As(err, &failed) {
+				failed, err = p.restoreErrors(failed), nil
+			}
 		}
 		return query.Result{Index: 1, Found: true}, err
 	})
@@ -137,6 +176,7 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, auth authz.Authorize
 		resp.Status = http.StatusConflict
 	} else {
 		body.Results, body.ResultsFilteredByACLs = visible(r, auth, found)
+		body.ResultsFilteredByACLs = body.ResultsFilteredByACLs || p.filtered
 	}
 	resp.Body = body
 	return resp, nil
@@ -180,7 +220,7 @@ func (a *api) notify(ops []*txn.Op) {
 		return
 	}
 	for _, o := range ops {
-		if !o.Member || o.Verb != txn.Delete && o.Verb != txn.DeleteCAS {
+		if !o.Member || !o.Deletes() {
 			continue
 		}
 		switch o.On {

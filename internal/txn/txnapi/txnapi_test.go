@@ -14,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/edge"
+	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/query"
@@ -34,9 +35,20 @@ type site struct {
 	hinted string
 	// completed has the ids of the services that were completed.
 	completed string
+	// before, if set, runs before the next command is applied.
+	before func()
+	// unsupported is a command type that the cluster rejects, as with older servers.
+	unsupported uint8
 }
 
 func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+	if f := s.before; f != nil {
+		s.before = nil
+		f()
+	}
+	if typ == s.unsupported {
+		return nil, failure.New(failure.Unsupported, "upgrade the servers")
+	}
 	s.index++
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
