@@ -122,7 +122,7 @@ func (a *api) list(ctx context.Context, r *httpapi.Request, prefix string) (*htt
 	if err != nil {
 		return nil, err
 	}
-	visible, err := a.visible(r, auth, prefix)
+	prefix, visible, err := a.visible(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (a *api) keys(ctx context.Context, r *httpapi.Request, prefix string) (*htt
 	if err != nil {
 		return nil, err
 	}
-	visible, err := a.visible(r, auth, prefix)
+	prefix, visible, err := a.visible(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,7 @@ func (a *api) page(ctx context.Context, r *httpapi.Request, prefix string) (*htt
 	if names {
 		separator = separatorOf(r)
 	}
-	visible, err := a.visible(r, auth, prefix)
+	prefix, visible, err := a.visible(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -115,14 +115,24 @@ func (a *api) changed(ctx context.Context, r *httpapi.Request, prefix string) (*
 	return resp, nil
 }
 
-// visible returns the function that selects the keys of a list that the token may read, or nil if it may read all keys
-// below prefix. It fails if the list itself is refused.
-func (a *api) visible(r *httpapi.Request, auth authz.Authorizer, prefix string) (func(key string) bool, error) {
-	if a.ListPolicy && !auth.Allow(authz.Key, prefix, authz.List) {
-		return nil, authz.Denied(auth, authz.Key, prefix, authz.List)
+// hiddenPrefix is listed instead of a prefix below which the token may read nothing. Its value does not matter, because
+// no key is shown.
+const hiddenPrefix = "\x00"
+
+// visible returns the prefix to list, and the function that selects the keys that the token may read, or nil if it may
+// read all of them. It fails if the list itself is denied.
+func (a *api) visible(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
+	switch {
+	case a.ListPolicy && !auth.Allow(authz.Key, prefix, authz.List):
+		return "", nil, authz.Denied(auth, authz.Key, prefix, authz.List)
+	case auth.AllowPrefix(authz.Key, prefix, authz.Read):
+		return prefix, nil, nil
+	case prefix != "" && !authz.AllowAnyBelow(auth, authz.Key, prefix, authz.Read):
+		// The index of the list and the header for filtered results would reveal whether keys with this prefix exist,
+		// and thereby their names, letter by letter.
+		r.Visible(false)
+		return hiddenPrefix, func(string) bool { return false }, nil
+	default:
+		return prefix, func(key string) bool { return r.Visible(auth.Allow(authz.Key, key, authz.Read)) }, nil
 	}
-	if auth.AllowPrefix(authz.Key, prefix, authz.Read) {
-		return nil, nil
-	}
-	return func(key string) bool { return r.Visible(auth.Allow(authz.Key, key, authz.Read)) }, nil
 }

@@ -72,7 +72,7 @@ func (a *api) deleted(ctx context.Context, r *httpapi.Request, prefix string) (*
 	if err != nil {
 		return nil, err
 	}
-	visible, err := a.visible(r, auth, prefix)
+	prefix, visible, err := a.visible(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
