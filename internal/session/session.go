@@ -93,7 +93,7 @@ func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
 		return nil, failure.New(failure.Invalid, "Missing node registration")
 	}
 	s.Node, s.CreateIndex, s.ModifyIndex = n.Node, tx.Index, tx.Index
-	for id := range s.checks {
+	for id := range s.Checks {
 		check, err := catalog.CheckOn(tx.Txn, s.Node, id)
 		switch {
 		case err != nil:
@@ -107,8 +107,8 @@ func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
 	return nil, tx.Put(Table, &s)
 }
 
-// checks yields the ids of all checks on which the session depends.
-func (s *Session) checks(yield func(string) bool) {
+// Checks yields the ids of all checks on which the session depends.
+func (s *Session) Checks(yield func(string) bool) {
 	for _, id := range s.NodeChecks {
 		if !yield(id) {
 			return
@@ -141,7 +141,7 @@ func applyEnd(tx *store.WriteTxn, e *End) (any, error) {
 // endWith ends the sessions that depend on a check.
 func endWith(tx *store.WriteTxn, c *catalog.Check) error {
 	return endOn(tx, c.Node, func(s *Session) bool {
-		for id := range s.checks {
+		for id := range s.Checks {
 			if id == c.CheckID {
 				return true
 			}

@@ -2,13 +2,20 @@ package sessionapi
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/session"
+	"github.com/ctl-sh/ctl/internal/store"
 )
 
 const (
@@ -16,6 +23,8 @@ const (
 	maxTTL           = 24 * time.Hour
 	// serfHealth is the check of a node's membership, on which sessions depend by default.
 	serfHealth = "serfHealth"
+	// maxChecks limits the checks of a session, which servers search whenever a check on its node fails.
+	maxChecks = 1024
 )
 
 // creation is the body of a request to create a session. Members are optional.
@@ -84,6 +93,9 @@ func (a *api) parse(r *httpapi.Request) (*session.Session, error) {
 	case c.Checks.is:
 		s.NodeChecks = c.Checks.value
 	}
+	if len(s.NodeChecks)+len(s.ServiceChecks) > maxChecks {
+		return nil, failure.Newf(failure.TooLarge, "NodeChecks and ServiceChecks have more than %d checks together", maxChecks)
+	}
 	if s.Behavior != session.Release && s.Behavior != session.Delete {
 		return nil, failure.Newf(failure.Invalid, "Invalid Behavior setting '%s'", s.Behavior)
 	}
@@ -95,6 +107,55 @@ func (a *api) parse(r *httpapi.Request) (*session.Session, error) {
 		return nil, failure.Newf(failure.Invalid, "Invalid Session TTL '%d', must be between [%v=%v]", ttl, a.MinTTL, maxTTL)
 	}
 	return s, nil
+}
+
+// authorizeCreate fails with failure.PermissionDenied unless the token may create a session and read its checks, whose
+// state the session reveals. serfHealth, the default, needs no permission of its own.
+func (a *api) authorizeCreate(ctx context.Context, r *httpapi.Request, s *session.Session) error {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return err
+	}
+	if !auth.Allow(authz.Session, s.Node, authz.Write) {
+		return authz.Denied(auth, authz.Session, s.Node, authz.Write)
+	}
+	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
+		for id := range s.Checks {
+			if id == serfHealth {
+				continue
+			}
+			check, err := catalog.CheckOn(tx, s.Node, id)
+			if err != nil {
+				return query.Result{}, err
+			}
+			if !allowCheck(auth, s.Node, check) {
+				return query.Result{}, deniedCheck(auth, s, id)
+			}
+		}
+		return query.Result{}, nil
+	})
+	return err
+}
+
+// allowCheck reports whether the token may read a check of a node or, if check is nil, learn that it does not exist.
+func allowCheck(auth authz.Authorizer, node string, check *catalog.Check) bool {
+	switch {
+	case check == nil:
+		return auth.Allow(authz.Node, node, authz.Read) && auth.AllowPrefix(authz.Service, "", authz.Read)
+	case check.ServiceID == "":
+		return auth.Allow(authz.Node, node, authz.Read)
+	default:
+		return auth.Allow(authz.Service, check.ServiceName, authz.Read)
+	}
+}
+
+// deniedCheck returns the error for a check that is missing or unreadable. It depends only on the request.
+func deniedCheck(auth authz.Authorizer, s *session.Session, id string) error {
+	resource, name := authz.Service, ""
+	if slices.Contains(s.NodeChecks, id) && !auth.Allow(authz.Node, s.Node, authz.Read) {
+		resource, name = authz.Node, s.Node
+	}
+	return fmt.Errorf("%w (for the check %q, if it exists)", authz.Denied(auth, resource, name, authz.Read), id)
 }
 
 // timeToLive returns the TTL of a session; 0 is none.

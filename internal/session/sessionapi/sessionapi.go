@@ -63,7 +63,7 @@ func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	if err != nil {
 		return nil, err
 	}
-	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Session, s.Node, authz.Write); err != nil {
+	if err := a.authorizeCreate(ctx, r, s); err != nil {
 		return nil, err
 	}
 	s.ID, s.Time = uuid.NewString(), time.Now().Unix()
@@ -116,10 +116,17 @@ func (a *api) writable(ctx context.Context, r *httpapi.Request) (s *session.Sess
 		s, res, err = session.Get(ws, tx, id)
 		return res, err
 	})
+	if err != nil {
+		return nil, err
+	}
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil || s == nil {
 		return nil, err
 	}
-	return s, authz.Require(ctx, a.Authz, r.Options.Token, authz.Session, s.Node, authz.Write)
+	if !auth.Allow(authz.Session, s.Node, authz.Write) {
+		return nil, authz.DeniedStored(auth, authz.Session, s.Node, authz.Write)
+	}
+	return s, nil
 }
 
 func (a *api) info(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {

@@ -44,6 +44,7 @@ type site struct {
 	refuse error // returned by Apply
 
 	authorizing func() // called before each request is authorized, if it is set
+	auth        authz.Resolver
 }
 
 // Resolve implements authz.Resolver.
@@ -52,7 +53,7 @@ func (s *site) Resolve(ctx context.Context, token string) (authz.Authorizer, err
 		s.authorizing = nil
 		f()
 	}
-	return authz.Open{}.Resolve(ctx, token)
+	return s.auth.Resolve(ctx, token)
 }
 
 // Apply applies proposals immediately, as the log of a single-server cluster.
@@ -76,7 +77,7 @@ func (*site) Complete() bool                    { return true }
 
 func newSite(t testing.TB) *site {
 	t.Helper()
-	s := &site{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
+	s := &site{t: t, auth: authz.Open{}, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
 	if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"},
 		Checks: []*catalog.Check{{CheckID: "serfHealth", Status: "passing"}}}); err != nil {
 		t.Fatal(err)
