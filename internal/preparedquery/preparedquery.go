@@ -113,9 +113,14 @@ func applyChecked(tx *store.WriteTxn, c *Checked) (any, error) {
 		return nil, err
 	}
 	if old == nil || old.ModifyIndex != c.Index {
-		return nil, failure.Newf(failure.Conflict, "the prepared query no longer has the ModifyIndex %d: another client has changed it in the meantime", c.Index)
+		return nil, Modified(c.Index)
 	}
 	return applyChange(tx, &c.Change)
+}
+
+// Modified returns the error for a change that requires a ModifyIndex that the query does not have.
+func Modified(index uint64) error {
+	return failure.Newf(failure.Conflict, "the prepared query no longer has the ModifyIndex %d: another client has changed it in the meantime", index)
 }
 
 // validate checks the rules that depend on other rows.

@@ -9,6 +9,7 @@ package preparedqueryapi
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 
 	"github.com/google/uuid"
@@ -20,6 +21,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/preparedquery"
 	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/session"
 	"github.com/ctl-sh/ctl/internal/store"
 )
 
@@ -103,7 +105,7 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.Watc
 		switch readable := manages || named && auth.Allow(authz.Query, q.Name, authz.Read); {
 		case readable || one && !named:
 		case one:
-			return nil, authz.Denied(auth, authz.Query, q.Name, authz.Read)
+			return nil, authz.Denied(auth, authz.Query, "", authz.Read)
 		default:
 			r.Visible(false)
 			continue
@@ -129,8 +131,12 @@ func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 		return nil, failure.New(failure.Invalid, "ID must be empty when creating a new prepared query")
 	}
 	d.ID = uuid.NewString()
-	if err := a.write(ctx, r, d, nil); err != nil {
+	row, err := a.authorizedRow(ctx, r, d)
+	if err != nil {
 		return nil, err
+	}
+	if _, err := a.Applier.Apply(ctx, preparedquery.TypeChange, &preparedquery.Change{Query: *row}); err != nil {
+		return nil, applyError(err)
 	}
 	return &httpapi.Response{Body: struct{ ID string }{d.ID}}, nil
 }
@@ -141,34 +147,57 @@ func (a *api) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 		return nil, err
 	}
 	d.ID = r.PathValue("id")
-	old, err := a.existing(ctx, d.ID)
+	row, err := a.authorizedRow(ctx, r, d)
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{}, a.write(ctx, r, d, old)
+	return &httpapi.Response{}, a.replace(ctx, r, row)
 }
 
 func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	old, err := a.existing(ctx, r.PathValue("id"))
-	if err != nil {
-		return nil, err
-	}
-	if err := a.mayWrite(ctx, r, old.Name, old.Template); err != nil {
-		return nil, err
-	}
-	return &httpapi.Response{}, a.apply(ctx, r, &preparedquery.Change{Query: preparedquery.Query{ID: old.ID}})
+	return &httpapi.Response{}, a.replace(ctx, r, &preparedquery.Query{ID: r.PathValue("id")})
 }
 
-// apply proposes a change. If the request has the parameter cas, the change requires that the query has this ModifyIndex.
-func (a *api) apply(ctx context.Context, r *httpapi.Request, c *preparedquery.Change) error {
-	index, err := edge.RequiredIndex(r)
+// replace overwrites an existing query or, if row has no definition, deletes it. The log entry contains the ModifyIndex
+// of the version that was authorized, so that it does not affect a query that was renamed or deleted meanwhile. If the
+// request has the parameter cas, the query must have this ModifyIndex.
+func (a *api) replace(ctx context.Context, r *httpapi.Request, row *preparedquery.Query) error {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err
 	}
-	if index == nil {
-		_, err = a.Applier.Apply(ctx, preparedquery.TypeChange, c)
-	} else {
-		_, err = a.Applier.Apply(ctx, preparedquery.TypeChecked, &preparedquery.Checked{Index: *index, Change: *c})
+	cas, err := edge.RequiredIndex(r)
+	if err != nil {
+		return err
+	}
+	change := preparedquery.Change{Query: *row}
+	for {
+		old, err := a.existing(ctx, row.ID)
+		if err != nil {
+			return err
+		}
+		if err := a.authorizeStored(ctx, auth, old); err != nil {
+			return err
+		}
+		if cas != nil && *cas != old.ModifyIndex {
+			return preparedquery.Modified(*cas)
+		}
+		_, err = a.Applier.Apply(ctx, preparedquery.TypeChecked, &preparedquery.Checked{Index: old.ModifyIndex, Change: change})
+		switch {
+		case cas != nil:
+		case failure.Is(err, failure.Conflict):
+			continue
+		case failure.Is(err, failure.Unsupported): // older servers cannot check the index
+			_, err = a.Applier.Apply(ctx, preparedquery.TypeChange, &change)
+		}
+		return applyError(err)
+	}
+}
+
+// applyError gives the error of an invalid change the text that clients know.
+func applyError(err error) error {
+	if failure.Is(err, failure.Invalid) {
+		return failure.Newf(failure.Invalid, "raft apply failed: %w", err)
 	}
 	return err
 }
@@ -185,35 +214,57 @@ func (a *api) existing(ctx context.Context, id string) (q *preparedquery.Query, 
 	return q, err
 }
 
-// write stores a definition. old is the previous one, or nil.
-func (a *api) write(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition, old *preparedquery.Query) error {
-	if old != nil {
-		if err := a.mayWrite(ctx, r, old.Name, old.Template); err != nil {
-			return err
-		}
+// authorizedRow returns the row for a definition. It fails with failure.PermissionDenied unless the token may write all
+// names that the query responds to: a template has every name that begins with its own.
+func (a *api) authorizedRow(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) (*preparedquery.Query, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
 	}
 	row, err := d.Row()
-	if err != nil {
-		return err
+	switch {
+	case err != nil:
+		return nil, err
+	case row.Template && !auth.AllowPrefix(authz.Query, row.Name, authz.Write):
+		return nil, fmt.Errorf("%w (a template needs it for all names with this prefix)", authz.Denied(auth, authz.Query, row.Name, authz.Write))
+	case row.Template:
+		return row, nil
+	case row.Name == "":
+		return row, a.authorizeSession(ctx, auth, row.Session)
+	case !auth.Allow(authz.Query, row.Name, authz.Write):
+		return nil, authz.Denied(auth, authz.Query, row.Name, authz.Write)
+	default:
+		return row, nil
 	}
-	if err := a.mayWrite(ctx, r, row.Name, row.Template); err != nil {
-		return err
-	}
-	err = a.apply(ctx, r, &preparedquery.Change{Query: *row})
-	if failure.Is(err, failure.Invalid) {
-		err = failure.Newf(failure.Invalid, "raft apply failed: %w", err)
-	}
-	return err
 }
 
-// mayWrite fails with failure.PermissionDenied if the token may not write a query. A query without a name
-// may be written by all who know its ID, and the template of all names by those who may write all.
-func (a *api) mayWrite(ctx context.Context, r *httpapi.Request, name string, template bool) error {
+// authorizeStored fails with failure.PermissionDenied unless the token may overwrite or delete a query.
+func (a *api) authorizeStored(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
 	switch {
-	case name != "":
-		return authz.Require(ctx, a.Authz, r.Options.Token, authz.Query, name, authz.Write)
-	case template:
-		return authz.RequirePrefix(ctx, a.Authz, r.Options.Token, authz.Query, "", authz.Write)
+	case q.Name == "" && !q.Template:
+		return a.authorizeSession(ctx, auth, q.Session)
+	case q.Name == "" && auth.AllowPrefix(authz.Query, "", authz.Write), q.Name != "" && auth.Allow(authz.Query, q.Name, authz.Write):
+		return nil
+	default:
+		return authz.DeniedStored(auth, authz.Query, q.Name, authz.Write)
+	}
+}
+
+// authorizeSession fails with failure.PermissionDenied unless the token may write a session, which owns the queries
+// without a name that are bound to it. Their IDs are no proof of ownership: all clients that execute a query know it.
+func (a *api) authorizeSession(ctx context.Context, auth authz.Authorizer, id string) error {
+	var s *session.Session
+	_, err := a.Reader.Read(ctx, query.Options{}, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		s, res, err = session.Get(nil, tx, id)
+		return res, err
+	})
+	switch {
+	case err != nil:
+		return err
+	case s == nil && !auth.AllowPrefix(authz.Session, "", authz.Write):
+		return authz.Denied(auth, authz.Session, "", authz.Write)
+	case s != nil && !auth.Allow(authz.Session, s.Node, authz.Write):
+		return authz.DeniedStored(auth, authz.Session, s.Node, authz.Write)
 	default:
 		return nil
 	}

@@ -38,9 +38,15 @@ type site struct {
 	others map[string]*site
 	down   map[string]bool
 	asked  []string
+	before func() // runs before the next command is applied, if it is set
+	authz.Resolver
 }
 
 func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+	if f := s.before; f != nil {
+		s.before = nil
+		f()
+	}
 	s.index++
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
@@ -82,10 +88,10 @@ func imported(_ store.WatchSet, _ *store.Txn, peer, service string) (*catalog.He
 
 func newSite(t testing.TB, name string) *site {
 	t.Helper()
-	s := &site{t: t, name: name, others: map[string]*site{}, down: map[string]bool{},
+	s := &site{t: t, name: name, Resolver: authz.Open{}, others: map[string]*site{}, down: map[string]bool{},
 		db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), coordinate.Module(), preparedquery.Module())}
 	e := preparedqueryapi.New(edge.Deps{
-		Datacenter: name, DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler),
+		Datacenter: name, DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: s, Logger: slog.New(slog.DiscardHandler),
 	}, preparedqueryapi.Config{Datacenters: s.datacenters, Ask: s.ask, Imported: imported})
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s, NodeName: "n1"})
 	if err != nil {

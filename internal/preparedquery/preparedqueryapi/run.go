@@ -89,7 +89,7 @@ func (a *api) explain(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	}
 	if !auth.Allow(authz.ACL, "", authz.Write) {
 		if d.Name == "" && d.Template.Type == "" || !auth.Allow(authz.Query, d.Name, authz.Read) {
-			return nil, authz.Denied(auth, authz.Query, d.Name, authz.Read)
+			return nil, authz.Denied(auth, authz.Query, r.PathValue("id"), authz.Read)
 		}
 		d.Redact()
 	}

@@ -1,0 +1,78 @@
+package preparedqueryapi_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/preparedquery"
+	"github.com/ctl-sh/ctl/internal/session"
+)
+
+// definition returns the JSON of a query with the given fields.
+func definition(fields string) string { return `{` + fields + `,"Service":{"Service":"db"}}` }
+
+func TestQueryPermissions(t *testing.T) {
+	t.Parallel()
+	const (
+		owner     = `session "n1" { policy = "write" }`
+		exact     = `query "web" { policy = "write" }`
+		allButOne = `query_prefix "" { policy = "write" } query "secret" { policy = "deny" }`
+		template  = `,"Template":{"Type":"name_prefix_match"}`
+	)
+	for _, tt := range []struct {
+		name, rules, method, path, fields string
+		want                              int
+	}{
+		{"no name and no token", "", "POST", "", `"Session":"S"`, 403},
+		{"no name and a missing session", "", "POST", "", `"Session":"none"`, 403},
+		{"no name and the session's permission", owner, "POST", "", `"Session":"S"`, 200},
+		{"only the ID of a query without a name", "", "DELETE", "/NAMELESS", "", 403},
+		{"a name for that query", exact, "PUT", "/NAMELESS", `"Name":"web"`, 403},
+		{"its owner deletes it", owner, "DELETE", "/NAMELESS", "", 200},
+		{"a template with the permission for one name", exact, "POST", "", `"Name":"web"` + template, 403},
+		{"a template that covers a denied name", allButOne, "POST", "", `"Name":"SEC"` + template, 403},
+		{"a template with the permission for its prefix", allButOne, "POST", "", `"Name":"web"` + template, 200},
+		{"a denied name in capitals", allButOne, "POST", "", `"Name":"SECRET"`, 403},
+		{"another tenant's query is renamed", exact, "PUT", "/NAMED", `"Name":"web"`, 403},
+		{"deleted", exact, "DELETE", "/NAMED", "", 403},
+		{"read", exact, "GET", "/NAMED", "", 403},
+		{"explained", exact, "GET", "/NAMED/explain", "", 403},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, "dc1")
+			s.instance("n1", "db", "passing")
+			if _, err := s.Apply(t.Context(), session.TypeCreate, &session.Creation{Session: session.Session{ID: "S", Node: "n1"}}); err != nil {
+				t.Fatal(err)
+			}
+			ids := strings.NewReplacer("NAMELESS", s.create(definition(`"Session":"S"`)), "NAMED", s.create(definition(`"Name":"secret"`)))
+			s.Resolver = &rulestest.Policy{Rules: tt.rules}
+			status, body := s.do(tt.method, ids.Replace(tt.path), definition(tt.fields))
+			if status != tt.want || strings.Contains(body, "secret") || strings.Contains(body, "n1") {
+				t.Errorf("%s %s %s: got %d %s, want %d without hidden names", tt.method, tt.path, tt.fields, status, body, tt.want)
+			}
+		})
+	}
+}
+
+func TestQueryIsRenamedBetweenAuthorizationAndApply(t *testing.T) {
+	t.Parallel()
+	for _, method := range []string{"PUT", "DELETE"} {
+		s := newSite(t, "dc1")
+		id := s.create(definition(`"Name":"web"`))
+		tenant := &rulestest.Policy{Rules: `query "web" { policy = "write" }`}
+		s.Resolver = tenant
+		s.before = func() {
+			s.Resolver = authz.Open{}
+			s.do("PUT", "/"+id, definition(`"Name":"other"`))
+			s.Resolver = tenant
+		}
+		status, body := s.do(method, "/"+id, definition(`"Name":"web"`))
+		tx, _ := s.db.Read()
+		if q, err := preparedquery.Find(tx, "other"); status != 403 || q == nil || err != nil {
+			t.Errorf("%s: got %d %s and the query %v, %v; want 403 and the renamed query", method, status, body, q, err)
+		}
+	}
+}
