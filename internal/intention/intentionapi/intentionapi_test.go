@@ -76,6 +76,18 @@ func TestRights(t *testing.T) {
 	}
 }
 
+func TestDenialByIDDoesNotRevealTheIntention(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, tokens{}, intentionapi.Config{})
+	created := s.do(`POST /connect/intentions {"SourceName":"web","DestinationName":"secret","Action":"allow"}`, "all")
+	path := " /connect/intentions/" + regexp.MustCompile(`[0-9a-f-]{36}`).FindString(created)
+	for _, request := range []string{"GET" + path, "PUT" + path + " {}", "DELETE" + path} {
+		if got := s.do(request, ""); !strings.HasPrefix(got, "403") || strings.Contains(got, "secret") {
+			t.Errorf("%s: got %s, want 403 without the destination", request, got)
+		}
+	}
+}
+
 // ruled gives a token the rules that its secret contains.
 type ruled struct{}
 

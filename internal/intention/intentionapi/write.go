@@ -251,15 +251,24 @@ func id(r *httpapi.Request, kind failure.Kind, operation string) (string, error)
 	return strings.ToLower(id), nil
 }
 
-// byID returns the intention with an ID, or nil.
-func (a *api) byID(ctx context.Context, id string) (*intention.Intention, error) {
-	list, _, err := a.read(ctx, query.Options{}, all)
-	for i := range list {
-		if list[i].ID == id {
-			return &list[i], nil
-		}
+// writableByID returns the intention with an ID if the token may write it. verb names the change in errors.
+func (a *api) writableByID(ctx context.Context, r *httpapi.Request, id, verb string) (*intention.Intention, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	list, _, err := a.read(ctx, query.Options{}, all)
+	if err != nil {
+		return nil, err
+	}
+	at := slices.IndexFunc(list, func(i intention.Intention) bool { return i.ID == id })
+	if at < 0 {
+		return nil, failure.Newf(failure.Invalid, "Cannot %s non-existent intention: '%s'", verb, id)
+	}
+	if destination := list[at].DestinationName; !auth.Allow(authz.Intention, destination, authz.Write) {
+		return nil, authz.DeniedStored(auth, authz.Intention, destination, authz.Write)
+	}
+	return &list[at], nil
 }
 
 func (a *api) getID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -274,7 +283,7 @@ func (a *api) getID(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	var denied error
 	resp, err := a.one(ctx, r, all, func(i *intention.Intention) bool {
 		if i.ID == id && !authz.ReadsIntention(auth, i.SourceName, i.DestinationName) {
-			denied = authz.Denied(auth, authz.Intention, i.DestinationName, authz.Read)
+			denied = authz.Denied(auth, authz.Intention, "", authz.Read)
 		}
 		return i.ID == id
 	})
@@ -293,14 +302,8 @@ func (a *api) putID(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if err != nil {
 		return nil, err
 	}
-	old, err := a.byID(ctx, id)
-	if err == nil && old == nil {
-		err = failure.Newf(failure.Invalid, "Cannot modify non-existent intention: '%s'", id)
-	}
+	old, err := a.writableByID(ctx, r, id, "modify")
 	if err != nil {
-		return nil, err
-	}
-	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, old.DestinationName, authz.Write); err != nil {
 		return nil, err
 	}
 	if b.DestinationName != old.DestinationName {
@@ -325,14 +328,8 @@ func (a *api) removeID(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	if err != nil {
 		return nil, err
 	}
-	old, err := a.byID(ctx, id)
-	if err == nil && old == nil {
-		err = failure.Newf(failure.Invalid, "Cannot delete non-existent intention: '%s'", id)
-	}
+	old, err := a.writableByID(ctx, r, id, "delete")
 	if err != nil {
-		return nil, err
-	}
-	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, old.DestinationName, authz.Write); err != nil {
 		return nil, err
 	}
 	return written(a.change(ctx, r.Options.Token, old.DestinationName, func(e *entry.ServiceIntentions) error {
