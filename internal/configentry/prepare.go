@@ -24,7 +24,18 @@ type Proposal struct {
 	Datacenter string
 	// Time is the current time, for the status of API gateways and their routes.
 	Time time.Time
+	// Readable reports whether the client may read the entries of a service. Errors do not describe the entries of other
+	// services. nil allows all.
+	Readable func(service string) bool
 }
+
+// hides reports whether errors must not describe the entries of a service.
+func (p *Proposal) hides(service string) bool {
+	return p.Readable != nil && !strings.EqualFold(service, p.Name) && !p.Readable(service)
+}
+
+var errBreaksHidden = failure.New(failure.Invalid,
+	"the change would break a config entry that the token may not read: repeat it with service:read on all services to see which")
 
 // Prepare checks a proposal against a state and returns the Change for the log; nil if there is nothing to change. It
 // returns false if the existing entry does not have the required index. It fails as Invalid if the change would break
@@ -96,6 +107,9 @@ func (c *check) all() error {
 		broken := c.works(after, s)
 		// A service that did not work before does not count: otherwise it could not be mended in steps.
 		if broken != nil && c.works(before, s) == nil {
+			if c.hides(s) {
+				return errBreaksHidden
+			}
 			return broken
 		}
 	}
@@ -163,6 +177,9 @@ func (c *check) unused() error {
 	rows, err := referring(c.before.Tx, reference{toJWTProvider, c.Name})
 	if err != nil || len(rows) == 0 {
 		return err
+	}
+	if c.hides(rows[0].Name) {
+		return errBreaksHidden
 	}
 	return failure.Newf(failure.Invalid, "cannot delete jwt provider config entry referenced by an intention. Provider name: %s, intention name: %s", c.Name, rows[0].Name)
 }

@@ -49,6 +49,39 @@ func referencesOf(e entry.Entry) []reference {
 	return all
 }
 
+// NamedServices returns the other services to which an entry directs traffic, or that it exposes or exports. The list
+// can contain entry.Wildcard and duplicates.
+func NamedServices(e entry.Entry) []string {
+	var names []string
+	switch e := e.(type) {
+	case *entry.IngressGateway:
+		for _, r := range referencesOf(e) {
+			names = append(names, r.name)
+		}
+	case *entry.TerminatingGateway:
+		for _, s := range e.Services {
+			names = append(names, s.Name)
+		}
+	case *entry.ExportedServices:
+		for _, s := range e.Services {
+			names = append(names, s.Name)
+		}
+	case *entry.TCPRoute:
+		for _, s := range e.Services {
+			names = append(names, s.Name)
+		}
+	case *entry.HTTPRoute:
+		for _, rule := range e.Rules {
+			for _, s := range rule.Services {
+				names = append(names, s.Name)
+			}
+		}
+	default:
+		return discochain.References(e)
+	}
+	return names
+}
+
 // providers returns the names of the providers of tokens that intentions require, in their order.
 func providers(e *entry.ServiceIntentions) []string {
 	required := []*entry.IntentionJWT{e.JWT}

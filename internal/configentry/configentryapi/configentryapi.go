@@ -106,17 +106,31 @@ func (a *api) require(ctx context.Context, r *httpapi.Request, kind, name string
 	return nil
 }
 
-// requireWrite fails if the token of a request may not write an entry. If the entry exists in another letter case, the token
-// needs the right for this name, too.
-func (a *api) requireWrite(ctx context.Context, r *httpapi.Request, kind, name string) error {
-	if err := a.require(ctx, r, kind, name, authz.Write); err != nil {
+// authorize fails with failure.PermissionDenied unless the token of a request may write the entry of a proposal, and
+// read every service that it names. If the entry exists in another letter case, the token must be allowed to write this
+// name, too. It sets p.Readable.
+func (a *api) authorize(ctx context.Context, r *httpapi.Request, p *configentry.Proposal) error {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
 		return err
 	}
-	row, _, err := a.get(ctx, query.Options{}, kind, name)
-	if err != nil || row == nil || row.Name == name {
+	if ok, needs, on := allowed(auth, p.Kind, p.Name, authz.Write); !ok {
+		return authz.Denied(auth, needs, on, authz.Write)
+	}
+	p.Readable = func(service string) bool {
+		return auth.Allow(authz.Service, service, authz.Read) &&
+			(service != entry.Wildcard || auth.AllowPrefix(authz.Service, "", authz.Read))
+	}
+	for _, service := range configentry.NamedServices(p.Entry) {
+		if !p.Readable(service) {
+			return authz.Denied(auth, authz.Service, service, authz.Read)
+		}
+	}
+	row, _, err := a.get(ctx, query.Options{}, p.Kind, p.Name)
+	if err != nil || row == nil || row.Name == p.Name {
 		return err
 	}
-	return a.require(ctx, r, kind, row.Name, authz.Write)
+	return a.require(ctx, r, p.Kind, row.Name, authz.Write)
 }
 
 // get reads an entry; the result is nil if there is none.
@@ -173,14 +187,19 @@ func (a *api) proposal(ctx context.Context, r *httpapi.Request) (*configentry.Pr
 	if err != nil {
 		return nil, err
 	}
+	kind, name := e.Key()
+	if err := a.require(ctx, r, kind, name, authz.Write); err != nil { // before Check, which compiles expressions
+		return nil, err
+	}
 	if err := entry.Check(e); err != nil {
 		return nil, err
 	}
-	kind, name := e.Key()
+	kind, name = e.Key() // Check completes the name of some kinds
 	if kind == entry.KindBoundAPIGateway {
 		return nil, errReadOnly
 	}
-	return &configentry.Proposal{Kind: kind, Name: name, Entry: e}, a.requireWrite(ctx, r, kind, name)
+	p := &configentry.Proposal{Kind: kind, Name: name, Entry: e}
+	return p, a.authorize(ctx, r, p)
 }
 
 // requiredIndex returns the index that the existing entry must have, or nil.
@@ -204,15 +223,16 @@ func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	if kind == entry.KindBoundAPIGateway {
 		return nil, errReadOnly
 	}
-	if err := a.requireWrite(ctx, r, kind, name); err != nil {
-		return nil, err
-	}
-	index, err := requiredIndex(r)
+	p := &configentry.Proposal{Kind: kind, Name: name}
+	err := a.authorize(ctx, r, p)
 	if err != nil {
 		return nil, err
 	}
-	deleted, err := a.Writer.Write(ctx, &configentry.Proposal{Kind: kind, Name: name, Index: index})
-	if index == nil {
+	if p.Index, err = requiredIndex(r); err != nil {
+		return nil, err
+	}
+	deleted, err := a.Writer.Write(ctx, p)
+	if p.Index == nil {
 		return &httpapi.Response{Body: struct{}{}}, err
 	}
 	return &httpapi.Response{Body: deleted}, err
