@@ -102,6 +102,11 @@ func putNewToken(tx *store.WriteTxn, t Token) error {
 	return tx.Put(TableTokens, &t)
 }
 
+// BootstrapDenied returns the error for another bootstrap after that at an index.
+func BootstrapDenied(last store.Index) error {
+	return failure.Newf(failure.PermissionDenied, "%s: ACL bootstrap no longer allowed (reset index: %d)", failure.TextPermissionDenied, last)
+}
+
 // applyBootstrap creates the first management token, or another one if the index of the last bootstrap is given.
 func applyBootstrap(tx *store.WriteTxn, b *Bootstrap) (any, error) {
 	last, err := LastBootstrap(tx.Txn)
@@ -112,7 +117,7 @@ func applyBootstrap(tx *store.WriteTxn, b *Bootstrap) (any, error) {
 		if b.Reset != 0 {
 			return nil, invalid("Invalid bootstrap reset index (specified %d, reset index: %d)", b.Reset, last)
 		}
-		return nil, failure.Newf(failure.PermissionDenied, "%s: ACL bootstrap no longer allowed (reset index: %d)", failure.TextPermissionDenied, last)
+		return nil, BootstrapDenied(last)
 	}
 	if err := unusedIDs(tx, &b.Token); err != nil {
 		return nil, err

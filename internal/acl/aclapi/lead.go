@@ -51,6 +51,9 @@ func (a *api) bootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 	if err != nil {
 		return nil, err
 	}
+	if a.Enabled && a.InitialManagement != "" && reset == 0 {
+		return nil, a.errAlreadyBootstrapped()
+	}
 	t := managementToken(b.BootstrapSecret, "Bootstrap Token (Global Management)")
 	if err := a.apply(ctx, acl.TypeBootstrap, &acl.Bootstrap{Token: t, Reset: reset}); err != nil {
 		return nil, err
@@ -69,6 +72,17 @@ func (a *api) bootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 		tokenJSON
 	}{t.SecretID, resp.Body.(tokenJSON)}
 	return resp, nil
+}
+
+// errAlreadyBootstrapped returns the error for a bootstrap in a cluster with a configured management token. It does not
+// depend on whether the leader has created that token yet: otherwise a stranger could be first.
+func (a *api) errAlreadyBootstrapped() error {
+	tx, _ := a.DB.Read()
+	last, err := acl.LastBootstrap(tx)
+	if err != nil {
+		return err
+	}
+	return acl.BootstrapDenied(last)
 }
 
 func (a *api) resetFile() string { return filepath.Join(a.DataDir, ResetFile) }
