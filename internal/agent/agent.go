@@ -147,7 +147,7 @@ func New(cfg Config) (_ *Agent, err error) {
 	if err := a.own(rt); err != nil {
 		return nil, err
 	}
-	if a.access, err = newAccess(rt); err != nil {
+	if a.access, err = a.newAccess(rt); err != nil {
 		return nil, err
 	}
 	a.metrics = newMetrics(rt, a.log.With(logging.KeyComponent, "agent.metrics"))
@@ -219,7 +219,6 @@ func New(cfg Config) (_ *Agent, err error) {
 		Token: a.access.tokens.DNS, API: selfapi.New(a.clientAPI()), Datacenter: rt.Datacenter, Logger: a.log.With(logging.KeyComponent, "agent.views"),
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
 	})
-	a.access.forget = a.views.Forget
 	if len(rt.DNS) > 0 {
 		if err := a.newDNS(rt); err != nil {
 			return nil, err
@@ -341,7 +340,7 @@ func (a *Agent) serve(rt *config.Runtime, listeners, secure []net.Listener) (err
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, a.log.With(logging.KeyComponent, "agent.http"))
 	a.mux, err = httpapi.NewMux(httpapi.Config{
 		Routes: slices.Concat(a.routes(), a.services.api(rt, a.cfg.Logs).Routes(), a.back.routes()), Dispatcher: a.back, Logger: a.log.With(logging.KeyComponent, "agent.http"),
-		NodeName: rt.NodeName, Admit: a.limits.admit, Primary: a.back.primary(), Audit: recorded, DefaultToken: a.access.tokens.Default, Context: a.access.gate.WithClient, Rights: a.access.gate.Rights, DefaultACLPolicy: rt.ACL.DefaultPolicy,
+		NodeName: rt.NodeName, Admit: a.limits.admit, Primary: a.back.primary(), Audit: recorded, DefaultToken: a.access.tokens.Default, Context: a.access.WithClient, Rights: a.access.Rights, ACLs: a.access, DefaultACLPolicy: rt.ACL.DefaultPolicy,
 		Metrics: routeMetrics{a.metrics}, ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
 		TranslateOutside: outside(rt),
 		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,

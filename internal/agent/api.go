@@ -40,7 +40,7 @@ func (a *Agent) routes() []httpapi.Route {
 	if rt.AltDomain != "" {
 		names.Domains = append(names.Domains, strings.TrimSuffix(rt.AltDomain, "."))
 	}
-	return slices.Concat(api.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.access.gate.Routes(rt.NodeName), a.access.tokens.Routes(a.access.gate, rt.NodeName), openapi.Routes())
+	return slices.Concat(api.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.access.Routes(), a.access.tokens.Routes(a.access.Resolver), openapi.Routes())
 }
 
 // joining returns the progress of the joins.
@@ -85,7 +85,7 @@ func (l apiView) Self() agentapi.Self {
 		"checks": strconv.Itoa(len(a.services.state.Checks())), "services": strconv.Itoa(len(a.services.state.Services())),
 	}
 	s.Stats["consul"]["blocking_queries"] = strconv.FormatInt(a.mux.Blocking(), 10)
-	s.Stats["consul"]["acl"] = aclState(a.access.gate.Phase())
+	s.Stats["consul"]["acl"] = aclState(a.access.Phase())
 	return s
 }
 

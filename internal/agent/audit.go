@@ -2,15 +2,12 @@ package agent
 
 import (
 	"cmp"
-	"context"
 	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/audit"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/logging"
@@ -30,22 +27,11 @@ func (a *access) openAudit(rt *config.Runtime, lost *telemetry.Counter, log *slo
 	a.audit, err = audit.Open(audit.Config{
 		Path: cmp.Or(sink.Path, filepath.Join(rt.DataDir, "audit", "audit.json")), Mode: fs.FileMode(mode),
 		RotateBytes: sink.RotateBytes, RotateDuration: sink.RotateDuration, RotateMaxFiles: sink.RotateMaxFiles,
-		Node: rt.NodeName, Authz: senders{a}, Logger: log.With(logging.KeyComponent, "agent.audit"),
+		Node: rt.NodeName, Authz: a.Strict(), Logger: log.With(logging.KeyComponent, "agent.audit"),
 		Lost: func(lines int) { lost.Add(float64(lines)) },
 	})
 	if err != nil {
 		return nil, err
 	}
 	return &httpapi.Audit{Reads: rt.Audit.Reads, Begin: a.audit.Begin}, nil
-}
-
-// senders finds the token of a request, whether or not its rights count already.
-type senders struct{ a *access }
-
-// Resolve implements authz.Resolver.
-func (s senders) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
-	if s.a.gate.Phase() == acl.Off {
-		return authz.Open{}.Resolve(ctx, token)
-	}
-	return s.a.resolver.Resolve(ctx, token)
 }

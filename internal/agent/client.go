@@ -34,7 +34,6 @@ type clientRole struct {
 }
 
 func (a *Agent) newClient(rt *config.Runtime) backend {
-	a.access.ofClient(rt, a.clientAPI())
 	r := &clientRole{nouns: a.nouns(rt, nil), lan: a.lan, limit: rate.NewLimiter(requestRate(rt))}
 	exceeded := a.metrics.Counter("client.rpc.exceeded")
 	r.Forwarder = forward.New(forward.Config{

@@ -46,7 +46,7 @@ func formatDir(module string) string { return filepath.Join("..", module, "testd
 
 // modules returns the tables and commands of all nouns, and those of the server itself.
 func modules() []store.Module {
-	a := &Agent{log: slog.New(slog.DiscardHandler)}
+	a := &Agent{access: &access{}, log: slog.New(slog.DiscardHandler)}
 	return append(a.nouns(&config.Runtime{Config: &config.Config{}}, nil).modules(), autopilot.Module(), cluster.Module())
 }
 

@@ -21,7 +21,7 @@ type registrationTokens struct{ access *access }
 // becomes the agent's own: `ctl acl init` grants the agent the services of its node, so that they keep working.
 func (t registrationTokens) anonymous() string {
 	tokens := t.access.tokens
-	if t.access.gate.Phase() == acl.Off && tokens.Own() == "" && tokens.ConfigFile() == "" {
+	if !t.access.Enabled() && tokens.Own() == "" && tokens.ConfigFile() == "" {
 		return ""
 	}
 	return acl.AnonymousSecret

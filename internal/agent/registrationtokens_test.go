@@ -21,7 +21,7 @@ func TestAnonymousRegistrationDoesNotGetAgentToken(t *testing.T) {
 	} {
 		rt := &config.Runtime{Config: &config.Config{}}
 		rt.ACL.Enabled, rt.ACL.Tokens.Agent, rt.ACL.Tokens.Default = c.enabled, c.agent, c.defaultToken
-		access, err := newAccess(rt)
+		access, err := new(Agent).newAccess(rt)
 		if err != nil {
 			t.Fatal(err)
 		}

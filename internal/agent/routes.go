@@ -21,10 +21,10 @@ import (
 // Routes returns the route table of an agent, for those who describe it. The handlers have no dependencies and must not be
 // called.
 func Routes() []httpapi.Route {
-	a := &Agent{log: slog.New(slog.DiscardHandler)}
+	a := &Agent{log: slog.New(slog.DiscardHandler), access: &access{}}
 	return slices.Concat(
 		a.nouns(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteacts.New(remoteacts.Config{}).Routes(), history.Routes(nil),
 		(&agentapi.API{}).Routes(), (&connectapi.API{}).Routes(), (&dnsapi.API{}).Routes(), (&serviceapi.API{}).Routes(), (&eventapi.API{}).Routes(),
-		(&changesapi.API{}).Routes(), (&agentacl.Store{}).Routes(nil, ""), (&agentacl.Gate{}).Routes(""), openapi.Routes(),
+		(&changesapi.API{}).Routes(), (&agentacl.Store{}).Routes(nil), (&agentacl.Resolver{}).Routes(), openapi.Routes(),
 	)
 }

@@ -106,12 +106,12 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	if err != nil {
 		return nil, err
 	}
-	a.access.ofServer(rt, r.Server, a.lan, a.clientAPI(), a.log)
+	a.access.ofServer(r.Server, a.lan, a.log)
 	r.nouns = a.nouns(rt, r.Server)
 	r.copies = replication.New(replication.Config{
 		Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Shared: r.nouns.shared(), DB: r.DB(), Reader: r.Reader(),
 		Do:    func(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, req) },
-		Token: a.access.tokens.ReplicationToken, Abroad: a.access.abroad, Progress: &a.leading.copies, Logger: log,
+		Token: a.access.tokens.ReplicationToken, Abroad: a.access.TokenForRemoteDC, Progress: &a.leading.copies, Logger: log,
 	})
 	r.hub = changes.New(changes.Config{DB: r.DB(), Logger: log})
 	r.stream = &changesapi.API{
@@ -119,7 +119,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Hub: r.hub, Complete: r.Reader().AwaitComplete, Raft: r.Raft(), Reach: reachDatacenter(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *changesapi.Request, receive func([]byte) error) error {
 			there := *req
-			there.Token = a.access.abroad(req.Token)
+			there.Token = a.access.TokenForRemoteDC(req.Token)
 			return r.StreamTo(ctx, req.Datacenter, func(ctx context.Context, pool *rpc.Pool, addr string) error {
 				return rpc.Open(ctx, pool, addr, changesapi.Stream, &there, func(c *changesapi.Chunk) error { return receive(c.Lines) })
 			})
@@ -130,7 +130,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Members: func() ([]gossip.Member, <-chan struct{}) { return streamView{a}.Members(false) }, Pool: a.pool,
 	})
 	r.Forwarder = forward.New(forward.Config{
-		Datacenter: rt.Datacenter, Sources: a.pools(), Distance: wide{pool: a.wan}.distance, Pool: a.pool, Server: r.Place(), Abroad: a.access.abroad, Logger: log,
+		Datacenter: rt.Datacenter, Sources: a.pools(), Distance: wide{pool: a.wan}.distance, Pool: a.pool, Server: r.Place(), Abroad: a.access.TokenForRemoteDC, Logger: log,
 	})
 	r.access = a.access.phasePart(r.Server, a.lan, a.log)
 	return r, nil

@@ -12,11 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/aclapi"
 	"github.com/ctl-sh/ctl/internal/agentacl"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
 )
 
 // servers answers questions about tokens. The rules of a token are those in tokens.
@@ -39,12 +41,23 @@ func (s *servers) Do(_ context.Context, _, path string, query url.Values, _ []by
 	return http.StatusOK, nil, b, err
 }
 
+// newClient returns the resolver of a client agent with ACLs that reaches s.
+func newClient(t *testing.T, s *servers, cfg agentacl.Config) *agentacl.Resolver {
+	t.Helper()
+	cfg.Enabled, cfg.API = true, selfapi.New(s)
+	r, err := agentacl.NewResolver(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
 const readKeys = `key_prefix "" { policy = "read" }`
 
 func TestResolver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &servers{tokens: map[string]string{"t": readKeys, "anonymous": ""}}
-		r := agentacl.NewResolver(agentacl.ResolverConfig{API: selfapi.New(s), TTL: 30 * time.Second, DownPolicy: agentacl.DownExtend})
+		r := newClient(t, s, agentacl.Config{TTL: 30 * time.Second, DownPolicy: agentacl.DownExtend})
 		may := func(token string) string {
 			t.Helper()
 			auth, err := r.Resolve(t.Context(), token)
@@ -109,7 +122,8 @@ func TestResolver(t *testing.T) {
 func TestPrimaryDatacenterReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &servers{tokens: map[string]string{"t": readKeys, "other": ""}}
-		r := agentacl.NewResolver(agentacl.ResolverConfig{API: selfapi.New(s), Primary: "dc1", TTL: time.Minute, DownPolicy: agentacl.DownExtend})
+		r := newClient(t, s, agentacl.Config{Datacenter: "dc2", Primary: "dc1", TTL: time.Minute, DownPolicy: agentacl.DownExtend})
+		r.UseState(storetest.Open(t, acl.Module()), nil)
 		resolve := func(when, token string, known bool, asked int) {
 			t.Helper()
 			before := s.asked
@@ -141,7 +155,7 @@ func TestPrimaryDatacenterReturns(t *testing.T) {
 
 func TestDownPolicies(t *testing.T) {
 	for policy, want := range map[string]bool{agentacl.DownAllow: true, agentacl.DownDeny: false, agentacl.DownExtend: false, agentacl.DownAsync: false} {
-		r := agentacl.NewResolver(agentacl.ResolverConfig{API: selfapi.New(&servers{down: true}), TTL: time.Second, DownPolicy: policy})
+		r := newClient(t, &servers{down: true}, agentacl.Config{TTL: time.Second, DownPolicy: policy})
 		auth, err := r.Resolve(t.Context(), "t")
 		if err != nil || auth.Allow(authz.Key, "a", authz.Read) != want {
 			t.Errorf("%s: %v, %v", policy, auth, err)
@@ -180,7 +194,7 @@ func TestTokens(t *testing.T) {
 	}
 
 	// The recovery token needs no server.
-	res := s.WithRecovery(agentacl.NewResolver(agentacl.ResolverConfig{API: selfapi.New(&servers{down: true}), DownPolicy: agentacl.DownDeny}), "n1")
+	res := newClient(t, &servers{down: true}, agentacl.Config{Node: "n1", Tokens: s, DownPolicy: agentacl.DownDeny})
 	auth, err := res.Resolve(t.Context(), "r")
 	if err != nil || !auth.Allow(authz.Agent, "n1", authz.Write) || auth.Allow(authz.Agent, "n2", authz.Read) || !auth.Allow(authz.Node, "n2", authz.Read) {
 		t.Errorf("recovery token: %v, %v", auth, err)

@@ -1,289 +1,350 @@
-// Package agentacl is an agent's side of access control: the tokens that the agent itself uses, and on client agents the
-// decisions about requests that they answer themselves.
+// Package agentacl is an agent's side of ACLs: it resolves the tokens of requests, and stores the tokens that the agent
+// itself uses.
+//
+// [Resolver] is the only place that turns a secret into permissions. It tries, in this order: the agent's recovery token,
+// the state of a server, and another agent (a server for a client agent, the primary datacenter for a secondary one).
 package agentacl
 
 import (
+	"cmp"
 	"context"
-	"net/url"
-	"slices"
-	"sync"
+	"crypto/subtle"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
+	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/aclapi"
 	"github.com/ctl-sh/ctl/internal/acl/rules"
 	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/store"
 )
 
-// The values of Config.DownPolicy.
-const (
-	DownAllow  = "allow"
-	DownDeny   = "deny"
-	DownExtend = "extend-cache"
-	DownAsync  = "async-cache"
-)
+// PhaseFile is the file in the data directory with the last phase that the agent knew. After a restart it has effect until
+// the agent reaches its cluster.
+const PhaseFile = "acl-phase"
 
-// maxTokens is the number of tokens whose rules are kept. When there are more, all are requested again.
-const maxTokens = 10_000
+// maxCached is the number of tokens whose rules are cached. When there are more, the cache is emptied.
+const maxCached = 10_000
 
-// ResolverConfig contains the settings of a Resolver.
-type ResolverConfig struct {
-	API *selfapi.Client
-	// Primary is the datacenter that knows the tokens, and Datacenter the one in which the rules must have effect. Both are ""
-	// on a client agent, which asks a server of its datacenter.
-	Primary, Datacenter string
-	// TTL is the time for which the rules of a token are used before a server is asked again.
-	TTL time.Duration
-	// DownPolicy determines the result while no server answers.
-	DownPolicy string
+// unknownTokenDelay is the time before an unknown token is rejected. Each one costs a request to the leader, and the delay
+// slows down clients that guess tokens, or repeat a wrong one as fast as they can.
+const unknownTokenDelay = 100 * time.Millisecond
+
+// Config contains the settings of a Resolver.
+type Config struct {
+	// Enabled is whether the configuration enables ACLs. Then the phase is always acl.Enforcing.
+	Enabled bool
+	// Dir is the directory of PhaseFile; "" does not store the phase.
+	Dir string
+	// Node and Datacenter are those of the agent. Primary is the primary datacenter; "" means Datacenter.
+	Node, Datacenter, Primary string
 	// Allow is the result for requests without a matching rule.
 	Allow bool
-	// Changed, if set, is called after the rights of a token have changed.
-	Changed func(token string)
+	// ReplicateTokens is whether this datacenter replicates the tokens of the primary one.
+	ReplicateTokens bool
+	// Tokens contains the recovery token; nil if there is none.
+	Tokens *Store
+
+	// API reaches the agents that know the tokens that this one does not.
+	API *selfapi.Client
+	// TTL is the time for which their response is cached, and DownPolicy the behavior while they are unreachable.
+	TTL        time.Duration
+	DownPolicy string
+
+	// Invalidate, if set, is called after the permissions of the tokens that changed selects may have changed. Whatever was
+	// read with these tokens must be dropped.
+	Invalidate func(changed func(token string) bool)
 }
 
-// maxAge is the maximum age of rules for those who ask for current ones.
-const maxAge = 2 * time.Second
+func (c *Config) invalidate(token string) { c.Invalidate(func(t string) bool { return t == token }) }
+func (c *Config) invalidateAll()          { c.Invalidate(func(string) bool { return true }) }
 
-// Resolver decides about tokens on a client agent, with rules that it gets from a server. It may be used concurrently.
+// Resolver implements authz.Resolver for an agent. It may be used concurrently.
 type Resolver struct {
-	cfg   ResolverConfig
-	asked singleflight.Group
-	mu    sync.Mutex
-	known map[string]*entry
-	// away is the time of the last request to the primary datacenter, if it did not answer. Requests of clients do not wait
-	// for it again.
-	away time.Time
+	cfg      Config
+	path     string // of PhaseFile; "" if the phase is not stored
+	phase    atomic.Uint32
+	refused  refusals
+	recovery *subject
+	state    *stateTokens  // nil on a client agent
+	remote   *remoteTokens // nil on a server of the primary datacenter
 }
 
-// entry contains the rules of a token.
-type entry struct {
+// subject is a token with its compiled rules. It is immutable.
+type subject struct {
 	*rules.Set
-	policies    []aclapi.PolicyText
-	accessor    string
+	accessor    string // "" for requests without a token
 	description string
 	expires     time.Time // zero for never
-	read        time.Time
 }
 
 // Subject implements authz.Subject.
-func (e *entry) Subject() string { return e.accessor }
+func (s *subject) Subject() string { return s.accessor }
 
 // Description implements authz.Described.
-func (e *entry) Description() string { return e.description }
+func (s *subject) Description() string { return s.description }
 
-// NewResolver returns a resolver.
-func NewResolver(cfg ResolverConfig) *Resolver {
-	return &Resolver{cfg: cfg, known: map[string]*entry{}}
+func (s *subject) expired(now time.Time) bool { return !s.expires.IsZero() && !now.Before(s.expires) }
+
+// NewResolver returns the resolver of a client agent; a server also calls [Resolver.UseState]. It fails as Invalid if
+// PhaseFile is corrupt.
+func NewResolver(cfg Config) (*Resolver, error) {
+	cfg.Primary = cmp.Or(cfg.Primary, cfg.Datacenter)
+	if cfg.Invalidate == nil {
+		cfg.Invalidate = func(func(string) bool) {}
+	}
+	r := &Resolver{cfg: cfg, recovery: &subject{
+		accessor: "agent-recovery:" + cfg.Node,
+		Set: rules.NewSet([]rules.Policy{{Name: "agent recovery", Rules: []rules.Rule{
+			{Resource: authz.Agent, Name: cfg.Node, Level: rules.Write},
+			{Resource: authz.Node, Prefix: true, Level: rules.Read},
+		}}}, false),
+	}}
+	r.remote = newRemoteTokens(&r.cfg, "")
+	if cfg.Enabled {
+		r.phase.Store(uint32(acl.Enforcing))
+		return r, nil
+	}
+	if cfg.Dir == "" {
+		return r, nil
+	}
+	r.path = filepath.Join(cfg.Dir, PhaseFile)
+	text, err := durable.Read(r.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return r, nil
+	}
+	var p acl.Phase
+	if err == nil {
+		err = p.UnmarshalText(text)
+	}
+	if err != nil {
+		return nil, failure.Newf(failure.Invalid, "read the phase of access control from %s: %w; correct or remove the file", r.path, err)
+	}
+	r.phase.Store(uint32(p))
+	return r, nil
 }
 
-// Expire makes the next request with each token ask a server for its rules. Until one answers, the known ones have effect,
-// according to the down policy.
-func (r *Resolver) Expire() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for token, e := range r.known {
-		old := *e
-		old.read = time.Time{}
-		r.known[token] = &old
+// UseState makes a server resolve tokens from its state. It must be called before any other method, and is separate from
+// NewResolver because the state is built from components that need the resolver.
+func (r *Resolver) UseState(db *store.DB, reader edge.Reader) {
+	r.state, r.remote = &stateTokens{cfg: &r.cfg, db: db, reader: reader}, nil
+	if r.cfg.Enabled && r.cfg.Primary != r.cfg.Datacenter {
+		r.remote = newRemoteTokens(&r.cfg, r.cfg.Primary)
 	}
 }
 
-// Resolve implements authz.Resolver.
-func (r *Resolver) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
-	r.mu.Lock()
-	e := r.known[token]
-	r.mu.Unlock()
-	now, ttl := time.Now(), r.cfg.TTL
-	if ctx.Value(nowKey{}) != nil {
-		ttl = min(ttl, maxAge)
+// Phase returns the phase that was set last.
+func (r *Resolver) Phase() acl.Phase { return acl.Phase(r.phase.Load()) }
+
+// effectivePhase is like Phase, but a stricter phase in the state of a server applies before SetPhase is called. Otherwise
+// a new server would serve the data that it has just received without ACLs.
+func (r *Resolver) effectivePhase() acl.Phase {
+	p := r.Phase()
+	if p == acl.Enforcing || r.state == nil {
+		return p
 	}
-	if e != nil && !e.expires.IsZero() && !now.Before(e.expires) {
-		e = nil
-	}
-	switch {
-	case e != nil && now.Sub(e.read) < ttl:
-		return e, nil
-	case e != nil && r.cfg.DownPolicy == DownAsync:
-		go func() { _, _ = r.refresh(context.WithoutCancel(ctx), token) }() // the next request tries again
-		return e, nil
-	}
-	if e != nil && r.isAway(ctx, token) { // a token that was never seen may be valid: the datacenter may have returned
-		return r.down(e), nil
-	}
-	fresh, err := r.refresh(ctx, token)
-	switch {
-	case err == nil:
-		return fresh, nil
-	case failure.Is(err, failure.PermissionDenied):
-		return nil, err // an answer: the token is unknown
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	}
-	return r.down(e), nil
+	return max(p, r.state.phase())
 }
 
-const (
-	// awayPause is the time between two attempts to reach a datacenter that did not answer.
-	awayPause = time.Second
-	// awayTime is the time for which requests do not wait for it after an attempt. Longer lets rules have effect that may have
-	// changed since; shorter lets more requests wait.
-	awayTime = 30 * time.Second
-)
+// Enabled reports whether ACLs are in any phase but acl.Off.
+func (r *Resolver) Enabled() bool { return r.effectivePhase() != acl.Off }
 
-// isAway reports whether the primary datacenter did not answer a short time ago. From time to time, it asks again in the
-// background.
-func (r *Resolver) isAway(ctx context.Context, token string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	now := time.Now()
-	since := now.Sub(r.away)
-	if since > awayTime {
+// SetPhase sets the phase and stores it. It changes the permissions of all tokens. An error means that the phase has effect
+// but is not stored.
+func (r *Resolver) SetPhase(p acl.Phase) error {
+	if r.Phase() == p {
+		return nil
+	}
+	if r.remote != nil {
+		r.remote.expire() // permissions that were granted a moment ago count now
+	}
+	r.phase.Store(uint32(p))
+	r.cfg.invalidateAll()
+	if p != acl.Permissive {
+		r.refused.clear("")
+	}
+	if r.path == "" {
+		return nil
+	}
+	return durable.Write(r.path, []byte(p.String()))
+}
+
+// lookup returns the token with a secret, whatever the phase. It fails as PermissionDenied if there is none.
+func (r *Resolver) lookup(ctx context.Context, token string) (*subject, error) {
+	if r.isRecoveryToken(token) {
+		return r.recovery, nil
+	}
+	switch here, err := r.inState(token); {
+	case err != nil:
+		return nil, err
+	case here:
+		return r.state.lookup(ctx, token)
+	default:
+		return r.remote.lookup(ctx, token)
+	}
+}
+
+func (r *Resolver) isRecoveryToken(token string) bool {
+	if token == "" || r.cfg.Tokens == nil {
 		return false
 	}
-	if since > awayPause {
-		r.away = now
-		go func() { _, _ = r.refresh(context.WithoutCancel(ctx), token) }() // it records whether there is an answer
-	}
-	return true
+	return subtle.ConstantTimeCompare([]byte(token), []byte(r.cfg.Tokens.Get().AgentRecovery)) == 1
 }
 
-// setAway records whether the primary datacenter did not answer.
-func (r *Resolver) setAway(away bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.away = time.Time{}
-	if away {
-		r.away = time.Now()
+// inState reports whether the state of this agent is authoritative for a token. In a secondary datacenter it is for local
+// tokens, and for all once they have been replicated.
+func (r *Resolver) inState(token string) (bool, error) {
+	if r.state == nil || r.remote == nil {
+		return r.state != nil, nil
 	}
+	if r.cfg.ReplicateTokens {
+		if done, err := r.state.bootstrapped(); done || err != nil {
+			return done, err
+		}
+	}
+	return r.state.isLocal(token)
 }
 
-// Rules returns the rules of a token, for client agents. It fails as NoServer while they are unknown because the primary
-// datacenter does not answer.
-func (r *Resolver) Rules(ctx context.Context, token string) (*aclapi.Rules, error) {
-	auth, err := r.Resolve(ctx, token)
+// Resolve implements authz.Resolver. It records its decisions in the authz.Trace of ctx.
+func (r *Resolver) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
+	return r.resolve(ctx, token, r.effectivePhase())
+}
+
+func (r *Resolver) resolve(ctx context.Context, token string, phase acl.Phase) (authz.Authorizer, error) {
+	if phase == acl.Off {
+		return authz.Open{}.Resolve(ctx, token)
+	}
+	s, err := r.lookup(ctx, token)
+	if phase == acl.Permissive && failure.Is(err, failure.PermissionDenied) {
+		s = &subject{Set: rules.NewSet(nil, false), accessor: "an unknown token"}
+	} else if err != nil {
+		return nil, delayDenial(ctx, err)
+	}
+	trace := authz.TraceOf(ctx)
+	trace.RecordResolve()
+	auth := &traced{s, trace}
+	if phase == acl.Permissive {
+		from, _ := ctx.Value(clientKey{}).(string)
+		return &lenient{auth, trace, &r.refused, from}, nil
+	}
+	return auth, nil
+}
+
+// traced is a subject that records in the trace of a request that it has granted a permission.
+type traced struct {
+	*subject
+	trace *authz.Trace
+}
+
+// Allow implements authz.Authorizer.
+func (t *traced) Allow(r authz.Resource, name string, a authz.Access) bool {
+	return t.trace.RecordDecision(t.Set.Allow(r, name, a))
+}
+
+// AllowPrefix implements authz.Authorizer.
+func (t *traced) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool {
+	return t.trace.RecordDecision(t.Set.AllowPrefix(r, prefix, a))
+}
+
+// RequireAny implements httpapi.ACLs. It authorizes nothing, and so leaves the authz.Trace of ctx alone.
+func (r *Resolver) RequireAny(ctx context.Context, token string, permissions []authz.Permission) error {
+	if r.effectivePhase() != acl.Enforcing {
+		return nil
+	}
+	s, err := r.lookup(ctx, token)
 	if err != nil {
-		return nil, err
+		return delayDenial(ctx, err)
 	}
-	e := auth.(*entry)
-	if e.read.IsZero() {
-		return nil, failure.Newf(failure.NoServer, "the primary datacenter %s does not answer, and the rules of the token are unknown here", r.cfg.Primary)
+	for _, p := range permissions {
+		if s.AllowAny(p.Resource, p.Access) {
+			return nil
+		}
 	}
-	found := &aclapi.Rules{AccessorID: e.accessor, Description: e.description, Policies: e.policies}
-	if !e.expires.IsZero() {
-		found.Expires = e.expires.UnixNano()
-	}
-	return found, nil
+	return authz.Denied(s, permissions[0].Resource, "", permissions[0].Access)
 }
 
-// down returns the result while no server answers. known may be nil.
-func (r *Resolver) down(known *entry) authz.Authorizer {
-	allow := r.cfg.Allow
-	switch r.cfg.DownPolicy {
-	case DownAllow:
-		allow = true
-	case DownDeny:
-		allow = false
+// delayDenial returns the error of a lookup, after unknownTokenDelay if the token is unknown.
+func delayDenial(ctx context.Context, err error) error {
+	if failure.Is(err, failure.PermissionDenied) {
+		backoff.Pause(ctx, unknownTokenDelay)
+	}
+	return err
+}
+
+// Strict returns a resolver that enforces rules also in the permissive phase, for what would last beyond it.
+func (r *Resolver) Strict() authz.Resolver { return strict{r} }
+
+type strict struct{ r *Resolver }
+
+// Resolve implements authz.Resolver.
+func (s strict) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
+	if !s.r.Enabled() {
+		return s.r.resolve(ctx, token, acl.Off)
+	}
+	return s.r.resolve(ctx, token, acl.Enforcing)
+}
+
+// rights identifies the permissions of a token: they are the same while it is.
+type rights struct {
+	phase acl.Phase
+	set   *rules.Set
+}
+
+// Rights returns a value that changes when the permissions of a token change, and fails for an unknown token. If now is
+// true, a client agent queries a server unless it did within the last seconds.
+func (r *Resolver) Rights(ctx context.Context, token string, now bool) (any, error) {
+	current := rights{phase: r.effectivePhase()}
+	if current.phase == acl.Off {
+		return current, nil
+	}
+	if now {
+		ctx = context.WithValue(ctx, nowKey{}, true)
+	}
+	s, err := r.lookup(ctx, token)
+	if err == nil {
+		current.set = s.Set
+	} else if current.phase == acl.Permissive {
+		err = nil
+	}
+	return current, err
+}
+
+// nowKey is the key of a context that requests current permissions.
+type nowKey struct{}
+
+// RulesFor returns the rules that a token has in a datacenter, for the agents that resolve it there. Only servers may call
+// it. It fails as PermissionDenied if the token does not exist, which a local token does only in its own datacenter, and as
+// NoServer if the rules are unknown because the primary datacenter is unreachable.
+func (r *Resolver) RulesFor(ctx context.Context, token, datacenter string) (*aclapi.Rules, error) {
+	if _, err := r.Resolve(ctx, token); err != nil {
+		return nil, err // unknown or expired; on success, the state is current enough to contain the token
+	}
+	switch here, err := r.inState(token); {
+	case err != nil:
+		return nil, err
+	case here:
+		return r.state.rules(ctx, token, cmp.Or(datacenter, r.cfg.Datacenter))
 	default:
-		if known != nil {
-			return known
-		}
-	}
-	return &entry{Set: rules.NewSet(nil, allow), accessor: "primary-dc-down"}
-}
-
-// refresh gets the rules of a token from a server. Requests for the same token at the same time share an answer.
-func (r *Resolver) refresh(ctx context.Context, token string) (*entry, error) {
-	result := r.asked.DoChan(token, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout)
-		defer cancel()
-		return r.ask(ctx, token)
-	})
-	select {
-	case res := <-result:
-		if res.Err != nil {
-			return nil, res.Err
-		}
-		return res.Val.(*entry), nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
+		return r.remote.rules(ctx, token)
 	}
 }
 
-// askTimeout is the time after which a server counts as unreachable.
-const askTimeout = 10 * time.Second
-
-func (r *Resolver) ask(ctx context.Context, token string) (*entry, error) {
-	secret := token
-	if secret == "" {
-		secret = anonymous // the API would use the agent's token
+// TokenForRemoteDC returns the token with which a client is known in other datacenters. Local tokens do not leave theirs,
+// so the client is anonymous there.
+func (r *Resolver) TokenForRemoteDC(token string) string {
+	if r.state == nil || token == "" {
+		return token
 	}
-	var found aclapi.Rules
-	o := selfapi.Options{Token: secret, Stale: true, Datacenter: r.cfg.Primary}
-	if r.cfg.Datacenter != "" {
-		o.Query = url.Values{aclapi.RulesIn: {r.cfg.Datacenter}}
+	if local, err := r.state.isLocal(token); local || err != nil {
+		return ""
 	}
-	_, err := r.cfg.API.Get(ctx, aclapi.RulesPath, o, &found)
-	refused := failure.Is(err, failure.PermissionDenied)
-	r.setAway(r.cfg.Primary != "" && err != nil && !refused)
-	if err != nil {
-		if refused {
-			r.mu.Lock()
-			old := r.known[token]
-			delete(r.known, token)
-			r.mu.Unlock()
-			if old != nil {
-				r.changed(token)
-			}
-			err = selfapi.TextOnly(err)
-		}
-		return nil, err
-	}
-	e := &entry{accessor: found.AccessorID, description: found.Description, read: time.Now(), policies: found.Policies}
-	if token == "" {
-		e.accessor = ""
-	}
-	if found.Expires != 0 {
-		e.expires = time.Unix(0, found.Expires)
-	}
-	r.mu.Lock()
-	old := r.known[token]
-	r.mu.Unlock()
-	if old != nil && slices.Equal(old.policies, e.policies) {
-		e.Set = old.Set
-		r.keep(token, e)
-		return e, nil
-	}
-	var policies []rules.Policy
-	for _, p := range found.Policies {
-		parsed, err := rules.Parse(p.Rules)
-		if err != nil {
-			return nil, failure.Newf(failure.PermissionDenied, "%s: the policy %s cannot be used: %w", failure.TextPermissionDenied, p.Name, err)
-		}
-		policies = append(policies, rules.Policy{Name: p.Name, Rules: parsed})
-	}
-	e.Set = rules.NewSet(policies, r.cfg.Allow)
-	r.keep(token, e)
-	if old != nil {
-		r.changed(token)
-	}
-	return e, nil
-}
-
-func (r *Resolver) keep(token string, e *entry) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.known) >= maxTokens {
-		r.known = map[string]*entry{}
-	}
-	r.known[token] = e
-}
-
-func (r *Resolver) changed(token string) {
-	if r.cfg.Changed != nil {
-		r.cfg.Changed(token)
-	}
+	return token
 }

@@ -10,16 +10,11 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/acl/rules"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/consensus/durable"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 )
-
-// anonymous is the secret of the token of requests without one.
-const anonymous = "anonymous"
 
 // Tokens are the secrets of the tokens that an agent uses. Their names in JSON are those of the file.
 type Tokens struct {
@@ -154,12 +149,12 @@ func (s *Store) Set(name, secret string) error {
 }
 
 // Routes returns the route that sets the tokens.
-func (s *Store) Routes(gate *Gate, node string) []httpapi.Route {
+func (s *Store) Routes(resolver *Resolver) []httpapi.Route {
 	return []httpapi.Route{{Method: http.MethodPut, Pattern: "/v1/agent/token/{name}", Where: httpapi.Local, Handle: func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-		if gate.Phase() == acl.Off {
+		if !resolver.Enabled() {
 			return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: failure.TextACLDisabled}
 		}
-		if err := authz.Require(ctx, gate.Strict(), r.Options.Token, authz.Agent, node, authz.Write); err != nil {
+		if err := authz.Require(ctx, resolver.Strict(), r.Options.Token, authz.Agent, resolver.cfg.Node, authz.Write); err != nil {
 			return nil, err
 		}
 		var b struct{ Token string }
@@ -168,31 +163,8 @@ func (s *Store) Routes(gate *Gate, node string) []httpapi.Route {
 		}
 		err := s.Set(r.PathValue("name"), b.Token)
 		if err == nil {
-			gate.refused.clear("@") // the agent lacked rights only until now
+			resolver.refused.clear("@") // the agent lacked rights only until now
 		}
 		return &httpapi.Response{}, err
 	}}}
-}
-
-// WithRecovery returns a resolver that also accepts the agent's recovery token, without asking a server. It may write this
-// agent and read all nodes.
-func (s *Store) WithRecovery(next authz.Resolver, node string) authz.Resolver {
-	return &recovery{next, s, &entry{accessor: "agent-recovery:" + node, Set: rules.NewSet([]rules.Policy{{Name: "agent recovery", Rules: []rules.Rule{
-		{Resource: authz.Agent, Name: node, Level: rules.Write},
-		{Resource: authz.Node, Prefix: true, Level: rules.Read},
-	}}}, false)}}
-}
-
-type recovery struct {
-	next   authz.Resolver
-	tokens *Store
-	rights authz.Authorizer
-}
-
-// Resolve implements authz.Resolver.
-func (r *recovery) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
-	if token != "" && token == r.tokens.Get().AgentRecovery {
-		return r.rights, nil
-	}
-	return r.next.Resolve(ctx, token)
 }

@@ -88,7 +88,7 @@ type API struct {
 func (a *API) Routes() []httpapi.Route {
 	routes := []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/agent/self", Handle: a.self},
-		{Method: http.MethodGet, Pattern: "/v1/agent/version", Handle: a.version},
+		{Method: http.MethodGet, Pattern: "/v1/agent/version", Handle: a.version, Public: true},
 		{Method: http.MethodGet, Pattern: "/v1/agent/host", Handle: a.host},
 		{Method: http.MethodGet, Pattern: "/v1/ctl/diagnose", Handle: a.diagnose},
 		{Method: http.MethodGet, Pattern: "/v1/agent/members", Handle: a.members, Unscoped: true},

@@ -34,7 +34,7 @@ func (a *API) profileRoutes() []httpapi.Route {
 		{Method: http.MethodGet, Pattern: root + "profile", Handle: a.debug(cpuProfile)},
 		{Method: http.MethodGet, Pattern: root + "trace", Handle: a.debug(executionTrace)},
 		{Method: http.MethodGet, Pattern: root + "symbol", Handle: a.debug(symbols)},
-		{Method: http.MethodPost, Pattern: root + "symbol", Handle: a.debug(symbols)},
+		{Method: http.MethodPost, Pattern: root + "symbol", RawBody: true, Handle: a.debug(symbols)},
 		{Method: http.MethodGet, Pattern: root + "{name}", Handle: a.debug(namedProfile)},
 	}
 }

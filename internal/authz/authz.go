@@ -32,6 +32,9 @@ const (
 	Session   Resource = "session"
 )
 
+// Resources lists all resources. It must not be modified.
+var Resources = []Resource{ACL, Agent, Event, Key, Keyring, Mesh, Node, Intention, Operator, Peering, Query, Service, Session}
+
 // AllServices is the name of an [Intention] that applies to every service. A token may write it if it may write the
 // intentions of every service, and read it if it may read those of one.
 const AllServices = "*"
@@ -45,6 +48,21 @@ const (
 	Read  Access = "read"
 	Write Access = "write"
 )
+
+// Permission is an access to the objects of a resource. The empty resource stands for all of them.
+type Permission struct {
+	Resource Resource
+	Access   Access
+}
+
+// Permissions returns the permissions for one type of access to several resources.
+func Permissions(a Access, resources ...Resource) []Permission {
+	list := make([]Permission, len(resources))
+	for i, r := range resources {
+		list[i] = Permission{r, a}
+	}
+	return list
+}
 
 // Authorizer has the permissions of one token. Any number of goroutines may use it. Its answers
 // never change.
@@ -67,7 +85,12 @@ type Resolver interface {
 type Open struct{}
 
 // Resolve implements Resolver.
-func (Open) Resolve(context.Context, string) (Authorizer, error) { return all{}, nil }
+func (Open) Resolve(ctx context.Context, _ string) (Authorizer, error) {
+	trace := TraceOf(ctx)
+	trace.RecordResolve()
+	trace.RecordDecision(true)
+	return all{}, nil
+}
 
 type all struct{}
 
@@ -151,6 +174,9 @@ func Denied(auth Authorizer, r Resource, name string, a Access) error {
 		if s.Subject() == "" {
 			who, hint = "anonymous token", ". The anonymous token is used implicitly when a request does not specify a token."
 		}
+	}
+	if r == "" {
+		return failure.Newf(failure.PermissionDenied, "%s: %s lacks permission to %s anything%s", failure.TextPermissionDenied, who, a, hint)
 	}
 	on := ""
 	if name != "" {

@@ -34,6 +34,19 @@ type Applier interface {
 	Apply(ctx context.Context, typ uint8, body codec.Message) (any, error)
 }
 
+// RequireGrant returns an Applier that rejects the write of a request to which no permission was granted. See authz.Trace.
+func RequireGrant(next Applier) Applier { return grantedApplier{next} }
+
+type grantedApplier struct{ next Applier }
+
+// Apply implements Applier.
+func (g grantedApplier) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
+	if err := authz.TraceOf(ctx).RequireGrant(); err != nil {
+		return nil, err
+	}
+	return g.next.Apply(ctx, typ, body)
+}
+
 // Deps contains the dependencies of every edge. All of them may be used concurrently.
 //
 // A client agent has no state: DB, Reader, Applier and Applied are nil. It uses the routes only to

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpserver"
 )
 
@@ -15,8 +17,6 @@ const (
 	// defaultMaxBody is the maximum body size of routes that do not set one; it is sufficient for
 	// JSON.
 	defaultMaxBody = 1 << 20
-	// firstBodyBytes is the initial buffer size for a body, whatever its Content-Length.
-	firstBodyBytes = 32 << 10
 )
 
 func (r *boundRoute) maxBody() int64 {
@@ -25,6 +25,8 @@ func (r *boundRoute) maxBody() int64 {
 		return r.MaxBody
 	case r.Method == http.MethodGet, r.Method == http.MethodDelete:
 		return 0
+	case r.Public:
+		return maxPublicBody
 	default:
 		return defaultMaxBody
 	}
@@ -32,7 +34,8 @@ func (r *boundRoute) maxBody() int64 {
 
 // readBody reads the whole body into req, or returns the error response. The request has had no
 // effect by then.
-func (m *Mux) readBody(w http.ResponseWriter, r *http.Request, route *boundRoute, req *Request) *answer {
+func (m *Mux) readBody(w http.ResponseWriter, r *http.Request, quota *bodyQuota) *answer {
+	route, req := quota.route, quota.req
 	limit := route.maxBody()
 	if limit == 0 || r.ContentLength == 0 {
 		return nil
@@ -44,13 +47,17 @@ func (m *Mux) readBody(w http.ResponseWriter, r *http.Request, route *boundRoute
 	// The deadline must not apply after the body, because the connection is read further to detect
 	// that the client disconnects.
 	defer func() { _ = rc.SetReadDeadline(time.Time{}) }() // fails only if the connection is closed
-	body, err := m.readAll(rc, r, limit)
+	body, err := m.readAll(rc, r, limit, quota.grow)
 	switch {
 	case err == nil:
 		req.Body = body
 		return nil
 	case errors.Is(err, errTooLarge):
 		return tooLarge("Request body too large", route)
+	case failure.Is(err, failure.PermissionDenied), failure.Is(err, failure.RateLimited):
+		a := failedAnswer(err)
+		a.close, a.unread = true, true
+		return a
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		a := text(http.StatusRequestTimeout, fmt.Sprintf("No data for %[2]s after %[1]d bytes of the request body; nothing was done", len(body), m.cfg.BodyIdleTimeout))
 		a.close = true
@@ -102,17 +109,21 @@ func swallow(w http.ResponseWriter, r *http.Request) {
 var errTooLarge = errors.New("body above the limit")
 
 // readAll reads at most limit bytes, each part within the idle timeout. If it fails, it also
-// returns the data received so far.
-func (m *Mux) readAll(rc *http.ResponseController, r *http.Request, limit int64) ([]byte, error) {
+// returns the data received so far. The buffer grows with the data, whatever the Content-Length, if grow allows it.
+func (m *Mux) readAll(rc *http.ResponseController, r *http.Request, limit int64, grow func(context.Context, int64) error) ([]byte, error) {
 	// One additional byte makes it possible to detect the end.
 	size := limit
 	if r.ContentLength > 0 {
 		size = r.ContentLength
 	}
-	body := make([]byte, 0, min(size, firstBodyBytes)+1)
+	body := make([]byte, 0, min(size, smallBodyBytes)+1)
 	for {
 		if len(body) == cap(body) {
-			grown := make([]byte, len(body), min(int64(2*cap(body)), size+1))
+			capacity := min(int64(4*cap(body)), size+1)
+			if err := grow(r.Context(), capacity-int64(cap(body))); err != nil {
+				return body, err
+			}
+			grown := make([]byte, len(body), capacity)
 			copy(grown, body)
 			body = grown
 		}

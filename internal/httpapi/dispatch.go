@@ -44,6 +44,7 @@ type call struct {
 	route    *boundRoute
 	path     target
 	rawQuery string
+	elements int // of the body; see measureJSON
 	hops     uint8
 	own      bool // the request comes from this agent itself
 	stay     *stay
@@ -53,6 +54,10 @@ type call struct {
 // is retried until the hold time is over, but only by the agent that received it from the client,
 // so that retries do not multiply.
 func (m *Mux) dispatch(ctx context.Context, c call) *answer {
+	var err error
+	if c.elements, err = measureBody(c.route, c.req); err != nil {
+		return failedAnswer(err)
+	}
 	if err := c.chooseDatacenter(); err != nil {
 		return failedAnswer(err)
 	}
@@ -87,7 +92,7 @@ func (c call) chooseDatacenter() error {
 // beginBlocking counts a blocking read, or returns the error response if there are too many. It returns the context of the
 // read; end must be called afterwards.
 func (m *Mux) beginBlocking(ctx context.Context, c call) (blocking context.Context, end func(), refused *answer) {
-	if n := m.blocking.Add(1); n > int64(m.cfg.MaxBlocking) && c.stay.repeated() == nil {
+	if n := m.blocking.Add(1); c.stay.repeated() == nil && m.tooManyBlocking(ctx, c, n) {
 		m.endBlocking()
 		return nil, nil, failedAnswer(failure.Newf(failure.RateLimited, "too many blocking queries at this agent (limit %d)", m.cfg.MaxBlocking))
 	}
@@ -96,6 +101,13 @@ func (m *Mux) beginBlocking(ctx context.Context, c call) (blocking context.Conte
 		cancel()
 		m.endBlocking()
 	}, nil
+}
+
+// tooManyBlocking reports whether the nth blocking read must be rejected. Half of the limit is reserved for callers with a
+// permission.
+func (m *Mux) tooManyBlocking(ctx context.Context, c call, n int64) bool {
+	limit := int64(m.cfg.MaxBlocking)
+	return n > limit || n > limit/2 && m.cfg.ACLs != nil && m.cfg.ACLs.RequireAny(ctx, c.req.Options.Token, anyRead) != nil
 }
 
 func (m *Mux) endBlocking() { m.blocking.Add(-1) }
@@ -142,6 +154,9 @@ func (m *Mux) attempt(ctx context.Context, c call) *answer {
 			return failedAnswer(err)
 		}
 	}
+	if err := m.admitInput(ctx, c); err != nil {
+		return failedAnswer(err)
+	}
 	if m.cfg.Primary != nil && c.route.Shared != nil {
 		shared, err := c.route.Shared(ctx, c.req)
 		if err != nil {
@@ -181,7 +196,7 @@ func (m *Mux) handle(ctx context.Context, c call) (resp *Response, err error) {
 	if m.cfg.Context != nil {
 		ctx = m.cfg.Context(ctx, c.req.RemoteAddr)
 	}
-	return m.permitted(ctx, c)
+	return m.failClosed(ctx, c)
 }
 
 func (m *Mux) forward(ctx context.Context, c call) *answer {

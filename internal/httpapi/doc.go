@@ -11,6 +11,10 @@
 //     the same steps ([Mux.ServeWire]).
 //   - A body is read completely before a handler runs, so that an incomplete or too large one
 //     changes nothing.
+//   - The engine fails closed: a handler that succeeds without resolving the request's token is an
+//     error, unless its route is Public.
+//   - Input is bounded before it is authorized: a large body or filter is decoded only for a caller
+//     with a relevant permission, and nesting, list lengths and bodies in flight have limits.
 //   - The kind of a failure determines the status, by the table in package failure; other statuses
 //     use a [StatusError].
 //   - A write with an unknown outcome is never reported as failed: it is a 503 with "X-Ctl-Outcome:

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/netip"
@@ -12,6 +13,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/ctl-sh/ctl/internal/connlimit"
 	"github.com/ctl-sh/ctl/internal/failure"
 )
 
@@ -62,6 +64,8 @@ type Config struct {
 	// token. If now is true, the value is at most some seconds old. When it changes, streams end, and blocking reads are
 	// answered again with the new ones.
 	Rights func(ctx context.Context, token string, now bool) (any, error)
+	// ACLs enables the checks that Route.Public and Route.Permissions describe; nil disables them.
+	ACLs ACLs
 	// DefaultToken returns the secret for requests without one; nil uses the anonymous token.
 	DefaultToken func() string
 	// ResponseHeaders are added to every response.
@@ -173,6 +177,7 @@ type Mux struct {
 	gzips  gzipPool
 	unread *unread
 
+	bodies   connlimit.Quota
 	blocking atomic.Int64
 	browsers atomic.Pointer[browserRules]
 }
@@ -369,7 +374,9 @@ func (m *Mux) edge(w http.ResponseWriter, r *http.Request, record *record, s *st
 		a.close, a.unread = a.close || !body.ended, a.unread || !body.ended
 		return route, a
 	}
-	if a := m.readBody(w, r, route, req); a != nil {
+	quota := bodyQuota{mux: m, route: route, req: req}
+	defer quota.release()
+	if a := m.readBody(w, r, &quota); a != nil {
 		return route, a
 	}
 	record.read(req.Body)
@@ -485,6 +492,9 @@ func (m *Mux) parse(r *http.Request, route *boundRoute, found match) (*Request, 
 func parseQuery(raw string) (url.Values, *answer) {
 	if raw == "" {
 		return nil, nil
+	}
+	if n := strings.Count(raw, "&"); n >= maxQueryParams {
+		return nil, text(http.StatusBadRequest, fmt.Sprintf("Invalid query string: it has %d parameters, the limit is %d", n+1, maxQueryParams))
 	}
 	q, err := url.ParseQuery(raw)
 	if err != nil {

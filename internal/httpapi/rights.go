@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/query"
 )
 
@@ -20,6 +22,32 @@ func (m *Mux) known(ctx context.Context, c call) bool {
 	}
 	_, err := m.cfg.Rights(ctx, c.req.Options.Token, false)
 	return err == nil
+}
+
+// failClosed runs the handler of a request, and replaces its response by an error if it did not authorize the request.
+func (m *Mux) failClosed(ctx context.Context, c call) (*Response, error) {
+	if m.cfg.ACLs == nil {
+		return m.permitted(ctx, c)
+	}
+	var trace *authz.Trace
+	if !c.route.Public {
+		trace = new(authz.Trace)
+	}
+	ctx = authz.WithTrace(ctx, trace)
+	wasEnabled := m.cfg.ACLs.Enabled()
+	resp, err := m.permitted(ctx, c)
+	if err == nil && !wasEnabled && m.cfg.ACLs.Enabled() && (c.route.Method == http.MethodGet || c.route.Reads) && c.route.Where != Local {
+		// A new server learns that ACLs are on from the state for which the read has waited.
+		c.req.Options.MinIndex = 0
+		resp, err = m.permitted(ctx, c)
+	}
+	if err != nil {
+		return resp, err
+	}
+	if err := trace.RequireResolve(); err != nil {
+		return nil, err
+	}
+	return resp, nil
 }
 
 // permitted runs the handler of a request. If the rights of the token change while a blocking read waits, it runs again

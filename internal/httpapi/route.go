@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"path"
 	"strings"
+
+	"github.com/ctl-sh/ctl/internal/authz"
 )
 
 // Where is the place at which a handler must run.
@@ -67,12 +69,20 @@ type Route struct {
 	DatacenterOf func(*Request) string
 	// Handle is the handler. It is required.
 	Handle Handler
+	// Public routes need no permission. The handler of any other route must resolve the token of the request, or its
+	// response is replaced by an error; and it cannot write to the log before a permission was granted. See authz.Trace.
+	Public bool
+	// Permissions are those of which a caller needs at least one, for any object, to get a large body or filter decoded.
+	// They authorize nothing. nil means any permission to write, or to read if the route only reads.
+	Permissions []authz.Permission
+	// RawBody is set if the body is not JSON, so that limits of nesting and of list lengths do not apply.
+	RawBody bool
 	// Internal routes are only for agents: requests that an agent forwards or sends itself are
 	// answered; for clients of the HTTP API the path does not exist. They are protected like the
 	// cluster port.
 	Internal bool
-	// MaxBody is the maximum size of the request's body in bytes. Zero means 1 MiB for methods
-	// other than GET and DELETE, whose bodies are not read.
+	// MaxBody is the maximum size of the request's body in bytes. Zero means 1 MiB, or 64 KiB for Public
+	// routes, for methods other than GET and DELETE, whose bodies are not read.
 	MaxBody int64
 	// StreamBody leaves the body to the handler, which reads it from Request.Reader. Only for Local
 	// routes; MaxBody has no effect.

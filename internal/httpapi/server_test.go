@@ -159,8 +159,8 @@ func TestPromisedBodyIsNotAllocated(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.ContentLength = 1 << 30
-	body, err := m.readAll(http.NewResponseController(&discardWriter{}), r, 1<<30)
-	if err != nil || len(body) != 3 || cap(body) > firstBodyBytes+1 {
+	body, err := m.readAll(http.NewResponseController(&discardWriter{}), r, 1<<30, func(context.Context, int64) error { return nil })
+	if err != nil || len(body) != 3 || cap(body) > smallBodyBytes+1 {
 		t.Errorf("read %d bytes into %d: %v", len(body), cap(body), err)
 	}
 }

@@ -24,7 +24,7 @@ var document []byte
 // Routes returns the route of the document. It is public, because it does not depend on the cluster.
 func Routes() []httpapi.Route {
 	shared := httpapi.NewShared(document)
-	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Local, Handle: func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Local, Public: true, Handle: func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 		return &httpapi.Response{Shared: shared}, nil
 	}}}
 }

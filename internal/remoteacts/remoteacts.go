@@ -82,6 +82,7 @@ func (a *API) Routes() []httpapi.Route {
 const maxReason = 4 << 10
 
 func (a *API) maintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	authz.Delegate(ctx)
 	req, err := a.request(r, maintenance)
 	if err != nil {
 		return nil, err
@@ -100,6 +101,7 @@ func (a *API) maintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Res
 }
 
 func (a *API) monitor(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	authz.Delegate(ctx)
 	req, err := a.request(r, monitor)
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -143,6 +144,10 @@ func (r *Replication) passed(ctx context.Context, req *httpapi.Request) (*httpap
 	if err := codec.Decode(req.Body, &inner); err != nil {
 		return nil, err
 	}
+	if inner.Token != "" && r.cfg.Abroad(inner.Token) == "" {
+		return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound) // a local token does not exist for other datacenters
+	}
+	authz.Delegate(ctx)
 	response, err := codec.Encode(r.cfg.Do(ctx, &inner))
 	if err != nil {
 		return nil, err

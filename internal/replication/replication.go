@@ -55,8 +55,8 @@ func (r *Replication) Routes() []httpapi.Route {
 	const named = sharedPath + "{name}"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: named, Where: httpapi.Server, Handle: r.list, Internal: true},
-		{Method: http.MethodPut, Pattern: named, Where: httpapi.Server, Handle: r.contents, Internal: true},
-		{Method: http.MethodPut, Pattern: passPath, Where: httpapi.Leader, Handle: r.passed, Internal: true, MaxBody: maxPassed},
+		{Method: http.MethodPut, Pattern: named, Where: httpapi.Server, Handle: r.contents, Reads: true, Internal: true},
+		{Method: http.MethodPut, Pattern: passPath, Where: httpapi.Leader, Handle: r.passed, Internal: true, RawBody: true, MaxBody: maxPassed},
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/aclapi"
+	"github.com/ctl-sh/ctl/internal/agentacl"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/configentry"
 	"github.com/ctl-sh/ctl/internal/configentry/configentryapi"
@@ -88,9 +89,14 @@ func start(t testing.TB, name string, others map[string]*datacenter) *datacenter
 	d := &datacenter{t: t, name: name, others: others, db: storetest.Open(t, acl.Module(), configentry.Module())}
 	others[name] = d
 	reader := query.New(query.Config{DB: d.db, Freshness: d})
+	resolver, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Datacenter: name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	resolver.UseState(d.db, reader)
 	deps := edge.Deps{
 		Datacenter: name, Primary: "dc1", DB: d.db, Reader: reader, Applier: d, Logger: slog.New(slog.DiscardHandler),
-		Authz: &aclapi.Resolver{DB: d.db, Reader: reader, Datacenter: name},
+		Authz: resolver,
 	}
 	d.edges = []edge.Edge{
 		aclapi.New(deps, aclapi.Config{Enabled: true, CopyTokens: true, InitialManagement: root, Copies: d.progress.Copies}),
@@ -104,9 +110,8 @@ func start(t testing.TB, name string, others map[string]*datacenter) *datacenter
 	d.copies = replication.New(replication.Config{
 		Datacenter: name, Primary: "dc1", Shared: shared, DB: d.db, Reader: reader, Progress: &d.progress, Logger: deps.Logger,
 		Do:    func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return d.mux.Do(ctx, r) },
-		Token: func() string { return root }, Abroad: func(token string) string { return token },
+		Token: func() string { return root }, Abroad: resolver.TokenForRemoteDC,
 	})
-	var err error
 	d.mux, err = httpapi.NewMux(httpapi.Config{Routes: append(routes, d.copies.Routes()...), Dispatcher: d, Primary: d.copies.Primary()})
 	if err != nil {
 		t.Fatal(err)
@@ -130,10 +135,15 @@ func (d *datacenter) lead(ctx context.Context) {
 // do sends a request such as `PUT config {}` and returns the status and the body.
 func (d *datacenter) do(request string) string {
 	d.t.Helper()
+	return d.doAs(root, request)
+}
+
+func (d *datacenter) doAs(token, request string) string {
+	d.t.Helper()
 	parts := strings.SplitN(request+"  ", " ", 3)
 	w := httptest.NewRecorder()
 	r := httptest.NewRequest(parts[0], "/v1/"+parts[1], strings.NewReader(parts[2]))
-	r.Header.Set("X-Consul-Token", root)
+	r.Header.Set("X-Consul-Token", token)
 	d.mux.ServeHTTP(w, r)
 	return strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body.String()))
 }
@@ -187,6 +197,21 @@ func (d *datacenter) id(path string) string {
 		d.t.Fatal(err)
 	}
 	return found.ID
+}
+
+func TestLocalTokenOfPrimaryCannotWriteThroughSecondary(t *testing.T) {
+	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		const local = "33333333-3333-4333-8333-333333333333"
+		dc1.want(`PUT acl/token {"Local":true,"SecretID":"`+local+`","Policies":[{"Name":"global-management"}]}`, "200 {")
+		for _, request := range []string{`PUT acl/policy {"Name":"p"}`, `PUT config {"Kind":"service-defaults","Name":"web"}`} {
+			if got := dc2.doAs(local, request); !strings.HasPrefix(got, "403 ACL not found") {
+				t.Errorf("dc2: %s: got %s, want 403 ACL not found", request, got)
+			}
+			if got := dc1.doAs(local, request); !strings.HasPrefix(got, "200 ") {
+				t.Errorf("dc1: %s: got %s, want 200", request, got)
+			}
+		}
+	})
 }
 
 func TestAnswerWaitsForTheCopy(t *testing.T) {

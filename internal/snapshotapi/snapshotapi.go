@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/archive"
+	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/backup"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -85,7 +86,7 @@ func (a *api) routes() []httpapi.Route {
 		{Method: http.MethodPut, Pattern: savePath, Where: httpapi.Leader, WhereOf: freshness, Internal: true, Handle: a.beginSave},
 		{Method: http.MethodGet, Pattern: savePath + "/{id}", Where: httpapi.Leader, WhereOf: freshness, Internal: true, Handle: a.read},
 		{Method: http.MethodPut, Pattern: restorePath, Where: httpapi.Leader, Internal: true, Handle: a.beginRestore},
-		{Method: http.MethodPut, Pattern: restorePath + "/{id}", Where: httpapi.Leader, Internal: true, Handle: a.write, MaxBody: 2 * pieceBytes},
+		{Method: http.MethodPut, Pattern: restorePath + "/{id}", Where: httpapi.Leader, Internal: true, Handle: a.write, RawBody: true, MaxBody: 2 * pieceBytes},
 		{Method: http.MethodPut, Pattern: restorePath + "/{id}/finish", Where: httpapi.Leader, Internal: true, Handle: a.finish},
 	}
 }
@@ -107,6 +108,7 @@ type begun struct {
 }
 
 func (a *api) save(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	authz.Delegate(ctx) // to the internal routes
 	o := selfapi.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
 	if r.Has("stale") {
 		o.Query.Set("any", "")
@@ -135,6 +137,7 @@ func (a *api) save(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 }
 
 func (a *api) restore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	authz.Delegate(ctx) // to the internal routes
 	o := selfapi.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
 	var b begun
 	if _, err := a.own.Put(ctx, restorePath, o, nil, &b); err != nil {

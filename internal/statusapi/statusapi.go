@@ -35,8 +35,8 @@ func New(c Cluster) edge.Edge {
 
 func (a *api) routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: a.leader, Unscoped: true},
-		{Method: http.MethodGet, Pattern: "/v1/status/peers", Where: httpapi.Server, Handle: a.peers, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: a.leader, Public: true, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/status/peers", Where: httpapi.Server, Handle: a.peers, Public: true, Unscoped: true},
 	}
 }
 

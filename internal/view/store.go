@@ -128,12 +128,12 @@ func (s *Store) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// Forget deletes the views of a token, because its rights have changed.
-func (s *Store) Forget(token string) {
+// Forget deletes the views of the tokens that changed selects, because their permissions have changed.
+func (s *Store) Forget(changed func(token string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k, e := range s.views {
-		if k.token == token {
+		if changed(k.token) {
 			s.drop(k, e)
 		}
 	}

@@ -42,8 +42,8 @@ type Config struct {
 	CopyTokens bool
 	// Copies returns the state of the copies that this server makes.
 	Copies func() map[string]edge.Copy
-	// Elsewhere returns the rules of a token that this datacenter does not know, or nil if there is no other one to ask.
-	Elsewhere func(ctx context.Context, token string) (*Rules, error)
+	// RulesFor returns the rules that a token has in a datacenter; "" is this one.
+	RulesFor func(ctx context.Context, token, datacenter string) (*Rules, error)
 }
 
 // ResetFile is the file in the data directory of the leader with the index of the last bootstrap. It permits another
@@ -78,22 +78,25 @@ func (a *api) routes() (routes []httpapi.Route) {
 	add := func(method, pattern string, where httpapi.Where, handle httpapi.Handler) {
 		routes = append(routes, httpapi.Route{Method: method, Pattern: "/v1/acl/" + pattern, Where: where, Handle: handle})
 	}
-	// read and write add a right that is checked before the handler runs, and whether the request concerns the primary
-	// datacenter.
+	// public, read and write add the permission that is checked before the handler runs, and whether the request concerns
+	// the primary datacenter.
+	public := func(shared sharedFunc, method, pattern string, where httpapi.Where, handle httpapi.Handler) {
+		add(method, pattern, where, handle)
+		routes[len(routes)-1].Shared, routes[len(routes)-1].Public = shared, true
+	}
 	read := func(shared sharedFunc, pattern string, handle httpapi.Handler) {
 		add(http.MethodGet, pattern, httpapi.Server, a.needs(authz.Read, handle))
 		routes[len(routes)-1].Shared = shared
 	}
 	write := func(shared sharedFunc, method, pattern string, handle httpapi.Handler) {
 		add(method, pattern, httpapi.Leader, a.needs(authz.Write, handle))
-		routes[len(routes)-1].Shared = shared
+		routes[len(routes)-1].Shared, routes[len(routes)-1].Permissions = shared, authz.Permissions(authz.Write, authz.ACL)
 	}
 	policies, roles, methods, of := policies{a}, roles{a}, methods{a}, sharing{a}
 
-	add(http.MethodPut, "bootstrap", httpapi.Leader, a.bootstrap)
-	add(http.MethodGet, "replication", httpapi.Leader, a.replication)
-	add(http.MethodGet, "token/self", httpapi.Server, a.self)
-	routes[len(routes)-1].Shared = of.withoutCopy
+	public(nil, http.MethodPut, "bootstrap", httpapi.Leader, a.bootstrap)
+	public(nil, http.MethodGet, "replication", httpapi.Leader, a.replication)
+	public(of.withoutCopy, http.MethodGet, "token/self", httpapi.Server, a.self)
 
 	read(nil, "policies", policies.list)
 	read(nil, "policy/{id}", policies.byID)
@@ -116,10 +119,8 @@ func (a *api) routes() (routes []httpapi.Route) {
 	write(of.token, http.MethodPut, "token/{id}/clone", a.cloneToken)
 	write(of.token, http.MethodDelete, "token/{id}", a.deleteToken)
 
-	add(http.MethodPost, "login", httpapi.Leader, a.login)
-	routes[len(routes)-1].Shared = of.withCopy(of.method(methodInBody))
-	add(http.MethodPost, "logout", httpapi.Leader, a.logout)
-	routes[len(routes)-1].Shared = of.ownToken
+	public(of.withCopy(of.method(methodInBody)), http.MethodPost, "login", httpapi.Leader, a.login)
+	public(of.ownToken, http.MethodPost, "logout", httpapi.Leader, a.logout)
 
 	named, bound := of.method(methodInPath), of.method(of.methodOfRule)
 	read(of.withoutCopy, "auth-methods", methods.authMethods)
@@ -139,8 +140,8 @@ func (a *api) routes() (routes []httpapi.Route) {
 
 	preview := a.needs(authz.Read, policies.preview)
 	routes = append(routes,
-		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/acl/templated-policy/preview/{name}", Where: httpapi.Server, Handle: preview},
-		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/internal/acl/authorize", Where: httpapi.Server, Handle: a.authorize},
+		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/acl/templated-policy/preview/{name}", Where: httpapi.Server, Handle: preview, Permissions: authz.Permissions(authz.Read, authz.ACL)},
+		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/internal/acl/authorize", Where: httpapi.Server, Handle: a.authorize, Public: true},
 		httpapi.Route{Method: http.MethodGet, Pattern: RulesPath, Where: httpapi.Server, Handle: a.rules, Internal: true},
 	)
 	return routes

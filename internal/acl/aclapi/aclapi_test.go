@@ -17,6 +17,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/aclapi"
+	"github.com/ctl-sh/ctl/internal/agentacl"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -55,11 +56,12 @@ func newSite(t testing.TB) *site {
 	t.Helper()
 	s := &site{t: t, db: storetest.Open(t, acl.Module()), dir: t.TempDir()}
 	reader := query.New(query.Config{DB: s.db, Freshness: s})
+	resolver := s.newResolver(nil)
 	e := aclapi.New(edge.Deps{
 		Datacenter: "dc1", DB: s.db, Reader: reader, Applier: s, Logger: slog.New(slog.DiscardHandler),
-		Authz: &aclapi.Resolver{DB: s.db, Reader: reader, Datacenter: "dc1"},
-	}, aclapi.Config{Enabled: true, DownPolicy: "extend-cache", NodeName: "s1", DataDir: s.dir})
-	mux, err := httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s, NodeName: "s1"})
+		Authz: resolver,
+	}, aclapi.Config{Enabled: true, DownPolicy: "extend-cache", NodeName: "s1", DataDir: s.dir, RulesFor: resolver.RulesFor})
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s, NodeName: "s1", ACLs: resolver})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,6 +70,17 @@ func newSite(t testing.TB) *site {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// newResolver returns a resolver for the state of the site.
+func (s *site) newResolver(invalidate func(func(string) bool)) *agentacl.Resolver {
+	s.t.Helper()
+	r, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Datacenter: "dc1", Invalidate: invalidate})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	r.UseState(s.db, query.New(query.Config{DB: s.db, Freshness: s}))
+	return r
 }
 
 // newCluster returns a server with a management token, which requests have.
@@ -386,7 +399,7 @@ func TestChangeIsReportedOnce(t *testing.T) {
 	accessor := s.create("PUT acl/token", `{}`, "AccessorID")
 	secret := regexp.MustCompile(`"SecretID":"([^"]+)"`).FindStringSubmatch(s.do("GET acl/token/"+accessor, ""))[1]
 	changed := 0
-	r := &aclapi.Resolver{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Datacenter: "dc1", Changed: func(string) { changed++ }}
+	r := s.newResolver(func(func(string) bool) { changed++ })
 	if _, err := r.Resolve(t.Context(), secret); err != nil {
 		t.Fatal(err)
 	}
@@ -398,6 +411,36 @@ func TestChangeIsReportedOnce(t *testing.T) {
 	}
 	if changed != 1 {
 		t.Errorf("the change was reported %d times", changed)
+	}
+}
+
+func TestLocalTokenDoesNotExistForOtherDatacenters(t *testing.T) {
+	s := newCluster(t)
+	r := s.newResolver(nil)
+	for _, c := range []struct {
+		local      bool
+		datacenter string
+		exists     bool
+	}{{true, "", true}, {true, "dc1", true}, {true, "dc2", false}, {false, "dc2", true}} {
+		secret := s.create("PUT acl/token", fmt.Sprintf(`{"Local":%t,"Policies":[{"Name":"global-management"}]}`, c.local), "SecretID")
+		if _, err := r.RulesFor(t.Context(), secret, c.datacenter); (err == nil) != c.exists {
+			t.Errorf("%+v: RulesFor fails with %v", c, err)
+		}
+	}
+}
+
+// TestNoBootstrapBeforeConfiguredToken sends a bootstrap before the leader has created the configured management token.
+func TestNoBootstrapBeforeConfiguredToken(t *testing.T) {
+	s := &site{t: t, db: storetest.Open(t, acl.Module())}
+	deps := edge.Deps{Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s}
+	e := aclapi.New(deps, aclapi.Config{Enabled: true, InitialManagement: management})
+	var err error
+	if s.mux, err = httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s}); err != nil {
+		t.Fatal(err)
+	}
+	s.want("PUT acl/bootstrap", "", "403 Permission denied: ACL bootstrap no longer allowed")
+	if s.index != 0 {
+		t.Errorf("%d entries were written, want none", s.index)
 	}
 }
 

@@ -1,7 +1,6 @@
 package aclapi
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/ctl-sh/ctl/internal/acl"
@@ -110,37 +109,6 @@ type PolicyText struct{ Name, Rules string }
 
 // rules returns the rules of the token of the request.
 func (a *api) rules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if _, err := a.Authz.Resolve(ctx, r.Options.Token); err != nil {
-		return nil, err // unknown, or expired
-	}
-	if a.Elsewhere != nil {
-		if found, err := a.Elsewhere(ctx, r.Options.Token); found != nil || err != nil {
-			return &httpapi.Response{Body: found}, err
-		}
-	}
-	secret := r.Options.Token
-	if secret == "" {
-		secret = acl.AnonymousSecret
-	}
-	datacenter := cmp.Or(r.Query.Get(RulesIn), a.Datacenter)
-	var found Rules
-	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		found = Rules{Policies: []PolicyText{}}
-		t, res, err := acl.TokenBySecret(ws, tx, secret)
-		if t == nil && err == nil && secret != acl.AnonymousSecret {
-			err = failure.New(failure.PermissionDenied, failure.TextACLNotFound) // also while such requests are allowed
-		}
-		if t == nil || err != nil {
-			return res, err
-		}
-		found.AccessorID, found.Description, found.Expires = t.AccessorID, t.Description, t.Expires
-		e, err := acl.Expand(ws, tx, t)
-		for _, p := range e.Policies {
-			if p.In(datacenter) {
-				found.Policies = append(found.Policies, PolicyText{p.Name, p.Rules})
-			}
-		}
-		return res, err
-	})
+	found, err := a.RulesFor(ctx, r.Options.Token, r.Query.Get(RulesIn))
 	return &httpapi.Response{Body: found}, err
 }

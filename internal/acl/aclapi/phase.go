@@ -27,7 +27,7 @@ type phaseJSON struct {
 func (a *api) phaseRoutes() []httpapi.Route {
 	const pattern = "/v1/ctl/acl/phase"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.phase},
+		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.phase, Public: true},
 		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.needs(authz.Write, a.setPhase)},
 	}
 }

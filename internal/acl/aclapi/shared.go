@@ -144,9 +144,14 @@ type sharedFunc func(context.Context, *httpapi.Request) (bool, error)
 
 func (a sharing) always(context.Context, *httpapi.Request) (bool, error) { return a.Enabled, nil }
 
-// withoutCopy is for reads of what this datacenter may have no copy of.
-func (a sharing) withoutCopy(context.Context, *httpapi.Request) (bool, error) {
-	return a.Enabled && !a.CopyTokens, nil
+// withoutCopy is for reads of what this datacenter may have no copy of. Their token must exist here, which a local token of
+// the primary datacenter does not.
+func (a sharing) withoutCopy(ctx context.Context, r *httpapi.Request) (bool, error) {
+	if !a.Enabled || a.CopyTokens {
+		return false, nil
+	}
+	_, err := a.Authz.Resolve(ctx, r.Options.Token)
+	return true, err
 }
 
 // newToken is for requests that create a token.

@@ -339,9 +339,6 @@ type Decision struct {
 	Rule   Rule
 }
 
-// Rules returns the set itself, for an authz.Authorizer that embeds it.
-func (s *Set) Rules() *Set { return s }
-
 // Revision identifies the set within this process: another one, with other rules, has another revision.
 func (s *Set) Revision() uint64 { return s.revision }
 

@@ -45,7 +45,7 @@ type API struct {
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/agent/connect/ca/roots", Where: httpapi.Local, Handle: a.roots},
+		{Method: http.MethodGet, Pattern: "/v1/agent/connect/ca/roots", Where: httpapi.Local, Handle: a.roots, Public: true},
 		{Method: http.MethodGet, Pattern: "/v1/agent/connect/ca/leaf/{service}", Where: httpapi.Local, Handle: a.leaf},
 	}
 }

@@ -87,7 +87,7 @@ func (e *Event) index() uint64 {
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodPut, Pattern: "/v1/event/fire/{name}", Where: httpapi.Local, WhereOf: a.where, Handle: a.fire},
+		{Method: http.MethodPut, Pattern: "/v1/event/fire/{name}", Where: httpapi.Local, WhereOf: a.where, Handle: a.fire, RawBody: true},
 		{Method: http.MethodGet, Pattern: "/v1/event/list", Where: httpapi.Local, Handle: a.list},
 	}
 }

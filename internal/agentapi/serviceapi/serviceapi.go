@@ -72,6 +72,8 @@ func (a *API) Routes() []httpapi.Route {
 		routes[i].Where = httpapi.Local
 		if routes[i].Method == http.MethodGet {
 			routes[i].Handle = a.knownToken(routes[i].Handle)
+		} else {
+			routes[i].Permissions = authz.Permissions(authz.Write, authz.Service, authz.Node)
 		}
 	}
 	return routes

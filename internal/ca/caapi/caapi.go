@@ -96,7 +96,7 @@ func New(d edge.Deps, c Config) edge.Edge {
 func (a *api) routes() []httpapi.Route {
 	const configuration = "/v1/connect/ca/configuration"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/connect/ca/roots", Where: httpapi.Server, Consistency: true, Handle: a.roots},
+		{Method: http.MethodGet, Pattern: "/v1/connect/ca/roots", Where: httpapi.Server, Consistency: true, Handle: a.roots, Public: true},
 		{Method: http.MethodGet, Pattern: configuration, Where: httpapi.Server, Handle: a.configuration},
 		{Method: http.MethodPut, Pattern: configuration, Where: httpapi.Leader, Handle: a.changeConfiguration},
 		{Method: http.MethodPut, Pattern: SignPath, Where: httpapi.Leader, Internal: true, Handle: a.sign},

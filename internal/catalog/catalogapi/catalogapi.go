@@ -91,19 +91,20 @@ func (a *api) routes() []httpapi.Route {
 	for i := range routes {
 		routes[i].Consistency, routes[i].Discovery = true, true
 	}
-	routes = append(routes, httpapi.Route{Pattern: "/v1/catalog/datacenters", Handle: a.datacenters, Unscoped: true})
+	routes = append(routes, httpapi.Route{Pattern: "/v1/catalog/datacenters", Handle: a.datacenters, Public: true, Unscoped: true})
 	for i := range routes {
 		routes[i].Method, routes[i].Where, routes[i].Kept = http.MethodGet, httpapi.Server, true
 	}
+	writes := authz.Permissions(authz.Write, authz.Service, authz.Node)
 	return append(routes,
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/removed/{node}", Where: httpapi.Server, Handle: a.removedOf},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/member/{node}", Where: httpapi.Leader, Handle: a.member},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/mesh-gateways", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.gatewayHealth},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/services", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.summaries},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/critical", Where: httpapi.Server, Handle: a.criticalChecks},
-		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/ctl/catalog", Where: httpapi.Leader, Handle: a.several},
-		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/register", Where: httpapi.Leader, DatacenterOf: namedDatacenter, Handle: a.register},
-		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/deregister", Where: httpapi.Leader, DatacenterOf: namedDatacenter, Handle: a.deregister},
+		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/ctl/catalog", Where: httpapi.Leader, Permissions: writes, Handle: a.several},
+		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/register", Where: httpapi.Leader, DatacenterOf: namedDatacenter, Permissions: writes, Handle: a.register},
+		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/deregister", Where: httpapi.Leader, DatacenterOf: namedDatacenter, Permissions: writes, Handle: a.deregister},
 	)
 }
 

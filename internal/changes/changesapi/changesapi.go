@@ -8,13 +8,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/changes"
+	"github.com/ctl-sh/ctl/internal/connlimit"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -34,6 +35,11 @@ var unbuffered = http.Header{
 const (
 	MaxTopics  = 64
 	MaxStreams = 1024
+	// maxTenantStreams applies to all callers without operator:write together, so that operators can always open a stream.
+	// Of these, one token may have maxTokenStreams, and all callers without a valid one together maxAnonymousStreams.
+	maxTenantStreams    = 768
+	maxTokenStreams     = 256
+	maxAnonymousStreams = 32
 )
 
 // beatPause is the maximum time without a frame.
@@ -60,7 +66,7 @@ type API struct {
 	// Reach returns the reason why no server of a datacenter answers, or nil.
 	Reach func(ctx context.Context, datacenter string) error
 
-	streams atomic.Int64
+	streams connlimit.Quota
 }
 
 // Routes returns the edge's routes.
@@ -107,12 +113,19 @@ func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	if err := a.valid(ctx, req); err != nil {
 		return nil, err
 	}
-	if a.streams.Add(1) > MaxStreams {
-		a.streams.Add(-1)
-		return nil, failure.Newf(failure.RateLimited, "too many change streams at this agent (limit %d)", MaxStreams)
+	quotas := a.quotasOf(ctx, req.Token)
+	release, err := a.acquire(quotas)
+	if err != nil {
+		return nil, err
 	}
+	release() // only for the status: Stream is not called for every response
 	return &httpapi.Response{ContentType: "application/x-ndjson", Header: unbuffered, Stream: func(ctx context.Context, w io.Writer) error {
-		defer a.streams.Add(-1)
+		release, err := a.acquire(quotas)
+		if err != nil {
+			_, err = w.Write((&changes.Frame{Type: changes.FrameEnd, Reason: err.Error()}).Append(nil))
+			return err
+		}
+		defer release()
 		if limit > 0 {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, limit)
@@ -120,6 +133,43 @@ func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 		}
 		return a.stream(ctx, req, w)
 	}}, nil
+}
+
+// quota limits the streams of a group of callers.
+type quota struct {
+	callers string // for messages
+	limit   int64
+}
+
+// quotasOf returns the limits that apply to a token. One that only another datacenter knows counts as anonymous.
+func (a *API) quotasOf(ctx context.Context, token string) []quota {
+	all := quota{"at this agent", MaxStreams}
+	own := quota{"without a token", maxAnonymousStreams}
+	auth, err := a.Authz.Resolve(ctx, token)
+	if err != nil {
+		authz.Delegate(ctx) // to the other datacenter
+	} else if _, permissive := auth.(authz.Lenient); permissive || auth.Allow(authz.Operator, "", authz.Write) {
+		return []quota{all}
+	} else if s, ok := auth.(authz.Subject); ok && s.Subject() != "" && s.Subject() != acl.AnonymousToken {
+		own = quota{"with the token " + s.Subject(), maxTokenStreams}
+	}
+	return []quota{own, {"of tokens without operator:write", maxTenantStreams}, all}
+}
+
+// acquire counts a stream in all quotas, or fails as RateLimited and counts it in none.
+func (a *API) acquire(quotas []quota) (release func(), err error) {
+	releaseFirst := func(n int) {
+		for _, q := range quotas[:n] {
+			a.streams.Release(q.callers, 1)
+		}
+	}
+	for i, q := range quotas {
+		if !a.streams.Acquire(q.callers, 1, q.limit) {
+			releaseFirst(i)
+			return nil, failure.Newf(failure.RateLimited, "too many change streams %s (limit %d)", q.callers, q.limit)
+		}
+	}
+	return func() { releaseFirst(len(quotas)) }, nil
 }
 
 // own reports whether a datacenter, which may be empty, is that of this agent.

@@ -61,9 +61,10 @@ func (a *api) routes() []httpapi.Route {
 		one   = "/v1/config/{entry}"
 		chain = "/v1/discovery-chain/{service}"
 	)
+	writes := authz.Permissions(authz.Write, authz.Service, authz.Intention, authz.Mesh, authz.Operator)
 	return []httpapi.Route{
-		{Method: http.MethodPost, Pattern: "/v1/ctl/config/check", Where: httpapi.Server, Handle: a.check},
-		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.write, Shared: Shared},
+		{Method: http.MethodPost, Pattern: "/v1/ctl/config/check", Where: httpapi.Server, Handle: a.check, Permissions: writes},
+		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.write, Shared: Shared, Permissions: writes},
 		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.read, Consistency: true},
 		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.delete, Shared: Shared},
 		{Method: http.MethodGet, Pattern: chain, Where: httpapi.Server, Handle: a.chain, Consistency: true},

@@ -61,7 +61,7 @@ func (a *api) routes() (routes []httpapi.Route) {
 	add := func(method, pattern string, where httpapi.Where, handle httpapi.Handler) {
 		r := httpapi.Route{Method: method, Pattern: pattern, Where: where, Handle: a.whenEnabled(handle)}
 		if where == httpapi.Leader {
-			r.Shared = configentryapi.Shared
+			r.Shared, r.Permissions = configentryapi.Shared, authz.Permissions(authz.Write, authz.Intention)
 		}
 		routes = append(routes, r)
 	}

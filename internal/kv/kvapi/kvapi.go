@@ -59,9 +59,12 @@ func (a *api) routes() []httpapi.Route {
 	const pattern = "/v1/kv/{key...}"
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.get},
-		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.put, MaxBody: a.MaxValueBytes, MaxBodyKey: "limits.kv_max_value_size"},
+		{
+			Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.put, Permissions: authz.Permissions(authz.Write, authz.Key),
+			RawBody: true, MaxBody: a.MaxValueBytes, MaxBodyKey: "limits.kv_max_value_size",
+		},
 		{Method: http.MethodDelete, Pattern: pattern, Where: httpapi.Leader, Handle: a.delete},
-		{Method: http.MethodPost, Pattern: "/v1/ctl/invitation/{id}", Where: httpapi.Leader, Handle: a.acceptInvitation},
+		{Method: http.MethodPost, Pattern: "/v1/ctl/invitation/{id}", Where: httpapi.Leader, Handle: a.acceptInvitation, Public: true},
 	}
 }
 

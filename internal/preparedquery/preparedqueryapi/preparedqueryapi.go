@@ -59,7 +59,7 @@ func (a *api) routes() []httpapi.Route {
 		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.delete},
 		{Method: http.MethodGet, Pattern: one + "/execute", Where: httpapi.Server, Handle: a.execute, Consistency: true, Addresses: true},
 		{Method: http.MethodGet, Pattern: one + "/explain", Where: httpapi.Server, Handle: a.explain, Consistency: true},
-		{Method: http.MethodPut, Pattern: RunPath, Where: httpapi.Server, Handle: a.runHere, Internal: true},
+		{Method: http.MethodPut, Pattern: RunPath, Where: httpapi.Server, Handle: a.runHere, Reads: true, Internal: true},
 	}
 }
 

@@ -47,7 +47,7 @@ func New(d edge.Deps, c Config) edge.Edge {
 
 func (a *api) routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: "PUT", Pattern: "/v1/session/create", Where: httpapi.Leader, Handle: a.create},
+		{Method: "PUT", Pattern: "/v1/session/create", Where: httpapi.Leader, Handle: a.create, Permissions: authz.Permissions(authz.Write, authz.Session)},
 		{Method: "PUT", Pattern: "/v1/session/destroy/{id}", Where: httpapi.Leader, Handle: a.destroy},
 		{Method: "PUT", Pattern: "/v1/session/renew/{id}", Where: httpapi.Leader, Handle: a.renew},
 		{Method: "GET", Pattern: "/v1/session/info/{id}", Where: httpapi.Server, Handle: a.info},
@@ -111,6 +111,9 @@ func (a *api) writable(ctx context.Context, r *httpapi.Request) (s *session.Sess
 	id := r.PathValue("id")
 	if id == "" {
 		return nil, errMissingSession
+	}
+	if _, err := a.Authz.Resolve(ctx, r.Options.Token); err != nil {
+		return nil, err // before the response shows whether the session exists
 	}
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		s, res, err = session.Get(ws, tx, id)

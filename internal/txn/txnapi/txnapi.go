@@ -49,7 +49,8 @@ func New(d edge.Deps, c Config) edge.Edge {
 	a := &api{d, c}
 	return edge.Edge{Module: txn.Module(), Routes: []httpapi.Route{{
 		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.where, Handle: a.apply,
-		MaxBody: int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",
+		Permissions: authz.Permissions(authz.Read, authz.Key, authz.Service, authz.Node),
+		MaxBody:     int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",
 	}}}
 }
 

@@ -1,32 +1,31 @@
 package agentacl_test
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/acl/rules"
 	"github.com/ctl-sh/ctl/internal/agentacl"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/selfapi"
 )
-
-// readers permits the token "reader" to read keys, and knows no other token.
-type readers struct{}
-
-func (readers) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
-	if token != "reader" {
-		return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)
-	}
-	return rules.NewSet([]rules.Policy{{Name: "reader", Rules: []rules.Rule{{Resource: authz.Key, Prefix: true, Level: rules.Read}}}}, false), nil
-}
 
 func TestPhases(t *testing.T) {
 	dir := t.TempDir()
-	g, err := agentacl.OpenGate(readers{}, false, dir)
+	invalidated := 0
+	cfg := agentacl.Config{
+		Dir: dir, Node: "n1", TTL: time.Hour, API: selfapi.New(&servers{tokens: map[string]string{"reader": readKeys}}),
+		Invalidate: func(changed func(string) bool) {
+			if changed("any token") {
+				invalidated++
+			}
+		},
+	}
+	g, err := agentacl.NewResolver(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,6 +44,9 @@ func TestPhases(t *testing.T) {
 		if err := g.SetPhase(c.phase); err != nil {
 			t.Fatal(err)
 		}
+		if invalidated != int(c.phase) {
+			t.Errorf("%s: cached responses were dropped %d times, want once for each change of the phase", c.phase, invalidated)
+		}
 		if got := may("reader", authz.Key, authz.Read); got != c.read {
 			t.Errorf("%s: a right: %t", c.phase, got)
 		}
@@ -60,19 +62,19 @@ func TestPhases(t *testing.T) {
 		if got := authz.RequirePrefix(t.Context(), g, "reader", authz.Key, "a", authz.Write) == nil; got != c.writePrefixed {
 			t.Errorf("%s: writing a prefix: %t", c.phase, got)
 		}
-		again, err := agentacl.OpenGate(readers{}, false, dir)
+		again, err := agentacl.NewResolver(cfg)
 		if err != nil || again.Phase() != c.phase {
 			t.Errorf("after a restart: %s, %v; want %s", again.Phase(), err, c.phase)
 		}
 		if c.phase != acl.Permissive {
 			continue
 		}
-		resp, err := g.Routes("n1")[0].Handle(t.Context(), &httpapi.Request{})
+		resp, err := g.Routes()[0].Handle(t.Context(), &httpapi.Request{})
 		if !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("refusals without a token: %v, %v", resp, err)
 		}
 		for _, want := range []agentacl.Refused{
-			{Client: "10.0.0.1", Resource: authz.Key, Access: authz.Write, Names: []string{"a"}, Requests: 1},
+			{Client: "10.0.0.1", Accessor: "a", Resource: authz.Key, Access: authz.Write, Names: []string{"a"}, Requests: 1},
 			{Client: "10.0.0.1", Accessor: "an unknown token", Resource: authz.Key, Access: authz.Read, Names: []string{"a"}, Requests: 1},
 		} {
 			if !contains(g.Refused(), want) {
@@ -83,10 +85,11 @@ func TestPhases(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, agentacl.PhaseFile), []byte("off"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := agentacl.OpenGate(readers{}, false, dir); !failure.Is(err, failure.Invalid) {
+	if _, err := agentacl.NewResolver(cfg); !failure.Is(err, failure.Invalid) {
 		t.Errorf("a damaged file opens the gate: %v", err)
 	}
-	if g, err := agentacl.OpenGate(readers{}, true, dir); err != nil || g.Phase() != acl.Enforcing {
+	cfg.Enabled = true
+	if g, err := agentacl.NewResolver(cfg); err != nil || g.Phase() != acl.Enforcing {
 		t.Errorf("with acl.enabled: %v, %v", g.Phase(), err)
 	}
 }

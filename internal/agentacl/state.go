@@ -1,0 +1,192 @@
+package agentacl
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/acl/aclapi"
+	"github.com/ctl-sh/ctl/internal/acl/rules"
+	"github.com/ctl-sh/ctl/internal/edge"
+	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/store"
+)
+
+var errTokenNotFound = failure.New(failure.PermissionDenied, failure.TextACLNotFound)
+
+// stateTokens looks up tokens in the state of a server. A change has effect at once.
+type stateTokens struct {
+	cfg    *Config
+	db     *store.DB
+	reader edge.Reader
+
+	mu     sync.RWMutex
+	cached map[string]*stateEntry // by secret
+}
+
+// stateEntry is a cached token.
+type stateEntry struct {
+	subject
+	parsed []rules.Policy // of the Set
+	// changed contains the channels that are closed when the token, or something from which it has its rules, changes.
+	changed []<-chan struct{}
+}
+
+func (e *stateEntry) valid(now time.Time) bool {
+	for _, c := range e.changed {
+		select {
+		case <-c:
+			return false
+		default:
+		}
+	}
+	return !e.expired(now)
+}
+
+func (s *stateTokens) lookup(ctx context.Context, token string) (*subject, error) {
+	s.mu.RLock()
+	old := s.cached[token]
+	s.mu.RUnlock()
+	if old != nil && old.valid(time.Now()) {
+		return &old.subject, nil
+	}
+	e, err := s.load(token)
+	if e == nil && err == nil {
+		// The token may have been created a moment ago on another server.
+		noop := func(store.WatchSet, *store.Txn) (query.Result, error) { return query.Result{}, nil }
+		if _, err = s.reader.Read(ctx, query.Options{}, noop); err == nil {
+			e, err = s.load(token)
+		}
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case old == nil:
+	case e != nil && reflect.DeepEqual(old.parsed, e.parsed):
+		e.Set = old.Set // nothing changes for this token
+	default:
+		defer s.cfg.invalidate(token)
+	}
+	if e == nil {
+		s.mu.Lock()
+		delete(s.cached, token)
+		s.mu.Unlock()
+		return nil, s.notFound(token)
+	}
+	s.mu.Lock()
+	full := len(s.cached) >= maxCached
+	if full || s.cached == nil {
+		s.cached = map[string]*stateEntry{}
+	}
+	s.cached[token] = e
+	s.mu.Unlock()
+	if full {
+		s.cfg.invalidateAll() // a change of the evicted tokens would not be noticed
+	}
+	return &e.subject, nil
+}
+
+// load returns the valid token with a secret, or nil. Until the leader has created the anonymous token, requests without
+// a token have no rules.
+func (s *stateTokens) load(token string) (*stateEntry, error) {
+	secret := cmp.Or(token, acl.AnonymousSecret)
+	tx, abandoned := s.db.Read()
+	ws := store.WatchSet{}
+	t, _, err := acl.TokenBySecret(ws, tx, secret)
+	if err != nil {
+		return nil, err
+	}
+	e := &stateEntry{changed: []<-chan struct{}{abandoned}}
+	switch {
+	case t == nil && secret != acl.AnonymousSecret, t != nil && t.Expired(time.Now()):
+		return nil, nil
+	case t != nil:
+		e.description = t.Description
+		if token != "" {
+			e.accessor = t.AccessorID
+		}
+		if t.Expires != 0 {
+			e.expires = time.Unix(0, t.Expires)
+		}
+		expanded, err := acl.Expand(ws, tx, t)
+		if err != nil {
+			return nil, err
+		}
+		if e.parsed, err = expanded.Rules(s.cfg.Datacenter); err != nil {
+			return nil, failure.Newf(failure.PermissionDenied, "%s: a policy of the token cannot be used: %w", failure.TextPermissionDenied, err)
+		}
+	}
+	for c := range ws {
+		e.changed = append(e.changed, c)
+	}
+	e.Set = rules.NewSet(e.parsed, s.cfg.Allow)
+	return e, nil
+}
+
+// notFound returns the error for a secret without a valid token.
+func (s *stateTokens) notFound(token string) error {
+	done, err := s.bootstrapped()
+	switch {
+	case err != nil:
+		return err
+	case !done && token != "" && s.cfg.Primary == s.cfg.Datacenter:
+		return failure.Newf(failure.PermissionDenied, "%s: %s", failure.TextNotBootstrapped, failure.TextACLNotFound)
+	default:
+		return errTokenNotFound
+	}
+}
+
+// rules returns the policies that a token has in a datacenter.
+func (s *stateTokens) rules(ctx context.Context, token, datacenter string) (*aclapi.Rules, error) {
+	secret := cmp.Or(token, acl.AnonymousSecret)
+	var found aclapi.Rules
+	_, err := s.reader.Read(ctx, query.Options{Mode: query.Stale}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		found = aclapi.Rules{Policies: []aclapi.PolicyText{}}
+		t, res, err := acl.TokenBySecret(ws, tx, secret)
+		switch {
+		case err != nil, t == nil && secret == acl.AnonymousSecret:
+			return res, err
+		case t == nil, t.Local && !strings.EqualFold(datacenter, s.cfg.Datacenter):
+			return res, errTokenNotFound
+		}
+		found.AccessorID, found.Description, found.Expires = t.AccessorID, t.Description, t.Expires
+		expanded, err := acl.Expand(ws, tx, t)
+		for _, p := range expanded.Policies {
+			if p.In(datacenter) {
+				found.Policies = append(found.Policies, aclapi.PolicyText{Name: p.Name, Rules: p.Rules})
+			}
+		}
+		return res, err
+	})
+	return &found, err
+}
+
+// bootstrapped reports whether a management token was created. In a secondary datacenter, this fact is replicated after
+// the tokens.
+func (s *stateTokens) bootstrapped() (bool, error) {
+	tx, _ := s.db.Read()
+	last, err := acl.LastBootstrap(tx)
+	return last != 0, err
+}
+
+// isLocal reports whether a secret is that of a local token of this datacenter.
+func (s *stateTokens) isLocal(token string) (bool, error) {
+	tx, _ := s.db.Read()
+	t, _, err := acl.TokenBySecret(nil, tx, token)
+	return t != nil && t.Local, err
+}
+
+// phase returns the phase in the state, or the strictest one if it cannot be read.
+func (s *stateTokens) phase() acl.Phase {
+	tx, _ := s.db.Read()
+	p, _, err := acl.CurrentPhase(nil, tx)
+	if err != nil {
+		return acl.Enforcing
+	}
+	return p
+}

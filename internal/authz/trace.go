@@ -1,0 +1,62 @@
+package authz
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/ctl-sh/ctl/internal/failure"
+)
+
+// Trace records whether the handler of a request has authorized it, so that a handler that forgets to fails closed. It may
+// be used concurrently. A nil Trace, which work that is not done for a client has, records nothing and requires nothing.
+type Trace struct {
+	resolved, granted atomic.Bool
+}
+
+type traceKey struct{}
+
+// WithTrace returns a context with t, which replaces the Trace of an enclosing request even if it is nil.
+func WithTrace(ctx context.Context, t *Trace) context.Context {
+	return context.WithValue(ctx, traceKey{}, t)
+}
+
+// TraceOf returns the Trace of a context, or nil.
+func TraceOf(ctx context.Context) *Trace {
+	t, _ := ctx.Value(traceKey{}).(*Trace)
+	return t
+}
+
+// RecordResolve records that a token was resolved.
+func (t *Trace) RecordResolve() {
+	if t != nil {
+		t.resolved.Store(true)
+	}
+}
+
+// RecordDecision records a decision of an Authorizer, and returns it.
+func (t *Trace) RecordDecision(allowed bool) bool {
+	if allowed && t != nil && !t.granted.Load() {
+		t.granted.Store(true)
+	}
+	return allowed
+}
+
+// RequireResolve fails as Internal unless a token was resolved. That is enough for a response, because a list without rows
+// needs no decision.
+func (t *Trace) RequireResolve() error {
+	if t == nil || t.resolved.Load() {
+		return nil
+	}
+	return failure.New(failure.Internal, "the handler did not authorize the request; please report this bug")
+}
+
+// RequireGrant fails as PermissionDenied unless a permission was granted. No write passes with an empty set of them.
+func (t *Trace) RequireGrant() error {
+	if t == nil || t.granted.Load() {
+		return nil
+	}
+	return failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": no permission allows this write")
+}
+
+// Delegate declares that the request of ctx is passed on with its token to a handler or agent that authorizes it.
+func Delegate(ctx context.Context) { TraceOf(ctx).RecordResolve() }

@@ -1,0 +1,63 @@
+package changesapi
+
+import (
+	"context"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/failure"
+)
+
+// accessors resolves each secret to a token with the same accessor. Only "operator" has a permission.
+type accessors struct{}
+
+type namedToken struct {
+	only
+	accessor string
+}
+
+func (n namedToken) Subject() string { return n.accessor }
+
+func (accessors) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+	if token == "unknown" {
+		return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)
+	}
+	return namedToken{only{"operator ": token == "operator"}, token}, nil
+}
+
+func TestStreamQuotas(t *testing.T) {
+	a := &API{Authz: accessors{}}
+	var releases []func()
+	for range 2 {
+		for _, c := range []struct {
+			token string
+			want  int
+		}{
+			{"", maxAnonymousStreams},
+			{acl.AnonymousToken, 0},
+			{"unknown", 0},
+			{"a", maxTokenStreams},
+			{"b", maxTokenStreams},
+			{"c", maxTenantStreams - 2*maxTokenStreams - maxAnonymousStreams},
+			{"d", 0},
+			{"operator", MaxStreams - maxTenantStreams},
+		} {
+			got := 0
+			for ; got <= MaxStreams; got++ {
+				release, err := a.acquire(a.quotasOf(t.Context(), c.token))
+				if err != nil {
+					break
+				}
+				releases = append(releases, release)
+			}
+			if got != c.want {
+				t.Errorf("token %q opens %d streams, want %d", c.token, got, c.want)
+			}
+		}
+		for _, release := range releases {
+			release()
+		}
+		releases = nil
+	}
+}
