@@ -98,6 +98,27 @@ func TestPermissionsFollowEffects(t *testing.T) {
 	}
 }
 
+func TestAgentRetriesUntilTheLeaderRegistersItsNode(t *testing.T) {
+	t.Parallel()
+	const memberID = "33333333-3333-3333-3333-333333333333"
+	for _, tt := range []struct {
+		name, rules, node, from string
+		want                    int
+	}{
+		{"the member's agent", tenant, "new", memberID, 503},
+		{"without a permission for the service", "", "new", memberID, 403},
+		{"another client", tenant, "new", otherID, 403},
+		{"a denial on a registered node", tenant, "n1", memberID, 403},
+	} {
+		a, _ := tenants(t, tt.rules)
+		a.Member = func(string) (id, address string, alive bool) { return memberID, "192.0.2.1", true }
+		body := `{"Node":"` + tt.node + `","SkipNodeUpdate":true,"Service":{"ID":"x","Service":"web"}}`
+		if w := do(newMux(t, a), http.MethodPut, "/v1/catalog/register?node-id="+tt.from, body); w.Code != tt.want {
+			t.Errorf("%s: got %d %s, want %d", tt.name, w.Code, w.Body, tt.want)
+		}
+	}
+}
+
 func TestDenialDoesNotDependOnState(t *testing.T) {
 	t.Parallel()
 	full, _ := tenants(t, "")

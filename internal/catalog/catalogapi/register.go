@@ -250,6 +250,9 @@ func (a *api) enter(ctx context.Context, c *caller, body *registerBody) error {
 	}
 	_, err = RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
 		if err := a.authorizeEffects(ctx, c.auth, scope, func(e *catalog.Effects) { e.Register(reg) }); err != nil {
+			if len(scope.Owners) > 0 && reg.SkipNodeUpdate && a.isJoining(c, reg.Node.Node) {
+				return nil, errJoining
+			}
 			return nil, err
 		}
 		if err := a.ownNode(ctx, c, reg.Node.Node); err != nil {
@@ -258,6 +261,23 @@ func (a *api) enter(ctx context.Context, c *caller, body *registerBody) error {
 		return nil, a.applyRegistration(ctx, scope, reg)
 	})
 	return err
+}
+
+// errJoining replaces the denial for a token that may write a service but not create its node, if the leader is about to
+// create that node. Agents repeat a denied write only with their next full sync, but this one soon.
+var errJoining = failure.New(failure.Unavailable, "the leader has not registered the agent's node yet: retry the request")
+
+// isJoining reports whether the caller is the agent of a live gossip member whose node is not in the catalog yet.
+func (a *api) isJoining(c *caller, node string) bool {
+	if c.nodeID == "" || a.Member == nil {
+		return false
+	}
+	if id, _, alive := a.Member(node); !alive || !strings.EqualFold(id, c.nodeID) {
+		return false
+	}
+	tx, _ := a.DB.Read()
+	n, err := catalog.NodeNamed(tx, node)
+	return n == nil && err == nil
 }
 
 // applyRegistration proposes an authorized registration.
