@@ -31,7 +31,7 @@ type Proposal struct {
 
 // hides reports whether errors must not describe the entries of a service.
 func (p *Proposal) hides(service string) bool {
-	return p.Readable != nil && !strings.EqualFold(service, p.Name) && !p.Readable(service)
+	return p.Readable != nil && !sameName(service, p.Name) && !p.Readable(service)
 }
 
 var errBreaksHidden = failure.New(failure.Invalid,
@@ -81,7 +81,11 @@ type check struct {
 func newCheck(tx *store.Txn, p *Proposal) *check { return &check{p, Entries{Tx: tx}} }
 
 // is reports whether the proposal is about an entry.
-func (c *check) is(kind, name string) bool { return kind == c.Kind && strings.EqualFold(name, c.Name) }
+func (c *check) is(kind, name string) bool { return kind == c.Kind && sameName(name, c.Name) }
+
+// sameName compares names as the store and ACL rules do. strings.EqualFold would also match names that they distinguish,
+// such as "s" and U+017F, so that a proposal could pass for another service's entry.
+func sameName(a, b string) bool { return strings.ToLower(a) == strings.ToLower(b) } //nolint:staticcheck // see above
 
 // changed is the state after the proposal.
 type changed struct{ *check }

@@ -152,7 +152,7 @@ func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
 
 // registers reports whether one of the operations writes the service instance with an ID on a node.
 func registers(ops []*txn.Op, node, id string) bool {
-	node = strings.ToLower(node)
+	node = strings.ToLower(node) // as the store folds it
 	return slices.ContainsFunc(ops, func(o *txn.Op) bool {
 		return o.On == txn.Service && (o.Verb == txn.Set || o.Verb == txn.CAS) &&
 			cmp.Or(o.Service.ID, o.Service.Service) == id && strings.ToLower(o.Node.Node) == node
