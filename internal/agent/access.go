@@ -16,6 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/lifecycle"
 	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/roster"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/server"
 	"github.com/ctl-sh/ctl/internal/store"
@@ -115,25 +116,24 @@ func (a *access) phasePart(s *server.Server, lan *gossip.Pool, log *slog.Logger)
 	}}
 }
 
-// followServers returns the part of a client agent that follows the phase that the servers publish. If they differ, the
-// strictest has effect: an agent that pretends to be a server cannot open this one.
-func (a *access) followServers(lan *gossip.Pool, datacenter string, log *slog.Logger) lifecycle.Part {
+// followServers returns the part of a client agent that follows the ACL phase that the servers report over RPC. If they
+// differ, the strictest applies, so that a lagging server cannot open this agent.
+func (a *access) followServers(servers *roster.Roster, log *slog.Logger) lifecycle.Part {
 	return lifecycle.Part{Name: "access control", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		for {
-			_, changed := lan.Changes().Watch()
-			known, strictest := false, acl.Off
-			for _, s := range lan.Servers() {
-				if s.Datacenter != datacenter || s.Status == gossip.StatusLeft {
+			_, changed := servers.Changes().Watch()
+			strictest := acl.Off
+			for _, s := range servers.Servers() {
+				if s.Status == gossip.StatusLeft {
 					continue
 				}
-				known = true
 				var p acl.Phase
 				if s.ACLPhase != "" && p.UnmarshalText([]byte(s.ACLPhase)) == nil {
 					strictest = max(strictest, p)
 				}
 			}
-			if known && strictest != acl.Off { // there is no way back: servers that have just started do not know the phase yet
+			if strictest != acl.Off { // there is no way back: servers that have just started do not know the phase yet
 				a.setPhase(strictest, log)
 			}
 			select {

@@ -37,6 +37,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/lifecycle"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/replication"
+	"github.com/ctl-sh/ctl/internal/roster"
 	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/signal"
@@ -115,6 +116,8 @@ type backend interface {
 	httpapi.Dispatcher
 	// parts returns the parts that start before gossip, and those that start after it.
 	parts() (port, cluster []lifecycle.Part)
+	// Roster returns the servers of this datacenter as they describe themselves.
+	Roster() *roster.Roster
 	// leave removes this agent permanently from the cluster.
 	leave(ctx context.Context) error
 	// stats returns the role's groups of /v1/agent/self.

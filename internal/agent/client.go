@@ -18,6 +18,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/lifecycle"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/remoteacts"
+	"github.com/ctl-sh/ctl/internal/roster"
 	"github.com/ctl-sh/ctl/internal/routing"
 	"github.com/ctl-sh/ctl/internal/rpc"
 )
@@ -27,6 +28,7 @@ type clientRole struct {
 	*forward.Forwarder
 	nouns  nouns
 	lan    *gossip.Pool
+	roster *roster.Roster
 	stream *changesapi.API
 	acts   *remoteacts.API
 	access lifecycle.Part
@@ -35,9 +37,16 @@ type clientRole struct {
 
 func (a *Agent) newClient(rt *config.Runtime) backend {
 	r := &clientRole{nouns: a.nouns(rt, nil), lan: a.lan, limit: rate.NewLimiter(requestRate(rt))}
+	r.roster = roster.New(roster.Config{
+		Datacenter: rt.Datacenter,
+		Gossip:     a.lan,
+		Pool:       a.pool,
+		Legacy:     requestACLPhase,
+		Logger:     a.log.With(logging.KeyComponent, "agent.client"),
+	})
 	exceeded := a.metrics.Counter("client.rpc.exceeded")
 	r.Forwarder = forward.New(forward.Config{
-		Datacenter: rt.Datacenter, Sources: a.pools(), Pool: a.pool, Logger: a.log.With(logging.KeyComponent, "agent.client"),
+		Datacenter: rt.Datacenter, Sources: a.pools(r.roster), Pool: a.pool, Logger: a.log.With(logging.KeyComponent, "agent.client"),
 		Allow: func() error {
 			if r.limit.Allow() {
 				return nil
@@ -57,7 +66,7 @@ func (a *Agent) newClient(rt *config.Runtime) backend {
 	acts := a.remoteActs(rt)
 	acts.ToServer = r.Stream
 	r.acts = remoteacts.New(acts)
-	r.access = a.access.followServers(a.lan, rt.Datacenter, a.log)
+	r.access = a.access.followServers(r.roster, a.log)
 	return r
 }
 
@@ -70,8 +79,8 @@ func (a *Agent) remoteActs(rt *config.Runtime) remoteacts.Config {
 }
 
 // pools returns the gossip pools of this agent that know servers.
-func (a *Agent) pools() []routing.Source {
-	pools := []routing.Source{a.lan}
+func (a *Agent) pools(lan *roster.Roster) []routing.Source {
+	pools := []routing.Source{lan.Routes()}
 	if a.wan != nil {
 		pools = append(pools, a.wan)
 	}
@@ -83,16 +92,19 @@ func (a *Agent) caller() rpc.Identity {
 	if a.identity != nil {
 		return a.identity
 	}
-	return clientIdentity{a.lan}
+	return clientIdentity{a}
 }
 
 // clientIdentity is the identity of a client agent: it belongs to the cluster of the servers that
 // it knows, so that a server of another cluster at a reused address refuses it.
-type clientIdentity struct{ lan *gossip.Pool }
+type clientIdentity struct{ a *Agent }
 
 // Hello implements rpc.Identity.
 func (c clientIdentity) Hello() identity.Peer {
-	for _, s := range c.lan.Servers() {
+	if cluster := c.a.back.Roster().Cluster(); cluster != "" {
+		return identity.Peer{Cluster: cluster}
+	}
+	for _, s := range c.a.lan.Servers() {
 		if s.Status == gossip.StatusAlive && s.ClusterID != "" {
 			return identity.Peer{Cluster: s.ClusterID}
 		}
@@ -120,8 +132,16 @@ var errRate = failure.New(failure.RateLimited, "this agent's rate of requests to
 
 // parts implements backend.
 func (r *clientRole) parts() (port, cluster []lifecycle.Part) {
-	return nil, []lifecycle.Part{{Name: "routes to servers", Run: r.Run}, {Name: "remote acts", Run: r.acts.Run}, r.access}
+	return nil, []lifecycle.Part{
+		{Name: "server roster", Run: r.roster.Run},
+		{Name: "routes to servers", Run: r.Run},
+		{Name: "remote acts", Run: r.acts.Run},
+		r.access,
+	}
 }
+
+// Roster implements backend.
+func (r *clientRole) Roster() *roster.Roster { return r.roster }
 
 // leave implements backend.
 func (r *clientRole) leave(ctx context.Context) error { return r.lan.Leave(ctx) }

@@ -58,7 +58,7 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 	entries := configentryapi.NewWriter(d)
 	return nouns{
 		catalogapi.New(d, catalogapi.Config{
-			Datacenters: far.names, Member: a.lan.Holder, Hint: a.hintRemoved, Mesh: mesh,
+			Datacenters: far.names, Member: apiView{a}.Holder, Hint: a.hintRemoved, Mesh: mesh,
 			Imported: peering.Lookup, ImportedMesh: peering.LookupMesh, ImportedNode: peering.LookupNode,
 		}),
 		peeringapi.New(d, peerings(a, rt, s)),
@@ -72,7 +72,7 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 		sessionapi.New(d, sessionapi.Config{MinTTL: rt.SessionTTLMin}),
 		txnapi.New(d, txnapi.Config{
 			MaxOps: rt.Limits.TxnMaxOps, MaxBytes: rt.Limits.TxnMaxReqLen, MaxValueBytes: rt.Limits.KVMaxValueSize,
-			Member: a.lan.Holder, Hint: a.hintRemoved,
+			Member: apiView{a}.Holder, Hint: a.hintRemoved,
 			Complete: func(ctx context.Context, s *catalog.Service) error { return catalogapi.SetVirtualAddress(ctx, mesh, s) },
 		}),
 		snapshotapi.New(d, snapshotapi.Config{Own: a.clientAPI(), Dir: rt.DataDir, Describe: describe(s), Schedule: a.leading.snapshots}),

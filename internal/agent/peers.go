@@ -23,12 +23,11 @@ func peerings(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config 
 	c.Leads = func() bool { return s.Raft().Leadership().Get().IsLeader }
 	c.Servers = func() (addresses []string, leader string) {
 		leads := s.Raft().Leadership().Get().LeaderAddr
-		for _, m := range a.lan.Members() {
-			member, ok := gossip.ServerOf(m)
-			if !ok || member.GRPCTLSPort == 0 || member.Status == gossip.StatusLeft {
+		for _, member := range s.Servers() {
+			if member.GRPCTLSPort == 0 || member.Status == gossip.StatusLeft {
 				continue
 			}
-			address := net.JoinHostPort(publicHost(a.wan, m, rt.Datacenter), strconv.Itoa(member.GRPCTLSPort))
+			address := net.JoinHostPort(publicHost(a.wan, member, rt.Datacenter), strconv.Itoa(member.GRPCTLSPort))
 			if member.Addr == leads {
 				leader = address
 			}
@@ -49,14 +48,15 @@ func peerings(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config 
 }
 
 // publicHost returns the address of a server for other clusters: that of the WAN pool, if it is in it.
-func publicHost(wan *gossip.Pool, m gossip.Member, datacenter string) string {
+func publicHost(wan *gossip.Pool, s gossip.Server, datacenter string) string {
 	if wan != nil {
-		name := gossip.WANName(m.Name, datacenter)
+		name := gossip.WANName(s.Name, datacenter)
 		for _, w := range wan.Members() {
 			if w.Name == name {
 				return w.Addr
 			}
 		}
 	}
-	return m.Addr
+	host, _, _ := net.SplitHostPort(s.Addr) // it was built from a host and a port
+	return host
 }

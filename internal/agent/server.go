@@ -130,7 +130,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Members: func() ([]gossip.Member, <-chan struct{}) { return streamView{a}.Members(false) }, Pool: a.pool,
 	})
 	r.Forwarder = forward.New(forward.Config{
-		Datacenter: rt.Datacenter, Sources: a.pools(), Distance: wide{pool: a.wan}.distance, Pool: a.pool, Server: r.Place(), Abroad: a.access.TokenForRemoteDC, Logger: log,
+		Datacenter: rt.Datacenter, Sources: a.pools(r.Roster()), Distance: wide{pool: a.wan}.distance, Pool: a.pool, Server: r.Place(), Abroad: a.access.TokenForRemoteDC, Logger: log,
 	})
 	r.access = a.access.phasePart(r.Server, a.lan, a.log)
 	return r, nil

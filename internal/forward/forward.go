@@ -34,9 +34,9 @@ func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireRespo
 	})
 }
 
-// send sends req to the server at addr. If the response to a write is lost, it fails with
+// Send sends req to the server at addr. If the response to a write is lost, it fails with
 // failure.OutcomeUnknown.
-func send(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func Send(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	m := method
 	m.Write = req.Write()
 	m.Waits = blocking(req)
@@ -95,7 +95,7 @@ func New(cfg Config) *Forwarder {
 	if cfg.Server != nil {
 		route.SelfID = cfg.Server.NodeID
 	}
-	return &Forwarder{cfg: cfg, router: routing.New(route), start: time.Now(), send: send, ready: (*rpc.Pool).Ready}
+	return &Forwarder{cfg: cfg, router: routing.New(route), start: time.Now(), send: Send, ready: (*rpc.Pool).Ready}
 }
 
 // Run follows the gossip pools until ctx ends, and closes connections to removed servers.

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"maps"
 	"strconv"
 
 	"github.com/hashicorp/serf/serf"
@@ -54,6 +55,14 @@ type Member struct {
 
 // RemoteActs reports whether the agent accepts requests to act on it from other agents.
 func (m *Member) RemoteActs() bool { return m.Tags[tagRemoteActs] == enabled }
+
+// WithACLPhase returns a copy of a server's member with another [Server.ACLPhase].
+func (m *Member) WithACLPhase(phase string) Member {
+	changed := *m
+	changed.Tags = maps.Clone(m.Tags)
+	changed.Tags[tagACLPhase] = phase
+	return changed
+}
 
 func memberOf(m serf.Member) Member {
 	return Member{

@@ -62,6 +62,16 @@ type bootstrapper struct {
 	ask     func(ctx context.Context, addr string, req *bootstrapRequest) (*bootstrapResponse, error)
 }
 
+// withUnconfirmed adds the servers that only gossip reports, without their IDs and bootstrap_expect. They never become
+// candidates, but they may be real and belong to a cluster, so they can delay a new one.
+func withUnconfirmed(known, unconfirmed []gossip.Server) []gossip.Server {
+	for _, s := range unconfirmed {
+		s.RaftID, s.Expect, s.Bootstrap = "", 0, false
+		known = append(known, s)
+	}
+	return known
+}
+
 // run bootstraps the cluster, or returns once this server belongs to one.
 func (b *bootstrapper) run(ctx context.Context) error {
 	began := time.Now()
@@ -159,6 +169,8 @@ func (b *bootstrapper) checkNoCluster(ctx context.Context, missing []string, ser
 				answers[i] = fmt.Sprintf("server %s may belong to a cluster and is still starting", s.Name)
 			case err == nil && answer.HasState:
 				answers[i] = fmt.Sprintf("server %s already belongs to a cluster, whose leader will add this one", s.Name)
+			case err == nil && !answer.Starting && s.RaftID == "":
+				answers[i] = fmt.Sprintf("server %s has not confirmed its ID yet", s.Name)
 			}
 		})
 	}

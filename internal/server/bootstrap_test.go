@@ -202,3 +202,37 @@ func TestUnreachableAddressesAreNamedOrCounted(t *testing.T) {
 		}
 	}
 }
+
+func TestUnconfirmedServersDoNotBootstrap(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		expect   int
+		hint     gossip.Server
+		responds bool
+		clusters int
+	}{
+		{"it does not count towards bootstrap_expect", 2, gossip.Server{RaftID: "b", Expect: 2}, true, 0},
+		{"its lower ID does not make it the proposer", 1, gossip.Server{RaftID: "0", Expect: 1}, false, 1},
+		{"a real server must be confirmed first", 1, gossip.Server{RaftID: "b", Expect: 1}, true, 0},
+		{"a server that may have a cluster prevents a second one", 1, gossip.Server{RaftID: "b", ClusterID: "x"}, false, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newNetwork("a")
+				a := w.server("a", c.expect)
+				w.server("b", 3) // knows no other server
+				w.cut["a>b"] = !c.responds
+				hint, confirmed := c.hint, a.servers
+				hint.Name, hint.Addr, hint.Datacenter, hint.Status = "b", "b", "dc1", gossip.StatusAlive
+				a.servers = func() ([]gossip.Server, <-chan struct{}) {
+					known, _ := confirmed()
+					return withUnconfirmed(known, []gossip.Server{hint}), nil
+				}
+				w.run(t)
+				if len(w.clusters) != c.clusters {
+					t.Errorf("got clusters of %v, want %d", w.clusters, c.clusters)
+				}
+			})
+		})
+	}
+}

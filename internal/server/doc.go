@@ -10,4 +10,7 @@
 //     configuration has promised to join no other.
 //   - Gossip can be wrong or late, so the state never depends on it directly: the leader compares it with
 //     the state and writes the differences to the log.
+//   - Gossip can be forged, so servers are taken from package roster, not from the pool. A server that
+//     responds and has not reported that it left is never removed.
+//   - Gossip changes only catalog nodes that belong to an agent, never external nodes.
 package server

@@ -31,7 +31,7 @@ type logFormat struct {
 	log      *slog.Logger
 	identity *identity.Store
 	node     *consensus.Node
-	members  func() ([]gossip.Member, <-chan struct{})
+	servers  func() ([]gossip.Server, <-chan struct{})
 	apply    func(ctx context.Context, typ uint8, body codec.Message) (any, error)
 	progress func(ctx context.Context, s gossip.Server) (*progress, error)
 	outdated signal.Value[[]string] // names of the servers that support only an older format
@@ -121,7 +121,7 @@ func (f *logFormat) raise(ctx context.Context) error {
 			f.log.Info("some servers run an older version or do not answer; requests that they may not support are refused until they are upgraded or removed", "servers", names)
 			logged = names
 		}
-		_, changed := f.members()
+		_, changed := f.servers()
 		backoff.PauseUntil(ctx, changed, formatInterval)
 		if ctx.Err() != nil {
 			return nil
@@ -138,17 +138,16 @@ func (f *logFormat) common(ctx context.Context) (common uint64, outdated []strin
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	members, _ := f.members()
-	known := serversAmong(members)
+	known, _ := f.servers()
 	formats := make([]uint64, len(peers))
 	var asking sync.WaitGroup
 	for i, p := range peers {
 		asking.Go(func() {
-			at := slices.IndexFunc(known, func(g gossip.Server) bool { return g.RaftID == p.ID && g.Status == gossip.StatusAlive })
-			if at < 0 {
-				return
+			server := gossip.Server{RaftID: p.ID, Addr: p.Address}
+			if at := slices.IndexFunc(known, func(g gossip.Server) bool { return g.RaftID == p.ID }); at >= 0 {
+				server = known[at] // it may have moved
 			}
-			if answer, err := f.progress(ctx, known[at]); err == nil {
+			if answer, err := f.progress(ctx, server); err == nil {
 				formats[i] = answer.Format
 			}
 		})

@@ -58,11 +58,14 @@ const (
 // Raft peers from gossip. It writes only differences. Members are independent: an error of one is
 // logged once and retried with its own backoff, without delaying the others.
 type reconciler struct {
-	id, dc  string // of this server
-	db      *store.DB
-	log     *slog.Logger
+	id, dc string // of this server
+	db     *store.DB
+	log    *slog.Logger
+	// members returns roster.Roster.Members: an alive server has confirmed everything in its member.
 	members func() ([]gossip.Member, <-chan struct{})
-	apply   func(ctx context.Context, typ uint8, body codec.Message) (any, error)
+	// complete is roster.Roster.Complete.
+	complete func() bool
+	apply    func(ctx context.Context, typ uint8, body codec.Message) (any, error)
 	// addPeer and removePeer change the Raft configuration, if it differs.
 	addPeer    func(ctx context.Context, s gossip.Server) error
 	removePeer func(ctx context.Context, s gossip.Server) error
@@ -99,7 +102,14 @@ func (r *reconciler) run(ctx context.Context) error {
 	defer r.leaving.Wait()
 	retry := backoff.New(minRetry, maxRetry)
 	for reason := ""; ; {
+		complete := r.complete() // before members, which must not be older
 		members, changed := r.members()
+		if !complete {
+			if backoff.PauseUntil(ctx, changed, settleTime); ctx.Err() != nil {
+				return nil
+			}
+			continue
+		}
 		began := time.Now()
 		wait, err := r.reconcile(ctx, members)
 		switch {
@@ -245,6 +255,14 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		return err
 	}
 	server, isServer := gossip.ServerOf(m)
+	if m.Status == gossip.StatusNone {
+		return nil // gossip does not know the status yet, or a server has not confirmed it
+	}
+	if confirmed := isServer && isAlive(&m); !confirmed {
+		if err := checkNotExternal(tx, &m, node); err != nil {
+			return err
+		}
+	}
 	switch m.Status {
 	case gossip.StatusAlive, gossip.StatusLeaving:
 		if err := r.replaceNode(ctx, m, node, since); err != nil {
@@ -268,6 +286,9 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 			return nil
 		}
 		// Autopilot removes failed servers from Raft.
+		if isServer && node == nil {
+			return nil // anybody can invent a failed server
+		}
 		if node != nil && hasOtherID(node, &m) && node.Address != m.Addr && r.nameConflict(node, since) {
 			return errNameConflict(node, &m)
 		}
@@ -280,9 +301,46 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 			return err // the name belongs to another machine now
 		}
 		return errors.Join(err, r.deregister(ctx, m.Name))
-	default: // gossip does not know the status yet
+	default:
 	}
 	return nil
+}
+
+// segmentKey is in the node metadata of every agent.
+const segmentKey = "consul-network-segment"
+
+// checkNotExternal fails if reconciling m would change or delete an external node. Such a node was registered with
+// node:write, and gossip needs no token. named is the node with the name of m, or nil.
+func checkNotExternal(tx *store.Txn, m *gossip.Member, named *catalog.Node) error {
+	nodes := []*catalog.Node{named}
+	if id := m.Tags["id"]; id != "" && m.Status != gossip.StatusLeft {
+		renamed, err := catalog.NodeWithID(tx, id) // a registration deletes it
+		if err != nil {
+			return err
+		}
+		nodes = append(nodes, renamed)
+	}
+	for _, n := range nodes {
+		if n == nil || registeredByAgent(n, m) {
+			continue
+		}
+		health, err := catalog.CheckOn(tx, n.Node, catalog.SerfHealth)
+		if err != nil {
+			return err
+		}
+		if health == nil {
+			return failure.Newf(failure.Conflict, "its name or node ID belongs to the external node %s at %s, which gossip cannot change: "+
+				"deregister that node, or set another node_name or node_id on the agent", n.Node, n.Address)
+		}
+	}
+	return nil
+}
+
+// registeredByAgent reports whether the agent of m has registered the node itself, with its token. Its anti-entropy can be
+// faster than the leader, which adds the serfHealth check.
+func registeredByAgent(n *catalog.Node, m *gossip.Member) bool {
+	_, ofAgent := n.Meta[segmentKey]
+	return ofAgent && n.ID != "" && !hasOtherID(n, m) && n.Address == m.Addr
 }
 
 // hasOtherID reports whether the node in the catalog has a different id than the member with its name.
@@ -363,6 +421,9 @@ func (r *reconciler) removeReplacedServer(ctx context.Context, node *catalog.Nod
 
 func (r *reconciler) register(ctx context.Context, m gossip.Member, status, output string) error {
 	reg := registration(m, r.dc, status, output)
+	if status == catalog.Critical {
+		reg.Service = nil // a failed server has not confirmed its tags
+	}
 	tx, _ := r.db.Read()
 	known, err := catalog.NodeNamed(tx, m.Name)
 	if err != nil {
@@ -444,7 +505,7 @@ func registration(m gossip.Member, dc, status, output string) *catalog.Registrat
 	reg := &catalog.Registration{
 		Node: catalog.Node{
 			ID: m.Tags["id"], Node: m.Name, Address: m.Addr, Datacenter: dc, TaggedAddresses: addresses,
-			Meta: catalog.Labels{"consul-network-segment": m.Tags["segment"], "consul-version": build},
+			Meta: catalog.Labels{segmentKey: m.Tags["segment"], "consul-version": build},
 		},
 		Checks: []*catalog.Check{{CheckID: catalog.SerfHealth, Name: "Serf Health Status", Status: status, Output: output}},
 	}

@@ -50,6 +50,13 @@ func TestReconcile(t *testing.T) {
 		{"a member fails", []gossip.Member{member("s1", gossip.StatusAlive, server)}, nil,
 			[]gossip.Member{member("s1", gossip.StatusFailed, server)},
 			[]string{"s1 critical +consul"}, nil, 1},
+		{"an invented server that has failed", nil, nil,
+			[]gossip.Member{member("s2", gossip.StatusFailed, server)}, nil, nil, 0},
+		{"a failed client does not become a server", []gossip.Member{member("c2", gossip.StatusAlive, client)}, nil,
+			[]gossip.Member{member("c2", gossip.StatusFailed, server)}, []string{"c2 critical"}, nil, 1},
+		{"an unconfirmed server", []gossip.Member{member("c2", gossip.StatusAlive, client)}, nil,
+			[]gossip.Member{member("c2", gossip.StatusNone, server), member("s3", gossip.StatusNone, server)},
+			[]string{"c2 passing"}, nil, 0},
 		{"a member comes back", []gossip.Member{member("c2", gossip.StatusFailed, client)}, nil,
 			[]gossip.Member{member("c2", gossip.StatusAlive, client)},
 			[]string{"c2 passing"}, nil, 1},
@@ -216,6 +223,9 @@ func TestReplacedMember(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newFixture(t)
+			running := c.before
+			running.Status = alive
+			w.reconcile(running)
 			w.reconcile(c.before)
 			w.register(&catalog.Registration{Node: catalog.Node{Node: c.before.Name}, SkipNodeUpdate: true, Service: web})
 			w.peers = nil
@@ -431,6 +441,81 @@ func TestMemberThatKeepsLeavingIsAPeer(t *testing.T) {
 		time.Sleep(wait)
 		if w.reconcile(s2); !slices.Equal(w.peers, []string{"+s2"}) {
 			t.Errorf("after %s peers change by %q, want s2 added", wait, w.peers)
+		}
+	})
+}
+
+func TestGossipDoesNotChangeExternalNodes(t *testing.T) {
+	statuses := []gossip.Status{gossip.StatusAlive, gossip.StatusLeaving, gossip.StatusFailed, gossip.StatusLeft}
+	for _, c := range []struct {
+		name, externalID string
+		member           gossip.Member
+	}{
+		{"its name", "", member("db9", 0, "node")},
+		{"its name in another letter case", "", member("DB9", 0, "node")},
+		{"its name and no ID", "", changed(member("db9", 0, "node"), "192.0.2.1", "id", "")},
+		{"its name and another ID", "ext", member("db9", 0, "node")},
+		{"its name and address", "ext", changed(member("db9", 0, "node"), "192.0.2.1")},
+		{"its name, ID and address", "ext", changed(member("db9", 0, "node"), "192.0.2.1", "id", "ext")},
+		{"its ID", "ext", changed(member("other9", 0, "node"), "", "id", "ext")},
+		{"its ID in another letter case", "ext", changed(member("other9", 0, "node"), "", "id", "EXT")},
+		{"a server with its name", "", member("db9", 0, "consul")},
+	} {
+		for _, status := range statuses {
+			m := c.member
+			m.Status = status
+			if m.Tags["role"] == "consul" && isAlive(&m) {
+				m.Status = gossip.StatusNone // as the roster reports it
+			}
+			t.Run(c.name+"/"+status.String(), func(t *testing.T) {
+				w := newFixture(t)
+				w.register(&catalog.Registration{
+					Node:    catalog.Node{Node: "db9", ID: c.externalID, Address: "192.0.2.1"},
+					Service: &catalog.Service{ID: "db", Service: "db"},
+				})
+				w.reconcile(m)
+				w.reconcile() // the member is reaped
+				if got := w.nodes(); w.writes != 0 || !slices.Equal(got, []string{"db9  +db"}) {
+					t.Errorf("got %d writes and the nodes %q, want the external node unchanged", w.writes, got)
+				}
+			})
+		}
+	}
+}
+
+func TestNodeRegisteredByItsAgentGetsSerfHealth(t *testing.T) {
+	w := newFixture(t)
+	w.register(&catalog.Registration{
+		Node: catalog.Node{Node: "c2", ID: "id-c2", Address: "10.0.0.2", Meta: catalog.Labels{segmentKey: ""}},
+	})
+	w.reconcile(member("c2", gossip.StatusAlive, "node"))
+	if got, want := w.nodes(), []string{"c2 passing"}; !slices.Equal(got, want) {
+		t.Errorf("got the nodes %q, want %q", got, want)
+	}
+}
+
+// TestReconcileWaitsForTheRoster starts a leader that has not probed the other servers yet, while gossip reports that one left.
+func TestReconcileWaitsForTheRoster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t)
+		s2 := member("s2", gossip.StatusAlive, "consul")
+		w.reconcile(s2)
+		probed := time.Now().Add(time.Second)
+		w.peers, w.observe = nil, func(time.Time) {}
+		w.complete = func() bool { return time.Now().After(probed) }
+		w.members = func() ([]gossip.Member, <-chan struct{}) {
+			if w.complete() {
+				return []gossip.Member{s2}, nil
+			}
+			return []gossip.Member{member("s2", gossip.StatusLeft, "consul")}, nil
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		if err := w.run(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if want := []string{"+s2"}; !slices.Equal(w.peers, want) {
+			t.Errorf("got the Raft changes %q, want %q", w.peers, want)
 		}
 	})
 }

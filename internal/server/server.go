@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -28,6 +29,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/operatorapi"
 	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/roster"
 	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/signal"
 	"github.com/ctl-sh/ctl/internal/store"
@@ -98,7 +100,7 @@ type Server struct {
 	rpc        *rpc.Server
 	sign       *rpc.Server            // for agents without a certificate; nil if there are no such calls
 	next       atomic.Pointer[string] // see Next
-	addresses  addresses
+	roster     *roster.Roster
 	bootstrap  *bootstrapper
 	supervisor *supervisor
 	reconciler *reconciler
@@ -115,12 +117,13 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
 	s := &Server{cfg: cfg, id: cfg.Identity.Get().Server, log: cfg.Logger.With("component", "server"), db: db, machine: fsm.New(db)}
-	s.format = &logFormat{db: db, log: s.log, identity: cfg.Identity, members: s.members, apply: s.Apply}
+	s.roster = s.newRoster()
+	s.format = &logFormat{db: db, log: s.log, identity: cfg.Identity, servers: s.watchServers, apply: s.Apply}
 	cfg.Raft.ID, cfg.Raft.Keep, cfg.Raft.Claim = s.id, cfg.Identity.WriteTo, s.format.firstCommand
 	cfg.Raft.Machine = s.machine
 	cfg.Raft.Stream = rpc.NewRaftLayer[raft.ServerAddress](cfg.Mux)
 	cfg.Raft.Peers = peers{cfg.Pool}
-	cfg.Raft.Address = s.addresses.of(cfg.LAN)
+	cfg.Raft.Address = s.roster.Address
 	cfg.Raft.Logger = cfg.Logger
 	if s.node, err = consensus.New(cfg.Raft); err != nil {
 		return nil, err
@@ -131,7 +134,7 @@ func New(cfg Config) (*Server, error) {
 	s.reconciler = &reconciler{
 		id: identity.NodeOf(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.members, observe: cfg.ObserveReconcile,
 		apply: s.Apply, addPeer: s.supervisor.addPeer, removePeer: s.supervisor.removePeer, replacePeer: s.supervisor.replacePeer,
-		forceLeave: s.supervisor.forceLeave,
+		forceLeave: s.supervisor.forceLeave, complete: s.roster.Complete,
 	}
 	s.format.node, s.format.progress = s.node, s.supervisor.progress
 	s.comparison = &comparison{
@@ -151,6 +154,30 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
+func (s *Server) newRoster() *roster.Roster {
+	return roster.New(roster.Config{
+		Datacenter: s.cfg.Datacenter,
+		Gossip:     s.cfg.LAN,
+		Pool:       s.cfg.Pool,
+		Identity:   s.cfg.Identity,
+		Peers: func() (peers []roster.Peer) {
+			servers, _, _ := s.node.Configuration() // none while Raft does not run
+			for _, p := range servers {
+				peers = append(peers, roster.Peer{ID: p.ID, Addr: p.Address})
+			}
+			return peers
+		},
+		Legacy: func(ctx context.Context, pool *rpc.Pool, addr string) (roster.Proof, error) {
+			p, err := rpc.Call(ctx, pool, addr, methodProgress, &none{})
+			if err != nil {
+				return roster.Proof{}, err
+			}
+			return roster.Proof{RaftID: p.ID}, nil
+		},
+		Logger: s.log,
+	})
+}
+
 func (s *Server) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
 		id: s.id, dc: s.cfg.Datacenter, expect: s.cfg.BootstrapExpect, format: s.db.NewestFormat(), log: s.log, identity: s.cfg.Identity,
@@ -158,8 +185,8 @@ func (s *Server) newBootstrapper() *bootstrapper {
 		hasState: s.node.HasState, bootstrap: s.node.Bootstrap, checkEmpty: s.checkEmpty,
 		missing: func(ctx context.Context) []string { return s.cfg.LAN.Missing(ctx, s.cfg.Joins(), s.cfg.JoinSources) },
 		servers: func() ([]gossip.Server, <-chan struct{}) {
-			_, changed := s.cfg.LAN.Changes().Watch()
-			return s.Servers(), changed
+			_, changed := s.roster.Changes().Watch()
+			return withUnconfirmed(s.roster.ServersAndUnconfirmed()), changed
 		},
 		ask: func(ctx context.Context, addr string, req *bootstrapRequest) (*bootstrapResponse, error) {
 			return rpc.Call(ctx, s.cfg.Pool, addr, methodBootstrap, req)
@@ -171,9 +198,7 @@ func (s *Server) newSupervisor() *supervisor {
 	v := &supervisor{
 		id: s.id, dc: s.cfg.Datacenter, initial: s.cfg.Autopilot, db: s.db,
 		log: s.log, apply: s.Apply,
-		servers: func() []gossip.Server {
-			return serversAmong(currentMembers(clusterMembers(s.cfg.LAN.Members(), identity.NodeOf(s.id))))
-		},
+		servers: s.Servers,
 		peers: func() ([]consensus.Server, error) {
 			servers, _, err := s.node.Configuration()
 			return servers, err
@@ -200,7 +225,7 @@ func (s *Server) newSupervisor() *supervisor {
 		},
 	}
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(checkedRaft{s.node.Raft(), s.answers}, v, raftautopilot.WithLogger(logging.HCLog(s.log)),
+		return raftautopilot.New(checkedRaft{s.node.Raft(), s.answers, s.stays}, v, raftautopilot.WithLogger(logging.HCLog(s.log)),
 			raftautopilot.WithPromoter(votePolicy{raftautopilot.DefaultPromoter(), s.answers}))
 	})
 	return v
@@ -219,11 +244,21 @@ func (s *Server) answers(id raft.ServerID) bool {
 	defer cancel()
 	for _, p := range servers {
 		if p.ID == string(id) {
-			reply, err := peers{s.cfg.Pool}.Term(ctx, p.Address, consensus.TermRequest{})
+			reply, err := peers{s.cfg.Pool}.Term(ctx, cmp.Or(s.roster.Address(p.ID), p.Address), consensus.TermRequest{})
 			return err == nil && reply.ID == p.ID // another server may have the address
 		}
 	}
 	return false
+}
+
+// stays reports whether the server with a Raft ID responds and has not reported that it has left.
+func (s *Server) stays(id raft.ServerID) bool {
+	for _, server := range s.roster.Responding() {
+		if server.RaftID == string(id) {
+			return server.Status != gossip.StatusLeft
+		}
+	}
+	return s.answers(id) // the last probe may have failed a while ago
 }
 
 // raftServers returns the servers of the Raft configuration, and the alive servers that will be added to it.
@@ -264,6 +299,7 @@ func (s *Server) registrations() []rpc.Registration {
 		rpc.Handle(methodBootstrap, func(_ context.Context, req *bootstrapRequest) (*bootstrapResponse, error) {
 			return s.bootstrap.promise(req), nil
 		}),
+		s.roster.Handle(),
 		rpc.Handle(methodHash, s.comparison.hashAt),
 		rpc.Handle(methodProgress, func(context.Context, *none) (*progress, error) { return s.progress(), nil }),
 	}, s.cfg.Calls...)
@@ -280,6 +316,7 @@ func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Part) {
 		port = append(port, lifecycle.Part{Name: "certificate signing", Run: s.sign.Run})
 	}
 	cluster = []lifecycle.Part{
+		{Name: "server roster", Run: s.roster.Run},
 		{Name: "raft", Run: s.node.Run},
 		{Name: "bootstrap", Run: s.runBootstrap},
 		{Name: "leader duties", Run: func(ctx context.Context, ready func()) error {
@@ -294,7 +331,7 @@ func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Part) {
 	if s.cfg.WAN != nil {
 		cluster = append(cluster, lifecycle.Part{Name: "wan join", Run: func(ctx context.Context, ready func()) error {
 			ready()
-			return joinWAN(ctx, s.id, s.cfg.LAN, s.cfg.WAN, s.log)
+			return joinWAN(ctx, s.id, s.roster, s.cfg.WAN, s.log)
 		}})
 	}
 	return port, cluster
@@ -484,14 +521,23 @@ func (s *Server) Stats() map[string]map[string]string {
 	}
 }
 
-// members returns the LAN members and a channel that is closed when they change.
+// members returns the LAN members, with the servers as the roster has them, and a channel that is closed when they change.
 func (s *Server) members() ([]gossip.Member, <-chan struct{}) {
-	_, changed := s.cfg.LAN.Changes().Watch()
-	return s.cfg.LAN.Members(), changed
+	_, changed := s.roster.Changes().Watch()
+	return s.roster.Members(), changed
 }
 
-// Servers returns the servers among the LAN members.
-func (s *Server) Servers() []gossip.Server { return s.cfg.LAN.Servers() }
+// watchServers returns [Server.Servers] and a channel that is closed when they may have changed.
+func (s *Server) watchServers() ([]gossip.Server, <-chan struct{}) {
+	_, changed := s.roster.Changes().Watch()
+	return s.Servers(), changed
+}
+
+// Servers returns the servers of this datacenter, without those that only gossip reports.
+func (s *Server) Servers() []gossip.Server { return s.roster.Servers() }
+
+// Roster returns the servers of this datacenter as they describe themselves.
+func (s *Server) Roster() *roster.Roster { return s.roster }
 
 func serversAmong(members []gossip.Member) []gossip.Server {
 	var out []gossip.Server

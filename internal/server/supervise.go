@@ -36,7 +36,7 @@ type supervisor struct {
 	initial  autopilot.Config
 	db       *store.DB
 	log      *slog.Logger
-	servers  func() []gossip.Server // see currentMembers
+	servers  func() []gossip.Server // see [Server.Servers]
 	progress func(ctx context.Context, s gossip.Server) (*progress, error)
 	apply    func(ctx context.Context, typ uint8, body codec.Message) (any, error)
 	// forceLeave changes the status of a failed member to left. It takes seconds.
@@ -96,6 +96,7 @@ func (v votePolicy) CalculatePromotionsAndDemotions(c *raftautopilot.Config, s *
 type checkedRaft struct {
 	*raft.Raft
 	answers func(id raft.ServerID) bool
+	stays   func(id raft.ServerID) bool // see [Server.stays]
 }
 
 // AddVoter implements raftautopilot.Raft.
@@ -119,7 +120,13 @@ func (p checkedRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ ui
 // voters answer: the change could not be committed, and this server would not become the leader again.
 // This happens if one of three servers is dead while gossip still reports another one, which has
 // restarted, as failed or left.
+//
+// It also rejects the removal of a server that responds and has not left. Every automatic removal passes
+// here; those of an operator do not.
 func (p checkedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Duration) raft.IndexFuture {
+	if p.stays(id) && !failpoint.On(failpoint.BlindChange) {
+		return refusedChange{fmt.Errorf("server %s is not removed: it responds and has not left", id)}
+	}
 	now := p.GetConfiguration()
 	if err := now.Error(); err != nil {
 		return refusedChange{err}
@@ -284,18 +291,12 @@ func (s *supervisor) addPeer(ctx context.Context, server gossip.Server) error {
 	if p == nil {
 		return nil
 	}
-	for _, other := range s.servers() {
-		if other.Addr == server.Addr && other.RaftID != server.RaftID && other.Status == gossip.StatusAlive {
-			return failure.Newf(failure.Conflict, "its address %s also belongs to server %s, which gossip still reports as alive; "+
-				"this server is added once gossip reports the other one as failed", server.Addr, other.Name)
-		}
-	}
 	peers, err := s.peers()
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(peers, func(p consensus.Server) bool { return p.ID == server.RaftID }) {
-		if err := s.checkFormat(ctx, server); err != nil {
+	if !slices.ContainsFunc(peers, func(p consensus.Server) bool { return p.ID == server.RaftID && p.Address == server.Addr }) {
+		if err := s.checkServer(ctx, server); err != nil {
 			return err
 		}
 	}
@@ -308,9 +309,9 @@ func (s *supervisor) addPeer(ctx context.Context, server gossip.Server) error {
 	return raftError(s.pilot().AddServer(p))
 }
 
-// checkFormat fails if the log may contain commands that a new server does not support. A server that does not
-// answer yet is accepted.
-func (s *supervisor) checkFormat(ctx context.Context, server gossip.Server) error {
+// checkServer fails unless a new or moved server responds at its address with its ID, and supports all commands
+// that the log may contain.
+func (s *supervisor) checkServer(ctx context.Context, server gossip.Server) error {
 	tx, _ := s.db.Read()
 	now, err := cluster.Get(nil, tx)
 	if err != nil {
@@ -318,7 +319,12 @@ func (s *supervisor) checkFormat(ctx context.Context, server gossip.Server) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	if p, err := s.progress(ctx, server); err == nil && p.Format < now.Format {
+	p, err := s.progress(ctx, server)
+	if err != nil {
+		// Not wrapped: the kind of err would mean that the whole cluster accepts no writes.
+		return failure.New(failure.Conflict, "it does not confirm its ID on its RPC port: "+err.Error())
+	}
+	if p.Format < now.Format {
 		return failure.New(failure.Conflict, "it runs an older version, which does not support the log of this cluster: upgrade it")
 	}
 	return nil
@@ -328,7 +334,7 @@ func (s *supervisor) removePeer(_ context.Context, server gossip.Server) error {
 	return raftError(s.pilot().RemoveServer(raft.ServerID(server.RaftID)))
 }
 
-// replacePeer removes the server with a node id or an address from Raft, unless gossip still knows it.
+// replacePeer removes the server with a node id or an address from Raft, unless the roster still has it.
 func (s *supervisor) replacePeer(_ context.Context, nodeID, address string) error {
 	known := map[string]bool{}
 	for _, server := range s.servers() {

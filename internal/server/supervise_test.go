@@ -27,6 +27,8 @@ func (noState) Apply(*raft.Log) any                 { return nil }
 func (noState) Snapshot() (raft.FSMSnapshot, error) { return nil, io.ErrUnexpectedEOF }
 func (noState) Restore(io.ReadCloser) error         { return nil }
 
+func never(raft.ServerID) bool { return false }
+
 // leading returns the Raft of server "a", the leader and only server of a cluster.
 func leading(t *testing.T) (*raft.Raft, raft.ServerAddress) {
 	t.Helper()
@@ -52,7 +54,7 @@ func leading(t *testing.T) (*raft.Raft, raft.ServerAddress) {
 func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	t.Parallel()
 	r, address := leading(t)
-	dead := checkedRaft{r, func(raft.ServerID) bool { return false }}
+	dead := checkedRaft{r, func(raft.ServerID) bool { return false }, never}
 	if err := r.AddNonvoter("b", "b:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +67,7 @@ func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	if err := r.RemoveServer("b", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := checkedRaft{r, func(raft.ServerID) bool { return true }}
+	p := checkedRaft{r, func(raft.ServerID) bool { return true }, never}
 	if err := p.AddVoter("removed", "removed:1", 0, time.Minute).Error(); err == nil {
 		t.Error("a server that was removed got a vote")
 	}
@@ -91,6 +93,9 @@ func TestReplacedServerInRaft(t *testing.T) {
 	s := &supervisor{
 		id: "a", dc: "dc1", log: slog.New(slog.DiscardHandler), db: db,
 		progress: func(_ context.Context, s gossip.Server) (*progress, error) {
+			if s.Name == "silent" {
+				return nil, failure.New(failure.Unavailable, "connection refused")
+			}
 			if s.Name == "old" {
 				return &progress{Format: 1}, nil
 			}
@@ -106,7 +111,7 @@ func TestReplacedServerInRaft(t *testing.T) {
 		},
 	}
 	s.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(checkedRaft{r, func(raft.ServerID) bool { return true }}, s)
+		return raftautopilot.New(checkedRaft{r, func(raft.ServerID) bool { return true }, never}, s)
 	})
 	for _, c := range []struct {
 		name  string
@@ -119,7 +124,9 @@ func TestReplacedServerInRaft(t *testing.T) {
 		{name: "a server of a version that does not support the log", known: []gossip.Server{server("old", "old", "old:1")}, want: "a b@b:1", kind: failure.Conflict},
 		{name: "a new log at the same address", known: []gossip.Server{server("b", "b2", "b:1")}, want: "a b2@b:1"},
 		{name: "a new address", known: []gossip.Server{server("b", "b2", "b:2")}, want: "a b2@b:2"},
-		{name: "the address of a server that is still alive", known: []gossip.Server{server("c", "c", "b:2"), server("b", "b2", "b:2")},
+		{name: "a new server that does not confirm its ID", known: []gossip.Server{server("silent", "x", "b:2")},
+			want: "a b2@b:2", kind: failure.Conflict},
+		{name: "a new address at which the server does not confirm its ID", known: []gossip.Server{server("silent", "b2", "x:1")},
 			want: "a b2@b:2", kind: failure.Conflict},
 		{name: "the address of a server that gossip no longer knows", known: []gossip.Server{server("c", "c", "b:2")}, want: "a c@b:2"},
 		{name: "a replaced server that is known at a new address", known: []gossip.Server{server("c", "c", "c:1")}, old: [2]string{"c", "b:2"}, want: "a c@b:2"},
@@ -255,11 +262,28 @@ func TestRemovalThatWouldLoseTheQuorumIsRefused(t *testing.T) {
 	if err := r.AddVoter("dead", "dead:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := checkedRaft{r, func(id raft.ServerID) bool { return id != "dead" }}
+	p := checkedRaft{r, func(id raft.ServerID) bool { return id != "dead" }, never}
 	if err := p.RemoveServer("a", 0, time.Minute).Error(); err == nil || !strings.Contains(err.Error(), "0 of 1 voters answer") {
 		t.Errorf("the only living voter was removed: %v", err)
 	}
 	if now := r.GetConfiguration(); now.Error() != nil || len(now.Configuration().Servers) != 2 {
 		t.Errorf("servers %v, %v", now.Configuration().Servers, now.Error())
+	}
+}
+
+func TestServerThatStaysIsNotRemoved(t *testing.T) {
+	t.Parallel()
+	r, _ := leading(t)
+	for _, id := range []raft.ServerID{"stays", "left"} {
+		if err := r.AddNonvoter(id, raft.ServerAddress(id+":1"), 0, time.Minute).Error(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := checkedRaft{r, func(raft.ServerID) bool { return true }, func(id raft.ServerID) bool { return id == "stays" }}
+	if err := p.RemoveServer("stays", 0, time.Minute).Error(); err == nil {
+		t.Error("a server that responds and has not left was removed")
+	}
+	if err := p.RemoveServer("left", 0, time.Minute).Error(); err != nil {
+		t.Errorf("remove a server that has left: %v", err)
 	}
 }

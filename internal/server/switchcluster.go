@@ -59,12 +59,11 @@ func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (ret
 	if err := s.checkEmpty(); err != nil {
 		return false, err
 	}
-	asking := s.cfg.Pool.As(identity.Peer{Server: s.id, Strict: true})
-	defer func() { _ = asking.Close() }() // there are no pending calls
 	for _, other := range others {
-		call, cancel := context.WithTimeout(ctx, askTimeout)
-		response, callErr := rpc.Call(call, asking, other.Addr, methodBootstrap, &bootstrapRequest{Proposer: s.id})
-		cancel()
+		if other.ClusterID == own {
+			continue
+		}
+		response, callErr := s.queryOtherCluster(ctx, other)
 		if callErr == nil && response.Starting {
 			callErr = fmt.Errorf("server %s is still starting", other.Name)
 		}
@@ -81,6 +80,16 @@ func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (ret
 		return false, s.node.Abandon(ctx, "abandoned", s.checkEmpty)
 	}
 	return true, err
+}
+
+// queryOtherCluster requests the state of a server that gossip reports in another cluster. The connection names that
+// cluster, so a server rejects it if the report is false.
+func (s *Server) queryOtherCluster(ctx context.Context, other gossip.Server) (*bootstrapResponse, error) {
+	pool := s.cfg.Pool.As(identity.Peer{Server: s.id, Cluster: other.ClusterID, Strict: true})
+	defer func() { _ = pool.Close() }() // there are no pending calls
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	return rpc.Call(ctx, pool, other.Addr, methodBootstrap, &bootstrapRequest{Proposer: s.id})
 }
 
 // Next returns the gossip address to join after this server has abandoned its cluster, and nil if it has

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/roster"
 )
 
 // wanJoinInterval is how often a server checks that all servers of its datacenter are in the WAN pool.
@@ -19,7 +20,7 @@ const wanJoinInterval = time.Minute
 // datacenter is enough. id is the Raft id of this server. It returns nil when ctx ends.
 //
 // Members are compared by name: in the WAN pool they may have other addresses (`advertise_addr_wan`).
-func joinWAN(ctx context.Context, id string, lan, wan *gossip.Pool, log *slog.Logger) error {
+func joinWAN(ctx context.Context, id string, lan *roster.Roster, wan *gossip.Pool, log *slog.Logger) error {
 	foreign := foreignServers{}
 	for {
 		_, changed := lan.Changes().Watch()
