@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/audit"
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/backup"
 	"github.com/ctl-sh/ctl/internal/config"
@@ -343,7 +344,7 @@ func (a *Agent) serve(rt *config.Runtime, listeners, secure []net.Listener) (err
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, a.log.With(logging.KeyComponent, "agent.http"))
 	a.mux, err = httpapi.NewMux(httpapi.Config{
 		Routes: slices.Concat(a.routes(), a.services.api(rt, a.cfg.Logs).Routes(), a.back.routes()), Dispatcher: a.back, Logger: a.log.With(logging.KeyComponent, "agent.http"),
-		NodeName: rt.NodeName, Admit: a.limits.admit, Primary: a.back.primary(), Audit: recorded, DefaultToken: a.access.tokens.Default, Context: a.access.WithClient, Rights: a.access.Rights, ACLs: a.access, DefaultACLPolicy: rt.ACL.DefaultPolicy,
+		NodeName: rt.NodeName, Admit: a.limits.admit, Primary: a.back.primary(), Audit: recorded, Describe: audit.Describe, DefaultToken: a.access.tokens.Default, Context: a.access.WithClient, Rights: a.access.Rights, ACLs: a.access, DefaultACLPolicy: rt.ACL.DefaultPolicy,
 		Metrics: routeMetrics{a.metrics}, ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
 		TranslateOutside: outside(rt),
 		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,

@@ -2,6 +2,7 @@
 // which result.
 //
 // Lines never contain secrets or values. Which parts of a request are written is a list of names, so that new ones stay out.
+// Names in a body come from the value that the handler decoded, on whichever agent it ran. Every part of a line is bounded.
 package audit
 
 import (
@@ -92,11 +93,12 @@ func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.Exchange) {
 			who.Accessor = cmp.Or(s.Subject(), acl.AnonymousToken)
 		}
 		if d, ok := auth.(authz.Described); ok {
-			who.Name = d.Description()
+			who.Name = shorten(d.Description(), maxName)
 		}
 	}
 	return func(e *httpapi.Exchange) {
-		who.Time, who.From, who.Method, who.Route, who.Status = stamp(e.Time), e.RemoteAddr, e.Method, e.Pattern, e.Status
+		who.Time, who.From, who.Route, who.Status = stamp(e.Time), e.RemoteAddr, e.Pattern, e.Status
+		who.Method = shorten(e.Method, maxText)
 		if strings.HasPrefix(e.Pattern, "/v1/acl/token/") && e.Value != "" && l.isSecret(ctx, e.Value) {
 			e.Value = "a secret instead of an accessor"
 		}

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -63,17 +64,20 @@ func TestLines(t *testing.T) {
 		{exchange: httpapi.Exchange{Pattern: "/v1/kv/{key...}", Value: "a/", Query: url.Values{"recurse": {""}}}, object: "a/", options: "recurse"},
 		{exchange: httpapi.Exchange{Pattern: "/v1/txn", Body: []byte(body(`[{"KV":{"Verb":"set","Key":"k","Value":"SECRET"}},{"Node":{"Verb":"delete","Node":{"Node":"n"}}},
 			{"Service":{"Verb":"set","Node":"n","Service":{"Service":"db"}}},{"Check":{"Verb":"delete","Check":{"Node":"n","CheckID":"c"}}}]`))},
-			object: "KV.set=k Node.delete=n Service.set=n/db Check.delete=n/c"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/agent/service/register", Body: []byte(body(`{"id":"w1","Name":"web","Token":"SECRET","Check":{"TTL":"1s"}}`))}, object: "ID=w1 Name=web"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/catalog/register", Body: []byte(`{"Node":"n","Service":{"Service":"db"},"Check":{"Name":"up"}}`)}, object: "Node=n Service.Service=db Check.Name=up"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/ctl/catalog", Body: []byte(`[{"Register":{"Node":"n"}},{"Deregister":{"Node":"m","ServiceID":"s"}}]`)}, object: "register Node=n deregister Node=m ServiceID=s"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/config", Body: []byte(body(`{"kind":"inline-certificate","name":"c","private_key":"SECRET"}`))}, object: "Kind=inline-certificate Name=c"},
+			object: "unconfirmed: KV.set=k Node.delete=n Service.set=n/db Check.delete=n/c"},
+		{exchange: httpapi.Exchange{Pattern: "/v1/agent/service/register", Body: []byte(body(`{"id":"w1","Name":"web","Token":"SECRET","Check":{"TTL":"1s"}}`))}, object: "unconfirmed: ID=w1 Name=web"},
+		{exchange: httpapi.Exchange{Pattern: "/v1/catalog/register", Body: []byte(`{"Node":"n","Service":{"Service":"db"},"Check":{"Name":"up"}}`)}, object: "unconfirmed: Node=n Service.Service=db Check.Name=up"},
+		{exchange: httpapi.Exchange{Pattern: "/v1/ctl/catalog", Body: []byte(`[{"Register":{"Node":"n"}},{"Deregister":{"Node":"m","ServiceID":"s"}}]`)}, object: "unconfirmed: register Node=n deregister Node=m ServiceID=s"},
+		{exchange: httpapi.Exchange{Pattern: "/v1/config", Body: []byte(body(`{"kind":"inline-certificate","name":"c","private_key":"SECRET"}`))}, object: "unconfirmed: Kind=inline-certificate Name=c"},
 		{exchange: httpapi.Exchange{Pattern: "/v1/acl/login", Body: []byte(body(`{"AuthMethod":"ci","BearerToken":"SECRET"}`)), Response: []byte(body(`{"AccessorID":"new","SecretID":"SECRET"}`))},
-			object: "AuthMethod=ci AccessorID=new"},
+			object: "unconfirmed: AuthMethod=ci AccessorID=new"},
 		{exchange: httpapi.Exchange{Pattern: "/v1/acl/token", Body: []byte(body(`{"ID":"SECRET","SecretID":"SECRET"}`)), Response: []byte(body(`{"AccessorID":"new","ID":"SECRET"}`))}, object: "AccessorID=new"},
 		{exchange: httpapi.Exchange{Pattern: "/v1/acl/token/{id}", Value: secret}, object: "a secret instead of an accessor"},
 		{exchange: httpapi.Exchange{Pattern: "/v1/acl/token/{id}", Value: "a1"}, object: "a1"},
 		{exchange: httpapi.Exchange{Pattern: "/v1/acl/token/self"}},
+		{exchange: httpapi.Exchange{Pattern: "/v1/config", Body: []byte(`{"Name":"decoy"}`), Object: "Name=real"}, object: "Name=real"},
+		{exchange: httpapi.Exchange{Pattern: "/v1/catalog/register", Body: []byte(`{"Node":"n"} x`)}, object: "unconfirmed: Node=n"},
+		{exchange: httpapi.Exchange{Pattern: "/v1/catalog/deregister", Body: []byte(`{"Node":"n CheckID=c"}`)}, object: `unconfirmed: Node="n CheckID=c"`},
 		{exchange: httpapi.Exchange{Pattern: "/v1/operator/keyring", Body: []byte(body(`{"Key":"SECRET"}`))}},
 	}
 	path := filepath.Join(t.TempDir(), "audit", "audit.json")
@@ -117,5 +121,42 @@ func TestLines(t *testing.T) {
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("mode %v, %v", info.Mode(), err)
+	}
+}
+
+// TestLinesAndMemoryAreBounded records requests of 1 MB whose handler has reported nothing.
+func TestLinesAndMemoryAreBounded(t *testing.T) {
+	const size = 1 << 20
+	repeat := func(text string) string { return strings.Repeat(text, size/len(text)) }
+	long := repeat("\x01")
+	for _, c := range []struct {
+		name     string
+		exchange httpapi.Exchange
+		want     string
+	}{
+		{"method, path and query", httpapi.Exchange{Method: long, Value: long, Query: url.Values{"dc": {long}, "id": {"last"}}}, "id=last"},
+		{"empty operations", httpapi.Exchange{Pattern: "/v1/txn", Body: []byte("[" + repeat(`{},`) + "{}]")}, ""},
+		{"empty changes", httpapi.Exchange{Pattern: "/v1/ctl/catalog", Body: []byte("[" + repeat(`{"Register":{}},`) + "{}]")}, "register"},
+		{"wrong types", httpapi.Exchange{Pattern: "/v1/config", Body: []byte("{" + repeat(`"ID":1,`) + `"Name":"last"}`)}, "Name=last"},
+		{"invalid UTF-8", httpapi.Exchange{Pattern: "/v1/config", Body: []byte(`{"Kind":"` + repeat("\xff") + `","Name":"last"}`)}, "Name=last"},
+		{"long keys", httpapi.Exchange{Pattern: "/v1/txn", Body: []byte("[" +
+			strings.Repeat(`{"KV":{"Verb":"set","Key":"`+strings.Repeat(`\u0001`, 1300)+`"}},`, 127) + `{"KV":{"Verb":"set","Key":"last"}}]`)}, "KV.set=last"},
+	} {
+		path := filepath.Join(t.TempDir(), "audit.json")
+		l := open(t, path, tokens{"": ""}, new(atomic.Int64))
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		l.Begin(t.Context(), "")(&c.exchange)
+		runtime.ReadMemStats(&after)
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		text, err := os.ReadFile(path)
+		if err != nil || len(text) > 16<<10 || !strings.Contains(string(text), c.want) {
+			t.Errorf("%s: got a line of %d bytes (%.200s, %v), want at most 16 KiB with %q", c.name, len(text), text, err, c.want)
+		}
+		if got := after.TotalAlloc - before.TotalAlloc; got > 16*size {
+			t.Errorf("%s: allocated %d bytes, want at most %d", c.name, got, 16*size)
+		}
 	}
 }

@@ -5,54 +5,33 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"reflect"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/txn"
 )
 
-// maxObject is the maximum length of an object in a line, in bytes.
-const maxObject = 8 << 10
+// Limits on the parts of a line, in bytes. Long names are shortened one by one, so that they cannot push others out.
+const (
+	// maxObject is the limit for all names in a body, and maxName that for one name, also in the path.
+	maxObject = 8 << 10
+	maxName   = 1 << 10
+	// maxNames is the number of names in a body that are written. It is enough for the largest transaction.
+	maxNames = 256
+	// maxText is the limit for other values that a client chooses.
+	maxText = 128
+)
 
-// body contains the members of requests and responses that name what was changed.
-type body struct {
-	Node, ID, Kind, Name, CheckID, ServiceID, AuthMethod, AccessorID string
+// Routes whose body is a list.
+const (
+	txnRoute   = "/v1/txn"
+	batchRoute = "/v1/ctl/catalog"
+)
 
-	Service struct{ ID, Service string }
-	Check   struct{ CheckID, Name string }
-}
-
-func (b *body) member(name string) string {
-	switch name {
-	case "Node":
-		return b.Node
-	case "ID":
-		return b.ID
-	case "Kind":
-		return b.Kind
-	case "Name":
-		return b.Name
-	case "CheckID":
-		return b.CheckID
-	case "ServiceID":
-		return b.ServiceID
-	case "AuthMethod":
-		return b.AuthMethod
-	case "AccessorID":
-		return b.AccessorID
-	case "Service.ID":
-		return b.Service.ID
-	case "Service.Service":
-		return b.Service.Service
-	case "Check.CheckID":
-		return b.Check.CheckID
-	case "Check.Name":
-		return b.Check.Name
-	default:
-		return ""
-	}
-}
-
-// members are the names of the members of body that are written.
+// members are the paths of the fields that are written, of the request's body and of the response's.
 type members struct{ request, response []string }
 
 // written contains the members for routes whose path does not name the object, or not completely. The ID of a token is its
@@ -60,121 +39,198 @@ type members struct{ request, response []string }
 //
 //nolint:gochecknoglobals // read-only table
 var written = map[string]members{
-	"/v1/agent/service/register": {request: []string{"ID", "Name"}},
+	"/v1/agent/service/register": {request: []string{"ID", "Name", "Connect.SidecarService.Name"}},
 	"/v1/agent/check/register":   {request: []string{"ID", "CheckID", "Name", "ServiceID"}},
-	"/v1/catalog/register":       {request: []string{"Node", "Service.ID", "Service.Service", "Check.CheckID", "Check.Name"}},
-	"/v1/catalog/deregister":     {request: []string{"Node", "ServiceID", "CheckID"}},
-	"/v1/coordinate/update":      {request: []string{"Node"}},
-	"/v1/session/create":         {request: []string{"Node", "Name"}, response: []string{"ID"}},
-	"/v1/event/fire/{name}":      {response: []string{"ID"}},
-	"/v1/query":                  {request: []string{"Name"}, response: []string{"ID"}},
-	"/v1/config":                 {request: []string{"Kind", "Name"}},
-	"/v1/acl/bootstrap":          {response: []string{"AccessorID"}},
-	"/v1/acl/login":              {request: []string{"AuthMethod"}, response: []string{"AccessorID"}},
-	"/v1/acl/token":              {response: []string{"AccessorID"}},
-	"/v1/acl/token/{id}/clone":   {response: []string{"AccessorID"}},
-	"/v1/acl/policy":             {request: []string{"Name"}, response: []string{"ID"}},
-	"/v1/acl/role":               {request: []string{"Name"}, response: []string{"ID"}},
-	"/v1/acl/binding-rule":       {request: []string{"AuthMethod"}, response: []string{"ID"}},
-	"/v1/acl/auth-method":        {request: []string{"Name"}},
+	"/v1/catalog/register": {request: []string{
+		"Node", "ID", "Service.ID", "Service.Service", "Check.CheckID", "Check.Name", "Checks.CheckID", "Checks.Name",
+	}},
+	"/v1/catalog/deregister":          {request: []string{"Node", "ServiceID", "CheckID"}},
+	"/v1/coordinate/update":           {request: []string{"Node"}},
+	"/v1/session/create":              {request: []string{"Node", "Name"}, response: []string{"ID"}},
+	"/v1/event/fire/{name}":           {response: []string{"ID"}},
+	"/v1/query":                       {request: []string{"Name"}, response: []string{"ID"}},
+	"/v1/config":                      {request: []string{"Kind", "Name"}},
+	"/v1/connect/intentions":          {request: []string{"SourceName", "DestinationName"}, response: []string{"ID"}},
+	"/v1/peering/token":               {request: []string{"PeerName"}},
+	"/v1/peering/establish":           {request: []string{"PeerName"}},
+	"/v1/internal/service-virtual-ip": {request: []string{"Service"}},
+	"/v1/acl/bootstrap":               {response: []string{"AccessorID"}},
+	"/v1/acl/login":                   {request: []string{"AuthMethod"}, response: []string{"AccessorID"}},
+	"/v1/acl/token":                   {response: []string{"AccessorID"}},
+	"/v1/acl/token/{id}/clone":        {response: []string{"AccessorID"}},
+	"/v1/acl/policy":                  {request: []string{"Name"}, response: []string{"ID"}},
+	"/v1/acl/role":                    {request: []string{"Name"}, response: []string{"ID"}},
+	"/v1/acl/binding-rule":            {request: []string{"AuthMethod"}, response: []string{"ID"}},
+	"/v1/acl/auth-method":             {request: []string{"Name"}},
+}
+
+// Describe returns the names of the objects in the body of a request, from the value that the handler of the route with
+// this pattern has decoded. It is for httpapi.Config.Describe.
+func Describe(pattern string, decoded any) string {
+	var list names
+	switch v := decoded.(type) {
+	case []*txn.Op:
+		for _, op := range v {
+			list.addOperation(op)
+		}
+	case interface{ Key() (kind, name string) }: // a configuration entry
+		kind, name := v.Key()
+		list.add("Kind", kind)
+		list.add("Name", name)
+	default:
+		if pattern == batchRoute {
+			list.addChanges(reflect.ValueOf(v))
+		}
+		list.addMembers(reflect.ValueOf(v), written[pattern].request)
+	}
+	return list.String()
 }
 
 // object returns the names of what a request is about: the name in the path, and members of the bodies.
 func object(e *httpapi.Exchange) string {
-	var names []string
-	if e.Value != "" {
-		names = append(names, e.Value)
+	parts := []string{shorten(e.Value, maxName), e.Object}
+	if rejected := e.Status >= 400 && e.Status < 500; e.Object == "" && !rejected {
+		parts[1] = unconfirmed(e.Pattern, e.Body)
 	}
-	m := written[e.Pattern]
-	names = appendMembers(names, e.Body, m.request)
-	if e.Status == http.StatusOK { // otherwise it is a text
-		names = appendMembers(names, e.Response, m.response)
+	if paths := written[e.Pattern].response; len(paths) > 0 && e.Status == http.StatusOK { // otherwise it is a text
+		var created struct{ ID, AccessorID string }
+		_ = json.Unmarshal(e.Response, &created) // a response to another method has none
+		var list names
+		list.addMembers(reflect.ValueOf(created), paths)
+		parts = append(parts, list.String())
 	}
-	switch e.Pattern {
-	case "/v1/txn":
-		names = operations(e.Body)
-	case "/v1/ctl/catalog":
-		names = changes(e.Body)
-	}
-	text := strings.Join(names, " ")
-	if len(text) > maxObject {
-		text = strings.ToValidUTF8(text[:maxObject], "") + "…"
-	}
-	return text
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), " ")
 }
 
-func appendMembers(names []string, data []byte, members []string) []string {
-	if len(members) == 0 || len(data) == 0 {
-		return names
-	}
-	var b body
-	_ = json.Unmarshal(data, &b) // a member of another type is left out; the handler has refused the request
-	return b.appendTo(names, members)
+// names is a list of at most maxNames labels with their values.
+type names struct {
+	list    []name
+	omitted int
 }
 
-func (b *body) appendTo(names, members []string) []string {
-	for _, m := range members {
-		if v := b.member(m); v != "" {
-			names = append(names, m+"="+v)
-		}
+type name struct{ label, value string }
+
+// add adds a name, unless its value is empty.
+func (n *names) add(label, value string) {
+	if value != "" {
+		n.addWord(label+"=", value)
 	}
-	return names
 }
 
-// operations returns the operations of a transaction with the names of their objects.
-func operations(data []byte) []string {
-	var list []struct {
-		KV   *struct{ Verb, Key string }
-		Node *struct {
-			Verb string
-			Node struct{ Node string }
-		}
-		Service *struct {
-			Verb, Node string
-			Service    struct{ ID, Service string }
-		}
-		Check *struct {
-			Verb  string
-			Check struct{ Node, CheckID, Name string }
-		}
+func (n *names) addWord(label, value string) {
+	if len(n.list) == maxNames {
+		n.omitted++
+		return
 	}
-	_ = json.Unmarshal(data, &list) // as in appendMembers
-	var names []string
-	add := func(kind, verb, object string) { names = append(names, kind+"."+verb+"="+object) }
-	for _, o := range list {
-		switch {
-		case o.KV != nil:
-			add("KV", o.KV.Verb, o.KV.Key)
-		case o.Node != nil:
-			add("Node", o.Node.Verb, o.Node.Node.Node)
-		case o.Service != nil:
-			add("Service", o.Service.Verb, o.Service.Node+"/"+cmp.Or(o.Service.Service.ID, o.Service.Service.Service))
-		case o.Check != nil:
-			add("Check", o.Check.Verb, o.Check.Check.Node+"/"+cmp.Or(o.Check.Check.CheckID, o.Check.Check.Name))
-		}
-	}
-	return names
+	n.list = append(n.list, name{label, value})
 }
 
-// changes returns the names of the objects that a list of registrations and deregistrations changes.
-func changes(data []byte) (names []string) {
-	var list []struct{ Register, Deregister *body }
-	_ = json.Unmarshal(data, &list) // as in appendMembers
-	for _, c := range list {
-		if c.Register != nil {
-			names = c.Register.appendTo(append(names, "register"), written["/v1/catalog/register"].request)
+// addMembers adds the fields of v with these paths.
+func (n *names) addMembers(v reflect.Value, paths []string) {
+	for _, path := range paths {
+		n.addMember(v, path, path)
+	}
+}
+
+// addMember adds the strings that the rest of a path leads to from v. A path leads through each element of a list.
+func (n *names) addMember(v reflect.Value, path, rest string) {
+	switch v = reflect.Indirect(v); v.Kind() { //nolint:exhaustive // other kinds contain no names
+	case reflect.String:
+		if rest == "" {
+			n.add(path, v.String())
 		}
-		if c.Deregister != nil {
-			names = c.Deregister.appendTo(append(names, "deregister"), written["/v1/catalog/deregister"].request)
+	case reflect.Slice:
+		for i := range v.Len() {
+			n.addMember(v.Index(i), path, rest)
+		}
+	case reflect.Struct:
+		name, rest, _ := strings.Cut(rest, ".")
+		if field, ok := v.Type().FieldByName(name); ok {
+			value, _ := v.FieldByIndexErr(field.Index) // the zero Value behind an embedded nil pointer
+			n.addMember(value, path, rest)
 		}
 	}
-	return names
+}
+
+// addChanges adds the names in a list of registrations and deregistrations.
+func (n *names) addChanges(v reflect.Value) {
+	if v = reflect.Indirect(v); v.Kind() != reflect.Slice {
+		return
+	}
+	for i := range v.Len() {
+		for _, field := range []string{"Register", "Deregister"} {
+			if body := reflect.Indirect(reflect.Indirect(v.Index(i)).FieldByName(field)); body.IsValid() {
+				verb := strings.ToLower(field)
+				n.addWord(verb, "")
+				n.addMembers(body, written["/v1/catalog/"+verb].request)
+			}
+		}
+	}
+}
+
+// addOperation adds an operation of a transaction with the name of its object.
+func (n *names) addOperation(op *txn.Op) {
+	verb := shorten(quote(string(op.Verb)), 32) + "="
+	switch op.On {
+	case txn.Nothing:
+	case txn.Key:
+		n.addWord("KV."+verb, op.Key)
+	case txn.Node:
+		name := op.Node.Node
+		if op.Node.ID != "" { // it has precedence
+			name = op.Node.ID + "/" + name
+		}
+		n.addWord("Node."+verb, name)
+	case txn.Service:
+		n.addWord("Service."+verb, op.Node.Node+"/"+cmp.Or(op.Service.ID, op.Service.Service))
+	case txn.Check:
+		n.addWord("Check."+verb, op.Check.Node+"/"+cmp.Or(op.Check.CheckID, op.Check.Name))
+	}
+}
+
+// String returns the names, separated by spaces. If their values exceed maxObject, each gets an equal share.
+func (n *names) String() string {
+	values, size := make([]string, len(n.list)), 0
+	for i, name := range n.list {
+		values[i] = shorten(quote(shorten(name.value, maxName)), maxName)
+		size += len(values[i])
+	}
+	for i, name := range n.list {
+		if size > maxObject {
+			values[i] = shorten(values[i], maxObject/len(values))
+		}
+		values[i] = name.label + values[i]
+	}
+	if n.omitted > 0 {
+		values = append(values, "and "+strconv.Itoa(n.omitted)+" more")
+	}
+	return strings.Join(values, " ")
+}
+
+// quote quotes a value that could otherwise be read as several names.
+func quote(value string) string {
+	if strings.ContainsFunc(value, func(r rune) bool { return r == ' ' || r == '"' || !strconv.IsPrint(r) }) {
+		return strconv.Quote(value)
+	}
+	return value
+}
+
+// shorten returns text or, if it is longer than limit bytes, its beginning with an ellipsis.
+func shorten(text string, limit int) string {
+	const ellipsis = "…"
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit-len(ellipsis)], "") + ellipsis
 }
 
 // shown are the parameters of requests that decide what is changed. Others, such as the token, are not written.
 //
 //nolint:gochecknoglobals // read-only table
-var shown = []string{"acquire", "address", "cas", "dc", "enable", "id", "prune", "recurse", "release", "wan"}
+var shown = []string{
+	"acquire", "address", "cas", "dc", "destination", "enable", "id", "prune", "recurse", "release",
+	"replace-existing-checks", "source", "wan",
+}
 
 // options returns the parameters in shown that a request has.
 func options(q url.Values) string {
@@ -183,7 +239,7 @@ func options(q url.Values) string {
 		if q.Has(name) {
 			text := name
 			if v := q.Get(name); v != "" {
-				text += "=" + v
+				text += "=" + shorten(quote(shorten(v, maxText)), maxText)
 			}
 			list = append(list, text)
 		}

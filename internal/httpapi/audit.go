@@ -28,6 +28,7 @@ type Exchange struct {
 	Query      url.Values
 	RemoteAddr string
 	Body       []byte // nil if it was not read
+	Object     string // the result of Config.Describe on the agent that ran the handler; "" if there is none
 	Status     int
 	Response   []byte // nil for streams
 }
@@ -64,15 +65,23 @@ func (m *Mux) record(r *http.Request, begun time.Time) *record {
 	}
 }
 
-func (r *record) read(body []byte) {
+func (r *record) read(req *Request) {
 	if r != nil {
-		r.Body = body
+		r.Body, req.audited = req.Body, true
 	}
+}
+
+// describe adds the names in the body that the handler of an audited request has decoded to its response.
+func (m *Mux) describe(c call, a *answer) *answer {
+	if c.req.audited && c.req.decoded != nil && m.cfg.Describe != nil {
+		a.object = m.cfg.Describe(c.route.Pattern, c.req.decoded)
+	}
+	return a
 }
 
 func (r *record) finish(a *answer) {
 	if r != nil {
-		r.Status, r.Response = a.status, a.body
+		r.Object, r.Status, r.Response = a.object, a.status, a.body
 		r.end(&r.Exchange)
 	}
 }

@@ -167,7 +167,7 @@ func (m *Mux) attempt(ctx context.Context, c call) *answer {
 		}
 	}
 	resp, err := m.handle(ctx, c)
-	return m.result(ctx, c, resp, err)
+	return m.describe(c, m.result(ctx, c, resp, err))
 }
 
 // result returns the response for the results of a handler.
@@ -236,7 +236,7 @@ func (m *Mux) forward(ctx context.Context, c call) *answer {
 // receivedAnswer returns the response of another agent.
 func receivedAnswer(resp *WireResponse) *answer {
 	kind := failure.Kind(resp.Kind)
-	return &answer{status: resp.Status, wire: resp.Header, body: resp.Body, kind: kind, failed: kind != failure.Internal}
+	return &answer{status: resp.Status, wire: resp.Header, body: resp.Body, object: resp.Object, kind: kind, failed: kind != failure.Internal}
 }
 
 // toPrimary returns the response of the primary datacenter.
@@ -290,6 +290,7 @@ func (c call) wire() *WireRequest {
 		Hops:       c.hops + 1,
 		Agent:      c.req.Agent,
 		Pretty:     c.req.pretty,
+		Audit:      c.req.audited,
 	}
 }
 
@@ -354,7 +355,7 @@ func (m *Mux) overWire(ctx context.Context, w *WireRequest, hops uint8) (*WireRe
 	if a.size > 0 {
 		return &WireResponse{Size: a.size}, a
 	}
-	resp := &WireResponse{Status: a.status, Header: a.lines(), Body: a.body}
+	resp := &WireResponse{Status: a.status, Header: a.lines(), Body: a.body, Object: a.object}
 	if a.failed {
 		resp.Kind = uint8(a.kind)
 	}
@@ -381,7 +382,7 @@ func (m *Mux) serveWire(ctx context.Context, w *WireRequest, hops uint8, s *stay
 	req := &Request{
 		Method: w.Method, Path: decoded, Query: q, Header: parseLines(w.Header), Body: w.Body, RemoteAddr: w.RemoteAddr,
 		Agent: w.Agent, wildcard: found.endpoint.name, value: found.value,
-		newline: q.Has("pretty"), pretty: w.Pretty, room: w.Room,
+		newline: q.Has("pretty"), pretty: w.Pretty, room: w.Room, audited: w.Audit,
 	}
 	if hops == 0 { // a request of this agent itself
 		req.Agent = m.cfg.NodeName

@@ -112,6 +112,9 @@ type Config struct {
 
 	// Audit records the requests of clients; nil records none.
 	Audit *Audit
+	// Describe returns the names of the objects in a body that the handler of a route has decoded. It is needed even
+	// without Audit, for the audit log of agents that forward requests to this one.
+	Describe func(pattern string, decoded any) string
 
 	// Hold is the time for which a request that was certainly not applied is retried while there is
 	// no leader or no server; zero disables retries.
@@ -379,7 +382,7 @@ func (m *Mux) edge(w http.ResponseWriter, r *http.Request, record *record, s *st
 	if a := m.readBody(w, r, &quota); a != nil {
 		return route, a
 	}
-	record.read(req.Body)
+	record.read(req)
 	return route, m.asked(r.Context(), call{req: req, route: route, path: path, stay: s, rawQuery: m.rules.handedOn(r.URL.RawQuery, req.Query, req.Options)})
 }
 

@@ -42,6 +42,8 @@ type Request struct {
 	wildcard string
 	value    string
 	hidden   bool // see Visible
+	audited  bool // the agent that received the request records it
+	decoded  any  // see SetDecoded
 }
 
 // Visible returns allowed, which is whether the token may read a row of the response, and records
@@ -85,5 +87,9 @@ func (r *Request) DecodeBody(v any, lenient bool) error {
 	if err := d.Decode(v); err != nil {
 		return failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
 	}
+	r.SetDecoded(v)
 	return nil
 }
+
+// SetDecoded records the value to which the handler has decoded the body, for the audit log. DecodeBody calls it.
+func (r *Request) SetDecoded(v any) { r.decoded = v }

@@ -98,6 +98,7 @@ type answer struct {
 	consistency bool
 	header      http.Header
 	wire        string // header lines of a forwarded response
+	object      string // see Exchange.Object
 	location    string
 	allow       string
 	body        []byte

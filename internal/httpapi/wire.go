@@ -31,6 +31,8 @@ type WireRequest struct {
 	// Room is the largest body, in bytes, that the asked agent has memory for; 0 is any.
 	// Where the body is larger the answer has its size instead.
 	Room int64 `msg:"o,omitempty"`
+	// Audit requests WireResponse.Object.
+	Audit bool `msg:"au,omitempty"`
 }
 
 // Write reports whether running the request twice may have another effect than running it once.
@@ -48,6 +50,8 @@ type WireResponse struct {
 	// Size, if not 0, is the approximate size of a body that was not sent because it exceeds
 	// the request's Room. The message is then not a response.
 	Size int64 `msg:"z,omitempty"`
+	// Object has the names in the body that the handler decoded, for the audit log; see Config.Describe.
+	Object string `msg:"ob,omitempty"`
 
 	sending *sendingBody // counts Body until it is sent; nil if it is not counted
 }

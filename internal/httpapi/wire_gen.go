@@ -10,8 +10,8 @@ import (
 func (z *WireRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.RawQuery == "" {
 		zb0001Len--
@@ -48,6 +48,10 @@ func (z *WireRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Room == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Audit == false {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -107,6 +111,11 @@ func (z *WireRequest) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "o"
 			o = append(o, 0xa1, 0x6f)
 			o = msgp.AppendInt64(o, z.Room)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "au"
+			o = append(o, 0xa2, 0x61, 0x75)
+			o = msgp.AppendBool(o, z.Audit)
 		}
 	}
 	return
@@ -202,6 +211,12 @@ func (z *WireRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Room")
 				return
 			}
+		case "au":
+			z.Audit, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Audit")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -216,7 +231,7 @@ func (z *WireRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *WireRequest) Msgsize() (s int) {
-	s = 1 + 2 + msgp.StringPrefixSize + len(z.Method) + 2 + msgp.StringPrefixSize + len(z.Path) + 2 + msgp.StringPrefixSize + len(z.RawQuery) + 2 + msgp.StringPrefixSize + len(z.Header) + 2 + msgp.BytesPrefixSize + len(z.Body) + 2 + msgp.StringPrefixSize + len(z.RemoteAddr) + 2 + msgp.StringPrefixSize + len(z.Token) + 2 + msgp.Uint8Size + 2 + msgp.StringPrefixSize + len(z.Agent) + 2 + msgp.BoolSize + 2 + msgp.BoolSize + 2 + msgp.Int64Size
+	s = 1 + 2 + msgp.StringPrefixSize + len(z.Method) + 2 + msgp.StringPrefixSize + len(z.Path) + 2 + msgp.StringPrefixSize + len(z.RawQuery) + 2 + msgp.StringPrefixSize + len(z.Header) + 2 + msgp.BytesPrefixSize + len(z.Body) + 2 + msgp.StringPrefixSize + len(z.RemoteAddr) + 2 + msgp.StringPrefixSize + len(z.Token) + 2 + msgp.Uint8Size + 2 + msgp.StringPrefixSize + len(z.Agent) + 2 + msgp.BoolSize + 2 + msgp.BoolSize + 2 + msgp.Int64Size + 3 + msgp.BoolSize
 	return
 }
 
@@ -224,8 +239,8 @@ func (z *WireRequest) Msgsize() (s int) {
 func (z *WireResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Header == "" {
 		zb0001Len--
@@ -242,6 +257,10 @@ func (z *WireResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Size == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Object == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -270,6 +289,11 @@ func (z *WireResponse) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "z"
 			o = append(o, 0xa1, 0x7a)
 			o = msgp.AppendInt64(o, z.Size)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "ob"
+			o = append(o, 0xa2, 0x6f, 0x62)
+			o = msgp.AppendString(o, z.Object)
 		}
 	}
 	return
@@ -323,6 +347,12 @@ func (z *WireResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Size")
 				return
 			}
+		case "ob":
+			z.Object, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Object")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -337,6 +367,6 @@ func (z *WireResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *WireResponse) Msgsize() (s int) {
-	s = 1 + 2 + msgp.IntSize + 2 + msgp.StringPrefixSize + len(z.Header) + 2 + msgp.BytesPrefixSize + len(z.Body) + 2 + msgp.Uint8Size + 2 + msgp.Int64Size
+	s = 1 + 2 + msgp.IntSize + 2 + msgp.StringPrefixSize + len(z.Header) + 2 + msgp.BytesPrefixSize + len(z.Body) + 2 + msgp.Uint8Size + 2 + msgp.Int64Size + 3 + msgp.StringPrefixSize + len(z.Object)
 	return
 }

@@ -321,9 +321,46 @@ func TestSecrets(t *testing.T) {
 	c.command("doctor")
 	c.command("snapshot", "save", filepath.Join(c.dir, "state.snap"))
 	c.command("snapshot", "inspect", filepath.Join(c.dir, "state.snap"))
+	objects := c.disguiseObjects()
 	c.compareAudit()
+	c.expectObjects(objects)
 	c.search()
 	c.guarded(filepath.Join(c.server.Spec.Dir, "data"))
+}
+
+// disguiseObjects sends bodies that a second decoder could read differently, and returns the objects that they change.
+func (c *cluster) disguiseObjects() (objects []string) {
+	for _, r := range []struct{ route, body, object string }{
+		{"/v1/catalog/register", `{"Node":"trailing","Address":"192.0.2.1"} x`, "Node=trailing"},
+		{"/v1/catalog/register", `{"Node":"decoy","node":"twice","Address":"192.0.2.1","Checks":[{"CheckID":"c"}]}`, "Node=twice Checks.CheckID=c"},
+		{"/v1/agent/service/register", `{"service_id":"spelled","n_ame":"web"}`, "ID=spelled Name=web"},
+		{"/v1/config", `{"kind":"service-defaults","name":"decoy","name":"entry"}`, "Kind=service-defaults Name=entry"},
+		{"/v1/txn", `[{"Node":{"Verb":"delete","Node":{"ID":"decoy"},"Node":{"Node":"twice"}}}] x`, "Node.delete=twice"},
+	} {
+		c.change(operators, http.MethodPut, r.route, r.body, r.route)
+		objects = append(objects, r.object)
+	}
+	return objects
+}
+
+// expectObjects expects the objects in the audit log of the client agent, and that a handler has reported the object of
+// every successful request.
+func (c *cluster) expectObjects(objects []string) {
+	c.Helper()
+	text, err := os.ReadFile(filepath.Join(c.client.Spec.Dir, "data", "audit", "audit.json"))
+	if err != nil {
+		c.Fatal(err)
+	}
+	for _, object := range objects {
+		if want := `"object":"` + object + `","status":200`; !bytes.Contains(text, []byte(want)) {
+			c.Errorf("the audit log has no line with %s; it ends with\n%s", want, text[max(0, len(text)-1500):])
+		}
+	}
+	for line := range strings.Lines(string(text)) {
+		if strings.Contains(line, "unconfirmed") && strings.Contains(line, `"status":200`) {
+			c.Errorf("the handler must call SetDecoded: %s", line)
+		}
+	}
 }
 
 // audit returns the lines of the audit log of an agent, in the form of changes.

@@ -188,6 +188,7 @@ func (a *api) proposal(ctx context.Context, r *httpapi.Request) (*configentry.Pr
 	if err != nil {
 		return nil, err
 	}
+	r.SetDecoded(e)
 	kind, name := e.Key()
 	if err := a.require(ctx, r, kind, name, authz.Write); err != nil { // before Check, which compiles expressions
 		return nil, err

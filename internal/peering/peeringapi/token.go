@@ -98,6 +98,7 @@ func decodeBody(r *httpapi.Request, into any) error {
 	if err := d.Decode(into); err != nil {
 		return failure.Newf(failure.BadRequest, "Body decoding failed: %w", err)
 	}
+	r.SetDecoded(into)
 	return nil
 }
 

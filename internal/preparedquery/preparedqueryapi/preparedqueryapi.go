@@ -127,6 +127,7 @@ func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	if err != nil {
 		return nil, err
 	}
+	r.SetDecoded(d)
 	if d.ID != "" {
 		return nil, failure.New(failure.Invalid, "ID must be empty when creating a new prepared query")
 	}
