@@ -53,6 +53,11 @@ func Decode(b []byte, m Message) error {
 	if err != nil {
 		return failure.Newf(failure.Invalid, "decode %T: %w", m, err)
 	}
+	return unmarshal(b, rest, m)
+}
+
+// unmarshal decodes b, whose lengths were checked. rest is what follows its first value.
+func unmarshal(b, rest []byte, m Message) (err error) {
 	if len(rest) > 0 {
 		return failure.Newf(failure.Invalid, "decode %T: %d trailing bytes after %d", m, len(rest), len(b)-len(rest))
 	}
