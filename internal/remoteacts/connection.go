@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
@@ -50,6 +52,7 @@ const (
 func (a *API) connect(ctx context.Context) {
 	pause := backoff.New(reconnectMin, reconnectMax)
 	cfg := rpc.ServerConfig{Logger: a.cfg.Logger, MaxRequestBytes: maxRequest, MaxConcurrentStreams: 2 * maxRunning, KeepaliveInterval: probeTime}
+	warnings := rate.Sometimes{Interval: 10 * time.Minute}
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := a.cfg.ToServer(ctx, func(ctx context.Context, addr string) error {
@@ -57,6 +60,9 @@ func (a *API) connect(ctx context.Context) {
 		})
 		if time.Since(began) > reconnectMax {
 			pause.Reset()
+		}
+		if _, refused := errors.AsType[*rpc.RefusedError](err); refused {
+			warnings.Do(func() { a.cfg.Logger.Warn("a server refused the connection for remote_acts", logging.KeyError, err) })
 		}
 		a.cfg.Logger.Debug("no connection for remote_acts", logging.KeyError, err)
 		backoff.Pause(ctx, pause.Next())

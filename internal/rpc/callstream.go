@@ -11,6 +11,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/tinylib/msgp/msgp"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 )
@@ -35,6 +36,7 @@ type callStream struct {
 // connection is an HTTP/2 connection with its idle call streams.
 type connection struct {
 	*grpc.ClientConn
+	large *semaphore.Weighted // bytes of large requests in flight, up to poolBytes
 
 	mu       sync.Mutex
 	idle     map[string][]*callStream // by method, the last used one at the end
@@ -45,6 +47,12 @@ type connection struct {
 func (n *connection) call(ctx context.Context, c callInfo, req, resp codec.Message) error {
 	if err := ctx.Err(); err != nil { // an idle stream would send req before it is closed
 		return fromStatus(ctx, c, status.FromContextError(err).Err(), false)
+	}
+	if size := min(int64(req.Msgsize()), poolBytes); size > largeRequest {
+		if err := n.large.Acquire(ctx, size); err != nil {
+			return fromStatus(ctx, c, status.FromContextError(err).Err(), false)
+		}
+		defer n.large.Release(size)
 	}
 	timed := &timedRequest{Message: req}
 	if end, ok := ctx.Deadline(); ok {
@@ -206,9 +214,11 @@ func (r Registration) callStreamDesc(s *Server) grpc.StreamDesc {
 // answerCalls answers the calls on a call stream until the caller closes it, a call fails, or the server
 // stops. A stopping server finishes the current call and runs no further one.
 func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
-	if err := s.authorizeCaller(stream.Context(), r); err != nil {
+	conn, err := s.admitStream(stream.Context(), r)
+	if err != nil {
 		return err
 	}
+	defer conn.closeStream()
 	var busy sync.Mutex // held during a call
 	var stopped bool    // guarded by busy
 	ended := make(chan error, 1)
@@ -216,7 +226,8 @@ func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
 	s.answering.Go(func() {
 		for {
 			req := &timedRequest{Message: r.request()}
-			if err := stream.RecvMsg(req); err != nil {
+			sized := &sizedRequest{Message: req}
+			if err := stream.RecvMsg(sized); err != nil {
 				ended <- nil // the caller has closed the stream, or gRPC has sent it the error
 				return
 			}
@@ -226,6 +237,7 @@ func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
 				return
 			}
 			err := s.answerTimed(r, stream, req)
+			conn.release(sized)
 			if err != nil {
 				ended <- err
 			}

@@ -20,9 +20,15 @@ const (
 
 // wireCodec encodes msgp messages for gRPC. Messages copy the parts that they keep from the buffer,
 // so received buffers return to gRPC's pool at once.
-type wireCodec struct{ pool *bufferPool }
+type wireCodec struct {
+	pool      *bufferPool
+	untrusted bool // the other side may be a client host
+}
 
 func newCodec() wireCodec { return wireCodec{pool: new(bufferPool)} }
+
+// newUntrustedCodec returns a codec that decodes with codec.DecodeUntrusted.
+func newUntrustedCodec() wireCodec { return wireCodec{pool: new(bufferPool), untrusted: true} }
 
 // Name implements encoding.CodecV2.
 func (wireCodec) Name() string { return codecName }
@@ -82,7 +88,7 @@ func (c wireCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	if !ok {
 		return fmt.Errorf("decode %T: not a message", v)
 	}
-	if s, ok := v.(Segmented); ok && data.Len() > maxPooled {
+	if s, ok := v.(Segmented); ok && !c.untrusted && data.Len() > maxPooled {
 		if err := s.Take(data.Materialize()); err != nil {
 			return fmt.Errorf("decode %T: %w", v, err)
 		}
@@ -90,6 +96,9 @@ func (c wireCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	buf := data.MaterializeToBuffer(c.pool)
 	defer buf.Free()
+	if c.untrusted {
+		return codec.DecodeUntrusted(buf.ReadOnlyData(), m)
+	}
 	return codec.Decode(buf.ReadOnlyData(), m)
 }
 

@@ -131,13 +131,14 @@ func sayHello(ctx context.Context, c net.Conn, h hello, addr string) error {
 }
 
 // answerHello reads a hello after its first byte, and answers it. cert is the certificate of the other
-// side.
-func (m *Mux) answerHello(c net.Conn, cert tlsconf.Peer) (h hello, err error) {
+// side, and announced its protocol in the TLS handshake.
+func (m *Mux) answerHello(c net.Conn, cert tlsconf.Peer, announced string) (h hello, err error) {
 	if err := readJSON(c, &h); err != nil {
 		return h, fmt.Errorf("hello: %w", err)
 	}
 	a := answer{}
-	if m.cfg.Identity != nil {
+	err = checkProtocol(h.Speaks, announced, cert)
+	if err == nil && m.cfg.Identity != nil {
 		a.Peer = m.cfg.Identity.Hello()
 		raft := h.Speaks == firstByteRaft
 		if h.Datacenter != "" {

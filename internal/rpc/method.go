@@ -36,8 +36,8 @@ type Registration struct {
 	callers Callers
 	request func() codec.Message // returns an empty request
 	run     func(context.Context, codec.Message) (codec.Message, error)
-	// For a Stream, stream is set instead of request and run.
-	stream func(grpc.ServerStream) error
+	// For a Stream, stream is set instead of run.
+	stream func(grpc.ServerStream, codec.Message) error
 }
 
 // Name returns the method's name.
@@ -77,14 +77,18 @@ func (r Registration) desc(s *Server) grpc.MethodDesc {
 	return grpc.MethodDesc{
 		MethodName: r.name,
 		Handler: func(_ any, ctx context.Context, dec func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-			if err := s.authorizeCaller(ctx, r); err != nil {
+			conn, err := s.admitStream(ctx, r)
+			if err != nil {
 				return nil, err
 			}
-			req := r.request()
-			if err := dec(req); err != nil {
+			req := &sizedRequest{Message: r.request()}
+			defer conn.release(req)
+			err = dec(req)
+			conn.closeStream() // an agent may have any number of blocking queries; the HTTP API limits them
+			if err != nil {
 				return nil, toStatus(failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err))
 			}
-			return s.answer(ctx, r, req)
+			return s.answer(ctx, r, req.Message)
 		},
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/connlimit"
+	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
 )
 
@@ -306,7 +307,7 @@ func (m *Mux) classify(ctx context.Context, c net.Conn) (*queue, net.Conn, error
 	if speakers[first] != "" && m.cfg.Security.Required() {
 		return nil, nil, &refusal{fmt.Errorf("it uses %s without TLS, which tls.internal_rpc.verify_incoming requires: set verify_outgoing there", speakers[first])}
 	}
-	to, conn, err := m.identify(c, first, m.cfg.Security.Peer(nil))
+	to, conn, err := m.identify(c, first, m.cfg.Security.Peer(nil), "")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -316,10 +317,10 @@ func (m *Mux) classify(ctx context.Context, c net.Conn) (*queue, net.Conn, error
 var speakers = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC", firstByteHello: "to agents"}
 
 // identify determines the identity of the other side of c, whose first byte was read, and the
-// protocol.
-func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer) (*queue, net.Conn, error) {
+// protocol. announced is the protocol of the TLS handshake (ALPN), or "" without TLS.
+func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer, announced string) (*queue, net.Conn, error) {
 	if first == firstByteHello {
-		h, err := m.answerHello(c, peer)
+		h, err := m.answerHello(c, peer, announced)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -330,14 +331,17 @@ func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer) (*queue, net.C
 		if to == nil {
 			return nil, nil, fmt.Errorf("hello for the unknown protocol 0x%02x", h.Speaks)
 		}
-		if h.Datacenter != "" {
-			peer.Server = false // a server of another datacenter has the rights of a client agent here
+		if h.Datacenter != "" && peer.Server {
+			peer.Server, peer.RemoteServer = false, true
 		}
 		return to, &peerConn{c, peer, h.Node}, nil
 	}
 	to := m.queueFor(first)
 	if to == nil {
 		return nil, nil, fmt.Errorf("unknown first byte 0x%02x", first)
+	}
+	if err := checkProtocol(first, announced, peer); err != nil {
+		return nil, nil, &refusal{err}
 	}
 	if m.cfg.Identity != nil {
 		if err := m.cfg.Identity.WelcomeUnnamed(to == m.raft); err != nil {
@@ -351,6 +355,19 @@ func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer) (*queue, net.C
 		c = &unreadConn{Conn: c, first: first, unread: true}
 	}
 	return to, &peerConn{c, peer, Node{}}, nil
+}
+
+// checkProtocol returns the reason why peer must not speak a protocol, or nil. It has to run before the Identity is asked,
+// because a server without a cluster joins that of the first Raft connection that it welcomes.
+func checkProtocol(speaks byte, announced string, peer tlsconf.Peer) error {
+	raft := speaks == firstByteRaft
+	switch {
+	case announced != "" && raft != (announced == tlsconf.ProtocolRaft):
+		return failure.Newf(failure.Conflict, "it announced %s but uses another protocol", announced)
+	case raft && !peer.Server:
+		return failure.New(failure.Conflict, "it has no server certificate; only servers take part in Raft")
+	}
+	return nil
 }
 
 // queueFor returns the queue for connections with this first byte, nil for an unknown byte.
@@ -383,12 +400,8 @@ func (m *Mux) classifyTLS(ctx context.Context, c net.Conn) (*queue, net.Conn, er
 		return nil, nil, &refusal{err}
 	}
 	state := conn.ConnectionState()
-	var want *queue
 	switch state.NegotiatedProtocol {
-	case tlsconf.ProtocolRaft:
-		want = m.raft
-	case tlsconf.ProtocolRPC:
-		want = m.grpc
+	case tlsconf.ProtocolRaft, tlsconf.ProtocolRPC:
 	case tlsconf.ProtocolSign:
 		return m.sign, &peerConn{Conn: conn}, nil
 	default:
@@ -398,14 +411,7 @@ func (m *Mux) classifyTLS(ctx context.Context, c net.Conn) (*queue, net.Conn, er
 	if err != nil {
 		return nil, nil, err
 	}
-	to, inner, err := m.identify(conn, first, m.cfg.Security.Peer(&state))
-	if err != nil {
-		return nil, nil, err
-	}
-	if to != want && (to != m.reverse || want != m.grpc) {
-		return nil, nil, &refusal{fmt.Errorf("it announced %s but uses another protocol", state.NegotiatedProtocol)}
-	}
-	return to, inner, nil
+	return m.identify(conn, first, m.cfg.Security.Peer(&state), state.NegotiatedProtocol)
 }
 
 // peerConn is a connection with the identity of its other side.

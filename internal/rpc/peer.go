@@ -13,12 +13,13 @@ import (
 
 // peerCredentials pass the identity of the other side to gRPC. The mux has determined it already,
 // so this handshake sends nothing.
-type peerCredentials struct{}
+type peerCredentials struct{ quotas *hostQuotas }
 
 // peerInfo is the identity of the caller in a handler's context.
 type peerInfo struct {
 	credentials.CommonAuthInfo
 	tlsconf.Peer
+	conn *meteredConn // nil for a server, which has no quotas
 }
 
 // AuthType implements credentials.AuthInfo.
@@ -26,12 +27,15 @@ func (peerInfo) AuthType() string { return "ctl" }
 
 // ServerHandshake implements credentials.TransportCredentials. Connections that did not pass a mux
 // are trusted: only tests and connections in memory have them.
-func (peerCredentials) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (pc peerCredentials) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	info := peerInfo{Peer: tlsconf.Peer{Server: true}}
 	info.SecurityLevel = credentials.NoSecurity
 	if p, ok := c.(*peerConn); ok {
-		info.Peer = p.peer
-		return p.Conn, info, nil
+		c, info.Peer = p.Conn, p.peer
+	}
+	if !info.Server && !info.RemoteServer {
+		info.conn = pc.quotas.meter(c, info.Node)
+		c = info.conn
 	}
 	return c, info, nil
 }
@@ -47,7 +51,7 @@ func (peerCredentials) Info() credentials.ProtocolInfo {
 }
 
 // Clone implements credentials.TransportCredentials.
-func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
+func (pc peerCredentials) Clone() credentials.TransportCredentials { return pc }
 
 // OverrideServerName implements credentials.TransportCredentials.
 func (peerCredentials) OverrideServerName(string) error { return nil }
@@ -65,25 +69,42 @@ const (
 	Agents
 )
 
-// authorizeCaller returns a gRPC status if the caller is not allowed to call r.
-func (s *Server) authorizeCaller(ctx context.Context, r Registration) error {
-	if r.callers == Agents {
-		return nil
-	}
+// CallerOf returns what the certificate of the caller proves. ctx is the context of a handler; for any other context, it
+// returns the zero Peer, which proves nothing.
+func CallerOf(ctx context.Context) tlsconf.Peer {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return toStatus(failure.Newf(failure.Internal, "%s: the caller is unknown", r.name))
+		return tlsconf.Peer{}
+	}
+	info, _ := p.AuthInfo.(peerInfo)
+	return info.Peer
+}
+
+// admitStream decides about a new gRPC stream for r, before its request is read. It returns the connection, whose
+// closeStream must be called, or a gRPC status.
+func (s *Server) admitStream(ctx context.Context, r Registration) (*meteredConn, error) {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return nil, toStatus(failure.Newf(failure.Internal, "%s: the caller is unknown", r.name))
 	}
 	info, _ := p.AuthInfo.(peerInfo) // the zero value is not a server
-	if info.Server {
-		return nil
-	}
-	name := "a caller without a certificate"
-	if info.Name != "" {
-		name = "a certificate for " + info.Name
+	var err error
+	switch {
+	case r.callers != Agents && !info.Server:
+		name := "a caller without a certificate"
+		if info.Name != "" {
+			name = "a certificate for " + info.Name
+		}
+		s.denials.Do(func() {
+			s.log.Warn("refused a request that only servers may send", "method", r.name, "peer", p.Addr.String(), "certificate", name)
+		})
+		err = failure.Newf(failure.PermissionDenied, "%s: only servers may send this request, the caller is %s", r.name, name)
+	case !info.conn.openStream():
+		err = failure.Newf(failure.RateLimited, "%s: this host has too many open streams at the server (limit %d)", r.name, hostStreams)
+	default:
+		return info.conn, nil
 	}
 	s.metrics.Requests.Inc()
 	s.metrics.Errors.Inc()
-	s.log.Warn("refused a request that only servers may send", "method", r.name, "peer", p.Addr.String(), "certificate", name)
-	return toStatus(failure.Newf(failure.PermissionDenied, "%s: only servers may send this request, the caller is %s", r.name, name))
+	return nil, toStatus(err)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/identity"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
@@ -51,5 +52,37 @@ func TestOnlyServersMayCallByDefault(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A server without a cluster joins that of the first Raft connection that it welcomes, so a connection that must be
+// refused must not get that far.
+func TestClientCannotAssignAClusterToANewServer(t *testing.T) {
+	p := newPKI(t)
+	for name, cert := range map[string]issue.Options{
+		"client agent":                 {Role: issue.Client, Node: "web"},
+		"server of another datacenter": {Role: issue.Server, Datacenter: "dc2"},
+	} {
+		for form, caller := range map[string]Identity{
+			"hello":    fixedIdentity{Cluster: "forged", Server: "s9", Strict: true},
+			"no hello": nil,
+		} {
+			t.Run(name+", "+form, func(t *testing.T) {
+				own, err := identity.Open("", "s1", false)
+				if err != nil {
+					t.Fatal(err)
+				}
+				before := own.Get()
+				m, _ := startMux(t, MuxConfig{Security: p.store(nil, nil), Identity: own, Datacenter: "dc1"})
+				dial := overTLS(tlsconf.ProtocolRPC, p.pair("caller", cert))
+				if c, err := greet(t.Context(), dial, caller, firstByteRaft, "", m.cfg.Listener.Addr().String()); err == nil {
+					ended(t, c)
+					c.Close()
+				}
+				if got := own.Get(); got != before {
+					t.Errorf("identity: got %+v, want %+v", got, before)
+				}
+			})
+		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/identity"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
@@ -237,7 +238,7 @@ func (p *Pool) add(addr string) (*serverConns, error) {
 		if err != nil {
 			return nil, errors.Join(failure.Newf(failure.Unavailable, "connect to %s: %w", addr, err), s.close())
 		}
-		s.conns = append(s.conns, &connection{ClientConn: cc})
+		s.conns = append(s.conns, &connection{ClientConn: cc, large: semaphore.NewWeighted(poolBytes)})
 	}
 	p.servers[addr] = s
 	return s, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync"
 
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -25,8 +26,8 @@ const (
 	reverseBuffer = 4 << 10
 )
 
-// Node identifies the agent that answers the calls on a reverse connection. Only the id is proven, and
-// only if the certificate contains it. The caller compares all fields with gossip.
+// Node identifies the agent that answers the calls on a reverse connection. The certificate of the agent
+// proves the name, unless the port lets everyone act as a server. The other fields are only claims.
 type Node struct {
 	Name string `json:"node,omitempty"`
 	ID   string `json:"node_id,omitempty"`
@@ -97,6 +98,7 @@ func (m *Mux) AcceptCallee() (*Callee, error) {
 	pool.options = append(pool.options,
 		grpc.WithStaticStreamWindowSize(reverseWindow), grpc.WithStaticConnWindowSize(reverseWindow),
 		grpc.WithReadBufferSize(reverseBuffer), grpc.WithWriteBufferSize(reverseBuffer),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(newUntrustedCodec())), grpc.WithMaxHeaderListSize(reverseWindow),
 		grpc.WithIdleTimeout(0))
 	callee := &Callee{pool: pool, conn: conn}
 	if p, ok := c.(*peerConn); ok {
@@ -124,13 +126,18 @@ func (c *Callee) Close() {
 	_ = c.conn.Close() // is closed already if it was used
 }
 
+const reissueAdvice = "reissue it with `ctl init -renew DIR` or `ctl tls cert create -client -node NAME`, " +
+	"or restart the agent if it uses auto_encrypt"
+
 // checkReverse returns the reason to refuse a reverse connection, or nil.
 func checkReverse(h hello, cert tlsconf.Peer) error {
 	switch {
 	case h.Datacenter != "":
 		return failure.New(failure.Conflict, "agents of other datacenters cannot answer calls here")
-	case cert.AgentID != "" && cert.AgentID != h.Node.ID:
-		return failure.Newf(failure.Conflict, "the certificate is for the agent with node id %s, not %s", cert.AgentID, h.Node.ID)
+	case cert.Node != "" && cert.Node != strings.ToLower(h.Name):
+		return failure.Newf(failure.Conflict, "the certificate is for node %q, not %.200q: %s", cert.Node, h.Name, reissueAdvice)
+	case cert.Node == "" && !cert.Server:
+		return failure.New(failure.Conflict, "the certificate identifies no node of this datacenter: "+reissueAdvice)
 	}
 	return nil
 }

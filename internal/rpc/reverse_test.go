@@ -96,9 +96,13 @@ func TestReverseConnectionsThatAreRefused(t *testing.T) {
 		cert tlsconf.Peer
 		want bool
 	}{
-		{"no certificate with an id", hello{Node: Node{ID: "a"}}, tlsconf.Peer{}, true},
-		{"its own certificate", hello{Node: Node{ID: "a"}}, tlsconf.Peer{AgentID: "a"}, true},
-		{"the certificate of another agent", hello{Node: Node{ID: "a"}}, tlsconf.Peer{AgentID: "b"}, false},
+		{"a port on which no role is proven", hello{Node: Node{Name: "a"}}, tlsconf.Peer{Server: true}, true},
+		{"a certificate without a node", hello{Node: Node{Name: "a"}}, tlsconf.Peer{}, false},
+		{"no node on either side", hello{}, tlsconf.Peer{}, false},
+		{"a server of another datacenter", hello{Node: Node{Name: "a"}}, tlsconf.Peer{RemoteServer: true}, false},
+		{"its own certificate", hello{Node: Node{Name: "A"}}, tlsconf.Peer{Node: "a"}, true},
+		{"the certificate of another node", hello{Node: Node{Name: "a"}}, tlsconf.Peer{Node: "b"}, false},
+		{"another node where no role is proven", hello{Node: Node{Name: "a"}}, tlsconf.Peer{Node: "b", Server: true}, false},
 	} {
 		if err := checkReverse(c.h, c.cert); (err == nil) != c.want {
 			t.Errorf("%s: %v, want accepted %v", c.name, err, c.want)

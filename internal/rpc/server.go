@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 )
@@ -98,6 +99,7 @@ type Server struct {
 	log     *slog.Logger
 	metrics ServerMetrics
 	grpc    *grpc.Server
+	denials rate.Sometimes // limits the log lines that a denied caller can cause
 
 	stopping  chan struct{}  // closed when Run begins to stop
 	answering sync.WaitGroup // the goroutines of call streams
@@ -111,6 +113,7 @@ func NewServer(cfg ServerConfig, regs ...Registration) (*Server, error) {
 		return nil, errors.New("rpc server: no listener")
 	}
 	s := &Server{cfg: cfg, log: cfg.Logger, metrics: cfg.Metrics, stopping: make(chan struct{})}
+	s.denials = rate.Sometimes{First: 32, Interval: 10 * time.Second}
 	desc := &grpc.ServiceDesc{ServiceName: serviceName}
 	calls := &grpc.ServiceDesc{ServiceName: callStreams}
 	seen := make(map[string]bool, len(regs))
@@ -132,10 +135,14 @@ func NewServer(cfg ServerConfig, regs ...Registration) (*Server, error) {
 	return s, nil
 }
 
+// maxRequestHeaderBytes bounds the HTTP/2 headers of a request, which have some hundred bytes. gRPC's default is 16 MiB.
+const maxRequestHeaderBytes = 4 << 10
+
 func serverOptions(cfg ServerConfig) []grpc.ServerOption {
 	return []grpc.ServerOption{
-		grpc.ForceServerCodecV2(newCodec()),
-		grpc.Creds(peerCredentials{}),
+		grpc.ForceServerCodecV2(newUntrustedCodec()),
+		grpc.Creds(peerCredentials{newHostQuotas(cfg.MaxRequestBytes)}),
+		grpc.MaxHeaderListSize(maxRequestHeaderBytes),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.ConnectionTimeout(cfg.HandshakeTimeout),

@@ -36,12 +36,9 @@ func HandleStream[Req, Msg any, PReq interface {
 	return Registration{
 		name:    m.Name,
 		callers: m.Callers,
-		stream: func(s grpc.ServerStream) error {
-			req := PReq(new(Req))
-			if err := s.RecvMsg(req); err != nil {
-				return failure.Newf(failure.BadRequest, "decode request of %s: %w", m.Name, err)
-			}
-			return fn(s.Context(), (*Req)(req), func(msg *Msg) error { return s.SendMsg(PMsg(msg)) })
+		request: func() codec.Message { return PReq(new(Req)) },
+		stream: func(s grpc.ServerStream, req codec.Message) error {
+			return fn(s.Context(), (*Req)(req.(PReq)), func(msg *Msg) error { return s.SendMsg(PMsg(msg)) })
 		},
 	}
 }
@@ -52,9 +49,11 @@ func (r Registration) streamDesc(s *Server) grpc.StreamDesc {
 		StreamName:    r.name,
 		ServerStreams: true,
 		Handler: func(_ any, stream grpc.ServerStream) (err error) {
-			if err := s.authorizeCaller(stream.Context(), r); err != nil {
+			conn, err := s.admitStream(stream.Context(), r)
+			if err != nil {
 				return err
 			}
+			defer conn.closeStream()
 			s.metrics.Requests.Inc()
 			defer func() {
 				if p := recover(); p != nil {
@@ -66,7 +65,12 @@ func (r Registration) streamDesc(s *Server) grpc.StreamDesc {
 					err = toStatus(err)
 				}
 			}()
-			return r.stream(stream)
+			req := &sizedRequest{Message: r.request()}
+			defer conn.release(req)
+			if err := stream.RecvMsg(req); err != nil {
+				return failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err)
+			}
+			return r.stream(stream, req.Message)
 		},
 	}
 }

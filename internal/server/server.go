@@ -147,6 +147,8 @@ func New(cfg Config) (*Server, error) {
 	}
 	if len(cfg.CallsWithoutCertificate) > 0 {
 		cfg.RPC.Listener = cfg.Mux.Sign()
+		// Anyone on the network can connect here. An agent makes one small call at a time.
+		cfg.RPC.MaxRequestBytes, cfg.RPC.MaxConcurrentStreams = 32<<10, 4
 		if s.sign, err = rpc.NewServer(cfg.RPC, cfg.CallsWithoutCertificate...); err != nil {
 			return nil, fmt.Errorf("prepare certificate signing: %w", err)
 		}

@@ -401,8 +401,11 @@ type Peer struct {
 	// Automatic is whether the cluster's own authority signed the certificate. The holder is then a
 	// client agent.
 	Automatic bool
-	// AgentID is the node id in the certificate of a client agent; "" if it contains none.
-	AgentID string
+	// RemoteServer is whether the peer is a server of another datacenter. It never implies Server.
+	RemoteServer bool
+	// Node is the node of this datacenter that the certificate of a client agent proves, in lower case. It is "" if
+	// the certificate has no node identity.
+	Node string
 }
 
 // identify returns the holder of a verified certificate. chains are the chains that verified it;
@@ -414,16 +417,21 @@ func (s *Store) identify(st *state, certs []*x509.Certificate, chains [][]*x509.
 	leaf := certs[0]
 	p := Peer{Name: names(leaf), Server: leaf.VerifyHostname(s.ServerName()) == nil}
 	p.Automatic = !slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool {
+		// The leader of a secondary datacenter has such an intermediate, and can sign any name with it.
+		if len(chain) > 2 && slices.ContainsFunc(chain[1:len(chain)-1], isMeshCA) {
+			return false
+		}
 		root := chain[len(chain)-1]
 		// An operator may use the authority of the files as the cluster's root. The certificates
 		// that it signs for the cluster always contain an identity.
 		byHand := len(leaf.URIs) == 0 && slices.ContainsFunc(st.files[0].roots, root.Equal)
 		return byHand || !slices.ContainsFunc(st.trusted, root.Equal)
 	})
+	var datacenter string // of a client agent with a certificate from the cluster's CA
 	client := slices.ContainsFunc(leaf.URIs, func(u *url.URL) bool {
 		ofAgent := u.Scheme == "spiffe" && strings.HasPrefix(u.Path, "/agent/client/")
 		if ofAgent {
-			_, p.AgentID, _ = strings.Cut(u.Path, "/id/")
+			datacenter, _, _ = strings.Cut(strings.TrimPrefix(u.Path, "/agent/client/dc/"), "/")
 		}
 		return ofAgent
 	})
@@ -433,10 +441,24 @@ func (s *Store) identify(st *state, certs []*x509.Certificate, chains [][]*x509.
 	if service || p.Automatic && !client {
 		return p, &explained{text: fmt.Sprintf("its certificate is for %s: the cluster's authority issued it for a service, not for an agent", names(leaf)), err: errRole}
 	}
-	if client {
-		p.Server, p.Automatic = false, true
+	if !client {
+		p.Node = issue.ClientNode(leaf, s.cfg.Datacenter, s.cfg.Domain)
+		p.RemoteServer = !p.Server && issue.NamesServer(leaf, s.cfg.Domain)
+		return p, nil
+	}
+	p.Server, p.Automatic = false, true
+	if strings.EqualFold(datacenter, s.cfg.Datacenter) {
+		// The agent chose the DNS names and the node ID itself. Only the subject was authorized by the leader.
+		p.Node = strings.ToLower(leaf.Subject.CommonName)
 	}
 	return p, nil
+}
+
+// isMeshCA reports whether c is a CA certificate that a cluster created for its trust domain.
+func isMeshCA(c *x509.Certificate) bool {
+	return slices.ContainsFunc(c.URIs, func(u *url.URL) bool {
+		return u.Scheme == "spiffe" && strings.HasSuffix(u.Host, ".consul")
+	})
 }
 
 // Peer returns the other side of a connection to the shared port. Without TLS or a required
@@ -448,7 +470,7 @@ func (s *Store) Peer(c *tls.ConnectionState) Peer {
 		p, _ = s.identify(s.now.Load(), c.PeerCertificates, c.VerifiedChains) // admit has checked it
 	}
 	if !s.demandsRole() && !p.Automatic {
-		p.Server = true
+		p.Server, p.RemoteServer = true, false
 	}
 	return p
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/ca/caapi"
 	"github.com/ctl-sh/ctl/internal/ca/issue"
+	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -104,7 +105,7 @@ func cluster(t testing.TB, change func(*setup)) *single {
 
 func prepare(t testing.TB, change func(*setup)) *single {
 	t.Helper()
-	s := &single{t: t, db: storetest.Open(t, ca.Module()), index: 10}
+	s := &single{t: t, db: storetest.Open(t, ca.Module(), catalog.Module()), index: 10}
 	s.setup = setup{
 		edge.Deps{
 			DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Datacenter: "dc1",

@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/ca/issue"
+	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/spiffe"
@@ -22,7 +23,7 @@ import (
 type SignRequest struct {
 	// CSR is the certificate signing request as PEM.
 	CSR string
-	// Node is the name of the requesting node, for an agent's own certificate.
+	// Node is the name of the requesting node, for an agent's own certificate. The certificate proves this node.
 	Node string
 }
 
@@ -76,11 +77,6 @@ func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*Signed
 	if err != nil {
 		return nil, err
 	}
-	done, err := a.admit(ctx, authority.Settings)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
 	csr, err := issue.ParseRequest([]byte(req.CSR))
 	if err != nil {
 		return nil, err
@@ -91,14 +87,46 @@ func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*Signed
 	case id.Datacenter != a.Datacenter:
 		return nil, failure.Newf(failure.BadRequest, "certificate signing request: its datacenter is %q, this one is %q", id.Datacenter, a.Datacenter)
 	}
-	resource, name := authz.Node, req.Node
 	if csr.Identity.Kind == spiffe.Service {
-		resource, name = authz.Service, csr.Identity.Name
+		err = authz.Require(ctx, a.Authz, token, authz.Service, csr.Identity.Name, authz.Write)
+	} else {
+		csr.Node = req.Node
+		err = a.authorizeAgent(ctx, token, req.Node, csr.Identity.Name)
 	}
-	if err := authz.Require(ctx, a.Authz, token, resource, name, authz.Write); err != nil {
+	if err != nil {
 		return nil, err
 	}
+	// Only authorized requests count, so that others cannot use up the limits.
+	done, err := a.admit(ctx, authority.Settings)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	return a.signLeaf(ctx, csr)
+}
+
+// maxNodeBytes bounds the node name in a certificate.
+const maxNodeBytes = 512
+
+// authorizeAgent fails unless the token may write the node, and the node that has this ID in the catalog.
+func (a *api) authorizeAgent(ctx context.Context, token, node, id string) error {
+	if len(node) > maxNodeBytes {
+		return failure.Newf(failure.BadRequest, "Node has %d bytes, the limit is %d", len(node), maxNodeBytes)
+	}
+	if err := authz.Require(ctx, a.Authz, token, authz.Node, node, authz.Write); err != nil {
+		return err
+	}
+	tx, _ := a.DB.Read()
+	owner, err := catalog.NodeWithID(tx, id)
+	if err != nil || owner == nil {
+		return err
+	}
+	auth, err := a.Authz.Resolve(ctx, token)
+	if err == nil && !auth.Allow(authz.Node, owner.Node, authz.Write) {
+		// The text does not name that node, because the token may not be allowed to read it.
+		err = failure.Newf(failure.PermissionDenied, "%s: the node ID %s belongs to another node", failure.TextPermissionDenied, id)
+	}
+	return err
 }
 
 // signLeaf signs a request that has been checked.

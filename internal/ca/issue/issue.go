@@ -365,6 +365,7 @@ func (s *Signer) Leaf(r *Request, serial uint64, now time.Time, ttl time.Duratio
 	}
 	template := &x509.Certificate{
 		SerialNumber:          new(big.Int).SetUint64(serial),
+		Subject:               pkix.Name{CommonName: r.Node},
 		URIs:                  []*url.URL{r.Identity.URI()},
 		DNSNames:              r.DNSNames,
 		IPAddresses:           r.Addresses,

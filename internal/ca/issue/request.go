@@ -23,6 +23,9 @@ type Request struct {
 	// DNSNames and Addresses are additional names of an agent; always empty for a service.
 	DNSNames  []string
 	Addresses []net.IP
+	// Node is the node name of an agent, and becomes the common name of the subject. It never comes from the CSR:
+	// the caller sets it after it has authorized the request for that node.
+	Node string
 }
 
 // Limits on a request.

@@ -185,11 +185,12 @@ func settingsOf(c *cluster, m machine) settings {
 // so that a machine that is invited can compare it.
 func certificate(ca *issue.Authority, datacenter string, m machine) (files, error) {
 	o := issue.Options{
-		Role: issue.Client, Datacenter: datacenter, Domain: domain, DNSNames: []string{m.Name}, IPs: []net.IP{m.Address.AsSlice()},
+		Role: issue.Client, Datacenter: datacenter, Domain: domain, Node: m.Name,
+		DNSNames: []string{m.Name}, IPs: []net.IP{m.Address.AsSlice()},
 		NotBefore: time.Now().Add(-clockDifference), Life: min(certificateLife, time.Until(ca.Cert.NotAfter)),
 	}
 	if m.Server {
-		o.Role, o.Node = issue.Server, m.Name
+		o.Role = issue.Server
 	}
 	host := m.Host[strings.Index(m.Host, "@")+1:]
 	if net.ParseIP(host) == nil && host != m.Name && (m.Server || issue.CheckHost(host) == nil) {

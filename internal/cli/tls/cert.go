@@ -44,9 +44,10 @@ authority that ` + "`ctl tls ca create`" + ` created there. Exactly one of -serv
 
 A server's certificate has the name server.DATACENTER.DOMAIN, by which agents
 with verify_server_hostname recognise servers; install it on servers only. -node adds
-the name of the node that uses it.`,
+the name of the node that uses it. A client agent needs it to prove its node to the
+servers, which remote_acts requires.`,
 		Example: `ctl tls cert create -server -dc dc1
-ctl tls cert create -client -additional-ipaddress 10.0.0.7
+ctl tls cert create -client -node web1 -additional-ipaddress 10.0.0.7
 ctl tls cert create -cli`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
@@ -59,7 +60,7 @@ ctl tls cert create -cli`,
 	fl.StringVar(&o.key, "key", domainMark+"-agent-ca-key.pem", "`FILE` with the authority's key")
 	fl.StringVar(&o.datacenter, "dc", "dc1", "`NAME` of the datacenter the agent is in")
 	fl.StringVar(&o.domain, "domain", "consul", "`DOMAIN` of the cluster, as agents have it")
-	fl.StringVar(&o.node, "node", "", "`NAME` of the node the certificate is for, with -server")
+	fl.StringVar(&o.node, "node", "", "`NAME` of the node the certificate is for, with -server or -client")
 	fl.IntVar(&o.days, "days", 365, "`DAYS` the certificate is valid for")
 	fl.StringArrayVar(&o.dnsNames, "additional-dnsname", nil, "additional DNS `NAME`; may be repeated")
 	fl.StringArrayVar(&o.addresses, "additional-ipaddress", nil, "additional IP `ADDRESS`; may be repeated")
@@ -92,9 +93,9 @@ func (o *certOptions) check(cmd *cobra.Command) (issue.Options, error) {
 		return none, cli.Usagef(cmd, "-days must be a positive number, not %d", o.days)
 	case !datacenterName().MatchString(dc):
 		return none, cli.Usagef(cmd, "-dc %q cannot be part of a name in a certificate: use letters, digits and -", o.datacenter)
-	case o.node != "" && role != issue.Server:
-		return none, cli.Usagef(cmd, "-node is for certificates of servers, with -server")
-	case o.node != "" && !dnsLabels().MatchString(o.node):
+	case o.node != "" && role == issue.CLI:
+		return none, cli.Usagef(cmd, "-node is for certificates of agents, with -server or -client")
+	case o.node != "" && !dnsLabels().MatchString(o.node), role == issue.Client && strings.Contains(o.node, "*"):
 		return none, cli.Usagef(cmd, "-node %q cannot be part of a name in a certificate", o.node)
 	}
 	out := issue.Options{Role: role, Datacenter: dc, Domain: domain, Node: o.node, Life: time.Duration(o.days) * day}
@@ -102,7 +103,8 @@ func (o *certOptions) check(cmd *cobra.Command) (issue.Options, error) {
 		if name = strings.TrimSuffix(strings.TrimSpace(name), "."); !dnsLabels().MatchString(name) {
 			return none, cli.Usagef(cmd, "-additional-dnsname %q is not a DNS name", name)
 		}
-		if role != issue.Server && strings.HasPrefix(strings.ToLower(name), "server.") {
+		matchesServer := strings.HasPrefix(strings.ToLower(name), "server.") || strings.EqualFold(name, "*."+dc+"."+domain)
+		if role != issue.Server && matchesServer {
 			return none, cli.Usagef(cmd, "-additional-dnsname %q identifies a server: a certificate created with -%s must not contain it", name, role)
 		}
 		out.DNSNames = append(out.DNSNames, name)

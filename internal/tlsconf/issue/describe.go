@@ -99,6 +99,9 @@ func roles(c *x509.Certificate) []string {
 			}
 		case Client:
 			all = append(all, fmt.Sprintf("client agent of datacenter %s: can send requests to servers, but not act as one", dc))
+			if node := ClientNode(c, dc, domain); node != "" {
+				all = append(all, fmt.Sprintf("node %s: can receive remote operations for it", node))
+			}
 		case CLI:
 			all = append(all, fmt.Sprintf("command line in datacenter %s: can send requests to agents over HTTPS", dc))
 		}

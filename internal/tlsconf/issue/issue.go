@@ -152,7 +152,7 @@ func KeyOf(key crypto.Signer, cert *x509.Certificate) bool {
 type Options struct {
 	Role               Role
 	Datacenter, Domain string
-	// Node adds <Node>.server.<Datacenter>.<Domain>, for servers.
+	// Node adds <Node>.<Role>.<Datacenter>.<Domain>. With it, a client agent proves its node: see [ClientNode].
 	Node     string
 	DNSNames []string // additional names
 	IPs      []net.IP

@@ -1,0 +1,212 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/codec"
+	"golang.org/x/sync/semaphore"
+)
+
+// Quotas of a host that is not a server, over all its connections. They apply before any token is known.
+const (
+	// hostBytes bounds the requests that a host has sent, completely or in part, and that are not answered yet. It
+	// leaves room for poolBytes and for the small requests of all blocking queries of an agent.
+	hostBytes = 48 << 20
+	// hostStreams bounds call streams, streams, and calls whose request has not arrived. A client agent needs one for
+	// each concurrent call that does not wait, and up to 1024 for change streams.
+	hostStreams = 4096
+	// stallTimeout is how long a connection is not read while its host is above hostBytes. Then it is closed.
+	stallTimeout = 2 * time.Second
+)
+
+// A pool keeps below the quota: requests above largeRequest wait while poolBytes of them are in flight on a connection.
+const (
+	largeRequest = 4 << 10
+	poolBytes    = 16 << 20
+)
+
+var errHostBytes = errors.New("the host has too many bytes of requests in flight")
+
+// hostKey identifies a host. The node separates agents behind one NAT gateway.
+type hostKey struct{ ip, node string }
+
+// hostQuota is what the connections of one host share.
+type hostQuota struct {
+	bytes   *semaphore.Weighted
+	streams atomic.Int32
+	conns   int // guarded by hostQuotas.mu
+}
+
+// hostQuotas has the quotas of the hosts that have a connection.
+type hostQuotas struct {
+	maxBytes int64
+
+	mu    sync.Mutex
+	hosts map[hostKey]*hostQuota
+}
+
+func newHostQuotas(maxRequestBytes int) *hostQuotas {
+	return &hostQuotas{maxBytes: max(hostBytes, 4*int64(maxRequestBytes)), hosts: map[hostKey]*hostQuota{}}
+}
+
+// meter returns c, the server's side of an HTTP/2 connection that was not read yet, under the quota of its host.
+func (q *hostQuotas) meter(c net.Conn, node string) *meteredConn {
+	ip, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // addresses without a port share one quota
+	key := hostKey{ip, node}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	host := q.hosts[key]
+	if host == nil {
+		host = &hostQuota{bytes: semaphore.NewWeighted(q.maxBytes)}
+		q.hosts[key] = host
+	}
+	host.conns++
+	leave := func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if host.conns--; host.conns == 0 {
+			delete(q.hosts, key)
+		}
+	}
+	return &meteredConn{Conn: c, host: host, leave: leave, frames: frameScanner{left: prefaceBytes}}
+}
+
+// meteredConn charges the bytes of requests to a host as they arrive. Handlers cannot do that: gRPC buffers data for
+// every open stream before a handler sees it.
+//
+// The bytes are released when their call ends. Those that never reach a handler, such as half of a canceled request, stay
+// charged until the connection is closed. An agent that accumulates too many of them has to reconnect.
+//
+// The methods for handlers accept a nil receiver, which is a connection without quotas.
+type meteredConn struct {
+	net.Conn
+	host   *hostQuota
+	leave  func()
+	frames frameScanner // only Read uses it
+
+	mu     sync.Mutex
+	held   int64
+	closed bool
+}
+
+// Read implements net.Conn.
+func (c *meteredConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if data := c.frames.countData(b[:n]); data > 0 {
+		if err := c.charge(int64(data)); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
+}
+
+func (c *meteredConn) charge(n int64) error {
+	if !c.host.bytes.TryAcquire(n) {
+		ctx, cancel := context.WithTimeout(context.Background(), stallTimeout)
+		defer cancel()
+		if c.host.bytes.Acquire(ctx, n) != nil {
+			return errHostBytes
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		c.host.bytes.Release(n)
+		return net.ErrClosed
+	}
+	c.held += n
+	return nil
+}
+
+// release returns the bytes of a request to the quota.
+func (c *meteredConn) release(req *sizedRequest) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := min(int64(req.size), c.held) // Close has released everything
+	c.held -= n
+	c.host.bytes.Release(n)
+}
+
+// openStream counts a stream, unless the host has too many. closeStream must follow if it reports true.
+func (c *meteredConn) openStream() bool {
+	if c != nil && c.host.streams.Add(1) > hostStreams {
+		c.closeStream()
+		return false
+	}
+	return true
+}
+
+func (c *meteredConn) closeStream() {
+	if c != nil {
+		c.host.streams.Add(-1)
+	}
+}
+
+// Close implements net.Conn.
+func (c *meteredConn) Close() error {
+	c.mu.Lock()
+	first := !c.closed
+	c.host.bytes.Release(c.held)
+	c.held, c.closed = 0, true
+	c.mu.Unlock()
+	if first {
+		c.leave()
+	}
+	return c.Conn.Close()
+}
+
+// sizedRequest is a request that records how many bytes it took on the connection.
+type sizedRequest struct {
+	codec.Message
+	size int
+}
+
+// UnmarshalMsg implements codec.Message.
+func (r *sizedRequest) UnmarshalMsg(b []byte) ([]byte, error) {
+	r.size = messagePrefixBytes + len(b)
+	return r.Message.UnmarshalMsg(b)
+}
+
+// Source: RFC 9113, sections 3.4, 4.1 and 6.1; "gRPC over HTTP2", Length-Prefixed-Message.
+const (
+	prefaceBytes       = 24
+	frameHeaderBytes   = 9
+	frameTypeData      = 0
+	messagePrefixBytes = 5
+)
+
+// frameScanner tracks the frame boundaries in the bytes that an HTTP/2 client sends.
+type frameScanner struct {
+	left   int  // bytes until the next frame header
+	data   bool // they belong to a DATA frame
+	header [frameHeaderBytes]byte
+	have   int // bytes in header
+}
+
+// countData returns how many of the next bytes of the connection are the payload of DATA frames.
+func (s *frameScanner) countData(b []byte) (data int) {
+	for len(b) > 0 {
+		if s.left > 0 {
+			n := min(s.left, len(b))
+			if s.data {
+				data += n
+			}
+			s.left, b = s.left-n, b[n:]
+			continue
+		}
+		n := copy(s.header[s.have:], b)
+		s.have, b = s.have+n, b[n:]
+		if h := &s.header; s.have == len(h) {
+			s.left, s.data, s.have = int(h[0])<<16|int(h[1])<<8|int(h[2]), h[3] == frameTypeData, 0
+		}
+	}
+	return data
+}
