@@ -16,6 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/openapi"
 	"github.com/ctl-sh/ctl/internal/remoteacts"
+	"github.com/ctl-sh/ctl/internal/replication"
 )
 
 // Routes returns the route table of an agent, for those who describe it. The handlers have no dependencies and must not be
@@ -26,5 +27,6 @@ func Routes() []httpapi.Route {
 		a.nouns(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteacts.New(remoteacts.Config{}).Routes(), history.Routes(nil),
 		(&agentapi.API{}).Routes(), (&connectapi.API{}).Routes(), (&dnsapi.API{}).Routes(), (&serviceapi.API{}).Routes(), (&eventapi.API{}).Routes(),
 		(&changesapi.API{}).Routes(), (&agentacl.Store{}).Routes(nil), (&agentacl.Resolver{}).Routes(), openapi.Routes(),
+		replication.New(replication.Config{}).Routes(),
 	)
 }

@@ -41,8 +41,14 @@ func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireRespo
 		if err := permitted(req); err != nil {
 			return nil, err
 		}
-		req.Own = false // only a server may mark requests of an agent itself, to which no rate limit applies
-		return serve(ctx, req), nil
+		// Nothing else that a caller without a certificate claims is kept, such as Own, which lifts the rate limits.
+		return serve(ctx, &httpapi.WireRequest{
+			Method: req.Method,
+			Path:   req.Path,
+			Body:   req.Body,
+			Token:  req.Token,
+			From:   httpapi.FromClient,
+		}), nil
 	})
 }
 

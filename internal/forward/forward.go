@@ -30,6 +30,10 @@ var method = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "http.f
 // Handle returns the call by which a server receives forwarded requests; serve answers them.
 func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse) rpc.Registration {
 	return rpc.Handle(method, func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+		req.From = httpapi.FromClient
+		if caller := rpc.CallerOf(ctx); caller.Server || caller.RemoteServer {
+			req.From = httpapi.FromServer
+		}
 		return serve(ctx, req), nil
 	})
 }

@@ -310,9 +310,14 @@ func (m *Mux) ServeWire(ctx context.Context, w *WireRequest) *WireResponse {
 }
 
 // Do answers a request of this agent itself like that of a client: it is handled here or forwarded,
-// and waits for a leader if there is none. The request's Hops are ignored.
+// and waits for a leader if there is none. The request's Hops are ignored. A request [FromSecondary]
+// has reached its destination, and is neither forwarded nor retried.
 func (m *Mux) Do(ctx context.Context, w *WireRequest) *WireResponse {
-	resp, a := m.overWire(ctx, w, 0)
+	var hops uint8
+	if w.From == FromSecondary {
+		hops = maxHops
+	}
+	resp, a := m.overWire(ctx, w, hops)
 	if a.large != nil {
 		a.large.giveAway()
 	}
@@ -374,6 +379,9 @@ func (m *Mux) serveWire(ctx context.Context, w *WireRequest, hops uint8, s *stay
 	route, a := m.pick(found, w.Method, u)
 	if a != nil {
 		return nil, a
+	}
+	if err := checkOrigin(w, &route.Route); err != nil {
+		return route, failedAnswer(err)
 	}
 	q, a := parseQuery(w.RawQuery)
 	if a != nil {

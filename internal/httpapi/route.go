@@ -78,9 +78,11 @@ type Route struct {
 	// RawBody is set if the body is not JSON, so that limits of nesting and of list lengths do not apply.
 	RawBody bool
 	// Internal routes are only for agents: requests that an agent forwards or sends itself are
-	// answered; for clients of the HTTP API the path does not exist. They are protected like the
-	// cluster port.
+	// answered; for clients of the HTTP API the path does not exist. Only servers, of any datacenter,
+	// may send them over RPC, unless ClientAgents is set.
 	Internal bool
+	// ClientAgents lets client agents use an Internal route. Its handler must not trust them.
+	ClientAgents bool
 	// MaxBody is the maximum size of the request's body in bytes. Zero means 1 MiB, or 64 KiB for Public
 	// routes, for methods other than GET and DELETE, whose bodies are not read.
 	MaxBody int64

@@ -33,6 +33,10 @@ type WireRequest struct {
 	Room int64 `msg:"o,omitempty"`
 	// Audit requests WireResponse.Object.
 	Audit bool `msg:"au,omitempty"`
+
+	// From is set by the receiver and never transmitted. All other fields are claims of the sender, which may be a
+	// compromised client host: only Token may decide about permissions.
+	From Origin `msg:"-"`
 }
 
 // Write reports whether running the request twice may have another effect than running it once.

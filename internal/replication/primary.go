@@ -141,12 +141,13 @@ func (r *Replication) passed(ctx context.Context, req *httpapi.Request) (*httpap
 		return nil, err
 	}
 	var inner httpapi.WireRequest
-	if err := codec.Decode(req.Body, &inner); err != nil {
+	if err := codec.DecodeUntrusted(req.Body, &inner); err != nil {
 		return nil, err
 	}
 	if inner.Token != "" && r.cfg.Abroad(inner.Token) == "" {
 		return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound) // a local token does not exist for other datacenters
 	}
+	inner.From = httpapi.FromSecondary // which excludes this route, so requests cannot nest
 	authz.Delegate(ctx)
 	response, err := codec.Encode(r.cfg.Do(ctx, &inner))
 	if err != nil {

@@ -83,11 +83,11 @@ func (a *api) routes() []httpapi.Route {
 		{Method: http.MethodGet, Pattern: "/v1/snapshot", Where: httpapi.Local, Handle: a.save},
 		{Method: http.MethodPut, Pattern: "/v1/snapshot", Where: httpapi.Local, Handle: a.restore, StreamBody: true},
 		{Method: http.MethodGet, Pattern: schedulePath, Where: httpapi.Leader, Handle: a.scheduled},
-		{Method: http.MethodPut, Pattern: savePath, Where: httpapi.Leader, WhereOf: freshness, Internal: true, Handle: a.beginSave},
-		{Method: http.MethodGet, Pattern: savePath + "/{id}", Where: httpapi.Leader, WhereOf: freshness, Internal: true, Handle: a.read},
-		{Method: http.MethodPut, Pattern: restorePath, Where: httpapi.Leader, Internal: true, Handle: a.beginRestore},
-		{Method: http.MethodPut, Pattern: restorePath + "/{id}", Where: httpapi.Leader, Internal: true, Handle: a.write, RawBody: true, MaxBody: 2 * pieceBytes},
-		{Method: http.MethodPut, Pattern: restorePath + "/{id}/finish", Where: httpapi.Leader, Internal: true, Handle: a.finish},
+		{Method: http.MethodPut, Pattern: savePath, Where: httpapi.Leader, WhereOf: freshness, Internal: true, ClientAgents: true, Handle: a.beginSave},
+		{Method: http.MethodGet, Pattern: savePath + "/{id}", Where: httpapi.Leader, WhereOf: freshness, Internal: true, ClientAgents: true, Handle: a.read},
+		{Method: http.MethodPut, Pattern: restorePath, Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.beginRestore},
+		{Method: http.MethodPut, Pattern: restorePath + "/{id}", Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.write, RawBody: true, MaxBody: 2 * pieceBytes},
+		{Method: http.MethodPut, Pattern: restorePath + "/{id}/finish", Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.finish},
 	}
 }
 

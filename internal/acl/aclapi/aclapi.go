@@ -142,7 +142,7 @@ func (a *api) routes() (routes []httpapi.Route) {
 	routes = append(routes,
 		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/acl/templated-policy/preview/{name}", Where: httpapi.Server, Handle: preview, Permissions: authz.Permissions(authz.Read, authz.ACL)},
 		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/internal/acl/authorize", Where: httpapi.Server, Handle: a.authorize, Public: true},
-		httpapi.Route{Method: http.MethodGet, Pattern: RulesPath, Where: httpapi.Server, Handle: a.rules, Internal: true},
+		httpapi.Route{Method: http.MethodGet, Pattern: RulesPath, Where: httpapi.Server, Handle: a.rules, Internal: true, ClientAgents: true},
 	)
 	return routes
 }

@@ -99,7 +99,7 @@ func (a *api) routes() []httpapi.Route {
 		{Method: http.MethodGet, Pattern: "/v1/connect/ca/roots", Where: httpapi.Server, Consistency: true, Handle: a.roots, Public: true},
 		{Method: http.MethodGet, Pattern: configuration, Where: httpapi.Server, Handle: a.configuration},
 		{Method: http.MethodPut, Pattern: configuration, Where: httpapi.Leader, Handle: a.changeConfiguration},
-		{Method: http.MethodPut, Pattern: SignPath, Where: httpapi.Leader, Internal: true, Handle: a.sign},
+		{Method: http.MethodPut, Pattern: SignPath, Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.sign},
 		{Method: http.MethodPut, Pattern: intermediatePath, Where: httpapi.Leader, Internal: true, Handle: a.signIntermediate},
 	}
 }

@@ -1,0 +1,48 @@
+package httpapi
+
+import (
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/failure"
+)
+
+// Origin is where a [WireRequest] came from. It determines the routes that the request may use.
+type Origin uint8
+
+// The origins.
+const (
+	// InProcess is a request that this agent created. It may use all routes.
+	InProcess Origin = iota
+	// FromClient is a request over RPC from a caller that has not proven to be a server.
+	FromClient
+	// FromServer is a request over RPC from a server of this or another datacenter.
+	FromServer
+	// FromSecondary is a request that a secondary datacenter sent inside another one, to change replicated state.
+	FromSecondary
+)
+
+// maxForwardedHeaders bounds the header lines of a forwarded request. It leaves room for later versions to forward more
+// than forwardedHeaders.
+const maxForwardedHeaders = 32
+
+// checkOrigin fails if a request from the origin of w may not use the route. It runs on every agent that the request
+// passes, before it is forwarded, so that a client agent cannot borrow the identity of a server.
+func checkOrigin(w *WireRequest, route *Route) error {
+	var reason string
+	switch {
+	case w.From == InProcess:
+		return nil
+	case strings.Count(w.Header, "\n") > maxForwardedHeaders:
+		return failure.Newf(failure.BadRequest, "a forwarded request has more than %d headers", maxForwardedHeaders)
+	case route.Where == Local && route.WhereOf == nil:
+		// Over RPC they would bypass client_addr, http_config and the audit log.
+		reason = "it is served only by the HTTP API of the agent, and is never forwarded"
+	case w.From == FromSecondary && route.Shared == nil:
+		reason = "it does not change state that belongs to the primary datacenter"
+	case w.From == FromClient && route.Internal && !route.ClientAgents:
+		reason = "only servers may send this request"
+	default:
+		return nil
+	}
+	return failure.Newf(failure.PermissionDenied, "%s: %s %s: %s", failure.TextPermissionDenied, route.Method, route.Pattern, reason)
+}
