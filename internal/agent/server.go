@@ -95,7 +95,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 			r.acts.Handle(),
 			history.Handle(func() *history.Recorder { return r.history }),
 			rpc.HandleStream(changesapi.Stream, func(ctx context.Context, req *changesapi.Request, send func(*changesapi.Chunk) error) error {
-				return r.stream.Serve(ctx, req, func(lines []byte) error { return send(&changesapi.Chunk{Lines: lines}) })
+				return r.stream.ServeRPC(ctx, rpc.HostOf(ctx), req, func(lines []byte) error { return send(&changesapi.Chunk{Lines: lines}) })
 			}),
 		},
 		CallsWithoutCertificate: unknown,
@@ -115,7 +115,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	})
 	r.hub = changes.New(changes.Config{DB: r.DB(), Logger: log})
 	r.stream = &changesapi.API{
-		NodeName: rt.NodeName, Authz: a.access, Local: streamView{a}, State: r.nouns.topics(),
+		NodeName: rt.NodeName, Authz: a.access, Rights: a.access.Rights, Local: streamView{a}, State: r.nouns.topics(),
 		Hub: r.hub, Complete: r.Reader().AwaitComplete, Raft: r.Raft(), Reach: reachDatacenter(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *changesapi.Request, receive func([]byte) error) error {
 			there := *req

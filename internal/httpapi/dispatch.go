@@ -380,7 +380,7 @@ func (m *Mux) serveWire(ctx context.Context, w *WireRequest, hops uint8, s *stay
 	if a != nil {
 		return nil, a
 	}
-	if err := checkOrigin(w, &route.Route); err != nil {
+	if err := checkOrigin(w, route); err != nil {
 		return route, failedAnswer(err)
 	}
 	q, a := parseQuery(w.RawQuery)

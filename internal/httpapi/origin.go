@@ -27,13 +27,15 @@ const maxForwardedHeaders = 32
 
 // checkOrigin fails if a request from the origin of w may not use the route. It runs on every agent that the request
 // passes, before it is forwarded, so that a client agent cannot borrow the identity of a server.
-func checkOrigin(w *WireRequest, route *Route) error {
+func checkOrigin(w *WireRequest, route *boundRoute) error {
 	var reason string
 	switch {
 	case w.From == InProcess:
 		return nil
 	case strings.Count(w.Header, "\n") > maxForwardedHeaders:
 		return failure.Newf(failure.BadRequest, "a forwarded request has more than %d headers", maxForwardedHeaders)
+	case route.Public && int64(len(w.Body)) > route.maxBody():
+		return failure.Newf(failure.TooLarge, "the body has %d bytes, the limit is %d", len(w.Body), route.maxBody())
 	case route.Where == Local && route.WhereOf == nil:
 		// Over RPC they would bypass client_addr, http_config and the audit log.
 		reason = "it is served only by the HTTP API of the agent, and is never forwarded"

@@ -12,7 +12,7 @@ func TestOriginLimitsTheRoutes(t *testing.T) {
 	shared := func(context.Context, *Request) (bool, error) { return true, nil }
 	m := newMux(t, Config{Routes: []Route{
 		{Method: "PUT", Pattern: "/local", Where: Local, Handle: nothing},
-		{Method: "PUT", Pattern: "/ordinary", Where: Leader, Handle: nothing},
+		{Method: "PUT", Pattern: "/ordinary", Where: Leader, Public: true, Handle: nothing},
 		{Method: "PUT", Pattern: "/shared", Where: Leader, Shared: shared, Handle: nothing},
 		{Method: "PUT", Pattern: "/servers", Where: Leader, Internal: true, Handle: nothing},
 		{Method: "PUT", Pattern: "/agents", Where: Leader, Internal: true, ClientAgents: true, Handle: nothing},
@@ -43,6 +43,10 @@ func TestOriginLimitsTheRoutes(t *testing.T) {
 	req := &WireRequest{Method: "PUT", Path: "/ordinary", From: FromClient, Header: strings.Repeat("A: b\n", 1000)}
 	if got := m.ServeWire(t.Context(), req); got.Status != http.StatusBadRequest {
 		t.Errorf("1000 headers: got %d, want 400", got.Status)
+	}
+	req = &WireRequest{Method: "PUT", Path: "/ordinary", From: FromClient, Body: make([]byte, maxPublicBody+1)}
+	if got := m.ServeWire(t.Context(), req); got.Status != http.StatusRequestEntityTooLarge {
+		t.Errorf("a large body for a public route: got %d, want 413", got.Status)
 	}
 }
 

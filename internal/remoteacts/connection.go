@@ -150,8 +150,11 @@ func (l *callees) get(n rpc.Node) *rpc.Callee {
 // fromServer sends req from this server to the agent of the member, if it is a server or connected to this
 // one, and otherwise to the other servers.
 func (a *API) fromServer(ctx context.Context, m gossip.Member, req *Request, receive func(*Part) error) error {
-	if s, ok := gossip.ServerOf(m); ok {
-		return open(ctx, a.cfg.Pool, s.Addr, answerTime, req, receive)
+	direct := *req
+	direct.Direct = true
+	// Forged gossip can give the member the address of another server, which must not relay the request again.
+	if s, ok := gossip.ServerOf(m); ok && !req.Direct {
+		return open(ctx, a.cfg.Pool, s.Addr, answerTime, &direct, receive)
 	}
 	if c := a.callees.get(nodeOf(m)); c != nil {
 		err := open(ctx, c.Pool(), c.Addr(), answerTime, req, receive)
@@ -163,8 +166,6 @@ func (a *API) fromServer(ctx context.Context, m gossip.Member, req *Request, rec
 	if req.Direct {
 		return errAbsent
 	}
-	direct := *req
-	direct.Direct = true
 	for _, other := range a.cfg.Gossip.Members() {
 		s, ok := gossip.ServerOf(other)
 		if !ok || other.Status != gossip.StatusAlive || a.isOwn(other.Name) {

@@ -80,6 +80,16 @@ func CallerOf(ctx context.Context) tlsconf.Peer {
 	return info.Peer
 }
 
+// HostOf returns a name for the host of the caller, for quotas. It is "" for a server of any datacenter.
+func HostOf(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok {
+		if info, _ := p.AuthInfo.(peerInfo); info.conn != nil {
+			return info.conn.host.name
+		}
+	}
+	return ""
+}
+
 // admitStream decides about a new gRPC stream for r, before its request is read. It returns the connection, whose
 // closeStream must be called, or a gRPC status.
 func (s *Server) admitStream(ctx context.Context, r Registration) (*meteredConn, error) {

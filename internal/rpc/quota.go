@@ -32,11 +32,9 @@ const (
 
 var errHostBytes = errors.New("the host has too many bytes of requests in flight")
 
-// hostKey identifies a host. The node separates agents behind one NAT gateway.
-type hostKey struct{ ip, node string }
-
 // hostQuota is what the connections of one host share.
 type hostQuota struct {
+	name    string
 	bytes   *semaphore.Weighted
 	streams atomic.Int32
 	conns   int // guarded by hostQuotas.mu
@@ -47,22 +45,22 @@ type hostQuotas struct {
 	maxBytes int64
 
 	mu    sync.Mutex
-	hosts map[hostKey]*hostQuota
+	hosts map[string]*hostQuota
 }
 
 func newHostQuotas(maxRequestBytes int) *hostQuotas {
-	return &hostQuotas{maxBytes: max(hostBytes, 4*int64(maxRequestBytes)), hosts: map[hostKey]*hostQuota{}}
+	return &hostQuotas{maxBytes: max(hostBytes, 4*int64(maxRequestBytes)), hosts: map[string]*hostQuota{}}
 }
 
 // meter returns c, the server's side of an HTTP/2 connection that was not read yet, under the quota of its host.
 func (q *hostQuotas) meter(c net.Conn, node string) *meteredConn {
 	ip, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // addresses without a port share one quota
-	key := hostKey{ip, node}
+	key := node + "@" + ip                                 // the node separates agents behind one NAT gateway
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	host := q.hosts[key]
 	if host == nil {
-		host = &hostQuota{bytes: semaphore.NewWeighted(q.maxBytes)}
+		host = &hostQuota{name: key, bytes: semaphore.NewWeighted(q.maxBytes)}
 		q.hosts[key] = host
 	}
 	host.conns++

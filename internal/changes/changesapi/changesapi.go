@@ -45,10 +45,13 @@ const (
 // beatPause is the maximum time without a frame.
 const beatPause = 5 * time.Second
 
-// API is the edge. All fields are required, except that a client agent has neither Hub, Complete nor Raft.
+// API is the edge. All fields are required, except that a client agent has no Rights, Hub, Complete or Raft.
 type API struct {
 	NodeName string
 	Authz    authz.Resolver
+	// Rights returns a comparable value that changes with the permissions of a token, and fails for an unknown token.
+	// fresh bypasses caches.
+	Rights func(ctx context.Context, token string, fresh bool) (any, error)
 	// Local contains the topics of this agent.
 	Local Local
 	// State contains the topics of the replicated state, by noun.
@@ -314,7 +317,7 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 	o := &out{write: send}
 	parts, ctx := errgroup.WithContext(ctx)
 	if req.Datacenter != "" {
-		parts.Go(func() error { return a.beat(ctx, req, o) }) // because no other agent checks the token
+		parts.Go(func() error { return a.beat(ctx, req, o) }) // so that the agent in the other datacenter gets frames
 	}
 	var want []changes.Want
 	for _, name := range req.Topics {

@@ -20,5 +20,5 @@ type Chunk struct {
 	Lines []byte `msg:"l"`
 }
 
-// Stream is the name of the RPC method that Serve implements.
+// Stream is the name of the RPC method that ServeRPC implements.
 var Stream = rpc.Stream[Request, Chunk]{Name: "changes.stream", Callers: rpc.Agents}
