@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 )
@@ -14,50 +17,41 @@ import (
 // is an error with the text of encoding/json. A field that is given in both forms is also an error,
 // because one of the values would be lost.
 func Decode(data []byte, v any) error {
-	// Without underscores encoding/json can decode the whole object. If that fails, the code below
-	// finds the error and its text.
-	if !bytes.ContainsRune(data, '_') && decodeWhole(data, reflect.ValueOf(v).Elem()) {
-		return nil
-	}
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal(data, &members); err != nil {
-		return err
-	}
-	if members == nil {
-		return nil // the JSON value null
-	}
-	fields := namesOf(reflect.TypeOf(v).Elem())
-	renamed := make(map[string]json.RawMessage, len(members))
-	for name, value := range members {
-		if field, ok := fields[fold(name)]; ok {
-			name = field
+	// Decoders are nested, so a second attempt after an error would double the work at each level.
+	if bytes.ContainsRune(data, '_') {
+		var err error
+		if data, err = withFieldNames(data, namesOf(reflect.TypeOf(v).Elem())); err != nil {
+			return err
 		}
-		if _, twice := renamed[name]; twice {
-			return fmt.Errorf("json: field %q is given twice, in two spellings", name)
-		}
-		renamed[name] = value
 	}
-	b, err := json.Marshal(renamed)
-	if err != nil {
-		return err
-	}
-	d := json.NewDecoder(bytes.NewReader(b))
+	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	return d.Decode(v)
 }
 
-// decodeWhole decodes an object into a struct and reports whether that succeeded. If not, the
-// struct is unchanged.
-func decodeWhole(data []byte, into reflect.Value) bool {
-	v := reflect.New(into.Type())
-	v.Elem().Set(into)
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.DisallowUnknownFields()
-	if d.Decode(v.Interface()) != nil || len(bytes.TrimSpace(data[d.InputOffset():])) > 0 {
-		return false
+// withFieldNames returns a JSON object with the names of its members replaced by those of the fields.
+func withFieldNames(data []byte, fields map[string]string) ([]byte, error) {
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal(data, &members); err != nil {
+		return nil, err
 	}
-	into.Set(v.Elem())
-	return true
+	renamed := make([]byte, 0, len(data))
+	renamed = append(renamed, '{')
+	var seen []string
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		field, ok := fields[fold(name)]
+		switch {
+		case !ok:
+			return nil, fmt.Errorf("json: unknown field %q", name)
+		case slices.Contains(seen, field):
+			return nil, fmt.Errorf("json: field %q is given twice, in two spellings", field)
+		case len(seen) > 0:
+			renamed = append(renamed, ',')
+		}
+		seen = append(seen, field)
+		renamed = append(append(strconv.AppendQuote(renamed, field), ':'), members[name]...)
+	}
+	return append(renamed, '}'), nil
 }
 
 func fold(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }

@@ -3,6 +3,8 @@ package serviceapi_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -160,6 +162,34 @@ func TestListsAndErrorsAreBounded(t *testing.T) {
 		f.route(t)
 		if w := f.do("PUT", registerPath, c.body); w.Code != c.status || w.Body.Len() > 2048 {
 			t.Errorf("%s: got %d with %d bytes (%.200s), want %d and a short text", c.name, w.Code, w.Body.Len(), w.Body, c.status)
+		}
+	}
+}
+
+// TestSmallBodiesTakeLittleMemory sends the largest bodies that are decoded for callers without any permission.
+func TestSmallBodiesTakeLittleMemory(t *testing.T) {
+	const size, limit = 4 << 10, 20*(4<<10) + 256<<10
+	f := newFixture(t)
+	f.route(t)
+	nested := `{"Connect":{"SidecarService":{"Proxy":{"Upstreams":[{%s}]}}}}`
+	var members strings.Builder
+	for i := 0; members.Len() < size-100; i++ {
+		fmt.Fprintf(&members, `"%x":1,`, i)
+	}
+	for name, body := range map[string]string{
+		"an error at the deepest level": fmt.Sprintf(nested, `"Datacenter":"`+strings.Repeat("a", size-100)+`","Unknown":1`),
+		"the same with an underscore":   fmt.Sprintf(nested, `"Datacenter":"`+strings.Repeat("<", size-100)+`","Un_known":1`),
+		"many unknown members":          fmt.Sprintf(nested, members.String()+`"last":1`),
+		"the same in snake case":        fmt.Sprintf(nested, members.String()+`"la_st":1`),
+		"repeated members":              "{" + strings.Repeat(`"Check":{},`, 31) + `"Unknown":1}`,
+	} {
+		f.do("PUT", registerPath, body) // fills the caches of encoding/json
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		w := f.do("PUT", registerPath, body)
+		runtime.ReadMemStats(&after)
+		if got := after.TotalAlloc - before.TotalAlloc; w.Code != 400 || got > limit {
+			t.Errorf("%s: got status %d and allocated %d bytes, want 400 and at most %d", name, w.Code, got, limit)
 		}
 	}
 }
