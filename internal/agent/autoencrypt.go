@@ -22,7 +22,11 @@ func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Part {
 			TLS: a.tls, Dial: dialer(rt), Roots: a.leaves, Node: rt.NodeName, Token: a.access.tokens.Own, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
 			Request: func(trustDomain string) issue.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
-				for _, s := range a.lan.Servers() {
+				servers := a.back.Roster().Responding()
+				if len(servers) == 0 {
+					servers = a.lan.Servers() // confirming a server needs a certificate
+				}
+				for _, s := range servers {
 					if s.Status == gossip.StatusAlive {
 						addresses = append(addresses, s.Addr)
 					}

@@ -136,7 +136,7 @@ func (r *Roster) checkDescription(addr string, t *target, d *description) (gossi
 		return s, nil
 	}
 	for _, h := range t.hints {
-		if isAlive(h.Status) && h.RaftID == s.RaftID {
+		if r.proposes(h) && h.RaftID == s.RaftID {
 			return s, nil
 		}
 	}

@@ -9,8 +9,8 @@
 //   - A server that responds is listed with its own name, IDs, address, tags and status, whatever gossip reports. Members
 //     that claim its name or one of its IDs are left out.
 //   - A server is confirmed only at the address that it advertises, so a relay on another host cannot move it.
-//   - A response is not a request to join. A server that is new to the roster must also be alive in gossip or be in the
-//     Raft configuration, because an unrelated server may have taken over an address.
+//   - A response is not a request to join. A server that is new to the roster must also be in gossip or in the Raft
+//     configuration, because an unrelated server may have taken over an address.
 //   - Gossip decides only whether a server that does not respond is alive, has failed or has left.
 //
 // Without verify_server_hostname any host can pose as a server, and the roster only protects against outdated gossip.

@@ -209,8 +209,10 @@ func (r *Roster) updateTargets(hints []gossip.Server) {
 // trusted reports whether more than gossip indicates that there is a server at the address.
 func (t *target) trusted() bool { return t.responds || t.disputed || t.inRaft }
 
-func (t *target) proposed() bool {
-	return slices.ContainsFunc(t.hints, func(h gossip.Server) bool { return isAlive(h.Status) })
+// proposes reports whether a hint is a reason to probe and accept a server. A client agent that has not reached any server
+// yet also tries those that have failed or left, because that may be forged and it has no other source.
+func (r *Roster) proposes(h gossip.Server) bool {
+	return isAlive(h.Status) || r.cfg.Peers == nil && len(r.peers) == 0
 }
 
 func (r *Roster) interval() time.Duration {
@@ -233,7 +235,7 @@ func (r *Roster) startProbes(start func(addr string, old confirmation)) time.Dur
 		switch {
 		case t.probing && !t.trusted():
 			unconfirmed++
-		case t.probing || !t.trusted() && !t.proposed():
+		case t.probing || !t.trusted() && !slices.ContainsFunc(t.hints, r.proposes):
 		case left > 0:
 			wait = min(wait, left)
 		default:
@@ -279,7 +281,8 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 		t.disputed, changed = false, true
 	}
 	t.due = now.Add(min(max(minRetry, failing/4), max(clientInterval, r.interval())))
-	if t.proposed() && failing >= warnAfter && !t.warned {
+	alive := slices.ContainsFunc(t.hints, func(h gossip.Server) bool { return isAlive(h.Status) })
+	if alive && failing >= warnAfter && !t.warned {
 		t.warned = true
 		r.cfg.Logger.Warn("gossip reports a server that cannot be confirmed on its RPC port: check the network and the TLS settings",
 			logging.KeyAddress, result.addr, logging.KeyError, err)

@@ -86,10 +86,13 @@ func (p pool) Servers() (servers []gossip.Server) {
 }
 
 // start runs the roster of server s1, or of a client agent with that name, in a cluster with the server s2.
-func start(t *testing.T, isServer bool) *world {
+func start(t *testing.T, isServer bool) *world { return startWith(t, isServer, server(2)) }
+
+// startWith is start with the member that gossip has for s2.
+func startWith(t *testing.T, isServer bool, s2 gossip.Member) *world {
 	w := &world{
 		local:   server(1),
-		members: []gossip.Member{server(2)},
+		members: []gossip.Member{s2},
 		running: map[string]gossip.Member{"10.0.0.2:8300": server(2)},
 		raft:    []Peer{{"id-s2", "10.0.0.2:8300"}},
 	}
@@ -309,6 +312,12 @@ func TestClientLearnsWhatGossipOmits(t *testing.T) {
 		if got := w.Servers(); len(got) != 2 || got[0].ACLPhase != "permissive" || got[1].Name != "s3" {
 			t.Errorf("got the servers %+v, want s2 in its new ACL phase, and s3", got)
 		}
+	})
+}
+
+func TestNewClientFindsAServerThatIsFalselyReportedAsLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		startWith(t, false, as(gossip.StatusLeft, server(2))).want(t, "after the start", "s2@10.0.0.2 alive")
 	})
 }
 

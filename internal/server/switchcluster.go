@@ -63,7 +63,9 @@ func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (ret
 		if other.ClusterID == own {
 			continue
 		}
-		response, callErr := s.queryOtherCluster(ctx, other)
+		call, cancel := context.WithTimeout(ctx, askTimeout)
+		response, callErr := s.queryOtherCluster(call, other)
+		cancel()
 		if callErr == nil && response.Starting {
 			callErr = fmt.Errorf("server %s is still starting", other.Name)
 		}
@@ -87,8 +89,6 @@ func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (ret
 func (s *Server) queryOtherCluster(ctx context.Context, other gossip.Server) (*bootstrapResponse, error) {
 	pool := s.cfg.Pool.As(identity.Peer{Server: s.id, Cluster: other.ClusterID, Strict: true})
 	defer func() { _ = pool.Close() }() // there are no pending calls
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
 	return rpc.Call(ctx, pool, other.Addr, methodBootstrap, &bootstrapRequest{Proposer: s.id})
 }
 
