@@ -221,6 +221,18 @@ func TestServiceInheritsNothingFromAnotherClient(t *testing.T) {
 	must(t, s.Close())
 }
 
+func TestFullSyncCopiesNothingFromAnotherService(t *testing.T) {
+	s := newState(t, "")
+	register(t, s, `{"ID":"1","Name":"web","EnableTagOverride":true,"Check":{"ID":"c","TCP":"web:1","Interval":"1h"}}`)
+	s.Compare(&local.Remote{
+		Services: []*local.Service{{ID: "1", Service: "db", Tags: []string{"secret"}}},
+		Checks:   []*local.Check{{CheckID: "c", ServiceID: "1", ServiceName: "db", Status: checks.Passing, Output: "secret"}},
+	})
+	if tags, output := s.Service("1").Tags, s.Check("c").Output; len(tags) > 0 || output != "" {
+		t.Errorf("web has the tags %q and the output %q of db, want neither", tags, output)
+	}
+}
+
 // interrupted is an Authorizer that calls a function at each decision.
 type interrupted struct {
 	authz.Authorizer

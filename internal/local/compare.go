@@ -57,6 +57,9 @@ func (r *registry) compared(catalog *Remote) map[syncstate.Key]bool {
 // of the agent would take healthy services out of responses until their checks have run. Checks whose definition sets a status
 // begin with that one, and TTL checks with their last result if it is still valid.
 func (c *check) keepStatus(theirs *Check) {
+	if theirs.ServiceName != c.row.ServiceName {
+		return // it was read with the agent's token, and is not for the owner of c
+	}
 	if c.reported || c.def == nil || c.def.Status != "" || c.def.Kind() == checks.TTL {
 		return
 	}
@@ -68,6 +71,9 @@ func (c *check) keepStatus(theirs *Check) {
 
 // adopt applies the properties of a service that the catalog decides.
 func (r *registry) adopt(i *instance, theirs *Service) {
+	if theirs.Service != i.row.Service {
+		return // it was read with the agent's token, and is not for the owner of i
+	}
 	row := *i.row
 	changed := false
 	if row.EnableTagOverride && !slices.Equal(row.Tags, theirs.Tags) {
