@@ -20,6 +20,7 @@ func peerings(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config 
 	}
 	c.Listeners, c.Dial = a.leading.peers, peerlink.Dialer(a.dialer(rt))
 	c.Host = rt.RPC.Advertise.Addr().String()
+	c.Domains = []string{rt.Domain, rt.AltDomain}
 	c.Leads = func() bool { return s.Raft().Leadership().Get().IsLeader }
 	c.Servers = func() (addresses []string, leader string) {
 		leads := s.Raft().Leadership().Get().LeaderAddr

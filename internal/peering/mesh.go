@@ -100,7 +100,7 @@ func LookupMesh(ws store.WatchSet, tx *store.Txn, peer, service string) ([]catal
 	}
 	res.Found = true
 	var rows []catalog.Health
-	for _, g := range p.Remote.gateways() {
+	for _, g := range p.Remote.UsableGateways() {
 		name := found.Name + "-sidecar-proxy"
 		node := &catalog.Node{Node: g.Host, Address: g.Host, Datacenter: p.Remote.Datacenter, PeerName: p.Name, CreateIndex: found.CreateIndex, ModifyIndex: found.ModifyIndex}
 		rows = append(rows, catalog.Health{
@@ -132,8 +132,8 @@ func (c *Cluster) Identity() (datacenter, trustDomain string) {
 // maxGateways limits the gateways of another cluster, which every proxy knows.
 const maxGateways = 256
 
-// gateways returns the addresses of the gateways that proxies can use: one invalid address would make Envoy refuse all.
-func (c *Cluster) gateways() (valid []Gateway) {
+// UsableGateways returns the addresses of the gateways that proxies can use: one invalid address would make Envoy refuse all.
+func (c *Cluster) UsableGateways() (valid []Gateway) {
 	for _, g := range c.Gateways {
 		if g.Host != "" && len(g.Host) <= 255 && g.Port > 0 && g.Port <= 65535 && len(valid) < maxGateways {
 			valid = append(valid, g)
@@ -185,7 +185,7 @@ func TrustedBy(ws store.WatchSet, tx *store.Txn, service string) ([]Trusted, que
 			Datacenter:  datacenter,
 			TrustDomain: domain,
 			Roots:       p.Remote.Roots,
-			Gateways:    p.Remote.gateways(),
+			Gateways:    p.Remote.UsableGateways(),
 			Exported:    slices.ContainsFunc(exports.To(p.Name), func(name string) bool { return strings.EqualFold(name, service) }),
 		})
 	}

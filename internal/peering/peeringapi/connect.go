@@ -163,29 +163,52 @@ func (a *api) connectOnce(ctx context.Context, p *peering.Peering) error {
 	if err != nil {
 		return err
 	}
-	conn, welcome, err := peerlink.Connect(ctx, a.dial, a.identity, a.targetOf(p), peerlink.Hello{PeerID: p.PeerID, From: own})
+	conn, welcome, err := peerlink.Connect(ctx, a.dialer(p), a.identity, a.targetOf(p), peerlink.Hello{PeerID: p.PeerID, From: own})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
 	l := &link{conn: conn, cluster: own}
 	return a.links.run(ctx, p.ID, l, func(leading context.Context) error {
-		a.learn(leading, p, &welcome.From, welcome.Addresses)
+		a.learn(leading, p, l, &welcome.From, welcome.Addresses)
 		return a.exchange(leading, p, l)
 	})
 }
 
-// learn stores the roots and the addresses of the servers that the other cluster has sent.
-func (a *api) learn(ctx context.Context, p *peering.Peering, from *peering.Cluster, addresses []string) {
-	err := a.change(ctx, p.Name, p.ID, func(row *peering.Peering) bool {
+// learn stores the roots and the addresses that the other cluster has sent. If from is nil, it checks the last ones again.
+func (a *api) learn(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
+	filter, err := newAddressFilter(a)
+	if err != nil {
+		a.Logger.Warn("cannot check the addresses of another cluster", "peer", p.Name, "error", err)
+		return
+	}
+	if from != nil && peerlink.CheckRoots(from.Roots, time.Now()) == nil {
+		l.remote = from
+	}
+	var (
+		remote  peering.Cluster
+		ignored []string
+	)
+	if l.remote != nil {
+		remote = *l.remote
+		remote.Gateways, ignored = filter.allowedGateways(ctx, l)
+	}
+	if len(ignored) > 0 {
+		a.restraintOf(p.ID).ignored.Do(func() {
+			a.Logger.Warn("ignored mesh gateways of another cluster, because their addresses do not resolve, are those of "+
+				"nodes here, or are only valid on one host; the other cluster must set the tagged address wan of its gateways",
+				"peer", p.Name, "first", ignored[0], "ignored", len(ignored))
+		})
+	}
+	err = a.change(ctx, p.Name, p.ID, func(row *peering.Peering) bool {
 		if row.PeerID != p.PeerID {
 			return false
 		}
-		if from != nil && from.ServerName == row.Remote.ServerName && peerlink.CheckRoots(from.Roots, time.Now()) == nil {
-			row.Remote = a.outer(p, *from)
+		if l.remote != nil && remote.ServerName == row.Remote.ServerName {
+			row.Remote = remote
 		}
-		if row.PeerID != "" && !row.Given && len(addresses) > 0 {
-			row.Addresses = addresses
+		if allowed := filter.allowedServers(addresses, row.Addresses); row.PeerID != "" && !row.Given && len(allowed) > 0 {
+			row.Addresses = allowed
 		}
 		return false
 	})
@@ -242,7 +265,7 @@ func (a *api) accept(ctx context.Context, raw net.Conn, admitted func()) {
 		if err := a.permitWrites(leading, p, writesOfConnection); err != nil {
 			return err
 		}
-		a.learn(leading, p, &hello.From, nil)
+		a.learn(leading, p, l, &hello.From, nil)
 		err := a.exchange(leading, p, l)
 		// Before the next connection of the peering can begin:
 		if term := a.links.term(); term != nil && ctx.Err() == nil {
@@ -316,9 +339,11 @@ func (a *api) redeem(ctx context.Context, conn *peerlink.Conn, p *peering.Peerin
 			return false
 		}
 		another = row.Remote.ServerName != "" && row.Remote.ServerName != h.From.ServerName
-		row.Secret, row.Remote = nil, a.outer(p, h.From)
+		checked := row.Remote.Gateways // the next connection brings new ones
+		row.Secret, row.Remote = nil, h.From
+		row.Remote.Gateways = checked
 		if another {
-			row.State = peering.Pending
+			row.State, row.Remote.Gateways = peering.Pending, nil
 		}
 		return another
 	})

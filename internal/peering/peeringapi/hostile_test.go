@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/big"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,6 +76,7 @@ func TestHostileMessages(t *testing.T) {
 		"an instance of another type": {Name: "web", Put: []msgp.Raw{{0x01}}},
 		"an instance of another name": {Name: "web", Put: []msgp.Raw{instance(t, "db", "x", "")}},
 		"a separator in a name":       {Name: "web\x00", Put: []msgp.Raw{instance(t, "web\x00", "x", "")}},
+		"too much in memory":          {Name: "web", Put: []msgp.Raw{instance(t, "web", "x", "", make([]string, 250_000)...)}},
 		"too much":                    {Name: "web", Put: []msgp.Raw{instance(t, "web", "x", "", strings.Repeat("x", 2<<20))}},
 	} {
 		conn := b.call()
@@ -256,6 +258,107 @@ func TestQuickChangesAreMerged(t *testing.T) {
 	}
 }
 
+// innerHosts lead to the host itself, to a metadata service, or to the node n1.
+var innerHosts = []string{
+	"127.0.0.1", "::1", "169.254.169.254", "fe80::1", "0.0.0.0", "0.1.2.3", "::", "10.0.0.1", "::ffff:10.0.0.1", "::127.0.0.1",
+	"64:ff9b::a00:1", "2001:db8::1%lo", "fd00:ec2::254", "100.100.100.200", "240.0.0.1", "127.1", "2130706433", "0x7f.0x1",
+	"0177.0.0.1", "127.0.0.1.", "[::1]", "localhost", "LocalHost.", "a.localhost", "ip6-localhost", "n1.node.consul",
+	"metadata.google.internal", "127.0.0.1/.example",
+}
+
+func lookupIP(_ context.Context, _, host string) (ips []netip.Addr, err error) {
+	known := map[string]string{
+		"localhost": "127.0.0.1", "ip6-localhost": "::1", "127.1": "127.0.0.1", "n1.node.consul": "::ffff:10.0.0.1",
+		"inner.test": "10.0.0.1", "mixed.test": "192.0.2.8 127.0.0.1", "gateway.west": "192.0.2.7",
+	}
+	for text := range strings.FieldsSeq(known[host]) {
+		ips = append(ips, netip.MustParseAddr(text))
+	}
+	if ips == nil {
+		return nil, &net.DNSError{Name: host, IsNotFound: true}
+	}
+	return ips, nil
+}
+
+func TestInnerAddressesOfInstancesAreRemoved(t *testing.T) {
+	t.Parallel()
+	a, b, _, endB := pair(t)
+	endB()
+	a.register("n1", "db", catalog.Passing)
+	a.servers.Store(&[]string{"10.0.0.9:8503"})
+	conn := b.call()
+	defer conn.Close()
+	outer := []string{"10.0.0.2", "db.example.com"}
+	s := &peerlink.Service{Name: "web"}
+	for _, host := range slices.Concat(innerHosts, outer) {
+		encoded, err := codec.Encode(&peering.Instance{
+			Node:    catalog.Node{Node: "n", Address: host, TaggedAddresses: catalog.Labels{"wan": host}},
+			Service: catalog.Service{ID: host, Service: "web", Address: host, TaggedAddresses: catalog.Addresses{"wan": {Address: host}}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Put = append(s.Put, encoded)
+	}
+	if err := conn.Send(&peerlink.Message{Services: []*peerlink.Service{s}}); err != nil {
+		t.Fatal(err)
+	}
+	a.await("instances", func(tx *store.Txn) bool {
+		found, _, err := peering.Find(nil, tx, "b", "web")
+		if err != nil || found == nil {
+			return false
+		}
+		for _, in := range found.Instances {
+			want := []string{"rejected.invalid", "", "", ""}
+			if slices.Contains(outer, in.Service.ID) {
+				want = slices.Repeat([]string{in.Service.ID}, 4)
+			}
+			got := []string{in.Node.Address, in.Node.TaggedAddresses["wan"], in.Service.Address, in.Service.TaggedAddresses["wan"].Address}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s: got the addresses %q, want %q", in.Service.ID, got, want)
+			}
+		}
+		return true
+	})
+}
+
+// TestInnerServersAreNotDialed uses a token whose addresses lead into this cluster.
+func TestInnerServersAreNotDialed(t *testing.T) {
+	t.Parallel()
+	a, b := start(t, "dc1", idA, authz.Open{}), start(t, "dc1", idB, authz.Open{})
+	a.lead()
+	b.lead()
+	b.register("n1", "db", catalog.Passing)
+	b.servers.Store(&[]string{"10.0.0.9:8503"})
+	a.servers.Store(&[]string{a.address, "169.254.169.254:80", "ip6-localhost:22", "inner.test:22", "mixed.test:22", ":22"})
+	if status, body := b.establish("a", a.token("b")); status == 200 || !strings.Contains(body, "only valid on one host") {
+		t.Errorf("establish: got %d %s, want a rejection of the addresses", status, body)
+	}
+	b.dialed.Range(func(address, _ any) bool {
+		t.Errorf("dialed %s", address)
+		return true
+	})
+}
+
+// TestAnnouncedInnerServersAreIgnored has a peer that moves its servers to addresses of this cluster.
+func TestAnnouncedInnerServersAreIgnored(t *testing.T) {
+	t.Parallel()
+	a, b, _, _ := pair(t)
+	b.register("n1", "db", catalog.Passing)
+	b.servers.Store(&[]string{"10.0.0.9:8503"})
+	a.servers.Store(&[]string{"10.0.0.1:22", "169.254.169.254:80", "192.0.2.1:8503"})
+	b.await("new servers", func(tx *store.Txn) bool {
+		p, _, err := peering.Get(nil, tx, "a")
+		if err != nil || !slices.Contains(p.Addresses, "192.0.2.1:8503") {
+			return false
+		}
+		if len(p.Addresses) != 1 {
+			t.Errorf("the servers are %v, want only 192.0.2.1:8503", p.Addresses)
+		}
+		return true
+	})
+}
+
 // TestInnerGatewaysAreIgnored has a cluster that names addresses of the other one as those of its mesh gateways.
 func TestInnerGatewaysAreIgnored(t *testing.T) {
 	t.Parallel()
@@ -269,7 +372,7 @@ func TestInnerGatewaysAreIgnored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, host := range []string{"127.0.0.1", "::1", "169.254.169.254", "fe80::1", "0.0.0.0", "localhost", "10.0.0.1", "::ffff:10.0.0.1", "192.0.2.1", "gateway.west"} {
+	for _, host := range slices.Concat(innerHosts, []string{"inner.test", "mixed.test", "unknown.test", "192.0.2.1", "gateway.west"}) {
 		own.Gateways = append(own.Gateways, peering.Gateway{Host: host, Port: 8443})
 	}
 	if err := conn.Send(&peerlink.Message{From: &own}); err != nil {
@@ -280,7 +383,8 @@ func TestInnerGatewaysAreIgnored(t *testing.T) {
 		if err != nil || len(p.Remote.Gateways) == 0 {
 			return false
 		}
-		if got, want := p.Remote.Gateways, own.Gateways[8:]; !slices.Equal(got, want) {
+		want := []peering.Gateway{{Host: "192.0.2.1", Port: 8443}, {Host: "192.0.2.7", Port: 8443}}
+		if got := p.Remote.Gateways; !slices.Equal(got, want) {
 			t.Errorf("the gateways are %v, want %v", got, want)
 		}
 		return true

@@ -28,6 +28,10 @@ const (
 // maxWaitingBytes is the approximate size of the changes in one write.
 const maxWaitingBytes = 1 << 20
 
+// maxUpdates limits the updates of one service in a message, because merging each costs as much as all earlier ones. Senders
+// send one for each spelling of the name.
+const maxUpdates = 8
+
 // restraint limits what one other cluster can cause, also over several connections.
 type restraint struct {
 	writes *rate.Limiter
@@ -115,13 +119,20 @@ func (i *importer) receive(ctx context.Context) error {
 // add merges a message with the waiting changes. It blocks while they are too large.
 func (i *importer) add(ctx context.Context, m *peerlink.Message) error {
 	services := make([]*peering.Received, len(m.Services))
+	size, updates := m.Msgsize(), map[string]int{}
 	for n, s := range m.Services {
 		var err error
 		if services[n], err = checked(s); err != nil {
 			return err
 		}
+		name := strings.ToLower(s.Name)
+		if updates[name]++; updates[name] > maxUpdates {
+			return failure.Newf(failure.Invalid, "the other cluster sent too many updates of service %.100q at once", s.Name)
+		}
+		for k, in := range services[n].Put { // count what is stored, which can be much more than what was sent
+			size += in.Msgsize() - len(s.Put[k])
+		}
 	}
-	size := m.Msgsize()
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	for i.waiting.size > 0 && i.waiting.size+size > maxWaitingBytes {
@@ -177,9 +188,14 @@ func signalOnce(c chan struct{}) {
 
 // run stores the changes until ctx ends or one cannot be stored.
 func (i *importer) run(ctx context.Context) error {
+	lookups := time.NewTicker(lookupInterval)
+	defer lookups.Stop()
 	for {
 		select {
 		case <-i.ready:
+		case <-lookups.C:
+			i.learn(ctx, i.p, i.link, nil, nil)
+			continue
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -192,7 +208,7 @@ func (i *importer) run(ctx context.Context) error {
 		i.mu.Unlock()
 		signalOnce(i.taken)
 		if c.from != nil || len(c.addresses) > 0 {
-			i.learn(ctx, i.p, c.from, c.addresses)
+			i.learn(ctx, i.p, i.link, c.from, c.addresses)
 		}
 		if err := i.store(ctx, &c); err != nil {
 			return err
@@ -218,7 +234,14 @@ func (i *importer) store(ctx context.Context, from *changes) error {
 	if err := i.checkSize(tx, from.size); err != nil {
 		return err
 	}
+	filter, err := newAddressFilter(i.api)
+	if err != nil {
+		return err
+	}
 	for _, name := range slices.Sorted(maps.Keys(from.services)) {
+		for _, in := range from.services[name].Put {
+			filter.clearRejectedAddresses(in)
+		}
 		u, err := peering.Missing(tx, i.p.Name, from.services[name])
 		if err != nil {
 			return err

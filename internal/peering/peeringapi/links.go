@@ -26,6 +26,11 @@ type links struct {
 
 // link is the connection of one peering.
 type link struct {
+	// remote is the last valid description of the peer as it was sent, and resolved has the addresses of its gateways.
+	// Only learn uses them, in one goroutine at a time.
+	remote   *peering.Cluster
+	resolved resolvedHosts
+
 	conn *peerlink.Conn
 	// cluster and addresses describe this cluster as the other one knows it from the beginning of the connection.
 	cluster   peering.Cluster

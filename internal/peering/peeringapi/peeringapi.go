@@ -19,6 +19,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -51,6 +52,10 @@ type Config struct {
 	Servers func() (addresses []string, leader string)
 	// Host is the IP address of this server for the agents of its cluster. It is known even if no server has a port for other clusters.
 	Host string
+	// Domains are the DNS domains of this cluster. A peer must not name hosts in them.
+	Domains []string
+	// LookupIP resolves the host names that peers supply; nil uses the system's resolver.
+	LookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	// Leads reports whether this server is the leader. Its duties may begin a moment later.
 	Leads func() bool
 	// MaxImported limits the size of the services of each other cluster in bytes; 0 is maxImportedBytes.
@@ -78,6 +83,9 @@ func New(d edge.Deps, c Config) edge.Edge {
 		d.Logger = slog.New(slog.DiscardHandler)
 	}
 	c.MaxImported = cmp.Or(c.MaxImported, maxImportedBytes)
+	if c.LookupIP == nil {
+		c.LookupIP = net.DefaultResolver.LookupNetIP
+	}
 	a := &api{Deps: d, Config: c, identity: &peerlink.Identity{DB: d.DB, Datacenter: d.Datacenter}}
 	a.Logger = d.Logger.With(logging.KeyComponent, "agent.peering")
 	e := edge.Edge{Module: peering.Module(), Routes: a.routes()}

@@ -130,7 +130,7 @@ func start(t testing.TB, datacenter, id string, auth authz.Resolver) *cluster {
 			}
 			return []string{c.address}, ""
 		},
-		Leads: c.leads.Load, MaxImported: 1 << 20,
+		Leads: c.leads.Load, MaxImported: 1 << 20, LookupIP: lookupIP, Domains: []string{"consul."},
 	})
 	if c.mux, err = httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: c, NodeName: datacenter}); err != nil {
 		t.Fatal(err)

@@ -48,12 +48,22 @@ func hostPorts(all []peering.Gateway) (list []string) {
 
 var errNoGateway = failure.New(failure.Unavailable, "the configuration entry mesh contains PeerThroughMeshGateways, but no mesh gateway of this datacenter is healthy: run one with `ctl connect proxy -gateway=mesh -register`")
 
-// dial connects to a server of another cluster. If that goes through a mesh gateway, the gateway selects the address by the server
-// name in the TLS handshake.
-func (a *api) dial(ctx context.Context, address string) (net.Conn, error) {
-	if !a.through() {
-		return a.Dial(ctx, address)
+// dialer returns the function that connects to the servers of a peer.
+func (a *api) dialer(p *peering.Peering) peerlink.Dialer {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		if a.through() {
+			return a.dialGateway(ctx)
+		}
+		filter, err := newAddressFilter(a)
+		if err != nil {
+			return nil, err
+		}
+		return filter.dialServer(ctx, a.Dial, p, address)
 	}
+}
+
+// dialGateway connects to a mesh gateway of this cluster, which selects the server by the name in the TLS handshake.
+func (a *api) dialGateway(ctx context.Context) (net.Conn, error) {
 	tx, _ := a.DB.Read()
 	all, err := peering.OwnGateways(nil, tx)
 	if err != nil {
@@ -95,7 +105,7 @@ func (a *api) introduce(ctx context.Context, p *peering.Peering, h peerlink.Hell
 		defer a.introduced.Delete(p.Remote.ServerName)
 	}
 	for began := time.Now(); ; {
-		conn, welcome, err := peerlink.Connect(ctx, a.dial, a.identity, a.targetOf(p), h)
+		conn, welcome, err := peerlink.Connect(ctx, a.dialer(p), a.identity, a.targetOf(p), h)
 		if !failure.Is(err, failure.Unavailable) || !a.through() || time.Since(began) > gatewayTime || !backoff.Pause(ctx, gatewayPause) {
 			return conn, welcome, err
 		}
@@ -122,7 +132,7 @@ func (a *api) servers(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	}
 	all[strings.ToLower(own.ServerName)] = addresses
 	tx, _ := a.DB.Read()
-	isInner, err := innerHosts(tx, &a.Config)
+	filter, err := newAddressFilter(a)
 	if err != nil {
 		return nil, err
 	}
@@ -130,10 +140,7 @@ func (a *api) servers(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	// cluster that has it, in any letter case, and never leads into this one.
 	add := func(name string, addresses []string) {
 		if name = strings.ToLower(name); all[name] == nil && !strings.EqualFold(name, own.ServerName) {
-			all[name] = slices.DeleteFunc(append([]string{}, addresses...), func(address string) bool {
-				host, _, _ := net.SplitHostPort(address)
-				return isInner(host)
-			})
+			all[name] = append([]string{}, filter.allowedServerAddresses(ctx, addresses)...)
 		}
 	}
 	a.introduced.Range(func(name, addresses any) bool { // a new token may replace the addresses of a peering

@@ -110,7 +110,7 @@ func TestServersOfHostileClusters(t *testing.T) {
 		{"honest", "server.dc1.peering.b.consul", []string{"192.0.2.1:8443"}},
 		{"impostor", "server.dc1.peering.b.consul", []string{"192.0.2.2:8443"}},
 		{"like-this", strings.Replace(own, "dc1", "DC1", 1), []string{"192.0.2.3:8443"}},
-		{"inwards", "server.dc1.peering.c.consul", []string{"127.0.0.1:8501", "localhost:8501", "10.0.0.1:8501", "192.0.2.4:8443"}},
+		{"inwards", "server.dc1.peering.c.consul", []string{"127.0.0.1:8501", "localhost:8501", "inner.test:8501", "unknown.test:8501", "10.0.0.1:8501", "192.0.2.4:8443"}},
 	} {
 		row := &peering.Peering{ID: p.name, PeerID: p.name, State: peering.Active, Addresses: p.addresses, Remote: peering.Cluster{ServerName: p.server}}
 		if done, err := a.Apply(t.Context(), peering.TypeChange, &peering.Change{Name: p.name, Peering: row}); err != nil || done != true {

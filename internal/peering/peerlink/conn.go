@@ -81,25 +81,61 @@ func (c *Conn) Send(m codec.Message) error {
 }
 
 // Receive reads the next message into m. It fails if none arrives for the time Silence.
-func (c *Conn) Receive(m codec.Message) error { return c.receive(m, maxMessageBytes, Silence) }
+func (c *Conn) Receive(m *Message) error {
+	if err := c.tls.SetReadDeadline(time.Now().Add(Silence)); err != nil {
+		return err
+	}
+	return readMessage(c.reader, m)
+}
 
-func (c *Conn) receive(m codec.Message, maxBytes uint32, limit time.Duration) error {
-	if err := c.tls.SetReadDeadline(time.Now().Add(limit)); err != nil {
+// receiveGreeting reads a Hello or a Welcome into m.
+func (c *Conn) receiveGreeting(m codec.Message) error {
+	if err := c.tls.SetReadDeadline(time.Now().Add(handshakeTime)); err != nil {
 		return err
 	}
-	var size [4]byte
-	if _, err := io.ReadFull(c.reader, size[:]); err != nil {
+	return readGreeting(c.reader, m)
+}
+
+func readMessage(r io.Reader, m *Message) error {
+	b, err := readFrame(r, maxMessageBytes)
+	if err != nil {
 		return err
 	}
-	n := binary.BigEndian.Uint32(size[:])
-	if n > maxBytes {
-		return failure.Newf(failure.Invalid, "the other cluster sent a message of %d bytes; the limit is %d", n, maxBytes)
+	if err := checkStructure(b, maxElements); err != nil {
+		return err
 	}
-	b := make([]byte, n)
-	if _, err := io.ReadFull(c.reader, b); err != nil {
+	if err := codec.Decode(b, m); err != nil {
+		return err
+	}
+	return m.checkLimits()
+}
+
+func readGreeting(r io.Reader, m codec.Message) error {
+	b, err := readFrame(r, maxHelloBytes)
+	if err != nil {
+		return err
+	}
+	if err := checkStructure(b, greetingElements(len(b))); err != nil {
 		return err
 	}
 	return codec.Decode(b, m)
+}
+
+// readFrame reads a message with its size. It allocates memory as the bytes arrive, not when they are announced.
+func readFrame(r io.Reader, maxBytes uint32) ([]byte, error) {
+	var size [4]byte
+	if _, err := io.ReadFull(r, size[:]); err != nil {
+		return nil, err
+	}
+	n := binary.BigEndian.Uint32(size[:])
+	if n > maxBytes {
+		return nil, failure.Newf(failure.Invalid, "the other cluster sent a message of %d bytes; the limit is %d", n, maxBytes)
+	}
+	b, err := io.ReadAll(io.LimitReader(r, int64(n)))
+	if err == nil && len(b) < int(n) {
+		err = io.ErrUnexpectedEOF
+	}
+	return b, err
 }
 
 // Verify fails unless the other side is a server of the cluster.
@@ -123,7 +159,7 @@ func Accept(ctx context.Context, raw net.Conn, id *Identity) (*Conn, *Hello, err
 		return nil, nil, failure.New(failure.Invalid, "it uses TLS, but not the protocol of peerings (ALPN)")
 	}
 	c, h := newConn(conn), &Hello{}
-	if err := c.receive(h, maxHelloBytes, handshakeTime); err != nil {
+	if err := c.receiveGreeting(h); err != nil {
 		return nil, nil, err
 	}
 	if len(h.From.ServerName) > maxNameBytes || len(h.From.Datacenter) > maxNameBytes {
@@ -160,6 +196,9 @@ type Target struct {
 // balancedTries is the number of connections through the same address to find the leader behind a load balancer.
 const balancedTries = 10
 
+// maxRedirects limits how often Connect follows a server that names another one as the leader.
+const maxRedirects = 16
+
 // Connect opens a connection to the leader of another cluster and sends h. It tries the addresses in order, and the leader
 // as soon as a server has named it. It fails with a RefusedError if the leader refuses the connection.
 func Connect(ctx context.Context, dial Dialer, id *Identity, to Target, h Hello) (*Conn, *Welcome, error) {
@@ -168,6 +207,7 @@ func Connect(ctx context.Context, dial Dialer, id *Identity, to Target, h Hello)
 		tries = balancedTries
 	}
 	var reasons []error
+	redirects := 0
 	for len(waiting) > 0 && ctx.Err() == nil {
 		address := waiting[0]
 		waiting = waiting[1:]
@@ -188,7 +228,7 @@ func Connect(ctx context.Context, dial Dialer, id *Identity, to Target, h Hello)
 			}
 			if to.Given {
 				waiting = append(waiting, address)
-			} else if w.Leader != "" {
+			} else if redirects++; w.Leader != "" && redirects <= maxRedirects {
 				waiting = append([]string{w.Leader}, waiting...)
 			}
 			_ = c.Close() // the next connection matters
@@ -227,7 +267,7 @@ func greet(ctx context.Context, dial Dialer, id *Identity, to peering.Cluster, a
 		if conn.ConnectionState().NegotiatedProtocol != Protocol {
 			err = errNotCtl
 		} else if err = c.Send(&h); err == nil {
-			err = c.receive(w, maxHelloBytes, handshakeTime)
+			err = c.receiveGreeting(w)
 		}
 	}
 	if err != nil {
