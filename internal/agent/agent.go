@@ -464,7 +464,7 @@ func (a *Agent) parts() []lifecycle.Part {
 	}
 	parts = append(parts, a.autoEncrypt(rt)...)
 	parts = append(parts, a.services.parts()...)
-	parts = append(parts, a.services.proxies.configure(rt, a.clientAPI(), a.tls, a.log.With(logging.KeyComponent, "agent.proxies"))...)
+	parts = append(parts, a.services.proxies.configure(rt, a.clientAPI(), a.tls, a.access, a.log.With(logging.KeyComponent, "agent.proxies"))...)
 	parts = append(parts, lifecycle.Part{Name: "watches", Run: a.watches.Run})
 	if !rt.DisableCoordinates {
 		parts = append(parts, a.coordinatesPart(rt))
@@ -608,7 +608,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 		return nil, err
 	}
 	files := fresh.TLSConfig(nil)
-	takeFiles, err := a.tls.Prepare(files.InternalRPC, files.HTTPS)
+	takeFiles, err := a.tls.Prepare(files.InternalRPC, files.HTTPS, files.GRPC)
 	if err != nil {
 		return nil, err
 	}

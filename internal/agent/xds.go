@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"cmp"
+	"context"
 	"log/slog"
 	"math"
 	"net"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agentapi"
 	"github.com/ctl-sh/ctl/internal/alpn"
+	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/lifecycle"
 	"github.com/ctl-sh/ctl/internal/peering/peerlink"
@@ -59,10 +62,10 @@ func (p *proxyPorts) parts() (all []lifecycle.Part) {
 }
 
 // configure returns the part that configures proxies, or none without a port for them.
-func (p *proxyPorts) configure(rt *config.Runtime, api selfapi.Transport, certificates *tlsconf.Store, log *slog.Logger) []lifecycle.Part {
+func (p *proxyPorts) configure(rt *config.Runtime, api selfapi.Transport, certificates *tlsconf.Store, tokens *access, log *slog.Logger) []lifecycle.Part {
 	var secure []net.Listener
 	for _, port := range p.shared {
-		if rt.HasCertificate() {
+		if rt.HasGRPCCertificate() {
 			secure = append(secure, port.Others())
 		} else {
 			_ = port.Others().Close() // refuses them
@@ -73,12 +76,28 @@ func (p *proxyPorts) configure(rt *config.Runtime, api selfapi.Transport, certif
 	}
 	server := xds.New(xds.Config{
 		Source: &envoy.Proxies{API: selfapi.New(api), Updates: p.updates, Logger: log},
+		Admit:  tokens.admitProxy,
 		Plain:  p.plain,
 		Secure: secure,
-		TLS:    certificates.HTTPS(),
+		TLS:    certificates.GRPC(),
 		Logger: log,
 	})
 	return []lifecycle.Part{{Name: "configuration of proxies", Run: server.Run}}
+}
+
+// admitProxy fails unless a token has service:write on some service, which every proxy needs.
+func (a *access) admitProxy(ctx context.Context, token string) error {
+	auth, err := a.Resolve(ctx, cmp.Or(token, a.tokens.Default()))
+	if err != nil {
+		return err
+	}
+	if below, ok := auth.(authz.Below); ok && below.AllowBelow(authz.Service, "", authz.Write) {
+		return nil
+	}
+	if auth.AllowPrefix(authz.Service, "", authz.Write) {
+		return nil
+	}
+	return authz.Denied(auth, authz.Service, "", authz.Write)
 }
 
 // aboutXDS describes the ports to clients, or returns nil.
@@ -87,7 +106,7 @@ func aboutXDS(rt *config.Runtime) *agentapi.XDS {
 		SupportedProxies: map[string][]string{"envoy": envoy.Versions()},
 		Ports:            agentapi.XDSPorts{Plaintext: -1, TLS: -1},
 	}
-	if len(rt.GRPCTLS) > 0 && rt.HasCertificate() {
+	if len(rt.GRPCTLS) > 0 && rt.HasGRPCCertificate() {
 		x.Port, x.Ports.TLS = rt.Ports.GRPCTLS, rt.Ports.GRPCTLS
 	}
 	if len(rt.GRPC) > 0 {

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"strings"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/config/schema"
 	"github.com/ctl-sh/ctl/internal/config/source"
@@ -56,6 +57,11 @@ func (c *Config) derive(out *source.Report) {
 	}
 	if !c.isSet("enable_local_script_checks") {
 		c.EnableLocalScriptChecks = c.EnableScriptChecks
+	}
+	for key, ttl := range map[string]time.Duration{"acl.policy_ttl": c.ACL.PolicyTTL, "acl.role_ttl": c.ACL.RoleTTL} {
+		if c.isSet(key) && ttl >= time.Millisecond { // policies and roles are cached as a part of their tokens
+			c.ACL.TokenTTL = min(c.ACL.TokenTTL, ttl)
+		}
 	}
 	c.inheritTLS()
 	c.LogLevel = strings.ToUpper(c.LogLevel)

@@ -357,6 +357,28 @@ func (r *Runtime) HasCertificate() bool {
 	return r.Config.TLS.HTTPS.CertFile != "" || r.Config.AutoEncrypt.TLS
 }
 
+// HasGRPCCertificate is like HasCertificate, for the connections of proxies.
+func (r *Runtime) HasGRPCCertificate() bool {
+	return r.Config.TLS.GRPC.CertFile != "" || r.Config.AutoEncrypt.TLS
+}
+
+// checkPlaintextGRPC reports proxies that would be served without the protection that tls.grpc requests.
+func (r *resolver) checkPlaintextGRPC() {
+	if len(r.rt.GRPC) == 0 {
+		return
+	}
+	grpc := r.c.TLS.GRPC
+	verifies := r.c.isSet("tls.grpc.verify_incoming") && grpc.VerifyIncoming
+	encrypts := r.c.isSet("tls.grpc.cert_file") && grpc.CertFile != "" || grpc.UseAutoCert
+	switch servesTLS := len(r.rt.GRPCTLS) > 0 && r.rt.HasGRPCCertificate(); {
+	case !servesTLS && (verifies || encrypts):
+		r.fail([]string{"ports.grpc", "ports.grpc_tls"}, "set ports.grpc_tls and a certificate instead, or remove tls.grpc",
+			"tls.grpc asks for TLS, but proxies would be served only on this port, which never uses TLS")
+	case verifies:
+		r.warn("ports.grpc", "tls.grpc.verify_incoming does not apply to this port, which serves proxies without TLS: set it to -1")
+	}
+}
+
 // clients resolves the listeners for clients.
 func (r *resolver) clients() {
 	c := r.c
@@ -368,11 +390,12 @@ func (r *resolver) clients() {
 	}
 	r.rt.DNS = r.listeners("DNS", "addresses.dns", "ports.dns", c.Addresses.DNS, c.Ports.DNS, common)
 	r.rt.GRPC = r.listeners("gRPC", "addresses.grpc", "ports.grpc", c.Addresses.GRPC, c.Ports.GRPC, common)
-	if c.Server || c.DevMode || r.rt.HasCertificate() {
+	if c.Server || c.DevMode || r.rt.HasGRPCCertificate() {
 		r.rt.GRPCTLS = r.listeners("gRPC over TLS", "addresses.grpc_tls", "ports.grpc_tls", c.Addresses.GRPCTLS, c.Ports.GRPCTLS, common)
 	} else if c.Ports.GRPCTLS > 0 {
-		r.warn("ports.grpc_tls", "this agent has no certificate, so it does not serve proxies over TLS: set tls.https.cert_file and key_file, or those of tls.defaults")
+		r.warn("ports.grpc_tls", "this agent has no certificate, so it does not serve proxies over TLS: set tls.grpc.cert_file and key_file, or those of tls.defaults")
 	}
+	r.checkPlaintextGRPC()
 	r.rt.HTTP = r.listeners("HTTP", "addresses.http", "ports.http", c.Addresses.HTTP, c.Ports.HTTP, common)
 	switch https := c.TLS.HTTPS; {
 	case c.Ports.HTTPS <= 0 && !strings.Contains(c.Addresses.HTTPS, "unix://"):

@@ -208,6 +208,7 @@ func TestResolveProblems(t *testing.T) {
 		{"no private address", `{}`, machine(), "advertise_addr: No private IPv4 address found"},
 		{"several private addresses", `{}`, machine("10.0.0.7", "172.17.0.1"), "Multiple private IPv4 addresses found. Please configure one with 'bind' and/or 'advertise'."},
 		{"bind to several", `{"bind_addr":"{{ two }}"}`, machine(), "a.json:1:14: bind_addr: \"{{ two }}\" names 10.9.0.1 and 10.9.0.2: multiple addresses found; give one IP address"},
+		{"TLS for gRPC without its port", `{"ports":{"grpc":8502},"tls":{"grpc":{"verify_incoming":true}}}`, machine("10.0.0.7"), "ports.grpc: tls.grpc asks for TLS"},
 		{"bind to nothing", `{"bind_addr":""}`, machine(), "bind_addr cannot be empty"},
 		{"bind to a name", `{"bind_addr":"localhost"}`, machine(), `"localhost" is not an IP address`},
 		{"bind to a socket", `{"bind_addr":"unix:///x"}`, machine(), "is a unix socket"},

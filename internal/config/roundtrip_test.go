@@ -67,6 +67,8 @@ func roundTrips() map[string]string {
 		"tls.internal_rpc.tls_min_version": `"TLSv1_3"`, "tls.internal_rpc.tls_cipher_suites": `"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"`, "tls.internal_rpc.verify_incoming": `true`, "tls.internal_rpc.verify_outgoing": `true`, "tls.internal_rpc.verify_server_hostname": `true`,
 		"tls.https.ca_file": `"/ca.pem"`, "tls.https.ca_path": `"/ca"`, "tls.https.cert_file": `"/c.pem"`, "tls.https.key_file": `"/k.pem"`,
 		"tls.https.tls_min_version": `"TLSv1_3"`, "tls.https.tls_cipher_suites": `"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"`, "tls.https.verify_incoming": `true`, "tls.https.verify_outgoing": `true`,
+		"tls.grpc.ca_file": `"/ca.pem"`, "tls.grpc.ca_path": `"/ca"`, "tls.grpc.cert_file": `"/c.pem"`, "tls.grpc.key_file": `"/k.pem"`,
+		"tls.grpc.tls_min_version": `"TLSv1_3"`, "tls.grpc.tls_cipher_suites": `"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"`, "tls.grpc.verify_incoming": `true`, "tls.grpc.use_auto_cert": `true`,
 		"gossip_lan.gossip_nodes": `1`, "gossip_lan.gossip_interval": `"1ms"`, "gossip_lan.probe_interval": `"2ms"`, "gossip_lan.probe_timeout": `"3ms"`,
 		"gossip_lan.suspicion_mult": `5`, "gossip_lan.retransmit_mult": `6`, "gossip_wan.gossip_nodes": `1`, "gossip_wan.gossip_interval": `"1ms"`,
 		"gossip_wan.probe_interval": `"2ms"`, "gossip_wan.probe_timeout": `"4ms"`, "gossip_wan.suspicion_mult": `5`, "gossip_wan.retransmit_mult": `6`,

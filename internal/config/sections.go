@@ -17,7 +17,7 @@ type Ports struct {
 	// Configuration of Envoy proxies (xDS), without TLS. Usually 8502.
 	GRPC int `key:"grpc" default:"-1" flag:"grpc-port" debug:"GRPCPort"`
 	// Connections from other clusters (peerings) to servers, over TLS, usually 8503. Set it on all servers of a cluster that
-	// generates peering tokens. At agents with a certificate for HTTPS also the same as grpc.
+	// generates peering tokens. At agents with a certificate (tls.grpc) also the same as grpc.
 	GRPCTLS int `key:"grpc_tls" default:"-1" flag:"grpc-tls-port" debug:"GRPCTLSPort"`
 	// Gossip inside the datacenter, over UDP and TCP. Cannot be disabled.
 	SerfLAN int `key:"serf_lan" default:"8301" flag:"serf-lan-port" debug:"SerfPortLAN"`
@@ -414,9 +414,9 @@ type ACL struct {
 	// Time for which a client agent uses the rules of a token before it asks a server again. Lower applies
 	// changes sooner; higher asks less often.
 	TokenTTL time.Duration `key:"token_ttl" default:"30s" debug:"ACLResolverSettings.ACLTokenTTL"`
-	// Accepted without effect: the rules of a policy are updated with those of the token.
+	// If it is set, an upper limit for token_ttl: the rules of a policy are updated with those of the token.
 	PolicyTTL time.Duration `key:"policy_ttl" default:"30s" debug:"ACLResolverSettings.ACLPolicyTTL"`
-	// Accepted without effect, like policy_ttl.
+	// If it is set, an upper limit for token_ttl, like policy_ttl.
 	RoleTTL time.Duration `key:"role_ttl" default:"30s" debug:"ACLResolverSettings.ACLRoleTTL"`
 	// Require the list permission for listing keys. Without it, the list contains the keys that may be read.
 	EnableKeyListPolicy bool `key:"enable_key_list_policy" default:"false" debug:"ACLEnableKeyListPolicy"`

@@ -1,10 +1,13 @@
 package config
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/config/schema"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
@@ -18,6 +21,8 @@ type TLS struct {
 	InternalRPC TLSInternalRPC `key:"internal_rpc"`
 	// The HTTP API on ports.https.
 	HTTPS TLSHTTPS `key:"https"`
+	// Proxies on ports.grpc_tls. If nothing is set here, they get the files of https, and its restrictions, too.
+	GRPC TLSGRPC `key:"grpc"`
 }
 
 // TLSDefaults are the defaults of the other blocks of tls.
@@ -90,9 +95,29 @@ type TLSHTTPS struct {
 	VerifyOutgoing bool `key:"verify_outgoing" derived:"tls.defaults.verify_outgoing" debug:"TLS.HTTPS.VerifyOutgoing"`
 }
 
+// TLSGRPC is TLS for proxies. Peered clusters, which share the port, always use mTLS with certificates of the mesh.
+type TLSGRPC struct {
+	// As in defaults.
+	CAFile string `key:"ca_file" derived:"tls.defaults.ca_file" reload:"yes" debug:"TLS.GRPC.CAFile"`
+	// As in defaults.
+	CAPath string `key:"ca_path" derived:"tls.defaults.ca_path" reload:"yes" debug:"TLS.GRPC.CAPath"`
+	// As in defaults.
+	CertFile string `key:"cert_file" derived:"tls.defaults.cert_file" reload:"yes" debug:"TLS.GRPC.CertFile"`
+	// As in defaults.
+	KeyFile string `key:"key_file" derived:"tls.defaults.key_file" reload:"yes" debug:"TLS.GRPC.KeyFile"`
+	// As in defaults.
+	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.GRPC.TLSMinVersion"`
+	// As in defaults.
+	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.GRPC.CipherSuites"`
+	// As in defaults: proxies need a client certificate. Unless it is set here, it is also on if it is on for https.
+	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.GRPC.VerifyIncoming"`
+	// Use the certificate from auto_encrypt. An agent without cert_file does that in any case.
+	UseAutoCert bool `key:"use_auto_cert" default:"false" debug:"TLS.GRPC.UseAutoCert"`
+}
+
 // TLSConfig returns the TLS settings of the agent. tlsconf.New reads the files.
 func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
-	rpc, https := r.TLS.InternalRPC, r.TLS.HTTPS
+	rpc, https, grpc := r.TLS.InternalRPC, r.TLS.HTTPS, r.TLS.GRPC
 	return tlsconf.Config{
 		InternalRPC: tlsconf.Settings{
 			CAFile: rpc.CAFile, CAPath: rpc.CAPath, CertFile: rpc.CertFile, KeyFile: rpc.KeyFile, MinVersion: rpc.MinVersion, CipherSuites: rpc.CipherSuites,
@@ -102,8 +127,18 @@ func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
 			CAFile: https.CAFile, CAPath: https.CAPath, CertFile: https.CertFile, KeyFile: https.KeyFile, MinVersion: https.MinVersion, CipherSuites: https.CipherSuites,
 			VerifyIncoming: https.VerifyIncoming, VerifyOutgoing: https.VerifyOutgoing,
 		},
-		Automatic: r.AutoEncrypt.TLS, Signs: r.AutoEncrypt.AllowTLS,
-		ServesHTTPS: len(r.HTTPS) > 0 || len(r.GRPCTLS) > 0 && r.HasCertificate(), Server: r.Server, Datacenter: r.Datacenter, Domain: r.Domain,
+		GRPC: tlsconf.Settings{
+			CAFile:         grpc.CAFile,
+			CAPath:         grpc.CAPath,
+			CertFile:       grpc.CertFile,
+			KeyFile:        grpc.KeyFile,
+			MinVersion:     grpc.MinVersion,
+			CipherSuites:   grpc.CipherSuites,
+			VerifyIncoming: grpc.VerifyIncoming,
+		},
+		ServesGRPC: len(r.GRPCTLS) > 0 && r.HasGRPCCertificate(),
+		Automatic:  r.AutoEncrypt.TLS, Signs: r.AutoEncrypt.AllowTLS,
+		ServesHTTPS: len(r.HTTPS) > 0, Server: r.Server, Datacenter: r.Datacenter, Domain: r.Domain,
 		HandshakeTimeout: r.Limits.RPCHandshakeTimeout, Logger: log,
 	}
 }
@@ -157,13 +192,35 @@ func (v validator) autoEncrypt() {
 
 // inheritTLS sets missing values in the blocks of tls from its defaults.
 func (c *Config) inheritTLS() {
-	for _, block := range []string{"tls.internal_rpc.", "tls.https."} {
+	for _, block := range []string{"tls.internal_rpc.", "tls.https.", "tls.grpc."} {
 		for _, k := range Schema().Keys() {
 			name, ok := strings.CutPrefix(k.Path, block)
 			if from := Schema().Key("tls.defaults." + name); ok && k.HasField() && from != nil && !c.isSet(k.Path) {
 				k.Set(c, from.Get(c))
 			}
 		}
+	}
+	c.inheritGRPCFromHTTPS()
+}
+
+// inheritGRPCFromHTTPS keeps configurations working that were written when proxies got the settings of tls.https.
+func (c *Config) inheritGRPCFromHTTPS() {
+	grpc, https := &c.TLS.GRPC, c.TLS.HTTPS
+	if !c.isSet("tls.grpc.verify_incoming") {
+		grpc.VerifyIncoming = grpc.VerifyIncoming || https.VerifyIncoming
+	}
+	unused := !slices.ContainsFunc(Schema().Keys(), func(k *schema.Key) bool {
+		return strings.HasPrefix(k.Path, "tls.grpc.") && c.isSet(k.Path)
+	})
+	if unused || grpc.CertFile == "" && grpc.KeyFile == "" && !grpc.UseAutoCert {
+		grpc.CertFile, grpc.KeyFile = https.CertFile, https.KeyFile
+	}
+	if unused || grpc.CAFile == "" && grpc.CAPath == "" {
+		grpc.CAFile, grpc.CAPath = https.CAFile, https.CAPath
+	}
+	if unused {
+		grpc.MinVersion = max(grpc.MinVersion, https.MinVersion) // the names are in the order of the versions
+		grpc.CipherSuites = cmp.Or(grpc.CipherSuites, https.CipherSuites)
 	}
 }
 
@@ -173,6 +230,7 @@ func (v validator) tls() {
 		{"tls.defaults", v.c.TLS.Defaults.MinVersion, v.c.TLS.Defaults.CipherSuites},
 		{"tls.internal_rpc", v.c.TLS.InternalRPC.MinVersion, v.c.TLS.InternalRPC.CipherSuites},
 		{"tls.https", v.c.TLS.HTTPS.MinVersion, v.c.TLS.HTTPS.CipherSuites},
+		{"tls.grpc", v.c.TLS.GRPC.MinVersion, v.c.TLS.GRPC.CipherSuites},
 	} {
 		ofDefaults := func(key string) bool { return b.name != "tls.defaults" && !v.c.isSet(b.name+"."+key) }
 		if _, err := tlsconf.ParseVersion(b.version); err != nil && !ofDefaults("tls_min_version") {

@@ -2,8 +2,10 @@ package config
 
 import (
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
 func TestTLSBlocksTakeFromDefaults(t *testing.T) {
@@ -45,9 +47,65 @@ func TestTLSBlocksTakeFromDefaults(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if d := cmp.Diff(c.want, got.TLS); d != "" {
+			if d := cmp.Diff(c.want, got.TLS, cmpopts.IgnoreFields(TLS{}, "GRPC")); d != "" {
 				t.Errorf("want - got +:\n%s", d)
 			}
 		})
+	}
+}
+
+func TestGRPCInheritsSettings(t *testing.T) {
+	for _, c := range []struct {
+		name, tls string
+		want      TLSGRPC
+	}{
+		{
+			"own settings before defaults, not those of https",
+			`"defaults":{"ca_file":"d","cert_file":"d"},"https":{"ca_file":"h","tls_min_version":"TLSv1_0"},"grpc":{"cert_file":"g","verify_incoming":true}`,
+			TLSGRPC{CAFile: "d", CertFile: "g", MinVersion: "TLSv1_2", VerifyIncoming: true},
+		},
+		{
+			"settings of https without the block",
+			`"defaults":{"cert_file":"d"},"https":{"ca_file":"h","cert_file":"h","verify_incoming":true,"tls_min_version":"TLSv1_3"}`,
+			TLSGRPC{CAFile: "h", CertFile: "h", MinVersion: "TLSv1_3", VerifyIncoming: true},
+		},
+		{
+			"files of https if there are no others",
+			`"https":{"ca_file":"h","cert_file":"h"},"grpc":{"verify_incoming":true}`,
+			TLSGRPC{CAFile: "h", CertFile: "h", MinVersion: "TLSv1_2", VerifyIncoming: true},
+		},
+		{
+			"https cannot turn verification off",
+			`"defaults":{"verify_incoming":true},"https":{"verify_incoming":false}`,
+			TLSGRPC{MinVersion: "TLSv1_2", VerifyIncoming: true},
+		},
+		{"the block can", `"defaults":{"verify_incoming":true},"grpc":{"verify_incoming":false}`, TLSGRPC{MinVersion: "TLSv1_2"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			got, _, err := load(t, Input{}, `{"tls":{`+c.tls+`}}`)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got.TLS.GRPC != c.want {
+				t.Errorf("%s: got %+v, want %+v", c.tls, got.TLS.GRPC, c.want)
+			}
+		})
+	}
+}
+
+func TestPolicyTTLLimitsTokenTTL(t *testing.T) {
+	for acl, want := range map[string]time.Duration{
+		`"policy_ttl":"5s"`:                  5 * time.Second,
+		`"token_ttl":"1h","role_ttl":"1m"`:   time.Minute,
+		`"token_ttl":"1h"`:                   time.Hour,
+		`"token_ttl":"1s","policy_ttl":"1m"`: time.Second,
+	} {
+		got, _, err := load(t, Input{}, `{"acl":{`+acl+`}}`)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got.ACL.TokenTTL != want {
+			t.Errorf("%s: tokens are cached for %s, want %s", acl, got.ACL.TokenTTL, want)
+		}
 	}
 }

@@ -74,7 +74,7 @@ func (v validator) place(key string) Origin {
 	if key == "bootstrap" {
 		return v.c.Origin("bootstrap_expect")
 	}
-	for _, block := range []string{"tls.internal_rpc.", "tls.https."} {
+	for _, block := range []string{"tls.internal_rpc.", "tls.https.", "tls.grpc."} {
 		if name, ok := strings.CutPrefix(key, block); ok {
 			return v.c.Origin("tls.defaults." + name)
 		}
@@ -414,9 +414,9 @@ func (v validator) networks() {
 		endpoint := strings.Join(parts[:min(3, len(parts))], "/")
 		switch {
 		case !strings.HasPrefix(p, "/"):
-			v.warn("http_config.block_endpoints", "%q has no effect: paths begin with /", p)
+			v.fail([]string{"http_config.block_endpoints"}, "begin the path with /", "%q would block nothing", p)
 		case p != strings.TrimSpace(p), endpoint != strings.ToLower(endpoint):
-			v.warn("http_config.block_endpoints", "%q has no effect: write the path in lower case, without white space around it", p)
+			v.fail([]string{"http_config.block_endpoints"}, "write the path in lower case, without white space around it", "%q would block nothing", p)
 		}
 	}
 	v.browsers()

@@ -1,6 +1,7 @@
 package tlsconf
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -34,6 +35,9 @@ type Config struct {
 	InternalRPC, HTTPS Settings
 	// ServesHTTPS is whether the agent serves HTTPS. If not, the settings of HTTPS are ignored.
 	ServesHTTPS bool
+	// GRPC is for proxies on ports.grpc_tls. It is ignored unless ServesGRPC is true.
+	GRPC       Settings
+	ServesGRPC bool
 	// Server is whether this agent is a server. Its certificate must then have the server's name if
 	// verify_server_hostname is set.
 	Server             bool
@@ -55,7 +59,7 @@ type Store struct {
 	cfg     Config
 	log     *slog.Logger
 	journal *Journal
-	rules   struct{ rpc, https rules }
+	rules   struct{ rpc, https, grpc rules }
 
 	mu   sync.Mutex // held while a new state is created from the old one
 	now  atomic.Pointer[state]
@@ -65,8 +69,8 @@ type Store struct {
 
 // state has everything that is active at one moment. It never changes.
 type state struct {
-	rpc, https Settings // the files
-	files      [2]material
+	rpc, https, grpc Settings // the files
+	files            [3]material
 
 	automatic *tls.Certificate    // from the servers; nil if there is none
 	trusted   []*x509.Certificate // authorities of the cluster
@@ -74,6 +78,7 @@ type state struct {
 	incoming  *tls.Config // for the shared port; nil without a certificate
 	signing   *tls.Config // for ProtocolSign; nil if that is disabled
 	secure    *tls.Config // for HTTPS; nil without a certificate
+	proxies   *tls.Config // for gRPC; nil without a certificate
 	outgoing  map[string]*tls.Config
 	fileRoots *x509.CertPool // from files, for internal_rpc; nil if there are none
 	autoRoots *x509.CertPool // of the cluster; nil if there are none
@@ -82,6 +87,7 @@ type state struct {
 const (
 	rpcName   = "tls.internal_rpc"
 	httpsName = "tls.https"
+	grpcName  = "tls.grpc"
 )
 
 // New reads the files and returns a Store. It fails if a file cannot be used or if settings
@@ -96,7 +102,7 @@ func New(cfg Config) (*Store, error) {
 	if cfg.HandshakeTimeout == 0 {
 		cfg.HandshakeTimeout = 5 * time.Second
 	}
-	cfg.HTTPS = cfg.https(cfg.HTTPS)
+	cfg.HTTPS, cfg.GRPC = ifServed(cfg.ServesHTTPS, cfg.HTTPS), ifServed(cfg.ServesGRPC, cfg.GRPC)
 	s := &Store{cfg: cfg, log: cfg.Logger, journal: NewJournal(cfg.Logger), woke: make(chan struct{}, 1)}
 	var err error
 	if s.rules.rpc, err = cfg.InternalRPC.rules(rpcName); err != nil {
@@ -105,10 +111,13 @@ func New(cfg Config) (*Store, error) {
 	if s.rules.https, err = cfg.HTTPS.rules(httpsName); err != nil {
 		return nil, err
 	}
+	if s.rules.grpc, err = cfg.GRPC.rules(grpcName); err != nil {
+		return nil, err
+	}
 	if err := s.consistent(); err != nil {
 		return nil, err
 	}
-	first, err := s.read(&state{}, cfg.InternalRPC, cfg.HTTPS)
+	first, err := s.read(&state{}, cfg.InternalRPC, cfg.HTTPS, cfg.GRPC)
 	if err != nil {
 		return nil, err
 	}
@@ -116,8 +125,9 @@ func New(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-func (c Config) https(s Settings) Settings {
-	if !c.ServesHTTPS {
+// ifServed returns the settings of a protocol, or none if the agent does not serve it.
+func ifServed(served bool, s Settings) Settings {
+	if !served {
 		return Settings{}
 	}
 	return s
@@ -140,6 +150,8 @@ func (s *Store) consistent() error {
 		return fmt.Errorf("ports.https is on, but the agent has no certificate for it: set %s.cert_file and key_file, or those of tls.defaults", httpsName)
 	case s.cfg.ServesHTTPS && https.VerifyIncoming && !https.hasCA():
 		return fmt.Errorf("%s.verify_incoming %s", httpsName, nothing)
+	case s.cfg.GRPC.VerifyIncoming && !s.cfg.GRPC.hasCA():
+		return fmt.Errorf("%s.verify_incoming %s", grpcName, nothing)
 	}
 	return nil
 }
@@ -169,14 +181,14 @@ func (s *Store) demandsRole() bool {
 func (s *Store) ServerName() string { return issue.Server.Name(s.cfg.Datacenter, s.cfg.Domain) }
 
 // read returns a new state from the files, with the other values of old.
-func (s *Store) read(old *state, rpc, https Settings) (*state, error) {
+func (s *Store) read(old *state, rpc, https, grpc Settings) (*state, error) {
 	now := s.cfg.Now()
-	next := &state{rpc: rpc, https: https, automatic: old.automatic, trusted: old.trusted}
+	next := &state{rpc: rpc, https: https, grpc: grpc, automatic: old.automatic, trusted: old.trusted}
 	var warnings []string
 	for i, b := range []struct {
 		name string
 		set  Settings
-	}{{rpcName, rpc}, {httpsName, https}} {
+	}{{rpcName, rpc}, {httpsName, https}, {grpcName, grpc}} {
 		m, more, err := loader{b.name, now}.load(b.set)
 		if err != nil {
 			return nil, err
@@ -204,7 +216,7 @@ func (s *Store) read(old *state, rpc, https Settings) (*state, error) {
 
 // differs reports whether the files have other contents than in old.
 func (st *state) differs(old *state) bool {
-	return st.files[0].digest != old.files[0].digest || st.files[1].digest != old.files[1].digest
+	return !slices.EqualFunc(st.files[:], old.files[:], func(a, b material) bool { return a.digest == b.digest })
 }
 
 // ownRole fails if this server's own certificate is not one of a server.
@@ -259,7 +271,7 @@ func poolOf(lists ...[]*x509.Certificate) *x509.CertPool {
 
 // build creates the TLS configurations of a state.
 func (s *Store) build(st *state) {
-	rpc, https := st.files[0], st.files[1]
+	rpc := st.files[0]
 	st.fileRoots, st.autoRoots = poolOf(rpc.roots), poolOf(st.trusted)
 	base := func(r rules, cert *tls.Certificate) *tls.Config {
 		c := &tls.Config{MinVersion: r.min, CipherSuites: r.suites, Time: s.cfg.Now} //nolint:gosec // chosen by the operator
@@ -286,18 +298,20 @@ func (s *Store) build(st *state) {
 			st.signing.NextProtos = []string{ProtocolSign}
 		}
 	}
-	own := https.cert
-	if own == nil {
-		own = st.automatic
-	}
-	if own != nil {
-		st.secure = base(s.rules.https, own)
-		st.secure.NextProtos = []string{"h2", "http/1.1"}
-		if s.cfg.HTTPS.VerifyIncoming {
-			st.secure.ClientAuth = tls.RequireAndVerifyClientCert
-			st.secure.ClientCAs = poolOf(https.roots)
+	forClients := func(r rules, set Settings, m material) *tls.Config {
+		own := cmp.Or(m.cert, st.automatic)
+		if own == nil {
+			return nil
 		}
+		c := base(r, own)
+		c.NextProtos = []string{"h2", "http/1.1"}
+		if set.VerifyIncoming {
+			c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, poolOf(m.roots)
+		}
+		return c
 	}
+	st.secure = forClients(s.rules.https, s.cfg.HTTPS, st.files[1])
+	st.proxies = forClients(s.rules.grpc, s.cfg.GRPC, st.files[2])
 	if !s.outgoingTLS() {
 		return
 	}
@@ -493,10 +507,20 @@ func (s *Store) Incoming() *tls.Config {
 // HTTPS returns the configuration of the HTTP API over TLS. Handshakes fail until there is a
 // certificate, which the agent may still be requesting from the servers.
 func (s *Store) HTTPS() *tls.Config {
+	return s.forClients(func(st *state) *tls.Config { return st.secure })
+}
+
+// GRPC is like HTTPS, for the connections of proxies.
+func (s *Store) GRPC() *tls.Config {
+	return s.forClients(func(st *state) *tls.Config { return st.proxies })
+}
+
+// forClients returns a configuration that selects one of the current state for each handshake.
+func (s *Store) forClients(of func(*state) *tls.Config) *tls.Config {
 	return &tls.Config{ //nolint:gosec // the inner configuration has the version
 		NextProtos: []string{"h2", "http/1.1"},
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			if c := s.now.Load().secure; c != nil {
+			if c := of(s.now.Load()); c != nil {
 				return c, nil
 			}
 			return nil, errors.New("this agent has no certificate yet")
@@ -615,7 +639,7 @@ func (s *Store) change(set func(*state)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.now.Load()
-	next := &state{rpc: old.rpc, https: old.https, files: old.files, automatic: old.automatic, trusted: old.trusted}
+	next := &state{rpc: old.rpc, https: old.https, grpc: old.grpc, files: old.files, automatic: old.automatic, trusted: old.trusted}
 	set(next)
 	s.build(next)
 	s.now.Store(next)
@@ -624,18 +648,19 @@ func (s *Store) change(set func(*state)) {
 // Prepare reads the files of a new configuration. If one of them cannot be used, it fails and
 // changes nothing. Otherwise commit activates them. The new settings only determine the files;
 // rules change with a restart.
-func (s *Store) Prepare(rpc, https Settings) (commit func(), err error) {
+func (s *Store) Prepare(rpc, https, grpc Settings) (commit func(), err error) {
 	old := s.now.Load()
-	rpc, https = withFiles(s.cfg.InternalRPC, rpc), withFiles(s.cfg.HTTPS, s.cfg.https(https))
+	rpc, https = withFiles(s.cfg.InternalRPC, rpc), withFiles(s.cfg.HTTPS, ifServed(s.cfg.ServesHTTPS, https))
+	grpc = withFiles(s.cfg.GRPC, ifServed(s.cfg.ServesGRPC, grpc))
 	for _, b := range []struct {
 		name     string
 		old, new Settings
-	}{{rpcName, old.rpc, rpc}, {httpsName, old.https, https}} {
+	}{{rpcName, old.rpc, rpc}, {httpsName, old.https, https}, {grpcName, old.grpc, grpc}} {
 		if b.old.HasCertificate() != b.new.HasCertificate() || b.old.hasCA() != b.new.hasCA() {
 			return nil, fmt.Errorf("%s: a reload cannot enable or disable TLS: restart the agent", b.name)
 		}
 	}
-	fresh, err := s.read(old, rpc, https)
+	fresh, err := s.read(old, rpc, https, grpc)
 	if err != nil {
 		return nil, err
 	}
@@ -652,8 +677,8 @@ func (s *Store) commit(fresh *state) {
 	s.mu.Lock()
 	old := s.now.Load()
 	changed := fresh.differs(old)
-	if changed || old.rpc != fresh.rpc || old.https != fresh.https {
-		next := &state{rpc: fresh.rpc, https: fresh.https, files: fresh.files, automatic: old.automatic, trusted: old.trusted}
+	if changed || old.rpc != fresh.rpc || old.https != fresh.https || old.grpc != fresh.grpc {
+		next := &state{rpc: fresh.rpc, https: fresh.https, grpc: fresh.grpc, files: fresh.files, automatic: old.automatic, trusted: old.trusted}
 		s.build(next)
 		s.now.Store(next)
 	}

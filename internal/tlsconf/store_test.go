@@ -86,7 +86,7 @@ func TestClient(t *testing.T) {
 		t.Errorf("got %+v", first)
 	}
 	f.issue("client", issue.Options{Role: issue.Client})
-	commit, err := s.Prepare(f.settings("client"), Settings{})
+	commit, err := s.Prepare(f.settings("client"), Settings{}, Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -325,14 +325,14 @@ func TestReloadIsTakenWholeOrNotAtAll(t *testing.T) {
 		t.Errorf("the second connection is resumed: %v, %v", resumed, err)
 	}
 	f.put("server.pem", []byte("broken"))
-	if _, err := s.Prepare(f.settings("server"), f.settings("server")); err == nil || !strings.Contains(err.Error(), "server.pem") {
+	if _, err := s.Prepare(f.settings("server"), f.settings("server"), Settings{}); err == nil || !strings.Contains(err.Error(), "server.pem") {
 		t.Errorf("got %v", err)
 	}
 	if serial, _, _, err := handshake(t, s.Incoming(), s.client(ProtocolRPC)); err != nil || serial != first {
 		t.Errorf("a bad file changed what is in force: %v", err)
 	}
 	f.issue("server", issue.Options{Role: issue.Server})
-	commit, err := s.Prepare(f.settings("server"), f.settings("server"))
+	commit, err := s.Prepare(f.settings("server"), f.settings("server"), Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,7 +350,7 @@ func TestReloadIsTakenWholeOrNotAtAll(t *testing.T) {
 	} {
 		set := f.settings("server")
 		change(&set)
-		if _, err := s.Prepare(set, f.settings("server")); err == nil || !strings.Contains(err.Error(), "restart") {
+		if _, err := s.Prepare(set, f.settings("server"), Settings{}); err == nil || !strings.Contains(err.Error(), "restart") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -523,7 +523,7 @@ func TestNoKeyIsEverInAText(t *testing.T) {
 	body := strings.Split(string(key), "\n")[1]
 	for _, data := range [][]byte{key, bytes.ToLower(key), append([]byte("junk"), key...), key[:len(key)/2]} {
 		f.put("server-key.pem", data)
-		_, err := s.Prepare(f.settings("server"), f.settings("server"))
+		_, err := s.Prepare(f.settings("server"), f.settings("server"), Settings{})
 		s.look()
 		if text := r.String(); strings.Contains(text, body) || err != nil && strings.Contains(err.Error(), body) {
 			t.Errorf("the key is in %q, %v", text, err)

@@ -91,7 +91,7 @@ func (s *Store) watcher() (<-chan fsnotify.Event, <-chan error, func([]string), 
 func (s *Store) paths() []string {
 	st := s.now.Load()
 	var all []string
-	for _, set := range []Settings{st.rpc, st.https} {
+	for _, set := range []Settings{st.rpc, st.https, st.grpc} {
 		for _, p := range []string{set.CAFile, set.CAPath, set.CertFile, set.KeyFile} {
 			if p != "" && !slices.Contains(all, p) {
 				all = append(all, p)
@@ -139,7 +139,7 @@ func (s *Store) directories() []string {
 // look reads the files, and activates them if they can be used.
 func (s *Store) look() {
 	st := s.now.Load()
-	fresh, err := s.read(st, st.rpc, st.https)
+	fresh, err := s.read(st, st.rpc, st.https, st.grpc)
 	if err != nil {
 		s.mu.Lock()
 		news := s.last == nil || s.last.Error() != err.Error()

@@ -1,7 +1,6 @@
 package xds
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -40,7 +39,7 @@ type Source interface {
 
 // Client is the program at the other end of a stream.
 type Client struct {
-	// Node is the description in the first request. Its ID is not empty.
+	// Node is that of the first request. Only its ID is set, which is not empty.
 	Node *core.Node
 	// Token is the secret of the ACL token, or "".
 	Token string
@@ -52,6 +51,9 @@ type Client struct {
 // Config describes a Server. Source is required.
 type Config struct {
 	Source Source
+	// Admit fails if a token cannot get resources for any client. The stream then ends before its first request is read.
+	// nil admits all streams.
+	Admit func(ctx context.Context, token string) error
 	// Plain are the listeners without TLS, and Secure those with TLS. The server closes them.
 	Plain, Secure []net.Listener
 	// TLS is required for Secure.
@@ -77,7 +79,7 @@ func New(c Config) *Server {
 
 // Limits of connections. A client that does not respond to a probe is disconnected after the sum of the first two.
 //
-// The last three protect the agent from clients without any right. Each proxy has one connection with one stream, and many
+// The others protect the agent from clients without any permission. Each proxy has one connection with one stream, and many
 // proxies may share the address of their machine.
 const (
 	probeInterval   = 30 * time.Second
@@ -87,6 +89,11 @@ const (
 	maxConnsFrom    = 1024     // one address
 	maxStreams      = 16       // of one connection
 	maxIDBytes      = 1024     // of a node; logs contain it
+	maxHeaderBytes  = 16 << 10 // of a stream, after decompression
+	// windowBytes is what a client can send on a stream before the server reads it.
+	windowBytes      = 64 << 10
+	handshakeTimeout = 10 * time.Second
+	idleTimeout      = time.Minute // of a connection without streams
 )
 
 // Run serves clients until ctx ends.
@@ -96,7 +103,11 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 		grpc.WaitForHandlers(true),
 		grpc.MaxRecvMsgSize(maxRequestBytes),
 		grpc.MaxConcurrentStreams(maxStreams),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: probeInterval, Timeout: probeTimeout}),
+		grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.StaticStreamWindowSize(windowBytes),
+		grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.ForceServerCodec(rawCodec{}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: probeInterval, Timeout: probeTimeout, MaxConnectionIdle: idleTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
 	}
 	clients := connlimit.New(maxConnsFrom)
@@ -129,15 +140,6 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 
 // StreamAggregatedResources implements the state of the world.
 func (s *Server) StreamAggregatedResources(stream grpc.BidiStreamingServer[discovery.DiscoveryRequest, discovery.DiscoveryResponse]) error {
-	receive := func() (*core.Node, *request, error) {
-		m, err := stream.Recv()
-		return m.GetNode(), &request{
-			typ:       Type(m.GetTypeUrl()),
-			subscribe: m.GetResourceNames(),
-			nonce:     m.GetResponseNonce(),
-			refused:   refusal(m.GetErrorDetail()),
-		}, err
-	}
 	send := func(r *response) error {
 		m := &discovery.DiscoveryResponse{TypeUrl: string(r.typ), Nonce: r.nonce, VersionInfo: r.version()}
 		for _, x := range r.resources {
@@ -145,22 +147,11 @@ func (s *Server) StreamAggregatedResources(stream grpc.BidiStreamingServer[disco
 		}
 		return stream.Send(m)
 	}
-	return s.talk(stream.Context(), newDialog(false), receive, send)
+	return s.talk(stream.Context(), newDialog(false), receiver(stream, worldFields), send)
 }
 
 // DeltaAggregatedResources implements the incremental variant.
 func (s *Server) DeltaAggregatedResources(stream grpc.BidiStreamingServer[discovery.DeltaDiscoveryRequest, discovery.DeltaDiscoveryResponse]) error {
-	receive := func() (*core.Node, *request, error) {
-		m, err := stream.Recv()
-		return m.GetNode(), &request{
-			typ:         Type(m.GetTypeUrl()),
-			subscribe:   m.GetResourceNamesSubscribe(),
-			unsubscribe: m.GetResourceNamesUnsubscribe(),
-			versions:    m.GetInitialResourceVersions(),
-			nonce:       m.GetResponseNonce(),
-			refused:     refusal(m.GetErrorDetail()),
-		}, err
-	}
 	send := func(r *response) error {
 		m := &discovery.DeltaDiscoveryResponse{TypeUrl: string(r.typ), Nonce: r.nonce, RemovedResources: r.removed}
 		for _, x := range r.resources {
@@ -168,23 +159,28 @@ func (s *Server) DeltaAggregatedResources(stream grpc.BidiStreamingServer[discov
 		}
 		return stream.Send(m)
 	}
-	return s.talk(stream.Context(), newDialog(true), receive, send)
+	return s.talk(stream.Context(), newDialog(true), receiver(stream, deltaFields), send)
 }
 
-// refusal returns the reason in an answer of a client, or "" if it has accepted the response.
-func refusal(detail interface {
-	GetCode() int32
-	GetMessage() string
-}) string {
-	if detail.GetCode() == 0 {
-		return detail.GetMessage()
+// receiver returns the function that reads the next request of a stream.
+func receiver(stream grpc.ServerStream, fields requestFields) func() (*core.Node, *request, error) {
+	return func() (*core.Node, *request, error) {
+		var message []byte
+		if err := stream.RecvMsg(&message); err != nil {
+			return nil, nil, err
+		}
+		return fields.decode(message)
 	}
-	return cmp.Or(detail.GetMessage(), "no reason given")
 }
 
 // talk runs the conversation on a stream until it ends. It does not wait for a client that does not read: the end of the stream
 // ends its send.
 func (s *Server) talk(ctx context.Context, d *dialog, receive func() (*core.Node, *request, error), send func(*response) error) error {
+	if s.c.Admit != nil {
+		if err := s.c.Admit(ctx, token(ctx)); err != nil {
+			return coded(err)
+		}
+	}
 	node, first, err := receive()
 	if err != nil {
 		return err
@@ -247,7 +243,9 @@ func (c *conversation) run(ctx context.Context, first *request) error {
 	defer hold.Stop()
 	for r := first; ; {
 		if r != nil {
-			c.process(r)
+			if err := c.process(r); err != nil {
+				return err
+			}
 			r = nil
 		}
 		all, changed := c.resources.Watch()
@@ -282,16 +280,20 @@ func (c *conversation) run(ctx context.Context, first *request) error {
 	}
 }
 
-func (c *conversation) process(r *request) {
+func (c *conversation) process(r *request) error {
 	if names := c.receive(r); len(names) > 0 {
 		c.log.Warn("a proxy refuses resources; they are sent again after a change", "type", string(r.typ), "names", names, "reason", r.refused)
 	}
+	if s := c.subscriptions[r.typ]; s != nil && len(s.names) > maxNames {
+		return status.Error(codes.ResourceExhausted, errTooManyNames.Error())
+	}
 	if c.delta && len(r.subscribe)+len(r.unsubscribe) == 0 {
-		return // it is only an answer
+		return nil // it is only an answer
 	}
 	if names := c.names(); !maps.EqualFunc(names, c.client.Names.Get(), slices.Equal) {
 		c.client.Names.Set(names)
 	}
+	return nil
 }
 
 // coded returns an error with the gRPC code for its kind.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
 )
@@ -22,6 +23,8 @@ type bootstrap struct {
 	// agentName is the DNS name, and agentIdentity the start of the SPIFFE ID, that the agent's certificate must contain. Each may
 	// be "".
 	agentName, agentIdentity string
+	// clientCert and clientKey are the files that Envoy presents to the agent, or "".
+	clientCert, clientKey string
 	// readyAt is the address of a page that reports whether Envoy has its configuration, or "".
 	readyAt string
 	// variable returns a variable of the environment.
@@ -70,6 +73,12 @@ func (b *bootstrap) check() error {
 			if _, _, err := hostPort(at); err != nil {
 				return cli.Failf("%s of %s: %w", name, b.id, err)
 			}
+		}
+	}
+	// A template inserts it as it is, so other text would be an escape hatch without mesh:write.
+	if text := b.text("envoy_stats_flush_interval"); text != "" {
+		if _, err := time.ParseDuration(text); err != nil {
+			return cli.Failf("envoy_stats_flush_interval of %s: %w", b.id, err)
 		}
 	}
 	_, err := b.sinks()
@@ -261,9 +270,15 @@ func (b *bootstrap) agent() object {
 	case b.agentName != "":
 		validation["match_typed_subject_alt_names"] = []any{object{"san_type": "DNS", "matcher": object{"exact": b.agentName}}}
 	}
+	common := object{"validation_context": validation}
+	if b.clientCert != "" && b.clientKey != "" {
+		common["tls_certificates"] = []any{object{
+			"certificate_chain": object{"filename": b.clientCert}, "private_key": object{"filename": b.clientKey},
+		}}
+	}
 	config := object{
 		"@type":              "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
-		"common_tls_context": object{"validation_context": validation},
+		"common_tls_context": common,
 	}
 	if b.agentName != "" {
 		config["sni"] = b.agentName

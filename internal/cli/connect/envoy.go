@@ -246,13 +246,17 @@ func (o *envoyOptions) agentAddress(b *bootstrap, client *api.Client) error {
 	if err != nil {
 		return err
 	}
-	known := "" // the agent has one certificate for both ports
+	known := "" // both ports usually have the same CA
 	for _, s := range settings {
 		switch s.Setting {
 		case "ca-file":
 			known = s.Value
 		case "tls-server-name":
 			b.agentName = s.Value
+		case "client-cert":
+			b.clientCert = s.Value
+		case "client-key":
+			b.clientKey = s.Value
 		}
 	}
 	address := o.grpcAddr

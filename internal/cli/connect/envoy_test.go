@@ -122,6 +122,24 @@ func TestBootstrapVerifiesTheAgent(t *testing.T) {
 	}
 }
 
+func TestBootstrapHasTheClientCertificate(t *testing.T) {
+	b := &bootstrap{agentHost: "127.0.0.1", agentPort: 8503, authorities: "ca", clientCert: "c.pem", clientKey: "k.pem"}
+	const want = `"tls_certificates":[{"certificate_chain":{"filename":"c.pem"},"private_key":{"filename":"k.pem"}}]`
+	if got := compact(b.agent()); !strings.Contains(got, want) {
+		t.Errorf("got the cluster %s, want %s in it", got, want)
+	}
+}
+
+func TestRegistrationCannotExtendATemplate(t *testing.T) {
+	const injection = `1s","admin":{},"x":"`
+	if b := (&bootstrap{settings: map[string]any{"envoy_stats_flush_interval": injection}}); b.check() == nil {
+		t.Errorf("the interval %s was accepted", injection)
+	}
+	if got, want := escaped(injection), `1s\",\"admin\":{},\"x\":\"`; got != want {
+		t.Errorf("escaped(%s) = %s, want %s", injection, got, want)
+	}
+}
+
 func TestBootstrapSettings(t *testing.T) {
 	with := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_prometheus_bind_addr":"0.0.0.0:9102","envoy_statsd_url":"udp://127.0.0.1:8125",
 		"envoy_stats_tags":["team=a"],"envoy_stats_flush_interval":"10s",

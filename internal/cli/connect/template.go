@@ -75,9 +75,9 @@ func (b *bootstrap) fields(config object) *templateFields {
 	}
 	f := &templateFields{
 		GRPC:                  GRPC{AgentAddress: b.agentHost, AgentPort: strconv.Itoa(b.agentPort), AgentTLS: b.authorities != ""},
-		ProxyCluster:          b.service,
-		ProxyID:               b.id,
-		ProxySourceService:    b.service,
+		ProxyCluster:          escaped(b.service),
+		ProxyID:               escaped(b.id),
+		ProxySourceService:    escaped(b.service),
 		AgentCAPEM:            strings.ReplaceAll(b.authorities, "\n", `\n`),
 		AdminAccessLogPath:    b.adminLog,
 		AdminBindAddress:      b.adminHost,
@@ -97,6 +97,12 @@ func (b *bootstrap) fields(config object) *templateFields {
 		f.GRPC = GRPC{AgentSocket: b.agentSocket, AgentTLS: b.authorities != ""}
 	}
 	return f
+}
+
+// escaped returns text for use inside a JSON string, so that a name in a registration cannot add configuration.
+func escaped(text string) string {
+	quoted := compact(text)
+	return quoted[1 : len(quoted)-1]
 }
 
 // compact returns a part of the configuration as JSON in one line.

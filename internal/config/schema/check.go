@@ -72,7 +72,7 @@ func (r *Reader) member(k *Key, keyAt source.Origin, v source.Value, path string
 		}
 	case Forbidden:
 		if !asksNothing(k, v) {
-			r.out.Problem(keyAt, path, "remove it", "network segments are a Consul Enterprise feature: without them every node would see all others")
+			r.out.Problem(keyAt, path, "remove it", "%s", k.Capability)
 		}
 	}
 }

@@ -53,7 +53,7 @@ const (
 	Deprecated               // an old name: warning, and sets the new key
 	Ignored                  // warning: will never have an effect
 	Enterprise               // warning: a setting of Consul Enterprise
-	Forbidden                // refused: a setting of Consul Enterprise that restricts visibility between nodes
+	Forbidden                // rejected: a setting of Consul Enterprise that requests a protection; Capability is the reason
 )
 
 // String returns the status as in the reference page.

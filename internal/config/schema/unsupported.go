@@ -11,7 +11,6 @@ func unsupported() []group {
 			{"ports.proxy_min_port", Int, reloadNo, "20000", "First port for managed proxies."},
 			{"ports.proxy_max_port", Int, reloadNo, "20255", "Last port for managed proxies."},
 		}},
-		{capability: "separate certificates for proxies (they get the one for HTTPS)", rows: tlsGRPCRows()},
 		{status: Ignored, capability: "a property of the program, not a setting", rows: []row{
 			{"version", String, reloadNo, "", "Version of the agent; test programs write it into every configuration."},
 		}},
@@ -75,27 +74,17 @@ func unsupported() []group {
 			{"snapshot_agent.aws_storage.s3_static_snapshot_name", String, reloadYes, "", "Name of the only snapshot in the bucket."},
 		}},
 		{status: Enterprise, rows: enterpriseRows()},
-		{status: Forbidden, rows: []row{
+		{status: Forbidden, capability: "admin partitions are a Consul Enterprise feature: without them this agent would not be isolated", rows: []row{
+			{"partition", String, reloadNo, "default", "Admin partition."},
+		}},
+		{status: Forbidden, capability: "this is a Consul Enterprise feature: set acl.tokens.initial_management to prevent a bootstrap", rows: []row{
+			{"acl.msp_disable_bootstrap", Bool, reloadNo, "false", "Forbid the ACL bootstrap."},
+		}},
+		{status: Forbidden, capability: "network segments are a Consul Enterprise feature: without them every node would see all others", rows: []row{
 			{"segment", String, reloadNo, "", "Network segment of this client."},
 			{"segments", Objects, reloadNo, "", "Network segments of this server."},
 			{"segments.*", Free, reloadNo, "", ""},
 		}},
-	}
-}
-
-// tlsGRPCRows returns the block of tls for gRPC for proxies, which is not built yet.
-func tlsGRPCRows() []row {
-	const p = "tls.grpc"
-	return []row{
-		{p, Object, reloadYes, "", "Connections of proxies."},
-		{p + ".ca_file", String, reloadYes, "", "File with the authorities to trust."},
-		{p + ".ca_path", String, reloadYes, "", "Directory with the authorities to trust."},
-		{p + ".cert_file", String, reloadYes, "", "File of this agent's certificate."},
-		{p + ".key_file", String, reloadYes, "", "File of this agent's private key."},
-		{p + ".tls_min_version", String, reloadNo, "TLSv1_2", "Oldest TLS version."},
-		{p + ".tls_cipher_suites", String, reloadNo, "", "Allowed cipher suites, separated by commas."},
-		{p + ".verify_incoming", Bool, reloadNo, "false", "Require client certificates."},
-		{p + ".use_auto_cert", Bool, reloadNo, "false", "Use the automatic certificate."},
 	}
 }
 
@@ -199,14 +188,12 @@ func enterpriseRows() []row {
 	return []row{
 		{"read_replica", Bool, reloadNo, "false", "Server that is not a voter."},
 		{"non_voting_server", Bool, reloadNo, "false", "Old name of read_replica."},
-		{"partition", String, reloadNo, "", "Admin partition."},
 		{"license_path", String, reloadNo, "", "Licence file."},
 		{"cloud", Free, reloadNo, "", "HashiCorp cloud."},
 		{"reporting", Free, reloadNo, "", "Usage reports."},
 		{"experiments", Strings, reloadNo, "", "Experiments."},
 		{"locality", Free, reloadNo, "", "Region and zone of this agent."},
 		{"dns_config.prefer_namespace", Bool, reloadNo, "false", "Meaning of ambiguous names."},
-		{"acl.msp_disable_bootstrap", Bool, reloadNo, "false", "Forbid the ACL bootstrap."},
 		{"acl.tokens.managed_service_provider", Objects, reloadNo, "", "Tokens of a service provider."},
 		{"acl.tokens.managed_service_provider.*", Free, reloadNo, "", ""},
 		{"autopilot.redundancy_zone_tag", String, reloadNo, "", "Tag of the redundancy zone."},

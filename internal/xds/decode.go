@@ -1,0 +1,161 @@
+package xds
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"unicode/utf8"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+)
+
+// Limits of the resource names of one type, in a request and on a stream.
+const (
+	maxNames     = 1 << 17
+	maxNameBytes = 4096
+)
+
+// maxReasonBytes limits the reason of a rejection, which is logged.
+const maxReasonBytes = 8192
+
+// rawCodec passes requests on undecoded. The generated decoders would allocate a hundred times the size of a request
+// for fields that the server never reads, such as node.metadata.
+type rawCodec struct{}
+
+func (rawCodec) Name() string                  { return "proto" }
+func (rawCodec) Marshal(v any) ([]byte, error) { return proto.Marshal(v.(proto.Message)) }
+
+func (rawCodec) Unmarshal(data []byte, v any) error {
+	*v.(*[]byte) = data
+	return nil
+}
+
+// requestFields contains the field numbers of a request type; 0 if it lacks the field.
+type requestFields struct {
+	node, typeURL, subscribe, unsubscribe, versions, nonce, errorDetail protowire.Number
+}
+
+// Source: DiscoveryRequest and DeltaDiscoveryRequest in envoy/service/discovery/v3/discovery.proto.
+var (
+	worldFields = requestFields{node: 2, subscribe: 3, typeURL: 4, nonce: 5, errorDetail: 6}
+	deltaFields = requestFields{node: 1, typeURL: 2, subscribe: 3, unsubscribe: 4, versions: 5, nonce: 6, errorDetail: 7}
+)
+
+// decode returns the fields of a request that the server uses. The node has only its ID.
+func (f requestFields) decode(message []byte) (*core.Node, *request, error) {
+	node, r := &core.Node{}, &request{}
+	err := eachField(message, func(n protowire.Number, value []byte) (err error) {
+		var text string
+		switch n {
+		case f.node:
+			node.Id, err = stringField(value, 1)
+		case f.typeURL:
+			text, err = decodeName(value)
+			r.typ = Type(text)
+		case f.subscribe:
+			text, err = decodeName(value)
+			r.subscribe = append(r.subscribe, text)
+		case f.unsubscribe:
+			text, err = decodeName(value)
+			r.unsubscribe = append(r.unsubscribe, text)
+		case f.versions:
+			err = r.addVersion(value)
+		case f.nonce:
+			r.nonce, err = decodeName(value)
+		case f.errorDetail:
+			r.refused, err = decodeReason(value)
+		}
+		if max(len(r.subscribe), len(r.unsubscribe), len(r.versions)) > maxNames {
+			return errTooManyNames
+		}
+		return err
+	})
+	if err != nil {
+		return nil, nil, status.Errorf(codes.InvalidArgument, "invalid request: %v", err)
+	}
+	return node, r, nil
+}
+
+var errTooManyNames = fmt.Errorf("more than %d resource names of one type", maxNames)
+
+// addVersion decodes an entry of initial_resource_versions.
+func (r *request) addVersion(entry []byte) error {
+	name, err := stringField(entry, 1)
+	if err != nil {
+		return err
+	}
+	if r.versions == nil {
+		r.versions = map[string]string{}
+	}
+	r.versions[name], err = stringField(entry, 2)
+	return err
+}
+
+// decodeReason returns the message of a google.rpc.Status, or "" if the status is empty.
+func decodeReason(detail []byte) (string, error) {
+	if len(detail) == 0 {
+		return "", nil
+	}
+	var reason []byte
+	err := eachField(detail, func(n protowire.Number, value []byte) error {
+		if n == 2 {
+			reason = value[:min(len(value), maxReasonBytes)]
+		}
+		return nil
+	})
+	return cmp.Or(string(reason), "no reason given"), err
+}
+
+func decodeName(value []byte) (string, error) {
+	if len(value) > maxNameBytes {
+		return "", fmt.Errorf("a name has %d bytes: it may have at most %d", len(value), maxNameBytes)
+	}
+	if !utf8.Valid(value) {
+		return "", errors.New("a name is not valid UTF-8")
+	}
+	return string(value), nil
+}
+
+// stringField returns the last value of a string field, or "".
+func stringField(message []byte, number protowire.Number) (string, error) {
+	var last []byte
+	err := eachField(message, func(n protowire.Number, value []byte) error {
+		if n == number {
+			last = value
+		}
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	return decodeName(last)
+}
+
+// eachField calls use for each string and message field, and skips numbers. It allocates nothing.
+func eachField(message []byte, use func(n protowire.Number, value []byte) error) error {
+	for len(message) > 0 {
+		n, typ, size := protowire.ConsumeTag(message)
+		if size < 0 {
+			return protowire.ParseError(size)
+		}
+		if typ == protowire.StartGroupType { // skipping groups is recursive, and xDS has none
+			return errors.New("unexpected group")
+		}
+		message = message[size:]
+		if size = protowire.ConsumeFieldValue(n, typ, message); size < 0 {
+			return protowire.ParseError(size)
+		}
+		if typ == protowire.BytesType {
+			value, _ := protowire.ConsumeBytes(message)
+			if err := use(n, value); err != nil {
+				return err
+			}
+		}
+		message = message[size:]
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package xds
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/signal"
+)
+
+func field(n protowire.Number, value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(nil, n, protowire.BytesType), value)
+}
+
+func allocated(f func()) int {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return int(after.TotalAlloc - before.TotalAlloc)
+}
+
+func TestDecodeAgreesWithGeneratedTypes(t *testing.T) {
+	node, detail := &core.Node{Id: "web", Cluster: "other"}, status.New(codes.Internal, "bad").Proto()
+	for _, c := range []struct {
+		fields requestFields
+		from   proto.Message
+		want   request
+	}{
+		{worldFields, &discovery.DiscoveryRequest{
+			VersionInfo: "v", Node: node, ResourceNames: []string{"a", "b"}, TypeUrl: "t", ResponseNonce: "n", ErrorDetail: detail,
+		}, request{typ: "t", subscribe: []string{"a", "b"}, nonce: "n", refused: "bad"}},
+		{deltaFields, &discovery.DeltaDiscoveryRequest{
+			Node: node, TypeUrl: "t", ResourceNamesSubscribe: []string{"a"}, ResourceNamesUnsubscribe: []string{"b"},
+			InitialResourceVersions: map[string]string{"c": "1", "d": ""}, ResponseNonce: "n",
+			ErrorDetail: status.New(codes.Internal, "").Proto(),
+		}, request{
+			typ: "t", subscribe: []string{"a"}, unsubscribe: []string{"b"}, versions: map[string]string{"c": "1", "d": ""},
+			nonce: "n", refused: "no reason given",
+		}},
+	} {
+		message, err := proto.Marshal(c.from)
+		if err != nil {
+			t.Fatal(err)
+		}
+		gotNode, got, err := c.fields.decode(message)
+		if err != nil || gotNode.GetId() != "web" {
+			t.Fatalf("%v: got node %v, error %v", c.from, gotNode, err)
+		}
+		if diff := cmp.Diff(*got, c.want, cmp.AllowUnexported(request{})); diff != "" {
+			t.Errorf("%v (- got, + want):\n%s", c.from, diff)
+		}
+	}
+}
+
+func TestDecodeIsBounded(t *testing.T) {
+	const n = 1 << 19
+	for _, c := range []struct {
+		name    string
+		message []byte
+		valid   bool
+	}{
+		{"empty names", bytes.Repeat(field(3, nil), n), false},
+		{"empty names to unsubscribe", bytes.Repeat(field(4, nil), n), false},
+		{"empty versions", bytes.Repeat(field(5, nil), n), true},
+		{"empty extensions of the node", field(1, bytes.Repeat(field(9, nil), n)), true},
+		{"empty resource locators", bytes.Repeat(field(8, nil), n), true},
+		{"empty error details", field(7, bytes.Repeat(field(3, nil), n)), true},
+		{"nested groups", bytes.Repeat([]byte{15<<3 | 3}, n), false},
+		{"long name", field(3, make([]byte, maxNameBytes+1)), false},
+		{"invalid UTF-8", field(3, []byte{0xff}), false},
+		{"truncated", field(3, []byte("name"))[:3], false},
+	} {
+		var err error
+		got := allocated(func() { _, _, err = deltaFields.decode(c.message) })
+		if limit := 20*len(c.message) + 256<<10; got > limit || (err == nil) != c.valid {
+			t.Errorf("%s: allocated %d bytes, error %v; want at most %d, valid %t", c.name, got, err, limit, c.valid)
+		}
+	}
+}
+
+func TestNamesOfAStreamAreBounded(t *testing.T) {
+	s := New(Config{Source: follower(func(ctx context.Context, to *signal.Value[Resources]) error {
+		to.Set(Resources{})
+		<-ctx.Done()
+		return nil
+	})})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer s.streams.Wait()
+	defer cancel()
+	sent := 0
+	receive := func() (*core.Node, *request, error) {
+		if sent > 2*maxNames {
+			return nil, nil, status.Error(codes.Aborted, "all names were accepted")
+		}
+		r := &request{typ: Endpoints}
+		for range maxNames/2 + 1 {
+			r.subscribe = append(r.subscribe, strconv.Itoa(sent))
+			sent++
+		}
+		return &core.Node{Id: "x"}, r, nil
+	}
+	err := s.talk(ctx, newDialog(true), receive, func(*response) error { return nil })
+	if status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("the stream ended with %v, want ResourceExhausted", err)
+	}
+}
+
+// sharedCodec sends a byte slice without copying it, so that a test measures the server.
+type sharedCodec struct{}
+
+func (sharedCodec) Name() string                         { return "proto" }
+func (sharedCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
+func (sharedCodec) Marshal(v any) (mem.BufferSlice, error) {
+	return mem.BufferSlice{mem.SliceBuffer(v.([]byte))}, nil
+}
+
+// TestDeniedCallersAreNotRead sends 64 requests of 1 MB at once, and one with large headers.
+func TestDeniedCallersAreNotRead(t *testing.T) {
+	ln := bufconn.Listen(1 << 12)
+	s := New(Config{Source: silent{}, Plain: []net.Listener{ln}, Admit: func(_ context.Context, token string) error {
+		if token != "" {
+			t.Errorf("a header of %d bytes was accepted", len(token))
+		}
+		return failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
+	}})
+	ctx, cancel := context.WithCancel(t.Context())
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer cancel()
+	serving.Go(func() { _ = s.Run(ctx, func() {}) })
+	message := slices.Concat(field(1, field(1, []byte("x"))), bytes.Repeat(field(3, []byte("12345678")), 100_000))
+	call := func(ctx context.Context) error {
+		conn, err := grpc.NewClient("passthrough:///agent", grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		const method = discovery.AggregatedDiscoveryService_DeltaAggregatedResources_FullMethodName
+		return conn.Invoke(ctx, method, message, nil, grpc.ForceCodecV2(sharedCodec{}))
+	}
+	const callers = 64
+	got := allocated(func() {
+		var calling sync.WaitGroup
+		for range callers {
+			calling.Go(func() {
+				if err := call(ctx); status.Code(err) != codes.PermissionDenied {
+					t.Errorf("got %v, want PermissionDenied", err)
+				}
+			})
+		}
+		calling.Wait()
+	})
+	if limit := callers * len(message); got > limit {
+		t.Errorf("clients and server allocated %d bytes, want less than the %d of the requests", got, limit)
+	}
+	if err := call(metadata.AppendToOutgoingContext(ctx, tokenHeader, strings.Repeat("x", 1<<20))); err == nil {
+		t.Error("a request with large headers succeeded")
+	}
+}
