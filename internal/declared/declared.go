@@ -7,6 +7,7 @@
 package declared
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -216,7 +217,7 @@ func (r *reading) service(s declaredService) {
 		r.problem(s.at, keyService, errScripts)
 		return
 	}
-	err := s.Validate()
+	err := cmp.Or(s.Validate(), s.RestrictedSettings().Unenforced)
 	if broken, ok := errors.AsType[local.Violations](err); ok {
 		for _, rule := range broken {
 			r.problem(s.at, keyService, "Validation failed: "+rule)

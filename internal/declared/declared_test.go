@@ -35,6 +35,7 @@ func TestProblemsNameTheirPlace(t *testing.T) {
 		want       []string
 	}{
 		{"a service without a name", `{"service": {"port": 1}}`, []string{"b.json:1:13: service: Missing service name"}},
+		{"a required Envoy extension", `{"service": {"name": "x", "port": 1, "connect": {"sidecar_service": {"proxy": {"envoy_extensions": [{"name": "builtin/wasm", "required": true}]}}}}}`, []string{"does not apply Envoy extensions"}},
 		{"a service check without an interval", `{"service": {"name": "x", "check": {"tcp": "a:1"}}}`, []string{"b.json:1:13: service: Invalid check: Interval must be > 0"}},
 		{"a service check that runs a program", `{"service": {"name": "x", "check": {"args": ["a"], "interval": "1s"}}}`, []string{"b.json:1:13: service: Scripts are disabled"}},
 		{"a value of the wrong type", `{"check": {"name": "x", "http": "http://a", "interval": "1s", "header": {"a": "b"}}}`, []string{"b.json:1:11: check: json: cannot unmarshal string"}},

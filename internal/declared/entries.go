@@ -48,5 +48,8 @@ func parse(text []byte) (entry.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	return e, entry.Check(e)
+	if err := entry.Check(e); err != nil {
+		return nil, err
+	}
+	return e, entry.CheckEnforced(e)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/checks"
+	"github.com/ctl-sh/ctl/internal/proxyconf"
 )
 
 // Proxy is the configuration of a proxy. Source: the public documentation of service definitions,
@@ -169,6 +170,23 @@ func (d *ServiceDefinition) meshRules() (broken Violations) {
 		broken = append(broken, "A SidecarService cannot have a nested SidecarService")
 	}
 	return broken
+}
+
+// RestrictedSettings inspects the proxy settings of the service and of its sidecar. It is not part of Validate, because
+// definitions that earlier versions stored must still be loaded.
+func (d *ServiceDefinition) RestrictedSettings() (r proxyconf.Restricted) {
+	if d.Proxy != nil {
+		settings, err := json.Marshal(d.Proxy)
+		if err != nil {
+			return proxyconf.Restricted{Unenforced: err}
+		}
+		r = proxyconf.FindRestricted(settings)
+	}
+	if d.Connect != nil && d.Connect.SidecarService != nil {
+		sidecar := d.Connect.SidecarService.RestrictedSettings()
+		r.EscapeHatch, r.Unenforced = r.EscapeHatch || sidecar.EscapeHatch, cmp.Or(r.Unenforced, sidecar.Unenforced)
+	}
+	return r
 }
 
 // configRules returns a violation for each Config that is not an object: clients could not decode the service.

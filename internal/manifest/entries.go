@@ -57,6 +57,18 @@ func (d Document) Warnings() []string {
 	return entry.Warnings(e)
 }
 
+// CheckEnforced fails if the document is a config entry that requests a protection which ctl does not apply.
+func (d Document) CheckEnforced() error {
+	if !slices.Contains(entry.Kinds(), d.Kind) {
+		return nil
+	}
+	e, err := entries{d.Kind}.decode(d.Name, d.Spec)
+	if err != nil {
+		return err
+	}
+	return entry.CheckEnforced(e)
+}
+
 // decode returns the entry with a name and a spec.
 func (e entries) decode(name string, spec json.RawMessage) (entry.Entry, error) {
 	members, err := fields(spec)

@@ -77,15 +77,20 @@ func (m *Migration) compare(ctx context.Context, p *part) (*comparison, error) {
 	wanted := make(map[string]*manifest.Document, len(source))
 	kinds := map[string]bool{} // that the old cluster has
 	var names []string         // of the changed objects
+	left := map[string]bool{}
 	for i := range source {
 		d := &source[i]
 		id := identity(d.Kind, d.Name)
+		if err := d.CheckEnforced(); err != nil { // here, so that a plan shows it, too
+			left[id] = true
+			m.leave(Fail, d.Kind, d.Name, err.Error())
+			continue
+		}
 		wanted[id], c.seen[id], kinds[d.Kind] = d, hash(d.Spec), true
 		if p.seen[id] != c.seen[id] {
 			names = append(names, d.Name)
 		}
 	}
-	left := map[string]bool{}
 	for _, o := range omitted {
 		left[identity(o.Kind, o.Name)] = true
 		m.leave(Leave, o.Kind, o.Name, o.Reason)

@@ -196,3 +196,21 @@ func TestSnapshotDeletesNothing(t *testing.T) {
 		t.Errorf("changes %+v, error %v, want only the creation of the key new", changes, err)
 	}
 }
+
+func TestRequiredExtensionIsNotMigrated(t *testing.T) {
+	t.Parallel()
+	from := readSnapshot(t, `{"Type":"ConfigEntry","Data":{"Kind":"service-defaults","Entry":{"Kind":"service-defaults","Name":"web",`+
+		`"EnvoyExtensions":[{"Name":"builtin/ext-authz","Required":true}]}}}`)
+	var events []Event
+	to := readSnapshot(t, `{"Type":"KVS","Data":{"Key":"old"}}`)
+	m, err := New(t.Context(), Config{From: from, To: to, Report: func(e Event) { events = append(events, e) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if changes, err := m.Plan(t.Context()); err != nil || len(changes) > 0 {
+		t.Errorf("changes %+v, error %v, want none", changes, err)
+	}
+	if len(events) != 1 || events[0].Action != Fail || !strings.Contains(events[0].Reason, "builtin/ext-authz") {
+		t.Errorf("events %+v, want a failure that names the extension", events)
+	}
+}

@@ -48,14 +48,13 @@ func clientTLS(s *proxycfg.Snapshot, l *proxycfg.GatewayListener) (*tls.Config, 
 	own := e.TLS
 	for i := range e.Listeners {
 		if t := e.Listeners[i].TLS; t != nil && e.Listeners[i].Port == l.Port {
-			own.SDS = cmp.Or(t.SDS, own.SDS)
 			own.TLSMinVersion, own.TLSMaxVersion = cmp.Or(t.TLSMinVersion, own.TLSMinVersion), cmp.Or(t.TLSMaxVersion, own.TLSMaxVersion)
 			if len(t.CipherSuites) > 0 {
 				own.CipherSuites = t.CipherSuites
 			}
 		}
 	}
-	if own.SDS != nil {
+	if e.UsesSDS(l.Port) {
 		return nil, errors.New("certificates of other services (SDS) are not supported yet")
 	}
 	c := &tls.Config{

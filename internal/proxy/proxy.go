@@ -69,6 +69,8 @@ type Proxy struct {
 	exposed     map[address]*exposed
 	// closedPorts contains the reasons why ports of an ingress gateway are closed, by port.
 	closedPorts map[int]string
+	// checked is the last registration that warnAboutEnvoySettings has seen.
+	checked *proxycfg.Registration
 
 	mu       sync.Mutex
 	sessions map[*session]struct{}
@@ -165,6 +167,7 @@ func (p *Proxy) apply(ctx context.Context, s *proxycfg.Snapshot) {
 		p.resetWhere(func(s *session) bool { return s.in != nil })
 		return
 	}
+	p.warnAboutEnvoySettings(s.Registration)
 	in := settingsOf(s.Registration, p.c.Logger)
 	switch s.Registration.Kind {
 	case proxycfg.MeshGateway:

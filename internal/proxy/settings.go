@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"encoding/json"
 	"log/slog"
 	"net"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/proxyconf"
 )
 
 // address is that of a listener or of the application.
@@ -61,6 +63,20 @@ func settingsOf(r *proxycfg.Registration, log *slog.Logger) settings {
 		s.application = tcp(cmp.Or(r.Proxy.LocalServiceAddress, "127.0.0.1"), r.Proxy.LocalServicePort)
 	}
 	return s
+}
+
+// warnAboutEnvoySettings logs, once for each version of a registration, that it has settings which may protect the
+// service but which only Envoy understands.
+func (p *Proxy) warnAboutEnvoySettings(r *proxycfg.Registration) {
+	if r == p.checked {
+		return
+	}
+	p.checked = r
+	settings, _ := json.Marshal(&r.Proxy) // cannot fail: they were decoded from JSON
+	logs := r.Proxy.AccessLogs != nil && r.Proxy.AccessLogs.Enabled
+	if logs || len(r.Proxy.EnvoyExtensions) > 0 || proxyconf.FindRestricted(settings).EscapeHatch {
+		p.c.Logger.Warn("the built-in proxy ignores EnvoyExtensions, AccessLogs and envoy_*_json settings", "proxy", r.ID)
+	}
 }
 
 // numbers reads numbers in settings of any type.

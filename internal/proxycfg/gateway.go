@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -101,7 +102,7 @@ func (b *gatewayBuilder) ingress(ctx context.Context, e *entry.IngressGateway) {
 		l := &GatewayListener{
 			Port:     from.Port,
 			Protocol: cmp.Or(from.Protocol, "tcp"),
-			TLS:      e.TLS.Enabled || from.TLS != nil && from.TLS.Enabled,
+			TLS:      e.TLS.Enabled || from.TLS != nil && from.TLS.Enabled || e.UsesSDS(from.Port),
 			Hosts:    map[string][]string{},
 		}
 		for _, s := range services {
@@ -183,6 +184,10 @@ func (b *gatewayBuilder) terminating(ctx context.Context, e *entry.TerminatingGa
 		s.Protocol = chain.Protocol
 		if e, ok := defaults.entry.(*entry.ServiceDefaults); ok {
 			s.Destination = e.Destination
+			err := cmp.Or(checkExtensions(Sidecar, e.EnvoyExtensions), checkExtensions(TerminatingGateway, e.EnvoyExtensions))
+			if err != nil {
+				b.err, s.Rules = cmp.Or(b.err, fmt.Errorf("service %s: %w", name, err)), denyAll
+			}
 		}
 		b.g.Services = append(b.g.Services, s)
 	}

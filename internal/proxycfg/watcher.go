@@ -1,6 +1,7 @@
 package proxycfg
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -317,9 +318,16 @@ func (w *Watcher) assemble(ctx context.Context, r *registered, old *Snapshot) (s
 		complete = complete && s.Virtual != nil
 	}
 	w.last, w.upstreams = w.upstreams, map[identity]*built{}
-	w.addUpstreams(ctx, s)
-	if !represents {
-		check("the configuration of the gateway "+service, w.addGateway(ctx, s, old))
+	switch err := checkExtensions(r.Kind, r.Proxy.EnvoyExtensions); {
+	case err != nil && represents:
+		problem, s.Rules = cmp.Or(problem, err), denyAll
+	case err != nil:
+		problem, s.Gateway = cmp.Or(problem, err), closedGateway
+	default:
+		w.addUpstreams(ctx, s)
+		if !represents {
+			check("the configuration of the gateway "+service, w.addGateway(ctx, s, old))
+		}
 	}
 	if !complete || old != nil && s.equal(old) {
 		s = old

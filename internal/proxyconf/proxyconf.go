@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -123,11 +124,22 @@ func Merge(registered []byte, service string, source Source) ([]byte, error) {
 	if p.AccessLogs == nil {
 		p.AccessLogs = optional(&d.proxy.AccessLogs)
 	}
-	if len(p.EnvoyExtensions) == 0 {
-		p.EnvoyExtensions = slices.Concat(d.proxy.EnvoyExtensions, d.service.EnvoyExtensions)
-	}
+	p.EnvoyExtensions = d.extensions(p.EnvoyExtensions)
 	p.Upstreams = d.upstreams(&p)
 	return json.Marshal(&p)
+}
+
+// extensions returns the Envoy extensions of a proxy. Those of the registration replace those of the entries, except
+// required ones.
+func (d *defaults) extensions(registered []entry.EnvoyExtension) []entry.EnvoyExtension {
+	all := registered
+	for _, x := range slices.Concat(d.proxy.EnvoyExtensions, d.service.EnvoyExtensions) {
+		same := func(own entry.EnvoyExtension) bool { return reflect.DeepEqual(own, x) }
+		if len(registered) == 0 || x.Required && !slices.ContainsFunc(registered, same) {
+			all = append(all, x)
+		}
+	}
+	return all
 }
 
 // optional returns nil for a pointer to a zero value.

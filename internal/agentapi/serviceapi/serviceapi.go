@@ -146,6 +146,9 @@ func (a *API) registerService(ctx context.Context, r *httpapi.Request, state *lo
 	if err := d.Validate(); err != nil {
 		return err
 	}
+	if err := a.authorizeProxySettings(ctx, r, d); err != nil {
+		return err
+	}
 	if d.RunsProgram() && !a.AllowScripts {
 		return cmp.Or(a.mayService(ctx, r, d.Name, authz.Write), errScripts)
 	}

@@ -255,6 +255,10 @@ func (a *api) enter(ctx context.Context, c *caller, body *registerBody) error {
 			}
 			return nil, err
 		}
+		tx, _ := a.DB.Read()
+		if err := AuthorizeProxySettings(tx, c.auth, reg.Node.Node, reg.Service); err != nil {
+			return nil, err
+		}
 		if err := a.ownNode(ctx, c, reg.Node.Node); err != nil {
 			return nil, err
 		}

@@ -118,6 +118,9 @@ func (a *api) authorize(ctx context.Context, r *httpapi.Request, p *configentry.
 	if ok, needs, on := allowed(auth, p.Kind, p.Name, authz.Write); !ok {
 		return authz.Denied(auth, needs, on, authz.Write)
 	}
+	if err := authorizeEscapeHatches(auth, p.Entry); err != nil {
+		return err
+	}
 	p.Readable = func(service string) bool {
 		return auth.Allow(authz.Service, service, authz.Read) &&
 			(service != entry.Wildcard || auth.AllowPrefix(authz.Service, "", authz.Read))

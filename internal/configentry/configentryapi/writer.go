@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/configentry"
+	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/configentry/formats"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -61,7 +62,13 @@ func (w *Writer) Write(ctx context.Context, p *configentry.Proposal) (bool, erro
 		}
 		// The state can still have changed, if another server was the leader meanwhile. The change is then checked again.
 		applied, err := w.Applier.Apply(ctx, configentry.TypeChange, change)
-		if done, _ := applied.(bool); err != nil || done {
+		done, _ := applied.(bool)
+		if done && w.Logger != nil {
+			for _, warning := range entry.Warnings(p.Entry) {
+				w.Logger.Warn("a config entry has a setting without effect", "kind", p.Kind, "name", p.Name, "warning", warning)
+			}
+		}
+		if err != nil || done {
 			return done, err
 		}
 	}

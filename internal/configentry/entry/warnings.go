@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Warnings describes the values of an entry that agents store but do not know. As in Consul, they are no errors.
+// Warnings describes the values of an entry that agents store but do not know or apply. As in Consul, they are no errors.
 func Warnings(e Entry) []string {
 	var protocol, mode string
 	switch e := e.(type) {
@@ -16,7 +16,7 @@ func Warnings(e Entry) []string {
 		protocol, _ = e.Config["protocol"].(string)
 		mode = e.MeshGateway.Mode
 	}
-	var list []string
+	list := ineffectiveSettings(e)
 	for _, c := range []struct {
 		setting, value string
 		valid          []string

@@ -16,7 +16,7 @@ import (
 )
 
 // Check fails if a filter of a subset is no expression, or if a certificate is invalid or does not belong to its key. The
-// texts are those that clients know.
+// texts are those that clients know. It also fails if the entry requests a protection that no proxy applies.
 func Check(e entry.Entry) error {
 	switch e := e.(type) {
 	case *entry.ServiceResolver:
@@ -38,5 +38,5 @@ func Check(e entry.Entry) error {
 		_, err := tls.X509KeyPair([]byte(e.Certificate), []byte(e.PrivateKey))
 		return err
 	}
-	return nil
+	return entry.CheckEnforced(e)
 }

@@ -147,6 +147,9 @@ func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
 			return err
 		}
 	}
+	if o.On == txn.Service && (o.Verb == txn.Set || o.Verb == txn.CAS) {
+		return catalogapi.AuthorizeProxySettings(tx, p.auth, o.Node.Node, o.Service)
+	}
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/codec"
+	"github.com/ctl-sh/ctl/internal/configentry"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -63,7 +64,7 @@ func (*site) Complete() bool                    { return true }
 
 func newSite(t testing.TB, auth authz.Resolver) *site {
 	t.Helper()
-	s := &site{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), txn.Module())}
+	s := &site{t: t, db: storetest.Open(t, catalog.Module(), configentry.Module(), kv.Module(), session.Module(), txn.Module())}
 	s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}})
 	for _, id := range []string{"A", "B"} {
 		s.must(session.TypeCreate, &session.Creation{Session: session.Session{ID: id, Node: "s1", Behavior: session.Release, LockDelay: time.Second}})

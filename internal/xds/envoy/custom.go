@@ -19,7 +19,9 @@ func (t *translation) custom(s settings, name string, m xds.Message) bool {
 	if err == nil {
 		err = m.ValidateAll()
 	}
-	if err != nil {
+	if err != nil && name == publicListenerJSON {
+		t.problem("all inbound traffic is denied, because %s cannot be used: %w", name, err)
+	} else if err != nil {
 		t.problem("%s is not used: %w", name, err)
 	}
 	return err == nil
@@ -48,5 +50,16 @@ func (t *translation) protect(l *listener.Listener, standard *listener.FilterCha
 		if !requests {
 			c.Filters = append([]*listener.Filter{t.connectionRules(t.Rules)}, c.GetFilters()...)
 		}
+	}
+}
+
+// reportIgnoredSettings records the settings of the proxy that are accepted but not translated.
+func (t *translation) reportIgnoredSettings() {
+	p := &t.Registration.Proxy
+	for _, x := range p.EnvoyExtensions {
+		t.problem("the Envoy extension %s is not applied", x.Name)
+	}
+	if p.AccessLogs != nil && p.AccessLogs.Enabled {
+		t.problem("AccessLogs is not applied: the proxy writes no access logs")
 	}
 }

@@ -70,6 +70,7 @@ func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
 		x.upstreams = nil // all contain certificates
 	}
 	own := x.begin(s)
+	own.reportIgnoredSettings()
 	if s.Registration.Kind == proxycfg.Sidecar {
 		own.application()
 		own.public()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,6 +37,13 @@ func (t *translation) gatewayPort(from *proxycfg.GatewayListener) error {
 	if len(from.Upstreams) == 0 {
 		return nil // it leads nowhere yet
 	}
+	if e, ok := t.Gateway.Entry.(*entry.APIGateway); ok {
+		for i := range e.Listeners {
+			if x := &e.Listeners[i]; x.Name == from.Name && x.RequiresJWT() {
+				return errNoTokens
+			}
+		}
+	}
 	secure, err := t.clientTLS(from)
 	if err != nil {
 		return err
@@ -59,10 +67,7 @@ func (t *translation) gatewayPort(from *proxycfg.GatewayListener) error {
 		t.add(xds.Listeners, l.Name, l)
 		return nil
 	}
-	hosts, err := t.virtualHosts(from)
-	if err != nil {
-		return err
-	}
+	hosts := t.virtualHosts(from)
 	name := strconv.Itoa(from.Port)
 	t.add(xds.Routes, name, &route.RouteConfiguration{Name: name, VirtualHosts: hosts, ValidateClusters: wrapperspb.Bool(true)})
 	m := httpManager("ingress_upstream_"+name, from.Protocol)
@@ -104,10 +109,9 @@ func (t *translation) clientTLS(l *proxycfg.GatewayListener) (*core.TransportSoc
 		for i := range e.Listeners {
 			if x := &e.Listeners[i]; x.Port == l.Port && x.TLS != nil {
 				limit(x.TLS.TLSMinVersion, x.TLS.TLSMaxVersion, x.TLS.CipherSuites)
-				own.SDS = cmp.Or(x.TLS.SDS, own.SDS)
 			}
 		}
-		if own.SDS != nil {
+		if e.UsesSDS(l.Port) {
 			return nil, errors.New("certificates of other services (SDS) are not supported yet")
 		}
 		common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inline(t.Leaf.CertPEM), PrivateKey: inline(t.Leaf.KeyPEM)}}
@@ -152,7 +156,7 @@ func domains(hosts []string, port int) []string {
 }
 
 // virtualHosts returns the routes of a port by host name.
-func (t *translation) virtualHosts(l *proxycfg.GatewayListener) ([]*route.VirtualHost, error) {
+func (t *translation) virtualHosts(l *proxycfg.GatewayListener) []*route.VirtualHost {
 	if e, ok := t.Gateway.Entry.(*entry.APIGateway); ok {
 		return t.boundHosts(e, l)
 	}
@@ -178,7 +182,7 @@ func (t *translation) virtualHosts(l *proxycfg.GatewayListener) ([]*route.Virtua
 		}
 		list = append(list, one)
 	}
-	return list, nil
+	return list
 }
 
 // ingressService returns the settings of a service at a port of an ingress gateway, or nil.
@@ -203,17 +207,10 @@ func (t *translation) ingressService(port int, name string) *entry.IngressServic
 }
 
 // boundHosts returns the routes of a port of an API gateway by host name.
-func (t *translation) boundHosts(e *entry.APIGateway, l *proxycfg.GatewayListener) ([]*route.VirtualHost, error) {
+func (t *translation) boundHosts(e *entry.APIGateway, l *proxycfg.GatewayListener) []*route.VirtualHost {
 	standard := []string{"*"}
 	for i := range e.Listeners {
-		x := &e.Listeners[i]
-		if x.Name != l.Name {
-			continue
-		}
-		if x.Override != nil && x.Override.JWT != nil || x.Default != nil && x.Default.JWT != nil {
-			return nil, errNoTokens
-		}
-		if x.Hostname != "" {
+		if x := &e.Listeners[i]; x.Name == l.Name && x.Hostname != "" {
 			standard = []string{x.Hostname}
 		}
 	}
@@ -226,6 +223,9 @@ func (t *translation) boundHosts(e *entry.APIGateway, l *proxycfg.GatewayListene
 		routes, err := httpRoutes(l, r)
 		if err != nil {
 			t.problem("route %s: %w", r.Name, err)
+		}
+		denials := deniedRoutes(r)
+		if err != nil && len(denials) == 0 {
 			continue
 		}
 		hosts := r.Hostnames
@@ -233,14 +233,43 @@ func (t *translation) boundHosts(e *entry.APIGateway, l *proxycfg.GatewayListene
 			hosts = standard
 		}
 		for _, h := range hosts {
-			byHost[h] = append(byHost[h], routes...)
+			byHost[h] = slices.Concat(denials, byHost[h], routes)
 		}
 	}
 	var list []*route.VirtualHost
 	for _, h := range slices.Sorted(maps.Keys(byHost)) {
 		list = append(list, &route.VirtualHost{Name: h, Domains: domains([]string{h}, l.Port), Routes: byHost[h]})
 	}
-	return list, nil
+	return list
+}
+
+// deniedRoutes returns routes that deny the requests which need a JWT. Without them, these requests could reach the
+// service through a less specific route.
+func deniedRoutes(r *entry.HTTPRoute) (list []*route.Route) {
+	for i := range r.Rules {
+		if !r.Rules[i].RequiresJWT() {
+			continue
+		}
+		for _, m := range routeMatches(&r.Rules[i]) {
+			list = append(list, &route.Route{
+				Match:  m,
+				Action: &route.Route_DirectResponse{DirectResponse: &route.DirectResponseAction{Status: http.StatusForbidden}},
+			})
+		}
+	}
+	return list
+}
+
+// routeMatches returns the conditions of a rule. A rule without any matches all requests.
+func routeMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
+	matches := rule.Matches
+	if len(matches) == 0 {
+		matches = []entry.HTTPRouteMatch{{}}
+	}
+	for i := range matches {
+		list = append(list, match(&entry.RouteMatch{HTTP: httpMatch(&matches[i])}))
+	}
+	return list
 }
 
 var errNoTokens = errors.New("JSON Web Tokens are not verified yet, so that no request could be allowed")
@@ -250,7 +279,7 @@ func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route
 	var list []*route.Route
 	for i := range r.Rules {
 		rule := &r.Rules[i]
-		if rule.Filters.JWT != nil {
+		if rule.RequiresJWT() {
 			return nil, errNoTokens
 		}
 		weighted := &route.WeightedCluster{}
@@ -276,12 +305,8 @@ func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route
 			d.NumRetries, d.RetryOn, d.RetryOnStatusCodes, d.RetryOnConnectFailure = f.NumRetries, f.RetryOn, f.RetryOnStatusCodes, f.RetryOnConnectFailure
 		}
 		apply(action, d)
-		matches := rule.Matches
-		if len(matches) == 0 {
-			matches = []entry.HTTPRouteMatch{{}}
-		}
-		for j := range matches {
-			one := &route.Route{Match: match(&entry.RouteMatch{HTTP: httpMatch(&matches[j])}), Action: &route.Route_Route{Route: action}}
+		for _, m := range routeMatches(rule) {
+			one := &route.Route{Match: m, Action: &route.Route_Route{Route: action}}
 			one.RequestHeadersToAdd, one.RequestHeadersToRemove = filtered(rule.Filters.Headers)
 			if f := rule.ResponseFilters; f != nil {
 				one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = filtered(f.Headers)
@@ -294,9 +319,6 @@ func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route
 
 // shareOf returns the clusters that receive the share of a service.
 func shareOf(l *proxycfg.GatewayListener, s *entry.HTTPRouteService) ([]*route.WeightedCluster_ClusterWeight, error) {
-	if s.Filters.JWT != nil {
-		return nil, errNoTokens
-	}
 	i := slices.IndexFunc(l.Upstreams, func(u *proxycfg.Upstream) bool { return strings.EqualFold(u.DestinationName, s.Name) })
 	if i < 0 || l.Upstreams[i].Chain == nil {
 		return nil, fmt.Errorf("the service %s is not known yet", s.Name)
@@ -452,6 +474,9 @@ func outsideTarget(name, protocol string, s *proxycfg.GatewayService, endpoints 
 		common := &tls.CommonTlsContext{ValidationContextType: &tls.CommonTlsContext_ValidationContext{
 			ValidationContext: &tls.CertificateValidationContext{TrustedCa: file(s.Link.CAFile)},
 		}}
+		if s.Link.SNI != "" { // without it, every certificate of the CA would be accepted
+			common.GetValidationContext().MatchTypedSubjectAltNames = hostMatchers(s.Link.SNI)
+		}
 		if s.Link.CertFile != "" {
 			common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: file(s.Link.CertFile), PrivateKey: file(s.Link.KeyFile)}}
 		}

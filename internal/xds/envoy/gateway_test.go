@@ -7,6 +7,8 @@ import (
 
 	cluster "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	endpoint "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
+	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	tls "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
@@ -70,15 +72,60 @@ func TestAPIGateway(t *testing.T) {
 	}
 }
 
-// TestGatewayWithTokens checks that routes which need JSON Web Tokens do not exist without them.
+// TestGatewayWithTokens checks that requests which need a JWT are denied, even if another route matches them.
 func TestGatewayWithTokens(t *testing.T) {
-	var x Translator
-	all, problems := x.Translate(apiGateway(t, &entry.HTTPRoute{Rules: []entry.HTTPRouteRule{{
-		Filters: entry.HTTPFilters{JWT: &entry.IntentionJWT{}}, Services: []entry.HTTPRouteService{{Name: "api"}},
-	}}}))
-	check(t, all, xds.Routes, "8443", map[string]any{"name": "8443", "validate_clusters": true})
+	api := []entry.HTTPRouteService{{Name: "api"}}
+	s := apiGateway(t, &entry.HTTPRoute{Rules: []entry.HTTPRouteRule{{Services: api}}})
+	l := s.Gateway.Listeners[0]
+	l.Routes = append(l.Routes, &entry.HTTPRoute{Rules: []entry.HTTPRouteRule{{
+		Matches:  []entry.HTTPRouteMatch{{Path: entry.ValueMatch{Match: "prefix", Value: "/admin"}}},
+		Filters:  entry.HTTPFilters{JWT: &entry.IntentionJWT{}},
+		Services: api,
+	}}})
+	all, problems := new(Translator).Translate(s)
+	config := &route.RouteConfiguration{}
+	if err := all[xds.Routes]["8443"].Body.UnmarshalTo(config); err != nil {
+		t.Fatal(err)
+	}
+	routes := config.GetVirtualHosts()[0].GetRoutes()
+	if len(routes) != 2 || routes[0].GetMatch().GetPrefix() != "/admin" || routes[0].GetDirectResponse().GetStatus() != 403 {
+		t.Errorf("routes %v, want status 403 for /admin, then the open route", routes)
+	}
 	if len(problems) != 1 {
 		t.Errorf("problems %v, want the one of the route", problems)
+	}
+}
+
+func TestPortsWithoutTheirProtectionStayClosed(t *testing.T) {
+	sds := &entry.IngressServiceTLS{SDS: &entry.SDS{CertResource: "a"}}
+	for name, e := range map[string]entry.Entry{
+		"JWT": &entry.APIGateway{Listeners: []entry.APIListener{{Default: &entry.GatewayPolicy{JWT: &entry.IntentionJWT{}}}}},
+		"SDS": &entry.IngressGateway{Listeners: []entry.IngressListener{{Port: 9000, Services: []entry.IngressService{{TLS: sds}}}}},
+	} {
+		s := snapshot("", 8443, nil, nil)
+		s.Registration.Kind = proxycfg.IngressGateway
+		s.Gateway = &proxycfg.Gateway{Entry: e, Listeners: []*proxycfg.GatewayListener{{
+			Port: 9000, Protocol: "tcp", TLS: name == "SDS",
+			Upstreams: []*proxycfg.Upstream{upstream(t, entries{}, discochain.Overrides{}, nil)},
+		}}}
+		if all, problems := new(Translator).Translate(s); len(all[xds.Listeners]) > 0 || len(problems) != 1 {
+			t.Errorf("%s: listeners %v, problems %v, want none and the reason", name, all[xds.Listeners], problems)
+		}
+	}
+}
+
+func TestTerminatingGatewayVerifiesTheName(t *testing.T) {
+	_, all := outsideChains(t, &proxycfg.GatewayService{Protocol: "tcp", Link: entry.LinkedService{CAFile: "ca.pem", SNI: "db.example"}})
+	c, config := &cluster.Cluster{}, &tls.UpstreamTlsContext{}
+	if err := all[xds.Clusters]["api.default.dc1.internal.TD.consul"].Body.UnmarshalTo(c); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.GetTransportSocket().GetTypedConfig().UnmarshalTo(config); err != nil {
+		t.Fatal(err)
+	}
+	names := config.GetCommonTlsContext().GetValidationContext().GetMatchTypedSubjectAltNames()
+	if len(names) != 1 || names[0].GetMatcher().GetExact() != "db.example" {
+		t.Errorf("the certificate must have the names %v, want db.example", names)
 	}
 }
 

@@ -128,6 +128,9 @@ var errNoKeys = errors.New("it has no keys")
 
 // remoteKeys returns how Envoy reads keys from a URL, and the cluster for it.
 func remoteKeys(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluster.Cluster, error) {
+	if err := r.CheckEnforced(); err != nil {
+		return nil, nil, err
+	}
 	u, err := url.Parse(r.URI)
 	if err != nil {
 		return nil, nil, fmt.Errorf("the URI of the keys is invalid: %w", err)
@@ -186,14 +189,11 @@ func remoteKeys(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluster.Clu
 // keysTLS returns the TLS settings for reading keys. Envoy only verifies the server if the entry names an authority.
 func keysTLS(host string, c *entry.JWKSTLSCertificates) *core.TransportSocket {
 	config := &tls.UpstreamTlsContext{CommonTlsContext: &tls.CommonTlsContext{}}
-	kind := tls.SubjectAltNameMatcher_IP_ADDRESS
 	if !isIP(host) {
-		config.Sni, kind = host, tls.SubjectAltNameMatcher_DNS
+		config.Sni = host
 	}
 	if c != nil {
-		validation := &tls.CertificateValidationContext{MatchTypedSubjectAltNames: []*tls.SubjectAltNameMatcher{{
-			SanType: kind, Matcher: &matcher.StringMatcher{MatchPattern: &matcher.StringMatcher_Exact{Exact: host}},
-		}}}
+		validation := &tls.CertificateValidationContext{MatchTypedSubjectAltNames: hostMatchers(host)}
 		if p := c.CaCertificateProviderInstance; p != nil {
 			validation.CaCertificateProviderInstance = &tls.CertificateProviderPluginInstance{
 				InstanceName: p.InstanceName, CertificateName: p.CertificateName,
@@ -205,6 +205,17 @@ func keysTLS(host string, c *entry.JWKSTLSCertificates) *core.TransportSocket {
 		config.CommonTlsContext.ValidationContextType = &tls.CommonTlsContext_ValidationContext{ValidationContext: validation}
 	}
 	return transportSocket(Packed(config))
+}
+
+// hostMatchers returns the condition that a certificate is valid for a host name or IP address.
+func hostMatchers(host string) []*tls.SubjectAltNameMatcher {
+	kind := tls.SubjectAltNameMatcher_DNS
+	if isIP(host) {
+		kind = tls.SubjectAltNameMatcher_IP_ADDRESS
+	}
+	return []*tls.SubjectAltNameMatcher{{
+		SanType: kind, Matcher: &matcher.StringMatcher{MatchPattern: &matcher.StringMatcher_Exact{Exact: host}},
+	}}
 }
 
 // authority returns where the certificate of an authority is.

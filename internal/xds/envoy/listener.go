@@ -39,6 +39,9 @@ const anyAddress = "0.0.0.0"
 // publicListener is the name of the listener for other proxies, and of its parts.
 const publicListener = "public_listener"
 
+// publicListenerJSON is the setting that replaces that listener.
+const publicListenerJSON = "envoy_public_listener_json"
+
 // public adds the listener for other proxies.
 func (t *translation) public() {
 	c := settings(t.Registration.Proxy.Config)
@@ -48,6 +51,12 @@ func (t *translation) public() {
 	}
 	port, _ := c.number("bind_port")
 	at, place := listenAt(host, cmp.Or(port, t.Registration.Port), t.Registration.SocketPath, "")
+	other, rules := &listener.Listener{}, t.Rules
+	replaced := t.custom(c, publicListenerJSON, other)
+	if !replaced && c.text(publicListenerJSON) != "" {
+		// The unusable listener may have filters that restrict access, which the standard one lacks.
+		rules = &intention.Rules{}
+	}
 	chain := &listener.FilterChain{}
 	if n, _ := c.number("max_inbound_connections"); n > 0 {
 		chain.Filters = append(chain.Filters, networkFilter("envoy.filters.network.connection_limit", &connlimit.ConnectionLimit{
@@ -58,15 +67,15 @@ func (t *translation) public() {
 		action := toCluster(localApp)
 		action.Timeout = orNil(c.milliseconds("local_request_timeout_ms", 0))
 		action.IdleTimeout = orNil(c.milliseconds("local_idle_timeout_ms", 0))
-		chain.Filters = append(chain.Filters, t.inboundHTTP(publicListener, protocol, t.Rules, oneRoute(publicListener, publicListener, action)))
+		chain.Filters = append(chain.Filters, t.inboundHTTP(publicListener, protocol, rules, oneRoute(publicListener, publicListener, action)))
 	} else {
-		chain.Filters = append(chain.Filters, t.connectionRules(t.Rules), tcpProxy(publicListener, localApp))
+		chain.Filters = append(chain.Filters, t.connectionRules(rules), tcpProxy(publicListener, localApp))
 	}
 	common := t.certificates(negotiated(t.protocol())...)
 	t.trustCallers(common)
 	t.meshTLS(common, true)
 	chain.TransportSocket = transportSocket(Packed(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)}))
-	if other := (&listener.Listener{}); t.custom(c, "envoy_public_listener_json", other) {
+	if replaced {
 		t.protect(other, chain)
 		t.add(xds.Listeners, other.GetName(), other)
 		return

@@ -470,7 +470,11 @@ func TestCustomResources(t *testing.T) {
 	var x Translator
 	all, problems := x.Translate(snapshot("web", 21000, map[string]any{"envoy_public_listener_json": `{"nam":"x"}`}, allowing))
 	if all[xds.Listeners]["public_listener:0.0.0.0:21000"] == nil || len(problems) != 1 {
-		t.Errorf("listeners %v, problems %v, want the standard listener and one problem", all[xds.Listeners], problems)
+		t.Fatalf("listeners %v, problems %v, want the standard listener and one problem", all[xds.Listeners], problems)
+	}
+	denying := translate(t, snapshot("web", 21000, nil, &intention.Rules{}))
+	if name := "public_listener:0.0.0.0:21000"; all[xds.Listeners][name].Version != denying[xds.Listeners][name].Version {
+		t.Error("the listener that replaces an unusable one does not deny all connections")
 	}
 }
 

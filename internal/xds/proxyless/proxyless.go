@@ -24,6 +24,7 @@ import (
 	tls "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
 	"github.com/ctl-sh/ctl/internal/signal"
@@ -95,6 +96,10 @@ type translation struct {
 // services that are not known yet are missing.
 func translate(s *proxycfg.Snapshot, names []string) (xds.Resources, []error) {
 	t := &translation{Snapshot: s, resources: xds.Resources{}}
+	if s.Mesh != nil && s.Mesh.TLS != nil && (restrictsTLS(s.Mesh.TLS.Incoming) || restrictsTLS(s.Mesh.TLS.Outgoing)) {
+		t.problem("TLSMinVersion and CipherSuites of the mesh config entry are not applied, because gRPC does not " +
+			"accept them: use a proxy to enforce them")
+	}
 	for _, name := range names {
 		if address, ok := strings.CutPrefix(name, serverPrefix); ok {
 			t.server(name, address)
@@ -108,6 +113,11 @@ func translate(s *proxycfg.Snapshot, names []string) (xds.Resources, []error) {
 		}
 	}
 	return t.resources, t.problems
+}
+
+// restrictsTLS reports whether settings forbid something that gRPC allows. Its minimum version is TLS 1.2.
+func restrictsTLS(d *entry.MeshTLSDirection) bool {
+	return d != nil && (d.TLSMinVersion == "TLSv1_3" || len(d.CipherSuites) > 0)
 }
 
 func (t *translation) problem(format string, args ...any) {

@@ -1,0 +1,39 @@
+package catalogapi
+
+import (
+	"cmp"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/configentry"
+	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/store"
+)
+
+// AuthorizeProxySettings fails if registering s on a node adds an Envoy escape hatch without mesh:write, or a required
+// Envoy extension. The caller must have checked the permission to write the service.
+//
+// Settings that the stored instance or the config entries already contain are allowed: agents register merged
+// settings with the token of the service.
+func AuthorizeProxySettings(tx *store.Txn, auth authz.Authorizer, node string, s *catalog.Service) error {
+	if s == nil {
+		return nil
+	}
+	if r := proxyconf.FindRestricted(s.Proxy); !r.EscapeHatch && r.Unenforced == nil {
+		return nil
+	}
+	approved := proxyconf.Inherited(cmp.Or(s.Represents(), s.Service), configentry.Entries{Tx: tx})
+	stored, err := catalog.ServiceOn(tx, node, cmp.Or(s.ID, s.Service))
+	if err != nil {
+		return err
+	}
+	if stored != nil {
+		approved = append(approved, stored.Proxy)
+	}
+	r := proxyconf.FindRestricted(s.Proxy, approved...)
+	if r.EscapeHatch && !auth.Allow(authz.Mesh, "", authz.Write) {
+		return authz.Denied(auth, authz.Mesh, "", authz.Write)
+	}
+	return failure.Wrap(failure.BadRequest, r.Unenforced)
+}

@@ -1,0 +1,21 @@
+package configentryapi
+
+import (
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/proxyconf"
+)
+
+// authorizeEscapeHatches requires mesh:write if the upstream settings of a service contain raw Envoy configuration.
+// The only other kind that can contain it, proxy-defaults, always needs that permission.
+func authorizeEscapeHatches(auth authz.Authorizer, e entry.Entry) error {
+	defaults, ok := e.(*entry.ServiceDefaults)
+	if !ok {
+		return nil
+	}
+	text, err := entry.Encode(&entry.ServiceDefaults{UpstreamConfig: defaults.UpstreamConfig})
+	if err != nil || !proxyconf.FindRestricted(text).EscapeHatch || auth.Allow(authz.Mesh, "", authz.Write) {
+		return err
+	}
+	return authz.Denied(auth, authz.Mesh, "", authz.Write)
+}

@@ -1,0 +1,32 @@
+package proxycfg
+
+import (
+	"fmt"
+
+	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/intention"
+)
+
+// denyAll are the rules of a service whose protection cannot be applied. They are never modified.
+var denyAll = &intention.Rules{}
+
+// closedGateway is a gateway without ports and services. It is never modified.
+var closedGateway = &Gateway{}
+
+// checkExtensions fails if a proxy of a kind must not run without one of the Envoy extensions. New ones are rejected
+// when they are written, but earlier versions stored them.
+func checkExtensions(kind string, all []entry.EnvoyExtension) error {
+	for _, x := range all {
+		target := x.ProxyType()
+		switch target {
+		case IngressGateway, TerminatingGateway, MeshGateway, APIGateway:
+		default:
+			target = Sidecar
+		}
+		if x.Required && target == kind {
+			return fmt.Errorf("all traffic is denied, because ctl does not apply the required Envoy extension %s: "+
+				"remove it from service-defaults, proxy-defaults or the registration", x.Name)
+		}
+	}
+	return nil
+}
