@@ -87,17 +87,7 @@ func (p *proxyPorts) configure(rt *config.Runtime, api selfapi.Transport, certif
 
 // admitProxy fails unless a token has service:write on some service, which every proxy needs.
 func (a *access) admitProxy(ctx context.Context, token string) error {
-	auth, err := a.Resolve(ctx, cmp.Or(token, a.tokens.Default()))
-	if err != nil {
-		return err
-	}
-	if below, ok := auth.(authz.Below); ok && below.AllowBelow(authz.Service, "", authz.Write) {
-		return nil
-	}
-	if auth.AllowPrefix(authz.Service, "", authz.Write) {
-		return nil
-	}
-	return authz.Denied(auth, authz.Service, "", authz.Write)
+	return a.RequireAny(ctx, cmp.Or(token, a.tokens.Default()), authz.Permissions(authz.Write, authz.Service))
 }
 
 // aboutXDS describes the ports to clients, or returns nil.

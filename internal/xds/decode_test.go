@@ -126,6 +126,26 @@ func TestNamesOfAStreamAreBounded(t *testing.T) {
 	}
 }
 
+func TestStreamsOfATokenAreBounded(t *testing.T) {
+	s := New(Config{Source: silent{}})
+	s.byToken.Acquire("busy", maxStreamsOfToken-1, maxStreamsOfToken)
+	// open runs during while a stream of the token is open.
+	open := func(token string, during func()) codes.Code {
+		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(tokenHeader, token))
+		return status.Code(s.talk(ctx, newDialog(true), func() (*core.Node, *request, error) {
+			during()
+			return nil, nil, status.Error(codes.Aborted, "admitted")
+		}, nil))
+	}
+	var got []codes.Code
+	nothing := func() {}
+	open("busy", func() { got = append(got, open("busy", nothing), open("other", nothing)) })
+	got = append(got, open("busy", nothing))
+	if want := []codes.Code{codes.ResourceExhausted, codes.Aborted, codes.Aborted}; !slices.Equal(got, want) {
+		t.Errorf("a stream over the quota, of another token, and after one has ended: got %v, want %v", got, want)
+	}
+}
+
 // sharedCodec sends a byte slice without copying it, so that a test measures the server.
 type sharedCodec struct{}
 

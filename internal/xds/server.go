@@ -67,6 +67,8 @@ type Server struct {
 	c Config
 	// streams waits for the goroutines of streams. gRPC lets some of them end only after their stream.
 	streams sync.WaitGroup
+	// byToken counts the admitted streams.
+	byToken connlimit.Quota
 }
 
 // New returns a server. It accepts connections in Run.
@@ -82,14 +84,15 @@ func New(c Config) *Server {
 // The others protect the agent from clients without any permission. Each proxy has one connection with one stream, and many
 // proxies may share the address of their machine.
 const (
-	probeInterval   = 30 * time.Second
-	probeTimeout    = 10 * time.Second
-	minPingInterval = 5 * time.Second
-	maxRequestBytes = 16 << 20 // a proxy that reconnects lists all its resources
-	maxConnsFrom    = 1024     // one address
-	maxStreams      = 16       // of one connection
-	maxIDBytes      = 1024     // of a node; logs contain it
-	maxHeaderBytes  = 16 << 10 // of a stream, after decompression
+	probeInterval     = 30 * time.Second
+	probeTimeout      = 10 * time.Second
+	minPingInterval   = 5 * time.Second
+	maxRequestBytes   = 16 << 20 // a proxy that reconnects lists all its resources
+	maxConnsFrom      = 1024     // one address
+	maxStreams        = 16       // of one connection
+	maxStreamsOfToken = 4096     // the proxies of a host may share a token
+	maxIDBytes        = 1024     // of a node; logs contain it
+	maxHeaderBytes    = 16 << 10 // of a stream, after decompression
 	// windowBytes is what a client can send on a stream before the server reads it.
 	windowBytes      = 64 << 10
 	handshakeTimeout = 10 * time.Second
@@ -176,11 +179,16 @@ func receiver(stream grpc.ServerStream, fields requestFields) func() (*core.Node
 // talk runs the conversation on a stream until it ends. It does not wait for a client that does not read: the end of the stream
 // ends its send.
 func (s *Server) talk(ctx context.Context, d *dialog, receive func() (*core.Node, *request, error), send func(*response) error) error {
+	secret := token(ctx)
 	if s.c.Admit != nil {
-		if err := s.c.Admit(ctx, token(ctx)); err != nil {
+		if err := s.c.Admit(ctx, secret); err != nil {
 			return coded(err)
 		}
 	}
+	if !s.byToken.Acquire(secret, 1, maxStreamsOfToken) {
+		return status.Errorf(codes.ResourceExhausted, "the token has %d streams at this agent: use a token for each service", maxStreamsOfToken)
+	}
+	defer s.byToken.Release(secret, 1)
 	node, first, err := receive()
 	if err != nil {
 		return err
@@ -195,7 +203,7 @@ func (s *Server) talk(ctx context.Context, d *dialog, receive func() (*core.Node
 	defer end(nil)
 	c := &conversation{
 		dialog:   d,
-		client:   &Client{Node: node, Token: token(ctx)},
+		client:   &Client{Node: node, Token: secret},
 		requests: make(chan *request),
 		send:     send,
 		log:      s.c.Logger.With("proxy", node.GetId()),
