@@ -215,7 +215,7 @@ var comments = map[string]string{
 	"HTTP.AllowWriteHTTPFrom":                 "Networks (CIDR) whose clients may use the agent endpoints that make changes. Empty means any.",
 	"HTTP.AllowedHosts":                       "Host names with which browsers may use this agent over plain HTTP: \"consul.example.com\", or \".example.com\" for all names below. Addresses, names without a dot and names below domain, .local, .internal, .localhost and .home.arpa need no entry; programs other than browsers never need one. An entry with a scheme, \"https://dash.example.com\", allows the pages of that origin to use the API.",
 	"HTTP.BlockEndpoints":                     "Path prefixes that are answered with status 403.",
-	"HTTP.MaxHeaderBytes":                     "Maximum total size of request headers in bytes. 0 means 1 MiB.",
+	"HTTP.MaxHeaderBytes":                     "Maximum total size of request headers in bytes. 0 means 64 KiB.",
 	"HTTP.ResponseHeaders":                    "Headers added to every response. An origin in Access-Control-Allow-Origin may use the API from its pages.",
 	"HTTP.UseCache":                           "Let requests with ?cached use the agent's cache.",
 	"Limits.HTTPMaxConnsPerClient":            "Maximum number of open HTTP connections per client address. 0 or less means no limit.",

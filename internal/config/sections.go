@@ -167,7 +167,7 @@ type HTTP struct {
 	ResponseHeaders map[string]string `key:"response_headers" debug:"HTTPResponseHeaders"`
 	// Let requests with ?cached use the agent's cache.
 	UseCache bool `key:"use_cache" default:"true" debug:"HTTPUseCache"`
-	// Maximum total size of request headers in bytes. 0 means 1 MiB.
+	// Maximum total size of request headers in bytes. 0 means 64 KiB.
 	MaxHeaderBytes int `key:"max_header_bytes" default:"0" debug:"HTTPMaxHeaderBytes"`
 }
 

@@ -65,6 +65,12 @@ func (m *Mux) requireAny(ctx context.Context, route *boundRoute, req *Request) e
 	return m.cfg.ACLs.RequireAny(ctx, req.Options.Token, permissions)
 }
 
+// anonymous reports whether a client has sent no token although ACLs are enabled.
+func (m *Mux) anonymous(r *http.Request) bool {
+	token, _ := tokenOf(r.URL.Query(), r.Header)
+	return token == "" && m.cfg.ACLs != nil && m.cfg.ACLs.Enabled()
+}
+
 // measureBody returns the number of elements in the body of a request. It fails if the body is nested too deeply for any
 // decoder, including those of Route.DatacenterOf and Route.WhereOf.
 func measureBody(route *boundRoute, req *Request) (elements int, err error) {
@@ -99,10 +105,10 @@ func (m *Mux) admitInput(ctx context.Context, c call) error {
 }
 
 // smallFilter reports whether the filter of a request is cheap to compile. Parentheses multiply the work of the parser, and
-// repetition counts that of a regular expression.
+// repetition counts and character classes that of a regular expression.
 func smallFilter(req *Request) bool {
 	filter := req.Query.Get("filter")
-	return len(filter) <= smallFilterBytes && !strings.ContainsAny(filter, "({")
+	return len(filter) <= smallFilterBytes && !strings.ContainsAny(filter, `({\`)
 }
 
 // measureJSON returns the nesting depth of a JSON text, and its number of objects, lists and list elements. It allocates

@@ -153,7 +153,7 @@ func (m *Mux) writeStream(w http.ResponseWriter, r *http.Request, a *answer) {
 	defer cancel()
 	ctx, end := context.WithCancel(ctx)
 	out := &streamWriter{w: w, rc: http.NewResponseController(w), idle: m.cfg.BodyIdleTimeout, failed: end}
-	if acceptsGzip(r.Header) && a.contentType != GzipType {
+	if acceptsGzip(r.Header) && a.contentType != GzipType && !m.anonymous(r) { // a compressor takes almost a megabyte
 		w.Header().Set("Content-Encoding", "gzip")
 		out.gz = newStreamGzip(w)
 	}

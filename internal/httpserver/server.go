@@ -37,8 +37,8 @@ type Config struct {
 	// MaxConnsPerClient is the maximum number of connections per IP address; zero means no limit.
 	// Unix sockets are not limited.
 	MaxConnsPerClient int
-	// MaxHeaderBytes is the maximum size of a request's line and headers; zero uses net/http's 1
-	// MiB.
+	// MaxHeaderBytes is the maximum size of a request's line and headers; zero means 64 KiB. net/http parses them before
+	// any token is checked, and needs up to 40 times their size for that.
 	MaxHeaderBytes int
 	// ReadHeaderTimeout is the timeout for reading them; zero means 5 s.
 	ReadHeaderTimeout time.Duration
@@ -60,6 +60,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Refused == nil {
 		c.Refused = func(string, error) {}
+	}
+	if c.MaxHeaderBytes == 0 {
+		c.MaxHeaderBytes = 64 << 10
 	}
 	if c.ReadHeaderTimeout == 0 {
 		c.ReadHeaderTimeout = 5 * time.Second

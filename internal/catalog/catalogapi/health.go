@@ -2,6 +2,7 @@ package catalogapi
 
 import (
 	"context"
+	"encoding/hex"
 	"net/url"
 	"strconv"
 
@@ -158,11 +159,18 @@ func newWanted[Row any](ctx context.Context, a *api, r *httpapi.Request) (*wante
 // answer returns the rows of a list of f that are selected and may be read. of converts a row to
 // the type that filters apply to.
 func answer[Row any](f *Found, l *list, w *wanted[Row], of func(*catalog.Health) *Row) (*httpapi.Shared, error) {
-	text := w.text
+	var hidden []byte // a bit for each row, because a request with other permissions may get other rows
 	for i := range f.rows {
 		if !w.mayReadInstance(f.rows[i].Instance) {
-			text += "&without=" + strconv.Itoa(i) // a request with other permissions may get other rows
+			if hidden == nil {
+				hidden = make([]byte, len(f.rows)/8+1)
+			}
+			hidden[i/8] |= 1 << (i % 8)
 		}
+	}
+	text := w.text
+	if hidden != nil {
+		text += "&without=" + hex.EncodeToString(hidden)
 	}
 	// Distances change while the rows do not, so a sorted list must not be cached.
 	sorted := w.here.Known()

@@ -32,10 +32,23 @@ func (s *selection[Row]) complete() bool {
 	return auth.AllowPrefix(authz.Service, "", authz.Read) && auth.AllowPrefix(authz.Node, "", authz.Read)
 }
 
+// blind reports whether a request without a token may read no node and no service. Its list is empty whatever the state.
+func (s *selection[Row]) blind() bool {
+	auth, ok := s.auth.(authz.Below)
+	return ok && s.req.Options.Token == "" && !s.peer &&
+		!auth.AllowBelow(authz.Service, "", authz.Read) && !auth.AllowBelow(authz.Node, "", authz.Read)
+}
+
 // respond answers a request for a list. read reads its rows, and body then returns those that the request selects and the token may
 // read. If a complete list has not changed since it was requested twice, neither is called.
 func respond[Row any](ctx context.Context, a *api, sel *selection[Row], l listing, read query.ReadFunc, body func() (any, error)) (*httpapi.Response, error) {
 	cached := l.name != "" && sel.complete()
+	if len(l.tables) > 0 && sel.blind() {
+		read = func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+			_, err := catalog.ContentOf(ws, tx, l.tables...)
+			return query.Result{Index: store.MaxIndex(tx, l.tables...), Found: true}, err
+		}
+	}
 	var content catalog.Content
 	var found *httpapi.Shared
 	var result query.Result

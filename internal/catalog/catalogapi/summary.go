@@ -29,7 +29,7 @@ func (a *api) summaries(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 	if err != nil {
 		return nil, err
 	}
-	var body []*summary
+	body := []*summary{}
 	tables := []string{catalog.TableServices, catalog.TableChecks}
 	return respond(ctx, a, &sel, listing{"summaries", tables}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		body = []*summary{} // a blocking query calls this repeatedly
