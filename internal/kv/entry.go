@@ -126,6 +126,11 @@ type Keep struct {
 	Bytes int64 `msg:"b"`
 }
 
+// Purge is the body of the log entry that deletes the earlier versions of a key.
+type Purge struct {
+	Key string `msg:"k"`
+}
+
 // kept is the only row of its table: the setting.
 type kept struct {
 	Keep Keep `msg:"k"`

@@ -33,6 +33,7 @@ const (
 	TypeExpiring  uint8 = 13 // a Change with Expires
 	TypeExpiry    uint8 = 14
 	TypeKeep      uint8 = 15
+	TypePurge     uint8 = 16
 )
 
 // Table and index names.
@@ -89,6 +90,7 @@ func Module() store.Module {
 			store.NewCommand(TypeExpiring, "kv.change-expiring", applyChange).Since(2),
 			store.NewCommand(TypeExpiry, "kv.expire", applyExpiry).Since(2),
 			store.NewCommand(TypeKeep, "kv.keep", applyKeep).Since(2),
+			store.NewCommand(TypePurge, "kv.purge", applyPurge).Since(5),
 		},
 	}
 }

@@ -236,6 +236,26 @@ func applyKeep(tx *store.WriteTxn, c *Keep) (any, error) {
 	return nil, tx.Put(TableSettings, k)
 }
 
+// applyPurge deletes the earlier versions of a key, which may be deleted itself. Its result is their number.
+func applyPurge(tx *store.WriteTxn, c *Purge) (any, error) {
+	e, err := entry(tx.Txn, c.Key)
+	if err != nil {
+		return nil, err
+	}
+	if e != nil {
+		without := *e
+		without.Past = nil
+		tx.Count(pastSize, -sizeOf(e.Past...))
+		return len(e.Past), tx.Insert(TableEntries, &without) // no change for readers
+	}
+	p, err := pastOf(tx.Txn, c.Key)
+	if err != nil || p == nil {
+		return 0, err
+	}
+	tx.Count(pastSize, -sizeOf(p.Versions...))
+	return len(p.Versions), tx.Remove(TablePast, p)
+}
+
 // Kept returns how many versions are kept.
 func Kept(tx *store.Txn) (Keep, error) {
 	k, err := keeping(tx)

@@ -37,6 +37,26 @@ func past(t testing.TB, db *store.DB, key string) string {
 	return strings.Join(out, ", ")
 }
 
+func TestPurgeDeletesEarlierVersions(t *testing.T) {
+	db := open(t)
+	keep(t, db, 1, 3, 10_000)
+	for i, key := range []string{"overwritten", "deleted", "other"} {
+		set(t, db, uint64(2+i), key, "secret")
+	}
+	set(t, db, 5, "overwritten", "public")
+	set(t, db, 6, "other", "public")
+	change(t, db, 7, kv.Change{Op: kv.Delete, Key: "deleted"})
+	for i, key := range []string{"overwritten", "deleted", "never"} {
+		storetest.Apply(t, db, uint64(8+i), kv.TypePurge, &kv.Purge{Key: key})
+	}
+	set(t, db, 11, "deleted", "again")
+	for key, want := range map[string]string{"overwritten": "5=public", "deleted": "11=again", "other": "6=public, 4=secret", "never": ""} {
+		if got := past(t, db, key); got != want {
+			t.Errorf("history of %s: got %q, want %q", key, got, want)
+		}
+	}
+}
+
 func TestHistoryOfAKey(t *testing.T) {
 	db := open(t)
 	set(t, db, 1, "a", "before")

@@ -193,6 +193,44 @@ ctl kv rollback config/limit 4711`,
 	return cmd
 }
 
+func newPurge(f *cli.Factory) *cobra.Command {
+	var conn *cli.Conn
+	var change *cli.Change
+	cmd := &cobra.Command{
+		Use:   "purge [options] KEY",
+		Short: "Delete the earlier versions of a key",
+		Long: `Delete the earlier versions of a key, for example after a secret was written to it by
+mistake. The current value stays: overwrite or delete the key first. Snapshots that were
+saved before still contain the versions.`,
+		Example: `ctl kv delete config/password
+ctl kv purge config/password`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := oneKey(cmd, args)
+			if err != nil {
+				return err
+			}
+			if key == "" {
+				return cli.Failf("Error! Missing KEY argument")
+			}
+			if _, err := conn.Client(); err != nil {
+				return err
+			}
+			if ok, err := change.Begin("delete the earlier versions of key %s", key); !ok {
+				return err
+			}
+			n, err := conn.Post(cmd.Context(), "/v1/ctl/kv-purge/"+key, nil, nil)
+			if err != nil {
+				return cli.Failf("Error! Did not delete the earlier versions of %s: %w", key, err)
+			}
+			return change.Made(key, "Success! Earlier versions of %s deleted: %s", key, n)
+		},
+	}
+	conn = f.ConnectServer(cmd)
+	change = f.Change(cmd, conn)
+	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveKeys, 1)
+	return cmd
+}
+
 // earlier returns the version at an index, or without one the last version before the current one.
 func earlier(all []version, args []string) (*version, error) {
 	if len(args) == 0 {

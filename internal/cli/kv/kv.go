@@ -1,5 +1,5 @@
 // Package kv holds the commands of the key/value store: kv get, put, delete, export and import,
-// which Consul has, and kv ls, tree, edit, diff, cp, mv, mirror, history and rollback, which it does not have.
+// which Consul has, and kv ls, tree, edit, diff, cp, mv, mirror, history, rollback and purge, which it does not have.
 //
 // Flags, texts and exit codes of the former follow Consul's command line, except that invalid
 // base64 and a damaged import file write nothing at all. The latter write only with check-and-set,
@@ -20,7 +20,7 @@ ctl kv get config/limit
 ctl kv get -recurse config/
 ctl kv delete -recurse config/`,
 		newGet(f), newPut(f), newDelete(f), newExport(f), newImport(f),
-		newLs(f), newTree(f), newEdit(f), newDiff(f), newCp(f), newMv(f), newMirror(f), newHistory(f), newRollback(f))
+		newLs(f), newTree(f), newEdit(f), newDiff(f), newCp(f), newMv(f), newMirror(f), newHistory(f), newRollback(f), newPurge(f))
 	cmd.Long = "Read and write the key/value store."
 	return cmd
 }

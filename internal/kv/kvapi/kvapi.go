@@ -64,6 +64,7 @@ func (a *api) routes() []httpapi.Route {
 			RawBody: true, MaxBody: a.MaxValueBytes, MaxBodyKey: "limits.kv_max_value_size",
 		},
 		{Method: http.MethodDelete, Pattern: pattern, Where: httpapi.Leader, Handle: a.delete},
+		{Method: http.MethodPost, Pattern: "/v1/ctl/kv-purge/{key...}", Where: httpapi.Leader, Handle: a.purge},
 		{Method: http.MethodPost, Pattern: "/v1/ctl/invitation/{id}", Where: httpapi.Leader, Handle: a.acceptInvitation, Public: true},
 	}
 }
@@ -247,6 +248,20 @@ func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 		return nil, err
 	}
 	return a.change(ctx, &c)
+}
+
+// purge deletes the earlier versions of a key, and returns their number. It is not a parameter of delete, because an agent
+// that does not know a parameter ignores it and reports success.
+func (a *api) purge(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	key := r.PathValue("key")
+	if key == "" {
+		return nil, errMissingKey
+	}
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Key, key, authz.Write); err != nil {
+		return nil, err
+	}
+	n, err := a.Applier.Apply(ctx, kv.TypePurge, &kv.Purge{Key: key})
+	return &httpapi.Response{Body: n}, err
 }
 
 func (a *api) change(ctx context.Context, c *kv.Change) (*httpapi.Response, error) {
