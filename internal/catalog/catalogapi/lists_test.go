@@ -78,19 +78,25 @@ func TestCachedListsAreCurrent(t *testing.T) {
 // TestListsRecordMissingRights requests lists in the permissive phase of access control, in which the missing rights of a token are
 // recorded. They must be those for rows of the response.
 func TestListsRecordMissingRights(t *testing.T) {
-	gate, err := agentacl.OpenGate(byToken{}, false, t.TempDir())
+	db := storetest.Open(t, catalog.Module(), acl.Module())
+	storetest.Apply(t, db, 1, acl.TypeStart, &acl.Start{})
+	storetest.Apply(t, db, 2, acl.TypePolicy, &acl.PolicyChange{Op: acl.Create, Policy: acl.Policy{ID: "p", Name: "p", Rules: `service "b" { policy = "deny" }`}})
+	storetest.Apply(t, db, 3, acl.TypeToken, &acl.TokenChange{Op: acl.Update, Token: acl.Token{
+		AccessorID: acl.AnonymousToken, SecretID: acl.AnonymousSecret, Grants: acl.Grants{Policies: []acl.Link{{ID: "p"}}},
+	}})
+	gate, err := agentacl.NewResolver(agentacl.Config{Allow: true})
 	if err == nil {
 		err = gate.SetPhase(acl.Permissive)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := storetest.Open(t, catalog.Module())
 	a := open(db)
+	gate.UseState(db, a.Reader)
 	a.Authz = gate
 	mux := newMux(t, a)
 	for n, name := range []string{"a", "b"} {
-		storetest.Apply(t, db, uint64(n+1), catalog.TypeRegister, &catalog.Registration{
+		storetest.Apply(t, db, uint64(n+4), catalog.TypeRegister, &catalog.Registration{
 			Node: catalog.Node{Node: "n1", Address: "10.0.0.1", Datacenter: "dc1"}, Service: &catalog.Service{ID: name, Service: name},
 		})
 		for range 3 {
