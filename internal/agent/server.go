@@ -71,7 +71,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	calls.Metrics = rpc.ServerMetrics{Requests: a.metrics.Counter("rpc.request"), Errors: a.metrics.Counter("rpc.request_error")}
 	r.port = port
 	acts := a.remoteActs(rt)
-	acts.Port = port
+	acts.Port, acts.Rights = port, a.access.Rights
 	r.acts = remoteacts.New(acts)
 	serve := func(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse {
 		return a.mux.ServeWire(ctx, req)

@@ -32,10 +32,6 @@ func checkOrigin(w *WireRequest, route *boundRoute) error {
 	switch {
 	case w.From == InProcess:
 		return nil
-	case strings.Count(w.Header, "\n") > maxForwardedHeaders:
-		return failure.Newf(failure.BadRequest, "a forwarded request has more than %d headers", maxForwardedHeaders)
-	case route.Public && int64(len(w.Body)) > route.maxBody():
-		return failure.Newf(failure.TooLarge, "the body has %d bytes, the limit is %d", len(w.Body), route.maxBody())
 	case route.Where == Local && route.WhereOf == nil:
 		// Over RPC they would bypass client_addr, http_config and the audit log.
 		reason = "it is served only by the HTTP API of the agent, and is never forwarded"
@@ -43,6 +39,10 @@ func checkOrigin(w *WireRequest, route *boundRoute) error {
 		reason = "it does not change state that belongs to the primary datacenter"
 	case w.From == FromClient && route.Internal && !route.ClientAgents:
 		reason = "only servers may send this request"
+	case strings.Count(w.Header, "\n") > maxForwardedHeaders:
+		return failure.Newf(failure.BadRequest, "a forwarded request has more than %d headers", maxForwardedHeaders)
+	case route.Public && int64(len(w.Body)) > route.maxBody():
+		return failure.Newf(failure.TooLarge, "the body has %d bytes, the limit is %d", len(w.Body), route.maxBody())
 	default:
 		return nil
 	}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/query"
 )
 
@@ -83,26 +85,47 @@ func (m *Mux) permitted(ctx context.Context, c call) (*Response, error) {
 // whilePermitted returns a stream that ends when the rights of the token change. The client can open it again with the new
 // ones.
 func (m *Mux) whilePermitted(token string, before any, stream func(context.Context, io.Writer) error) func(context.Context, io.Writer) error {
-	return func(ctx context.Context, w io.Writer) error {
-		ctx, end := context.WithCancel(ctx)
-		var watching sync.WaitGroup
-		defer watching.Wait()
-		defer end()
-		watching.Go(func() {
-			tick := time.NewTicker(rightsPause)
-			defer tick.Stop()
-			for {
-				select {
-				case <-tick.C:
-				case <-ctx.Done():
-					return
-				}
-				if now, err := m.cfg.Rights(ctx, token, true); err != nil || now != before {
-					end()
-					return
-				}
-			}
+	return func(ctx context.Context, w io.Writer) (err error) {
+		_ = WhilePermitted(ctx, m.cfg.Rights, token, before, func(ctx context.Context) error { // the client only sees the end
+			err = stream(ctx, w)
+			return err
 		})
-		return stream(ctx, w)
+		return err
 	}
+}
+
+// RightsFunc returns a comparable value that changes with the permissions of a token, and fails for an unknown token.
+// fresh bypasses caches.
+type RightsFunc = func(ctx context.Context, token string, fresh bool) (any, error)
+
+// ErrPermissionsChanged ends a stream whose token still exists, but has other permissions.
+var ErrPermissionsChanged = failure.New(failure.Conflict, "the permissions of the token have changed: open the stream again")
+
+// WhilePermitted calls run with a context that ends within a few seconds after rights no longer returns before for the
+// token. It then returns the error of rights or ErrPermissionsChanged, and otherwise that of run.
+func WhilePermitted(ctx context.Context, rights RightsFunc, token string, before any, run func(context.Context) error) error {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	var revoked error
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		tick := time.NewTicker(rightsPause)
+		defer tick.Stop()
+		for {
+			select {
+			case <-tick.C:
+			case <-ctx.Done():
+				return
+			}
+			if now, err := rights(ctx, token, true); (err != nil || now != before) && ctx.Err() == nil {
+				revoked = cmp.Or[error](err, ErrPermissionsChanged)
+				end()
+				return
+			}
+		}
+	})
+	err := run(ctx)
+	end()
+	watching.Wait()
+	return cmp.Or(revoked, err)
 }

@@ -1,6 +1,7 @@
 package remoteacts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/rpc"
 )
@@ -71,7 +73,7 @@ func (a *API) connect(ctx context.Context) {
 
 // Handle returns the call by which this agent receives requests of other agents.
 func (a *API) Handle() rpc.Registration {
-	return rpc.HandleStream(method, func(ctx context.Context, req *Request, send func(*Part) error) error {
+	return rpc.HandleStream(method, a.distrustCaller(func(ctx context.Context, req *Request, send func(*Part) error) error {
 		if a.isOwn(req.Node) {
 			return a.answer(ctx, req, send)
 		}
@@ -87,7 +89,28 @@ func (a *API) Handle() rpc.Registration {
 			return send(&Part{Absent: true})
 		}
 		return err
-	})
+	}))
+}
+
+type handler = func(ctx context.Context, req *Request, send func(*Part) error) error
+
+// distrustCaller returns next for callers that may be compromised client hosts. The log of the node names such a caller
+// by its certificate or address, and a stream ends with the permissions of its token whatever the caller does.
+func (a *API) distrustCaller(next handler) handler {
+	return func(ctx context.Context, req *Request, send func(*Part) error) error {
+		if caller := rpc.CallerOf(ctx); !caller.Server {
+			req.Agent = cmp.Or(caller.Node, rpc.HostOf(ctx), caller.Name)
+		}
+		if a.cfg.Rights != nil && req.Act == monitor {
+			// What this server cannot resolve is left to the agent of the node.
+			if before, err := a.cfg.Rights(ctx, req.Token, false); err == nil {
+				return httpapi.WhilePermitted(ctx, a.cfg.Rights, req.Token, before, func(ctx context.Context) error {
+					return next(ctx, req, send)
+				})
+			}
+		}
+		return next(ctx, req, send)
+	}
 }
 
 // callees contains the agents that are connected to this server.

@@ -49,9 +49,7 @@ const beatPause = 5 * time.Second
 type API struct {
 	NodeName string
 	Authz    authz.Resolver
-	// Rights returns a comparable value that changes with the permissions of a token, and fails for an unknown token.
-	// fresh bypasses caches.
-	Rights func(ctx context.Context, token string, fresh bool) (any, error)
+	Rights   httpapi.RightsFunc
 	// Local contains the topics of this agent.
 	Local Local
 	// State contains the topics of the replicated state, by noun.

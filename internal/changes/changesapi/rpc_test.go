@@ -11,6 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/changes"
 	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/httpapi"
 )
 
 // idleServer returns an API whose streams stay open without data. rights returns the permissions of every token.
@@ -34,7 +35,7 @@ func TestServerEndsStreamsWithTheirPermissions(t *testing.T) {
 		err, want error
 	}{
 		{"the token is deleted", "before", errDeleted, errDeleted},
-		{"its rules change", "after", nil, errPermissionsChanged},
+		{"its rules change", "after", nil, httpapi.ErrPermissionsChanged},
 		{"nothing changes", "before", nil, context.DeadlineExceeded},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -46,7 +47,7 @@ func TestServerEndsStreamsWithTheirPermissions(t *testing.T) {
 					}
 					return c.rights, c.err
 				})
-				ctx, cancel := context.WithDeadline(t.Context(), change.Add(recheckInterval/2))
+				ctx, cancel := context.WithDeadline(t.Context(), change.Add(5*time.Second))
 				defer cancel()
 				err := a.ServeRPC(ctx, "web", &Request{Topics: []string{"kv:"}, Token: "a"}, discardLines)
 				if !errors.Is(err, c.want) || time.Now().Before(change) {

@@ -150,15 +150,8 @@ func (a *rpcAttacker) forward(pool *rpc.Pool, server string, req *httpapi.WireRe
 // forgedIdentities returns what the attacker claims in a hello, by description.
 func (c *cluster) forgedIdentities() map[string]map[string]any {
 	c.t.Helper()
-	var members []struct {
-		Name string
-		Tags map[string]string
-	}
-	if !c.getJSON("s1", "/v1/agent/members", &members) {
-		c.t.Fatal("cannot read the members")
-	}
 	tags := map[string]map[string]string{} // every client host knows them from gossip
-	for _, m := range members {
+	for _, m := range c.members("s1") {
 		tags[m.Name] = m.Tags
 	}
 	var raftID string

@@ -164,6 +164,10 @@ func (a *rpcAttacker) callAllMethods() {
 	if !a.getJSON("s1", "/v1/health/node/"+victimNode, &checks) || len(checks) != 1 {
 		a.t.Errorf("checks of %s: got %v, want only that of gossip", victimNode, checks)
 	}
+	log := a.readFile(a.hosts[victimNode].proc.LogPath())
+	if !strings.Contains(log, " agent="+attackerNode+" ") || strings.Contains(log, " agent=s3 ") {
+		a.t.Errorf("log of %s: got\n%s\nwant the requests attributed to %s", victimNode, log, attackerNode)
+	}
 }
 
 // checkClosed fails the test unless the server closes the connection without sending anything. Raft would wait for a message.
@@ -233,6 +237,9 @@ func (a *rpcAttacker) forwardAllRoutes() {
 					Agent:      "s1",
 					RemoteAddr: "127.0.0.1:1",
 				}
+				if route.Method == http.MethodGet {
+					req.Body = nil
+				}
 				resp := a.forward(pool, serverNodes[i%len(serverNodes)], req)
 				byOrigin := regexp.MustCompile("only servers|never forwarded").Match(resp.Body)
 				if forbidden && (resp.Status != http.StatusForbidden || !byOrigin) {
@@ -246,14 +253,7 @@ func (a *rpcAttacker) forwardAllRoutes() {
 
 // answerForNodes opens reverse connections in the name of every node while the operator sends requests to the nodes.
 func (a *rpcAttacker) answerForNodes() {
-	var members []struct {
-		Name string
-		Tags map[string]string
-	}
-	if !a.getJSON("s1", "/v1/agent/members", &members) {
-		a.t.Fatal("cannot read the members")
-	}
-	for _, m := range members {
+	for _, m := range a.members("s1") {
 		for _, name := range []string{m.Name, strings.ToUpper(m.Name)} {
 			claims := map[string]any{"node": name, "node_id": m.Tags["id"], "gossip": a.hosts[m.Name].ip + ":8301"}
 			conn, err := a.greet(a.t.Context(), a.rpcAddr("s1"), tlsconf.ProtocolRPC, speaksReverse, claims)
