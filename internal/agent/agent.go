@@ -364,7 +364,7 @@ func (a *Agent) serve(rt *config.Runtime, listeners, secure []net.Listener) (err
 		Refused: func(peer string, err error) {
 			a.tls.Journal().RefusedBy("a connection to the HTTP API was refused", peer, err)
 		},
-		Handler: a.mux, Logger: a.log.With(logging.KeyComponent, "agent.http"),
+		Handler: a.credentials(rt).Handler(a.mux), Logger: a.log.With(logging.KeyComponent, "agent.http"),
 		MaxConnsPerClient: rt.Limits.HTTPMaxConnsPerClient, MaxHeaderBytes: rt.Config.HTTP.MaxHeaderBytes,
 	})
 	return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/changes/changesapi"
 	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/delegation"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/gossip"
@@ -75,6 +76,7 @@ func (a *Agent) remoteActs(rt *config.Runtime) remoteacts.Config {
 	return remoteacts.Config{
 		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Allowed: rt.RemoteActs, Gossip: a.lan, Own: a.clientAPI(), Logs: a.cfg.Logs,
 		Authz: a.access, Logger: a.log.With(logging.KeyComponent, "agent.remote_acts"), Pool: a.pool,
+		Credentials: a.credentials(rt),
 	}
 }
 
@@ -174,5 +176,5 @@ func (r *clientRole) primary() func(context.Context, *httpapi.WireRequest) (*htt
 
 // routes implements backend.
 func (r *clientRole) routes() []httpapi.Route {
-	return slices.Concat(r.stream.Routes(), r.acts.Routes(), history.Routes(nil), r.nouns.routes())
+	return slices.Concat(r.stream.Routes(), r.acts.Routes(), history.Routes(nil), r.nouns.routes(), (*delegation.Issuer)(nil).Routes())
 }

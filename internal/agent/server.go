@@ -14,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/changes/changesapi"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/consensus"
+	"github.com/ctl-sh/ctl/internal/delegation"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/history"
@@ -39,6 +40,7 @@ type serverRole struct {
 	history  *history.Recorder
 	stream   *changesapi.API
 	acts     *remoteacts.API
+	issuer   *delegation.Issuer
 	copies   *replication.Replication
 	access   lifecycle.Part
 	measured *serverGauges
@@ -73,6 +75,9 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	acts := a.remoteActs(rt)
 	acts.Port, acts.Rights = port, a.access.Rights
 	r.acts = remoteacts.New(acts)
+	if r.issuer, err = a.newIssuer(rt); err != nil {
+		return nil, fmt.Errorf("create the key for credentials: %w", err)
+	}
 	serve := func(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse {
 		return a.mux.ServeWire(ctx, req)
 	}
@@ -93,6 +98,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Calls: []rpc.Registration{
 			forward.Handle(serve),
 			r.acts.Handle(),
+			r.issuer.Handle(),
 			history.Handle(func() *history.Recorder { return r.history }),
 			rpc.HandleStream(changesapi.Stream, func(ctx context.Context, req *changesapi.Request, send func(*changesapi.Chunk) error) error {
 				return r.stream.ServeRPC(ctx, rpc.HostOf(ctx), req, func(lines []byte) error { return send(&changesapi.Chunk{Lines: lines}) })
@@ -174,7 +180,7 @@ func (r *serverRole) reload(rt *config.Runtime) error {
 
 // routes implements backend.
 func (r *serverRole) routes() []httpapi.Route {
-	return slices.Concat(r.stream.Routes(), r.acts.Routes(), history.Routes(r.history), r.nouns.routes(), r.copies.Routes())
+	return slices.Concat(r.stream.Routes(), r.acts.Routes(), history.Routes(r.history), r.nouns.routes(), r.copies.Routes(), r.issuer.Routes())
 }
 
 // primary implements backend.

@@ -1,8 +1,9 @@
 // Package agentacl is an agent's side of ACLs: it resolves the tokens of requests, and stores the tokens that the agent
 // itself uses.
 //
-// [Resolver] is the only place that turns a secret into permissions. It tries, in this order: the agent's recovery token,
-// the state of a server, and another agent (a server for a client agent, the primary datacenter for a secondary one).
+// [Resolver] is the only place that turns a secret into permissions. It tries, in this order: the [Grant] of the request,
+// the agent's recovery token, the state of a server, and another agent (a server for a client agent, the primary
+// datacenter for a secondary one).
 package agentacl
 
 import (
@@ -179,6 +180,9 @@ func (r *Resolver) SetPhase(p acl.Phase) error {
 
 // lookup returns the token with a secret, whatever the phase. It fails as PermissionDenied if there is none.
 func (r *Resolver) lookup(ctx context.Context, token string) (*subject, error) {
+	if g := grantFor(ctx, token); g != nil {
+		return g.subject, g.err
+	}
 	if r.isRecoveryToken(token) {
 		return r.recovery, nil
 	}

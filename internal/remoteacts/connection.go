@@ -83,7 +83,10 @@ func (a *API) Handle() rpc.Registration {
 			if unusable != nil {
 				return unusable
 			}
-			err = a.fromServer(ctx, m, req, send)
+			// An agent of an older version has sent the token itself.
+			if req, err = a.withCredential(ctx, req); err == nil {
+				err = a.fromServer(ctx, m, req, send)
+			}
 		}
 		if errors.Is(err, errAbsent) || failure.Is(err, failure.Unavailable) {
 			return send(&Part{Absent: true})

@@ -10,7 +10,8 @@
 //
 //   - An agent without remote_acts refuses all requests of other agents.
 //   - A [Request] names an act, never a path of the HTTP API, so that no other route can be reached.
-//   - The agent of the node checks permissions: the token travels with the request.
+//   - The agent of the node checks permissions, but never gets the token: a credential for this one request travels
+//     in its place (package delegation).
 //   - A connection is used for a node only if name, id and gossip address of its agent are those in gossip,
 //     so that one of two machines with the same name or id never answers for the other.
 //   - Repeating a request has no further effect. It is therefore repeated by the asked agent for some

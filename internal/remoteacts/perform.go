@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/http"
 	"net/url"
 	"strconv"
 
@@ -39,22 +40,36 @@ func (a *API) perform(ctx context.Context, req *Request, send func(*Part) error)
 	if err := send(&Part{}); err != nil {
 		return err
 	}
-	switch req.Act {
-	case maintenance:
-		return a.setMaintenance(ctx, req)
-	case monitor:
-		return a.follow(ctx, req, send)
+	if req.Act != maintenance && req.Act != monitor {
+		return failure.Newf(failure.Unsupported, "this version of the agent does not know the act %q", req.Act)
 	}
-	return failure.Newf(failure.Unsupported, "this version of the agent does not know the act %q", req.Act)
+	method, path, query := req.equivalent()
+	var err error
+	a.cfg.Credentials.Serve(ctx, req.Token, method, path+"?"+query.Encode(), func(ctx context.Context) {
+		if req.Act == maintenance {
+			err = a.setMaintenance(ctx, req)
+		} else {
+			err = a.follow(ctx, req, send)
+		}
+	})
+	return err
+}
+
+// equivalent returns the HTTP request to the agent of the node that has the effect of r.
+func (r *Request) equivalent() (method, path string, query url.Values) {
+	if r.Act != maintenance {
+		return http.MethodGet, "/v1/agent/monitor", url.Values{"loglevel": {r.Level}}
+	}
+	path = "/v1/agent/maintenance"
+	if r.Service != "" {
+		path = "/v1/agent/service/maintenance/" + url.PathEscape(r.Service)
+	}
+	return http.MethodPut, path, url.Values{"enable": {strconv.FormatBool(r.Enable)}, "reason": {r.Reason}}
 }
 
 // setMaintenance uses the routes for clients of this agent, which check permissions.
 func (a *API) setMaintenance(ctx context.Context, req *Request) error {
-	path := "/v1/agent/maintenance"
-	if req.Service != "" {
-		path = "/v1/agent/service/maintenance/" + url.PathEscape(req.Service)
-	}
-	query := url.Values{"enable": {strconv.FormatBool(req.Enable)}, "reason": {req.Reason}}
+	_, path, query := req.equivalent()
 	_, err := a.own.Put(ctx, path, selfapi.Options{Token: req.Token, Query: query}, json.RawMessage(nil), nil)
 	if status, ok := errors.AsType[*selfapi.StatusError](err); ok {
 		return failure.New(failure.KindOf(err), status.Text)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/delegation"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -32,6 +33,12 @@ type Logs interface {
 	Subscribe(level string, json bool) (*logging.Subscription, error)
 }
 
+// Credentials replaces tokens by credentials for one request, and accepts these; [delegation.Agent] implements it.
+type Credentials interface {
+	Exchange(ctx context.Context, token string, req delegation.Request) (string, error)
+	Serve(ctx context.Context, token, method, uri string, handle func(context.Context))
+}
+
 // Config contains the dependencies of an API. All are required, except for those of the other role.
 type Config struct {
 	NodeName, Datacenter string
@@ -43,6 +50,8 @@ type Config struct {
 	Logs   Logs
 	Authz  authz.Resolver
 	Logger *slog.Logger
+	// Credentials keeps the tokens of operators away from the agents of other nodes.
+	Credentials Credentials
 	// Pool holds the connections to servers.
 	Pool *rpc.Pool
 
@@ -148,6 +157,9 @@ const (
 // errAbsent means that the agent of the node has no connection to the asked servers.
 var errAbsent = errors.New("its agent has no connection to a server")
 
+// errOldAgent means that the agent of the node took a credential for an unknown token.
+var errOldAgent = errors.New("has an older version, which needs the token itself: use its agent directly")
+
 // do performs req on its node and calls receive with the parts of the answer.
 func (a *API) do(ctx context.Context, req *Request, receive func(*Part) error) error {
 	if a.isOwn(req.Node) {
@@ -166,6 +178,8 @@ func (a *API) do(ctx context.Context, req *Request, receive func(*Part) error) e
 		older := failure.Is(err, failure.Unsupported)
 		again := errors.Is(err, errAbsent) || failure.KindOf(err).Retryable()
 		switch {
+		case errors.Is(err, errOldAgent):
+			return failure.Newf(failure.Unsupported, "node %s %w", m.Name, err)
 		case err == nil, ctx.Err() != nil, !again && !older:
 			return err
 		case older:
@@ -202,6 +216,22 @@ func refusal(node string) error {
 
 // pass sends req one step closer to the agent of the member.
 func (a *API) pass(ctx context.Context, m gossip.Member, req *Request, receive func(*Part) error) error {
+	req, err := a.withCredential(ctx, req)
+	if err != nil {
+		return err
+	}
+	err = a.send(ctx, m, req, receive)
+	if failure.Is(err, failure.PermissionDenied) && delegation.IsCredential(req.Token) && unknownToken(err) {
+		return errOldAgent
+	}
+	return err
+}
+
+// unknownToken reports whether err is the response of an agent, which may be of any version, to an unknown token.
+func unknownToken(err error) bool { return strings.Contains(err.Error(), failure.TextACLNotFound) }
+
+// send is pass for a request that has its credential.
+func (a *API) send(ctx context.Context, m gossip.Member, req *Request, receive func(*Part) error) error {
 	if a.cfg.Port != nil {
 		return a.fromServer(ctx, m, req, receive)
 	}
@@ -214,6 +244,17 @@ func (a *API) pass(ctx context.Context, m gossip.Member, req *Request, receive f
 		return err
 	})
 	return cmp.Or(err, absent)
+}
+
+// withCredential returns a copy of req with a credential in place of its token. Each attempt needs its own, because
+// a credential is lost with the server that issued it.
+func (a *API) withCredential(ctx context.Context, req *Request) (*Request, error) {
+	method, path, query := req.equivalent()
+	delegated := delegation.Request{Node: req.Node, Method: method, URI: path + "?" + query.Encode()}
+	credential, err := a.cfg.Credentials.Exchange(ctx, req.Token, delegated)
+	next := *req
+	next.Token = credential
+	return &next, err
 }
 
 // answerTime is the time for the agent of the node to accept a request. Each step before it has more.

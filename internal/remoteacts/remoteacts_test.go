@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/delegation"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/gossip"
@@ -49,6 +50,7 @@ type agent struct {
 	mux     *httpapi.Mux
 	logs    *logging.Logs
 	refused string // text of the refusal of all requests
+	old     bool   // of a version that passes tokens on
 	stop    func()
 
 	mu  sync.Mutex
@@ -134,7 +136,7 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 	a.logs = logs
 	cfg := remoteacts.Config{
 		NodeName: name, Datacenter: "dc1", Allowed: allowed, Gossip: local{c, own}, Own: a, Logs: logs, Authz: authz.Open{},
-		Logger: slog.New(slog.DiscardHandler), Pool: pool,
+		Logger: slog.New(slog.DiscardHandler), Pool: pool, Credentials: a,
 	}
 	place := forward.Config{Datacenter: "dc1", Sources: []routing.Source{c}, Pool: pool}
 	if name[0] == 's' {
@@ -188,6 +190,17 @@ func (a *agent) Do(_ context.Context, method, path string, query url.Values, _ [
 	return http.StatusOK, nil, nil, nil
 }
 
+// Exchange implements remoteacts.Credentials.
+func (a *agent) Exchange(_ context.Context, token string, req delegation.Request) (string, error) {
+	if token == "" || a.old || delegation.IsCredential(token) {
+		return token, nil
+	}
+	return "ctl-credential." + strings.ToLower(req.Node), nil
+}
+
+// Serve implements remoteacts.Credentials.
+func (a *agent) Serve(ctx context.Context, _, _, _ string, handle func(context.Context)) { handle(ctx) }
+
 // take returns the requests that the agent has received since the last call.
 func (a *agent) take() []string {
 	a.mu.Lock()
@@ -228,9 +241,28 @@ func TestEveryAgentReachesEveryNode(t *testing.T) {
 			}
 		}
 		status, body := agents["c1"].put("/v1/ctl/node/C2/maintenance?enable=false&service=a%2Fb&token=secret")
-		want := "PUT /v1/agent/service/maintenance/a%2Fb?enable=false&reason=&token=secret"
+		want := "PUT /v1/agent/service/maintenance/a%2Fb?enable=false&reason=&token=ctl-credential.c2"
 		if did := agents["c2"].take(); status != http.StatusOK || len(did) != 1 || did[0] != want {
 			t.Errorf("maintenance of a service: %d %q, did %q, want %q", status, body, did, want)
+		}
+	})
+}
+
+func TestTokenNeverReachesAnotherNode(t *testing.T) {
+	inCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
+		const target, want = "/v1/ctl/node/c2/maintenance?enable=true&reason=disk&token=secret", drained + "&token=ctl-credential.c2"
+		for _, old := range []bool{false, true} {
+			agents["c1"].old = old
+			for _, from := range []string{"s1", "s2", "s3", "c1"} {
+				status, body := agents[from].put(target)
+				if did := agents["c2"].take(); !slices.Equal(did, []string{want}) {
+					t.Errorf("through %s, c1 is old: %t: got %d %q and %q, want %q", from, old, status, body, did, want)
+				}
+			}
+		}
+		agents["c2"].refused = failure.TextACLNotFound
+		if _, body := agents["s1"].put(target); !strings.Contains(body, "node c2 has an older version") {
+			t.Errorf("a node that does not know credentials: got %q, want its version as the reason", body)
 		}
 	})
 }

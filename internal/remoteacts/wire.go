@@ -14,7 +14,8 @@ const (
 type Request struct {
 	Act  string `msg:"a"`
 	Node string `msg:"n"`
-	// Token is the secret that applies; the agent of the node adds no default.
+	// Token is a credential for this request, or "". Agents of older versions send the secret of the token. The agent of
+	// the node adds no default.
 	Token string `msg:"t,omitempty"`
 	// Agent is the node of the asked agent, and Client the address of its client.
 	Agent  string `msg:"g,omitempty"`

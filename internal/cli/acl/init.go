@@ -80,6 +80,9 @@ Then create tokens for your programs. "ctl acl refused" shows which requests sti
 lack rights, and "ctl acl enforce" refuses them from then on. Repeat this command
 for agents that were not reached.
 
+Other agents than the queried one fetch their tokens from a server. If the servers
+verify certificates, an agent gets them only with a certificate for its node.
+
 Clusters with acl.enabled in their configuration need "ctl acl bootstrap" instead.`,
 		Example: "ctl acl init\nctl acl init -token-out /root/management.token",
 		Args:    cli.NoArguments,
@@ -221,17 +224,33 @@ func (i *introduction) useInContext() (string, error) {
 	return name, file.Save(path)
 }
 
-// secrets returns the secrets of all tokens by description.
-func (i *introduction) secrets(q *api.QueryOptions) (map[string]string, error) {
+// tokens returns all tokens by description.
+func (i *introduction) tokens(q *api.QueryOptions) (map[string]agentToken, error) {
 	existing, _, err := i.client.ACL().TokenList(q)
 	if err != nil {
 		return nil, cli.Failf("Failed to retrieve the tokens: %w", err)
 	}
-	known := map[string]string{}
+	known := map[string]agentToken{}
 	for _, t := range existing {
-		known[t.Description] = t.SecretID
+		known[t.Description] = agentToken{t.AccessorID, t.SecretID}
 	}
 	return known, nil
+}
+
+// agentToken is a token that an agent is to use.
+type agentToken struct{ accessor, secret string }
+
+// endpointOf returns the agent of a member. If it is own, the queried agent, that has the operator's token; any other
+// gets credentials, because another program or host could be at its address.
+func (i *introduction) endpointOf(m *api.AgentMember, own string) (agentconn.Endpoint, error) {
+	queried, err := i.conn.Endpoints([]string{i.conn.Address()})
+	if err != nil {
+		return agentconn.Endpoint{}, err
+	}
+	if m.Name == own {
+		return queried[0], nil // its API may listen only there
+	}
+	return i.conn.NodeEndpoint(queried[0], agentconn.Node{Name: m.Name, Address: agentconn.SameAPI(i.conn.Address(), m.Addr)})
 }
 
 // dnsDescription is the description of the token with which agents answer DNS queries.
@@ -244,7 +263,7 @@ func (i *introduction) giveTokens(ctx context.Context) error {
 	if err != nil {
 		return cli.Failf("Error reading the members: %w", err)
 	}
-	known, err := i.secrets(q)
+	known, err := i.tokens(q)
 	if err != nil {
 		return err
 	}
@@ -262,18 +281,18 @@ func (i *introduction) giveTokens(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		secret, err := i.token(ctx, known, api.ACLToken{Description: agentDescription(m.Name), Policies: []*api.ACLLink{{Name: policy}}})
+		token, err := i.token(ctx, known, api.ACLToken{Description: agentDescription(m.Name), Policies: []*api.ACLLink{{Name: policy}}})
 		if err != nil {
 			return err
 		}
-		address := agentconn.SameAPI(i.conn.Address(), m.Addr)
-		if m.Name == own {
-			address = i.conn.Address() // its API may listen only there
+		agent, err := i.endpointOf(m, own)
+		if err == nil {
+			tokens := map[string]agentToken{"agent": token, "config_file_service_registration": token, "dns": dns}
+			err = setTokens(ctx, agent, tokens, m.Name == own)
 		}
-		err = i.hand(ctx, address, secret, map[string]string{"agent": secret, "config_file_service_registration": secret, "dns": dns})
 		if err != nil {
 			missed++
-			err = i.change.Printf("The agent %s was not reached at %s (%v). To give it its tokens, run ctl acl init on its machine, with the first token.", m.Name, address, err)
+			err = i.change.Printf("The agent %s was not reached at %s (%v). To give it its tokens, run ctl acl init on its machine, with the first token.", m.Name, agent.Address, err)
 		} else {
 			reached++
 			err = i.change.Made(m.Name, "The agent %s has its tokens.", m.Name)
@@ -339,16 +358,16 @@ func joined(lines []string) string {
 	return strings.Join(slices.Compact(lines), "\n") + "\n"
 }
 
-// token returns the secret of the token with a description, and creates it if necessary.
-func (i *introduction) token(ctx context.Context, known map[string]string, t api.ACLToken) (string, error) {
-	if secret := known[t.Description]; secret != "" {
-		return secret, nil
+// token returns the token with a description, and creates it if necessary.
+func (i *introduction) token(ctx context.Context, known map[string]agentToken, t api.ACLToken) (agentToken, error) {
+	if found, ok := known[t.Description]; ok {
+		return found, nil
 	}
 	created, _, err := i.client.ACL().TokenCreate(&t, i.conn.Write(ctx))
 	if err != nil {
-		return "", cli.Failf("Failed to create the token %q: %w", t.Description, err)
+		return agentToken{}, cli.Failf("Failed to create the token %q: %w", t.Description, err)
 	}
-	return created.SecretID, nil
+	return agentToken{created.AccessorID, created.SecretID}, nil
 }
 
 const (
@@ -358,18 +377,13 @@ const (
 	handPause = 200 * time.Millisecond
 )
 
-// hand sets the tokens of the agent at address. It proves itself with the agent's own secret, because another program could
-// listen at this address.
-func (i *introduction) hand(ctx context.Context, address, secret string, tokens map[string]string) error {
+// setTokens sets the tokens of an agent by name. Their secrets are sent only if the operator gave its address.
+func setTokens(ctx context.Context, agent agentconn.Endpoint, tokens map[string]agentToken, given bool) error {
 	ctx, cancel := context.WithTimeout(ctx, handTime)
 	defer cancel()
-	agent, err := i.conn.EndpointAs(address, secret)
-	if err != nil {
-		return err
-	}
 	for _, name := range slices.Sorted(maps.Keys(tokens)) {
 		for {
-			status, err := set(ctx, agent, name, tokens[name])
+			status, err := setToken(ctx, agent, name, tokens[name], given)
 			if err == nil {
 				break
 			}
@@ -386,13 +400,18 @@ func (i *introduction) hand(ctx context.Context, address, secret string, tokens 
 	return nil
 }
 
-// set sets one token of an agent.
-func set(ctx context.Context, agent *agentconn.Endpoint, name, secret string) (status int, err error) {
-	body, err := json.Marshal(map[string]string{"Token": secret})
-	if err != nil {
-		return 0, err
+// setToken sets one token of an agent. An agent whose address the operator did not give gets only the accessor, and
+// fetches the secret from a server, to which it must prove that it is the node.
+func setToken(ctx context.Context, agent agentconn.Endpoint, name string, t agentToken, given bool) (status int, err error) {
+	target := strings.TrimSuffix(agent.URL, "/") + "/v1/agent/token/" + name
+	// This is not JSON, so that an agent that ignores the accessor fails instead of dropping its token.
+	body := []byte("the server has the secret")
+	if given {
+		body, _ = json.Marshal(map[string]string{"Token": t.secret}) // strings cannot fail
+	} else {
+		target += "?accessor=" + url.QueryEscape(t.accessor)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, strings.TrimSuffix(agent.URL, "/")+"/v1/agent/token/"+name, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, target, bytes.NewReader(body))
 	if err != nil {
 		return 0, err
 	}
@@ -473,16 +492,13 @@ func (i *introduction) refused(ctx context.Context) (list []refused, unreached [
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading the members: %w", err)
 	}
-	known, err := i.secrets(i.conn.Query(ctx))
-	if err != nil {
-		return nil, nil, err
-	}
+	own, _ := i.client.Agent().NodeName() // without it, this agent is reached at its address as a member
 	list = []refused{}
 	for _, m := range members {
 		if m.Status != 1 { // alive
 			continue
 		}
-		found, err := i.refusedBy(ctx, agentconn.SameAPI(i.conn.Address(), m.Addr), known[agentDescription(m.Name)])
+		found, err := i.refusedBy(ctx, m, own)
 		if err != nil {
 			unreached = append(unreached, m.Name)
 		}
@@ -494,11 +510,11 @@ func (i *introduction) refused(ctx context.Context) (list []refused, unreached [
 	return list, unreached, nil
 }
 
-// refusedBy asks the agent at an address with its own secret, because another program could listen there.
-func (i *introduction) refusedBy(ctx context.Context, address, secret string) (list []refused, err error) {
+// refusedBy returns what the agent of a member has recorded. own is the name of the queried agent.
+func (i *introduction) refusedBy(ctx context.Context, m *api.AgentMember, own string) (list []refused, err error) {
 	ctx, cancel := context.WithTimeout(ctx, handTime)
 	defer cancel()
-	agent, err := i.conn.EndpointAs(address, secret)
+	agent, err := i.endpointOf(m, own)
 	if err != nil {
 		return nil, err
 	}

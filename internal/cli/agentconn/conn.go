@@ -3,7 +3,8 @@
 //
 // It does not define commands and prints nothing. Rules: every setting keeps its source, so that
 // errors and `ctl config explain` can name it; a read-only context refuses changes before a request
-// is sent; a request that may have arrived is repeated only if it is a read.
+// is sent; a request that may have arrived is repeated only if it is a read; the token is never sent to
+// a client agent at an address that the cluster reports.
 package agentconn
 
 import (

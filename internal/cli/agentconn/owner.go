@@ -32,7 +32,8 @@ type Agent struct {
 // selfTime is the timeout for the settings of an agent.
 const selfTime = 5 * time.Second
 
-// AgentAt returns the agent at address; "" is the agent used last. Client must have been called.
+// AgentAt returns the agent at an address that the operator gave; "" is the agent used last. Client must have been
+// called.
 func (c *Conn) AgentAt(ctx context.Context, address string) (*Agent, error) {
 	if address == "" {
 		address = c.Address()
@@ -41,9 +42,14 @@ func (c *Conn) AgentAt(ctx context.Context, address string) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
+	return readAgent(ctx, list[0])
+}
+
+// readAgent reads the settings of the agent at e.
+func readAgent(ctx context.Context, e Endpoint) (*Agent, error) {
 	ctx, cancel := context.WithTimeout(ctx, selfTime)
 	defer cancel()
-	resp, err := list[0].Request(ctx, http.MethodGet, "/v1/agent/self")
+	resp, err := e.Request(ctx, http.MethodGet, "/v1/agent/self")
 	if err != nil {
 		return nil, err
 	}
@@ -60,10 +66,10 @@ func (c *Conn) AgentAt(ctx context.Context, address string) (*Agent, error) {
 		}
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&self); err != nil {
-		return nil, fmt.Errorf("read the settings of the agent at %s: %w", address, err)
+		return nil, fmt.Errorf("read the settings of the agent at %s: %w", e.Address, err)
 	}
 	return &Agent{
-		Endpoint: list[0], Node: self.Config.NodeName, Datacenter: self.Config.Datacenter,
+		Endpoint: e, Node: self.Config.NodeName, Datacenter: self.Config.Datacenter,
 		DNSPort: self.DebugConfig.DNSPort, DNSDomain: self.DebugConfig.DNSDomain,
 		passes: self.DebugConfig.RemoteActs != nil,
 	}, nil
@@ -71,39 +77,53 @@ func (c *Conn) AgentAt(ctx context.Context, address string) (*Agent, error) {
 
 // AgentOf returns the agent of a node of the catalog. If asked, the queried agent, is another one, it
 // passes requests on if the node has remote_acts. Otherwise the agent is expected at the node's address,
-// with the port of asked. If address is given, only that one is used. The name is checked, because
-// several agents may run at one address. The error has no kind, because the queried agent is not at
-// fault.
+// with the port of asked, and gets credentials instead of the token. If the operator gave an address, only
+// that one is used. The name is checked, because several agents may run at one address. The error has no
+// kind, because the queried agent is not at fault.
 func (c *Conn) AgentOf(ctx context.Context, asked *Agent, node *api.Node, address string) (*Agent, error) {
-	if address == "" && asked.runs(node) {
+	if address != "" {
+		list, err := c.Endpoints([]string{address})
+		if err != nil {
+			return nil, err
+		}
+		return readAgentOf(ctx, list[0], node)
+	}
+	if asked.runs(node) {
 		return asked, nil
 	}
-	if address == "" {
-		obstacle, err := asked.obstacle(ctx, node)
-		if err != nil {
-			return nil, fmt.Errorf("the members cannot be read: %v", err) //nolint:errorlint // see above
-		}
-		if obstacle == "" {
-			return &Agent{Endpoint: asked.Endpoint, Node: node.Node, Datacenter: asked.Datacenter, through: true}, nil
-		}
-		found, err := c.AgentOf(ctx, asked, node, SameAPI(asked.Address, node.Address))
-		if err != nil {
-			return nil, fmt.Errorf("%s, or run this command on node %s (%w)", obstacle, node.Node, err)
-		}
-		return found, nil
-	}
-	found, err := c.AgentAt(ctx, address)
+	obstacle, err := asked.obstacle(ctx, node)
 	if err != nil {
-		return nil, fmt.Errorf("the agent of node %s cannot be reached at %s: %v", node.Node, address, err) //nolint:errorlint // see above
+		return nil, fmt.Errorf("the members cannot be read: %v", err) //nolint:errorlint // see above
+	}
+	if obstacle == "" {
+		return &Agent{Endpoint: asked.Endpoint, Node: node.Node, Datacenter: asked.Datacenter, through: true}, nil
+	}
+	var found *Agent
+	learned := Node{Name: node.Node, Address: SameAPI(asked.Address, node.Address), Datacenter: node.Datacenter}
+	e, err := c.NodeEndpoint(asked.Endpoint, learned)
+	if err == nil {
+		found, err = readAgentOf(ctx, e, node)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s, or run this command on node %s (%w)", obstacle, node.Node, err)
+	}
+	return found, nil
+}
+
+// readAgentOf returns the agent at e if it is that of node.
+func readAgentOf(ctx context.Context, e Endpoint, node *api.Node) (*Agent, error) {
+	found, err := readAgent(ctx, e)
+	if err != nil {
+		return nil, fmt.Errorf("the agent of node %s cannot be reached at %s: %v", node.Node, e.Address, err) //nolint:errorlint // see AgentOf
 	}
 	if !found.runs(node) {
-		return nil, fmt.Errorf("the agent at %s is %s, not %s", address, found.Node, node.Node)
+		return nil, fmt.Errorf("the agent at %s is %s, not %s", e.Address, found.Node, node.Node)
 	}
 	return found, nil
 }
 
 // SameAPI returns the address of the HTTP API on another host, expected at the port of the agent at address.
-// The token is sent there, too, so HTTPS is never replaced by HTTP.
+// HTTPS is never replaced by HTTP. Use the result with [Conn.NodeEndpoint].
 func SameAPI(address, host string) string {
 	scheme, port := "http", "8500"
 	if u, err := url.Parse(address); err == nil && (u.Scheme == "http" || u.Scheme == "https") {

@@ -29,8 +29,6 @@ type Target struct {
 	AddressFrom, TokenFrom string
 	// Endpoints are the agents in the order to try them. Never empty.
 	Endpoints []Endpoint
-	// At returns the agents at other addresses, with the settings of Endpoints, as [Conn.Endpoints] does.
-	At func(addresses []string) ([]Endpoint, error)
 	// Client is the official client. It fails over among the agents.
 	Client *api.Client
 	// Datacenter is the datacenter to query; empty means the agent's own. Stale allows any server
@@ -58,9 +56,19 @@ func (t *Target) WithToken(secret, from string) *Target {
 	old.token = secret
 	c.http = &http.Client{Transport: &old}
 	other.conn, other.Client, other.TokenFrom = &c, nil, from
-	other.Endpoints, other.At = c.endpoints(c.agents), c.Endpoints
+	other.Endpoints = c.endpoints(c.agents)
 	other.Environ = append(slices.Clone(t.Environ), ctlPrefix+"HTTP_TOKEN="+secret, consulPrefix+"HTTP_TOKEN="+secret)
 	return &other
+}
+
+// NodeEndpoint is [Conn.NodeEndpoint] with the settings of the target.
+func (t *Target) NodeEndpoint(via Endpoint, node Node) (Endpoint, error) {
+	return t.conn.NodeEndpoint(via, node)
+}
+
+// ServerEndpoint is [Conn.ServerEndpoint] with the settings of the target.
+func (t *Target) ServerEndpoint(address string) (Endpoint, error) {
+	return t.conn.ServerEndpoint(address)
 }
 
 // Target resolves the settings of the command. It does not connect, but reads files and runs a
@@ -84,32 +92,20 @@ func (c *Conn) Target() (*Target, error) {
 			t.ReadOnly = "the context " + t.Context + " is read-only"
 		}
 	}
-	t.Endpoints, t.At = c.endpoints(c.agents), c.Endpoints
+	t.Endpoints = c.endpoints(c.agents)
 	t.Environ = c.values.environ(c.http.Transport.(*roundTripper).token)
 	return t, nil
 }
 
-// Endpoints returns the agents at addresses. They are reached with the settings of the command: its
-// token, certificates and read-only mode. Client must have been called.
+// Endpoints returns the agents at addresses that the operator gave. They are reached with the settings of the
+// command: its token, certificates and read-only mode. For addresses that the cluster reports, see
+// [Conn.NodeEndpoint]. Client must have been called.
 func (c *Conn) Endpoints(addresses []string) ([]Endpoint, error) {
 	a, err := c.agentsAt(addresses)
 	if err != nil {
 		return nil, err
 	}
 	return c.endpoints(a), nil
-}
-
-// EndpointAs returns the agent at an address, for requests with another token than that of the command. It is for
-// addresses where another program may listen. Client must have been called.
-func (c *Conn) EndpointAs(address, token string) (*Endpoint, error) {
-	own := c.http.Transport.(*roundTripper).token
-	defer c.UseToken(own)
-	c.UseToken(token)
-	list, err := c.Endpoints([]string{address})
-	if err != nil {
-		return nil, err
-	}
-	return &list[0], nil
 }
 
 func (c *Conn) endpoints(a *agents) []Endpoint {

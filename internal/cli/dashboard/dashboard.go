@@ -372,11 +372,13 @@ func configOf(t *agentconn.Target, datacenter string) watcher.Config {
 		conf.Endpoints = append(conf.Endpoints, endpointOf(e))
 	}
 	conf.Members = func(address string) (api.Endpoint, error) {
-		found, err := t.At([]string{address})
-		if err != nil {
-			return api.Endpoint{}, err
-		}
-		return endpointOf(found[0]), nil
+		found, err := t.ServerEndpoint(address)
+		return endpointOf(found), err
+	}
+	conf.Node = func(via api.Endpoint, node, address string) (api.Endpoint, error) {
+		through := agentconn.Endpoint{Address: via.Name, URL: via.URL, HTTP: via.HTTP}
+		found, err := t.NodeEndpoint(through, agentconn.Node{Name: node, Address: address})
+		return endpointOf(found), err
 	}
 	return conf
 }

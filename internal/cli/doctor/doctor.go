@@ -48,6 +48,9 @@ the direction in which gossip is blocked takes the agents at both ends. Nothing 
 changed: each agent pings members, and writes and deletes one small file to measure
 its disk.
 
+The token is sent only to the addresses that you give. The members that -all finds
+get a credential for each request, which is valid only for that request and node.
+
 Checks: leader, quorum, missing servers, stale Raft peers, health of servers, failed
 members, services without a healthy instance, failing checks, maintenance, subsets
 that select no instance, gossip in both directions between agents, gossip keys,

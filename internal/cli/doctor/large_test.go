@@ -54,7 +54,7 @@ func TestAllAsksServersFirst(t *testing.T) {
 		t.Fatalf("%d others", len(others))
 	}
 	for i, at := range others[:5] {
-		if want := fmt.Sprintf("http://10.0.19.%d:8500", 245+i); at != want {
+		if want := fmt.Sprintf("http://10.0.19.%d:8500", 245+i); at.Address != want {
 			t.Errorf("other %d is %s, want the server at %s", i, at, want)
 		}
 	}

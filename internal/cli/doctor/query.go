@@ -67,6 +67,8 @@ type view struct {
 	url     string
 	named   bool  // given by the operator, so it must answer
 	err     error // reason why it could not be queried
+	// delegated is true if the agent gets credentials instead of the token. They permit only requests about itself.
+	delegated bool
 
 	self      self
 	settings  settings
@@ -142,6 +144,12 @@ type dataDir struct {
 
 func (v *view) node() string { return v.self.Config.NodeName }
 
+// checksTokens reports whether the agent has ACLs, from its configuration or from `ctl acl init`.
+func (v *view) checksTokens() bool {
+	state := v.self.Stats["consul"]["acl"]
+	return v.settings.acl || state != "" && state != "disabled"
+}
+
 // cutOff reports whether the agent is a client that gets no answer from a server.
 func (v *view) cutOff() bool { return v.leaderErr != nil && !v.self.Config.Server }
 
@@ -171,35 +179,23 @@ func (o *options) ask(ctx context.Context, local []string) (*cluster, error) {
 	if err != nil {
 		return c, err
 	}
-	c.add(slices.Concat(first, extra), true)
+	c.add(slices.Concat(first, extra))
 	o.fill(ctx, c.views)
 	c.dropDoubles()
 	if len(c.ok()) == 0 {
 		return c, noneAnswers(c.views)
 	}
 	if o.all {
-		others := c.others()
-		if n := len(others) - maxAll; n > 0 {
-			others = others[:maxAll]
-			c.unchecked = append(c.unchecked, fmt.Sprintf("%d members: -all queries %d others, servers first; give more with -addr", n, maxAll))
-		}
-		more, err := o.conn.Endpoints(others)
-		if err != nil {
-			return c, err
-		}
-		before := len(c.views)
-		c.add(more, false)
-		o.fill(ctx, c.views[before:])
-		c.dropDoubles()
+		o.queryOthers(ctx, c)
 	}
 	c.settle()
 	// Each may wait for servers that do not answer.
 	var wg sync.WaitGroup
 	wg.Go(func() { o.confirm(ctx, c) })
 	wg.Go(func() { o.readServers(ctx, c) })
-	wg.Go(func() { c.datacenters = o.readDatacenters(ctx, c.home()) })
+	wg.Go(func() { c.datacenters = o.readDatacenters(ctx, c.withToken()) })
 	var unread error
-	wg.Go(func() { c.peerings, unread = o.readPeerings(ctx, c.home()) })
+	wg.Go(func() { c.peerings, unread = o.readPeerings(ctx, c.withToken()) })
 	wg.Wait()
 	if unread != nil {
 		c.skip("connections to other clusters", unread)
@@ -212,13 +208,40 @@ func (o *options) ask(ctx context.Context, local []string) (*cluster, error) {
 	return c, ctx.Err()
 }
 
-// add adds a view for each endpoint that does not have one.
-func (c *cluster) add(endpoints []agentconn.Endpoint, named bool) {
+// add adds a view for each endpoint that the operator gave and that does not have one.
+func (c *cluster) add(endpoints []agentconn.Endpoint) {
 	for _, e := range endpoints {
 		if !slices.ContainsFunc(c.views, func(v *view) bool { return v.address == e.Address }) {
-			c.views = append(c.views, &view{address: e.Address, http: e.HTTP, url: e.URL, named: named})
+			c.views = append(c.views, &view{address: e.Address, http: e.HTTP, url: e.URL, named: true})
 		}
 	}
+}
+
+// queryOthers queries the members that the operator did not give. They never get the token.
+func (o *options) queryOthers(ctx context.Context, c *cluster) {
+	others := c.others()
+	if n := len(others) - maxAll; n > 0 {
+		others = others[:maxAll]
+		c.unchecked = append(c.unchecked, fmt.Sprintf("%d members: -all queries %d others, servers first; give more with -addr", n, maxAll))
+	}
+	first, before := c.ok()[0], len(c.views)
+	if !first.checksTokens() {
+		o.conn.UseToken("") // for the endpoints below: no server is needed for credentials then
+	}
+	via := agentconn.Endpoint{Address: first.address, URL: first.url, HTTP: first.http}
+	for _, node := range others {
+		if slices.ContainsFunc(c.views[:before], func(v *view) bool { return v.address == node.Address }) {
+			continue
+		}
+		e, err := o.conn.NodeEndpoint(via, node)
+		if err != nil {
+			c.skip(node.Name, err)
+			continue
+		}
+		c.views = append(c.views, &view{address: e.Address, http: e.HTTP, url: e.URL, delegated: o.conn.TokenInUse() != ""})
+	}
+	o.fill(ctx, c.views[before:])
+	c.dropDoubles()
 }
 
 // dropDoubles keeps only the first view of every agent, because an agent may be reached by several
@@ -243,13 +266,13 @@ const maxAll = 256
 // others returns the addresses at which members that were not queried yet probably have their HTTP
 // API: their own address, with the scheme and port of the first agent. Servers come first, then the
 // others in random order.
-func (c *cluster) others() []string {
+func (c *cluster) others() []agentconn.Node {
 	first := c.ok()[0]
 	known := map[string]bool{}
 	for _, v := range c.ok() {
 		known[v.node()] = true
 	}
-	var servers, clients []string
+	var servers, clients []agentconn.Node
 	for _, m := range first.members {
 		if known[m.Name] || m.Status != statusAlive && m.Status != statusFailed {
 			continue
@@ -258,7 +281,7 @@ func (c *cluster) others() []string {
 		if m.Tags["role"] == "consul" {
 			list = &servers
 		}
-		*list = append(*list, agentconn.SameAPI(first.address, m.Addr))
+		*list = append(*list, agentconn.Node{Name: m.Name, Address: agentconn.SameAPI(first.address, m.Addr)})
 	}
 	rand.Shuffle(len(clients), func(i, j int) { clients[i], clients[j] = clients[j], clients[i] })
 	return append(servers, clients...)
@@ -294,6 +317,12 @@ func (c *cluster) settle() {
 // home returns the views of agents in the datacenter of the first agent that answered, without
 // agents that are cut off.
 func (c *cluster) home() []*view { return c.inside }
+
+// withToken returns the views of home through which the state of the servers can be read with the operator's
+// permissions. Through the others, it would be filtered for the anonymous token and look healthy.
+func (c *cluster) withToken() []*view {
+	return slices.DeleteFunc(slices.Clone(c.home()), func(v *view) bool { return v.delegated })
+}
 
 // maxAsked is the number of agents queried concurrently.
 const maxAsked = 16
@@ -402,7 +431,7 @@ func (o *options) readExpiry(ctx context.Context, v *view) {
 // report it. Agents that know a leader are queried first, because others may have an outdated
 // state; then servers, because they can answer without a leader.
 func (o *options) readServers(ctx context.Context, c *cluster) {
-	views := slices.Clone(c.home())
+	views := c.withToken()
 	slices.SortStableFunc(views, func(a, b *view) int {
 		rank := func(v *view) int {
 			r := 0
@@ -505,7 +534,11 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 		}
 	}
 	for _, v := range c.views {
-		if v.err != nil && !v.named {
+		switch {
+		case v.err == nil || v.named:
+		case agentconn.Answered(v.err):
+			c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v; to query it with your token, give it with -addr", v.address, v.err))
+		default:
 			c.unchecked = append(c.unchecked, v.address+" does not answer; if its HTTP API has another address, give it with -addr")
 		}
 	}

@@ -139,7 +139,7 @@ func TestDrain(t *testing.T) {
 		},
 		{
 			Name: "a wrong address", Args: "drain --yes -addr=127.0.0.1:1 n1", Answers: through, Code: 10,
-			Err: "Only the node's own agent can change its maintenance mode, but the agent of node n1 cannot be reached at 127.0.0.1:1: ",
+			Err: "Only the node's own agent can change its maintenance mode, but the agent of node n1 cannot be reached at http://127.0.0.1:1: ",
 		},
 		{
 			Name: "no such node", Args: "drain --yes n1", Answers: map[string]clitest.Answer{nodeURL: {Body: "null"}}, Code: 13,

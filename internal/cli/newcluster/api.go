@@ -48,7 +48,9 @@ func refusedWith(err error, codes ...int) bool {
 func connect(ctx context.Context, urls []string, conf *tls.Config, token string) (*api, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = conf
-	a := &api{http: &http.Client{Transport: transport}, token: token}
+	// A redirect could lead to plain HTTP, where no certificate is verified, and would keep the token.
+	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	a := &api{http: &http.Client{Transport: transport, CheckRedirect: stay}, token: token}
 	var failed []error
 	for _, a.url = range urls {
 		tried, cancel := context.WithTimeout(ctx, connectTime)

@@ -27,7 +27,8 @@ func (s *Watcher) Do(ctx context.Context, a source.Action) (source.Outcome, erro
 	}
 	began := s.now()
 	s.update(func(m *model.Model) { m.Acting(a) })
-	text, err := api.Do(ctx, c, conn.Agent, s.agentOf, a)
+	owner := func(node string) (*api.Client, error) { return s.agentOf(c, node) }
+	text, err := api.Do(ctx, c, conn.Agent, owner, a)
 	out := source.Outcome{Action: a, Text: text, Took: s.now().Sub(began)}
 	s.update(func(m *model.Model) { m.Acted(a, text, err) })
 	if err != nil && ctx.Err() != nil {

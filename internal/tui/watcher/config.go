@@ -11,8 +11,12 @@ type Config struct {
 	// Endpoints are the addresses of one cluster, the preferred one first.
 	Endpoints []api.Endpoint
 	// Members returns the endpoint for the address of another member of the cluster, with the settings of
-	// Endpoints. The members replace the configured agents while none of these responds. Nil disables this.
+	// Endpoints. The members replace the configured agents while none of these responds. If there is a token,
+	// they are only servers of the Raft configuration, and the endpoint must verify that. Nil disables this.
 	Members func(address string) (api.Endpoint, error)
+	// Node returns the endpoint for requests to the agent of a node itself, which do not have the token. via
+	// is the agent in use. Nil disables such requests.
+	Node func(via api.Endpoint, node, address string) (api.Endpoint, error)
 	// Context is the name of the configured context, for display.
 	Context string
 	// Datacenter is the requested datacenter; "" is that of the agent.

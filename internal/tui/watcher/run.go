@@ -27,8 +27,9 @@ type Watcher struct {
 	at       time.Time // start of the current change, which is the time of all its events
 	model    *model.Model
 	interest source.Interest
-	acting   *api.Client // client for actions; nil before the first connection
-	own      string      // node of the configured agent; only used by Run
+	acting   *api.Client     // client for actions; nil before the first connection
+	own      string          // node of the configured agent; only used by Run
+	peers    map[string]bool // hosts of the Raft configuration; never modified
 
 	signalled bool      // a signal was sent, or is scheduled, since the last Current
 	last      time.Time // time of the last signal
@@ -277,6 +278,7 @@ func (s *Watcher) connect(ctx context.Context, c *api.Client, member string) (pr
 		known.Connection.Unauthorized = refusal
 		known.Connection.Connected(c.Endpoint.Name, instead, agent, m)
 	})
+	v.Spawn(func() { s.watchPeers(visiting, c.Endpoint) })
 	v.run(visiting, stream)
 	cause := context.Cause(visiting)
 	if errors.Is(cause, errOwn) {

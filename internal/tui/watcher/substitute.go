@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/tui/api"
@@ -28,20 +29,44 @@ const ownPause = 5 * time.Second
 // errOwn ends the connection to another member, because a configured agent responds again.
 var errOwn = errors.New("the configured agent responds again")
 
+// peersInterval is the interval at which the Raft configuration is read. More can miss a new server when the
+// agent fails; less costs more requests.
+const peersInterval = 30 * time.Second
+
 // addressOf returns the address of a member's HTTP API, which must have the scheme and the port of the
-// configured agent; "" means that it must not be used. A token that is only sent to this machine is not
-// sent to others without encryption.
-func addressOf(m *source.Member, own *url.URL, hasToken bool) string {
-	port := own.Port()
-	host, ip := own.Hostname(), net.ParseIP(m.Address)
-	if port == "" || ip == nil || m.Address == host {
+// configured agent; "" means that it is unknown.
+func addressOf(m *source.Member, own *url.URL) string {
+	if own.Port() == "" || net.ParseIP(m.Address) == nil || m.Address == own.Hostname() {
 		return ""
 	}
-	local := host == "localhost" || net.ParseIP(host).IsLoopback()
-	if hasToken && own.Scheme != "https" && local && !ip.IsLoopback() {
-		return ""
+	return own.Scheme + "://" + net.JoinHostPort(m.Address, own.Port())
+}
+
+// watchPeers reads the hosts of the Raft configuration until ctx ends. With a token, only they can be
+// substitutes: any client host can claim in gossip to be a server. Without HTTPS none can, because any user
+// of a server's host could listen on the port.
+func (s *Watcher) watchPeers(ctx context.Context, ep api.Endpoint) {
+	if s.cfg.TokenSource == "" || s.cfg.Members == nil || !strings.HasPrefix(s.cfg.Endpoints[0].URL, "https://") {
+		return
 	}
-	return own.Scheme + "://" + net.JoinHostPort(m.Address, port)
+	c := api.NewClient(ep, "", s.cfg.TokenSource, s.now) // the members are those of the agent's datacenter
+	for {
+		var peers []string
+		if _, err := c.Read(ctx, "/v1/status/peers", url.Values{"stale": {""}}, &peers); err == nil {
+			hosts := map[string]bool{}
+			for _, peer := range peers {
+				if host, _, err := net.SplitHostPort(peer); err == nil {
+					hosts[host] = true
+				}
+			}
+			s.mu.Lock()
+			s.peers = hosts
+			s.mu.Unlock()
+		}
+		if !poll.Sleep(ctx, peersInterval) {
+			return
+		}
+	}
 }
 
 // substitute is a member that can replace the configured agents.
@@ -54,13 +79,16 @@ func (s *Watcher) substitutes(round int) []substitute {
 		return nil
 	}
 	st := s.Current()
+	s.mu.Lock()
+	peers := s.peers
+	s.mu.Unlock()
 	var all []substitute
 	for _, server := range []bool{true, false} {
 		for _, m := range st.Members.LAN {
 			if m.Server != server || m.State != "alive" || m.Name == s.own {
 				continue
 			}
-			if address := addressOf(m, own, s.cfg.TokenSource != ""); address != "" {
+			if address := addressOf(m, own); address != "" && (s.cfg.TokenSource == "" || peers[m.Address]) {
 				all = append(all, substitute{m.Name, address})
 			}
 		}
@@ -106,7 +134,8 @@ func (v *connection) awaitOwn(ctx context.Context, lose context.CancelCauseFunc)
 }
 
 // agentOf returns a client for the agent of another node, which is expected at the address of the member.
-func (s *Watcher) agentOf(node string) (*api.Client, error) {
+// via is the client of the agent in use.
+func (s *Watcher) agentOf(via *api.Client, node string) (*api.Client, error) {
 	own, err := url.Parse(s.cfg.Endpoints[0].URL)
 	if err != nil {
 		return nil, err
@@ -115,11 +144,11 @@ func (s *Watcher) agentOf(node string) (*api.Client, error) {
 		if m.Name != node {
 			continue
 		}
-		address := addressOf(m, own, s.cfg.TokenSource != "")
-		if address == "" || s.cfg.Members == nil {
-			return nil, errors.New("the address of its HTTP API is not known, or the token must not be sent there")
+		address := addressOf(m, own)
+		if address == "" || s.cfg.Node == nil {
+			return nil, errors.New("the address of its HTTP API is not known")
 		}
-		ep, err := s.cfg.Members(address)
+		ep, err := s.cfg.Node(via.Endpoint, node, address)
 		if err != nil {
 			return nil, err
 		}

@@ -41,7 +41,10 @@ func TestAnotherMemberReplacesTheAgent(t *testing.T) {
 	const members = `[{"Name":"n1","Addr":"10.0.0.1","Status":1},{"Name":"n2","Addr":"10.0.0.2","Status":1},
 		{"Name":"s3","Addr":"10.0.0.3","Status":1,"Tags":{"role":"consul"}},{"Name":"n4","Addr":"10.0.0.4","Status":4},{"Name":"n5","Addr":"10.0.0.5","Status":1}]`
 	named := func(name string) *agent {
-		return &agent{answers: map[string]string{"/v1/agent/members": members, "/v1/agent/self": `{"Config":{"NodeName":"` + name + `"}}`}}
+		return &agent{answers: map[string]string{
+			"/v1/agent/members": members, "/v1/agent/self": `{"Config":{"NodeName":"` + name + `"}}`,
+			"/v1/status/peers": `["10.0.0.2:8300"]`, // s3 is a server only according to gossip
+		}}
 	}
 	for _, c := range []struct {
 		name, own, token string
@@ -49,15 +52,15 @@ func TestAnotherMemberReplacesTheAgent(t *testing.T) {
 		used             string
 		asked            []string
 	}{
-		{"a server first", "http://10.0.0.1:8500", "flag", map[string]*agent{"10.0.0.3:8500": named("s3"), "10.0.0.2:8500": named("n2")}, "s3",
+		{"a server first", "http://10.0.0.1:8500", "", map[string]*agent{"10.0.0.3:8500": named("s3"), "10.0.0.2:8500": named("n2")}, "s3",
 			[]string{"10.0.0.1:8500", "10.0.0.3:8500"}},
 		{"a server that listens on loopback", "http://10.0.0.1:8500", "", map[string]*agent{"10.0.0.2:8500": named("n2")}, "n2",
 			[]string{"10.0.0.1:8500", "10.0.0.3:8500", "10.0.0.2:8500"}},
 		{"an address of another node", "http://10.0.0.1:8500", "", map[string]*agent{"10.0.0.2:8500": named("x"), "10.0.0.5:8500": named("n5")}, "n5",
 			[]string{"10.0.0.1:8500", "10.0.0.3:8500", "10.0.0.2:8500", "10.0.0.5:8500"}},
-		{"a token for this machine only", "http://127.0.0.1:8500", "flag", map[string]*agent{"10.0.0.2:8500": named("n2")}, "", []string{"127.0.0.1:8500"}},
-		{"a token with encryption", "https://127.0.0.1:8501", "flag", map[string]*agent{"10.0.0.2:8501": named("n2")}, "n2",
-			[]string{"127.0.0.1:8501", "10.0.0.3:8501", "10.0.0.2:8501"}},
+		{"no token without encryption", "http://10.0.0.1:8500", "flag", map[string]*agent{"10.0.0.2:8500": named("n2")}, "", []string{"10.0.0.1:8500"}},
+		{"a token only for the Raft configuration", "https://127.0.0.1:8501", "flag", map[string]*agent{"10.0.0.2:8501": named("n2")}, "n2",
+			[]string{"127.0.0.1:8501", "10.0.0.2:8501"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
