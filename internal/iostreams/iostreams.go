@@ -67,9 +67,8 @@ func Test(in string) (s *Streams, out, errOut *bytes.Buffer) {
 }
 
 func newStreams(in io.Reader, out, errOut io.Writer) *Streams {
-	s := &Streams{In: in}
-	s.Out = &Writer{w: out, terminal: &s.OutTerminal}
-	s.Err = &Writer{w: errOut, terminal: &s.ErrTerminal}
+	s := &Streams{In: in, Out: NewWriter(out), Err: NewWriter(errOut)}
+	s.Out.terminal, s.Err.terminal = &s.OutTerminal, &s.ErrTerminal
 	return s
 }
 
