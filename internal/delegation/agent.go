@@ -131,7 +131,7 @@ func (a *Agent) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, redeemTimeout)
 	defer cancel()
-	// Anyone can write an address into a credential, and whoever responds there decides what the request may do.
+	// Anyone can write an address into a credential, and the host at that address decides what the request may do.
 	var servers []string
 	if _, err := selfapi.New(a.API).Get(ctx, "/v1/status/peers", selfapi.Options{Stale: true}, &servers); err != nil {
 		return nil, failure.Newf(failure.Unavailable, "read the servers to check a credential: %w", selfapi.TextOnly(err))
