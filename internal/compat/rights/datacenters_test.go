@@ -121,7 +121,7 @@ func (r row) local() bool {
 }
 
 // volatile are the parts of responses that differ between two requests.
-var volatile = regexp.MustCompile(`"(Create|Modify|Lock)?Index":\d+|"[^"]*(ID|Time|Now|Last[A-Za-z]*|StableSince|Hash)":("[^"]*"|\d+)|[0-9a-f]{8}-[0-9a-f-]{27}|"LTime":\d+|"RoundTrip":[^,}]+`)
+var volatile = regexp.MustCompile(`"(Create|Modify|Lock)?Index":\d+|"[^"]*(ID|Time|Now|Credential|Last[A-Za-z]*|StableSince|Hash)":("[^"]*"|\d+)|[0-9a-f]{8}-[0-9a-f-]{27}|"LTime":\d+|"RoundTrip":[^,}]+`)
 
 // result sends the request of a row to an agent, and returns the response without volatile parts.
 func (a *agent) result(r row, address, path string) string {
