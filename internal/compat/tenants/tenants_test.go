@@ -22,11 +22,13 @@ var (
 	requestsFlag = flag.Int("requests", 20_000, "number of generated requests")
 	seedFlag     = flag.Uint64("seed", 1, "seed of the generator; 0 selects a random one")
 	episodeFlag  = flag.Int("episode", 0, "number of the first episode")
-	clustersFlag = flag.Int("clusters", 1, "number of clusters that share the episodes")
 	binaryFlag   = flag.String("binary", "", "ctl binary to test; the default is built from the tree")
 )
 
 const (
+	// clusterEpisodes is the number of episodes of one cluster. It bounds the cached queries and the
+	// history, which no reset deletes. The flag -parallel sets how many clusters run at once.
+	clusterEpisodes = 20
 	// episodeSize bounds the number of objects that the attacker accumulates.
 	episodeSize = 1000
 	// batchSize is the number of requests between two comparisons of the state. With more, a later request is more
@@ -197,14 +199,15 @@ func TestPermissions(t *testing.T) {
 	}
 	corpus, res, start := loadCorpus(t), newResults(), time.Now()
 	var alloc agentproc.Allocator
-	t.Run("clusters", func(t *testing.T) {
-		for i := range *clustersFlag {
-			t.Run(fmt.Sprint(i), func(t *testing.T) {
+	end := *episodeFlag + (*requestsFlag+episodeSize-1)/episodeSize
+	t.Run("episodes", func(t *testing.T) {
+		for first := *episodeFlag; first < end; first += clusterEpisodes {
+			t.Run(fmt.Sprint(first), func(t *testing.T) {
 				t.Parallel()
 				c := startCluster(t, binary, alloc.Loopback(len(agentNames)), corpus)
 				c.testOracle()
-				for n := i; n*episodeSize < *requestsFlag; n += *clustersFlag {
-					c.runEpisode(seed, *episodeFlag+n, res)
+				for episode := first; episode < min(end, first+clusterEpisodes); episode++ {
+					c.runEpisode(seed, episode, res)
 				}
 			})
 		}
