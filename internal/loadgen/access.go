@@ -20,7 +20,7 @@ const (
 	accessClients = 16
 	// Secrets of the management token and of the token that the load uses.
 	managementSecret = "7f1b3f0a-1c52-4f0e-9a33-2f1f6f6d1c01"
-	readerSecret     = "7f1b3f0a-1c52-4f0e-9a33-2f1f6f6d1c02"
+	loadSecret       = "7f1b3f0a-1c52-4f0e-9a33-2f1f6f6d1c02"
 )
 
 // access compares a server without and one with access control, and measures how a client that sends wrong tokens as fast as
@@ -37,20 +37,12 @@ func access(ctx context.Context, c Config) ([]Measurement, error) {
 		return nil, err
 	}
 	defer open.close()
-	guarded, err := c.startAgentsAt(ctx, filepath.Join(dir, "on"), alloc.Loopback(1), 1, map[string]any{"limits": limits, "acl": map[string]any{
-		"enabled": true, "default_policy": "deny",
-		"tokens": map[string]string{"initial_management": managementSecret, "default": managementSecret, "dns": readerSecret},
-	}})
+	guarded, err := c.startWithACLs(ctx, filepath.Join(dir, "on"), &alloc,
+		`key_prefix "bench/" { policy = "read" } service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }`)
 	if err != nil {
 		return nil, err
 	}
 	defer guarded.close()
-	if err := guarded.post(ctx, "/v1/acl/policy", `{"Name":"reader","Rules":"key_prefix \"bench/\" { policy = \"read\" } service_prefix \"\" { policy = \"read\" } node_prefix \"\" { policy = \"read\" }"}`); err != nil {
-		return nil, err
-	}
-	if err := guarded.post(ctx, "/v1/acl/token", `{"SecretID":"`+readerSecret+`","Policies":[{"Name":"reader"}]}`); err != nil {
-		return nil, err
-	}
 	const count = 3
 	kinds := []struct {
 		name   string
@@ -63,7 +55,7 @@ func access(ctx context.Context, c Config) ([]Measurement, error) {
 	}
 	question := load.Question(load.TypeA)
 	loads := map[string]func(a *agents) load.Loop{
-		"get": func(a *agents) load.Loop { return a.read(readerSecret) },
+		"get": func(a *agents) load.Loop { return a.read(loadSecret) },
 		"DNS A": func(a *agents) load.Loop {
 			return load.Loop{Address: net.JoinHostPort(a.procs[0].Spec.Bind, "8600"), Dial: load.DialDNS(count), Request: func(buf []byte, _, _ int) []byte { return append(buf, question...) }}
 		},
@@ -98,6 +90,74 @@ func access(ctx context.Context, c Config) ([]Measurement, error) {
 	return guarded.flooded(ctx, c, out)
 }
 
+// startWithACLs starts a server under default deny, with a token for the load that has the given rules.
+func (c Config) startWithACLs(ctx context.Context, dir string, alloc *agentproc.Allocator, rules string) (*agents, error) {
+	a, err := c.startAgentsAt(ctx, dir, alloc.Loopback(1), 1, map[string]any{
+		"limits": map[string]any{"http_max_conns_per_client": 1000},
+		"acl": map[string]any{
+			"enabled": true, "default_policy": "deny",
+			"tokens": map[string]string{"initial_management": managementSecret, "default": managementSecret, "dns": loadSecret},
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = a.post(ctx, "/v1/acl/policy", fmt.Sprintf(`{"Name":"load","Rules":%q}`, rules))
+	if err == nil {
+		err = a.post(ctx, "/v1/acl/token", `{"SecretID":"`+loadSecret+`","Policies":[{"Name":"load"}]}`)
+	}
+	if err != nil {
+		a.close()
+		return nil, err
+	}
+	return a, nil
+}
+
+// authorized measures what the most frequent requests cost with ACLs, to compare versions.
+func authorized(ctx context.Context, c Config) ([]Measurement, error) {
+	dir, err := c.dir("authorized")
+	if err != nil {
+		return nil, err
+	}
+	a, err := c.startWithACLs(ctx, dir, new(agentproc.Allocator),
+		`key_prefix "bench/" { policy = "write" } service_prefix "web" { policy = "write" } node_prefix "ext" { policy = "write" }`)
+	if err != nil {
+		return nil, err
+	}
+	defer a.close()
+	address := a.procs[0].Spec.HTTPAddr()
+	// put fills in the number of the client and that of the request, so that each one is a change.
+	put := func(path, body string) load.Loop {
+		return load.Loop{Address: address, Request: func(buf []byte, client, n int) []byte {
+			fill := strings.NewReplacer("CLIENT", strconv.Itoa(client), "NUMBER", strconv.Itoa(1+n%60_000)).Replace
+			text := fill(body)
+			return fmt.Appendf(buf, "PUT %s HTTP/1.1\r\nHost: %s\r\nX-Consul-Token: %s\r\nContent-Length: %d\r\n\r\n%s",
+				fill(path), address, loadSecret, len(text), text)
+		}}
+	}
+	var out []Measurement
+	for _, l := range []struct {
+		name string
+		load.Loop
+	}{
+		{"KV get", a.read(loadSecret)},
+		{"KV put", put("/v1/kv/bench/CLIENT", "NUMBER")},
+		{"catalog registration", put("/v1/catalog/register",
+			`{"Node":"extCLIENT","Address":"192.0.2.1","Service":{"Service":"web","Port":NUMBER},"Check":{"Name":"up","ServiceID":"web"}}`)},
+		{"agent registration", put("/v1/agent/service/register", `{"ID":"webCLIENT","Name":"web","Port":NUMBER,"Check":{"TTL":"1h"}}`)},
+	} {
+		l.Clients = accessClients
+		m, err := a.loop(ctx, c, l.Loop)
+		if err != nil {
+			return out, err
+		}
+		m.Scenario, m.Case = "authorized: one server with ACLs", l.name
+		c.log(m)
+		out = append(out, m)
+	}
+	return out, nil
+}
+
 // flooded appends the rate of readers with and without a client that sends wrong tokens.
 func (a *agents) flooded(ctx context.Context, c Config, out []Measurement) ([]Measurement, error) {
 	for _, flood := range []bool{false, true} {
@@ -118,7 +178,7 @@ func (a *agents) flooded(ctx context.Context, c Config, out []Measurement) ([]Me
 		} else {
 			close(ended)
 		}
-		l := a.read(readerSecret)
+		l := a.read(loadSecret)
 		l.Clients = accessClients
 		m, err := a.loop(ctx, c, l)
 		stop()

@@ -66,6 +66,7 @@ func Scenarios() []Scenario {
 		{"register", "registration of services with an agent, until the leader's catalog has all", Consul, false, register},
 		{"health", "health of a service of 100 instances, through leader, follower and client agent", Consul, false, health},
 		{"acl", "KV get and DNS without and with access control, and beside a client with wrong tokens", Ctl, false, access},
+		{"authorized", "KV get, KV put and service registration with a narrow ACL token", Ctl, false, authorized},
 		{"entries", "one more configuration entry, beside few and beside 5,000", Ctl, false, entries},
 		{"dns", "DNS A and SRV of a service of 3 instances over UDP, at a server and at a client agent", Consul, false, questions},
 		{"fanout", "1,000 blocking queries on one service: the last answer", Consul, false, fanout},
