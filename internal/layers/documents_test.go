@@ -359,3 +359,25 @@ func TestShellScripts(t *testing.T) {
 		t.Errorf("shellcheck: %v\n%s", err, out)
 	}
 }
+
+// TestThreatModelNamesExistingTests keeps the evidence in SECURITY.md from outliving its tests.
+func TestThreatModelNamesExistingTests(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile(filepath.Join(root, "SECURITY.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	named := regexp.MustCompile("`([a-z0-9/]+)\\.(Test\\w+)`").FindAllStringSubmatch(string(text), -1)
+	if len(named) == 0 {
+		t.Fatal("SECURITY.md names no test")
+	}
+	for _, m := range named {
+		files, _ := filepath.Glob(filepath.Join(root, "internal", m[1], "*_test.go")) // the pattern is valid
+		if !slices.ContainsFunc(files, func(file string) bool {
+			code, err := os.ReadFile(file)
+			return err == nil && strings.Contains(string(code), "\nfunc "+m[2]+"(")
+		}) {
+			t.Errorf("SECURITY.md names %s, which does not exist", m[0])
+		}
+	}
+}
