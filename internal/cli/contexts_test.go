@@ -316,7 +316,7 @@ func TestTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := *target
-	got.Client, got.Endpoints, got.At, got.Environ = nil, nil, nil, nil // of the last, TestEnvironLeadsToTheSamePlace has all
+	got.Client, got.Endpoints, got.Environ = nil, nil, nil // of the last, TestEnvironLeadsToTheSamePlace has all
 	want := agentconn.Target{Context: "prod", AddressFrom: `context "prod"`, TokenFrom: `context "prod"`, Datacenter: "dc7", ReadOnly: got.ReadOnly, Protected: true, Color: "red"}
 	if d := cmp.Diff(got, want, cmpopts.IgnoreUnexported(got)); d != "" || !strings.Contains(got.ReadOnly, "read-only") {
 		t.Errorf("(- got, + want):\n%s", d)

@@ -45,7 +45,7 @@ func newPair(t testing.TB, change func(*Config, *httpapi.Config)) *pair {
 	t.Helper()
 	p := &pair{t: t, db: storetest.Open(t, catalog.Module()), index: 10, leader: true}
 	catalogEdge := catalogapi.New(
-		edge.Deps{Datacenter: "dc1", Reader: query.New(query.Config{DB: p.db, Freshness: p}), Applier: p, Authz: authz.Open{}},
+		edge.Deps{Datacenter: "dc1", DB: p.db, Reader: query.New(query.Config{DB: p.db, Freshness: p}), Applier: p, Authz: authz.Open{}},
 		catalogapi.Config{Datacenters: func() []string { return []string{"dc1"} }},
 	)
 	mux := func(c httpapi.Config) *httpapi.Mux {
