@@ -132,7 +132,7 @@ func (r *Roster) checkDescription(addr string, t *target, d *description) (gossi
 		return s, fmt.Errorf("server %s responds there, but advertises the address %s", s.Name, s.Addr)
 	}
 	rejoins := t.server.Status == gossip.StatusLeft && s.Status != gossip.StatusLeft
-	if (t.responds || t.disputed) && t.server.RaftID == s.RaftID && !rejoins {
+	if (t.responds || t.disputed || t.awaited) && t.server.RaftID == s.RaftID && !rejoins {
 		return s, nil
 	}
 	for _, h := range t.hints {

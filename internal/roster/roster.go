@@ -35,6 +35,9 @@ const (
 	// it until then. With less, a forgery that was placed in advance removes a server that restarts; with more, a server that
 	// dies right after a restart is removed later.
 	disputeTime = 30 * time.Second
+	// returnTime is how long a server still probes another one that has stopped without leaving, also after its removal from
+	// Raft. With less, forged gossip keeps out a server that reboots; with more, retired addresses are probed for longer.
+	returnTime = 15 * time.Minute
 	// warnAfter is how long an address may fail before that is logged as a warning: a starting server needs a moment.
 	warnAfter = 10 * time.Second
 )
@@ -96,6 +99,7 @@ type target struct {
 	peers   []Peer          // of the last description
 	hints   []gossip.Server // the servers that gossip reports at the address
 	inRaft  bool
+	awaited bool // its server has stopped without leaving; see returnTime
 	stale   bool // the hints have changed since the last probe began
 	probing bool
 	began   time.Time // of the last probe
@@ -207,7 +211,7 @@ func (r *Roster) updateTargets(hints []gossip.Server) {
 }
 
 // trusted reports whether more than gossip indicates that there is a server at the address.
-func (t *target) trusted() bool { return t.responds || t.disputed || t.inRaft }
+func (t *target) trusted() bool { return t.responds || t.disputed || t.inRaft || t.awaited }
 
 // proposes reports whether a hint is a reason to probe and accept a server. A client agent that has not reached any server
 // yet also tries those that have failed or left, because that may be forged and it has no other source.
@@ -277,6 +281,7 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 		return changed
 	}
 	failing := now.Sub(t.since)
+	t.awaited = r.cfg.Peers != nil && t.server.Status == gossip.StatusAlive && failing < returnTime
 	if t.disputed && failing >= disputeTime {
 		t.disputed, changed = false, true
 	}

@@ -298,6 +298,37 @@ func TestForgeryInAdvanceDoesNotRemoveARestartingServer(t *testing.T) {
 	})
 }
 
+// TestRemovedServerReturnsDespiteForgedGossip stops a server, which is removed from Raft while a client takes its name.
+func TestRemovedServerReturnsDespiteForgedGossip(t *testing.T) {
+	const forged = "s2@10.0.0.66 alive"
+	for _, c := range []struct {
+		name string
+		last gossip.Status // as the server reported it
+		down time.Duration
+		want string
+	}{
+		{"it restarts", gossip.StatusAlive, returnTime - time.Minute, "s2@10.0.0.2 alive"},
+		{"it is retired", gossip.StatusAlive, returnTime + time.Minute, forged},
+		{"it has left", gossip.StatusLeft, time.Minute, forged},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := start(t, true)
+				w.change(func() { w.running["10.0.0.2:8300"] = as(c.last, server(2)) })
+				time.Sleep(2 * serverInterval)
+				w.change(func() { clear(w.running) })
+				time.Sleep(2 * (serverInterval + probeTimeout))
+				w.change(func() { w.raft = []Peer{{"id-s1", "10.0.0.1:8300"}} })
+				w.gossip(with(server(2), "role", "node", "addr", "10.0.0.66"))
+				time.Sleep(c.down)
+				w.change(func() { w.running["10.0.0.2:8300"] = server(2) })
+				time.Sleep(2 * clientInterval)
+				w.want(t, "after its start", c.want)
+			})
+		})
+	}
+}
+
 func TestClientLearnsWhatGossipOmits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, false)
