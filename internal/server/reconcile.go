@@ -17,8 +17,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/codec"
+	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/identity"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/store"
 )
@@ -66,6 +68,8 @@ type reconciler struct {
 	// complete is roster.Roster.Complete.
 	complete func() bool
 	apply    func(ctx context.Context, typ uint8, body codec.Message) (any, error)
+	// raftPeers returns the servers in the Raft configuration.
+	raftPeers func() ([]consensus.Server, error)
 	// addPeer and removePeer change the Raft configuration, if it differs.
 	addPeer    func(ctx context.Context, s gossip.Server) error
 	removePeer func(ctx context.Context, s gossip.Server) error
@@ -83,6 +87,7 @@ type reconciler struct {
 	seen           map[string]bool           // names of all members so far, in lower case
 	aliveIDs       map[string]bool           // node ids of the alive members, in lower case
 	aliveAddresses map[string]bool           // gossip addresses of the alive members
+	peerIDs        map[string]bool           // node ids of the Raft peers, in lower case
 	failures       map[string]*memberFailure // by name of the member
 	leaves         map[string]time.Time      // when a member was first seen leaving, by name
 }
@@ -144,6 +149,14 @@ func (r *reconciler) begin() {
 // reconcile compares all members with all nodes and returns the time until the next comparison. It
 // fails if the servers accept no writes, or refuse to deregister a node.
 func (r *reconciler) reconcile(ctx context.Context, members []gossip.Member) (wait time.Duration, err error) {
+	peers, err := r.raftPeers()
+	if err != nil {
+		return 0, fmt.Errorf("read the Raft configuration: %w", err)
+	}
+	r.peerIDs = map[string]bool{}
+	for _, p := range peers {
+		r.peerIDs[strings.ToLower(identity.NodeOf(p.ID))] = true
+	}
 	members = clusterMembers(members, r.id)
 	known := map[string]bool{}
 	for _, m := range members {
@@ -259,7 +272,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		return nil // gossip does not know the status yet, or a server has not confirmed it
 	}
 	if confirmed := isServer && isAlive(&m); !confirmed {
-		if err := checkNotExternal(tx, &m, node); err != nil {
+		if err := r.checkUnconfirmed(tx, &m, node); err != nil {
 			return err
 		}
 	}
@@ -274,7 +287,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		}
 		return err
 	case gossip.StatusFailed:
-		if r.aliveAddresses[gossipAddress(&m)] {
+		if r.aliveAddresses[gossipAddress(&m)] && !r.isRaftPeer(node) {
 			if _, running := r.removals.LoadOrStore(m.Name, true); running {
 				return nil
 			}
@@ -309,9 +322,9 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 // segmentKey is in the node metadata of every agent.
 const segmentKey = "consul-network-segment"
 
-// checkNotExternal fails if reconciling m would change or delete an external node. Such a node was registered with
-// node:write, and gossip needs no token. named is the node with the name of m, or nil.
-func checkNotExternal(tx *store.Txn, m *gossip.Member, named *catalog.Node) error {
+// checkUnconfirmed fails if reconciling m, which only gossip reports, would change or delete a node that gossip does not
+// control. named is the node with the name of m, or nil.
+func (r *reconciler) checkUnconfirmed(tx *store.Txn, m *gossip.Member, named *catalog.Node) error {
 	nodes := []*catalog.Node{named}
 	if id := m.Tags["id"]; id != "" && m.Status != gossip.StatusLeft {
 		renamed, err := catalog.NodeWithID(tx, id) // a registration deletes it
@@ -320,20 +333,50 @@ func checkNotExternal(tx *store.Txn, m *gossip.Member, named *catalog.Node) erro
 		}
 		nodes = append(nodes, renamed)
 	}
+	_, isServer := gossip.ServerOf(*m)
 	for _, n := range nodes {
-		if n == nil || registeredByAgent(n, m) {
+		if n == nil {
 			continue
 		}
-		health, err := catalog.CheckOn(tx, n.Node, catalog.SerfHealth)
-		if err != nil {
-			return err
+		// Gossip may report that the server itself has failed or left, but nothing else.
+		if itself := isServer && hasNameAndAddress(n, m) && !hasOtherID(n, m); r.isRaftPeer(n) && !itself {
+			return failure.Newf(failure.Conflict, "its name or node ID belongs to the server %s at %s, which is in the Raft "+
+				"configuration: if that server is gone and autopilot does not remove it, run `ctl operator raft remove-peer`",
+				n.Node, n.Address)
 		}
-		if health == nil {
-			return failure.Newf(failure.Conflict, "its name or node ID belongs to the external node %s at %s, which gossip cannot change: "+
-				"deregister that node, or set another node_name or node_id on the agent", n.Node, n.Address)
+		if err := checkNotExternal(tx, m, n); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// isRaftPeer reports whether n, which may be nil, is the node of a server in the Raft configuration.
+func (r *reconciler) isRaftPeer(n *catalog.Node) bool {
+	return n != nil && r.peerIDs[strings.ToLower(n.ID)]
+}
+
+// checkNotExternal fails if n is an external node. Such a node was registered with node:write, and gossip needs no token.
+//
+// A serfHealth check alone does not prove that n belongs to m: it remains from a member that had the name before the
+// registration. That registration has removed segmentKey, which only a token can restore at the same address.
+func checkNotExternal(tx *store.Txn, m *gossip.Member, n *catalog.Node) error {
+	if registeredByAgent(n, m) {
+		return nil
+	}
+	health, err := catalog.CheckOn(tx, n.Node, catalog.SerfHealth)
+	if err != nil {
+		return err
+	}
+	if _, ofAgent := n.Meta[segmentKey]; health != nil && (ofAgent || hasNameAndAddress(n, m)) {
+		return nil
+	}
+	return failure.Newf(failure.Conflict, "its name or node ID belongs to the external node %s at %s, which gossip cannot change: "+
+		"deregister that node, or set another node_name or node_id on the agent", n.Node, n.Address)
+}
+
+func hasNameAndAddress(n *catalog.Node, m *gossip.Member) bool {
+	return strings.EqualFold(n.Node, m.Name) && n.Address == m.Addr
 }
 
 // registeredByAgent reports whether the agent of m has registered the node itself, with its token. Its anti-entropy can be
@@ -553,8 +596,8 @@ func (r *reconciler) deregister(ctx context.Context, name string) error {
 }
 
 // reap deregisters the nodes that gossip no longer knows: those with a serfHealth check, but without a
-// member. Nodes that a client registered have no such check and stay. It reports whether it kept nodes
-// whose members may still be found.
+// member. Nodes that a client registered have no such check and stay, as do those of Raft peers. It reports
+// whether it kept nodes whose members may still be found.
 func (r *reconciler) reap(ctx context.Context, known map[string]bool) (absent bool, err error) {
 	tx, _ := r.db.Read()
 	checks, _, err := catalog.ChecksInState(nil, tx, "any")
@@ -569,7 +612,11 @@ func (r *reconciler) reap(ctx context.Context, known map[string]bool) (absent bo
 		case early && !r.seen[name]:
 			absent = true
 		default:
-			if failed := r.deregister(ctx, c.Node); failed != nil {
+			node, failed := catalog.NodeNamed(tx, c.Node)
+			if failed == nil && !r.isRaftPeer(node) {
+				failed = r.deregister(ctx, c.Node)
+			}
+			if failed != nil {
 				err = errors.Join(err, fmt.Errorf("reap node %s: %w", c.Node, failed))
 				if cannotWrite(failed) {
 					return absent, err

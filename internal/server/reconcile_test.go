@@ -15,6 +15,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/codec"
+	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
@@ -100,6 +101,7 @@ type fixture struct {
 	index  uint64
 	writes int
 	peers  []string
+	raft   []consensus.Server
 	log    strings.Builder
 	refuse string // name of the member whose registration fails
 }
@@ -118,6 +120,7 @@ func newFixture(t *testing.T) *fixture {
 		},
 		addPeer:     func(_ context.Context, s gossip.Server) error { w.peers = append(w.peers, "+"+s.Name); return nil },
 		removePeer:  func(_ context.Context, s gossip.Server) error { w.peers = append(w.peers, "-"+s.Name); return nil },
+		raftPeers:   func() ([]consensus.Server, error) { return w.raft, nil },
 		forceLeave:  func(name string) { w.peers = append(w.peers, "left "+name) },
 		replacePeer: func(_ context.Context, id, addr string) error { w.peers = append(w.peers, "-"+id+"@"+addr); return nil },
 	}
@@ -480,6 +483,98 @@ func TestGossipDoesNotChangeExternalNodes(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// address returns the address of a node, or "" if it does not exist.
+func (w *fixture) address(name string) string {
+	tx, _ := w.db.Read()
+	if n, _ := catalog.NodeNamed(tx, name); n != nil {
+		return n.Address
+	}
+	return ""
+}
+
+func TestGossipDoesNotReplaceASilentRaftPeer(t *testing.T) {
+	alive, failed := gossip.StatusAlive, gossip.StatusFailed
+	client := member("s2", alive, "node")
+	for name, members := range map[string][]gossip.Member{
+		"a client at its address":        {client},
+		"a client at another address":    {changed(client, "10.0.0.9")},
+		"a client with another ID":       {changed(client, "10.0.0.9", "id", "x")},
+		"a client with its name in caps": {changed(member("S2", alive, "node"), "10.0.0.9")},
+		"a client with its ID":           {changed(member("c9", alive, "node"), "", "id", "ID-S2")},
+		"a failed client with its ID":    {changed(member("c9", failed, "node"), "", "id", "id-s2")},
+		"a client that left":             {member("s2", gossip.StatusLeft, "node")},
+		"another name at its address":    {member("c2", alive, "node"), member("s2", failed, "consul")},
+		"another server that left":       {changed(member("s2", gossip.StatusLeft, "consul"), "", "id", "x")},
+		"no member":                      nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newFixture(t)
+			w.raft = []consensus.Server{{ID: "id-s2", Address: "10.0.0.2:8300"}}
+			w.reconcile(member("s2", alive, "consul"))
+			w.reconcile(member("s2", failed, "consul"))
+			w.peers = nil
+			w.reconcile(members...)
+			if got := w.nodes(); !slices.Contains(got, "s2 critical +consul") || w.address("s2") != "10.0.0.2" || len(w.peers) > 0 {
+				t.Errorf("got the nodes %q, s2 at %q and the Raft changes %q, want s2 unchanged", got, w.address("s2"), w.peers)
+			}
+		})
+	}
+}
+
+func TestServerBecomesAClientAfterItsRemovalFromRaft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t)
+		w.raft = []consensus.Server{{ID: "id-s2", Address: "10.0.0.2:8300"}}
+		w.reconcile(member("s2", gossip.StatusAlive, "consul"))
+		client := member("s2", gossip.StatusAlive, "node")
+		time.Sleep(w.reconcile(client))
+		w.raft = nil
+		w.reconcile(client)
+		if got, want := w.nodes(), []string{"s2 passing"}; !slices.Equal(got, want) {
+			t.Errorf("got the nodes %q, want %q", got, want)
+		}
+	})
+}
+
+// TestEarlierMemberDoesNotMoveAnExternalNode registers a node whose name a forged member already has.
+func TestEarlierMemberDoesNotMoveAnExternalNode(t *testing.T) {
+	forged := member("db9", gossip.StatusAlive, "node")
+	atNode := changed(forged, "192.0.2.1")
+	for name, steps := range map[string][]gossip.Member{
+		"unchanged":                    {forged},
+		"with another ID":              {changed(forged, "", "id", "x")},
+		"after a visit to its address": {atNode, forged},
+		"after a visit with a new ID":  {atNode, changed(atNode, "", "id", "x"), changed(forged, "", "id", "x")},
+		"after it left":                {member("db9", gossip.StatusLeft, "node"), forged},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newFixture(t)
+			w.reconcile(forged)
+			w.register(&catalog.Registration{
+				Node:    catalog.Node{Node: "db9", Address: "192.0.2.1"},
+				Service: &catalog.Service{ID: "db", Service: "db"},
+			})
+			for _, m := range steps {
+				w.reconcile(m)
+			}
+			if got := w.address("db9"); got != "192.0.2.1" {
+				t.Errorf("got the address %q, want the registered one", got)
+			}
+		})
+	}
+}
+
+// TestOverwrittenAgentNodeFollowsGossip registers an agent's node through the catalog API, which removes its ID and metadata.
+func TestOverwrittenAgentNodeFollowsGossip(t *testing.T) {
+	w := newFixture(t)
+	w.reconcile(member("c2", gossip.StatusAlive, "node"))
+	w.register(&catalog.Registration{Node: catalog.Node{Node: "c2", Address: "10.0.0.2"}})
+	w.reconcile(member("c2", gossip.StatusFailed, "node"))
+	if got, want := w.nodes(), []string{"c2 critical"}; !slices.Equal(got, want) {
+		t.Errorf("got the nodes %q, want %q", got, want)
 	}
 }
 
