@@ -341,7 +341,7 @@ func (r *reconciler) checkUnconfirmed(tx *store.Txn, m *gossip.Member, named *ca
 		// Gossip may report that the server itself has failed or left, but nothing else.
 		if itself := isServer && hasNameAndAddress(n, m) && !hasOtherID(n, m); r.isRaftPeer(n) && !itself {
 			return failure.Newf(failure.Conflict, "its name or node ID belongs to the server %s at %s, which is in the Raft "+
-				"configuration: if that server is gone and autopilot does not remove it, run `ctl operator raft remove-peer`",
+				"configuration: if that server no longer exists and autopilot does not remove it, run `ctl operator raft remove-peer`",
 				n.Node, n.Address)
 		}
 		if err := checkNotExternal(tx, m, n); err != nil {
