@@ -153,13 +153,15 @@ func (p *Pool) open() (*session, error) {
 	}
 	logger := libtext.NewLog(p.log, func(from, reason string) { p.refusals.count(from, reason, time.Now()) })
 	t, err := transport.Open(transport.Config{
-		BindAddr:   p.cfg.BindAddr,
-		BindPort:   p.cfg.BindPort,
-		PortKey:    "ports.serf_" + p.cfg.Kind.String(),
-		Carrier:    p.cfg.Transport,
-		Filter:     p.filter,
-		Logger:     p.log,
-		LibraryLog: logger,
+		BindAddr:       p.cfg.BindAddr,
+		BindPort:       p.cfg.BindPort,
+		PortKey:        "ports.serf_" + p.cfg.Kind.String(),
+		Carrier:        p.cfg.Transport,
+		Filter:         p.filter,
+		Keyring:        ring,
+		VerifyIncoming: p.cfg.VerifyIncoming,
+		Logger:         p.log,
+		LibraryLog:     logger,
 	})
 	if err != nil {
 		return nil, err

@@ -5,9 +5,10 @@
 //
 //   - [Transport] limits the number of inbound streams, in total and for each host;
 //   - [Filter] drops the messages from and to addresses that the pool has blocked;
+//   - [Transport] drops the messages that would crash memberlist or Serf, or that unpack to too much;
 //   - both keep a bounded amount of state, because any host can send packets.
 //
-// It does not read messages: whether an agent belongs to the pool is the pool's decision.
+// It checks only the form of messages: whether an agent belongs to the pool is the pool's decision.
 package transport
 
 import (
@@ -21,6 +22,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/ctl-sh/ctl/internal/logging"
 )
 
 // Carrier sends packets and opens streams to other agents.
@@ -42,6 +45,9 @@ type Config struct {
 	Carrier Carrier
 	// Filter selects the addresses to exchange messages with. Required.
 	Filter *Filter
+	// Keyring and VerifyIncoming must be those of memberlist. Keyring is nil without encryption.
+	Keyring        *memberlist.Keyring
+	VerifyIncoming bool
 	// Logger receives the log of this package, LibraryLog that of memberlist.
 	Logger     *slog.Logger
 	LibraryLog *log.Logger
@@ -54,6 +60,8 @@ type Transport struct {
 	cfg     Config
 	heard   lastHeard
 	limit   streamLimit
+	inspect inspector
+	large   chan struct{} // has an element for each large inbound stream
 	packets chan *memberlist.Packet
 	streams chan net.Conn
 	stop    chan struct{}
@@ -75,6 +83,8 @@ func Open(cfg Config) (*Transport, error) {
 		Carrier: carrier,
 		cfg:     cfg,
 		limit:   streamLimit{log: cfg.Logger, byHost: make(map[string]int)},
+		inspect: inspector{keyring: cfg.Keyring, verifyIncoming: cfg.VerifyIncoming},
+		large:   make(chan struct{}, maxLargeStreams),
 		packets: make(chan *memberlist.Packet),
 		streams: make(chan net.Conn),
 		stop:    make(chan struct{}),
@@ -140,6 +150,10 @@ func (t *Transport) receivePackets() {
 			if !t.cfg.Filter.Allows(p.From.String()) {
 				continue
 			}
+			if err := t.inspect.checkPacket(p.Buf); err != nil {
+				t.cfg.Logger.Debug("dropped a gossip packet", logging.KeyRemote, p.From.String(), logging.KeyError, err)
+				continue
+			}
 			select {
 			case t.packets <- p:
 			case <-t.stop: // memberlist no longer reads
@@ -156,7 +170,7 @@ func (t *Transport) accept(conn net.Conn) {
 		_ = conn.Close() // refused: no data was read or written
 		return
 	}
-	counted := &countedConn{Conn: conn, closed: sync.OnceFunc(func() { t.limit.release(host) })}
+	counted := &countedConn{Conn: t.inspect.wrap(conn, t.large), closed: sync.OnceFunc(func() { t.limit.release(host) })}
 	select {
 	case t.streams <- counted:
 	case <-t.stop:
@@ -192,5 +206,9 @@ func (t *Transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if a.Name != "" && !t.cfg.Filter.Allows(a.Addr) {
 		return nil, errBlocked
 	}
-	return t.Carrier.DialAddressTimeout(a, timeout)
+	conn, err := t.Carrier.DialAddressTimeout(a, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return t.inspect.wrap(conn, nil), nil
 }
