@@ -137,6 +137,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	})
 	r.Forwarder = forward.New(forward.Config{
 		Datacenter: rt.Datacenter, Sources: a.pools(r.Roster()), Distance: wide{pool: a.wan}.distance, Pool: a.pool, Server: r.Place(), Abroad: a.access.TokenForRemoteDC, Logger: log,
+		ConfirmRemote: true,
 	})
 	r.access = a.access.phasePart(r.Server, a.lan, a.log)
 	return r, nil

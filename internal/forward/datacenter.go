@@ -81,6 +81,19 @@ func (f *Forwarder) probeAll(ctx context.Context, pool *rpc.Pool, servers []goss
 	}
 }
 
+// confirmTimeout is the time in which a server of another datacenter must respond to be trusted more than gossip.
+const confirmTimeout = 3 * time.Second
+
+// confirmRemote reports whether a server of another datacenter responds. The handshake proves its datacenter.
+func (f *Forwarder) confirmRemote(ctx context.Context, s gossip.Server) bool {
+	pool := f.probes.Datacenter(s.Datacenter)
+	responds := f.probe(ctx, pool, s.Addr, confirmTimeout)
+	if !responds {
+		pool.Drop(s.Addr) // the pool would keep reconnecting
+	}
+	return responds
+}
+
 // suspicionTime is the time after which a server that received no request is no longer suspected. With a longer one, the
 // first request after an outage without requests could fail; with a shorter one, clients that ask rarely wait for a timeout
 // more often during an outage.

@@ -55,6 +55,8 @@ type Config struct {
 	Sources []routing.Source
 	// Distance is routing.Config.Distance; nil on agents that never send requests to other datacenters.
 	Distance func(gossip.Server) (time.Duration, bool)
+	// ConfirmRemote probes the servers of other datacenters; see routing.Config.Probe.
+	ConfirmRemote bool
 	// Pool holds the connections to servers.
 	Pool *rpc.Pool
 	// Server is this agent's place among the servers; nil on a client agent.
@@ -87,6 +89,7 @@ type Forwarder struct {
 	met    atomic.Bool // gossip has reported a living server of this datacenter
 	silent unreachable
 	shared watches
+	probes *rpc.Pool // for ConfirmRemote; separate, so that a failed probe does not end requests
 
 	// Replaced in tests.
 	send  func(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error)
@@ -99,11 +102,19 @@ func New(cfg Config) *Forwarder {
 	if cfg.Server != nil {
 		route.SelfID = cfg.Server.NodeID
 	}
-	return &Forwarder{cfg: cfg, router: routing.New(route), start: time.Now(), send: Send, ready: (*rpc.Pool).Ready}
+	f := &Forwarder{cfg: cfg, start: time.Now(), send: Send, ready: (*rpc.Pool).Ready}
+	if cfg.ConfirmRemote {
+		f.probes, route.Probe = cfg.Pool.Clone(), f.confirmRemote
+	}
+	f.router = routing.New(route)
+	return f
 }
 
 // Run follows the gossip pools until ctx ends, and closes connections to removed servers.
 func (f *Forwarder) Run(ctx context.Context, ready func()) error {
+	if f.probes != nil {
+		defer func() { _ = f.probes.Close() }() // no probe is pending
+	}
 	routed := make(chan error, 1)
 	go func() { routed <- f.router.Run(ctx, ready) }()
 	var before []string

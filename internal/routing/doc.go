@@ -5,7 +5,8 @@
 // reused. It opens no connections and retries nothing: its callers do, and report failed servers.
 //
 // Rules: a pick never blocks and takes no lock; a server that gossip reports as failed is picked
-// only if no other is left, because gossip may be wrong.
+// only if no other is left, because gossip may be wrong. A server of another datacenter that responds
+// to probes comes first and stays listed, because gossip may be forged.
 //
 // Behaviour follows what is documented of Consul agents: shuffled list, next
 // server on failure, rebalanced every two to three minutes and less often in

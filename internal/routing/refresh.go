@@ -11,16 +11,17 @@ import (
 // refresh updates the table from the sources and keeps the order of known servers.
 func (r *Router) refresh() {
 	found, members := r.read()
+	responding := r.remotes.correct(found, r.cfg.Datacenter)
 	r.update(func(t *table) bool {
 		next := make(map[string][]gossip.Server, len(found))
 		for dc, servers := range found {
 			next[dc] = merge(t.byDC[dc], servers)
 		}
 		before := t.byDC
-		membersChanged := t.members != members
-		t.byDC, t.members = next, members
+		changed := t.members != members || !maps.Equal(t.responding, responding)
+		t.byDC, t.members, t.responding = next, members, responding
 		r.nearestFirst(t)
-		return membersChanged || !maps.EqualFunc(before, t.byDC, slices.Equal)
+		return changed || !maps.EqualFunc(before, t.byDC, slices.Equal)
 	})
 }
 

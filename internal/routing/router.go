@@ -44,6 +44,9 @@ type Config struct {
 	// Distance returns the round-trip time to a server of another datacenter, or false if it is unknown. Nil
 	// means that all are unknown. It must not block.
 	Distance func(gossip.Server) (time.Duration, bool)
+	// Probe reports whether a server of s.Datacenter responds at s.Addr; it must time out. Servers of other datacenters that
+	// respond are preferred, and stay listed whatever gossip says. Nil believes gossip.
+	Probe func(ctx context.Context, s gossip.Server) bool
 	// Logger receives changes of the server list; nil discards them.
 	Logger *slog.Logger
 }
@@ -54,6 +57,7 @@ type Router struct {
 	cfg     Config
 	log     *slog.Logger
 	changes signal.Value[uint64]
+	remotes remotes
 
 	// table is read without a lock and replaced as a whole, never changed.
 	table atomic.Pointer[table]
@@ -62,8 +66,9 @@ type Router struct {
 
 // table contains the known servers. It is immutable.
 type table struct {
-	byDC    map[string][]gossip.Server // in order of preference
-	members int                        // of all sources; determines the time between shuffles
+	byDC       map[string][]gossip.Server // in order of preference
+	members    int                        // of all sources; determines the time between shuffles
+	responding map[endpoint]bool          // in other datacenters
 }
 
 // New returns a router without servers.
@@ -72,6 +77,7 @@ func New(cfg Config) *Router {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	r := &Router{cfg: cfg, log: cfg.Logger}
+	r.remotes = remotes{probe: cfg.Probe, known: map[endpoint]*remote{}, results: make(chan probeResult)}
 	r.table.Store(&table{})
 	return r
 }
@@ -81,6 +87,7 @@ func (r *Router) Run(ctx context.Context, ready func()) error {
 	changed := make(chan struct{}, 1)
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
+	defer r.remotes.probes.Wait()
 	for _, s := range r.cfg.Sources {
 		_, next := s.Changes().Watch() // before the first read, to miss no change
 		watchers.Go(func() { follow(ctx, s, next, changed) })
@@ -95,6 +102,11 @@ func (r *Router) Run(ctx context.Context, ready func()) error {
 		select {
 		case <-changed:
 			r.refresh()
+		case <-r.remotes.startProbes(ctx):
+		case result := <-r.remotes.results:
+			if r.remotes.recordProbe(result) {
+				r.refresh()
+			}
 		case <-rebalance.C:
 			r.rebalance()
 			rebalance.Reset(r.rebalanceAfter())
@@ -199,6 +211,7 @@ func (r *Router) update(change func(*table) bool) {
 	defer r.mu.Unlock()
 	next := r.table.Load().clone()
 	if change(next) {
+		next.respondingFirst()
 		r.table.Store(next)
 		r.changes.Update(func(n uint64) uint64 { return n + 1 })
 	}
@@ -206,8 +219,9 @@ func (r *Router) update(change func(*table) bool) {
 
 func (t *table) clone() *table {
 	c := &table{
-		byDC:    make(map[string][]gossip.Server, len(t.byDC)),
-		members: t.members,
+		byDC:       make(map[string][]gossip.Server, len(t.byDC)),
+		members:    t.members,
+		responding: t.responding,
 	}
 	maps.Copy(c.byDC, t.byDC)
 	return c

@@ -125,6 +125,9 @@ func (p *Pool) As(who identity.Peer) *Pool {
 	return NewPool(cfg)
 }
 
+// Clone returns a pool with the configuration of p and without connections. The caller closes it.
+func (p *Pool) Clone() *Pool { return NewPool(p.cfg) }
+
 // Datacenter returns the pool of connections to the servers of another datacenter. It is created by
 // the first call and closed with p. A server of a different datacenter refuses its connections, so
 // that a request never reaches the wrong data after an address has been reused.
