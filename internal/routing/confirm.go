@@ -48,7 +48,7 @@ type remotes struct {
 }
 
 // correct records the servers that gossip reports outside the local datacenter, and adds to found those that respond
-// although gossip says otherwise. It returns the endpoints that respond.
+// although gossip reports otherwise. It returns the endpoints that respond.
 func (rs *remotes) correct(found map[string]map[key]gossip.Server, local string) map[endpoint]bool {
 	if rs.probe == nil {
 		return nil

@@ -45,7 +45,7 @@ type Config struct {
 	// means that all are unknown. It must not block.
 	Distance func(gossip.Server) (time.Duration, bool)
 	// Probe reports whether a server of s.Datacenter responds at s.Addr; it must time out. Servers of other datacenters that
-	// respond are preferred, and stay listed whatever gossip says. Nil believes gossip.
+	// respond are preferred, and stay listed whatever gossip reports. Nil believes gossip.
 	Probe func(ctx context.Context, s gossip.Server) bool
 	// Logger receives changes of the server list; nil discards them.
 	Logger *slog.Logger
