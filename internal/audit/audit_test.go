@@ -137,6 +137,8 @@ func TestLinesAndMemoryAreBounded(t *testing.T) {
 		{"method, path and query", httpapi.Exchange{Method: long, Value: long, Query: url.Values{"dc": {long}, "id": {"last"}}}, "id=last"},
 		{"empty operations", httpapi.Exchange{Pattern: "/v1/txn", Body: []byte("[" + repeat(`{},`) + "{}]")}, ""},
 		{"empty changes", httpapi.Exchange{Pattern: "/v1/ctl/catalog", Body: []byte("[" + repeat(`{"Register":{}},`) + "{}]")}, "register"},
+		{"many names before another change", httpapi.Exchange{Pattern: "/v1/ctl/catalog", Body: []byte("[" +
+			strings.Repeat(`{"Register":{"Node":"n"}},`, 200) + `{"Deregister":{"Node":"last"}}]`)}, "deregister=last"},
 		{"wrong types", httpapi.Exchange{Pattern: "/v1/config", Body: []byte("{" + repeat(`"ID":1,`) + `"Name":"last"}`)}, "Name=last"},
 		{"invalid UTF-8", httpapi.Exchange{Pattern: "/v1/config", Body: []byte(`{"Kind":"` + repeat("\xff") + `","Name":"last"}`)}, "Name=last"},
 		{"long keys", httpapi.Exchange{Pattern: "/v1/txn", Body: []byte("[" +

@@ -21,6 +21,9 @@ const (
 	maxName   = 1 << 10
 	// maxNames is the number of names in a body that are written. It is enough for the largest transaction.
 	maxNames = 256
+	// maxChanges is that for the changes of a batch, which it is enough for. minName is the least that is kept of a name.
+	maxChanges = 1024
+	minName    = 32
 	// maxText is the limit for other values that a client chooses.
 	maxText = 128
 )
@@ -118,7 +121,7 @@ func (n *names) add(label, value string) {
 }
 
 func (n *names) addWord(label, value string) {
-	if len(n.list) == maxNames {
+	if len(n.list) >= maxNames {
 		n.omitted++
 		return
 	}
@@ -152,19 +155,37 @@ func (n *names) addMember(v reflect.Value, path, rest string) {
 	}
 }
 
-// addChanges adds the names in a list of registrations and deregistrations.
+// addChanges adds the names in a list of registrations and deregistrations. If they are too many, it adds one word for each
+// change instead, so that the checks of one change cannot push out another.
 func (n *names) addChanges(v reflect.Value) {
 	if v = reflect.Indirect(v); v.Kind() != reflect.Slice {
 		return
 	}
+	var brief names
 	for i := range v.Len() {
 		for _, field := range []string{"Register", "Deregister"} {
-			if body := reflect.Indirect(reflect.Indirect(v.Index(i)).FieldByName(field)); body.IsValid() {
-				verb := strings.ToLower(field)
-				n.addWord(verb, "")
-				n.addMembers(body, written["/v1/catalog/"+verb].request)
+			body := reflect.Indirect(reflect.Indirect(v.Index(i)).FieldByName(field))
+			if !body.IsValid() {
+				continue
 			}
+			verb := strings.ToLower(field)
+			n.addWord(verb, "")
+			n.addMembers(body, written["/v1/catalog/"+verb].request)
+			if len(brief.list) == maxChanges {
+				brief.omitted++
+				continue
+			}
+			var parts names
+			parts.addMembers(body, []string{"Node", "Service.Service", "ServiceID", "CheckID"})
+			values := make([]string, len(parts.list))
+			for k, part := range parts.list {
+				values[k] = shorten(part.value, maxName)
+			}
+			brief.list = append(brief.list, name{verb + "=", strings.Join(values, "/")})
 		}
+	}
+	if n.omitted > 0 {
+		*n = brief
 	}
 }
 
@@ -197,7 +218,7 @@ func (n *names) String() string {
 	}
 	for i, name := range n.list {
 		if size > maxObject {
-			values[i] = shorten(values[i], maxObject/len(values))
+			values[i] = shorten(values[i], max(maxObject/len(values), minName))
 		}
 		values[i] = name.label + values[i]
 	}
