@@ -41,6 +41,8 @@ var hostLocalRanges = []netip.Prefix{
 	netip.MustParsePrefix("fd00:ec2::/32"),      // AWS
 	netip.MustParsePrefix("fd20:ce::254/128"),   // Google Cloud
 	netip.MustParsePrefix("::/96"),              // IPv4-compatible
+	netip.MustParsePrefix("::ffff:0:0:0/96"),    // IPv4-translated
+	netip.MustParsePrefix("2002::/16"),          // 6to4
 }
 
 // nat64 contains IPv4 addresses in its last four bytes. Source: RFC 6052.

@@ -263,7 +263,7 @@ var innerHosts = []string{
 	"127.0.0.1", "::1", "169.254.169.254", "fe80::1", "0.0.0.0", "0.1.2.3", "::", "10.0.0.1", "::ffff:10.0.0.1", "::127.0.0.1",
 	"64:ff9b::a00:1", "2001:db8::1%lo", "fd00:ec2::254", "100.100.100.200", "240.0.0.1", "127.1", "2130706433", "0x7f.0x1",
 	"0177.0.0.1", "127.0.0.1.", "[::1]", "localhost", "LocalHost.", "a.localhost", "ip6-localhost", "n1.node.consul",
-	"metadata.google.internal", "127.0.0.1/.example",
+	"metadata.google.internal", "127.0.0.1/.example", "2002:7f00:1::", "::ffff:0:7f00:1",
 }
 
 func lookupIP(_ context.Context, _, host string) (ips []netip.Addr, err error) {
