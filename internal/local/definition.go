@@ -228,6 +228,7 @@ func (d *ServiceDefinition) rules() (broken Violations) {
 		text   string
 	}{
 		{strings.EqualFold(d.ID, consulService), fmt.Sprintf("the service id %q is reserved for the servers", consulService)},
+		{strings.Contains(d.ID, "\x00"), "the service id contains a NUL character"},
 		{d.SocketPath != "" && (d.Address != "" || d.Port != 0), "SocketPath is set, but Address or Port is, too"},
 		{d.Port < 0 || d.Port > 65535, fmt.Sprintf("Port %d is not between 0 and 65535", d.Port)},
 		{d.Namespace != "" && d.Namespace != "default", "Namespaces are a Consul Enterprise feature"},
@@ -419,6 +420,9 @@ func ValidateCheck(d *checks.Definition) error {
 	}
 	if d.ID == "" {
 		d.ID = d.Name
+	}
+	if strings.Contains(d.ID, "\x00") {
+		return failure.New(failure.BadRequest, "Invalid check: the id contains a NUL character")
 	}
 	if isReservedCheck(d.ID) {
 		return errReservedCheck(d.ID)

@@ -89,6 +89,7 @@ func TestPermissionsFollowEffects(t *testing.T) {
 		{"service maintenance by ID", "root", registerPath, `{"Name":"web","Checks":[{"ID":"_service_maintenance:x","TTL":"1h"}]}`, 400, "reserved"},
 		{"serfHealth in a sidecar", "web", registerPath, `{"Name":"web","Connect":{"SidecarService":{"Check":{"ID":"serfHealth","TTL":"1h"}}}}`, 400, "reserved"},
 		{"serfHealth in another case", "web", check, `{"Name":"SERFHEALTH","ServiceID":"web-app","TTL":"1h"}`, 400, "reserved"},
+		{"an ID that the catalog cannot store", "web", registerPath, `{"ID":"db\u0000","Name":"web"}`, 400, "NUL"},
 		{"the servers' ID in another case", "web", registerPath, `{"ID":"Consul","Name":"web"}`, 400, "reserved"},
 		{"check with another's ID", "web", check, `{"Name":"service:db:1","ServiceID":"web-app","TTL":"1h"}`, 403, `"db"`},
 		{"script check of another service", "web", check, `{"Name":"c","ServiceID":"db","Args":["x"],"Interval":"1s"}`, 403, `"db"`},
