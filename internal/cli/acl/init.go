@@ -481,6 +481,9 @@ its token, and the rights that it lacks. Agents record them after "ctl acl init"
 		for _, name := range unreached {
 			fmt.Fprintf(f.Streams.Err, "The agent %s was not reached; it may have recorded more.\n", name)
 		}
+		if len(list) == 0 && len(unreached) > 0 {
+			return cli.Failf("Whether requests lacked permissions is unknown. Use a token with agent:read, or run this command on the agents that were not reached.")
+		}
 		return cli.ShowDocument(out, refusedView, list, list, nil)
 	}
 	return cmd

@@ -49,3 +49,21 @@ func TestMembersGetNoSecrets(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedIsUnknownIfNoAgentResponds(t *testing.T) {
+	t.Parallel()
+	server := clitest.InMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/v1/ctl/acl/phase":
+			fmt.Fprint(w, `{"Phase":"permissive"}`)
+		case "/v1/agent/members":
+			fmt.Fprint(w, `[{"Name":"db","Addr":"10.0.0.66","Status":1}]`)
+		default:
+			http.Error(w, "Permission denied", http.StatusForbidden)
+		}
+	}))
+	got := fmt.Sprintf("%+v", clitest.Do(t, acl.NewCommand, clitest.Run{Args: []string{"acl", "refused"}, Dial: server}))
+	if !strings.Contains(got, "is unknown") || strings.Contains(got, "No request lacked") {
+		t.Errorf("got %s, want an unknown result", got)
+	}
+}
