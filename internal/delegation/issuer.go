@@ -231,7 +231,7 @@ func (i *Issuer) permissions(auth authz.Authorizer, p parsedRequest, service str
 func (i *Issuer) secretForNode(ctx context.Context, token string, p parsedRequest) (string, error) {
 	if caller := i.cfg.Caller(ctx); !caller.Server && !strings.EqualFold(caller.Node, p.node) {
 		return "", failure.Newf(failure.PermissionDenied,
-			"%s: the certificate of the agent does not prove that it is node %s; issue one that names the node",
+			"%s: the certificate of the agent does not prove that it is node %s; issue one that names the node, and restart the agent",
 			failure.TextPermissionDenied, p.node)
 	}
 	var found struct{ SecretID string }

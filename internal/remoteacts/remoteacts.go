@@ -155,7 +155,7 @@ const (
 )
 
 // errAbsent means that the agent of the node has no connection to the asked servers.
-var errAbsent = errors.New("its agent has no connection to a server")
+var errAbsent = errors.New("its agent has no connection to a server; with mTLS, its certificate must name the node (ctl init -renew)")
 
 // errOldAgent means that the agent of the node took a credential for an unknown token.
 var errOldAgent = errors.New("has an older version, which needs the token itself: use its agent directly")

@@ -36,7 +36,7 @@ func past(conn *cli.Conn, q *api.QueryOptions, key string, query url.Values) ([]
 	resp, err := conn.Get(q.Context(), "/v1/kv/"+key, query)
 	if err != nil {
 		if conn.Failure(err).Kind == failure.NotFound && query.Has("history") {
-			return nil, nil, cli.Fail(failure.NotFound, "Error! No version of %s is kept: the key has never existed, or kv_history_max is 0", key)
+			return nil, nil, cli.Fail(failure.NotFound, "Error! No version of %s is kept: the key has never existed, was purged, or kv_history_max is 0", key)
 		}
 		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
 	}
