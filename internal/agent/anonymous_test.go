@@ -119,8 +119,10 @@ func hostileRequests(route httpapi.Route) map[string][]byte {
 	add := func(name, path, query, header, body string) {
 		all[name] = rawRequest(route.Method, path+"?for=1ms&topic=members&"+query, header, body)
 	}
-	add("plain", path, "recurse", "", "")
+	add("plain", path, "recurse&pretty", "", "")
 	add("compressed", path, "keys&cached", "Accept-Encoding: gzip\r\n", "")
+	add("topics", path, "topics=checks,nodes,services,service:x,kv:", "", "")
+	add("empty topics", path, "topics="+repeatTo(50_000, ","), "", "")
 	add("long name", wildcard.ReplaceAllLiteralString(route.Pattern, repeatTo(60_000, `%22`)), "", "", "")
 	add("many parameters", path, repeatTo(4_000, "tag=%x&"), "", "")
 	const nested, repeats = `((((((((((((a == b))))))))))))`, `Node matches "(aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa){1000}"`
@@ -141,11 +143,13 @@ func hostileRequests(route httpapi.Route) map[string][]byte {
 			"routes":  `{"Kind": "service-router", "Name": "x", "Routes": ` + objects + `}`,
 			"map":     `{"Name": "x", "Kind": "service-defaults", "Meta": {` + repeatTo(size, `"%x":"",`) + `"":""}}`,
 			"name":    `{"Name": "` + repeatTo(size, "\x7f") + `", "AuthMethod": "x"}`,
+			"unknown": `{"Name": "x", "Kind": "service-defaults", ` + repeatTo(size-60, `"%x":0,`) + `"":0}`,
 			"nesting": repeatTo(size, `[`),
 		} {
 			add(fmt.Sprint(name, " of ", size, " bytes"), path, "", "", body)
 		}
 	}
+	add("long datacenter", path, "dc=dc1", "", `{"Datacenter": "`+repeatTo(60_000, "\x7f")+`"}`)
 	add("subset filter", path, "", "", `{"Kind": "service-resolver", "Name": "x", "Subsets": {"a": {"Filter": "`+nested+`"}}}`)
 	add("template", path, "", "", `{"Name": "x", "Service": {"Service": "x"}, "Template": {"Type": "name_prefix_match", "Regexp": "(`+repeatTo(50, "a")+`){1000}"}}`)
 	add("route regexp", path, "", "", `{"Kind": "service-router", "Name": "x", "Routes": [{"Match": {"HTTP": {"PathRegex": "(`+repeatTo(50, "a")+`){1000}"}}}]}`)
@@ -171,6 +175,15 @@ func TestAnonymousRequestsAllocateLittle(t *testing.T) {
 		request := rawRequest("PUT", "/v1/txn", "X-Consul-Token: "+managementToken+"\r\n", "["+strings.Join(ops, ",")+"]")
 		if status := exchange(server, request); status != http.StatusOK {
 			t.Fatalf("fill the state: status %d", status)
+		}
+	}
+	for path, body := range map[string]string{
+		"PUT /v1/config": `{"Kind": "service-intentions", "Name": "x", "Sources": [` + repeatTo(60_000, `{"Name": "s%x", "Action": "deny"},`) + `{"Name": "x", "Action": "deny"}]}`,
+		"POST /v1/query": `{"Name": "x", "Service": {"Service": "x"}}`,
+	} {
+		method, path, _ := strings.Cut(path, " ")
+		if status := exchange(server, rawRequest(method, path, "X-Consul-Token: "+managementToken+"\r\n", body)); status != http.StatusOK {
+			t.Fatalf("%s %s: status %d", method, path, status)
 		}
 	}
 	// The heap is that of both agents, so the limit of one applies to their sum.

@@ -7,6 +7,7 @@ package authz
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/ctl-sh/ctl/internal/failure"
 )
@@ -108,6 +109,13 @@ type Below interface {
 func AllowAnyBelow(auth Authorizer, r Resource, prefix string, a Access) bool {
 	b, ok := auth.(Below)
 	return !ok || b.AllowBelow(r, prefix, a)
+}
+
+// ReadsNone reports whether a token certainly may read no object of some resources with names. A list of them is then empty
+// whatever the state, and need not be read.
+func ReadsNone(auth Authorizer, resources ...Resource) bool {
+	below, ok := auth.(Below)
+	return ok && !slices.ContainsFunc(resources, func(r Resource) bool { return below.AllowBelow(r, "", Read) })
 }
 
 // Lenient is implemented by an Authorizer that also allows what the rules of its token do not, and records that as a refusal.

@@ -16,6 +16,8 @@ type Want struct {
 	// Have means that the reader already has all rows of the topic as of its position, so that only
 	// later changes are sent.
 	Have bool
+	// Hidden is set if the reader may see no row, so that none has to be read.
+	Hidden bool
 }
 
 // Sink receives the output of a read. Its methods are called from the goroutine of Read and may
@@ -46,7 +48,7 @@ func (h *Hub) Read(ctx context.Context, position string, want []Want, sink Sink)
 	from, known := h.parse(position, sink.Rights())
 	h.mu.Lock()
 	for i, t := range topics {
-		p := place{t: t, reason: ReasonStart}
+		p := place{t: t, reason: ReasonStart, hidden: want[i].Hidden}
 		switch {
 		case want[i].Have && known && from >= t.floor && from <= h.index:
 			p.reason, p.next = "", t.after(from)
@@ -73,6 +75,7 @@ type place struct {
 	t      *topic
 	next   uint64
 	reason string // why the whole topic must be sent; "" if it need not be
+	hidden bool   // see Want.Hidden
 }
 
 type reader struct {
@@ -160,7 +163,7 @@ func (r *reader) whole(ctx context.Context, p *place, tx *store.Txn, index store
 	r.buf = f.Append(r.buf)
 	p.reason = ""
 	var value []byte
-	err := p.t.Each(ctx, tx, func(row Row) error {
+	put := func(row Row) error {
 		if !r.sink.See(row.Guard) {
 			return nil
 		}
@@ -171,9 +174,11 @@ func (r *reader) whole(ctx context.Context, p *place, tx *store.Txn, index store
 		f := Frame{Type: FramePut, Topic: p.t.Name, Key: row.Key, Index: index, Row: value}
 		r.buf = f.Append(r.buf)
 		return r.full()
-	})
-	if err != nil {
-		return err
+	}
+	if !p.hidden {
+		if err := p.t.Each(ctx, tx, put); err != nil {
+			return err
+		}
 	}
 	f = Frame{Type: FrameReady, Topic: p.t.Name}
 	r.buf = f.Append(r.buf)

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"net/http"
@@ -23,6 +24,7 @@ type ACLs interface {
 const (
 	smallBodyBytes    = 4 << 10
 	smallBodyElements = 32
+	smallBodyMembers  = 128
 	smallFilterBytes  = 100
 )
 
@@ -31,9 +33,10 @@ const (
 	maxJSONDepth    = 64
 	maxJSONElements = 50_000
 	// maxPublicElements replaces maxJSONElements for Public routes, and maxPublicBody replaces defaultMaxBody.
-	maxPublicElements = 256
-	maxPublicBody     = 64 << 10
-	maxQueryParams    = 512
+	maxPublicElements  = 256
+	maxPublicBody      = 64 << 10
+	maxQueryParams     = 512
+	maxDatacenterBytes = 256
 )
 
 // Limits for the sum of the bodies in flight, apart from the first smallBodyBytes of each.
@@ -65,6 +68,11 @@ func (m *Mux) requireAny(ctx context.Context, route *boundRoute, req *Request) e
 	return m.cfg.ACLs.RequireAny(ctx, req.Options.Token, permissions)
 }
 
+// readsAnything reports whether the token of a request has any permission at all.
+func (m *Mux) readsAnything(ctx context.Context, req *Request) bool {
+	return m.cfg.ACLs == nil || m.cfg.ACLs.RequireAny(ctx, req.Options.Token, anyRead) == nil
+}
+
 // anonymous reports whether a client has sent no token although ACLs are enabled.
 func (m *Mux) anonymous(r *http.Request) bool {
 	token, _ := tokenOf(r.URL.Query(), r.Header)
@@ -87,7 +95,9 @@ func measureBody(route *boundRoute, req *Request) (elements int, err error) {
 // admitInput fails if the input of a request is too large for its caller. The agent that handles the request calls it before
 // anything is decoded.
 func (m *Mux) admitInput(ctx context.Context, c call) error {
-	smallBody := c.route.RawBody || len(c.req.Body) <= smallBodyBytes && c.elements <= smallBodyElements
+	body := c.req.Body
+	smallBody := c.route.RawBody ||
+		len(body) <= smallBodyBytes && c.elements <= smallBodyElements && bytes.Count(body, []byte(":")) <= smallBodyMembers
 	if smallBody && smallFilter(c.req) {
 		return nil
 	}

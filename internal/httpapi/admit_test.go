@@ -194,3 +194,23 @@ func FuzzMeasureJSON(f *testing.F) {
 		}
 	})
 }
+
+// countingMemory counts the reads that it is offered.
+type countingMemory struct{ recalled int }
+
+func (c *countingMemory) Recall(context.Context, *Request, bool) (*Response, error) {
+	c.recalled++
+	return nil, nil
+}
+
+func (*countingMemory) Rescue(*Request) *Response { return nil }
+
+func TestCallersWithoutPermissionGetNoCacheEntries(t *testing.T) {
+	for token, want := range map[string]int{"": 0, "writer": 1} {
+		memory := &countingMemory{}
+		m := newMux(t, Config{ACLs: &keyWriter{}, Memory: memory, Routes: []Route{{Method: "GET", Pattern: "/v1/a", Kept: true, Handle: authorized}}})
+		if w := requestAs(m, token, "GET", "/v1/a?cached", nil); w.Code != 200 || memory.recalled != want {
+			t.Errorf("token %q: got status %d and %d cache lookups, want 200 and %d", token, w.Code, memory.recalled, want)
+		}
+	}
+}

@@ -82,6 +82,9 @@ func (c call) chooseDatacenter() error {
 		return nil
 	}
 	inQuery, inBody := &c.req.Options.Datacenter, c.route.DatacenterOf(c.req)
+	if len(inBody) > maxDatacenterBytes {
+		return failure.Newf(failure.BadRequest, "the datacenter in the body has %d bytes, the limit is %d", len(inBody), maxDatacenterBytes)
+	}
 	if *inQuery != "" && inBody != "" && !strings.EqualFold(*inQuery, inBody) {
 		return failure.Newf(failure.BadRequest, "the query names the datacenter %q, the body %q: remove one of them", *inQuery, inBody)
 	}
@@ -107,7 +110,7 @@ func (m *Mux) beginBlocking(ctx context.Context, c call) (blocking context.Conte
 // permission.
 func (m *Mux) tooManyBlocking(ctx context.Context, c call, n int64) bool {
 	limit := int64(m.cfg.MaxBlocking)
-	return n > limit || n > limit/2 && m.cfg.ACLs != nil && m.cfg.ACLs.RequireAny(ctx, c.req.Options.Token, anyRead) != nil
+	return n > limit || n > limit/2 && !m.readsAnything(ctx, c.req)
 }
 
 func (m *Mux) endBlocking() { m.blocking.Add(-1) }

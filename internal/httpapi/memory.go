@@ -42,7 +42,7 @@ func (m *Mux) asked(ctx context.Context, c call) *answer {
 	if !o.Cached && (o.MinIndex == 0 || !elsewhere) {
 		return m.dispatch(ctx, c)
 	}
-	if m.known(ctx, c) && m.admitInput(ctx, c) == nil {
+	if m.known(ctx, c) && m.readsAnything(ctx, c.req) { // a view outlives its request
 		if a := m.recall(ctx, c, elsewhere); a != nil {
 			return a
 		}

@@ -50,6 +50,8 @@ type Response struct {
 	// Stream writes data until ctx ends or there is no more. Data is flushed within 200 ms, or when
 	// Flush is called on w, which is a Flusher. Only local routes can stream.
 	Stream func(ctx context.Context, w io.Writer) error
+	// Indented is set if Raw or Shared is indented already, so that ?pretty does not copy it.
+	Indented bool
 }
 
 // Metadata is part of the body of some responses, with the names of the public API. Its members without a comment are always
@@ -234,7 +236,7 @@ func (m *Mux) encode(ctx context.Context, r *Request, resp *Response) (*answer, 
 	default:
 		return a, nil
 	}
-	if r.pretty && a.contentType == jsonType {
+	if r.pretty && a.contentType == jsonType && !resp.Indented {
 		return a, indent(a, r)
 	}
 	return a, nil

@@ -25,6 +25,6 @@ var document []byte
 func Routes() []httpapi.Route {
 	shared := httpapi.NewShared(document)
 	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Local, Public: true, Handle: func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
-		return &httpapi.Response{Shared: shared}, nil
+		return &httpapi.Response{Shared: shared, Indented: true}, nil
 	}}}
 }

@@ -239,6 +239,10 @@ func (s *Store) load(ctx context.Context, k key, stale bool) (reply, error) {
 	}
 }
 
+// maxKeyBytes is the maximum size of the names in the key of a view. MaxBytes counts only responses, and a client chooses the
+// key.
+const maxKeyBytes = 2 << 10
+
 // begin returns the view of k, and whether it had been loaded before. If there is none, it creates
 // it and starts the first load. wanted keeps the view even if the object does not exist; confirm
 // makes a new view linearizable from the first update on. It returns nil if there is no space for
@@ -252,7 +256,7 @@ func (s *Store) begin(k key, wanted, confirm bool) (e *entry, here bool) {
 		}
 		return e, e.isLoaded()
 	}
-	if s.running == nil || len(s.views) >= s.cfg.MaxViews {
+	if s.running == nil || len(s.views) >= s.cfg.MaxViews || len(k.name)+len(k.dc)+len(k.token) > maxKeyBytes {
 		return nil, false
 	}
 	ctx, cancel := context.WithCancel(s.running)

@@ -49,6 +49,7 @@ func (a *api) health(ctx context.Context, r *httpapi.Request, target lookup) (*h
 	if err != nil {
 		return nil, err
 	}
+	target.hidden = want.blind()
 	found, resp, err := a.find(ctx, r, target, &want.here)
 	if err == nil {
 		resp.Shared, err = found.healths(want)
@@ -65,7 +66,7 @@ func (a *api) instances(ctx context.Context, r *httpapi.Request, target catalog.
 	if err != nil {
 		return nil, err
 	}
-	found, resp, err := a.find(ctx, r, lookup{Target: target}, &want.here)
+	found, resp, err := a.find(ctx, r, lookup{Target: target, hidden: want.blind()}, &want.here)
 	if err == nil {
 		resp.Shared, err = found.instances(want)
 	}

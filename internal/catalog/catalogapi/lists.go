@@ -34,9 +34,7 @@ func (s *selection[Row]) complete() bool {
 
 // blind reports whether a request without a token may read no node and no service. Its list is empty whatever the state.
 func (s *selection[Row]) blind() bool {
-	auth, ok := s.auth.(authz.Below)
-	return ok && s.req.Options.Token == "" && !s.peer &&
-		!auth.AllowBelow(authz.Service, "", authz.Read) && !auth.AllowBelow(authz.Node, "", authz.Read)
+	return s.req.Options.Token == "" && !s.peer && authz.ReadsNone(s.auth, authz.Service, authz.Node)
 }
 
 // respond answers a request for a list. read reads its rows, and body then returns those that the request selects and the token may

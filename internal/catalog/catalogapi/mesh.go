@@ -59,6 +59,8 @@ type lookup struct {
 	peer string
 	// outside selects the addresses for other datacenters.
 	outside bool
+	// hidden leaves out the instances, because the caller may read none.
+	hidden bool
 }
 
 // find returns the instances. Without gateways and completed settings they come from cached.
@@ -93,6 +95,9 @@ func (l lookup) find(ws store.WatchSet, tx *store.Txn, cached *bodies, mesh Mesh
 			return nil, res, err
 		}
 		res.Index, res.Found = max(res.Index, of.Index), res.Found || of.Found
+		if l.hidden {
+			continue
+		}
 		part, err := cached.get(origin{Target: t, outside: l.outside}, head, func() ([]catalog.Health, error) { return catalog.Healths(tx, t) })
 		if err != nil {
 			return nil, res, err

@@ -79,6 +79,9 @@ func (a *API) Routes() []httpapi.Route {
 func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	req := &Request{From: r.Query.Get("from"), Token: r.Options.Token}
 	for _, list := range r.Query["topics"] {
+		if n := len(req.Topics) + strings.Count(list, ",") + 1; n > MaxTopics {
+			return nil, tooManyTopics(n)
+		}
 		req.Topics = append(req.Topics, strings.Split(list, ",")...)
 	}
 	req.Have = r.Query["have"]
@@ -89,7 +92,7 @@ func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 		return nil, failure.New(failure.BadRequest, "no topics given: use topic=services, topic=kv:app/, or topics=members,raft for several; see docs/reference/stream.md")
 	}
 	if len(req.Topics) > MaxTopics {
-		return nil, failure.Newf(failure.BadRequest, "%d topics exceed the limit of %d per stream; open another stream", len(req.Topics), MaxTopics)
+		return nil, tooManyTopics(len(req.Topics))
 	}
 	var limit time.Duration
 	if text := r.Query.Get("for"); text != "" {
@@ -134,6 +137,10 @@ func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 		}
 		return a.stream(ctx, req, w)
 	}}, nil
+}
+
+func tooManyTopics(n int) error {
+	return failure.Newf(failure.BadRequest, "%d topics exceed the limit of %d per stream; open another stream", n, MaxTopics)
 }
 
 // quota limits the streams of a group of callers.
@@ -318,6 +325,7 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 		parts.Go(func() error { return a.beat(ctx, req, o) }) // so that the agent in the other datacenter gets frames
 	}
 	var want []changes.Want
+	hidden := authz.ReadsNone(auth, authz.Key, authz.Node, authz.Service)
 	for _, name := range req.Topics {
 		if a.local(name) {
 			parts.Go(func() error { return a.follow(ctx, req.Token, name, o) })
@@ -331,7 +339,7 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 		if err != nil {
 			return err
 		}
-		want = append(want, changes.Want{Topic: t, Have: slices.Contains(req.Have, name)})
+		want = append(want, changes.Want{Topic: t, Have: slices.Contains(req.Have, name), Hidden: hidden})
 	}
 	if len(want) > 0 {
 		parts.Go(func() error {

@@ -171,7 +171,14 @@ func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	if err != nil {
 		return nil, failure.Wrap(failure.Invalid, err)
 	}
-	found, meta, err := a.read(ctx, r.Options, all)
+	get := all
+	if _, enforced := auth.(authz.Below); enforced && r.Options.Token == "" && !auth.Allow(authz.Intention, authz.AllServices, authz.Read) {
+		get = func(ws store.WatchSet, tx *store.Txn) ([]intention.Intention, query.Result, error) { // it may read none
+			_, res, err := configentry.List(ws, tx, entry.KindServiceIntentions)
+			return nil, res, err
+		}
+	}
+	found, meta, err := a.read(ctx, r.Options, get)
 	if err != nil {
 		return &httpapi.Response{Meta: &meta}, err
 	}

@@ -181,6 +181,9 @@ func (a *api) run(ctx context.Context, j *job, token string) (nodes json.RawMess
 	if err != nil {
 		return nil, false, false, err
 	}
+	if token == "" && authz.ReadsNone(auth, authz.Service) {
+		return json.RawMessage("[]"), false, false, nil
+	}
 	var matching []catalog.Health
 	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		all, err := a.healths(tx, &j.Service)
