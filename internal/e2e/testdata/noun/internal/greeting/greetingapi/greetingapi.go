@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/greeting"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -20,11 +21,14 @@ func New(d edge.Deps) edge.Edge {
 	const pattern = "/v1/greeting/{name}"
 	return edge.Edge{Module: greeting.Module(), Routes: []httpapi.Route{
 		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.get},
-		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.put},
+		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.put, RawBody: true},
 	}}
 }
 
 func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
+		return nil, err
+	}
 	var g *greeting.Greeting
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		g, res, err = greeting.Get(ws, tx, r.PathValue("name"))
@@ -40,7 +44,10 @@ func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 // put stores the body as the greeting; an empty body deletes it.
 func (a *api) put(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("name")
-	var err error
+	err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Write)
+	if err != nil {
+		return nil, err
+	}
 	if len(r.Body) == 0 {
 		_, err = a.Applier.Apply(ctx, greeting.TypeDelete, &greeting.Deletion{Name: name})
 	} else {
