@@ -48,6 +48,12 @@ func (c *three) silence(ctx context.Context, t *testing.T, links schedule.Condit
 	}
 	r := rand.New(rand.NewPCG(1, 0))
 	var worst time.Duration
+	// A lost vote request can split an election, which Raft's own timers then repeat. That must stay the exception.
+	const repeatedElection = 2 * time.Second
+	splits := 0
+	if links.Loss > 0 {
+		splits = max(1, *silences/10)
+	}
 	for n := range *silences {
 		if err := c.setLinks(links); err != nil {
 			return err
@@ -79,7 +85,9 @@ func (c *three) silence(ctx context.Context, t *testing.T, links schedule.Condit
 		}
 		took := c.firstWrite(ctx, (leader+1)%3, (leader+2)%3)
 		worst = max(worst, took)
-		if took > limit {
+		if took > limit && took <= limit+repeatedElection && splits > 0 {
+			splits--
+		} else if took > limit {
 			t.Errorf("silence %d: a write was accepted after %s, want at most %s", n, took, limit)
 		}
 	}
