@@ -155,9 +155,6 @@ func (s hostileSender) joinResponder(b []byte) error {
 }
 
 func TestHostileMessagesAreDropped(t *testing.T) {
-	if testing.Short() {
-		t.Skip("opens sockets")
-	}
 	ping := message(0, "SeqNo", 7)
 	state := func(members int, rest []byte, serf ...byte) []byte {
 		return slices.Concat(message(6, "Nodes", members, "UserStateLen", len(serf), "Join", false), rest, serf)
