@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
@@ -157,6 +158,10 @@ type caller struct {
 	nodeID string
 	// isAgent is true if an agent removes its own services and checks.
 	isAgent bool
+
+	mu sync.Mutex
+	// ownedNode is the last node that ownNode has accepted. All changes in the batch of an agent are about one node.
+	ownedNode string
 }
 
 func (a *api) newCaller(ctx context.Context, r *httpapi.Request) (*caller, error) {
@@ -179,6 +184,11 @@ func (a *api) ownNode(ctx context.Context, c *caller, name string) error {
 	if own == "" {
 		return nil
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if name != "" && c.ownedNode == name {
+		return nil
+	}
 	var id, address string
 	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		n, err := catalog.NodeNamed(tx, name)
@@ -194,6 +204,7 @@ func (a *api) ownNode(ctx context.Context, c *caller, name string) error {
 		id, address, _ = a.Member(name)
 	}
 	if id == "" || strings.EqualFold(id, own) {
+		c.ownedNode = name
 		return nil
 	}
 	other := "another agent"
