@@ -43,8 +43,9 @@ const (
 )
 
 // Run starts duties whenever state reports that this server leads, until ctx
-// ends. It returns when every duty has ended.
-func Run(ctx context.Context, state func() (State, <-chan struct{}), log *slog.Logger, duties ...Duty) {
+// ends. It restarts them when the channel that restored returns is closed. It
+// returns when every duty has ended.
+func Run(ctx context.Context, state func() (State, <-chan struct{}), restored func() <-chan struct{}, log *slog.Logger, duties ...Duty) {
 	for {
 		s, changed := state()
 		if !s.Leads {
@@ -55,15 +56,15 @@ func Run(ctx context.Context, state func() (State, <-chan struct{}), log *slog.L
 				return
 			}
 		}
-		serve(ctx, s.Term, state, log, duties)
+		serve(ctx, s.Term, state, restored(), log, duties)
 		if ctx.Err() != nil {
 			return
 		}
 	}
 }
 
-// serve runs duties until this server no longer leads in term.
-func serve(ctx context.Context, term uint64, state func() (State, <-chan struct{}), log *slog.Logger, duties []Duty) {
+// serve runs duties until this server no longer leads in term, or restored is closed.
+func serve(ctx context.Context, term uint64, state func() (State, <-chan struct{}), restored <-chan struct{}, log *slog.Logger, duties []Duty) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -78,6 +79,8 @@ func serve(ctx context.Context, term uint64, state func() (State, <-chan struct{
 		}
 		select {
 		case <-changed:
+		case <-restored:
+			return
 		case <-ctx.Done():
 			return
 		}

@@ -17,7 +17,8 @@ func run(ctx context.Context, s *signal.Value[leader.State], duties ...leader.Du
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		leader.Run(ctx, leader.Of(s, func(s leader.State) leader.State { return s }), slog.New(slog.DiscardHandler), duties...)
+		neverRestored := func() <-chan struct{} { return nil }
+		leader.Run(ctx, s.Watch, neverRestored, slog.New(slog.DiscardHandler), duties...)
 	}()
 	return done
 }
@@ -99,6 +100,36 @@ func TestAFailedDutyRunsAgain(t *testing.T) {
 		case <-done:
 			t.Error("Run returned while its context lives")
 		default:
+		}
+	})
+}
+
+func TestRestoreRestartsDuties(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var state signal.Value[leader.State]
+		state.Set(leader.State{Leads: true, Term: 1})
+		var restores signal.Value[int]
+		restored := func() <-chan struct{} {
+			_, changed := restores.Watch()
+			return changed
+		}
+		var waiting, finishing atomic.Int32
+		go leader.Run(t.Context(), state.Watch, restored, slog.New(slog.DiscardHandler),
+			leader.Duty{Name: "runs for the whole term", Run: func(ctx context.Context) error {
+				waiting.Add(1)
+				<-ctx.Done()
+				return nil
+			}},
+			leader.Duty{Name: "runs once", Run: func(context.Context) error {
+				finishing.Add(1)
+				return nil
+			}})
+		for want := int32(1); want <= 3; want++ {
+			synctest.Wait()
+			if waiting.Load() != want || finishing.Load() != want {
+				t.Fatalf("after %d restores the duties ran %d and %d times, want %d", want-1, waiting.Load(), finishing.Load(), want)
+			}
+			restores.Set(int(want))
 		}
 	})
 }

@@ -353,7 +353,8 @@ func (s *Server) runBootstrap(ctx context.Context, ready func()) error {
 	return s.bootstrap.run(ctx)
 }
 
-// lead runs the leader duties whenever this server is the leader, until ctx ends.
+// lead runs the leader duties whenever this server is the leader, until ctx ends. A restore restarts them like a new
+// term, because all that they have derived from the state is wrong then.
 func (s *Server) lead(ctx context.Context, nouns []leader.Duty) {
 	duties := []leader.Duty{
 		{Name: "log format", Run: s.format.raise},
@@ -362,9 +363,15 @@ func (s *Server) lead(ctx context.Context, nouns []leader.Duty) {
 		{Name: "autopilot", Run: s.supervisor.run},
 		{Name: "members", Run: s.reconciler.run},
 	}
-	leader.Run(ctx, leader.Of(s.node.Leadership(), func(l consensus.Leadership) leader.State {
+	duties = append(duties, nouns...)
+	state := leader.Of(s.node.Leadership(), func(l consensus.Leadership) leader.State {
 		return leader.State{Leads: l.IsLeader && l.Ready, Term: l.Term}
-	}), s.log, append(duties, nouns...)...)
+	})
+	restored := func() <-chan struct{} {
+		_, abandoned := s.db.Read()
+		return abandoned
+	}
+	leader.Run(ctx, state, restored, s.log, duties...)
 }
 
 // Apply implements edge.Applier: it proposes a command to the log and returns its result once this server has
