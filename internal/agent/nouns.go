@@ -47,7 +47,7 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 	d := edge.Deps{Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Authz: a.access, Logger: a.log}
 	var operator operatorapi.Config
 	if s != nil {
-		d.DB, d.Reader, d.Applier, d.Applied = s.DB(), s.Reader(), edge.RequireGrant(s), s.Applied
+		d.DB, d.Reader, d.Applier = s.DB(), s.Reader(), edge.RequireGrant(s)
 		operator = operatorapi.Config{
 			Raft: s.Raft(), Servers: s.Servers, Health: s.Health, LastIndexes: s.LastIndexes,
 			LANKeys: a.lan, WANKeys: keysOf(a.wan),

@@ -45,6 +45,11 @@ func Module() store.Module {
 			store.NewCommand(TypePrune, "ca.prune", applyPrune),
 			store.NewCommand(TypeAdopt, "ca.adopt", applyAdopt).Since(3),
 		},
+		// Certificates that were signed after the backup are still in use. Each serial number took a log entry, so the
+		// index is above all of them.
+		OnRestore: func(tx *store.WriteTxn, _ store.RestoreSources) error {
+			return tx.Put(tableSerial, &Counter{Serial: tx.Index})
+		},
 	}
 }
 

@@ -61,6 +61,8 @@ func Module() store.Module {
 			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).Since(5),
 			store.NewCommand(TypeScopedDeregister, "catalog.deregister-scoped", applyScopedDeregister).Since(5),
 		},
+		// Removals are instructions to running agents. An old one would delete a service that was registered again.
+		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error { return from.KeepTable(tx, TableRemoved) },
 		Triggers: []store.Trigger{
 			{Name: "catalog.services-of-node", Table: TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
 				return removeAll[Service](tx, TableServices, row.(*Node).Node)

@@ -13,6 +13,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -43,6 +44,7 @@ func Module() store.Module {
 			store.NewCommand(TypeChange, "cluster.change", applyChange).Since(1),
 			store.NewCommand(TypeResize, "cluster.resize", applyResize).Since(2),
 		},
+		OnRestore: recordAncestors,
 	}
 }
 
@@ -58,7 +60,7 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	case old.ID != "" && old.Format >= c.Format:
 		return nil, nil
 	}
-	row := &Info{ID: c.ID, Format: c.Format, Voters: old.Voters, CreateIndex: old.CreateIndex, ModifyIndex: tx.Index}
+	row := &Info{ID: c.ID, Format: c.Format, Voters: old.Voters, Ancestors: old.Ancestors, CreateIndex: old.CreateIndex, ModifyIndex: tx.Index}
 	if old.ID == "" {
 		row.CreateIndex = tx.Index
 	}
@@ -74,6 +76,30 @@ func applyResize(tx *store.WriteTxn, c *Resize) (any, error) {
 	}
 	row.Voters, row.ModifyIndex = c.Voters, tx.Index
 	return nil, tx.Put(Table, &row)
+}
+
+// recordAncestors records the lineage of the cluster that saved a restored backup.
+func recordAncestors(tx *store.WriteTxn, from store.RestoreSources) error {
+	saved, err := Get(nil, from.Backup)
+	if err != nil {
+		return err
+	}
+	row, err := Get(nil, tx.Txn)
+	if err != nil || row.ID == "" {
+		return err
+	}
+	row.Ancestors = slices.DeleteFunc(saved.Lineage(), func(id string) bool { return id == row.ID })
+	row.ModifyIndex = tx.Index
+	return tx.Put(Table, &row)
+}
+
+// Lineage returns the cluster's ID, followed by its Ancestors. It is empty for a cluster without an ID. The caller owns
+// the slice.
+func (i Info) Lineage() []string {
+	if i.ID == "" {
+		return nil
+	}
+	return append([]string{i.ID}, i.Ancestors...)
 }
 
 // Get returns the row, or the zero Info in a cluster without an id.

@@ -1,9 +1,12 @@
 package cluster_test
 
 import (
+	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/cluster"
+	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
 )
 
@@ -26,7 +29,7 @@ func TestChange(t *testing.T) {
 			refused := err != nil
 			tx, _ := db.Read()
 			got, err := cluster.Get(nil, tx)
-			if err != nil || got != c.want || refused != c.refused {
+			if err != nil || !reflect.DeepEqual(got, c.want) || refused != c.refused {
 				t.Errorf("after %+v: %+v, refused %v, error %v; want %+v, refused %v", c.change, got, refused, err, c.want, c.refused)
 			}
 		})
@@ -54,5 +57,33 @@ func TestResize(t *testing.T) {
 				t.Errorf("after %+v: %+v, %v; want %d voters", c.resize, got, err, c.want)
 			}
 		})
+	}
+}
+
+func TestLineage(t *testing.T) {
+	clusters, backups := map[string]*store.DB{}, map[string][]byte{"no ID": storetest.Dump(t, storetest.Open(t, cluster.Module()))}
+	for _, id := range []string{"a", "b", "c"} {
+		clusters[id] = storetest.Open(t, cluster.Module())
+		storetest.Apply(t, clusters[id], 1, cluster.TypeChange, &cluster.Change{ID: id, Format: 1})
+		backups[id] = storetest.Dump(t, clusters[id])
+	}
+	for i, step := range []struct{ cluster, backup, want string }{
+		{"a", "a", "a"},
+		{"b", "a", "b a"},
+		{"c", "b", "c b a"},
+		{"a", "c", "a c b"},
+		{"c", "no ID", "c"},
+	} {
+		db, position := clusters[step.cluster], uint64(10*(i+1))
+		if err := storetest.Restore(t, db, position, backups[step.backup], store.Replace{Jump: 100}); err != nil {
+			t.Fatal(err)
+		}
+		storetest.Apply(t, db, position+1, cluster.TypeChange, &cluster.Change{ID: step.cluster, Format: position})
+		backups[step.cluster] = storetest.Dump(t, db)
+		tx, _ := db.Read()
+		info, err := cluster.Get(nil, tx)
+		if got := strings.Join(info.Lineage(), " "); err != nil || got != step.want {
+			t.Errorf("%s restored from %s: lineage %q, %v; want %q", step.cluster, step.backup, got, err, step.want)
+		}
 	}
 }

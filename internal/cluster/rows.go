@@ -10,9 +10,12 @@ type Info struct {
 	Format uint64 `msg:"f"`
 	// Voters is the largest number of voters so far, if it was more than the servers expect at their
 	// first start, or the number to which an operator reduced them since.
-	Voters      uint64 `msg:"v,omitempty"`
-	CreateIndex uint64 `msg:"c"`
-	ModifyIndex uint64 `msg:"m"`
+	Voters uint64 `msg:"v,omitempty"`
+	// Ancestors are the IDs of the other clusters from which the data descends: the one that saved the last restored
+	// snapshot, then its ancestors.
+	Ancestors   []string `msg:"a,omitempty"`
+	CreateIndex uint64   `msg:"c"`
+	ModifyIndex uint64   `msg:"m"`
 }
 
 // Change is the body of the log entry that sets the cluster's id or increases its format.

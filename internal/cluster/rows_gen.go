@@ -71,12 +71,16 @@ func (z Change) Msgsize() (s int) {
 func (z *Info) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Voters == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Ancestors == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -93,6 +97,14 @@ func (z *Info) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "v"
 			o = append(o, 0xa1, 0x76)
 			o = msgp.AppendUint64(o, z.Voters)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "a"
+			o = append(o, 0xa1, 0x61)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Ancestors)))
+			for za0001 := range z.Ancestors {
+				o = msgp.AppendString(o, z.Ancestors[za0001])
+			}
 		}
 		// string "c"
 		o = append(o, 0xa1, 0x63)
@@ -140,6 +152,25 @@ func (z *Info) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Voters")
 				return
 			}
+		case "a":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ancestors")
+				return
+			}
+			if cap(z.Ancestors) >= int(zb0002) {
+				z.Ancestors = (z.Ancestors)[:zb0002]
+			} else {
+				z.Ancestors = make([]string, zb0002)
+			}
+			for za0001 := range z.Ancestors {
+				z.Ancestors[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Ancestors", za0001)
+					return
+				}
+			}
 		case "c":
 			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -166,7 +197,11 @@ func (z *Info) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Info) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 2 + msgp.ArrayHeaderSize
+	for za0001 := range z.Ancestors {
+		s += msgp.StringPrefixSize + len(z.Ancestors[za0001])
+	}
+	s += 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
 	return
 }
 

@@ -49,7 +49,7 @@ func (g grantedApplier) Apply(ctx context.Context, typ uint8, body codec.Message
 
 // Deps contains the dependencies of every edge. All of them may be used concurrently.
 //
-// A client agent has no state: DB, Reader, Applier and Applied are nil. It uses the routes only to
+// A client agent has no state: DB, Reader and Applier are nil. It uses the routes only to
 // determine where a request must be handled, and performs no duties.
 type Deps struct {
 	// Datacenter is that of the agent.
@@ -63,8 +63,6 @@ type Deps struct {
 	DB      *store.DB
 	Reader  Reader
 	Applier Applier
-	// Applied returns the index of the newest log entry in the state.
-	Applied func() uint64
 }
 
 // Secondary reports whether the shared state belongs to another datacenter.

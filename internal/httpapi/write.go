@@ -47,6 +47,9 @@ func (a *answer) each(set func(key, value string)) {
 		set("X-Consul-Knownleader", strconv.FormatBool(a.meta.KnownLeader))
 		set("X-Consul-Lastcontact", strconv.FormatInt(a.meta.LastContact.Milliseconds(), 10))
 		set("X-Consul-Query-Backend", "blocking-query")
+		if a.meta.Restored > 0 {
+			set("X-Ctl-Restore-Index", strconv.FormatUint(a.meta.Restored, 10))
+		}
 		if a.consistency {
 			set("X-Consul-Effective-Consistency", a.meta.Mode.String())
 		}

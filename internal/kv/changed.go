@@ -18,8 +18,12 @@ type Changed struct {
 }
 
 // ChangedSince returns the entries below prefix that were written after the index since and follow the key after, at
-// most limit. It returns fewer if their values are large. The index and the effect of ctx are those of List.
+// most limit. It returns fewer if their values are large. A restore counts as a write of every entry. The index and the
+// effect of ctx are those of List.
 func ChangedSince(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string, since uint64, after string, limit int) (*Changed, query.Result, error) {
+	if since < store.Restored(tx) {
+		since = 0
+	}
 	c, size := &Changed{}, 0
 	res, err := walk(ctx, ws, tx, prefix, func(e *Entry) {
 		c.Total++

@@ -92,11 +92,18 @@ func (e *Engine) Read(ctx context.Context, o Options, read ReadFunc) (Meta, erro
 		}
 		w = waiting{until: time.Now().Add(e.wait(o.MaxWait)), least: o.MinIndex}
 	}
+	// Restored rows keep their low indexes, so a read reports at least the index of the restore.
+	evaluate := func(ws store.WatchSet, tx *store.Txn) (Result, error) {
+		res, err := read(ws, tx)
+		meta.Restored = store.Restored(tx)
+		res.Index = max(res.Index, meta.Restored, 1)
+		return res, err
+	}
 	var err error
 	if o.MinIndex == 0 {
-		meta.Index, err = e.once(read)
+		meta.Index, err = e.once(evaluate)
 	} else {
-		meta.Index, err = e.block(ctx, w, read, p)
+		meta.Index, err = e.block(ctx, w, evaluate, p)
 	}
 	meta.KnownLeader, meta.LastContact = e.cfg.Freshness.Contact()
 	return meta, err
@@ -138,15 +145,10 @@ func (e *Engine) freshen(ctx context.Context, o Options) error {
 }
 
 func (e *Engine) once(read ReadFunc) (store.Index, error) {
-	least := e.least()
 	tx, _ := e.cfg.DB.Read()
 	res, err := read(nil, tx)
-	return max(res.Index, least), err
+	return res.Index, err
 }
-
-// least returns the lowest index that a read may report. It must be called before the state is read: if a
-// backup replaces the state in between, the index is too low for a moment, and the client reads again.
-func (e *Engine) least() store.Index { return max(e.cfg.DB.Restored(), 1) }
 
 // waiting is the state of a blocking read between two evaluations.
 type waiting struct {
@@ -179,13 +181,11 @@ func (e *Engine) block(ctx context.Context, w waiting, read ReadFunc, p Parking)
 			return e.once(read)
 		default:
 		}
-		lowest := e.least()
 		tx, abandoned := e.cfg.DB.Read()
 		w.abandoned = abandoned
 		ws := store.WatchSet{}
 		ws.Add(abandoned)
 		res, err := read(ws, tx)
-		res.Index = max(res.Index, lowest)
 		if err != nil {
 			return res.Index, err
 		}

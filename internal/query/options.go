@@ -58,6 +58,8 @@ type Meta struct {
 	// Index is the value that a client passes as MinIndex to wait for a change. It is never zero in
 	// a response.
 	Index uint64
+	// Restored is the index of the last restore of a snapshot, or 0.
+	Restored uint64
 	// KnownLeader reports whether the answering server knew a leader.
 	KnownLeader bool
 	// LastContact is the time since the answering server's last contact with the leader; zero on

@@ -115,11 +115,25 @@ func (a *api) load(ctx context.Context, from *received) error {
 		_ = a.stage(ctx, &store.Stage{}) // see discard
 		return err
 	}
-	if _, err := a.Applier.Apply(ctx, store.TypeReplace, &store.Replace{Restore: restore, Entries: entries}); err != nil {
+	replace := &store.Replace{Restore: restore, Entries: entries, Jump: indexJump, MinIndex: clockIndex(time.Now())}
+	if _, err := a.Applier.Apply(ctx, store.TypeReplace, replace); err != nil {
 		return fmt.Errorf("restore the snapshot: %w", err)
 	}
 	a.Logger.Info("a snapshot was restored", "id", meta.ID, "index", meta.Index, "took", time.Since(begun).Round(time.Millisecond))
 	return nil
+}
+
+// indexJump is the least distance between the index of a restore and all indexes of this cluster and the snapshot. It
+// covers the writes that a lost cluster accepted after it saved the snapshot.
+const indexJump = 1_000_000_000
+
+// clockIndex returns a lower bound for the index of a restore at the given time: 100,000 for each second since 2026. The
+// jump alone is too short if the lost cluster had itself been restored after it saved the snapshot. The limit keeps a wrong
+// clock from using up the indexes.
+func clockIndex(now time.Time) store.Index {
+	const perSecond, limit = 100_000, 1 << 52
+	seconds := now.Unix() - time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).Unix()
+	return store.Index(min(max(seconds, 0), limit/perSecond) * perSecond)
 }
 
 func (a *api) stage(ctx context.Context, s *store.Stage) error {
@@ -143,7 +157,7 @@ func (a *api) discard(ctx context.Context) error {
 		if a.DB.Restoring() != "" && a.begin() == nil {
 			err := a.stage(ctx, &store.Stage{})
 			a.end()
-			if err != nil {
+			if err != nil && !failure.Is(err, failure.Unsupported) { // it is repeated after the upgrade
 				return err
 			}
 		}

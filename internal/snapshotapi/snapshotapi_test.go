@@ -152,7 +152,12 @@ func TestSaveAndRestore(t *testing.T) {
 	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 200 || answer != "" || before != 200 {
 		t.Fatalf("restore: %d %s", status, answer)
 	}
-	index := fmt.Sprint(s.db.Restored())
+	tx, _ := s.db.Read()
+	restored := store.Restored(tx)
+	if restored < 1_000_000_000 {
+		t.Errorf("restored at index %d, want a jump of at least 1,000,000,000", restored)
+	}
+	index := fmt.Sprint(restored)
 	if got := <-woken; got != "1 "+index {
 		t.Errorf("the reader got %q, want the restored value at %s", got, index)
 	}
@@ -163,7 +168,7 @@ func TestSaveAndRestore(t *testing.T) {
 		t.Errorf("read at %s: %s", now.Get("X-Consul-Index"), answer)
 	}
 	s.put("a", "3")
-	if _, _, now := s.do("GET", "kv/a", nil); now.Get("X-Consul-Index") != fmt.Sprint(s.db.Restored()+1) {
+	if _, _, now := s.do("GET", "kv/a", nil); now.Get("X-Consul-Index") != fmt.Sprint(restored+1) || now.Get("X-Ctl-Restore-Index") != index {
 		t.Errorf("the next write has index %s after %s", now.Get("X-Consul-Index"), index)
 	}
 	if left, _ := os.ReadDir(s.dir); len(left) != 0 {

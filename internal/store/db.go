@@ -26,7 +26,11 @@ type DB struct {
 type generation struct {
 	data      *tables.DB
 	abandoned chan struct{} // closed when a restore replaces the state
-	restored  Index         // index of the last restore of a backup, or 0
+	offset    Index         // is added to the position of an entry in the log to get its index
+}
+
+func newGeneration(data *tables.DB) *generation {
+	return &generation{data: data, abandoned: make(chan struct{}), offset: indexOffset(data.Read())}
 }
 
 // Open creates an empty state with the tables of the modules. It fails if two modules declare the same table or
@@ -37,12 +41,8 @@ func Open(modules ...Module) (*DB, error) {
 		return nil, err
 	}
 	d := &DB{schema: s}
-	d.now.Store(d.empty())
+	d.now.Store(newGeneration(tables.New(s.compiled)))
 	return d, nil
-}
-
-func (d *DB) empty() *generation {
-	return &generation{data: tables.New(d.schema.compiled), abandoned: make(chan struct{})}
 }
 
 // Read returns the newest state and a channel that is closed when a restore replaces it; blocking queries must
@@ -51,10 +51,6 @@ func (d *DB) Read() (tx *Txn, abandoned <-chan struct{}) {
 	g := d.now.Load()
 	return g.data.Read(), g.abandoned
 }
-
-// Restored returns the index at which a backup has replaced the state, or 0. Rows may have lower indexes than before;
-// reads must report at least this one, so that their indexes never decrease.
-func (d *DB) Restored() Index { return d.now.Load().restored }
 
 // Format returns the log format that introduced a command type; ok is false if no module declares the type.
 func (d *DB) Format(typ uint8) (format uint64, ok bool) {
@@ -77,7 +73,8 @@ func (d *DB) NewestFormat() (newest uint64) {
 
 // Entry is one committed log entry.
 type Entry struct {
-	Index Index
+	// Index is the position in the log. After a restore, rows get a higher index; see WriteTxn.Index.
+	Index uint64
 	Type  uint8
 	Body  []byte
 }
@@ -122,35 +119,27 @@ func (d *DB) applyRows(entries []Entry, results []Result) {
 func (d *DB) applyTogether(entries []Entry, results []Result) bool {
 	d.following.Lock()
 	defer d.following.Unlock()
-	tx := &WriteTxn{Txn: d.now.Load().data.Write(), schema: d.schema}
+	g := d.now.Load()
+	tx := &WriteTxn{Txn: g.data.Write(), schema: d.schema}
 	defer tx.Abort()
 	if len(d.followers) > 0 {
 		tx.TrackChanges()
 	}
 	for i, e := range entries {
-		tx.Index, tx.dirty = e.Index, false
+		tx.Index, tx.dirty = e.Index+g.offset, false
 		results[i] = d.applyOne(tx, e)
 		if results[i].Err != nil && tx.dirty {
 			return len(entries) == 1
 		}
 	}
-	for _, t := range tx.touched {
-		if err := tx.Insert(tableIndexes, &IndexRow{Name: t.table, Value: t.index}); err != nil {
-			panic(fmt.Sprintf("store: move index of %q: %v", t.table, err)) // the schema is ours: cannot happen
-		}
-	}
-	for _, c := range tx.counters {
-		if err := tx.Insert(tableCounters, &c); err != nil {
-			panic(fmt.Sprintf("store: set counter %q: %v", c.Name, err)) // the schema is ours: cannot happen
-		}
-	}
+	tx.flush()
 	if len(d.followers) == 0 {
 		tx.Commit()
 		return true
 	}
 	changes := tx.Changes()
 	tx.Commit()
-	d.notify(Commit{Index: tx.Index, Changes: changes, Tx: d.now.Load().data.Read()})
+	d.notify(Commit{Index: tx.Index, Changes: changes, Tx: g.data.Read()})
 	return true
 }
 
@@ -170,7 +159,8 @@ func (d *DB) applyOne(tx *WriteTxn, e Entry) Result {
 // Command.Apply and the functions of triggers.
 type WriteTxn struct {
 	*Txn
-	// Index is the entry's index. Changed rows store it as CreateIndex and ModifyIndex.
+	// Index is the entry's index: its position in the log, plus the offset that the last restore has set. Changed
+	// rows store it as CreateIndex and ModifyIndex.
 	Index Index
 
 	schema  *schema
@@ -184,6 +174,24 @@ type WriteTxn struct {
 type touch struct {
 	table string
 	index Index
+}
+
+// flush writes the indexes and totals that the transaction has changed.
+func (tx *WriteTxn) flush() {
+	for _, t := range tx.touched {
+		tx.setIndex(t.table, t.index)
+	}
+	for _, c := range tx.counters {
+		if err := tx.Insert(tableCounters, &c); err != nil {
+			panic(fmt.Sprintf("store: set counter %q: %v", c.Name, err)) // the schema is ours: cannot happen
+		}
+	}
+}
+
+func (tx *WriteTxn) setIndex(name string, index Index) {
+	if err := tx.Insert(tableIndexes, &IndexRow{Name: name, Value: index}); err != nil {
+		panic(fmt.Sprintf("store: move index of %q: %v", name, err)) // the schema is ours: cannot happen
+	}
 }
 
 // maxTriggerDepth stops triggers that call each other endlessly, which is a bug in the modules. Correct cascades
@@ -264,19 +272,23 @@ func (tx *WriteTxn) Count(name string, add int64) (total int64) {
 			return c.Value
 		}
 	}
-	row, err := tx.First(tableCounters, IndexID, name)
-	if err != nil {
-		panic(fmt.Sprintf("store: counter %q: %v", name, err)) // the schema is ours: cannot happen
-	}
-	if row != nil {
-		total = row.(*CounterRow).Value
-	}
-	total += add
+	total = storedCount(tx.Txn, name) + add
 	if add != 0 {
 		tx.dirty = true
 		tx.counters = append(tx.counters, CounterRow{Name: name, Value: total})
 	}
 	return total
+}
+
+func storedCount(tx *Txn, name string) int64 {
+	row, err := tx.First(tableCounters, IndexID, name)
+	if err != nil {
+		panic(fmt.Sprintf("store: counter %q: %v", name, err)) // the schema is ours: cannot happen
+	}
+	if row == nil {
+		return 0
+	}
+	return row.(*CounterRow).Value
 }
 
 // Collect returns all rows of an iterator. Use it before changing a table while iterating over it.

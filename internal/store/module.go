@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/store/tables"
 )
 
-// Index is a position in the replicated log. CreateIndex and ModifyIndex of a row are the indexes of the entries
-// that created it and changed it last.
+// Index orders the entries of the replicated log. It is an entry's position in the log until a backup is restored, and
+// higher from then on. CreateIndex and ModifyIndex of a row are the indexes of the entries that created it and changed it last.
 type Index = uint64
 
 // Names of other packages for nouns, which therefore need not import them.
@@ -99,6 +99,9 @@ type Module struct {
 	Tables   []Table
 	Commands []Command
 	Triggers []Trigger
+	// OnRestore, if set, carries over what a restore must not roll back. tx has the rows of the backup and the
+	// index of the restore. Like Command.Apply, it must be deterministic. An error rejects the restore.
+	OnRestore func(tx *WriteTxn, from RestoreSources) error
 }
 
 // schema contains the declarations of all modules, after they were checked.
@@ -108,6 +111,8 @@ type schema struct {
 	order    []string // names of the tables in the order of a snapshot
 	commands [256]*Command
 	triggers map[string]tableTriggers
+	// onRestore has the hooks of the modules, in their order.
+	onRestore []func(*WriteTxn, RestoreSources) error
 }
 
 // tableTriggers are the triggers of a table, in the order of the modules.
@@ -139,6 +144,9 @@ func compile(modules []Module) (*schema, error) {
 				return nil, fmt.Errorf("module %s: command type %d is both %s and %s", m.Name, c.Type, old.Name, c.Name)
 			}
 			s.commands[c.Type] = &c
+		}
+		if m.OnRestore != nil {
+			s.onRestore = append(s.onRestore, m.OnRestore)
 		}
 		for _, t := range m.Triggers {
 			of := s.triggers[t.Table]

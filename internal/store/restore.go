@@ -23,8 +23,29 @@ const (
 	TypeReplace uint8 = 111
 )
 
-// indexRestored is the name of the index of the last Replace entry. No read reports a lower index.
-const indexRestored = "restored"
+// Names in the table of indexes. indexRestored is the index of the last restore. indexRestoredLog is the position of its
+// Replace entry in the log; later entries keep the same distance between their position and their index.
+const (
+	indexRestored    = "restored"
+	indexRestoredLog = "restored.log"
+)
+
+// maxRestoreIndex is the highest index that a restore may get. It leaves room for 2^51 writes below 2^53, above which JSON
+// clients that parse numbers as floats would round indexes.
+const maxRestoreIndex Index = 3 << 51
+
+// Restored returns the index of the last restore of a backup, or 0. Restored rows keep their lower indexes, so reads must
+// report at least this one.
+func Restored(tx *Txn) Index { return MaxIndex(tx, indexRestored) }
+
+// indexOffset returns the difference between the index of an entry and its position in the log.
+func indexOffset(tx *Txn) Index {
+	position := MaxIndex(tx, indexRestoredLog)
+	if position == 0 {
+		return 0
+	}
+	return Restored(tx) - position
+}
 
 // stagedPrefix precedes the names of the tables of a prepared state in snapshots. The table without a name after it
 // has one row, a Stage with the identity and the number of entries.
@@ -69,12 +90,12 @@ func (s *staged) add(seq uint64) (*staged, bool) {
 }
 
 // restoreCommands declares the two commands. DB.Apply performs them itself, because they replace tables instead of
-// changing rows.
+// changing rows. They exist since format 2, but servers before format 6 would ignore Replace.Jump.
 func restoreCommands() []Command {
 	unused := func(*WriteTxn, []byte) (any, error) { return nil, errors.New("performed by the store itself") }
 	return []Command{
-		{Type: TypeStage, Name: "store.stage", New: func() codec.Message { return new(Stage) }, Apply: unused, Format: 2},
-		{Type: TypeReplace, Name: "store.replace", New: func() codec.Message { return new(Replace) }, Apply: unused, Format: 2},
+		{Type: TypeStage, Name: "store.stage", New: func() codec.Message { return new(Stage) }, Apply: unused, Format: 6},
+		{Type: TypeReplace, Name: "store.replace", New: func() codec.Message { return new(Replace) }, Apply: unused, Format: 6},
 	}
 }
 
@@ -115,7 +136,7 @@ func (d *DB) stage(s *Stage) error {
 		if s.Restore == "" {
 			return nil
 		}
-		now = &staged{restore: s.Restore, data: d.empty().data}
+		now = &staged{restore: s.Restore, data: tables.New(d.schema.compiled)}
 	}
 	if now == nil || now.restore != s.Restore {
 		return errOtherRestore
@@ -153,53 +174,85 @@ func (d *DB) insert(tx *Txn, table string, b []byte) error {
 	return nil
 }
 
-// replace makes the prepared state the current one. Rows keep their indexes; those of tables become the index of
-// the entry. Tables that are Kept stay as they are.
-func (d *DB) replace(index Index, r *Replace) error {
+// replace makes the prepared state the current one. position is that of the entry in the log. Rows keep their indexes;
+// those of tables become the index of the restore.
+func (d *DB) replace(position uint64, r *Replace) error {
 	next := d.staged.Load()
 	if next == nil || next.restore != r.Restore || next.next != r.Entries {
 		return errOtherRestore
 	}
 	d.staged.Store(nil)
-	fresh := &generation{data: next.data, abandoned: make(chan struct{}), restored: index}
-	tx := fresh.data.Write()
+	now := d.now.Load()
+	from := RestoreSources{Current: now.data.Read(), Backup: next.data.Read()}
+	tx := &WriteTxn{Txn: next.data.Write(), Index: position + now.offset, schema: d.schema}
 	defer tx.Abort()
-	old, _ := d.Read()
 	for name, t := range d.schema.tables {
-		if !t.Kept {
-			continue
-		}
-		it, err := tx.Get(name, IndexID)
-		if err != nil {
-			return fmt.Errorf("walk table %s: %w", name, err)
-		}
-		for row := it.Next(); row != nil; row = it.Next() {
-			if err := tx.Delete(name, row); err != nil {
-				return fmt.Errorf("clear table %s: %w", name, err)
+		if t.Kept {
+			if err := from.KeepTable(tx, name); err != nil {
+				return err
 			}
 		}
-		if it, err = old.Get(name, IndexID); err != nil {
-			return fmt.Errorf("walk table %s: %w", name, err)
+	}
+	// Entries of earlier versions have no jump, and must have the same effect as when they were written.
+	if r.Jump > 0 {
+		highest := max(tx.Index, Newest(from.Backup))
+		if tx.Index = max(highest+r.Jump, r.MinIndex); max(highest, r.Jump, tx.Index) > maxRestoreIndex {
+			return failure.Newf(failure.Invalid, "the index %d is too high to restore: indexes must stay below 2^53; nothing was changed", highest)
 		}
-		for row := it.Next(); row != nil; row = it.Next() {
-			if err := tx.Insert(name, row); err != nil {
-				return fmt.Errorf("keep row of table %s: %w", name, err)
+		for _, hook := range d.schema.onRestore {
+			if err := hook(tx, from); err != nil {
+				return err
 			}
 		}
+		tx.flush()
 	}
 	it, err := tx.Get(tableIndexes, IndexID)
 	if err != nil {
 		return fmt.Errorf("walk table %s: %w", tableIndexes, err)
 	}
-	rows := append(Collect[IndexRow](it), &IndexRow{Name: indexRestored})
-	for _, row := range rows {
-		if err := tx.Insert(tableIndexes, &IndexRow{Name: row.Name, Value: index}); err != nil {
-			return fmt.Errorf("set index of %s: %w", row.Name, err)
-		}
+	for _, row := range append(Collect[IndexRow](it), &IndexRow{Name: indexRestored}) {
+		tx.setIndex(row.Name, tx.Index)
+	}
+	if r.Jump > 0 {
+		tx.setIndex(indexRestoredLog, position)
 	}
 	tx.Commit()
-	d.swap(fresh)
+	d.swap(newGeneration(next.data))
 	return nil
+}
+
+// RestoreSources are the two states from which a restore builds the new one. Both are read-only.
+type RestoreSources struct {
+	Current *Txn // before the restore
+	Backup  *Txn
+}
+
+// KeepTable replaces the rows of a table in tx by the current ones. It runs no triggers.
+func (s RestoreSources) KeepTable(tx *WriteTxn, table string) error {
+	restored, err := s.Backup.Get(table, IndexID)
+	if err != nil {
+		return fmt.Errorf("walk table %s: %w", table, err)
+	}
+	for row := restored.Next(); row != nil; row = restored.Next() {
+		if err := tx.Delete(table, row); err != nil {
+			return fmt.Errorf("clear table %s: %w", table, err)
+		}
+	}
+	current, err := s.Current.Get(table, IndexID)
+	if err != nil {
+		return fmt.Errorf("walk table %s: %w", table, err)
+	}
+	for row := current.Next(); row != nil; row = current.Next() {
+		if err := tx.Insert(table, row); err != nil {
+			return fmt.Errorf("keep row of table %s: %w", table, err)
+		}
+	}
+	return nil
+}
+
+// KeepHigherCount raises a total of WriteTxn.Count in tx to the current one, if that is higher.
+func (s RestoreSources) KeepHigherCount(tx *WriteTxn, name string) {
+	tx.Count(name, max(0, storedCount(s.Current, name)-storedCount(s.Backup, name)))
 }
 
 // Snapshot is the whole content of a DB at one moment: the state and, during a restore, the prepared one.

@@ -2,6 +2,9 @@ package store_test
 
 import (
 	"bytes"
+	"fmt"
+	"math"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -77,10 +80,10 @@ func TestRestore(t *testing.T) {
 				t.Fatalf("%s: entry %d: %v", name, i, r.Err)
 			}
 		}
-		if got := names(t, d); got != "abc" || d.Restored() != 30 || d.Restoring() != "" {
-			t.Errorf("%s: %q, restored at %d", name, got, d.Restored())
-		}
 		tx, _ := d.Read()
+		if got := names(t, d); got != "abc" || store.Restored(tx) != 30 || d.Restoring() != "" {
+			t.Errorf("%s: %q, restored at %d", name, got, store.Restored(tx))
+		}
 		if got := store.MaxIndex(tx, table); got != 31 {
 			t.Errorf("%s: index %d", name, got)
 		}
@@ -191,5 +194,87 @@ func TestEntriesOfARestoreInAnyOrder(t *testing.T) {
 	}
 	if err := both(end); err != nil || names(t, running) != "abcd" || names(t, restarting) != "abcd" {
 		t.Errorf("%v, states %q and %q", err, names(t, running), names(t, restarting))
+	}
+}
+
+// TestIndexesIncreaseAcrossRestores writes to several clusters, restarts them, and restores their backups in each other.
+func TestIndexesIncreaseAcrossRestores(t *testing.T) {
+	const jump = 1000
+	type cluster struct {
+		db       *store.DB
+		position uint64
+	}
+	type saved struct {
+		state  []byte
+		newest store.Index
+	}
+	newest := func(c *cluster) store.Index {
+		tx, _ := c.db.Read()
+		return store.Newest(tx)
+	}
+	for seed := range uint64(50) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		clusters := []*cluster{{db: storetest.Open(t, recordModule())}, {db: storetest.Open(t, recordModule())}}
+		backups := []saved{{state: backup(t)}}
+		for step := range 100 {
+			c := clusters[r.IntN(len(clusters))]
+			c.position += 1 + r.Uint64N(5000)
+			want := newest(c) + 1
+			switch r.IntN(4) {
+			case 0:
+				backups = append(backups, saved{storetest.Dump(t, c.db), newest(c)})
+				fallthrough
+			case 1:
+				state := storetest.Dump(t, c.db)
+				c.db = storetest.Open(t, recordModule())
+				if err := c.db.Load(bytes.NewReader(state)); err != nil {
+					t.Fatal(err)
+				}
+				fallthrough
+			case 2:
+				c.db.Apply([]store.Entry{{Index: c.position, Type: 1, Body: fmt.Append(nil, step)}})
+			default:
+				b, replace := backups[r.IntN(len(backups))], store.Replace{Jump: jump, MinIndex: r.Uint64N(200_000)}
+				want = max(newest(c)+jump, b.newest+jump, replace.MinIndex)
+				if err := storetest.Restore(t, c.db, c.position, b.state, replace); err != nil {
+					t.Fatal(err)
+				}
+				if tx, _ := c.db.Read(); store.Restored(tx) != newest(c) {
+					t.Fatalf("seed %d, step %d: restored at %d, want the newest index %d", seed, step, store.Restored(tx), newest(c))
+				}
+			}
+			if got := newest(c); got < want {
+				t.Fatalf("seed %d, step %d: index %d, want at least %d", seed, step, got, want)
+			}
+		}
+	}
+}
+
+func TestRestoreKeepsIndexesBelow2To53(t *testing.T) {
+	for _, index := range []store.Index{3 << 51, 1 << 53, math.MaxUint64 - 5} {
+		source := storetest.Open(t, recordModule())
+		source.Apply([]store.Entry{{Index: index, Type: 1, Body: []byte("a")}})
+		db := storetest.Open(t, recordModule())
+		db.Apply([]store.Entry{{Index: 1, Type: 1, Body: []byte("old")}})
+		err := storetest.Restore(t, db, 2, storetest.Dump(t, source), store.Replace{Jump: 1000})
+		if got := names(t, db); !failure.Is(err, failure.Invalid) || got != "old" {
+			t.Errorf("restore of a backup at index %d: state %q, error %v; want the old state and an error", index, got, err)
+		}
+	}
+}
+
+// An earlier version can restore a backup of this one. All servers must then agree that there is no offset.
+func TestRestoreWithoutJumpIgnoresTheOffsetOfTheBackup(t *testing.T) {
+	source := storetest.Open(t, recordModule())
+	if err := storetest.Restore(t, source, 5, backup(t, "a"), store.Replace{Jump: 1000}); err != nil {
+		t.Fatal(err)
+	}
+	db := storetest.Open(t, recordModule())
+	if err := storetest.Restore(t, db, 20, storetest.Dump(t, source), store.Replace{}); err != nil {
+		t.Fatal(err)
+	}
+	db.Apply([]store.Entry{{Index: 21, Type: 1, Body: []byte("b")}})
+	if tx, _ := db.Read(); store.Newest(tx) != 21 {
+		t.Errorf("the write at position 21 has the index %d", store.Newest(tx))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/store/tables"
 )
 
 // A snapshot contains, for each table with rows, the table's name and its rows, and at the end the total number of
@@ -107,8 +108,8 @@ func (p *pieces) write(kind byte, b []byte) error {
 // nothing if it is invalid: truncated, with an unknown table, a row that cannot be decoded, or a wrong number of
 // rows. Blocking queries on the old state return.
 func (d *DB) Load(r io.Reader) error {
-	fresh, prepared := d.empty(), d.empty()
-	tx, staging := fresh.data.Write(), prepared.data.Write()
+	fresh, prepared := tables.New(d.schema.compiled), tables.New(d.schema.compiled)
+	tx, staging := fresh.Write(), prepared.Write()
 	defer tx.Abort()
 	defer staging.Abort()
 	var restore *staged
@@ -124,7 +125,7 @@ func (d *DB) Load(r io.Reader) error {
 		if table == "" && into == staging {
 			var s Stage
 			_, err := s.UnmarshalMsg(b)
-			restore = &staged{restore: s.Restore, next: s.Seq, early: s.Early, data: prepared.data}
+			restore = &staged{restore: s.Restore, next: s.Seq, early: s.Early, data: prepared}
 			return err
 		}
 		return d.insert(into, table, b)
@@ -132,11 +133,10 @@ func (d *DB) Load(r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("load snapshot: %w", err)
 	}
-	fresh.restored = MaxIndex(tx, indexRestored)
 	tx.Commit()
 	staging.Commit()
 	d.staged.Store(restore)
-	d.swap(fresh)
+	d.swap(newGeneration(fresh))
 	return nil
 }
 

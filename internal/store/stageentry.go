@@ -22,4 +22,9 @@ type Replace struct {
 	Restore string `msg:"r"`
 	// Entries is the number of the Stage entries of the restore.
 	Entries uint64 `msg:"n"`
+	// Jump is the least distance between the index of the restore and all indexes of the current state and the backup.
+	// It is 0 in entries before log format 6.
+	Jump uint64 `msg:"j,omitempty"`
+	// MinIndex is a lower bound for the index of the restore.
+	MinIndex uint64 `msg:"i,omitempty"`
 }

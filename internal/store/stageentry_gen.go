@@ -7,15 +7,42 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
-func (z Replace) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *Replace) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "r"
-	o = append(o, 0x82, 0xa1, 0x72)
-	o = msgp.AppendString(o, z.Restore)
-	// string "n"
-	o = append(o, 0xa1, 0x6e)
-	o = msgp.AppendUint64(o, z.Entries)
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Jump == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.MinIndex == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "r"
+		o = append(o, 0xa1, 0x72)
+		o = msgp.AppendString(o, z.Restore)
+		// string "n"
+		o = append(o, 0xa1, 0x6e)
+		o = msgp.AppendUint64(o, z.Entries)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "j"
+			o = append(o, 0xa1, 0x6a)
+			o = msgp.AppendUint64(o, z.Jump)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "i"
+			o = append(o, 0xa1, 0x69)
+			o = msgp.AppendUint64(o, z.MinIndex)
+		}
+	}
 	return
 }
 
@@ -49,6 +76,18 @@ func (z *Replace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Entries")
 				return
 			}
+		case "j":
+			z.Jump, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Jump")
+				return
+			}
+		case "i":
+			z.MinIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MinIndex")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -62,8 +101,8 @@ func (z *Replace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Replace) Msgsize() (s int) {
-	s = 1 + 2 + msgp.StringPrefixSize + len(z.Restore) + 2 + msgp.Uint64Size
+func (z *Replace) Msgsize() (s int) {
+	s = 1 + 2 + msgp.StringPrefixSize + len(z.Restore) + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
 	return
 }
 

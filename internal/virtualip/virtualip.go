@@ -52,6 +52,11 @@ func Module() store.Module {
 			store.NewCommand(TypeAssign, "virtualip.assign", applyAssignment).Since(3),
 			store.NewCommand(TypeReplace, "virtualip.replace", applyReplacement).Since(3),
 		},
+		// Clients may still know an address that was assigned after the backup, so no other service may get it.
+		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error {
+			from.KeepHigherCount(tx, assigned)
+			return nil
+		},
 	}
 }
 

@@ -273,7 +273,7 @@ func TestOfficialClient(t *testing.T) {
 func TestReaperForgetsOldDeletions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &single{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
-		a := kvapi.New(edge.Deps{DB: s.db, Applier: s, Applied: func() uint64 { return s.index }}, kvapi.Config{})
+		a := kvapi.New(edge.Deps{DB: s.db, Applier: s}, kvapi.Config{})
 		apply := func(c kv.Change) {
 			if _, err := s.Apply(t.Context(), kv.TypeChange, &c); err != nil {
 				t.Error(err)

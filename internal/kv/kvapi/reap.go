@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/store"
 )
 
 // Time for which the deletion of a key is remembered, in steps of reapStep. A watcher that repeats
@@ -15,7 +16,7 @@ const (
 	reapStep      = 30 * time.Second
 )
 
-// reap is the leader's duty to delete tombstones. It records the applied index at every step, and
+// reap is the leader's duty to delete tombstones. It records the newest index at every step, and
 // deletes tombstones up to the index recorded one lifetime ago. A new leader starts without
 // records, so tombstones may live longer but never shorter.
 func (a *api) reap(ctx context.Context) error {
@@ -23,7 +24,8 @@ func (a *api) reap(ctx context.Context) error {
 	tick := time.NewTicker(reapStep)
 	defer tick.Stop()
 	for {
-		notes = append(notes, a.Applied())
+		tx, _ := a.DB.Read()
+		notes = append(notes, store.Newest(tx))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -53,6 +53,24 @@ func Dump(t testing.TB, db *store.DB) []byte {
 	return out.Bytes()
 }
 
+// Restore restores a result of Dump through the log, with all entries at one position. It sets the identity and the number
+// of entries in r, and returns the error of the last entry.
+func Restore(t testing.TB, db *store.DB, position uint64, backup []byte, r store.Replace) error {
+	t.Helper()
+	r.Restore, r.Entries = "test", 0
+	stage := func(table string, rows []store.Row) error {
+		Apply(t, db, position, store.TypeStage, &store.Stage{Restore: r.Restore, Seq: r.Entries, Table: table, Rows: rows})
+		r.Entries++
+		return nil
+	}
+	_ = stage("", nil) // begins the restore, also of an empty backup
+	if err := store.StageRows(bytes.NewReader(backup), 0, stage); err != nil {
+		t.Fatal(err)
+	}
+	_, err := TryApply(t, db, position, store.TypeReplace, &r)
+	return err
+}
+
 // Module applies log to two states, entry by entry and as a whole, and restores a third state from a snapshot. It
 // fails the test unless all three are equal, byte for byte.
 func Module(t testing.TB, log []store.Entry, modules ...store.Module) {

@@ -1,0 +1,72 @@
+package agent
+
+import (
+	"context"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/ca"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/codec"
+	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/virtualip"
+)
+
+func TestRestoreDoesNotRollBackBookkeeping(t *testing.T) {
+	db, position := storetest.Open(t, modules()...), uint64(0)
+	apply := func(typ uint8, body codec.Message) any {
+		position++
+		return storetest.Apply(t, db, position, typ, body)
+	}
+	assign := func(service string) string {
+		apply(virtualip.TypeAssign, &virtualip.Assignment{Services: []string{service}})
+		tx, _ := db.Read()
+		row, _, err := virtualip.Of(nil, tx, service)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return row.Automatic()
+	}
+	register := func(service string) {
+		apply(catalog.TypeRegister, &catalog.Registration{
+			Node:    catalog.Node{Node: "n", Address: "10.0.0.1"},
+			Service: &catalog.Service{ID: service, Service: service},
+		})
+	}
+	deregister := func(service string) {
+		apply(catalog.TypeDeregister, &catalog.Removal{Node: "n", ServiceID: service, Remember: true, Member: true})
+	}
+	register("web")
+	register("db")
+	deregister("web")
+	apply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "k", Value: []byte("saved")})
+	backup := storetest.Dump(t, db)
+
+	register("web")
+	deregister("db")
+	address := assign("late")
+	serial := apply(ca.TypeTake, &ca.Take{}).(ca.Taken).Serial
+	apply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "k", Value: []byte("late")})
+	since := position
+
+	position++
+	if err := storetest.Restore(t, db, position, backup, store.Replace{Jump: 1000}); err != nil {
+		t.Fatal(err)
+	}
+	tx, _ := db.Read()
+	if removed, _, err := catalog.RemovedOf(nil, tx, "n"); err != nil || len(removed) != 1 || removed[0].ServiceID != "db" {
+		t.Errorf("removals %+v, %v; want only that of db, because web runs again", removed, err)
+	}
+	if got := assign("other"); got == address {
+		t.Errorf("the virtual address %s was assigned to a second service", got)
+	}
+	if got := apply(ca.TypeTake, &ca.Take{}).(ca.Taken).Serial; got <= serial {
+		t.Errorf("serial number %d, want one above %d", got, serial)
+	}
+	for since, want := range map[uint64]int{since: 1, store.Restored(tx) - 1: 1, store.Restored(tx): 0} {
+		if c, _, err := kv.ChangedSince(context.Background(), nil, tx, "", since, "", 10); err != nil || len(c.Entries) != want {
+			t.Errorf("keys changed since %d: %+v, %v; want %d", since, c, err, want)
+		}
+	}
+}
