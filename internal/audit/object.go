@@ -48,6 +48,7 @@ var written = map[string]members{
 		"Node", "ID", "Service.ID", "Service.Service", "Check.CheckID", "Check.Name", "Checks.CheckID", "Checks.Name",
 	}},
 	"/v1/catalog/deregister":          {request: []string{"Node", "ServiceID", "CheckID"}},
+	"/v1/ctl/catalog/degrade":         {request: []string{"Node", "ServiceID", "CheckID"}},
 	"/v1/coordinate/update":           {request: []string{"Node"}},
 	"/v1/session/create":              {request: []string{"Node", "Name"}, response: []string{"ID"}},
 	"/v1/event/fire/{name}":           {response: []string{"ID"}},

@@ -29,6 +29,8 @@ const (
 	// The scoped commands are those of clients. They fail with ErrOutOfScope if they would exceed their Scope.
 	TypeScopedRegister   uint8 = 4
 	TypeScopedDeregister uint8 = 5
+	// TypeDegradeCheck makes the status of a check worse; see Degraded.
+	TypeDegradeCheck uint8 = 185
 )
 
 // Table names.
@@ -60,6 +62,7 @@ func Module() store.Module {
 			store.NewCommand(TypeForget, "catalog.forget", applyForget),
 			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).Since(5),
 			store.NewCommand(TypeScopedDeregister, "catalog.deregister-scoped", applyScopedDeregister).Since(5),
+			store.NewCommand(TypeDegradeCheck, "catalog.degrade-check", applyDegradeCheck).Since(6),
 		},
 		// Removals are instructions to running agents. An old one would delete a service that was registered again.
 		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error { return from.KeepTable(tx, TableRemoved) },

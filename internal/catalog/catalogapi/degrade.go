@@ -1,0 +1,75 @@
+package catalogapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+)
+
+// degradeBody is a failure of a check. ServiceID and ServiceName are empty for a check of the node.
+type degradeBody struct {
+	Node        string
+	CheckID     string
+	ServiceID   string
+	ServiceName string
+	// Status is warning or critical.
+	Status string
+	Output string
+}
+
+// degrade makes the status of an existing check worse. It requires node:write, which already allows deregistering the
+// check's service. The response does not reveal whether the check exists, because the token may be unable to read it.
+func (a *api) degrade(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	var body degradeBody
+	if err := decode(r, &body); err != nil {
+		return nil, err
+	}
+	c, err := a.newCaller(ctx, r)
+	switch {
+	case err != nil:
+		return nil, err
+	case body.Node == "" || body.CheckID == "":
+		return nil, failure.New(failure.BadRequest, "Node and CheckID are required")
+	case body.Status != catalog.Warning && body.Status != catalog.Critical:
+		return nil, failure.New(failure.BadRequest, `Status must be "warning" or "critical"`)
+	case !c.auth.Allow(authz.Node, body.Node, authz.Write):
+		return nil, authz.Denied(c.auth, authz.Node, body.Node, authz.Write)
+	case isReserved(body.ServiceID):
+		return nil, errReserved
+	}
+	if err := a.ownNode(ctx, c, body.Node); err != nil {
+		return nil, err
+	}
+	return taken(a.applyDegrade(ctx, &catalog.Check{
+		Node:        body.Node,
+		CheckID:     body.CheckID,
+		ServiceID:   body.ServiceID,
+		ServiceName: body.ServiceName,
+		Status:      body.Status,
+		Output:      body.Output,
+		Since:       time.Now().Unix(),
+	}))
+}
+
+// applyDegrade proposes an authorized report, unless it changes nothing: agents repeat it with every full sync.
+func (a *api) applyDegrade(ctx context.Context, report *catalog.Check) error {
+	tx, _ := a.DB.Read()
+	degraded, err := catalog.Degraded(tx, report)
+	if degraded == nil {
+		return err
+	}
+	_, err = a.Applier.Apply(ctx, catalog.TypeDegradeCheck, report)
+	if failure.Is(err, failure.Unsupported) { // older servers cannot repeat the comparison in Apply
+		_, err = a.Applier.Apply(ctx, catalog.TypeRegister, &catalog.Registration{
+			Node:           catalog.Node{Node: report.Node},
+			SkipNodeUpdate: true,
+			Checks:         []*catalog.Check{degraded},
+			At:             report.Since,
+		})
+	}
+	return err
+}
