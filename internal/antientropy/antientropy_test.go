@@ -34,7 +34,6 @@ type catalog struct {
 	kind     failure.Kind // kind of every response, unless Internal
 	leader   string       // leader that any agent reports, even if the catalog fails
 	refuse   string       // id of a registration that is refused
-	deleted  string       // token whose requests are denied
 	status   int          // status of that refusal
 	old      bool         // whether batches are not supported
 	requests []int        // number of changes in each request
@@ -46,7 +45,7 @@ func newCatalog() *catalog {
 	return &catalog{services: map[string]*local.Service{}, checks: map[string]*local.Check{}}
 }
 
-func (c *catalog) Do(_ context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+func (c *catalog) Do(_ context.Context, method, path string, _ url.Values, body []byte) (int, http.Header, []byte, error) {
 	if method == http.MethodPut && c.busy != nil {
 		c.busy()
 	}
@@ -62,8 +61,6 @@ func (c *catalog) Do(_ context.Context, method, path string, query url.Values, b
 		return c.kind.HTTPStatus(), http.Header{httpapi.KindHeader: {c.kind.String()}}, []byte("no luck"), nil
 	}
 	switch {
-	case c.deleted != "" && query.Get("token") == c.deleted:
-		return 403, nil, []byte("ACL not found"), nil
 	case method == http.MethodGet:
 		return c.read(path)
 	case path == "/v1/ctl/catalog":

@@ -2,60 +2,48 @@ package antientropy
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
-	"net/url"
-	"slices"
 
 	"github.com/ctl-sh/ctl/internal/checks"
+	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/local"
+	"github.com/ctl-sh/ctl/internal/logging"
 )
 
-// deniedFailures returns the failing checks that the catalog denied to the token of their registration.
-func deniedFailures(batches []*batch) (failing []*local.Check) {
-	for _, b := range batches {
-		for _, m := range b.messages {
-			if !m.denied || m.item.Token == "" {
-				continue
-			}
-			for _, c := range m.item.Checks {
-				if c.Status != checks.Passing {
-					failing = append(failing, c)
-				}
-			}
-		}
-	}
-	return failing
-}
+const degradePath = "/v1/ctl/catalog/degrade"
 
-// reportFailures sends the status of failing checks with the agent's token, so that a service whose token has expired
-// does not stay healthy in the catalog. The client gains nothing by it: only a check that the catalog already has for
-// the same service changes, only its status and output, and only for the worse.
-func (s *Syncer) reportFailures(ctx context.Context, failing []*local.Check) error {
-	if len(failing) == 0 {
-		return nil
-	}
-	var rows []*local.Check
-	if _, err := s.get(ctx, "/v1/health/node/"+url.PathEscape(s.state.Node().Name), false, &rows); err != nil {
-		return fmt.Errorf("read the checks of this node: %w", err)
-	}
-	inCatalog := make(map[string]*local.Check, len(rows))
-	for _, row := range rows {
-		inCatalog[row.CheckID] = row
-	}
-	severity := []string{checks.Passing, checks.Warning, checks.Critical}
-	var items []local.Item
-	for _, c := range failing {
-		row := inCatalog[c.CheckID]
-		if row == nil || row.ServiceID != c.ServiceID || row.ServiceName != c.ServiceName ||
-			slices.Index(severity, c.Status) <= slices.Index(severity, row.Status) {
+// blockedNote ends the output of a check that reportFailures sends. It explains a check that stays critical in the
+// catalog after it has recovered.
+const blockedNote = "\nThe token of this registration is denied, so a recovery will not reach the catalog: " +
+	"register it again with a valid token."
+
+// reportFailures sends the status of the failing checks in list with the agent's token, so that a service whose token
+// was deleted does not stay healthy in the catalog. The client gains nothing by it: the servers change only a check that
+// they already have for the same service, only its status and output, and only for the worse.
+func (s *Syncer) reportFailures(ctx context.Context, list []*local.Check) error {
+	for _, c := range list {
+		if c.Status == checks.Passing {
 			continue
 		}
-		row.Status, row.Output, row.CreateIndex, row.ModifyIndex = c.Status, c.Output, 0, 0
-		items = append(items, local.Item{Checks: []*local.Check{row}})
+		body, err := json.Marshal(map[string]string{
+			"Node":        s.state.Node().Name,
+			"CheckID":     c.CheckID,
+			"ServiceID":   c.ServiceID,
+			"ServiceName": c.ServiceName,
+			"Status":      c.Status,
+			"Output":      c.Output + blockedNote,
+		})
+		if err == nil {
+			_, err = s.put(ctx, degradePath, "", body)
+		}
+		switch {
+		case err == nil:
+		case failure.Is(err, failure.PermissionDenied), failure.Is(err, failure.Invalid), failure.Is(err, failure.NotFound):
+			s.log.Warn("cannot report a failing check with the agent's token", logging.KeyCheck, c.CheckID, logging.KeyError, err)
+		default:
+			return fmt.Errorf("report the failure of check %s: %w", c.CheckID, err)
+		}
 	}
-	batches, err := s.batches(items)
-	if err != nil {
-		return err
-	}
-	return s.sendAll(ctx, batches)
+	return nil
 }

@@ -1,56 +1,147 @@
 package antientropy_test
 
 import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
+	"github.com/ctl-sh/ctl/internal/authz"
+	servers "github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/catalog/catalogapi"
 	"github.com/ctl-sh/ctl/internal/checks"
+	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/local"
 )
 
-// TestAgentTokenOnlyDeregistersAndReportsFailures deletes the token of a registration.
+// jobTokens resolves the agent's token to its rules, and every other one to service:write web. The token "job" can be
+// deleted.
+type jobTokens struct {
+	agent   string
+	deleted atomic.Bool
+}
+
+func (j *jobTokens) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
+	policy := rulestest.Policy{Rules: `service "web" { policy = "write" }`}
+	if token == "" {
+		policy.Rules = j.agent
+	} else if token == "job" && j.deleted.Load() {
+		return nil, failure.New(failure.PermissionDenied, "ACL not found")
+	}
+	return policy.Resolve(ctx, token)
+}
+
+// withDeletedToken registers the service web with a passing check, and deletes its token.
+func (w *catalogFixture) withDeletedToken(agentRules string) {
+	tokens := &jobTokens{agent: agentRules}
+	w.stop()
+	w.authz = tokens
+	w.serve(catalogapi.Config{})
+	w.start()
+	w.register(`{"Name":"web","Token":"job","Check":{"TTL":"1000h","Status":"passing"}}`)
+	tokens.deleted.Store(true)
+}
+
+// report sets the status of the check of web, and returns the catalog's row.
+func (w *catalogFixture) report(status string) *servers.Check {
+	w.t.Helper()
+	if err := w.state.UpdateTTL("service:web", status, "it is "+status); err != nil {
+		w.t.Fatal(err)
+	}
+	settle()
+	tx, _ := w.db.Read()
+	c, err := servers.CheckOn(tx, "n1", "service:web")
+	if c == nil {
+		w.t.Fatalf("the catalog has no check: %v", err)
+	}
+	return c
+}
+
+func (w *catalogFixture) blocked() []local.Blocked {
+	return w.state.Blocked(w.t.Context(), func(local.Blocked) bool { return true })
+}
+
+const writesNode = `node "n1" { policy = "write" } `
+
 func TestAgentTokenOnlyDeregistersAndReportsFailures(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		report := func(status string) {
-			t.Helper()
-			if err := w.state.UpdateTTL("service:web", status, "it is "+status); err != nil {
-				t.Fatal(err)
-			}
-		}
-		w.register(t, `{"name":"web","token":"job","check":{"ttl":"10h","status":"passing"}}`)
-		w.expect(t, "register node", "register web service:web")
-		w.catalog.set(func() { w.catalog.deleted = "job" })
+	for name, rules := range map[string]string{
+		"node:write":                   writesNode,
+		"node:write and service:read":  writesNode + `service_prefix "" { policy = "read" }`,
+		"node:write and service:write": writesNode + `service_prefix "" { policy = "write" }`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+				w.withDeletedToken(rules)
+				w.register(`{"Name":"web","Port":1,"Token":"job","Check":{"TTL":"1000h","Notes":"new"}}`)
+				for _, step := range []struct{ report, want string }{
+					{checks.Warning, checks.Warning},
+					{checks.Critical, checks.Critical},
+					{checks.Warning, checks.Critical},
+					{checks.Passing, checks.Critical},
+				} {
+					c := w.report(step.report)
+					if c.Status != step.want || !strings.HasPrefix(c.Output, "it is "+step.want+"\n") || c.Notes != "" {
+						t.Errorf("after %s: the catalog has %+v, want only the status and output of %s", step.report, c, step.want)
+					}
+				}
+				w.report(checks.Critical)
+				before := w.index
+				time.Sleep(10 * time.Minute)
+				if settle(); w.index != before {
+					t.Errorf("full syncs wrote %d log entries, want none", w.index-before)
+				}
+				if err := w.state.DeregisterService("web", nil); err != nil {
+					t.Fatal(err)
+				}
+				w.want("after the deregistration")
+				if got := w.blocked(); len(got) > 0 {
+					t.Errorf("after the deregistration: blocked %+v, want nothing", got)
+				}
+			})
+		})
+	}
+}
 
-		w.register(t, `{"name":"web","port":1,"token":"job","check":{"ttl":"10h","notes":"new"}}`)
-		w.register(t, `{"name":"other","token":"job","check":{"ttl":"10h"}}`)
-		w.expect(t)
-
-		report(checks.Critical)
-		w.expect(t, "register service:web")
-		if c := w.catalog.checks["service:web"]; c.Status != checks.Critical || c.Output != "it is critical" || c.Notes != "" {
-			t.Errorf("the catalog has %+v, want only a new status and output", c)
+func TestRegistrationIsBlockedUntilItHasAValidToken(t *testing.T) {
+	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+		w.withDeletedToken(writesNode + `service_prefix "" { policy = "read" }`)
+		service := local.Blocked{ServiceID: "web", ServiceName: "web", Reason: "ACL not found"}
+		check := service
+		check.CheckID = "service:web"
+		if got, want := w.blocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
+			t.Errorf("before any change: blocked %+v, want %+v", got, want)
 		}
-		report(checks.Warning)
-		w.expect(t)
-		report(checks.Passing)
-		time.Sleep(5 * time.Minute)
-		w.expect(t)
-
-		if err := w.state.DeregisterService("web", nil); err != nil {
-			t.Fatal(err)
+		w.report(checks.Critical)
+		w.report(checks.Passing)
+		time.Sleep(10 * time.Minute)
+		check.Reason, check.OutOfSync = "403: ACL not found", true
+		if got, want := w.blocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
+			t.Errorf("after a recovery: blocked %+v, want %+v", got, want)
 		}
-		w.expect(t, "deregister web")
+		w.register(`{"Name":"web","Token":"new","Check":{"TTL":"1000h"}}`)
+		if c, got := w.report(checks.Passing), w.blocked(); c.Status != checks.Passing || len(got) > 0 {
+			t.Errorf("with a new token: status %s, blocked %+v, want passing and nothing", c.Status, got)
+		}
 	})
 }
 
-func TestAgentTokenReportsNoFailureOfAnotherService(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
-		w.catalog.set(func() {
-			w.catalog.deleted = "job"
-			w.catalog.checks["c"] = &local.Check{CheckID: "c", ServiceID: "1", ServiceName: "db", Status: checks.Passing}
-		})
-		w.register(t, `{"id":"1","name":"web","token":"job","check":{"checkid":"c","ttl":"10h"}}`)
-		w.expect(t)
+func TestDeniedDeregistrationIsBlockedUntilTheCatalogLosesIt(t *testing.T) {
+	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+		w.withDeletedToken(`node "n1" { policy = "read" } service_prefix "" { policy = "read" }`)
+		if err := w.state.DeregisterService("web", nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Minute)
+		if got := w.blocked(); !slices.ContainsFunc(got, func(b local.Blocked) bool { return b.ServiceID == "web" && b.Deregistered }) {
+			t.Errorf("blocked %+v, want the deregistration of web", got)
+		}
+		w.put("deregister?token=other", `{"Node":"n1","ServiceID":"web"}`)
+		time.Sleep(10 * time.Minute)
+		if got := w.blocked(); len(got) > 0 {
+			t.Errorf("after the removal from the catalog: blocked %+v, want nothing", got)
+		}
 	})
 }

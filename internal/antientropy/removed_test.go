@@ -1,6 +1,7 @@
 package antientropy_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -38,7 +39,8 @@ type catalogFixture struct {
 	t     *testing.T
 	db    *store.DB
 	edge  edge.Edge
-	deaf  bool // whether the agent receives no notification about removals
+	deaf  bool           // whether the agent receives no notification about removals
+	authz authz.Resolver // nil allows everything
 	mux   *httpapi.Mux
 	dir   string
 	files []*local.ServiceDefinition // definitions in the agent's configuration files
@@ -104,7 +106,7 @@ func (w *catalogFixture) serve(c catalogapi.Config) {
 			w.syncer.Recheck()
 		}
 	}
-	w.edge = catalogapi.New(edge.Deps{Datacenter: "dc1", DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: authz.Open{}}, c)
+	w.edge = catalogapi.New(edge.Deps{Datacenter: "dc1", DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: cmp.Or[authz.Resolver](w.authz, authz.Open{})}, c)
 	var err error
 	if w.mux, err = httpapi.NewMux(httpapi.Config{Routes: w.edge.Routes, Dispatcher: w}); err != nil {
 		w.t.Fatal(err)
@@ -115,7 +117,7 @@ func (w *catalogFixture) serve(c catalogapi.Config) {
 func (w *catalogFixture) start() {
 	w.t.Helper()
 	runner := checks.New(checks.Config{})
-	w.state = local.New(local.Config{Node: local.Node{ID: "5b1a4e3c-6c0a-4d3b-9b0e-0123456789ab", Name: "n1", Address: "10.0.0.1", Datacenter: "dc1"}, Dir: w.dir}, runner)
+	w.state = local.New(local.Config{Node: local.Node{ID: "5b1a4e3c-6c0a-4d3b-9b0e-0123456789ab", Name: "n1", Address: "10.0.0.1", Datacenter: "dc1"}, Dir: w.dir, Authz: w.authz}, runner)
 	if err := w.state.Load(); err != nil {
 		w.t.Fatal(err)
 	}

@@ -173,7 +173,6 @@ func (s *Syncer) write(ctx context.Context) error {
 		}
 		phases[phase] = append(phases[phase], item)
 	}
-	var failing []*local.Check
 	for _, items := range phases {
 		batches, err := s.batches(items)
 		if err != nil {
@@ -182,9 +181,8 @@ func (s *Syncer) write(ctx context.Context) error {
 		if err := s.sendAll(ctx, batches); err != nil {
 			return err
 		}
-		failing = append(failing, deniedFailures(batches)...)
 	}
-	return s.reportFailures(ctx, failing)
+	return nil
 }
 
 // message is a change in the form in which it is sent.
@@ -193,7 +191,6 @@ type message struct {
 	change json.RawMessage // body for the route that takes a single change
 	remove bool
 	what   string
-	denied bool // whether the catalog denied it to its token
 }
 
 // batch has the changes of one request. They do not depend on each other and have the same token.
@@ -323,7 +320,7 @@ func (s *Syncer) sendBatch(ctx context.Context, b *batch) error {
 			// the whole request.
 			err = refusal(failure.Wrap(failure.KindOfStatus(r.Status), &selfapi.StatusError{Status: r.Status, Text: r.Text}))
 		}
-		if err := s.done(&b.messages[i], err); err != nil {
+		if err := s.done(ctx, b.token, &b.messages[i], err); err != nil {
 			return err
 		}
 	}
@@ -337,7 +334,7 @@ func (s *Syncer) sendOne(ctx context.Context, token string, m *message) error {
 		path = deregisterPath
 	}
 	_, err := s.put(ctx, path, token, m.change)
-	return s.done(m, err)
+	return s.done(ctx, token, m, err)
 }
 
 // put sends a write. If the response refuses it, put returns an error.
@@ -350,24 +347,33 @@ func (s *Syncer) put(ctx context.Context, path, token string, body json.RawMessa
 	return answer.Body, refusal(err)
 }
 
-// done records the result of a change. A refused change counts as sent.
-func (s *Syncer) done(m *message, err error) error {
+// done records the result of a change that was sent with token. A rejected change counts as sent. If a token other
+// than the agent's is denied, the agent's token repeats a deregistration, or reports failing checks.
+func (s *Syncer) done(ctx context.Context, token string, m *message, err error) error {
+	denied := failure.Is(err, failure.PermissionDenied)
 	switch {
 	case err == nil:
 		s.log.Debug("sent a change to the catalog", "what", m.what)
-	case failure.Is(err, failure.PermissionDenied):
+	case denied && m.remove && token != "":
+		return s.sendOne(ctx, "", m)
+	case denied:
 		s.log.Warn("the catalog refused a change: blocked by ACLs", "what", m.what, logging.KeyError, err)
 		s.cfg.Blocked(kindOf(m.item))
-		m.denied = true
-		if m.remove && m.item.Token != "" {
-			s.Recheck() // a full sync removes what this agent does not have, with the agent's token
+		if token != "" {
+			if err := s.reportFailures(ctx, m.item.Checks); err != nil {
+				return err
+			}
 		}
 	case failure.Is(err, failure.Invalid), failure.Is(err, failure.NotFound):
 		s.log.Warn("the catalog refused a change", "what", m.what, logging.KeyError, err)
 	default:
 		return fmt.Errorf("%s: %w", m.what, err)
 	}
-	s.state.Acknowledge(m.item)
+	if err != nil {
+		s.state.Reject(m.item, err.Error())
+	} else {
+		s.state.Acknowledge(m.item)
+	}
 	return nil
 }
 

@@ -67,5 +67,6 @@ var readOperations = map[string]operation{
 	"/v1/agent/members":   listMembers,
 	"/v1/agent/monitor":   streamLog,
 	"/v1/ctl/diagnose":    diagnose,
+	"/v1/ctl/blocked":     readAgent,
 	"/v1/ctl/acl/refused": readRefused,
 }

@@ -122,14 +122,24 @@ func (s *State) Pending() []Item {
 	return items
 }
 
-// Acknowledge records that the catalog has acknowledged an item of Pending, or refused it
-// permanently. Later changes remain pending.
+// Acknowledge records that the catalog has acknowledged an item of Pending. Later changes remain pending.
 func (s *State) Acknowledge(item *Item) {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range item.entries {
 		r.sync.Acknowledge(e)
+	}
+}
+
+// Reject is like Acknowledge for an item that the catalog has rejected. [State.Blocked] returns it with reason until
+// it is in sync.
+func (s *State) Reject(item *Item, reason string) {
+	r := s.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range item.entries {
+		r.sync.Reject(e, reason)
 	}
 }
 

@@ -55,6 +55,7 @@ func (a *API) Routes() []httpapi.Route {
 		{Method: http.MethodGet, Pattern: "/v1/agent/services", Handle: a.services},
 		{Method: http.MethodGet, Pattern: "/v1/agent/service/{id}", Handle: a.service},
 		{Method: http.MethodGet, Pattern: "/v1/agent/checks", Handle: a.checks},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/blocked", Handle: a.blocked},
 		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/id/{id}", Handle: a.healthByID},
 		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/name/{name}", Handle: a.healthByName},
 		{Method: http.MethodPut, Pattern: "/v1/agent/service/register", Handle: a.write(a.registerService)},
@@ -318,6 +319,25 @@ func (a *API) checks(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 		}
 	}
 	return &httpapi.Response{Body: body}, nil
+}
+
+// blocked lists the registrations whose changes do not reach the catalog. agent:read shows all of them, as it does in
+// the agent's log.
+func (a *API) blocked(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	return &httpapi.Response{Body: a.State.Blocked(ctx, func(b local.Blocked) bool {
+		var readable bool
+		switch {
+		case b.ServiceName != "":
+			readable = auth.Allow(authz.Service, b.ServiceName, authz.Read)
+		case !b.Deregistered:
+			readable = auth.Allow(authz.Node, a.NodeName, authz.Read)
+		}
+		return r.Visible(readable || auth.Allow(authz.Agent, a.NodeName, authz.Read))
+	})}, nil
 }
 
 var errMissingName = failure.Wrap(failure.Invalid, errors.New("Missing service Name")) //nolint:staticcheck // Consul's text

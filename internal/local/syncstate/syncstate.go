@@ -15,6 +15,7 @@ package syncstate
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/ctl-sh/ctl/internal/signal"
@@ -82,6 +83,8 @@ type Tracker struct {
 	// unsynced has the entries of all keys that are not InSync, so that the sync of one change does
 	// not have to search thousands of registrations.
 	unsynced map[Key]Entry
+	// rejected has the reason for each key whose last write the catalog has rejected.
+	rejected map[Key]string
 	last     uint64 // last version
 	version  signal.Value[uint64]
 }
@@ -92,6 +95,7 @@ func NewTracker() *Tracker {
 		// The first sync is a full one, which compares the node in any case.
 		states:   map[Key]State{{Kind: Node}: InSync},
 		unsynced: map[Key]Entry{},
+		rejected: map[Key]string{},
 	}
 }
 
@@ -190,9 +194,9 @@ func (t *Tracker) list(wanted func(State) bool) (list []Entry) {
 	return list
 }
 
-// Acknowledge records that the catalog has acknowledged an entry of Pending, or refused it
-// permanently. Later changes remain pending.
+// Acknowledge records that the catalog has acknowledged an entry of Pending. Later changes remain pending.
 func (t *Tracker) Acknowledge(e Entry) {
+	delete(t.rejected, e.Key)
 	switch {
 	case t.unsynced[e.Key].version != e.version:
 	case e.State == Deleted:
@@ -201,6 +205,16 @@ func (t *Tracker) Acknowledge(e Entry) {
 		t.synced(e.Key)
 	}
 }
+
+// Reject is like Acknowledge for an entry that the catalog has rejected: only a full sync makes it pending again.
+func (t *Tracker) Reject(e Entry, reason string) {
+	t.Acknowledge(e)
+	t.rejected[e.Key] = reason
+}
+
+// Rejected returns the reasons of the keys whose last write was rejected, and that no full sync has found in sync
+// since. The map is the caller's.
+func (t *Tracker) Rejected() map[Key]string { return maps.Clone(t.rejected) }
 
 // Verify records whether others have removed an entry of Unverified from the catalog. If the
 // registration was repeated again since then, Verify returns false and records nothing.
@@ -232,6 +246,10 @@ func (t *Tracker) Missing(has func(Key) bool) (list []Key) {
 // Compare records the result of a full sync. catalog has the keys in the catalog, and whether the
 // object is the same there. Keys that are not registered here become Deleted.
 func (t *Tracker) Compare(catalog map[Key]bool) {
+	maps.DeleteFunc(t.rejected, func(k Key, _ string) bool {
+		same, there := catalog[k]
+		return same || !there && (t.states[k] == Unknown || t.states[k] == Deleted)
+	})
 	for k, same := range catalog {
 		switch s := t.states[k]; {
 		case s == Unknown, s == Deleted:
