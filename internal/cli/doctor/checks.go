@@ -23,7 +23,7 @@ const (
 var checks = []func(*cluster) []finding{
 	checkOutsiders, checkAgents, checkLeader, checkKeys, checkNames, checkSize, checkStalePeers, checkMembers, checkServers, checkReach, checkGossip, checkJoin, checkVersions,
 	checkClocks, plainGossip.find, checkScripts, plainHTTP.find, checkBrowsers, unverifiedRPC.find, unverifiedHTTPS.find, checkCertificates, checkDisks,
-	checkServices, checkSubsets, checkSnapshots, checkDatacenters, checkPeerings,
+	checkServices, checkBlocked, checkSubsets, checkSnapshots, checkDatacenters, checkPeerings,
 }
 
 func checkAgents(c *cluster) []finding {

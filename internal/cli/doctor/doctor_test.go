@@ -153,6 +153,13 @@ func TestEveryFinding(t *testing.T) {
 		fix      string // part of its fix
 	}{
 		{
+			name: "a service whose token is gone",
+			answers: answers{"GET /v1/ctl/blocked": list(
+				`{"ServiceID":"billing","Reason":"ACL not found"}`,
+				`{"ServiceID":"billing","CheckID":"c","Reason":"403: ACL not found","OutOfSync":true}`)},
+			found: "warning sync/s1/billing", evidence: "rejected the last change of c: 403: ACL not found", fix: "valid token",
+		},
+		{
 			name: "a name that browsers may not use", answers: answers{"GET /v1/status/peers": {Status: http.StatusMisdirectedRequest, Body: "unknown name"}},
 			found: "note browser/s1", evidence: "unknown name", fix: "http_config.allowed_hosts",
 		},

@@ -85,6 +85,8 @@ type view struct {
 	// diagnosis is nil if the agent does not support it; diagnosisErr is the reason.
 	diagnosis    *diagnosis
 	diagnosisErr error
+	// blocked has the registrations that the agent cannot sync; nil if it does not report them.
+	blocked []blockedRegistration
 	// again holds the repeated probes of members that this agent did not reach, or that did not
 	// reach it.
 	again map[string]probe
@@ -365,6 +367,7 @@ func (o *options) fillOne(ctx context.Context, v *view) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { _, v.leaderErr = o.get(ctx, v, "/v1/status/leader", &v.leader) })
 	wg.Go(func() { v.browsers = o.refusalOfBrowsers(ctx, v) })
+	wg.Go(func() { _, _ = o.get(ctx, v, "/v1/ctl/blocked", &v.blocked) }) // Consul has no such route
 	wg.Go(func() {
 		var d diagnosis
 		if _, v.diagnosisErr = o.get(ctx, v, "/v1/ctl/diagnose", &d); v.diagnosisErr == nil {

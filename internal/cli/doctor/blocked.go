@@ -1,0 +1,45 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+)
+
+// blockedRegistration is an element of the response of /v1/ctl/blocked.
+type blockedRegistration struct {
+	ServiceID, CheckID string
+	Reason             string
+	OutOfSync          bool
+}
+
+// checkBlocked reports the services and node checks that their agent cannot update in the catalog.
+func checkBlocked(c *cluster) []finding {
+	var list []finding
+	for _, v := range c.ok() {
+		index := map[string]int{} // in list, by subject
+		for _, b := range v.blocked {
+			what := "service " + b.ServiceID
+			if b.ServiceID == "" {
+				what = "check " + b.CheckID
+			}
+			evidence := fmt.Sprintf("%s: the token of %s is denied: %s", v.node(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
+			if b.OutOfSync {
+				evidence = fmt.Sprintf("%s: the catalog rejected the last change of %s: %s", v.node(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
+			}
+			if _, found := index[what]; !found {
+				index[what] = len(list)
+				list = append(list, finding{
+					Severity: warning,
+					Check:    "sync",
+					Subject:  v.node() + "/" + cmp.Or(b.ServiceID, b.CheckID),
+					Summary:  fmt.Sprintf("The agent on %s cannot update the %s in the catalog.", v.node(), what),
+					Fix: "Register it again with a valid token that has write permission for it, or deregister it. " +
+						"The agent's own token needs node:write to deregister it and to report its failures.",
+				})
+			}
+			f := &list[index[what]]
+			f.Evidence = append(f.Evidence, evidence)
+		}
+	}
+	return list
+}
