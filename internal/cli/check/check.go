@@ -20,7 +20,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/cli/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"

@@ -3,7 +3,7 @@ package doctor
 import (
 	"fmt"
 
-	"github.com/ctl-sh/ctl/internal/cli/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/clusterstate"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/cli/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
 	"github.com/hashicorp/consul/api"
 )
 
