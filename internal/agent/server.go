@@ -94,7 +94,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		BootstrapExpect: rt.Expect, Joins: func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.Previous()) },
 		JoinSources: a.sources, LAN: a.lan, WAN: a.wan, Mux: port, RPC: calls, Pool: a.pool,
 		Raft: raft, CompareEvery: compareEvery, Autopilot: autopilotSettings(rt),
-		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
+		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime, LeaderHold: rt.Performance.RPCHoldTimeout,
 		Calls: []rpc.Registration{
 			forward.Handle(serve),
 			r.acts.Handle(),

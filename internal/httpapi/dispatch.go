@@ -117,7 +117,7 @@ func (m *Mux) endBlocking() { m.blocking.Add(-1) }
 
 func retryable(c call, a *answer) bool {
 	again := a.kind.Retryable() || failpoint.On(failpoint.RetriedWrite) && a.kind == failure.OutcomeUnknown
-	return a.failed && again && c.route.Where != Local
+	return a.failed && again && !a.held && c.route.Where != Local
 }
 
 // hold retries at growing intervals while no agent can answer.
@@ -181,7 +181,9 @@ func (m *Mux) result(ctx context.Context, c call, resp *Response, err error) *an
 	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
 		err = failure.Wrap(failure.Unavailable, errStopping)
 	}
-	return m.answered(ctx, c.req, c.route, resp, err)
+	a := m.answered(ctx, c.req, c.route, resp, err)
+	a.held = errors.Is(err, query.ErrLeaderLost)
+	return a
 }
 
 // handle runs the handler. A panic fails only this request, with an unknown outcome.
@@ -406,6 +408,9 @@ func (m *Mux) serveWire(ctx context.Context, w *WireRequest, hops uint8, s *stay
 		req.Options.Mode = query.Stale
 	}
 	req.Options.Token = w.Token
+	if hops > 0 && req.Options.MinIndex > 0 {
+		ctx = query.WithForwarded(ctx)
+	}
 	return route, m.dispatch(ctx, call{
 		req: req, route: route, path: path, rawQuery: w.RawQuery, hops: hops, own: hops == 0 || w.Own, stay: s,
 	})

@@ -112,6 +112,7 @@ type answer struct {
 	stream      func(context.Context, io.Writer) error
 	parked      *query.Parked // the request is not answered yet, and all other fields are empty
 	again       bool          // the request must begin again on a goroutine of net/http, and all other fields are empty
+	held        bool          // the request has already waited the hold time for a leader
 	close       bool          // close the connection afterwards
 	unread      bool          // the client may still be sending a body that is ignored
 }

@@ -12,7 +12,8 @@
 //     although other servers have it.
 //
 // A blocking read confirms freshness once, at its start; after that the local state only moves
-// forward. Its watch channels come from the snapshot that was read, so no change is missed.
+// forward. Its watch channels come from the snapshot that was read, so no change is missed. It
+// ends if the server stays without a leader; see [Engine.WatchLeader].
 //
 // Source: the public documentation of blocking queries and consistency modes.
 package query

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/signal"
 	"github.com/ctl-sh/ctl/internal/store"
 )
 
@@ -53,6 +54,8 @@ type Engine struct {
 	cfg     Config
 	blocked atomic.Int64
 	reads   atomic.Uint64
+
+	leaderless signal.Value[struct{}] // set by WatchLeader
 }
 
 // New returns an engine.
@@ -75,8 +78,9 @@ func (e *Engine) Reads() uint64 { return e.reads.Load() }
 // Read makes the state as fresh as o requires and evaluates read. If o blocks, it waits until the
 // index is above o.MinIndex, the wait is over, or a restore has replaced the state. The end of the
 // wait is not an error: the last evaluation is the result. It fails with failure.NoLeader if
-// freshness cannot be confirmed, with failure.Unavailable while this server's state is incomplete,
-// with the error of ctx if the caller has disconnected, with *Parked if ctx allows it, and with errors of read. In each case
+// freshness cannot be confirmed or the leader is lost (see [Engine.WatchLeader]),
+// with failure.Unavailable while this server's state is incomplete, with the error of ctx if the
+// caller has disconnected, with *Parked if ctx allows it, and with errors of read. In each case
 // the Meta contains what is known.
 func (e *Engine) Read(ctx context.Context, o Options, read ReadFunc) (Meta, error) {
 	meta := Meta{Index: 1, Mode: o.Mode}
@@ -91,6 +95,7 @@ func (e *Engine) Read(ctx context.Context, o Options, read ReadFunc) (Meta, erro
 			return meta, err
 		}
 		w = waiting{until: time.Now().Add(e.wait(o.MaxWait)), least: o.MinIndex}
+		w.stale, w.leaderless = o.Mode == Stale, e.leaderlessFor(ctx, o)
 	}
 	// Restored rows keep their low indexes, so a read reports at least the index of the restore.
 	evaluate := func(ws store.WatchSet, tx *store.Txn) (Result, error) {
@@ -156,6 +161,8 @@ type waiting struct {
 	least        store.Index     // the read ends when its index is above
 	foundNothing bool            // by the last evaluation
 	abandoned    <-chan struct{} // closed if a restore has replaced the evaluated state; nil before the first evaluation
+	leaderless   <-chan struct{} // see leaderlessFor
+	stale        bool
 }
 
 // block evaluates read until its index is above w.least.
@@ -179,6 +186,11 @@ func (e *Engine) block(ctx context.Context, w waiting, read ReadFunc, p Parking)
 		select {
 		case <-w.abandoned:
 			return e.once(read)
+		case <-w.leaderless:
+			if !w.stale {
+				return w.least, ErrLeaderLost
+			}
+			return e.once(read)
 		default:
 		}
 		tx, abandoned := e.cfg.DB.Read()
@@ -201,6 +213,9 @@ func (e *Engine) block(ctx context.Context, w waiting, read ReadFunc, p Parking)
 		if failpoint.On(failpoint.LostWakeup) && rand.N(4) == 0 {
 			ws = store.WatchSet{}
 			ws.Add(abandoned)
+		}
+		if w.leaderless != nil {
+			ws.Add(w.leaderless)
 		}
 		if ws.WatchCtx(pause) != nil {
 			if ctx.Err() != nil || !end.Before(w.until) {

@@ -74,6 +74,8 @@ type Config struct {
 	Autopilot autopilot.Config
 	// DefaultWait and MaxWait are the default and the maximum time of blocking queries.
 	DefaultWait, MaxWait time.Duration
+	// LeaderHold is the time without a leader after which blocking queries end; at least a second is used.
+	LeaderHold time.Duration
 	// ObserveApply, ObserveBarrier and ObserveReconcile are called after each successful write,
 	// confirmation of a linearizable read, and comparison of gossip and catalog, with the time at
 	// which it began.
@@ -326,6 +328,7 @@ func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Part) {
 			s.lead(ctx, duties)
 			return nil
 		}},
+		{Name: "leader watch", Run: s.watchLeader},
 		{Name: "identity", Run: s.followCluster},
 		{Name: "other clusters", Run: s.watchOtherClusters},
 		{Name: "state comparison", Run: s.comparison.run},
@@ -337,6 +340,16 @@ func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Part) {
 		}})
 	}
 	return port, cluster
+}
+
+// watchLeader ends blocking queries while this server has no leader.
+func (s *Server) watchLeader(ctx context.Context, ready func()) error {
+	ready()
+	s.engine.WatchLeader(ctx, max(s.cfg.LeaderHold, time.Second), func() (bool, <-chan struct{}) {
+		l, changed := s.node.Leadership().Watch()
+		return l.IsLeader || l.LeaderAddr != "", changed
+	})
+	return nil
 }
 
 func (s *Server) runBootstrap(ctx context.Context, ready func()) error {
