@@ -34,6 +34,9 @@ func (f *Forwarder) toDatacenter(ctx context.Context, dc string, req *httpapi.Wi
 		resp, err := f.askIn(ctx, pool, server.Addr, req, p)
 		if !unanswered(resp, err) {
 			f.silent.remove(server.Addr)
+			if err == nil {
+				f.leaveIfLeaderless(ctx, dc, server.Addr, req, resp)
+			}
 			return resp, err
 		}
 		if failpoint.On(failpoint.StuckRoute) {

@@ -6,7 +6,8 @@
 // routing.Router that knows the servers from the LAN pool and, on servers, from the WAN pool. A
 // Forwarder sends each request once and unchanged; httpapi retries it if the failure proves that
 // nothing was applied, and limits the number of steps. A server that answers neither a read nor a
-// probe has failed, even if gossip does not know it yet.
+// probe has failed, even if gossip does not know it yet. A server without a leader is replaced by
+// one that has a leader.
 package forward
 
 import (
@@ -90,6 +91,8 @@ type Forwarder struct {
 	silent unreachable
 	shared watches
 	probes *rpc.Pool // for ConfirmRemote; separate, so that a failed probe does not end requests
+
+	searches searches
 
 	// Replaced in tests.
 	send  func(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error)
@@ -185,7 +188,7 @@ func (f *Forwarder) Forward(ctx context.Context, _ httpapi.Where, dc string, req
 		}
 	}
 	if f.cfg.Server == nil {
-		return f.toServer(ctx, req) // which knows the leader, and the other datacenters
+		return f.toServer(ctx, dc, req) // which knows the leader, and the other datacenters
 	}
 	if !f.own(dc) {
 		if f.cfg.Abroad != nil {
@@ -209,8 +212,8 @@ func (f *Forwarder) Forward(ctx context.Context, _ httpapi.Where, dc string, req
 	return f.toLeader(ctx, leader, addr, req)
 }
 
-// toServer sends req to any server of this datacenter.
-func (f *Forwarder) toServer(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+// toServer sends req, which is for the datacenter dc, to any server of this datacenter.
+func (f *Forwarder) toServer(ctx context.Context, dc string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	server, err := f.router.Pick("")
 	if err != nil {
 		return nil, f.absent(ctx)
@@ -219,9 +222,15 @@ func (f *Forwarder) toServer(ctx context.Context, req *httpapi.WireRequest) (*ht
 	if server.Status == gossip.StatusFailed && !f.ready(f.cfg.Pool, server.Addr) && !httpapi.IsPatient(ctx) {
 		return nil, f.absent(ctx)
 	}
-	resp, err := f.ask(ctx, server.Addr, req)
+	send := f.ask
+	if req.Write() {
+		send = f.sendWrite
+	}
+	resp, err := send(ctx, server.Addr, req)
 	if unanswered(resp, err) {
 		f.router.NotifyFailed(server.Addr)
+	} else if err == nil && f.own(dc) {
+		f.leaveIfLeaderless(ctx, "", server.Addr, req, resp)
 	}
 	return resp, err
 }

@@ -49,7 +49,6 @@ func TestAServerThatIsNotReadyIsAskedLast(t *testing.T) {
 	}{
 		{"it answers", failure.Internal, nil, false},
 		{"it starts, or stops", failure.Unavailable, nil, true},
-		{"it knows no leader", failure.NoLeader, nil, false},
 		{"it cannot be reached", failure.Internal, failure.New(failure.Unavailable, "no connection"), true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
