@@ -552,8 +552,8 @@ func (a *Agent) release() (err error) {
 	return errors.Join(err, a.lock.Unlock())
 }
 
-// Leave removes this agent permanently from the cluster, continues to serve requests for the drain
-// time, so that clients can switch to other agents, and then ends Run. A second call waits for the
+// Leave removes this agent permanently from the cluster. A server then continues to serve requests for
+// the drain time, so that client agents can switch to other servers. A second call waits for the
 // first. It fails with failure.Conflict if the cluster needs this agent; it then continues to run,
 // and Leave may be called again.
 func (a *Agent) Leave(ctx context.Context) error {
@@ -570,8 +570,8 @@ func (a *Agent) Leave(ctx context.Context) error {
 		return err
 	}
 	a.left = true
-	if alone := a.lan.Size() <= 1; !alone {
-		backoff.Pause(ctx, a.rt.Load().Performance.LeaveDrainTime)
+	if rt := a.rt.Load(); rt.Server && a.lan.Size() > 1 {
+		backoff.Pause(ctx, rt.Performance.LeaveDrainTime)
 	}
 	return err
 }
