@@ -69,6 +69,8 @@ type deletedLog struct {
 
 func (d *deletedLog) DeleteRange(uint64, uint64) error { d.deleted = true; return nil }
 
+func (*deletedLog) FirstIndex() (uint64, error) { return 1, nil }
+
 type snapshotsTo uint64
 
 func (s snapshotsTo) List() ([]*raft.SnapshotMeta, error) {
@@ -88,6 +90,7 @@ func TestCommittedEntriesAreNotDeleted(t *testing.T) {
 		{"the uncommitted end", 11, 20, 10, 0, false},
 		{"the last committed entry", 10, 20, 10, 0, true},
 		{"entries that a snapshot covers", 1, 8, 10, 9, false},
+		{"a committed end that a snapshot covers", 8, 20, 10, 10, true},
 		{"the whole log after a snapshot was installed", 1, 10, 10, 40, false},
 		{"the whole log beyond the snapshot", 1, 10, 10, 9, true},
 	} {

@@ -35,7 +35,12 @@ func (g *truncationGuard) DeleteRange(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	if len(kept) > 0 {
+	first, err := g.FirstIndex()
+	if err != nil {
+		return err
+	}
+	// A snapshot only replaces the beginning of the log. Entries after that are deleted because a leader has others.
+	if len(kept) > 0 && from <= first {
 		covered = kept[0].Index
 	}
 	if lost := min(to, committed); lost > covered {
