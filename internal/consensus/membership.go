@@ -39,15 +39,7 @@ func (n *Node) Bootstrap(servers []Server) error {
 	if r.elections.probation.Load() != nil {
 		return failure.Newf(failure.Conflict, "bootstrap: %w", errProbation)
 	}
-	var c raft.Configuration
-	for _, s := range servers {
-		suffrage := raft.Nonvoter
-		if s.Voter {
-			suffrage = raft.Voter
-		}
-		c.Servers = append(c.Servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(s.ID), Address: raft.ServerAddress(s.Address)})
-	}
-	if err := r.raft.BootstrapCluster(c).Error(); err != nil {
+	if err := r.raft.BootstrapCluster(configurationOf(servers)).Error(); err != nil {
 		kind := failure.Invalid
 		if errors.Is(err, raft.ErrCantBootstrap) {
 			kind = failure.Conflict
@@ -81,11 +73,7 @@ func (n *Node) Configuration() ([]Server, uint64, error) {
 	if err := f.Error(); err != nil {
 		return nil, 0, err
 	}
-	var servers []Server
-	for _, s := range f.Configuration().Servers {
-		servers = append(servers, Server{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
-	}
-	return servers, r.machine.configurationIndex.Load(), nil
+	return serversOf(f.Configuration()), r.machine.configurationIndex.Load(), nil
 }
 
 // AddVoter adds a server as a voter, makes an existing server a voter, or changes its address. It
