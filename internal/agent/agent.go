@@ -253,6 +253,13 @@ func (a *Agent) own(rt *config.Runtime) (err error) {
 	} else if a.lock, err = datadir.Open(dir); err != nil {
 		return err
 	}
+	if rt.Server && dir != "" {
+		storage := raftSettings(rt)
+		storage.Logger = a.log
+		if err := datadir.RecoverPeers(storage); err != nil {
+			return err
+		}
+	}
 	if rt.Server {
 		a.id, a.identity, err = datadir.ServerIdentity(dir, rt.NodeID, raftSettings(rt).OnDamage, a.log)
 	} else {

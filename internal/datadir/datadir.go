@@ -117,6 +117,9 @@ func ServerIdentity(dir, configured string, policy consensus.DamagePolicy, log *
 		return "", nil, err
 	}
 	ids, err := identity.Open(logDir, id, chosen)
+	if err == nil && ids.Get().Recovering {
+		return "", nil, fmt.Errorf("a recovery from %s was interrupted: write the file again to complete it", filepath.Join(logDir, filePeers))
+	}
 	if !durable.IsDamage(err) || policy == consensus.Refuse {
 		return id, ids, err
 	}

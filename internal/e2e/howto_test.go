@@ -75,6 +75,7 @@ var chapters = []chapter{
 		s.machine("server03").stop()
 	}, servers(1, 2, 3)},
 	{"recover.md", "A majority lost for good", func(s *site) { s.cluster(3); s.loseDisk("server02"); s.loseDisk("server03") }, servers(1, 2, 3)},
+	{"recover.md", "Recover with peers.json", func(s *site) { s.cluster(3); s.count(s.machines[0]); s.loseDisk("server02"); s.loseDisk("server03") }, servers(1, 2, 3)},
 	{"recover.md", "A server that refuses to start, or stops", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
 	{"recover.md", "A single server with a damaged log", func(s *site) { s.cluster(1); s.damage("server01") }, servers(1)},
 

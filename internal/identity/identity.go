@@ -48,6 +48,10 @@ type Identity struct {
 	// ByLog is whether the log contains entries of a cluster without an id. The server then takes
 	// the id from the log, not from a connection.
 	ByLog bool `json:"by_log,omitempty"`
+	// Recovery is that of the cluster. A server gets it from raft/peers.json, or when it joins with an empty log.
+	Recovery Recovery `json:"recovery,omitzero"`
+	// Recovering is whether the log may not have the configuration of Recovery yet. The server must not run then.
+	Recovering bool `json:"recovering,omitempty"`
 }
 
 // fileName is the name of the file in the directory of the log.
@@ -58,6 +62,9 @@ const fileName = "identity"
 type Store struct {
 	dir string // directory of the log; empty keeps the identity in memory
 	now signal.Value[Identity]
+
+	superseded chan struct{}
+	supersede  func() // closes superseded once
 
 	mu       sync.Mutex // orders changes
 	promised string     // cluster that this server has promised to join
@@ -86,7 +93,8 @@ func Exists(dir string) (bool, error) {
 // have used it then, so a new server gets an id with a suffix. A log written by a version without
 // identities keeps the node id. Open fails with a durable.Damage if the file is damaged.
 func Open(dir, node string, fixed bool) (*Store, error) {
-	s := &Store{dir: dir}
+	superseded := make(chan struct{})
+	s := &Store{dir: dir, superseded: superseded, supersede: sync.OnceFunc(func() { close(superseded) })}
 	id := Identity{Server: node}
 	if dir != "" {
 		b, err := durable.Read(s.path())
@@ -149,16 +157,16 @@ func (s *Store) Get() Identity { return s.now.Get() }
 func (s *Store) Join(cluster string, strict bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.joinLocked(cluster, strict)
+	return s.joinLocked(cluster, strict, s.now.Get().Recovery)
 }
 
-func (s *Store) joinLocked(cluster string, strict bool) error {
+func (s *Store) joinLocked(cluster string, strict bool, recovery Recovery) error {
 	id := s.now.Get()
 	if id.Cluster != "" && id.Cluster != cluster {
 		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot join cluster %s: %s",
 			Short(id.Cluster), Short(cluster), advice)
 	}
-	next := Identity{Server: id.Server, Cluster: cluster, Strict: id.Strict || strict, Peers: id.Peers}
+	next := Identity{Server: id.Server, Cluster: cluster, Strict: id.Strict || strict, Peers: id.Peers, Recovery: recovery}
 	if next == id {
 		return nil
 	}
@@ -266,6 +274,8 @@ type Peer struct {
 	Want string `json:"want,omitempty"`
 	// Strict is [Identity.Strict].
 	Strict bool `json:"strict,omitempty"`
+	// Recovery is [Identity.Recovery].
+	Recovery Recovery `json:"recovery,omitzero"`
 	// Datacenter is the datacenter that the caller wants to reach if it is not its own. Such a
 	// caller belongs to another cluster; see [Peer.CheckDatacenter].
 	Datacenter string `json:"datacenter,omitempty"`
@@ -303,7 +313,8 @@ func (id Identity) Check(p Peer, raft bool) error {
 }
 
 // Welcome decides about a connection from p like [Identity.Check]. A server without a cluster joins
-// the cluster of the first server that sends it Raft messages.
+// the cluster of the first server that sends it Raft messages. Others also reject Raft messages from a server with
+// another [Recovery].
 func (s *Store) Welcome(p Peer, raft bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -314,13 +325,23 @@ func (s *Store) Welcome(p Peer, raft bool) error {
 	if err := id.Check(p, raft); err != nil {
 		return err
 	}
-	if !raft || id.Cluster != "" || p.Cluster == "" || id.ByLog {
+	switch {
+	case !raft:
 		return nil
+	case id.Cluster != "" || id.ByLog:
+		return s.checkRecoveryLocked(p)
+	case p.Cluster == "" && id.Recovery != Recovery{}:
+		return s.checkRecoveryLocked(p)
+	case p.Cluster == "" && p.Recovery == Recovery{}:
+		return nil
+	case p.Cluster == "": // a cluster without an ID
+		id.Recovery = p.Recovery
+		return s.set(id)
 	}
 	if err := s.freeLocked(p.Cluster); err != nil {
 		return err
 	}
-	return s.joinLocked(p.Cluster, p.Strict)
+	return s.joinLocked(p.Cluster, p.Strict, p.Recovery)
 }
 
 // WelcomeUnnamed decides about a connection whose other side sends no identity, as versions without
@@ -332,6 +353,8 @@ func (s *Store) WelcomeUnnamed(raft bool) error {
 	switch {
 	case id.Strict:
 		return failure.Newf(failure.Conflict, "it does not identify itself, as all servers of cluster %s do: upgrade it", Short(id.Cluster))
+	case raft && id.Recovery != Recovery{}:
+		return failure.New(failure.Conflict, "its version does not support raft/peers.json, from which this cluster was recovered: upgrade it")
 	case raft && id.Cluster == "" && !id.ByLog:
 		id.ByLog = true
 		return s.set(id)
@@ -342,7 +365,7 @@ func (s *Store) WelcomeUnnamed(raft bool) error {
 // Hello returns the identity that this server sends on a connection.
 func (s *Store) Hello() Peer {
 	id := s.now.Get()
-	return Peer{Cluster: id.Cluster, Server: id.Server, Strict: id.Strict}
+	return Peer{Cluster: id.Cluster, Server: id.Server, Strict: id.Strict, Recovery: id.Recovery}
 }
 
 // WriteTo stores a copy of the identity in dir, which will replace the directory of the log.

@@ -99,3 +99,19 @@ func (s *Server) recordVoters(ctx context.Context) error {
 		}
 	}
 }
+
+// rejoinIfSuperseded restarts this server as a new one if its cluster was recovered from raft/peers.json without it. Its
+// log is kept in another directory, because it may have writes that the cluster has lost.
+func (s *Server) rejoinIfSuperseded(ctx context.Context, ready func()) error {
+	ready()
+	select {
+	case <-s.cfg.Identity.Superseded():
+	case <-ctx.Done():
+		return nil
+	}
+	s.log.Warn("the cluster was recovered from raft/peers.json without this server: it copies all data again as a new server")
+	if err := s.node.Abandon(ctx, "superseded", func() error { return nil }); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}

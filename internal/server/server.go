@@ -331,6 +331,7 @@ func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Part) {
 		{Name: "leader watch", Run: s.watchLeader},
 		{Name: "identity", Run: s.followCluster},
 		{Name: "other clusters", Run: s.watchOtherClusters},
+		{Name: "recovery without this server", Run: s.rejoinIfSuperseded},
 		{Name: "state comparison", Run: s.comparison.run},
 	}
 	if s.cfg.WAN != nil {
