@@ -422,4 +422,9 @@ func (s *Store) dropIdle() {
 			s.drop(k, e)
 		}
 	}
+	for k, r := range s.results {
+		if time.Since(r.used) >= s.cfg.IdleAfter {
+			s.dropResult(k)
+		}
+	}
 }

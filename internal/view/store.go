@@ -73,6 +73,9 @@ type Store struct {
 	bytes   int             // total size of the responses
 	running context.Context //nolint:containedctx // for all views, which outlive the lookups that create them
 	wg      sync.WaitGroup
+
+	results     map[key]*lastResult // of prepared queries; guarded by mu
+	resultBytes int                 // total size of results
 }
 
 // New returns an empty Store.
@@ -96,7 +99,7 @@ func New(c Config) *Store {
 	if c.Token == nil {
 		c.Token = func() string { return "" }
 	}
-	return &Store{cfg: c, loads: make(chan struct{}, c.MaxLoads), views: map[key]*entry{}, owners: newOwnerIndex()}
+	return &Store{cfg: c, loads: make(chan struct{}, c.MaxLoads), views: map[key]*entry{}, results: map[key]*lastResult{}, owners: newOwnerIndex()}
 }
 
 // Run keeps the views up to date until ctx ends; then it deletes them.
@@ -135,6 +138,11 @@ func (s *Store) Forget(changed func(token string) bool) {
 	for k, e := range s.views {
 		if changed(k.token) {
 			s.drop(k, e)
+		}
+	}
+	for k := range s.results {
+		if changed(k.token) {
+			s.dropResult(k)
 		}
 	}
 }

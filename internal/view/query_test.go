@@ -1,0 +1,100 @@
+package view
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/selfapi"
+)
+
+const queryPath = "/v1/query/q/execute"
+
+func queryResult(addresses ...string) string {
+	return `{"Service":"web","Nodes":` + web(addresses...) + `}`
+}
+
+// wantQuery executes the query q. Without addresses, it expects no result.
+func wantQuery(t *testing.T, s *Store, when string, o Options, addresses ...string) {
+	t.Helper()
+	o.Wait = true
+	found, err := s.Query(t.Context(), "", "q", netip.MustParseAddr("10.0.0.9"), o)
+	var got []string
+	if found != nil {
+		got = addressesOf(found.Service)
+	}
+	if !slices.Equal(got, addresses) {
+		t.Errorf("%s: got %v (%v), want %v", when, got, err, addresses)
+	}
+}
+
+func TestLastResultOfAQueryOutlivesTheServers(t *testing.T) {
+	down := failure.New(failure.NoServer, "no server")
+	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+		for _, address := range []string{"10.0.0.1", "10.0.0.2"} {
+			a.change(queryPath, queryResult(address), 10)
+			wantQuery(t, s, "with servers", Options{}, address)
+		}
+		a.fail(down, 0)
+		for range 10 {
+			time.Sleep(4 * time.Minute)
+			wantQuery(t, s, "without servers", Options{}, "10.0.0.2")
+		}
+		wantQuery(t, s, "without allow_stale", Options{Fresh: true})
+		wantQuery(t, s, "after max_stale", Options{MaxStale: time.Minute})
+
+		for name, end := range map[string]func(){
+			"deleted":      func() { a.change(queryPath, "", 10); wantQuery(t, s, "deleted", Options{}) },
+			"no instances": func() { a.change(queryPath, queryResult(), 10); wantQuery(t, s, "no instances", Options{}) },
+			"denied": func() {
+				a.fail(failure.New(failure.PermissionDenied, "ACL not found"), 0)
+				wantQuery(t, s, "denied", Options{})
+			},
+			"other permissions": func() { s.Forget(func(string) bool { return true }) },
+			"unused":            func() { time.Sleep(7 * time.Minute) },
+		} {
+			a.fail(nil, 0)
+			a.change(queryPath, queryResult("10.0.0.3"), 10)
+			wantQuery(t, s, "before "+name, Options{}, "10.0.0.3")
+			end()
+			a.fail(down, 0)
+			wantQuery(t, s, "without servers after "+name, Options{})
+		}
+	})
+}
+
+// slowAPI delays the requests to another API.
+type slowAPI struct {
+	*api
+	delay atomic.Int64
+}
+
+func (a *slowAPI) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+	time.Sleep(time.Duration(a.delay.Load()))
+	return a.api.Do(ctx, method, path, query, body)
+}
+
+func TestSlowQueryAnswersInTimeAndStillUpdates(t *testing.T) {
+	slow := &slowAPI{api: newAPI()}
+	inBubble(t, func(c *Config) { c.API = selfapi.New(slow) }, func(t *testing.T, _ *api, s *Store) {
+		slow.change(queryPath, queryResult("10.0.0.1"), 10)
+		wantQuery(t, s, "at first", Options{}, "10.0.0.1")
+		slow.delay.Store(int64(3 * time.Second))
+		slow.change(queryPath, queryResult("10.0.0.2"), 10)
+		began := time.Now()
+		for range 10 {
+			wantQuery(t, s, "while the servers are slow", Options{}, "10.0.0.1")
+		}
+		if took := time.Since(began); took != queryPatience {
+			t.Errorf("ten lookups took %v, want %v", took, queryPatience)
+		}
+		time.Sleep(3 * time.Second)
+		wantQuery(t, s, "after the response", Options{}, "10.0.0.2")
+	})
+}
