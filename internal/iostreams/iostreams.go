@@ -59,6 +59,12 @@ func System() *Streams {
 	return s
 }
 
+// IsTerminal reports whether a file is a terminal.
+func IsTerminal(file *os.File) bool {
+	_, terminal := terminalWidth(file.Fd())
+	return terminal
+}
+
 // Test returns streams in memory that are not terminals: standard input contains in, and the two
 // buffers receive the output.
 func Test(in string) (s *Streams, out, errOut *bytes.Buffer) {

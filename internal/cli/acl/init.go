@@ -22,6 +22,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
+	"github.com/ctl-sh/ctl/internal/outfile"
 	"github.com/google/uuid"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
@@ -169,7 +170,7 @@ func (i *introduction) first(ctx context.Context) error {
 		if err := os.MkdirAll(filepath.Dir(i.file), 0o700); err != nil {
 			return cli.Failf("Error creating the directory for the secret of the first token: %w", err)
 		}
-		if err := writeSecret(i.file, secret); err != nil {
+		if err := outfile.WriteBytes(i.file, []byte(secret)); err != nil {
 			return cli.Failf("Error storing the secret of the first token: %w", err)
 		}
 	}

@@ -2,10 +2,10 @@ package acl
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/outfile"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
@@ -51,30 +51,13 @@ of a CI job, and write the secret of the new token to a file.`,
 		if err != nil {
 			return cli.Failf("Error logging in: %w", err)
 		}
-		if err := writeSecret(*sink, t.SecretID); err != nil {
+		if err := outfile.WriteBytes(*sink, []byte(t.SecretID)); err != nil {
 			return cli.Failf("Error writing the token to %s: %w", *sink, err)
 		}
 		return nil
 	}
 	change = f.Change(cmd, conn)
 	return cmd
-}
-
-// writeSecret replaces a file that only its owner can read.
-func writeSecret(path, secret string) error {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+"-*") // mode 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	if _, err := f.WriteString(secret); err != nil {
-		_ = f.Close()
-		return err
-	}
-	if err := f.Close(); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
 }
 
 // NewLogoutCommand returns `ctl logout`.

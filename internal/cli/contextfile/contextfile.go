@@ -22,6 +22,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/outfile"
 )
 
 // Context is one cluster as an operator reaches it.
@@ -139,21 +140,11 @@ func (f *File) Save(path string) error {
 	if err != nil {
 		return fmt.Errorf("encode contexts: %w", err)
 	}
-	dir := filepath.Dir(path)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return fmt.Errorf("write contexts: %w", err)
 	}
-	temp, err := os.CreateTemp(dir, ".config-*.json") // created with mode 0600
-	if err != nil {
+	if err := outfile.WriteBytes(path, append(data, '\n')); err != nil {
 		return fmt.Errorf("write contexts: %w", err)
-	}
-	_, err = temp.Write(append(data, '\n'))
-	err = errors.Join(err, temp.Sync(), temp.Close())
-	if err == nil {
-		err = os.Rename(temp.Name(), path)
-	}
-	if err != nil {
-		return fmt.Errorf("write contexts: %w", errors.Join(err, os.Remove(temp.Name())))
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -52,7 +51,7 @@ func newInspect(f *cli.Factory) *cobra.Command {
 		Use:   "inspect [options] FILE",
 		Short: "Show what a snapshot contains",
 		Long: `Verify a snapshot and show its index, and the number and size of its rows by table.
-No agent is needed.`,
+No agent is needed. FILE may be a pipe, or - for standard input.`,
 		Example: `ctl snapshot inspect backup.snap
 ctl snapshot inspect -kvdetails -kvdepth 1 backup.snap
 ctl snapshot inspect -format json backup.snap`,
@@ -60,9 +59,9 @@ ctl snapshot inspect -format json backup.snap`,
 			if len(args) != 1 {
 				return cli.Usagef(cmd, "This command takes one argument: the snapshot file (got %d)", len(args))
 			}
-			file, err := os.Open(args[0])
+			file, err := openInput(f.Streams, args[0])
 			if err != nil {
-				return cli.Failf("Error opening the file: %w", err)
+				return err
 			}
 			defer file.Close()
 			c, err := inspect(file, keys)

@@ -86,18 +86,25 @@ func newSave(f *cli.Factory) *cobra.Command {
 		Long: `Save the state of the servers to a file: keys, sessions, the catalog, prepared
 queries and the certificate authority, with its private key. The file appears only
 after it was received completely and verified. With -stale, any server answers, also
-without a leader.`,
+without a leader.
+
+FILE may be a pipe, a device, or - for standard output. These receive the snapshot
+before it is verified, so check the exit code. Symbolic links are followed.`,
 		Example: `ctl snapshot save backup.snap
-ctl snapshot save -append-filename version,dc backup.snap`,
+ctl snapshot save -append-filename version,dc backup.snap
+ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return cli.Usagef(cmd, "This command takes one argument: the file to save to (got %d)", len(args))
+			}
+			name := args[0]
+			if name == standardStream && len(add) > 0 {
+				return cli.Usagef(cmd, "-append-filename needs a file name, not -")
 			}
 			client, err := conn.Client()
 			if err != nil {
 				return err
 			}
-			name := args[0]
 			if len(add) > 0 {
 				self, err := client.Agent().Self()
 				if err != nil {
@@ -107,19 +114,27 @@ ctl snapshot save -append-filename version,dc backup.snap`,
 					return err
 				}
 			}
-			bar := progress.Start(cli.Work{What: "Saving"})
-			defer bar.End()
-			state, _, err := client.Snapshot().Save(conn.Query(cmd.Context()))
-			if err != nil {
-				return cli.Failf("Error saving snapshot: %w", err)
+			messages := f.Streams.Out
+			if isStandardOutput(f.Streams, name) {
+				messages = f.Streams.Err
 			}
-			defer state.Close()
-			meta, err := store(counted{state, bar}, name)
+			var meta *archive.Meta
+			// The output is opened first, so that the reader of a pipe sees its end if the request fails.
+			err = writeOutput(f.Streams, name, func(out io.Writer) error {
+				bar := progress.Start(cli.Work{What: "Saving"})
+				defer bar.End()
+				state, _, err := client.Snapshot().Save(conn.Query(cmd.Context()))
+				if err != nil {
+					return cli.Failf("Error saving snapshot: %w", err)
+				}
+				defer state.Close()
+				meta, err = copyVerified(out, counted{state, bar})
+				return err
+			})
 			if err != nil {
 				return err
 			}
-			bar.End()
-			_, err = fmt.Fprintf(f.Streams.Out, "Saved and verified snapshot to index %d\n", meta.Index)
+			_, err = fmt.Fprintf(messages, "Saved and verified snapshot to index %d\n", meta.Index)
 			return err
 		},
 	}
@@ -152,42 +167,30 @@ func extended(name string, parts []string, config map[string]any) (string, error
 	return name + extension, nil
 }
 
-// stored is a file that keeps the error of a write, for example of a full disk.
+// stored is a writer that keeps the error of a write, for example of a full disk.
 type stored struct {
-	*os.File
+	io.Writer
 	failed error
 }
 
 // Write implements io.Writer.
 func (s *stored) Write(b []byte) (n int, err error) {
-	n, err = s.File.Write(b)
+	n, err = s.Writer.Write(b)
 	if s.failed == nil {
 		s.failed = err
 	}
 	return n, err
 }
 
-// store writes an archive to a file and verifies it. If it fails, an existing file stays unchanged.
-func store(r io.Reader, name string) (*archive.Meta, error) {
-	file, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.unverified")
-	if err != nil {
-		return nil, cli.Failf("Error creating the file: %w", err)
-	}
-	out := &stored{File: file}
+// copyVerified copies an archive from r to w, and fails if it is truncated or corrupt.
+func copyVerified(w io.Writer, r io.Reader) (*archive.Meta, error) {
+	out := &stored{Writer: w}
 	meta, err := check(io.TeeReader(r, out))
 	switch {
 	case out.failed != nil:
-		err = cli.Failf("Error writing the file: %w", out.failed)
+		return nil, cli.Failf("Error writing the file: %w", out.failed)
 	case err != nil:
-		err = cli.Failf("Error verifying the snapshot: %w", err)
-	default:
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = os.Rename(file.Name(), name)
-	}
-	if err != nil {
-		return nil, errors.Join(err, os.Remove(file.Name()))
+		return nil, cli.Failf("Error verifying the snapshot: %w", err)
 	}
 	return meta, nil
 }
@@ -204,42 +207,42 @@ func newRestore(f *cli.Factory) *cobra.Command {
 		Long: `Replace the state of all servers by that in a file, which "ctl snapshot save" wrote.
 The file is verified before anything changes. Everything written since it was saved is
 lost, except for services and checks, which their agents register again. The servers
-of the cluster stay as they are.`,
+of the cluster stay as they are.
+
+FILE may be a pipe, or - for standard input. These are first copied to a temporary file.`,
 		Example: `ctl snapshot restore backup.snap`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return cli.Usagef(cmd, "This command takes one argument: the file to restore (got %d)", len(args))
 			}
-			file, err := os.Open(args[0])
-			if err != nil {
-				return cli.Failf("Error opening the file: %w", err)
-			}
-			defer file.Close()
-			info, err := file.Stat()
-			if err != nil {
-				return cli.Failf("Error opening the file: %w", err)
-			}
-			meta, err := check(file)
-			if err != nil {
-				return cli.Failf("Error reading %s: %w", args[0], err)
-			}
-			if _, err := file.Seek(0, io.SeekStart); err != nil {
-				return cli.Failf("Error reading %s: %w", args[0], err)
-			}
-			client, err := conn.Client()
+			in, err := openInput(f.Streams, args[0])
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("replace the state of all servers by that of index %d in %s", meta.Index, args[0]); !ok || err != nil {
-				return err
-			}
-			sent := &sending{Reader: file, progress: progress, bar: progress.Start(cli.Work{What: "Sending", Bytes: info.Size()})}
-			err = client.Snapshot().Restore(conn.Write(cmd.Context()), sent)
-			sent.end()
-			if err != nil {
-				return cli.Failf("Error restoring snapshot: %w", err)
-			}
-			return change.Printf("Restored snapshot")
+			defer in.Close()
+			return rereadable(in, func(file *os.File, size int64) error {
+				meta, err := check(file)
+				if err != nil {
+					return cli.Failf("Error reading %s: %w", args[0], err)
+				}
+				if _, err := file.Seek(0, io.SeekStart); err != nil {
+					return cli.Failf("Error reading %s: %w", args[0], err)
+				}
+				client, err := conn.Client()
+				if err != nil {
+					return err
+				}
+				if ok, err := change.Begin("replace the state of all servers by that of index %d in %s", meta.Index, args[0]); !ok || err != nil {
+					return err
+				}
+				sent := &sending{Reader: file, progress: progress, bar: progress.Start(cli.Work{What: "Sending", Bytes: size})}
+				err = client.Snapshot().Restore(conn.Write(cmd.Context()), sent)
+				sent.end()
+				if err != nil {
+					return cli.Failf("Error restoring snapshot: %w", err)
+				}
+				return change.Printf("Restored snapshot")
+			})
 		},
 	}
 	conn = f.ConnectServer(cmd)

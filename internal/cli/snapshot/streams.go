@@ -1,0 +1,87 @@
+package snapshot
+
+import (
+	"errors"
+	"io"
+	"os"
+
+	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/outfile"
+)
+
+// standardStream is the file name for standard input or output.
+const standardStream = "-"
+
+// isStandardOutput reports whether name is "-" or another name of standard output, such as /dev/stdout.
+func isStandardOutput(s *iostreams.Streams, name string) bool {
+	out, isFile := s.Out.Raw().(*os.File)
+	if name == standardStream || !isFile {
+		return name == standardStream
+	}
+	named, err := os.Stat(name)
+	open, openErr := out.Stat()
+	return err == nil && openErr == nil && os.SameFile(named, open)
+}
+
+// writeOutput calls write with the destination of a snapshot, unless that is a terminal. See [outfile.Write].
+func writeOutput(s *iostreams.Streams, name string, write func(io.Writer) error) error {
+	errTerminal := cli.Failf("A snapshot is not written to a terminal: name a file, or redirect the output")
+	if isStandardOutput(s, name) {
+		if s.OutTerminal {
+			return errTerminal
+		}
+		return write(s.Out.Raw())
+	}
+	var failed error
+	err := outfile.Write(name, func(file *os.File) error {
+		if failed = errTerminal; !iostreams.IsTerminal(file) {
+			failed = write(file)
+		}
+		return failed
+	})
+	if err != nil && failed == nil {
+		return cli.Failf("Error writing %s: %w", name, err)
+	}
+	return err
+}
+
+// openInput opens the file with a snapshot, or standard input for "-".
+func openInput(s *iostreams.Streams, name string) (io.ReadCloser, error) {
+	if name == standardStream {
+		if s.InTerminal {
+			return nil, cli.Failf("A snapshot is not read from a terminal: name a file, or redirect the input")
+		}
+		return io.NopCloser(s.In), nil
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, cli.Failf("Error opening the file: %w", err)
+	}
+	return file, nil
+}
+
+// rereadable calls use with a file that has the content of in, so that it can be read twice. Unless in is a regular file,
+// that is a temporary one, which only the owner can read.
+func rereadable(in io.Reader, use func(file *os.File, size int64) error) error {
+	if file, ok := in.(*os.File); ok {
+		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+			return use(file, info.Size())
+		}
+	}
+	file, err := os.CreateTemp("", "ctl-snapshot-*")
+	if err != nil {
+		return cli.Failf("Error buffering the snapshot: %w; set TMPDIR to a writable directory", err)
+	}
+	// It contains secrets, so it is deleted at once if the system allows that for an open file.
+	if os.Remove(file.Name()) != nil {
+		defer os.Remove(file.Name())
+	}
+	defer file.Close()
+	size, err := io.Copy(file, in)
+	_, seekErr := file.Seek(0, io.SeekStart)
+	if err = errors.Join(err, seekErr); err != nil {
+		return cli.Failf("Error buffering the snapshot: %w", err)
+	}
+	return use(file, size)
+}
