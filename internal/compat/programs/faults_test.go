@@ -163,6 +163,16 @@ func TestProxiesWhileAgentsStop(t *testing.T) {
 			}
 			far.terminate(t)
 			c.continues(t, "the agent of the called service has stopped")
+			if leave {
+				// The caller's proxy may still be backing off after the restart of its own agent. With its old list of
+				// instances, a connection succeeds before the restarted agent's check has passed, and later ones fail.
+				eventually(t, "the caller's proxy has noticed the leave", func() error {
+					if c.connectOnce() == nil {
+						return errors.New("it still connects to the service")
+					}
+					return nil
+				})
+			}
 			far.restart(t)
 			eventually(t, "new connections reach the service again", c.connectOnce)
 			resume()
