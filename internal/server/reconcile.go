@@ -38,6 +38,8 @@ const (
 	// leaveTime is how long a member may take to leave. A member that is leaving for longer was
 	// removed with force-leave, but was running again before all members had received the message.
 	leaveTime = 30 * time.Second
+	// rejoinTime is how long gossip may still report an agent as left after it has restarted.
+	rejoinTime = 5 * time.Second
 	// nameConflictTime is how long a healthy node keeps its name although gossip reports another
 	// machine under it: two agents that start at the same moment with one name share it until one
 	// of them stops.
@@ -313,10 +315,24 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		if node == nil || hasOtherID(node, &m) && node.Address != m.Addr {
 			return err // the name belongs to another machine now
 		}
-		return errors.Join(err, r.deregister(ctx, m.Name))
+		return errors.Join(err, r.deregisterLeft(ctx, tx, node, since))
 	default:
 	}
 	return nil
+}
+
+// deregisterLeft deregisters the node of a member that has left. A node without a serfHealth check was registered by its
+// agent after the leave, so the agent has probably restarted: deregisterLeft then fails until rejoinTime after since.
+// Otherwise the agent's services would be missing until its next full sync.
+func (r *reconciler) deregisterLeft(ctx context.Context, tx *store.Txn, node *catalog.Node, since time.Time) error {
+	health, err := catalog.CheckOn(tx, node.Node, catalog.SerfHealth)
+	if err != nil {
+		return err
+	}
+	if health == nil && (since.IsZero() || time.Since(since) < rejoinTime) {
+		return failure.New(failure.Conflict, "it has left, but its agent has registered the node again: waiting for it to rejoin")
+	}
+	return r.deregister(ctx, node.Node)
 }
 
 // segmentKey is in the node metadata of every agent.
