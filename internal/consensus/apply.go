@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/consensus/raftlog"
 	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/failure"
 )
@@ -18,11 +19,11 @@ import (
 // this server has applied it, with the response of the state machine and the index of the entry. If
 // the response is an error, Apply returns it as err.
 //
-// If Apply fails as NoLeader, Unavailable, RateLimited or NotStored (disks are full), the command
-// was not applied and never will be. If it fails as OutcomeUnknown, because leadership was lost or
-// ctx ended, the command may have been applied or may be applied later. If the leader's disk
-// stalls, only the end of ctx ends Apply. The caller must not change data afterwards. Any number of
-// goroutines may call Apply.
+// If Apply fails as NoLeader, Unavailable, RateLimited, NotStored (disks are full) or TooLarge (see
+// raftlog.MaxEntryBytes), the command was not applied and never will be. If it fails as
+// OutcomeUnknown, because leadership was lost or ctx ended, the command may have been applied or may
+// be applied later. If the leader's disk stalls, only the end of ctx ends Apply. The caller must not
+// change data afterwards. Any number of goroutines may call Apply.
 func (n *Node) Apply(ctx context.Context, data []byte) (any, uint64, error) {
 	r, err := n.started()
 	if err != nil {
@@ -49,6 +50,10 @@ type writes struct {
 func (w *writes) apply(ctx context.Context, data []byte) (any, uint64, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, 0, failure.Wrap(failure.Unavailable, err)
+	}
+	// A leader steps down if its log store rejects an entry.
+	if err := raftlog.CheckSize(len(data)); err != nil {
+		return nil, 0, err
 	}
 	if w.raft.State() != raft.Leader || w.stalled() {
 		// While the leader's disk is stalled, the other servers elect a new leader.

@@ -288,9 +288,22 @@ func TestApplyErrors(t *testing.T) {
 		c.leader(l.id)
 		c.net.Isolate(l.id, false)
 		l.mustSee(t)
-		big := make([]byte, 64<<20+1)
-		if _, _, err := c.leader().Apply(t.Context(), big); !failure.Is(err, failure.RateLimited) {
-			t.Errorf("Apply above the bytes in flight = %v", err)
+	})
+}
+
+// TestOversizedCommandKeepsTheLeader proposes an entry that the log store would reject, which makes Raft step down.
+func TestOversizedCommandKeepsTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		defer c.stopAll()
+		l := c.leader()
+		before := l.Leadership().Get().Term
+		if _, _, err := l.Apply(t.Context(), make([]byte, 64<<20-10)); !failure.Is(err, failure.TooLarge) {
+			t.Errorf("got the error %v, want TooLarge", err)
+		}
+		l.apply(t, "x")
+		if now := l.Leadership().Get(); !now.IsLeader || now.Term != before {
+			t.Errorf("got the leadership %+v, want the leader of term %d", now, before)
 		}
 	})
 }

@@ -262,10 +262,15 @@ func (d *Disk) StoreLog(l *raft.Log) error { return d.StoreLogs([]*raft.Log{l}) 
 
 // StoreLogs implements raft.LogStore. When it returns nil, the entries are on disk. When it fails,
 // the log has not changed, but the entries may be in it after a restart. After ErrHalfReplaced raft
-// must be restarted.
+// must be restarted. It stores none of the entries if one exceeds MaxEntryBytes.
 func (d *Disk) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
+	}
+	for _, l := range logs {
+		if err := CheckSize(entryBytes(l)); err != nil {
+			return fmt.Errorf("store entry %d: %w", l.Index, err)
+		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

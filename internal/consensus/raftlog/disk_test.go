@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/failure"
 )
 
 // testSegment is so small that a short log has several segments.
@@ -457,5 +459,48 @@ func TestDamageOfADeletedBeginning(t *testing.T) {
 	}
 	if emptied == 0 {
 		t.Error("no damage was before the entries that the log still had")
+	}
+}
+
+// TestStoredEntriesCanBeReadBack appends entries around the size limit of raft-wal's reader, which its writer does not
+// enforce. They are larger than a segment, and have the longest possible index and term.
+func TestStoredEntriesCanBeReadBack(t *testing.T) {
+	data := make([]byte, 64<<20)
+	for _, c := range []struct {
+		name             string
+		data, extensions int
+		stored           bool
+	}{
+		{"the largest entry", 64<<20 - 1<<10, 0, true},
+		{"an entry whose header exceeds the limit", 64<<20 - 10, 0, false},
+		{"an entry whose extensions exceed the limit", 63 << 20, 1 << 20, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			const first, term = math.MaxInt64, math.MaxUint64
+			dir := t.TempDir()
+			d := open(t, dir)
+			fill(t, d, first, first, term)
+			large := entry(first+2, term, "")
+			large.Data, large.Extensions = data[:c.data], data[:c.extensions]
+			err := d.StoreLogs([]*raft.Log{entry(first+1, term, "small"), large})
+			want := uint64(first)
+			if c.stored {
+				want = large.Index
+			}
+			if c.stored && err != nil || !c.stored && !failure.Is(err, failure.TooLarge) {
+				t.Errorf("got the error %v, want stored = %v or else TooLarge", err, c.stored)
+			}
+			if err := d.Close(); err != nil {
+				t.Fatal(err)
+			}
+			d = open(t, dir)
+			defer d.Close()
+			if last, err := d.LastIndex(); err != nil || last != want {
+				t.Errorf("got the last index %d, %v, want %d", last, err, want)
+			}
+			if err := d.GetLog(want, new(raft.Log)); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }

@@ -5,9 +5,24 @@ import (
 	"hash/crc32"
 
 	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/segment"
 
 	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/failure"
 )
+
+// MaxEntryBytes is the largest total size of Data and Extensions of an entry. raft-wal writes records of any size, but
+// reads those above its own limit as corrupt. The margin covers the checksum and raft-wal's encoding of the other fields,
+// which take less than 100 bytes.
+const MaxEntryBytes = segment.MaxEntrySize - 1<<10
+
+// CheckSize fails with failure.TooLarge if an entry of this size could not be read back.
+func CheckSize(bytes int) error {
+	if bytes > MaxEntryBytes {
+		return failure.Newf(failure.TooLarge, "log entry of %d bytes exceeds the limit of %d", bytes, MaxEntryBytes)
+	}
+	return nil
+}
 
 // sumSize is the size of the checksum in the Extensions of a stored entry.
 const sumSize = 4
