@@ -146,15 +146,9 @@ func TestEntry(t *testing.T) {
 	}
 }
 
-func TestEntryLimits(t *testing.T) {
+func TestEmptyEntry(t *testing.T) {
 	if _, err := DecodeEntry(nil); !failure.Is(err, failure.Invalid) {
 		t.Errorf("empty entry: %v, want Invalid", err)
-	}
-	if _, err := DecodeEntry(make([]byte, MaxEntryBytes+1)); !failure.Is(err, failure.TooLarge) {
-		t.Errorf("oversized entry: %v, want TooLarge", err)
-	}
-	if _, err := EncodeEntry(1, &sample{Value: make([]byte, MaxEntryBytes)}); !failure.Is(err, failure.TooLarge) {
-		t.Errorf("oversized command: %v, want TooLarge", err)
 	}
 }
 

@@ -221,9 +221,9 @@ type Limits struct {
 	// Maximum number of open connections to this server per agent address. 0 or less means no
 	// limit.
 	RPCMaxConnsPerClient int `key:"rpc_max_conns_per_client" default:"100" reload:"yes" debug:"RPCMaxConnsPerClient"`
-	// Maximum size of a key's value in bytes; larger ones are refused with 413.
+	// Maximum size of a key's value in bytes, at most 30 MiB; larger ones are refused with 413.
 	KVMaxValueSize int `key:"kv_max_value_size" default:"524288" debug:"KVMaxValueSize"`
-	// Maximum size of a transaction's body in bytes. kv_max_value_size applies if it is larger.
+	// Maximum size of a transaction's body in bytes, at most 30 MiB. kv_max_value_size applies if it is larger.
 	TxnMaxReqLen int `key:"txn_max_req_len" default:"524288" debug:"TxnMaxReqLen"`
 	// Maximum number of operations of a transaction.
 	TxnMaxOps int `key:"txn_max_ops" default:"128"`

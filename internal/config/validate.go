@@ -325,7 +325,7 @@ func (v validator) numbers() {
 		{"raft_trailing_logs", c.RaftTrailingLogs, 1, 0},
 		{"kv_history_max", c.KVHistoryMax, 0, 1000},
 		{"kv_history_max_bytes", c.KVHistoryMaxBytes, 0, 1 << 40},
-		{"limits.kv_max_value_size", c.Limits.KVMaxValueSize, 1, 1 << 30},
+		{"limits.kv_max_value_size", c.Limits.KVMaxValueSize, 1, 0},
 		{"limits.http_max_unread_bytes", c.Limits.HTTPMaxUnreadBytes, 1 << 20, 0},
 		{"limits.rpc_max_burst", c.Limits.RPCMaxBurst, 1, 0},
 		{"http_config.max_header_bytes", c.HTTP.MaxHeaderBytes, 0, 0},
@@ -351,7 +351,20 @@ func (v validator) numbers() {
 			v.useDefault(b.key, "%d cannot be used. Must be at most %d", b.value, b.hi)
 		}
 	}
+	v.requestSize("limits.kv_max_value_size", &c.Limits.KVMaxValueSize)
+	v.requestSize("limits.txn_max_req_len", &c.Limits.TxnMaxReqLen)
 	v.durations()
+}
+
+// maxRequestSize is the size of the largest value or transaction that fits into one command of the Raft log.
+const maxRequestSize = 30 << 20
+
+// requestSize lowers a limit to maxRequestSize. The default would reject writes that the operator wants to allow.
+func (v validator) requestSize(key string, size *int) {
+	if *size > maxRequestSize {
+		v.warn(key, "%d cannot be used. Must be at most %d, which is used instead", *size, maxRequestSize)
+		*size = maxRequestSize
+	}
 }
 
 func (v validator) durations() {

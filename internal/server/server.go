@@ -388,6 +388,11 @@ func (s *Server) lead(ctx context.Context, nouns []leader.Duty) {
 	leader.Run(ctx, state, restored, s.log, duties...)
 }
 
+// maxCommandBytes bounds a command to less than half of what the log can store. A restore writes each row as a whole, and a
+// row can combine the data of two commands, such as a check with the tags of its service. The limit leaves 1 MiB above the
+// largest value of limits.kv_max_value_size.
+const maxCommandBytes = 31 << 20
+
 // Apply implements edge.Applier: it proposes a command to the log and returns its result once this server has
 // applied it.
 func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
@@ -397,6 +402,9 @@ func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any,
 	entry, err := codec.EncodeEntry(typ, body)
 	if err != nil {
 		return nil, err
+	}
+	if len(entry) > maxCommandBytes && typ != store.TypeStage {
+		return nil, failure.Newf(failure.TooLarge, "the write has %d bytes, above the limit of %d: split it", len(entry), maxCommandBytes)
 	}
 	began := time.Now()
 	v, _, err := s.node.Apply(ctx, entry)
