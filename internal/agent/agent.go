@@ -334,8 +334,11 @@ func dialer(rt *config.Runtime) rpc.Dialer {
 	return func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 }
 
-// maxRequestBytes is the maximum size of a forwarded request: the largest value plus a margin.
-func maxRequestBytes(rt *config.Runtime) int { return max(rt.Limits.KVMaxValueSize, 1<<20) + 64<<10 }
+// maxRequestBytes is the maximum size of a forwarded request: the largest body, plus a margin for the longest key
+// and the headers.
+func maxRequestBytes(rt *config.Runtime) int {
+	return max(rt.Limits.KVMaxValueSize, rt.Limits.TxnMaxReqLen, 1<<20) + 128<<10
+}
 
 // serve prepares the HTTP API.
 func (a *Agent) serve(rt *config.Runtime, listeners, secure []net.Listener) (err error) {
