@@ -25,8 +25,8 @@ const (
 	pieceEnd   byte = 'E' // the number of rows, as a uvarint
 )
 
-// maxPieceBytes limits the memory that a reader allocates for one row. It allows a value of the largest size that
-// can be configured.
+// maxPieceBytes limits the memory that a reader allocates for one row. Persist fails for a larger row, because Raft would
+// replace its log by a snapshot that no server can load.
 const maxPieceBytes = 256 << 20
 
 // Persist writes the state that tx reads. The same state gives the same bytes on every server. It can run
@@ -80,6 +80,9 @@ func (p *pieces) table(name string) error { return p.write(pieceTable, []byte(na
 func (p *pieces) row(r marshaler) (err error) {
 	if p.buf, err = r.MarshalMsg(p.buf[:0]); err != nil {
 		return err
+	}
+	if len(p.buf) > maxPieceBytes {
+		return failure.Newf(failure.TooLarge, "a row of %d bytes is above the limit of %d", len(p.buf), maxPieceBytes)
 	}
 	p.rows++
 	return p.write(pieceRow, p.buf)

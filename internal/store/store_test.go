@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"strings"
 	"testing"
 	"testing/iotest"
 
@@ -235,5 +236,21 @@ func TestEmptyKeyFindsNothing(t *testing.T) {
 	}
 	if names(t, db) != "a" {
 		t.Error("the row is missing")
+	}
+}
+
+// TestPersistRejectsARowThatLoadWouldReject matters because Raft deletes the log once it has a snapshot.
+func TestPersistRejectsARowThatLoadWouldReject(t *testing.T) {
+	module := recordModule()
+	module.Tables[0].Schema.Indexes[store.IndexID].Indexer = store.Key(func(*record) string { return "only" })
+	module.Commands[0].Apply = func(tx *store.WriteTxn, _ []byte) (any, error) {
+		return nil, tx.Put(table, &record{Name: strings.Repeat("x", 256<<20)})
+	}
+	db := storetest.Open(t, module)
+	if err := db.Apply([]store.Entry{{Index: 1, Type: 1}})[0].Err; err != nil {
+		t.Fatal(err)
+	}
+	if err := db.Snapshot().Persist(io.Discard); !failure.Is(err, failure.TooLarge) {
+		t.Errorf("got the error %v, want TooLarge", err)
 	}
 }
