@@ -66,7 +66,7 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, Allow: rt.AllowsCalls()}),
 		kvapi.New(d, kvapi.Config{
 			MaxValueBytes: int64(rt.Limits.KVMaxValueSize), ListPolicy: rt.ACL.EnableKeyListPolicy,
-			Keep:         kv.Keep{Versions: rt.KVHistoryMax, Bytes: int64(rt.KVHistoryMaxBytes)},
+			Keep:         kv.Keep{Versions: rt.KVHistoryMax, Bytes: int64(rt.KVHistoryMaxBytes), KeyBytes: kv.MaxKeyHistoryBytes},
 			CountExpired: func(n int) { a.metrics.Counter("kvs.expired").Add(float64(n)) },
 		}),
 		sessionapi.New(d, sessionapi.Config{MinTTL: rt.SessionTTLMin}),

@@ -124,6 +124,8 @@ type Keep struct {
 	Versions int `msg:"n"`
 	// Bytes is the maximum size of all earlier versions together.
 	Bytes int64 `msg:"b"`
+	// KeyBytes is the maximum size of the earlier versions of one key; 0 is no limit. Only TypeKeepBounded may set it.
+	KeyBytes int64 `msg:"k,omitempty"`
 }
 
 // Purge is the body of the log entry that deletes the earlier versions of a key.

@@ -799,13 +799,31 @@ func (z Forgotten) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z Keep) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "n"
-	o = append(o, 0x82, 0xa1, 0x6e)
-	o = msgp.AppendInt(o, z.Versions)
-	// string "b"
-	o = append(o, 0xa1, 0x62)
-	o = msgp.AppendInt64(o, z.Bytes)
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.KeyBytes == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "n"
+		o = append(o, 0xa1, 0x6e)
+		o = msgp.AppendInt(o, z.Versions)
+		// string "b"
+		o = append(o, 0xa1, 0x62)
+		o = msgp.AppendInt64(o, z.Bytes)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "k"
+			o = append(o, 0xa1, 0x6b)
+			o = msgp.AppendInt64(o, z.KeyBytes)
+		}
+	}
 	return
 }
 
@@ -839,6 +857,12 @@ func (z *Keep) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Bytes")
 				return
 			}
+		case "k":
+			z.KeyBytes, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "KeyBytes")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -853,7 +877,7 @@ func (z *Keep) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z Keep) Msgsize() (s int) {
-	s = 1 + 2 + msgp.IntSize + 2 + msgp.Int64Size
+	s = 1 + 2 + msgp.IntSize + 2 + msgp.Int64Size + 2 + msgp.Int64Size
 	return
 }
 
@@ -1401,13 +1425,31 @@ func (z *kept) MarshalMsg(b []byte) (o []byte, err error) {
 	if zb0001Len != 0 {
 		// string "k"
 		o = append(o, 0xa1, 0x6b)
-		// map header, size 2
-		// string "n"
-		o = append(o, 0x82, 0xa1, 0x6e)
-		o = msgp.AppendInt(o, z.Keep.Versions)
-		// string "b"
-		o = append(o, 0xa1, 0x62)
-		o = msgp.AppendInt64(o, z.Keep.Bytes)
+		// check for omitted fields
+		zb0002Len := uint32(3)
+		var zb0002Mask uint8 /* 3 bits */
+		_ = zb0002Mask
+		if z.Keep.KeyBytes == 0 {
+			zb0002Len--
+			zb0002Mask |= 0x4
+		}
+		// variable map header, size zb0002Len
+		o = append(o, 0x80|uint8(zb0002Len))
+
+		// skip if no fields are to be emitted
+		if zb0002Len != 0 {
+			// string "n"
+			o = append(o, 0xa1, 0x6e)
+			o = msgp.AppendInt(o, z.Keep.Versions)
+			// string "b"
+			o = append(o, 0xa1, 0x62)
+			o = msgp.AppendInt64(o, z.Keep.Bytes)
+			if (zb0002Mask & 0x4) == 0 { // if not omitted
+				// string "k"
+				o = append(o, 0xa1, 0x6b)
+				o = msgp.AppendInt64(o, z.Keep.KeyBytes)
+			}
+		}
 		if (zb0001Mask & 0x2) == 0 { // if not omitted
 			// string "x"
 			o = append(o, 0xa1, 0x78)
@@ -1462,6 +1504,12 @@ func (z *kept) UnmarshalMsg(bts []byte) (o []byte, err error) {
 						err = msgp.WrapError(err, "Keep", "Bytes")
 						return
 					}
+				case "k":
+					z.Keep.KeyBytes, bts, err = msgp.ReadInt64Bytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Keep", "KeyBytes")
+						return
+					}
 				default:
 					bts, err = msgp.Skip(bts)
 					if err != nil {
@@ -1490,6 +1538,6 @@ func (z *kept) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *kept) Msgsize() (s int) {
-	s = 1 + 2 + 1 + 2 + msgp.IntSize + 2 + msgp.Int64Size + 2 + msgp.StringPrefixSize + len(z.Next)
+	s = 1 + 2 + 1 + 2 + msgp.IntSize + 2 + msgp.Int64Size + 2 + msgp.Int64Size + 2 + msgp.StringPrefixSize + len(z.Next)
 	return
 }

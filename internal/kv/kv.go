@@ -34,6 +34,8 @@ const (
 	TypeExpiry    uint8 = 14
 	TypeKeep      uint8 = 15
 	TypePurge     uint8 = 16
+
+	TypeKeepBounded uint8 = 175 // a Keep with KeyBytes
 )
 
 // Table and index names.
@@ -91,6 +93,7 @@ func Module() store.Module {
 			store.NewCommand(TypeExpiry, "kv.expire", applyExpiry).Since(2),
 			store.NewCommand(TypeKeep, "kv.keep", applyKeep).Since(2),
 			store.NewCommand(TypePurge, "kv.purge", applyPurge).Since(5),
+			store.NewCommand(TypeKeepBounded, "kv.keep-bounded", applyKeep).Since(6),
 		},
 	}
 }

@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/query"
@@ -23,6 +24,10 @@ const (
 	theKept  = "all"
 	pastSize = "kvs.past-size"
 )
+
+// MaxKeyHistoryBytes is the value for Keep.KeyBytes. With it, a row with the largest value and its earlier versions fits
+// into the log entry of a restore.
+const MaxKeyHistoryBytes = 16 << 20
 
 // searched is the number of keys among which a write looks for old versions to delete, if all together are
 // too large.
@@ -81,14 +86,22 @@ func (e *Entry) version() *Version {
 	return &Version{ModifyIndex: e.ModifyIndex, Value: e.Value, Flags: e.Flags, Time: e.Time}
 }
 
-// after returns versions with more at the end, without the oldest ones above the maximum.
+// after returns versions with more at the end, without the oldest ones above the maximum number and size.
 func (k *kept) after(versions []*Version, more ...*Version) []*Version {
 	n := min(len(versions)+len(more), k.Keep.Versions)
 	list := make([]*Version, 0, n)
 	if old := n - len(more); old > 0 {
 		list = append(list, versions[len(versions)-old:]...)
 	}
-	return append(list, more[max(0, len(more)-n):]...)
+	list = append(list, more[max(0, len(more)-n):]...)
+	if k.Keep.KeyBytes == 0 {
+		return list
+	}
+	drop := 0
+	for size := sizeOf(list...); size > k.Keep.KeyBytes; drop++ {
+		size -= sizeOf(list[drop])
+	}
+	return slices.Delete(list, 0, drop)
 }
 
 // replace puts a new version of a key and keeps old, which may be nil. now is the time of the proposal, or 0.
@@ -102,10 +115,8 @@ func replace(tx *store.WriteTxn, old, e *Entry, now int64) error {
 	}
 	var grown int64 // by how much the size of all earlier versions grows
 	if old != nil {
-		last := old.version()
-		e.Past = k.after(old.Past, last)
-		// Only the versions at both ends are read, because the others would have to come from memory.
-		grown = sizeOf(last) - sizeOf(old.Past[:len(old.Past)+1-len(e.Past)]...)
+		e.Past = k.after(old.Past, old.version())
+		grown = sizeOf(e.Past...) - sizeOf(old.Past...)
 	} else {
 		p, err := pastOf(tx.Txn, e.Key)
 		if err != nil {
@@ -208,7 +219,7 @@ func applyKeep(tx *store.WriteTxn, c *Keep) (any, error) {
 		return nil, fmt.Errorf("list keys: %w", err)
 	}
 	for _, e := range store.Collect[Entry](it) {
-		if len(e.Past) > c.Versions {
+		if len(e.Past) > c.Versions || c.KeyBytes > 0 && sizeOf(e.Past...) > c.KeyBytes {
 			shorter := *e
 			shorter.Past = k.after(e.Past)
 			if err := tx.Insert(TableEntries, &shorter); err != nil { // no change for readers

@@ -172,3 +172,30 @@ func BenchmarkSetWithHistory(b *testing.B) {
 		})
 	}
 }
+
+func TestHistoryOfOneKeyIsBoundedInBytes(t *testing.T) {
+	db := open(t)
+	keep(t, db, 1, 10, 10_000)
+	large := strings.Repeat("x", 200)
+	for i, value := range []string{"a", "b", "c", "d"} {
+		set(t, db, uint64(2+i), "key", value)
+	}
+	for _, step := range []struct {
+		name string
+		do   func()
+		want string
+	}{
+		{"earlier entries set no limit", func() {}, "5=d, 4=c, 3=b, 2=a"},
+		{"a new limit deletes the oldest versions", func() {
+			storetest.Apply(t, db, 6, kv.TypeKeepBounded, &kv.Keep{Versions: 10, Bytes: 10_000, KeyBytes: 250})
+		}, "5=d, 4=c, 3=b"},
+		{"the current value does not count", func() { set(t, db, 7, "key", large) }, "7=" + large + ", 5=d, 4=c"},
+		{"a version above the limit leaves no gap", func() { set(t, db, 8, "key", "e") }, "8=e"},
+		{"a deleted key", func() { change(t, db, 9, kv.Change{Op: kv.Delete, Key: "key"}) }, "9 deleted, 8=e"},
+	} {
+		step.do()
+		if got := past(t, db, "key"); got != step.want {
+			t.Errorf("%s: got %q, want %q", step.name, got, step.want)
+		}
+	}
+}

@@ -157,7 +157,7 @@ func (a *api) keep(ctx context.Context) error {
 			return err
 		}
 		if now != a.Keep && (now.Versions != 0 || a.Keep.Versions != 0) {
-			_, err := a.Applier.Apply(ctx, kv.TypeKeep, &a.Keep)
+			err := a.writeKeep(ctx, now)
 			if failure.Is(err, failure.Unsupported) && backoff.Pause(ctx, pauses.Next()) {
 				continue
 			}
@@ -171,4 +171,17 @@ func (a *api) keep(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// writeKeep replaces the stored setting now by the configured one. While a server does not support the limit for one key, it
+// stores the rest of the setting and fails with failure.Unsupported.
+func (a *api) writeKeep(ctx context.Context, now kv.Keep) error {
+	_, err := a.Applier.Apply(ctx, kv.TypeKeepBounded, &a.Keep)
+	unbounded := kv.Keep{Versions: a.Keep.Versions, Bytes: a.Keep.Bytes}
+	if failure.Is(err, failure.Unsupported) && now != unbounded {
+		if _, err := a.Applier.Apply(ctx, kv.TypeKeep, &unbounded); err != nil {
+			return err
+		}
+	}
+	return err
 }
