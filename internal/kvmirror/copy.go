@@ -269,13 +269,14 @@ type batch struct {
 
 // add adds an operation to the batch, which is sent first if it is full.
 func (c *copier) add(ctx context.Context, b *batch, o operation, refused *refusals) error {
-	if len(b.operations) == batchKeys || len(b.operations) > 0 && b.bytes+len(o.Value) > batchBytes {
+	size := len(o.Key) + len(o.Value)
+	if len(b.operations) == batchKeys || len(b.operations) > 0 && b.bytes+size > batchBytes {
 		if err := c.apply(ctx, b.operations, refused); err != nil {
 			return err
 		}
 		*b = batch{}
 	}
-	b.operations, b.bytes = append(b.operations, o), b.bytes+len(o.Value)
+	b.operations, b.bytes = append(b.operations, o), b.bytes+size
 	return nil
 }
 

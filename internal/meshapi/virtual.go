@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/batch"
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/configentry"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
@@ -90,12 +91,12 @@ func (a *api) assignMissing(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if row == nil {
+			if row == nil && virtualip.CanAssign(name) { // any other name would fail its whole batch
 				missing = append(missing, name)
 			}
 		}
-		if len(missing) > 0 {
-			if _, err := a.Applier.Apply(ctx, virtualip.TypeAssign, &virtualip.Assignment{Services: missing}); err != nil {
+		for services := range batch.Split(batch.LogEntry(), missing, batch.Len) {
+			if _, err := a.Applier.Apply(ctx, virtualip.TypeAssign, &virtualip.Assignment{Services: services}); err != nil {
 				return err
 			}
 		}

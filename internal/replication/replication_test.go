@@ -272,6 +272,30 @@ func TestLargeStateIsCopiedInParts(t *testing.T) {
 	})
 }
 
+// TestLongNamesAreReplicatedInParts creates and deletes entries whose names together exceed a request and a batch.
+func TestLongNamesAreReplicatedInParts(t *testing.T) {
+	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		for _, request := range []string{`PUT config {"Kind":"service-defaults","Name":"%s"}`, "DELETE config/service-defaults/%s"} {
+			dc1.away.Store(true)
+			dc1.want(`PUT config {"Kind":"service-defaults","Name":"wake","Meta":{"a":"`+request[:3]+`"}}`, "200")
+			synctest.Wait()
+			for i := range 40 {
+				dc1.want(fmt.Sprintf(request, fmt.Sprint(i, strings.Repeat("x", 65000))), "200")
+			}
+			dc1.away.Store(false)
+			time.Sleep(time.Minute)
+			if got, want := dc2.state(), dc1.state(); got != want {
+				t.Fatalf("%s: the replica has %d bytes, want %d", request, len(got), len(want))
+			}
+		}
+		dc2.mu.Lock()
+		defer dc2.mu.Unlock()
+		if dc2.largest > 1<<20 {
+			t.Errorf("the largest log entry has %d bytes, want at most 1 MiB", dc2.largest)
+		}
+	})
+}
+
 func TestNamesMayChangePlaces(t *testing.T) {
 	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		dc1.want(`PUT acl/policy {"Name":"a"}`, "200 {")

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/batch"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failpoint"
@@ -32,9 +33,12 @@ const (
 	// maxRounds is the number of comparisons per second while the primary datacenter changes its state all the time. Each one
 	// transfers the hashes of all rows.
 	maxRounds = 10
-	// maxBatch is the size in bytes of the rows of one log entry, apart from its last row, and maxBatchRows their number.
+	// maxBatch is the size in bytes of the rows of one log entry, and maxBatchRows their number.
 	maxBatch     = 256 << 10
 	maxBatchRows = 1024
+	// maxKeysBytes is the size of the keys in one request. JSON escapes can make them six times as long, and a body may have
+	// 1 MiB.
+	maxKeysBytes = 128 << 10
 )
 
 // follow keeps the copy of a noun's shared state until ctx ends.
@@ -205,7 +209,7 @@ func (c *copying) differences(ctx context.Context, t *table) (changed []edge.Sha
 // ask gets the contents of some of the rows that are missing, and removes them from the list. Rows that no longer exist are
 // removed from it, too: the next round deletes them.
 func (c *copying) ask(ctx context.Context, missing *wanted) (rows []edge.SharedRow, err error) {
-	n := min(len(missing.Keys), maxBatchRows)
+	n := len(batch.First(batch.Limit{Items: maxBatchRows, Bytes: maxKeysBytes}, missing.Keys, batch.Len))
 	part := wanted{missing.Table, missing.Keys[:n]}
 	answer, err := c.api.Put(ctx, sharedPath+c.Name, c.options(selfapi.Options{}), part, nil)
 	if err != nil {
@@ -235,16 +239,11 @@ func (c *copying) ask(ctx context.Context, missing *wanted) (rows []edge.SharedR
 
 // write writes rows to the log, in entries of limited size.
 func (c *copying) write(ctx context.Context, rows []edge.SharedRow) error {
-	for len(rows) > 0 {
-		n, size := 0, 0
-		for n < len(rows) && n < maxBatchRows && size < maxBatch {
-			size += len(rows[n].Body)
-			n++
-		}
-		if err := c.Write(ctx, rows[:n]); err != nil {
+	size := func(r edge.SharedRow) int { return len(r.Key) + len(r.Body) }
+	for part := range batch.Split(batch.Limit{Items: maxBatchRows, Bytes: maxBatch}, rows, size) {
+		if err := c.Write(ctx, part); err != nil {
 			return err
 		}
-		rows = rows[n:]
 	}
 	return nil
 }

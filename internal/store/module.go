@@ -30,6 +30,9 @@ type (
 // IndexID is the name of the unique index that every table has.
 const IndexID = tables.IndexID
 
+// MaxKeyBytes is the maximum length of a key in an index. A row with a longer one is rejected.
+const MaxKeyBytes = tables.MaxKeyBytes
+
 // Table declares a table and the type of its rows.
 type Table struct {
 	Schema *TableSchema

@@ -10,6 +10,7 @@ package virtualip
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -86,6 +87,11 @@ func All(ws store.WatchSet, tx *store.Txn) ([]*Row, query.Result, error) {
 	ws.Add(it.WatchCh())
 	rows := store.Collect[Row](it)
 	return rows, query.Result{Index: store.MaxIndex(tx, TableServices), Found: len(rows) > 0}, nil
+}
+
+// CanAssign reports whether the table can store a service with this name. Config entries can name services with longer ones.
+func CanAssign(service string) bool {
+	return service != "" && len(strings.ToLower(service)) <= store.MaxKeyBytes
 }
 
 // applyAssignment applies an Assignment. It has no result.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/batch"
 	"github.com/ctl-sh/ctl/internal/deadline"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -37,8 +38,6 @@ func expires(r *httpapi.Request) (int64, error) {
 }
 
 const (
-	// expiryBatch is the maximum number of keys that one log entry deletes.
-	expiryBatch = 1024
 	// expireAgain is the pause before a deletion is written again after a failure.
 	expireAgain = 500 * time.Millisecond
 	// expireCheck is the longest sleep while there are keys that expire. Timers do not notice that the clock
@@ -112,17 +111,18 @@ func (x *expiring) replaced() bool {
 	return was
 }
 
-// due returns the keys whose time has come, and the time until the next one.
+// due returns keys whose time has come, as many as fit into one log entry, and the time until the next one.
 func (x *expiring) due(now time.Time) (keys []kv.Expired, next time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for len(keys) < expiryBatch {
+	for bytes := 0; !batch.LogEntry().Reached(len(keys), bytes); {
 		key, index, ok := x.keys.Pop(now)
 		if !ok {
 			break
 		}
 		x.keys.Set(key, now.Add(expireAgain), index) // in case that writing fails
 		keys = append(keys, kv.Expired{Key: key, Index: index})
+		bytes += len(key)
 	}
 	next = time.Hour
 	if at, ok := x.keys.Next(); ok {

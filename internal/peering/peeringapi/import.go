@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/ctl-sh/ctl/internal/batch"
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -27,6 +28,10 @@ const (
 
 // maxWaitingBytes is the approximate size of the changes in one write.
 const maxWaitingBytes = 1 << 20
+
+// maxServiceBytes limits one imported service together with an update of it. A service is one row, which must fit into a log
+// entry when a snapshot is restored, and so must an update that removes all its instances.
+const maxServiceBytes = 30 << 20
 
 // maxUpdates limits the updates of one service in a message, because merging each costs as much as all earlier ones. Senders
 // send one for each spelling of the name.
@@ -219,7 +224,7 @@ func (i *importer) run(ctx context.Context) error {
 // store writes the changes of services to the state, as far as they differ from it.
 func (i *importer) store(ctx context.Context, from *changes) error {
 	tx, _ := i.DB.Read()
-	c := &peering.Import{Peering: i.p.ID, Peer: i.p.Name}
+	var updates []*peering.Update
 	if from.names != nil {
 		known, err := peering.ImportedFrom(nil, tx, i.p.Name)
 		if err != nil {
@@ -227,7 +232,7 @@ func (i *importer) store(ctx context.Context, from *changes) error {
 		}
 		for _, s := range known {
 			if !from.names[strings.ToLower(s.Name)] {
-				c.Services = append(c.Services, &peering.Update{Name: s.Name, Deleted: true})
+				updates = append(updates, &peering.Update{Name: s.Name, Deleted: true})
 			}
 		}
 	}
@@ -246,18 +251,43 @@ func (i *importer) store(ctx context.Context, from *changes) error {
 		if err != nil {
 			return err
 		}
-		if u != nil {
-			c.Services = append(c.Services, u)
+		if u == nil {
+			continue
+		}
+		if err := i.checkServiceSize(tx, u); err != nil {
+			return err
+		}
+		updates = append(updates, u)
+	}
+	for services := range batch.Split(batch.LogEntry(), updates, (*peering.Update).Msgsize) {
+		v, err := i.Applier.Apply(ctx, peering.TypeImport, &peering.Import{Peering: i.p.ID, Peer: i.p.Name, Services: services})
+		if err != nil {
+			return err
+		}
+		if v != true {
+			return errEnded // it was deleted here
 		}
 	}
-	if len(c.Services) == 0 {
+	return nil
+}
+
+// checkServiceSize fails if an update that adds or changes instances could make a service exceed maxServiceBytes.
+func (i *importer) checkServiceSize(tx *store.Txn, u *peering.Update) error {
+	if len(u.Put) == 0 {
 		return nil
 	}
-	v, err := i.Applier.Apply(ctx, peering.TypeImport, c)
-	if err == nil && v != true {
-		return errEnded // it was deleted here
+	old, _, err := peering.Find(nil, tx, i.p.Name, u.Name)
+	if err != nil {
+		return err
 	}
-	return err
+	size := u.Msgsize()
+	if old != nil {
+		size += old.Msgsize()
+	}
+	if size > maxServiceBytes {
+		return failure.Newf(failure.TooLarge, "the other cluster exports the service %.100q with more than %d bytes", u.Name, maxServiceBytes)
+	}
+	return nil
 }
 
 // checkSize fails if the imported services would exceed the limit after messages of a size. It measures them only when that is possible.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/batch"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/deadline"
 	"github.com/ctl-sh/ctl/internal/failpoint"
@@ -20,8 +21,6 @@ const (
 	// A session ends after so many times its TTL without a renewal. The TTL is the time for which it
 	// lives at least, as its client sees it; the rest is for requests and clocks that are slow.
 	grace = 2
-	// batch is the maximum number of sessions or lock-delays that one log entry ends.
-	batch = 1024
 	// again is the pause before the end of a session or lock-delay is written again after a failure.
 	again = time.Second
 )
@@ -140,12 +139,12 @@ func (e *expiry) renew(s *session.Session, now time.Time) (found bool, err error
 	return true, nil
 }
 
-// due removes and returns the sessions and lock-delays whose deadline has passed, and the time until
-// the next one.
+// due removes and returns the sessions and lock-delays whose deadline has passed, as many of each as fit
+// into one log entry, and the time until the next one.
 func (e *expiry) due(now time.Time) (sessions []string, delays []kv.Delay, next time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for len(sessions) < batch {
+	for bytes := 0; !batch.LogEntry().Reached(len(sessions), bytes); {
 		id, ttl, ok := e.sessions.Pop(now)
 		if !ok {
 			break
@@ -153,14 +152,16 @@ func (e *expiry) due(now time.Time) (sessions []string, delays []kv.Delay, next 
 		e.ending[id] = true
 		e.sessions.Set(id, now.Add(again), ttl) // in case that writing fails
 		sessions = append(sessions, id)
+		bytes += len(id)
 	}
-	for len(delays) < batch {
+	for bytes := 0; !batch.LogEntry().Reached(len(delays), bytes); {
 		key, d, ok := e.delays.Pop(now)
 		if !ok {
 			break
 		}
 		e.delays.Set(key, now.Add(again), d)
 		delays = append(delays, d)
+		bytes += len(key)
 	}
 	next = time.Hour
 	if at, ok := e.sessions.Next(); ok {

@@ -13,8 +13,8 @@ const IndexID = "id"
 // prefixSuffix after the name of an index means a search by prefix.
 const prefixSuffix = "_prefix"
 
-// maxKeyBytes is the maximum length of a key in an index, a limit of the trees.
-const maxKeyBytes = 1<<16 - 1
+// MaxKeyBytes is the maximum length of a key in an index, a limit of the trees.
+const MaxKeyBytes = 1<<16 - 1
 
 // Table declares the indexes of a table.
 type Table struct {
@@ -139,8 +139,8 @@ func (x *index) keys(row any, id []byte) (keys [][]byte, err error) {
 		if !x.Unique {
 			keys[i] = append(key[:len(key):len(key)], id...)
 		}
-		if n := len(keys[i]); n > maxKeyBytes {
-			return nil, failure.Newf(failure.Invalid, "index %s: a key of %d bytes is longer than the maximum of %d", x.Name, n, maxKeyBytes)
+		if n := len(keys[i]); n > MaxKeyBytes {
+			return nil, failure.Newf(failure.Invalid, "index %s: a key of %d bytes is longer than the maximum of %d", x.Name, n, MaxKeyBytes)
 		}
 	}
 	return keys, nil
