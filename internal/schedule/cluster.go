@@ -22,6 +22,8 @@ type Server struct {
 	// Join are the addresses in retry_join, Expect is bootstrap_expect.
 	Join   []netip.Addr
 	Expect int
+	// Settings replace those of [Settings] for this server, in the simulation only.
+	Settings map[string]any
 }
 
 // raftAddr returns the address by which Raft knows the server.

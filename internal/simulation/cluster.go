@@ -92,6 +92,7 @@ func configure(s *schedule.Server, disk string) (*config.Runtime, error) {
 		"node_name": s.Name, "bind_addr": s.Addr.String(), "client_addr": s.Addr.String(),
 		"data_dir": disk, "retry_join": join,
 	})
+	maps.Copy(conf, s.Settings)
 	if s.Expect > 0 {
 		conf["bootstrap_expect"] = s.Expect
 	}
