@@ -31,7 +31,7 @@ const (
 type creation struct {
 	Name, Node    string
 	NodeChecks    given[[]string]
-	Checks        given[[]string] // old name of NodeChecks
+	Checks        []string // the older field for checks of any kind
 	ServiceChecks []session.ServiceCheck
 	LockDelay     lockDelay
 	Behavior, TTL string
@@ -90,11 +90,16 @@ func (a *api) parse(r *httpapi.Request) (*session.Session, error) {
 	switch {
 	case c.NodeChecks.is:
 		s.NodeChecks = c.NodeChecks.value
-	case c.Checks.is:
-		s.NodeChecks = c.Checks.value
+	case c.Checks != nil && len(c.Checks) == 0: // only an empty list opts out of serfHealth
+		s.NodeChecks = c.Checks
 	}
-	if len(s.NodeChecks)+len(s.ServiceChecks) > maxChecks {
-		return nil, failure.Newf(failure.TooLarge, "NodeChecks and ServiceChecks have more than %d checks together", maxChecks)
+	if len(s.NodeChecks)+len(c.Checks)+len(s.ServiceChecks) > maxChecks {
+		return nil, failure.Newf(failure.TooLarge, "NodeChecks, Checks and ServiceChecks have more than %d checks together", maxChecks)
+	}
+	for _, id := range c.Checks {
+		if !slices.Contains(s.NodeChecks, id) {
+			s.NodeChecks = append(s.NodeChecks, id)
+		}
 	}
 	if s.Behavior != session.Release && s.Behavior != session.Delete {
 		return nil, failure.Newf(failure.Invalid, "Invalid Behavior setting '%s'", s.Behavior)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -166,6 +167,66 @@ func TestStoredMembers(t *testing.T) {
 		}
 		if text := fmt.Sprintf("%s %s %s %s", got[0].NodeChecks, got[0].ServiceChecks, got[0].LockDelay, got[0].TTL); text != c.want {
 			t.Errorf("%s: %s, want %s", c.body, text, c.want)
+		}
+	}
+}
+
+// TestChecksOfASession combines NodeChecks, Checks and ServiceChecks that are absent, null, empty and set. A session must end
+// with exactly the checks that it names, and with serfHealth unless the request opts out.
+func TestChecksOfASession(t *testing.T) {
+	const absent = ""
+	for _, c := range []struct{ nodeChecks, checks, want string }{
+		{absent, absent, "serfHealth"},
+		{absent, `null`, "serfHealth"},
+		{absent, `[]`, ""},
+		{absent, `["old"]`, "serfHealth old"},
+		{absent, `["serfHealth"]`, "serfHealth"},
+		{`null`, absent, ""},
+		{`null`, `null`, ""},
+		{`null`, `[]`, ""},
+		{`null`, `["old"]`, "old"},
+		{`[]`, absent, ""},
+		{`[]`, `null`, ""},
+		{`[]`, `[]`, ""},
+		{`[]`, `["old"]`, "old"},
+		{`["new"]`, absent, "new"},
+		{`["new"]`, `null`, "new"},
+		{`["new"]`, `[]`, "new"},
+		{`["new"]`, `["old"]`, "new old"},
+	} {
+		for serviceChecks, more := range map[string]string{absent: "", `null`: "", `[]`: "", `[{"ID":"service"}]`: " service"} {
+			body := `{"Name":"x"`
+			for name, value := range map[string]string{"NodeChecks": c.nodeChecks, "Checks": c.checks, "ServiceChecks": serviceChecks} {
+				if value != absent {
+					body += fmt.Sprintf(",%q:%s", name, value)
+				}
+			}
+			body += "}"
+			s := newSite(t)
+			setStatus := func(check, status string) {
+				if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{
+					Node:   catalog.Node{Node: "s1", Address: "10.0.0.1"},
+					Checks: []*catalog.Check{{CheckID: check, Status: status}},
+				}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			all := []string{"serfHealth", "new", "old", "service"}
+			for _, check := range all {
+				setStatus(check, catalog.Passing)
+			}
+			var got []string
+			for _, check := range all {
+				id := s.create(body)
+				setStatus(check, catalog.Critical)
+				if _, info := s.do("GET", "session/info/"+id, ""); !strings.Contains(info, id) {
+					got = append(got, check)
+				}
+				setStatus(check, catalog.Passing)
+			}
+			if want := strings.Fields(c.want + more); !slices.Equal(got, want) {
+				t.Errorf("%s: the session ends with %q, want %q", body, got, want)
+			}
 		}
 	}
 }
