@@ -25,6 +25,7 @@ import (
 const (
 	TypeApply       uint8 = 90
 	TypeScopedApply uint8 = 91
+	TypeStrictApply uint8 = 176
 )
 
 // Module returns the commands. They use the tables of packages catalog, kv and session.
@@ -32,6 +33,7 @@ func Module() store.Module {
 	return store.Module{Name: "txn", Commands: []store.Command{
 		store.NewCommand(TypeApply, "txn.apply", apply).Since(2),
 		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScoped).Since(5),
+		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrict).Since(6),
 	}}
 }
 
@@ -80,14 +82,19 @@ func apply(tx *store.WriteTxn, t *Txn) (any, error) {
 
 // applyScoped is like apply, and fails with catalog.ErrOutOfScope if an operation would exceed the scope in the state
 // that the operations before it have left.
-func applyScoped(tx *store.WriteTxn, s *Scoped) (any, error) {
+func applyScoped(tx *store.WriteTxn, s *Scoped) (any, error) { return s.run(tx, (*Op).apply) }
+
+// applyStrict is like applyScoped, with the rules of [Op.applyStrict].
+func applyStrict(tx *store.WriteTxn, s *Scoped) (any, error) { return s.run(tx, (*Op).applyStrict) }
+
+func (s *Scoped) run(tx *store.WriteTxn, apply func(*Op, *store.WriteTxn, int64) ([]Result, error)) (any, error) {
 	return run(s.Txn.Ops, func(o *Op) ([]Result, error) {
 		if o.WritesCatalog() {
 			if err := s.Scope.Check(o.Effects(tx.Txn)); err != nil {
 				return nil, err
 			}
 		}
-		return o.apply(tx, s.Txn.At)
+		return apply(o, tx, s.Txn.At)
 	})
 }
 
@@ -96,6 +103,26 @@ func (o *Op) apply(tx *store.WriteTxn, at int64) ([]Result, error) {
 		return o.read(tx.Txn)
 	}
 	return o.write(tx, at)
+}
+
+// applyStrict is apply with two rules of Consul that the entries of earlier commands were applied without: delete-cas of a
+// missing node, service or check fails, and cas of a node compares the index of the node with that name, whatever its ID.
+func (o *Op) applyStrict(tx *store.WriteTxn, at int64) ([]Result, error) {
+	switch {
+	case o.WritesCatalog() && o.Verb == DeleteCAS:
+		if _, index, err := o.object(tx.Txn); err != nil || index == 0 {
+			return nil, cmp.Or(err, refuse("failed to delete %s, index is stale", o.name()))
+		}
+	case o.On == Node && o.Verb == CAS && o.Node.Node != "":
+		named := Op{On: Node, Node: &catalog.Node{Node: o.Node.Node}}
+		if _, index, err := named.object(tx.Txn); err != nil || index != o.Index {
+			return nil, cmp.Or(err, refuse("failed to set %s, index is stale", named.name()))
+		}
+		set := *o
+		set.Verb = Set
+		return set.apply(tx, at)
+	}
+	return o.apply(tx, at)
 }
 
 // WritesCatalog reports whether the operation writes or deletes a node, service or check.

@@ -95,7 +95,7 @@ func TestStateChangesBetweenAuthorizationAndApply(t *testing.T) {
 	for _, op := range []string{
 		`{"Service":{"Verb":"set","Node":"s1","Service":{"ID":"x","Service":"web"}}}`,
 		`{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"x","Service":"web"}}}`,
-		`{"Node":{"Verb":"delete","Node":{"Node":"mine","ID":"` + nodeID + `"}}}`,
+		`{"Node":{"Verb":"set","Node":{"Node":"mine","Address":"a","ID":"` + nodeID + `"}}}`,
 	} {
 		s := newSite(t, &rulestest.Policy{Rules: tenant})
 		var between []byte
@@ -113,7 +113,7 @@ func TestStateChangesBetweenAuthorizationAndApply(t *testing.T) {
 func TestCatalogWritesWorkWithOlderServers(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, &rulestest.Policy{Rules: tenant})
-	s.unsupported = txn.TypeScopedApply
+	s.unsupported = []uint8{txn.TypeStrictApply, txn.TypeScopedApply}
 	status, body := s.txn(`[{"Service":{"Verb":"set","Node":"s1","Service":{"Service":"web"}}}]`)
 	if status != 200 || !strings.Contains(body, `"Service":"web"`) {
 		t.Errorf("got %d %s, want the service", status, body)

@@ -162,6 +162,9 @@ func (a *api) op(j *operation) (*txn.Op, error) {
 	case txn.Node:
 		if o.Node, err = catalogapi.ParseNode(j.Node.Node); err == nil {
 			o.Index, o.Node.Datacenter = o.Node.ModifyIndex, a.Datacenter
+			if o.Deletes() && o.Node.Node != "" {
+				o.Node.ID = "" // as in Consul, the name selects the node to delete
+			}
 		}
 	case txn.Service:
 		if o.Service, err = catalogapi.ParseService(j.Service.Service); err == nil {

@@ -122,12 +122,14 @@ func (a *api) write(ctx context.Context, auth authz.Authorizer, scope *catalog.S
 	return results, err
 }
 
-// propose applies a transaction, within its scope if it writes the catalog and all servers can check that.
+// propose applies a transaction, with the newest command that all servers support if it writes the catalog.
 func (a *api) propose(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (any, error) {
 	if slices.ContainsFunc(t.Ops, (*txn.Op).WritesCatalog) {
-		results, err := a.Applier.Apply(ctx, txn.TypeScopedApply, &txn.Scoped{Scope: *scope, Txn: *t})
-		if !failure.Is(err, failure.Unsupported) {
-			return results, err
+		for _, typ := range []uint8{txn.TypeStrictApply, txn.TypeScopedApply} {
+			results, err := a.Applier.Apply(ctx, typ, &txn.Scoped{Scope: *scope, Txn: *t})
+			if !failure.Is(err, failure.Unsupported) {
+				return results, err
+			}
 		}
 	}
 	return a.Applier.Apply(ctx, txn.TypeApply, t)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,8 +39,8 @@ type site struct {
 	completed string
 	// before, if set, runs before the next command is applied.
 	before func()
-	// unsupported is a command type that the cluster rejects, as with older servers.
-	unsupported uint8
+	// unsupported are the command types that the cluster rejects, as with older servers.
+	unsupported []uint8
 }
 
 func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
@@ -47,7 +48,7 @@ func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, err
 		s.before = nil
 		f()
 	}
-	if typ == s.unsupported {
+	if slices.Contains(s.unsupported, typ) {
 		return nil, failure.New(failure.Unsupported, "upgrade the servers")
 	}
 	s.index++
@@ -187,6 +188,104 @@ func TestAnswersOfConsul(t *testing.T) {
 	}
 }
 
+// TestCatalogVerbs runs each verb on objects that exist and that are missing, and on nodes by ID and by name.
+func TestCatalogVerbs(t *testing.T) {
+	const (
+		idA, unknownID = "aaaaaaaa-1111-4111-8111-111111111111", "ffffffff-1111-4111-8111-111111111111"
+		indexA         = 4
+		stale, missing = "index is stale", "doesn't exist"
+	)
+	node := func(verb, name, id string, index int) string {
+		return fmt.Sprintf(`{"Node":{"Verb":%q,"Node":{"Node":%q,"ID":%q,"Address":"10.0.0.9","ModifyIndex":%d}}}`, verb, name, id, index)
+	}
+	service := func(verb, node, id string, index int) string {
+		return fmt.Sprintf(`{"Service":{"Verb":%q,"Node":%q,"Service":{"ID":%q,"Service":"db","ModifyIndex":%d}}}`, verb, node, id, index)
+	}
+	check := func(verb, node, id string, index int) string {
+		return fmt.Sprintf(`{"Check":{"Verb":%q,"Check":{"Node":%q,"CheckID":%q,"ModifyIndex":%d}}}`, verb, node, id, index)
+	}
+	for _, c := range []struct {
+		op     string
+		status int
+		text   string // part of the response
+		nodes  string // afterwards
+	}{
+		{node("get", "b", idA, 0), 200, `"Node":"a"`, "a b"},
+		{node("get", "a", unknownID, 0), 409, missing, "a b"},
+		{node("delete", "a", "", 0), 200, "", "b"},
+		{node("delete", "", idA, 0), 200, "", "b"},
+		{node("delete", "b", unknownID, 0), 200, "", "a"},
+		{node("delete", "b", idA, 0), 200, "", "a"},
+		{node("delete", "gone", idA, 0), 200, "", "a b"},
+		{node("delete-cas", "a", unknownID, indexA), 200, "", "b"},
+		{node("delete-cas", "", idA, indexA), 200, "", "b"},
+		{node("delete-cas", "b", idA, indexA), 409, stale, "a b"},
+		{node("delete-cas", "a", "", 0), 409, stale, "a b"},
+		{node("delete-cas", "gone", "", 0), 409, stale, "a b"},
+		{node("delete-cas", "gone", "", indexA), 409, stale, "a b"},
+		{node("delete-cas", "", unknownID, indexA), 409, stale, "a b"},
+		{node("cas", "a", idA, indexA), 200, "10.0.0.9", "a b"},
+		{node("cas", "a", unknownID, indexA), 200, unknownID, "a b"},
+		{node("cas", "b", unknownID, 0), 409, `node \"b\", ` + stale, "a b"},
+		{node("cas", "b", idA, indexA), 409, stale, "a b"},
+		{node("cas", "new", unknownID, indexA), 409, stale, "a b"},
+		{node("cas", "new", unknownID, 0), 200, "", "a b new"},
+		{node("set", "new", idA, 0), 200, "", "b new"},
+		{service("get", "gone", "db", 0), 409, missing, "a b"},
+		{service("delete", "a", "gone", 0), 200, "", "a b"},
+		{service("delete", "gone", "db", 0), 200, "", "a b"},
+		{service("delete-cas", "a", "db", indexA), 200, "", "a b"},
+		{service("delete-cas", "a", "gone", 0), 409, stale, "a b"},
+		{service("delete-cas", "a", "gone", indexA), 409, stale, "a b"},
+		{service("delete-cas", "gone", "db", indexA), 409, stale, "a b"},
+		{service("cas", "a", "db", 0), 409, stale, "a b"},
+		{service("cas", "a", "gone", indexA), 409, stale, "a b"},
+		{service("cas", "a", "new", 0), 200, "", "a b"},
+		{service("cas", "gone", "new", 0), 409, "Missing node registration", "a b"},
+		{check("get", "gone", "up", 0), 409, missing, "a b"},
+		{check("delete", "a", "gone", 0), 200, "", "a b"},
+		{check("delete", "gone", "up", 0), 200, "", "a b"},
+		{check("delete-cas", "a", "up", indexA), 200, "", "a b"},
+		{check("delete-cas", "a", "gone", 0), 409, stale, "a b"},
+		{check("delete-cas", "a", "gone", indexA), 409, stale, "a b"},
+		{check("delete-cas", "gone", "up", indexA), 409, stale, "a b"},
+		{check("cas", "a", "up", 0), 409, stale, "a b"},
+		{check("cas", "a", "gone", indexA), 409, stale, "a b"},
+		{check("cas", "a", "new", 0), 200, "", "a b"},
+		{check("cas", "gone", "new", 0), 409, "Missing node registration", "a b"},
+		{node("delete", "a", "", 0) + "," + service("delete-cas", "a", "db", indexA), 409, stale, "a b"},
+	} {
+		s := newSite(t, authz.Open{})
+		s.must(catalog.TypeRegister, &catalog.Registration{
+			Node:    catalog.Node{Node: "a", ID: idA, Address: "10.0.0.2"},
+			Service: &catalog.Service{ID: "db", Service: "db"},
+			Checks:  []*catalog.Check{{CheckID: "up"}},
+		})
+		s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "b", Address: "10.0.0.3"}})
+		status, response := s.txn("[" + c.op + "]")
+		tx, _ := s.db.Read()
+		all, _, err := catalog.Nodes(nil, tx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodes := ""
+		for _, n := range all {
+			nodes += n.Node + " "
+		}
+		if want := c.nodes + " s1 "; status != c.status || !strings.Contains(response, c.text) || nodes != want {
+			t.Errorf("%s\n  got  %d %s, nodes %s\n  want %d %s, nodes %s", c.op, status, response, nodes, c.status, c.text, want)
+		}
+	}
+}
+
+// TestEarlierCommandsReplayAsBefore applies a delete-cas of a missing node, which succeeded before log format 6.
+func TestEarlierCommandsReplayAsBefore(t *testing.T) {
+	s := newSite(t, authz.Open{})
+	old := txn.Txn{Ops: []*txn.Op{{On: txn.Node, Verb: txn.DeleteCAS, Index: 5, Node: &catalog.Node{Node: "gone"}}}}
+	s.must(txn.TypeApply, &old)
+	s.must(txn.TypeScopedApply, &txn.Scoped{Scope: catalog.Scope{Owners: []catalog.Owner{{Name: "gone"}}}, Txn: old})
+}
+
 func TestPlaceOfTransactions(t *testing.T) {
 	s := newSite(t, authz.Open{})
 	for body, want := range map[string]httpapi.Where{
@@ -230,7 +329,7 @@ func TestPermissions(t *testing.T) {
 	before := s.index
 	for i, op := range []string{
 		`{"Check":{"Verb":"delete","Check":{"Node":"secret-node","CheckID":"alive","ServiceID":"none"}}}`,
-		`{"Node":{"Verb":"delete","Node":{"Node":"mine","ID":"40e4a748-2192-161a-0510-9bf59fe950b5"}}}`,
+		`{"Node":{"Verb":"delete","Node":{"ID":"40e4a748-2192-161a-0510-9bf59fe950b5"}}}`,
 		`{"Service":{"Verb":"set","Node":"secret-node","Service":{"Service":"web"}}}`,
 		`{"KV":{"Verb":"check-session","Key":"secret/a","Session":"x"}}`, `{"KV":{"Verb":"check-index","Key":"secret/a","Index":1}}`,
 		`{"KV":{"Verb":"set","Key":"secret/b"}}`, `{"KV":{"Verb":"check-not-exists","Key":"secret/b"}}`, `{"KV":{"Verb":"delete-tree","Key":""}}`,
