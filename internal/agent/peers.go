@@ -25,7 +25,8 @@ func peerings(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config 
 	c.Servers = func() (addresses []string, leader string) {
 		leads := s.Raft().Leadership().Get().LeaderAddr
 		for _, member := range s.Servers() {
-			if member.GRPCTLSPort == 0 || member.Status == gossip.StatusLeft {
+			removed := member.Status == gossip.StatusFailed && !slices.Contains(s.Peers(), member.Addr)
+			if member.GRPCTLSPort == 0 || member.Status == gossip.StatusLeft || removed {
 				continue
 			}
 			address := net.JoinHostPort(publicHost(a.wan, member, rt.Datacenter), strconv.Itoa(member.GRPCTLSPort))

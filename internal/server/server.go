@@ -136,7 +136,7 @@ func New(cfg Config) (*Server, error) {
 	s.reconciler = &reconciler{
 		id: identity.NodeOf(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.members, observe: cfg.ObserveReconcile,
 		apply: s.Apply, addPeer: s.supervisor.addPeer, removePeer: s.supervisor.removePeer, replacePeer: s.supervisor.replacePeer,
-		forceLeave: s.supervisor.forceLeave, complete: s.roster.Complete, raftPeers: s.supervisor.peers,
+		forceLeave: s.forceLeave, complete: s.roster.Complete, raftPeers: s.supervisor.peers,
 	}
 	s.format.node, s.format.progress = s.node, s.supervisor.progress
 	s.comparison = &comparison{
@@ -214,25 +214,27 @@ func (s *Server) newSupervisor() *supervisor {
 			p, err := rpc.Call(ctx, s.cfg.Pool, server.Addr, methodProgress, &none{})
 			return p.of(server, err)
 		},
-		forceLeave: func(name string) {
-			err := s.cfg.LAN.ForceLeave(context.Background(), name, false)
-			if s.cfg.WAN != nil {
-				// The WAN pool may not report the server as failed yet, or may have forgotten it;
-				// it removes failed servers itself after some time.
-				if err := s.cfg.WAN.ForceLeave(context.Background(), gossip.WANName(name, s.cfg.Datacenter), false); err != nil {
-					s.log.Debug("could not remove a failed server from the WAN pool", "node", name, "error", err)
-				}
-			}
-			if err != nil {
-				s.log.Warn("could not remove a failed server", "node", name, "error", err)
-			}
-		},
 	}
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
 		return raftautopilot.New(checkedRaft{s.node.Raft(), s.answers, s.stays}, v, raftautopilot.WithLogger(logging.HCLog(s.log)),
 			raftautopilot.WithPromoter(votePolicy{raftautopilot.DefaultPromoter(), s.answers}))
 	})
 	return v
+}
+
+// forceLeave changes the status of a failed member to left, in both pools. It takes seconds.
+func (s *Server) forceLeave(name string) {
+	err := s.cfg.LAN.ForceLeave(context.Background(), name, false)
+	if s.cfg.WAN != nil {
+		// The WAN pool may not report the server as failed yet, or may have forgotten it;
+		// it removes failed servers itself after some time.
+		if err := s.cfg.WAN.ForceLeave(context.Background(), gossip.WANName(name, s.cfg.Datacenter), false); err != nil {
+			s.log.Debug("could not remove a failed server from the WAN pool", "node", name, "error", err)
+		}
+	}
+	if err != nil {
+		s.log.Warn("could not remove a failed server", "node", name, "error", err)
+	}
 }
 
 // answers reports whether the server with a Raft id answers a call within a second.

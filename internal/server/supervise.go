@@ -39,13 +39,11 @@ type supervisor struct {
 	servers  func() []gossip.Server // see [Server.Servers]
 	progress func(ctx context.Context, s gossip.Server) (*progress, error)
 	apply    func(ctx context.Context, typ uint8, body codec.Message) (any, error)
-	// forceLeave changes the status of a failed member to left. It takes seconds.
-	forceLeave func(name string)
 	// pilot returns the autopilot. The first call creates it, which needs a running Raft.
 	pilot func() *raftautopilot.Autopilot
 	// peers returns the servers in the Raft configuration.
-	peers   func() ([]consensus.Server, error)
-	leaving sync.WaitGroup // of forceLeave
+	peers    func() ([]consensus.Server, error)
+	removals sync.WaitGroup // of RemoveFailedServer
 }
 
 // votePolicy decides which servers get a vote. As in raft-autopilot, these are healthy servers that have
@@ -181,7 +179,7 @@ func (s *supervisor) run(ctx context.Context) error {
 	s.pilot().Start(ctx)
 	<-ctx.Done()
 	<-s.pilot().Stop()
-	s.leaving.Wait()
+	s.removals.Wait()
 	return nil
 }
 
@@ -277,10 +275,15 @@ func nodeStatus(s gossip.Status) raftautopilot.NodeStatus {
 	}
 }
 
-// RemoveFailedServer implements raftautopilot.ApplicationIntegration. It must not block, so forceLeave
-// runs in a goroutine; the reconciler then removes the server from Raft.
+// RemoveFailedServer implements raftautopilot.ApplicationIntegration. It does not block; autopilot calls it again
+// if the removal fails. It changes only the Raft configuration. Forcing the member to leave would deregister its node, and
+// end sessions that were created without checks in order to survive an outage.
 func (s *supervisor) RemoveFailedServer(server *raftautopilot.Server) {
-	s.leaving.Go(func() { s.forceLeave(server.Name) })
+	s.removals.Go(func() {
+		if err := s.pilot().RemoveServer(server.ID); err != nil {
+			s.log.Warn("could not remove a failed server from the Raft configuration", logging.KeyServer, server.Name, logging.KeyError, err)
+		}
+	})
 }
 
 // addPeer adds a server to Raft, without a vote at first, or updates its address. If another server had
