@@ -6,7 +6,9 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
@@ -81,6 +83,53 @@ func (p *prober) probe(ctx context.Context, names []string) ([]Probe, error) {
 		}
 	}
 	return probes, nil
+}
+
+// Responds reports whether the agent with a name, which need not be a member, may be running on the host with an IP address:
+// a gossip port there accepts a connection, and does not belong to another alive member. The agent's port is unknown, so
+// Responds tries that of this agent, the default one, and those of [Pool.Previous] on the host.
+//
+// It takes at most a second, and returns true if the pool does not run. It sends no ping: pings carry gossip, and would
+// merge this pool with that of the agent, which may belong to another cluster.
+func (p *Pool) Responds(ctx context.Context, name, host string) bool {
+	s, err := p.members.running()
+	if err != nil {
+		return true
+	}
+	ip, err := netip.ParseAddr(host)
+	if err != nil {
+		return false // agents advertise IP addresses
+	}
+	ip = ip.Unmap()
+	addrs := map[netip.AddrPort]bool{
+		netip.AddrPortFrom(ip, DefaultLANPort):       true,
+		netip.AddrPortFrom(ip, p.LocalMember().Port): true,
+	}
+	for _, previous := range s.previous {
+		if at, err := netip.ParseAddrPort(previous); err == nil && at.Addr().Unmap() == ip {
+			addrs[at] = true
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	var wg sync.WaitGroup
+	var responds atomic.Bool
+	for at := range addrs {
+		wg.Go(func() {
+			if dial(ctx, s.transport, at) == nil && !p.hasOtherMemberAt(name, at) {
+				responds.Store(true)
+			}
+		})
+	}
+	wg.Wait()
+	return responds.Load()
+}
+
+func (p *Pool) hasOtherMemberAt(name string, at netip.AddrPort) bool {
+	host := at.Addr().String()
+	return slices.ContainsFunc(p.members.all(), func(m Member) bool {
+		return m.Status == StatusAlive && m.Port == at.Port() && m.Addr == host && !strings.EqualFold(m.Name, name)
+	})
 }
 
 // ping measures the round trip of a packet. It takes at most memberlist's probe timeout.

@@ -83,6 +83,32 @@ func TestProbeOfAFailedMember(t *testing.T) {
 }
 
 // TestProbesAreASample has more members than one call probes.
+func TestRespondsFindsAgentsThatHaveNotJoined(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		a, member, outside := l.start(l.config(1)), l.start(l.config(2)), l.start(l.config(3))
+		member.join(a)
+		l.start(l.config(4))
+		l.net.Cut("127.0.0.1", "127.0.0.4")
+		for _, c := range []struct {
+			rule, name, host string
+			want             bool
+		}{
+			{"an agent that runs", "node-3", "127.0.0.3", true},
+			{"an unreachable agent", "node-4", "127.0.0.4", false},
+			{"a host without an agent", "node-9", "127.0.0.9", false},
+			{"the address now belongs to a member", "old", "127.0.0.2", false},
+			{"the address now belongs to this agent", "old", "127.0.0.1", false},
+			{"a host name", "node-3", "example.com", false},
+		} {
+			if got := a.Responds(t.Context(), c.name, c.host); got != c.want {
+				t.Errorf("%s: Responds(%s, %s) = %v, want %v", c.rule, c.name, c.host, got, c.want)
+			}
+		}
+		time.Sleep(5 * time.Second)
+		await(t, 0, "node-3=alive", outside)
+	})
+}
+
 func TestProbesAreASample(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := l.start(l.config(1))

@@ -48,7 +48,7 @@ const (
 	// server became the leader. After a restart, this server first has to find the other members,
 	// which try to reconnect to failed servers every 30 s and may need several attempts. A shorter
 	// time removes the services of running nodes from discovery; a longer one keeps nodes that
-	// stopped while all servers were down.
+	// stopped while all servers were down. Those fail much earlier: see failAbsentNodes.
 	absentTime = 2 * time.Minute
 )
 
@@ -83,6 +83,8 @@ type reconciler struct {
 	leaving    sync.WaitGroup // of forceLeave
 	removals   sync.Map       // names of the members for which forceLeave runs
 	observe    func(began time.Time)
+	// responds is gossip.Pool.Responds.
+	responds func(ctx context.Context, name, host string) bool
 
 	// State since this server became the leader.
 	began          time.Time
@@ -92,6 +94,7 @@ type reconciler struct {
 	peerIDs        map[string]bool           // node ids of the Raft peers, in lower case
 	failures       map[string]*memberFailure // by name of the member
 	leaves         map[string]time.Time      // when a member was first seen leaving, by name
+	absent         map[string]*absentNode    // by name in lower case; nil before the first pass
 }
 
 // memberFailure is a member that could not be reconciled.
@@ -145,7 +148,7 @@ func (r *reconciler) run(ctx context.Context) error {
 // begin resets the state at the start of a term as leader.
 func (r *reconciler) begin() {
 	r.began, r.seen, r.failures = time.Now(), map[string]bool{}, map[string]*memberFailure{}
-	r.leaves = map[string]time.Time{}
+	r.leaves, r.absent = map[string]time.Time{}, nil
 }
 
 // reconcile compares all members with all nodes and returns the time until the next comparison. It
@@ -154,6 +157,11 @@ func (r *reconciler) reconcile(ctx context.Context, members []gossip.Member) (wa
 	peers, err := r.raftPeers()
 	if err != nil {
 		return 0, fmt.Errorf("read the Raft configuration: %w", err)
+	}
+	if r.absent == nil {
+		if r.absent, err = r.healthyNodes(); err != nil {
+			return 0, err
+		}
 	}
 	r.peerIDs = map[string]bool{}
 	for _, p := range peers {
@@ -194,6 +202,11 @@ func (r *reconciler) reconcile(ctx context.Context, members []gossip.Member) (wa
 	}
 	maps.DeleteFunc(r.failures, func(name string, _ *memberFailure) bool { return !known[strings.ToLower(name)] })
 	maps.DeleteFunc(r.leaves, func(name string, _ time.Time) bool { return !known[strings.ToLower(name)] })
+	nextProbe, err := r.failAbsentNodes(ctx, members)
+	if err != nil {
+		return 0, fmt.Errorf("fail the nodes that are not members: %w", err)
+	}
+	wait = min(wait, nextProbe)
 	absent, err := r.reap(ctx, known)
 	if absent {
 		wait = min(wait, max(0, time.Until(r.began.Add(absentTime))))
@@ -300,7 +313,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 			})
 			return nil
 		}
-		// Autopilot removes failed servers from Raft.
+		// Autopilot removes failed servers from Raft. Their nodes stay, like those of failed clients.
 		if isServer && node == nil {
 			return nil // anybody can invent a failed server
 		}
@@ -566,12 +579,16 @@ func registration(m gossip.Member, dc, status, output string) *catalog.Registrat
 			ID: m.Tags["id"], Node: m.Name, Address: m.Addr, Datacenter: dc, TaggedAddresses: addresses,
 			Meta: catalog.Labels{segmentKey: m.Tags["segment"], "consul-version": build},
 		},
-		Checks: []*catalog.Check{{CheckID: catalog.SerfHealth, Name: "Serf Health Status", Status: status, Output: output}},
+		Checks: []*catalog.Check{serfCheck(status, output)},
 	}
 	if s, ok := gossip.ServerOf(m); ok {
 		reg.Service = serverService(m, s)
 	}
 	return reg
+}
+
+func serfCheck(status, output string) *catalog.Check {
+	return &catalog.Check{CheckID: catalog.SerfHealth, Name: "Serf Health Status", Status: status, Output: output}
 }
 
 // serverServiceID is the id and the name of the service that represents a server.

@@ -120,6 +120,7 @@ func newFixture(t *testing.T) *fixture {
 		},
 		addPeer:     func(_ context.Context, s gossip.Server) error { w.peers = append(w.peers, "+"+s.Name); return nil },
 		removePeer:  func(_ context.Context, s gossip.Server) error { w.peers = append(w.peers, "-"+s.Name); return nil },
+		responds:    func(context.Context, string, string) bool { return true },
 		raftPeers:   func() ([]consensus.Server, error) { return w.raft, nil },
 		forceLeave:  func(name string) { w.peers = append(w.peers, "left "+name) },
 		replacePeer: func(_ context.Context, id, addr string) error { w.peers = append(w.peers, "-"+id+"@"+addr); return nil },
@@ -416,6 +417,47 @@ func TestNodesStayUntilMembersReconnect(t *testing.T) {
 			t.Errorf("later nodes are %q", got)
 		}
 	})
+}
+
+// TestAbsentNodes starts the reconciler, as after a restart or a restore, with a healthy node that gossip does not know.
+func TestAbsentNodes(t *testing.T) {
+	s2 := member("s2", gossip.StatusAlive, "consul")
+	never, always := func(int) bool { return false }, func(int) bool { return true }
+	for _, c := range []struct {
+		name     string
+		responds func(probe int) bool
+		members  []gossip.Member
+		want     string // node and address after ten seconds
+	}{
+		{"a dead node fails", never, nil, "s2 critical +consul 10.0.0.2"},
+		{"a node that runs has time to rejoin", always, nil, "s2 passing +consul 10.0.0.2"},
+		{"two lost probes in a row are tolerated", func(n int) bool { return n%3 == 0 }, nil, "s2 passing +consul 10.0.0.2"},
+		{"a node that dies before it rejoins fails", func(n int) bool { return n == 1 }, nil, "s2 critical +consul 10.0.0.2"},
+		{"gossip decides about a member", never, []gossip.Member{s2}, "s2 passing +consul 10.0.0.2"},
+		{"a new server gets the name of a dead one", never,
+			[]gossip.Member{changed(s2, "10.0.0.9", "id", "new")}, "s2 passing +consul 10.0.0.9"},
+		{"a new server waits for the name of one that runs", always,
+			[]gossip.Member{changed(s2, "10.0.0.9", "id", "new")}, "s2 passing +consul 10.0.0.2"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newFixture(t)
+				w.reconcile(s2)
+				probes := 0
+				w.responds = func(context.Context, string, string) bool { probes++; return c.responds(probes) }
+				w.complete, w.observe = func() bool { return true }, func(time.Time) {}
+				w.members = func() ([]gossip.Member, <-chan struct{}) { return c.members, nil }
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				if err := w.run(ctx); err != nil {
+					t.Fatal(err)
+				}
+				if got := strings.Join(append(w.nodes(), w.address("s2")), " "); got != c.want {
+					t.Errorf("got %q after %d probes, want %q", got, probes, c.want)
+				}
+			})
+		})
+	}
 }
 
 func TestReconcileStopsIfNoWriteIsPossible(t *testing.T) {

@@ -136,7 +136,7 @@ func New(cfg Config) (*Server, error) {
 	s.reconciler = &reconciler{
 		id: identity.NodeOf(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.members, observe: cfg.ObserveReconcile,
 		apply: s.Apply, addPeer: s.supervisor.addPeer, removePeer: s.supervisor.removePeer, replacePeer: s.supervisor.replacePeer,
-		forceLeave: s.forceLeave, complete: s.roster.Complete, raftPeers: s.supervisor.peers,
+		forceLeave: s.forceLeave, complete: s.roster.Complete, raftPeers: s.supervisor.peers, responds: cfg.LAN.Responds,
 	}
 	s.format.node, s.format.progress = s.node, s.supervisor.progress
 	s.comparison = &comparison{
