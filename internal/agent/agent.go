@@ -87,8 +87,9 @@ type Agent struct {
 	leaves   *leafcert.Store // certificates of local services
 	leading  leading
 	watches  watches
-	views    *view.Store       // data from which DNS and the HTTP API answer
-	dns      *dnsserver.Server // nil if it is disabled
+	views    *view.Store          // data from which DNS and the HTTP API answer
+	dns      *dnsserver.Server    // nil if it is disabled
+	restored signal.Value[uint64] // index of the last snapshot restore; see followRestores
 
 	reloading sync.Mutex
 	leaving   sync.Mutex
@@ -415,7 +416,7 @@ func prefixes(key string, cidrs []string) ([]netip.Prefix, error) {
 // Run runs the agent until ctx ends, the agent has left, or a part fails; afterwards the data
 // directory is free. It fails with [StartAgain] if the agent must be restarted as a new server.
 func (a *Agent) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(backoff.WithRetrySignal(ctx, a.nextRestore))
 	defer cancel()
 	a.stopMu.Lock()
 	a.stop = cancel
@@ -474,6 +475,7 @@ func (a *Agent) parts() []lifecycle.Part {
 	}
 	parts = append(parts, a.autoEncrypt(rt)...)
 	parts = append(parts, a.services.parts()...)
+	parts = append(parts, lifecycle.Part{Name: "restores", Run: a.followRestores})
 	parts = append(parts, a.services.proxies.configure(rt, a.clientAPI(), a.tls, a.access, a.log.With(logging.KeyComponent, "agent.proxies"))...)
 	parts = append(parts, lifecycle.Part{Name: "watches", Run: a.watches.Run})
 	if !rt.DisableCoordinates {

@@ -158,15 +158,20 @@ func (r *Resolver) effectivePhase() acl.Phase {
 // Enabled reports whether ACLs are in any phase but acl.Off.
 func (r *Resolver) Enabled() bool { return r.effectivePhase() != acl.Off }
 
+// ExpireCache makes the next request with each cached token fetch its rules again. While that fails, the down policy applies.
+func (r *Resolver) ExpireCache() {
+	if r.remote != nil {
+		r.remote.expire()
+	}
+}
+
 // SetPhase sets the phase and stores it. It changes the permissions of all tokens. An error means that the phase has effect
 // but is not stored.
 func (r *Resolver) SetPhase(p acl.Phase) error {
 	if r.Phase() == p {
 		return nil
 	}
-	if r.remote != nil {
-		r.remote.expire() // permissions that were granted a moment ago count now
-	}
+	r.ExpireCache() // permissions that were granted a moment ago count now
 	r.phase.Store(uint32(p))
 	r.cfg.invalidateAll()
 	if p != acl.Permissive {

@@ -2,9 +2,9 @@
 // in package local with those in the catalog, and sends the differences.
 //
 // A change on this agent is sent at once (a partial sync). A full sync compares everything. It runs
-// at the start, when a server appears, and about once a minute. In larger clusters it runs less
-// often, at random moments, so that the agents do not send at the same time. A failed sync is
-// retried with growing pauses.
+// at the start, when a server appears, after a restore, and about once a minute. In larger clusters
+// it runs less often, at random moments, so that the agents do not send at the same time. A failed
+// sync is retried with growing pauses.
 //
 // Rules:
 //
@@ -134,6 +134,12 @@ func (s *Syncer) Recheck() {
 	case s.fresh <- struct{}{}:
 	default:
 	}
+}
+
+// Resync is like Recheck, after an event that all agents see, such as a restore. The agents of a large cluster spread their
+// syncs over some seconds. It does not block.
+func (s *Syncer) Resync() {
+	time.AfterFunc(rand.N(1+serverDelay*time.Duration(Scale(s.cfg.Nodes())-1)), s.Recheck)
 }
 
 // Push sends the changes of this agent, and returns when the catalog has them or the attempt fails.

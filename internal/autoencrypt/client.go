@@ -60,7 +60,7 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 					level = slog.LevelDebug // the log lines about joining show the reason
 				}
 				c.Logger.Log(ctx, level, "could not get a certificate from the servers; will retry", logging.KeyError, err, "pause", d)
-				backoff.Pause(ctx, d)
+				backoff.PauseUntil(ctx, backoff.RetrySignal(ctx), d)
 			}
 			continue
 		}
@@ -96,7 +96,7 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
 		for watch.Err() == nil {
 			roots, _, err := c.Roots.Roots(watch, index, time.Minute)
 			if err != nil {
-				backoff.Pause(watch, maxPause)
+				backoff.PauseUntil(watch, backoff.RetrySignal(watch), maxPause)
 				continue
 			}
 			index = roots.Index

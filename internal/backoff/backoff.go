@@ -36,11 +36,28 @@ func (b *Backoff) Next() time.Duration {
 	return d
 }
 
-// Wait counts a failure and blocks for the time that Next returns. If ctx ends first, it returns
-// the cause.
+// Wait counts a failure and blocks for the time that Next returns, or until the [RetrySignal] of
+// ctx. If ctx ends first, it returns the cause.
 func (b *Backoff) Wait(ctx context.Context) error {
-	if !Pause(ctx, b.Next()) {
-		return context.Cause(ctx)
+	if PauseUntil(ctx, RetrySignal(ctx), b.Next()) {
+		b.Reset()
+	}
+	return context.Cause(ctx)
+}
+
+type retryKey struct{}
+
+// WithRetrySignal returns a context that can end the backoff of all activities that use it. next
+// returns a channel that is closed by the next event after which their attempts may succeed. It
+// must be safe for concurrent use.
+func WithRetrySignal(ctx context.Context, next func() <-chan struct{}) context.Context {
+	return context.WithValue(ctx, retryKey{}, next)
+}
+
+// RetrySignal returns the channel for the next event of [WithRetrySignal], or nil if ctx has none.
+func RetrySignal(ctx context.Context) <-chan struct{} {
+	if next, ok := ctx.Value(retryKey{}).(func() <-chan struct{}); ok {
+		return next()
 	}
 	return nil
 }

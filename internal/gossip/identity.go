@@ -38,6 +38,7 @@ const (
 	tagRemoteActs  = "remote_acts"
 	tagVoters      = "voters"
 	tagACLPhase    = "acl_phase"
+	tagRestored    = "restored"
 	roleServer     = "consul"
 	roleClient     = "node"
 	protocolSpoken = 2
@@ -189,6 +190,8 @@ type Server struct {
 	// ACLPhase is how far the cluster has introduced access control: "permissive", "enforcing", or "" if it is off or
 	// enabled by the configuration.
 	ACLPhase string
+	// Restored is the index of the last snapshot restore that the server has applied, or 0.
+	Restored uint64
 	// UseTLS is whether its RPC uses TLS.
 	UseTLS bool
 	// GRPCPort and GRPCTLSPort are its public gRPC ports, 0 for none.
@@ -229,6 +232,7 @@ func ServerOf(m Member) (Server, bool) {
 		GRPCTLSPort: numberTag(m, tagGRPCTLSPort),
 		Status:      m.Status,
 	}
+	s.Restored, _ = strconv.ParseUint(m.Tags[tagRestored], 10, 64)
 	if n := numberTag(m, tagWANJoinPort); n > 0 {
 		s.WANAddr = net.JoinHostPort(m.Addr, strconv.Itoa(n))
 	}

@@ -366,12 +366,17 @@ func (p *Pool) SetCluster(id string) error {
 }
 
 // SetVoters publishes the largest number of voters that the cluster has had, unless it is 0.
-func (p *Pool) SetVoters(n uint64) error {
+func (p *Pool) SetVoters(n uint64) error { return p.setNumberTag(tagVoters, n) }
+
+// SetRestored publishes [Server.Restored], unless it is 0.
+func (p *Pool) SetRestored(index uint64) error { return p.setNumberTag(tagRestored, index) }
+
+func (p *Pool) setNumberTag(tag string, n uint64) error {
 	text := ""
 	if n > 0 {
 		text = strconv.FormatUint(n, 10)
 	}
-	return p.SetTags(map[string]string{tagVoters: text})
+	return p.SetTags(map[string]string{tag: text})
 }
 
 // SetACLPhase publishes how far the cluster has introduced access control; "" is off.

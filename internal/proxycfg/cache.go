@@ -81,7 +81,7 @@ func (c *Cache) drop(w *Watcher, unused map[key]*object) {
 const (
 	wait      = 5 * time.Minute
 	minPause  = 200 * time.Millisecond
-	maxPause  = 10 * time.Second
+	maxPause  = 5 * time.Second
 	pollPause = 10 * time.Second
 	// serversPause is how long a new peering, or a new leader, may wait for mesh gateways.
 	serversPause = time.Second

@@ -114,7 +114,7 @@ func (n *snapshot) list(local gossip.Member, hints []gossip.Server) []listed {
 	}
 	protected := claimsOf(all)
 	for _, h := range hints {
-		h.ACLPhase = ""
+		h.ACLPhase, h.Restored = "", 0
 		switch {
 		case names[h.Name] || protected.has(h.Name, h.ID, h.RaftID):
 		case slices.Contains(n.peers, Peer{h.RaftID, h.Addr}) && !addrs[h.Addr] && !taken.has(h.Name, h.ID, h.RaftID):

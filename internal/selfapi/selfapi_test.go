@@ -4,12 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/query"
@@ -201,6 +203,30 @@ func TestWatchEndsDuringAPause(t *testing.T) {
 		}
 		if took := time.Since(began); took != 1500*time.Millisecond || questions != 2 {
 			t.Errorf("ended after %v and %d questions, want 1.5s and 2", took, questions)
+		}
+	})
+}
+
+func TestWatchRetriesAtTheSignal(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		signal := make(chan struct{})
+		ctx := backoff.WithRetrySignal(t.Context(), func() <-chan struct{} { return signal })
+		began := time.Now()
+		var sent []time.Duration
+		for range selfapi.Watch(ctx, 0, &steps{}, func(context.Context, uint64) (int, uint64, error) {
+			if sent = append(sent, time.Since(began)); len(sent) == 3 { // while the failure is on its way
+				close(signal)
+				signal = make(chan struct{})
+			}
+			return 0, 0, errors.New("ACL not found")
+		}) {
+			if len(sent) == 5 {
+				break
+			}
+		}
+		if got, want := fmt.Sprint(sent), "[0s 1s 3s 3s 4s]"; got != want {
+			t.Errorf("queries at %s, want %s", got, want)
 		}
 	})
 }

@@ -23,12 +23,14 @@ type Pauses interface {
 // ask sends one blocking query: it blocks until the index of the response is higher than index, or returns immediately if
 // index is 0. It returns the response and its index, or 0 if there is none. The first query uses from as index, later ones
 // the index of the previous response. They use 0 after a failure, because the next response must not wait for another
-// change, and after an index that decreased, because the state was restored from a snapshot.
+// change, and after an index that decreased, because another cluster has responded. The [backoff.RetrySignal] of ctx ends a
+// pause.
 func Watch[T any](
 	ctx context.Context, from uint64, pauses Pauses, ask func(ctx context.Context, index uint64) (answer T, at uint64, err error),
 ) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for index := from; ctx.Err() == nil; {
+			retry := backoff.RetrySignal(ctx) // before the query, which may fail just before the signal
 			answer, at, err := ask(ctx, index)
 			if ctx.Err() != nil || !yield(answer, err) {
 				return
@@ -38,8 +40,8 @@ func Watch[T any](
 			}
 			switch {
 			case at == 0:
-				if !backoff.Pause(ctx, pauses.Next()) {
-					return
+				if backoff.PauseUntil(ctx, retry, pauses.Next()) {
+					pauses.Reset()
 				}
 			case at < index:
 				at = 0

@@ -14,9 +14,9 @@ import (
 // peersInterval is how often a server updates whether its cluster has other servers.
 const peersInterval = 10 * time.Second
 
-// followCluster copies the cluster's id from the log to this server's identity and to gossip. It retries if
-// the file cannot be written, for example because the disk is full. It fails if the log belongs to another
-// cluster than the server.
+// followCluster copies the cluster's id from the log to this server's identity and to gossip, and publishes
+// restores. It retries if the file cannot be written, for example because the disk is full. It fails if the
+// log belongs to another cluster than the server.
 func (s *Server) followCluster(ctx context.Context, ready func()) error {
 	ready()
 	for ctx.Err() == nil {
@@ -38,6 +38,9 @@ func (s *Server) followCluster(ctx context.Context, ready func()) error {
 		}
 		if err := s.cfg.LAN.SetVoters(now.Voters); err != nil {
 			s.log.Debug("could not publish the number of voters yet; will retry", "error", err)
+		}
+		if err := s.cfg.LAN.SetRestored(store.Restored(tx)); err != nil {
+			s.log.Debug("could not publish the last restore yet; will retry", "error", err)
 		}
 		if s.cfg.WAN != nil {
 			if err := s.cfg.WAN.SetCluster(id.Cluster); err != nil {
