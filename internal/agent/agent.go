@@ -174,6 +174,7 @@ func New(cfg Config) (_ *Agent, err error) {
 	a.pool = rpc.NewPool(rpc.PoolConfig{
 		Dial: a.tls.Dialer(tlsconf.ProtocolRPC, a.dialer(rt)), Identity: a.caller(), MaxRequestBytes: maxRequestBytes(rt),
 		DialDatacenter:    func(dc string) rpc.Dialer { return rpc.Dialer(a.tls.DialerTo(dc, tlsconf.ProtocolRPC, a.dialer(rt))) },
+		OtherCluster:      a.lan.ServerReplaced,
 		KeepaliveInterval: rt.Performance.GRPCKeepaliveInterval, KeepaliveTimeout: rt.Performance.GRPCKeepaliveTimeout,
 		Metrics: rpc.PoolMetrics{Calls: a.metrics.Counter("client.rpc"), Failed: a.metrics.Counter("client.rpc.failed")},
 	})

@@ -89,6 +89,8 @@ type memberEntry struct {
 	// rival is the node id of another alive member with this name, if both were admitted at the
 	// same moment. If this one fails, the rival may use the name at once.
 	rival string
+	// replaced is whether a server of another cluster has responded at the address; see markReplaced.
+	replaced bool
 }
 
 // candidate is a member as another agent describes it.
@@ -286,16 +288,24 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 		switch {
 		case c.cluster == "" || ours == "" || c.addr == a.self:
 		case c.cluster != ours:
-			foreign = c
 			if r := a.byName[c.key()]; r.alive && r.addr == c.addr && c.addr != a.asked {
 				a.verifyLocked(c.addr)
+				// A client of a rebuilt cluster still lists the previous servers. The exchange must
+				// succeed, so that their successors can refute the entries. NotifyAlive rejects each.
+				if a.cluster == "" || c.role != roleServer || len(members) == 1 {
+					foreign = c
+				}
 				break
 			}
+			foreign = c
 			a.filter.Block(c.addr)
 			if server, ok := ServerOf(c.member); ok {
+				if a.byName[c.key()].addr == c.addr {
+					a.markReplacedLocked(c.key())
+				}
 				others = append(others, server)
 			}
-		case c.role == roleServer:
+		case c.role == roleServer && !a.byName[c.key()].alive:
 			a.adopted, a.adoptedAt = ours, time.Now()
 		}
 	}
@@ -344,6 +354,45 @@ func (a *admission) verifyLocked(addr string) {
 	case a.verify <- struct{}{}:
 	default: // the goroutine has already been woken
 	}
+}
+
+// markReplaced records on a client agent that a server of another cluster has taken over the address of
+// an alive server, which then no longer counts for this agent's cluster. The result is the same as when
+// gossip detects the failure, which can take half a minute.
+func (a *admission) markReplaced(name string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.markReplacedLocked(strings.ToLower(name))
+}
+
+func (a *admission) markReplacedLocked(key string) {
+	r := a.byName[key]
+	if a.cluster != "" || !r.alive || r.replaced {
+		return
+	}
+	r.replaced = true
+	a.byName[key] = r
+	delete(a.servers, key)
+	a.verifyReplacedLocked()
+}
+
+// verifyReplaced schedules an exchange with the successors of replaced servers, unless this agent still
+// has another server of their cluster. It reports whether there are any.
+func (a *admission) verifyReplaced() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.verifyReplacedLocked()
+}
+
+func (a *admission) verifyReplacedLocked() (found bool) {
+	ours := a.clusterLocked()
+	for _, r := range a.byName {
+		if r.replaced && (ours == "" || r.cluster != ours) {
+			a.verifyLocked(r.addr)
+			found = true
+		}
+	}
+	return found
 }
 
 // lostPing records that a member did not answer a ping over UDP. If an agent of another cluster has
@@ -553,7 +602,7 @@ func (a *admission) observe(event serf.EventType, m *serf.Member) {
 		a.byID[id] = key
 	}
 	if cluster := m.Tags[tagCluster]; cluster != "" && m.Tags[tagRole] == roleServer {
-		a.servers[key] = cluster
+		a.servers[key], a.adopted = cluster, ""
 	}
 }
 

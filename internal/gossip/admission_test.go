@@ -239,6 +239,11 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 		s4 := l.start(l.server(4, "blue"))
 		s2 = l.start(l.server(2, "blue"))
 		s2.join(s4)
+		for _, s := range c.Servers() {
+			if s.Name == "node-2" {
+				c.ServerReplaced(s.Addr) // the client keeps its other server
+			}
+		}
 		awaitAt(t, 2*time.Minute, "node-1=1 node-3=3", s1, c)
 		keeps(t, 3*time.Minute, "node-1=1 node-3=3", s1, c)
 		awaitAt(t, 0, "node-2=2 node-4=4", s2, s4)
@@ -284,8 +289,12 @@ func TestARebuiltClusterGetsItsClientsBack(t *testing.T) {
 				s1, s2 = l.start(one), l.start(two)
 				s2.join(s1)
 				start := time.Now()
+				for _, s := range c3.Servers() { // as when the new servers reject their RPC connections
+					c3.ServerReplaced(s.Addr)
+					c4.ServerReplaced(s.Addr)
+				}
 				for clusters := ""; clusters != "blue blue blue blue"; time.Sleep(50 * time.Millisecond) {
-					if time.Since(start) > 3*time.Minute {
+					if time.Since(start) > 8*time.Second {
 						t.Fatalf("after %s the members are %s, in the clusters %s\n%s", time.Since(start), c3.at(), clusters, c3.log)
 					}
 					clusters = ""

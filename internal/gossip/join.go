@@ -24,6 +24,9 @@ const (
 	confirmPause = 100 * time.Millisecond
 	// verifyPause is the least time between two rounds of verifyClusters.
 	verifyPause = time.Second
+	// exchangePausePerMember spaces the repeated exchanges that all clients may start together, so that
+	// a server gets about 100 per second.
+	exchangePausePerMember = 10 * time.Millisecond
 )
 
 // joiner joins other agents: it exchanges the lists of all members with them. It does one
@@ -140,7 +143,7 @@ func (j *joiner) exchange(ctx context.Context, addr string) (joinRefusal, error)
 		if err == nil || !why.dead || again {
 			return why, err
 		}
-		// The other agent answers before it decides about this agent. Meanwhile it may have
+		// The other agent answers before it decides about this agent. Meanwhile it may have changed
 		// given this agent the name of a dead one.
 		if !backoff.Pause(ctx, confirmPause) {
 			return why, err
@@ -179,8 +182,11 @@ func (j *joiner) verifyClusters(ctx context.Context) {
 		for _, addr := range j.admission.takeUnverified() {
 			j.visit(ctx, addr)
 		}
-		if !backoff.Pause(ctx, verifyPause) {
+		if !backoff.Pause(ctx, max(verifyPause, time.Duration(j.admission.size())*exchangePausePerMember)) {
 			return
+		}
+		if j.admission.verifyReplaced() {
+			j.members.changed() // the cluster of this agent may have
 		}
 	}
 }

@@ -365,6 +365,18 @@ func (p *Pool) SetCluster(id string) error {
 	return p.SetTags(map[string]string{tagCluster: id})
 }
 
+// ServerReplaced reports that a server of another cluster has responded at a server's RPC address. Once
+// that has happened to all alive servers, as when the cluster was rebuilt, a client agent joins the other
+// cluster. It does not block.
+func (p *Pool) ServerReplaced(rpcAddr string) {
+	for _, s := range p.members.otherServers() {
+		if s.Addr == rpcAddr {
+			p.admission.markReplaced(s.Name)
+			p.members.changed()
+		}
+	}
+}
+
 // SetVoters publishes the largest number of voters that the cluster has had, unless it is 0.
 func (p *Pool) SetVoters(n uint64) error { return p.setNumberTag(tagVoters, n) }
 

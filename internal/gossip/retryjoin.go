@@ -19,6 +19,8 @@ const (
 	// firstRetry is the pause after the first failed attempt. Agents that start together find each
 	// other within this time; agents of Consul wait for retry_interval.
 	firstRetry = 250 * time.Millisecond
+	// rejoinRetry is the longest pause of a client agent of a small cluster that has lost all servers.
+	rejoinRetry = 3 * time.Second
 	// heldRetry and heldRetryLater are the longest pauses while another agent has this agent's
 	// name. If this agent moved, its old address has the name until the other members notice the
 	// move, which takes seconds. After heldSoon the holder is probably another machine, and
@@ -205,6 +207,10 @@ func (r *RetryJoin) join(ctx context.Context, again bool) error {
 		}
 		wait := jitter(pause)
 		pause = min(2*pause, r.longestPause(report, time.Since(start)))
+		// An agent that has lost its servers is useless until it finds the next ones. Cloud providers limit requests.
+		if again && !report.held && len(r.cfg.Sources) == 0 {
+			pause = min(pause, max(rejoinRetry, time.Duration(r.pool.Size())*exchangePausePerMember))
+		}
 		r.report(attempt, report, wait)
 		if err := r.wait(ctx, wait, targets); err != nil {
 			return err

@@ -58,6 +58,8 @@ type RefusedError struct {
 	Addr   string
 	Peer   identity.Peer // the other side
 	Reason string
+	// OtherCluster is whether the two sides belong to different clusters of one datacenter.
+	OtherCluster bool
 }
 
 // Error implements error.
@@ -122,7 +124,8 @@ func sayHello(ctx context.Context, c net.Conn, h hello, addr string) error {
 		return &errNoHello{err}
 	}
 	if a.Refused != "" {
-		return failure.Wrap(failure.Conflict, &RefusedError{Addr: addr, Peer: a.Peer, Reason: a.Refused})
+		other := h.Datacenter == "" && h.Cluster != "" && a.Cluster != "" && a.Cluster != h.Cluster
+		return failure.Wrap(failure.Conflict, &RefusedError{Addr: addr, Peer: a.Peer, Reason: a.Refused, OtherCluster: other})
 	}
 	if !stop() {
 		return ctx.Err() // the deadline may have been set to the past

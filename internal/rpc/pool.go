@@ -48,7 +48,10 @@ type PoolConfig struct {
 	// Identity is the identity that this agent sends at the start of each connection; nil
 	// sends none.
 	Identity Identity
-	Metrics  PoolMetrics
+	// OtherCluster, if set, is called when the server at addr rejects a connection because it
+	// belongs to another cluster. It must not block.
+	OtherCluster func(addr string)
+	Metrics      PoolMetrics
 	// ConnsPerServer is the number of HTTP/2 connections to one address; zero means 1.
 	ConnsPerServer int
 	// MaxResponseBytes bounds one answer; zero means 256 MiB, because lists have no other
@@ -183,7 +186,11 @@ func dialOptions(cfg PoolConfig) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			return greet(ctx, cfg.Dial, cfg.Identity, firstByteGRPC, "", addr)
+			conn, err := greet(ctx, cfg.Dial, cfg.Identity, firstByteGRPC, "", addr)
+			if refused, ok := errors.AsType[*RefusedError](err); ok && refused.OtherCluster && cfg.OtherCluster != nil {
+				cfg.OtherCluster(addr)
+			}
+			return conn, err
 		}),
 		grpc.WithDefaultCallOptions(
 			grpc.ForceCodecV2(newCodec()),
