@@ -583,39 +583,49 @@ func commandOf(line string) string {
 	return strings.TrimSpace(line)
 }
 
+// section returns the blocks of commands below a heading.
+func section(t *testing.T, page, heading string) []block {
+	t.Helper()
+	found := slices.DeleteFunc(blocks(t, page, "sh"), func(b block) bool { return b.heading != heading })
+	if len(found) == 0 {
+		t.Fatalf("%s has no commands below %q", page, heading)
+	}
+	return found
+}
+
+// pageCommand is a line of a page, and the name of the machine on which it runs.
+type pageCommand struct{ machine, line string }
+
+// commands returns the commands of a section, in the order in which they run.
+func commands(t *testing.T, section []block) (all []pageCommand) {
+	t.Helper()
+	for _, b := range section {
+		groups := strings.Split("\n"+b.text, "\n# on ")
+		if groups[0] != "" {
+			t.Fatalf("%q: the block does not begin with \"# on\" and the names of machines", b.text)
+		}
+		for _, group := range groups[1:] {
+			names, lines, _ := strings.Cut(group, "\n")
+			for name := range strings.SplitSeq(names, ", ") {
+				for line := range strings.Lines(lines) {
+					all = append(all, pageCommand{name, commandOf(line)})
+				}
+			}
+		}
+	}
+	return all
+}
+
 // follow runs the commands of a section.
 func (s *site) follow(section []block) {
-	for _, b := range section {
-		var on []*machine
-		var lines []string
-		flush := func() {
-			for _, m := range on {
-				for _, line := range lines {
-					switch {
-					case notRunHere[line] != "":
-					case strings.HasPrefix(line, "systemctl "):
-						m.systemctl(line)
-					default:
-						m.run(line, failingHere[line])
-					}
-				}
-			}
-			on, lines = nil, nil
+	for _, c := range commands(s.T, section) {
+		switch m := s.machine(c.machine); {
+		case notRunHere[c.line] != "":
+		case strings.HasPrefix(c.line, "systemctl "):
+			m.systemctl(c.line)
+		default:
+			m.run(c.line, failingHere[c.line])
 		}
-		for line := range strings.Lines(b.text) {
-			if names, ok := strings.CutPrefix(strings.TrimSpace(line), "# on "); ok {
-				flush()
-				for name := range strings.SplitSeq(names, ", ") {
-					on = append(on, s.machine(name))
-				}
-				continue
-			}
-			if on == nil {
-				s.Fatalf("%q: the block does not begin with \"# on\" and the names of machines", line)
-			}
-			lines = append(lines, commandOf(line))
-		}
-		flush()
 	}
 }
 
@@ -642,13 +652,9 @@ func TestHowTo(t *testing.T) {
 // run returns the test of a section.
 func (c chapter) run(binDir string) func(*testing.T) {
 	return func(t *testing.T) {
-		section := slices.DeleteFunc(blocks(t, c.page, "sh"), func(b block) bool { return b.heading != c.heading })
-		if len(section) == 0 {
-			t.Fatalf("%s has no commands below %q", c.page, c.heading)
-		}
 		s := newSite(t, binDir)
 		c.given(s)
-		s.follow(section)
+		s.follow(section(t, c.page, c.heading))
 		var peers []*machine
 		for _, name := range c.peers {
 			peers = append(peers, s.machine(name))

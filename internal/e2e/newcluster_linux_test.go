@@ -2,9 +2,11 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
@@ -13,6 +15,34 @@ import (
 // see testdata/newcluster/test.sh.
 func TestNewCluster(t *testing.T) {
 	t.Parallel()
+	runOnNewCluster(t, "test.sh")
+}
+
+// TestDisasterRecovery follows the guide for a lost majority on a cluster from `ctl init`, while clients use a client agent:
+// see testdata/newcluster/recover.sh.
+func TestDisasterRecovery(t *testing.T) {
+	t.Parallel()
+	var guide strings.Builder
+	for _, c := range commands(t, section(t, "recover.md", "A majority lost for good")) {
+		fmt.Fprintln(&guide, c.machine, c.line)
+	}
+	file := filepath.Join(t.TempDir(), "guide")
+	if err := os.WriteFile(file, []byte(guide.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, delay := range map[string]string{
+		"before the client has noticed the new cluster": "0",
+		"after the empty cluster has denied its tokens": "10",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			runOnNewCluster(t, "recover.sh", "GUIDE="+file, "DELAY="+delay)
+		})
+	}
+}
+
+// runOnNewCluster runs a script of testdata/newcluster in its own namespaces, with further environment variables.
+func runOnNewCluster(t *testing.T, script string, env ...string) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("machines with their own users take root")
 	}
@@ -24,9 +54,10 @@ func TestNewCluster(t *testing.T) {
 	// The limit is that for a secure cluster; the script takes some seconds.
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", filepath.Join(sources, "test.sh"))
+	cmd := exec.CommandContext(ctx, "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", filepath.Join(sources, script))
 	cmd.Dir, cmd.WaitDelay = t.TempDir(), time.Second
 	cmd.Env = []string{"PATH=" + binDir + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=" + cmd.Dir, "TMPDIR=" + cmd.Dir, "SOURCES=" + sources}
+	cmd.Env = append(cmd.Env, env...)
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
