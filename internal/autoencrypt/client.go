@@ -80,8 +80,9 @@ type issued struct {
 	active  string // root that signed it
 }
 
-// awaitRenewal waits until the certificate must be renewed: after about two thirds of its validity, or
-// shortly after another root has become active. New roots are trusted immediately.
+// awaitRenewal waits until the certificate must be renewed: after about two thirds of its validity, if it
+// is not valid yet, or shortly after another root has become active.
+// New roots are trusted immediately.
 func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
 	leaf := got.pair.Leaf
 	life := time.Until(leaf.NotAfter)
@@ -114,11 +115,18 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
 			}
 		}
 	}()
-	select {
-	case <-changed:
-		backoff.Pause(ctx, rand.N(2*time.Second)) // so that not all agents renew at once
-	case <-renew.C:
-	case <-ctx.Done():
+	clock := time.NewTicker(issue.PrematureCheckInterval)
+	defer clock.Stop()
+	for waiting := true; waiting; {
+		waiting = false
+		select {
+		case <-changed:
+			backoff.Pause(ctx, rand.N(2*time.Second)) // so that not all agents renew at once
+		case <-clock.C:
+			waiting = !issue.Premature(leaf.NotBefore, time.Now())
+		case <-renew.C:
+		case <-ctx.Done():
+		}
 	}
 	stop()
 	<-done

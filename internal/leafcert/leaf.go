@@ -306,11 +306,13 @@ func renewAfter(life time.Duration) time.Duration {
 	return time.Duration((from + spread*rand.Float64()) * float64(life))
 }
 
-// awaitRenewal waits until the leaf must be renewed, because of its age or because another root signs
-// now. It returns false if the leaf is no longer needed.
+// awaitRenewal waits until the leaf must be renewed, because of its age, because it is not valid yet, or because
+// another root signs now. It returns false if the leaf is no longer needed.
 func (s *Store) awaitRenewal(ctx context.Context, e *entry, leaf *Leaf, r *roots) bool {
 	age := time.NewTimer(time.Until(leaf.renewAt))
 	defer age.Stop()
+	clock := time.NewTicker(issue.PrematureCheckInterval)
+	defer clock.Stop()
 	for {
 		now, changed := r.state.Watch()
 		if now.replaces(leaf) {
@@ -321,6 +323,10 @@ func (s *Store) awaitRenewal(ctx context.Context, e *entry, leaf *Leaf, r *roots
 		}
 		select {
 		case <-changed:
+		case <-clock.C:
+			if issue.Premature(leaf.ValidAfter, time.Now()) {
+				return !s.dropUnless(e, leaf.made)
+			}
 		case <-age.C:
 			return !s.dropUnless(e, leaf.made)
 		case <-ctx.Done():

@@ -42,6 +42,8 @@ type fixture struct {
 	mux   *httpapi.Mux
 	store *leafcert.Store
 	log   *buffer
+	// aheadUntil is the time until which leaves are dated in the future; set before the store runs.
+	aheadUntil time.Time
 
 	mu     sync.Mutex
 	index  uint64
@@ -87,7 +89,11 @@ func (w *fixture) Do(ctx context.Context, method, path string, q url.Values, bod
 	if away {
 		return http.StatusInternalServerError, nil, []byte("No known Consul servers"), nil
 	}
-	return selfapi.InProcess(w.mux.Do).Do(ctx, method, path, q, body)
+	status, header, response, err := selfapi.InProcess(w.mux.Do).Do(ctx, method, path, q, body)
+	if time.Now().Before(w.aheadUntil) {
+		response = bytes.Replace(response, []byte(`"ValidAfter":"1999`), []byte(`"ValidAfter":"2001`), 1)
+	}
+	return status, header, response, err
 }
 
 func (w *fixture) setAway(away bool) {
@@ -257,6 +263,20 @@ func TestRenewalAtTwoThirdsOfLife(t *testing.T) {
 			if got.took < life*6/10 || got.took > life*11/15 {
 				t.Errorf("renewed after %v of %v", got.took, life)
 			}
+		}
+	})
+}
+
+func TestLeafThatIsNotValidYetIsRenewed(t *testing.T) {
+	ahead := func(w *fixture, _ *leafcert.Config) { w.aheadUntil = time.Now().Add(time.Minute) }
+	inBubble(t, ahead, func(t *testing.T, w *fixture) {
+		first := w.leaf("web")
+		if !first.ValidAfter.After(time.Now()) {
+			t.Fatalf("the first leaf is valid from %v, want a time in the future", first.ValidAfter)
+		}
+		got := <-w.wait("web", first.ModifyIndex, 10*time.Minute)
+		if got.err != nil || got.leaf.ValidAfter.After(time.Now()) {
+			t.Errorf("after %v: %v, valid from %v; want a valid leaf", got.took, got.err, got.leaf.ValidAfter)
 		}
 	})
 }

@@ -86,7 +86,12 @@ func newUUID() string {
 // replaces old, which is nil for the first root. If by is not nil, it signs the new root with old's
 // key. The lock changing must be held.
 func (a *api) install(ctx context.Context, old *ca.Root, by *issue.Signer, clusterID string, given ca.Given) (*ca.Root, error) {
-	root, key, err := a.newRoot(ctx, clusterID, given)
+	lasting := given
+	if old != nil && time.Now().Unix() < old.NotBefore {
+		// If it is this server's clock that is wrong, the new root must still be valid once that is corrected.
+		lasting.Settings.RootTTL = max(given.Settings.RootTTL, time.Until(time.Unix(old.NotAfter, 0)))
+	}
+	root, key, err := a.newRoot(ctx, clusterID, lasting)
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +198,8 @@ func (a *api) change(ctx context.Context, given ca.Given, rotate bool) error {
 	return nil
 }
 
-// look deletes roots that are no longer needed and warns if the active one is about to expire.
+// look deletes roots that are no longer needed, replaces an active one that is not valid yet, and warns if it is about to
+// expire.
 func (a *api) look(ctx context.Context, now time.Time) error {
 	tx, _ := a.DB.Read()
 	roots, _, err := ca.Roots(nil, tx)
@@ -204,11 +210,31 @@ func (a *api) look(ctx context.Context, now time.Time) error {
 		return err
 	}
 	for _, r := range roots {
-		if r.Active {
-			a.warn(r, now)
+		if !r.Active {
+			continue
 		}
+		if time.Unix(r.NotBefore, 0).Sub(now) > clockTolerance {
+			return a.replacePremature(ctx, tx, r)
+		}
+		a.warn(r, now)
 	}
 	return nil
+}
+
+// replacePremature rotates a root that is not valid yet, because it was created while the clock ran ahead. Only the operator
+// can replace a root that the operator has provided.
+func (a *api) replacePremature(ctx context.Context, tx *store.Txn, r *ca.Root) error {
+	authority, _, err := ca.Get(nil, tx)
+	if err != nil {
+		return err
+	}
+	log := a.Logger.With("root", r.ID, "valid_from", time.Unix(r.NotBefore, 0).UTC())
+	if authority.Settings.RootCert != "" {
+		log.Error("the root certificate is not valid yet: its certificates are rejected", "do", "check the clock, or set another RootCert")
+		return nil
+	}
+	log.Warn("the root certificate is not valid yet; rotating it", "do", "check the clocks of the servers")
+	return a.change(ctx, ca.Given{Settings: authority.Settings}, true)
 }
 
 // prune deletes roots that are no longer needed, if there are any.

@@ -165,11 +165,16 @@ func (a *api) adopt(ctx context.Context, list *rootList, settings *ca.Settings) 
 	if settings != nil {
 		c.Settings = *settings
 	}
-	if settings != nil || c.old == nil || c.old.ID != c.active.ID || renewalDue(c.old.Signing, c.now) {
-		if err := a.renew(ctx, c); err != nil {
-			return err
-		}
+	renewed := settings != nil || c.old == nil || c.old.ID != c.active.ID || renewalDue(c.old.Signing, c.now)
+	if renewed {
+		err = a.renew(ctx, c)
 	} else {
+		renewed, err = a.renewPremature(ctx, c)
+	}
+	if err != nil {
+		return err
+	}
+	if !renewed {
 		c.active.Signing, c.active.SigningKeyID = c.old.Signing, c.old.SigningKeyID
 		if same && slices.Equal(c.old.Intermediates, c.active.Intermediates) {
 			return a.prune(ctx, slices.DeleteFunc(ca.Doomed(c.known, c.At), c.lists)) // others would be copied again
@@ -270,6 +275,25 @@ func (l *rootList) rows() ([]ca.Root, error) {
 func renewalDue(text string, now time.Time) bool {
 	cert, err := issue.ParseCertificate(text)
 	return err != nil || now.After(cert.NotBefore.Add(cert.NotAfter.Sub(cert.NotBefore)/2))
+}
+
+// renewPremature renews an intermediate certificate that is not valid yet, because it was signed while the clocks ran ahead.
+// It reports false, and c has no new key, if the certificate is to be kept: while the clock of the primary datacenter is still
+// ahead, every new one would become valid even later.
+func (a *api) renewPremature(ctx context.Context, c *adoption) (bool, error) {
+	old, err := issue.ParseCertificate(c.old.Signing)
+	if err != nil || old.NotBefore.Sub(c.now) <= clockTolerance {
+		return false, err
+	}
+	if err := a.renew(ctx, c); err != nil {
+		return false, err
+	}
+	fresh, err := issue.ParseCertificate(c.active.Signing)
+	if err != nil || !fresh.NotBefore.Before(old.NotBefore) {
+		c.Key = ""
+		return false, err
+	}
+	return true, nil
 }
 
 // renew creates a key, has the primary datacenter sign an intermediate certificate for it, and adds both

@@ -16,6 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/spiffe"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
 )
 
 // border is the connection from a secondary datacenter to the primary one.
@@ -358,6 +359,7 @@ func TestClockBehindThatOfThePrimaryDatacenter(t *testing.T) {
 		}
 		one := prepare(t, nil)
 		first := &ca.Install{Root: *root, Key: text, Settings: ca.DefaultSettings(), ClusterID: id}
+		first.Settings.RootCert = root.Cert // or the primary datacenter would replace it
 		if _, err := one.Apply(t.Context(), ca.TypeInstall, first); err != nil {
 			t.Fatal(err)
 		}
@@ -391,6 +393,55 @@ func TestDifferentClocksAreReported(t *testing.T) {
 			if err := verify(t, two.sign(two.web()), one.roots().Roots[0].RootCert); err != nil {
 				t.Error(err)
 			}
+		})
+	}
+}
+
+// ahead is how far the clocks ran ahead once.
+const ahead = 400 * 24 * time.Hour
+
+// TestCertificatesFromTheFutureAreReplaced carries the state from one bubble to a second, whose clock begins earlier.
+func TestCertificatesFromTheFutureAreReplaced(t *testing.T) {
+	for name, rootAge := range map[string]time.Duration{"the intermediate": ahead, "the root as well": 0} {
+		t.Run(name, func(t *testing.T) {
+			var states [2][]byte
+			var root string
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(ahead - rootAge)
+				one := prepare(t, nil)
+				one.lead()()
+				time.Sleep(rootAge)
+				two := prepare(t, joined(&border{primary: one}, ""))
+				two.lead()()
+				states, root = [2][]byte{storetest.Dump(t, one.db), storetest.Dump(t, two.db)}, one.roots().ActiveRootID
+			})
+			synctest.Test(t, func(t *testing.T) {
+				one := prepare(t, nil)
+				two := prepare(t, joined(&border{primary: one}, ""))
+				for i, s := range []*single{one, two} {
+					if err := s.db.Load(bytes.NewReader(states[i])); err != nil {
+						t.Fatal(err)
+					}
+					s.index = 100
+				}
+				if _, err := two.ask("", &caapi.SignRequest{CSR: request(t, two.web())}); !failure.Is(err, failure.Unavailable) {
+					t.Errorf("signing with an intermediate that is not valid yet: %v, want Unavailable", err)
+				}
+				defer one.lead()()
+				defer two.lead()()
+				there := one.roots()
+				if rotated := there.ActiveRootID != root; rotated != (rootAge == 0) {
+					t.Errorf("the root was rotated: %v", rotated)
+				}
+				for _, s := range []*single{one, two} {
+					if err := verify(t, s.sign(s.web()), there.Roots[0].RootCert); err != nil {
+						t.Errorf("%s: %v", s.setup.Datacenter, err)
+					}
+				}
+				if left, _, _ := caapi.Expiry(one.db, time.Now()); rootAge == 0 && left < ahead+ca.DefaultSettings().RootTTL {
+					t.Errorf("the new root is valid for %v, which is not as long as the old one", left)
+				}
+			})
 		})
 	}
 }

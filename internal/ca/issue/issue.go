@@ -327,9 +327,14 @@ func (s *Signer) Vouch(other *ca.Root, serial uint64, now time.Time) (string, er
 }
 
 // end returns the end of the validity of a certificate that is signed now: after ttl, but not after that of the certificate
-// that signs. It fails as Unavailable if that has expired.
+// that signs. It fails as Unavailable if that has expired or is Premature: the holder would keep an unusable chain after the
+// CA has replaced its certificate.
 func (s *Signer) end(now time.Time, ttl time.Duration) (time.Time, error) {
 	end := now.Add(ttl)
+	if Premature(s.cert.NotBefore, now) {
+		return end, failure.Newf(failure.Unavailable, "the signing certificate of the CA is not valid before %s: compare the clocks of the servers",
+			s.cert.NotBefore.UTC().Format(time.RFC3339))
+	}
 	if s.cert.NotAfter.Before(end) {
 		end = s.cert.NotAfter
 	}
@@ -397,3 +402,11 @@ func NewRequest(r Request, key crypto.Signer) (string, error) {
 	}
 	return encode("CERTIFICATE REQUEST", der), nil
 }
+
+// PrematureCheckInterval is the interval at which holders of a leaf call Premature.
+const PrematureCheckInterval = 5 * time.Minute
+
+// Premature reports whether a certificate that is valid from notBefore must be replaced because it was signed while a clock
+// ran ahead. One that becomes valid within an hour is kept: if the signer's clock is still ahead, its successors would never
+// become valid.
+func Premature(notBefore, now time.Time) bool { return notBefore.Sub(now) > time.Hour }

@@ -28,6 +28,7 @@ type Identity struct {
 	mu    sync.Mutex
 	cert  *tls.Certificate
 	root  *ca.Root  // the root that signed cert
+	from  time.Time // when cert becomes valid
 	renew time.Time // when cert must be replaced
 }
 
@@ -64,7 +65,8 @@ func (i *Identity) Cluster(ws store.WatchSet) (peering.Cluster, error) {
 // clockTolerance is the difference between the clocks of two clusters that certificates allow.
 const clockTolerance = 2 * time.Hour
 
-// certificate returns the certificate of this server. It is replaced at half of its life, and when another root signs.
+// certificate returns the certificate of this server. It is replaced at half of its life, when another root signs, and when
+// the clock was set back to before its beginning.
 func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -80,7 +82,7 @@ func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 	if authority == nil || root == nil {
 		return nil, ErrNoAuthority
 	}
-	if i.cert != nil && i.root == root && now.Before(i.renew) {
+	if i.cert != nil && i.root == root && now.Before(i.renew) && !now.Before(i.from) {
 		return i.cert, nil
 	}
 	signing, err := ca.SigningKey(tx)
@@ -110,7 +112,7 @@ func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 	for block, rest := pem.Decode([]byte(leaf.PEM)); block != nil; block, rest = pem.Decode(rest) {
 		cert.Certificate = append(cert.Certificate, block.Bytes)
 	}
-	i.cert, i.root, i.renew = cert, root, now.Add(leaf.NotAfter.Sub(now)/2)
+	i.cert, i.root, i.from, i.renew = cert, root, leaf.NotBefore, now.Add(leaf.NotAfter.Sub(now)/2)
 	return cert, nil
 }
 

@@ -126,6 +126,22 @@ func TestCertificatesAreRenewed(t *testing.T) {
 }
 
 // TestServersOfOtherPrograms connects to a server that knows only gRPC, as Consul does.
+func TestCertificateIsReplacedWhenTheClockIsSetBack(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	id, _ := newIdentity(t, clusterID, now)
+	if _, err := id.certificate(now.Add(100 * 24 * time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	cert, err := id.certificate(now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if from := parse(t, cert)[0].NotBefore; from.After(now) {
+		t.Errorf("at %v the certificate is valid from %v", now, from)
+	}
+}
+
 func TestServersOfOtherPrograms(t *testing.T) {
 	t.Parallel()
 	id, _ := newIdentity(t, clusterID, time.Now())
