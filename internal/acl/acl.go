@@ -30,6 +30,7 @@ const (
 	TypePhase       uint8 = 128
 	TypeCopy        uint8 = 129
 	TypeChecked     uint8 = 160 // the numbers from 130 belong to others
+	TypeReplicate   uint8 = 171
 )
 
 // Names of tables.
@@ -75,6 +76,7 @@ func Module() store.Module {
 			store.NewCommand(TypeAuthMethod, "acl.auth-method", applyAuthMethod).Since(2),
 			store.NewCommand(TypeBindingRule, "acl.binding-rule", applyBindingRule).Since(2),
 			store.NewCommand(TypeCopy, "acl.copy", applyCopy).Since(4),
+			store.NewCommand(TypeReplicate, "acl.replicate", applyReplicate).Since(6),
 			store.NewCommand(TypeChecked, "acl.checked", applyChecked).Since(4),
 		},
 	}

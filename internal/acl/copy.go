@@ -118,6 +118,27 @@ func sharedMethods(ws store.WatchSet, tx *store.Txn) ([]Shared, error) {
 	return all, nil
 }
 
+// applyReplicate is like applyCopy, but keeps the links to policies and roles that it removes. A restore in the primary
+// datacenter may bring those back, and nothing would bring back the links of local tokens. Readers ignore dangling links.
+func applyReplicate(tx *store.WriteTxn, c *Copy) (any, error) {
+	var others []Removed
+	for _, r := range c.Removed {
+		if r.Permanent() || r.Table != TablePolicies && r.Table != TableRoles {
+			others = append(others, r)
+			continue
+		}
+		_, row, err := tx.FirstWatch(r.Table, store.IndexID, r.Key)
+		if err == nil && row != nil {
+			err = tx.Remove(r.Table, row)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	c.Removed = others
+	return applyCopy(tx, c)
+}
+
 // applyCopy applies a Copy. It has no result. The primary datacenter has checked the rows, so that only names and secrets are
 // compared, which must be unique here at any time.
 func applyCopy(tx *store.WriteTxn, c *Copy) (any, error) {

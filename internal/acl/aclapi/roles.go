@@ -29,7 +29,7 @@ func showRole(tx *store.Txn, r *acl.Role) (roleJSON, error) {
 	return roleJSON{r.ID, r.Name, r.Description, g, r.Hash(), r.CreateIndex, r.ModifyIndex}, err
 }
 
-// nameLinks returns the grants with the current names of policies and roles.
+// nameLinks returns the grants with the current names of policies and roles, and without links to deleted ones.
 func nameLinks(tx *store.Txn, g acl.Grants) (acl.Grants, error) {
 	policies, roles := g.Policies, g.Roles
 	g.Policies, g.Roles = nil, nil

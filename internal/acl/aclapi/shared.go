@@ -88,7 +88,11 @@ func (a *api) writeCopy(ctx context.Context, rows []edge.SharedRow) error {
 	if empty {
 		return nil
 	}
-	return a.apply(ctx, acl.TypeCopy, change)
+	err := a.apply(ctx, acl.TypeReplicate, change)
+	if failure.Is(err, failure.Unsupported) { // a server has an older version
+		err = a.apply(ctx, acl.TypeCopy, change)
+	}
+	return err
 }
 
 // addCopied adds a row to a change, unless the copy has it. A newer version in the primary datacenter may know more fields,

@@ -76,6 +76,10 @@ func (a *api) tokens(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 			if err != nil {
 				return res, err
 			}
+			visible := *t
+			if visible.Grants = shown.Grants; !selects(&visible) {
+				continue // only a dangling link matched
+			}
 			shown.hide(auth)
 			all = append(all, shown)
 		}
@@ -361,6 +365,10 @@ func (a *api) cloneToken(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 		return nil, failure.New(failure.Invalid, "Cannot clone a token created from an auth method")
 	}
 	clone := *t
+	tx, _ := a.DB.Read()
+	if clone.Grants, err = nameLinks(tx, t.Grants); err != nil { // without dangling links
+		return nil, err
+	}
 	clone.AccessorID, clone.SecretID, clone.Description, clone.Created = uuid.NewString(), uuid.NewString(), b.Description, time.Now().UnixNano()
 	if err := a.apply(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: clone}); err != nil {
 		return nil, err
