@@ -54,7 +54,7 @@ func (a *Agent) newAccess(rt *config.Runtime) (*access, error) {
 		Allow:           rt.AllowsRequests(),
 		ReplicateTokens: rt.ACL.EnableTokenReplication,
 		Tokens:          tokens,
-		API:             selfapi.New(a.clientAPI()),
+		API:             selfapi.New(a.guard.Check(a.clientAPI())),
 		TTL:             rt.ACL.TokenTTL,
 		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, agentacl.DownExtend),
 		Invalidate:      func(changed func(string) bool) { a.views.Forget(changed) },

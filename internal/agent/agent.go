@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -36,6 +37,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/kvmirror"
 	"github.com/ctl-sh/ctl/internal/leafcert"
 	"github.com/ctl-sh/ctl/internal/lifecycle"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/replication"
 	"github.com/ctl-sh/ctl/internal/roster"
@@ -73,6 +75,8 @@ type Agent struct {
 	lock     *dirlock.Lock // nil in dev mode
 	metrics  *telemetry.Metrics
 	access   *access
+	// guard checks the cluster behind each request to a datacenter that this one replicates from.
+	guard    *lineageapi.Guard
 	tls      *tlsconf.Store
 	lan      *gossip.Pool
 	wan      *gossip.Pool // nil on clients and if it is disabled
@@ -132,6 +136,8 @@ type backend interface {
 	gauges()
 	// primary sends requests about shared state to the primary datacenter. It is nil in that datacenter and on clients.
 	primary() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error)
+	// lineage checks which cluster another datacenter expects to serve its request. It is nil on clients.
+	lineage() func(context.Context, string) (http.Header, error)
 	// routes returns the routes of all nouns; on a client their handlers never run.
 	routes() []httpapi.Route
 }
@@ -152,6 +158,7 @@ func New(cfg Config) (_ *Agent, err error) {
 	if err := a.own(rt); err != nil {
 		return nil, err
 	}
+	a.guard = a.newGuard(rt)
 	if a.access, err = a.newAccess(rt); err != nil {
 		return nil, err
 	}
@@ -180,7 +187,7 @@ func New(cfg Config) (_ *Agent, err error) {
 	})
 	a.leading.snapshots = backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, Scratch: rt.DataDir, Logger: a.log})
 	a.leading.snapshots.Set(snapshotSettings(rt))
-	a.leading.mirrors = kvmirror.NewMirrors(a.ownAPI(), a.log)
+	a.leading.mirrors = kvmirror.NewMirrors(a.guard.Replicate(a.ownAPI()), a.log)
 	a.leading.mirrors.Set(mirrorSpecs(rt))
 	entries, err := declared.Entries(rt.Config)
 	if err != nil {
@@ -356,7 +363,7 @@ func (a *Agent) serve(rt *config.Runtime, listeners, secure []net.Listener) (err
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, a.log.With(logging.KeyComponent, "agent.http"))
 	a.mux, err = httpapi.NewMux(httpapi.Config{
 		Routes: slices.Concat(a.routes(), a.services.api(rt, a.cfg.Logs).Routes(), a.back.routes()), Dispatcher: a.back, Logger: a.log.With(logging.KeyComponent, "agent.http"),
-		NodeName: rt.NodeName, Admit: a.limits.admit, Primary: a.back.primary(), Audit: recorded, Describe: audit.Describe, DefaultToken: a.access.tokens.Default, Context: a.access.WithClient, Rights: a.access.Rights, ACLs: a.access, DefaultACLPolicy: rt.ACL.DefaultPolicy,
+		NodeName: rt.NodeName, Admit: a.limits.admit, Primary: a.back.primary(), Lineage: a.back.lineage(), Audit: recorded, Describe: audit.Describe, DefaultToken: a.access.tokens.Default, Context: a.access.WithClient, Rights: a.access.Rights, ACLs: a.access, DefaultACLPolicy: rt.ACL.DefaultPolicy,
 		Metrics: routeMetrics{a.metrics}, ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
 		TranslateOutside: outside(rt),
 		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,

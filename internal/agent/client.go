@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strconv"
 
@@ -168,6 +169,9 @@ func (r *clientRole) reload(rt *config.Runtime) error {
 
 // gauges implements backend: a client has no gauges of its own.
 func (r *clientRole) gauges() {}
+
+// lineage implements backend.
+func (r *clientRole) lineage() func(context.Context, string) (http.Header, error) { return nil }
 
 // primary implements backend.
 func (r *clientRole) primary() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error) {

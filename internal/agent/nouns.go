@@ -26,6 +26,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/kvmirror/kvmirrorapi"
 	"github.com/ctl-sh/ctl/internal/leader"
 	"github.com/ctl-sh/ctl/internal/lifecycle"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/meshapi"
 	"github.com/ctl-sh/ctl/internal/operatorapi"
 	"github.com/ctl-sh/ctl/internal/peering"
@@ -77,10 +78,11 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 		}),
 		snapshotapi.New(d, snapshotapi.Config{Own: a.clientAPI(), Dir: rt.DataDir, Describe: describe(s), Schedule: a.leading.snapshots}),
 		kvmirrorapi.New(d, a.leading.mirrors),
+		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), AsksPrimary: a.access.AsksPrimary}),
 		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: far.names, Ask: a.runQueryIn, Imported: peering.Lookup}),
 		caapi.New(d, caapi.Config{
 			Disabled: !rt.Connect.Enabled, Initial: authoritySettings(rt),
-			API: selfapi.New(a.clientAPI()), Token: func() string { return a.access.tokens.ReplicationToken() },
+			API: selfapi.New(a.guard.Replicate(a.clientAPI())), Token: func() string { return a.access.tokens.ReplicationToken() },
 		}),
 		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leading.entries, Writer: entries}),
 		intentionapi.New(d, intentionapi.Config{

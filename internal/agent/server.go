@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"slices"
 	"time"
 
@@ -15,17 +16,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/delegation"
+	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/history"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/kvmirror"
 	"github.com/ctl-sh/ctl/internal/lifecycle"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/remoteacts"
 	"github.com/ctl-sh/ctl/internal/replication"
 	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/server"
+	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
 )
 
@@ -118,6 +122,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Shared: r.nouns.shared(), DB: r.DB(), Reader: r.Reader(),
 		Do:    func(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, req) },
 		Token: a.access.tokens.ReplicationToken, Abroad: a.access.TokenForRemoteDC, Progress: &a.leading.copies, Logger: log,
+		Guard: a.guard,
 	})
 	r.hub = changes.New(changes.Config{DB: r.DB(), Logger: log})
 	r.stream = &changesapi.API{
@@ -187,4 +192,21 @@ func (r *serverRole) routes() []httpapi.Route {
 // primary implements backend.
 func (r *serverRole) primary() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return r.copies.Primary()
+}
+
+// lineage implements backend.
+func (r *serverRole) lineage() func(context.Context, string) (http.Header, error) {
+	return lineageapi.Precondition(r.DB(), r.ReadBarrier)
+}
+
+// newGuard returns the guard of requests to the datacenters that this one replicates from. Only servers send them.
+func (a *Agent) newGuard(rt *config.Runtime) *lineageapi.Guard {
+	return lineageapi.NewGuard(lineageapi.GuardConfig{
+		Datacenter: rt.Datacenter,
+		State: func() (*store.DB, edge.Applier) {
+			s := a.back.(*serverRole).Server
+			return s.DB(), s
+		},
+		Logger: a.log.With(logging.KeyComponent, "agent.replication"),
+	})
 }

@@ -222,6 +222,12 @@ func (r *Resolver) inState(token string) (bool, error) {
 	return r.state.isLocal(token)
 }
 
+// AsksPrimary reports whether this server resolves a token in the primary datacenter rather than in its own state.
+func (r *Resolver) AsksPrimary(token string) bool {
+	here, err := r.inState(token)
+	return r.state != nil && err == nil && !here
+}
+
 // Resolve implements authz.Resolver. It records its decisions in the authz.Trace of ctx.
 func (r *Resolver) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
 	return r.resolve(ctx, token, r.effectivePhase())

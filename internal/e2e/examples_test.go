@@ -100,6 +100,7 @@ var failing = map[string]int{
 	"ctl operator raft remove-peer -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a":     1, // no such server
 	"ctl operator raft remove-peer -address 192.168.17.161:8300":                 1,
 	"ctl operator raft remove-peer -address 10.0.0.3:8300":                       1,
+	"ctl operator replication accept -datacenter dc2 -yes dc1":                   1, // no such datacenter
 	"ctl operator raft transfer-leader":                                          1, // there is no other server
 	"ctl operator raft transfer-leader -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a": 1,
 	"ctl kv get -watch -once -timeout 10m config/limit":                          1,  // nothing changes in time

@@ -152,7 +152,33 @@ func (m *Mux) attempt(ctx context.Context, c call) *answer {
 	if w != Local && !repeated && !m.cfg.Dispatcher.Here(w, dc) {
 		return m.forward(ctx, c)
 	}
-	if m.cfg.Admit != nil && c.route.limited && !c.own && !repeated {
+	if m.cfg.Lineage != nil && w != Local && c.req.Query.Has(LineageParam) {
+		return m.evaluateIfLineage(ctx, c)
+	}
+	return m.evaluate(ctx, c)
+}
+
+// LineageParam is the query parameter with which another datacenter names the clusters that it expects to serve a request.
+const LineageParam = "ctl-lineage"
+
+// evaluateIfLineage is evaluate for a request with LineageParam. The lineage is read before the handler runs: read afterwards,
+// it could be that of a restore that the response does not reflect.
+func (m *Mux) evaluateIfLineage(ctx context.Context, c call) (a *answer) {
+	header, err := m.cfg.Lineage(ctx, c.req.Query.Get(LineageParam))
+	if err != nil {
+		a = failedAnswer(err)
+	} else {
+		a = m.evaluate(ctx, c)
+	}
+	for key := range header {
+		a.wire += string(appendLine(nil, key, first(header, key)))
+	}
+	return a
+}
+
+// evaluate serves c on this agent.
+func (m *Mux) evaluate(ctx context.Context, c call) *answer {
+	if m.cfg.Admit != nil && c.route.limited && !c.own && c.stay.repeated() == nil {
 		if err := m.cfg.Admit(c.req.Method != http.MethodGet); err != nil {
 			return failedAnswer(err)
 		}

@@ -110,6 +110,10 @@ type Config struct {
 	// what the request changed. It is called for requests that are [Route.Shared], and nil in the primary datacenter.
 	Primary func(ctx context.Context, req *WireRequest) (*WireResponse, error)
 
+	// Lineage, if set, is called before this server evaluates a request with [LineageParam], whose value is pinned. An error
+	// rejects the request. The header is added to the response in any case.
+	Lineage func(ctx context.Context, pinned string) (http.Header, error)
+
 	// Audit records the requests of clients; nil records none.
 	Audit *Audit
 	// Describe returns the names of the objects in a body that the handler of a route has decoded. It is needed even

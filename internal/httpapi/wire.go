@@ -60,6 +60,9 @@ type WireResponse struct {
 	sending *sendingBody // counts Body until it is sent; nil if it is not counted
 }
 
+// ParseHeader returns the headers of the response. The caller owns the result.
+func (r *WireResponse) ParseHeader() http.Header { return parseLines(r.Header) }
+
 // forwardedHeaders are the request headers that a handler on a server can use.
 var forwardedHeaders = [...]string{"Accept", "Cache-Control", "Content-Type", "X-Forwarded-For"}
 

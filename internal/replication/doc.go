@@ -10,5 +10,8 @@
 // Changes by clients take this way. The response waits until the copy contains the change, so that a client can read what it
 // has written.
 //
+// All requests to the primary datacenter pass through a lineageapi.Guard, so a primary that has lost its data neither erases
+// the replicas nor receives writes.
+//
 // Nouns describe what they share as an edge.Shared. This package knows none of them.
 package replication

@@ -11,6 +11,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/leader"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/store"
 )
@@ -24,6 +25,8 @@ type Config struct {
 	Reader              edge.Reader
 	// Do answers a request like one of a client, here or at another agent.
 	Do func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse
+	// Guard rejects a primary datacenter that has become another cluster.
+	Guard *lineageapi.Guard
 	// Token returns the secret of the token for copying.
 	Token func() string
 	// Abroad returns the secret with which a client of this datacenter is known in others.
@@ -41,7 +44,7 @@ type Replication struct {
 
 // New returns a Replication.
 func New(cfg Config) *Replication {
-	return &Replication{cfg, selfapi.New(selfapi.InProcess(cfg.Do))}
+	return &Replication{cfg, selfapi.New(cfg.Guard.Replicate(selfapi.InProcess(cfg.Do)))}
 }
 
 // Paths of the internal routes.

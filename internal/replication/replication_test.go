@@ -2,6 +2,7 @@ package replication_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,9 +16,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/aclapi"
 	"github.com/ctl-sh/ctl/internal/agentacl"
+	"github.com/ctl-sh/ctl/internal/cluster"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/configentry"
 	"github.com/ctl-sh/ctl/internal/configentry/configentryapi"
@@ -25,8 +29,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/lineage"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/replication"
+	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/signal"
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
@@ -39,20 +46,38 @@ const root = "22222222-2222-4222-8222-222222222222"
 type datacenter struct {
 	t        testing.TB
 	name     string
-	others   map[string]*datacenter
+	others   *sync.Map // *datacenter by name
 	db       *store.DB
 	mux      *httpapi.Mux
 	edges    []edge.Edge
 	copies   *replication.Replication
 	progress replication.Progress
+	guard    *lineageapi.Guard
+	logged   logBuffer
+	stop     context.CancelFunc // ends the leader tasks
+	settings
 
 	mu      sync.Mutex
 	writes  int // log entries
 	largest int // bytes of the largest entry
 	away    atomic.Bool
+	lost    atomic.Bool // pending requests get no response
+	// afterResponse is called when a request of another datacenter has been served.
+	afterResponse atomic.Pointer[func(*httpapi.WireRequest)]
+}
+
+// settings are the properties in which datacenters differ.
+type settings struct {
+	management   string // the initial management token
+	noTokens     bool   // tokens are not replicated
+	olderServers bool   // commands of log format 6 are not supported
+	olderVersion bool   // the lineage is neither checked nor reported
 }
 
 func (d *datacenter) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+	if format, _ := d.db.Format(typ); d.olderServers && format >= lineage.Format {
+		return nil, failure.New(failure.Unsupported, "upgrade the older servers")
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.writes++
@@ -69,7 +94,11 @@ func (d *datacenter) log() int {
 
 func (d *datacenter) Here(_ httpapi.Where, dc string) bool { return dc == "" || dc == d.name }
 func (d *datacenter) Forward(ctx context.Context, _ httpapi.Where, dc string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-	there := d.others[dc]
+	found, ok := d.others.Load(dc)
+	if !ok {
+		return nil, failure.New(failure.NoPath, failure.TextNoPath)
+	}
+	there := found.(*datacenter)
 	if there.away.Load() {
 		return nil, failure.New(failure.NoServer, failure.TextNoRemoteServer)
 	}
@@ -77,50 +106,87 @@ func (d *datacenter) Forward(ctx context.Context, _ httpapi.Where, dc string, r 
 	if _, _, sent := resp.Segments(); sent != nil {
 		sent()
 	}
+	if there.lost.Load() {
+		return nil, failure.New(failure.NoServer, failure.TextNoRemoteServer)
+	}
+	if after := there.afterResponse.Load(); after != nil {
+		(*after)(r)
+	}
 	return resp, nil
 }
 func (*datacenter) ReadBarrier(context.Context) error { return nil }
 func (*datacenter) Contact() (bool, time.Duration)    { return true, 0 }
 func (*datacenter) Complete() bool                    { return true }
 
-// start returns a datacenter whose primary one is dc1.
-func start(t testing.TB, name string, others map[string]*datacenter) *datacenter {
+// start returns a new cluster for a datacenter whose primary one is dc1.
+func start(t testing.TB, name string, others *sync.Map, s settings) *datacenter {
 	t.Helper()
-	d := &datacenter{t: t, name: name, others: others, db: storetest.Open(t, acl.Module(), configentry.Module())}
-	others[name] = d
+	db := storetest.Open(t, acl.Module(), configentry.Module(), cluster.Module(), lineage.Module())
+	d := &datacenter{t: t, name: name, others: others, db: db, settings: s}
+	info := &cluster.Change{ID: uuid.NewString(), Format: lineage.Format}
+	if s.olderServers {
+		info.Format--
+	}
+	if _, err := d.Apply(t.Context(), cluster.TypeChange, info); err != nil {
+		t.Fatal(err)
+	}
+	d.assemble()
+	return d
+}
+
+// assemble creates everything that a server has in memory, except for its state, and makes the server reachable.
+func (d *datacenter) assemble() {
+	t, name := d.t, d.name
+	t.Helper()
+	log := slog.New(slog.NewTextHandler(&d.logged, nil))
+	do := func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return d.mux.Do(ctx, r) }
+	state := func() (*store.DB, edge.Applier) { return d.db, d }
+	d.guard = lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: name, State: state, Logger: log})
 	reader := query.New(query.Config{DB: d.db, Freshness: d})
-	resolver, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Datacenter: name})
+	resolver, err := agentacl.NewResolver(agentacl.Config{
+		Enabled: true, Datacenter: name, Primary: "dc1", ReplicateTokens: !d.noTokens,
+		API: selfapi.New(d.guard.Check(selfapi.InProcess(do))), TTL: 30 * time.Second, DownPolicy: agentacl.DownExtend,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	resolver.UseState(d.db, reader)
 	deps := edge.Deps{
-		Datacenter: name, Primary: "dc1", DB: d.db, Reader: reader, Applier: d, Logger: slog.New(slog.DiscardHandler),
+		Datacenter: name, Primary: "dc1", DB: d.db, Reader: reader, Applier: d, Logger: log,
 		Authz: resolver,
 	}
 	d.edges = []edge.Edge{
-		aclapi.New(deps, aclapi.Config{Enabled: true, CopyTokens: true, InitialManagement: root, Copies: d.progress.Copies}),
+		aclapi.New(deps, aclapi.Config{
+			Enabled: true, CopyTokens: !d.noTokens, InitialManagement: cmp.Or(d.management, root), Copies: d.progress.Copies, RulesFor: resolver.RulesFor,
+		}),
 		configentryapi.New(deps, configentryapi.Config{Writer: configentryapi.NewWriter(deps), Bootstrap: new(signal.Value[[]entry.Entry])}),
 	}
-	var routes []httpapi.Route
+	leader := func(context.Context, *httpapi.Request) (*httpapi.Response, error) { return nil, nil }
+	routes := lineageapi.New(deps, lineageapi.Config{Guard: d.guard, API: selfapi.InProcess(do), AsksPrimary: resolver.AsksPrimary}).Routes
+	routes = append(routes, httpapi.Route{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: leader})
 	var shared []edge.Shared
 	for _, e := range d.edges {
 		routes, shared = append(routes, e.Routes...), append(shared, e.Shared)
 	}
 	d.copies = replication.New(replication.Config{
 		Datacenter: name, Primary: "dc1", Shared: shared, DB: d.db, Reader: reader, Progress: &d.progress, Logger: deps.Logger,
-		Do:    func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return d.mux.Do(ctx, r) },
+		Do: do, Guard: d.guard,
 		Token: func() string { return root }, Abroad: resolver.TokenForRemoteDC,
 	})
-	d.mux, err = httpapi.NewMux(httpapi.Config{Routes: append(routes, d.copies.Routes()...), Dispatcher: d, Primary: d.copies.Primary()})
-	if err != nil {
+	config := httpapi.Config{Routes: append(routes, d.copies.Routes()...), Dispatcher: d, Primary: d.copies.Primary()}
+	if !d.olderVersion {
+		config.Lineage = lineageapi.Precondition(d.db, d.ReadBarrier)
+	}
+	if d.mux, err = httpapi.NewMux(config); err != nil {
 		t.Fatal(err)
 	}
-	return d
+	d.others.Store(name, d)
 }
 
 // lead performs the duties of the leader until the end of the test.
-func (d *datacenter) lead(ctx context.Context) {
+func (d *datacenter) lead() {
+	var ctx context.Context
+	ctx, d.stop = context.WithCancel(d.t.Context())
 	for _, e := range d.edges {
 		for _, duty := range e.Duties {
 			go func() { _ = duty.Run(ctx) }()
@@ -178,15 +244,18 @@ func (d *datacenter) state() string {
 func federation(t *testing.T, f func(t *testing.T, dc1, dc2 *datacenter)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, end := context.WithCancel(t.Context())
-		defer synctest.Wait()
-		defer end()
-		all := map[string]*datacenter{}
-		dc1, dc2 := start(t, "dc1", all), start(t, "dc2", all)
-		dc1.lead(ctx)
-		dc2.lead(ctx)
+		dc1, dc2 := startBoth(t, settings{}, settings{})
 		f(t, dc1, dc2)
 	})
+}
+
+// startBoth starts dc1 and dc2, and their leader tasks.
+func startBoth(t *testing.T, primary, secondary settings) (dc1, dc2 *datacenter) {
+	all := new(sync.Map)
+	dc1, dc2 = start(t, "dc1", all, primary), start(t, "dc2", all, secondary)
+	dc1.lead()
+	dc2.lead()
+	return dc1, dc2
 }
 
 // id returns the ID of a named object.

@@ -17,6 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/store"
@@ -71,7 +72,7 @@ type copying struct {
 	since uint64 // index of the last complete copy
 
 	pauses  *backoff.Backoff
-	failed  bool            // the last attempt has failed
+	err     error           // of the last attempt
 	began   time.Time       // beginning of the last attempt
 	reached <-chan struct{} // closed if the primary datacenter has responded since then
 }
@@ -84,13 +85,13 @@ func (noPauses) Reset()              {}
 
 // attempt calls round. After a failure it pauses first, until the primary datacenter responds to another request.
 func (c *copying) attempt(ctx context.Context, index uint64) (map[string]store.Index, uint64, error) {
-	if c.failed {
-		backoff.PauseUntil(ctx, c.reached, c.pauses.Next())
+	if c.err != nil {
+		backoff.PauseUntil(ctx, c.reached, lineageapi.RetryDelay(c.err, c.pauses.Next()))
 	}
 	_, c.reached = c.cfg.Progress.reached.Watch()
 	c.began = time.Now()
 	copied, at, err := c.round(ctx, index)
-	if c.failed = err != nil; !c.failed {
+	if c.err = err; err == nil {
 		c.pauses.Reset()
 	}
 	return copied, at, err
@@ -130,32 +131,34 @@ func (c *copying) round(ctx context.Context, index uint64) (map[string]store.Ind
 		if err != nil {
 			return nil, 0, err
 		}
+		c.reportDeleted(&t, rows)
 		changed = append(changed, rows...)
 		copied[t.Name] = t.Index
 	}
-	if c.since == 0 {
-		c.reportDeleted(changed)
-	}
-	if err := c.write(ctx, changed); err != nil {
+	if err := c.write(ctx, changed, restored); err != nil {
 		return nil, 0, err
 	}
 	c.since = answer.Index
 	return copied, answer.Index, nil
 }
 
-// reportDeleted logs what the first comparison of a leader deletes. It may be state that this datacenter had before it got a
-// primary one.
-func (c *copying) reportDeleted(rows []edge.SharedRow) {
-	deleted := map[string][]string{}
-	for _, r := range rows {
+// reportDeleted logs the deletions among the changes of a table if they are many, or most of the table. A leader's first
+// comparison logs all deletions: they may be state that this datacenter had before it got a primary one.
+func (c *copying) reportDeleted(t *table, changed []edge.SharedRow) {
+	var keys []string
+	for _, r := range changed {
 		if len(r.Body) == 0 {
-			deleted[r.Table] = append(deleted[r.Table], r.Key)
+			keys = append(keys, r.Key)
 		}
 	}
-	for table, keys := range deleted {
-		c.cfg.Logger.Warn("deleting what the primary datacenter does not have", "table", table, "number", len(keys), "ids", keys[:min(len(keys), maxReported)], "primary", c.cfg.Primary)
+	if n := len(keys); n >= largeDeletion || n > max(1, len(t.Rows)) || n > 0 && c.since == 0 {
+		c.cfg.Logger.Warn("deleting what the primary datacenter does not have",
+			"table", t.Name, "number", n, "ids", keys[:min(n, maxReported)], "primary", c.cfg.Primary)
 	}
 }
+
+// largeDeletion is the number of rows of a table from which their deletion is always logged.
+const largeDeletion = 10
 
 // maxReported is the number of deleted rows of a table that are logged.
 const maxReported = 100
@@ -237,10 +240,16 @@ func (c *copying) ask(ctx context.Context, missing *wanted) (rows []edge.SharedR
 	return rows, nil
 }
 
-// write writes rows to the log, in entries of limited size.
-func (c *copying) write(ctx context.Context, rows []edge.SharedRow) error {
+// write writes rows to the log, in entries of limited size. It stops if restored is closed: the rows were compared with, and
+// their source was checked against, a state that no longer exists.
+func (c *copying) write(ctx context.Context, rows []edge.SharedRow, restored <-chan struct{}) error {
 	size := func(r edge.SharedRow) int { return len(r.Key) + len(r.Body) }
 	for part := range batch.Split(batch.Limit{Items: maxBatchRows, Bytes: maxBatch}, rows, size) {
+		select {
+		case <-restored:
+			return failure.New(failure.Conflict, "a snapshot was restored during replication")
+		default:
+		}
 		if err := c.Write(ctx, part); err != nil {
 			return err
 		}
@@ -267,19 +276,19 @@ func (r *Replication) pass(ctx context.Context, req *httpapi.WireRequest) (*http
 	}
 	query.Del("datacenter")
 	query.Del("dc")
-	if req.Method == http.MethodGet {
-		query.Set("dc", r.cfg.Primary)
-		there.RawQuery = query.Encode()
-		return r.cfg.Do(ctx, &there), nil
-	}
 	there.RawQuery = query.Encode()
+	if req.Method == http.MethodGet {
+		return r.cfg.Guard.Forward(ctx, r.cfg.Primary, there, r.cfg.Do)
+	}
 	body, err := codec.Encode(&there)
 	if err != nil {
 		return nil, err
 	}
-	resp := r.cfg.Do(ctx, &httpapi.WireRequest{
-		Method: http.MethodPut, Path: passPath, RawQuery: url.Values{"dc": {r.cfg.Primary}}.Encode(), Body: body, RemoteAddr: req.RemoteAddr,
-	})
+	outer := httpapi.WireRequest{Method: http.MethodPut, Path: passPath, Body: body, RemoteAddr: req.RemoteAddr}
+	resp, err := r.cfg.Guard.Forward(ctx, r.cfg.Primary, outer, r.cfg.Do)
+	if err != nil {
+		return nil, err
+	}
 	if resp.Status != http.StatusOK {
 		kind := failure.Kind(resp.Kind)
 		if kind.Retryable() {

@@ -140,7 +140,7 @@ func (s *Server) checkEmpty() error {
 // initialModules are the modules whose tables every new cluster fills itself. Rows of other modules are
 // data, except those of derivedTables, which are derived from other rows.
 var (
-	initialModules = map[string]bool{"autopilot": true, "ca": true, "cluster": true, "coordinate": true}
+	initialModules = map[string]bool{"autopilot": true, "ca": true, "cluster": true, "coordinate": true, "lineage": true}
 	derivedTables  = map[string]bool{
 		catalog.TableServices: true, catalog.TableChecks: true, catalog.TableHeads: true, catalog.TableRemoved: true,
 		kv.TableTombstones: true, kv.TableSettings: true,

@@ -1,5 +1,5 @@
-// Package operator holds the commands for operators of servers: operator raft, operator autopilot
-// and operator usage.
+// Package operator holds the commands for operators of servers: operator raft, operator autopilot,
+// operator replication and operator usage.
 //
 // Texts, columns and exit codes follow Consul's command line.
 package operator
@@ -23,6 +23,9 @@ ctl operator raft remove-peer -address 10.0.0.3:8300`,
 ctl operator autopilot get-config
 ctl operator autopilot set-config -cleanup-dead-servers=false`,
 			newGetConfig(f), newSetConfig(f), newState(f)),
+		cli.Group("replication", "Manage replication from other datacenters", `ctl operator replication accept -dry-run dc1
+ctl operator replication accept -datacenter dc2 -yes dc1`,
+			newAccept(f)),
 		cli.Group("usage", "See how much is registered", `ctl operator usage instances
 ctl operator usage instances -all-datacenters`,
 			newUsage(f)),
