@@ -6,12 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"log/slog"
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 )
 
@@ -20,16 +24,19 @@ const (
 	// silently is noticed after it and answerTime, so a longer time would hide a growing lag.
 	waitTime   = 30 * time.Second
 	answerTime = time.Minute
-	// batchKeys and batchBytes limit a transaction. Both are far below the limits of servers, which allow at least 64
-	// operations. Larger values are written alone.
+	// batchKeys and batchBytes limit a transaction; names count as well as values. Both are far below the limits of
+	// servers, which allow at least 64 operations. Larger keys are written alone.
 	batchKeys  = 64
 	batchBytes = 128 << 10
+	// largeDeletion is the number of keys from which their deletion is always logged.
+	largeDeletion = 10
 )
 
-// Headers of lists of keys. Agents of Consul do not set the first two.
+// Headers of lists of keys. Agents of Consul set only the last one.
 const (
 	nextHeader     = "X-Ctl-Next"
 	totalHeader    = "X-Ctl-Total"
+	restoreHeader  = "X-Ctl-Restore-Index"
 	filteredHeader = "X-Consul-Results-Filtered-By-Acls"
 )
 
@@ -40,10 +47,22 @@ type entry struct {
 	Value []byte
 }
 
-// copier makes the keys of the target equal to those of the source. It is not safe for concurrent use.
+// epoch identifies a history of a datacenter's keys. Indexes of different epochs cannot be compared.
+type epoch struct {
+	cluster string // the cluster's ID; empty if it is not reported
+	restore string // the index of its last restore; empty if there was none
+}
+
+func epochOf(a *selfapi.Answer) epoch {
+	cluster, _, _ := strings.Cut(a.Header.Get(lineageapi.Header), ",")
+	return epoch{cluster, a.Header.Get(restoreHeader)}
+}
+
+// copier makes the keys of the target equal to those of the source. Only awaitTargetRestore may be called concurrently.
 type copier struct {
 	Spec
 	api *selfapi.Client
+	log *slog.Logger
 	// dry counts the changes without making them.
 	dry  bool
 	seed maphash.Seed
@@ -52,6 +71,13 @@ type copier struct {
 	copied map[string]uint64
 	// index is that of the source as of which the copy is complete; 0 before the first comparison.
 	index uint64
+	// source is the epoch of the last response of the source, and target that of copied. Both may be nil.
+	source *epoch
+	target atomic.Pointer[epoch]
+	// restored is set from a restore of the source until the copy is complete again.
+	restored bool
+	// failed is set if the last sync has failed.
+	failed bool
 	// seen is the index of the target as of which copied is known to be correct, and differs is true if another client has
 	// changed a copy since.
 	seen    uint64
@@ -71,6 +97,13 @@ func read[T entry | string](ctx context.Context, c *copier, datacenter, prefix s
 		answer, err := c.get(ctx, prefix, o, &page)
 		if err != nil {
 			return err
+		}
+		if datacenter != "" {
+			if err := c.checkSource(epochOf(&answer)); err != nil {
+				return err
+			}
+		} else if c.target.Load() == nil {
+			c.target.Store(new(epochOf(&answer)))
 		}
 		total, err := strconv.Atoi(answer.Header.Get(totalHeader))
 		if err != nil {
@@ -92,6 +125,35 @@ func read[T entry | string](ctx context.Context, c *copier, datacenter, prefix s
 	}
 }
 
+// checkSource records the epoch of a response of the source. It fails with errRestored if that is a new one.
+func (c *copier) checkSource(now epoch) error {
+	last := c.source
+	c.source = &now
+	// During an upgrade, only some servers report their cluster.
+	if last == nil || last.restore == now.restore && (last.cluster == now.cluster || last.cluster == "" || now.cluster == "") {
+		if last != nil && now.cluster == "" {
+			c.source = last
+		}
+		return nil
+	}
+	c.restored = now.restore != ""
+	return errRestored
+}
+
+// awaitTargetRestore returns when a snapshot has been restored in the target since it was read, or ctx has ended.
+func (c *copier) awaitTargetRestore(ctx context.Context) {
+	// A restore ends every blocking query. One for a single key, which usually does not exist, rarely ends otherwise.
+	ask := func(ctx context.Context, index uint64) (epoch, uint64, error) {
+		answer, err := c.get(ctx, c.Target, selfapi.Options{Token: c.Token, Index: index, Wait: waitTime}, nil)
+		return epochOf(&answer), answer.Index, err
+	}
+	for now, err := range selfapi.Watch(ctx, 0, backoff.New(minPause, maxPause), ask) {
+		if read := c.target.Load(); err == nil && read != nil && *read != now {
+			return
+		}
+	}
+}
+
 func (c *copier) get(ctx context.Context, prefix string, o selfapi.Options, into any) (selfapi.Answer, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitTime+answerTime, failure.New(failure.Timeout, "the datacenter did not answer in time"))
 	defer cancel()
@@ -110,6 +172,18 @@ func (c *copier) get(ctx context.Context, prefix string, o selfapi.Options, into
 
 // sync waits until the source has changed, and copies the changes. The first time, or after reset, it compares all keys.
 func (c *copier) sync(ctx context.Context) error {
+	err := c.syncEpoch(ctx)
+	for errors.Is(err, errRestored) {
+		c.index = 0
+		c.changed()
+		err = c.syncEpoch(ctx)
+	}
+	c.failed = err != nil
+	return err
+}
+
+// syncEpoch is sync, but fails with errRestored if the state of the source is replaced.
+func (c *copier) syncEpoch(ctx context.Context) error {
 	if c.copied == nil {
 		if err := c.readTarget(ctx); err != nil {
 			return fmt.Errorf("read the copies: %w", err)
@@ -117,26 +191,25 @@ func (c *copier) sync(ctx context.Context) error {
 		c.index = 0
 	}
 	o := selfapi.Options{Index: c.index, Wait: waitTime, Query: url.Values{"recurse": {""}, "since": {strconv.FormatUint(c.index, 10)}}}
+	if c.failed {
+		o.Index = 0 // the source may be another cluster now, for which the index means nothing
+	}
 	var index uint64
 	var total int
 	var refused refusals
 	err := read(ctx, c, c.Datacenter, c.Prefix, o, func(page []entry, first bool, all int, at uint64) error {
 		if first {
 			index, total = at, all
-			if at < c.index { // restored from a snapshot
-				c.copied = nil
+			if at < c.index { // a source of an older version
 				return errRestored
 			}
-			if total == 0 && len(c.copied) > 0 && c.index == 0 {
+			if total == 0 && len(c.copied) > 0 && c.index == 0 && !c.restored {
 				return failure.Newf(failure.Conflict, "%s has no keys that begin with %s, but %d copies exist. Check the prefix; if they are not needed, delete them with `ctl kv delete -recurse %s`",
 					c.Datacenter, c.Prefix, len(c.copied), c.Target)
 			}
 		}
 		return c.write(ctx, page, &refused)
 	})
-	if errors.Is(err, errRestored) {
-		return nil
-	}
 	if err != nil {
 		return err
 	}
@@ -148,7 +221,7 @@ func (c *copier) sync(ctx context.Context) error {
 	if refused.number > 0 {
 		return refused.error()
 	}
-	c.index = index
+	c.index, c.restored = index, false
 	return nil
 }
 
@@ -156,7 +229,10 @@ func (c *copier) sync(ctx context.Context) error {
 var errRestored = errors.New("restored")
 
 // reset makes the next sync compare all keys.
-func (c *copier) reset() { c.copied = nil }
+func (c *copier) reset() {
+	c.copied = nil
+	c.target.Store(nil)
+}
 
 func (c *copier) readTarget(ctx context.Context) error {
 	copied := map[string]uint64{}
@@ -223,11 +299,17 @@ func (c *copier) deleteOthers(ctx context.Context, refused *refusals) error {
 	if err != nil {
 		return err
 	}
-	var b batch
+	var gone []string
 	for name := range c.copied {
-		if exists[name] {
-			continue
+		if !exists[name] {
+			gone = append(gone, name)
 		}
+	}
+	if n := len(gone); n >= largeDeletion || n > max(1, len(exists)) {
+		c.log.Warn("deleting mirrored keys that the source does not have", "number", n, "remaining", len(c.copied)-n)
+	}
+	var b batch
+	for _, name := range gone {
 		if err := c.add(ctx, &b, operation{Verb: "delete", Key: c.Target + name, name: name}, refused); err != nil {
 			return err
 		}
@@ -261,6 +343,9 @@ type operation struct {
 	hash uint64 // of the written key
 }
 
+// size returns the bytes that an operation adds to a batch.
+func (o *operation) size() int { return len(o.Key) + len(o.Value) }
+
 // batch contains operations that are sent together.
 type batch struct {
 	operations []operation
@@ -269,14 +354,13 @@ type batch struct {
 
 // add adds an operation to the batch, which is sent first if it is full.
 func (c *copier) add(ctx context.Context, b *batch, o operation, refused *refusals) error {
-	size := len(o.Key) + len(o.Value)
-	if len(b.operations) == batchKeys || len(b.operations) > 0 && b.bytes+size > batchBytes {
+	if len(b.operations) == batchKeys || len(b.operations) > 0 && b.bytes+o.size() > batchBytes {
 		if err := c.apply(ctx, b.operations, refused); err != nil {
 			return err
 		}
 		*b = batch{}
 	}
-	b.operations, b.bytes = append(b.operations, o), b.bytes+size
+	b.operations, b.bytes = append(b.operations, o), b.bytes+o.size()
 	return nil
 }
 
@@ -339,14 +423,14 @@ func isRefusal(err error) bool {
 	}
 }
 
-// send sends operations as a transaction, or a large value alone.
+// send sends operations as a transaction, or a large key alone.
 func (c *copier) send(ctx context.Context, operations []operation) error {
 	if c.dry {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	if first := &operations[0]; len(first.Value) > batchBytes {
+	if first := &operations[0]; first.Verb == "set" && first.size() > batchBytes {
 		path := (&url.URL{Path: "/v1/kv/" + first.Key}).EscapedPath()
 		_, err := c.api.Put(ctx, path, selfapi.Options{Token: c.Token, Query: url.Values{"flags": {strconv.FormatUint(first.Flags, 10)}}}, json.RawMessage(first.Value), nil)
 		return selfapi.TextOnly(err)

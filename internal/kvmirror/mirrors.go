@@ -10,6 +10,8 @@
 //   - It stores nothing but the copies. A new leader compares all keys once, and continues.
 //   - Keys are deleted only if the source has sent the names of all its keys. A source that has none at the first
 //     comparison deletes nothing: the prefix may be wrong, or the datacenter new.
+//   - The transport must reject a source that has become another cluster; see lineageapi.Guard.
+//   - After a restore in either datacenter, all keys are compared at once.
 //   - After the first comparison, only changed keys are transferred. All keys are compared again after [compareEvery], so
 //     that copies that were changed by hand are corrected. Until then, the state contains a lag.
 package kvmirror
@@ -23,6 +25,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/signal"
@@ -83,7 +86,7 @@ type Mirror struct {
 // changes that it would make.
 func New(spec Spec, api *selfapi.Client, dry bool, log *slog.Logger) *Mirror {
 	m := &Mirror{log: log.With("datacenter", spec.Datacenter, "prefix", spec.Prefix, "target", spec.Target)}
-	m.copier = copier{Spec: spec, api: api, dry: dry, seed: maphash.MakeSeed(), changed: m.behind}
+	m.copier = copier{Spec: spec, api: api, log: m.log, dry: dry, seed: maphash.MakeSeed(), changed: m.behind}
 	m.state.Set(State{Spec: spec, Behind: time.Now()})
 	return m
 }
@@ -136,6 +139,19 @@ func (m *Mirror) check(ctx context.Context) {
 
 // Run keeps the copies up to date until ctx ends. It retries after failures.
 func (m *Mirror) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		untilRestore, stop := context.WithCancel(ctx)
+		var running sync.WaitGroup
+		running.Go(func() { m.follow(untilRestore) })
+		m.copier.awaitTargetRestore(ctx)
+		stop()
+		running.Wait()
+		m.copier.reset()
+	}
+}
+
+// follow is Run for as long as no snapshot is restored in the target.
+func (m *Mirror) follow(ctx context.Context) {
 	pauses := backoff.New(minPause, maxPause)
 	compared, checked, first, last := time.Now(), time.Now(), true, ""
 	for ctx.Err() == nil {
@@ -148,7 +164,7 @@ func (m *Mirror) Run(ctx context.Context) {
 				m.log.Warn("could not copy the keys of another datacenter; will retry", logging.KeyError, err)
 			}
 			last = err.Error()
-			backoff.Pause(ctx, pauses.Next())
+			backoff.Pause(ctx, lineageapi.RetryDelay(err, pauses.Next()))
 			continue
 		}
 		if first || last != "" {

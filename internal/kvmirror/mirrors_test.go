@@ -1,6 +1,7 @@
 package kvmirror_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -15,8 +16,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/cluster"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/failure"
@@ -24,6 +28,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/kv/kvapi"
 	"github.com/ctl-sh/ctl/internal/kvmirror"
+	"github.com/ctl-sh/ctl/internal/lineage"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/session"
@@ -72,11 +78,12 @@ func (d *datacenter) AllowPrefix(_ authz.Resource, prefix string, _ authz.Access
 }
 
 func newDatacenter(t *testing.T) *datacenter {
-	d := &datacenter{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), txn.Module()), index: 10}
+	d := &datacenter{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), txn.Module(), cluster.Module(), lineage.Module()), index: 10}
 	d.hidden.Store("")
+	storetest.Apply(t, d.db, 1, cluster.TypeChange, &cluster.Change{ID: uuid.NewString(), Format: lineage.Format})
 	deps := edge.Deps{DB: d.db, Reader: query.New(query.Config{DB: d.db, Freshness: d, DefaultWait: 5 * time.Minute, MaxWait: 10 * time.Minute}), Applier: d, Authz: d}
 	routes := slices.Concat(kvapi.New(deps, kvapi.Config{MaxValueBytes: 1 << 20}).Routes, txnapi.New(deps, txnapi.Config{MaxOps: 64, MaxBytes: 512 << 10, MaxValueBytes: 1 << 20}).Routes)
-	mux, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: d})
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: d, Lineage: lineageapi.Precondition(d.db, d.ReadBarrier)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,14 +119,20 @@ func (d *datacenter) keys() map[string]string {
 type pair struct {
 	here, there *datacenter
 
+	rebuilt atomic.Pointer[datacenter] // replaces there
+	largest atomic.Int64               // bytes of the largest transaction
+
 	cut   atomic.Bool
 	reads atomic.Int64 // bytes that were transferred from there
 }
 
 func (p *pair) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
 	to := p.here
+	if path == "/v1/txn" {
+		p.largest.Store(max(p.largest.Load(), int64(len(body))))
+	}
 	if q.Get("dc") != "" {
-		to = p.there
+		to = cmp.Or(p.rebuilt.Load(), p.there)
 		q.Del("dc")
 		if p.cut.Load() {
 			return 0, nil, nil, failure.New(failure.NoServer, "Remote DC has no server currently reachable")

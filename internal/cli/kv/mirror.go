@@ -14,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/ctl-sh/ctl/internal/kvmirror"
+	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/spf13/cobra"
 )
@@ -119,7 +120,8 @@ func (o *mirrorOptions) run(ctx context.Context, spec kvmirror.Spec) error {
 	if err := o.checkNested(ctx, spec); err != nil {
 		return err
 	}
-	client, log := selfapi.New(cli.Transport{Conn: o.conn}), slog.New(slog.DiscardHandler)
+	log := slog.New(slog.DiscardHandler)
+	client := selfapi.New(lineageapi.NewGuard(lineageapi.GuardConfig{Logger: log}).Replicate(cli.Transport{Conn: o.conn}))
 	plan := kvmirror.New(spec, client, true, log)
 	if err := plan.Sync(ctx); err != nil {
 		return failed(spec, err)
