@@ -76,7 +76,9 @@ func checkAuthority(c *cluster) []finding {
 	var list []finding
 	fix := "Rotate it: `ctl connect ca rotate`, docs/how-to/rotate-the-root.md."
 	if a.secondary() {
-		list = a.checkSecondary(c.now)
+		if !c.datacenters.isSuspended(a.datacenter, a.primary) { // which has its own finding
+			list = a.checkSecondary(c.now)
+		}
 		fix = "Rotate it in the primary datacenter: `ctl connect ca rotate -datacenter " + a.primary + "`, docs/how-to/rotate-the-root.md."
 	}
 	for _, root := range a.Roots {
@@ -114,6 +116,13 @@ func (a *authority) checkSecondary(now time.Time) []finding {
 	cert := a.intermediate()
 	if cert == nil {
 		return nil
+	}
+	if cert.NotBefore.Sub(now) > time.Minute {
+		return []finding{{
+			warning, "certificate", a.datacenter, "The intermediate certificate of " + a.datacenter + " is not valid yet: the certificates that it signs are rejected.",
+			append(evidence, "it is valid from "+cert.NotBefore.UTC().Format(time.RFC3339)),
+			"Synchronize the clocks of the servers in " + a.primary + " and " + a.datacenter + ". It is then renewed within five minutes.",
+		}}
 	}
 	// It is renewed after half of its validity.
 	if left := cert.NotAfter.Sub(now); left < cert.NotAfter.Sub(cert.NotBefore)/3 {

@@ -57,6 +57,7 @@ func TestAuthorityOfASecondaryDatacenter(t *testing.T) {
 		},
 		{"an intermediate that is not renewed", secondaryRoots(t, "r1", 100*day), away, "warning certificate/dc1", "was not renewed in time", "8300/tcp"},
 		{"an expired intermediate", secondaryRoots(t, "r1", -day), there, "critical certificate/dc1", "was not renewed in time", "8300/tcp"},
+		{"an intermediate that is not valid yet", secondaryRoots(t, "r1", 700*day), there, "warning certificate/dc1", "it is valid from", "Synchronize the clocks"},
 		{"another root", secondaryRoots(t, "r2", 300*day), there, "warning certificate/dc1", "active root of dc0: r1", "After a rotation"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -22,6 +22,8 @@ type datacenters struct {
 	known   []*clusterstate.Datacenter
 	reports map[string][]*clusterstate.Datacenter
 	err     error // reason why they are unknown
+	// suspended contains the sources that each datacenter no longer replicates, by the name of that datacenter.
+	suspended map[string][]foreignSource
 }
 
 // readDatacenters reads the reports through the first agent that reaches a server.
@@ -35,6 +37,7 @@ func (o *options) readDatacenters(ctx context.Context, views []*view) (d datacen
 		return d // Consul's agents do not report them
 	}
 	d.err = err
+	d.suspended = o.readSuspended(ctx, views[i], d.known)
 	d.reports = map[string][]*clusterstate.Datacenter{}
 	var all sync.WaitGroup
 	var mu sync.Mutex
@@ -83,7 +86,7 @@ func checkDatacenters(c *cluster) []finding {
 			}
 		}
 	}
-	return append(list, checkCopies(c)...)
+	return slices.Concat(list, checkSuspended(c), checkCopies(c))
 }
 
 // unreachable returns a finding if servers of from do not reach some servers of a datacenter, or nil.
@@ -141,7 +144,7 @@ func checkCopies(c *cluster) []finding {
 	for _, d := range c.datacenters.known {
 		for _, copied := range d.Copies {
 			lag := age(copied.Lag)
-			if away[copied.From] || copied.Error == "" && lag < staleCopy {
+			if away[copied.From] || c.datacenters.isSuspended(d.Name, copied.From) || copied.Error == "" && lag < staleCopy {
 				continue
 			}
 			f := finding{

@@ -1,0 +1,69 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/ctl-sh/ctl/internal/clusterstate"
+)
+
+// foreignSource is an element of the response of /v1/ctl/replication/suspended.
+type foreignSource struct{ Datacenter, Pinned, Found, Command string }
+
+// readSuspended returns the sources that each reachable datacenter no longer replicates. The route needs no token, so the
+// local datacenter is queried even if the list of datacenters could not be read.
+func (o *options) readSuspended(ctx context.Context, v *view, known []*clusterstate.Datacenter) map[string][]foreignSource {
+	names := []string{v.self.Config.Datacenter}
+	for _, d := range known {
+		if d.RoundTrip != nil && d.Leader != "" && d.Name != names[0] {
+			names = append(names, d.Name)
+		}
+	}
+	suspended := map[string][]foreignSource{}
+	var all sync.WaitGroup
+	var mu sync.Mutex
+	for _, name := range names {
+		all.Go(func() {
+			var list []foreignSource
+			// Older versions suspend nothing, and other checks report a datacenter without a leader.
+			_, _ = o.get(ctx, v, "/v1/ctl/replication/suspended?"+url.Values{"dc": {name}}.Encode(), &list)
+			mu.Lock()
+			defer mu.Unlock()
+			suspended[name] = list
+		})
+	}
+	all.Wait()
+	return suspended
+}
+
+// isSuspended reports whether a datacenter has suspended the replication from source.
+func (d *datacenters) isSuspended(datacenter, source string) bool {
+	return slices.ContainsFunc(d.suspended[datacenter], func(f foreignSource) bool { return strings.EqualFold(f.Datacenter, source) })
+}
+
+// checkSuspended reports datacenters whose source of replication has become another cluster.
+func checkSuspended(c *cluster) (list []finding) {
+	for _, name := range slices.Sorted(maps.Keys(c.datacenters.suspended)) {
+		for _, f := range c.datacenters.suspended[name] {
+			list = append(list, finding{
+				Severity: critical,
+				Check:    "replication",
+				Subject:  name + "/" + f.Datacenter,
+				Summary:  fmt.Sprintf("%s has suspended replication from %s, which is now another cluster.", name, f.Datacenter),
+				Evidence: []string{
+					fmt.Sprintf("%s keeps the data that it replicated from cluster %s", name, f.Pinned),
+					fmt.Sprintf("the cluster ID of %s is %s", f.Datacenter, cmp.Or(f.Found, "unknown: it runs an older version")),
+				},
+				Fix: fmt.Sprintf("Restore a snapshot of the old cluster in %s, and replication resumes. To replace the data in %s with that of the new cluster instead: `%s`. See docs/how-to/recover.md.",
+					f.Datacenter, name, f.Command),
+			})
+		}
+	}
+	return list
+}
