@@ -5,6 +5,9 @@
 // such a name is complete. Old snapshots are removed only after a new one is stored. The time of the next snapshot
 // follows from the newest stored one: a restart or a new leader neither repeats a snapshot nor misses one.
 //
+// The name contains the cluster's ID, and a cluster removes only its own snapshots. A datacenter that is rebuilt therefore
+// keeps those of the lost cluster, also after one of them was restored.
+//
 // The package does not read the state itself. The servers run it as a duty of their leader; see package snapshotapi.
 // Package bucket stores snapshots in S3. The settings follow the public documentation of Consul's snapshot agent.
 package backup
@@ -76,7 +79,7 @@ type Status struct {
 	Interval time.Duration
 	// Since is the time at which this process began to be responsible for the snapshots.
 	Since time.Time
-	// Last is the newest stored snapshot, whichever process saved it; the zero Snapshot if there is none or if it
+	// Last is the newest stored snapshot of this cluster, whichever process saved it; the zero Snapshot if there is none or if it
 	// is not known yet.
 	Last Snapshot
 	// Took is the duration of the last successful attempt of this process; 0 if there was none.
@@ -112,14 +115,15 @@ func (s *Scheduler) Set(n Settings) {
 // Status returns the current state, and a channel that is closed when it changes.
 func (s *Scheduler) Status() (Status, <-chan struct{}) { return s.status.Watch() }
 
-// Run saves snapshots until ctx ends. It retries after a failure, and always returns nil.
-func (s *Scheduler) Run(ctx context.Context, save Save) error {
+// Run saves snapshots until ctx ends. It retries after a failure, and always returns nil. clusterID returns the UUID of the
+// cluster, or "" while it has none; until then no snapshot is removed.
+func (s *Scheduler) Run(ctx context.Context, clusterID func() string, save Save) error {
 	defer s.status.Set(Status{})
 	for ctx.Err() == nil {
 		settings, changed := s.settings.Watch()
 		current, cancel := context.WithCancel(ctx)
 		var running sync.WaitGroup
-		running.Go(func() { s.follow(current, settings, save) })
+		running.Go(func() { s.follow(current, settings, clusterID, save) })
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -131,12 +135,12 @@ func (s *Scheduler) Run(ctx context.Context, save Save) error {
 }
 
 // follow saves snapshots with the same settings until ctx ends.
-func (s *Scheduler) follow(ctx context.Context, settings Settings, save Save) {
+func (s *Scheduler) follow(ctx context.Context, settings Settings, clusterID func() string, save Save) {
 	if settings.Place == nil {
 		s.status.Set(Status{})
 		return
 	}
-	r := &run{Scheduler: s, Settings: settings, save: save}
+	r := &run{Scheduler: s, Settings: settings, clusterID: clusterID, save: save}
 	s.status.Set(Status{Place: r.Place.String(), Interval: settings.Interval, Since: time.Now()})
 	pauses := backoff.New(min(minPause, settings.Interval), min(maxPause, settings.Interval))
 	for {
@@ -162,14 +166,24 @@ func (s *Scheduler) follow(ctx context.Context, settings Settings, save Save) {
 type run struct {
 	*Scheduler
 	Settings
-	save Save
+	clusterID func() string
+	save      Save
+	// reported is set once the snapshots of other clusters have been logged.
+	reported bool
 }
 
 // next saves a snapshot if one is due, and returns the time until the next one.
 func (r *run) next(ctx context.Context) (time.Duration, error) {
-	stored, err := r.stored(ctx)
+	cluster := r.clusterID()
+	cluster = cluster[:min(len(cluster), clusterDigits)]
+	stored, others, err := r.stored(ctx, cluster)
 	if err != nil {
 		return 0, err
+	}
+	if others > 0 && !r.reported {
+		r.reported = true
+		r.Logger.Warn("found snapshots that another cluster or an older version saved for this datacenter; they are kept until you delete them",
+			"place", r.Place.String(), "number", others, "cluster", cluster)
 	}
 	begun := time.Now()
 	if last := newest(stored, begun); !last.Time.IsZero() {
@@ -183,11 +197,11 @@ func (r *run) next(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, r.explained(err)
 	}
-	name := nameOf(r.Datacenter, begun, index)
+	name := nameOf(r.Datacenter, cluster, begun, index)
 	if err := r.Place.Put(ctx, path, name); err != nil {
 		return 0, r.explained(err)
 	}
-	if stored, err = r.stored(ctx); err != nil {
+	if stored, _, err = r.stored(ctx, cluster); err != nil {
 		return 0, err
 	}
 	saved, ok := find(stored, name)
@@ -197,6 +211,9 @@ func (r *run) next(ctx context.Context) (time.Duration, error) {
 	took := time.Since(begun)
 	r.status.Update(func(now Status) Status { now.Last, now.Took = saved, took; return now })
 	r.Logger.Info("saved a snapshot", "place", r.Place.String(), "name", name, "index", index, "bytes", saved.Size, "duration", took)
+	if cluster == "" {
+		stored = nil // any cluster may have saved them
+	}
 	for _, old := range excess(stored, saved, r.Retain) {
 		if err := r.Place.Remove(ctx, old.Name); err != nil {
 			// A bucket may forbid it on purpose, and remove old snapshots itself.

@@ -27,7 +27,7 @@ func TestFullDisk(t *testing.T) {
 		}
 	}()
 	state := &saver{state: "x"}
-	r := &run{Scheduler: scheduler(), Settings: Settings{Interval: time.Nanosecond, Retain: 1, Place: Directory(dir)}, save: state.save}
+	r := &run{Scheduler: scheduler(), clusterID: clusterA, Settings: Settings{Interval: time.Nanosecond, Retain: 1, Place: Directory(dir)}, save: state.save}
 	if _, err := r.next(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestFullDisk(t *testing.T) {
 	if _, err := r.next(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if got := files(t, dir); len(got) != 1 || !strings.HasSuffix(got[0], "-3.snap") {
+	if got := files(t, dir); len(got) != 1 || !strings.HasSuffix(got[0], "-3-aaaaaaaa.snap") {
 		t.Errorf("with space again there are %q, want only the third one", got)
 	}
 }

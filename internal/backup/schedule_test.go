@@ -35,6 +35,8 @@ func (s *saver) save(_ context.Context, w io.Writer) error {
 	})
 }
 
+func clusterA() string { return "aaaaaaaa-1111-4111-8111-111111111111" }
+
 func scheduler() *Scheduler {
 	return New(Config{Datacenter: "dc1", Node: "s1", Logger: slog.New(slog.DiscardHandler)})
 }
@@ -44,7 +46,7 @@ func lead(t *testing.T, s *Scheduler, save Save, d time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
-	if err := s.Run(ctx, save); err != nil {
+	if err := s.Run(ctx, clusterA, save); err != nil {
 		t.Error(err)
 	}
 }
@@ -69,7 +71,7 @@ func TestSchedule(t *testing.T) {
 		s, state := scheduler(), &saver{state: "x"}
 		s.Set(Settings{Interval: time.Hour, Retain: 3, Place: Directory(dir)})
 		lead(t, s, state.save, 5*time.Hour+30*time.Minute)
-		want := []string{"consul-dc1-20000101T030000Z-4.snap", "consul-dc1-20000101T040000Z-5.snap", "consul-dc1-20000101T050000Z-6.snap"}
+		want := []string{"consul-dc1-20000101T030000Z-4-aaaaaaaa.snap", "consul-dc1-20000101T040000Z-5-aaaaaaaa.snap", "consul-dc1-20000101T050000Z-6-aaaaaaaa.snap"}
 		if got := files(t, dir); !slices.Equal(got, want) {
 			t.Errorf("after 5.5 hours there are %q, want %q", got, want)
 		}
@@ -90,6 +92,30 @@ func TestSchedule(t *testing.T) {
 	})
 }
 
+// TestSnapshotsOfOtherClustersAreKept runs clusters of the same datacenter one after the other in the same place.
+func TestSnapshotsOfOtherClustersAreKept(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		var kept []string
+		for _, c := range []struct {
+			id    string
+			added int
+		}{{"", 5}, {clusterA(), 2}, {"bbbbbbbb-1111-4111-8111-111111111111", 2}, {"", 5}} {
+			s := scheduler()
+			s.Set(Settings{Interval: time.Hour, Retain: 2, Place: Directory(dir)})
+			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Hour+30*time.Minute)
+			_ = s.Run(ctx, func() string { return c.id }, (&saver{state: "x"}).save) // never fails
+			cancel()
+			got := files(t, dir)
+			if len(got) != len(kept)+c.added || !slices.Equal(got[:len(kept)], kept) {
+				t.Fatalf("after cluster %q: %q, want %q and %d more", c.id, got, kept, c.added)
+			}
+			kept = got
+		}
+	})
+}
+
 func TestRetries(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -98,7 +124,7 @@ func TestRetries(t *testing.T) {
 		s.Set(Settings{Interval: time.Hour, Retain: 1, Place: Directory(dir)})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
-		go func() { done <- s.Run(ctx, state.save) }()
+		go func() { done <- s.Run(ctx, clusterA, state.save) }()
 		time.Sleep(90 * time.Minute)
 		kept := files(t, dir)
 		refused := errors.New("no leader")
@@ -150,7 +176,7 @@ func TestDamagedSnapshotIsNotKept(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	state := &saver{state: strings.Repeat("state ", 1000)}
-	r := &run{Scheduler: scheduler(), Settings: Settings{Interval: time.Hour, Retain: 1, Place: Directory(dir)}}
+	r := &run{Scheduler: scheduler(), clusterID: clusterA, Settings: Settings{Interval: time.Hour, Retain: 1, Place: Directory(dir)}}
 	r.save = func(ctx context.Context, w io.Writer) error { return state.save(ctx, &truncated{w, 100}) }
 	if _, err := r.next(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "the snapshot is damaged: ") {
 		t.Errorf("got %v, want that the snapshot is damaged", err)
@@ -179,10 +205,10 @@ func TestNames(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 23, 21, 0, 0, 0, time.UTC)
 	for _, dc := range []string{"a", "a-b", "a-b-20261223T210000Z"} {
-		name := nameOf(dc, now, 7)
+		name := nameOf(dc, "aaaaaaaa", now, 7)
 		for _, other := range []string{"a", "a-b", "a-b-20261223T210000Z", "b"} {
 			got, ok := parse(other, File{name, 5})
-			if ok != (other == dc) || ok && got != (Snapshot{name, now, 7, 5}) {
+			if ok != (other == dc) || ok && got != (Snapshot{name, now, 7, 5, "aaaaaaaa"}) {
 				t.Errorf("%s in datacenter %s: %+v, %t", name, other, got, ok)
 			}
 		}

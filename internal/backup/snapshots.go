@@ -21,17 +21,24 @@ type Snapshot struct {
 	Index uint64
 	// Size is the size of the file in bytes.
 	Size int64
+	// Cluster is the beginning of the ID of the cluster that saved it; empty if an older version did.
+	Cluster string
 }
 
-// A name is consul-DATACENTER-TIME-INDEX.snap.
+// A name is consul-DATACENTER-TIME-INDEX-CLUSTER.snap. Older versions wrote no -CLUSTER.
 const (
 	namePrefix = "consul-"
 	nameSuffix = ".snap"
 	timeLayout = "20060102T150405Z"
+	// clusterDigits is the length of CLUSTER, the first group of a UUID.
+	clusterDigits = 8
 )
 
-func nameOf(datacenter string, t time.Time, index uint64) string {
-	return fmt.Sprintf("%s%s-%s-%d%s", namePrefix, datacenter, t.UTC().Format(timeLayout), index, nameSuffix)
+func nameOf(datacenter, cluster string, t time.Time, index uint64) string {
+	if cluster != "" {
+		cluster = "-" + cluster
+	}
+	return fmt.Sprintf("%s%s-%s-%d%s%s", namePrefix, datacenter, t.UTC().Format(timeLayout), index, cluster, nameSuffix)
 }
 
 // parse returns the snapshot of a datacenter that a file contains. It reports false for every other file.
@@ -39,12 +46,13 @@ func parse(datacenter string, f File) (Snapshot, bool) {
 	rest, mine := strings.CutPrefix(f.Name, namePrefix+datacenter+"-")
 	rest, complete := strings.CutSuffix(rest, nameSuffix)
 	stamp, number, _ := strings.Cut(rest, "-")
+	number, cluster, tagged := strings.Cut(number, "-")
 	t, err := time.Parse(timeLayout, stamp)
-	if !mine || !complete || err != nil {
+	if !mine || !complete || err != nil || tagged && len(cluster) != clusterDigits {
 		return Snapshot{}, false
 	}
 	index, err := strconv.ParseUint(number, 10, 64)
-	return Snapshot{Name: f.Name, Time: t, Index: index, Size: f.Size}, err == nil
+	return Snapshot{Name: f.Name, Time: t, Index: index, Size: f.Size, Cluster: cluster}, err == nil
 }
 
 // partial returns the path of an unfinished snapshot. It is always the same, so that those of killed processes do
@@ -53,22 +61,24 @@ func partial(dir, datacenter, node string) string {
 	return filepath.Join(dir, "."+namePrefix+datacenter+"-"+url.PathEscape(node)+".partial")
 }
 
-// stored returns the snapshots of this datacenter, the oldest first.
-func (r *run) stored(ctx context.Context) ([]Snapshot, error) {
+// stored returns the snapshots that a cluster has saved for this datacenter, the oldest first, and the number of those that
+// others have saved for it.
+func (r *run) stored(ctx context.Context, cluster string) (list []Snapshot, others int, err error) {
 	files, err := r.Place.List(ctx)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	var list []Snapshot
 	for _, f := range files {
-		if s, ok := parse(r.Datacenter, f); ok {
+		if s, ok := parse(r.Datacenter, f); ok && s.Cluster == cluster {
 			list = append(list, s)
+		} else if ok {
+			others++
 		}
 	}
 	slices.SortFunc(list, func(a, b Snapshot) int {
 		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Index, b.Index))
 	})
-	return list, nil
+	return list, others, nil
 }
 
 // newest returns the newest snapshot, or the zero Snapshot. It ignores those that a server with a wrong clock saved

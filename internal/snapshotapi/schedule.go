@@ -7,6 +7,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/backup"
+	"github.com/ctl-sh/ctl/internal/cluster"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/query"
 )
@@ -56,11 +57,18 @@ func (a *api) scheduled(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 
 // saveScheduled saves snapshots on the schedule while this server leads.
 func (a *api) saveScheduled(ctx context.Context) error {
-	return a.Schedule.Run(ctx, func(ctx context.Context, w io.Writer) error {
+	return a.Schedule.Run(ctx, a.clusterID, func(ctx context.Context, w io.Writer) error {
 		state, meta, err := a.state(ctx, query.Options{})
 		if err != nil {
 			return err
 		}
 		return a.archive(state, meta.Index)(w)
 	})
+}
+
+// clusterID returns the ID of the cluster, or "" if it is unknown.
+func (a *api) clusterID() string {
+	tx, _ := a.DB.Read()
+	info, _ := cluster.Get(nil, tx) // without an ID, no snapshot is removed
+	return info.ID
 }
