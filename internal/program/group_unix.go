@@ -15,19 +15,6 @@ func OwnGroup(cmd *exec.Cmd) {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 }
 
-// Signal sends a signal to a program that was started, and to its whole process group if it has its own.
-func Signal(cmd *exec.Cmd, s os.Signal) error {
-	if number, ok := s.(syscall.Signal); ok && grouped(cmd) {
-		return syscall.Kill(-cmd.Process.Pid, number)
-	}
-	return cmd.Process.Signal(s)
-}
-
-// Leftovers reports whether processes of the program's own group still exist.
-func Leftovers(cmd *exec.Cmd) bool { return grouped(cmd) && syscall.Kill(-cmd.Process.Pid, 0) == nil }
-
-func grouped(cmd *exec.Cmd) bool { return cmd.SysProcAttr != nil && cmd.SysProcAttr.Setpgid }
-
 // HasTerminal reports whether this process belongs to a terminal. A program in another process group cannot read
 // from the terminal.
 func HasTerminal() bool {

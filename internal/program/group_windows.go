@@ -1,7 +1,6 @@
 package program
 
 import (
-	"os"
 	"os/exec"
 	"strconv"
 	"syscall"
@@ -18,17 +17,6 @@ func OwnGroup(cmd *exec.Cmd) {
 		return cmd.Process.Kill()
 	}
 }
-
-// Signal sends a signal to a program that was started. Only os.Kill exists.
-func Signal(cmd *exec.Cmd, s os.Signal) error {
-	if s == os.Kill {
-		return cmd.Cancel()
-	}
-	return cmd.Process.Signal(s)
-}
-
-// Leftovers reports whether processes of the program's own group still exist, which is not known.
-func Leftovers(*exec.Cmd) bool { return false }
 
 // HasTerminal reports whether this process belongs to a terminal. A console is one.
 func HasTerminal() bool { return true }

@@ -1,115 +1,260 @@
 package lock
 
 import (
-	"bufio"
+	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/hashicorp/consul/api"
 )
 
-// start runs a command line in a shell and returns its output. The output ends when the last process has ended that
-// the command line started.
-func start(t *testing.T, o *options, line string, lost <-chan struct{}, signals <-chan os.Signal) (out *bufio.Reader, done <-chan error) {
+const (
+	ownID   = "00000000-0000-0000-0000-000000000001"
+	otherID = "00000000-0000-0000-0000-000000000002"
+	deadID  = "00000000-0000-0000-0000-000000000003"
+)
+
+// newContender returns a contender for the prefix job, whose agent creates sessions and passes other requests to handle.
+func newContender(t *testing.T, limit int, handle http.HandlerFunc) contender {
 	t.Helper()
-	r, w, err := os.Pipe()
+	transport := &http.Transport{DialContext: clitest.InMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Consul-Index", "7")
+		w.Header().Set("X-Consul-Lastcontact", "0")
+		if r.URL.Path != "/v1/session/create" {
+			handle(w, r)
+			return
+		}
+		if body, _ := io.ReadAll(r.Body); !strings.Contains(string(body), `"NodeChecks":[]`) {
+			t.Errorf("the session %s has the default health check", body)
+		}
+		fmt.Fprintf(w, `{"ID":%q}`, ownID)
+	}))}
+	t.Cleanup(transport.CloseIdleConnections)
+	client, err := api.NewClient(&api.Config{Address: "agent", HttpClient: &http.Client{Transport: transport}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { r.Close() })
-	if err := r.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
-	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	conn := &cli.Conn{}
+	s, err := createSession(t.Context(), conn, client, "test", api.SessionBehaviorRelease)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { null.Close() })
-	o.f = &cli.Factory{Streams: &iostreams.Streams{Out: iostreams.NewWriter(w), Err: iostreams.NewWriter(null)}}
-	ended := make(chan error, 1)
-	go func() { // ends with the program
-		err := o.child([]string{"/bin/sh", "-c", line}, lost, signals)
-		w.Close()
-		ended <- err
-	}()
-	out = bufio.NewReader(r)
-	if first, err := out.ReadString('\n'); err != nil || first != "ready\n" {
-		t.Fatalf("first line %q, %v", first, err)
-	}
-	return out, ended
+	t.Cleanup(background(t.Context(), s.keepAlive))
+	return contender{keys{client.KV(), conn, "job/", s.id, limit}, s}
 }
 
-func TestLostLockEndsAllProcesses(t *testing.T) {
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+func TestDeadline(t *testing.T) {
+	const s = time.Second
 	for _, c := range []struct {
-		name, line, want string
-		killAfter        time.Duration
+		name string
+		// respond returns the delay and the status of a renewal that arrives at a time.
+		respond func(at time.Duration) (time.Duration, int)
+		renewed time.Duration // after 9.5 s
+		ended   bool
 	}{
-		{"the shell waits for a child process", "echo ready; sleep 1000; echo more", "", time.Minute},
-		{"the program cleans up", "trap 'echo clean; exit' TERM; echo ready; while :; do sleep 0.01; done", "clean\n", time.Minute},
-		{"a child process is slower than the shell", "(trap 'sleep 0.1; echo clean; exit' TERM; echo ready; while :; do sleep 0.01; done) & wait", "clean\n", time.Minute},
-		{"SIGTERM is ignored", "trap '' TERM; echo ready; sleep 1000; echo more", "", 50 * time.Millisecond},
-		{"only a child process ignores SIGTERM", "sh -c 'trap \"\" TERM; echo ready; sleep 1000' & wait", "", 50 * time.Millisecond},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			lost := make(chan struct{})
-			out, done := start(t, &options{killAfter: c.killAfter}, c.line, lost, nil)
-			close(lost)
-			if rest, err := io.ReadAll(out); err != nil || string(rest) != c.want {
-				t.Errorf("output after the loss: %q, %v; want %q", rest, err, c.want)
+		{"renewals succeed", func(time.Duration) (time.Duration, int) { return 0, 200 }, 8 * s, false},
+		{"a slow renewal counts from sending", func(time.Duration) (time.Duration, int) { return 6 * s, 200 }, 3 * s, false},
+		{"a late response does not move it back", func(at time.Duration) (time.Duration, int) {
+			if at == 2*s {
+				return 7*s + s/4, 200
 			}
-			<-done
-		})
-	}
-}
-
-func TestSignalsArePassedOn(t *testing.T) {
-	const line = "trap 'echo int' INT; trap 'echo term; exit 3' TERM; echo ready; while :; do sleep 0.01; done"
-	for _, c := range []struct {
-		name     string
-		terminal bool
-		want     string
-	}{
-		{"without a terminal", false, "int\nterm\n"},
-		{"Ctrl-C in a terminal reaches the program by itself", true, "term\n"},
+			return 0, 200
+		}, 9 * s, false},
+		{"renewals that hang do not delay the next", func(at time.Duration) (time.Duration, int) {
+			if at < 9*s {
+				return time.Hour, 200
+			}
+			return 0, 200
+		}, 9 * s, false},
+		{"errors extend nothing", func(time.Duration) (time.Duration, int) { return 0, 500 }, 0, false},
+		{"the session is gone", func(time.Duration) (time.Duration, int) { return 0, 404 }, 0, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			signals := make(chan os.Signal)
-			out, done := start(t, &options{terminal: c.terminal}, line, nil, signals)
-			signals <- os.Interrupt
-			if !c.terminal {
-				// Two signals at the same time may be handled in any order.
-				if first, err := out.ReadString('\n'); err != nil || first != "int\n" {
-					t.Fatalf("%q, %v", first, err)
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				session := newContender(t, 1, func(w http.ResponseWriter, r *http.Request) {
+					delay, status := c.respond(time.Since(began))
+					pause(r.Context(), delay)
+					w.WriteHeader(status)
+					fmt.Fprint(w, `[{"TTL":"15s"}]`)
+				}).session
+				time.Sleep(9*s + s/2)
+				d := session.deadline()
+				if term, kill := d.Term.Sub(began), d.Kill.Sub(began); term != c.renewed+10*s || kill != c.renewed+14*s {
+					t.Errorf("SIGTERM at %v and SIGKILL at %v, want 10s and 14s after %v", term, kill, c.renewed)
 				}
-			}
-			signals <- syscall.SIGTERM
-			rest, err := io.ReadAll(out)
-			if got := strings.TrimPrefix(c.want, "int\n"); err != nil || string(rest) != got {
-				t.Errorf("output %q, %v; want %q", rest, err, got)
-			}
-			if err := <-done; err == nil || err.Error() != "exit status 3" {
-				t.Errorf("result: %v", err)
-			}
+				ended := false
+				select {
+				case <-session.ended:
+					ended = true
+				default:
+				}
+				if ended != c.ended {
+					t.Errorf("ended is %t, want %t", ended, c.ended)
+				}
+			})
 		})
 	}
 }
 
-// taken is a lock of another program.
-type taken struct{}
+// fakeKV serves fixed keys, which never change for a blocking query, and records the writes that it accepts.
+type fakeKV struct {
+	pairs  api.KVPairs
+	status int           // of reads until outage has passed
+	outage time.Duration // since began
+	delay  time.Duration // lock-delay of job/.lock and of the key of deadID, since began
+	began  time.Time
+	writes []string
+}
 
-func (taken) acquire() (<-chan struct{}, error) { select {} }
-func (taken) release() error                    { return nil }
+func (f *fakeKV) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	key, isKV := strings.CutPrefix(r.URL.Path, "/v1/kv/")
+	switch {
+	case !isKV:
+		fmt.Fprint(w, `[{"TTL":"15s"}]`)
+	case time.Since(f.began) < f.outage:
+		w.WriteHeader(f.status)
+	case r.Method == http.MethodGet:
+		wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
+		if r.URL.Query().Has("index") {
+			pause(r.Context(), wait)
+		}
+		_ = json.NewEncoder(w).Encode(f.pairs)
+	case r.URL.Query().Has("acquire") && key != "job/"+ownID && time.Since(f.began) < f.delay:
+		fmt.Fprint(w, false)
+	default:
+		body, _ := io.ReadAll(r.Body)
+		f.writes = append(f.writes, strings.TrimSpace(fmt.Sprintf("%s %s %s", r.Method, key, body)))
+		fmt.Fprint(w, true)
+	}
+}
+
+func mutexOf(session string) api.KVPairs {
+	return api.KVPairs{{Key: "job/.lock", Flags: api.LockFlagValue, Session: session}}
+}
+
+// semaphoreOf returns the keys of a semaphore with two slots, for which ownID and otherID contend.
+func semaphoreOf(holders ...string) api.KVPairs {
+	return api.KVPairs{
+		{Key: "job/.lock", Flags: api.SemaphoreFlagValue, Value: []byte(holding(holders...))},
+		{Key: "job/" + ownID, Session: ownID},
+		{Key: "job/" + otherID, Session: otherID},
+	}
+}
+
+func holding(holders ...string) string {
+	return `{"Limit":2,"Holders":{"` + strings.Join(holders, `":true,"`) + `":true}}`
+}
+
+func TestAcquire(t *testing.T) {
+	const s = time.Second
+	taken := []string{"PUT job/.lock"}
+	for _, c := range []struct {
+		name      string
+		limit     int
+		kv        fakeKV
+		try, took time.Duration
+		writes    []string
+		err       string
+	}{
+		{name: "a free lock", limit: 1, try: 1, writes: taken},
+		{name: "the end of a lock-delay", limit: 1, kv: fakeKV{delay: 3 * s}, took: 3 * s, writes: taken},
+		{name: "an acquisition whose response was lost", limit: 1, kv: fakeKV{pairs: mutexOf(ownID)}},
+		{name: "a held lock", limit: 1, kv: fakeKV{pairs: mutexOf(otherID)}, try: 20 * s, took: 20 * s, err: "not free within 20s"},
+		{name: "an election", limit: 1, kv: fakeKV{status: 500, outage: 9 * s}, took: 9 * s, writes: taken},
+		{name: "a long outage", limit: 1, kv: fakeKV{status: 500, outage: time.Hour}, took: outageLimit + retryInterval, err: "500"},
+		{name: "no permission", limit: 1, kv: fakeKV{status: 403, outage: time.Hour}, err: "403"},
+		{name: "a semaphore is no mutex", limit: 1, kv: fakeKV{pairs: semaphoreOf(otherID)[:1]}, err: api.ErrLockConflict.Error()},
+		{name: "a mutex is no semaphore", limit: 2, kv: fakeKV{pairs: mutexOf("")}, err: api.ErrSemaphoreConflict.Error()},
+		{name: "another limit", limit: 3, kv: fakeKV{pairs: semaphoreOf(otherID)}, err: "limit conflict (lock: 2, local: 3)"},
+		{
+			name: "a dead holder keeps its slot for the lock-delay", limit: 2,
+			kv: fakeKV{pairs: semaphoreOf(otherID, deadID), delay: 15 * s}, took: 15 * s,
+			writes: []string{"PUT job/" + deadID, "DELETE job/" + deadID, "PUT job/.lock " + holding(ownID, otherID)},
+		},
+		{
+			name: "a free slot beside a dead holder", limit: 2, kv: fakeKV{pairs: semaphoreOf(deadID), delay: 15 * s},
+			writes: []string{"PUT job/.lock " + holding(ownID, deadID)},
+		},
+		{
+			name: "a forged holder selects no key", limit: 2, kv: fakeKV{pairs: semaphoreOf(otherID, "../secret")},
+			writes: []string{"PUT job/.lock " + holding(ownID, otherID)},
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c.kv.began = time.Now()
+				err := newContender(t, c.limit, c.kv.ServeHTTP).acquire(t.Context(), c.try)
+				if took := time.Since(c.kv.began); took != c.took || (err == nil) != (c.err == "") || !strings.Contains(fmt.Sprint(err), c.err) {
+					t.Errorf("ended after %v with %v, want %v and %q", took, err, c.took, c.err)
+				}
+				if !slices.Equal(c.kv.writes, c.writes) {
+					t.Errorf("wrote %q, want %q", c.kv.writes, c.writes)
+				}
+			})
+		})
+	}
+}
+
+func TestWatch(t *testing.T) {
+	const kept = -1
+	for _, c := range []struct {
+		name  string
+		limit int
+		kv    fakeKV
+		grace time.Duration
+	}{
+		{"errors lose no lock", 1, fakeKV{pairs: mutexOf(ownID), status: 500, outage: 30 * time.Second}, kept},
+		{"a held slot", 2, fakeKV{pairs: semaphoreOf(ownID, otherID)}, kept},
+		{"the key cannot be read", 1, fakeKV{status: 403, outage: time.Hour}, 5 * time.Second},
+		{"the key is unlocked", 1, fakeKV{pairs: mutexOf("")}, 5 * time.Second},
+		{"the contender key is gone", 2, fakeKV{pairs: semaphoreOf(ownID)[:1]}, 5 * time.Second},
+		{"a successor leaves no grace", 1, fakeKV{pairs: mutexOf(otherID)}, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c.kv.began = time.Now()
+				contender, losses := newContender(t, c.limit, c.kv.ServeHTTP), make(chan loss)
+				defer background(t.Context(), func(ctx context.Context) { contender.watch(ctx, losses) })()
+				got := loss{grace: kept}
+				select {
+				case got = <-losses:
+				case <-time.After(time.Minute):
+				}
+				if got.grace != c.grace {
+					t.Errorf("got %+v, want a grace of %v", got, c.grace)
+				}
+			})
+		})
+	}
+}
 
 func TestSignalEndsTheWait(t *testing.T) {
-	signals := make(chan os.Signal, 1)
-	signals <- syscall.SIGTERM
-	if lost, err := (&options{}).acquire(taken{}, signals); lost != nil || !errors.Is(err, cli.ErrInterrupted) {
-		t.Errorf("acquired %t, %v", lost != nil, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		signals := make(chan os.Signal, 1)
+		signals <- syscall.SIGTERM
+		c := newContender(t, 1, (&fakeKV{pairs: mutexOf(otherID)}).ServeHTTP)
+		if err := (&options{}).acquire(t.Context(), c, signals); !errors.Is(err, cli.ErrInterrupted) {
+			t.Errorf("got %v, want an interruption", err)
+		}
+	})
 }

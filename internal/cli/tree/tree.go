@@ -28,6 +28,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/keyring"
 	"github.com/ctl-sh/ctl/internal/cli/kv"
 	"github.com/ctl-sh/ctl/internal/cli/lock"
+	"github.com/ctl-sh/ctl/internal/cli/lock/supervisor"
 	"github.com/ctl-sh/ctl/internal/cli/maint"
 	"github.com/ctl-sh/ctl/internal/cli/members"
 	"github.com/ctl-sh/ctl/internal/cli/migrate"
@@ -153,5 +154,8 @@ ctl services register -name web -port 8080`
 // Main runs the command line args, without the program's name, and returns the
 // exit code.
 func Main(ctx stdcontext.Context, f *cli.Factory, args []string) int {
+	if len(args) > 0 && args[0] == supervisor.Arg {
+		return supervisor.Main(args[1:])
+	}
 	return f.Run(ctx, forRun(f, args), args)
 }

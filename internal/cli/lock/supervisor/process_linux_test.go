@@ -1,0 +1,119 @@
+package supervisor
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == Arg {
+		os.Exit(Main(os.Args[2:]))
+	}
+	os.Exit(m.Run())
+}
+
+func within(term, kill time.Duration) Deadline {
+	return Deadline{time.Now().Add(term), time.Now().Add(kill)}
+}
+
+// start runs a shell command and returns its output, which ends when its last descendant has exited.
+func start(t *testing.T, line string, terminal bool, d Deadline) (*Supervisor, *bufio.Reader) {
+	t.Helper()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	t.Cleanup(func() { r.Close() })
+	if err := r.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	s, err := Start(Program{Args: []string{"/bin/sh", "-c", line}, Stdout: w, Terminal: terminal}, d)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s, bufio.NewReader(r)
+}
+
+func TestDescendantsEnd(t *testing.T) {
+	// The first line of the output is the PID of the supervisor.
+	const (
+		daemon  = `(setsid sh -c "trap '' TERM; echo $PPID; exec sleep 100" &); sleep 100`
+		cleanup = `(setsid sh -c "trap 'sleep 0.1; echo clean; exit' TERM; echo $PPID; while :; do sleep 0.01; done" &); exec sleep 100`
+	)
+	expire := func(kill time.Duration) func(*Supervisor, int) {
+		return func(s *Supervisor, _ int) { s.SetDeadline(within(0, kill)) }
+	}
+	forward := func(sig syscall.Signal) func(*Supervisor, int) {
+		return func(s *Supervisor, _ int) { s.Signal(sig) }
+	}
+	for _, c := range []struct {
+		name, line string
+		end        func(s *Supervisor, pid int)
+		out, err   string
+	}{
+		{"a daemon ignores SIGTERM", daemon, expire(time.Second), "", "signal: terminated"},
+		{"a daemon cleans up", cleanup, expire(time.Hour), "clean\n", "signal: terminated"},
+		{"the program exits before its daemon", cleanup, forward(syscall.SIGUSR1), "clean\n", "signal: user defined signal 1"},
+		{
+			"the program handles a signal", `trap 'echo usr2; exit 3' USR2; echo $PPID; while :; do sleep 0.01; done`,
+			forward(syscall.SIGUSR2), "usr2\n", "exit status 3",
+		},
+		{
+			"the caller dies", daemon,
+			func(s *Supervisor, _ int) { _ = syscall.Shutdown(int(s.socket.Fd()), syscall.SHUT_WR) }, "", "signal: killed",
+		},
+		{
+			"the supervisor survives SIGTERM", cleanup,
+			func(s *Supervisor, pid int) { _ = syscall.Kill(pid, syscall.SIGTERM); s.Signal(syscall.SIGTERM) }, "clean\n", "signal: terminated",
+		},
+		{
+			"the supervisor is killed", daemon, func(_ *Supervisor, pid int) { _ = syscall.Kill(pid, syscall.SIGKILL) },
+			"", "the program was killed because its supervisor has ended: signal: killed",
+		},
+	} {
+		for _, terminal := range []bool{false, true} {
+			t.Run(fmt.Sprint(c.name, ", terminal ", terminal), func(t *testing.T) {
+				s, out := start(t, c.line, terminal, within(time.Hour, time.Hour))
+				first, _ := out.ReadString('\n')
+				pid, err := strconv.Atoi(strings.TrimSpace(first))
+				if err != nil {
+					t.Fatal(err)
+				}
+				c.end(s, pid)
+				if rest, err := io.ReadAll(out); err != nil || string(rest) != c.out {
+					t.Fatalf("output %q, %v; want %q", rest, err, c.out)
+				}
+				if got := fmt.Sprint((<-s.Done).Err); got != c.err {
+					t.Errorf("result %q, want %q", got, c.err)
+				}
+			})
+		}
+	}
+}
+
+func TestProgramDoesNotStartAfterDeadline(t *testing.T) {
+	s, out := start(t, "trap '' TERM; echo started", false, within(0, time.Hour))
+	text, err := io.ReadAll(out)
+	if result := <-s.Done; err != nil || len(text) > 0 || !result.Expired || fmt.Sprint(result.Err) != "the program was not started" {
+		t.Errorf("output %q, %v, result %+v; want no start", text, err, result)
+	}
+}
+
+// A program can only read from the terminal if it is in the foreground process group.
+func TestProcessGroup(t *testing.T) {
+	for _, terminal := range []bool{false, true} {
+		s, out := start(t, `read -r _ _ _ _ group _ </proc/$$/stat; echo $group`, terminal, within(time.Hour, time.Hour))
+		group, _ := out.ReadString('\n')
+		if result := <-s.Done; result.Err != nil || (group == fmt.Sprintln(syscall.Getpgrp())) != terminal {
+			t.Errorf("terminal %t: group %q, result %+v; the caller's group is %d", terminal, group, result, syscall.Getpgrp())
+		}
+	}
+}
