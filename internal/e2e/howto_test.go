@@ -150,7 +150,7 @@ var otherPages = map[string]string{
 	"tune-http-limits.md":       "settings of one agent",
 	"use-contexts.md":           "settings of commands",
 	"web-ui.md":                 "package webui, make browser",
-	"use-locks.md":              "script data/commands, package compat",
+	"use-locks.md":              "script data/commands, packages compat and chaos/locks",
 }
 
 func servers(numbers ...int) (names []string) {
