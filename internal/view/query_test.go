@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 )
@@ -76,7 +77,7 @@ type slowAPI struct {
 }
 
 func (a *slowAPI) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
-	time.Sleep(time.Duration(a.delay.Load()))
+	backoff.Pause(ctx, time.Duration(a.delay.Load()))
 	return a.api.Do(ctx, method, path, query, body)
 }
 
