@@ -1,0 +1,102 @@
+package catalogapi
+
+import (
+	"context"
+	"slices"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/store"
+)
+
+// visibility describes which parts of the catalog ACLs hide from a token. It names no hidden object.
+type visibility struct {
+	NodesHidden    bool
+	ServicesHidden bool
+	// Complete lists, sorted, the readable services that have no instance on a hidden node. It is set only with
+	// NodesHidden, and only for the whole catalog.
+	Complete []string `json:",omitempty"`
+}
+
+// visibility reports whether the token lacks node:read or service:read for anything in the catalog, in one ?service or
+// on one ?node. Clients need it to distinguish a filtered list from an empty one, and to name the missing permission.
+func (a *api) visibility(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	// The permissive phase hides nothing, and would record each test as a permission that the client needs.
+	_, permissive := auth.(authz.Lenient)
+	service, node := r.Query.Get("service"), r.Query.Get("node")
+	var v visibility
+	_, err = a.Reader.Read(ctx, r.Options, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		switch {
+		case permissive:
+		case service != "":
+			v, err = serviceVisibility(tx, auth, service)
+		case node != "":
+			v, err = nodeVisibility(tx, auth, node)
+		default:
+			v, err = catalogVisibility(tx, auth)
+		}
+		return query.Result{Found: true}, err
+	})
+	return &httpapi.Response{Body: v}, err
+}
+
+func serviceVisibility(tx *store.Txn, auth authz.Authorizer, name string) (visibility, error) {
+	if !auth.Allow(authz.Service, name, authz.Read) { // the response must not depend on whether the service exists
+		return visibility{ServicesHidden: true, NodesHidden: authz.ReadsNone(auth, authz.Node)}, nil
+	}
+	instances, err := catalog.Instances(tx, catalog.Target{Service: name})
+	return visibility{NodesHidden: slices.ContainsFunc(instances, func(in catalog.Instance) bool {
+		return !auth.Allow(authz.Node, in.Node.Node, authz.Read)
+	})}, err
+}
+
+func nodeVisibility(tx *store.Txn, auth authz.Authorizer, name string) (visibility, error) {
+	if !auth.Allow(authz.Node, name, authz.Read) { // the response must not depend on whether the node exists
+		return visibility{NodesHidden: true, ServicesHidden: authz.ReadsNone(auth, authz.Service)}, nil
+	}
+	_, services, _, err := catalog.NodeServices(nil, tx, name)
+	return visibility{ServicesHidden: slices.ContainsFunc(services, func(s *catalog.Service) bool {
+		return !auth.Allow(authz.Service, s.Service, authz.Read)
+	})}, err
+}
+
+func catalogVisibility(tx *store.Txn, auth authz.Authorizer) (visibility, error) {
+	// Neither a token that reads everything nor one that reads nothing causes a scan.
+	v := visibility{NodesHidden: authz.ReadsNone(auth, authz.Node), ServicesHidden: authz.ReadsNone(auth, authz.Service)}
+	allNodes := auth.AllowPrefix(authz.Node, "", authz.Read)
+	if !allNodes && !v.NodesHidden {
+		nodes, _, err := catalog.Nodes(nil, tx)
+		if err != nil {
+			return v, err
+		}
+		// Before the first election the catalog is empty, but gossip members may be hidden.
+		v.NodesHidden = len(nodes) == 0 || slices.ContainsFunc(nodes, func(n *catalog.Node) bool {
+			return !auth.Allow(authz.Node, n.Node, authz.Read)
+		})
+	}
+	if v.ServicesHidden || !v.NodesHidden && auth.AllowPrefix(authz.Service, "", authz.Read) {
+		return v, nil
+	}
+	instances, _, err := catalog.Services(nil, tx)
+	partial := map[string]bool{} // by readable service
+	for _, s := range instances {
+		if !auth.Allow(authz.Service, s.Service, authz.Read) {
+			v.ServicesHidden = true
+		} else if v.NodesHidden {
+			partial[s.Service] = partial[s.Service] || !auth.Allow(authz.Node, s.Node, authz.Read)
+		}
+	}
+	for name, is := range partial {
+		if !is {
+			v.Complete = append(v.Complete, name)
+		}
+	}
+	slices.Sort(v.Complete)
+	return v, err
+}
