@@ -13,6 +13,7 @@ const (
 	ExitOK             = 0
 	ExitError          = 1
 	ExitNoMatch        = 2
+	ExitUnknown        = 3
 	ExitUnhealthy      = 16
 	ExitUnknownCommand = 127
 	ExitInterrupted    = 130
@@ -32,7 +33,7 @@ func ExitCodes() []struct {
 		{ExitOK, "success; also `-h`, and `monitor` ended by Ctrl-C"},
 		{ExitError, "any failure, including invalid options and arguments; a command group called without a command"},
 		{ExitNoMatch, "`members`: no member matches; `check`: a check is critical (1 is a warning); `diff`, `kv diff`: an error without a code of its own, such as an invalid file"},
-		{3, "`check`: the state is unknown"},
+		{ExitUnknown, "`check`, `health`, `doctor`, `why`: the state is unknown, because the data is filtered by ACLs, stale or out of sync"},
 		{failure.Unavailable.ExitCode(), "detailed: the agent or the datacenter cannot be reached"},
 		{failure.NoLeader.ExitCode(), "detailed: the cluster has no leader"},
 		{failure.PermissionDenied.ExitCode(), "detailed: the token lacks the permission, or the context is read-only"},
@@ -96,6 +97,11 @@ var ErrReported error = &exitError{code: ExitError}
 // ErrUnhealthy ends a command that Consul does not have and that has reported an unhealthy object:
 // nothing more is printed, exit code 16.
 var ErrUnhealthy error = &exitError{code: ExitUnhealthy}
+
+// Unknown ends a command that cannot give a verdict for these causes: exit code 3.
+func Unknown(causes string) error {
+	return &exitError{code: ExitUnknown, err: errors.New("The state is unknown: " + causes + ".")} //nolint:staticcheck // a sentence for the operator
+}
 
 // ErrUnreachable ends a command that Consul does not have and that has reported an unreachable
 // agent: nothing more is printed, exit code 10.

@@ -36,7 +36,7 @@ func TestAnEndedLeaderIsNotAwaited(t *testing.T) {
 	for _, name := range []string{"s1", "s2", "s3"} {
 		members = append(members, &api.AgentMember{Name: name, Status: alive, Tags: map[string]string{"role": "consul"}})
 	}
-	s, err := ReadServers(t.Context(), agent{path: "", path + "?stale": raft}.get, members, true)
+	s, err := ReadServers(t.Context(), agent{path: "", path + "?stale": raft}.get, members, false, true)
 	if err != nil || s.Quorum() {
 		t.Errorf("got %v, %v", s, err)
 	}
@@ -69,7 +69,7 @@ func TestReadServices(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s, err := ReadServices(t.Context(), c.agent.get)
+			s, err := ReadServices(t.Context(), c.agent.get, clusterstate.Gaps{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -99,7 +99,7 @@ func TestTheNextLeaderIsAwaited(t *testing.T) {
 				leader = `"10.0.0.3:8300"`
 			}
 			return json.Unmarshal([]byte(leader), out)
-		}, members, false)
+		}, members, false, false)
 		if took := time.Since(began); err != nil || s.Leader == nil || s.Leader.Node != "s3" || took > electionTime {
 			t.Errorf("after %v: leader %+v, %v; want s3", took, s.Leader, err)
 		}
@@ -140,7 +140,7 @@ func TestFailures(t *testing.T) {
 	s, err := ReadServices(t.Context(), agent{
 		"/v1/health/state/critical?stale": checks, "/v1/ctl/services?stale": `[{"Name":"web","Critical":1}]`,
 		"/v1/ctl/critical?stale": `[{"Node":"n1","CheckID":"w","Seconds":245}]`,
-	}.get)
+	}.get, clusterstate.Gaps{})
 	if err != nil {
 		t.Fatal(err)
 	}

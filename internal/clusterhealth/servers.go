@@ -1,5 +1,5 @@
-// Package clusterhealth reads the state of a cluster for `ctl doctor` and `ctl check`, which package
-// clusterstate judges.
+// Package clusterhealth reads the state of a cluster that package clusterstate evaluates, from the
+// HTTP API of a ctl or Consul agent.
 //
 // Gossip needs seconds to notice that a server has ended, and autopilot removes a failed server from
 // Raft soon after that. Therefore the answers of the servers themselves count, and the number of
@@ -16,10 +16,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/hashicorp/consul/api"
 )
-
-// Get requests a path of the agent's HTTP API and decodes the response into out. It fails with an
-// api.StatusError if the status is not 200.
-type Get func(ctx context.Context, path string, out any) error
 
 // alive is the status of live members, as numbered by Serf.
 const alive = 1
@@ -55,9 +51,9 @@ const (
 )
 
 // ReadServers reads and judges the state of the servers. members are those that the agent reports,
-// and leader is false if it knows no leader. If a leader has just been lost, ReadServers waits up to
-// electionTime for the next one.
-func ReadServers(ctx context.Context, get Get, members []*api.AgentMember, leader bool) (*Servers, error) {
+// filtered is true if ACLs hide some of them, and leader is false if the agent knows no leader. If a
+// leader has just been lost, ReadServers waits up to electionTime for the next one.
+func ReadServers(ctx context.Context, get Get, members []*api.AgentMember, filtered, leader bool) (*Servers, error) {
 	until := time.Now().Add(electionTime)
 	var settings struct{ MinQuorum int }
 	// The settings are unknown to a cluster without a leader since its start: then bootstrap_expect
@@ -73,7 +69,7 @@ func ReadServers(ctx context.Context, get Get, members []*api.AgentMember, leade
 		if err := get(ctx, path, &raft); err != nil {
 			return nil, err
 		}
-		return newServers(clusterstate.Judge(raft.Servers, pool, settings.MinQuorum), raft.Servers), nil
+		return newServers(clusterstate.Judge(raft.Servers, pool, settings.MinQuorum, filtered), raft.Servers), nil
 	}
 	s, err := readEither(ctx, read, leader)
 	if err != nil {

@@ -3,7 +3,6 @@ package clusterhealth
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/ctl-sh/ctl/internal/reason"
-	"github.com/hashicorp/consul/api"
 )
 
 // Services is the state of the services with the reasons of failures.
@@ -37,8 +35,8 @@ func (f Failure) String() string {
 }
 
 // ReadServices reads and judges the state of the services. It accepts that of any server, because
-// there may be no leader.
-func ReadServices(ctx context.Context, get Get) (*Services, error) {
+// there may be no leader. gaps are those of the whole datacenter.
+func ReadServices(ctx context.Context, get Get, gaps clusterstate.Gaps) (*Services, error) {
 	var failures []Failure
 	if err := get(ctx, "/v1/health/state/critical?stale", &failures); err != nil {
 		return nil, err
@@ -48,7 +46,7 @@ func ReadServices(ctx context.Context, get Get) (*Services, error) {
 		var services []clusterstate.Service
 		err := get(ctx, "/v1/ctl/services?stale", &services)
 		// Consul's agents do not count instances.
-		if refusal, ok := errors.AsType[api.StatusError](err); err != nil && (!ok || refusal.Code != http.StatusNotFound) {
+		if err != nil && !hasStatus(err, http.StatusNotFound) {
 			return nil, err
 		}
 		for _, s := range services {
@@ -61,7 +59,7 @@ func ReadServices(ctx context.Context, get Get) (*Services, error) {
 	for i, f := range failures {
 		checks[i] = clusterstate.Check{Node: f.Node, CheckID: f.CheckID, ServiceID: f.ServiceID}
 	}
-	s := &Services{Services: *clusterstate.JudgeServices(slices.Values(checks), down)}
+	s := &Services{Services: *clusterstate.JudgeServices(slices.Values(checks), gaps.ConfirmDown(down), gaps)}
 	if s.Failing > 0 {
 		s.Failures = s.sorted(failures)
 		readSeconds(ctx, get, s.Failures)

@@ -2,18 +2,16 @@ package clusterhealth
 
 import (
 	"context"
-	"errors"
 	"net/http"
 
 	"github.com/ctl-sh/ctl/internal/clusterstate"
-	"github.com/hashicorp/consul/api"
 )
 
 // ReadSnapshots reads the state of the scheduled snapshots from the leader. Agents of Consul schedule none.
 func ReadSnapshots(ctx context.Context, get Get) (*clusterstate.Snapshots, error) {
 	s := &clusterstate.Snapshots{}
 	err := get(ctx, "/v1/ctl/snapshots", s)
-	if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusNotFound {
+	if hasStatus(err, http.StatusNotFound) {
 		return s, nil
 	}
 	return s, err

@@ -61,7 +61,7 @@ func TestJudge(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := Judge(c.raft, c.members, c.minQuorum)
+			s := Judge(c.raft, c.members, c.minQuorum, false)
 			missing := slices.Clone(s.Removed)
 			for _, p := range s.Missing {
 				missing = append(missing, p.Node)

@@ -1,8 +1,8 @@
-// Package clusterstate judges the state of a cluster: whether the servers have a quorum and how many
-// of them may fail, and which services have no healthy instance.
+// Package clusterstate evaluates the health of a cluster: whether the servers have a quorum and how many of them may
+// fail, which services have no healthy instance, and whether the data permits a verdict at all.
 //
-// `ctl doctor`, `ctl check` and the dashboard use it, so that they report the same. It works on plain
-// values and reads nothing itself.
+// `ctl health`, `check`, `doctor` and `why`, the dashboard and the web UI take their verdicts from it. Data with
+// [Gaps] is never OK. The package works on plain values; package clusterhealth reads them.
 package clusterstate
 
 import (
@@ -10,16 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-)
-
-// Level is the severity of a state.
-type Level int
-
-// The levels, in ascending order of severity.
-const (
-	OK Level = iota
-	Warning
-	Critical
 )
 
 // Server is a server of the Raft configuration. The field names are those of the HTTP API.
@@ -53,6 +43,9 @@ type Servers struct {
 	Missing []*Server
 	// Removed lists servers that are no longer in Raft, if there are fewer voters than wanted.
 	Removed []string
+	// Hidden means that ACLs hide the gossip member of a voter, so that Alive and Wanted may be wrong. Alive is an upper
+	// bound.
+	Hidden bool `json:",omitempty"`
 }
 
 // Judge returns the state of the servers in a Raft configuration.
@@ -63,11 +56,15 @@ type Servers struct {
 //
 // The cluster is meant to have minQuorum voters or, if that is 0, as many as the live servers expect
 // at their first start or, if it has grown since, as many as it had.
-func Judge(servers []*Server, members []Member, minQuorum int) *Servers {
+//
+// filtered means that ACLs have removed entries from members. A voter without an entry is then missing only if the
+// indexes show it.
+func Judge(servers []*Server, members []Member, minQuorum int, filtered bool) *Servers {
 	s := &Servers{}
-	up := map[string]bool{}
+	up, visible := map[string]bool{}, map[string]bool{}
 	expect, by := 0, "bootstrap_expect"
 	for i := range members {
+		visible[members[i].Name] = true
 		if m := &members[i]; m.Alive && m.server() {
 			up[m.Name], up[m.Tags["id"]], up[m.Tags["raft_id"]] = true, true, true
 			n, _ := strconv.Atoi(m.Tags["expect"]) // 0 without the tag
@@ -84,15 +81,17 @@ func Judge(servers []*Server, members []Member, minQuorum int) *Servers {
 	known := map[string]bool{}
 	for _, p := range servers {
 		known[p.Node] = true
+		hidden := filtered && !visible[p.Node]
 		switch {
 		case !p.Voter:
 			continue
-		case (up[p.ID] || up[p.Node]) && (p.LastIndex > 0 || !indexed):
+		case (up[p.ID] || up[p.Node] || hidden) && (p.LastIndex > 0 || !indexed):
 			s.Alive++
 		default:
 			s.Missing = append(s.Missing, p)
 		}
 		s.Voters++
+		s.Hidden = s.Hidden || hidden
 	}
 	s.Wanted = s.Voters
 	switch {
@@ -115,7 +114,8 @@ func Judge(servers []*Server, members []Member, minQuorum int) *Servers {
 
 // Equal reports whether both states are the same.
 func (s *Servers) Equal(o *Servers) bool {
-	return s.Voters == o.Voters && s.Alive == o.Alive && s.Wanted == o.Wanted && slices.Equal(s.Removed, o.Removed) &&
+	return s.Voters == o.Voters && s.Alive == o.Alive && s.Wanted == o.Wanted && s.Hidden == o.Hidden &&
+		slices.Equal(s.Removed, o.Removed) &&
 		slices.EqualFunc(s.Missing, o.Missing, func(a, b *Server) bool { return a.ID == b.ID })
 }
 
@@ -128,11 +128,13 @@ func (s *Servers) Spare() int { return s.Alive - s.Needed() }
 // Quorum reports whether enough voters are alive to elect a leader and to write.
 func (s *Servers) Quorum() bool { return s.Spare() >= 0 }
 
-// Level is Critical without a quorum, and Warning if a server is missing.
+// Level is Critical without a quorum, Unknown if voters are hidden, and Warning if a server is missing.
 func (s *Servers) Level() Level {
 	switch {
 	case !s.Quorum():
 		return Critical
+	case s.Hidden:
+		return Unknown
 	case s.Alive < s.Wanted:
 		return Warning
 	default:
@@ -147,6 +149,8 @@ func (s *Servers) String() string {
 		return "no server has a vote yet"
 	case spare < 0:
 		return fmt.Sprintf("no quorum: %d of %d servers, %d needed", s.Alive, s.Wanted, s.Needed())
+	case s.Hidden:
+		return fmt.Sprintf("%d voters; %v", s.Voters, Gaps{Visibility: Visibility{NodesHidden: true}})
 	case spare == 0:
 		return fmt.Sprintf("%d of %d servers, none may fail", s.Alive, s.Wanted)
 	default:

@@ -17,6 +17,8 @@ type Services struct {
 	// Maintenance lists the nodes in maintenance mode, and services in maintenance mode as
 	// "SERVICE on NODE".
 	Maintenance []string
+	// Gaps are those of the data from which the other fields were computed.
+	Gaps Gaps
 
 	out map[place]bool // nodes and instances in maintenance
 }
@@ -52,9 +54,10 @@ const (
 )
 
 // JudgeServices returns the state of the services, from all critical checks and the names of the
-// services without a healthy instance.
-func JudgeServices(checks iter.Seq[Check], down []string) *Services {
-	s := &Services{Down: down, out: map[place]bool{}}
+// services without a healthy instance. If down was computed from filtered instances, pass it through
+// Gaps.ConfirmDown first.
+func JudgeServices(checks iter.Seq[Check], down []string, gaps Gaps) *Services {
+	s := &Services{Down: down, Gaps: gaps, out: map[place]bool{}}
 	for c := range checks {
 		switch {
 		case c.CheckID == nodeMaintenance:
@@ -74,21 +77,33 @@ func JudgeServices(checks iter.Seq[Check], down []string) *Services {
 	return s
 }
 
-// Level is Critical if a service has no healthy instance, and Warning if a check fails. Maintenance
-// is intended.
+// Level is Critical if a service has no healthy instance; otherwise Unknown if the data has gaps, and
+// Warning if a check fails. Maintenance is intended.
 func (s *Services) Level() Level {
 	switch {
 	case len(s.Down) > 0:
 		return Critical
 	case s.Failing > 0:
-		return Warning
+		return s.Gaps.Verdict(Warning)
 	default:
-		return OK
+		return s.Gaps.Verdict(OK)
 	}
 }
 
-// String returns the state in a few words, such as "web has no healthy instance, 3 checks fail".
+// String returns the state in a few words, such as "web has no healthy instance, 3 checks fail", followed by
+// the causes of its gaps.
 func (s *Services) String() string {
+	if !s.Gaps.Any() {
+		return s.Seen()
+	}
+	if len(s.Down) == 0 && s.Failing == 0 {
+		return s.Gaps.String()
+	}
+	return s.Seen() + "; " + s.Gaps.String()
+}
+
+// Seen is String without the gaps.
+func (s *Services) Seen() string {
 	var parts []string
 	switch n := len(s.Down); {
 	case n == 1:

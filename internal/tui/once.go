@@ -86,7 +86,8 @@ func load(ctx context.Context, c Config) (*Model, error) {
 		m.update()
 		conn := &m.cluster.state.Connection
 		switch {
-		case conn.Link == source.Connected && m.history.current.page.Ready(m.cluster.state) && page.Loaded(m.cluster.state.Recent.Status):
+		case conn.Link == source.Connected && m.history.current.page.Ready(m.cluster.state) && page.Loaded(m.cluster.state.Recent.Status) &&
+			!m.cluster.state.Gaps.Pending:
 			m.history.current.page.Update(m.env())
 			m.surveyOnce(ctx)
 			return m, nil

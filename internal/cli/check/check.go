@@ -9,10 +9,8 @@ package check
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,30 +24,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// status is the result of a check; its values are the exit codes of plugins.
-type status int
-
+// The results of a check; their values are the exit codes of plugins.
 const (
-	ok status = iota
-	warning
-	critical
-	unknown
+	ok       = clusterstate.OK
+	warning  = clusterstate.Warning
+	critical = clusterstate.Critical
+	unknown  = clusterstate.Unknown
 )
-
-func (s status) String() string { return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[s] }
-
-// MarshalText implements encoding.TextMarshaler.
-func (s status) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
-
-// badness orders states by severity: critical is worse than unknown.
-func (s status) badness() int { return slices.Index([]status{ok, warning, unknown, critical}, s) }
-
-func worse(a, b status) status {
-	if b.badness() > a.badness() {
-		return b
-	}
-	return a
-}
 
 // Default thresholds for the number of log entries that a server is behind the leader.
 const (
@@ -60,6 +41,7 @@ const (
 type options struct {
 	f    *cli.Factory
 	conn *cli.Conn
+	send clusterhealth.Send
 
 	format                string
 	filter                *cli.Filter
@@ -93,7 +75,9 @@ Formats: text, nagios (one line with performance data, as plugins
 print it), prometheus (for the node exporter's textfile collector) and json.
 
 Exit codes are those of Nagios plugins: 0 ok, 1 warning, 2 critical, 3 unknown
-(the agent cannot be reached, the token lacks the permission or an option is wrong).`,
+(the agent cannot be reached, an option is wrong, or the data is filtered by ACLs, stale
+or out of sync). A full verdict needs operator:read, and node:read and service:read for
+all names. A visible critical failure is reported as critical in any case.`,
 		Example: `ctl check
 ctl check -format nagios -service web:2:1
 ctl check -format prometheus > cluster.prom`,
@@ -157,7 +141,7 @@ func parseWanted(text string) (wanted, error) {
 // result is the outcome of one check.
 type result struct {
 	Check    string
-	Status   status
+	Status   clusterstate.Level
 	Message  string
 	Value    *float64 `json:",omitempty"` // measured value; nil if unknown
 	Warning  string   `json:",omitempty"` // range without a warning, in the syntax of plugins
@@ -186,12 +170,13 @@ func (o *options) run(cmd *cobra.Command) error {
 	if err != nil {
 		return cli.ExitAs(int(unknown), err)
 	}
+	o.send = clusterhealth.Over(agentconn.Transport{Conn: o.conn}.Do)
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
 	results := o.look(client, o.conn.Query(ctx), services)
 	overall := ok
 	for _, r := range results {
-		overall = worse(overall, r.Status)
+		overall = clusterstate.Worse(overall, r.Status)
 	}
 	if err := o.write(overall, results); err != nil {
 		return cli.ExitAs(int(unknown), err)
@@ -209,6 +194,8 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 		q.AllowStale = true
 	}
 	results := []result{leader}
+	scope := clusterhealth.Scope{Datacenter: q.Datacenter}
+	gaps := clusterhealth.ReadGaps(q.Context(), o.send, scope, leader.Status != critical)
 	members, membersErr := clusterhealth.Members(client, q)
 	var (
 		servers    *clusterhealth.Servers
@@ -216,13 +203,13 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 	)
 	if membersErr == nil {
 		results[0].Message = named(leader.Message, members)
-		servers, serversErr = clusterhealth.ReadServers(q.Context(), o.get, members, leader.Status == ok)
+		servers, serversErr = clusterhealth.ReadServers(q.Context(), o.send.Get, members, gaps.NodesHidden || gaps.Error != "", leader.Status == ok)
 	}
 	if serversErr != nil {
 		results = append(results, notKnown("servers", serversErr), notKnown("gap", serversErr))
 	} else {
 		if servers.Level() != clusterstate.OK {
-			servers.ReadTimes(q.Context(), o.get)
+			servers.ReadTimes(q.Context(), o.send.Get)
 		}
 		results[0] = leaderOf(servers, results[0], members)
 		q.AllowStale = results[0].Status != ok
@@ -231,11 +218,12 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 			results = append(results, o.checkGap(servers.Raft))
 		}
 	}
-	all, err := clusterhealth.ReadServices(q.Context(), o.get)
+	gaps.NoLeader = results[0].Status == critical
+	all, err := clusterhealth.ReadServices(q.Context(), o.send.Get, gaps)
 	if membersErr != nil {
 		results = append(results, notKnown("members", membersErr))
 	} else {
-		results = append(results, checkMembers(members, all, clusterhealth.SharedNames(q.Context(), o.get, members)))
+		results = append(results, checkMembers(members, all, clusterhealth.SharedNames(q.Context(), o.send.Get, members), gaps))
 	}
 	switch {
 	case o.cluster:
@@ -248,24 +236,10 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 		results = append(results, o.checkSnapshots(q.Context())...)
 	}
 	for _, w := range services {
-		results = append(results, checkService(client, q, w))
+		scope.Service = w.name
+		results = append(results, checkService(client, q, w, clusterhealth.ReadGaps(q.Context(), o.send, scope, !gaps.NoLeader)))
 	}
 	return results
-}
-
-// get requests a path. With ?stale it accepts the answer of any server.
-func (o *options) get(ctx context.Context, path string, out any) error {
-	path, query, _ := strings.Cut(path, "?")
-	params, err := url.ParseQuery(query)
-	if err != nil {
-		return err
-	}
-	resp, err := o.conn.Get(ctx, path, params)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	return json.NewDecoder(resp.Body).Decode(out)
 }
 
 // leaderOf returns the result about the leader, in which the servers know better than the agent: right
@@ -294,7 +268,7 @@ func leaderOf(s *clusterhealth.Servers, reported result, members []*api.AgentMem
 }
 
 func notKnown(name string, err error) result {
-	return result{Check: name, Status: unknown, Message: err.Error()}
+	return result{Check: name, Status: unknown, Message: clusterhealth.Cause(err)}
 }
 
 func number(n int) *float64 {
@@ -330,9 +304,6 @@ const (
 	failed = 4
 )
 
-// statusOf returns the status of a check whose state has the level.
-func statusOf(l clusterstate.Level) status { return [...]status{ok, warning, critical}[l] }
-
 // checkServers checks how many voters can fail before the quorum is lost, and whether a server is
 // missing. With -tolerance only the first counts.
 func (o *options) checkServers(s *clusterhealth.Servers) result {
@@ -341,10 +312,12 @@ func (o *options) checkServers(s *clusterhealth.Servers) result {
 		least = max(0, (s.Wanted-1)/2)
 	}
 	r := result{
-		Check: "servers", Status: statusOf(s.Level()), Message: s.String(),
+		Check: "servers", Status: s.Level(), Message: s.String(),
 		Value: number(s.Spare()), Warning: fmt.Sprintf("%d:", least), Critical: "0:",
 	}
-	if o.tolerance >= 0 && s.Quorum() {
+	if r.Status == unknown {
+		r.Value = nil
+	} else if o.tolerance >= 0 && s.Quorum() {
 		r.Status = ok
 		if s.Spare() < least {
 			r.Status = warning
@@ -362,7 +335,10 @@ func (o *options) checkServers(s *clusterhealth.Servers) result {
 
 // checkServices checks whether each service has a healthy instance, and whether checks fail.
 func checkServices(s *clusterhealth.Services) result {
-	r := result{Check: "services", Status: statusOf(s.Level()), Message: s.String(), Value: number(s.Failing), Warning: "0"}
+	r := result{Check: "services", Status: s.Level(), Message: s.String(), Value: number(s.Failing), Warning: "0"}
+	if r.Status == unknown {
+		r.Value = nil
+	}
 	if len(s.Failures) > 0 {
 		r.Message += "; " + strings.Join(s.Reasons(), "; ")
 	}
@@ -374,14 +350,14 @@ func checkServices(s *clusterhealth.Services) result {
 
 // checkSnapshots checks whether scheduled snapshots are saved. There is no result if none are scheduled.
 func (o *options) checkSnapshots(ctx context.Context) []result {
-	s, err := clusterhealth.ReadSnapshots(ctx, o.get)
+	s, err := clusterhealth.ReadSnapshots(ctx, o.send.Get)
 	switch {
 	case err != nil:
 		return []result{notKnown("snapshots", err)}
 	case !s.Enabled:
 		return nil
 	}
-	r := result{Check: "snapshots", Status: statusOf(s.Level()), Message: s.String(), Warning: strconv.FormatFloat(2*s.Interval, 'f', -1, 64)}
+	r := result{Check: "snapshots", Status: s.Level(), Message: s.String(), Warning: strconv.FormatFloat(2*s.Interval, 'f', -1, 64)}
 	if s.Age != nil {
 		r.Value = number(int(*s.Age))
 	}
@@ -428,7 +404,7 @@ func (o *options) checkGap(servers []*clusterstate.Server) result {
 
 // checkMembers checks whether members have failed, and whether two agents have the same name. A node in
 // maintenance mode may be switched off; services is nil if it is unknown which these are.
-func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, shared []string) result {
+func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, shared []string, gaps clusterstate.Gaps) result {
 	var names, off []string
 	up := 0
 	for _, m := range members {
@@ -455,10 +431,15 @@ func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, 
 		r.Status = warning
 		r.Message += "; two agents have the name " + clusterstate.Names(shared)
 	}
+	// Gossip needs neither a leader nor the catalog.
+	hidden := clusterstate.Gaps{Visibility: clusterstate.Visibility{NodesHidden: gaps.NodesHidden}, Error: gaps.Error}
+	if hidden.Any() {
+		r.Status, r.Value, r.Message = hidden.Verdict(r.Status), nil, r.Message+"; "+hidden.String()
+	}
 	return r
 }
 
-func checkService(client *api.Client, q *api.QueryOptions, w wanted) result {
+func checkService(client *api.Client, q *api.QueryOptions, w wanted, gaps clusterstate.Gaps) result {
 	name := "service/" + w.name
 	instances, _, err := client.Health().Service(w.name, "", false, q)
 	if err != nil {
@@ -475,10 +456,17 @@ func checkService(client *api.Client, q *api.QueryOptions, w wanted) result {
 		Message: fmt.Sprintf("%d of %d instances passing", passing, len(instances)),
 	}
 	switch {
+	case gaps.Filtered(): // hidden instances may be passing
 	case passing < w.critical:
 		r.Status = critical
 	case passing < w.warning:
 		r.Status = warning
+	}
+	if r.Status = gaps.Verdict(r.Status); gaps.Any() {
+		r.Message += "; " + gaps.String()
+	}
+	if r.Status == unknown {
+		r.Value = nil
 	}
 	return r
 }

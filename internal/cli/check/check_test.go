@@ -93,7 +93,7 @@ func TestCheck(t *testing.T) {
 		{
 			Name: "no leader and no quorum", Args: "check", Code: 2, Answers: cluster("", twoFailed, raft("0")),
 			Out: "CRITICAL  leader: the cluster has no leader\nCRITICAL  servers: no quorum: 1 of 3 servers, 2 needed; missing: s2, s3\n" +
-				"WARNING   members: 1 alive, 2 failed: s2, s3\nOK        services: no check fails\nCRITICAL\n",
+				"WARNING   members: 1 alive, 2 failed: s2, s3\nUNKNOWN   services: the data is stale: the cluster has no leader\nCRITICAL\n",
 		},
 		{
 			Name: "two servers ended a moment ago: neither gossip nor the agent knows it", Args: "check", Code: 2,
@@ -101,7 +101,7 @@ func TestCheck(t *testing.T) {
 				"GET /v1/operator/raft/configuration?stale=": {Body: ended},
 			}),
 			Out: "CRITICAL  leader: the leader s1 (10.0.0.1:8300) has no quorum\nCRITICAL  servers: no quorum: 1 of 3 servers, 2 needed; missing: s2, s3\n" +
-				"OK        members: 3 alive, 0 failed\nOK        services: no check fails\nCRITICAL\n",
+				"OK        members: 3 alive, 0 failed\nUNKNOWN   services: the data is stale: the cluster has no leader\nCRITICAL\n",
 		},
 		{
 			Name: "a service without a healthy instance, and a node in maintenance", Args: "check", Code: 2, Answers: with(healthy, sick),

@@ -99,7 +99,9 @@ func (c *cluster) leaderless(evidence []string) finding {
 				expect = max(expect, m.Tags["expect"])
 			}
 		}
-		f.Evidence = append(f.Evidence, fmt.Sprintf("%s sees %d live servers", c.home()[0].where(), servers))
+		if !c.home()[0].filtered {
+			f.Evidence = append(f.Evidence, fmt.Sprintf("%s sees %d live servers", c.home()[0].where(), servers))
+		}
 		if expect != "" {
 			f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)
 		}
@@ -111,6 +113,8 @@ func (c *cluster) leaderless(evidence []string) finding {
 	for _, s := range c.servers.Missing {
 		m := c.member(s)
 		switch ended := c.ended[nameOf(s, m)]; {
+		case m == nil && c.raftFrom.filtered:
+			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers", nameOf(s, m), s.Address))
 		case !living(m):
 			missing = append(missing, fmt.Sprintf("%s (%s) is %s according to %s", nameOf(s, m), s.Address, state(m), c.raftFrom.where()))
 		case ended != nil:
@@ -199,7 +203,7 @@ func checkStalePeers(c *cluster) []finding {
 	var list []finding
 	for _, s := range c.servers.Raft {
 		m := c.member(s)
-		if m != nil && (m.Status == statusAlive || m.Status == statusFailed) {
+		if m != nil && (m.Status == statusAlive || m.Status == statusFailed) || m == nil && c.raftFrom.filtered {
 			continue
 		}
 		if by := c.successor(s); m == nil && by != nil {

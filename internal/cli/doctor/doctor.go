@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/agentconn"
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/spf13/cobra"
@@ -67,7 +70,10 @@ Unless an agent is given otherwise, the command queries the one at the HTTP addr
 of that configuration; it is no problem if that agent does not run yet.
 
 Exit codes: 0 no critical finding and no warning, 16 at least one, 10 no agent can
-be reached, 12 the token lacks the permission. Notes exit 0.`,
+be reached, 12 the token lacks agent:read, 3 unknown: there is no finding, but servers
+or services cannot be read, or their data is filtered by ACLs, stale or out of sync. A
+full verdict also needs operator:read, and node:read and service:read for all names.
+Notes exit 0.`,
 		Example: `ctl doctor
 ctl doctor -all
 ctl doctor -addr 10.0.0.1:8500,10.0.0.2:8500
@@ -119,8 +125,12 @@ type asked struct {
 
 // report is the result of the command.
 type report struct {
-	Healthy bool   // no critical finding and no warning
-	State   string // leader and servers in one line; empty if unknown
+	Healthy bool // Status is OK
+	// Status is CRITICAL or WARNING according to the findings; without those UNKNOWN or OK.
+	Status clusterstate.Level
+	// Unknown lists the reasons why servers or services may have a failure that no finding shows.
+	Unknown []string `json:",omitempty"`
+	State   string   // leader and servers in one line; empty if unknown
 	// Datacenters describes the joined datacenters in one line; empty if there is only one.
 	Datacenters string `json:",omitempty"`
 	Agents      []asked
@@ -144,7 +154,11 @@ func (o *options) run(ctx context.Context) error {
 		r = diagnose(c)
 	} else {
 		r.asked(c)
-		r.Unchecked = append(r.Unchecked, "the cluster: "+err.Error())
+		if agentconn.Answered(err) { // the agent runs
+			r.Unknown = append(r.Unknown, "the cluster: "+clusterhealth.Cause(err))
+		} else {
+			r.Unchecked = append(r.Unchecked, "the cluster: "+err.Error())
+		}
 	}
 	if l != nil {
 		l.check(c)
@@ -152,16 +166,24 @@ func (o *options) run(ctx context.Context) error {
 		r.Unchecked = append(l.unchecked, r.Unchecked...)
 	}
 	r.settle()
-	err = cli.ShowDocument(o.out, findingView, r, r.Findings, func(w io.Writer) error { return r.write(w) })
-	if err == nil && !r.Healthy {
+	view := findingView
+	if len(r.Unknown) > 0 {
+		view.Empty = "No findings, but the state is unknown."
+	}
+	err = cli.ShowDocument(o.out, view, r, r.Findings, func(w io.Writer) error { return r.write(w) })
+	switch {
+	case err != nil || r.Healthy:
+		return err
+	case r.Status == clusterstate.Unknown:
+		return cli.Unknown(strings.Join(r.Unknown, "; "))
+	default:
 		return cli.ErrUnhealthy
 	}
-	return err
 }
 
 // diagnose runs all checks.
 func diagnose(c *cluster) *report {
-	r := &report{State: c.state(), Datacenters: c.otherDatacenters()}
+	r := &report{State: c.state(), Datacenters: c.otherDatacenters(), Unknown: c.unknown}
 	r.asked(c)
 	for _, check := range checks {
 		r.Findings = append(r.Findings, check(c)...)
@@ -183,15 +205,20 @@ func (r *report) asked(c *cluster) {
 	}
 }
 
-// settle sorts the findings and sets Healthy. Empty lists become [] instead of null in JSON.
+// settle sorts the findings and sets Status and Healthy. Empty lists become [] instead of null in JSON.
 func (r *report) settle() {
 	slices.SortStableFunc(r.Findings, func(a, b finding) int {
 		return slices.Index(severities, a.Severity) - slices.Index(severities, b.Severity)
 	})
-	r.Healthy = true
-	for _, f := range r.Findings {
-		r.Healthy = r.Healthy && f.Severity == note
+	switch {
+	case len(r.Findings) > 0 && r.Findings[0].Severity == critical:
+		r.Status = clusterstate.Critical
+	case len(r.Findings) > 0 && r.Findings[0].Severity == warning:
+		r.Status = clusterstate.Warning
+	case len(r.Unknown) > 0:
+		r.Status = clusterstate.Unknown
 	}
+	r.Healthy = r.Status == clusterstate.OK
 	r.Agents = append([]asked{}, r.Agents...)
 	r.Findings = append([]finding{}, r.Findings...)
 	r.Unchecked = append([]string{}, r.Unchecked...)
@@ -244,7 +271,9 @@ func (r *report) write(w io.Writer) error {
 		}
 		fmt.Fprintf(w, "    fix:  %s\n", f.Fix)
 	}
-	if len(r.Findings) == 0 {
+	if len(r.Unknown) > 0 {
+		fmt.Fprintf(w, "\nUNKNOWN\n  %s\n", strings.Join(r.Unknown, "\n  "))
+	} else if len(r.Findings) == 0 {
 		fmt.Fprintln(w, "No problems found.")
 	}
 	if len(r.Unchecked) > 0 {

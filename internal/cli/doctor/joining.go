@@ -131,7 +131,7 @@ func (v *view) readOwnKey(trouble func(netip.Addr) *keyTrouble) {
 }
 
 func (v *view) othersAlive() bool {
-	return slices.ContainsFunc(v.members, func(m *api.AgentMember) bool { return m.Name != v.node() && m.Status == statusAlive })
+	return v.filtered || slices.ContainsFunc(v.members, func(m *api.AgentMember) bool { return m.Name != v.node() && m.Status == statusAlive })
 }
 
 // ownAddress returns the gossip address that the agent advertises.
@@ -205,7 +205,7 @@ func upper(s string) string {
 func checkJoin(c *cluster) []finding {
 	var list []finding
 	for _, v := range c.ok() {
-		if v.excluded {
+		if v.excluded || v.filtered {
 			continue
 		}
 		missing := v.notJoined(c)

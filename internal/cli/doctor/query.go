@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -58,6 +59,8 @@ type cluster struct {
 	since    time.Time // start of the repeated probes
 
 	unchecked []string
+	// unknown lists the reasons why servers or services may have a failure that no finding shows.
+	unknown []string
 }
 
 // view is the state reported by one agent.
@@ -73,6 +76,7 @@ type view struct {
 	self      self
 	settings  settings
 	members   []*api.AgentMember
+	filtered  bool            // ACLs hide some members, so that the absence of one proves nothing
 	names     map[string]bool // names of its members; see has
 	leader    string
 	leaderErr error
@@ -361,6 +365,7 @@ func (o *options) fillOne(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
+	v.filtered = clusterhealth.Filtered(header)
 	v.skew = skewOf(header.Get("Date"), sent, time.Now())
 	// A client agent forwards the first ones to a server, and the last one waits for members; either may
 	// not answer.
@@ -404,7 +409,7 @@ func (o *options) updateLeaders(ctx context.Context, c *cluster) {
 // (http_config.allowed_hosts). It returns the reason if the request was refused.
 func (o *options) refusalOfBrowsers(ctx context.Context, v *view) string {
 	var peers any
-	_, err := o.getAs(ctx, v, "/v1/status/peers", http.Header{"Accept-Language": {"en"}}, &peers)
+	_, err := o.send(ctx, v, "/v1/status/peers", http.Header{"Accept-Language": {"en"}}, nil, &peers)
 	if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusMisdirectedRequest {
 		return refusal.Body
 	}
@@ -456,12 +461,12 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 			}
 			continue
 		}
-		get := func(ctx context.Context, path string, out any) error {
-			_, err := o.get(ctx, v, path, out)
-			return err
-		}
+		send := clusterhealth.Send(func(ctx context.Context, path string, body, out any) (http.Header, error) {
+			return o.send(ctx, v, path, nil, body, out)
+		})
+		get := send.Get
 		if c.servers == nil {
-			if servers, err := clusterhealth.ReadServers(ctx, get, v.members, v.leader != ""); err != nil {
+			if servers, err := clusterhealth.ReadServers(ctx, get, v.members, v.filtered, v.leader != ""); err != nil {
 				reasons["raft peers"] = err
 			} else {
 				c.raftFrom, c.servers = v, servers
@@ -471,7 +476,10 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 			}
 		}
 		if c.services == nil {
-			if services, err := clusterhealth.ReadServices(ctx, get); err != nil {
+			hasLeader := (v.leader != "" || c.servers != nil && c.servers.Leader != nil) && !c.lost()
+			gaps := clusterhealth.ReadGaps(ctx, send, clusterhealth.Scope{}, hasLeader)
+			gaps.NodesHidden = gaps.NodesHidden || v.filtered
+			if services, err := clusterhealth.ReadServices(ctx, get, gaps); err != nil {
 				reasons["services"] = err
 			} else {
 				c.services, c.servicesFrom = services, v
@@ -510,10 +518,12 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 		}
 	}
 	if c.servers == nil {
-		c.skip("raft peers", cmp.Or(reasons["raft peers"], errOutside))
+		c.unknown = append(c.unknown, "raft peers: "+clusterhealth.Cause(cmp.Or(reasons["raft peers"], errOutside)))
 	}
 	if c.services == nil {
-		c.skip("services", cmp.Or(reasons["services"], errOutside))
+		c.unknown = append(c.unknown, "services: "+clusterhealth.Cause(cmp.Or(reasons["services"], errOutside)))
+	} else {
+		c.unknown = append(c.unknown, c.services.Gaps.Causes()...)
 	}
 	if err := reasons["subsets of services"]; c.subsets == nil && err != nil {
 		c.skip("subsets of services", err)
@@ -561,14 +571,21 @@ const maxAnswer = 64 << 20
 
 // get decodes a response into out and returns its header.
 func (o *options) get(ctx context.Context, v *view, path string, out any) (http.Header, error) {
-	return o.getAs(ctx, v, path, nil, out)
+	return o.send(ctx, v, path, nil, nil, out)
 }
 
-// getAs is get with request headers.
-func (o *options) getAs(ctx context.Context, v *view, path string, header http.Header, out any) (http.Header, error) {
+// send is get with request headers. Unless in is nil, it posts in as JSON.
+func (o *options) send(ctx context.Context, v *view, path string, header http.Header, in, out any) (http.Header, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(v.url, "/")+path, nil)
+	method, encoded := http.MethodGet, &bytes.Buffer{}
+	if in != nil {
+		method = http.MethodPost
+		if err := json.NewEncoder(encoded).Encode(in); err != nil {
+			return nil, err
+		}
+	}
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(v.url, "/")+path, encoded)
 	if err != nil {
 		return nil, err
 	}

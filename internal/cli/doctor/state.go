@@ -7,11 +7,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/clusterstate"
 )
 
-// severityOf returns the severity of a state with the level.
-func severityOf(l clusterstate.Level) string {
-	return [...]string{clusterstate.OK: note, clusterstate.Warning: warning, clusterstate.Critical: critical}[l]
-}
-
 // state returns the state of the servers in a line, such as "Leader s1; 3 of 3 servers, 1 may fail".
 // It is empty if it is unknown.
 func (c *cluster) state() string {
@@ -59,13 +54,16 @@ func checkServices(c *cluster) []finding {
 	}
 	var list []finding
 	from := "according to the catalog, read from " + c.servicesFrom.where()
-	if s.Level() != clusterstate.OK {
-		text := s.String()
+	if len(s.Down) > 0 || s.Failing > 0 { // the report lists the gaps separately
+		severity, text := warning, s.Seen()
+		if s.Level() == clusterstate.Critical {
+			severity = critical
+		}
 		if len(s.Down) == 1 {
 			text = "The service " + text // which begins with its name
 		}
 		list = append(list, finding{
-			severityOf(s.Level()), "services", "", text + ".", append(s.Reasons(), from),
+			severity, "services", "", text + ".", append(s.Reasons(), from),
 			"`ctl health` shows all failing checks with their reasons.",
 		})
 	}
@@ -85,7 +83,7 @@ func checkSnapshots(c *cluster) []finding {
 		return nil
 	}
 	f := finding{
-		Severity: severityOf(s.Level()), Check: "snapshots", Summary: "Scheduled snapshots: " + s.String() + ".",
+		Severity: warning, Check: "snapshots", Summary: "Scheduled snapshots: " + s.String() + ".",
 		Evidence: []string{fmt.Sprintf("%s, the leader, stores them in %s", s.Node, s.Place)},
 		Fix:      "The log of the leader shows the reason (`ctl monitor`). Until it is corrected, save one with `ctl snapshot save FILE`.",
 	}

@@ -1,7 +1,7 @@
 // Package health holds the command that shows the health of a cluster, a service or a node: health.
 //
 // It only reads, and shows problems first. Consul has no such command, so exit codes are detailed:
-// 16 means that a check is critical. Maintenance mode is intended, so it is shown but is no
+// 16 means that a check is critical, and 3 that the data does not rule it out. Maintenance mode is intended, so it is shown but is no
 // problem; warnings are shown, too.
 package health
 
@@ -15,6 +15,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/iostreams"
@@ -50,7 +51,9 @@ The reason is the part of a check's output that explains the failure; -o wide sh
 whole output. Only a terminal shortens the reason, to its width.
 
 Exit codes: 0 nothing is critical; 16 a check is critical or, for the cluster, a
-member has failed or there is no leader; 13 the service or node does not exist.
+member has failed or there is no leader; 13 the service or node does not exist;
+3 unknown: nothing visible is critical, but the data is filtered by ACLs, stale or out
+of sync. A verdict needs node:read and service:read for everything that it covers.
 Warnings and maintenance are shown, but exit 0; checks that fail on a node in maintenance
 count as maintenance. With --watch, changes of checks are
 shown at once, those of the leader and the members within 2 s.`,
@@ -71,9 +74,9 @@ ctl health node n2`,
 			case len(args) != 2 || args[1] == "":
 				return cli.Usagef(cmd, "exactly one %s name is required, %d were given", args[0], len(args)-1)
 			case args[0] == "service":
-				return o.one(cmd.Context(), args[1], serviceChecks)
+				return o.one(cmd.Context(), clusterhealth.Scope{Service: args[1]}, serviceChecks)
 			default:
-				return o.one(cmd.Context(), args[1], nodeChecks)
+				return o.one(cmd.Context(), clusterhealth.Scope{Node: args[1]}, nodeChecks)
 			}
 		},
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -103,25 +106,58 @@ ctl health node n2`,
 type fetch func(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error)
 
 // one shows the checks of one service or node.
-func (o *options) one(ctx context.Context, name string, fetch fetch) error {
+func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetch) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
-	checks, err := cli.Read(ctx, o.watch, checkView, check.key, func(q *api.QueryOptions) ([]check, *api.QueryMeta, error) {
+	var verdict error
+	_, err = cli.Read(ctx, o.watch, checkView, check.key, func(q *api.QueryOptions) ([]check, *api.QueryMeta, error) {
+		var (
+			list api.HealthChecks
+			meta *api.QueryMeta
+		)
 		q.Peer = o.peer
-		list, meta, err := fetch(client, name, q)
+		gaps, err := clusterhealth.Query(o.send(), scope, q, func() (err error) {
+			list, meta, err = fetch(client, cmp.Or(scope.Service, scope.Node), q)
+			return err
+		})
+		if o.peer != "" { // the rules and registrations for local names do not apply to imported services
+			gaps = clusterstate.Gaps{NoLeader: gaps.NoLeader, Error: gaps.Error}
+			gaps.ServicesHidden = o.conn.Incomplete()
+		}
+		if gaps.Any() && len(list) == 0 && q.WaitIndex == 0 && (err == nil || failure.Is(err, failure.NotFound)) {
+			return nil, nil, cli.Unknown(gaps.String()) // it may exist, and have checks
+		}
 		if err != nil {
 			return nil, nil, err
 		}
-		checks := judge(list)
+		checks := judge(list, gaps)
 		slices.SortFunc(checks, worstFirst)
+		seen := clusterstate.OK
+		if len(checks) > 0 && checks[0].state == api.HealthCritical {
+			seen = clusterstate.Critical
+		}
+		verdict = exitError(gaps.Verdict(seen), cli.Unknown(gaps.String()))
 		return checks, meta, nil
 	})
-	if err == nil && slices.ContainsFunc(checks, func(c check) bool { return c.state == api.HealthCritical }) {
+	return cmp.Or(err, verdict)
+}
+
+func (o *options) send() clusterhealth.Send {
+	return clusterhealth.Over(agentconn.Transport{Conn: o.conn}.Do)
+}
+
+// exitError returns the error with which the command ends for a verdict.
+func exitError(verdict clusterstate.Level, ifUnknown error) error {
+	switch verdict {
+	case clusterstate.Critical:
 		return cli.ErrUnhealthy
+	case clusterstate.Unknown:
+		return ifUnknown
+	default:
+		return nil
 	}
-	return err
 }
 
 func serviceChecks(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error) {
@@ -173,17 +209,23 @@ type check struct {
 
 func (c check) key() string { return checkKey(c.HealthCheck) }
 
-func judge(list api.HealthChecks) []check {
+// stateUnknown replaces the status of a passing check if that status is stale or out of sync.
+const stateUnknown = "unknown"
+
+func judge(list api.HealthChecks, gaps clusterstate.Gaps) []check {
 	all := make([]clusterstate.Check, len(list))
 	for i, c := range list {
 		all[i] = clusterstate.Check{Node: c.Node, CheckID: c.CheckID, ServiceID: c.ServiceID}
 	}
-	services := clusterstate.JudgeServices(slices.Values(all), nil)
+	services := clusterstate.JudgeServices(slices.Values(all), nil, gaps)
 	checks := make([]check, len(list))
 	for i, c := range list {
 		checks[i] = check{c, c.Status}
-		if c.Status != api.HealthPassing && services.Expected(c.Node, c.ServiceID) {
+		switch passing := c.Status == api.HealthPassing; {
+		case !passing && services.Expected(c.Node, c.ServiceID):
 			checks[i].state = api.HealthMaint
+		case passing && gaps.OfCheck(c.ServiceName, c.CheckID).Any():
+			c.Status, checks[i].state = stateUnknown, stateUnknown
 		}
 	}
 	return checks
@@ -192,7 +234,7 @@ func judge(list api.HealthChecks) []check {
 func reasonOf(c check) string { return reason.OfCheck(c.CheckID, c.Output, c.Notes) }
 
 // states lists the states of checks in descending order of severity.
-var states = []string{api.HealthCritical, api.HealthWarning, api.HealthMaint, api.HealthPassing}
+var states = []string{api.HealthCritical, api.HealthWarning, stateUnknown, api.HealthMaint, api.HealthPassing}
 
 func worstFirst(a, b check) int {
 	return cmp.Or(
@@ -232,6 +274,7 @@ type counts struct {
 	Warning     int
 	Critical    int
 	Maintenance int
+	Unknown     int
 }
 
 func (c *counts) add(state string) {
@@ -243,19 +286,29 @@ func (c *counts) add(state string) {
 		c.Warning++
 	case api.HealthMaint:
 		c.Maintenance++
+	case stateUnknown:
+		c.Unknown++
 	default:
 		c.Critical++
 	}
 }
 
-// write writes "12: 10 passing, 2 critical", without states that have no objects.
-func (c counts) write(w io.Writer, label string) {
+// write writes "12: 10 passing, 2 critical", without states that have no objects. filtered means that
+// ACLs may hide more objects.
+func (c counts) write(w io.Writer, label string, filtered bool) {
+	if filtered && c.Total == 0 {
+		fmt.Fprintf(w, "%-10s unknown\n", label)
+		return
+	}
 	fmt.Fprintf(w, "%-10s %d", label, c.Total)
+	if filtered {
+		fmt.Fprint(w, " visible")
+	}
 	separator := ": "
 	for _, part := range []struct {
 		n     int
 		state string
-	}{{c.Passing, "passing"}, {c.Warning, "warning"}, {c.Critical, "critical"}, {c.Maintenance, "in maintenance"}} {
+	}{{c.Passing, "passing"}, {c.Warning, "warning"}, {c.Critical, "critical"}, {c.Maintenance, "in maintenance"}, {c.Unknown, "unknown"}} {
 		if part.n > 0 {
 			fmt.Fprintf(w, "%s%d %s", separator, part.n, part.state)
 			separator = ", "

@@ -96,12 +96,13 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			Name: "no leader: the data of the server", Args: "health", Code: 16, Answers: stale,
-			Out: "Leader     none: nothing can be written, and what follows may be old\nServers    1 alive\nClients    0 alive\nServices   0\nChecks     1: 1 passing\n\nAll checks pass.\n",
+			Out: "Leader     none: nothing can be written, and what follows may be old\nServers    1 alive\nClients    0 alive\nServices   0\nChecks     1: 1 unknown\n\nUnknown: the data is stale: the cluster has no leader.\n",
 		},
 		{
 			Name: "JSON", Args: "health -o json", Answers: cluster("10.0.0.9:8300", `[]`, "", `{}`),
 			Out: `{
     "Healthy": true,
+    "Status": "OK",
     "Leader": "10.0.0.9:8300",
     "LeaderName": "",
     "Servers": {
@@ -119,14 +120,16 @@ func TestSummary(t *testing.T) {
         "Passing": 0,
         "Warning": 0,
         "Critical": 0,
-        "Maintenance": 0
+        "Maintenance": 0,
+        "Unknown": 0
     },
     "Checks": {
         "Total": 0,
         "Passing": 0,
         "Warning": 0,
         "Critical": 0,
-        "Maintenance": 0
+        "Maintenance": 0,
+        "Unknown": 0
     },
     "NotPassing": []
 }
@@ -145,7 +148,7 @@ func TestService(t *testing.T) {
 	node := `{"Node":"c1","CheckID":"serfHealth","Status":"passing","Output":"Agent alive and reachable"}`
 	body := `[{"Node":{"Node":"c1"},"Service":{"ID":"web1"},"Checks":[` + node + `,` + slow + `]},
 {"Node":{"Node":"c1"},"Service":{"ID":"web2"},"Checks":[` + node + `,{"Node":"c1","CheckID":"tcp","Status":"critical","ServiceID":"web2","Output":"connection refused"}]}]`
-	clitest.Check(t, NewCommand, []clitest.Case{
+	clitest.Check(t, NewCommand, withLeader([]clitest.Case{
 		{
 			Name: "checks of instances and, once, of their node", Args: "health service web", Code: 16, Answers: answers{url: {Body: body}},
 			Out: "State     Node  Service  Check       Reason\n" +
@@ -172,12 +175,12 @@ func TestService(t *testing.T) {
 		},
 		{Name: "a node of another cluster", Args: "health node -peer west c1", Code: 1, Err: "-peer requires service NAME: other clusters share only services\n"},
 		{Name: "no name", Args: "health service", Code: 1, Err: "exactly one service name is required, 0 were given\n"},
-	})
+	}))
 }
 
 func TestNode(t *testing.T) {
 	url, catalog := "GET /v1/health/node/c1", "GET /v1/catalog/node/c1"
-	clitest.Check(t, NewCommand, []clitest.Case{
+	clitest.Check(t, NewCommand, withLeader([]clitest.Case{
 		{
 			Name: "all checks on it", Args: "health node c1", Answers: answers{url: {Body: "[" + maint + "," + slow + "]"}},
 			Out: "State        Node  Service  Check                     Reason\n" +
@@ -192,7 +195,7 @@ func TestNode(t *testing.T) {
 			Name: "no such node", Args: "health node c1", Code: 13, Answers: answers{url: {Body: `[]`}, catalog: {Body: `null`}},
 			Err: "Node \"c1\" does not exist. `ctl catalog nodes` lists all nodes.\n",
 		},
-	})
+	}))
 }
 
 // TestReasonIsCutOnlyOnTerminals shows a check with a long output.
@@ -249,6 +252,8 @@ func TestWatchSeesTheLeaderGo(t *testing.T) {
 				t.Errorf("waited as %v", got)
 			}
 			io.WriteString(w, "["+slow+"]")
+		case "/v1/ctl/blocked":
+			io.WriteString(w, "[]")
 		default:
 			io.WriteString(w, `{"web":[]}`)
 		}
@@ -256,14 +261,24 @@ func TestWatchSeesTheLeaderGo(t *testing.T) {
 	defer srv.Close()
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: strings.Fields("health -watch -once"), Env: map[string]string{"CTL_HTTP_ADDR": srv.URL}})
 	const (
-		counts  = `"Services":{"Total":1,"Passing":0,"Warning":1,"Critical":0,"Maintenance":0},"Checks":{"Total":1,"Passing":0,"Warning":1,"Critical":0,"Maintenance":0}`
+		counts  = `"Services":{"Total":1,"Passing":0,"Warning":1,"Critical":0,"Maintenance":0,"Unknown":0},"Checks":{"Total":1,"Passing":0,"Warning":1,"Critical":0,"Maintenance":0,"Unknown":0}`
 		servers = `"Servers":{"Alive":1,"Failed":[],"Left":0},"Clients":{"Alive":0,"Failed":[],"Left":0}`
 	)
 	lines := strings.Split(got.Out, "\n")
 	if len(lines) != 4 || got.Code != 16 ||
-		lines[0] != `{"Event":"current","Index":7,"Key":"","Row":{"Healthy":true,"Leader":"10.0.0.1:8300","LeaderName":"s1",`+servers+","+counts+"}}" ||
+		lines[0] != `{"Event":"current","Index":7,"Key":"","Row":{"Healthy":true,"Status":"OK","Leader":"10.0.0.1:8300","LeaderName":"s1",`+servers+","+counts+"}}" ||
 		!strings.HasPrefix(lines[1], `{"Event":"current","Index":7,"Key":"c1/http","Row":{"Node":"c1"`) ||
-		lines[2] != `{"Event":"changed","Index":7,"Key":"","Row":{"Healthy":false,"Leader":"","LeaderName":"",`+servers+","+counts+"}}" {
+		lines[2] != `{"Event":"changed","Index":7,"Key":"","Row":{"Healthy":false,"Status":"CRITICAL","Unknown":["the data is stale: the cluster has no leader"],"Leader":"","LeaderName":"",`+servers+","+counts+"}}" {
 		t.Errorf("%+v", got)
 	}
+}
+
+// withLeader adds the response that the cluster has a leader to each case.
+func withLeader(cases []clitest.Case) []clitest.Case {
+	for _, c := range cases {
+		if c.Answers != nil {
+			c.Answers["GET /v1/status/leader"] = clitest.Answer{Body: `"10.0.0.1:8300"`}
+		}
+	}
+	return cases
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -24,16 +26,22 @@ type group struct {
 // summary is the health of the cluster.
 type summary struct {
 	// Healthy means that no check is critical, no member has failed, and there is a leader. Clients in
-	// maintenance may have failed.
-	Healthy    bool
-	Leader     string // address; empty if there is no leader
-	LeaderName string // node name; empty if unknown
+	// maintenance may have failed. It is false if that is unknown.
+	Healthy bool
+	// Status is OK, CRITICAL or UNKNOWN.
+	Status clusterstate.Level
+	// Unknown lists the reasons why the other fields may be incomplete or wrong.
+	Unknown    []string `json:",omitempty"`
+	Leader     string   // address; empty if there is no leader
+	LeaderName string   // node name; empty if unknown
 	Servers    group
 	Clients    group
 	Services   counts
 	Checks     counts
 	// NotPassing are the checks that are not passing, in descending order of severity.
 	NotPassing []check
+
+	gaps clusterstate.Gaps
 }
 
 // cluster shows the summary of the cluster.
@@ -42,19 +50,16 @@ func (o *options) cluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	healthy := true
+	verdict := clusterstate.OK
 	_, err = cli.ReadDocument(ctx, o.watch, checkView, check.key, func(q *api.QueryOptions) (cli.Document[check], *api.QueryMeta, error) {
-		s, meta, err := readSummary(client, q)
+		s, meta, err := readSummary(client, o.send(), q)
 		if err != nil {
 			return cli.Document[check]{}, nil, err
 		}
-		healthy = s.Healthy
+		verdict = s.Status
 		return cli.Document[check]{JSON: s, Head: s.head(), Rows: s.NotPassing, Text: func(w io.Writer) error { return s.write(w, o.out) }}, meta, nil
 	})
-	if err == nil && !healthy {
-		return cli.ErrUnhealthy
-	}
-	return err
+	return cmp.Or(err, exitError(verdict, cli.ExitAs(cli.ExitUnknown, nil)))
 }
 
 // head returns the summary without the checks, whose changes a watch reports separately.
@@ -72,7 +77,7 @@ const lookTime = 2 * time.Second
 
 // readSummary reads the summary. With an index it first waits until checks have changed or lookTime
 // has passed.
-func readSummary(client *api.Client, q *api.QueryOptions) (*summary, *api.QueryMeta, error) {
+func readSummary(client *api.Client, send clusterhealth.Send, q *api.QueryOptions) (*summary, *api.QueryMeta, error) {
 	s := &summary{
 		Servers: group{Failed: []string{}}, Clients: group{Failed: []string{}}, NotPassing: []check{},
 	}
@@ -102,7 +107,8 @@ func readSummary(client *api.Client, q *api.QueryOptions) (*summary, *api.QueryM
 	if err := s.readMembers(client, &now); err != nil {
 		return nil, nil, cli.Failf("Error reading members: %w", err)
 	}
-	checks := judge(all)
+	s.gaps = clusterhealth.ReadGaps(q.Context(), send, clusterhealth.Scope{Datacenter: q.Datacenter}, s.Leader != "")
+	checks := judge(all, s.gaps)
 	for _, c := range checks {
 		s.Checks.add(c.state)
 	}
@@ -113,14 +119,19 @@ func readSummary(client *api.Client, q *api.QueryOptions) (*summary, *api.QueryM
 	missing := slices.ContainsFunc(s.Clients.Failed, func(node string) bool {
 		return !slices.ContainsFunc(checks, func(c check) bool { return c.Node == node && c.CheckID == api.NodeMaint })
 	})
-	s.Healthy = s.Leader != "" && s.Checks.Critical == 0 && len(s.Servers.Failed) == 0 && !missing
+	seen := clusterstate.OK
+	if s.Leader == "" || s.Checks.Critical > 0 || len(s.Servers.Failed) > 0 || missing {
+		seen = clusterstate.Critical
+	}
+	s.Status, s.Unknown = s.gaps.Verdict(seen), s.gaps.Causes()
+	s.Healthy = s.Status == clusterstate.OK
 	return s, meta, nil
 }
 
 func notPassing(checks []check) []check {
 	list := []check{}
 	for _, c := range checks {
-		if c.state != api.HealthPassing {
+		if c.state != api.HealthPassing && c.state != stateUnknown {
 			list = append(list, c)
 		}
 	}
@@ -176,7 +187,7 @@ func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks [
 		switch {
 		case c.ServiceName != "":
 			worst[c.ServiceName] = append(worst[c.ServiceName], c)
-		case c.Status != api.HealthPassing:
+		case c.state != api.HealthPassing && c.state != stateUnknown:
 			ofNode[c.Node] = append(ofNode[c.Node], c)
 		}
 	}
@@ -204,6 +215,9 @@ func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks [
 				state = api.HealthPassing
 			}
 		}
+		if (state == api.HealthPassing || state == api.HealthMaint) && s.gaps.OfService(name).Any() {
+			state = stateUnknown
+		}
 		s.Services.add(state)
 	}
 	return nil
@@ -226,19 +240,31 @@ func (s *summary) write(w io.Writer, out *cli.Output) error {
 	default:
 		fmt.Fprintf(w, "%-10s %s (%s)\n", "Leader", s.LeaderName, s.Leader)
 	}
-	s.Servers.write(w, "Servers")
-	s.Clients.write(w, "Clients")
-	s.Services.write(w, "Services")
-	s.Checks.write(w, "Checks")
+	s.Servers.write(w, "Servers", s.gaps.NodesHidden)
+	s.Clients.write(w, "Clients", s.gaps.NodesHidden)
+	s.Services.write(w, "Services", s.gaps.ServicesHidden)
+	s.Checks.write(w, "Checks", s.gaps.Filtered())
 	fmt.Fprintln(w)
-	if len(s.NotPassing) == 0 {
+	for _, cause := range s.Unknown {
+		fmt.Fprintf(w, "Unknown: %s.\n", cause)
+	}
+	switch {
+	case len(s.NotPassing) == 0 && s.gaps.Any():
+		return nil
+	case len(s.NotPassing) == 0:
 		_, err := fmt.Fprintln(w, "All checks pass.")
 		return err
+	case s.gaps.Any():
+		fmt.Fprintln(w)
 	}
 	return cli.WriteTable(w, out, checkView, s.NotPassing)
 }
 
-func (g group) write(w io.Writer, label string) {
+func (g group) write(w io.Writer, label string, filtered bool) {
+	if filtered && g.Alive+len(g.Failed)+g.Left == 0 {
+		fmt.Fprintf(w, "%-10s unknown\n", label)
+		return
+	}
 	fmt.Fprintf(w, "%-10s %d alive", label, g.Alive)
 	if len(g.Failed) > 0 {
 		fmt.Fprintf(w, ", %d failed (%s)", len(g.Failed), strings.Join(g.Failed, ", "))

@@ -1,6 +1,7 @@
 package why
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/hashicorp/consul/api"
 )
@@ -31,6 +34,8 @@ type call struct {
 		Destination string
 	} `json:",omitempty"`
 	Steps []step
+	// Unknown lists the reasons why the steps may be wrong.
+	Unknown []string `json:",omitempty"`
 }
 
 // step is a condition for the calls. Command changes it or shows more.
@@ -47,6 +52,14 @@ func (c *call) problem() *step {
 		return &c.Steps[i]
 	}
 	return nil
+}
+
+// works returns yes, no or unknown.
+func (c call) works() string {
+	if c.problem() == nil && len(c.Unknown) > 0 {
+		return "unknown"
+	}
+	return yes(c.problem() == nil)
 }
 
 // name returns the services, and the name that the caller uses if it is another one.
@@ -66,7 +79,7 @@ var callView = cli.View[call]{
 	Columns: []cli.Column[call]{
 		{Name: "From", Value: func(c call) string { return c.From }},
 		{Name: "To", Value: func(c call) string { return c.To }},
-		{Name: "Works", Value: func(c call) string { return yes(c.problem() == nil) }, Tone: func(c call) iostreams.Tone { return tone(c.problem() == nil) }},
+		{Name: "Works", Value: call.works, Tone: func(c call) iostreams.Tone { return tone(c.works() == yes(true)) }},
 		{Name: "Reason", Value: func(c call) string {
 			if s := c.problem(); s != nil {
 				return s.Text
@@ -81,19 +94,32 @@ func (o *options) runCalls(ctx context.Context, from, to string) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	first, err := cli.ReadDocument(ctx, o.watch, callView, func(c call) string { return c.name() }, func(q *api.QueryOptions) (cli.Document[call], *api.QueryMeta, error) {
-		list, err := o.readCalls(q.Context(), from, to)
+	var verdict error
+	_, err := cli.ReadDocument(ctx, o.watch, callView, func(c call) string { return c.name() }, func(q *api.QueryOptions) (cli.Document[call], *api.QueryMeta, error) {
+		var list []call
+		gaps, err := clusterhealth.Query(o.send(), clusterhealth.Scope{}, q, func() (err error) {
+			list, err = o.readCalls(q, from, to)
+			return err
+		})
+		// The server evaluates the steps with all instances, or denies the request.
+		gaps.Visibility = clusterstate.Visibility{}
+		gaps.Unsynced = slices.Concat(gaps.OfService(from).Unsynced, gaps.OfService(to).Unsynced)
+		for i := range list {
+			list[i].Unknown = gaps.Causes()
+		}
+		verdict = exitError(!slices.ContainsFunc(list, func(c call) bool { return c.problem() == nil }), gaps)
 		return cli.Document[call]{JSON: list, Rows: list, Text: func(w io.Writer) error { return writeCalls(w, from, to, list) }}, nil, err
 	})
-	if err == nil && !slices.ContainsFunc(first.Rows, func(c call) bool { return c.problem() == nil }) {
-		return cli.ErrUnhealthy
-	}
-	return err
+	return cmp.Or(err, verdict)
 }
 
 // readCalls returns the calls from a service that go to another one, or that use its name.
-func (o *options) readCalls(ctx context.Context, from, to string) ([]call, error) {
-	resp, err := o.conn.Get(ctx, "/v1/ctl/topology", url.Values{"service": {from}, "to": {to}})
+func (o *options) readCalls(q *api.QueryOptions, from, to string) ([]call, error) {
+	query := url.Values{"service": {from}, "to": {to}}
+	if q.AllowStale {
+		query.Set("stale", "")
+	}
+	resp, err := o.conn.Get(q.Context(), "/v1/ctl/topology", query)
 	var status api.StatusError
 	if errors.As(err, &status) && status.Code == http.StatusNotFound {
 		return nil, cli.Failf("This agent cannot explain calls between services. Use `ctl intention check %s %s`, `ctl config chain %s` and `ctl why %s`", from, to, to, to)
@@ -127,6 +153,8 @@ func writeCalls(w io.Writer, from, to string, list []call) error {
 		}
 	}
 	switch {
+	case works > 0 && len(list[0].Unknown) > 0:
+		fmt.Fprintf(w, "Whether %s can call %s is unknown. The last known state follows.\n", from, to)
 	case failed == nil:
 		fmt.Fprintf(w, "%s can call %s.\n", from, to)
 	case works == 0:

@@ -21,9 +21,16 @@ func (o *options) missing(ctx context.Context, client *api.Client, self self, na
 	if dc == "" {
 		dc = self.datacenter
 	}
-	var text strings.Builder
-	fmt.Fprintf(&text, "Service %q has no instance in datacenter %s, so it is not found.", name, dc)
 	others, _ := client.Catalog().Datacenters()
+	if dc == "" && len(others) > 0 { // the token lacks agent:read
+		dc = others[0] // the nearest one is the agent's own
+	}
+	where := "this datacenter"
+	if dc != "" {
+		where = "datacenter " + dc
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "Service %q has no instance in %s, so it is not found.", name, where)
 	for _, other := range others {
 		if other == dc {
 			continue

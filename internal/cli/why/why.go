@@ -20,6 +20,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/ctl-sh/ctl/internal/reason"
 	"github.com/hashicorp/consul/api"
@@ -41,8 +43,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Short: "Explain why a service is not found, or cannot call another",
 		Long: `Explain for each instance of a service whether DNS and health/service?passing
 return it and, if not, why: a failing check with its output, maintenance mode of the
-service or the node, a failed node, or a missing tag. If the service is not in the
-datacenter, show where it is.
+service or the node, a failed node, or a missing tag. Also name each sidecar proxy that
+fails. If the service is not in the datacenter, show where it is.
 
 DNS omits instances with a critical check and, where the agent is configured with
 dns_config.only_passing, also those with a warning. ?passing always omits both. The
@@ -54,8 +56,9 @@ proxy, its upstream, the intention that decides, the gateways in between, and th
 that the call reaches. The first one may also be an ingress or API gateway.
 For each condition that is not met, show the command that changes it or shows more.
 
-Exit codes: 0 DNS returns at least one instance, or the calls work; 16 it returns none, or
-they do not; 13 the service is not in the datacenter.`,
+Exit codes: 0 DNS returns at least one instance, or the calls work; 16 it returns none, all
+sidecar proxies of the service fail, or the calls do not work; 13 the service is not in the
+datacenter; 3 unknown: the data is filtered by ACLs, stale or out of sync.`,
 		Example: `ctl why web
 ctl why web db
 ctl why -tag v2 web
@@ -91,6 +94,10 @@ type instance struct {
 	DNS       bool // returned by DNS
 	Passing   bool // returned by health/service?passing
 	Reasons   []exclusion
+	// FailingProxy is the instance's sidecar proxy if it is critical, so that mesh traffic does not reach the instance.
+	FailingProxy *proxy `json:",omitempty"`
+	// Unknown lists the reasons why the other fields, or the list of instances, may be incomplete or wrong.
+	Unknown []string `json:",omitempty"`
 }
 
 // The kinds of reasons.
@@ -120,21 +127,51 @@ func (o *options) run(ctx context.Context, name string) error {
 		return err
 	}
 	self := readSelf(client)
-	first, err := cli.ReadDocument(ctx, o.watch, view, key, func(q *api.QueryOptions) (cli.Document[instance], *api.QueryMeta, error) {
-		entries, meta, err := client.Health().Service(name, "", false, q)
-		if err != nil {
+	var verdict error
+	_, err = cli.ReadDocument(ctx, o.watch, view, key, func(q *api.QueryOptions) (cli.Document[instance], *api.QueryMeta, error) {
+		var (
+			entries []*api.ServiceEntry
+			meta    *api.QueryMeta
+		)
+		gaps, err := clusterhealth.Query(o.send(), clusterhealth.Scope{Service: name}, q, func() (err error) {
+			entries, meta, err = client.Health().Service(name, "", false, q)
+			return err
+		})
+		switch first := q.WaitIndex == 0; {
+		case err != nil:
 			return cli.Document[instance]{}, nil, cli.Failf("Error reading the health of service %q: %w", name, err)
-		}
-		if len(entries) == 0 && q.WaitIndex == 0 {
+		case len(entries) == 0 && first && gaps.Any():
+			return cli.Document[instance]{}, nil, cli.Unknown(gaps.String())
+		case len(entries) == 0 && first:
 			return cli.Document[instance]{}, nil, o.missing(ctx, client, self, name)
 		}
 		list := o.explainAll(ctx, entries, self.onlyPassing, name)
+		// Hidden instances may be healthy.
+		failed := !gaps.Filtered() && !slices.ContainsFunc(list, func(i instance) bool { return i.DNS })
+		failed = o.readProxies(q.Context(), name, list, &gaps) || failed
+		for i := range list {
+			list[i].Unknown = gaps.Causes()
+		}
+		verdict = exitError(failed, gaps)
 		return cli.Document[instance]{JSON: list, Rows: list, Text: func(w io.Writer) error { return write(w, name, self, list, time.Now()) }}, meta, nil
 	})
-	if err == nil && !slices.ContainsFunc(first.Rows, func(i instance) bool { return i.DNS }) {
+	return cmp.Or(err, verdict)
+}
+
+func (o *options) send() clusterhealth.Send {
+	return clusterhealth.Over(agentconn.Transport{Conn: o.conn}.Do)
+}
+
+// exitError returns the error with which the command ends. failed is whether the data shows a failure.
+func exitError(failed bool, gaps clusterstate.Gaps) error {
+	switch {
+	case failed:
 		return cli.ErrUnhealthy
+	case gaps.Verdict(clusterstate.OK) == clusterstate.Unknown:
+		return cli.Unknown(gaps.String())
+	default:
+		return nil
 	}
-	return err
 }
 
 // explainAll returns the instances of the service called name, those that nothing returns first.
@@ -243,6 +280,9 @@ var view = cli.View[instance]{
 			for _, r := range i.Reasons {
 				all = append(all, r.text(&i, time.Now()))
 			}
+			if i.FailingProxy != nil {
+				all = append(all, i.FailingProxy.String())
+			}
 			return strings.Join(all, "; ")
 		}},
 	},
@@ -275,6 +315,11 @@ func write(w io.Writer, name string, s self, list []instance, now time.Time) err
 		}
 	}
 	fmt.Fprintf(w, "%s: DNS returns %d of %d instances, ?passing returns %d.\n", name, dns, len(list), passing)
+	if len(list) > 0 {
+		for _, cause := range list[0].Unknown {
+			fmt.Fprintf(w, "Unknown: %s.\n", cause)
+		}
+	}
 	if strings.Contains(name, ".") {
 		fmt.Fprintln(w, "The name contains a dot, so DNS cannot look it up: only the HTTP API finds this service.")
 	}
@@ -297,6 +342,9 @@ func write(w io.Writer, name string, s self, list []instance, now time.Time) err
 			if line := r.line(); r.Kind == kindCheck && line != r.short() {
 				fmt.Fprintln(w, "    "+line)
 			}
+		}
+		if i.FailingProxy != nil {
+			fmt.Fprintln(w, "  "+i.FailingProxy.String())
 		}
 	}
 	return nil // write errors are kept by w, which is buffered

@@ -39,7 +39,14 @@ func health(instances ...string) clitest.Answer {
 }
 
 func TestWhy(t *testing.T) {
-	clitest.Check(t, why.NewCommand, []clitest.Case{
+	clitest.Check(t, why.NewCommand, withLeader([]clitest.Case{
+		{
+			Name: "the only sidecar proxy fails", Args: "why web", Code: 16,
+			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), "GET /v1/health/connect/web": {Body: `[{"Node":{"Node":"c1"},` +
+				`"Service":{"ID":"p1","Kind":"connect-proxy","Proxy":{"DestinationServiceID":"web1"}},"Checks":[` + critical + `]}]`}},
+			Out: "web: DNS returns 1 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found\n" +
+				"  its sidecar proxy p1 fails, so the mesh cannot reach it: check http is critical: 500 pool exhausted\n",
+		},
 		{
 			Name: "each reason, the excluded instances first", Args: "why web",
 			Answers: answers{selfURL: {Body: self}, healthURL: health(
@@ -130,7 +137,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 				"the agent has not synchronised it; see `ctl doctor` and the agent's log. Did you mean weba?\n",
 		},
 		{Name: "no name", Args: "why", Code: 1, Err: "one or two service names are required, 0 were given\n"},
-	})
+	}))
 }
 
 func TestTimesComeFromTheHistory(t *testing.T) {
@@ -167,7 +174,7 @@ func TestCalls(t *testing.T) {
 	answer := func(calls ...string) answers {
 		return answers{callsURL: {Body: `{"Calls":[` + strings.Join(append(calls, others), ",") + `]}`}}
 	}
-	clitest.Check(t, why.NewCommand, []clitest.Case{
+	clitest.Check(t, why.NewCommand, withLeader([]clitest.Case{
 		{
 			Name: "denied", Args: "why web db", Code: 16, Answers: answer(calls("db", "db", 1, healthy, denied)),
 			Out: `web cannot call db: the intention * => db denies the calls.
@@ -191,5 +198,15 @@ web => db
 			Err: "This agent cannot explain calls between services. Use `ctl intention check web db`, `ctl config chain db` and `ctl why db`\n",
 		},
 		{Name: "a tag for two services", Args: "why -tag v2 web db", Code: 1, Err: "-tag is for lookups of one service\n"},
-	})
+	}))
+}
+
+// withLeader adds the response that the cluster has a leader to each case.
+func withLeader(cases []clitest.Case) []clitest.Case {
+	for _, c := range cases {
+		if c.Answers != nil {
+			c.Answers["GET /v1/status/leader"] = clitest.Answer{Body: `"10.0.0.1:8300"`}
+		}
+	}
+	return cases
 }

@@ -48,6 +48,9 @@ func NewClient(ep Endpoint, dc, tokenSource string, now func() time.Time) *Clien
 	return &Client{Endpoint: ep, dc: dc, tokenSource: tokenSource, Now: now}
 }
 
+// Datacenter returns the datacenter to which requests are sent; "" is that of the agent.
+func (c *Client) Datacenter() string { return c.dc }
+
 // Meta contains the headers of a response.
 type Meta struct {
 	Index uint64

@@ -29,6 +29,7 @@ type Model struct {
 	node      *nodeDetail
 	problems  *problems
 	recent    *events
+	gaps      *gaps
 
 	failing   *failing.Checks
 	histories map[string]*source.History // histories of checks, by checkKey

@@ -45,17 +45,9 @@ func (s *problems) topics(in source.Interest) []Topic {
 
 func (s *problems) readers(a *poll.Agent, in source.Interest) []reader { return s.catalog(a, in) }
 
-func (s *problems) build(st, last *source.State) {
+func (s *problems) build(st, _ *source.State) {
 	st.Problems = source.Problems{Status: s.status, Rows: s.worst.View(), Recovered: s.over.Recovered}
-	if last != nil && last.Problems.Version == st.Problems.Version && sameSlice(last.Services.Down, st.Services.Down) {
-		st.Health = last.Health
-		return
-	}
-	st.JudgeServices()
 }
-
-// sameSlice reports whether two slices are the same. A published slice is not modified.
-func sameSlice(a, b []string) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
 func (s *problems) finish(st *source.State) {
 	st.Problems.Recovered = nil

@@ -257,7 +257,7 @@ func (s *Raft) set(c source.Cluster, stale bool) {
 
 // judge returns the state of the voters, or old if it has not changed.
 func (s *Raft) judge(old *clusterstate.Servers) *clusterstate.Servers {
-	if !s.unjudged || s.servers == nil || !s.members.asked {
+	if !s.unjudged || s.servers == nil || !s.members.asked || s.gaps.current.Pending {
 		return old
 	}
 	s.unjudged = false
@@ -267,7 +267,7 @@ func (s *Raft) judge(old *clusterstate.Servers) *clusterstate.Servers {
 			members = append(members, clusterstate.Member{Name: r.Name, Alive: r.State == "alive", Tags: r.Tags})
 		}
 	}
-	now := clusterstate.Judge(s.servers, members, s.minQuorum)
+	now := clusterstate.Judge(s.servers, members, s.minQuorum, s.gaps.current.NodesHidden)
 	if old != nil && old.Equal(now) {
 		return old
 	}

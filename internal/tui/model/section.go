@@ -55,6 +55,7 @@ func newSections(m *Model) []section {
 		newBlocking(m, &peerings.List{}, source.SectionPeerings, func(s *source.State) *source.Peerings { return &s.Peerings }),
 		newEvents(m),
 		newTraffic(m),
+		newGaps(m),
 	}
 }
 

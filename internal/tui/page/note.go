@@ -55,6 +55,8 @@ func EmptyNotes(env *Env, st source.Status, c Subject, g ui.Grid, problems bool)
 		return Explain(env, st.Problem, c)
 	case st.Phase == source.Unsupported:
 		return Unsupported(c)
+	case st.Phase == source.Ready && st.Gaps != "":
+		return []Note{Line(ui.Unknown, "No "+c.What+" are visible; "+st.Gaps+".")}
 	case st.Phase == source.Ready:
 		return []Note{Line(ui.Info, "There are no "+c.What+"."), Line(ui.Faint, c.Empty)}
 	}
@@ -115,7 +117,7 @@ func Explain(env *Env, p *source.Problem, c Subject) []Note {
 }
 
 // Outdated returns a note if the rows may be outdated, because they could not be read again or no
-// leader has confirmed them.
+// leader has confirmed them, or if they have gaps.
 func Outdated(env *Env, st source.Status) []Note {
 	switch {
 	case !env.State.AsOf.IsZero() && st.Phase == source.Idle:
@@ -136,6 +138,8 @@ func Outdated(env *Env, st source.Status) []Note {
 			text = "may be outdated: no leader for " + format.Since(env.Now, c.LeaderSince) // the content can have been older then
 		}
 		return []Note{Line(ui.Warning, text)}
+	case st.Gaps != "":
+		return []Note{Line(ui.Unknown, st.Gaps)}
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func urgency(l ui.Level) int {
 	switch l {
 	case ui.Critical:
 		return 0
-	case ui.Warning:
+	case ui.Warning, ui.Unknown:
 		return 1
 	default:
 		return 2
@@ -53,14 +53,19 @@ func urgency(l ui.Level) int {
 
 // levelOf returns the level for the judgement about a state.
 func levelOf(l clusterstate.Level) ui.Level {
-	return [...]ui.Level{clusterstate.OK: ui.Passing, clusterstate.Warning: ui.Warning, clusterstate.Critical: ui.Critical}[l]
+	return [...]ui.Level{
+		clusterstate.OK:       ui.Passing,
+		clusterstate.Warning:  ui.Warning,
+		clusterstate.Critical: ui.Critical,
+		clusterstate.Unknown:  ui.Unknown,
+	}[l]
 }
 
 // serviceNote describes the services, or else the failing checks.
 func serviceNote(s *source.State) (n Note, known bool) {
 	h, st := &s.Health, &s.Problems.Status
-	if st.At.IsZero() || st.Phase == source.Failed || st.Stale && h.Level() == clusterstate.OK {
-		return n, false // without a leader the catalog does not change, so a failure may be missing
+	if st.At.IsZero() || st.Phase == source.Failed || s.Gaps.Pending && h.Level() == clusterstate.OK {
+		return n, false
 	}
 	text := ""
 	switch {
@@ -68,8 +73,12 @@ func serviceNote(s *source.State) (n Note, known bool) {
 		text = h.Down[0] + " has no healthy instance"
 	case len(h.Down) > 1:
 		text = strconv.Itoa(len(h.Down)) + " services fail"
+	case h.Failing == 0 && h.Level() == clusterstate.Unknown:
+		text = "health unknown" // the pages show the causes
+	case h.Failing > 0: // a visible failure keeps its warning sign
+		return Line(ui.Warning, h.Seen()), true
 	default:
-		text = h.String()
+		text = h.Seen()
 	}
 	return Line(levelOf(h.Level()), text), true
 }
@@ -100,6 +109,9 @@ func ServerNote(c *source.Cluster) Note {
 	if l == ui.Passing {
 		l = ui.None
 	}
+	if l == ui.Unknown {
+		return Line(l, "servers unknown")
+	}
 	return Line(l, v.String())
 }
 
@@ -121,6 +133,8 @@ func nodeNote(s *source.State) (n Note, known bool) {
 		return Line(ui.Warning, "node "+name+" failed"), true
 	case failed > 1:
 		return Line(ui.Warning, strconv.Itoa(failed)+" nodes failed"), true
+	case s.Gaps.NodesHidden:
+		return Line(ui.None, format.Plural(s.Members.Alive, "visible node")), true
 	default:
 		return Line(ui.None, format.Plural(s.Members.Alive, "node")), true
 	}

@@ -212,10 +212,11 @@ func (p *overview) Data(env *page.Env) any {
 		Agent    source.Agent
 		Cluster  source.Cluster
 		Health   clusterstate.Services
+		Status   clusterstate.Level // of Health
 		Members  map[string]int
 		Services map[string]int
 		Problems []*source.Check
-	}{s.Connection.Agent, s.Cluster, s.Health,
+	}{s.Connection.Agent, s.Cluster, s.Health, s.Health.Level(),
 		map[string]int{"alive": s.Members.Alive, "failed": s.Members.Failed, "left": s.Members.Left, "wan": len(s.Members.WAN)},
 		map[string]int{"passing": s.Services.Passing, "warning": s.Services.Warning, "critical": s.Services.Critical, "maintenance": s.Services.Maintenance, "all": len(s.Services.Rows)},
 		s.Problems.Rows}
@@ -249,7 +250,9 @@ func figures(env *page.Env) []string {
 	s := env.State
 	c, m := &s.Cluster, &s.Members
 	var out []string
-	if all := len(s.Services.Rows); all > 0 {
+	if all := len(s.Services.Rows); all > 0 && s.Health.Gaps.Any() {
+		out = append(out, "services", strconv.Itoa(all)+" visible")
+	} else if all > 0 {
 		out = append(out, "services", strconv.Itoa(s.Services.Passing)+" of "+strconv.Itoa(all)+" passing")
 	}
 	if len(m.LAN) > 0 {
@@ -261,6 +264,8 @@ func figures(env *page.Env) []string {
 	}
 	if c.Voting == nil || c.Voting.Voters == 0 {
 		out = append(out, "servers", missing(c.Status))
+	} else if c.Voting.Level() == clusterstate.Unknown {
+		out = append(out, "servers", c.Voting.String())
 	}
 	if c.Term > 0 {
 		out = append(out, "term", strconv.FormatUint(c.Term, 10))
@@ -348,15 +353,16 @@ func (p *overview) rows(env *page.Env, width, height int) []string {
 	return p.ViewOf(env, env.State.Problems.Status, nil, width, height)
 }
 
-// allPass returns a note instead of the table if no check fails. Without a leader the
-// catalog does not change, so a failure may be missing.
+// allPass returns a note instead of the table if no failing check is visible.
 func (p *overview) allPass(env *page.Env) (n page.Note, ok bool) {
 	st := env.State.Problems.Status
 	switch {
 	case st.Phase != source.Ready || p.Table.Total() > 0:
 		return n, false
-	case st.Stale:
-		return page.Line(ui.Unknown, "No check failed while there was a leader."), true
+	case env.State.Gaps.Pending:
+		return page.Loading(env, p.About)[0], true
+	case env.State.Health.Gaps.Any():
+		return page.Line(ui.Unknown, "Health is unknown: "+env.State.Health.Gaps.String()+"."), true
 	}
 	return page.Line(ui.Passing, "All checks pass."), true
 }

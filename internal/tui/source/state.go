@@ -41,27 +41,42 @@ type State struct {
 
 	// Health is the state of the services and checks, judged as by `ctl doctor` and `ctl check`.
 	Health clusterstate.Services
+	// Gaps are the reasons why the catalog's data may be incomplete or wrong. NoLeader is set only if Cluster cannot
+	// be read; see Leaderless.
+	Gaps Gaps
 	// Data that the source derives from changes.
 	Recent  Recent
 	Traffic Traffic
 }
 
+// Gaps is the section for the gaps of the catalog's data.
+type Gaps struct {
+	clusterstate.Gaps
+	// Pending means that they have not been read yet, so that no verdict is possible.
+	Pending bool
+}
+
 // Leaderless reports whether the cluster is known to have no leader.
 func (s *State) Leaderless() bool {
 	c := &s.Cluster
-	return s.Connection.Link == Connected && c.Leader == "" && c.LeaderAddr == "" &&
-		(c.Phase == Ready || c.Phase == Failed && c.Problem != nil && c.Problem.Kind == NoLeader)
+	return s.Connection.Link == Connected && (s.Gaps.NoLeader || c.Leader == "" && c.LeaderAddr == "" &&
+		(c.Phase == Ready || c.Phase == Failed && c.Problem != nil && c.Problem.Kind == NoLeader))
 }
 
-// JudgeServices sets Health according to Services and Problems.
+// JudgeServices sets Health according to Services, Problems and Gaps.
 func (s *State) JudgeServices() {
+	gaps, down := s.Gaps.Gaps, s.Services.Down
+	gaps.NoLeader = s.Problems.Stale || s.Leaderless()
+	if s.Connection.Transport == LongPoll { // the stream counts instances on hidden nodes, too
+		down = gaps.ConfirmDown(down)
+	}
 	s.Health = *clusterstate.JudgeServices(func(yield func(clusterstate.Check) bool) {
 		for _, c := range s.Problems.Rows {
 			if c.Status != Warning && !yield(clusterstate.Check{Node: c.Node, CheckID: c.ID, ServiceID: c.ServiceID}) {
 				return
 			}
 		}
-	}, s.Services.Down)
+	}, down, gaps)
 }
 
 // Phase is the state of a section's data.
@@ -111,6 +126,8 @@ type Status struct {
 	At time.Time
 	// Stale means that no leader has confirmed the content, so it may be older.
 	Stale bool
+	// Gaps is the reason why rows may be missing or wrong although the read succeeded, or "".
+	Gaps string `json:",omitempty" yaml:",omitempty"`
 	// Problem is the reason for Failed, or nil.
 	Problem *Problem
 }
@@ -396,7 +413,7 @@ func (c *Cluster) JudgeByGossip() {
 		members[i] = clusterstate.Member{Name: p.Name, Alive: p.Serf == "alive", Tags: map[string]string{"role": "consul"}}
 		p.Ended = p.Voter && p.Serf == "failed"
 	}
-	c.Voting = clusterstate.Judge(servers, members, 0)
+	c.Voting = clusterstate.Judge(servers, members, 0, false)
 	c.OrderPeers()
 }
 

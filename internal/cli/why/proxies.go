@@ -1,0 +1,62 @@
+package why
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/reason"
+	"github.com/hashicorp/consul/api"
+)
+
+// proxy is a sidecar proxy with its first critical check.
+type proxy struct {
+	ServiceID, Check, Reason string
+}
+
+func (p *proxy) String() string {
+	text := fmt.Sprintf("its sidecar proxy %s fails, so the mesh cannot reach it: check %s is critical", p.ServiceID, p.Check)
+	if p.Reason != "" {
+		text += ": " + p.Reason
+	}
+	return text
+}
+
+// readProxies sets FailingProxy of the instances of a service that DNS returns: a sidecar fails with its instance
+// anyway. It adds to gaps if proxies cannot be read, and reports whether the service has proxies and all of them fail.
+func (o *options) readProxies(ctx context.Context, service string, list []instance, gaps *clusterstate.Gaps) (allFail bool) {
+	path := "/v1/health/connect/" + url.PathEscape(service)
+	if gaps.NoLeader {
+		path += "?stale"
+	}
+	var endpoints []*api.ServiceEntry
+	header, err := o.send()(ctx, path, nil, &endpoints)
+	if response, ok := errors.AsType[api.StatusError](err); err != nil && (!ok || response.Code != http.StatusNotFound) {
+		gaps.Error = cmp.Or(gaps.Error, err.Error())
+	}
+	if clusterhealth.Filtered(header) && !gaps.Filtered() {
+		gaps.ServicesHidden = true // a proxy has a service name of its own
+	}
+	failing := 0
+	for _, e := range endpoints {
+		n := slices.IndexFunc(e.Checks, func(c *api.HealthCheck) bool { return c.Status == api.HealthCritical })
+		if n < 0 || e.Service.Kind != api.ServiceKindConnectProxy || e.Service.Proxy == nil {
+			continue
+		}
+		failing++
+		c := e.Checks[n]
+		for i := range list {
+			in := &list[i]
+			if in.DNS && in.Node == e.Node.Node && cmp.Or(e.Service.Proxy.DestinationServiceID, in.ServiceID) == in.ServiceID {
+				in.FailingProxy = &proxy{e.Service.ID, c.CheckID, reason.OfCheck(c.CheckID, c.Output, c.Notes)}
+			}
+		}
+	}
+	return failing > 0 && failing == len(endpoints) && !gaps.Filtered()
+}

@@ -1,0 +1,153 @@
+package clusterhealth
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/hashicorp/consul/api"
+)
+
+// Scope selects the data that a verdict is about: one service, one node or, if both are empty, the whole datacenter.
+type Scope struct {
+	Service, Node string
+	// Datacenter is the datacenter to which requests are sent; "" is that of the agent.
+	Datacenter string
+}
+
+// ReadGaps determines why the catalog's data in scope may be incomplete or wrong. hasLeader is false if the cluster
+// has no leader. It needs no permission and no leader. A failed request is a gap itself, see Gaps.Error.
+func ReadGaps(ctx context.Context, send Send, scope Scope, hasLeader bool) clusterstate.Gaps {
+	visibility, err := readVisibility(ctx, send, scope)
+	unsynced, syncErr := readUnsynced(ctx, send.Get, scope)
+	gaps := clusterstate.Gaps{Unsynced: unsynced, NoLeader: !hasLeader}
+	if scope.Service != "" {
+		gaps = gaps.OfService(scope.Service)
+	}
+	gaps.Visibility = visibility
+	if err := cmp.Or(err, syncErr); err != nil {
+		gaps.Error = err.Error()
+	}
+	return gaps
+}
+
+// ReadCurrentGaps is ReadGaps for callers that do not know whether there is a leader.
+func ReadCurrentGaps(ctx context.Context, send Send, scope Scope) clusterstate.Gaps {
+	var leader string
+	if err := send.Get(ctx, "/v1/status/leader", &leader); err != nil {
+		return clusterstate.Gaps{Error: err.Error()}
+	}
+	return ReadGaps(ctx, send, scope, leader != "")
+}
+
+// recheckInterval limits blocking queries while there are gaps, which can end without a change of the catalog.
+const recheckInterval = 2 * time.Second
+
+// Query calls read, which reads the data in scope with q, and returns the gaps of that data. It changes q to allow a
+// stale read if there is no leader. The error is that of read.
+func Query(send Send, scope Scope, q *api.QueryOptions, read func() error) (clusterstate.Gaps, error) {
+	scope.Datacenter = q.Datacenter
+	gaps := ReadCurrentGaps(q.Context(), send, scope)
+	q.AllowStale = q.AllowStale || gaps.NoLeader
+	if q.WaitIndex == 0 {
+		return gaps, read()
+	}
+	if gaps.Any() {
+		q.WaitTime = recheckInterval
+	}
+	if err := read(); err != nil {
+		return gaps, err
+	}
+	return ReadCurrentGaps(q.Context(), send, scope), nil
+}
+
+func readVisibility(ctx context.Context, send Send, scope Scope) (v clusterstate.Visibility, err error) {
+	path := "/v1/ctl/visibility?stale"
+	switch {
+	case scope.Service != "":
+		path += "&service=" + url.QueryEscape(scope.Service)
+	case scope.Node != "":
+		path += "&node=" + url.QueryEscape(scope.Node)
+	}
+	if err = send.Get(ctx, path, &v); hasStatus(err, http.StatusNotFound) {
+		return inferVisibility(ctx, send, scope)
+	}
+	return v, err
+}
+
+// inferVisibility is readVisibility for Consul agents. They flag filtered results only if the request has a token, so
+// it also tests the rules for the names in scope. The empty name matches only a rule for all names.
+func inferVisibility(ctx context.Context, send Send, scope Scope) (v clusterstate.Visibility, err error) {
+	type permission struct {
+		Resource, Segment, Access string
+		Allow                     bool `json:",omitempty"`
+	}
+	var allowed [2]permission
+	_, err = send(ctx, "/v1/internal/acl/authorize?stale", []permission{
+		{Resource: "node", Segment: scope.Node, Access: "read"},
+		{Resource: "service", Segment: scope.Service, Access: "read"},
+	}, &allowed)
+	if hasStatus(err, http.StatusUnauthorized, http.StatusNotFound) { // ACLs are disabled
+		return v, nil
+	}
+	if err != nil {
+		return v, err
+	}
+	v.NodesHidden, v.ServicesHidden = !allowed[0].Allow, !allowed[1].Allow
+	// A rule for all names may have exceptions.
+	probe := func(path string, hidden *bool) {
+		if err == nil && !*hidden {
+			var header http.Header
+			header, err = send(ctx, path+"?stale", nil, new(any))
+			*hidden = Filtered(header)
+		}
+	}
+	switch {
+	case scope.Service == "" && scope.Node == "":
+		probe("/v1/catalog/nodes", &v.NodesHidden)
+		probe("/v1/catalog/services", &v.ServicesHidden)
+	case scope.Service != "" && !v.ServicesHidden:
+		probe("/v1/health/service/"+url.PathEscape(scope.Service), &v.NodesHidden)
+	case scope.Node != "" && !v.NodesHidden:
+		probe("/v1/health/node/"+url.PathEscape(scope.Node), &v.ServicesHidden)
+	}
+	return v, err
+}
+
+// readUnsynced returns the registrations of the queried agent that the catalog rejects. Consul agents report none.
+func readUnsynced(ctx context.Context, get Get, scope Scope) ([]clusterstate.Unsynced, error) {
+	var blocked []struct {
+		ServiceID, ServiceName, CheckID, Reason string
+		OutOfSync                               bool
+	}
+	if err := get(ctx, "/v1/ctl/blocked", &blocked); err != nil && !hasStatus(err, http.StatusNotFound) {
+		return nil, err
+	}
+	var list []clusterstate.Unsynced
+	for _, b := range blocked {
+		if b.OutOfSync {
+			list = append(list, clusterstate.Unsynced{
+				Service: cmp.Or(b.ServiceName, b.ServiceID),
+				Check:   b.CheckID,
+				Reason:  b.Reason,
+			})
+		}
+	}
+	if len(list) == 0 || scope.Node == "" && scope.Datacenter == "" {
+		return list, nil
+	}
+	// Without agent:read, assume that the agent is in scope.
+	var self struct {
+		Config struct{ NodeName, Datacenter string }
+	}
+	differs := func(want, is string) bool { return want != "" && !strings.EqualFold(want, is) }
+	if get(ctx, "/v1/agent/self", &self) == nil &&
+		(differs(scope.Node, self.Config.NodeName) || differs(scope.Datacenter, self.Config.Datacenter)) {
+		return nil, nil
+	}
+	return list, nil
+}

@@ -1,0 +1,79 @@
+package clusterhealth
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+)
+
+// Send sends a request to the agent's HTTP API, decodes the response into out and returns its header. path is
+// percent-encoded and may have a query. The method is GET if body is nil, and otherwise POST with body as JSON. It
+// fails with an api.StatusError if the status is not 200.
+type Send func(ctx context.Context, path string, body, out any) (http.Header, error)
+
+// Get is a Send for GET requests whose response header is not needed.
+type Get func(ctx context.Context, path string, out any) error
+
+// Get sends a GET request.
+func (send Send) Get(ctx context.Context, path string, out any) error {
+	_, err := send(ctx, path, nil, out)
+	return err
+}
+
+// Do sends a request and returns the response, whatever its status, like the method of a selfapi.Transport.
+type Do func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error)
+
+// Over returns a Send that uses do.
+func Over(do Do) Send {
+	return func(ctx context.Context, path string, body, out any) (http.Header, error) {
+		path, rawQuery, _ := strings.Cut(path, "?")
+		query, err := url.ParseQuery(rawQuery)
+		if err != nil {
+			return nil, err
+		}
+		method, encoded := http.MethodGet, []byte(nil)
+		if body != nil {
+			method = http.MethodPost
+			if encoded, err = json.Marshal(body); err != nil {
+				return nil, err
+			}
+		}
+		status, header, response, err := do(ctx, method, path, query, encoded)
+		if err != nil {
+			return nil, err
+		}
+		if status != http.StatusOK {
+			return nil, api.StatusError{Code: status, Body: strings.TrimSpace(string(response))}
+		}
+		return header, json.Unmarshal(response, out)
+	}
+}
+
+// Filtered reports whether a response header shows that ACLs have hidden results.
+func Filtered(h http.Header) bool {
+	return h.Get("X-Ctl-Incomplete") != "" || h.Get("X-Consul-Results-Filtered-By-Acls") == "true"
+}
+
+// hasStatus reports whether err is a response with one of the status codes.
+func hasStatus(err error, codes ...int) bool {
+	response, ok := errors.AsType[api.StatusError](err)
+	return ok && slices.Contains(codes, response.Code)
+}
+
+// Cause returns the reason why a request failed. For a denied request it is a phrase such as "the token lacks
+// operator:read".
+func Cause(err error) string {
+	if response, ok := errors.AsType[api.StatusError](err); ok && response.Code == http.StatusForbidden {
+		if _, rest, found := strings.Cut(response.Body, "lacks permission '"); found { // the wording is part of Consul's API
+			permission, _, _ := strings.Cut(rest, "'")
+			return "the token lacks " + permission
+		}
+	}
+	return err.Error()
+}

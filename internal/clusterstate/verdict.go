@@ -1,0 +1,142 @@
+package clusterstate
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Level is a verdict about a part of the cluster. Its values are the exit codes of monitoring plugins; use Worse to
+// compare them.
+type Level int
+
+// The levels.
+const (
+	OK Level = iota
+	Warning
+	Critical
+	// Unknown means that the data shows no critical failure, but cannot rule one out.
+	Unknown
+)
+
+// String returns the level as monitoring plugins print it, such as "CRITICAL".
+func (l Level) String() string { return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[l] }
+
+// MarshalText implements encoding.TextMarshaler.
+func (l Level) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler. Text that names no level is Unknown.
+func (l *Level) UnmarshalText(text []byte) error {
+	for *l = OK; *l < Unknown && l.String() != string(text); {
+		*l++
+	}
+	return nil
+}
+
+// Worse returns the more severe level, in the order OK, Warning, Unknown, Critical.
+func Worse(a, b Level) Level {
+	order := []Level{OK, Warning, Unknown, Critical}
+	return order[max(slices.Index(order, a), slices.Index(order, b))]
+}
+
+// Visibility describes which parts of the catalog ACLs hide from a token. The field names are those of the HTTP API.
+type Visibility struct {
+	// NodesHidden means that the token lacks node:read for at least one node. The node's checks, service instances and
+	// gossip member are hidden with it.
+	NodesHidden bool
+	// ServicesHidden means that the token lacks service:read for at least one service.
+	ServicesHidden bool
+	// Complete lists, sorted, the services whose instances are all visible although NodesHidden is set.
+	Complete []string `json:",omitempty"`
+}
+
+// Unsynced is a registration whose changes the catalog rejects, so that the catalog's status of it may be wrong.
+type Unsynced struct {
+	// Service is empty for a check of the node.
+	Service, Check, Reason string
+}
+
+// Gaps lists the reasons why the catalog, as a caller reads it, may differ from the real state. The zero value means
+// that the data is complete and current.
+type Gaps struct {
+	Visibility
+	// NoLeader means that the catalog accepts no updates, so that every status in it is stale.
+	NoLeader bool
+	Unsynced []Unsynced
+	// Error is the reason why the other fields could not be determined, or "".
+	Error string
+}
+
+// Filtered reports whether ACLs hide some of the data.
+func (g Gaps) Filtered() bool { return g.NodesHidden || g.ServicesHidden }
+
+// Any reports whether there is a gap.
+func (g Gaps) Any() bool { return g.Filtered() || g.NoLeader || len(g.Unsynced) > 0 || g.Error != "" }
+
+// Verdict returns the level to report if the data that was read has the level seen. A visible critical failure stays
+// critical; any other level is Unknown if there is a gap.
+func (g Gaps) Verdict(seen Level) Level {
+	if g.Any() {
+		return Worse(seen, Unknown)
+	}
+	return seen
+}
+
+// Causes returns one phrase for each gap, which names the missing permission or the cause; nil if there is none.
+func (g Gaps) Causes() []string {
+	var causes, missing []string
+	if g.NoLeader {
+		causes = append(causes, "the data is stale: the cluster has no leader")
+	}
+	if g.NodesHidden {
+		missing = append(missing, "node:read")
+	}
+	if g.ServicesHidden {
+		missing = append(missing, "service:read")
+	}
+	if len(missing) > 0 {
+		causes = append(causes, "results are filtered by ACLs: the token lacks "+strings.Join(missing, " and "))
+	}
+	if len(g.Unsynced) > 0 {
+		var names []string
+		for _, u := range g.Unsynced {
+			names = append(names, cmp.Or(u.Service, "check "+u.Check))
+		}
+		slices.Sort(names)
+		causes = append(causes, "the agent cannot sync "+Names(slices.Compact(names))+" to the catalog: "+g.Unsynced[0].Reason)
+	}
+	if g.Error != "" {
+		causes = append(causes, "the data may be incomplete: "+g.Error)
+	}
+	return causes
+}
+
+// String returns the causes in one line.
+func (g Gaps) String() string { return strings.Join(g.Causes(), "; ") }
+
+// OfService returns the gaps that affect a service that the token is allowed to read.
+func (g Gaps) OfService(name string) Gaps {
+	_, complete := slices.BinarySearch(g.Complete, name)
+	g.Visibility = Visibility{NodesHidden: g.NodesHidden && !complete}
+	g.Unsynced = slices.DeleteFunc(slices.Clone(g.Unsynced), func(u Unsynced) bool {
+		return u.Service != "" && !strings.EqualFold(u.Service, name)
+	})
+	return g
+}
+
+// OfCheck returns the gaps that affect a check that the token is allowed to read. service is empty for a node check.
+func (g Gaps) OfCheck(service, id string) Gaps {
+	g.Visibility = Visibility{}
+	g.Unsynced = slices.DeleteFunc(slices.Clone(g.Unsynced), func(u Unsynced) bool {
+		return !strings.EqualFold(u.Service, service) || u.Check != "" && u.Check != id
+	})
+	return g
+}
+
+// ConfirmDown returns those of the services without a healthy visible instance that cannot have a hidden one.
+func (g Gaps) ConfirmDown(services []string) []string {
+	if !g.NodesHidden {
+		return services
+	}
+	return slices.DeleteFunc(slices.Clone(services), func(name string) bool { return g.OfService(name).NodesHidden })
+}

@@ -1,0 +1,64 @@
+package clusterstate
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestGapsAreNeverOK(t *testing.T) {
+	for cause, gaps := range map[string]Gaps{
+		"lacks node:read":                   {Visibility: Visibility{NodesHidden: true}},
+		"lacks service:read":                {Visibility: Visibility{ServicesHidden: true}},
+		"no leader":                         {NoLeader: true},
+		"cannot sync web to the catalog: x": {Unsynced: []Unsynced{{Service: "web", Reason: "x"}, {Service: "web", Check: "c"}}},
+		"timeout":                           {Error: "timeout"},
+	} {
+		for seen, want := range map[Level]Level{OK: Unknown, Warning: Unknown, Critical: Critical} {
+			if got := gaps.Verdict(seen); got != want {
+				t.Errorf("%+v.Verdict(%v) = %v, want %v", gaps, seen, got, want)
+			}
+			if got := (Gaps{}).Verdict(seen); got != seen {
+				t.Errorf("without gaps, Verdict(%v) = %v", seen, got)
+			}
+		}
+		s := JudgeServices(slices.Values([]Check{}), nil, gaps)
+		if text := s.String(); s.Level() != Unknown || !strings.Contains(text, cause) || strings.Contains(text, "no check fails") {
+			t.Errorf("services with %+v: got %v, %q; want UNKNOWN with %q", gaps, s.Level(), text, cause)
+		}
+	}
+}
+
+func TestGapsOfOneService(t *testing.T) {
+	gaps := Gaps{
+		Visibility: Visibility{NodesHidden: true, ServicesHidden: true, Complete: []string{"api", "billing"}},
+		Unsynced:   []Unsynced{{Service: "billing"}},
+	}
+	for service, want := range map[string]Level{"api": OK, "billing": Unknown, "web": Unknown} {
+		if got := gaps.OfService(service).Verdict(OK); got != want {
+			t.Errorf("OfService(%q): got %v, want %v", service, got, want)
+		}
+	}
+	if got, want := gaps.ConfirmDown([]string{"api", "web"}), []string{"api"}; !slices.Equal(got, want) {
+		t.Errorf("ConfirmDown: got %v, want %v", got, want)
+	}
+}
+
+func TestHiddenServersAreNotMissing(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		raft    []*Server
+		visible []Member
+		want    Level
+	}{
+		{"all report an index, but the expected number is in hidden tags", peers(9, 9, 9), nil, Unknown},
+		{"the indexes show that the quorum is lost", peers(9, 0, 0), nil, Critical},
+		{"no server reports an index", peers(0, 0, 0), members(3, true), Unknown},
+		{"a majority has visibly failed", peers(0, 0, 0), members(3, false, false), Critical},
+		{"only clients are hidden", peers(9, 9, 9), members(3, true, true, true), OK},
+	} {
+		if s := Judge(c.raft, c.visible, 0, true); s.Level() != c.want {
+			t.Errorf("%s: got %v (%v), want %v", c.name, s.Level(), s, c.want)
+		}
+	}
+}

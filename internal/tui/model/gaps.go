@@ -1,0 +1,110 @@
+package model
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"reflect"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/tui/api"
+	"github.com/ctl-sh/ctl/internal/tui/poll"
+	"github.com/ctl-sh/ctl/internal/tui/source"
+)
+
+// gaps is the section for the reasons why the catalog's data may be incomplete or wrong. It is built last, because it
+// marks the other sections.
+type gaps struct {
+	part
+	current source.Gaps
+}
+
+// gapsInterval is the time between reads of the gaps, which have no index.
+const gapsInterval = 5 * time.Second
+
+func newGaps(m *Model) section {
+	m.gaps = &gaps{part: part{Model: m}, current: source.Gaps{Pending: true}}
+	return m.gaps
+}
+
+func (s *gaps) readers(a *poll.Agent, _ source.Interest) []reader {
+	return []reader{{"gaps", func(ctx context.Context) { s.poll(ctx, a) }}}
+}
+
+func (s *gaps) poll(ctx context.Context, a *poll.Agent) {
+	send := clusterhealth.Over(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+		ctx, cancel := context.WithTimeout(ctx, api.RequestTimeout)
+		defer cancel()
+		resp, err := a.Request(ctx, method, path, query, body)
+		if resp == nil {
+			return 0, nil, nil, err
+		}
+		if err != nil {
+			return resp.StatusCode, resp.Header, []byte(source.AsProblem(err, a.Now()).Text), nil
+		}
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		return resp.StatusCode, resp.Header, text, err
+	})
+	for {
+		now := source.Gaps{Gaps: clusterhealth.ReadCurrentGaps(ctx, send, clusterhealth.Scope{Datacenter: a.Datacenter()})}
+		if ctx.Err() != nil {
+			return
+		}
+		a.Change(func() bool { return s.set(now) })
+		interval := gapsInterval
+		if now.Error != "" || now.NoLeader {
+			interval = raftPause
+		}
+		if !poll.Sleep(ctx, interval) {
+			return
+		}
+	}
+}
+
+// set replaces the gaps, and reports whether they have changed.
+func (s *gaps) set(now source.Gaps) bool {
+	if reflect.DeepEqual(now, s.current) {
+		return false
+	}
+	s.current = now
+	for _, p := range []*part{&s.services.part, &s.instances.part, &s.nodes.part, &s.node.part, &s.problems.part, &s.members.part} {
+		p.touch()
+	}
+	s.Raft.serverChanged()
+	return true
+}
+
+func (s *gaps) build(st, last *source.State) {
+	st.Gaps = s.current
+	// The servers report a change of the leader sooner, if the token is allowed to read them.
+	st.Gaps.NoLeader = st.Gaps.NoLeader && st.Cluster.Phase == source.Failed
+	g := st.Gaps.Gaps
+	if g.Any() {
+		st.Problems.Gaps, st.Services.Gaps, st.Nodes.Gaps = g.String(), g.String(), g.String()
+		st.Members.Gaps = clusterstate.Gaps{Visibility: clusterstate.Visibility{NodesHidden: g.NodesHidden}}.String()
+		// Without rows it is unknown whether the token is allowed to read the object.
+		service, node := g, g
+		if len(st.Service.Rows) > 0 {
+			service = g.OfService(st.Service.Name)
+		}
+		if st.Node.Node != nil {
+			node.NodesHidden = false
+		}
+		st.Service.Gaps, st.Node.Gaps = service.String(), node.String()
+	}
+	if last != nil && last.Problems.Version == st.Problems.Version && sameSlice(last.Services.Down, st.Services.Down) &&
+		last.Leaderless() == st.Leaderless() {
+		st.Health = last.Health
+		return
+	}
+	st.JudgeServices()
+}
+
+// sameSlice reports whether two slices are the same. A published slice is not modified.
+func sameSlice(a, b []string) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
+
+func (s *gaps) finish(*source.State) {}
