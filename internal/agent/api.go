@@ -10,6 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/agentapi"
 	"github.com/ctl-sh/ctl/internal/agentapi/connectapi"
+	"github.com/ctl-sh/ctl/internal/clusterhealth/verdictapi"
 	"github.com/ctl-sh/ctl/internal/dnsserver/dnsapi"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
@@ -40,7 +41,8 @@ func (a *Agent) routes() []httpapi.Route {
 	if rt.AltDomain != "" {
 		names.Domains = append(names.Domains, strings.TrimSuffix(rt.AltDomain, "."))
 	}
-	return slices.Concat(api.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.access.Routes(), a.access.tokens.Routes(a.access.Resolver), openapi.Routes())
+	verdicts := &verdictapi.API{Authz: a.access, Self: a.clientAPI(), Datacenter: rt.Datacenter}
+	return slices.Concat(api.Routes(), verdicts.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.access.Routes(), a.access.tokens.Routes(a.access.Resolver), openapi.Routes())
 }
 
 // joining returns the progress of the joins.

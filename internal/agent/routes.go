@@ -10,6 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agentapi/eventapi"
 	"github.com/ctl-sh/ctl/internal/agentapi/serviceapi"
 	"github.com/ctl-sh/ctl/internal/changes/changesapi"
+	"github.com/ctl-sh/ctl/internal/clusterhealth/verdictapi"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/delegation"
 	"github.com/ctl-sh/ctl/internal/dnsserver/dnsapi"
@@ -28,7 +29,7 @@ func Routes() []httpapi.Route {
 		a.nouns(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteacts.New(remoteacts.Config{}).Routes(), history.Routes(nil),
 		(&agentapi.API{}).Routes(), (&connectapi.API{}).Routes(), (&dnsapi.API{}).Routes(), (&serviceapi.API{}).Routes(), (&eventapi.API{}).Routes(),
 		(&changesapi.API{}).Routes(), (&agentacl.Store{}).Routes(nil), (&agentacl.Resolver{}).Routes(), openapi.Routes(),
-		(*delegation.Issuer)(nil).Routes(),
+		(*delegation.Issuer)(nil).Routes(), (&verdictapi.API{}).Routes(),
 		replication.New(replication.Config{}).Routes(),
 	)
 }

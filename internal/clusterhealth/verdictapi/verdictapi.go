@@ -1,0 +1,116 @@
+// Package verdictapi serves the verdict about a cluster's health to clients that cannot run the Go code of package
+// clusterstate, such as the web UI.
+//
+// It reads the agent's own HTTP API with the caller's token, as `ctl check` does, so it reveals nothing that the token
+// could not read itself. It works without a leader. Consul has no such route.
+package verdictapi
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/hashicorp/consul/api"
+)
+
+// API serves GET /v1/ctl/verdict.
+type API struct {
+	Authz authz.Resolver
+	// Self is the agent's HTTP API, and Datacenter its datacenter.
+	Self       selfapi.Transport
+	Datacenter string
+}
+
+// verdict is the response.
+type verdict struct {
+	// Unknown lists the reasons why the health data of the catalog may be incomplete or wrong. A client must not show
+	// that all is well unless it is empty.
+	Unknown []string
+	// Stale means that the cluster has no leader or no quorum.
+	Stale bool
+	// Servers is null for a request about one service or node.
+	Servers *servers
+}
+
+// servers is the verdict about the voting servers.
+type servers struct {
+	// Status is OK, WARNING, CRITICAL or UNKNOWN.
+	Status  string
+	Message string
+	// Alive is the number of running voters, and Needed the size of the quorum; 0 if they cannot be read.
+	Alive, Needed int
+	// Missing lists the Raft IDs of the voters that do not run.
+	Missing []string
+}
+
+// Routes returns the route.
+func (a *API) Routes() []httpapi.Route {
+	return []httpapi.Route{{
+		Method:  http.MethodGet,
+		Pattern: "/v1/ctl/verdict",
+		Handle:  a.verdict,
+		WhereOf: func(r *httpapi.Request) httpapi.Where {
+			if cmp.Or(r.Options.Datacenter, a.Datacenter) != a.Datacenter {
+				return httpapi.Server // only an agent of that datacenter knows its members
+			}
+			return httpapi.Local
+		},
+	}}
+}
+
+// timeout limits all requests for one verdict. What is not read by then is unknown.
+const timeout = 5 * time.Second
+
+func (a *API) verdict(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if _, err := a.Authz.Resolve(ctx, r.Options.Token); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	send := clusterhealth.Over(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+		// A forwarded request without a token must not get the default token of this agent.
+		query.Set("token", cmp.Or(r.Options.Token, "anonymous"))
+		return a.Self.Do(ctx, method, path, query, body)
+	})
+	scope := clusterhealth.Scope{Service: r.Query.Get("service"), Node: r.Query.Get("node")}
+	gaps := clusterhealth.ReadCurrentGaps(ctx, send, scope)
+	var v verdict
+	if scope == (clusterhealth.Scope{}) {
+		v.Servers = readServers(ctx, send, gaps)
+		gaps.NoLeader = gaps.NoLeader || v.Servers.Alive < v.Servers.Needed
+	}
+	v.Unknown, v.Stale = append([]string{}, gaps.Causes()...), gaps.NoLeader
+	return &httpapi.Response{Body: v}, nil
+}
+
+func readServers(ctx context.Context, send clusterhealth.Send, gaps clusterstate.Gaps) *servers {
+	var (
+		members []*api.AgentMember
+		state   *clusterhealth.Servers
+	)
+	header, err := send(ctx, "/v1/agent/members?filter="+url.QueryEscape(`Tags.role == "consul"`), nil, &members)
+	if err == nil {
+		state, err = clusterhealth.ReadServers(ctx, send.Get, members, clusterhealth.Filtered(header), !gaps.NoLeader)
+	}
+	if err != nil {
+		return &servers{Status: clusterstate.Unknown.String(), Message: clusterhealth.Cause(err), Missing: []string{}}
+	}
+	s := &servers{
+		Status:  state.Level().String(),
+		Message: state.String(),
+		Alive:   state.Alive,
+		Needed:  state.Needed(),
+		Missing: []string{},
+	}
+	for _, p := range state.Missing {
+		s.Missing = append(s.Missing, p.ID)
+	}
+	return s
+}
