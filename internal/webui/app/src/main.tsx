@@ -5,6 +5,7 @@ import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import { menu, screens } from './screens/index.ts';
 import { watchIdentity } from './api/identity.ts';
 import { signOuts } from './api/session.ts';
+import { VerdictBanner } from './cluster/verdict.tsx';
 import { AccessNote, Account } from './ui/account.tsx';
 import { offered, perform } from './ui/acts.tsx';
 import { Dialogs, modal } from './ui/dialog.tsx';
@@ -91,6 +92,7 @@ function Current() {
       <p class="hidden" role="status">{title}</p>
       {outdated.value && <p class="notice">The agent has a new version of this page. <button type="button" onClick={() => location.reload()}>Reload</button></p>}
       <AccessNote />
+      <Contained on={where}><VerdictBanner /></Contained>
       {found && !Content && lost && <p class="notice lost">The agent does not respond. This page opens when it does.</p>}
       {found && !found.screen.headed && (found.screen.key || found.args.length === 0) && <h1 class="hidden">{found.screen.title}</h1>}
       {Content ? <Contained on={where} key={`${where}\n${signOuts.value}`}><Content args={found!.args} /></Contained> : !found && <p class="notice">There is no page at this address. <a href={link(screens[0]!.path)}>{screens[0]!.title}</a></p>}

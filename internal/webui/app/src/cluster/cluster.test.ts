@@ -7,7 +7,7 @@ import { arrange, dig, explain, subject, type Answer, type Context } from './loo
 import { lastInstances } from './maintenance.ts';
 import reasons from '../../../../reason/testdata/short.json';
 import { reasonFor, short } from './reason.ts';
-import { loss, quorum, quorumText, servers, type Judged } from './servers.ts';
+import { loss, servers, type Judged } from './servers.ts';
 import { milliseconds, pairs, took } from './text.ts';
 import { troubles } from './troubles.ts';
 import { insert, maxEntries, ofChange, ofChanges, ofLine, type Change, type Entry } from './timeline.ts';
@@ -25,13 +25,10 @@ const judged = (i: number, Healthy: boolean, LastIndex: number): Judged =>
 test('the loss of a server', () => {
   const three = servers(raft(3, 's1'), [member('s1', 1), member('s2', 1), member('s3', 1)], [judged(1, true, 100), judged(2, true, 97), judged(3, true, 100)]);
   same(three.map(s => s.behind), [0, 3, 0], 'entries behind');
-  same(three.map(s => loss(three, s).text), ['a new leader', 'quorum stays', 'quorum stays'], 'three healthy servers');
-  same(quorumText(quorum(three)), '3 of 3, 1 may fail', 'three healthy servers');
-  const failed = servers(raft(3, 's1'), [member('s1', 1), member('s2', 4), member('s3', 1)], []);
-  same(failed.map(s => loss(failed, s).text), ['quorum is lost', 'quorum stays', 'quorum is lost'], 'one of three failed');
-  same(quorumText(quorum(failed)), '2 of 3, none may fail', 'one of three failed');
-  const lost = servers(raft(3, ''), [member('s1', 1), member('s2', 4), member('s3', 4)], []);
-  same(quorumText(quorum(lost)), 'no quorum: 1 of 3, 2 needed', 'two of three failed');
+  same(three.map(s => loss({ Alive: 3, Needed: 2, Missing: [] }, s).text), ['a new leader', 'quorum stays', 'quorum stays'], 'three healthy servers');
+  const failed = { Alive: 2, Needed: 2, Missing: [three[1]!.ID] };
+  same(three.map(s => loss(failed, s).text), ['quorum is lost', 'quorum stays', 'quorum is lost'], 'one of three failed');
+  same(loss(undefined, three[0]!).text, 'unknown', 'no verdict');
   same(servers(undefined, [], []), [], 'Raft has not started');
 });
 

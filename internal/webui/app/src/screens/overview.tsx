@@ -1,17 +1,18 @@
 // What is wrong now, the worst first; the state of the cluster in a line; the latest changes.
+import { useMemo } from 'preact/hooks';
 import { useTopic, type Live } from '../api/live.ts';
 import { lacking } from '../api/rights.ts';
 import { useChanges } from '../cluster/changes.ts';
 import { useDerived } from '../cluster/derived.ts';
 import { stateOf } from '../cluster/members.tsx';
 import { reasonFor } from '../cluster/reason.ts';
-import { quorum, quorumText, servers } from '../cluster/servers.ts';
 import { plural } from '../cluster/text.ts';
 import { timeOf, type Entry } from '../cluster/timeline.ts';
 import { troubles, type Trouble } from '../cluster/troubles.ts';
+import { ServersVerdict, verdict } from '../cluster/verdict.tsx';
 import { link } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
-import { Command, Facts, healthOf, plain, Signed, State } from '../ui/words.tsx';
+import { Command, Facts, healthOf, plain, Signed, stale, State } from '../ui/words.tsx';
 
 /** The number of changes below the table. */
 const latest = 10;
@@ -49,17 +50,19 @@ export default function Overview() {
   const rows = useDerived<Trouble>([failing, services], () => troubles(failing.rows.value.values(), services.rows.value));
   const row = raft.rows.value.get('raft');
   const leader = row?.Servers?.find(s => s.Leader);
-  const q = quorum(servers(row, members.rows.value.values(), []));
+  const complete = verdict.value?.Unknown.length === 0 && !stale.value;
+  // Rules for single names may cover the whole catalog.
+  const shown = useMemo(() => (complete ? { ...rows, needs: [] } : rows), [rows, complete]);
   const recent = newest(changes.list.value).slice(0, latest);
   return (
     <>
       <Facts of={[
         ['Leader', row && (leader && row.LeaderAddr ? <a href={link('raft')}>{plain(leader.Node || leader.ID)}</a> : <State of="critical" word="none" />)],
-        ['Servers', row && (q.spare < 0 ? <State of="critical" word={quorumText(q)} /> : quorumText(q))],
+        ['Servers', <ServersVerdict />],
         ['Members', count(members, 'member', m => stateOf(m) === 'failed', 'failed', 'members')],
         ['Services', count(services, 'service', s => s.Critical > (s.Maintenance ?? 0), 'critical', 'services')],
       ]} />
-      <Table label="failing checks" of={rows} columns={columns} sort="Health" none="All checks pass." most={worstFew}
+      <Table label="failing checks" of={shown} columns={columns} sort="Health" none={complete ? 'All checks pass.' : verdict.value ? 'No failing check is visible.' : ''} most={worstFew}
         href={({ check: c, name }) => (c.ServiceID ? link('services', c.ServiceName, 'instances', c.Node, c.ServiceID) : c.ServiceName ? link('services', name) : link('nodes', c.Node))} />
       {recent.length > 0 && <>
         <h2>Recent changes <a href={link('events')}>all events</a></h2>

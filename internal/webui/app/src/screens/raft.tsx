@@ -2,14 +2,15 @@
 import { del, post } from '../api/http.ts';
 import { useQuery, useTopic } from '../api/live.ts';
 import { useDerived } from '../cluster/derived.ts';
-import { healthy, loss, quorum, quorumText, servers, type Judged, type Server } from '../cluster/servers.ts';
+import { healthy, loss, servers, type Judged, type Server } from '../cluster/servers.ts';
 import { milliseconds, took } from '../cluster/text.ts';
+import { ServersVerdict, verdict } from '../cluster/verdict.tsx';
 import type { Act } from '../ui/acts.tsx';
 import { ask } from '../ui/dialog.tsx';
 import { link } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { say } from '../ui/toast.tsx';
-import { Ago, arg, Facts, plain, State } from '../ui/words.tsx';
+import { Ago, arg, Facts, plain, stale, State } from '../ui/words.tsx';
 
 /** A server with what its loss would mean. */
 interface Row extends Server {
@@ -44,7 +45,7 @@ async function transfer(s: Server): Promise<void> {
 async function remove(s: Row): Promise<void> {
   const alive = s.gossip === 'alive' ? ' Its agent is alive; have it leave instead: run ctl leave there.' : '';
   if (!await ask({
-    title: `Remove ${s.name} from Raft?`, text: `${s.loss.health === 'critical' ? 'Without it there is no quorum: nothing can be written.' : 'The other servers keep the quorum.'} To return, it must start with an empty data directory.${alive}`,
+    title: `Remove ${s.name} from Raft?`, text: `${s.loss.health === 'critical' ? 'Without it there is no quorum: nothing can be written.' : s.loss.text === 'unknown' ? 'Whether the other servers keep the quorum is unknown.' : 'The other servers keep the quorum.'} To return, it must start with an empty data directory.${alive}`,
     list: [`${s.name} (${s.Address})`], typed: s.name, command: `ctl operator raft remove-peer -id=${arg(s.ID)}`, act: 'Remove',
   })) return;
   await del('operator/raft/peer', { query: { id: s.ID } });
@@ -60,7 +61,7 @@ function acts([s, ...more]: Row[]): Act[] {
       blocked: s.Leader ? `${s.name} leads already; choose the server that should` : s.Voter ? '' : `${s.name} has no vote`,
       run: () => transfer(s),
     },
-    { action: 'delete', label: 'Remove…', needs, run: () => remove(s) },
+    { action: 'delete', label: 'Remove…', needs, blocked: stale.value ? 'removing a peer needs a leader' : '', run: () => remove(s) },
   ];
 }
 
@@ -69,16 +70,16 @@ export default function Raft() {
   const judged = useQuery<Judged>('operator/autopilot/state', j => j.ID, data => Object.values(data.Servers ?? {}));
   const rows = useDerived<Row>([raft], () => {
     const known = judged.state.value.kind === 'live' ? judged.rows.value : new Map<string, Judged>(); // without a leader autopilot does not answer
-    const all = servers(raft.rows.value.get('raft'), members.rows.value.values(), known.values());
-    return new Map(all.map(s => [s.ID, { ...s, loss: loss(all, s) }]));
+    const q = verdict.value?.Servers, all = servers(raft.rows.value.get('raft'), members.rows.value.values(), known.values(), q);
+    return new Map(all.map(s => [s.ID, { ...s, loss: loss(q, s) }]));
   });
-  const now = raft.rows.value.get('raft'), q = quorum([...rows.rows.value.values()]);
+  const now = raft.rows.value.get('raft');
   const leader = [...rows.rows.value.values()].find(s => s.Leader);
   return (
     <>
       {now && <Facts of={[
         ['Leader', leader ? <a href={link('nodes', leader.name)}>{plain(leader.name)}</a> : <State of="critical" word="none" />],
-        ['Servers', <State of={q.spare < 0 ? 'critical' : q.alive < q.voters ? 'warning' : 'passing'} word={quorumText(q)} />],
+        ['Servers', <ServersVerdict />],
         ['Committed', `${now.Commit} in term ${now.Term}, ${now.Applied >= now.Commit ? 'all' : now.Applied} applied`],
         ['Snapshot', now.Snapshot ? `at ${now.Snapshot}` : 'none yet'],
       ]} />}

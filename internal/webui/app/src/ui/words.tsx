@@ -7,9 +7,13 @@ import { say } from './toast.tsx';
 
 const signs: Record<Health, string> = { passing: '✓', warning: '!', critical: '✕', maintenance: '○' };
 
+/** True while the cluster has no leader, so that no check result reaches the catalog. cluster/verdict.tsx sets it. */
+export const stale = signal(false);
+
 /** A state: sign, word and colour. With a number in place of the word: <State of="critical" n={3} />; with another word: "failed". */
-export function State({ of, n, word = of }: { of: Health; n?: number; word?: string }) {
-  return <span class={`state ${of}`} title={n === undefined ? undefined : of}><i aria-hidden="true">{signs[of]}</i> {n ?? word}{n !== undefined && <span class="hidden"> {of}</span>}</span>;
+export function State({ of, n, word = of, wrap }: { of: Health; n?: number; word?: string; wrap?: boolean }) {
+  if (word === 'passing' && n === undefined && stale.value) return <span class="state" title="passing before the leader was lost"><i aria-hidden="true">?</i> stale</span>;
+  return <span class={`state ${of}${wrap ? ' wrap' : ''}`} title={n === undefined ? undefined : of}><i aria-hidden="true">{signs[of]}</i> {n ?? word}{n !== undefined && <span class="hidden"> {of}</span>}</span>;
 }
 
 /** A sentence with the sign of a state before it, or with the space of one. Only the sign has a colour: whole sentences would be loud. */
