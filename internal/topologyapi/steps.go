@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/intention"
 	"github.com/ctl-sh/ctl/internal/shellwords"
 )
@@ -237,6 +238,35 @@ func (r *reader) reached(c *Call) ([]Step, error) {
 		s.Text, s.Command = "configuration entries send the calls to other services", shellwords.Command("config chain", cmp.Or(c.Upstream, c.To))
 	default:
 		s.Text, s.Command = count(0, instances, "instance", c.To), shellwords.Command("why", c.To)
+		proxy, err := r.failingProxy(c.To, to, plan.reached[c.To])
+		if err != nil {
+			return nil, err
+		}
+		if proxy != "" {
+			s.Text, s.Command = count(0, instances, "proxy", c.To), shellwords.Command("why", proxy)
+		}
 	}
 	return []Step{s}, nil
+}
+
+// failingProxy returns the service name of a proxy among the reached endpoints whose failure is its own, or "". A
+// sidecar also fails whenever its instance does, because of its alias check.
+func (r *reader) failingProxy(service string, to *side, reached map[*catalog.Health]bool) (string, error) {
+	instances, err := r.instances(catalog.Target{Service: service})
+	if err != nil {
+		return "", err
+	}
+	failing := map[string]bool{} // nodes on which no instance is healthy
+	for i := range instances {
+		node := instances[i].Node.Node
+		all, seen := failing[node]
+		failing[node] = (all || !seen) && !healthy(&instances[i])
+	}
+	for i := range to.endpoints {
+		h := &to.endpoints[i]
+		if _, ok := reached[h]; ok && h.Service.Kind == catalog.KindConnectProxy && !healthy(h) && !failing[h.Node.Node] {
+			return h.Service.Service, nil
+		}
+	}
+	return "", nil
 }

@@ -110,7 +110,7 @@ func (s *server) write(writes ...string) {
 			case "gateway":
 				request = "PUT /catalog/register " + node + `"Service":{"Service":"` + f[1] + `","Port":8443,"Kind":"` + f[2] + `"}}`
 			case "failing":
-				request = "PUT /catalog/register " + node + `"Check":{"CheckID":"up","Status":"critical","ServiceID":"` + f[1] + `"}}`
+				request = "PUT /catalog/register " + node + `"Check":{"CheckID":"own","Status":"critical","ServiceID":"` + f[1] + `"}}`
 			case "critical":
 				request = "PUT /catalog/register " + node + `"Check":{"CheckID":"up","Status":"critical","Output":"connection refused","ServiceID":"` + f[1] + `-sidecar-proxy"}}`
 			}
@@ -208,7 +208,8 @@ func TestSteps(t *testing.T) {
 		{"denied for one", append(working, intention("web", "db", "deny")), "the intention web => db denies the calls; ctl intention create -replace web db"},
 		{"the destination is not registered", working[:2], "db is not registered; ctl why db"},
 		{"the destination has no proxy", working[:3], "db has no proxy: add connect { sidecar_service {} } to its registration"},
-		{"the destination fails", append(working, "critical db"), "the instance of db fails its checks; ctl why db"},
+		{"the destination fails, and so does its proxy", append(working, "failing db", "critical db"), "the instance of db fails its checks; ctl why db"},
+		{"only the proxy of the destination fails", append(working, "critical db"), "the proxy of db fails its checks; ctl why db-sidecar-proxy"},
 		{
 			"an empty subset", append(working, `{"Kind":"service-resolver","Name":"db","DefaultSubset":"v2","Subsets":{"v2":{"Filter":"Service.Meta.version == \"2\""}}}`),
 			"the filter of the subset selects no instance; ctl config chain db",
@@ -220,7 +221,7 @@ func TestSteps(t *testing.T) {
 		},
 		{
 			"failover to another service", append(working, "critical db", "sidecar spare", `{"Kind":"service-resolver","Name":"db","Failover":{"*":{"Service":"spare"}}}`),
-			"the instance of db fails its checks; ctl why db",
+			"the proxy of db fails its checks; ctl why db-sidecar-proxy",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
