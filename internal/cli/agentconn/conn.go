@@ -131,7 +131,9 @@ func (c *Conn) open() (*api.Client, error) {
 		return nil, err
 	}
 	c.options = api.QueryOptions{Datacenter: c.values.text("datacenter"), AllowStale: stale}
-	c.kinds = &answerKinds{of: map[api.StatusError]failure.Kind{}}
+	if c.kinds == nil { // the clients of earlier calls keep recording into it
+		c.kinds = &answerKinds{of: map[api.StatusError]failure.Kind{}}
+	}
 	c.http = &http.Client{Transport: &roundTripper{agents: c.agents, token: token, refuse: c.Refusal(), kinds: c.kinds}}
 	c.client, err = api.NewClient(&api.Config{
 		Address:    c.agents.base(),

@@ -63,9 +63,13 @@ func (c *Conn) hint(kind failure.Kind, err error) string {
 	case failure.OutcomeUnknown:
 		return "The change may have been applied, or may still be applied. Read the data before you try again; for keys, a write with -cas and -modify-index is safe to repeat."
 	case failure.NoLeader:
-		return "The cluster has no leader at the moment; nothing was changed. List the servers with `ctl members` and `ctl operator raft list-peers -stale`, then try again."
+		hint := "The cluster has no leader at the moment; nothing was changed. List the servers with `ctl members` and `ctl operator raft list-peers -stale`, then try again."
+		if c.values.flags.Lookup("stale") != nil && !c.options.AllowStale && c.kinds != nil && !c.kinds.wrote.Load() {
+			hint += " To read the last state of any server, which may be outdated, add -stale."
+		}
+		return hint
 	case failure.NoServer:
-		return "The agent reaches no server of the datacenter; nothing was changed. `ctl doctor` shows the reason, and `ctl members` the servers that it knows (with -wan for other datacenters)."
+		return "The agent reaches no server of the datacenter; nothing was changed. `ctl doctor` shows the reason, and `ctl members` the servers that it knows (with -wan for other datacenters). If it has not joined a cluster yet, run `ctl join ADDRESS`."
 	case failure.NoPath:
 		return "No datacenter with this name is joined. `ctl catalog datacenters` lists those that are."
 	case failure.PermissionDenied:

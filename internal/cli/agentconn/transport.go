@@ -32,8 +32,11 @@ type roundTripper struct {
 
 // RoundTrip implements http.RoundTripper.
 func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
-	if t.refuse != nil && changes(req) {
-		return nil, t.refuse
+	if changes(req) {
+		if t.refuse != nil {
+			return nil, t.refuse
+		}
+		t.kinds.wrote.Store(true)
 	}
 	req = req.Clone(req.Context())
 	req.Header.Del("X-Consul-Token")
@@ -83,6 +86,8 @@ type answerKinds struct {
 	of map[api.StatusError]failure.Kind
 	// incomplete is whether a response lacked data that the token may not read.
 	incomplete atomic.Bool
+	// wrote is whether a request other than a read was sent.
+	wrote atomic.Bool
 }
 
 // add stores the kind of resp, whose body can still be read afterwards.

@@ -79,6 +79,11 @@ func checkLeader(c *cluster) []finding {
 		}}
 	case len(leaders) == 1:
 		return nil
+	case !slices.ContainsFunc(c.home(), func(v *view) bool { return !v.cutOff() || v.filtered || len(v.members) > 1 }):
+		return []finding{{
+			critical, "join", c.home()[0].node(), c.home()[0].node() + " has not joined a cluster, so it knows no server.", without,
+			"Run `ctl join ADDRESS` with the address of any member, and add the servers to retry_join so that it joins after a restart.",
+		}}
 	case !slices.ContainsFunc(c.home(), func(v *view) bool { return !v.cutOff() }):
 		return []finding{{
 			critical, "leader", "", "No server answers the agents that were queried, so the state of the cluster is unknown.", without,
@@ -138,6 +143,14 @@ func (c *cluster) leaderless(evidence []string) finding {
 	}
 	f.Fix += fmt.Sprintf(" %d or more of the missing servers, with their data directories. If they run, restore the network between them and the others instead. Only if these are permanently lost, follow \"A majority lost for good\" in docs/how-to/recover.md.", need-alive)
 	return f
+}
+
+// restoreQuorum is the advice for a lost server while there is no leader.
+const restoreQuorum = "restore the quorum first, as described in docs/how-to/recover.md: only a leader can remove a Raft peer"
+
+// hasLeader reports whether the servers, which must be known, have a leader.
+func (c *cluster) hasLeader() bool {
+	return (c.raftFrom.leader != "" || c.servers.Leader != nil) && !c.lost()
 }
 
 func living(m *api.AgentMember) bool { return m != nil && m.Status == statusAlive }
@@ -214,14 +227,16 @@ func checkStalePeers(c *cluster) []finding {
 			})
 			continue
 		}
-		fix := "If it is running, it cannot join: check its gossip key and the gossip port (8301). If it is permanently lost, remove it"
-		if c.raftFrom.leader == "" {
-			fix += " as soon as the cluster has a leader again"
+		fix := "If it is running, it cannot join: check its gossip key and the gossip port (8301). If it is permanently lost"
+		if c.hasLeader() {
+			fix += ", remove it: " + removePeer(s.ID)
+		} else {
+			fix += ", " + restoreQuorum
 		}
 		list = append(list, finding{
 			warning, "stale-peer", nameOf(s, m), fmt.Sprintf("%s is a Raft peer, but no running server: it counts towards the quorum and never votes.", nameOf(s, m)),
 			[]string{fmt.Sprintf("raft has %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("it is %s according to %s", state(m), c.raftFrom.where())},
-			fix + ": " + removePeer(s.ID) + ".",
+			fix + ".",
 		})
 	}
 	return list
@@ -260,7 +275,11 @@ func checkMembers(c *cluster) []finding {
 			}
 			if id := raftID(m); id != "" && c.servers != nil && slices.ContainsFunc(c.servers.Raft, func(s *clusterstate.Server) bool { return s.ID == id }) {
 				f.Evidence = append(f.Evidence, "it is still a Raft peer and counts towards the quorum")
-				f.Fix += ", and if it remains a Raft peer " + removePeer(id)
+				if c.hasLeader() {
+					f.Fix += ", and if it remains a Raft peer " + removePeer(id)
+				} else {
+					f.Fix = fmt.Sprintf("Restart the agent on %s with its data directory, or restore its network connection. If it is permanently lost, %s", m.Name, restoreQuorum)
+				}
 			}
 		}
 		f.Fix += "."

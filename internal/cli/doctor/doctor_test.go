@@ -642,3 +642,14 @@ func TestSkew(t *testing.T) {
 		t.Error("no date, but a skew")
 	}
 }
+
+func TestUnjoinedClientIsToldToJoin(t *testing.T) {
+	r, code := seek(t, answers{
+		selfURL:                 {Body: `{"Config":{"NodeName":"c1","Datacenter":"dc1"}}`},
+		membersURL:              list(`{"Name":"c1","Addr":"127.0.0.1","Status":1,"Tags":{"role":"node"}}`),
+		"GET /v1/status/leader": {Status: 500, Body: "No known Consul servers"},
+	})
+	if code != 16 || len(r.Findings) != 1 || !strings.Contains(r.Findings[0].Fix, "`ctl join ADDRESS`") {
+		t.Errorf("got exit code %d and findings %+v, want 16 and one that suggests ctl join", code, r.Findings)
+	}
+}

@@ -63,7 +63,7 @@ func checkOutsiders(c *cluster) []finding {
 			f.Fix = "Wait: it can use the name 30 seconds after the other agent failed. If both are meant to run, set another node_name here and restart it."
 		default:
 			f.Summary = o.node() + " has not joined a cluster: none of the addresses in its retry_join answers."
-			f.Fix = "Correct the addresses in retry_join: they must be those of running servers. If an address is correct, start the agent there or open its gossip port (8301, TCP and UDP)."
+			f.Fix = "Correct the addresses in retry_join: they must be those of running servers; `ctl join ADDRESS` joins one without a restart. If an address is correct, start the agent there or open its gossip port (8301, TCP and UDP)."
 			if expect := o.ownTags()["expect"]; expect != "" {
 				f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)
 				f.Fix += " If there is no cluster yet: it starts as soon as bootstrap_expect servers have found each other."

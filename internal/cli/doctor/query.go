@@ -476,7 +476,7 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 			}
 		}
 		if c.services == nil {
-			hasLeader := (v.leader != "" || c.servers != nil && c.servers.Leader != nil) && !c.lost()
+			hasLeader := c.servers == nil && v.leader != "" || c.servers != nil && c.hasLeader()
 			gaps := clusterhealth.ReadGaps(ctx, send, clusterhealth.Scope{}, hasLeader)
 			gaps.NodesHidden = gaps.NodesHidden || v.filtered
 			if services, err := clusterhealth.ReadServices(ctx, get, gaps); err != nil {
