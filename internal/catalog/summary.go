@@ -60,6 +60,8 @@ type ServiceSummary struct {
 	Name string
 	// Kind is that of the first instance.
 	Kind string
+	// ProxyFor is the service for which all instances are sidecar proxies; "" if there is no such service.
+	ProxyFor string
 	// Tags are those of all instances, sorted, without duplicates.
 	Tags      []string
 	Instances int
@@ -75,7 +77,10 @@ type ServiceSummary struct {
 // add adds an instance with its worst check and that of its node.
 func (s *ServiceSummary) add(in *Service, badness, ofNode int) {
 	if s.Instances == 0 {
-		s.Name, s.Kind = in.Service, in.Kind
+		s.Name, s.Kind, s.ProxyFor = in.Service, in.Kind, in.Destination
+	}
+	if in.Kind != KindConnectProxy || !strings.EqualFold(in.Destination, s.ProxyFor) {
+		s.ProxyFor = ""
 	}
 	s.Instances++
 	s.Counts.add(badness)

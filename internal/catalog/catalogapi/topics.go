@@ -92,6 +92,8 @@ type serviceRow struct {
 	Maintenance int `json:",omitempty"`
 	// FailingNode is the node of an instance whose own checks fail.
 	FailingNode string `json:",omitempty"`
+	// ProxyFor is the service for which all instances are sidecar proxies.
+	ProxyFor string `json:",omitempty"`
 }
 
 // AppendJSON implements changes.Appender, because a list may have thousands of these rows.
@@ -109,6 +111,9 @@ func (r serviceRow) AppendJSON(dst []byte) []byte {
 	if r.FailingNode != "" {
 		dst = appendjson.String(append(dst, `,"FailingNode":`...), r.FailingNode)
 	}
+	if r.ProxyFor != "" {
+		dst = appendjson.String(append(dst, `,"ProxyFor":`...), r.ProxyFor)
+	}
 	return append(dst, '}')
 }
 
@@ -116,7 +121,7 @@ func allServices() changes.Topic {
 	row := func(s *catalog.ServiceSummary) changes.Row {
 		return changes.Row{Key: strings.ToLower(s.Name), Guard: guard{service: s.Name}, Value: serviceRow{
 			Name: s.Name, Kind: s.Kind, Tags: s.Tags, Instances: s.Instances, Passing: s.Passing, Warning: s.Warning, Critical: s.Critical, Maintenance: s.Maintenance,
-			FailingNode: s.FailingNode,
+			FailingNode: s.FailingNode, ProxyFor: s.ProxyFor,
 		}}
 	}
 	return changes.Topic{

@@ -78,6 +78,8 @@ type ServiceSummary struct {
 	Maintenance int
 	// FailingNode is the node of an instance whose own checks fail, or "".
 	FailingNode string
+	// ProxyFor is the service for which the instances are sidecar proxies, or "".
+	ProxyFor string
 }
 
 // Row converts it for display.
@@ -85,7 +87,7 @@ func (j *ServiceSummary) Row() *source.Service {
 	return &source.Service{
 		Name: j.Name, Kind: j.Kind, Tags: j.Tags, Instances: j.Instances, Counted: true,
 		Passing: j.Passing, Warning: j.Warning, Critical: j.Critical - j.Maintenance, Maintenance: j.Maintenance,
-		FailingNode: j.FailingNode,
+		FailingNode: j.FailingNode, ProxyFor: j.ProxyFor,
 	}
 }
 

@@ -59,6 +59,8 @@ func scanSummary(b []byte) (j ServiceSummary, ok bool) {
 			j.Maintenance = s.Count()
 		case "FailingNode":
 			j.FailingNode = string(s.Text())
+		case "ProxyFor":
+			j.ProxyFor = string(s.Text())
 		default:
 			s.Fail()
 		}

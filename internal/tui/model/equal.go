@@ -17,7 +17,8 @@ func sameMembers(a, b *source.Member) bool {
 // sameService ignores Worst, which is derived from the problems.
 func sameService(a, b *source.Service) bool {
 	return a.Name == b.Name && a.Kind == b.Kind && a.Instances == b.Instances && a.Passing == b.Passing && a.Warning == b.Warning &&
-		a.Critical == b.Critical && a.Maintenance == b.Maintenance && a.Counted == b.Counted && a.FailingNode == b.FailingNode && slices.Equal(a.Tags, b.Tags)
+		a.Critical == b.Critical && a.Maintenance == b.Maintenance && a.Counted == b.Counted && a.FailingNode == b.FailingNode &&
+		a.ProxyFor == b.ProxyFor && slices.Equal(a.Tags, b.Tags)
 }
 
 // sameNode ignores Worst, too.

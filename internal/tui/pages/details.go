@@ -20,6 +20,9 @@ func describeService(env *page.Env, s *source.Service, d *page.Details) {
 	if s.Counted {
 		d.State(format.Level(s.Health()), inDNS(s))
 	}
+	if p := s.Proxy; p != nil && p.Counted {
+		d.State(format.Level(p.Health()), p.Name+": "+healthyInstances(p).Text+" healthy")
+	}
 	if detail := &env.State.Service; detail.Name == s.Name && detail.Phase == source.Ready {
 		describeInstances(env, worstFirst(detail.Rows, func(i *source.Instance) int { return format.Badness(i.Health) }), d)
 	} else {

@@ -27,7 +27,12 @@ func newServices() *services {
 		ui.Column[source.Service]{Title: "Service", Max: 60, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: s.Name} }},
 		page.HealthColumn("Health", (*source.Service).Health),
 		ui.Column[source.Service]{Title: "Healthy", Drop: 3, Cell: healthyInstances, Compare: func(a, b *source.Service) int { return cmp.Compare(a.Passing+a.Warning, b.Passing+b.Warning) }},
-		sinceColumn(&p.Now, func(s *source.Service) *source.Check { return s.Worst }),
+		sinceColumn(&p.Now, func(s *source.Service) *source.Check {
+			if s.ProxyFails() {
+				return s.Proxy.Worst
+			}
+			return s.Worst
+		}),
 		reasonColumn(serviceReason),
 		ui.Column[source.Service]{Title: "Tags", Elastic: true, Drop: 6, Max: 60, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: strings.Join(s.Tags, ",")} }},
 		wide(page.CountColumn("Passing", 7, ui.Passing, func(s *source.Service) (int, bool) { return s.Passing, s.Counted })),
@@ -52,10 +57,10 @@ func (p *services) Versions(s *source.State) [4]uint64 {
 func (p *services) Update(env *page.Env) {
 	s := &env.State.Services
 	if s.Passing == len(s.Rows) {
-		p.Table.Set(s.Rows) // the most frequent case is quick: this is called for each displayed change
+		p.Table.Set(source.FoldProxies(s.Rows)) // the most frequent case is quick: this is called for each displayed change
 		return
 	}
-	p.Table.Set(worstFirst(s.Rows, serviceRank))
+	p.Table.Set(worstFirst(source.FoldProxies(s.Rows), serviceRank))
 }
 func (p *services) Data(*page.Env) any { return p.Shown() }
 
@@ -70,6 +75,9 @@ func serviceRank(s *source.Service) int {
 
 // serviceReason returns the reason of the worst check, or the number of instances in maintenance.
 func serviceReason(s *source.Service) string {
+	if s.ProxyFails() {
+		return "proxy: " + cmp.Or(reasonOf(s.Proxy.Worst), s.Proxy.Health())
+	}
 	if s.Worst == nil && s.Maintenance > 0 {
 		return strconv.Itoa(s.Maintenance) + " in maintenance"
 	}

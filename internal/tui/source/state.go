@@ -488,18 +488,55 @@ type Service struct {
 	Index uint64
 	// FailingNode is the node with instances of the service whose own checks fail worst, or "".
 	FailingNode string `json:",omitempty"`
+	// ProxyFor is the service for which the instances are sidecar proxies, or "".
+	ProxyFor string `json:",omitempty" yaml:",omitempty"`
+	// Proxy is the service of the sidecar proxies. Only FoldProxies sets it.
+	Proxy *Service `json:",omitempty" yaml:",omitempty"`
 	// Worst is the worst failing check of the instances, including those of their nodes. It is nil if
 	// none fails; checks for maintenance mode do not count.
 	Worst *Check `json:"-"`
 }
 
-// Health returns the worst state of the instances, or MaintenanceState if all are in maintenance
-// mode.
+// FoldProxies returns rows without the services of sidecar proxies, each of which becomes the Proxy of a copy of its
+// destination. A proxy keeps its row if its destination has no row, or another proxy. rows is not modified.
+func FoldProxies(rows []*Service) []*Service {
+	proxies := map[string]*Service{}
+	for _, r := range rows {
+		if r.ProxyFor != "" {
+			proxies[r.ProxyFor] = r
+		}
+	}
+	if len(proxies) == 0 {
+		return rows
+	}
+	rows, folded := slices.Clone(rows), map[*Service]bool{}
+	for i, r := range rows {
+		if proxy := proxies[r.Name]; proxy != nil && r.ProxyFor == "" {
+			both := *r
+			both.Proxy, folded[proxy] = proxy, true
+			rows[i] = &both
+		}
+	}
+	return slices.DeleteFunc(rows, func(r *Service) bool { return folded[r] })
+}
+
+// Health returns the worst state of the instances and their Proxy, or MaintenanceState if all instances are in
+// maintenance mode.
 func (s *Service) Health() string {
 	if s.Counted && s.Maintenance > 0 && s.Maintenance == s.Instances {
 		return MaintenanceState
 	}
+	if s.ProxyFails() {
+		return s.Proxy.Health()
+	}
 	return worst(s.Warning, s.Critical, s.Counted)
+}
+
+// ProxyFails reports whether Proxy is in a worse state than the instances. A sidecar also fails with its instance, so
+// instances in maintenance explain as many critical proxies.
+func (s *Service) ProxyFails() bool {
+	p := s.Proxy
+	return p != nil && s.Critical == 0 && (p.Critical > s.Maintenance || p.Warning > 0 && p.Critical == 0 && s.Warning == 0)
 }
 
 // Down reports whether the service has no healthy instance. Instances in maintenance do not count.

@@ -5,6 +5,7 @@ package summary
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -84,6 +85,9 @@ func (c *Lists) ServiceRows() []*source.Service {
 	rows := make(map[string]*source.Service, len(c.Names))
 	for name, tags := range c.Names {
 		rows[name] = &source.Service{Name: name, Tags: slices.Sorted(slices.Values(tags))}
+		if service, ok := strings.CutSuffix(name, "-sidecar-proxy"); ok { // the lists do not contain the destination
+			rows[name].ProxyFor = service
+		}
 	}
 	for key, r := range worst {
 		row := rows[key.service]

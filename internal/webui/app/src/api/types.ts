@@ -18,6 +18,8 @@ export interface ServiceRow {
   Maintenance?: number;
   /** A node with instances whose own checks fail. */
   FailingNode?: string;
+  /** The service for which the instances are sidecar proxies. */
+  ProxyFor?: string;
 }
 
 export interface NodeInfo {
