@@ -10,7 +10,7 @@ import (
 // maintenance mode. It is not safe for concurrent use.
 type Checks struct {
 	groups map[Group]*ordered.Ranking[source.Check]
-	// Changed are the groups whose worst check has changed. The caller clears it.
+	// Changed are the groups whose worst check has changed, and the OnNode groups with any change. The caller clears it.
 	Changed map[Group]bool
 }
 
@@ -69,7 +69,7 @@ func (f *Checks) update(g Group, old, now *source.Check) {
 	if after == nil {
 		delete(f.groups, g)
 	}
-	if after != before {
+	if after != before || g.Kind == OnNode { // any check may change the number of failing services
 		f.Changed[g] = true
 	}
 }
@@ -80,6 +80,14 @@ func (f *Checks) Worst(g Group) *source.Check {
 		return rows.First()
 	}
 	return nil
+}
+
+// OfNode returns the failures on a node.
+func (f *Checks) OfNode(name string) source.NodeFailures {
+	if rows := f.groups[Group{OnNode, name}]; rows != nil {
+		return source.FailuresOf(rows.View())
+	}
+	return source.NodeFailures{}
 }
 
 // OfService returns the worst check of the instances of a service, or nil.

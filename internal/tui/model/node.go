@@ -156,6 +156,7 @@ func (s *nodeDetail) set(name string, node *api.Node, services []*api.Service, c
 		}
 		rows = append(rows, c)
 	}
+	n.NodeFailures = source.FailuresOf(rows)
 	s.node = n
 	s.checks.Replace(rows, nil)
 	instances := make([]*source.Instance, 0, len(services))

@@ -2,7 +2,6 @@ package model
 
 import (
 	"github.com/ctl-sh/ctl/internal/tui/api"
-	"github.com/ctl-sh/ctl/internal/tui/failing"
 	"github.com/ctl-sh/ctl/internal/tui/ordered"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"
@@ -60,13 +59,13 @@ func (s *nodes) put(r *source.Node) {
 	s.touch()
 }
 
-// setWorst does the same as that of services.
-func (s *nodes) setWorst(r *source.Node, c *source.Check) {
-	if r.Worst == c {
+// setFailures replaces a row by one with other failures, because published rows are not modified.
+func (s *nodes) setFailures(r *source.Node, failures source.NodeFailures) {
+	if r.NodeFailures == failures {
 		return
 	}
 	now := *r
-	now.Worst = c
+	now.NodeFailures = failures
 	s.rows.Put(&now)
 	s.touch()
 }
@@ -80,7 +79,7 @@ func (s *nodes) remove(name string) {
 
 func (s *nodes) changed(old, now *source.Node, first bool) {
 	if now != nil && now != old {
-		now.Worst = s.failing.Worst(failing.Group{Kind: failing.OnNode, Name: now.Name})
+		now.NodeFailures = s.failing.OfNode(now.Name)
 	}
 	switch {
 	case first:

@@ -23,7 +23,7 @@ func (m *Model) updateWorst() {
 			}
 		case failing.OnNode:
 			if r := m.nodes.rows.Get(g.Name); r != nil {
-				m.nodes.setWorst(r, f.Worst(g))
+				m.nodes.setFailures(r, f.OfNode(g.Name))
 			}
 		case failing.OfNode:
 			nodes = true
@@ -55,9 +55,9 @@ func addWorst(st *source.State) {
 	}
 	st.Nodes.Rows = slices.Clone(st.Nodes.Rows)
 	for i, r := range st.Nodes.Rows {
-		if c := f.Worst(failing.Group{Kind: failing.OnNode, Name: r.Name}); c != r.Worst {
+		if failures := f.OfNode(r.Name); failures != r.NodeFailures {
 			was := *r
-			was.Worst = c
+			was.NodeFailures = failures
 			st.Nodes.Rows[i] = &was
 		}
 	}

@@ -29,7 +29,14 @@ func checkWorst(t *testing.T, st *source.State) {
 		}
 	}
 	for _, r := range st.Nodes.Rows {
-		if want := search(func(c *source.Check) bool { return c.Node == r.Name }); r.Worst != want {
+		want := search(func(c *source.Check) bool { return c.Node == r.Name && c.ServiceID == "" })
+		if failing := r.Health() == source.Warning || r.Health() == source.Critical; failing != (want != nil) {
+			t.Fatalf("node %s is %q, although its own worst check is %+v", r.Name, r.Health(), want)
+		}
+		if want == nil {
+			want = search(func(c *source.Check) bool { return c.Node == r.Name })
+		}
+		if r.Worst != want {
 			t.Fatalf("node %s: %+v, want %+v", r.Name, r.Worst, want)
 		}
 	}

@@ -2,6 +2,7 @@ package pages
 
 import (
 	"cmp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,7 +25,7 @@ func newNodes() *nodes {
 	p.About = page.About("nodes", "Agents appear when they join: ctl join ADDRESS", "node:read on the node")
 	p.Of = func(s *source.State) source.Status { return s.Nodes.Status }
 	p.Details = describeNode
-	p.Bad = func(n *source.Node) bool { return n.Counted && n.Health() != source.Passing }
+	p.Bad = func(n *source.Node) bool { return n.Counted && n.Health() != source.Passing || n.FailingServices > 0 }
 	p.Table = ui.NewTable(func(n *source.Node) string { return n.Name },
 		ui.Column[source.Node]{Title: "Node", Max: 50, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: n.Name} }},
 		page.HealthColumn("Health", (*source.Node).Health),
@@ -50,12 +51,21 @@ func newNodes() *nodes {
 // Follows implements page.Follower.
 func (p *nodes) Follows() page.Followed { return page.Followed{Node: p.Table.SelectedID()} }
 
-// nodeReason returns the reason for the maintenance mode of a node, or that of its worst check.
+// nodeReason returns the reason for the maintenance mode of a node, or that of its worst check, after the
+// number of failing services if the node itself is healthy.
 func nodeReason(n *source.Node) string {
 	if n.Maintenance {
 		return n.MaintenanceReason
 	}
+	if c := n.Worst; c != nil && c.ServiceID != "" {
+		return failingServices(n) + "; " + c.ServiceName + ": " + reasonOf(c)
+	}
 	return reasonOf(n.Worst)
+}
+
+// failingServices returns a text such as "1 of 8 services failing".
+func failingServices(n *source.Node) string {
+	return strconv.Itoa(n.FailingServices) + " of " + format.Plural(n.Services, "service") + " failing"
 }
 
 func (p *nodes) Path() string    { return "nodes" }
@@ -67,7 +77,8 @@ func (p *nodes) Interest() source.Interest {
 func (p *nodes) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Nodes.Version, s.Members.Version, s.Problems.Version, s.Node.Version}
 }
-func (p *nodes) Data(*page.Env) any { return p.Shown() }
+func (p *nodes) Ready(s *source.State) bool { return page.Loaded(s.Nodes.Status, s.Problems.Status) }
+func (p *nodes) Data(*page.Env) any         { return p.Shown() }
 
 func (p *nodes) Update(env *page.Env) {
 	p.rtt = map[string]time.Duration{}
@@ -255,6 +266,9 @@ func (p *node) properties(env *page.Env) []string {
 		return nil
 	}
 	pairs := []string{"health", n.Health(), "address", n.Address, "datacenter", n.Datacenter, "id", n.ID}
+	if n.FailingServices > 0 {
+		pairs = append(pairs, "services", failingServices(n))
+	}
 	for _, m := range env.State.Members.LAN {
 		if m.Name == n.Name {
 			pairs = append(pairs, "gossip", m.State, "build", m.Build)

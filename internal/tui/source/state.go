@@ -730,8 +730,34 @@ type Node struct {
 	// Maintenance means that the node is in maintenance mode, for the reason in MaintenanceReason.
 	Maintenance       bool
 	MaintenanceReason string
-	// Worst is the worst failing check on the node, as in Service.
+	NodeFailures      `yaml:",inline"`
+}
+
+// NodeFailures is what a Node derives from the failing checks on it, without those for maintenance mode.
+type NodeFailures struct {
+	// Worst is the worst check of the node itself or, if those pass, of its services; nil if none fails.
 	Worst *Check `json:"-"`
+	// FailingServices is the number of its service instances with a failing check.
+	FailingServices int
+}
+
+// FailuresOf returns the failures of a node with these checks.
+func FailuresOf(checks []*Check) NodeFailures {
+	var own, other *Check
+	services := map[string]bool{}
+	for _, c := range checks {
+		if c.Status == Passing || c.Status == MaintenanceState {
+			continue
+		}
+		worst := &own
+		if c.ServiceID != "" {
+			worst, services[c.ServiceID] = &other, true
+		}
+		if *worst == nil || WorseProblem(c, *worst) < 0 {
+			*worst = c
+		}
+	}
+	return NodeFailures{Worst: cmp.Or(own, other), FailingServices: len(services)}
 }
 
 // Count adds a check in a state.
@@ -746,12 +772,15 @@ func (n *Node) Count(status string) {
 	}
 }
 
-// Health returns the worst state of the checks.
+// Health returns the worst state of the node's own checks. A failing service does not make its node unhealthy.
 func (n *Node) Health() string {
 	if n.Maintenance {
 		return MaintenanceState
 	}
-	return worst(n.Warning, n.Critical, n.Counted)
+	if c := n.Worst; c != nil && c.ServiceID == "" {
+		return c.Status
+	}
+	return worst(0, 0, n.Counted)
 }
 
 // NodeDetail is the node in Interest.Node with its services and checks.

@@ -230,7 +230,7 @@ func nodes(s *source.State) {
 			Services: 1, Passing: 2, Counted: true, Index: 12}
 		switch name {
 		case "client-2":
-			n.Critical, n.Passing, n.Worst = 2, 0, s.Problems.Rows[0]
+			n.Critical, n.Passing, n.NodeFailures = 2, 0, source.FailuresOf(s.Problems.Rows[:2])
 		case "server-3":
 			n.Maintenance, n.MaintenanceReason = true, "new disk"
 		}

@@ -67,3 +67,17 @@ test('DNS shows the records of a name, or why there are none', async (t) => {
   await transfer.click({force: true})
   await page.getByText('select one of the servers first').waitFor()
 })
+
+test('a failing sidecar is shown in the row of its service, and does not make its node critical', async (t) => {
+  const register = (Service, Status) => agent.api('PUT', 'catalog/register', {
+    Node: 'meshed', Address: '10.0.9.1', Service, Check: {CheckID: Service.Service, ServiceID: Service.Service, Status, Output: 'connection refused'},
+  })
+  await register({Service: 'ledger', Port: 80}, 'passing')
+  await register({Service: 'ledger-envoy', Port: 81, Kind: 'connect-proxy', Proxy: {DestinationServiceName: 'ledger'}}, 'critical')
+  const page = await browser.page(t)
+  await page.goto(`${agent.url}/ui/dc1/services?filter=ledger`)
+  await page.getByRole('row', {name: /ledger.*critical.*proxy: connection refused/}).waitFor()
+  assert.equal(await page.getByRole('row', {name: 'ledger'}).count(), 1)
+  await page.goto(`${agent.url}/ui/dc1/nodes?filter=meshed`)
+  await page.getByRole('row', {name: /meshed.*passing.*1 of 2 services failing/}).waitFor()
+})

@@ -7,7 +7,7 @@ import { useDistances } from '../cluster/distance.ts';
 import { nodeActs } from '../cluster/maintenance.ts';
 import { GossipState, poolMember } from '../cluster/members.tsx';
 import { reasonFor } from '../cluster/reason.ts';
-import { pairs, took } from '../cluster/text.ts';
+import { pairs, plural, took } from '../cluster/text.ts';
 import { Buttons, useActs } from '../ui/acts.tsx';
 import { Notice } from '../ui/notice.tsx';
 import { link } from '../ui/router.ts';
@@ -44,6 +44,7 @@ export default function Node({ args: [name = ''] }: { args: string[] }) {
     }
     return found;
   }, [{ resource: 'service', name: '', access: 'read' }]);
+  const failing = new Set(checks.filter(c => c.ServiceID && (healthOf(c) === 'warning' || healthOf(c) === 'critical')).map(c => c.ServiceID)).size;
   const member = members.rows.value.get(info?.Node ?? name);
   const maintenance = checks.find(c => c.CheckID === '_node_maintenance');
   const acts = info ? nodeActs({
@@ -56,7 +57,8 @@ export default function Node({ args: [name = ''] }: { args: string[] }) {
     <>
       <header class="title">
         <h1>{plain(name)}</h1>
-        {info && <State of={worst(checks)} />}
+        {info && <State of={worst(checks.filter(c => !c.ServiceID))} />}
+        {failing > 0 && <span class="count">{failing} of {plural(services.rows.value.size, 'service')} failing</span>}
         <Buttons acts={acts} />
       </header>
       <Notice of={topic} none={`There is no node ${name} in the catalog.`} />
