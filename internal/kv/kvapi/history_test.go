@@ -9,11 +9,15 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/edge"
+	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/kv/kvapi"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
@@ -117,6 +121,38 @@ func TestARestoreKeepsTheSetting(t *testing.T) {
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// olderServers rejects the newest command until upgraded is set.
+type olderServers struct {
+	edge.Applier
+	upgraded atomic.Bool
+}
+
+func (o *olderServers) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
+	if typ == kv.TypeKeepBounded && !o.upgraded.Load() {
+		return nil, failure.New(failure.Unsupported, "upgrade the servers")
+	}
+	return o.Applier.Apply(ctx, typ, body)
+}
+
+// TestLimitOfOneKeyWaitsForOlderServers matters because they would ignore the limit, and keep other versions than the leader.
+func TestLimitOfOneKeyWaitsForOlderServers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := serve(t, authz.Open{})
+		servers := &olderServers{Applier: s}
+		bounded := kv.Keep{Versions: 3, Bytes: 1000, KeyBytes: 500}
+		e := kvapi.New(edge.Deps{DB: s.db, Applier: servers, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: bounded})
+		go func() { _ = e.Duties[2].Run(t.Context()) }() // ends with the test
+		for _, want := range []kv.Keep{{Versions: 3, Bytes: 1000}, bounded} {
+			time.Sleep(time.Minute)
+			tx, _ := s.db.Read()
+			if got, err := kv.Kept(tx); got != want || err != nil {
+				t.Errorf("upgraded = %v: got %+v, %v, want %+v", servers.upgraded.Load(), got, err, want)
+			}
+			servers.upgraded.Store(true)
 		}
 	})
 }
