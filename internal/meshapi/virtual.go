@@ -78,8 +78,7 @@ func (a *api) assignMissing(ctx context.Context) error {
 	}
 	for {
 		ws := store.WatchSet{}
-		tx, abandoned := a.DB.Read()
-		ws.Add(abandoned)
+		tx, _ := a.DB.Read()
 		names, err := configured(ws, tx)
 		if err != nil {
 			return err

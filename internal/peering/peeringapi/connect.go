@@ -44,8 +44,7 @@ func (a *api) lead(ctx context.Context) error {
 	running := map[work]context.CancelFunc{}
 	for {
 		ws := store.WatchSet{}
-		tx, abandoned := a.DB.Read()
-		ws.Add(abandoned)
+		tx, _ := a.DB.Read()
 		all, _, err := peering.List(ws, tx)
 		if err != nil {
 			return err

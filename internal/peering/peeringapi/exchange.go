@@ -89,8 +89,7 @@ func (a *api) export(ctx context.Context, p *peering.Peering, l *link) error {
 	e := &exporter{link: l, cluster: l.cluster, services: map[string]*exportedState{}}
 	for {
 		ws := store.WatchSet{}
-		tx, abandoned := a.DB.Read()
-		ws.Add(abandoned)
+		tx, _ := a.DB.Read()
 		own, err := a.identity.Cluster(ws)
 		if err != nil {
 			return err
