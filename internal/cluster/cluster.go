@@ -57,14 +57,15 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 		return nil, err
 	case old.ID != "" && old.ID != c.ID:
 		return nil, failure.Newf(failure.Conflict, "this is cluster %s, not %s", old.ID, c.ID)
-	case old.ID != "" && old.Format >= c.Format:
+	case old.ID != "" && old.Format >= c.Format && old.Recovery >= c.Recovery:
 		return nil, nil
 	}
-	row := &Info{ID: c.ID, Format: c.Format, Voters: old.Voters, Ancestors: old.Ancestors, CreateIndex: old.CreateIndex, ModifyIndex: tx.Index}
+	row := old
+	row.ID, row.Format, row.Recovery, row.ModifyIndex = c.ID, max(old.Format, c.Format), max(old.Recovery, c.Recovery), tx.Index
 	if old.ID == "" {
 		row.CreateIndex = tx.Index
 	}
-	return nil, tx.Put(Table, row)
+	return nil, tx.Put(Table, &row)
 }
 
 // applyResize applies a Resize. It changes nothing in a cluster without an id, or if the row already has the

@@ -13,15 +13,19 @@ type Info struct {
 	Voters uint64 `msg:"v,omitempty"`
 	// Ancestors are the IDs of the other clusters from which the data descends: the one that saved the last restored
 	// snapshot, then its ancestors.
-	Ancestors   []string `msg:"a,omitempty"`
-	CreateIndex uint64   `msg:"c"`
-	ModifyIndex uint64   `msg:"m"`
+	Ancestors []string `msg:"a,omitempty"`
+	// Recovery is the generation of the last recovery from raft/peers.json after which the indexes were raised.
+	Recovery    uint64 `msg:"r,omitempty"`
+	CreateIndex uint64 `msg:"c"`
+	ModifyIndex uint64 `msg:"m"`
 }
 
-// Change is the body of the log entry that sets the cluster's id or increases its format.
+// Change is the body of the log entry that sets the cluster's id or increases its format or recovery.
 type Change struct {
 	ID     string `msg:"id"`
 	Format uint64 `msg:"f"`
+	// Recovery may only be set from log format 6 on.
+	Recovery uint64 `msg:"r,omitempty"`
 }
 
 // Resize is the body of the log entry that sets the number of voters.

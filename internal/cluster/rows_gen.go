@@ -9,13 +9,31 @@ import (
 // MarshalMsg implements msgp.Marshaler
 func (z Change) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "id"
-	o = append(o, 0x82, 0xa2, 0x69, 0x64)
-	o = msgp.AppendString(o, z.ID)
-	// string "f"
-	o = append(o, 0xa1, 0x66)
-	o = msgp.AppendUint64(o, z.Format)
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Recovery == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "id"
+		o = append(o, 0xa2, 0x69, 0x64)
+		o = msgp.AppendString(o, z.ID)
+		// string "f"
+		o = append(o, 0xa1, 0x66)
+		o = msgp.AppendUint64(o, z.Format)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "r"
+			o = append(o, 0xa1, 0x72)
+			o = msgp.AppendUint64(o, z.Recovery)
+		}
+	}
 	return
 }
 
@@ -49,6 +67,12 @@ func (z *Change) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Format")
 				return
 			}
+		case "r":
+			z.Recovery, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Recovery")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -63,7 +87,7 @@ func (z *Change) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z Change) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 2 + msgp.Uint64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
 	return
 }
 
@@ -71,8 +95,8 @@ func (z Change) Msgsize() (s int) {
 func (z *Info) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Voters == 0 {
 		zb0001Len--
@@ -81,6 +105,10 @@ func (z *Info) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Ancestors == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Recovery == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -105,6 +133,11 @@ func (z *Info) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0001 := range z.Ancestors {
 				o = msgp.AppendString(o, z.Ancestors[za0001])
 			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "r"
+			o = append(o, 0xa1, 0x72)
+			o = msgp.AppendUint64(o, z.Recovery)
 		}
 		// string "c"
 		o = append(o, 0xa1, 0x63)
@@ -171,6 +204,12 @@ func (z *Info) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "r":
+			z.Recovery, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Recovery")
+				return
+			}
 		case "c":
 			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -201,7 +240,7 @@ func (z *Info) Msgsize() (s int) {
 	for za0001 := range z.Ancestors {
 		s += msgp.StringPrefixSize + len(z.Ancestors[za0001])
 	}
-	s += 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
+	s += 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
 	return
 }
 

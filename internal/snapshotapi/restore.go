@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/cluster"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/store"
@@ -134,6 +135,32 @@ func clockIndex(now time.Time) store.Index {
 	const perSecond, limit = 100_000, 1 << 52
 	seconds := now.Unix() - time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).Unix()
 	return store.Index(min(max(seconds, 0), limit/perSecond) * perSecond)
+}
+
+// followRecovery is the leader task that treats a recovery from raft/peers.json as a restore. The surviving servers may lack
+// writes that clients have seen, so their indexes must not be used again, and agents must resynchronize.
+func (a *api) followRecovery(ctx context.Context) error {
+	generation := a.Recovery()
+	if generation == 0 {
+		return nil
+	}
+	tx, _ := a.DB.Read()
+	info, err := cluster.Get(nil, tx)
+	if err != nil || generation <= info.Recovery {
+		return err
+	}
+	// The first entry restarts all leader tasks, including this one.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTime)
+	defer cancel()
+	replace := &store.Replace{InPlace: true, Jump: indexJump, MinIndex: clockIndex(time.Now())}
+	if _, err := a.Applier.Apply(ctx, store.TypeReplace, replace); err != nil {
+		return fmt.Errorf("raise the indexes after the recovery from raft/peers.json: %w", err)
+	}
+	tx, _ = a.DB.Read() // the cluster may have got its ID meanwhile
+	if info, err = cluster.Get(nil, tx); err == nil {
+		_, err = a.Applier.Apply(ctx, cluster.TypeChange, &cluster.Change{ID: info.ID, Recovery: generation})
+	}
+	return err
 }
 
 func (a *api) stage(ctx context.Context, s *store.Stage) error {

@@ -46,6 +46,8 @@ type Config struct {
 	Dir string
 	// Describe fills the members of an archive's description that concern Raft.
 	Describe func(*archive.Meta)
+	// Recovery returns the generation of this server's last recovery from raft/peers.json, or 0.
+	Recovery func() uint64
 	// Schedule saves snapshots while this server leads.
 	Schedule *backup.Scheduler
 }
@@ -65,6 +67,7 @@ func New(d edge.Deps, c Config) edge.Edge {
 	a := &api{Deps: d, Config: c, own: selfapi.New(c.Own)}
 	return edge.Edge{Routes: a.routes(), Duties: []leader.Duty{
 		{Name: "abandoned restores", Run: a.discard},
+		{Name: "recovery", Run: a.followRecovery},
 		{Name: "scheduled snapshots", Run: a.saveScheduled},
 	}}
 }

@@ -177,14 +177,18 @@ func (d *DB) insert(tx *Txn, table string, b []byte) error {
 // replace makes the prepared state the current one. position is that of the entry in the log. Rows keep their indexes;
 // those of tables become the index of the restore.
 func (d *DB) replace(position uint64, r *Replace) error {
-	next := d.staged.Load()
-	if next == nil || next.restore != r.Restore || next.next != r.Entries {
-		return errOtherRestore
-	}
-	d.staged.Store(nil)
 	now := d.now.Load()
-	from := RestoreSources{Current: now.data.Read(), Backup: next.data.Read()}
-	tx := &WriteTxn{Txn: next.data.Write(), Index: position + now.offset, schema: d.schema}
+	data := now.data
+	if !r.InPlace {
+		next := d.staged.Load()
+		if next == nil || next.restore != r.Restore || next.next != r.Entries {
+			return errOtherRestore
+		}
+		d.staged.Store(nil)
+		data = next.data
+	}
+	from := RestoreSources{Current: now.data.Read(), Backup: data.Read()}
+	tx := &WriteTxn{Txn: data.Write(), Index: position + now.offset, schema: d.schema}
 	defer tx.Abort()
 	for name, t := range d.schema.tables {
 		if t.Kept {
@@ -217,7 +221,7 @@ func (d *DB) replace(position uint64, r *Replace) error {
 		tx.setIndex(indexRestoredLog, position)
 	}
 	tx.Commit()
-	d.swap(newGeneration(next.data))
+	d.swap(newGeneration(data))
 	return nil
 }
 

@@ -278,3 +278,20 @@ func TestRestoreWithoutJumpIgnoresTheOffsetOfTheBackup(t *testing.T) {
 		t.Errorf("the write at position 21 has the index %d", store.Newest(tx))
 	}
 }
+
+func TestRestoreInPlaceKeepsTheState(t *testing.T) {
+	db := storetest.Open(t, recordModule())
+	db.Apply([]store.Entry{{Index: 5, Type: 1, Body: []byte("a")}})
+	_, abandoned := db.Read()
+	storetest.Apply(t, db, 6, store.TypeReplace, &store.Replace{InPlace: true, Jump: 1000})
+	db.Apply([]store.Entry{{Index: 7, Type: 1, Body: []byte("b")}})
+	tx, _ := db.Read()
+	if got := names(t, db); got != "ab" || store.Restored(tx) != 1006 || store.Newest(tx) != 1007 {
+		t.Errorf("state %q, restored at %d, newest index %d; want \"ab\", 1006, 1007", got, store.Restored(tx), store.Newest(tx))
+	}
+	select {
+	case <-abandoned:
+	default:
+		t.Error("blocking reads continue")
+	}
+}

@@ -27,4 +27,6 @@ type Replace struct {
 	Jump uint64 `msg:"j,omitempty"`
 	// MinIndex is a lower bound for the index of the restore.
 	MinIndex uint64 `msg:"i,omitempty"`
+	// InPlace restores the current state instead of a prepared one, because it has been rolled back in another way.
+	InPlace bool `msg:"p,omitempty"`
 }

@@ -10,8 +10,8 @@ import (
 func (z *Replace) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Jump == 0 {
 		zb0001Len--
@@ -20,6 +20,10 @@ func (z *Replace) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.MinIndex == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.InPlace == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -41,6 +45,11 @@ func (z *Replace) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "i"
 			o = append(o, 0xa1, 0x69)
 			o = msgp.AppendUint64(o, z.MinIndex)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "p"
+			o = append(o, 0xa1, 0x70)
+			o = msgp.AppendBool(o, z.InPlace)
 		}
 	}
 	return
@@ -88,6 +97,12 @@ func (z *Replace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "MinIndex")
 				return
 			}
+		case "p":
+			z.InPlace, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "InPlace")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -102,7 +117,7 @@ func (z *Replace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Replace) Msgsize() (s int) {
-	s = 1 + 2 + msgp.StringPrefixSize + len(z.Restore) + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
+	s = 1 + 2 + msgp.StringPrefixSize + len(z.Restore) + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 2 + msgp.BoolSize
 	return
 }
 
