@@ -112,7 +112,7 @@ test('verdicts: no command and no UI shows a false green or a false red', async 
     if (token.rules) await api('PUT', 'acl/policy', {Name: `p${i}`, Rules: token.rules})
     const secret = token.secret ?? (await api('PUT', 'acl/token', {Policies: [{Name: `p${i}`}]})).SecretID
     const window = await browser.window(t, {allow: /Failed to load resource/})
-    await window.addInitScript(([name, secret]) => secret && sessionStorage.setItem(name, secret), [`ctl-token ${agent.url}/ui/`, secret])
+    await window.addInitScript(([name, secret]) => secret && location.protocol === 'http:' && sessionStorage.setItem(name, secret), [`ctl-token ${agent.url}/ui/`, secret])
     const page = await window.newPage()
     await page.goto(`${agent.url}/ui/dc1/overview`)
     callers.push({token, agent, secret, page})
