@@ -164,3 +164,17 @@ func TestCallsOfAService(t *testing.T) {
 		}
 	}
 }
+
+// TestOverviewOfConsulWithoutPermissions uses a Consul agent that filters all lists of an anonymous request silently.
+func TestOverviewOfConsulWithoutPermissions(t *testing.T) {
+	answers := bare()
+	for _, path := range []string{"/v1/agent/members", "/v1/catalog/nodes", "/v1/health/state/any", "/v1/health/state/critical"} {
+		answers[path] = "[]"
+	}
+	answers["/v1/internal/acl/authorize"] = `[{"Allow":false},{"Allow":true}]`
+	args := []string{"dash", "overview", "--once", "--http-addr=" + agentOf(t, answers)}
+	got := clitest.Do(t, NewCommand, clitest.Run{Args: args, Env: map[string]string{"XDG_CONFIG_HOME": t.TempDir()}})
+	if want := "Health is unknown: results are filtered by ACLs: the token lacks node:read."; !strings.Contains(got.Out, want) {
+		t.Errorf("got %+v, want the output to contain %q", got, want)
+	}
+}

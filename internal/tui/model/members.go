@@ -119,13 +119,14 @@ func (s *members) estimate(all []*api.Coordinate) {
 
 func (s *members) poll(ctx context.Context, a *poll.Agent) {
 	var last []*source.Member
+	loaded := false // the first list may be empty, if ACLs hide all members
 	for i := 0; ; i++ {
 		var all []*api.Member
 		got, err := a.Get(ctx, "/v1/agent/members", nil, &all)
 		if err != nil {
 			a.Failed(ctx, err, notes(&s.part))
-		} else if now := api.Members(all); !slices.EqualFunc(last, now, sameMember) {
-			last = now
+		} else if now := api.Members(all); !loaded || !slices.EqualFunc(last, now, sameMember) {
+			last, loaded = now, true
 			a.Update(func() { s.set(api.Members(all), false) })
 		}
 		if a.Server && i%wanEvery == 0 && err == nil {
