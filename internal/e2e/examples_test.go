@@ -21,6 +21,7 @@ var notRun = map[string]string{
 	`ctl completion zsh > "${fpath[1]}/_ctl"`:                                    "only for zsh",
 	"ctl completion fish > ~/.config/fish/completions/ctl.fish":                  "needs the directory of fish",
 	"ctl completion powershell | Out-String | Invoke-Expression":                 "only for PowerShell",
+	"ctl snapshot save - | ssh vault01 'cat > backup.snap'":                      "needs another host; package cli/snapshot tests standard output",
 	"ctl kv mirror -from dc2 -dry-run config/":                                   "needs another datacenter; the script datacenters/mirror has one",
 	"ctl kv mirror -from dc2 -once config/":                                      "the same",
 	"ctl kv mirror -from dc2 config/ dc2/config/":                                "the same",
