@@ -457,6 +457,31 @@ func TestSnapshotOfALongLogAfterTheStart(t *testing.T) {
 	}
 }
 
+// The log of a server that has received a snapshot begins after it. Here compaction has the same effect.
+func TestNewServerCatchesUpWithARestartedLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		root := t.TempDir()
+		first := newCluster(t)
+		s := soleOnDisk(t, first, root, func(c *consensus.Config) { c.Reloadable.TrailingLogs = 0 })
+		s.apply(t, "in the snapshot")
+		if err := s.Snapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		s.apply(t, "in the log")
+		first.stopAll()
+		second := newCluster(t)
+		defer second.stopAll()
+		s = soleOnDisk(t, second, root)
+		time.Sleep(3 * time.Second)
+		added := second.start("s2", onDisk(root))
+		if err := s.AddNonvoter(t.Context(), "s2", "s2"); err != nil {
+			t.Fatal(err)
+		}
+		s.apply(t, "new")
+		added.mustSee(t, "in the snapshot", "in the log", "new")
+	})
+}
+
 // slowMachine takes a while to apply an entry.
 type slowMachine struct{ consensus.StateMachine }
 

@@ -23,7 +23,7 @@ type snapshotter struct {
 	store *storage
 	ended <-chan struct{}
 
-	// replayed is the index after the end of the log at the start, if that log is long enough for a
+	// replayed is the index after the end of the log at the start, if that log needs a
 	// snapshot; 0 after the snapshot. Without it, a server that is killed again and again before
 	// raft's interval has passed would never take a snapshot, and its log would grow.
 	replayed uint64
@@ -37,18 +37,22 @@ type snapshotter struct {
 }
 
 func newSnapshotter(c *Config, r *raft.Raft, m *machine, s *storage, ended <-chan struct{}) *snapshotter {
-	return &snapshotter{cfg: c, raft: r, machine: m, store: s, ended: ended, replayed: longLog(c, r, s)}
+	return &snapshotter{cfg: c, raft: r, machine: m, store: s, ended: ended, replayed: snapshotAfterStart(c, r, s)}
 }
 
-// longLog returns the index after the end of the log, if the log has more entries after the newest
-// snapshot than the threshold, and 0 otherwise. raft takes no snapshot before it has applied an
-// entry itself.
-func longLog(c *Config, r *raft.Raft, s *storage) uint64 {
+// snapshotAfterStart returns the index after the end of the log if a snapshot is due after the start, and 0
+// otherwise. raft takes no snapshot before it has applied an entry itself.
+//
+// One is due if the log has more entries after the newest snapshot than the threshold, or lacks that snapshot's
+// last entry, as after the snapshot was received from a leader. raft knows only the [startingPoint] then. It
+// would find no term for that entry, and send the snapshot to a new server again and again.
+func snapshotAfterStart(c *Config, r *raft.Raft, s *storage) uint64 {
 	last, covered := r.LastIndex(), uint64(0)
 	if snaps, err := s.snaps.List(); err == nil && len(snaps) > 0 {
 		covered = snaps[0].Index
 	}
-	if last <= covered+c.Reloadable.SnapshotThreshold {
+	first, _ := s.logs.FirstIndex() // 0 for an empty log
+	if gap := covered > 0 && first > covered; !gap && last <= covered+c.Reloadable.SnapshotThreshold {
 		return 0
 	}
 	return last + 1
