@@ -115,15 +115,23 @@ func (s *Scheduler) Set(n Settings) {
 // Status returns the current state, and a channel that is closed when it changes.
 func (s *Scheduler) Status() (Status, <-chan struct{}) { return s.status.Watch() }
 
-// Run saves snapshots until ctx ends. It retries after a failure, and always returns nil. clusterID returns the UUID of the
-// cluster, or "" while it has none; until then no snapshot is removed.
-func (s *Scheduler) Run(ctx context.Context, clusterID func() string, save Save) error {
+// Cluster describes the cluster whose snapshots are saved.
+type Cluster struct {
+	// ID is its UUID, or "" while it has none; until then no snapshot is removed.
+	ID string
+	// MinIndex is the lowest index of a snapshot that has the cluster's data. If the newest is below, the next is due at
+	// once: a rebuilt cluster has saved its empty state before it was restored.
+	MinIndex uint64
+}
+
+// Run saves snapshots until ctx ends. It retries after a failure, and always returns nil.
+func (s *Scheduler) Run(ctx context.Context, cluster func() Cluster, save Save) error {
 	defer s.status.Set(Status{})
 	for ctx.Err() == nil {
 		settings, changed := s.settings.Watch()
 		current, cancel := context.WithCancel(ctx)
 		var running sync.WaitGroup
-		running.Go(func() { s.follow(current, settings, clusterID, save) })
+		running.Go(func() { s.follow(current, settings, cluster, save) })
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -135,12 +143,12 @@ func (s *Scheduler) Run(ctx context.Context, clusterID func() string, save Save)
 }
 
 // follow saves snapshots with the same settings until ctx ends.
-func (s *Scheduler) follow(ctx context.Context, settings Settings, clusterID func() string, save Save) {
+func (s *Scheduler) follow(ctx context.Context, settings Settings, cluster func() Cluster, save Save) {
 	if settings.Place == nil {
 		s.status.Set(Status{})
 		return
 	}
-	r := &run{Scheduler: s, Settings: settings, clusterID: clusterID, save: save}
+	r := &run{Scheduler: s, Settings: settings, cluster: cluster, save: save}
 	s.status.Set(Status{Place: r.Place.String(), Interval: settings.Interval, Since: time.Now()})
 	pauses := backoff.New(min(minPause, settings.Interval), min(maxPause, settings.Interval))
 	for {
@@ -166,16 +174,16 @@ func (s *Scheduler) follow(ctx context.Context, settings Settings, clusterID fun
 type run struct {
 	*Scheduler
 	Settings
-	clusterID func() string
-	save      Save
+	cluster func() Cluster
+	save    Save
 	// reported is set once the snapshots of other clusters have been logged.
 	reported bool
 }
 
 // next saves a snapshot if one is due, and returns the time until the next one.
 func (r *run) next(ctx context.Context) (time.Duration, error) {
-	cluster := r.clusterID()
-	cluster = cluster[:min(len(cluster), clusterDigits)]
+	own := r.cluster()
+	cluster := own.ID[:min(len(own.ID), clusterDigits)]
 	stored, others, err := r.stored(ctx, cluster)
 	if err != nil {
 		return 0, err
@@ -188,7 +196,7 @@ func (r *run) next(ctx context.Context) (time.Duration, error) {
 	begun := time.Now()
 	if last := newest(stored, begun); !last.Time.IsZero() {
 		r.status.Update(func(now Status) Status { now.Last = last; return now })
-		if wait := last.Time.Add(r.Interval).Sub(begun); wait > 0 {
+		if wait := last.Time.Add(r.Interval).Sub(begun); wait > 0 && last.Index >= own.MinIndex {
 			return wait, nil
 		}
 	}

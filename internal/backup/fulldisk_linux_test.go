@@ -27,7 +27,7 @@ func TestFullDisk(t *testing.T) {
 		}
 	}()
 	state := &saver{state: "x"}
-	r := &run{Scheduler: scheduler(), clusterID: clusterA, Settings: Settings{Interval: time.Nanosecond, Retain: 1, Place: Directory(dir)}, save: state.save}
+	r := &run{Scheduler: scheduler(), cluster: clusterA, Settings: Settings{Interval: time.Nanosecond, Retain: 1, Place: Directory(dir)}, save: state.save}
 	if _, err := r.next(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -35,7 +35,7 @@ func (s *saver) save(_ context.Context, w io.Writer) error {
 	})
 }
 
-func clusterA() string { return "aaaaaaaa-1111-4111-8111-111111111111" }
+func clusterA() Cluster { return Cluster{ID: "aaaaaaaa-1111-4111-8111-111111111111"} }
 
 func scheduler() *Scheduler {
 	return New(Config{Datacenter: "dc1", Node: "s1", Logger: slog.New(slog.DiscardHandler)})
@@ -101,17 +101,37 @@ func TestSnapshotsOfOtherClustersAreKept(t *testing.T) {
 		for _, c := range []struct {
 			id    string
 			added int
-		}{{"", 5}, {clusterA(), 2}, {"bbbbbbbb-1111-4111-8111-111111111111", 2}, {"", 5}} {
+		}{{"", 5}, {clusterA().ID, 2}, {"bbbbbbbb-1111-4111-8111-111111111111", 2}, {"", 5}} {
 			s := scheduler()
 			s.Set(Settings{Interval: time.Hour, Retain: 2, Place: Directory(dir)})
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Hour+30*time.Minute)
-			_ = s.Run(ctx, func() string { return c.id }, (&saver{state: "x"}).save) // never fails
+			_ = s.Run(ctx, func() Cluster { return Cluster{ID: c.id} }, (&saver{state: "x"}).save) // never fails
 			cancel()
 			got := files(t, dir)
 			if len(got) != len(kept)+c.added || !slices.Equal(got[:len(kept)], kept) {
 				t.Fatalf("after cluster %q: %q, want %q and %d more", c.id, got, kept, c.added)
 			}
 			kept = got
+		}
+	})
+}
+
+func TestRestoredClusterSavesAtOnce(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		s, state := scheduler(), &saver{state: "x"}
+		s.Set(Settings{Interval: time.Hour, Retain: 5, Place: Directory(dir)})
+		for _, term := range []struct {
+			minIndex uint64
+			want     int
+		}{{0, 1}, {0, 1}, {2, 2}, {2, 2}} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			_ = s.Run(ctx, func() Cluster { return Cluster{ID: clusterA().ID, MinIndex: term.minIndex} }, state.save) // never fails
+			cancel()
+			if got := files(t, dir); len(got) != term.want {
+				t.Fatalf("with MinIndex %d: %q, want %d snapshots", term.minIndex, got, term.want)
+			}
 		}
 	})
 }
@@ -176,7 +196,7 @@ func TestDamagedSnapshotIsNotKept(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	state := &saver{state: strings.Repeat("state ", 1000)}
-	r := &run{Scheduler: scheduler(), clusterID: clusterA, Settings: Settings{Interval: time.Hour, Retain: 1, Place: Directory(dir)}}
+	r := &run{Scheduler: scheduler(), cluster: clusterA, Settings: Settings{Interval: time.Hour, Retain: 1, Place: Directory(dir)}}
 	r.save = func(ctx context.Context, w io.Writer) error { return state.save(ctx, &truncated{w, 100}) }
 	if _, err := r.next(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "the snapshot is damaged: ") {
 		t.Errorf("got %v, want that the snapshot is damaged", err)

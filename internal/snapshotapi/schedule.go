@@ -57,7 +57,7 @@ func (a *api) scheduled(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 
 // saveScheduled saves snapshots on the schedule while this server leads.
 func (a *api) saveScheduled(ctx context.Context) error {
-	return a.Schedule.Run(ctx, a.clusterID, func(ctx context.Context, w io.Writer) error {
+	return a.Schedule.Run(ctx, a.cluster, func(ctx context.Context, w io.Writer) error {
 		state, meta, err := a.state(ctx, query.Options{})
 		if err != nil {
 			return err
@@ -66,9 +66,13 @@ func (a *api) saveScheduled(ctx context.Context) error {
 	})
 }
 
-// clusterID returns the ID of the cluster, or "" if it is unknown.
-func (a *api) clusterID() string {
+func (a *api) cluster() backup.Cluster {
 	tx, _ := a.DB.Read()
 	info, _ := cluster.Get(nil, tx) // without an ID, no snapshot is removed
-	return info.ID
+	c := backup.Cluster{ID: info.ID}
+	// Only the first restore of a rebuilt cluster causes a snapshot. One after each restore would rotate good ones away.
+	if len(info.Ancestors) > 0 {
+		c.MinIndex = indexJump
+	}
+	return c
 }

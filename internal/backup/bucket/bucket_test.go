@@ -131,7 +131,8 @@ func TestCutUpload(t *testing.T) {
 	s.Set(backup.Settings{Interval: time.Second, Retain: 2, Place: s3.S3})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	done := make(chan error, 1)
-	go func() { done <- s.Run(ctx, func() string { return "aaaaaaaa-1111-4111-8111-111111111111" }, save) }()
+	cluster := func() backup.Cluster { return backup.Cluster{ID: "aaaaaaaa-1111-4111-8111-111111111111"} }
+	go func() { done <- s.Run(ctx, cluster, save) }()
 	stop := sync.OnceFunc(func() { cancel(); <-done })
 	defer stop()
 	await := func(what string, ok func(backup.Status) bool) backup.Status {
