@@ -9,6 +9,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/cluster"
+	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/store"
@@ -117,7 +118,7 @@ func (a *api) load(ctx context.Context, from *received) error {
 		return err
 	}
 	replace := &store.Replace{Restore: restore, Entries: entries, Jump: indexJump, MinIndex: clockIndex(time.Now())}
-	if _, err := a.Applier.Apply(ctx, store.TypeReplace, replace); err != nil {
+	if err := a.applyPatiently(ctx, store.TypeReplace, replace); err != nil {
 		return fmt.Errorf("restore the snapshot: %w", err)
 	}
 	a.Logger.Info("a snapshot was restored", "id", meta.ID, "index", meta.Index, "took", time.Since(begun).Round(time.Millisecond))
@@ -163,8 +164,23 @@ func (a *api) followRecovery(ctx context.Context) error {
 	return err
 }
 
+// busyTimeout is how long an entry of a restore waits for room among the writes in flight.
+const busyTimeout = time.Minute
+
+// applyPatiently applies an entry, and retries while too many bytes are waiting for the log. A few large rows are enough
+// for that.
+func (a *api) applyPatiently(ctx context.Context, typ uint8, body codec.Message) error {
+	retry, deadline := backoff.New(10*time.Millisecond, 200*time.Millisecond), time.Now().Add(busyTimeout)
+	for {
+		_, err := a.Applier.Apply(ctx, typ, body)
+		if !failure.Is(err, failure.RateLimited) || time.Now().After(deadline) || retry.Wait(ctx) != nil {
+			return err
+		}
+	}
+}
+
 func (a *api) stage(ctx context.Context, s *store.Stage) error {
-	_, err := a.Applier.Apply(ctx, store.TypeStage, s)
+	err := a.applyPatiently(ctx, store.TypeStage, s)
 	if err == nil {
 		return nil
 	}

@@ -308,3 +308,21 @@ func TestTwoRestoresAtOnce(t *testing.T) {
 		t.Errorf("the first restore: %d", status)
 	}
 }
+
+func TestRestoreWaitsForABusyLog(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.put("saved", "1")
+	_, saved, _ := s.do("GET", "snapshot", nil)
+	s.put("late", "1")
+	calls := 0
+	s.refuse = func(uint8) error {
+		if calls++; calls%2 == 1 {
+			return failure.New(failure.RateLimited, "too many bytes are waiting for the log")
+		}
+		return nil
+	}
+	if status, body, _ := s.do("PUT", "snapshot", []byte(saved)); status != 200 || s.keys() != `["saved"]` {
+		t.Errorf("restore: %d %s, keys %s; want 200 and the saved key", status, body, s.keys())
+	}
+}
