@@ -28,7 +28,7 @@ func Write(name string, write func(*os.File) error) error {
 		}
 		return errors.Join(write(file), file.Close())
 	}
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp")
+	file, err := os.CreateTemp(filepath.Dir(path), ".ctl-*.tmp")
 	if err != nil {
 		return err
 	}
