@@ -20,7 +20,7 @@ const blockedNote = "\nThe token of this registration is denied, so a recovery w
 
 // reportFailures sends the status of the failing checks in list with the agent's token, so that a service whose token
 // was deleted does not stay healthy in the catalog. The client gains nothing by it: the servers change only a check that
-// they already have for the same service, only its status and output, and only for the worse.
+// they already have for the same service, only its status and output, and only for the worse; or they start maintenance.
 func (s *Syncer) reportFailures(ctx context.Context, list []*local.Check) error {
 	for _, c := range list {
 		if c.Status == checks.Passing {

@@ -66,6 +66,31 @@ func TestNodeWriteOnlyDegradesChecks(t *testing.T) {
 	}
 }
 
+func TestDegradeStartsMaintenanceOfAnExistingService(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		check, id, name string
+		want            bool
+	}{
+		{"_service_maintenance:x", "x", "web", true},
+		{"_service_maintenance:x", "x", "other", false},
+		{"_service_maintenance:y", "x", "web", false},
+		{"_service_maintenance:y", "y", "web", false},
+		{"_service_maintenance:", "", "", false},
+	} {
+		a, db := writable(t)
+		register(t, newMux(t, a), `{"Node":"n1","Address":"a","Service":{"ID":"x","Service":"web"}}`)
+		a.Authz = &rulestest.Policy{Rules: `node "n1" { policy = "write" }`}
+		body := `{"Node":"n1","Status":"critical","CheckID":"` + tt.check + `","ServiceID":"` + tt.id + `","ServiceName":"` + tt.name + `"}`
+		w := do(newMux(t, a), http.MethodPut, "/v1/ctl/catalog/degrade", body)
+		tx, _ := db.Read()
+		c, _ := catalog.CheckOn(tx, "n1", tt.check)
+		if got := c != nil && c.Status == catalog.Critical; w.Code != http.StatusOK || got != tt.want {
+			t.Errorf("%s: got %d %s and %+v, want 200 and a critical check: %t", body, w.Code, w.Body, c, tt.want)
+		}
+	}
+}
+
 // The check may change between the leader's comparison and Apply.
 func TestApplyOfDegradeNeverImprovesACheck(t *testing.T) {
 	t.Parallel()
