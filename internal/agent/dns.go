@@ -35,11 +35,14 @@ func (a *Agent) newDNS(rt *config.Runtime) (err error) {
 		}
 	}()
 	for _, l := range rt.DNS {
-		stream, err := listen(l, "ports.dns")
+		stream, err := a.listen(l, "ports.dns")
 		if err != nil {
 			return err
 		}
 		c.Listeners = append(c.Listeners, stream)
+		if a.cfg.Network != nil {
+			continue // a Network has only TCP ports
+		}
 		packets, err := net.ListenPacket("udp", l.Address)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return fmt.Errorf("address %s is in use by another process%s over UDP; stop it, or change ports.dns: %w",
