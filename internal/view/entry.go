@@ -43,7 +43,7 @@ func (c *content) instances() *Service {
 type version struct {
 	reply
 	at        time.Time // when it was received
-	epoch     uint64    // increases when the index decreases
+	epoch     uint64    // increases when the state was replaced, which ends all blocking reads
 	confirmed bool      // read linearizably
 	// next is closed when there is a newer version or the view has ended.
 	next chan struct{}
@@ -294,8 +294,8 @@ func (s *Store) store(e *entry, got reply, confirmed bool) bool {
 	v := &version{reply: got, at: time.Now(), confirmed: confirmed}
 	if old := e.current.Load(); old != nil {
 		v.epoch = old.epoch
-		// A lower index means that the state was replaced, for example by a restore.
-		if got.index < old.index {
+		// A lower index comes from another cluster.
+		if got.index < old.index || got.restored != old.restored {
 			v.epoch++
 		}
 	}

@@ -600,6 +600,18 @@ func TestLowerIndexWakesWatchers(t *testing.T) {
 	})
 }
 
+// A watcher with an index of a lost cluster may still have instances that the view has never had.
+func TestRestoreWakesWatchersOfMissingNames(t *testing.T) {
+	inPair(t, nil, func(t *testing.T, p *pair) {
+		w := p.watch(t.Context(), 1, "/v1/health/service/web?index=400&wait=10m")
+		w.want(t, "before the restore", "", 0)
+		if err := storetest.Restore(t, p.db, 20, storetest.Dump(t, p.db), store.Replace{Jump: 1000}); err != nil {
+			t.Fatal(err)
+		}
+		w.want(t, "after the restore", "200 1020", 1)
+	})
+}
+
 func TestWatchersThatDisconnect(t *testing.T) {
 	inPair(t, nil, func(t *testing.T, p *pair) {
 		p.register(webOne)

@@ -263,6 +263,7 @@ func (k key) target() (path string, o selfapi.Options) {
 type reply struct {
 	*content
 	index       uint64
+	restored    string // identifies the last snapshot restore; empty if there was none
 	knownLeader bool
 	lastContact time.Duration
 }
@@ -280,6 +281,7 @@ func (s *Store) request(ctx context.Context, k key, index uint64, stale bool, ol
 		return reply{}, err
 	}
 	r := reply{index: answer.Index, knownLeader: answer.KnownLeader, lastContact: answer.LastContact}
+	r.restored = answer.Header.Get("X-Ctl-Restore-Index")
 	r.content, err = decode(k, answer.Body, old)
 	return r, err
 }
