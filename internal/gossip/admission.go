@@ -288,7 +288,8 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 		switch {
 		case c.cluster == "" || ours == "" || c.addr == a.self:
 		case c.cluster != ours:
-			if r := a.byName[c.key()]; r.alive && r.addr == c.addr && c.addr != a.asked {
+			holder, held := a.aliveAtLocked(c)
+			if held && c.addr != a.asked {
 				a.verifyLocked(c.addr)
 				// A client of a rebuilt cluster still lists the previous servers. The exchange must
 				// succeed, so that their successors can refute the entries. NotifyAlive rejects each.
@@ -300,8 +301,8 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 			foreign = c
 			a.filter.Block(c.addr)
 			if server, ok := ServerOf(c.member); ok {
-				if a.byName[c.key()].addr == c.addr {
-					a.markReplacedLocked(c.key())
+				if held {
+					a.markReplacedLocked(holder)
 				}
 				others = append(others, server)
 			}
@@ -323,6 +324,22 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 		"to move an agent with data, export its keys, stop it, empty its data_dir, "+
 		"and start it with the other cluster's retry_join)",
 		foreign.name, foreign.addr, shortID(foreign.cluster), shortID(ours))
+}
+
+// aliveAtLocked returns the key of the alive member at the address of c. For a server, that member may have another
+// name, as in a cluster that was rebuilt on the same addresses.
+func (a *admission) aliveAtLocked(c *candidate) (key string, ok bool) {
+	if r := a.byName[c.key()]; r.alive && r.addr == c.addr {
+		return c.key(), true
+	}
+	if c.role == roleServer {
+		for key, r := range a.byName {
+			if r.alive && r.addr == c.addr {
+				return key, true
+			}
+		}
+	}
+	return "", false
 }
 
 // checkDatacentersLocked refuses members whose datacenter has the name of another one. Requests with this name would
@@ -496,6 +513,8 @@ func (a *admission) ownNameTakenLocked(c *candidate) error {
 func (a *admission) admitLocked(c *candidate) error {
 	own := strings.EqualFold(c.name, a.name)
 	switch {
+	case c.addr == a.self && !own && a.cluster != "" && c.cluster != "" && c.cluster != a.cluster:
+		return fmt.Errorf("member %q at %s refused: this agent has replaced it, and is in another cluster", c.name, c.addr)
 	case a.self == "" || c.addr == a.self:
 		return nil // this agent, perhaps in its state before a restart
 	case own:

@@ -309,6 +309,28 @@ func TestARebuiltClusterGetsItsClientsBack(t *testing.T) {
 	}
 }
 
+// TestARebuiltClusterWithNewNamesGetsItsClientsBack replaces all servers by others at the same addresses.
+func TestARebuiltClusterWithNewNamesGetsItsClientsBack(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		s1, s2 := l.start(l.server(1, "red")), l.start(l.server(2, "red"))
+		s2.join(s1)
+		c := l.start(l.config(3))
+		c.join(s1)
+		awaitAt(t, 5*time.Second, "node-1=1 node-2=2 node-3=3", s1, s2, c)
+		s1.kill()
+		s2.kill()
+		one, two := l.server(1, "blue"), l.server(2, "blue")
+		one.NodeName, one.Identity.ID = "new-1", "new-1"
+		two.NodeName, two.Identity.ID = "new-2", "new-2"
+		s1, s2 = l.start(one), l.start(two)
+		s2.join(s1)
+		for _, s := range c.Servers() { // as when the new servers reject its RPC connections
+			c.ServerReplaced(s.Addr)
+		}
+		awaitAt(t, 5*time.Second, "new-1=1 new-2=2 node-3=3", s1, s2)
+	})
+}
+
 // TestARenamedAgentIsInAtOnce restarts an agent with another name at the same address, before the
 // failure of the old name is detected.
 func TestARenamedAgentIsInAtOnce(t *testing.T) {
