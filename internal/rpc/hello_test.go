@@ -85,6 +85,23 @@ func TestConnectionsIdentifyBothSides(t *testing.T) {
 	}
 }
 
+func TestNewServerKeepsOnlyTheCallersOfItsCluster(t *testing.T) {
+	for cluster, want := range map[string]bool{"a": true, "b": false} {
+		server := member(t, "s1", "")
+		addr, _ := servedBy(t, server)
+		pool := newPool(t, PoolConfig{Identity: member(t, "s2", "a")})
+		if _, err := Call(t.Context(), pool, addr, echo, &note{ID: 3}); err != nil {
+			t.Fatal(err)
+		}
+		if err := server.Join(cluster, true); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Call(t.Context(), pool, addr, echo, &note{ID: 3}); (err == nil) != want {
+			t.Errorf("call from cluster a after the server joined %s: %v, want success %v", cluster, err, want)
+		}
+	}
+}
+
 // TestOtherDatacenter has a server of datacenter dc2, which belongs to another cluster.
 func TestOtherDatacenter(t *testing.T) {
 	m, _ := startMux(t, MuxConfig{Identity: member(t, "s1", "b"), Datacenter: "dc2"})

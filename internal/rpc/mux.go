@@ -320,6 +320,8 @@ var speakers = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC", firs
 // protocol. announced is the protocol of the TLS handshake (ALPN), or "" without TLS.
 func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer, announced string) (*queue, net.Conn, error) {
 	if first == firstByteHello {
+		id := m.cfg.Identity
+		undecided := id != nil && id.Hello().Cluster == ""
 		h, err := m.answerHello(c, peer, announced)
 		if err != nil {
 			return nil, nil, err
@@ -333,6 +335,9 @@ func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer, announced stri
 		}
 		if h.Datacenter != "" && peer.Server {
 			peer.Server, peer.RemoteServer = false, true
+		}
+		if undecided && to == m.grpc && h.Cluster != "" && h.Datacenter == "" {
+			c = &provisionalConn{c, func() error { return id.Welcome(h.Peer, false) }}
 		}
 		return to, &peerConn{c, peer, h.Node}, nil
 	}
@@ -419,6 +424,21 @@ type peerConn struct {
 	net.Conn
 	peer tlsconf.Peer
 	node Node // only of a reverse connection
+}
+
+// provisionalConn is a connection that this server accepted before it had a cluster. It fails once the server is in another
+// cluster than the caller, whose next hello is then rejected. That is how clients learn that their cluster was rebuilt.
+type provisionalConn struct {
+	net.Conn
+	check func() error
+}
+
+// Write implements net.Conn.
+func (c *provisionalConn) Write(b []byte) (int, error) {
+	if err := c.check(); err != nil {
+		return 0, errors.Join(err, c.Close())
+	}
+	return c.Conn.Write(b)
 }
 
 // unreadConn is a connection whose first Read returns a byte that was already read. Only one
