@@ -246,7 +246,7 @@ func (a *api) accept(ctx context.Context, raw net.Conn, admitted func()) {
 	} else if p, err = a.admit(ctx, conn, hello); err != nil {
 		welcome = refusal(err) // without the addresses of servers, because anyone can connect
 		level := slog.LevelWarn
-		if welcome.Ended {
+		if welcome.Ended || errors.Is(err, errNeverPeered) {
 			level = slog.LevelDebug // anyone can name a peering that does not exist, and would fill the log
 		}
 		a.Logger.Log(ctx, level, "refused a connection of another cluster", "from", conn.RemoteAddr(), "server_name", hello.From.ServerName, "reason", welcome.Refused)
@@ -295,10 +295,13 @@ func refusal(err error) *peerlink.Welcome {
 	return w
 }
 
+// errNeverPeered does not terminate the caller's peering: a rebuilt cluster that waits for its restore has deleted nothing.
+var errNeverPeered = errors.New("the peering is unknown; if the cluster was rebuilt, restore its snapshot")
+
 // admit returns the peering that a connection belongs to. If the Hello has the secret of a token, the token is used up.
 func (a *api) admit(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
 	tx, _ := a.DB.Read()
-	all, _, err := peering.List(nil, tx)
+	all, table, err := peering.List(nil, tx)
 	if err != nil {
 		return nil, err
 	}
@@ -309,6 +312,8 @@ func (a *api) admit(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello)
 		}
 	}
 	switch {
+	case p == nil && table.Index == 0:
+		return nil, errNeverPeered
 	case p == nil || p.State == peering.Deleting || p.State == peering.Terminated:
 		return nil, &peerlink.RefusedError{Reason: "the peering was deleted", Ended: true}
 	case h.Secret != "":

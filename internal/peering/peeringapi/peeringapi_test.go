@@ -27,6 +27,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/peering/peeringapi"
+	"github.com/ctl-sh/ctl/internal/peering/peerlink"
 	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
@@ -425,6 +426,23 @@ func TestDeletedPeeringLeavesNothing(t *testing.T) {
 	}
 	b.awaitState("a", "")
 	a.awaitState("b", peering.Terminated)
+}
+
+func TestOnlyAClusterThatHadPeeringsTerminatesAnUnknownOne(t *testing.T) {
+	t.Parallel()
+	c := start(t, "dc1", idA, authz.Open{})
+	c.lead()
+	for _, want := range []bool{false, true} {
+		var w peerlink.Welcome
+		answer := stranger(t, c.address, peerlink.Hello{PeerID: "x", From: peering.Cluster{ServerName: "server.dc1.peering.else"}})
+		if err := codec.Decode(answer[4:], &w); err != nil {
+			t.Fatal(err)
+		}
+		if w.Refused == "" || w.Ended != want || c.warned.Load() != 0 {
+			t.Errorf("got %+v and %d warnings, want a rejection with Ended=%v and no warning", w, c.warned.Load(), want)
+		}
+		c.token("b")
+	}
 }
 
 func TestConnectionReturnsAfterChangesOfLeaders(t *testing.T) {
