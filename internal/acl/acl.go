@@ -137,6 +137,19 @@ func all[Row any](ws store.WatchSet, tx *store.Txn, table, index string) ([]*Row
 	return rows, query.Result{Index: store.MaxIndex(tx, table), Found: len(rows) > 0}, nil
 }
 
+// WatchLinks extends the result of a read of tokens to the policies and roles that their links may name.
+func WatchLinks(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Result, error) {
+	for _, table := range []string{TablePolicies, TableRoles} {
+		it, err := tx.Get(table, store.IndexID)
+		if err != nil {
+			return res, fmt.Errorf("read table %s: %w", table, err)
+		}
+		ws.Add(it.WatchCh())
+		res.Index = max(res.Index, store.MaxIndex(tx, table))
+	}
+	return res, nil
+}
+
 // one returns a row as the result of a read.
 func one[Row any](ws store.WatchSet, tx *store.Txn, table, index, key string) (*Row, query.Result, error) {
 	row, err := get[Row](ws, tx, table, index, key)

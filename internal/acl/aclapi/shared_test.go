@@ -1,7 +1,9 @@
 package aclapi_test
 
 import (
+	"fmt"
 	"log/slog"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -9,8 +11,12 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/aclapi"
+	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/edge"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
 )
 
 // TestCopyIsWrittenOnce copies rows that can never be equal to those of the primary datacenter.
@@ -56,6 +62,44 @@ func TestCopyIsWrittenOnce(t *testing.T) {
 		}
 		if n := s.index - before; n != c.want {
 			t.Errorf("%s: %d log entries, want %d", c.name, n, c.want)
+		}
+	}
+}
+
+// TestTokenReadsFollowReplicatedPolicies checks that blocking reads notice links that replication hides or brings back.
+func TestTokenReadsFollowReplicatedPolicies(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	e := aclapi.New(edge.Deps{
+		Datacenter: "dc2",
+		Primary:    "dc1",
+		DB:         s.db,
+		Reader:     query.New(query.Config{DB: s.db, Freshness: s}),
+		Applier:    s,
+		Authz:      authz.Open{},
+		Logger:     slog.New(slog.DiscardHandler),
+	}, aclapi.Config{Enabled: true, CopyTokens: true})
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.mux = mux
+	const id = "33333333-3333-4333-8333-333333333333"
+	add := acl.Copy{Policies: []acl.Policy{{ID: id, Name: "p"}}}
+	remove := acl.Copy{Removed: []acl.Removed{{Table: acl.TablePolicies, Key: id}}}
+	storetest.Apply(t, s.db, 2, acl.TypeReplicate, &add)
+	s.index = 2
+	accessor := s.create("PUT acl/token", `{"Local": true, "Policies": [{"Name": "p"}]}`, "AccessorID")
+	for _, change := range []acl.Copy{remove, add} {
+		if _, err := s.Apply(t.Context(), acl.TypeReplicate, &change); err != nil {
+			t.Fatal(err)
+		}
+		for _, path := range []string{"/v1/acl/tokens", "/v1/acl/token/" + accessor} {
+			w := httptest.NewRecorder()
+			mux.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+			if got, want := w.Header().Get("X-Consul-Index"), fmt.Sprint(s.index); got != want {
+				t.Errorf("%s after %+v: index %s, want %s", path, change, got, want)
+			}
 		}
 	}
 }

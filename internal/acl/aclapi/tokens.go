@@ -84,12 +84,21 @@ func (a *api) tokens(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 			all = append(all, shown)
 		}
 		slices.SortStableFunc(all, func(x, y tokenJSON) int { return order(x) - order(y) })
-		return res, nil
+		return a.watchLinks(ws, tx, res)
 	})
 	if err != nil {
 		return nil, err
 	}
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
+}
+
+// watchLinks makes a read of tokens in a secondary datacenter depend on policies and roles: replication deletes and
+// restores those without changing the tokens that link to them.
+func (a *api) watchLinks(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Result, error) {
+	if !a.Secondary() {
+		return res, nil
+	}
+	return acl.WatchLinks(ws, tx, res)
 }
 
 // order puts the tokens of this datacenter first in lists.
@@ -171,9 +180,11 @@ func (a *api) showToken(
 		hide(&shown)
 		body = shown
 		if expanded {
-			body, err = a.expand(ws, tx, t, shown)
+			if body, err = a.expand(ws, tx, t, shown); err != nil {
+				return res, err
+			}
 		}
-		return res, err
+		return a.watchLinks(ws, tx, res)
 	})
 	if body == nil && err == nil {
 		err = unknown(failure.PermissionDenied, "token")
