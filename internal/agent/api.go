@@ -42,7 +42,8 @@ func (a *Agent) routes() []httpapi.Route {
 		names.Domains = append(names.Domains, strings.TrimSuffix(rt.AltDomain, "."))
 	}
 	verdicts := &verdictapi.API{Authz: a.access, Self: a.clientAPI(), Datacenter: rt.Datacenter}
-	return slices.Concat(api.Routes(), verdicts.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.access.Routes(), a.access.tokens.Routes(a.access.Resolver), openapi.Routes())
+	tokens := a.access.tokens.Routes(a.access.Resolver, a.services.sync.Recheck) // a denied sync may succeed now
+	return slices.Concat(api.Routes(), verdicts.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.access.Routes(), tokens, openapi.Routes())
 }
 
 // joining returns the progress of the joins.
