@@ -372,7 +372,8 @@ func (a *Agent) serve(rt *config.Runtime, listeners, secure []net.Listener) (err
 		AllowUnprintable: rt.DisableHTTPUnprintableCharFilter,
 		Memory:           a.views, NoCache: !rt.Config.HTTP.UseCache, DiscoveryMaxStale: rt.DiscoveryMaxStale,
 		Mounts: mounts, Home: home,
-		Hold: rt.Performance.RPCHoldTimeout, ForwardTimeout: rt.Limits.RPCClientTimeout,
+		ClusterID: a.clusterID,
+		Hold:      rt.Performance.RPCHoldTimeout, ForwardTimeout: rt.Limits.RPCClientTimeout,
 		MaxWait: rt.MaxQueryTime, DefaultWait: rt.DefaultQueryTime,
 	})
 	if err != nil {

@@ -1,27 +1,31 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/ctl-sh/ctl/internal/gossip"
 )
 
 // followRestores resynchronizes this agent after each snapshot restore that a server reports, until ctx ends. Gossip spreads
-// the report and the roster confirms it over RPC, so it can be neither forged nor missed.
+// the report and the roster confirms it over RPC, so it can be neither forged nor missed. A client agent does the same
+// when it moves to a rebuilt cluster.
 //
 // Blocking queries need no help: the restore ends them. Those that wait to retry an error, such as a token that the cluster
 // did not know before the restore, are woken by nextRestore.
 func (a *Agent) followRestores(ctx context.Context, ready func()) error {
 	ready()
 	servers := a.back.Roster()
-	for {
+	for cluster := ""; ; {
 		_, changed := servers.Changes().Watch()
-		if index := lastRestore(servers.Responding()); index != 0 && index != a.restored.Get() {
-			a.log.Debug("resynchronizing with a restored snapshot", "index", index)
+		current, index := cmp.Or(servers.Cluster(), cluster), lastRestore(servers.Responding())
+		if rebuilt := cluster != "" && current != cluster; rebuilt || index != 0 && index != a.restored.Get() {
+			a.log.Debug("resynchronizing with a restored snapshot or a rebuilt cluster", "cluster", current, "index", index)
 			a.access.ExpireCache()
 			a.restored.Set(index)
 			a.services.sync.Resync()
 		}
+		cluster = current
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -29,6 +33,9 @@ func (a *Agent) followRestores(ctx context.Context, ready func()) error {
 		}
 	}
 }
+
+// clusterID returns the ID of the cluster to which this agent belongs, or "" while it knows none.
+func (a *Agent) clusterID() string { return a.caller().Hello().Cluster }
 
 func lastRestore(servers []gossip.Server) (index uint64) {
 	for _, s := range servers {

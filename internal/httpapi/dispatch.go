@@ -152,11 +152,28 @@ func (m *Mux) attempt(ctx context.Context, c call) *answer {
 	if w != Local && !repeated && !m.cfg.Dispatcher.Here(w, dc) {
 		return m.forward(ctx, c)
 	}
+	evaluate := m.evaluate
 	if m.cfg.Lineage != nil && w != Local && c.req.Query.Has(LineageParam) {
-		return m.evaluateIfLineage(ctx, c)
+		evaluate = m.evaluateIfLineage
 	}
-	return m.evaluate(ctx, c)
+	if m.cfg.ClusterID == nil || w == Local || !c.own || c.req.Method != http.MethodGet {
+		return evaluate(ctx, c)
+	}
+	if from := c.req.Query.Get(ClusterParam); from != "" && from != m.cfg.ClusterID() {
+		c.req.Options.MinIndex = 0
+	}
+	a := evaluate(ctx, c)
+	a.wire += string(appendLine(nil, ClusterHeader, m.cfg.ClusterID()))
+	return a
 }
+
+// An index is only meaningful in the cluster that returned it. Servers therefore send their cluster ID in ClusterHeader when an
+// agent reads for itself, and the agent repeats it in ClusterParam with the index. Another cluster, such as one that was
+// rebuilt empty, then responds immediately instead of blocking.
+const (
+	ClusterHeader = "X-Ctl-Cluster"
+	ClusterParam  = "ctl-cluster"
+)
 
 // LineageParam is the query parameter with which another datacenter names the clusters that it expects to serve a request.
 const LineageParam = "ctl-lineage"

@@ -159,7 +159,11 @@ func (c *Client) send(ctx context.Context, method, path string, o Options, body,
 }
 
 func (c *Client) do(ctx context.Context, method, path string, o Options, body []byte, into any) (Answer, error) {
-	status, header, answer, err := c.transport.Do(ctx, method, path, o.values(), body)
+	query, clusters := o.values(), clustersOf(ctx)
+	if id := clusters.get(o.Datacenter); id != "" && o.Index > 0 {
+		query.Set(httpapi.ClusterParam, id)
+	}
+	status, header, answer, err := c.transport.Do(ctx, method, path, query, body)
 	if err != nil {
 		return Answer{}, err
 	}
@@ -167,6 +171,9 @@ func (c *Client) do(ctx context.Context, method, path string, o Options, body []
 	a.Index, _ = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64)
 	contact, _ := strconv.ParseInt(header.Get("X-Consul-Lastcontact"), 10, 64)
 	a.LastContact = time.Duration(contact) * time.Millisecond
+	if a.Index > 0 {
+		clusters.set(o.Datacenter, header.Get(httpapi.ClusterHeader))
+	}
 	if status < 200 || status > 299 {
 		return a, failure.Wrap(failure.KindOfAnswer(status, header.Get, string(answer)), &StatusError{status, strings.TrimSpace(string(answer))})
 	}

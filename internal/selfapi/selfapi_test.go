@@ -265,3 +265,43 @@ func TestUnwound(t *testing.T) {
 		t.Errorf("got %q, %d, %v after %d reads and %d ends, want the result of the second one with the state of the first", state, at, err, reads, ended)
 	}
 }
+
+// A rebuilt cluster may have other data at the same index, so it must not wait for that index to pass.
+func TestWatchDoesNotBlockOnTheIndexOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	var (
+		cluster  string
+		received []uint64
+	)
+	routes := []httpapi.Route{{Method: http.MethodGet, Pattern: "/v1/x", Where: httpapi.Leader,
+		Handle: func(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+			received = append(received, r.Options.MinIndex)
+			return &httpapi.Response{Meta: &query.Meta{Index: 7}, Body: true}, nil
+		},
+	}}
+	server, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: hop{}, ClusterID: func() string { return cluster }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	agent, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: hop{server}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := selfapi.New(selfapi.InProcess(agent.Do))
+	clusters := []string{"red", "red", "blue", "blue"}
+	for _, err := range selfapi.Watch(t.Context(), 0, &steps{}, func(ctx context.Context, index uint64) (bool, uint64, error) {
+		cluster = clusters[len(received)]
+		a, err := c.Get(ctx, "/v1/x", selfapi.Options{Index: index, Wait: time.Minute}, nil)
+		return true, a.Index, err
+	}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(received) == len(clusters) {
+			break
+		}
+	}
+	if want := []uint64{0, 7, 0, 7}; !slices.Equal(received, want) {
+		t.Errorf("clusters %v waited for the indexes %v, want %v", clusters, received, want)
+	}
+}

@@ -29,6 +29,10 @@ func Watch[T any](
 	ctx context.Context, from uint64, pauses Pauses, ask func(ctx context.Context, index uint64) (answer T, at uint64, err error),
 ) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
+		ctx := ctx
+		if from == 0 {
+			ctx = TrackCluster(ctx)
+		}
 		for index := from; ctx.Err() == nil; {
 			retry := backoff.RetrySignal(ctx) // before the query, which may fail just before the signal
 			answer, at, err := ask(ctx, index)

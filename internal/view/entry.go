@@ -272,6 +272,7 @@ func (s *Store) begin(k key, wanted, confirm bool) (e *entry, here bool) {
 
 // run loads a view and keeps it up to date until ctx ends.
 func (s *Store) run(ctx context.Context, k key, e *entry) {
+	ctx = selfapi.TrackCluster(ctx)
 	loading, cancel := context.WithTimeout(ctx, s.cfg.LoadTimeout)
 	got, err := s.load(loading, k, !k.strict())
 	cancel()

@@ -44,7 +44,7 @@ var targets = []struct {
 var (
 	otherParams = map[string]bool{
 		"index": true, "wait": true, "stale": true, "consistent": true, "leader": true, "max_stale": true, "cached": true,
-		"pretty": true, "token": true, "dc": true, "datacenter": true, "ns": true, "partition": true,
+		"pretty": true, "token": true, "dc": true, "datacenter": true, "ns": true, "partition": true, httpapi.ClusterParam: true,
 	}
 	filterParams = map[string]bool{"passing": true, "tag": true, "node-meta": true, "filter": true, httpapi.OutsideParam: true}
 )
