@@ -159,7 +159,7 @@ bench: ## Measure the program, also beside others: make bench BENCH='kv health d
 
 # The name of the run is a goal for make, too, with nothing to do.
 NAMES := $(if $(filter long,$(MAKECMDGOALS)),$(filter-out long,$(MAKECMDGOALS)))
-long: ## Run a long test: make long schedules (or locks, handovers, simulation, chaos, datacenters, powercuts, upgrade, outage, snapshots, mesh, fleet, growth, calm, states, keys, rights, permissions, intentions, patroni, containers, packages, migrate, browser, proxy, denial, grpc, conformance) LONG='-seed 1'
+long: ## Run a long test: make long schedules (or locks, handovers, simulation, recovery, chaos, datacenters, powercuts, upgrade, outage, snapshots, mesh, fleet, growth, calm, states, keys, rights, permissions, intentions, patroni, containers, packages, migrate, browser, proxy, denial, grpc, conformance) LONG='-seed 1'
 	GO=$(GO) ./scripts/long.sh $(NAMES) $(LONG)
 $(filter-out chaos browser,$(NAMES)): ; @:
 $(filter chaos,$(NAMES)): GO := @:

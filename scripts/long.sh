@@ -9,6 +9,7 @@ locks       go run ./internal/chaos/cmd -schedules 1000 -locks 50 -handovers 100
 handovers   go test ./internal/chaos/locks -count=1 -timeout=1h -run TestHandovers -v -handovers=200    # ctl lock under partitions, SIGSTOP and kills: no program runs beside its successor
 silences    go test ./internal/consensus -count=1 -timeout=1h -run TestSilentLeader -v -silences=2000    # leaders that become silent, under fake time
 simulation  go run ./internal/simulation/cmd -schedules 900    # the same on agents in one process under fake time
+recovery    go run ./internal/simulation/cmd -recovery -schedules 500    # restores and rebuilt clusters in two datacenters and a peer, under fake time
 chaos       go run ./internal/chaos/cmd -cycles 200            # three servers until 200 rounds had a kill -9
 datacenters go run ./internal/chaos/datacenters/cmd -runs 10   # two and three datacenters, 40 ms apart, with cuts between them, as root on Linux
 powercuts   go run ./internal/chaos/cmd -powercuts 200        # power cuts of one server or all, as root with loop devices

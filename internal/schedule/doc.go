@@ -19,4 +19,8 @@
 // Rules that keep it right: a schedule depends only on its seed; a correct cluster
 // survives every step (see quorum), so that every violation is a defect of the product
 // or of the harness; a step that could not be done is counted as skipped.
+//
+// A Recovery is a second type of schedule: it restores snapshots and rebuilds clusters
+// in two federated datacenters and a peer, and checks that every replica, cache and
+// watcher follows. See PlayRecovery.
 package schedule

@@ -111,7 +111,7 @@ func (r *recorder) finish(s Step, err error) {
 }
 
 // saveEvidence stores the timeline and the clients' history, beside the logs of the servers.
-func (r *recorder) saveEvidence(s Schedule, ops []workload.Op) {
+func (r *recorder) saveEvidence(s fmt.Stringer, ops []workload.Op) {
 	text := s.String() + strings.Join(r.report.Timeline, "\n") + "\n"
 	for _, v := range r.report.Violations {
 		text += "VIOLATION " + v.Error() + "\n"

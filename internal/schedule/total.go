@@ -82,9 +82,11 @@ func (t *Total) Print(w io.Writer, took time.Duration) {
 	}
 	fmt.Fprintf(w, "\n%d schedules in %v: %v of cluster time, %d operations of clients, %d acknowledged writes\n",
 		t.schedules, took.Round(time.Second), t.cluster.Round(time.Minute), t.operations, t.writes)
-	fmt.Fprintf(w, "%d locks passed from a client that had stopped renewing to the next; "+
-		"%d writes with the number of a lock were accepted, %d with an older number refused\n",
-		t.handOvers, t.lockWrites.Accepted, t.lockWrites.Refused)
+	if t.handOvers > 0 || t.lockWrites != (workload.LockWrites{}) {
+		fmt.Fprintf(w, "%d locks passed from a client that had stopped renewing to the next; "+
+			"%d writes with the number of a lock were accepted, %d with an older number refused\n",
+			t.handOvers, t.lockWrites.Accepted, t.lockWrites.Refused)
+	}
 	if t.leaked > 0 {
 		fmt.Fprintf(w, "%d schedules left goroutines behind that never end\n", t.leaked)
 	}

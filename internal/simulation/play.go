@@ -17,12 +17,37 @@ import (
 // Play plays a schedule with the servers' files in dir. It empties dir first, and removes
 // it afterwards unless a promise was broken. logLevel is the log level of the servers.
 func Play(t *testing.T, s schedule.Schedule, dir, logLevel string) schedule.Report {
+	return playIn(t, dir, func(ctx context.Context) func() schedule.Report {
+		return schedule.Play(ctx, s, site(s.Seed, dir, logLevel))
+	})
+}
+
+// recoveryDate is the fake time at which a recovery starts. Restores derive an index from the clock, which must therefore
+// be later than the year 2000 at which synctest starts.
+var recoveryDate = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// PlayRecovery is like Play, for a schedule of restores and rebuilt clusters.
+func PlayRecovery(t *testing.T, s schedule.Recovery, dir, logLevel string) schedule.Report {
+	return playIn(t, dir, func(ctx context.Context) func() schedule.Report {
+		time.Sleep(time.Until(recoveryDate))
+		network := NewNetwork(s.Seed)
+		report := schedule.PlayRecovery(ctx, s, schedule.RecoverySite{
+			NewCluster: func() schedule.Cluster { return newCluster(dir, logLevel, network, clientAddr) },
+			Network:    network,
+			Dir:        dir,
+		})
+		return func() schedule.Report { return report }
+	})
+}
+
+// playIn calls play under fake time, and the function that it returns under real time.
+func playIn(t *testing.T, dir string, play func(context.Context) func() schedule.Report) schedule.Report {
 	began := time.Now()
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	var check func() schedule.Report
-	leaked := bubble(t, func(ctx context.Context) { check = schedule.Play(ctx, s, site(s.Seed, dir, logLevel)) })
+	leaked := bubble(t, func(ctx context.Context) { check = play(ctx) })
 	report := check()
 	report.Leaked, report.Real = leaked, time.Since(began)
 	if len(report.Violations) == 0 {

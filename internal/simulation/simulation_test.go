@@ -51,19 +51,30 @@ func TestSchedules(t *testing.T) {
 	for n := range uint64(*count) {
 		t.Run(fmt.Sprint("seed=", *seed+n), func(t *testing.T) {
 			t.Parallel()
-			play(t, schedule.Draw(*seed+n, drawn))
+			play(t, *seed+n, schedule.Draw(*seed+n, drawn), Play, "")
 		})
 	}
 }
 
-func play(t *testing.T, s schedule.Schedule) {
+// TestRecovery does the same with restores and rebuilt clusters.
+func TestRecovery(t *testing.T) {
+	for n := range uint64(*count) {
+		t.Run(fmt.Sprint("seed=", *seed+n), func(t *testing.T) {
+			t.Parallel()
+			play(t, *seed+n, schedule.DrawRecovery(*seed+n, drawn), PlayRecovery, " -recovery")
+		})
+	}
+}
+
+// play runs a schedule and reports its violations. option selects the type of schedule in simulation/cmd.
+func play[S fmt.Stringer](t *testing.T, seed uint64, s S, run func(*testing.T, S, string, string) schedule.Report, option string) {
 	root, err := os.MkdirTemp(*scratch, "ctl-simulation-") //nolint:usetesting // in memory
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(root)
-	dir := filepath.Join(root, fmt.Sprint("seed-", s.Seed))
-	report := Play(t, s, dir, *level)
+	dir := filepath.Join(root, fmt.Sprint("seed-", seed))
+	report := run(t, s, dir, *level)
 	t.Logf("%s%v of cluster time in %v; done %v, not done %v, %d operations of clients, %d acknowledged writes",
 		s, report.Cluster, report.Real, report.Done, report.Skipped, report.Operations, report.Writes)
 	if *keep != "" && len(report.Violations) > 0 {
@@ -78,6 +89,6 @@ func play(t *testing.T, s schedule.Schedule) {
 		}
 	}
 	for _, v := range report.Violations {
-		t.Errorf("%.2000s\nrepeat with all logs: go run ./internal/simulation/cmd -schedules 1 -seed %d", v.Error(), s.Seed)
+		t.Errorf("%.2000s\nrepeat with all logs: go run ./internal/simulation/cmd%s -schedules 1 -seed %d", v.Error(), option, seed)
 	}
 }

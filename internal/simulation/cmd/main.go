@@ -2,6 +2,7 @@
 // often each kind of operation and fault ran and which seeds broke a promise.
 //
 //	go run ./internal/simulation/cmd -schedules 900
+//	go run ./internal/simulation/cmd -recovery -schedules 500
 package main
 
 import (
@@ -46,6 +47,7 @@ func main() {
 type options struct {
 	seed          uint64
 	schedules     int
+	recovery      bool
 	parallel      int
 	only, without string
 	failpoint     string
@@ -65,11 +67,20 @@ func (o options) level() string {
 	return "INFO"
 }
 
+// test returns the pattern of the test that plays the schedules.
+func (o options) test() string {
+	if o.recovery {
+		return "^TestRecovery$"
+	}
+	return "^TestSchedules$"
+}
+
 func parse(args []string) (options, error) {
 	var o options
 	fs := flag.NewFlagSet("simulation", flag.ContinueOnError)
 	fs.Uint64Var(&o.seed, "seed", 1, "first seed; the next schedules use the next numbers")
 	fs.IntVar(&o.schedules, "schedules", 100, "number of schedules")
+	fs.BoolVar(&o.recovery, "recovery", false, "play restores and rebuilt clusters in two federated datacenters and a peer")
 	fs.IntVar(&o.parallel, "parallel", runtime.NumCPU(), "number of schedules played at the same time")
 	fs.StringVar(&o.only, "only", "", "only these kinds of operations and faults, separated by commas")
 	fs.StringVar(&o.without, "without", "", "without these kinds of operations and faults, separated by commas")
@@ -173,7 +184,7 @@ func play(ctx context.Context, o options, seed uint64) (schedule.Report, error) 
 	report := filepath.Join(o.dir, fmt.Sprintf("report-%d.json", seed))
 	ctx, cancel := context.WithTimeout(ctx, o.limit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, o.program, "-test.run=^TestSchedules$", "-seed", strconv.FormatUint(seed, 10), "-schedules=1",
+	cmd := exec.CommandContext(ctx, o.program, "-test.run", o.test(), "-seed", strconv.FormatUint(seed, 10), "-schedules=1",
 		"-only", o.only, "-without", o.without, "-keep", o.dir, "-report", report, "-log", o.level(), "-scratch", o.scratch)
 	cmd.Env = append(os.Environ(), "CTL_FAILPOINTS="+o.failpoint, "GOGC=400", "GOMAXPROCS=2")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks of all goroutines
@@ -197,6 +208,9 @@ func play(ctx context.Context, o options, seed uint64) (schedule.Report, error) 
 // again prints the command that repeats the schedule of a seed.
 func again(o options, seed uint64) {
 	fmt.Printf("evidence: %s\nrepeat: go run ./internal/simulation/cmd -schedules 1 -seed %d", o.dir, seed)
+	if o.recovery {
+		fmt.Print(" -recovery")
+	}
 	for _, f := range [][2]string{{"only", o.only}, {"without", o.without}, {"failpoint", o.failpoint}} {
 		if f[1] != "" {
 			fmt.Printf(" -%s %q", f[0], f[1])
