@@ -252,7 +252,8 @@ func (a *admission) checkKind(c *candidate) error {
 // configuration. Such a cluster may look for the previous agent at this address, and this agent
 // would become a member of the wrong cluster.
 func (a *admission) checkEarlyLocked(members ...*candidate) error {
-	if !a.joins || a.met || a.asked != "" || time.Since(a.began) > ownJoinsFirst {
+	decided := a.kind == LAN && a.cluster != "" // checkClusterLocked keeps other clusters out
+	if decided || !a.joins || a.met || a.asked != "" || time.Since(a.began) > ownJoinsFirst {
 		return nil
 	}
 	for _, c := range members {

@@ -331,6 +331,17 @@ func TestARebuiltClusterWithNewNamesGetsItsClientsBack(t *testing.T) {
 	})
 }
 
+// A single server whose retry_join has only its own address never joins another agent.
+func TestAServerWithAClusterAdmitsItsMembersBeforeItHasJoined(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		conf := l.server(1, "blue")
+		conf.Joins = true
+		s1, s2 := l.start(conf), l.start(l.server(2, "blue"))
+		s2.join(s1)
+		awaitAt(t, 5*time.Second, "node-1=1 node-2=2", s1, s2)
+	})
+}
+
 // TestARenamedAgentIsInAtOnce restarts an agent with another name at the same address, before the
 // failure of the old name is detected.
 func TestARenamedAgentIsInAtOnce(t *testing.T) {
