@@ -31,7 +31,7 @@ const (
 type creation struct {
 	Name, Node    string
 	NodeChecks    given[[]string]
-	Checks        []string // the older field for checks of any kind
+	Checks        given[[]string] // the older field for checks of any kind
 	ServiceChecks []session.ServiceCheck
 	LockDelay     lockDelay
 	Behavior, TTL string
@@ -88,15 +88,17 @@ func (a *api) parse(r *httpapi.Request) (*session.Session, error) {
 		Behavior: cmp.Or(c.Behavior, session.Release), TTL: c.TTL, ServiceChecks: c.ServiceChecks, NodeChecks: []string{serfHealth},
 	}
 	switch {
+	case c.Checks.is && len(c.Checks.value) == 0:
+		// Null or an empty list opts out of serfHealth. Consul also drops the NodeChecks of the request, which leaves a
+		// lock held after one of them fails.
+		s.NodeChecks = append([]string{}, c.NodeChecks.value...)
 	case c.NodeChecks.is:
 		s.NodeChecks = c.NodeChecks.value
-	case c.Checks != nil && len(c.Checks) == 0: // only an empty list opts out of serfHealth
-		s.NodeChecks = c.Checks
 	}
-	if len(s.NodeChecks)+len(c.Checks)+len(s.ServiceChecks) > maxChecks {
+	if len(s.NodeChecks)+len(c.Checks.value)+len(s.ServiceChecks) > maxChecks {
 		return nil, failure.Newf(failure.TooLarge, "NodeChecks, Checks and ServiceChecks have more than %d checks together", maxChecks)
 	}
-	for _, id := range c.Checks {
+	for _, id := range c.Checks.value {
 		if !slices.Contains(s.NodeChecks, id) {
 			s.NodeChecks = append(s.NodeChecks, id)
 		}

@@ -146,6 +146,11 @@ func TestStoredMembers(t *testing.T) {
 		{`{"NodeChecks":[]}`, `[] null 15000000000 ""`},
 		{`{"NodeChecks":null}`, `null null 15000000000 ""`},
 		{`{"Checks":[]}`, `[] null 15000000000 ""`},
+		{`{"Checks":null}`, `[] null 15000000000 ""`},
+		{`{"checks":null}`, `[] null 15000000000 ""`},
+		{`{"CHECKS":null}`, `[] null 15000000000 ""`},
+		{`{"Checks":null,"NodeChecks":null}`, `[] null 15000000000 ""`},
+		{`{"Checks":[],"NodeChecks":null}`, `[] null 15000000000 ""`},
 		{`{"NodeChecks":[],"ServiceChecks":[]}`, `[] [] 15000000000 ""`},
 		{`{"ServiceChecks":[{"ID":"serfHealth"}]}`, `["serfHealth"] [{"ID":"serfHealth","Namespace":""}] 15000000000 ""`},
 		{`{"LockDelay":"5s"}`, `["serfHealth"] null 5000000000 ""`},
@@ -177,7 +182,7 @@ func TestChecksOfASession(t *testing.T) {
 	const absent = ""
 	for _, c := range []struct{ nodeChecks, checks, want string }{
 		{absent, absent, "serfHealth"},
-		{absent, `null`, "serfHealth"},
+		{absent, `null`, ""},
 		{absent, `[]`, ""},
 		{absent, `["old"]`, "serfHealth old"},
 		{absent, `["serfHealth"]`, "serfHealth"},
@@ -193,6 +198,7 @@ func TestChecksOfASession(t *testing.T) {
 		{`["new"]`, `null`, "new"},
 		{`["new"]`, `[]`, "new"},
 		{`["new"]`, `["old"]`, "new old"},
+		{`["new"]`, `["serfHealth"]`, "serfHealth new"},
 	} {
 		for serviceChecks, more := range map[string]string{absent: "", `null`: "", `[]`: "", `[{"ID":"service"}]`: " service"} {
 			body := `{"Name":"x"`
