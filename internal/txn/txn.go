@@ -284,6 +284,9 @@ func (o *Op) writeKey(tx *store.WriteTxn, at int64) error {
 	case Lock:
 		return o.lock(tx, at)
 	case Unlock:
+		if o.Session == "" {
+			return session.Check(tx.Txn, o.Session)
+		}
 		refused, err := kv.Unlock(tx, o.Session, o.Key, o.Value, o.Flags, at)
 		if refused != kv.Accepted {
 			err = refuse("failed to unlock key %q, lock isn't held, or is held by another session", o.Key)
@@ -372,7 +375,7 @@ func (o *Op) name() string {
 	case Check:
 		return fmt.Sprintf("check %q on node %q", o.checkID(), o.Check.Node)
 	default:
-		return fmt.Sprintf("node %q", cmp.Or(o.Node.ID, o.Node.Node))
+		return fmt.Sprintf("node %q", o.Node.Node)
 	}
 }
 

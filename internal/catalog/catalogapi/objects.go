@@ -5,10 +5,9 @@ import (
 	"encoding/json"
 
 	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/failure"
 )
 
-// ParseNode converts the JSON of a node, as in the public API, to a row.
+// ParseNode converts the JSON of a node, as in the public API, to a row. The caller checks its ID with [ValidNodeID].
 func ParseNode(raw json.RawMessage) (*catalog.Node, error) {
 	var body struct {
 		catalog.Node
@@ -16,9 +15,6 @@ func ParseNode(raw json.RawMessage) (*catalog.Node, error) {
 	}
 	if err := strict(raw, &body); err != nil {
 		return nil, err
-	}
-	if !validNodeID(body.ID) {
-		return nil, failure.Newf(failure.BadRequest, "Bad node ID: %q is not a UUID", body.ID)
 	}
 	return &body.Node, nil
 }

@@ -354,7 +354,7 @@ func (a *api) remove(ctx context.Context, c *caller, body *deregisterBody) error
 }
 
 func (b *registerBody) registration(datacenter string) (*catalog.Registration, error) {
-	if !validNodeID(b.ID) {
+	if !ValidNodeID(b.ID) {
 		return nil, failure.Newf(failure.Invalid, "Bad node ID: %q is not a UUID", b.ID)
 	}
 	if len(b.Checks) > maxChecks {
@@ -387,8 +387,8 @@ func (b *registerBody) registration(datacenter string) (*catalog.Registration, e
 	return reg, nil
 }
 
-// validNodeID reports whether id is empty or a UUID in canonical form.
-func validNodeID(id string) bool {
+// ValidNodeID reports whether id is empty or a UUID in canonical form.
+func ValidNodeID(id string) bool {
 	if id == "" {
 		return true
 	}

@@ -99,6 +99,10 @@ func (p *plan) authorizeKey(i int) error {
 // The owner of other objects is known only if they exist, so one that the token may not read is reported as missing.
 func (p *plan) authorizeGet(tx *store.Txn, i int) error {
 	o := p.requested[i]
+	if validateCatalogOp(o) != nil {
+		p.failRead(i)
+		return nil
+	}
 	if o.On == txn.Node && o.Node.ID == "" {
 		if !p.auth.Allow(authz.Node, o.Node.Node, authz.Read) {
 			p.drop(i)
@@ -107,22 +111,26 @@ func (p *plan) authorizeGet(tx *store.Txn, i int) error {
 	}
 	found, err := o.Existing(tx)
 	if err == nil && !mayRead(p.auth, &found) {
-		// No node has an empty name. The read fails when it runs, like that of a missing object: a rejection before
-		// that would differ by the errors of the other operations.
-		p.ops[i] = &txn.Op{
-			On:   txn.Node,
-			Verb: txn.Get,
-			Node: &catalog.Node{},
-		}
+		p.failRead(i)
 	}
 	return err
 }
 
-// restoreErrors gives the errors of the reads that authorizeGet replaced the names of the requested objects.
+// failRead replaces a read by one that fails when it runs, like that of a missing object: a rejection before that would
+// differ by the errors of the other operations.
+func (p *plan) failRead(i int) {
+	p.ops[i] = &txn.Op{
+		On:   txn.Node,
+		Verb: txn.Get,
+		Node: &catalog.Node{}, // no node has an empty name
+	}
+}
+
+// restoreErrors gives the reads that failRead replaced the errors of the requested operations.
 func (p *plan) restoreErrors(failed txn.Errors) txn.Errors {
 	for i, e := range failed {
 		if o := p.requested[e.OpIndex]; o != p.ops[e.OpIndex] {
-			failed[i].What = o.NotFound().Error()
+			failed[i].What = cmp.Or(validateCatalogOp(o), o.NotFound()).Error()
 		}
 	}
 	return failed
@@ -130,6 +138,9 @@ func (p *plan) restoreErrors(failed txn.Errors) txn.Errors {
 
 func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
 	o := p.requested[i]
+	if err := validateCatalogOp(o); err != nil {
+		return err
+	}
 	if o.On == txn.Service {
 		if err := catalogapi.Reserved(o.Service); err != nil {
 			return err

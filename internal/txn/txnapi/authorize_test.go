@@ -40,8 +40,9 @@ func TestResponseDoesNotDependOnHiddenObjects(t *testing.T) {
 		`{"KV":{"Verb":"check-not-exists","Key":"k"}}`,
 		`{"Node":{"Verb":"get","Node":{"Node":"n2"}}}`,
 		`{"Node":{"Verb":"get","Node":{"Node":"mine","ID":"` + nodeID + `"}}}`,
-		`{"Node":{"Verb":"delete-cas","Node":{"ID":"` + nodeID + `"}}}`,
+		`{"Node":{"Verb":"delete-cas","Node":{"Node":"n2","ID":"` + nodeID + `"}}}`,
 		`{"Service":{"Verb":"get","Node":"s1","Service":{"ID":"x","Service":"web"}}}`,
+		`{"Service":{"Verb":"get","Node":"s1","Service":{"Service":"x"}}}`,
 		`{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"x"}}}`,
 		`{"Check":{"Verb":"get","Check":{"Node":"s1","CheckID":"of-x"}}}`,
 		`{"Check":{"Verb":"get","Check":{"Node":"s1","CheckID":"disk"}}}`,
@@ -73,7 +74,7 @@ func TestOperationsSeeEarlierOnes(t *testing.T) {
 		want      int
 	}{
 		{"a check of a new service", service + `{"Check":{"Verb":"set","Check":{"Node":"s1","CheckID":"c","ServiceID":"w"}}}`, 200},
-		{"its removal", service + `{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"w"}}}`, 200},
+		{"its removal", service + `{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"w","Service":"web"}}}`, 200},
 		{"a check that is taken for it", service + `{"Check":{"Verb":"set","Check":{"Node":"s1","Name":"of-x","ServiceID":"w"}}}`, 409},
 		{"a node that takes an ID", `{"Node":{"Verb":"set","Node":{"Node":"mine","Address":"a"}}},
 			{"Node":{"Verb":"set","Node":{"Node":"mine","Address":"a","ID":"` + nodeID + `"}}}`, 409},

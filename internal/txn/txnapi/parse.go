@@ -162,7 +162,7 @@ func (a *api) op(j *operation) (*txn.Op, error) {
 	case txn.Node:
 		if o.Node, err = catalogapi.ParseNode(j.Node.Node); err == nil {
 			o.Index, o.Node.Datacenter = o.Node.ModifyIndex, a.Datacenter
-			if o.Deletes() && o.Node.Node != "" {
+			if o.Deletes() && o.Node.Node != "" && catalogapi.ValidNodeID(o.Node.ID) {
 				o.Node.ID = "" // as in Consul, the name selects the node to delete
 			}
 		}

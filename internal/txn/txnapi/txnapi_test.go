@@ -164,8 +164,8 @@ func TestAnswersOfConsul(t *testing.T) {
 				`"Proxy":{"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},"PeerName":"","CreateIndex":24,"ModifyIndex":24}},` +
 				`{"Check":{"Node":"n1","CheckID":"c1","Name":"c1","Status":"passing","Notes":"","Output":"","ServiceID":"web","ServiceName":"web","ServiceTags":null,` +
 				`"Type":"tcp","Interval":"","Timeout":"","ExposedPort":0,"Definition":{"Interval":"5s","TCP":"10.0.0.1:80"},"CreateIndex":24,"ModifyIndex":24}}],"Errors":null}`},
-		{`[{"Service":{"Verb":"delete","Node":"n1","Service":{"ID":"web"}}},{"Check":{"Verb":"get","Check":{"Node":"n1","CheckID":"c1"}}}]`, 409, `check "c1" on node "n1" doesn't exist`},
-		{`[{"Service":{"Verb":"delete-cas","Node":"n1","Service":{"ID":"web","ModifyIndex":9}}}]`, 409, `failed to delete service "web" on node "n1", index is stale`},
+		{`[{"Service":{"Verb":"delete","Node":"n1","Service":{"ID":"web","Service":"web"}}},{"Check":{"Verb":"get","Check":{"Node":"n1","CheckID":"c1"}}}]`, 409, `check "c1" on node "n1" doesn't exist`},
+		{`[{"Service":{"Verb":"delete-cas","Node":"n1","Service":{"ID":"web","Service":"web","ModifyIndex":9}}}]`, 409, `failed to delete service "web" on node "n1", index is stale`},
 		{`[{"Node":{"Verb":"delete","Node":{"Node":"n1"}}}]`, 200, `{"Results":[],"Errors":null}`},
 		{``, 400, `Failed to parse body: EOF`},
 		{`[{"KV":{"Verb":"set","Key":"a","Value":"!"}}]`, 400, `Failed to parse body: illegal base64 data at input byte 0`},
@@ -211,19 +211,17 @@ func TestCatalogVerbs(t *testing.T) {
 		nodes  string // afterwards
 	}{
 		{node("get", "b", idA, 0), 200, `"Node":"a"`, "a b"},
-		{node("get", "a", unknownID, 0), 409, missing, "a b"},
+		{node("get", "a", unknownID, 0), 409, `node \"a\" ` + missing, "a b"},
+		{node("get", "", idA, 0), 200, `"Node":"a"`, "a b"},
 		{node("delete", "a", "", 0), 200, "", "b"},
-		{node("delete", "", idA, 0), 200, "", "b"},
 		{node("delete", "b", unknownID, 0), 200, "", "a"},
 		{node("delete", "b", idA, 0), 200, "", "a"},
 		{node("delete", "gone", idA, 0), 200, "", "a b"},
 		{node("delete-cas", "a", unknownID, indexA), 200, "", "b"},
-		{node("delete-cas", "", idA, indexA), 200, "", "b"},
 		{node("delete-cas", "b", idA, indexA), 409, stale, "a b"},
 		{node("delete-cas", "a", "", 0), 409, stale, "a b"},
 		{node("delete-cas", "gone", "", 0), 409, stale, "a b"},
 		{node("delete-cas", "gone", "", indexA), 409, stale, "a b"},
-		{node("delete-cas", "", unknownID, indexA), 409, stale, "a b"},
 		{node("cas", "a", idA, indexA), 200, "10.0.0.9", "a b"},
 		{node("cas", "a", unknownID, indexA), 200, unknownID, "a b"},
 		{node("cas", "b", unknownID, 0), 409, `node \"b\", ` + stale, "a b"},
@@ -329,12 +327,12 @@ func TestPermissions(t *testing.T) {
 	before := s.index
 	for i, op := range []string{
 		`{"Check":{"Verb":"delete","Check":{"Node":"secret-node","CheckID":"alive","ServiceID":"none"}}}`,
-		`{"Node":{"Verb":"delete","Node":{"ID":"40e4a748-2192-161a-0510-9bf59fe950b5"}}}`,
+		`{"Node":{"Verb":"set","Node":{"Node":"open","Address":"a","ID":"40e4a748-2192-161a-0510-9bf59fe950b5"}}}`,
 		`{"Service":{"Verb":"set","Node":"secret-node","Service":{"Service":"web"}}}`,
 		`{"KV":{"Verb":"check-session","Key":"secret/a","Session":"x"}}`, `{"KV":{"Verb":"check-index","Key":"secret/a","Index":1}}`,
 		`{"KV":{"Verb":"set","Key":"secret/b"}}`, `{"KV":{"Verb":"check-not-exists","Key":"secret/b"}}`, `{"KV":{"Verb":"delete-tree","Key":""}}`,
 		`{"Node":{"Verb":"delete","Node":{"Node":"secret"}}}`, `{"Service":{"Verb":"set","Node":"s1","Service":{"Service":"secret"}}}`,
-		`{"Service":{"Verb":"set","Node":"s1","Service":{"ID":"x","Service":"web"}}}`, `{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"x"}}}`,
+		`{"Service":{"Verb":"set","Node":"s1","Service":{"ID":"x","Service":"web"}}}`, `{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"x","Service":"web"}}}`,
 		`{"Check":{"Verb":"set","Check":{"Node":"secret","Name":"c"}}}`, `{"Check":{"Verb":"set","Check":{"Node":"s1","Name":"c","ServiceID":"x"}}}`,
 	} {
 		status, answer := s.txn(`[{"KV":{"Verb":"set","Key":"a"}},` + op + `]`)
@@ -365,7 +363,7 @@ func TestRegisteredServicesAreCompleted(t *testing.T) {
 func TestRemovedServicesAreReported(t *testing.T) {
 	s := newSite(t, authz.Open{})
 	s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}, Service: &catalog.Service{Service: "web"}})
-	if status, answer := s.txn(`[{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"web"}}}]`); status != 200 || s.hinted != "s1" {
+	if status, answer := s.txn(`[{"Service":{"Verb":"delete","Node":"s1","Service":{"Service":"web"}}}]`); status != 200 || s.hinted != "s1" {
 		t.Errorf("%d %s, notified %q", status, answer, s.hinted)
 	}
 	tx, _ := s.db.Read()
