@@ -106,12 +106,12 @@ func unreachable(from string, to *clusterstate.Datacenter) *finding {
 	case len(members) > 0:
 		return &finding{
 			warning, "datacenter", to.Name, fmt.Sprintf("%d of %d servers of %s are members of the WAN pool, but requests from %s do not reach them.", len(members), len(to.Servers), to.Name, from), members,
-			"Requests use another port than gossip: open the server port (8300/tcp) between the servers of both datacenters. If an address above is private, set advertise_addr_wan on that server to one that the other datacenter reaches.",
+			"Check that these servers are running. If so, requests use another port than gossip: open the server port (8300/tcp) between the servers of both datacenters. If an address above is private, set advertise_addr_wan on that server to one that the other datacenter reaches.",
 		}
 	case len(ended) == len(to.Servers) && len(ended) > 0:
 		return &finding{
 			warning, "datacenter", to.Name, fmt.Sprintf("No server of %s can be reached from %s.", to.Name, from), ended,
-			"Restore the connection to the datacenter. If it was removed for good, remove each of its servers: `ctl force-leave -wan -prune NAME." + to.Name + "`.",
+			"Restore the connection to the datacenter. If it has lost its data, see docs/how-to/recover.md. If it was removed for good, remove each of its servers: `ctl force-leave -wan -prune NAME." + to.Name + "`.",
 		}
 	}
 	return nil
@@ -151,7 +151,7 @@ func checkCopies(c *cluster) []finding {
 				Severity: warning, Check: "copy", Subject: d.Name + "/" + copied.What,
 				Summary:  fmt.Sprintf("The copy of %s in %s may differ from %s.", copied.What, d.Name, copied.From),
 				Evidence: []string{fmt.Sprintf("the leader of %s reports a lag of %v", d.Name, lag)},
-				Fix:      "The log of that leader shows the reason (`ctl monitor`). It retries by itself.",
+				Fix:      "The log of that leader shows the reason (`ctl monitor`). It retries by itself; if ACLs deny it, set a valid acl.tokens.replication, or the mirror's token.",
 			}
 			if copied.Error != "" {
 				f.Evidence = append(f.Evidence, copied.Error)

@@ -70,7 +70,7 @@ func checkServices(c *cluster) []finding {
 	if len(s.Maintenance) > 0 {
 		list = append(list, finding{
 			note, "maintenance", "", "In maintenance mode: " + clusterstate.Names(s.Maintenance) + ".", []string{from},
-			"None, if this is intended. Otherwise run `ctl drain -undo " + s.Maintenance[0] + "`.",
+			"None, if this is intended. Otherwise run `ctl drain -undo NODE` for a node, or `ctl maint -disable -service ID` on the node of a service.",
 		})
 	}
 	return list
