@@ -363,7 +363,7 @@ func TestRegisteredServicesAreCompleted(t *testing.T) {
 func TestRemovedServicesAreReported(t *testing.T) {
 	s := newSite(t, authz.Open{})
 	s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}, Service: &catalog.Service{Service: "web"}})
-	if status, answer := s.txn(`[{"Service":{"Verb":"delete","Node":"s1","Service":{"Service":"web"}}}]`); status != 200 || s.hinted != "s1" {
+	if status, answer := s.txn(`[{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"web"}}}]`); status != 200 || s.hinted != "s1" {
 		t.Errorf("%d %s, notified %q", status, answer, s.hinted)
 	}
 	tx, _ := s.db.Read()

@@ -34,6 +34,7 @@ func validateCatalogOp(o *txn.Op) error {
 		switch {
 		case get && o.Service.ID == "": // only writes default to the name
 			return failure.Newf(failure.Invalid, `service "" on node %q doesn't exist`, o.Node.Node)
+		case o.Verb == txn.Delete || o.Verb == txn.DeleteCAS: // the ID is enough, as documented
 		case !get && o.Service.ID != "" && o.Service.Service == "":
 			return failure.New(failure.Invalid, "Must provide service name (Service.Service) when service ID is provided")
 		}

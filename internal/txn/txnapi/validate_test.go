@@ -31,7 +31,7 @@ func TestIncompleteOperationsFail(t *testing.T) {
 		{"null node", "Node", writes, `"Node":null`, "Must provide node"},
 		{"malformed node ID", "Node", writes, `"Node":{"Node":"n2","ID":"zz","Address":"a"}`, "Bad node ID: "},
 		{"malformed node ID", "Node", "get", `"Node":{"Node":"n2","ID":"zz"}`, "node lookup by ID failed: "},
-		{"service with only an ID", "Service", writes, `"Node":"s1","Service":{"ID":"x"}`,
+		{"service with only an ID", "Service", "set cas", `"Node":"s1","Service":{"ID":"x"}`,
 			"Must provide service name (Service.Service) when service ID is provided"},
 		{"service with only a name", "Service", "get", `"Node":"s1","Service":{"Service":"x"}`,
 			`service "" on node "s1" doesn't exist`},
