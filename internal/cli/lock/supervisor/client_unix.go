@@ -16,6 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// killMargin is how long after Deadline.Kill the caller waits for the supervisor's result before it kills the supervisor
+// and the program itself.
+const killMargin = 250 * time.Millisecond
+
 // message is an order on the socket. Its times are readings of CLOCK_MONOTONIC, which both processes share: a
 // remaining duration would be too long if the sender is stopped before it writes.
 type message struct {
@@ -54,6 +58,8 @@ type Supervisor struct {
 
 	socket   *os.File
 	terminal bool
+	process  *os.Process
+	watchdog *time.Timer // kills process, so that wait kills the program
 }
 
 // Start starts a supervisor process, which starts the program unless d has passed. An error of the program's start is
@@ -75,9 +81,7 @@ func Start(p Program, d Deadline) (*Supervisor, error) {
 	// The supervisor inherits fds[1] under its number. ExtraFiles would replace a descriptor 3 that is meant for the program.
 	defer unix.Close(fds[1])
 	unix.CloseOnExec(fds[0])
-	done := make(chan Result, 1)
-	s := &Supervisor{Done: done, socket: os.NewFile(uintptr(fds[0]), "supervisor"), terminal: p.Terminal}
-	s.SetDeadline(d)
+	socket := os.NewFile(uintptr(fds[0]), "supervisor")
 	cmd := &exec.Cmd{
 		Path:        self,
 		Args:        append([]string{os.Args[0], Arg, strconv.Itoa(fds[1]), strconv.FormatBool(p.Terminal)}, p.Args...),
@@ -88,9 +92,18 @@ func Start(p Program, d Deadline) (*Supervisor, error) {
 		SysProcAttr: &syscall.SysProcAttr{Setsid: !p.Terminal},
 	}
 	if err := cmd.Start(); err != nil {
-		_ = s.socket.Close() // err is the cause
+		_ = socket.Close() // err is the cause
 		return nil, fmt.Errorf("start the supervisor: %w", err)
 	}
+	done := make(chan Result, 1)
+	s := &Supervisor{
+		Done:     done,
+		socket:   socket,
+		terminal: p.Terminal,
+		process:  cmd.Process,
+		watchdog: time.AfterFunc(time.Until(d.Kill)+killMargin, func() { _ = cmd.Process.Kill() }),
+	}
+	s.SetDeadline(d)
 	go func() { done <- s.wait(cmd, orphans) }()
 	return s, nil
 }
@@ -98,16 +111,18 @@ func Start(p Program, d Deadline) (*Supervisor, error) {
 // wait returns the supervisor's result. If the supervisor dies without one, wait kills the processes that it has left.
 func (s *Supervisor) wait(cmd *exec.Cmd, orphans *tree) Result {
 	defer s.socket.Close()
+	defer s.watchdog.Stop()
 	var r report
 	for reports := json.NewDecoder(s.socket); !r.Done; {
 		if reports.Decode(&r) != nil {
 			state, err := cmd.Process.Wait() // cmd.Wait could wait for the orphans to close their output
+			expired := !s.watchdog.Stop()
 			orphans.pid = r.PID
 			orphans.killOrphans()
 			if err == nil {
 				err = errors.New(state.String())
 			}
-			return Result{Err: fmt.Errorf("the program was killed because its supervisor has ended: %w", err)}
+			return Result{Err: fmt.Errorf("the program was killed because its supervisor has ended: %w", err), Expired: expired}
 		}
 	}
 	_ = cmd.Wait() // the report has the result
@@ -120,6 +135,7 @@ func (s *Supervisor) wait(cmd *exec.Cmd, orphans *tree) Result {
 
 // SetDeadline replaces the deadline. Once SIGTERM has been sent, it can only make SIGKILL earlier.
 func (s *Supervisor) SetDeadline(d Deadline) {
+	s.watchdog.Reset(time.Until(d.Kill) + killMargin)
 	now := clock() // read first, so that a delay makes the deadline earlier
 	s.send(message{Term: now + time.Until(d.Term), Kill: now + time.Until(d.Kill)})
 }
@@ -132,8 +148,11 @@ func (s *Supervisor) Signal(sig os.Signal) {
 	}
 }
 
+// send sends an order and resumes the supervisor, which can neither execute it nor report the program's exit while it is
+// stopped. Both fail only if the supervisor has ended, which Done reports.
 func (s *Supervisor) send(m message) {
-	_ = json.NewEncoder(s.socket).Encode(m) // fails only if the supervisor has ended, which Done reports
+	_ = json.NewEncoder(s.socket).Encode(m)
+	_ = s.process.Signal(unix.SIGCONT)
 }
 
 // inForeground reports whether this process is in the foreground process group of its terminal.

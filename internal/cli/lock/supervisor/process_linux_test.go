@@ -82,12 +82,7 @@ func TestDescendantsEnd(t *testing.T) {
 		for _, terminal := range []bool{false, true} {
 			t.Run(fmt.Sprint(c.name, ", terminal ", terminal), func(t *testing.T) {
 				s, out := start(t, c.line, terminal, within(time.Hour, time.Hour))
-				first, _ := out.ReadString('\n')
-				pid, err := strconv.Atoi(strings.TrimSpace(first))
-				if err != nil {
-					t.Fatal(err)
-				}
-				c.end(s, pid)
+				c.end(s, readPID(t, out))
 				if rest, err := io.ReadAll(out); err != nil || string(rest) != c.out {
 					t.Fatalf("output %q, %v; want %q", rest, err, c.out)
 				}
@@ -115,5 +110,51 @@ func TestProcessGroup(t *testing.T) {
 		if result := <-s.Done; result.Err != nil || (group == fmt.Sprintln(syscall.Getpgrp())) != terminal {
 			t.Errorf("terminal %t: group %q, result %+v; the caller's group is %d", terminal, group, result, syscall.Getpgrp())
 		}
+	}
+}
+
+// readPID reads a line that contains a PID.
+func readPID(t *testing.T, out *bufio.Reader) int {
+	t.Helper()
+	line, _ := out.ReadString('\n')
+	pid, err := strconv.Atoi(strings.TrimSpace(line))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pid
+}
+
+// result waits for the program's result. If there is none in time, it kills the supervisor, whose PID is pid.
+func result(t *testing.T, s *Supervisor, pid int) Result {
+	t.Helper()
+	select {
+	case r := <-s.Done:
+		return r
+	case <-time.After(30 * time.Second):
+		_ = syscall.Kill(pid, syscall.SIGKILL)
+		t.Fatal("no result after 30 s")
+		return Result{}
+	}
+}
+
+func TestDeadlineHoldsWhileSupervisorIsStopped(t *testing.T) {
+	s, out := start(t, `trap '' TERM; setsid sleep 100 & echo $PPID; wait`, false, within(time.Hour, time.Hour))
+	pid := readPID(t, out)
+	s.SetDeadline(within(time.Second, time.Second))
+	_ = syscall.Kill(pid, syscall.SIGSTOP)
+	if r := result(t, s, pid); !r.Expired || r.Err == nil {
+		t.Errorf("result %+v, want an expired deadline and an error", r)
+	}
+	if _, err := io.ReadAll(out); err != nil {
+		t.Errorf("a descendant is still running: %v", err)
+	}
+}
+
+func TestStoppedSupervisorReportsExitAfterRenewal(t *testing.T) {
+	s, out := start(t, `kill -STOP $PPID; echo $PPID; exit 3`, false, within(time.Hour, time.Hour))
+	pid := readPID(t, out)
+	s.SetDeadline(within(time.Hour, time.Hour))
+	if r := result(t, s, pid); r.Expired || fmt.Sprint(r.Err) != "exit status 3" {
+		t.Errorf("result %+v, want exit status 3", r)
 	}
 }

@@ -2,7 +2,8 @@
 //
 // On Unix, the binary starts itself a second time, as the supervisor: the program's parent, in a session of its own. It
 // receives signals and deadlines over a socket, so it enforces the last deadline while the caller is stopped, and kills
-// the program when the socket closes, however the caller has ended.
+// the program when the socket closes, however the caller has ended. The caller resumes a stopped supervisor with each
+// order, and kills one that misses the deadline.
 //
 // Which descendants of the program are ended depends on the platform:
 //
