@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -70,7 +71,7 @@ func Start(p Program, d Deadline) (*Supervisor, error) {
 		return nil, err
 	}
 	// Orphans are adopted by this process if the supervisor is killed. The children that it inherited are not the program's.
-	orphans := &tree{grouped: !p.Terminal, except: descendants(nil)}
+	orphans := &tree{grouped: !p.Terminal, except: slices.Collect(descendants(nil))}
 	if err := becomeSubreaper(); err != nil {
 		return nil, err
 	}

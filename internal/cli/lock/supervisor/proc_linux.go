@@ -3,8 +3,11 @@ package supervisor
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -32,35 +35,66 @@ func programAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// descendants returns the process groups of this process's descendants by PID, without the PIDs in except and their
-// descendants.
-func descendants(except map[int]int) map[int]int {
-	type process struct{ pid, group int }
-	children := map[int][]process{}
+// descendants yields the PIDs of this process's descendants, without the PIDs in except and their descendants. It yields
+// each PID as soon as it is known, so that the caller can kill the process before it forks again. It can miss processes
+// that start, or whose parent exits, meanwhile.
+func descendants(except []int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		children := readChildren
+		if _, err := os.Stat("/proc/thread-self/children"); err != nil {
+			children = scanChildren()
+		}
+		seen := map[int]bool{} // PIDs that are reused meanwhile could form a cycle
+		for queue := []int{os.Getpid()}; len(queue) > 0; queue = queue[1:] {
+			for pid := range children(queue[0]) {
+				if seen[pid] || slices.Contains(except, pid) {
+					continue
+				}
+				if !yield(pid) {
+					return
+				}
+				seen[pid] = true
+				queue = append(queue, pid)
+			}
+		}
+	}
+}
+
+// readChildren yields the children of a process, for each thread the newest first. It needs CONFIG_PROC_CHILDREN.
+func readChildren(parent int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		dir := "/proc/" + strconv.Itoa(parent) + "/task/"
+		threads, _ := os.ReadDir(dir) // both reads fail if the process has exited
+		for _, thread := range threads {
+			list, _ := os.ReadFile(dir + thread.Name() + "/children")
+			for _, field := range slices.Backward(strings.Fields(string(list))) {
+				if pid, err := strconv.Atoi(field); err == nil && !yield(pid) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// scanChildren reads the parents of all processes of the host, and returns a substitute for readChildren.
+func scanChildren() func(parent int) iter.Seq[int] {
+	children := map[int][]int{}
 	entries, _ := os.ReadDir("/proc") // executable has checked that it is mounted
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
-		if _, skip := except[pid]; err != nil || skip {
+		if err != nil {
 			continue
 		}
 		stat, err := os.ReadFile("/proc/" + e.Name() + "/stat")
 		if err != nil {
 			continue // the process has exited
 		}
-		// The format is "PID (NAME) STATE PARENT GROUP ...", and NAME can contain any character.
+		// The format is "PID (NAME) STATE PARENT ...", and NAME can contain any character.
 		var state string
-		var parent, group int
-		if _, err := fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent, &group); err == nil {
-			children[parent] = append(children[parent], process{pid, group})
+		var parent int
+		if _, err := fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent); err == nil {
+			children[parent] = append(children[parent], pid)
 		}
 	}
-	found := map[int]int{}
-	for queue := []int{os.Getpid()}; len(queue) > 0; queue = queue[1:] {
-		for _, child := range children[queue[0]] {
-			found[child.pid] = child.group
-			queue = append(queue, child.pid)
-		}
-		delete(children, queue[0]) // PIDs that were reused during the scan could form a cycle
-	}
-	return found
+	return func(parent int) iter.Seq[int] { return slices.Values(children[parent]) }
 }

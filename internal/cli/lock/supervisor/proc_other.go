@@ -3,6 +3,7 @@
 package supervisor
 
 import (
+	"iter"
 	"os"
 	"syscall"
 )
@@ -14,5 +15,5 @@ func becomeSubreaper() error { return nil }
 
 func programAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
 
-// descendants returns none, because there is no portable way to list processes.
-func descendants(map[int]int) map[int]int { return nil }
+// descendants yields none, because there is no portable way to list processes.
+func descendants([]int) iter.Seq[int] { return func(func(int) bool) {} }

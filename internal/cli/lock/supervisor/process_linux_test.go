@@ -2,9 +2,12 @@ package supervisor
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -157,4 +160,50 @@ func TestStoppedSupervisorReportsExitAfterRenewal(t *testing.T) {
 	if r := result(t, s, pid); r.Expired || fmt.Sprint(r.Err) != "exit status 3" {
 		t.Errorf("result %+v, want exit status 3", r)
 	}
+}
+
+// A descendant that keeps moving to a new PID and session has exited before a scan of all processes ends.
+func TestDescendantThatKeepsForkingIsKilled(t *testing.T) {
+	if _, err := os.Stat("/proc/thread-self/children"); err == nil { // without it, the guarantee needs a quiet host
+		for range 1000 {
+			other := exec.CommandContext(t.Context(), "sleep", "100")
+			if err := other.Start(); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = other.Wait() })
+		}
+	}
+	for name, end := range map[string]func(s *Supervisor, pid int){
+		"at the deadline":        func(s *Supervisor, _ int) { s.SetDeadline(within(0, 0)) },
+		"without the supervisor": func(_ *Supervisor, pid int) { _ = syscall.Kill(pid, syscall.SIGKILL) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			// The removal of the directory ends a descendant that has escaped.
+			line := `export dir='` + t.TempDir() + `' hop='[ -d "$dir" ] && { echo; setsid sh -c "$hop" & }'
+				echo $PPID; for i in 1 2 3; do setsid sh -c "$hop"; done; exec sleep 100`
+			s, out := start(t, line, false, within(time.Hour, time.Hour))
+			pid := readPID(t, out)
+			// Each fork writes one byte. Unlike a time limit, their number does not depend on the speed of the host.
+			if _, err := out.Discard(30); err != nil {
+				t.Fatal(err)
+			}
+			end(s, pid)
+			if forks, err := out.Discard(1000); !errors.Is(err, io.EOF) {
+				t.Errorf("descendants are still running after %d more forks (read error: %v)", forks, err)
+			}
+			result(t, s, pid)
+		})
+	}
+}
+
+func TestScanFindsChildren(t *testing.T) {
+	s, out := start(t, `echo $$; sleep 100 & echo $!; setsid sleep 100 & echo $!; wait`, false, within(time.Hour, time.Hour))
+	parent := readPID(t, out)
+	want := []int{readPID(t, out), readPID(t, out)}
+	slices.Sort(want)
+	if got := slices.Sorted(scanChildren()(parent)); !slices.Equal(got, want) {
+		t.Errorf("children of %d: got %v, want %v", parent, got, want)
+	}
+	s.SetDeadline(within(0, 0))
+	<-s.Done
 }

@@ -26,9 +26,15 @@ const (
 	Arg = "__supervise"
 	// Grace is the time between SIGTERM and SIGKILL for the descendants that remain when the program exits.
 	Grace = 5 * time.Second
-	// killInterval is the time between two rounds of SIGKILL. A round misses processes that are forked during it.
+	// killInterval is the longest time between two rounds of SIGKILL.
 	killInterval = 50 * time.Millisecond
 )
+
+// killDelay returns the time to wait after a round of SIGKILL, counted from 0. A round misses processes that are forked
+// during it, so the first rounds follow each other closely. The delay grows, because some processes cannot be killed.
+func killDelay(round int) time.Duration {
+	return min(time.Duration(round)*10*time.Microsecond, killInterval)
+}
 
 // Program describes the program to run.
 type Program struct {
@@ -80,6 +86,7 @@ func enforce(p processes, d Deadline, orders <-chan order) Result {
 	}()
 	var result Result
 	ending := false // a signal was sent, so the deadline can no longer be extended
+	rounds := 0     // of SIGKILL
 	shorten := func(grace time.Duration) {
 		d.Term = time.Now()
 		d.Kill = earlier(d.Kill, d.Term.Add(grace))
@@ -89,7 +96,8 @@ func enforce(p processes, d Deadline, orders <-chan order) Result {
 		switch now := time.Now(); {
 		case !now.Before(d.Kill):
 			p.signalAll(syscall.SIGKILL)
-			ending, next = true, now.Add(killInterval)
+			ending, next = true, now.Add(killDelay(rounds))
+			rounds++
 		case ending:
 		case !now.Before(d.Term):
 			p.signalAll(syscall.SIGTERM)

@@ -4,6 +4,7 @@ package supervisor
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -14,9 +15,9 @@ import (
 // tree implements processes for a program and the other descendants of this process. Errors of kill are ignored: the
 // process has exited, or belongs to another user and is waited for.
 type tree struct {
-	pid     int         // of the program; 0 if it is unknown
-	grouped bool        // the program leads its own process group
-	except  map[int]int // descendants of this process that do not belong to the program
+	pid     int   // of the program; 0 if it is unknown
+	grouped bool  // the program leads its own process group
+	except  []int // descendants of this process that do not belong to the program
 
 	reaped atomic.Bool // the program has exited, so pid may name another process
 }
@@ -30,9 +31,19 @@ func (t *tree) forward(s syscall.Signal) {
 }
 
 func (t *tree) signalAll(s syscall.Signal) {
+	if s == unix.SIGKILL {
+		t.forward(s)
+		for pid := range descendants(t.except) {
+			_ = unix.Kill(pid, s)
+		}
+		return
+	}
+	// Other signals are not repeated, so list the processes before any exits and its children move to another parent.
+	pids := slices.Collect(descendants(t.except))
 	t.forward(s)
-	for pid, group := range descendants(t.except) {
-		if forwarded := pid == t.pid || t.grouped && group == t.pid; !forwarded || s == unix.SIGKILL {
+	for _, pid := range pids {
+		group, _ := unix.Getpgid(pid)
+		if forwarded := pid == t.pid || t.grouped && group == t.pid; !forwarded {
 			_ = unix.Kill(pid, s)
 		}
 	}
@@ -60,15 +71,18 @@ func (t *tree) wait(exited chan<- error) {
 // have exited.
 func (t *tree) killOrphans() {
 	t.forward(unix.SIGKILL)
-	for {
-		left := descendants(t.except)
+	for round := 0; ; round++ {
+		var left []int
+		for pid := range descendants(t.except) {
+			_ = unix.Kill(pid, unix.SIGKILL)
+			left = append(left, pid)
+		}
 		if len(left) == 0 {
 			return
 		}
-		for pid := range left {
-			_ = unix.Kill(pid, unix.SIGKILL)
+		for _, pid := range left {
 			_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // fails until the process has been adopted
 		}
-		time.Sleep(killInterval)
+		time.Sleep(killDelay(round))
 	}
 }
