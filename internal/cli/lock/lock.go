@@ -128,10 +128,11 @@ func (o *options) runLocked(ctx context.Context, c contender, args []string) err
 	defer signal.Stop(signals)
 
 	var failed error
+	lost := false
 	err := o.acquire(ctx, c, signals)
 	if err == nil {
 		o.say("The lock is held; starting the program")
-		failed = o.supervise(ctx, c, args, signals)
+		lost, failed = o.supervise(ctx, c, args, signals)
 		o.say("Releasing the lock")
 	}
 	signal.Stop(signals) // a signal may now end a release that hangs
@@ -144,6 +145,8 @@ func (o *options) runLocked(ctx context.Context, c contender, args []string) err
 		return err
 	case released != nil:
 		return cli.Failf("Lock release failed: %w", released)
+	case lost && (failed == nil || !o.childCode):
+		return cli.Failf("The program may not have finished, because the lock was lost")
 	case failed == nil:
 		return nil
 	case o.childCode:
@@ -191,7 +194,8 @@ func (o *options) acquire(ctx context.Context, c contender, signals <-chan os.Si
 }
 
 // supervise runs the program while the lock is held, and returns its result once its descendants have exited too.
-func (o *options) supervise(ctx context.Context, c contender, args []string, signals <-chan os.Signal) error {
+// lost is whether it was ended because the lock was lost.
+func (o *options) supervise(ctx context.Context, c contender, args []string, signals <-chan os.Signal) (lost bool, err error) {
 	p := supervisor.Program{
 		Args:     args,
 		Env:      append(os.Environ(), "CONSUL_LOCK_HELD=true"),
@@ -205,11 +209,11 @@ func (o *options) supervise(ctx context.Context, c contender, args []string, sig
 	_, renewed := c.session.renewed.Watch()
 	child, err := supervisor.Start(p, c.session.deadline())
 	if err != nil {
-		return err
+		return false, err
 	}
 	losses := make(chan loss)
 	defer background(ctx, func(ctx context.Context) { c.watch(ctx, losses) })()
-	ended, lost := c.session.ended, false
+	ended := c.session.ended
 	for {
 		var l loss
 		select {
@@ -217,7 +221,7 @@ func (o *options) supervise(ctx context.Context, c contender, args []string, sig
 			if result.Expired && !lost {
 				fmt.Fprintf(o.f.Streams.Err, "The lock was lost (the session was not renewed for %s); the program was ended\n", termAfter)
 			}
-			return result.Err
+			return lost || result.Expired, result.Err
 		case s := <-signals:
 			child.Signal(s)
 			continue
