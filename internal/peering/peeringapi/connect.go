@@ -246,7 +246,7 @@ func (a *api) accept(ctx context.Context, raw net.Conn, admitted func()) {
 	} else if p, err = a.admit(ctx, conn, hello); err != nil {
 		welcome = refusal(err) // without the addresses of servers, because anyone can connect
 		level := slog.LevelWarn
-		if welcome.Ended || errors.Is(err, errNeverPeered) {
+		if welcome.Ended || errors.Is(err, errUnknownPeering) {
 			level = slog.LevelDebug // anyone can name a peering that does not exist, and would fill the log
 		}
 		a.Logger.Log(ctx, level, "refused a connection of another cluster", "from", conn.RemoteAddr(), "server_name", hello.From.ServerName, "reason", welcome.Refused)
@@ -295,8 +295,9 @@ func refusal(err error) *peerlink.Welcome {
 	return w
 }
 
-// errNeverPeered does not terminate the caller's peering: a rebuilt cluster that waits for its restore has deleted nothing.
-var errNeverPeered = errors.New("the peering is unknown; if the cluster was rebuilt, restore its snapshot")
+// errUnknownPeering does not terminate the caller's peering. A cluster that was rebuilt, or restored from an older snapshot,
+// has deleted nothing, and may get the peering back with the next restore.
+var errUnknownPeering = errors.New("the peering is unknown: it was deleted, or the cluster must be restored from a snapshot that has it")
 
 // admit returns the peering that a connection belongs to. If the Hello has the secret of a token, the token is used up.
 func (a *api) admit(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
@@ -312,8 +313,8 @@ func (a *api) admit(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello)
 		}
 	}
 	switch {
-	case p == nil && table.Index == 0:
-		return nil, errNeverPeered
+	case p == nil && (table.Index == 0 || store.Restored(tx) > 0):
+		return nil, errUnknownPeering
 	case p == nil || p.State == peering.Deleting || p.State == peering.Terminated:
 		return nil, &peerlink.RefusedError{Reason: "the peering was deleted", Ended: true}
 	case h.Secret != "":

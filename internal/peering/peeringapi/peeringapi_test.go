@@ -428,11 +428,19 @@ func TestDeletedPeeringLeavesNothing(t *testing.T) {
 	a.awaitState("b", peering.Terminated)
 }
 
-func TestOnlyAClusterThatHadPeeringsTerminatesAnUnknownOne(t *testing.T) {
+func TestRebuiltOrRestoredClusterTerminatesNoPeering(t *testing.T) {
 	t.Parallel()
 	c := start(t, "dc1", idA, authz.Open{})
 	c.lead()
-	for _, want := range []bool{false, true} {
+	for step, want := range []bool{false, true, false} {
+		switch step {
+		case 1:
+			c.token("b")
+		case 2:
+			if _, err := c.Apply(t.Context(), store.TypeReplace, &store.Replace{InPlace: true, Jump: 1}); err != nil {
+				t.Fatal(err)
+			}
+		}
 		var w peerlink.Welcome
 		answer := stranger(t, c.address, peerlink.Hello{PeerID: "x", From: peering.Cluster{ServerName: "server.dc1.peering.else"}})
 		if err := codec.Decode(answer[4:], &w); err != nil {
@@ -441,7 +449,6 @@ func TestOnlyAClusterThatHadPeeringsTerminatesAnUnknownOne(t *testing.T) {
 		if w.Refused == "" || w.Ended != want || c.warned.Load() != 0 {
 			t.Errorf("got %+v and %d warnings, want a rejection with Ended=%v and no warning", w, c.warned.Load(), want)
 		}
-		c.token("b")
 	}
 }
 
