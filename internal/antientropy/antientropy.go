@@ -15,15 +15,19 @@
 //     It does not delay other changes.
 //   - A client's registration is sent with the client's token. If that is denied, the agent's token
 //     only deregisters it or reports that its checks fail.
+//   - If the agent's token cannot read the catalog, changes with a token of their own are still sent,
+//     as far as that is safe without a comparison.
 //
 // Source: the public documentation of anti-entropy.
 package antientropy
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -70,6 +74,7 @@ type Syncer struct {
 	// was sent; compared is the last comparison without a difference.
 	synced   uint64
 	compared comparison
+	stuck    bool // whether a sync was denied, or found a conflict, since the last successful full one
 }
 
 // New returns a Syncer that sends the registrations in state to the catalog behind api.
@@ -240,7 +245,9 @@ func (s *Syncer) Run(ctx context.Context, ready func()) error {
 			reason = err.Error()
 			s.log.Log(ctx, level, "the sync with the catalog failed; will retry", logging.KeyDuration, wait, logging.KeyError, err)
 			timer.Reset(wait)
-			changed = nil // a further change would fail for the same reason
+			if !failure.Is(err, failure.PermissionDenied) {
+				changed = nil // a further change would fail for the same reason
+			}
 			due = max(due, compareAll)
 		case due != sendChanges:
 			retry.Reset()
@@ -297,10 +304,22 @@ func (s *Syncer) inTurn(ctx context.Context, e extent) error {
 // the turn.
 func (s *Syncer) sync(ctx context.Context, e extent) (err error) {
 	now := s.state.Changed().Get()
-	if e != sendChanges || !s.known.Load() {
+	full := e != sendChanges || !s.known.Load()
+	if full {
 		err = s.compare(ctx, e != compareNewest)
 	} else {
 		err = s.write(ctx)
+	}
+	switch {
+	case failure.Is(err, failure.PermissionDenied): // of a read: a denied write is no error
+		s.reportStuck("the agent token is denied: " + err.Error())
+		items := slices.DeleteFunc(s.state.PendingUncompared(), func(i local.Item) bool { return s.token(&i) == "" })
+		err = cmp.Or(s.writeItems(ctx, items), err)
+	case failure.Is(err, failure.Conflict):
+		s.reportStuck(err.Error())
+	case err == nil && full:
+		s.stuck = false
+		s.state.SetSyncError("")
 	}
 	if ctx.Err() == nil {
 		s.failing.Store(err != nil)
@@ -313,4 +332,12 @@ func (s *Syncer) sync(ctx context.Context, e extent) (err error) {
 		s.log.Warn("cannot write registrations to disk", logging.KeyError, err)
 	}
 	return nil
+}
+
+// reportStuck publishes the reason of a failure when it repeats: a single one is normal while a cluster starts.
+func (s *Syncer) reportStuck(reason string) {
+	if s.stuck {
+		s.state.SetSyncError(reason)
+	}
+	s.stuck = true
 }

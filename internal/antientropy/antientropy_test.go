@@ -340,6 +340,7 @@ func TestFailuresAreTriedAgain(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		w.expect(t)
+		wantAgentBlocked(t, w.state, "")
 		w.catalog.set(func() { w.catalog.fail = nil })
 		time.Sleep(15 * time.Second)
 		w.expect(t, "register web")
@@ -419,12 +420,14 @@ func TestNodeOfAnotherAgent(t *testing.T) {
 			w.register(t, `{"name":"web"}`)
 			time.Sleep(10 * time.Minute)
 			w.expect(t)
+			wantAgentBlocked(t, w.state, "node_name")
 			if c.taken != (w.taken > 0) {
 				t.Errorf("%s: told %d times that the name is taken", c.name, w.taken)
 			}
 			w.catalog.set(func() { w.catalog.node.ID = "id-1" })
 			time.Sleep(time.Minute)
 			w.expect(t, "deregister theirs", "register node", "register web")
+			wantAgentBlocked(t, w.state, "")
 		})
 	}
 }

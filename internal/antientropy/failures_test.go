@@ -17,18 +17,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/local"
 )
 
-// jobTokens resolves the agent's token to its rules, and every other one to service:write web. The token "job" can be
-// deleted.
+// jobTokens resolves the agent's token to its rules, and every other one to service:write web. The token "job" and
+// the agent's token can be deleted.
 type jobTokens struct {
-	agent   string
-	deleted atomic.Bool
+	agent                 string
+	deleted, agentDeleted atomic.Bool
 }
 
 func (j *jobTokens) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
 	policy := rulestest.Policy{Rules: `service "web" { policy = "write" }`}
 	if token == "" {
 		policy.Rules = j.agent
-	} else if token == "job" && j.deleted.Load() {
+	}
+	if token == "job" && j.deleted.Load() || token == "" && j.agentDeleted.Load() {
 		return nil, failure.New(failure.PermissionDenied, "ACL not found")
 	}
 	return policy.Resolve(ctx, token)
@@ -36,13 +37,18 @@ func (j *jobTokens) Resolve(ctx context.Context, token string) (authz.Authorizer
 
 // withDeletedToken registers the service web with a passing check, and deletes its token.
 func (w *catalogFixture) withDeletedToken(agentRules string) {
+	w.withTokens(agentRules).deleted.Store(true)
+}
+
+// withTokens enables ACLs, and registers the service web with a passing check.
+func (w *catalogFixture) withTokens(agentRules string) *jobTokens {
 	tokens := &jobTokens{agent: agentRules}
 	w.stop()
 	w.authz = tokens
 	w.serve(catalogapi.Config{})
 	w.start()
 	w.register(`{"Name":"web","Token":"job","Check":{"TTL":"1000h","Status":"passing"}}`)
-	tokens.deleted.Store(true)
+	return tokens
 }
 
 // report sets the status of the check of web, and returns the catalog's row.
@@ -143,5 +149,88 @@ func TestDeniedDeregistrationIsBlockedUntilTheCatalogLosesIt(t *testing.T) {
 		if got := w.blocked(); len(got) > 0 {
 			t.Errorf("after the removal from the catalog: blocked %+v, want nothing", got)
 		}
+	})
+}
+
+// wantAgentBlocked checks whether the agent as a whole is reported as out of sync, and for which reason.
+func wantAgentBlocked(t *testing.T, state *local.State, reason string) {
+	t.Helper()
+	got := ""
+	for _, b := range state.Blocked(t.Context(), func(local.Blocked) bool { return true }) {
+		if b.ServiceID == "" && b.CheckID == "" && b.OutOfSync {
+			got = b.Reason
+		}
+	}
+	if !strings.Contains(got, reason) || reason == "" && got != "" {
+		t.Errorf("the agent is blocked for the reason %q, want %q", got, reason)
+	}
+}
+
+const readsAll = writesNode + `service_prefix "" { policy = "read" }`
+
+func TestServicesSyncWhileTheAgentTokenIsDenied(t *testing.T) {
+	const web = `{"Name":"web","Token":"job","Check":{"TTL":"1000h","Status":"passing"}}`
+	for name, then := range map[string]func(*catalogFixture){
+		"after a full sync":             func(w *catalogFixture) { w.syncer.Recheck(); settle() },
+		"after a restart":               func(w *catalogFixture) { w.stop(); w.start() },
+		"after a repeated registration": func(w *catalogFixture) { w.register(web) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+				tokens := w.withTokens(readsAll)
+				tokens.agentDeleted.Store(true)
+				if got := w.blocked(); len(got) != 1 || got[0].OutOfSync {
+					t.Errorf("before the next sync: blocked %+v, want the agent's token", got)
+				}
+				then(w)
+				for _, status := range []string{checks.Critical, checks.Passing} {
+					if c := w.report(status); c.Status != status {
+						t.Errorf("the catalog has the status %s, want %s", c.Status, status)
+					}
+					wantAgentBlocked(t, w.state, "agent token")
+				}
+				tokens.agentDeleted.Store(false)
+				time.Sleep(15 * time.Second)
+				wantAgentBlocked(t, w.state, "")
+			})
+		})
+	}
+}
+
+func TestDeniedAgentTokenRestoresNoRemovedService(t *testing.T) {
+	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+		tokens := w.withTokens(readsAll)
+		w.stop()
+		w.put("deregister?token=other", removeWeb)
+		tokens.agentDeleted.Store(true)
+		w.start()
+		time.Sleep(10 * time.Minute)
+		tokens.agentDeleted.Store(false)
+		time.Sleep(15 * time.Second)
+		w.want("with a valid token")
+	})
+}
+
+func TestDeniedAgentTokenKeepsTheStatusOfChecksWithoutAResult(t *testing.T) {
+	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+		tokens := w.withTokens(readsAll)
+		w.register(`{"Name":"web","Token":"job","Check":{"CheckID":"port","TCP":"127.0.0.1:1","Interval":"100000h"}}`)
+		w.stop()
+		w.put("register?token=job", `{"Node":"n1","SkipNodeUpdate":true,"Check":{"CheckID":"port","ServiceID":"web","Status":"passing"}}`)
+		tokens.agentDeleted.Store(true)
+		w.start()
+		tx, _ := w.db.Read()
+		if c, err := servers.CheckOn(tx, "n1", "port"); c == nil || c.Status != checks.Passing {
+			t.Errorf("the catalog has %+v, %v, want a passing check", c, err)
+		}
+	})
+}
+
+func TestRejectedNodeIsBlocked(t *testing.T) {
+	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+		w.withTokens(`node "n1" { policy = "read" }`)
+		w.state.SetNodeMeta(map[string]string{"rack": "r2"})
+		settle()
+		wantAgentBlocked(t, w.state, "node:write")
 	})
 }

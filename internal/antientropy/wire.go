@@ -152,8 +152,7 @@ const (
 	writers = 3
 )
 
-// write sends all pending changes: first deregistrations and the node, then services with their
-// checks, then other checks.
+// write sends all pending changes.
 func (s *Syncer) write(ctx context.Context) error {
 	if unverified := s.state.Unverified(); unverified != nil {
 		gone, err := s.removed(ctx)
@@ -162,8 +161,13 @@ func (s *Syncer) write(ctx context.Context) error {
 		}
 		s.state.Verify(unverified, gone)
 	}
+	return s.writeItems(ctx, s.state.Pending())
+}
+
+// writeItems sends first deregistrations and the node, then services with their checks, then other checks.
+func (s *Syncer) writeItems(ctx context.Context, pending []local.Item) error {
 	var phases [3][]local.Item
-	for _, item := range s.state.Pending() {
+	for _, item := range pending {
 		phase := 2
 		switch {
 		case item.Node, item.DeletedService != "", item.DeletedCheck != "":
@@ -200,6 +204,14 @@ type batch struct {
 	size     int
 }
 
+// token returns the token with which item is sent; "" is that of the agent.
+func (s *Syncer) token(item *local.Item) string {
+	if item.Token == "" && s.cfg.ServiceToken != nil && !item.Node {
+		return s.cfg.ServiceToken()
+	}
+	return item.Token
+}
+
 // batches combines items into as few requests as possible.
 func (s *Syncer) batches(items []local.Item) ([]*batch, error) {
 	var full []*batch
@@ -209,10 +221,7 @@ func (s *Syncer) batches(items []local.Item) ([]*batch, error) {
 		if err != nil {
 			return nil, err
 		}
-		token := items[i].Token
-		if token == "" && s.cfg.ServiceToken != nil && !items[i].Node {
-			token = s.cfg.ServiceToken()
-		}
+		token := s.token(&items[i])
 		b := open[token]
 		if b == nil {
 			b = &batch{token: token}

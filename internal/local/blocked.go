@@ -13,8 +13,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/local/syncstate"
 )
 
-// Blocked is a service or check whose changes do not reach the catalog.
+// Blocked is a service, a check or the whole agent, whose changes do not reach the catalog.
 type Blocked struct {
+	// Node is the name of this node if the whole agent is blocked. The IDs are empty then.
+	Node string `json:",omitempty"`
 	// ServiceID and ServiceName are empty for a check of the node.
 	ServiceID   string
 	ServiceName string
@@ -27,6 +29,13 @@ type Blocked struct {
 	OutOfSync bool
 	// Deregistered is true if the rejected write is a deregistration. Only ServiceID or only CheckID is then known.
 	Deregistered bool
+}
+
+// SetSyncError records why the agent cannot compare its registrations with the catalog, for [State.Blocked]; "" clears it.
+func (s *State) SetSyncError(reason string) {
+	s.registry.mu.Lock()
+	defer s.registry.mu.Unlock()
+	s.registry.syncError = reason
 }
 
 // Limits for resolving the tokens of all registrations. The timeout matters while there is no leader.
@@ -77,8 +86,8 @@ func (s *State) Blocked(ctx context.Context, visible func(Blocked) bool) []Block
 	return list
 }
 
-// blockedCandidates returns the registrations whose last write was rejected, and the others by their token unless that
-// is the agent's own. It locks mu.
+// blockedCandidates returns the registrations whose last write was rejected, and the others by their token. The
+// agent's own token is listed once, for the node. It locks mu.
 func (r *registry) blockedCandidates() (rejected []Blocked, byToken map[string][]Blocked) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,10 +97,15 @@ func (r *registry) blockedCandidates() (rejected []Blocked, byToken map[string][
 		if b.Reason, b.OutOfSync = reasons[k]; b.OutOfSync {
 			rejected = append(rejected, b)
 			delete(reasons, k)
-		} else if token != "" && r.cfg.Authz != nil {
+		} else if (token != "" || b.Node != "") && r.cfg.Authz != nil {
 			byToken[token] = append(byToken[token], b)
 		}
 	}
+	node := syncstate.Key{Kind: syncstate.Node}
+	if r.syncError != "" {
+		reasons[node] = r.syncError
+	}
+	add(node, "", Blocked{Node: r.node.Name})
 	for id, i := range r.services {
 		add(serviceKey(id), i.token, Blocked{ServiceID: id, ServiceName: i.row.Service})
 	}

@@ -60,13 +60,18 @@ func (c *check) keepStatus(theirs *Check) {
 	if theirs.ServiceName != c.row.ServiceName {
 		return // it was read with the agent's token, and is not for the owner of c
 	}
-	if c.reported || c.def == nil || c.def.Status != "" || c.def.Kind() == checks.TTL {
+	if !c.awaitsResult() {
 		return
 	}
 	row := *c.row
 	row.Status, row.Output = theirs.Status, theirs.Output
 	c.row = &row
 	c.note(time.Now())
+}
+
+// awaitsResult reports whether the status of c is only a placeholder until its first run.
+func (c *check) awaitsResult() bool {
+	return !c.reported && c.def != nil && c.def.Status == "" && c.def.Kind() != checks.TTL
 }
 
 // adopt applies the properties of a service that the catalog decides.

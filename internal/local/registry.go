@@ -39,6 +39,8 @@ type registry struct {
 	persistedPending bool
 	// compares is whether the registrations have been compared with the catalog.
 	compares bool
+	// syncError is the value of SetSyncError.
+	syncError string
 }
 
 // instance is a service with its internal state.

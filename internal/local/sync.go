@@ -83,7 +83,13 @@ func (s *State) SetNodeMeta(meta map[string]string) {
 // Pending returns the writes that are needed to bring the catalog in sync. Deregistrations are
 // first, and a service is before those of its checks that are not in the same write. The result is
 // empty if everything is in sync.
-func (s *State) Pending() []Item {
+func (s *State) Pending() []Item { return s.pending(true) }
+
+// PendingUncompared is like Pending, for a caller that cannot read the catalog. It omits services that the catalog has
+// acknowledged before, because others may have removed them since, and their checks until these have a result.
+func (s *State) PendingUncompared() []Item { return s.pending(false) }
+
+func (s *State) pending(compared bool) []Item {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,6 +98,7 @@ func (s *State) Pending() []Item {
 	service := map[string]int{} // index in items by id
 	for _, e := range pending {
 		item := Item{Token: e.Token, entries: []syncstate.Entry{e}}
+		unsure := !compared && e.State.Acknowledged()
 		switch {
 		case e.State == syncstate.Deleted && e.Kind == syncstate.Service:
 			item.DeletedService = e.ID
@@ -101,14 +108,14 @@ func (s *State) Pending() []Item {
 			item.Node = true
 		case e.Kind == syncstate.Service:
 			i := r.services[e.ID]
-			if i.awaitsDefaults {
+			if i.awaitsDefaults || unsure {
 				continue
 			}
 			item.Service, item.Token = i.row, i.token
 			service[e.ID] = len(items)
 		default:
 			c := r.checks[e.ID]
-			if i := r.services[c.row.ServiceID]; i != nil && i.awaitsDefaults {
+			if i := r.services[c.row.ServiceID]; i != nil && i.awaitsDefaults || unsure && c.awaitsResult() {
 				continue
 			}
 			if n, ok := service[c.row.ServiceID]; ok && items[n].Token == c.token {
