@@ -80,6 +80,7 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	s.sync = antientropy.New(antientropy.Config{
 		Nodes: a.lan.Size, NameTaken: a.lan.Yield, ServiceToken: a.access.tokens.ConfigFile, Logger: log,
 	}, s.state, selfapi.New(untilLeft{registrationAPI(a), &s.left}))
+	a.access.tokens.OnChange(s.sync.Recheck) // to repeat rejected writes
 	if rt.EnableCentralServiceConfig {
 		s.defaults = proxydefaults.New(s.state, selfapi.New(registrationAPI(a)), log)
 	}

@@ -65,6 +65,7 @@ type Store struct {
 
 	mu              sync.RWMutex
 	configured, set Tokens
+	changed         func() // may be nil
 }
 
 // OpenStore returns the tokens of the configuration and, if dir is not "", those that the data directory contains.
@@ -92,6 +93,20 @@ func (s *Store) Configure(t Tokens) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.configured = t
+	s.notify()
+}
+
+// OnChange sets the function that is called after tokens were set. It must neither block nor use the Store.
+func (s *Store) OnChange(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.changed = f
+}
+
+func (s *Store) notify() {
+	if s.changed != nil {
+		s.changed()
+	}
 }
 
 // Get returns the tokens that have effect.
@@ -145,6 +160,7 @@ func (s *Store) Set(name, secret string) error {
 		}
 	}
 	s.set = changed
+	s.notify()
 	return nil
 }
 
