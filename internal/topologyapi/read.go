@@ -161,8 +161,9 @@ func (u *upstream) address() string {
 
 // settings are those parts of a proxy's configuration that matter here.
 type settings struct {
-	Mode      string
-	Upstreams []upstream
+	DestinationServiceID string
+	Mode                 string
+	Upstreams            []upstream
 }
 
 func settingsOf(s *catalog.Service) (p settings) {

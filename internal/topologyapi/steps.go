@@ -215,7 +215,11 @@ func (r *reader) reached(c *Call) ([]Step, error) {
 	if err != nil {
 		return nil, err
 	}
-	healthy, instances := plan.healthy(c.To), len(plan.reached[c.To])
+	healthy, proxy, err := r.judge(c.To, to, plan.reached[c.To])
+	if err != nil {
+		return nil, err
+	}
+	instances := len(plan.reached[c.To])
 	elsewhere, problem := "", ""
 	for _, t := range plan.targets(c.To) {
 		elsewhere, problem = cmp.Or(elsewhere, t.Datacenter), cmp.Or(problem, t.Problem)
@@ -236,37 +240,41 @@ func (r *reader) reached(c *Call) ([]Step, error) {
 		s.Text, s.Command = problem, shellwords.Command("config chain", cmp.Or(c.Upstream, c.To))
 	case instances == 0:
 		s.Text, s.Command = "configuration entries send the calls to other services", shellwords.Command("config chain", cmp.Or(c.Upstream, c.To))
+	case proxy != "":
+		s.Text, s.Command = count(0, instances, "proxy", c.To), shellwords.Command("why", proxy)
 	default:
 		s.Text, s.Command = count(0, instances, "instance", c.To), shellwords.Command("why", c.To)
-		proxy, err := r.failingProxy(c.To, to, plan.reached[c.To])
-		if err != nil {
-			return nil, err
-		}
-		if proxy != "" {
-			s.Text, s.Command = count(0, instances, "proxy", c.To), shellwords.Command("why", proxy)
-		}
 	}
 	return []Step{s}, nil
 }
 
-// failingProxy returns the service name of a proxy among the reached endpoints whose failure is its own, or "". A
-// sidecar also fails whenever its instance does, because of its alias check.
-func (r *reader) failingProxy(service string, to *side, reached map[*catalog.Health]bool) (string, error) {
+// judge returns the number of reached endpoints that are usable and lead to a healthy instance: a sidecar without an
+// alias check passes while its instance fails. proxy is the service name of a proxy whose failure is its own, or "".
+func (r *reader) judge(service string, to *side, reached map[*catalog.Health]bool) (working int, proxy string, err error) {
 	instances, err := r.instances(catalog.Target{Service: service})
 	if err != nil {
-		return "", err
+		return 0, "", err
 	}
-	failing := map[string]bool{} // nodes on which no instance is healthy
+	type place struct{ node, id string } // without an ID: any instance on the node
+	up := map[place]bool{}
 	for i := range instances {
-		node := instances[i].Node.Node
-		all, seen := failing[node]
-		failing[node] = (all || !seen) && !healthy(&instances[i])
+		h := &instances[i]
+		for _, p := range []place{{h.Node.Node, h.Service.ID}, {node: h.Node.Node}} {
+			up[p] = up[p] || healthy(h)
+		}
 	}
 	for i := range to.endpoints {
 		h := &to.endpoints[i]
-		if _, ok := reached[h]; ok && h.Service.Kind == catalog.KindConnectProxy && !healthy(h) && !failing[h.Node.Node] {
-			return h.Service.Service, nil
+		usable, isReached := reached[h]
+		isProxy := h.Service.Kind == catalog.KindConnectProxy
+		instanceUp, registered := up[place{h.Node.Node, settingsOf(h.Service).DestinationServiceID}]
+		switch {
+		case !isReached, isProxy && registered && !instanceUp:
+		case usable:
+			working++
+		case isProxy && !healthy(h):
+			proxy = cmp.Or(proxy, h.Service.Service)
 		}
 	}
-	return "", nil
+	return working, proxy, nil
 }

@@ -209,6 +209,7 @@ func TestSteps(t *testing.T) {
 		{"the destination is not registered", working[:2], "db is not registered; ctl why db"},
 		{"the destination has no proxy", working[:3], "db has no proxy: add connect { sidecar_service {} } to its registration"},
 		{"the destination fails, and so does its proxy", append(working, "failing db", "critical db"), "the instance of db fails its checks; ctl why db"},
+		{"the destination fails, but its proxy passes", append(working, "failing db"), "the instance of db fails its checks; ctl why db"},
 		{"only the proxy of the destination fails", append(working, "critical db"), "the proxy of db fails its checks; ctl why db-sidecar-proxy"},
 		{
 			"an empty subset", append(working, `{"Kind":"service-resolver","Name":"db","DefaultSubset":"v2","Subsets":{"v2":{"Filter":"Service.Meta.version == \"2\""}}}`),
