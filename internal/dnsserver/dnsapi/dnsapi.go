@@ -43,9 +43,42 @@ type API struct {
 	Address string
 }
 
-// Routes returns the route.
+// Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
-	return []httpapi.Route{{Method: http.MethodGet, Pattern: "/v1/ctl/dns", Where: httpapi.Local, Handle: a.ask}}
+	return []httpapi.Route{
+		{Method: http.MethodGet, Pattern: "/v1/ctl/dns", Where: httpapi.Local, Handle: a.ask},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/dns/hidden", Where: httpapi.Local, Handle: a.hidden},
+	}
+}
+
+// hidden returns, for each ?node= on which the DNS token cannot read ?service=, a phrase about that token. It reads no
+// catalog data, so the client needs only read permission for these names; other nodes are omitted.
+func (a *API) hidden(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	client, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	token := ""
+	if a.DNSToken != nil {
+		token = a.DNSToken()
+	}
+	server, err := a.Authz.Resolve(authz.WithTrace(ctx, nil), token)
+	if err != nil && !failure.Is(err, failure.PermissionDenied) {
+		return nil, err
+	}
+	service, reasons := r.Query.Get("service"), map[string]string{}
+	for _, node := range r.Query["node"] {
+		switch {
+		case !client.Allow(authz.Service, service, authz.Read) || !client.Allow(authz.Node, node, authz.Read):
+		case err != nil:
+			reasons[node] = "does not exist"
+		case !server.Allow(authz.Service, service, authz.Read):
+			reasons[node] = "lacks service:read"
+		case !server.Allow(authz.Node, node, authz.Read):
+			reasons[node] = "lacks node:read"
+		}
+	}
+	return &httpapi.Response{Body: reasons}, nil
 }
 
 // authorize requires agent:read and, if the server has permissions that the client cannot use itself, read permission

@@ -138,3 +138,29 @@ func TestQueries(t *testing.T) {
 		})
 	}
 }
+
+func TestHidden(t *testing.T) {
+	const (
+		db = `service "db" { policy = "read" } `
+		a  = `node "a" { policy = "read" } `
+		b  = `node "b" { policy = "read" } `
+	)
+	for _, c := range []struct{ name, dnsToken, token, want string }{
+		{"nothing", db + a + b, db + a + b, `{}`},
+		{"the service", a + b, db + a + b, `{"a":"lacks service:read","b":"lacks service:read"}`},
+		{"a node", db + a, db + a + b, `{"b":"lacks node:read"}`},
+		{"a node that the client may not read", db + a, db + a, `{}`},
+		{"a service that the client may not read", a + b, a + b, `{}`},
+	} {
+		api := &API{Authz: rulesAsToken{}, DNSToken: func() string { return c.dnsToken }}
+		mux, err := httpapi.NewMux(httpapi.Config{Routes: api.Routes(), Dispatcher: here{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w := httptest.NewRecorder()
+		mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/ctl/dns/hidden?service=db&node=a&node=b&token="+url.QueryEscape(c.token), nil))
+		if got := strings.TrimSpace(w.Body.String()); got != c.want {
+			t.Errorf("%s: got %d %s, want %s", c.name, w.Code, got, c.want)
+		}
+	}
+}
