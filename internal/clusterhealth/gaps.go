@@ -121,8 +121,8 @@ func inferVisibility(ctx context.Context, send Send, scope Scope) (v clusterstat
 // readUnsynced returns the registrations of the queried agent that the catalog rejects. Consul agents report none.
 func readUnsynced(ctx context.Context, get Get, scope Scope) ([]clusterstate.Unsynced, error) {
 	var blocked []struct {
-		ServiceID, ServiceName, CheckID, Reason string
-		OutOfSync                               bool
+		Node, ServiceID, ServiceName, CheckID, Reason string
+		OutOfSync                                     bool
 	}
 	if err := get(ctx, "/v1/ctl/blocked", &blocked); err != nil && !hasStatus(err, http.StatusNotFound) {
 		return nil, err
@@ -131,6 +131,7 @@ func readUnsynced(ctx context.Context, get Get, scope Scope) ([]clusterstate.Uns
 	for _, b := range blocked {
 		if b.OutOfSync {
 			list = append(list, clusterstate.Unsynced{
+				Node:    b.Node,
 				Service: cmp.Or(b.ServiceName, b.ServiceID),
 				Check:   b.CheckID,
 				Reason:  b.Reason,

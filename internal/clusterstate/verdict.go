@@ -52,6 +52,8 @@ type Visibility struct {
 
 // Unsynced is a registration whose changes the catalog rejects, so that the catalog's status of it may be wrong.
 type Unsynced struct {
+	// Node is set, instead of Service and Check, if the whole agent of that node cannot sync.
+	Node string `json:",omitempty"`
 	// Service is empty for a check of the node.
 	Service, Check, Reason string
 }
@@ -100,10 +102,14 @@ func (g Gaps) Causes() []string {
 	if len(g.Unsynced) > 0 {
 		var names []string
 		for _, u := range g.Unsynced {
-			names = append(names, cmp.Or(u.Service, "check "+u.Check))
+			if u.Node != "" {
+				names = append(names, "node "+u.Node)
+			} else {
+				names = append(names, cmp.Or(u.Service, "check "+u.Check))
+			}
 		}
 		slices.Sort(names)
-		causes = append(causes, "the agent cannot sync "+Names(slices.Compact(names))+" to the catalog: "+g.Unsynced[0].Reason)
+		causes = append(causes, "the agent cannot sync "+Names(slices.Compact(names))+" to the catalog: "+strings.TrimSuffix(g.Unsynced[0].Reason, "."))
 	}
 	if g.Error != "" {
 		causes = append(causes, "the data may be incomplete: "+g.Error)
@@ -125,9 +131,12 @@ func (g Gaps) OfService(name string) Gaps {
 }
 
 // OfCheck returns the gaps that affect a check that the token is allowed to read. service is empty for a node check.
-func (g Gaps) OfCheck(service, id string) Gaps {
+func (g Gaps) OfCheck(node, service, id string) Gaps {
 	g.Visibility = Visibility{}
 	g.Unsynced = slices.DeleteFunc(slices.Clone(g.Unsynced), func(u Unsynced) bool {
+		if u.Node != "" {
+			return !strings.EqualFold(u.Node, node)
+		}
 		return !strings.EqualFold(u.Service, service) || u.Check != "" && u.Check != id
 	})
 	return g

@@ -289,6 +289,10 @@ func (c *Conn) Write(ctx context.Context) *api.WriteOptions {
 // Incomplete reports whether a response lacked data because of missing rights.
 func (c *Conn) Incomplete() bool { return c != nil && c.kinds != nil && c.kinds.incomplete.Load() }
 
+// ClearIncomplete resets Incomplete, for a command that knows that its result does not depend on the missing data.
+// Client must have been called.
+func (c *Conn) ClearIncomplete() { c.kinds.incomplete.Store(false) }
+
 // UseToken makes all further requests use another token; "" is none. Client must have been called.
 func (c *Conn) UseToken(secret string) { c.http.Transport.(*roundTripper).token = secret }
 

@@ -237,7 +237,11 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 	}
 	for _, w := range services {
 		scope.Service = w.name
-		results = append(results, checkService(client, q, w, clusterhealth.ReadGaps(q.Context(), o.send, scope, !gaps.NoLeader)))
+		r := checkService(client, q, w, clusterhealth.ReadGaps(q.Context(), o.send, scope, !gaps.NoLeader))
+		if note := clusterhealth.FailingProxies(q.Context(), o.send.Get, w.name, gaps); note != "" {
+			r.Message += "; " + note
+		}
+		results = append(results, r)
 	}
 	return results
 }

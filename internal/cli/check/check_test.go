@@ -66,6 +66,12 @@ func TestCheck(t *testing.T) {
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nWARNING   service/web: 1 of 2 instances passing\nWARNING\n",
 		},
 		{
+			Name: "a failing sidecar proxy is mentioned", Args: "check -cluster -service web",
+			Answers: with(healthy, answers{"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[{"ServiceID":"p","Status":"critical"}]}]`}}),
+			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\n" +
+				"OK        service/web: 1 of 2 instances passing; 1 of 1 sidecar proxies failing, see `ctl why web`\nOK\n",
+		},
+		{
 			Name: "with too few it is critical", Args: "check -service web:3:2", Code: 2, Answers: healthy,
 			Out: all + "OK        gap: s2 is 10 entries behind the leader\nOK        members: 3 alive, 0 failed\nOK        services: no check fails\nCRITICAL  service/web: 1 of 2 instances passing\nCRITICAL\n",
 		},

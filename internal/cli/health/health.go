@@ -25,10 +25,11 @@ import (
 )
 
 type options struct {
-	conn  *cli.Conn
-	out   *cli.Output
-	watch *cli.Watch
-	peer  string
+	conn   *cli.Conn
+	out    *cli.Output
+	watch  *cli.Watch
+	peer   string
+	errOut io.Writer
 }
 
 // NewCommand returns `ctl health`.
@@ -64,6 +65,7 @@ ctl health service web
 ctl health service -peer west web
 ctl health node n2`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			o.errOut = f.Streams.Err
 			switch {
 			case o.peer != "" && (len(args) == 0 || args[0] != "service"):
 				return cli.Usagef(cmd, "-peer requires service NAME: other clusters share only services")
@@ -114,23 +116,34 @@ func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetc
 	var verdict error
 	_, err = cli.Read(ctx, o.watch, checkView, check.key, func(q *api.QueryOptions) ([]check, *api.QueryMeta, error) {
 		var (
-			list api.HealthChecks
-			meta *api.QueryMeta
+			list     api.HealthChecks
+			meta     *api.QueryMeta
+			filtered bool
 		)
 		q.Peer = o.peer
 		gaps, err := clusterhealth.Query(o.send(), scope, q, func() (err error) {
+			o.conn.ClearIncomplete() // of the requests for the gaps
 			list, meta, err = fetch(client, cmp.Or(scope.Service, scope.Node), q)
+			filtered = o.conn.Incomplete()
 			return err
 		})
 		if o.peer != "" { // the rules and registrations for local names do not apply to imported services
 			gaps = clusterstate.Gaps{NoLeader: gaps.NoLeader, Error: gaps.Error}
-			gaps.ServicesHidden = o.conn.Incomplete()
+			gaps.ServicesHidden = filtered
 		}
 		if gaps.Any() && len(list) == 0 && q.WaitIndex == 0 && (err == nil || failure.Is(err, failure.NotFound)) {
 			return nil, nil, cli.Unknown(gaps.String()) // it may exist, and have checks
 		}
 		if err != nil {
 			return nil, nil, err
+		}
+		if scope.Service != "" && o.peer == "" && q.WaitIndex == 0 {
+			if note := clusterhealth.FailingProxies(q.Context(), o.send().Get, scope.Service, gaps); note != "" {
+				fmt.Fprintf(o.errOut, "Warning: %s.\n", note)
+			}
+		}
+		if !gaps.Any() {
+			o.conn.ClearIncomplete()
 		}
 		checks := judge(list, gaps)
 		slices.SortFunc(checks, worstFirst)
@@ -224,7 +237,7 @@ func judge(list api.HealthChecks, gaps clusterstate.Gaps) []check {
 		switch passing := c.Status == api.HealthPassing; {
 		case !passing && services.Expected(c.Node, c.ServiceID):
 			checks[i].state = api.HealthMaint
-		case passing && gaps.OfCheck(c.ServiceName, c.CheckID).Any():
+		case passing && gaps.OfCheck(c.Node, c.ServiceName, c.CheckID).Any():
 			c.Status, checks[i].state = stateUnknown, stateUnknown
 		}
 	}

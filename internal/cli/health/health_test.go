@@ -161,12 +161,37 @@ func TestService(t *testing.T) {
 			Answers: answers{url: {Body: `[{"Node":{"Node":"c1"},"Service":{"ID":"web1"},"Checks":[` + node + `]}]`}},
 		},
 		{
+			Name: "an agent that cannot sync", Args: "health service web", Code: 3,
+			Answers: answers{
+				url:                   {Body: `[{"Checks":[{"Node":"c1","CheckID":"tcp","ServiceID":"web","ServiceName":"web","Status":"passing"},` + passing + `]}]`},
+				"GET /v1/ctl/blocked": {Body: `[{"Node":"c1","Reason":"denied","OutOfSync":true}]`},
+			},
+			Out: "State    Node  Service  Check       Reason\nunknown  c1    web      tcp\npassing  s1             serfHealth\n",
+			Err: "The state is unknown: the agent cannot sync node c1 to the catalog: denied",
+		},
+		{
+			Name: "a failing sidecar proxy", Args: "health service -o name web", Out: "c1/serfHealth\n",
+			Answers: answers{
+				url:                          {Body: `[{"Checks":[` + node + `]}]`},
+				"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[` + off + `]}]`},
+			},
+			Err: "Warning: 1 of 1 sidecar proxies failing, see `ctl why web`.\n",
+		},
+		{
+			Name: "hidden data that the verdict does not need", Args: "health service -o name web", Out: "c1/serfHealth\n",
+			Answers: answers{url: {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
+		},
+		{
 			Name: "no such service", Args: "health service web", Code: 13, Answers: answers{url: {Body: `[]`}},
 			Err: "Service \"web\" does not exist. `ctl services list` lists all services.\n",
 		},
 		{
 			Name: "a service of another cluster", Args: "health service -peer west -o name web", Code: 16, Answers: answers{url + "?peer=west": {Body: body}},
 			Out: "c1/tcp\nc1/http\nc1/serfHealth\n",
+		},
+		{
+			Name: "hidden local data and a service of another cluster", Args: "health service -peer west -o name web", Out: "c1/serfHealth\n",
+			Answers: answers{url + "?peer=west": {Body: `[{"Checks":[` + node + `]}]`}, "GET /v1/ctl/blocked": {Body: "[]", Header: http.Header{"X-Ctl-Incomplete": {"true"}}}},
 		},
 		{
 			Name: "a service that another cluster does not export", Args: "health service -peer west web", Code: 13,

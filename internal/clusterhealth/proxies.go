@@ -1,0 +1,39 @@
+package clusterhealth
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+
+	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/hashicorp/consul/api"
+)
+
+// FailingProxies returns a phrase about the sidecar proxies of a service that have a critical check of their own, or "" if
+// it sees none. It only adds to a verdict about the instances, so it ignores proxies that it cannot read.
+func FailingProxies(ctx context.Context, get Get, service string, gaps clusterstate.Gaps) string {
+	path := "/v1/health/connect/" + url.PathEscape(service)
+	if gaps.NoLeader {
+		path += "?stale"
+	}
+	var proxies []*api.ServiceEntry
+	if get(ctx, path, &proxies) != nil {
+		return ""
+	}
+	proxies = slices.DeleteFunc(proxies, func(e *api.ServiceEntry) bool {
+		return e.Service == nil || e.Service.Kind != api.ServiceKindConnectProxy
+	})
+	failing := 0
+	for _, e := range proxies {
+		if slices.ContainsFunc(e.Checks, func(c *api.HealthCheck) bool {
+			return c.Status == api.HealthCritical && c.ServiceID != "" && c.Type != "alias"
+		}) {
+			failing++
+		}
+	}
+	if failing == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d sidecar proxies failing, see `ctl why %s`", failing, len(proxies), service)
+}
