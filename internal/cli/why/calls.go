@@ -107,6 +107,9 @@ func (o *options) runCalls(ctx context.Context, from, to string) error {
 		for i := range list {
 			list[i].Unknown = gaps.Causes()
 		}
+		if !gaps.Any() {
+			o.conn.ClearIncomplete()
+		}
 		verdict = exitError(!slices.ContainsFunc(list, func(c call) bool { return c.problem() == nil }), gaps)
 		return cli.Document[call]{JSON: list, Rows: list, Text: func(w io.Writer) error { return writeCalls(w, from, to, list) }}, nil, err
 	})

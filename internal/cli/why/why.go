@@ -43,8 +43,9 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Short: "Explain why a service is not found, or cannot call another",
 		Long: `Explain for each instance of a service whether DNS and health/service?passing
 return it and, if not, why: a failing check with its output, maintenance mode of the
-service or the node, a failed node, or a missing tag. Also name each sidecar proxy that
-fails. If the service is not in the datacenter, show where it is.
+service or the node, a failed node, a missing tag, or a DNS token of the agent that cannot
+read it. Also name each sidecar proxy that fails. If the service is not in the datacenter,
+show where it is.
 
 DNS omits instances with a critical check and, where the agent is configured with
 dns_config.only_passing, also those with a warning. ?passing always omits both. The
@@ -107,6 +108,7 @@ const (
 	kindNodeMaint   = "node maintenance"
 	kindServiceMode = "service maintenance"
 	kindTag         = "tag"
+	kindDNSToken    = "DNS token"
 )
 
 // exclusion is one reason why an instance is excluded.
@@ -145,12 +147,15 @@ func (o *options) run(ctx context.Context, name string) error {
 		case len(entries) == 0 && first:
 			return cli.Document[instance]{}, nil, o.missing(ctx, client, self, name)
 		}
-		list := o.explainAll(ctx, entries, self.onlyPassing, name)
+		list := o.explainAll(ctx, entries, self.onlyPassing, name, &gaps)
 		// Hidden instances may be healthy.
 		failed := !gaps.Filtered() && !slices.ContainsFunc(list, func(i instance) bool { return i.DNS })
 		failed = o.readProxies(q.Context(), name, list, &gaps) || failed
 		for i := range list {
 			list[i].Unknown = gaps.Causes()
+		}
+		if !gaps.Any() {
+			o.conn.ClearIncomplete()
 		}
 		verdict = exitError(failed, gaps)
 		return cli.Document[instance]{JSON: list, Rows: list, Text: func(w io.Writer) error { return write(w, name, self, list, time.Now()) }}, meta, nil
@@ -175,7 +180,7 @@ func exitError(failed bool, gaps clusterstate.Gaps) error {
 }
 
 // explainAll returns the instances of the service called name, those that nothing returns first.
-func (o *options) explainAll(ctx context.Context, entries []*api.ServiceEntry, onlyPassing bool, name string) []instance {
+func (o *options) explainAll(ctx context.Context, entries []*api.ServiceEntry, onlyPassing bool, name string, gaps *clusterstate.Gaps) []instance {
 	list := make([]instance, 0, len(entries))
 	excluded := false
 	for _, e := range entries {
@@ -187,6 +192,7 @@ func (o *options) explainAll(ctx context.Context, entries []*api.ServiceEntry, o
 	if excluded {
 		o.readTimes(ctx, list)
 	}
+	o.readDNSToken(ctx, name, list, gaps)
 	slices.SortFunc(list, func(a, b instance) int {
 		return cmp.Or(a.rank()-b.rank(), strings.Compare(a.Node, b.Node), strings.Compare(a.ServiceID, b.ServiceID))
 	})
@@ -359,6 +365,8 @@ func (r *exclusion) text(i *instance, now time.Time) string {
 			return "it has no tags"
 		}
 		return "it lacks the tag; it has " + strings.Join(i.Tags, ", ")
+	case kindDNSToken:
+		return "the agent's DNS token " + r.Output + ": set another one with `ctl acl set-agent-token dns`"
 	case kindNodeFailed:
 		b.WriteString("node " + i.Node + " has failed")
 	case kindNodeMaint:

@@ -15,6 +15,7 @@ type answers = map[string]clitest.Answer
 const (
 	healthURL  = "GET /v1/health/service/web"
 	selfURL    = "GET /v1/agent/self"
+	dnsURL     = "GET /v1/ctl/dns/hidden?node=c1&service=web"
 	historyURL = "GET /v1/ctl/changes?kind=health"
 
 	self        = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSDomain":"corp."}}`
@@ -46,6 +47,21 @@ func TestWhy(t *testing.T) {
 				`"Service":{"ID":"p1","Kind":"connect-proxy","Proxy":{"DestinationServiceID":"web1"}},"Checks":[` + critical + `]}]`}},
 			Out: "web: DNS returns 1 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found\n" +
 				"  its sidecar proxy p1 fails, so the mesh cannot reach it: check http is critical: 500 pool exhausted\n",
+		},
+		{
+			Name: "the DNS token may not read the service", Args: "why web", Code: 16,
+			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), dnsURL: {Body: `{"c1":"lacks service:read"}`}},
+			Out: "web: DNS returns 0 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found by ?passing, not by DNS\n" +
+				"  the agent's DNS token lacks service:read: set another one with `ctl acl set-agent-token dns`\n",
+		},
+		{
+			Name: "the permissions of the DNS token are unknown", Args: "why -o name web", Code: 3,
+			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), dnsURL: {Status: 500, Body: "no"}},
+			Out:     "c1/web1\n", Err: "The state is unknown",
+		},
+		{
+			Name: "hidden data that the verdict does not need", Args: "why -o name web", Out: "c1/web1\n",
+			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), "GET /v1/ctl/blocked": {Body: "[]", Header: map[string][]string{"X-Ctl-Incomplete": {"true"}}}},
 		},
 		{
 			Name: "each reason, the excluded instances first", Args: "why web",

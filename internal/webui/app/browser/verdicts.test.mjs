@@ -98,7 +98,7 @@ test('verdicts: no command and no UI shows a false green or a false red', async 
   defer(t, () => rmSync(data, {recursive: true, force: true}))
   const agents = ['s1', 's2', 's3', 'c1'].map((name, i) => new Agent(addresses[i], {name, dev: false, settings: {
     data_dir: join(data, name), retry_join: addresses.slice(0, 3), retry_interval: '1s',
-    acl: {enabled: true, default_policy: 'deny', tokens: {agent: root, ...(i < 3 ? {initial_management: root} : {})}},
+    acl: {enabled: true, default_policy: 'deny', tokens: {agent: root, dns: root, ...(i < 3 ? {initial_management: root} : {})}},
     ...(i < 3 ? {bootstrap_expect: 3, autopilot: {cleanup_dead_servers: false}} : {server: false}),
   }}))
   defer(t, () => Promise.all(agents.map((a) => a.kill())))
