@@ -7,17 +7,29 @@ import (
 
 // blockedRegistration is an element of the response of /v1/ctl/blocked.
 type blockedRegistration struct {
-	ServiceID, CheckID string
-	Reason             string
-	OutOfSync          bool
+	Node, ServiceID, CheckID string
+	Reason                   string
+	OutOfSync                bool
 }
 
-// checkBlocked reports the services and node checks that their agent cannot update in the catalog.
+// checkBlocked reports the agents that cannot sync, and the services and node checks that their agent cannot update in the catalog.
 func checkBlocked(c *cluster) []finding {
 	var list []finding
 	for _, v := range c.ok() {
 		index := map[string]int{} // in list, by subject
 		for _, b := range v.blocked {
+			if b.Node != "" {
+				list = append(list, finding{
+					Severity: warning,
+					Check:    "sync",
+					Subject:  v.node(),
+					Summary:  fmt.Sprintf("The agent on %s cannot sync its node with the catalog.", v.node()),
+					Evidence: []string{v.node() + ": " + b.Reason},
+					Fix: fmt.Sprintf("If the agent token is denied, create one with `ctl acl token create -node-identity %s:%s` and set it on that agent "+
+						"with `ctl acl set-agent-token agent`. If another agent has the same name, change node_name.", v.node(), v.self.Config.Datacenter),
+				})
+				continue
+			}
 			what := "service " + b.ServiceID
 			if b.ServiceID == "" {
 				what = "check " + b.CheckID

@@ -24,6 +24,7 @@ type datacenters struct {
 	err     error // reason why they are unknown
 	// suspended contains the sources that each datacenter no longer replicates, by the name of that datacenter.
 	suspended map[string][]foreignSource
+	unknown   []string // reasons why suspended may be incomplete
 }
 
 // readDatacenters reads the reports through the first agent that reaches a server.
@@ -37,7 +38,7 @@ func (o *options) readDatacenters(ctx context.Context, views []*view) (d datacen
 		return d // Consul's agents do not report them
 	}
 	d.err = err
-	d.suspended = o.readSuspended(ctx, views[i], d.known)
+	d.suspended, d.unknown = o.readSuspended(ctx, views[i], d.known)
 	d.reports = map[string][]*clusterstate.Datacenter{}
 	var all sync.WaitGroup
 	var mu sync.Mutex

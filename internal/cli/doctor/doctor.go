@@ -72,8 +72,8 @@ of that configuration; it is no problem if that agent does not run yet.
 Exit codes: 0 no critical finding and no warning, 16 at least one, 10 no agent can
 be reached, 12 the token lacks agent:read, 3 unknown: there is no finding, but servers
 or services cannot be read, or their data is filtered by ACLs, stale or out of sync. A
-full verdict also needs operator:read, and node:read and service:read for all names.
-Notes exit 0.`,
+full verdict also needs operator:read, node:read and service:read for all names, and with
+-all agent:read for every member. Notes exit 0.`,
 		Example: `ctl doctor
 ctl doctor -all
 ctl doctor -addr 10.0.0.1:8500,10.0.0.2:8500

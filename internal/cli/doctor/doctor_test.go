@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/google/go-cmp/cmp"
 )
 
@@ -158,6 +159,10 @@ func TestEveryFinding(t *testing.T) {
 				`{"ServiceID":"billing","Reason":"ACL not found"}`,
 				`{"ServiceID":"billing","CheckID":"c","Reason":"403: ACL not found","OutOfSync":true}`)},
 			found: "warning sync/s1/billing", evidence: "rejected the last change of c: 403: ACL not found", fix: "valid token",
+		},
+		{
+			name: "an agent whose token is gone", answers: answers{"GET /v1/ctl/blocked": list(`{"Node":"s1","Reason":"ACL not found"}`)},
+			found: "warning sync/s1", evidence: "ACL not found", fix: "set-agent-token agent",
 		},
 		{
 			name: "a name that browsers may not use", answers: answers{"GET /v1/status/peers": {Status: http.StatusMisdirectedRequest, Body: "unknown name"}},
@@ -651,5 +656,16 @@ func TestUnjoinedClientIsToldToJoin(t *testing.T) {
 	})
 	if code != 16 || len(r.Findings) != 1 || !strings.Contains(r.Findings[0].Fix, "`ctl join ADDRESS`") {
 		t.Errorf("got exit code %d and findings %+v, want 16 and one that suggests ctl join", code, r.Findings)
+	}
+}
+
+func TestFailedReadsAreUnknown(t *testing.T) {
+	failed := clitest.Answer{Status: http.StatusInternalServerError, Body: "broken"}
+	other := clitest.NewAgent(t, healthy(answers{selfURL: selfOf("s2", "", "true"), "GET /v1/ctl/blocked": failed}))
+	if r, code := seek(t, healthy(nil), "-addr", other.URL); code != 3 {
+		t.Errorf("blocked registrations: got exit code %d, report %+v, want 3", code, r)
+	}
+	if r, code := seek(t, healthy(answers{"GET " + clusterstate.DatacentersPath: list(), "GET /v1/ctl/replication/suspended?dc=dc1": failed})); code != 3 {
+		t.Errorf("suspended replication: got exit code %d, report %+v, want 3", code, r)
 	}
 }

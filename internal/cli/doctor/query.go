@@ -90,7 +90,8 @@ type view struct {
 	diagnosis    *diagnosis
 	diagnosisErr error
 	// blocked has the registrations that the agent cannot sync; nil if it does not report them.
-	blocked []blockedRegistration
+	blocked    []blockedRegistration
+	blockedErr error
 	// again holds the repeated probes of members that this agent did not reach, or that did not
 	// reach it.
 	again map[string]probe
@@ -209,6 +210,7 @@ func (o *options) ask(ctx context.Context, local []string) (*cluster, error) {
 	if c.datacenters.err != nil {
 		c.skip("other datacenters", c.datacenters.err)
 	}
+	c.unknown = append(c.unknown, c.datacenters.unknown...)
 	o.updateLeaders(ctx, c)
 	c.readEnded()
 	return c, ctx.Err()
@@ -372,7 +374,7 @@ func (o *options) fillOne(ctx context.Context, v *view) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { _, v.leaderErr = o.get(ctx, v, "/v1/status/leader", &v.leader) })
 	wg.Go(func() { v.browsers = o.refusalOfBrowsers(ctx, v) })
-	wg.Go(func() { _, _ = o.get(ctx, v, "/v1/ctl/blocked", &v.blocked) }) // Consul has no such route
+	wg.Go(func() { _, v.blockedErr = o.get(ctx, v, "/v1/ctl/blocked", &v.blocked) })
 	wg.Go(func() {
 		var d diagnosis
 		if _, v.diagnosisErr = o.get(ctx, v, "/v1/ctl/diagnose", &d); v.diagnosisErr == nil {
@@ -545,10 +547,16 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 		if v.diagnosis == nil {
 			c.skip("disk and gossip probes of "+v.where(), v.diagnosisErr)
 		}
+		if v.blockedErr != nil && !agentconn.IsNotFound(v.blockedErr) { // Consul has no such route
+			c.unknown = append(c.unknown, "blocked registrations of "+v.where()+": "+clusterhealth.Cause(v.blockedErr))
+		}
 	}
 	for _, v := range c.views {
+		response, _ := errors.AsType[api.StatusError](v.err)
 		switch {
 		case v.err == nil || v.named:
+		case response.Code == http.StatusForbidden:
+			c.unknown = append(c.unknown, fmt.Sprintf("the agent at %s: %s; -all needs agent:read for every member, and -addr sends the token itself", v.address, clusterhealth.Cause(v.err)))
 		case agentconn.Answered(v.err):
 			c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v; to query it with your token, give it with -addr", v.address, v.err))
 		default:

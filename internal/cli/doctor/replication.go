@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/clusterstate"
 )
 
@@ -17,29 +18,32 @@ import (
 type foreignSource struct{ Datacenter, Pinned, Found, Command string }
 
 // readSuspended returns the sources that each reachable datacenter no longer replicates. The route needs no token, so the
-// local datacenter is queried even if the list of datacenters could not be read.
-func (o *options) readSuspended(ctx context.Context, v *view, known []*clusterstate.Datacenter) map[string][]foreignSource {
+// local datacenter is queried even if the list of datacenters could not be read. unknown describes the failed reads.
+func (o *options) readSuspended(ctx context.Context, v *view, known []*clusterstate.Datacenter) (suspended map[string][]foreignSource, unknown []string) {
 	names := []string{v.self.Config.Datacenter}
 	for _, d := range known {
 		if d.RoundTrip != nil && d.Leader != "" && d.Name != names[0] {
 			names = append(names, d.Name)
 		}
 	}
-	suspended := map[string][]foreignSource{}
+	suspended = map[string][]foreignSource{}
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	for _, name := range names {
 		all.Go(func() {
 			var list []foreignSource
-			// Older versions suspend nothing, and other checks report a datacenter without a leader.
-			_, _ = o.get(ctx, v, "/v1/ctl/replication/suspended?"+url.Values{"dc": {name}}.Encode(), &list)
+			_, err := o.get(ctx, v, "/v1/ctl/replication/suspended?"+url.Values{"dc": {name}}.Encode(), &list)
 			mu.Lock()
 			defer mu.Unlock()
 			suspended[name] = list
+			if err != nil && !agentconn.IsNotFound(err) { // older versions suspend nothing
+				unknown = append(unknown, fmt.Sprintf("suspended replication in %s: %v", name, err))
+			}
 		})
 	}
 	all.Wait()
-	return suspended
+	slices.Sort(unknown)
+	return suspended, unknown
 }
 
 // isSuspended reports whether a datacenter has suspended the replication from source.

@@ -22,8 +22,8 @@ func TestAllSendsTheTokenToNoMember(t *testing.T) {
 		return (&net.Dialer{}).DialContext(ctx, network, address)
 	}
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"doctor", "-all", "-token", token}, Agent: given, Dial: dial})
-	if _, unchecked, _ := strings.Cut(got.Out, "Not checked"); strings.Count(unchecked, "the servers issue no credentials") != 2 {
-		t.Errorf("got\n%s%s\nwant both members as not checked, with the reason", got.Out, got.Err)
+	if _, unknown, _ := strings.Cut(got.Out, "UNKNOWN"); got.Code != 3 || strings.Count(unknown, "the servers issue no credentials") != 2 {
+		t.Errorf("got\n%s%s\nwant both members as unknown, with the reason", got.Out, got.Err)
 	}
 	for _, r := range members.Requests() {
 		if sent := r.Header.Get("X-Consul-Token"); sent != "" {
