@@ -484,6 +484,16 @@ func TestOnceWaitsForAll(t *testing.T) {
 	}
 }
 
+func TestOnceFailsWithAnUnknownToken(t *testing.T) {
+	s := tuitest.Live()
+	s.Connection.Unauthorized = &source.Problem{Kind: source.Denied, Text: "ACL not found"}
+	var out bytes.Buffer
+	err := Once(t.Context(), config(t, tuitest.NewFeed(s), "overview"), &out, AsScreen, 80)
+	if err == nil || !strings.Contains(err.Error(), "ACL not found") || out.Len() > 0 {
+		t.Errorf("got error %v and %d bytes of output, want only ACL not found", err, out.Len())
+	}
+}
+
 // TestOnceWaitsForEverythingShown loads one part of a page later than the others.
 func TestOnceWaitsForEverythingShown(t *testing.T) {
 	for _, c := range []struct {

@@ -86,6 +86,9 @@ func load(ctx context.Context, c Config) (*Model, error) {
 		m.update()
 		conn := &m.cluster.state.Connection
 		switch {
+		case conn.Unauthorized != nil && strings.Contains(conn.Unauthorized.Text, "ACL not found"): // no read can succeed
+			m.end()
+			return nil, conn.Unauthorized
 		case conn.Link == source.Connected && m.history.current.page.Ready(m.cluster.state) && page.Loaded(m.cluster.state.Recent.Status) &&
 			!m.cluster.state.Gaps.Pending:
 			m.history.current.page.Update(m.env())
