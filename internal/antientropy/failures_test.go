@@ -226,11 +226,12 @@ func TestDeniedAgentTokenKeepsTheStatusOfChecksWithoutAResult(t *testing.T) {
 	})
 }
 
-func TestRejectedNodeIsBlocked(t *testing.T) {
+// Many agents have no token of their own, and the statuses of their services are still right.
+func TestRejectedNodeDoesNotBlockTheAgent(t *testing.T) {
 	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
 		w.withTokens(`node "n1" { policy = "read" }`)
 		w.state.SetNodeMeta(map[string]string{"rack": "r2"})
 		settle()
-		wantAgentBlocked(t, w.state, "node:write")
+		wantAgentBlocked(t, w.state, "")
 	})
 }

@@ -102,6 +102,7 @@ func (r *registry) blockedCandidates() (rejected []Blocked, byToken map[string][
 		}
 	}
 	node := syncstate.Key{Kind: syncstate.Node}
+	delete(reasons, node) // a rejected write of the node's metadata makes no status wrong
 	if r.syncError != "" {
 		reasons[node] = r.syncError
 	}

@@ -28,7 +28,7 @@ func (p *proxy) String() string {
 	return text
 }
 
-// readProxies sets FailingProxy of the instances of a service that are found: a sidecar fails with its instance
+// readProxies sets FailingProxy of the instances of a service that DNS returns: a sidecar fails with its instance
 // anyway. It adds to gaps if proxies cannot be read, and reports whether the service has proxies and all of them fail.
 func (o *options) readProxies(ctx context.Context, service string, list []instance, gaps *clusterstate.Gaps) (allFail bool) {
 	path := "/v1/health/connect/" + url.PathEscape(service)
@@ -53,7 +53,7 @@ func (o *options) readProxies(ctx context.Context, service string, list []instan
 		c := e.Checks[n]
 		for i := range list {
 			in := &list[i]
-			if (in.DNS || in.Passing) && in.Node == e.Node.Node && cmp.Or(e.Service.Proxy.DestinationServiceID, in.ServiceID) == in.ServiceID {
+			if in.DNS && in.Node == e.Node.Node && cmp.Or(e.Service.Proxy.DestinationServiceID, in.ServiceID) == in.ServiceID {
 				in.FailingProxy = &proxy{e.Service.ID, c.CheckID, reason.OfCheck(c.CheckID, c.Output, c.Notes)}
 			}
 		}

@@ -59,7 +59,8 @@ For each condition that is not met, show the command that changes it or shows mo
 
 Exit codes: 0 DNS returns at least one instance, or the calls work; 16 it returns none, all
 sidecar proxies of the service fail, or the calls do not work; 13 the service is not in the
-datacenter; 3 unknown: the data is filtered by ACLs, stale or out of sync.`,
+datacenter; 3 unknown: the data is filtered by ACLs, stale or out of sync. The permissions of
+the DNS token do not affect the exit code.`,
 		Example: `ctl why web
 ctl why web db
 ctl why -tag v2 web
@@ -147,10 +148,11 @@ func (o *options) run(ctx context.Context, name string) error {
 		case len(entries) == 0 && first:
 			return cli.Document[instance]{}, nil, o.missing(ctx, client, self, name)
 		}
-		list := o.explainAll(ctx, entries, self.onlyPassing, name, &gaps)
+		list := o.explainAll(ctx, entries, self.onlyPassing, name)
 		// Hidden instances may be healthy.
 		failed := !gaps.Filtered() && !slices.ContainsFunc(list, func(i instance) bool { return i.DNS })
 		failed = o.readProxies(q.Context(), name, list, &gaps) || failed
+		o.readDNSToken(ctx, name, list, &gaps) // no failure of the service: the cluster may not use DNS
 		for i := range list {
 			list[i].Unknown = gaps.Causes()
 		}
@@ -180,7 +182,7 @@ func exitError(failed bool, gaps clusterstate.Gaps) error {
 }
 
 // explainAll returns the instances of the service called name, those that nothing returns first.
-func (o *options) explainAll(ctx context.Context, entries []*api.ServiceEntry, onlyPassing bool, name string, gaps *clusterstate.Gaps) []instance {
+func (o *options) explainAll(ctx context.Context, entries []*api.ServiceEntry, onlyPassing bool, name string) []instance {
 	list := make([]instance, 0, len(entries))
 	excluded := false
 	for _, e := range entries {
@@ -192,7 +194,6 @@ func (o *options) explainAll(ctx context.Context, entries []*api.ServiceEntry, o
 	if excluded {
 		o.readTimes(ctx, list)
 	}
-	o.readDNSToken(ctx, name, list, gaps)
 	slices.SortFunc(list, func(a, b instance) int {
 		return cmp.Or(a.rank()-b.rank(), strings.Compare(a.Node, b.Node), strings.Compare(a.ServiceID, b.ServiceID))
 	})

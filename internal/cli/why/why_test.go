@@ -49,7 +49,7 @@ func TestWhy(t *testing.T) {
 				"  its sidecar proxy p1 fails, so the mesh cannot reach it: check http is critical: 500 pool exhausted\n",
 		},
 		{
-			Name: "the DNS token may not read the service", Args: "why web", Code: 16,
+			Name: "the DNS token may not read the service", Args: "why web",
 			Answers: answers{healthURL: health(on("c1", "web1", "", alive)), dnsURL: {Body: `{"c1":"lacks service:read"}`}},
 			Out: "web: DNS returns 0 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found by ?passing, not by DNS\n" +
 				"  the agent's DNS token lacks service:read: set another one with `ctl acl set-agent-token dns`\n",
