@@ -42,7 +42,7 @@ func (a *Agent) routes() []httpapi.Route {
 		names.Domains = append(names.Domains, strings.TrimSuffix(rt.AltDomain, "."))
 	}
 	verdicts := &verdictapi.API{Authz: a.access, Self: a.clientAPI(), Datacenter: rt.Datacenter}
-	tokens := a.access.tokens.Routes(a.access.Resolver, a.services.sync.Recheck) // a denied sync may succeed now
+	tokens := a.access.tokens.Routes(a.access.Resolver)
 	return slices.Concat(api.Routes(), verdicts.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.access.Routes(), tokens, openapi.Routes())
 }
 

@@ -28,7 +28,7 @@ func Routes() []httpapi.Route {
 	return slices.Concat(
 		a.nouns(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteacts.New(remoteacts.Config{}).Routes(), history.Routes(nil),
 		(&agentapi.API{}).Routes(), (&connectapi.API{}).Routes(), (&dnsapi.API{}).Routes(), (&serviceapi.API{}).Routes(), (&eventapi.API{}).Routes(),
-		(&changesapi.API{}).Routes(), (&agentacl.Store{}).Routes(nil, nil), (&agentacl.Resolver{}).Routes(), openapi.Routes(),
+		(&changesapi.API{}).Routes(), (&agentacl.Store{}).Routes(nil), (&agentacl.Resolver{}).Routes(), openapi.Routes(),
 		(*delegation.Issuer)(nil).Routes(), (&verdictapi.API{}).Routes(),
 		replication.New(replication.Config{}).Routes(),
 	)

@@ -164,8 +164,8 @@ func (s *Store) Set(name, secret string) error {
 	return nil
 }
 
-// Routes returns the route that sets the tokens. It calls changed after each change.
-func (s *Store) Routes(resolver *Resolver, changed func()) []httpapi.Route {
+// Routes returns the route that sets the tokens.
+func (s *Store) Routes(resolver *Resolver) []httpapi.Route {
 	return []httpapi.Route{{Method: http.MethodPut, Pattern: "/v1/agent/token/{name}", Where: httpapi.Local, Handle: func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		if !resolver.Enabled() {
 			return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: failure.TextACLDisabled}
@@ -180,7 +180,6 @@ func (s *Store) Routes(resolver *Resolver, changed func()) []httpapi.Route {
 		err := s.Set(r.PathValue("name"), b.Token)
 		if err == nil {
 			resolver.refused.clear("@") // the agent lacked rights only until now
-			changed()
 		}
 		return &httpapi.Response{}, err
 	}}}
