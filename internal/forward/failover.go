@@ -19,6 +19,9 @@ const (
 	// searchInterval is the minimum time between two searches for a replacement of the same server. It limits the
 	// probes while no server has a leader.
 	searchInterval = 500 * time.Millisecond
+	// electionGrace is how long a server may lack a leader before it is replaced. With less, the clients of a server would
+	// all move away while it is being elected.
+	electionGrace = 250 * time.Millisecond
 	// writeProbeInterval is the time between two probes of a server that has not responded to a write yet.
 	writeProbeInterval = time.Second
 )
@@ -42,14 +45,17 @@ func (f *Forwarder) leaveIfLeaderless(ctx context.Context, dc, addr string, req 
 	if failure.Kind(resp.Kind) != failure.NoLeader && !strings.Contains(resp.Header, "X-Consul-Knownleader: false\n") {
 		return
 	}
-	if s := f.leave(dc, addr); blocking(req) {
-		s.wait(ctx)
+	if blocking(req) { // the server has waited for a leader already
+		f.leave(dc, addr, 0).wait(ctx)
+	} else {
+		f.leave(dc, addr, electionGrace)
 	}
 }
 
 // leave probes the other servers of dc in the background, and prefers the first one that knows a leader. If none does,
-// the server at addr stays in use: during an election, the next in the list may be the failed leader.
-func (f *Forwarder) leave(dc, addr string) *search {
+// the server at addr stays in use: during an election, the next in the list may be the failed leader. So it does if
+// grace is not 0 and it knows a leader after that time.
+func (f *Forwarder) leave(dc, addr string, grace time.Duration) *search {
 	f.searches.mu.Lock()
 	defer f.searches.mu.Unlock()
 	if s := f.searches.latest[addr]; s != nil && time.Since(s.began) < searchInterval {
@@ -62,6 +68,12 @@ func (f *Forwarder) leave(dc, addr string) *search {
 	f.searches.latest[addr] = s
 	go func() { // ends with the timeout of the probes
 		defer close(s.done)
+		if grace > 0 {
+			time.Sleep(grace)
+			if f.findServerWithLeader(dc, []gossip.Server{{Addr: addr}}, "") != "" {
+				return
+			}
+		}
 		servers := f.router.Servers(dc)
 		better := f.findServerWithLeader(dc, servers, addr)
 		i := slices.IndexFunc(servers, func(s gossip.Server) bool { return s.Addr == better })
@@ -124,7 +136,7 @@ func (f *Forwarder) sendWrite(ctx context.Context, addr string, req *httpapi.Wir
 		for {
 			silent := !f.probe(ctx, f.cfg.Pool, addr, near.probe) && ctx.Err() == nil
 			// The second probe is more patient, because the write may still succeed on a busy server.
-			if silent && f.leave("", addr).wait(ctx) && !f.probe(ctx, f.cfg.Pool, addr, far.probe) {
+			if silent && f.leave("", addr, 0).wait(ctx) && !f.probe(ctx, f.cfg.Pool, addr, far.probe) {
 				cancel(errSilent)
 			}
 			if !backoff.Pause(ctx, writeProbeInterval) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -27,6 +28,17 @@ func withoutLeader(_ context.Context, req *httpapi.WireRequest) (*httpapi.WireRe
 		return &httpapi.WireResponse{Kind: uint8(failure.NoLeader)}, nil
 	}
 	return &httpapi.WireResponse{Header: "X-Consul-Knownleader: false\n", Body: []byte(`""`)}, nil
+}
+
+// elected has no leader for 100 ms after its first request, like the target of a leadership transfer.
+func elected() fakeServer {
+	began := sync.OnceValue(time.Now)
+	return func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+		if time.Since(began()) < 100*time.Millisecond {
+			return withoutLeader(ctx, req)
+		}
+		return withLeader(ctx, req)
+	}
 }
 
 // slow responds to writes after a minute, and to probes after probe. A canceled request fails with kind.
@@ -90,6 +102,7 @@ func TestFailover(t *testing.T) {
 		{"a watch waits for the search", "dc1", watch, servers{withoutLeader, slow(time.Millisecond, failure.Timeout), dropped}, time.Millisecond, failure.Internal, 1},
 		{"a watch in another datacenter", "dc2", watch, servers{withoutLeader, withoutLeader, withLeader}, 0, failure.Internal, 2},
 		{"an election does not move to the failed leader", "dc1", write, servers{withoutLeader, dropped, withoutLeader}, 0, failure.Internal, 0},
+		{"a server that is being elected is kept", "dc1", write, servers{elected(), withLeader, withLeader}, 0, failure.Internal, 0},
 		{"a write is dropped", "dc1", write, servers{dropped, withLeader, dropped}, giveUp, failure.OutcomeUnknown, 1},
 		{"a write was never sent", "dc1", write, servers{unconnected, withLeader, dropped}, giveUp, failure.Unavailable, 1},
 		{"a write waits for a busy server", "dc1", write, servers{slow(time.Second, failure.OutcomeUnknown), withLeader, dropped}, time.Minute, failure.Internal, 1},
