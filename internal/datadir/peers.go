@@ -88,7 +88,7 @@ func recoverPeers(c consensus.Config, path string) error {
 		return err
 	}
 	c.Logger.Warn("replaced the Raft configuration with peers.json and deleted the file; writes that only the other servers had are lost",
-		logging.KeyPath, path, "servers", servers)
+		logging.KeyPath, c.Dir, "servers", servers)
 	return durable.SyncDir(c.Dir)
 }
 
