@@ -160,7 +160,8 @@ export function Table<Row extends object>(p: TableProps<Row>) {
 
   const here = useRef(`${history.state ?? 0} ${location.pathname} ${p.id ?? ''}`).current, returned = useRef(chosenAt.has(here));
   const [selected, select] = useState(() => chosenAt.get(here));
-  useEffect(() => void (selected !== undefined && chosenAt.set(here, selected)), [selected]);
+  // Not useEffect: that never runs if the row is opened before the next frame.
+  useLayoutEffect(() => void (selected !== undefined && chosenAt.set(here, selected)), [selected]);
   const [chosen, mark] = useState<ReadonlySet<string>>(new Set());
   const marked = chosen.size === 0 ? chosen : new Set([...chosen].filter(key => rows.has(key)));
   useEffect(() => {
