@@ -285,9 +285,11 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 		foreign *candidate
 		others  []Server
 	)
+	lost := a.lostClustersLocked(members)
 	for _, c := range members {
 		switch {
 		case c.cluster == "" || ours == "" || c.addr == a.self:
+		case lost[c.cluster] && c.role != roleServer: // it has not noticed yet, or is dead; NotifyAlive rejects it
 		case c.cluster != ours:
 			holder, held := a.aliveAtLocked(c)
 			if held && c.addr != a.asked {
@@ -325,6 +327,23 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 		"to move an agent with data, export its keys, stop it, empty its data_dir, "+
 		"and start it with the other cluster's retry_join)",
 		foreign.name, foreign.addr, shortID(foreign.cluster), shortID(ours))
+}
+
+// lostClustersLocked returns the clusters all of whose servers in members have been replaced by members of this
+// server's cluster. It is empty on a client agent.
+func (a *admission) lostClustersLocked(members []*candidate) (lost map[string]bool) {
+	for _, c := range members {
+		if a.cluster == "" || c.role != roleServer || c.cluster == a.cluster {
+			continue
+		}
+		if lost == nil {
+			lost = map[string]bool{}
+		}
+		_, held := a.aliveAtLocked(c)
+		soFar, seen := lost[c.cluster]
+		lost[c.cluster] = (held || c.addr == a.self) && (soFar || !seen)
+	}
+	return lost
 }
 
 // aliveAtLocked returns the key of the alive member at the address of c. For a server, that member may have another

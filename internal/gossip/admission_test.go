@@ -309,6 +309,27 @@ func TestARebuiltClusterGetsItsClientsBack(t *testing.T) {
 	}
 }
 
+// A client that died with the servers keeps the tag of their cluster until its failure is detected.
+func TestADeadClientDoesNotDelayTheMoveToARebuiltCluster(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		s, c, dead := l.start(l.server(1, "red")), l.start(l.config(2)), l.start(l.config(3))
+		c.join(s)
+		dead.join(s)
+		time.Sleep(5 * time.Second)
+		s.kill()
+		dead.kill()
+		rebuilt := l.server(1, "blue")
+		rebuilt.Identity.ID = "new-1"
+		s = l.start(rebuilt)
+		c.ServerReplaced(c.Servers()[0].Addr)
+		time.Sleep(3 * time.Second)
+		if got := c.Servers()[0].ClusterID; got != "blue" {
+			t.Errorf("the client's server is in cluster %q, want blue\n%s", got, c.log)
+		}
+		awaitAt(t, 0, "node-1=1 node-2=2", s)
+	})
+}
+
 // TestARebuiltClusterWithNewNamesGetsItsClientsBack replaces all servers by others at the same addresses.
 func TestARebuiltClusterWithNewNamesGetsItsClientsBack(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
