@@ -37,7 +37,7 @@ RACE_PKGS    := ./internal/changes/... ./internal/tui/... \
                 ./internal/gossip/... ./internal/discover/... ./internal/agentapi ./internal/backup ./internal/checks ./internal/cli/doctor \
                 ./internal/signal/... ./internal/lifecycle/... ./internal/logging/... ./internal/store/... \
                 ./internal/query/... ./internal/fsm/... ./internal/consensus/... ./internal/journal/... ./internal/local/... ./internal/rpc/... ./internal/remoteacts ./internal/replication ./internal/httpapi/... ./internal/ca/... ./internal/leafcert/... ./internal/selfapi ./internal/kvmirror ./internal/manifest ./internal/peering/... ./internal/xds/... ./internal/alpn \
-                ./internal/tlsconf/... ./internal/view/... ./internal/catalog/... ./internal/coordinate/... ./internal/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/debug ./internal/cli/services/... ./internal/cli/wait/...
+                ./internal/tlsconf/... ./internal/view/... ./internal/catalog/... ./internal/coordinate/... ./internal/lineage/... ./internal/forward ./internal/antientropy ./internal/cli/lock/... ./internal/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/debug ./internal/cli/services/... ./internal/cli/wait/...
 
 CYCLES   ?= 200
 CHAOS    ?=

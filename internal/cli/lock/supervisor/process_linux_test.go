@@ -57,6 +57,11 @@ func TestDescendantsEnd(t *testing.T) {
 	forward := func(sig syscall.Signal) func(*Supervisor, int) {
 		return func(s *Supervisor, _ int) { s.Signal(sig) }
 	}
+	hangUp := func(s *Supervisor, _ int) {
+		if socket, err := s.socket.SyscallConn(); err == nil { // Fd would race with Close
+			_ = socket.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_WR) })
+		}
+	}
 	for _, c := range []struct {
 		name, line string
 		end        func(s *Supervisor, pid int)
@@ -69,10 +74,7 @@ func TestDescendantsEnd(t *testing.T) {
 			"the program handles a signal", `trap 'echo usr2; exit 3' USR2; echo $PPID; while :; do sleep 0.01; done`,
 			forward(syscall.SIGUSR2), "usr2\n", "exit status 3",
 		},
-		{
-			"the caller dies", daemon,
-			func(s *Supervisor, _ int) { _ = syscall.Shutdown(int(s.socket.Fd()), syscall.SHUT_WR) }, "", "signal: killed",
-		},
+		{"the caller dies", daemon, hangUp, "", "signal: killed"},
 		{
 			"the supervisor survives SIGTERM", cleanup,
 			func(s *Supervisor, pid int) { _ = syscall.Kill(pid, syscall.SIGTERM); s.Signal(syscall.SIGTERM) }, "clean\n", "signal: terminated",
