@@ -143,7 +143,7 @@ func (j *joiner) exchange(ctx context.Context, addr string) (joinRefusal, error)
 		if err == nil || !why.dead || again {
 			return why, err
 		}
-		// The other agent answers before it decides about this agent. Meanwhile it may have changed
+		// The other agent answers before it decides about this agent. Meanwhile it may have
 		// given this agent the name of a dead one.
 		if !backoff.Pause(ctx, confirmPause) {
 			return why, err
@@ -186,7 +186,7 @@ func (j *joiner) verifyClusters(ctx context.Context) {
 			return
 		}
 		if j.admission.verifyReplaced() {
-			j.members.changed() // the cluster of this agent may have
+			j.members.changed() // the cluster of this agent may have changed
 		}
 	}
 }
