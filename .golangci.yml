@@ -1,5 +1,5 @@
 # golangci-lint v2 (make lint). The layer table and the homes of foreign libraries are a test
-# (internal/layers); depguard repeats the ones that are easiest to get wrong, so that an editor says so early.
+# (internal/test/arch); depguard repeats the ones that are easiest to get wrong, so that an editor says so early.
 version: "2"
 run:
   build-tags: [failpoint]

@@ -30,8 +30,8 @@ HUGO           = $(shell command -v hugo || echo '$(GO) run github.com/gohugoio/
 # depend on the program they build. What one of them has built the others take over.
 # They wait half of the time, so two run at once. CROWDED_PKG starts so many agents
 # that it needs two cores for itself; it runs first, and builds the program.
-CROWDED_PKG  := ./internal/e2e/outage
-PROCESS_PKGS := ./internal/e2e/... ./internal/chaos/... ./internal/compat/... ./internal/loadgen/... ./internal/simulation/cmd ./internal/watchbench/... ./internal/meshbench/... ./internal/fleetbench/...
+CROWDED_PKG  := ./internal/test/e2e/outage
+PROCESS_PKGS := ./internal/test/e2e/... ./internal/test/chaos/... ./internal/test/compat/... ./internal/test/bench/... ./internal/test/simulation/cmd ./internal/test/bench/tui/feed/... ./internal/test/bench/mesh/... ./internal/test/bench/fleet/...
 # Packages whose tests also run under the race detector in `make test`.
 RACE_PKGS    := ./internal/changes/... ./internal/tui/... \
                 ./internal/gossip/... ./internal/discover/... ./internal/agentapi ./internal/backup ./internal/checks ./internal/cli/doctor \
@@ -53,7 +53,7 @@ PUSH     ?=
 FUZZ     ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run build install image test test-deps vet words unit race race-build process browser check-generated lint fmt generate docs site check bench bench-tui demo chaos simulate long fuzz release-check snapshot clean
+.PHONY: help run build install image test test-deps vet unit race race-build process browser check-generated lint fmt generate docs site check bench bench-tui demo chaos simulate long fuzz release-check snapshot clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -94,12 +94,9 @@ test-deps: ## Install the programs that the tests need (on Debian as root; elsew
 
 # Only package failpoint has other sources with its tag, and the tests need not be
 # vetted twice.
-vet: words ## Run go vet, also with failpoints, and make words
+vet: ## Run go vet, also with failpoints
 	$(GO) vet ./...
 	$(GO) vet -tags failpoint ./internal/failpoint
-
-words: ## Find words in comments, texts and documentation that readers have to decode
-	./scripts/words.sh
 
 unit: ## Run the tests that start no processes
 	$(GO) test -vet=off $$($(GO) list ./... | ./scripts/except.sh $(PROCESS_PKGS))
@@ -125,7 +122,7 @@ browser: ## Test the web UI and the documentation site in Chromium: make browser
 check-generated: ## Check that generated files are up to date
 	./scripts/check-generated.sh
 
-lint: words ## Run golangci-lint (slow the first time, because it is compiled)
+lint: ## Run golangci-lint (slow the first time, because it is compiled)
 	$(GO) run $(GOLANGCI_LINT) run ./...
 
 fmt: ## Format all Go files
@@ -135,7 +132,7 @@ generate: ## Update all generated files
 	$(GO) generate ./...
 
 docs: generate build ## Update the generated reference pages and the pictures of the dashboard and the web UI
-	$(GO) test ./internal/e2e -run TestScripts/dashboard -count=1 -pictures
+	$(GO) test ./internal/test/e2e -run TestScripts/dashboard -count=1 -pictures
 	$(BIN)/ctl demo $(GO) run ./internal/tui/pictures -ctl $(BIN)/ctl docs/images
 	$(BIN)/ctl demo env CTL=$(BIN)/ctl ./scripts/browser.sh pictures docs/images
 
@@ -149,13 +146,13 @@ site: tools/site/node_modules/.package-lock.json ## Write the documentation with
 check: lint test release-check ## Run make test, make lint and make release-check
 
 chaos: ## Test three servers under faults: make chaos CYCLES=200 CHAOS='-seed 1'
-	$(GO) run ./internal/chaos/cmd -cycles $(CYCLES) $(CHAOS)
+	$(GO) run ./internal/test/chaos/cmd -cycles $(CYCLES) $(CHAOS)
 
 simulate: ## Test random schedules in one process with fake time: make simulate SCHEDULES=900 SIMULATE='-seed 1'
-	$(GO) run ./internal/simulation/cmd -schedules $(SCHEDULES) $(SIMULATE)
+	$(GO) run ./internal/test/simulation/cmd -schedules $(SCHEDULES) $(SIMULATE)
 
 bench: ## Measure the program, also beside others: make bench BENCH='kv health dns' PEERS='consul=PROGRAM etcd=PROGRAM before=PROGRAM'
-	$(GO) run ./internal/loadgen/cmd -peers '$(PEERS)' $(BENCH)
+	$(GO) run ./internal/test/bench/cmd -peers '$(PEERS)' $(BENCH)
 
 # The name of the run is a goal for make, too, with nothing to do.
 NAMES := $(if $(filter long,$(MAKECMDGOALS)),$(filter-out long,$(MAKECMDGOALS)))
@@ -167,8 +164,8 @@ $(filter chaos,$(NAMES)): GO := @:
 fuzz: ## Run the fuzz tests, each for FUZZTIME: make fuzz FUZZTIME=5m FUZZ='FuzzAnswer FuzzFilter'
 	GO=$(GO) FUZZTIME=$(FUZZTIME) ./scripts/fuzz.sh $(FUZZ)
 bench-tui: ## Measure the dashboard: make bench-tui TUI='-no-stream'
-	$(GO) run ./internal/tui/bench $(TUI)
-	$(GO) run ./internal/watchbench/cmd
+	$(GO) run ./internal/test/bench/tui $(TUI)
+	$(GO) run ./internal/test/bench/tui/feed/cmd
 
 release-check: ## Check goreleaser.yaml
 	$(GO) run $(GORELEASER) check

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 ./scripts/test-deps.sh gnuplot-nox jq
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-"${GO:-go}" run ./internal/loadgen/cmd -json "$work/results.json" -trials 3 "$@" growth
+"${GO:-go}" run ./internal/test/bench/cmd -json "$work/results.json" -trials 3 "$@" growth
 
 for objects in keys services; do
   # One line for each size: the size, then read, write, list, snapshot, restart and memory, in the order of the scenario.

@@ -20,9 +20,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/source"
-	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
 const managementToken = "00000000-0000-0000-0000-00000000aaaa"

@@ -23,7 +23,7 @@ func TestRoutesFitTogether(t *testing.T) {
 
 // TestRoutesHaveRights searches every route in the table of rights, whose test sends a request to each.
 func TestRoutesHaveRights(t *testing.T) {
-	text, err := os.ReadFile("../compat/rights/rights.txt")
+	text, err := os.ReadFile("../test/compat/rights/rights.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestRoutesHaveRights(t *testing.T) {
 	}
 	for _, r := range Routes() {
 		if name := r.Method + " " + r.Pattern; !listed[name] && !r.Internal {
-			t.Errorf("%s has no row in internal/compat/rights/rights.txt", name)
+			t.Errorf("%s has no row in internal/test/compat/rights/rights.txt", name)
 		}
 	}
 }

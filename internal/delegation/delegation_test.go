@@ -22,7 +22,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/selfapi"
-	"github.com/ctl-sh/ctl/internal/simulation"
+	"github.com/ctl-sh/ctl/internal/test/simulation"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
 )
 

@@ -7,9 +7,9 @@
 // no failpoint (On is a constant false there, so the compiler drops the guarded code);
 // a build with the tag "failpoint" injects the faults named in the environment variable
 // CTL_FAILPOINTS, separated by commas; every name is a constant here, and random
-// schedules find it (go run ./internal/simulation/cmd -failpoint NAME), most of them in
+// schedules find it (go run ./internal/test/simulation/cmd -failpoint NAME), most of them in
 // every test run. The faults between datacenters are found by runs with several of them
-// (go run ./internal/chaos/datacenters/cmd -failpoint all).
+// (go run ./internal/test/chaos/datacenters/cmd -failpoint all).
 package failpoint
 
 import (

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/openapi/openapitest"
+	"github.com/ctl-sh/ctl/internal/test/openapitest"
 )
 
 // TestConsulAnswersAsDescribed compares the document with responses of Consul: clients that are generated from it also

@@ -26,9 +26,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/remoteacts"
 	"github.com/ctl-sh/ctl/internal/routing"
 	"github.com/ctl-sh/ctl/internal/rpc"
-	"github.com/ctl-sh/ctl/internal/schedule"
 	"github.com/ctl-sh/ctl/internal/signal"
-	"github.com/ctl-sh/ctl/internal/simulation"
+	"github.com/ctl-sh/ctl/internal/test/schedule"
+	"github.com/ctl-sh/ctl/internal/test/simulation"
 )
 
 // cluster is a datacenter on a network in memory, with gossip that the test controls.

@@ -20,10 +20,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/test/ptyterm"
 	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/pages"
-	"github.com/ctl-sh/ctl/internal/tui/ptyterm"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/tuitest"
 	"github.com/ctl-sh/ctl/internal/tui/ui"

@@ -1,7 +1,7 @@
 //go:build generated
 
 // Command apiclient writes a key, registers a service at an agent and reads both back, with a client that oapi-codegen
-// generates from the description of the HTTP API. The test in internal/compat/apiclient generates the client and runs the program.
+// generates from the description of the HTTP API. The test in internal/test/compat/apiclient generates the client and runs the program.
 package main
 
 import (

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
-	"github.com/ctl-sh/ctl/internal/e2e/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 
 var addresses agentproc.Allocator

@@ -1,0 +1,163 @@
+// Command cmd measures ctl with the scenarios of package loadgen.
+//
+//	go run ./internal/test/bench/cmd                 all scenarios except the optional ones
+//	go run ./internal/test/bench/cmd kv failover     these two
+//	go run ./internal/test/bench/cmd -peers etcd=etcd kv    side by side with another program
+//	go run ./internal/test/bench/cmd -h              flags and scenarios
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/bench"
+	"github.com/ctl-sh/ctl/internal/test/bench/compare"
+)
+
+func main() {
+	ctx, stop := agentproc.SignalContext()
+	defer stop()
+	if err := run(ctx, os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, args []string) error {
+	c := loadgen.DefaultConfig()
+	c.Log = os.Stderr
+	fs := flag.NewFlagSet("bench", flag.ExitOnError)
+	clients := fs.String("clients", "1,16,64,256", "numbers of clients in the scenario kv, separated by commas; health and dns use them if they are fewer than three")
+	fs.DurationVar(&c.Duration, "duration", c.Duration, "duration of one load")
+	fs.IntVar(&c.Trials, "trials", c.Trials, "number of starts and failovers")
+	fs.IntVar(&c.Keys, "keys", c.Keys, "number of keys in the restart and memory scenarios")
+	fs.IntVar(&c.Watchers, "watchers", c.Watchers, "number of blocking queries at the same time")
+	fs.IntVar(&c.Services, "services", c.Services, "number of services in the scenario register; services has five times as many")
+	fs.DurationVar(&c.Calm, "calm", c.Calm, "duration of the scenario calm")
+	fs.Int64Var(&c.State, "state", c.State, "size of the state in the scenario snapshots, in bytes")
+	fs.StringVar(&c.Binary, "binary", "", "the ctl program to measure (default: built from this module)")
+	fs.StringVar(&c.Profiles, "profiles", "", "directory for profiles of ctl: processor time in kv, lists, health, dns and register; heap in memory, watchers and services; not with -peers")
+	peerList := fs.String("peers", "", "other programs to compare with, separated by spaces: 'consul=PROGRAM etcd=PROGRAM'; any other name is a version of ctl")
+	rounds := fs.Int("rounds", 3, "number of times that each program runs a scenario, with -peers")
+	dir := fs.String("dir", "", "parent directory for the agents' data, on a real disk (default: the system's temporary directory)")
+	jsonFile := fs.String("json", "", "also write the measurements to this file, as JSON")
+	fs.Usage = func() {
+		fmt.Fprintln(fs.Output(), "usage: bench [flags] [scenario...]\n\nscenarios:")
+		for _, s := range loadgen.Scenarios() {
+			fmt.Fprintf(fs.Output(), "  %-10s %s\n", s.Name, s.What)
+		}
+		fmt.Fprintln(fs.Output(), "\nflags:")
+		fs.PrintDefaults()
+	}
+	var names []string // before and after flags
+	for rest := args; ; rest = fs.Args()[1:] {
+		if err := fs.Parse(rest); err != nil {
+			return err
+		}
+		if fs.NArg() == 0 {
+			break
+		}
+		names = append(names, fs.Arg(0))
+	}
+	chosen, err := choose(names)
+	if err != nil {
+		return err
+	}
+	if c.Clients, err = numbers(*clients); err != nil {
+		return err
+	}
+	peers, err := compare.ParsePeers(*peerList)
+	if err != nil {
+		return fmt.Errorf("-peers: %w", err)
+	}
+	if *rounds < 1 || c.Trials < 1 || c.Duration <= 0 {
+		return errors.New("-rounds, -trials and -duration must be above 0")
+	}
+	if err := writeJSON(*jsonFile, nil); err != nil { // fail before the measurements
+		return fmt.Errorf("-json: %w", err)
+	}
+	if c.Profiles != "" {
+		if len(peers) > 0 {
+			return errors.New("-profiles slows ctl down, and so excludes -peers: measure twice")
+		}
+		if err := os.MkdirAll(c.Profiles, 0o755); err != nil {
+			return fmt.Errorf("-profiles: %w", err)
+		}
+	}
+	if len(peers) == 0 {
+		*rounds = 1
+	}
+	if c.Dir, err = os.MkdirTemp(*dir, "ctl-bench-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(c.Dir)
+	if c.Binary == "" {
+		if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
+			return err
+		}
+	}
+	programs := append([]compare.Program{{Name: "ctl", Path: c.Binary}}, peers...)
+	results, err := compare.Run(ctx, c, programs, chosen, *rounds)
+	return errors.Join(err, writeTable(programs, results), writeJSON(*jsonFile, results))
+}
+
+func writeTable(programs []compare.Program, results []compare.Result) error {
+	if len(programs) > 1 {
+		return compare.WriteTable(os.Stdout, programs, results)
+	}
+	var rows []loadgen.Measurement
+	for _, r := range results {
+		rows = append(rows, r.Measurement)
+	}
+	return loadgen.WriteTable(os.Stdout, rows)
+}
+
+// writeJSON writes the results to a file, unless its name is empty.
+func writeJSON(name string, results []compare.Result) error {
+	if name == "" {
+		return nil
+	}
+	data, err := json.MarshalIndent(results, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(name, append(data, '\n'), 0o644)
+}
+
+// choose returns the named scenarios. Without names, or for "all", it returns all scenarios
+// except the optional ones.
+func choose(names []string) ([]loadgen.Scenario, error) {
+	all := loadgen.Scenarios()
+	if len(names) == 0 || slices.Equal(names, []string{"all"}) {
+		return slices.DeleteFunc(all, func(s loadgen.Scenario) bool { return s.Optional }), nil
+	}
+	var out []loadgen.Scenario
+	for _, name := range names {
+		i := slices.IndexFunc(all, func(s loadgen.Scenario) bool { return s.Name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("unknown scenario %q; -h lists the scenarios", name)
+		}
+		out = append(out, all[i])
+	}
+	return out, nil
+}
+
+func numbers(list string) ([]int, error) {
+	var out []int
+	for field := range strings.SplitSeq(list, ",") {
+		n, err := strconv.Atoi(strings.TrimSpace(field))
+		if err != nil || n < 1 {
+			return nil, fmt.Errorf("-clients %q is not a list of positive numbers, such as 1,16,64", list)
+		}
+		out = append(out, n)
+	}
+	return out, nil
+}

@@ -1,0 +1,112 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/ctl-sh/ctl/internal/test/bench"
+)
+
+func TestParsePeers(t *testing.T) {
+	t.Parallel()
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	tests := []struct {
+		name, list string
+		want       []Program
+		wantErr    string
+	}{
+		{name: "no peers", list: " "},
+		{name: "the name decides the kind", list: "Consul1.16=P etcd=P before=P", want: []Program{
+			{"Consul1.16", program, loadgen.Consul}, {"etcd", program, loadgen.Etcd}, {"before", program, loadgen.Ctl},
+		}},
+		{name: "a program without a name", list: "P", wantErr: "is not NAME=PROGRAM"},
+		{name: "commas", list: "a=P,b=P", wantErr: "separate them by spaces"},
+		{name: "a name twice", list: "etcd=P etcd=P", wantErr: "the name etcd is in use"},
+		{name: "the name of the first column", list: "ctl=P", wantErr: "the name ctl is in use"},
+		{name: "a program that does not exist", list: "etcd=/no/etcd", wantErr: "etcd=/no/etcd"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			got, err := ParsePeers(strings.ReplaceAll(tt.list, "P", program))
+			if (err != nil) != (tt.wantErr != "") || err != nil && !strings.Contains(err.Error(), tt.wantErr) {
+				t.Fatalf("ParsePeers(%q): error %v, want %q", tt.list, err, tt.wantErr)
+			}
+			if diff := cmp.Diff(got, tt.want); diff != "" {
+				t.Errorf("ParsePeers(%q) (-got +want):\n%s", tt.list, diff)
+			}
+		})
+	}
+}
+
+func TestProgramsTakeTurns(t *testing.T) {
+	t.Parallel()
+	var order []string
+	run := func(_ context.Context, c loadgen.Config) ([]loadgen.Measurement, error) {
+		order = append(order, c.Binary)
+		if len(order) == 2 {
+			return nil, errors.New("no leader")
+		}
+		return []loadgen.Measurement{{}}, nil
+	}
+	c := loadgen.DefaultConfig()
+	c.Dir = t.TempDir()
+	results, err := Run(t.Context(), c,
+		[]Program{{"ctl", "a", loadgen.Ctl}, {"consul", "b", loadgen.Consul}, {"etcd", "c", loadgen.Etcd}},
+		[]loadgen.Scenario{{Name: "kv", Peers: loadgen.Etcd, Run: run}, {Name: "dns", Peers: loadgen.Consul, Run: run}}, 2)
+	if got, want := strings.Join(order, ""), "abcbca"+"abba"; got != want {
+		t.Errorf("order of the programs = %s, want %s", got, want)
+	}
+	if want := "kv with consul, run as Consul: no leader"; err == nil || err.Error() != want || len(results) != 9 {
+		t.Errorf("%d results and error %v, want 9 and %s", len(results), err, want)
+	}
+}
+
+func TestWriteTable(t *testing.T) {
+	t.Parallel()
+	put := func(program string, round int, rate float64) Result {
+		return Result{loadgen.Measurement{Scenario: "kv", Case: "put", Clients: 64, Rate: rate, Ops: 1, CPU: time.Millisecond}, program, round}
+	}
+	failed := put("etcd", 2, 1000)
+	failed.Errors, failed.Problem = 2, "timeout"
+	var out strings.Builder
+	err := WriteTable(&out, []Program{{Name: "ctl"}, {Name: "etcd"}}, []Result{
+		// The ratio of the medians would be 3.
+		put("ctl", 0, 2000), put("etcd", 0, 1000), put("ctl", 1, 8000), put("etcd", 1, 4000), put("ctl", 2, 3000), failed,
+		{loadgen.Measurement{Scenario: "kv", Case: "get", Clients: 1}, "ctl", 0},
+		{loadgen.Measurement{Scenario: "memory", Case: "dev agent", Bytes: 30 << 20}, "ctl", 0},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = `
+kv
+
+| case      | unit   | ctl  | etcd | ctl/etcd |
+| ---       | ---    | ---  | ---  | ---      |
+| put, c=64 | ops/s  | 3000 | 1000 | ×2.00    |
+| put, c=64 | µs CPU | 1000 | 1000 | ×1.00    |
+
+memory
+
+| case      | unit | ctl  | etcd | ctl/etcd |
+| ---       | ---  | ---  | ---  | ---      |
+| dev agent | MiB  | 30.0 | -    | -        |
+` + legend + `
+etcd, put, c=64: 2 errors, such as: timeout
+
+ctl, get, c=1: no operation ended in time: raise -duration
+`
+	if got := out.String(); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}

@@ -1,0 +1,66 @@
+package fleetbench
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+)
+
+// runProcesses measures agents that are processes of their own.
+func (f *fleet) runProcesses(ctx context.Context) error {
+	var agents []*agentproc.Process
+	defer func() {
+		for _, p := range agents {
+			p.Kill()
+		}
+	}()
+	n := f.Agents[len(f.Agents)-1]
+	fmt.Fprintf(f.Out, "%d servers, %d agents as processes\n", servers, n)
+	err := f.measure("the agents start", func() error {
+		for i, addr := range f.alloc.Loopback(n) {
+			name := fmt.Sprintf("agent-%05d", i)
+			p, err := agentproc.Start(agentproc.Spec{
+				Binary: f.Binary, Dir: filepath.Join(f.Dir, name), Name: name, Bind: addr,
+				Join: []string{f.procs[0].Spec.Bind, f.procs[1].Spec.Bind, f.procs[2].Spec.Bind},
+			})
+			if err != nil {
+				return err
+			}
+			agents = append(agents, p)
+		}
+		var nodes []struct{}
+		for len(nodes) < n+servers {
+			if err := f.get(ctx, f.procs[0], "/v1/catalog/nodes", &nodes); err != nil {
+				return err
+			}
+			if !backoff.Pause(ctx, time.Second) {
+				return ctx.Err()
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	used := func() (cpu time.Duration, resident int64) {
+		for _, p := range agents {
+			u, _ := p.Usage() // known on Linux only
+			cpu, resident = cpu+u.CPU, resident+u.RSS
+		}
+		return cpu, resident
+	}
+	return f.measure(atRest, func() error {
+		before, _ := used()
+		if !backoff.Pause(ctx, f.Duration) {
+			return ctx.Err()
+		}
+		after, resident := used()
+		fmt.Fprintf(f.Out, "  each agent: %.2f %% of a core, %d MiB\n",
+			100*(after-before).Seconds()/f.Duration.Seconds()/float64(n), resident>>20/int64(n))
+		return nil
+	})
+}

@@ -1,0 +1,143 @@
+package loadgen
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+)
+
+func TestWriteTable(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	err := WriteTable(&out, []Measurement{
+		{Scenario: "kv", Case: "put leader", Clients: 64, Rate: 8000.4, Ops: 8000, P50: 7 * time.Millisecond, P99: 20 * time.Millisecond, CPU: 180 * time.Microsecond},
+		{Scenario: "kv", Case: "get leader", Clients: 1, Rate: 100, Errors: 2, Problem: "status 500"},
+		{Scenario: "failover", Case: "defaults", Times: []time.Duration{3 * time.Millisecond, time.Millisecond, 2 * time.Millisecond}},
+		{Scenario: "memory", Case: "idle", Bytes: 30 << 20},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = `
+kv
+        case  clients  ops/s  p50 ms  p99 ms  CPU µs/op  errors
+  put leader       64   8000    7.00   20.00        180       0
+  get leader        1    100    0.00    0.00          -       2
+get leader, 1 clients: status 500
+
+failover
+  defaults  median 2.00 ms, worst 3.00 ms of 3
+
+memory
+  idle  30.0 MiB
+`
+	if got := out.String(); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}
+
+// TestScenariosWork runs every scenario with small numbers against the real program. It checks
+// that the scenarios work, and not their results.
+func TestScenariosWork(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	defer cancel()
+	c := small(t)
+	var err error
+	if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
+		t.Fatal(err)
+	}
+	c.runScenarios(ctx, t)
+}
+
+// TestScenariosWorkWithEtcd does the same with the scenarios that compare ctl with etcd.
+func TestScenariosWorkWithEtcd(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	defer cancel()
+	c := small(t)
+	c.Kind = Etcd
+	var err error
+	if c.Binary, err = exec.LookPath("etcd"); err != nil {
+		if os.Getenv("CI") == "true" {
+			t.Fatal(err)
+		}
+		t.Skip("etcd is missing: make test-deps installs it")
+	}
+	c.runScenarios(ctx, t)
+}
+
+func TestProfilesAreWritten(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), guard)
+	defer cancel()
+	c := small(t)
+	c.Profiles = t.TempDir()
+	var err error
+	if c.Binary, err = agentproc.Build(ctx, c.Dir, ""); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := memory(ctx, c); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := register(ctx, c); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"memory-one-server-idle-heap.pprof", "register-c16-client1-cpu.pprof", "register-c1-server2-cpu.pprof"} {
+		const gzipMagic = "\x1f\x8b"
+		if b, err := os.ReadFile(filepath.Join(c.Profiles, name)); err != nil || !strings.HasPrefix(string(b), gzipMagic) {
+			t.Errorf("%s = %.20q, %v; want a compressed profile", name, b, err)
+		}
+	}
+}
+
+// small returns a configuration with which each scenario takes a few seconds at most.
+func small(t *testing.T) Config {
+	c := DefaultConfig()
+	c.Dir, c.Log = t.TempDir(), testLog{t}
+	c.Clients, c.Duration, c.Trials, c.Keys, c.Watchers, c.Services, c.Calm, c.State = []int{4}, 200*time.Millisecond, 1, 500, 200, 50, time.Second, 4<<20
+	return c
+}
+
+func (c Config) runScenarios(ctx context.Context, t *testing.T) {
+	for _, s := range Scenarios() {
+		if c.Kind > s.Peers {
+			continue
+		}
+		t.Run(s.Name, func(t *testing.T) {
+			rows, err := s.Run(ctx, c)
+			// A busy machine may need longer until the first answer.
+			for longer := c; err == nil && longer.Duration < 3*time.Second && slices.ContainsFunc(rows, measuredNothing); {
+				longer.Duration *= 5
+				rows, err = s.Run(ctx, longer)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(rows) == 0 {
+				t.Error("nothing was measured")
+			}
+			for _, m := range rows {
+				if m.Errors > 0 || measuredNothing(m) {
+					t.Errorf("%s: %d operations, %d errors: %s", m.Case, m.Ops, m.Errors, m.Problem)
+				}
+			}
+		})
+	}
+}
+
+func measuredNothing(m Measurement) bool { return m.Clients > 0 && m.Ops == 0 }
+
+type testLog struct{ t *testing.T }
+
+func (l testLog) Write(p []byte) (int, error) {
+	l.t.Logf("%s", p)
+	return len(p), nil
+}

@@ -1,0 +1,47 @@
+package datacenters
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/chaos"
+)
+
+// TestDatacentersUnderFaults is a short run of `make long datacenters`.
+func TestDatacentersUnderFaults(t *testing.T) {
+	dir := t.TempDir()
+	binary, err := agentproc.Build(t.Context(), dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := DefaultConfig()
+	c.Binary, c.Dir, c.Log = binary, dir, lines{t}
+	c.Seed = uint64(time.Now().UnixNano()) % 1_000_000 // printed, so that the faults can be repeated
+	c.Rounds, c.Acts = 2, []Act{Cut, OneWay}
+	c.MinHold, c.MaxHold = time.Second, 2*time.Second
+	c.AnswerBound, c.RecoverBound, c.WakeBound = time.Minute, 2*time.Minute, time.Minute
+	report, err := Run(t.Context(), c)
+	if errors.Is(err, chaos.ErrNoIsolation) && os.Getenv("CI") != "true" {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("%+v", report)
+	for _, v := range report.Violations {
+		t.Error(v)
+	}
+	if report.Operations < 100 || report.Acknowledged < 10 || report.Wakeups < 2 {
+		t.Errorf("too few operations, writes or changes: %+v", report)
+	}
+}
+
+// lines writes progress to the test's log.
+type lines struct{ t *testing.T }
+
+func (w lines) Write(p []byte) (int, error) {
+	w.t.Logf("%s", p)
+	return len(p), nil
+}

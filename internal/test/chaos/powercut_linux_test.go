@@ -1,0 +1,65 @@
+package chaos
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/failpoint"
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+)
+
+func cutPower(t *testing.T, tags string, change func(*PowerCuts)) (PowerCutReport, error) {
+	t.Helper()
+	if _, err := os.Stat("/dev/loop-control"); (err != nil || os.Geteuid() != 0) && os.Getenv("CI") != "true" {
+		t.Skip("power cuts take root and loop devices")
+	}
+	dir, err := os.MkdirTemp("/dev/shm", "powercut-") //nolint:usetesting // in memory
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	binary, err := agentproc.Build(t.Context(), dir, tags)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := PowerCuts{
+		Binary: binary, Dir: dir, Seed: uint64(time.Now().UnixNano()) % 1_000_000, // printed
+		Cuts: 4, Controls: 5, Servers: 3, RecoverBound: patientRecovery, Log: lineWriter{t},
+	}
+	change(&c)
+	report, err := CutPower(t.Context(), c, loopbackFabric(t))
+	t.Log(report)
+	if report.ControlLost > 0 {
+		t.Errorf("the control program lost %d writes: this machine cannot test power cuts", report.ControlLost)
+	}
+	return report, err
+}
+
+// TestPowerCuts is a short run of `go run ./internal/test/chaos/cmd -powercuts 200`.
+func TestPowerCuts(t *testing.T) {
+	report, err := cutPower(t, "", func(*PowerCuts) {})
+	if err != nil {
+		t.Error(err)
+	}
+	for _, lost := range report.Lost {
+		t.Error(lost)
+	}
+	if report.Acknowledged < 20 {
+		t.Errorf("only %d writes were acknowledged", report.Acknowledged)
+	}
+}
+
+// TestPowerCutsFindEarlyAcknowledgements proves that power cuts find a server that
+// acknowledges a write before it has flushed it. The servers may also notice the loss
+// themselves; then they do not vote, and the cluster does not serve.
+func TestPowerCutsFindEarlyAcknowledgements(t *testing.T) {
+	report, err := cutPower(t, "failpoint", func(c *PowerCuts) {
+		c.Controls, c.Cuts, c.Seed, c.RecoverBound = 0, 6, 1, 20*time.Second
+		c.Env = []string{"CTL_FAILPOINTS=" + failpoint.EarlyAck}
+	})
+	if len(report.Lost) == 0 && !errors.Is(err, ErrNotServing) {
+		t.Errorf("%d cuts did not find the fault: %v", report.Cuts, err)
+	}
+}

@@ -1,0 +1,453 @@
+package chaos
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/test/workload"
+)
+
+// Config configures a run. DefaultConfig returns the usual values.
+type Config struct {
+	Binary string
+	Dir    string // for the servers' data and logs, and the evidence of violations
+	Seed   uint64
+	// The run ends after Kills rounds with a kill, or after Duration. If both are set,
+	// the first one ends it.
+	Kills    int
+	Duration time.Duration
+	Servers  int
+	Workers  int           // clients at each server
+	Pace     time.Duration // mean pause between a client's operations
+	Env      []string      // for the servers
+	Extra    map[string]any
+	Only     []Act // empty allows all acts that the fabric supports
+	// WakeBound is the time within which a watcher must see a change. RecoverBound is the
+	// time after a fault within which writes must work.
+	WakeBound    time.Duration
+	RecoverBound time.Duration
+	CheckLimit   time.Duration // for checking the history of one key
+	// KeepGoing continues the run after a violation.
+	KeepGoing bool
+	Log       io.Writer // progress, a line a round
+}
+
+// DefaultConfig returns a configuration with three servers and three clients at each.
+func DefaultConfig() Config {
+	return Config{
+		Servers: 3, Workers: 3, Pace: 4 * time.Millisecond,
+		WakeBound: 2 * time.Second, RecoverBound: 20 * time.Second, CheckLimit: time.Minute,
+		Log: io.Discard,
+	}
+}
+
+// Validate returns an error that names the first wrong value.
+func (c Config) Validate() error {
+	switch {
+	case c.Binary == "" || c.Dir == "":
+		return errors.New("chaos: no binary or no directory")
+	case c.Kills <= 0 && c.Duration <= 0:
+		return errors.New("chaos: neither a number of kills nor a duration: the run would not end")
+	case c.Servers < 3 || c.Workers < 1:
+		return errors.New("chaos: needs at least three servers and a client at each")
+	}
+	return nil
+}
+
+// Report is the result of a run.
+type Report struct {
+	Seed         uint64
+	Rounds       int
+	Kills        int // rounds with a kill
+	Faults       map[string]int
+	Operations   int
+	Unknown      int // writes without a known outcome
+	Refused      int // writes that were reported as not applied
+	Acknowledged int // writes to keys that are written once, all of them read back
+	Wakeups      int // changes that every watcher saw in time
+	Recoveries   []time.Duration
+	Violations   []workload.Violation
+	Isolation    bool // whether servers could be isolated
+	Elapsed      time.Duration
+}
+
+// run is the state of one call of Run.
+type run struct {
+	Config
+	cluster  *Cluster
+	fabric   Fabric
+	schedule *Schedule
+	watchers []*workload.Watcher
+	ledger   workload.Ledger
+	start    time.Time
+	writes   int // to watched keys
+	probes   int
+
+	mu     sync.Mutex
+	report Report
+}
+
+// Run runs a cluster on the fabric, injects faults and checks the promises. Broken promises
+// are in the report; an error means that the harness did not work. All servers have ended
+// when Run returns.
+func Run(ctx context.Context, c Config, f Fabric) (Report, error) {
+	if err := c.Validate(); err != nil {
+		return Report{}, err
+	}
+	var without []Act
+	if !f.CanIsolate() {
+		without = append(without, Isolate)
+	}
+	r := &run{
+		Config: c, fabric: f, start: time.Now(),
+		schedule: NewSchedule(c.Seed, c.Only, without...),
+		cluster:  NewCluster(ClusterConfig{Binary: c.Binary, Dir: c.Dir, Servers: c.Servers, Env: c.Env, Extra: c.Extra}, f),
+		report:   Report{Seed: c.Seed, Faults: map[string]int{}, Isolation: f.CanIsolate()},
+	}
+	defer r.cluster.Close()
+	err := r.run(ctx)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.report.Acknowledged = r.ledger.Total()
+	r.report.Elapsed = time.Since(r.start)
+	return r.report, err
+}
+
+func (r *run) clock() time.Duration { return time.Since(r.start) }
+
+func (r *run) violate(bad ...workload.Violation) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, v := range bad {
+		fmt.Fprintf(r.Log, "VIOLATION %v\n", v)
+	}
+	r.report.Violations = append(r.report.Violations, bad...)
+}
+
+func (r *run) violated() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.report.Violations) > 0
+}
+
+func (r *run) run(ctx context.Context) error {
+	for i := range r.cluster.Len() {
+		if err := r.cluster.Start(i); err != nil {
+			return err
+		}
+	}
+	if _, bad := r.recover(ctx); bad != nil {
+		return fmt.Errorf("the cluster did not form: %w", bad)
+	}
+	watching, stopWatching := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer func() { stopWatching(); wg.Wait() }()
+	for i := range r.cluster.Len() {
+		for _, mode := range []workload.Mode{workload.Default, workload.Stale} {
+			for _, key := range watchedKeys {
+				w := workload.NewWatcher(r.cluster, i, key, mode, func(v workload.Violation) { r.violate(v) })
+				r.watchers = append(r.watchers, w)
+				wg.Go(func() { w.Run(watching) })
+			}
+		}
+	}
+	for number := 1; !r.done(ctx); number++ {
+		if err := r.round(ctx, number); err != nil {
+			return err
+		}
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if r.violated() && !r.KeepGoing {
+		return nil
+	}
+	return r.readLedger(ctx)
+}
+
+var watchedKeys = []string{"watched/a", "watched/b"}
+
+func (r *run) done(ctx context.Context) bool {
+	if ctx.Err() != nil || r.violated() && !r.KeepGoing {
+		return true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Kills > 0 && r.report.Kills >= r.Kills || r.Duration > 0 && r.clock() >= r.Duration
+}
+
+// round injects one fault while clients read and write, waits for recovery, and checks the
+// watchers and the clients' history.
+func (r *run) round(ctx context.Context, number int) error {
+	fault := r.schedule.Next()
+	rd := workload.NewRound(number, &r.ledger)
+	stop := rd.Start(ctx, workload.Load{
+		Cluster: r.cluster,
+		Clock:   r.clock,
+		Workers: r.cluster.Len() * r.Workers,
+		Seed:    r.Seed,
+		Pace:    r.Pace,
+	})
+	defer stop()
+	backoff.Pause(ctx, fault.Before)
+	hit, err := r.inject(ctx, fault, rd)
+	if err != nil {
+		return fmt.Errorf("round %d, %v: %w", number, fault, err)
+	}
+	took, bad := r.recover(ctx)
+	if bad != nil {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		r.violate(workload.Violation{Promise: workload.PromiseRecover, Detail: fmt.Sprintf("round %d, %v: %v", number, fault, bad)})
+	} else {
+		r.checkWatchers(ctx)
+	}
+	stop()
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err := r.cluster.CheckRunning(); err != nil {
+		r.violate(workload.Violation{Promise: workload.PromiseRecover, Detail: err.Error()})
+	}
+	r.finish(ctx, rd)
+	r.count(rd, fault)
+	fmt.Fprintf(r.Log, "%7.1fs round %d: %v (servers %v), %d operations, served again after %v\n",
+		r.clock().Seconds(), number, fault, hit, len(rd.History.Ops()), took.Round(time.Millisecond))
+	return nil
+}
+
+func (r *run) count(rd *workload.Round, fault Fault) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.report.Rounds++
+	r.report.Faults[string(fault.Act)+" "+string(fault.Target)]++
+	if fault.Act == Kill {
+		r.report.Kills++
+	}
+	for _, op := range rd.History.Ops() {
+		r.report.Operations++
+		switch op.Outcome {
+		case workload.Unknown:
+			r.report.Unknown++
+		case workload.Refused:
+			r.report.Refused++
+		default: // counted above
+		}
+	}
+}
+
+// finish reads the round's final state and checks its history and ledger.
+func (r *run) finish(ctx context.Context, rd *workload.Round) {
+	reader := &workload.Client{Cluster: r.cluster, ID: r.cluster.Len() * (r.Workers + 1), Clock: r.clock}
+	for i := range r.cluster.Len() {
+		reader.Server = i
+		if op, ok := reader.List(ctx, rd.Prefix(), workload.Default); ok {
+			rd.History.Add(op)
+		}
+	}
+	ops := rd.History.Ops()
+	bad := workload.CheckObserved(ops)
+	bad = append(bad, workload.CheckLinearizable(ops, rd.Keys, r.CheckLimit, func(key string, html []byte) {
+		r.evidence(fmt.Sprintf("round-%d-%s.html", rd.Number, filepath.Base(key)), html)
+	})...)
+	if op, ok := reader.List(ctx, rd.LedgerPrefix(), workload.Default); ok {
+		bad = append(bad, r.ledger.Check(rd.Number, op.Listed)...)
+	}
+	if len(bad) == 0 {
+		return
+	}
+	r.violate(bad...)
+	if data, err := json.Marshal(ops); err == nil {
+		r.evidence(fmt.Sprintf("round-%d-history.json", rd.Number), data)
+	}
+}
+
+// evidence stores a file beside the servers' data. An error is only logged: the violation
+// itself is in the report.
+func (r *run) evidence(name string, data []byte) {
+	path := filepath.Join(r.Dir, name)
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		fmt.Fprintf(r.Log, "store evidence: %v\n", err)
+		return
+	}
+	fmt.Fprintf(r.Log, "evidence: %s\n", path)
+}
+
+// readLedger reads all acknowledged writes of the whole run back, from each
+// server in turn.
+func (r *run) readLedger(ctx context.Context) error {
+	for number := 1; number <= r.report.Rounds; number++ {
+		reader := &workload.Client{Cluster: r.cluster, Server: number % r.cluster.Len(), Clock: r.clock}
+		op, ok := reader.List(ctx, workload.NewRound(number, nil).LedgerPrefix(), workload.Default)
+		if !ok {
+			return fmt.Errorf("read the acknowledged writes of round %d back from server %d: no answer", number, reader.Server)
+		}
+		r.violate(r.ledger.Check(number, op.Listed)...)
+	}
+	return nil
+}
+
+// checkWatchers writes the watched keys without a fault and checks that all watchers see the
+// change within the bound. The pauses between the writes differ, so that some watchers have
+// just begun to wait and others have waited for some time.
+func (r *run) checkWatchers(ctx context.Context) {
+	for _, between := range []time.Duration{0, 30 * time.Millisecond, 150 * time.Millisecond} {
+		backoff.Pause(ctx, between)
+		for _, key := range watchedKeys {
+			r.writes++
+			value := fmt.Sprintf("watched.%d", r.writes)
+			writer := &workload.Client{Cluster: r.cluster, Server: r.writes % r.cluster.Len(), Clock: r.clock}
+			if op := writer.Put(ctx, key, value); op.Outcome != workload.Done || !op.Swapped {
+				continue // there may still be an election
+			}
+			var watching []*workload.Watcher
+			for _, w := range r.watchers {
+				if w.Key() == key {
+					watching = append(watching, w)
+				}
+			}
+			if bad := workload.AwaitAll(ctx, watching, value, r.WakeBound); len(bad) > 0 && ctx.Err() == nil {
+				r.violate(bad...)
+				return
+			}
+			r.mu.Lock()
+			r.report.Wakeups++
+			r.mu.Unlock()
+		}
+	}
+}
+
+// inject begins a fault, waits, ends it, and returns the affected servers.
+func (r *run) inject(ctx context.Context, f Fault, rd *workload.Round) ([]int, error) {
+	hit, err := r.targets(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	switch f.Act {
+	case Kill:
+		if f.AtAck {
+			rd.AtAck(ctx, r.cluster, r.clock, r.cluster.Len()*r.Workers+hit[0], func() { r.cluster.Kill(hit...) })
+		} else {
+			r.cluster.Kill(hit...)
+		}
+		backoff.Pause(ctx, f.Hold)
+		for _, i := range hit {
+			if err := r.cluster.Start(i); err != nil {
+				return hit, err
+			}
+		}
+		return hit, nil
+	case Restart:
+		for _, i := range hit {
+			if err := r.cluster.Process(i).Stop(time.Minute); err != nil {
+				return hit, err
+			}
+			backoff.Pause(ctx, f.Hold)
+			if err := r.cluster.Start(i); err != nil {
+				return hit, err
+			}
+		}
+		return hit, nil
+	case Pause:
+		return hit, r.around(ctx, f, hit, func(i int) error { return r.cluster.Process(i).Pause() }, func(i int) error { return r.cluster.Process(i).Resume() })
+	case Isolate:
+		return hit, r.around(ctx, f, hit, r.fabric.Isolate, r.fabric.Heal)
+	case Transfer:
+		// The answer is ignored: the server may refuse the transfer.
+		_, _ = r.cluster.Ask(ctx, hit[0], http.MethodPut, "/v1/operator/raft/transfer-leader", "")
+		backoff.Pause(ctx, f.Hold)
+		return hit, nil
+	}
+	return nil, fmt.Errorf("unknown act %q", f.Act)
+}
+
+// around calls begin for the servers, waits for the duration of the fault, and calls end.
+func (r *run) around(ctx context.Context, f Fault, hit []int, begin, end func(int) error) error {
+	for _, i := range hit {
+		if err := begin(i); err != nil {
+			return err
+		}
+		defer func() { _ = end(i) }() // also ends the fault after an error; a second call is harmless
+	}
+	backoff.Pause(ctx, f.Hold)
+	for _, i := range hit {
+		if err := end(i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// targets returns the current servers of a fault's target. If there is no leader, because
+// the last fault has just ended, it waits for one.
+func (r *run) targets(ctx context.Context, f Fault) ([]int, error) {
+	n := r.cluster.Len()
+	if f.Target == All {
+		all := make([]int, n)
+		for i := range all {
+			all[i] = i
+		}
+		return all, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.RecoverBound)
+	defer cancel()
+	for {
+		leader, err := r.cluster.Leader(ctx)
+		follower := (leader + 1 + f.Pick%(n-1)) % n
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return nil, err
+		case err != nil:
+			backoff.Pause(ctx, 20*time.Millisecond)
+		case f.Target == Leader:
+			return []int{leader}, nil
+		case f.Target == Follower:
+			return []int{follower}, nil
+		default:
+			return []int{leader, follower}, nil
+		}
+	}
+}
+
+// recover waits until every server acknowledges a write and answers a default read, and
+// returns how long that took. It fails at once if a process has ended by itself.
+func (r *run) recover(ctx context.Context) (time.Duration, error) {
+	began := time.Now()
+	deadline := began.Add(r.RecoverBound)
+	for i := range r.cluster.Len() {
+		prober := &workload.Client{Cluster: r.cluster, Server: i, Clock: r.clock}
+		for {
+			r.probes++
+			op := prober.Put(ctx, fmt.Sprintf("probe/%d", i), fmt.Sprintf("probe.%d", r.probes))
+			if op.Outcome == workload.Done && op.Swapped {
+				// A server that was down first applies the missing log entries. Until
+				// then its watchers may correctly answer late.
+				if _, ok := prober.Get(ctx, op.Key, workload.Default); ok {
+					break
+				}
+			}
+			if err := r.cluster.CheckRunning(); err != nil {
+				return 0, err
+			}
+			if ctx.Err() != nil || time.Now().After(deadline) {
+				return 0, fmt.Errorf("server %d accepts no write within %v\n%s", i, r.RecoverBound, r.cluster.Process(i).LogTail(3000))
+			}
+			backoff.Pause(ctx, 10*time.Millisecond)
+		}
+	}
+	took := time.Since(began)
+	r.mu.Lock()
+	r.report.Recoveries = append(r.report.Recoveries, took)
+	r.mu.Unlock()
+	return took, nil
+}

@@ -1,0 +1,404 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/schedule"
+	"github.com/ctl-sh/ctl/internal/test/workload"
+)
+
+// Drawn reports whether PlaySchedule supports a kind of operation or fault. It is an
+// argument for schedule.Draw.
+func Drawn(k schedule.Kind) bool {
+	switch k {
+	case schedule.SlowLinks, schedule.LossyLinks, schedule.RefuseDials:
+		return false // not every kernel can delay or lose packets
+	default:
+		return true
+	}
+}
+
+// The fabric of PlaySchedule has the servers of the cluster, those of another cluster, and
+// a host that belongs to no cluster.
+const (
+	otherServers = 3
+	outsider     = schedule.Slots + otherServers
+	// Hosts is the number of servers that the fabric must have.
+	Hosts = outsider + 1
+)
+
+// ScheduleConfig configures PlaySchedule.
+type ScheduleConfig struct {
+	Binary string
+	Dir    string // for data, logs and the evidence of violations
+	Env    []string
+	Extra  map[string]any // further configuration keys of every server
+	Limits schedule.Limits
+
+	small bool // give each server a small disk, which can be filled
+}
+
+// DefaultLimits returns generous limits, because other programs may slow the machine down.
+func DefaultLimits() schedule.Limits {
+	return schedule.Limits{Calm: 12 * time.Second, Notice: 15 * time.Second, Answer: 5 * time.Second, Wake: 10 * time.Second}
+}
+
+// PlaySchedule plays a schedule with real servers on a fabric of [Hosts] servers, which
+// must be able to isolate. All programs have ended when it returns.
+func PlaySchedule(ctx context.Context, s schedule.Schedule, c ScheduleConfig, f Fabric) (schedule.Report, error) {
+	if !f.CanIsolate() {
+		return schedule.Report{}, ErrNoIsolation
+	}
+	if err := f.Assign(outsider, netip.AddrFrom4([4]byte{10, 0, 9, 9})); err != nil {
+		return schedule.Report{}, err
+	}
+	fills := func(st schedule.Step) bool { return st.Kind == schedule.FillDisk }
+	c.small = slices.ContainsFunc(s.Faults, fills) || fills(s.Last) // small disks are in memory
+	w := &network{fabric: f, servers: Hosts, cut: map[schedule.Link]bool{}, filtered: map[int]bool{}}
+	began := time.Now()
+	report := schedule.Play(ctx, s, schedule.Site{
+		Cluster: newAgents(c, c.Dir, w, 0),
+		Network: w,
+		Other: func() (schedule.Cluster, error) {
+			return newAgents(c, filepath.Join(c.Dir, "other"), w, schedule.Slots), nil
+		},
+		Dir:    c.Dir,
+		Limits: c.Limits,
+	})()
+	report.Real = time.Since(began)
+	return report, ctx.Err()
+}
+
+// network implements schedule.Network: it translates links between addresses to links
+// between the servers of the fabric that have them.
+type network struct {
+	fabric  Fabric
+	servers int // of the fabric
+
+	mu       sync.Mutex
+	cut      map[schedule.Link]bool
+	filtered map[int]bool // servers with filters for their packets
+}
+
+// Disturb implements schedule.Network. It can only cut links.
+func (w *network) Disturb(links []schedule.Link, change func(*schedule.Condition)) error {
+	var c schedule.Condition
+	if change(&c); c != (schedule.Condition{Cut: true}) {
+		return fmt.Errorf("links between processes can only be cut, not set to %+v", c)
+	}
+	return w.set(links, true)
+}
+
+// Restore implements schedule.Network.
+func (w *network) Restore(links []schedule.Link) error { return w.set(links, false) }
+
+func (w *network) set(links []schedule.Link, cut bool) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, l := range links {
+		if cut {
+			w.cut[l] = true
+		} else {
+			delete(w.cut, l)
+		}
+	}
+	return w.apply()
+}
+
+// Heal implements schedule.Network.
+func (w *network) Heal() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	clear(w.cut)
+	return w.apply()
+}
+
+// assign moves an address to a server. Its links stay cut.
+func (w *network) assign(i int, addr netip.Addr) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return errors.Join(w.fabric.Assign(i, addr), w.apply())
+}
+
+// apply cuts the links in the fabric, between the servers that now have the addresses.
+// w.mu must be held.
+func (w *network) apply() error {
+	server := map[string]int{}
+	for i := range w.servers {
+		server[w.fabric.Bind(i)] = i
+	}
+	for i := range w.filtered {
+		if err := w.fabric.Mend(i); err != nil {
+			return err
+		}
+	}
+	clear(w.filtered)
+	for l := range w.cut {
+		from, sends := server[l.From.String()]
+		to, receives := server[l.To.String()]
+		if !sends || !receives {
+			continue
+		}
+		if err := w.fabric.Cut(from, to, 0); err != nil {
+			return err
+		}
+		w.filtered[from] = true
+	}
+	return nil
+}
+
+// Dial implements schedule.Network.
+func (w *network) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return w.fabric.Dial(outsider)(ctx, "tcp", addr)
+}
+
+// agents runs the servers of a schedule as processes. It implements
+// schedule.Cluster.
+type agents struct {
+	ScheduleConfig
+	dir     string
+	network *network
+	first   int // the fabric's number of slot 0
+	clients [schedule.Slots]*http.Client
+
+	mu       sync.Mutex
+	slots    [schedule.Slots]slot
+	machines int      // number of machines so far
+	mounts   []string // disks to be unmounted
+}
+
+// slot has the newest server in a slot and its process.
+type slot struct {
+	server *schedule.Server
+	dir    string // of the machine
+	run    int    // number of agents started in this slot
+	proc   *agentproc.Process
+	runs   bool // neither killed nor stopped since it was started
+}
+
+func newAgents(c ScheduleConfig, dir string, w *network, first int) *agents {
+	a := &agents{ScheduleConfig: c, dir: dir, network: w, first: first}
+	for i := range a.clients {
+		a.clients[i] = newHTTPClient(w.fabric.Dial(first + i))
+	}
+	return a
+}
+
+func (a *agents) slot(i int) slot {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.slots[i]
+}
+
+// machine returns the slot of a server, or an empty slot if another server is in it.
+func (a *agents) machine(s *schedule.Server) slot {
+	if m := a.slot(s.Slot); m.server == s {
+		return m
+	}
+	return slot{}
+}
+
+// prepare returns the slot of a server, and puts a new server with an empty disk into its
+// slot.
+func (a *agents) prepare(s *schedule.Server) (slot, error) {
+	if m := a.machine(s); m.server != nil {
+		return m, nil
+	}
+	a.mu.Lock()
+	a.machines++
+	p := &a.slots[s.Slot]
+	*p = slot{server: s, run: p.run, dir: filepath.Join(a.dir, fmt.Sprintf("%d-%s", a.machines, s.Name))}
+	m := *p
+	a.mu.Unlock()
+	if err := os.MkdirAll(m.disk(), 0o700); err != nil || !a.small {
+		return m, err
+	}
+	if err := command("mount", "-t", "tmpfs", "-o", diskSize, "none", m.disk()); err != nil {
+		return m, err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mounts = append(a.mounts, m.disk())
+	return m, nil
+}
+
+// diskSize is enough for the data of a server and a copy of it.
+const diskSize = "size=64m"
+
+// disk returns the directory that is the machine's disk.
+func (m slot) disk() string { return filepath.Join(m.dir, "disk") }
+
+// filler returns the file that fills the disk.
+func (m slot) filler() string { return filepath.Join(m.disk(), "filler") }
+
+// Start implements schedule.Cluster.
+func (a *agents) Start(s *schedule.Server) error {
+	m, err := a.prepare(s)
+	if err != nil {
+		return err
+	}
+	host := a.first + s.Slot
+	if err := a.network.assign(host, s.Addr); err != nil {
+		return err
+	}
+	conf := schedule.Settings()
+	conf["data_dir"] = a.Disk(s)
+	maps.Copy(conf, a.Extra)
+	join := make([]string, len(s.Join))
+	for i, addr := range s.Join {
+		join[i] = addr.String()
+	}
+	proc, err := agentproc.Start(agentproc.Spec{
+		Binary: a.Binary, Dir: m.dir, Name: s.Name, Env: a.Env, Extra: conf,
+		Bind: s.Addr.String(), Client: a.network.fabric.Client(host), Server: true, Expect: s.Expect, Join: join,
+		Spawn: func(cmd *exec.Cmd) error { return a.network.fabric.Spawn(host, cmd) },
+	})
+	if err != nil {
+		return err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	p := &a.slots[s.Slot]
+	p.run++
+	p.proc, p.runs = proc, true
+	return nil
+}
+
+// end calls how for all running agents at the same time.
+func (a *agents) end(servers []*schedule.Server, how func(*agentproc.Process) error) error {
+	var ending sync.WaitGroup
+	errs := make([]error, len(servers))
+	for i, s := range servers {
+		m := a.machine(s)
+		if !m.runs {
+			continue
+		}
+		ending.Go(func() {
+			errs[i] = how(m.proc)
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			a.slots[s.Slot].runs = false
+		})
+	}
+	ending.Wait()
+	return errors.Join(errs...)
+}
+
+// Kill implements schedule.Cluster.
+func (a *agents) Kill(servers ...*schedule.Server) error {
+	return a.end(servers, func(p *agentproc.Process) error { p.Kill(); return nil })
+}
+
+// Stop implements schedule.Cluster.
+func (a *agents) Stop(servers ...*schedule.Server) error {
+	return a.end(servers, func(p *agentproc.Process) error { return p.Stop(time.Minute) })
+}
+
+// Runs implements schedule.Cluster.
+func (a *agents) Runs(s *schedule.Server) bool { return a.machine(s).runs }
+
+// Ended implements schedule.Cluster.
+func (a *agents) Ended(s *schedule.Server) error {
+	m := a.machine(s)
+	if m.proc == nil || m.proc.Running() {
+		return nil
+	}
+	return errors.New(fmt.Sprint("exit: ", m.proc.Err(), "\n", m.proc.LogTail(2000)))
+}
+
+// Pause implements schedule.Cluster.
+func (a *agents) Pause(s *schedule.Server) error {
+	if m := a.machine(s); m.runs {
+		return m.proc.Pause()
+	}
+	return nil
+}
+
+// Resume implements schedule.Cluster.
+func (a *agents) Resume(s *schedule.Server) error {
+	if m := a.machine(s); m.runs {
+		return m.proc.Resume()
+	}
+	return nil
+}
+
+// Disk implements schedule.Cluster.
+func (a *agents) Disk(s *schedule.Server) string { return filepath.Join(a.machine(s).disk(), "data") }
+
+// Fill implements schedule.Filler.
+func (a *agents) Fill(s *schedule.Server, left int64) error {
+	f, err := os.Create(a.machine(s).filler())
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	size, err := io.Copy(f, zeros{})
+	if !errors.Is(err, syscall.ENOSPC) {
+		return fmt.Errorf("the disk of %s is not full after %d bytes: %w", s.Name, size, err)
+	}
+	return f.Truncate(max(0, size-left))
+}
+
+// zeros is an endless reader of any bytes.
+type zeros struct{}
+
+func (zeros) Read(p []byte) (int, error) { return len(p), nil }
+
+// Free implements schedule.Filler.
+func (a *agents) Free(s *schedule.Server) error {
+	if err := os.Remove(a.machine(s).filler()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil // the server was replaced, and the new one has another disk
+}
+
+// Copy implements schedule.Cluster. It pauses the process, so that the copy is consistent,
+// as a snapshot of the file system is.
+func (a *agents) Copy(s *schedule.Server, to string) error {
+	return errors.Join(a.Pause(s), os.CopyFS(to, os.DirFS(a.Disk(s))), a.Resume(s))
+}
+
+// Close implements schedule.Cluster.
+func (a *agents) Close() error {
+	var running []*schedule.Server
+	for i := range a.clients {
+		if m := a.slot(i); m.runs {
+			running = append(running, m.server)
+		}
+		a.clients[i].CloseIdleConnections()
+	}
+	errs := []error{a.Kill(running...)}
+	for _, disk := range a.mounts {
+		// The data may be evidence of a violation.
+		errs = append(errs, os.CopyFS(disk+"-kept", os.DirFS(disk)), command("umount", disk))
+	}
+	return errors.Join(errs...)
+}
+
+// Len implements workload.Cluster.
+func (a *agents) Len() int { return schedule.Slots }
+
+// Run implements workload.Cluster.
+func (a *agents) Run(i int) int { return a.slot(i).run }
+
+// Ask implements workload.Cluster.
+func (a *agents) Ask(ctx context.Context, i int, method, path, body string) (workload.Answer, error) {
+	addr := net.JoinHostPort(a.network.fabric.Client(a.first+i), "8500")
+	return workload.Ask(ctx, a.clients[i], addr, method, path, body)
+}

@@ -1,0 +1,123 @@
+package apiclient
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/openapitest"
+)
+
+// TestGeneratedClient generates a client for the whole API, and runs the program in tools/apiclient with it, which registers
+// a service and reads it back.
+func TestGeneratedClient(t *testing.T) {
+	t.Parallel()
+	root, err := filepath.Abs("../../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	client, overlay, program := filepath.Join(dir, "client.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "apiclient")
+	files, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, "tools/apiclient/client.go"): client}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(overlay, files, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	run := func(name string, args ...string) string {
+		t.Helper()
+		command := exec.CommandContext(t.Context(), name, args...)
+		command.Dir = filepath.Join(root, "tools")
+		out, err := command.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", filepath.Base(name), err, out)
+		}
+		return string(out)
+	}
+	run("go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "main", "-o", client, "../internal/openapi/openapi.json")
+	run("go", "build", "-tags", "generated", "-overlay", overlay, "-o", program, "./apiclient")
+
+	if got, want := run(program, "http://"+start(t, dir)), "web 8080\n"; got != want {
+		t.Errorf("the client prints %q, want %q", got, want)
+	}
+}
+
+// TestDescribedMembersAreAccepted sends requests with all members that the description has. An agent refuses most bodies
+// with a member that it does not know.
+func TestDescribedMembersAreAccepted(t *testing.T) {
+	t.Parallel()
+	d, err := openapitest.Read("../../../openapi/openapi.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	samples, err := d.Samples()
+	if err != nil {
+		t.Fatal(err)
+	}
+	address, known := start(t, t.TempDir()), 0
+	for _, s := range samples {
+		text := string(s.Body)
+		switch _, got := send(t.Context(), t, s.Method, address, s.Path, text); {
+		case strings.Contains(got, "unknown field"), strings.Contains(got, "invalid config key"):
+			t.Errorf("%s %s %s: %s", s.Method, s.Path, text, got)
+		default:
+			known++
+		}
+	}
+	if known < 50 {
+		t.Errorf("only %d bodies were accepted", known)
+	}
+}
+
+// start starts an agent that is a cluster of its own, and returns the address of its HTTP API.
+func start(t *testing.T, dir string) string {
+	t.Helper()
+	program, err := agentproc.Build(t.Context(), dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var hosts agentproc.Allocator
+	p, err := agentproc.Start(agentproc.Spec{Name: "n1", Binary: program, Dir: filepath.Join(dir, "n1"), Bind: hosts.Loopback(1)[0], Dev: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Kill)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	err = p.Await(ctx, 20*time.Millisecond, func(ctx context.Context) bool {
+		status, leader := send(ctx, t, http.MethodGet, p.Spec.HTTPAddr(), "/v1/status/leader", "")
+		return status == http.StatusOK && leader != `""`
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p.Spec.HTTPAddr()
+}
+
+// send returns the status and the text of a response. The status is 0 if there is none.
+func send(ctx context.Context, t *testing.T, method, address, path, body string) (int, string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return resp.StatusCode, string(text)
+}

@@ -1,0 +1,200 @@
+package programs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+)
+
+// patience is the maximum time of waits without their own limit.
+const patience = 60 * time.Second
+
+// tick is the minimum interval of polls. Each poll starts a process or sends some requests, and limits
+// are measured in seconds.
+const tick = 50 * time.Millisecond
+
+// agent is one agent of the cluster.
+type agent struct {
+	p   *agentproc.Process
+	api *api.Client
+}
+
+func (a *agent) name() string { return a.p.Spec.Name }
+
+// host is the address of the agent's HTTP API and DNS server.
+func (a *agent) host() string { return a.p.Spec.Client }
+
+// cluster contains the agents that the tests share: the servers, then the client agent.
+type cluster struct {
+	dir, binary string
+	alloc       agentproc.Allocator
+	elsewhere   []string // texts of configs/cluster, each followed by its replacement
+	agents      []*agent
+}
+
+func (c *cluster) client() *agent { return c.agents[len(c.agents)-1] }
+
+// shared is set by TestMain before any test runs.
+var shared *cluster
+
+func TestMain(m *testing.M) { os.Exit(run(m)) }
+
+func run(m *testing.M) int {
+	dir, err := os.MkdirTemp("", "ctl-programs-")
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	defer os.RemoveAll(dir)
+	shared = &cluster{dir: dir}
+	defer shared.close()
+	if err := shared.start(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return m.Run()
+}
+
+// start starts the agents of configs/cluster with other addresses and directories.
+func (c *cluster) start() error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	var err error
+	if c.binary, err = agentproc.Build(ctx, c.dir, ""); err != nil {
+		return err
+	}
+	addresses := c.alloc.Loopback(4)
+	c.elsewhere = []string{
+		"127.0.0.2", addresses[0], "127.0.0.3", addresses[1], "127.0.0.4", addresses[2], "127.0.0.5", addresses[3],
+		"/tmp/ctl-demo", c.dir,
+	}
+	for i, file := range []string{"server1/server.json", "server2/server.json", "server3/server.json", "client/client.json"} {
+		a, err := c.launch(file, addresses[i])
+		if err != nil {
+			return fmt.Errorf("configs/cluster/%s: %w", file, err)
+		}
+		c.agents = append(c.agents, a)
+	}
+	for _, a := range c.agents {
+		if err := a.ready(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ready waits until the agent can write to the cluster.
+func (a *agent) ready(ctx context.Context) error {
+	return a.p.Await(ctx, 5*time.Millisecond, func(context.Context) bool {
+		_, err := a.api.KV().Put(&api.KVPair{Key: "ready"}, nil)
+		return err == nil
+	})
+}
+
+// launch starts an agent with a file of configs/cluster. Texts in replace are replaced first.
+func (c *cluster) launch(file, address string, replace ...string) (*agent, error) {
+	s, err := c.spec(file, address, replace...)
+	if err != nil {
+		return nil, err
+	}
+	return start(s)
+}
+
+// spec describes the agent for launch.
+func (c *cluster) spec(file, address string, replace ...string) (s agentproc.Spec, err error) {
+	text, err := os.ReadFile(filepath.Join("../../../../configs/cluster", file))
+	if err != nil {
+		return s, err
+	}
+	var conf map[string]any
+	elsewhere := strings.NewReplacer(append(replace, c.elsewhere...)...)
+	if err := json.Unmarshal([]byte(elsewhere.Replace(string(text))), &conf); err != nil {
+		return s, err
+	}
+	if conf["bind_addr"] != address || conf["client_addr"] != address {
+		return s, fmt.Errorf("the addresses of the file are not those expected: %v", conf)
+	}
+	conf["session_ttl_min"] = "1s" // TestPatroni does not wait for the default
+	name, _ := conf["node_name"].(string)
+	return agentproc.Spec{Binary: c.binary, Dir: filepath.Join(c.dir, name), Name: name, Bind: address, Client: address, Extra: conf}, nil
+}
+
+// start starts an agent, also one that has run before.
+func start(spec agentproc.Spec) (*agent, error) {
+	settings := api.DefaultNonPooledConfig()
+	settings.Address = spec.HTTPAddr()
+	client, err := api.NewClient(settings)
+	if err != nil {
+		return nil, err
+	}
+	p, err := agentproc.Start(spec)
+	return &agent{p: p, api: client}, err
+}
+
+func (c *cluster) close() {
+	for _, a := range c.agents {
+		a.p.Kill()
+	}
+}
+
+// serve registers a service with an agent until the end of the test.
+func serve(t *testing.T, a *agent, reg *api.AgentServiceRegistration) {
+	t.Helper()
+	must(t, a.api.Agent().ServiceRegister(reg))
+	id := reg.ID
+	if id == "" {
+		id = reg.Name
+	}
+	t.Cleanup(func() { retire(t, a, id) })
+}
+
+// retire deregisters a service, which may not exist.
+func retire(t *testing.T, a *agent, id string) {
+	t.Helper()
+	var status api.StatusError
+	if err := a.api.Agent().ServiceDeregister(id); err != nil && (!errors.As(err, &status) || status.Code != 404) {
+		t.Error(err)
+	}
+}
+
+// within calls try until it returns nil, and returns the time since from. It ends the test if that
+// is longer than bound. Polls are rarer if bound is long, because they delay what they wait for.
+func within(t *testing.T, from time.Time, bound time.Duration, what string, try func() error) time.Duration {
+	t.Helper()
+	again := time.NewTicker(max(tick, bound/1000))
+	defer again.Stop()
+	for {
+		err := try()
+		took := time.Since(from)
+		if err == nil && took <= bound {
+			return took
+		}
+		if took > bound {
+			t.Fatalf("%s: not within %v but, after %v: %v", what, bound, took, err)
+		}
+		<-again.C
+	}
+}
+
+// eventually calls try until it returns nil.
+func eventually(t *testing.T, what string, try func() error) {
+	t.Helper()
+	within(t, time.Now(), patience, what, try)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,154 @@
+package programs
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// tool returns the path of a program from a Debian package. Without it the test is skipped, except
+// in CI.
+func tool(t *testing.T, name string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	for _, dir := range []string{"/usr/sbin", "/sbin"} {
+		if err == nil {
+			break
+		}
+		path, err = exec.LookPath(filepath.Join(dir, name))
+	}
+	if err != nil && os.Getenv("CI") == "true" {
+		t.Fatalf("%s is not installed: scripts/test-deps.sh installs it", name)
+	} else if err != nil {
+		t.Skipf("%s is not installed: scripts/test-deps.sh installs it", name)
+	}
+	return path
+}
+
+// built builds programs that Debian does not have, or not complete, into dir, and returns the path of the first one. module is
+// the directory of a separate Go module.
+func built(t *testing.T, dir, module string, pkgs ...string) string {
+	t.Helper()
+	// Most of the time is that of the linker. Without debugging information it needs half.
+	build := exec.Command("go", append([]string{"build", "-ldflags=-s -w", "-o", dir + "/"}, pkgs...)...)
+	build.Dir = module
+	if out, err := build.CombinedOutput(); err != nil && os.Getenv("CI") != "true" {
+		t.Skipf("%s cannot be built: %v: %s", pkgs, err, out)
+	} else if err != nil {
+		t.Fatalf("build %s: %v: %s", pkgs, err, out)
+	}
+	if pkgs[0] == "." {
+		return filepath.Join(dir, module)
+	}
+	return filepath.Join(dir, path.Base(pkgs[0]))
+}
+
+// program is an external program that runs in the background. It is stopped at the end of the test.
+type program struct {
+	cmd    *exec.Cmd
+	log    string
+	exited chan struct{}
+}
+
+// launch starts a program that stays in the foreground. Its output is written to a file in dir.
+func launch(t *testing.T, dir, path string, args ...string) *program {
+	t.Helper()
+	cmd := exec.Command(path, args...)
+	cmd.Dir = dir
+	return background(t, cmd)
+}
+
+// background starts a command that stays in the foreground. Its output is written to a file in its
+// directory.
+func background(t *testing.T, cmd *exec.Cmd) *program {
+	t.Helper()
+	p := &program{cmd: cmd, log: filepath.Join(cmd.Dir, filepath.Base(cmd.Path)+".log"), exited: make(chan struct{})}
+	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	must(t, err)
+	defer log.Close() // the child has its own descriptor
+	cmd.Stdout, cmd.Stderr = log, log
+	must(t, cmd.Start())
+	go func() { // ends with the process, which stop waits for
+		_ = p.cmd.Wait() // its result does not matter
+		close(p.exited)
+	}()
+	t.Cleanup(func() {
+		p.stop(syscall.SIGKILL)
+		if t.Failed() {
+			t.Logf("%s said:\n%s", filepath.Base(cmd.Path), p.tail())
+		}
+	})
+	return p
+}
+
+// stop sends a signal and waits for the end of the program.
+func (p *program) stop(signal os.Signal) {
+	_ = p.cmd.Process.Signal(signal) // fails only if it has ended
+	<-p.exited
+}
+
+// alive fails if the program has ended.
+func (p *program) alive() error {
+	select {
+	case <-p.exited:
+		return fmt.Errorf("it ended by itself: %v", p.cmd.ProcessState)
+	default:
+		return nil
+	}
+}
+
+func (p *program) tail() string {
+	text, err := os.ReadFile(p.log)
+	if err != nil {
+		return err.Error()
+	}
+	return string(text[max(0, len(text)-4000):])
+}
+
+// output runs a program until it ends and returns its output.
+func output(path string, args ...string) (string, error) {
+	out, err := exec.Command(path, args...).CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w: %s", filepath.Base(path), strings.Join(args, " "), err, out)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// shown returns the n-th code block with a language on a page of docs/how-to, with other addresses,
+// ports and times. It fails if one of the texts to replace does not occur, so that a changed page
+// requires a changed test.
+func shown(t *testing.T, page, language string, n int, replace ...string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("../../../../docs/how-to", page))
+	must(t, err)
+	var blocks []string
+	for i, part := range strings.Split("\n"+string(text), "\n```") { // alternately outside and inside code blocks
+		if named, block, ok := strings.Cut(part, "\n"); ok && i%2 == 1 && named == language {
+			blocks = append(blocks, block+"\n")
+		}
+	}
+	if n >= len(blocks) {
+		t.Fatalf("docs/how-to/%s has %d blocks of %q, want number %d", page, len(blocks), language, n)
+	}
+	block := blocks[n]
+	for i := 0; i < len(replace); i += 2 {
+		if !strings.Contains(block, replace[i]) {
+			t.Fatalf("docs/how-to/%s no longer shows %q in\n%s", page, replace[i], block)
+		}
+		block = strings.ReplaceAll(block, replace[i], replace[i+1])
+	}
+	return block
+}
+
+// write writes a file for a test.
+func write(t *testing.T, dir, name, text string) string {
+	t.Helper()
+	path := filepath.Join(dir, name)
+	must(t, os.WriteFile(path, []byte(text), 0o600))
+	return path
+}

@@ -1,0 +1,291 @@
+package container
+
+import (
+	"archive/tar"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/test/chaos"
+)
+
+var useDocker = flag.Bool("docker", false, "run the containers with Docker")
+
+// patience bounds every wait.
+const patience = 60 * time.Second
+
+type machine struct{ name, address string }
+
+// machines are those of the page, with their addresses there.
+var machines = []machine{
+	{"server01", "192.168.17.161"},
+	{"server02", "192.168.16.197"},
+	{"server03", "192.168.17.221"},
+	{"client01", ""},
+}
+
+// site has the machines of a test.
+type site struct {
+	*testing.T
+	network chaos.Fabric
+	dir     string
+	env     [][]string // environment of each machine's commands
+}
+
+// newSite returns machines without containers. Their command docker has the image.
+func newSite(t *testing.T) *site {
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
+		t.Skip("needs root for network namespaces")
+	}
+	network, err := chaos.NewFabric(len(machines))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &site{T: t, network: network, dir: t.TempDir()}
+	t.Cleanup(func() {
+		if err := network.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	archive := s.build()
+	if *useDocker {
+		s.startEngines(archive)
+	} else {
+		s.unpack(archive)
+	}
+	return s
+}
+
+// build returns the path of the image for this machine's architecture.
+func (s *site) build() string {
+	programs := filepath.Join(s.dir, "programs", runtime.GOARCH)
+	if err := os.MkdirAll(programs, 0o755); err != nil {
+		s.Fatal(err)
+	}
+	if _, err := agentproc.Build(s.Context(), programs, ""); err != nil {
+		s.Fatal(err)
+	}
+	s.command(nil, "", "env", "CGO_ENABLED=0", "go", "build", "-o", programs, "../../../entrypoint")
+	s.command(nil, "", "go", "run", "-C", "../../../../tools", "./image", "-programs="+filepath.Dir(programs), "-out="+s.dir)
+	return filepath.Join(s.dir, "ctl-image-"+runtime.GOARCH+".tar")
+}
+
+// unpack extracts the image, and lets docker run testdata/docker.sh with it.
+func (s *site) unpack(archive string) {
+	var images []struct {
+		Config string
+		Layers []string
+	}
+	s.member(archive, "manifest.json", &images)
+	var image struct {
+		Config struct {
+			User                 string
+			Env, Entrypoint, Cmd []string
+		}
+	}
+	s.member(archive, images[0].Config, &image)
+
+	root, bin := filepath.Join(s.dir, "root"), filepath.Join(s.dir, "bin")
+	for _, dir := range []string{filepath.Join(root, "proc"), filepath.Join(root, "dev"), bin} {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			s.Fatal(err)
+		}
+	}
+	for _, layer := range images[0].Layers {
+		s.command(nil, "", "sh", "-c", `tar -xOf "$0" "$1" | tar --xattrs --xattrs-include='*' --numeric-owner -xzpf - -C "$2"`, archive, layer, root)
+	}
+	script, err := filepath.Abs("testdata/docker.sh")
+	if err := errors.Join(err, os.Symlink(script, filepath.Join(bin, "docker"))); err != nil {
+		s.Fatal(err)
+	}
+	for _, m := range machines {
+		s.env = append(s.env, append(image.Config.Env[:len(image.Config.Env):len(image.Config.Env)],
+			"PATH="+bin+":"+os.Getenv("PATH"), "ROOT="+root, "MACHINE="+m.name, "CONTAINERS="+filepath.Join(s.dir, m.name),
+			"IMAGE_USER="+image.Config.User, "IMAGE_CMD="+strings.Join(image.Config.Cmd, " "), "IMAGE_ENTRYPOINT="+image.Config.Entrypoint[0]))
+	}
+	s.Cleanup(func() { // after a failure containers may still run
+		running, _ := filepath.Glob(filepath.Join(s.dir, "*", "*", "pid")) // the pattern is valid
+		for _, pid := range running {
+			on := slices.IndexFunc(machines, func(m machine) bool { return m.name == filepath.Base(filepath.Dir(filepath.Dir(pid))) })
+			s.command(&on, "", "docker", "rm", "-f", filepath.Base(filepath.Dir(pid)))
+		}
+	})
+}
+
+// member decodes a JSON file in an archive.
+func (s *site) member(archive, name string, into any) {
+	s.Helper()
+	f, err := os.Open(archive)
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer f.Close()
+	for r := tar.NewReader(f); ; {
+		header, err := r.Next()
+		if err != nil {
+			s.Fatalf("%s in %s: %v", name, archive, err)
+		}
+		if header.Name != name {
+			continue
+		}
+		if err := json.NewDecoder(r).Decode(into); err != nil {
+			s.Fatalf("%s in %s: %v", name, archive, err)
+		}
+		return
+	}
+}
+
+// command runs a program to its end, on a machine if env is that of one.
+func (s *site) command(on *int, stdin, name string, args ...string) string {
+	s.Helper()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.Context()), 3*patience) // clean-up runs commands, too
+	defer cancel()
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Stdin = strings.NewReader(stdin)
+	// A file, because a pipe would stay open as long as the containers run.
+	out, err := os.CreateTemp(s.dir, "output")
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer out.Close()
+	cmd.Stdout, cmd.Stderr = out, out
+	start := cmd.Start
+	if on != nil {
+		cmd.Env = s.env[*on]
+		start = func() error { return s.network.Spawn(*on, cmd) }
+	} else {
+		cmd.Env = append(os.Environ(), "MAKEFLAGS=")
+	}
+	err = start()
+	if err == nil {
+		err = cmd.Wait()
+	}
+	text, readErr := os.ReadFile(out.Name())
+	if err := errors.Join(err, readErr); err != nil {
+		s.Fatalf("%s %s%s: %v\n%s%s", name, strings.Join(args, " "), stdin, err, text, s.logs())
+	}
+	return string(text)
+}
+
+// logs returns the end of each container's log.
+func (s *site) logs() string {
+	var out strings.Builder
+	files, _ := filepath.Glob(filepath.Join(s.dir, "*", "*", "log")) // the pattern is valid
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		fmt.Fprintf(&out, "\n%s: %v\n%s\n", file, err, text[max(0, len(text)-2000):])
+	}
+	return out.String()
+}
+
+// get decodes an answer of the agent on a machine.
+func (s *site) get(on int, path string, into any) {
+	s.Helper()
+	resp, err := s.client(on).Get("http://127.0.0.1:8500" + path)
+	if err != nil {
+		s.Fatal(err, s.logs())
+	}
+	defer resp.Body.Close()
+	if err := json.NewDecoder(resp.Body).Decode(into); err != nil || resp.StatusCode != http.StatusOK {
+		s.Fatalf("%s: %s, %v", path, resp.Status, err)
+	}
+}
+
+func (s *site) client(on int) *http.Client {
+	return &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: s.network.Dial(on), DisableKeepAlives: true}}
+}
+
+var (
+	block = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
+	step  = regexp.MustCompile(`(?m)^# on (\w+)\n((?:[^#].*\n)+)`)
+)
+
+// TestPage runs the commands of the page and checks the cluster that they start.
+func TestPage(t *testing.T) {
+	s := newSite(t)
+	page, err := os.ReadFile("../../../../docs/how-to/containers.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	words := []string{"/srv/ctl", filepath.Join(s.dir, "srv")}
+	for i, m := range machines {
+		if m.address != "" {
+			words = append(words, m.address, s.network.Bind(i))
+		}
+	}
+	here := strings.NewReplacer(words...)
+	var last string
+	for _, b := range block.FindAllStringSubmatch(string(page), -1) {
+		steps := step.FindAllStringSubmatch(b[1], -1)
+		if len(steps) == 0 || len(steps) != strings.Count(b[1], "# on ") {
+			t.Fatalf("the commands of a block must follow \"# on\" and the name of a machine:\n%s", b[1])
+		}
+		for _, st := range steps {
+			on := slices.IndexFunc(machines, func(m machine) bool { return m.name == st[1] })
+			if on < 0 {
+				t.Fatalf("the page names a machine %q, want one of %v", st[1], machines)
+			}
+			last = s.command(&on, here.Replace(st[2]), "bash", "-e")
+		}
+	}
+	for _, m := range machines { // the last command lists the members
+		if !regexp.MustCompile(m.name + ` .* alive `).MatchString(last) {
+			t.Errorf("%s is not an alive member:\n%s", m.name, last)
+		}
+	}
+
+	const client = 3
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://127.0.0.1:8500/v1/kv/colour", strings.NewReader("blue"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := s.client(client).Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if body, err := io.ReadAll(resp.Body); err != nil || strings.TrimSpace(string(body)) != "true" {
+		t.Errorf("a write through the client: %s, %q, %v", resp.Status, body, err)
+	}
+	for i, m := range machines {
+		var self struct{ DebugConfig map[string]any }
+		s.get(i, "/v1/agent/self", &self)
+		if got, want := self.DebugConfig["DataDir"], "/consul/data"; got != want {
+			t.Errorf("%s keeps its data in %v, want %v", m.name, got, want)
+		}
+		if got := fmt.Sprint(self.DebugConfig["DNSRecursors"]); i == client && got != "[1.1.1.1]" {
+			t.Errorf("%s forwards DNS to %s, want the address in CONSUL_LOCAL_CONFIG", m.name, got)
+		}
+	}
+	dns, err := s.network.Dial(client)(t.Context(), "tcp", "127.0.0.1:53")
+	if err != nil {
+		t.Fatalf("the client does not serve DNS on port 53: %v", err)
+	}
+	dns.Close()
+	var kept unix.Stat_t
+	if err := unix.Stat(filepath.Join(s.dir, "srv", "node-id"), &kept); err != nil || kept.Uid != 100 {
+		t.Errorf("server03 must keep its data in the directory of the machine, as user 100: user %d, %v", kept.Uid, err)
+	}
+	for i := range slices.Backward(machines) { // the client first: without servers it would wait some seconds before it ends
+		s.command(&i, "docker stop ctl\ndocker rm ctl\n", "bash", "-e")
+	}
+	if *useDocker {
+		t.Run("compose", func(t *testing.T) { s.compose() })
+	}
+}

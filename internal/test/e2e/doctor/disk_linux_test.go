@@ -1,0 +1,89 @@
+package doctor
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+)
+
+// smallDisk mounts a file system of 192 MiB at dir.
+func smallDisk(t *testing.T, dir string) {
+	t.Helper()
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Mount("none", dir, "tmpfs", 0, "size=192m,mode=0700"); err != nil {
+		t.Fatalf("mount a small disk: %v", err)
+	}
+	t.Cleanup(func() {
+		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
+			t.Errorf("unmount %s: %v", dir, err)
+		}
+	})
+}
+
+// fill fills the disk at dir.
+func fill(t *testing.T, dir string) {
+	t.Helper()
+	f, err := os.Create(filepath.Join(dir, "filler"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for block := make([]byte, 1<<20); len(block) > 0; {
+		switch _, err := f.Write(block); {
+		case errors.Is(err, syscall.ENOSPC):
+			block = block[:len(block)/2]
+		case err != nil:
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestFullDisk fills the disk of a follower. Its agent must continue to run without acknowledging
+// writes, while the other two servers accept writes. (A leader with a full disk steps down, and its
+// agent ends.)
+func TestFullDisk(t *testing.T) {
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
+		t.Skip("mounting a small disk needs root")
+	}
+	t.Parallel()
+	w := newCluster(t, 3)
+	small := func(i int) agentproc.Spec {
+		s := w.server(i, 2) // the third server joins later, so that it does not become the leader
+		s.Extra["raft_logstore"] = map[string]any{"wal": map[string]any{"segment_size_mb": 1}}
+		return s
+	}
+	w.start(0, small(0))
+	w.start(1, small(1))
+	w.healthy()
+	s := small(2)
+	data := filepath.Join(s.Dir, "data")
+	smallDisk(t, data)
+	w.start(2, s)
+	w.finds(diagnosis{found: "critical disk/s3", text: []string{"  disk: The disk of s3 is nearly full.\n"}, fix: []string{"before it is full"}})
+	fill(t, data)
+	for i := range 12 {
+		w.must("kv", "put", "-http-addr", w.api[i%2], "key", strings.Repeat("x", 100_000))
+	}
+	w.finds(diagnosis{
+		found:    "critical disk/s3",
+		evidence: []string{"s3 (" + w.api[2] + "): ", "no space left on device", "has 0.0 MiB of 0.2 GiB free at " + data},
+		fix:      []string{"Free space there", "acknowledges no writes"},
+		text:     []string{"  disk: The disk of s3 is full: its data directory is not writable.\n"},
+	})
+	if !w.procs[2].Running() {
+		t.Error("the agent on the full disk ended")
+	}
+	w.procs[2].Kill() // with -config-dir doctor checks the disk without an agent
+	w.finds(diagnosis{
+		found:    "critical disk/s3, note config/bootstrap_expect, note config/bootstrap_expect",
+		evidence: []string{"this machine: ", "no space left on device"},
+		fix:      []string{"Free space there"},
+	}, "-config-dir", filepath.Join(s.Dir, "config"))
+}

@@ -1,0 +1,161 @@
+package doctor
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/agentproc"
+)
+
+func TestSkewedClock(t *testing.T) {
+	if !agentproc.CanShiftClock {
+		t.Skip("a program's clock can be shifted only on Linux on amd64")
+	}
+	t.Parallel()
+	w := newCluster(t, 2)
+	w.start(0, w.server(0, 1))
+	c := w.client(1, 1)
+	c.Spawn = func(cmd *exec.Cmd) error { return agentproc.StartWithClock(cmd, -90*time.Second) }
+	w.start(1, c)
+	w.finds(diagnosis{
+		found:    "warning clock/c2",
+		evidence: []string{"the clock of c2 (" + w.api[1] + ") is 1m", " behind this machine's (±"},
+		fix:      []string{"time service"},
+		text:     []string{"  clock: The clock of c2 differs from this machine's.\n"},
+	})
+}
+
+func TestVersionSkew(t *testing.T) {
+	t.Parallel()
+	w := newCluster(t, 2)
+	w.start(0, w.server(0, 1))
+	c := w.client(1, 1)
+	c.Binary = program(olderVersion)
+	w.start(1, c)
+	w.finds(diagnosis{
+		found:    "warning version",
+		evidence: []string{":ctl1.1.0: c2", ":ctl1.2.0: s1"},
+		fix:      []string{"Finish the upgrade"},
+		text:     []string{"  version: Members run 2 different versions.\n"},
+	})
+}
+
+func TestOneWayGossip(t *testing.T) {
+	t.Parallel()
+	w := newNetworkCluster(t, 3)
+	w.servers(3)
+	if err := w.fabric.Cut(0, 1, 8301); err != nil {
+		t.Fatal(err)
+	}
+	w.finds(diagnosis{
+		found:    "critical gossip/s1",
+		evidence: []string{"s1 (" + w.api[0] + ") pinged s2 at " + w.at[1] + ":8301 over UDP: no response"},
+		fix:      []string{"Open the gossip port", "from s1 to s2"},
+		text:     []string{"  gossip: Gossip is blocked in one direction: packets from s1 do not reach s2, but the reverse direction works.\n"},
+	})
+	if err := w.fabric.Mend(0); err != nil {
+		t.Fatal(err)
+	}
+	w.healthy()
+}
+
+func TestWrongGossipKey(t *testing.T) {
+	t.Parallel()
+	w := newNetworkCluster(t, 2)
+	w.servers(1)
+	c := w.client(1, 1)
+	c.Extra["encrypt"] = otherKey
+	w.start(1, c)
+	fix := []string{"serf/local.keyring"}
+	w.finds(diagnosis{found: "critical gossip-key/" + w.at[1], evidence: []string{"s1 (" + w.api[0] + ") refused gossip from " + w.at[1]}, fix: fix}, "-http-addr", w.api[0])
+	w.finds(diagnosis{found: "critical gossip-key/c2", evidence: []string{"c2 (" + w.api[1] + ") tried"}, fix: fix}, "-http-addr", w.api[1])
+	w.finds(diagnosis{found: "critical gossip-key/c2", evidence: []string{"s1 (" + w.api[0] + ") refused gossip from " + w.at[1], "c2 (" + w.api[1] + ") tried"}, fix: fix})
+}
+
+func TestOpenScriptChecks(t *testing.T) {
+	t.Parallel()
+	w := newNetworkCluster(t, 2)
+	w.servers(1)
+	c := w.client(1, 1)
+	c.Extra["enable_script_checks"] = true
+	c.Extra["addresses"] = map[string]any{"http": "127.0.0.1 " + w.at[1]}
+	w.start(1, c)
+	w.finds(diagnosis{
+		found:    "critical script-checks/c2, warning http/c2",
+		evidence: []string{"c2 (" + w.api[1] + ") has enable_script_checks on, and its API at tcp://" + w.at[1] + ":8500"},
+		fix:      []string{"enable_local_script_checks"},
+	})
+}
+
+func TestHealthyThenFailingServerThenNoQuorum(t *testing.T) {
+	t.Parallel()
+	w := newCluster(t, 4)
+	w.start(3, w.client(3, 3))
+	w.servers(3)
+	conf := filepath.Join(w.procs[2].Spec.Dir, "config")
+	warns := diagnosis{found: "note config/bootstrap_expect", text: []string{"Queried s3 (" + w.api[2] + ").\n"}}
+	w.finds(warns, "-config-dir", conf) // no finding that the agent's own ports are in use
+	w.procs[2].Kill()
+	w.finds(diagnosis{found: warns.found, text: []string{"  the cluster: Error querying the agent at " + w.api[2]}}, "-config-dir", conf)
+	w.finds(diagnosis{
+		found:    "warning member/s3",
+		evidence: []string{"s1 (" + w.api[0] + ") reports s3 (" + w.at[2] + ") as failed", "2 of 3 servers, none may fail", "it is still a Raft peer"},
+		fix:      []string{"Restart the agent on s3", "ctl force-leave s3", "ctl operator raft remove-peer -id "},
+		text:     []string{"  member: The server s3 has failed.\n"},
+	})
+	w.procs[1].Kill()
+	w.finds(diagnosis{
+		found:    "critical quorum, critical member/s2, critical member/s3",
+		evidence: []string{"s1 (" + w.api[0] + ") knows no leader", "s2 (" + w.at[1] + ":8300) is failed"},
+		fix:      []string{"Start 1 or more of the missing servers"},
+		text:     []string{"  quorum: No quorum: 1 of 3 voting servers alive, 2 needed; writes are not possible.\n"},
+	})
+	w.start(1, w.server(1, 3))
+	w.start(2, w.server(2, 3))
+	w.healthy()
+}
+
+// TestStaleRaftPeer restarts two of three servers without their gossip files, so that only their
+// Raft logs name the third server.
+func TestStaleRaftPeer(t *testing.T) {
+	t.Parallel()
+	w := newCluster(t, 3)
+	w.servers(3)
+	peers := w.must("operator", "raft", "list-peers", "-http-addr", w.api[0])
+	fields := strings.Fields(regexp.MustCompile(`(?m)^s3 .*$`).FindString(peers))
+	if len(fields) < 2 {
+		t.Fatalf("the list of Raft peers has no s3:\n%s", peers)
+	}
+	id := fields[1]
+	for _, p := range w.procs {
+		p.Kill()
+	}
+	for i := range 2 {
+		if err := os.RemoveAll(filepath.Join(w.procs[i].Spec.Dir, "data", "serf")); err != nil {
+			t.Fatal(err)
+		}
+		s := w.server(i, 3)
+		s.Join = w.at[:2]
+		w.start(i, s)
+	}
+	w.finds(diagnosis{
+		found:    "warning stale-peer/" + id,
+		evidence: []string{"raft has " + id + " at " + w.at[2] + ":8300 (voter: true)", "it is no member according to s1"},
+		fix:      []string{"`ctl operator raft remove-peer -id " + id + "`"},
+		text:     []string{"it counts towards the quorum and never votes.\n"},
+	})
+	w.must("operator", "raft", "remove-peer", "-http-addr", w.api[0], "-id", id)
+	w.finds(diagnosis{
+		found:    "warning servers",
+		evidence: []string{"bootstrap_expect is 3, and 2 servers have a vote"},
+		fix:      []string{"`ctl operator autopilot set-config -min-quorum 2`"},
+		text:     []string{"Leader s", "; 2 of 3 servers, none may fail.\n"},
+	})
+	w.must("operator", "autopilot", "set-config", "-http-addr", w.api[0], "-min-quorum", "2")
+	w.healthy()
+}

@@ -1,0 +1,726 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// The how-to pages about operating a cluster are scripts: each block of commands begins
+// with "# on server01, server02", the machines on which its lines run, one after the other.
+// TestHowTo runs the blocks of each section, with these replacements:
+//
+//	addresses of the pages     loopback addresses
+//	/etc/ctl.d, /var/lib/ctl   directories of that machine
+//	systemctl VERB ctl         the steps of systemd for scripts/packaging/ctl.service
+//
+// A section begins in the state of its chapter, in a cluster with data. After it every server
+// must have all of the data.
+
+// pageAddresses has the addresses of server01, server02 and so on in the pages. The last is that
+// of client01.
+var pageAddresses = []string{"192.168.17.161", "192.168.16.197", "192.168.17.221", "192.168.17.222", "192.168.17.223", "192.168.17.224"}
+
+// chapter is a section with commands.
+type chapter struct {
+	page, heading string
+	// given creates the state in which a reader needs the section.
+	given func(*site)
+	// peers are the servers of the cluster afterwards.
+	peers []string
+}
+
+var chapters = []chapter{
+	{"start-a-cluster.md", "", func(s *site) { s.install(3, servers(1, 2, 3)...) }, servers(1, 2, 3)},
+
+	{"grow-and-shrink.md", "From one server to three", func(s *site) { s.cluster(1); s.install(1, "server02", "server03") }, servers(1, 2, 3)},
+	{"grow-and-shrink.md", "From three servers to five", func(s *site) { s.cluster(3); s.install(3, "server04", "server05") }, servers(1, 2, 3, 4, 5)},
+	{"grow-and-shrink.md", "Remove servers", func(s *site) { s.cluster(3) }, servers(1)},
+	{"grow-and-shrink.md", "Move to new machines", func(s *site) { s.cluster(1); s.install(1, "server02") }, servers(2)},
+	{"grow-and-shrink.md", "A server that was started alone by mistake", func(s *site) { s.cluster(1); s.alone("server04") }, servers(1, 4)},
+	{"grow-and-shrink.md", "Two clusters with data", func(s *site) {
+		s.cluster(1)
+		s.alone("server04")
+		s.write("server04", "other")
+		s.install(1, "server04") // with the correct retry_join
+	}, servers(1, 4)},
+
+	{"replace-a-server.md", "A lost disk or machine", func(s *site) { s.cluster(3); s.loseDisk("server02") }, servers(1, 2, 3)},
+	{"replace-a-server.md", "A new server with another name", func(s *site) {
+		s.cluster(3)
+		s.loseDisk("server02")
+		s.awaitLoss("server02")
+		s.install(3, "server04")
+	}, servers(1, 3, 4)},
+	{"replace-a-server.md", "A server that still runs", func(s *site) { s.cluster(3); s.install(3, "server04") }, servers(1, 3, 4)},
+
+	{"recover.md", "Keep a copy", func(s *site) { s.cluster(1) }, servers(1)},
+	{"recover.md", "No cluster leader", func(s *site) {
+		s.cluster(3)
+		s.machine("server02").stop()
+		s.machine("server03").stop()
+	}, servers(1, 2, 3)},
+	{"recover.md", "A majority lost for good", func(s *site) { s.cluster(3); s.loseDisk("server02"); s.loseDisk("server03") }, servers(1, 2, 3)},
+	{"recover.md", "Recover with peers.json", func(s *site) { s.cluster(3); s.count(s.machines[0]); s.loseDisk("server02"); s.loseDisk("server03") }, servers(1, 2, 3)},
+	{"recover.md", "A server that refuses to start, or stops", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
+	{"recover.md", "A single server with a damaged log", func(s *site) { s.cluster(1); s.damage("server01") }, servers(1)},
+
+	{"upgrade.md", "Servers", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
+	{"upgrade.md", "Clients", func(s *site) { s.cluster(3); s.client() }, servers(1, 2, 3)},
+	{"upgrade.md", "Check that all are upgraded", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
+
+	{"encrypt-gossip.md", "", func(s *site) { s.install(3, servers(1, 2, 3)...); s.encrypt(3) }, servers(1, 2, 3)},
+	{"encrypt-gossip.md", "A cluster that runs without a key", func(s *site) { s.cluster(3) }, servers(1, 2, 3)},
+	{"rotate-the-gossip-key.md", "", func(s *site) { s.encrypt(3); s.cluster(3) }, servers(1, 2, 3)},
+}
+
+// notRunHere has commands of these pages that the test does not run, with the reason.
+var notRunHere = map[string]string{
+	"apt-get install ./ctl.deb": "the test has one version; scripts/upgrade.sh has an older one",
+}
+
+// failingHere has commands that fail, as their page describes, and their exit codes.
+var failingHere = map[string]int{
+	"ctl join 192.168.17.161": 1,  // two clusters do not merge
+	"ctl doctor":              16, // a server is missing
+}
+
+// onlyNamed has commands that the text of a page names for other cases than those of the test,
+// with the reason.
+var onlyNamed = map[string]string{
+	"ctl init":                     "TestNewCluster runs it",
+	"ctl monitor":                  "runs until it is stopped",
+	"ctl info":                     "the reader compares its numbers",
+	"ctl services list":            "for an agent whose registrations are damaged",
+	"ctl force-leave NAME":         "for a member that never returns; replace-a-server.md runs it",
+	"ctl operator raft list-peers": "for servers of two clusters",
+	"ctl keyring -list":            "Consul's form; the script cluster/keyring runs it",
+}
+
+// otherPages has the how-to pages that are not about adding, replacing and removing servers and
+// members, and the tests of their subject.
+var otherPages = map[string]string{
+	"README.md":                 "a list of the other pages",
+	"access-control.md":         "script acl/cluster",
+	"automatic-certificates.md": "script tls/automatic",
+	"back-up.md":                "scripts data/commands and data/snapshots",
+	"cloud-auto-join.md":        "script cluster/provider, package discover/provider",
+	"coming-from-consul.md":     "script cluster/commandline",
+	"configuration-entries.md":  "script connect/entries",
+	"containers.md":             "package e2e/container",
+	"connect-services.md":       "script connect/proxy, package compat/programs",
+	"consul-template.md":        "package compat/programs",
+	"doctor.md":                 "package e2e/doctor",
+	"envoy.md":                  "script connect/envoy",
+	"forward-dns.md":            "package compat/programs",
+	"grpc.md":                   "package compat/programs",
+	"haproxy-by-dns.md":         "package compat/programs",
+	"health-checks.md":          "scripts services",
+	"intentions.md":             "script connect/intentions",
+	"join-datacenters.md":       "script datacenters/forward",
+	"keep-state-in-files.md":    "script own/files, package e2e/manifest",
+	"mesh-gateways.md":          "script datacenters/gateways",
+	"mirror-keys.md":            "script datacenters/mirror",
+	"move-from-consul.md":       "package e2e/migrate",
+	"monitor.md":                "scripts own/check and own/health",
+	"mutual-tls.md":             "script connect/authority",
+	"patroni.md":                "package compat/programs",
+	"peer-clusters.md":          "script datacenters/peering",
+	"prometheus.md":             "package compat/programs",
+	"register-a-service.md":     "scripts services",
+	"remove-a-service.md":       "script services/removed",
+	"rotate-certificates.md":    "TestCertificatesAreReplacedUnderWrites",
+	"rotate-the-root.md":        "script connect/authority",
+	"secure-cluster.md":         "TestNewCluster",
+	"tls-cluster.md":            "script tls/cluster, TestTLSIsIntroducedUnderWrites",
+	"tune-http-limits.md":       "settings of one agent",
+	"use-contexts.md":           "settings of commands",
+	"web-ui.md":                 "package webui, make browser",
+	"use-locks.md":              "script data/commands, packages compat and chaos/locks",
+}
+
+func servers(numbers ...int) (names []string) {
+	for _, n := range numbers {
+		names = append(names, fmt.Sprintf("server%02d", n))
+	}
+	return names
+}
+
+// site has the machines of a cluster.
+type site struct {
+	*testing.T
+	binDir   string
+	machines []*machine
+	data     map[string]string // written keys and their values
+}
+
+// clientName is the name of the machine with a client agent.
+const clientName = "client01"
+
+// machine is a computer with ctl and its systemd unit.
+type machine struct {
+	*site
+	name, address, dir string
+	here               *strings.Replacer // of addresses and paths in the pages
+	agent              *exec.Cmd         // nil unless it runs
+	exited             chan struct{}
+}
+
+func newSite(t *testing.T, binDir string) *site {
+	s := &site{T: t, binDir: binDir, data: map[string]string{}}
+	var words []string
+	at := addresses.Loopback(len(pageAddresses))
+	for i, address := range at {
+		words = append(words, pageAddresses[i], address)
+	}
+	for i, address := range at {
+		name := servers(i + 1)[0]
+		if i == len(at)-1 {
+			name = clientName
+		}
+		m := &machine{site: s, name: name, address: address, dir: t.TempDir()}
+		own := append(slices.Clone(words), "/etc/ctl.d", filepath.Join(m.dir, "etc"), "/var/lib/ctl", filepath.Join(m.dir, "lib"))
+		m.here = strings.NewReplacer(own...)
+		s.machines = append(s.machines, m)
+		t.Cleanup(m.kill)
+	}
+	return s
+}
+
+func (s *site) machine(name string) *machine {
+	i := slices.IndexFunc(s.machines, func(m *machine) bool { return m.name == name })
+	if i < 0 {
+		s.Fatalf("the page names a machine %q, want one of server01 to server%02d, or %s", name, len(s.machines)-1, clientName)
+	}
+	return s.machines[i]
+}
+
+// install writes the package's configuration and that of start-a-cluster.md on each machine.
+// If expect is 1, they join only server01.
+func (s *site) install(expect int, names ...string) {
+	text := blocks(s.T, "start-a-cluster.md", "json")[0].text
+	packaged, err := os.ReadFile("../../../scripts/packaging/ctl.json")
+	if err != nil {
+		s.Fatal(err)
+	}
+	for _, name := range names {
+		m := s.machine(name)
+		m.configure("ctl.json", json.RawMessage(m.here.Replace(string(packaged))))
+		var conf map[string]any
+		if err := json.Unmarshal([]byte(m.here.Replace(text)), &conf); err != nil {
+			s.Fatalf("configuration of start-a-cluster.md: %v", err)
+		}
+		conf["bind_addr"], conf["node_name"] = m.address, m.name
+		if conf["bootstrap_expect"] = expect; expect == 1 {
+			conf["retry_join"] = []string{s.machines[0].address}
+		}
+		m.configure("server.json", conf)
+		// The agents run on one computer, so that each needs its own address for the HTTP API.
+		// The other settings save time.
+		m.configure("test.json", map[string]any{
+			"client_addr": m.address,
+			"ports":       map[string]any{"serf_wan": -1},
+			"autopilot":   map[string]any{"server_stabilization_time": "500ms"},
+			"performance": map[string]any{"leave_drain_time": "100ms", "rpc_hold_timeout": "2s", "raft_multiplier": 3},
+		})
+	}
+}
+
+func (m *machine) configure(file string, conf any) {
+	b, err := json.Marshal(conf)
+	if err == nil {
+		err = errors.Join(os.MkdirAll(filepath.Join(m.dir, "etc"), 0o700), os.WriteFile(filepath.Join(m.dir, "etc", file), b, 0o600))
+	}
+	if err != nil {
+		m.Fatal(err)
+	}
+}
+
+// encrypt configures the gossip key of encrypt-gossip.md on the first n servers.
+func (s *site) encrypt(n int) {
+	for _, m := range s.machines[:n] {
+		var conf map[string]any
+		if err := json.Unmarshal([]byte(blocks(s.T, "encrypt-gossip.md", "json")[0].text), &conf); err != nil {
+			s.Fatalf("configuration of encrypt-gossip.md: %v", err)
+		}
+		m.configure("encrypt.json", conf)
+	}
+}
+
+// cluster starts the first n servers and writes data.
+func (s *site) cluster(n int) {
+	for _, m := range s.machines[:n] {
+		s.install(n, m.name)
+		m.start()
+	}
+	s.write("server01", "data")
+	s.awaitPeers(s.machines[0], s.machines[:n])
+}
+
+// client starts the client agent.
+func (s *site) client() {
+	s.install(3, clientName)
+	m := s.machine(clientName)
+	m.configure("server.json", map[string]any{
+		"server": false, "bind_addr": m.address, "node_name": m.name, "data_dir": filepath.Join(m.dir, "lib"), "retry_join": []string{s.machines[0].address},
+	})
+	m.start()
+}
+
+// alone starts a server that joins no other server.
+func (s *site) alone(name string) {
+	s.install(1, name)
+	m := s.machine(name)
+	m.configure("server.json", map[string]any{
+		"server": true, "bootstrap_expect": 1, "bind_addr": m.address, "node_name": name, "data_dir": filepath.Join(m.dir, "lib"),
+	})
+	m.start()
+	m.await("a leader", func() error { return get(m.address, "/v1/catalog/nodes", new([]any)) })
+}
+
+// write stores keys through a server. The largest values fill several pages of its log.
+func (s *site) write(name, prefix string) {
+	m := s.machine(name)
+	for i := range 20 {
+		key, value := fmt.Sprintf("%s/%d", prefix, i), strings.Repeat("v", i*i*100)
+		m.await("a write", func() error { return put(m.address, key, value) }) // repeated until there is a leader
+		s.data[key] = value
+	}
+}
+
+func (s *site) loseDisk(name string) {
+	m := s.machine(name)
+	m.kill()
+	if err := os.RemoveAll(filepath.Join(m.dir, "lib")); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// awaitLoss waits until server01 no longer lists a server as alive.
+func (s *site) awaitLoss(name string) {
+	s.await("server01 to notice the failure of "+name, func() error {
+		var members []struct {
+			Name   string
+			Status int
+		}
+		if err := get(s.machines[0].address, "/v1/agent/members", &members); err != nil {
+			return err
+		}
+		for _, m := range members {
+			if m.Name == name && m.Status == 1 {
+				return errors.New("the server is listed as alive")
+			}
+		}
+		return nil
+	})
+}
+
+// damage saves a snapshot, stops the server, changes a bit in its log, and checks that it refuses
+// to start.
+func (s *site) damage(name string) {
+	m := s.machine(name)
+	m.run("ctl snapshot save backup.snap", 0)
+	m.stop()
+	logs, err := filepath.Glob(filepath.Join(m.dir, "lib/raft/wal/*.wal"))
+	if err != nil || len(logs) == 0 {
+		s.Fatalf("no log in %s: %v", m.dir, err)
+	}
+	b, err := os.ReadFile(logs[0])
+	if err != nil {
+		s.Fatal(err)
+	}
+	b[20000] ^= 1
+	if err := os.WriteFile(logs[0], b, 0o600); err != nil {
+		s.Fatal(err)
+	}
+	m.run("ctl agent -config-dir=/etc/ctl.d", 1)
+}
+
+// start does the same as `systemctl start ctl`: it returns when the agent listens.
+func (m *machine) start() {
+	if m.running() {
+		return
+	}
+	log, err := os.OpenFile(filepath.Join(m.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		m.Fatal(err)
+	}
+	defer log.Close() // the child has its own descriptor
+	m.agent = exec.Command(filepath.Join(m.binDir, "ctl"), "agent", "-config-dir="+filepath.Join(m.dir, "etc"))
+	m.agent.Stdout, m.agent.Stderr, m.agent.Dir = log, log, m.dir
+	if err := m.agent.Start(); err != nil {
+		m.Fatal(err)
+	}
+	exited := make(chan struct{})
+	m.exited = exited
+	go func(agent *exec.Cmd) { // ends with the process, which kill waits for
+		_ = agent.Wait() // the exit code is not checked
+		close(exited)
+	}(m.agent)
+	m.await("the agent to listen", func() error {
+		if !m.running() {
+			m.Fatalf("%s does not start:%s", m.name, m.logs())
+		}
+		c, err := net.Dial("tcp", m.address+":8500")
+		if err != nil {
+			return err
+		}
+		return c.Close()
+	})
+}
+
+func (m *machine) running() bool {
+	if m.agent == nil {
+		return false
+	}
+	select {
+	case <-m.exited:
+		return false
+	default:
+		return true
+	}
+}
+
+// stop does the same as `systemctl stop ctl`.
+func (m *machine) stop() {
+	if !m.running() {
+		return
+	}
+	_ = m.agent.Process.Signal(syscall.SIGTERM) // fails only if it has ended
+	select {
+	case <-m.exited:
+	case <-time.After(patience):
+		m.Fatalf("%s does not stop:%s", m.name, m.logs())
+	}
+}
+
+func (m *machine) kill() {
+	if m.running() {
+		_ = m.agent.Process.Kill() // fails only if it has ended
+		<-m.exited
+	}
+}
+
+// systemctl does the same as the command with the unit of ctl.
+func (m *machine) systemctl(line string) {
+	switch strings.TrimSpace(strings.TrimPrefix(line, "systemctl")) {
+	case "enable --now ctl", "start ctl":
+		m.start()
+	case "stop ctl":
+		m.stop()
+	case "restart ctl":
+		m.stop()
+		m.start()
+	case "disable ctl": // there is no boot that would start the agent
+	default:
+		m.Fatalf("%q: this test does not implement the command", line)
+	}
+}
+
+// run runs a line of a page on the machine and compares its exit code.
+func (m *machine) run(line string, want int) {
+	ctx, cancel := context.WithTimeout(m.Context(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "sh", "-c", m.here.Replace(line))
+	cmd.Dir, cmd.WaitDelay = m.dir, time.Second
+	cmd.Env = []string{"PATH=" + m.binDir + ":" + os.Getenv("PATH"), "HOME=" + m.dir, "CTL_HTTP_ADDR=http://" + m.address + ":8500"}
+	began := time.Now()
+	out, err := cmd.CombinedOutput()
+	if got := cmd.ProcessState.ExitCode(); got != want {
+		m.Fatalf("%s$ %s\nexit code %d, want %d (%v)\n%s%s", m.name, line, got, want, err, out[max(0, len(out)-3000):], m.logs())
+	}
+	m.Logf("%s$ %s   (%v)", m.name, line, time.Since(began).Round(100*time.Millisecond))
+}
+
+func (s *site) await(what string, try func() error) {
+	s.Helper()
+	end := time.After(patience)
+	tick := time.NewTicker(requestTick)
+	defer tick.Stop()
+	for {
+		err := try()
+		if err == nil {
+			return
+		}
+		select {
+		case <-end:
+			s.Fatalf("waited %v for %s: %v%s", patience, what, err, s.logs())
+		case <-tick.C:
+		}
+	}
+}
+
+// logs returns the ends of the agents' logs.
+func (s *site) logs() string {
+	var out strings.Builder
+	for _, m := range s.machines {
+		if text, err := os.ReadFile(filepath.Join(m.dir, "log")); err == nil {
+			fmt.Fprintf(&out, "\n--- log of %s\n%s", m.name, text[max(0, len(text)-2000):])
+		}
+	}
+	return out.String()
+}
+
+// awaitPeers waits until the Raft configuration has exactly these servers.
+func (s *site) awaitPeers(ask *machine, want []*machine) {
+	s.Helper()
+	var names []string
+	for _, m := range want {
+		names = append(names, m.address+":8300")
+	}
+	slices.Sort(names)
+	s.await("the servers "+strings.Join(names, ", "), func() error {
+		var peers struct{ Servers []struct{ Address string } }
+		if err := get(ask.address, "/v1/operator/raft/configuration", &peers); err != nil {
+			return err
+		}
+		var got []string
+		for _, p := range peers.Servers {
+			got = append(got, p.Address)
+		}
+		if slices.Sort(got); !slices.Equal(got, names) {
+			return fmt.Errorf("the cluster has the servers %v", got)
+		}
+		return nil
+	})
+}
+
+// count compares the data of a server with the written keys.
+func (s *site) count(m *machine) {
+	s.Helper()
+	var keys []struct {
+		Key   string
+		Value []byte
+	}
+	s.await("keys of "+m.name, func() error { return get(m.address, "/v1/kv/?recurse", &keys) })
+	found := map[string]string{}
+	for _, k := range keys {
+		found[k.Key] = string(k.Value)
+	}
+	lost := 0
+	for key, value := range s.data {
+		if found[key] != value {
+			lost++
+		}
+	}
+	if lost > 0 || len(found) < len(s.data) {
+		s.Errorf("%s has %d keys; %d of %d written keys are missing or differ%s", m.name, len(found), lost, len(s.data), s.logs())
+	}
+}
+
+func put(address, key, value string) error {
+	status, _, body, err := send(http.MethodPut, "http://"+address+":8500/v1/kv/"+key, value)
+	if err == nil && (status != http.StatusOK || strings.TrimSpace(body) != "true") {
+		err = fmt.Errorf("status %d: %s", status, body)
+	}
+	return err
+}
+
+func get(address, path string, into any) error {
+	client := http.Client{Timeout: 10 * time.Second}
+	resp, err := client.Get("http://" + address + ":8500" + path)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
+	}
+	return json.NewDecoder(resp.Body).Decode(into)
+}
+
+// block is a fenced code block of a page.
+type block struct{ heading, text string }
+
+var (
+	fence  = regexp.MustCompile("(?ms)^( *)```(\\w*)\n(.*?)^ *```$|^## ([^\n]*)$")
+	inline = regexp.MustCompile("`((?:ctl|systemctl) [^`]*)`")
+)
+
+// blocks returns the blocks of a kind, without their indentation.
+func blocks(t *testing.T, page, kind string) (found []block) {
+	t.Helper()
+	heading := ""
+	for _, m := range fence.FindAllStringSubmatch(readPage(t, page), -1) {
+		switch {
+		case m[4] != "":
+			heading = m[4]
+		case m[2] == kind:
+			found = append(found, block{heading, strings.ReplaceAll("\n"+m[3], "\n"+m[1], "\n")[1:]})
+		case !slices.Contains([]string{"sh", "json", "text"}, m[2]):
+			t.Errorf("%s, %q: a block of kind %q, want sh for commands, json for configuration or text for output", page, heading, m[2])
+		}
+	}
+	return found
+}
+
+func readPage(t *testing.T, page string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("../../../docs/how-to", page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// commandOf returns a line of a page without its comment.
+func commandOf(line string) string {
+	line, _, _ = strings.Cut(line, "  # ")
+	return strings.TrimSpace(line)
+}
+
+// section returns the blocks of commands below a heading.
+func section(t *testing.T, page, heading string) []block {
+	t.Helper()
+	found := slices.DeleteFunc(blocks(t, page, "sh"), func(b block) bool { return b.heading != heading })
+	if len(found) == 0 {
+		t.Fatalf("%s has no commands below %q", page, heading)
+	}
+	return found
+}
+
+// pageCommand is a line of a page, and the name of the machine on which it runs.
+type pageCommand struct{ machine, line string }
+
+// commands returns the commands of a section, in the order in which they run.
+func commands(t *testing.T, section []block) (all []pageCommand) {
+	t.Helper()
+	for _, b := range section {
+		groups := strings.Split("\n"+b.text, "\n# on ")
+		if groups[0] != "" {
+			t.Fatalf("%q: the block does not begin with \"# on\" and the names of machines", b.text)
+		}
+		for _, group := range groups[1:] {
+			names, lines, _ := strings.Cut(group, "\n")
+			for name := range strings.SplitSeq(names, ", ") {
+				for line := range strings.Lines(lines) {
+					all = append(all, pageCommand{name, commandOf(line)})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// follow runs the commands of a section.
+func (s *site) follow(section []block) {
+	for _, c := range commands(s.T, section) {
+		switch m := s.machine(c.machine); {
+		case notRunHere[c.line] != "":
+		case strings.HasPrefix(c.line, "systemctl "):
+			m.systemctl(c.line)
+		default:
+			m.run(c.line, failingHere[c.line])
+		}
+	}
+}
+
+// chaptersAtOnce is larger than the number of parallel tests elsewhere: the chapters mostly wait
+// for autopilot, which promotes new servers every ten seconds.
+const chaptersAtOnce = 6
+
+// TestHowTo runs the sections of the pages.
+func TestHowTo(t *testing.T) {
+	t.Parallel()
+	binDir := programDir(t)
+	var running sync.WaitGroup
+	slots := make(chan struct{}, chaptersAtOnce)
+	for _, c := range chapters {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			t.Run(strings.TrimSuffix(c.page, ".md")+"/"+c.heading, c.run(binDir))
+		})
+	}
+	running.Wait()
+}
+
+// run returns the test of a section.
+func (c chapter) run(binDir string) func(*testing.T) {
+	return func(t *testing.T) {
+		s := newSite(t, binDir)
+		c.given(s)
+		s.follow(section(t, c.page, c.heading))
+		var peers []*machine
+		for _, name := range c.peers {
+			peers = append(peers, s.machine(name))
+		}
+		s.awaitPeers(peers[0], peers)
+		s.await("a write", func() error { return put(peers[0].address, "after", c.heading) })
+		s.data["after"] = c.heading
+		for _, m := range peers {
+			s.count(m)
+		}
+		for _, m := range s.machines {
+			if m.name == clientName {
+				continue // it runs only if the page is about clients
+			}
+			want := slices.Contains(peers, m)
+			s.await("exactly the peers to run", func() error { // a server that has left ends a moment later
+				if m.running() != want {
+					return fmt.Errorf("%s runs: %t, want %t", m.name, !want, want)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+// TestHowToLeavesNothingOut checks that TestHowTo runs every page and every command of the pages,
+// except those that are listed above.
+func TestHowToLeavesNothingOut(t *testing.T) {
+	t.Parallel()
+	sections := map[string][]string{}
+	for _, c := range chapters {
+		sections[c.page] = append(sections[c.page], c.heading)
+	}
+	listed := map[string]bool{}
+	for page, headings := range sections {
+		var lines []string
+		for _, b := range blocks(t, page, "sh") {
+			if !slices.Contains(headings, b.heading) {
+				t.Errorf("%s: no chapter of this test runs the commands below %q", page, b.heading)
+			}
+			for line := range strings.Lines(b.text) {
+				lines = append(lines, commandOf(line))
+			}
+		}
+		for _, m := range inline.FindAllStringSubmatch(readPage(t, page), -1) {
+			if onlyNamed[m[1]] == "" && !slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line, m[1]) }) {
+				t.Errorf("%s names the command %q and does not run it: run it in a block, or list it with the reason", page, m[1])
+			}
+			listed[m[1]] = true
+		}
+		for _, line := range lines {
+			listed[line] = true
+		}
+	}
+	for _, line := range slices.Concat(slices.Collect(maps.Keys(notRunHere)), slices.Collect(maps.Keys(failingHere)), slices.Collect(maps.Keys(onlyNamed))) {
+		if !listed[line] {
+			t.Errorf("no page has %q: remove the entry", line)
+		}
+	}
+	pages, err := filepath.Glob("../../../docs/how-to/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("no pages: %v", err)
+	}
+	for _, path := range pages {
+		if page := filepath.Base(path); (sections[page] != nil) == (otherPages[page] != "") {
+			t.Errorf("%s must have a chapter in this test, or an entry in otherPages that names its test", page)
+		}
+	}
+}

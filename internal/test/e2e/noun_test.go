@@ -1,0 +1,86 @@
+package e2e
+
+import (
+	"encoding/json"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// nounSource is the source of a noun with a table, two commands, two routes and a command of ctl. It
+// contains no package of the program.
+const nounSource = "testdata/noun"
+
+// TestAddNoun builds the program with a new noun and uses it. Apart from the noun's own directories,
+// the noun costs one entry in the list of nouns and one in the list of commands, each with its import;
+// docs/development/add.md describes the same steps. The source tree stays as it is: the compiler reads
+// the new and the changed files from an overlay.
+func TestAddNoun(t *testing.T) {
+	t.Parallel()
+	root, err := filepath.Abs("../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	replace := map[string]string{}
+	err = filepath.WalkDir(filepath.Join(nounSource, "internal"), func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		rel, err := filepath.Rel(nounSource, path)
+		if err != nil {
+			return err
+		}
+		if replace[filepath.Join(root, rel)], err = filepath.Abs(path); err != nil {
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	// register adds an entry after a similar one, and its import.
+	register := func(file, after, entry, imported string) {
+		text, err := os.ReadFile(filepath.Join(root, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		line := regexp.MustCompile(`(?m)^.*` + regexp.QuoteMeta(after) + `.*\n`).FindString(string(text))
+		changed := strings.Replace(string(text), line, line+entry+"\n", 1)
+		changed = strings.Replace(changed, "import (\n", "import (\n\t\"github.com/ctl-sh/ctl/internal/"+imported+"\"\n", 1)
+		if line == "" || len(changed) == len(text) {
+			t.Fatalf("%s has no line with %q", file, after)
+		}
+		to := filepath.Join(dir, filepath.Base(file))
+		if err := os.WriteFile(to, []byte(changed), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		replace[filepath.Join(root, file)] = to
+	}
+	register("internal/agent/nouns.go", "statusapi.New(", "greetingapi.New(d),", "greeting/greetingapi")
+	register("internal/cli/tree/tree.go", "keygen.NewCommand}", `{[]string{"greet"}, greet.NewCommand},`, "cli/greet")
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(dir, "overlay.json")
+	if err := os.WriteFile(file, overlay, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	run := func(args ...string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "go", args...)
+		cmd.Dir = root
+		cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+file) // other flags would compile everything again
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+	}
+	run("build", "-o", filepath.Join(dir, "ctl"), "./cmd/ctl")
+	run("test", "./internal/test/arch", "-count=1", "-run", "TestImportsFollowTheTable|TestRulesKnowNoNetwork")
+	runScripts(t, filepath.Join(nounSource, "script"), dir)
+}

@@ -1,0 +1,360 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/test/schedule"
+)
+
+const (
+	usualDelay  = 200 * time.Microsecond
+	usualJitter = 300 * time.Microsecond
+	// retransmission is the time after which a stream sends a lost packet again.
+	retransmission = 200 * time.Millisecond
+	// streamBuffer is the number of unread bytes after which writing to a stream blocks.
+	streamBuffer = 4 << 20
+	backlog      = 128
+)
+
+// usual is the condition of a link without a fault.
+var usual = schedule.Condition{Delay: usualDelay, Jitter: usualJitter}
+
+// Network is a network in memory for a testing/synctest bubble: it uses no sockets, and
+// all waiting is in fake time. NewNetwork returns one.
+type Network struct {
+	mu        sync.Mutex
+	rand      *rand.Rand
+	listeners map[netip.AddrPort]*listener
+	gossip    map[netip.AddrPort]*transport
+	links     map[[2]netip.Addr]*link
+}
+
+// NewNetwork returns a network without hosts. Its delays and losses depend on
+// seed and on the order in which hosts send.
+func NewNetwork(seed uint64) *Network {
+	return &Network{
+		rand:      rand.New(rand.NewPCG(seed, 1)),
+		listeners: map[netip.AddrPort]*listener{},
+		gossip:    map[netip.AddrPort]*transport{},
+		links:     map[[2]netip.Addr]*link{},
+	}
+}
+
+// link is the network path from one host to another.
+type link struct {
+	net *Network
+
+	mu      sync.Mutex
+	now     schedule.Condition
+	open    time.Time     // end of the last cut
+	changed chan struct{} // closed and replaced when now changes
+}
+
+func (n *Network) link(from, to netip.Addr) *link {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	key := [2]netip.Addr{from, to}
+	l := n.links[key]
+	if l == nil {
+		l = &link{net: n, now: usual, changed: make(chan struct{})}
+		if from == to {
+			l.now = schedule.Condition{}
+		}
+		n.links[key] = l
+	}
+	return l
+}
+
+// Set changes the condition of the link between two addresses.
+func (n *Network) Set(from, to netip.Addr, change func(*schedule.Condition)) {
+	l := n.link(from, to)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	was := l.now
+	change(&l.now)
+	if (was.Cut || was.Held) && !l.now.Cut && !l.now.Held {
+		l.open = time.Now()
+	}
+	close(l.changed)
+	l.changed = make(chan struct{})
+}
+
+// Disturb implements schedule.Network.
+func (n *Network) Disturb(links []schedule.Link, change func(*schedule.Condition)) error {
+	for _, w := range links {
+		n.Set(w.From, w.To, change)
+	}
+	return nil
+}
+
+// Restore implements schedule.Network.
+func (n *Network) Restore(links []schedule.Link) error {
+	return n.Disturb(links, func(c *schedule.Condition) { *c = usual })
+}
+
+// Heal restores the usual condition of all links.
+func (n *Network) Heal() error {
+	n.mu.Lock()
+	var links []schedule.Link
+	for key := range n.links {
+		if key[0] != key[1] {
+			links = append(links, schedule.Link{From: key[0], To: key[1]})
+		}
+	}
+	n.mu.Unlock()
+	return n.Restore(links)
+}
+
+// Dial implements schedule.Network.
+func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return n.Host(netip.AddrFrom4([4]byte{10, 0, 9, 9})).Dial(ctx, addr)
+}
+
+// state returns the current condition, the end of the last cut, and a channel that is
+// closed when the condition changes.
+func (l *link) state() (now schedule.Condition, open time.Time, changed <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.now, l.open, l.changed
+}
+
+// sample returns a random delay of a packet under the condition, and whether it is lost.
+func (l *link) sample(c schedule.Condition) (delay time.Duration, lost bool) {
+	delay = c.Delay
+	if c.Jitter == 0 && c.Loss == 0 {
+		return delay, false
+	}
+	l.net.mu.Lock()
+	defer l.net.mu.Unlock()
+	if c.Jitter > 0 {
+		delay += time.Duration(l.net.rand.Int64N(int64(c.Jitter)))
+	}
+	return delay, c.Loss > 0 && l.net.rand.Float64() < c.Loss
+}
+
+// Host is a process on the network. It implements agent.Network.
+type Host struct {
+	net  *Network
+	addr netip.Addr
+
+	mu    sync.Mutex
+	dead  bool
+	port  uint16
+	conns map[*conn]struct{}
+	open  []func() // close the listeners
+}
+
+// Host returns a new process at addr. Kill must have ended an earlier one with the same
+// address.
+func (n *Network) Host(addr netip.Addr) *Host {
+	return &Host{net: n, addr: addr, port: 32768, conns: map[*conn]struct{}{}}
+}
+
+// Kill closes all listeners and connections of the process and blocks new ones, so that
+// goroutines that still run no longer reach the network.
+func (h *Host) Kill() {
+	h.mu.Lock()
+	h.dead = true
+	conns, open := h.conns, h.open
+	h.conns, h.open = map[*conn]struct{}{}, nil
+	h.mu.Unlock()
+	for _, end := range open {
+		end()
+	}
+	for c := range conns {
+		_ = c.Close() // it never fails
+	}
+}
+
+var errDead = errors.New("the process was killed")
+
+func (h *Host) alive() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return !h.dead
+}
+
+// onKill registers end to be called by Kill. It reports false if the process was already
+// killed.
+func (h *Host) onKill(end func()) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.dead {
+		h.open = append(h.open, end)
+	}
+	return !h.dead
+}
+
+// add registers a connection that Kill closes. It reports false if the process was
+// already killed.
+func (h *Host) add(c *conn) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.dead {
+		h.conns[c] = struct{}{}
+	}
+	return !h.dead
+}
+
+func (h *Host) remove(c *conn) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.conns, c)
+}
+
+func (h *Host) nextPort() uint16 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.port++
+	return max(h.port, 1024)
+}
+
+// Listen implements agent.Network.
+func (h *Host) Listen(network, address string) (net.Listener, error) {
+	at, err := netip.ParseAddrPort(address)
+	if err != nil || network != "tcp" {
+		return nil, fmt.Errorf("listen %s %s: no such network: %w", network, address, err)
+	}
+	l := &listener{host: h, addr: at, conns: make(chan *conn, backlog), closed: make(chan struct{})}
+	h.net.mu.Lock()
+	taken := h.net.listeners[at] != nil
+	if !taken {
+		h.net.listeners[at] = l
+	}
+	h.net.mu.Unlock()
+	if taken {
+		return nil, &net.OpError{Op: "listen", Net: network, Addr: net.TCPAddrFromAddrPort(at), Err: syscall.EADDRINUSE}
+	}
+	if !h.onKill(func() { _ = l.Close() }) {
+		return nil, errors.Join(errDead, l.Close())
+	}
+	return l, nil
+}
+
+type listener struct {
+	host   *Host
+	addr   netip.AddrPort
+	conns  chan *conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+// Accept implements net.Listener.
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case <-l.closed:
+		return nil, net.ErrClosed
+	default:
+	}
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (l *listener) Close() error {
+	l.once.Do(func() {
+		l.host.net.mu.Lock()
+		delete(l.host.net.listeners, l.addr)
+		l.host.net.mu.Unlock()
+		close(l.closed)
+		for {
+			select {
+			case c := <-l.conns:
+				_ = c.Close() // it was not accepted in time
+			default:
+				return
+			}
+		}
+	})
+	return nil
+}
+
+// Addr implements net.Listener.
+func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.addr) }
+
+// Dial implements agent.Network. An address without a listener refuses the connection.
+// While the link is cut, Dial waits until ctx ends.
+func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
+	to, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return nil, err
+	}
+	fail := func(err error) (net.Conn, error) {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: err}
+	}
+	if !h.alive() {
+		return fail(errDead)
+	}
+	there, back := h.net.link(h.addr, to.Addr()), h.net.link(to.Addr(), h.addr)
+	for _, l := range []*link{there, back} {
+		refused, err := l.handshake(ctx)
+		switch {
+		case err != nil:
+			return fail(errors.Join(os.ErrDeadlineExceeded, err))
+		case refused:
+			return fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
+		}
+	}
+	h.net.mu.Lock()
+	l := h.net.listeners[to]
+	h.net.mu.Unlock()
+	if l == nil {
+		return fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
+	}
+	own := netip.AddrPortFrom(h.addr, h.nextPort())
+	near, far := connect(h, l.host, own, to, there, back)
+	if !h.add(near) || !l.host.add(far) {
+		_ = near.Close() // one of the two was killed
+		return fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
+	}
+	select {
+	case <-l.closed:
+	case l.conns <- far:
+		return near, nil
+	default: // the backlog is full
+	}
+	_, _ = near.Close(), far.Close()
+	return fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
+}
+
+// handshake waits for the delay of one packet of a TCP handshake, and reports whether the
+// connection is refused.
+func (l *link) handshake(ctx context.Context) (refused bool, err error) {
+	for {
+		now, _, changed := l.state()
+		if now.Refused {
+			return true, nil
+		}
+		var timer <-chan time.Time
+		if !now.Cut && !now.Held {
+			delay, lost := l.sample(now)
+			if lost {
+				delay += time.Second // before the retransmission
+			}
+			if delay == 0 {
+				return false, ctx.Err()
+			}
+			timer = time.After(delay)
+		}
+		select {
+		case <-timer:
+			return false, nil
+		case <-changed:
+		case <-ctx.Done():
+			return false, ctx.Err()
+		}
+	}
+}
