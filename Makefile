@@ -69,12 +69,12 @@ install: build ## Build and install ctl, its man pages and completions in /usr/l
 	$(BIN)/ctl completion bash >"$(ROOT)/share/bash-completion/completions/ctl"
 	$(BIN)/ctl completion zsh >"$(ROOT)/share/zsh/site-functions/_ctl"
 	$(BIN)/ctl completion fish >"$(ROOT)/share/fish/vendor_completions.d/ctl.fish"
-	$(GO) run ./internal/cli/gen -man "$(ROOT)/share/man/man1"
+	$(GO) run ./scripts/gen/cli -man "$(ROOT)/share/man/man1"
 
 image: ## Build the container image, and load it into Docker if that runs: make image PUSH=registry.example.com/ctl:1.0.0
 	for arch in amd64 arm64; do \
 	  GOOS=linux GOARCH=$$arch $(MAKE) --no-print-directory build BIN=build/image/$$arch && \
-	  CGO_ENABLED=0 GOOS=linux GOARCH=$$arch $(GO) build -trimpath -ldflags '-s -w' -o build/image/$$arch/ ./internal/entrypoint || exit; \
+	  CGO_ENABLED=0 GOOS=linux GOARCH=$$arch $(GO) build -trimpath -ldflags '-s -w' -o build/image/$$arch/ ./cmd/entrypoint || exit; \
 	done
 	$(GO) run -C tools ./image -programs=../build/image -out=../build -version='$(VERSION)' -commit='$(COMMIT)' -date='$(DATE)' -push='$(PUSH)'
 	! docker info >/dev/null 2>&1 || docker load -i build/ctl-image-$$($(GO) env GOARCH).tar
@@ -133,15 +133,15 @@ generate: ## Update all generated files
 
 docs: generate build ## Update the generated reference pages and the pictures of the dashboard and the web UI
 	$(GO) test ./internal/test/e2e -run TestScripts/dashboard -count=1 -pictures
-	$(BIN)/ctl demo $(GO) run ./internal/tui/pictures -ctl $(BIN)/ctl docs/images
+	$(BIN)/ctl demo $(GO) run ./scripts/gen/screenshots -ctl $(BIN)/ctl docs/images
 	$(BIN)/ctl demo env CTL=$(BIN)/ctl ./scripts/browser.sh pictures docs/images
 
-tools/site/node_modules/.package-lock.json: tools/site/package-lock.json
-	npm --prefix tools/site ci --ignore-scripts --no-audit --no-fund --loglevel=error
+scripts/tools/site/node_modules/.package-lock.json: scripts/tools/site/package-lock.json
+	npm --prefix scripts/tools/site ci --ignore-scripts --no-audit --no-fund --loglevel=error
 
-site: tools/site/node_modules/.package-lock.json ## Write the documentation with a search into build/site: open build/site/index.html
+site: scripts/tools/site/node_modules/.package-lock.json ## Write the documentation with a search into build/site: open build/site/index.html
 	rm -rf build/site
-	$(HUGO) --quiet --noBuildLock --config tools/site/hugo.yaml
+	$(HUGO) --quiet --noBuildLock --config scripts/tools/site/hugo.yaml
 
 check: lint test release-check ## Run make test, make lint and make release-check
 

@@ -5,8 +5,8 @@ project_name: ctl
 before:
   hooks:
     - go mod verify
-    - go run ./internal/cli/gen -man build/man
-    - go run ./internal/cli/gen -completion build/completion
+    - go run ./scripts/gen/cli -man build/man
+    - go run ./scripts/gen/cli -completion build/completion
     - make site
     - tar --sort=name --owner=0 --group=0 --mtime={{ .CommitDate }} -czf build/site.tar.gz -C build site
     - make image VERSION={{ .Version }} COMMIT={{ .FullCommit }} DATE={{ .CommitDate }}

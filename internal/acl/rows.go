@@ -2,7 +2,7 @@ package acl
 
 import "time"
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Policy is a row of the table of policies. Rows are immutable. The JSON members, their names and their order are
 // those of the public API.

@@ -2,7 +2,7 @@ package autopilot
 
 import "time"
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Config has the settings of autopilot. It is the one row of the table, and
 // immutable once stored.

@@ -2,7 +2,7 @@ package ca
 
 import "time"
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Root is a certificate that signs leaf certificates, or did so. Times are seconds since 1970. It
 // is not modified after it has been stored.

@@ -1,6 +1,6 @@
 package catalog
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Node is a machine of the datacenter. Names are case-insensitive. The fields of the JSON and their
 // order are those of the public API.

@@ -1,6 +1,6 @@
 package cluster
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Info is the only row of the table. A stored Info never changes.
 type Info struct {

@@ -20,7 +20,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/config/schema"
 )
 
-//go:generate go run ./gen
+//go:generate go run ../../scripts/gen/config
 
 //nolint:gochecknoglobals // read-only table
 var keys = sync.OnceValue(func() *schema.Schema { return schema.New(reflect.TypeFor[Config](), comments) })

@@ -1,6 +1,6 @@
 package configentry
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Row is a stored configuration entry. Rows are immutable.
 type Row struct {

@@ -1,6 +1,6 @@
 package consensus
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file messages.go -o messages_gen.go -tests=false -io=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file messages.go -o messages_gen.go -tests=false -io=false
 
 // ReadIndexRequest asks the leader for the index that the waiting reads of a server need.
 type ReadIndexRequest struct {

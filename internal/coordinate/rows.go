@@ -1,6 +1,6 @@
 package coordinate
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Coordinate is a position in the network. All values are in seconds, except Error, which has no
 // unit: the uncertainty of the estimate, from 0 to 1.5 (unknown). The fields are those of the

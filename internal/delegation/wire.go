@@ -2,7 +2,7 @@ package delegation
 
 import "github.com/ctl-sh/ctl/internal/rpc"
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file wire.go -o wire_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file wire.go -o wire_gen.go -io=false -tests=false
 
 // Request is an HTTP request to the agent of a node.
 type Request struct {

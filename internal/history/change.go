@@ -8,7 +8,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/rpc"
 )
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file change.go -o change_gen.go -io=false -tests=false -unexported
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file change.go -o change_gen.go -io=false -tests=false -unexported
 
 // The kinds of changes.
 const (

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file wire.go -o wire_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file wire.go -o wire_gen.go -io=false -tests=false
 
 // WireRequest is an HTTP request that one agent forwards to another.
 type WireRequest struct {

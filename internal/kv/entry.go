@@ -2,7 +2,7 @@ package kv
 
 import "time"
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file entry.go -o entry_gen.go -io=false -tests=false -unexported
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file entry.go -o entry_gen.go -io=false -tests=false -unexported
 
 // Entry is a key with its value: a row of the key/value table. Entries are immutable, so callers
 // may keep them.

@@ -1,6 +1,6 @@
 package lineage
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Pin identifies the cluster from which this one replicates a datacenter's data. A stored Pin never changes.
 type Pin struct {

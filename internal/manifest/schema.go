@@ -2,7 +2,7 @@ package manifest
 
 import _ "embed" // the schema
 
-//go:generate go run ./gen
+//go:generate go run ../../scripts/gen/manifest
 
 // Schema is the JSON Schema of a document, for editors.
 //

@@ -2,7 +2,7 @@ package peering
 
 import "github.com/ctl-sh/ctl/internal/catalog"
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // The states of a peering. The texts are those of the public API.
 const (

@@ -1,6 +1,6 @@
 package preparedquery
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false -unexported
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false -unexported
 
 // Query is a row of the table of prepared queries. Rows are immutable.
 type Query struct {

@@ -1,6 +1,6 @@
 package replication
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false
 
 // listing is the primary datacenter's list of the rows of some tables. Tables that it does not know are missing.
 type listing struct {

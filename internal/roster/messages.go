@@ -1,6 +1,6 @@
 package roster
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false
 
 // request requests the description of a server.
 type request struct{}

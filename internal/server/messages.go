@@ -6,7 +6,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/rpc"
 )
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false
 
 // none is the body of a call without arguments.
 type none struct{}

@@ -2,7 +2,7 @@ package session
 
 import "time"
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Session is a row of the table of sessions. Rows are immutable, so callers may keep them.
 //

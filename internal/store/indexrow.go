@@ -6,7 +6,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/codec"
 )
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file indexrow.go -o indexrow_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file indexrow.go -o indexrow_gen.go -io=false -tests=false
 
 // tableIndexes contains a row for each table that has ever changed.
 const tableIndexes = "indexes"

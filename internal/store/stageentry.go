@@ -1,6 +1,6 @@
 package store
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file stageentry.go -o stageentry_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file stageentry.go -o stageentry_gen.go -io=false -tests=false
 
 // Stage is the body of the log entry that adds rows to the state that is prepared for a restore.
 type Stage struct {

@@ -2,7 +2,7 @@ package txn
 
 import "github.com/ctl-sh/ctl/internal/catalog"
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Txn is the body of the log entry that applies operations, all or none.
 type Txn struct {

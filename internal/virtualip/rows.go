@@ -1,6 +1,6 @@
 package virtualip
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Row contains the virtual addresses of a service. Rows are immutable.
 type Row struct {

@@ -1,4 +1,4 @@
-// Package webui serves the web UI: the files that tools/webui builds from the sources in app.
+// Package webui serves the web UI: the files that scripts/tools/webui builds from the sources in app.
 //
 // It knows neither the state of the cluster nor the API. The page uses the HTTP API like any client. All addresses in the page
 // are relative, so that it also works behind a proxy that adds a path prefix.
@@ -23,7 +23,7 @@ import (
 	"strings"
 )
 
-//go:generate go run -C ../../tools ./webui
+//go:generate go run -C ../../scripts/tools ./webui
 
 //go:embed dist
 var dist embed.FS

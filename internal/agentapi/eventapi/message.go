@@ -1,6 +1,6 @@
 package eventapi
 
-//go:generate go tool -modfile=../../../tools/go.mod msgp -file message.go -o message_gen.go -io=false -tests=false -unexported
+//go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file message.go -o message_gen.go -io=false -tests=false -unexported
 
 // message is the payload of the gossip event that carries an event. Gossip limits its size, so the names
 // of the fields are short.

@@ -2,7 +2,7 @@ package changesapi
 
 import "github.com/ctl-sh/ctl/internal/rpc"
 
-//go:generate go tool -modfile=../../../tools/go.mod msgp -file wire.go -o wire_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file wire.go -o wire_gen.go -io=false -tests=false
 
 // Request is the request for a stream of topics from a server.
 type Request struct {

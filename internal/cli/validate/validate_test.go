@@ -130,7 +130,7 @@ func TestShippedConfigurations(t *testing.T) {
 			}
 		}
 	}
-	shown := append(shownFiles(t, filepath.Join(root, "docs")), kubernetesConfiguration(t, filepath.Join(root, "deploy/kubernetes.yaml")))
+	shown := append(shownFiles(t, filepath.Join(root, "docs")), kubernetesConfiguration(t, filepath.Join(root, "configs/deploy/kubernetes.yaml")))
 	if len(paths) < 9 || len(shown) < 9 {
 		t.Fatalf("only %d configurations and %d shown ones found", len(paths), len(shown))
 	}

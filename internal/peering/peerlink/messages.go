@@ -6,7 +6,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/peering"
 )
 
-//go:generate go tool -modfile=../../../tools/go.mod msgp -file messages.go -o messages_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file messages.go -o messages_gen.go -io=false -tests=false
 
 // Hello is the first message of the cluster that connects.
 type Hello struct {

@@ -19,7 +19,7 @@ const productLayers = 8
 
 // programs are the programs whose calls count: the released one, and the generator of the
 // configuration reference.
-var programs = []string{"./cmd/ctl", "./internal/config/gen"}
+var programs = []string{"./cmd/ctl", "./scripts/gen/config"}
 
 // TestEveryFunctionIsCalled finds functions that only tests call: for example, a safety check that
 // the program never makes is useless. uncalled.txt lists the exceptions as "file function... --

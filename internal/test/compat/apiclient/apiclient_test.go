@@ -16,7 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/openapitest"
 )
 
-// TestGeneratedClient generates a client for the whole API, and runs the program in tools/apiclient with it, which registers
+// TestGeneratedClient generates a client for the whole API, and runs the program in scripts/tools/apiclient with it, which registers
 // a service and reads it back.
 func TestGeneratedClient(t *testing.T) {
 	t.Parallel()

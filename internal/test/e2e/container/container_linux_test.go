@@ -81,8 +81,8 @@ func (s *site) build() string {
 	if _, err := agentproc.Build(s.Context(), programs, ""); err != nil {
 		s.Fatal(err)
 	}
-	s.command(nil, "", "env", "CGO_ENABLED=0", "go", "build", "-o", programs, "../../../entrypoint")
-	s.command(nil, "", "go", "run", "-C", "../../../../tools", "./image", "-programs="+filepath.Dir(programs), "-out="+s.dir)
+	s.command(nil, "", "env", "CGO_ENABLED=0", "go", "build", "-o", programs, "../../../../cmd/entrypoint")
+	s.command(nil, "", "go", "run", "-C", "../../../../scripts/tools", "./image", "-programs="+filepath.Dir(programs), "-out="+s.dir)
 	return filepath.Join(s.dir, "ctl-image-"+runtime.GOARCH+".tar")
 }
 

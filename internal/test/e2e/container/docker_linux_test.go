@@ -41,7 +41,7 @@ func (s *site) startEngines(archive string) {
 // compose starts the example for Docker Compose twice: the second time its containers have the data, and maybe other addresses.
 func (s *site) compose() {
 	const on = 0
-	file, err := filepath.Abs("../../../../deploy/compose.yaml")
+	file, err := filepath.Abs("../../../../configs/deploy/compose.yaml")
 	if err != nil {
 		s.Fatal(err)
 	}

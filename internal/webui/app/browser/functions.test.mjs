@@ -6,7 +6,7 @@ import {patience} from './agents.mjs'
 import {agent, browser, test} from './shared.mjs'
 
 test('functions', async (t) => {
-  const tools = new URL('../../../../tools', import.meta.url).pathname
+  const tools = new URL('../../../../scripts/tools', import.meta.url).pathname
   // The time includes downloading and compiling esbuild on a new machine.
   const {stdout: script} = await promisify(execFile)(process.env.GO ?? 'go', ['run', '-C', tools, './webui', '-tests'], {maxBuffer: 1 << 26, timeout: 4 * patience})
   const page = await browser.page(t, {allow: /favicon/})

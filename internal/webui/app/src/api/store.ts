@@ -6,7 +6,7 @@ import type { Live, State } from './live.ts';
 import { readsOf } from './rights.ts';
 import { refused } from './session.ts';
 
-/** The file name of the worker, which contains a hash of its code. Set by tools/webui. */
+/** The file name of the worker, which contains a hash of its code. Set by scripts/tools/webui. */
 declare const WORKER: string;
 
 interface Followed extends Live<unknown> {

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/crypto/x509roots/fallback/bundle"
+)
+
+// The user of the agent has the same numbers as in Consul's image, so that existing settings for volumes are right.
+// cmd/entrypoint has them, too.
+const (
+	userID  = 100
+	groupID = 1000
+)
+
+// files returns the content of the image. There is no shell and no other program.
+func files(dir, licences string) ([]file, error) {
+	programs := map[string][]byte{}
+	for _, name := range []string{"ctl", "entrypoint"} {
+		b, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			return nil, err
+		}
+		programs[name] = b
+	}
+	list := []file{
+		{name: "bin", target: "usr/bin"}, // scripts and health checks may name /bin/consul
+		{name: "consul/", mode: 0o755},
+		{name: "consul/config/", mode: 0o755, uid: userID, gid: groupID},
+		{name: "consul/data/", mode: 0o755, uid: userID, gid: groupID},
+		{name: "etc/", mode: 0o755},
+		{name: "etc/ctl.d", target: "../consul/config"}, // the directories of the packages
+		{name: "etc/group", mode: 0o644, content: fmt.Appendf(nil, "root:x:0:\nctl:x:%d:\n", groupID)},
+		{name: "etc/passwd", mode: 0o644, content: fmt.Appendf(nil, "root:x:0:0::/:/sbin/nologin\nctl:x:%d:%d::/consul/data:/sbin/nologin\n", userID, groupID)},
+		{name: "etc/ssl/", mode: 0o755},
+		{name: "etc/ssl/certs/", mode: 0o755},
+		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: authorities()},
+		{name: "tmp/", mode: 0o1777},
+		{name: "usr/", mode: 0o755},
+		{name: "usr/bin/", mode: 0o755},
+		{name: "usr/bin/consul", target: "ctl"},
+		{name: "usr/bin/ctl", mode: 0o755, content: programs["ctl"]},
+		{name: "usr/bin/entrypoint", mode: 0o755, content: programs["entrypoint"], xattrs: map[string]string{"security.capability": mayBindLowPorts()}},
+		{name: "usr/share/", mode: 0o755},
+		{name: "usr/share/doc/", mode: 0o755},
+		{name: "usr/share/doc/ctl/", mode: 0o755},
+	}
+	for _, name := range []string{"LICENSE", "NOTICE", "THIRD-PARTY-LICENSES"} {
+		b, err := os.ReadFile(filepath.Join(licences, name))
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, file{name: "usr/share/doc/ctl/" + name, mode: 0o644, content: b})
+	}
+	return append(list,
+		file{name: "var/", mode: 0o755},
+		file{name: "var/lib/", mode: 0o755},
+		file{name: "var/lib/ctl", target: "../../consul/data"}), nil
+}
+
+// authorities returns the certificates of public authorities, for HTTPS checks and the APIs of cloud providers. As in the
+// lists of Linux distributions, an authority that is no longer trusted for new certificates stays until the old ones expire.
+func authorities() []byte {
+	var out bytes.Buffer
+	for root := range bundle.Roots() {
+		out.Write(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}))
+	}
+	return out.Bytes()
+}
+
+// mayBindLowPorts returns the file capability by which a program that is not run by root may pass on the right to listen on
+// ports below 1024. The program starts without it, too, if the container may not have it.
+// The format is that of struct vfs_cap_data, revision 2, in linux/capability.h.
+func mayBindLowPorts() string {
+	const revision2, netBindService = 0x02000000, 10
+	var out []byte
+	for _, word := range []uint32{revision2, 1 << netBindService, 0, 0, 0} { // permitted, inheritable; twice, for 64 capabilities
+		out = binary.LittleEndian.AppendUint32(out, word)
+	}
+	return string(out)
+}
