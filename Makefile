@@ -10,10 +10,10 @@ PKG       := github.com/ctl-sh/ctl
 VERSION   ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 COMMIT    ?= $(shell git rev-parse HEAD 2>/dev/null)
 DATE      ?= $(shell git log -1 --format=%cI 2>/dev/null)
-LDFLAGS   := -s -w -X $(PKG)/internal/buildinfo.Version=$(VERSION) \
-             -X $(PKG)/internal/buildinfo.Commit=$(COMMIT) -X $(PKG)/internal/buildinfo.Date=$(DATE)
+LDFLAGS   := -s -w -X $(PKG)/internal/util/buildinfo.Version=$(VERSION) \
+             -X $(PKG)/internal/util/buildinfo.Commit=$(COMMIT) -X $(PKG)/internal/util/buildinfo.Date=$(DATE)
 
-# Releases have no build tags. TAGS=failpoint builds in the failpoints of internal/failpoint.
+# Releases have no build tags. TAGS=failpoint builds in the failpoints of internal/util/failpoint.
 TAGS      :=
 
 # Tests and generators are compiled with the settings of the program, so that each package is compiled once. With
@@ -35,9 +35,9 @@ PROCESS_PKGS := ./internal/test/e2e/... ./internal/test/chaos/... ./internal/tes
 # Packages whose tests also run under the race detector in `make test`.
 RACE_PKGS    := ./internal/changes/... ./internal/tui/... \
                 ./internal/gossip/... ./internal/discover/... ./internal/agentapi ./internal/backup ./internal/checks ./internal/cli/doctor \
-                ./internal/signal/... ./internal/lifecycle/... ./internal/logging/... ./internal/store/... \
-                ./internal/query/... ./internal/fsm/... ./internal/consensus/... ./internal/journal/... ./internal/local/... ./internal/rpc/... ./internal/remoteacts ./internal/replication ./internal/httpapi/... ./internal/ca/... ./internal/leafcert/... ./internal/selfapi ./internal/kvmirror ./internal/manifest ./internal/peering/... ./internal/xds/... ./internal/alpn \
-                ./internal/tlsconf/... ./internal/view/... ./internal/catalog/... ./internal/coordinate/... ./internal/lineage/... ./internal/forward ./internal/antientropy ./internal/cli/lock/... ./internal/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/debug ./internal/cli/services/... ./internal/cli/wait/...
+                ./internal/util/watchable/... ./internal/util/lifecycle/... ./internal/util/logging/... ./internal/store/... \
+                ./internal/query/... ./internal/fsm/... ./internal/consensus/... ./internal/journal/... ./internal/local/... ./internal/rpc/... ./internal/remoteacts ./internal/replication ./internal/httpapi/... ./internal/ca/... ./internal/leafcert/... ./internal/selfapi ./internal/kvmirror ./internal/manifest ./internal/peering/... ./internal/xds/... ./internal/util/alpn \
+                ./internal/tlsconf/... ./internal/view/... ./internal/catalog/... ./internal/coordinate/... ./internal/lineage/... ./internal/forward ./internal/antientropy ./internal/cli/lock/... ./internal/util/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/debug ./internal/cli/services/... ./internal/cli/wait/...
 
 CYCLES   ?= 200
 CHAOS    ?=
@@ -96,7 +96,7 @@ test-deps: ## Install the programs that the tests need (on Debian as root; elsew
 # vetted twice.
 vet: ## Run go vet, also with failpoints
 	$(GO) vet ./...
-	$(GO) vet -tags failpoint ./internal/failpoint
+	$(GO) vet -tags failpoint ./internal/util/failpoint
 
 unit: ## Run the tests that start no processes
 	$(GO) test -vet=off $$($(GO) list ./... | ./scripts/except.sh $(PROCESS_PKGS))

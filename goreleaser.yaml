@@ -22,9 +22,9 @@ builds:
     flags: [-trimpath]
     ldflags:
       - -s -w
-      - -X github.com/ctl-sh/ctl/internal/buildinfo.Version={{ .Version }}
-      - -X github.com/ctl-sh/ctl/internal/buildinfo.Commit={{ .FullCommit }}
-      - -X github.com/ctl-sh/ctl/internal/buildinfo.Date={{ .CommitDate }}
+      - -X github.com/ctl-sh/ctl/internal/util/buildinfo.Version={{ .Version }}
+      - -X github.com/ctl-sh/ctl/internal/util/buildinfo.Commit={{ .FullCommit }}
+      - -X github.com/ctl-sh/ctl/internal/util/buildinfo.Date={{ .CommitDate }}
     mod_timestamp: "{{ .CommitTimestamp }}"
 
 archives:

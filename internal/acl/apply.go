@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/acl/names"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // The built-in objects. Clients know their IDs.

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
 // TableBootstrap is the name under which datacenters share whether the primary one has been bootstrapped. The others share

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/acl/names"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // validatePolicyName fails if a policy cannot have this name.

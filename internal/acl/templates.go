@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/acl/names"
-	"github.com/ctl-sh/ctl/internal/similar"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
 // Template is a built-in policy with a variable for the name of a service, a node or a gateway.

@@ -12,10 +12,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/agentapi/connectapi"
 	"github.com/ctl-sh/ctl/internal/clusterhealth/verdictapi"
 	"github.com/ctl-sh/ctl/internal/dnsserver/dnsapi"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/openapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // routes returns the routes for the agent itself.

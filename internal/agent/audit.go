@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/audit"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/telemetry"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // openAudit opens the audit log. It returns nil if it is disabled.

@@ -15,10 +15,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/ctl-sh/ctl/internal/archive"
-	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/fsm"
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
 // replica is a server without a network: a state to which log entries are applied.

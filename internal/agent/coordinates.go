@@ -12,9 +12,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/coordinate/coordinateapi"
 	"github.com/ctl-sh/ctl/internal/coordinate/coordinatesync"
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/lifecycle"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/util/lifecycle"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // coordinatesPart returns the part that sends this node's network coordinate to the servers.

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/telemetry"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // requestLimits limits the requests that this agent answers as a server, for all clients together.

@@ -9,8 +9,8 @@ import (
 	"syscall"
 
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/portowner"
-	"github.com/ctl-sh/ctl/internal/unixsocket"
+	"github.com/ctl-sh/ctl/internal/util/portowner"
+	"github.com/ctl-sh/ctl/internal/util/unixsocket"
 )
 
 // listen opens a port. key is the setting that changes its address, for errors.

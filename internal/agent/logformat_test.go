@@ -21,11 +21,11 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/autopilot"
 	"github.com/ctl-sh/ctl/internal/cluster"
-	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/fsm"
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
 // A server reads the log and the snapshots that every earlier version wrote. Each noun has samples in

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/buildinfo"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/telemetry"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 
 // newMetrics creates the agent's metrics.

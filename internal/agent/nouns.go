@@ -7,7 +7,6 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/acl/aclapi"
 	"github.com/ctl-sh/ctl/internal/archive"
-	"github.com/ctl-sh/ctl/internal/buildinfo"
 	"github.com/ctl-sh/ctl/internal/ca/caapi"
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/catalog/catalogapi"
@@ -25,7 +24,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/kv/kvapi"
 	"github.com/ctl-sh/ctl/internal/kvmirror/kvmirrorapi"
 	"github.com/ctl-sh/ctl/internal/leader"
-	"github.com/ctl-sh/ctl/internal/lifecycle"
 	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/meshapi"
 	"github.com/ctl-sh/ctl/internal/operatorapi"
@@ -40,6 +38,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/topologyapi"
 	"github.com/ctl-sh/ctl/internal/txn/txnapi"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
+	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 )
 
 // nouns returns the edges of all nouns, one line each. On a client agent s is nil, and also before a

@@ -6,10 +6,10 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/preparedquery/preparedqueryapi"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // ownAPI returns a transport for requests of this agent's parts to its own HTTP API, within the process: they are

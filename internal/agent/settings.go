@@ -12,13 +12,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/autopilot"
 	"github.com/ctl-sh/ctl/internal/backup"
 	"github.com/ctl-sh/ctl/internal/backup/bucket"
-	"github.com/ctl-sh/ctl/internal/buildinfo"
 	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/datadir"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/identity"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 
 // The functions in this file convert the configuration to the settings of each part; no other code

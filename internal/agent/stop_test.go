@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/config/source"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // TestAStopBeforeTheStartCounts calls Stop right before Run.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // reachDatacenter returns a function that fails if no server of a datacenter answers the agent with this API.

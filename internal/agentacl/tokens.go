@@ -11,9 +11,9 @@ import (
 	"sync"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/durable"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Tokens are the secrets of the tokens that an agent uses. Their names in JSON are those of the file.

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // gossipInfo describes the connections of gossip to other members, and refused messages.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // diagnose requests /v1/ctl/diagnose and returns status and body.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/disk"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/disk"
 )
 
 // hostInfo describes the machine of the agent. Values that are not available are null, with the

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/buildinfo"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 
 // Self is the description of the agent in /v1/agent/self. Members have the format of the public

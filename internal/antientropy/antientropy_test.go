@@ -16,10 +16,10 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/antientropy"
 	"github.com/ctl-sh/ctl/internal/checks"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/local"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // catalog is the servers' side: the state of node n1, and the requests of the agent.

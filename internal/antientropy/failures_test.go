@@ -13,8 +13,8 @@ import (
 	servers "github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/catalog/catalogapi"
 	"github.com/ctl-sh/ctl/internal/checks"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/local"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // jobTokens resolves the agent's token to its rules, and every other one to service:write web. The token "job" and

@@ -11,9 +11,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
 // TypeChange is the type of the command in the log. The number is never reused.

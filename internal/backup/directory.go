@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 // Directory is a place on this machine: the path of a directory.

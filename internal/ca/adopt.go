@@ -3,8 +3,8 @@ package ca
 import (
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // applyAdopt takes over the roots of the primary datacenter. Roots that this datacenter had before

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Provider is the name of the only supported kind of authority: the built-in one.

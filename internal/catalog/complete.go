@@ -3,7 +3,7 @@ package catalog
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Complete sets the values that follow from the rest of r (ids that default to names, weights, the

@@ -3,8 +3,8 @@ package catalog
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
 func tables() []store.Table {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/appendjson"
+	"github.com/ctl-sh/ctl/internal/util/appendjson"
 )
 
 // Appender is implemented by row values that encode themselves, for topics with very many rows. The

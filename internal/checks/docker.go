@@ -12,7 +12,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/program"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 const (

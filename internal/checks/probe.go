@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/netaddr"
-	"github.com/ctl-sh/ctl/internal/program"
+	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 // probe runs a check once and returns its status and output. It returns when ctx ends.

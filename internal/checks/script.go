@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/program"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 // lingering is how long child processes may keep the output of a program open after it has ended.

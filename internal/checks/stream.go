@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/ctl-sh/ctl/internal/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )
 
 // grpcProbe queries host:port/service with the gRPC health protocol, version 1.

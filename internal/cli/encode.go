@@ -10,7 +10,7 @@ import (
 	"strings"
 	"text/template"
 
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 // executeTemplate runs t over the JSON form of v: field names are those of the JSON, not of Go, and

@@ -14,8 +14,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/buildinfo"
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )

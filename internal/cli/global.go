@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/similar"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 	"github.com/spf13/cobra"
 )
 

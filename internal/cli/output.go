@@ -7,8 +7,8 @@ import (
 	"strings"
 	"text/template"
 
-	"github.com/ctl-sh/ctl/internal/iostreams"
-	"github.com/ctl-sh/ctl/internal/similar"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 	"github.com/spf13/cobra"
 )
 

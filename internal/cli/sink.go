@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 // tableChunk is the number of rows used to determine column widths. Longer tables are written in

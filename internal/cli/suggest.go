@@ -3,7 +3,7 @@ package cli
 import (
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/similar"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )

@@ -15,9 +15,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/codec"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // The command types in the log; never reused.

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/hashicorp/consul/api"
 )
 

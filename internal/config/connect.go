@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 // deriveConnect sets the values that depend on other settings.

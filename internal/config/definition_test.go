@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/config/schema"
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/google/go-cmp/cmp"
 )
 

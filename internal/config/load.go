@@ -2,7 +2,7 @@ package config
 
 import (
 	"github.com/ctl-sh/ctl/internal/config/schema"
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
 type (

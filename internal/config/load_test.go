@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/ctl-sh/ctl/internal/config/schema"
-	"github.com/ctl-sh/ctl/internal/config/source"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
 // base contains the required settings, so that only the setting of a test case causes problems.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/config/schema"
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
 // Default returns the configuration with all defaults. Values that depend on others (data_dir,

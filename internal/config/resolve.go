@@ -14,9 +14,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/ctl-sh/ctl/internal/config/source"
 	"github.com/ctl-sh/ctl/internal/discover"
-	"github.com/ctl-sh/ctl/internal/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
+	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )
 
 // Machine contains the functions of the machine that Resolve needs.

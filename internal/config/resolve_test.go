@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/google/go-cmp/cmp"
 )
 

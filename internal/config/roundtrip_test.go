@@ -11,7 +11,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/cmdline"
 	"github.com/ctl-sh/ctl/internal/config/schema"
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/pflag"
 )

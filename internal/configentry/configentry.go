@@ -15,10 +15,10 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
 // TypeChange is the command type of a Change in the log. Numbers are never reused.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/consensus/consensustest"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // TestMain ignores goroutines that wait for a future of raft. If raft stops just after it has queued a

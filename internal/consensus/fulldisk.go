@@ -8,9 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 const (

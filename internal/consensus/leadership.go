@@ -7,10 +7,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/logging"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // Leadership describes the leader as far as this server knows it.

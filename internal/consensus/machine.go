@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/ctl-sh/ctl/internal/consensus/snapshot"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // machine wraps the StateMachine. It removes the frame from snapshots, keeps the index of the

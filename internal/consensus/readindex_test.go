@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/consensus"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // slowToDoubt sets timeouts with which s1 considers itself the leader long after the others have

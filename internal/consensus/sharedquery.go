@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // sharedQuery answers many callers with one query. Only one query runs at a time. Callers that

@@ -13,10 +13,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
 	"github.com/ctl-sh/ctl/internal/consensus/raftlog"
 	"github.com/ctl-sh/ctl/internal/consensus/snapshot"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/durable"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Limits for a log in memory. It is much shorter than one on disk, because it uses memory and only

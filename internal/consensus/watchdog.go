@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
 	"github.com/ctl-sh/ctl/internal/consensus/raftlog"
-	"github.com/ctl-sh/ctl/internal/disk"
+	"github.com/ctl-sh/ctl/internal/util/disk"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 // watchdog wraps the stores of raft. It measures how long the current append takes, detects a full

@@ -16,12 +16,12 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/ctl-sh/ctl/internal/consensus"
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
-	"github.com/ctl-sh/ctl/internal/dirlock"
-	"github.com/ctl-sh/ctl/internal/disk"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/identity"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/dirlock"
+	"github.com/ctl-sh/ctl/internal/util/disk"
+	"github.com/ctl-sh/ctl/internal/util/durable"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Raft is the name of the directory with the Raft log of a server.

@@ -15,9 +15,9 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/consensus"
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
 	"github.com/ctl-sh/ctl/internal/identity"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/durable"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // filePeers is the file in the Raft directory with which an operator replaces the servers of a cluster without quorum.

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/config/source"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/declared"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
 // load returns the configuration of JSON files named a.json, b.json and so on.

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Names that Consul's Community Edition uses for every service.

@@ -3,7 +3,7 @@ package discochain
 import (
 	"cmp"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // place is a set of instances of a service.

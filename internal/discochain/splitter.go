@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // splitter returns the node that divides the calls to a service, or nil. Its splits lead to resolvers only: those of

@@ -10,7 +10,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/ctl-sh/ctl/internal/dnsserver/dnswire"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/view"
 )
 

@@ -3,8 +3,8 @@ package edge
 import (
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // RequiredIndex returns the parameter cas of a change: the ModifyIndex that the object must have. It is nil if the request has no

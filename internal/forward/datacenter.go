@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // toDatacenter sends req to the servers of another datacenter, the nearest first, until one receives it. If

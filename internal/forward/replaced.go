@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // toLeader sends req to the leader of this datacenter, whose Raft id is leader. If another server replaces a leader that

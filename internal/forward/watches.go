@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // watches contains the blocking reads that wait in other datacenters. Equal ones share a single request, so that a

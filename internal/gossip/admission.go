@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/serf/serf"
 
 	"github.com/ctl-sh/ctl/internal/gossip/transport"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // clusterTag publishes the cluster of a client agent, so that members can distinguish it from the

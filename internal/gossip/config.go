@@ -13,9 +13,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip/keyring"
 	"github.com/ctl-sh/ctl/internal/gossip/transport"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Kind is the kind of a pool.

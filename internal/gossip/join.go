@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/gossip/libtext"
 	"github.com/ctl-sh/ctl/internal/gossip/transport"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 const (

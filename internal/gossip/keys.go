@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/serf/serf"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip/keyring"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // CheckKey returns a gossip key in the form in which keyrings list it. It fails with Invalid if

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/serf/serf"
 
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // introduction is how long a Leave waits until this agent has met other members.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/serf/serf"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip/transport"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // session has the parts of a pool that exist only while it runs.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // TestProbeShowsTheDirection cuts one direction between two of three agents. All stay alive,

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )
 
 // lookupTimeout limits the name resolution of one address.

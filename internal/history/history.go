@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // The limits of a history. A change takes about 300 bytes, so that all take less than 10 MB.

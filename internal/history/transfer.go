@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // maxSkew is the difference between the clocks of two servers for which no change is lost in a transfer.

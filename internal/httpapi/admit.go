@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // ACLs is what the engine needs to know about permissions before a handler runs.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // keyWriter is ACLs under which the token "writer" may write keys, and nothing else is allowed.

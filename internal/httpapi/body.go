@@ -9,8 +9,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpserver"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 const (

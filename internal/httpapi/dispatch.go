@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpserver"
 	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // maxHops is the maximum number of times that a request is forwarded: from the agent that received

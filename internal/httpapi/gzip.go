@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/longwork"
+	"github.com/ctl-sh/ctl/internal/util/cpulimit"
 )
 
 // gzipPool compresses whole bodies. A compressor needs almost a megabyte, so compressors are

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Memory answers reads from data of earlier reads, which this agent keeps up to date. It is only

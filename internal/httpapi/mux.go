@@ -13,8 +13,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/ctl-sh/ctl/internal/connlimit"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/connlimit"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Dispatcher knows the role of this agent in its cluster.

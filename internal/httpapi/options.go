@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Texts of option errors that clients may check; texts shared with other packages are in package

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Origin is where a [WireRequest] came from. It determines the routes that the request may use.

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/txtar"
 

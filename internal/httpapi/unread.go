@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/longwork"
+	"github.com/ctl-sh/ctl/internal/util/cpulimit"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // unread counts the bytes of large bodies that clients have not read yet, and keeps their total

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/connlimit"
 	"github.com/ctl-sh/ctl/internal/parking"
+	"github.com/ctl-sh/ctl/internal/util/connlimit"
 )
 
 // secureListener adds TLS to the connections of a listener. net/http performs the handshake on the

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/connlimit"
 	"github.com/ctl-sh/ctl/internal/parking"
+	"github.com/ctl-sh/ctl/internal/util/connlimit"
 )
 
 // Config contains the dependencies and settings of a [Server]; zero limits use the

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Recovery identifies the last time that an operator replaced the servers of the cluster with raft/peers.json. It is

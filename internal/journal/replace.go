@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 // frameTarget is the approximate size of a frame in a replaced file.

@@ -12,9 +12,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/codec"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // TypeChange is the command type of a Change in the log. Numbers are never reused.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/local/syncstate"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Blocked is a service, a check or the whole agent, whose changes do not reach the catalog.

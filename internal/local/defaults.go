@@ -10,7 +10,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/proxyconf"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // isProxy reports whether configuration entries complete the settings of the instance: it is a proxy

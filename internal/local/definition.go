@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/checks"
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 // Address is an address of an instance for some clients. A tag names it.

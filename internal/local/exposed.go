@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/ctl-sh/ctl/internal/checks"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // A proxy with Expose.Checks forwards a port of its own to each HTTP and gRPC check of its service, so that a service that

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/journal"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // slowFile is a file whose flushes end when the test wants, with the result that it wants.

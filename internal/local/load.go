@@ -13,7 +13,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/journal"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Load registers the services and checks in the data directory. It logs and skips those that it

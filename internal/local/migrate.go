@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/journal"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Directories in which earlier versions had one file per registration, named after the SHA-256 of

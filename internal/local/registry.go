@@ -10,7 +10,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/local/syncstate"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // registry has the registrations of this node in memory: services, checks with their status, and

@@ -7,8 +7,8 @@ import (
 	"unicode"
 
 	"github.com/ctl-sh/ctl/internal/checks"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/reason"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Update implements checks.Notifier: it sets the status of a check. It locks mu.

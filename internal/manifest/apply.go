@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Read returns the objects in the cluster of a that the documents describe. Missing ones are left out.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 // Field is a field of a spec or of an object in it.

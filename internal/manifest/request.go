@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/consul/api"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // call sends a request with the JSON of body, if any, and decodes the response into answer, unless it is nil. A status

@@ -17,9 +17,9 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/manifest"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // request sends a request with the JSON of body, if any, and decodes the response into answer, unless it is nil. answer may

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/manifest"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // KindToken is the kind of ACL tokens, whose documents have the accessor as their name.

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/connlimit"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/util/connlimit"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // exposed is a port for paths of the application that clients outside the mesh may request, such as health checks. It

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/intention"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/proxy/relay"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // inbound accepts connections of other proxies and passes them to the application.

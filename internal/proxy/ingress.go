@@ -6,8 +6,8 @@ import (
 	"errors"
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // ingress returns the ports of an ingress gateway, each of which leads clients outside the mesh to a service. It logs once why

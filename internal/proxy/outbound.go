@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/discochain"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/proxy/relay"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // defaultConnectTimeout applies to upstreams without a discovery chain. Source: the public documentation of the built-in

@@ -14,10 +14,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/proxy/relay"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // passing is the port of a mesh gateway. It passes each connection to an instance for the server name in its TLS handshake,

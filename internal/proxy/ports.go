@@ -10,10 +10,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
-	"github.com/ctl-sh/ctl/internal/logging"
-	"github.com/ctl-sh/ctl/internal/portowner"
-	"github.com/ctl-sh/ctl/internal/unixsocket"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/portowner"
+	"github.com/ctl-sh/ctl/internal/util/unixsocket"
 )
 
 // server accepts connections of a listener.

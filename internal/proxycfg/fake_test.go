@@ -23,10 +23,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

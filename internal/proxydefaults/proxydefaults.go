@@ -19,13 +19,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/jsonobject"
 	"github.com/ctl-sh/ctl/internal/local"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/proxyconf"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/jsonobject"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Times of queries.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // ErrLeaderLost ends a blocking read that is not stale on a server that has been without a leader for

@@ -7,8 +7,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/query"
-	"github.com/ctl-sh/ctl/internal/signal"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 func TestBlockingReadWithoutLeader(t *testing.T) {

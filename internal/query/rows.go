@@ -4,8 +4,8 @@ import (
 	"context"
 	"iter"
 
-	"github.com/ctl-sh/ctl/internal/longwork"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/cpulimit"
 )
 
 // manyRows is the number of rows after which a read counts as long. Reading them takes a fraction

@@ -3,7 +3,7 @@ package query
 import (
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/longwork"
+	"github.com/ctl-sh/ctl/internal/util/cpulimit"
 )
 
 // numbers yields pointers to 1, 2, 3 up to last.

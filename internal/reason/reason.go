@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 // OfCheck returns the short reason of a check's state. The checks that stand for maintenance have no

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/edge"
-	"github.com/ctl-sh/ctl/internal/signal"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // Progress contains the state of the copies that this server makes while it leads. The zero value is ready to use, and all

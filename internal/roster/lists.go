@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // snapshot is the result of the probes so far. It is immutable. The lists combine it with the current state of gossip, so

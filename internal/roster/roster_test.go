@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // server returns the member of server sN at 10.0.0.N.

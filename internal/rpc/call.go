@@ -3,8 +3,8 @@ package rpc
 import (
 	"context"
 
-	"github.com/ctl-sh/ctl/internal/codec"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 )

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/codec"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/tinylib/msgp/msgp"
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"

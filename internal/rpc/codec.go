@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/codec"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 	"google.golang.org/grpc/mem"
 )
 

@@ -3,7 +3,7 @@ package rpc
 import (
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 func TestPooledBuffersAreLargeEnough(t *testing.T) {

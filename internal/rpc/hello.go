@@ -10,9 +10,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/identity"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // A connection between agents begins with a hello: the identity of the dialling agent, its cluster,

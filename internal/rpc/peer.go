@@ -5,8 +5,8 @@ import (
 	"errors"
 	"net"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 )

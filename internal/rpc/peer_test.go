@@ -4,10 +4,10 @@ import (
 	"context"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/identity"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 func TestOnlyServersMayCallByDefault(t *testing.T) {

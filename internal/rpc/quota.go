@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/codec"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 	"golang.org/x/sync/semaphore"
 )
 

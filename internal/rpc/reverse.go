@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"google.golang.org/grpc"
 )
 

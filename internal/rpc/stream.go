@@ -7,8 +7,8 @@ import (
 	"io"
 	"runtime/debug"
 
-	"github.com/ctl-sh/ctl/internal/codec"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 )

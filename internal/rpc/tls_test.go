@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/hashicorp/raft"
 )
 

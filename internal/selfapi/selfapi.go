@@ -18,8 +18,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Transport sends a request to the HTTP API and returns the response, whatever its status. It fails only if there is no

@@ -5,8 +5,8 @@ import (
 	"iter"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // Pauses determines how long Watch pauses when it has no index for a blocking query. *backoff.Backoff implements it.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Gossip never reports the failure of a node that died while all servers were down, or that exists only in a restored

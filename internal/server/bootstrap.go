@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/identity"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // Times of bootstrapping.

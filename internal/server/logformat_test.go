@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cluster"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // TestCommandsOfNewerFormats sends a command right after an election, while the leader does not know yet which

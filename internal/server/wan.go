@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/roster"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // wanJoinInterval is how often a server checks that all servers of its datacenter are in the WAN pool.

@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/proxy"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
 	"github.com/ctl-sh/ctl/internal/selfapi"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // Keeper runs the proxies. Create it with New and call Run.

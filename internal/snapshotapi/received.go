@@ -6,8 +6,8 @@ import (
 	"os"
 
 	"github.com/ctl-sh/ctl/internal/archive"
-	"github.com/ctl-sh/ctl/internal/disk"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/disk"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // received is an archive that arrives in pieces. While it arrives, its rows are checked, and its state is written to

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/spiffe"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 const domain = "11111111-2222-3333-4444-555555555555.consul"

@@ -12,8 +12,8 @@ import (
 	"net/http"
 
 	"github.com/ctl-sh/ctl/internal/edge"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Cluster is a server's view of its cluster. Both methods must not block.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/store/tables"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // DB is the state of one server. Reads are safe for concurrent use; only the goroutine that applies the log may

@@ -3,7 +3,7 @@ package store
 import (
 	"fmt"
 
-	"github.com/ctl-sh/ctl/internal/codec"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
 //go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file indexrow.go -o indexrow_gen.go -io=false -tests=false

@@ -5,8 +5,8 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 
-	"github.com/ctl-sh/ctl/internal/codec"
 	"github.com/ctl-sh/ctl/internal/store/tables"
+	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
 // Index orders the entries of the replicated log. It is an entry's position in the log until a backup is restored, and

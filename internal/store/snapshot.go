@@ -8,8 +8,8 @@ import (
 	"io"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/store/tables"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // A snapshot contains, for each table with rows, the table's name and its rows, and at the end the total number of

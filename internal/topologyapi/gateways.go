@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/gateway"
 	"github.com/ctl-sh/ctl/internal/peering"
-	"github.com/ctl-sh/ctl/internal/shellwords"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 // leads checks that a gateway for clients outside the mesh has a port, or a route, for the other service. kind is that of the

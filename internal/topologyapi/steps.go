@@ -7,7 +7,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/intention"
-	"github.com/ctl-sh/ctl/internal/shellwords"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 // decide sets the result and the steps of a call.

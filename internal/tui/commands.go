@@ -6,10 +6,10 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
-	proc "github.com/ctl-sh/ctl/internal/program"
 	"github.com/ctl-sh/ctl/internal/tui/command"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	proc "github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 // commands are the configured commands that are running, and the output of the last one.

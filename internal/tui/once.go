@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/pages"
 	"github.com/ctl-sh/ctl/internal/tui/search"
 	"github.com/ctl-sh/ctl/internal/tui/source"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 
 	"github.com/charmbracelet/x/ansi"
 )

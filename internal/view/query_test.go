@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 const queryPath = "/v1/query/q/execute"

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/program"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 // Definition is a watch from a configuration file: the content to watch, and the handler

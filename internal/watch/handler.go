@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/program"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 // A Handler processes changes, one at a time.

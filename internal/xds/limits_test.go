@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // silent is a Source that makes no resources, as for a client without rights.

@@ -15,8 +15,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // managementToken returns a token with all rights.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/rules"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // policies has the routes of policies and templated policies.

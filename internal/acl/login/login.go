@@ -16,8 +16,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/names"
-	"github.com/ctl-sh/ctl/internal/expr"
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/filter"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 // The types of auth methods.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 func TestMistakesAreRefused(t *testing.T) {

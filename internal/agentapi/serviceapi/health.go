@@ -9,9 +9,9 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/checks"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/local"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // agentService is a service in the format of the agent's routes.

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/local"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // authorizeProxySettings requires mesh:write if the proxy settings of a service contain raw Envoy configuration, and

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/ca"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/spiffe"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // maxBackdate is subtracted from the start of an intermediate's validity, but at most a tenth of the

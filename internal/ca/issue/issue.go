@@ -36,8 +36,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/ca"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/spiffe"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // backdate is subtracted from the start of a certificate's validity, for machines whose clock is

@@ -10,9 +10,9 @@ import (
 	"encoding/asn1"
 	"net"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/spiffe"
 	tlsissue "github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Request is a validated request for a certificate. It contains everything that is copied from the

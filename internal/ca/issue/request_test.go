@@ -18,8 +18,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/ca/issue"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/spiffe"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/codec"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 func TestSeveralAtOnce(t *testing.T) {

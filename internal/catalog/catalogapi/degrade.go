@@ -6,8 +6,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // degradeBody is a failure of a check. ServiceID and ServiceName are empty for a check of the node.

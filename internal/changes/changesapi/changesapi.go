@@ -15,10 +15,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/changes"
-	"github.com/ctl-sh/ctl/internal/connlimit"
 	"github.com/ctl-sh/ctl/internal/edge"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/connlimit"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Path is the path of the route.

@@ -13,10 +13,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/changes"
 	"github.com/ctl-sh/ctl/internal/consensus"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/logging"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // Local is the source of the topics about the agent itself.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // ServeRPC is Serve for a request of another agent, which cannot be trusted to apply the limits, or to end the stream when

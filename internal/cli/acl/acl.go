@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )

@@ -22,7 +22,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/outfile"
+	"github.com/ctl-sh/ctl/internal/util/outfile"
 	"github.com/google/uuid"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/outfile"
+	"github.com/ctl-sh/ctl/internal/util/outfile"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent"
-	"github.com/ctl-sh/ctl/internal/buildinfo"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/shellwords"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 // banner prints the agent's addresses and main settings at its start, in the format of Consul's

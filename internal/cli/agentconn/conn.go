@@ -23,8 +23,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli/contextfile"
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/pflag"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/ctl-sh/ctl/internal/cli/contextfile"
-	"github.com/ctl-sh/ctl/internal/similar"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 	"github.com/spf13/pflag"
 )
 

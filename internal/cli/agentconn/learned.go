@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // This file is about addresses that a command has learned from the cluster. Any client host can choose those of

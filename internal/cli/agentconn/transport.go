@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/readonly"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/hashicorp/consul/api"
 )
 

@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/iostreams"
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
-	"github.com/ctl-sh/ctl/internal/linediff"
 	"github.com/ctl-sh/ctl/internal/manifest"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/linediff"
 )
 
 // difference is an object that is not as the files describe it.

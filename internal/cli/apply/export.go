@@ -6,7 +6,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/manifest"
-	"github.com/ctl-sh/ctl/internal/similar"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 	"github.com/spf13/cobra"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/shellwords"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )

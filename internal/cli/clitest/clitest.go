@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/buildinfo"
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 )

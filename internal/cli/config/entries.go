@@ -15,9 +15,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/configentry/formats"
-	"github.com/ctl-sh/ctl/internal/iostreams"
-	"github.com/ctl-sh/ctl/internal/jsonobject"
-	"github.com/ctl-sh/ctl/internal/similar"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/jsonobject"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )

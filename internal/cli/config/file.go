@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	configsource "github.com/ctl-sh/ctl/internal/config/source"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	configsource "github.com/ctl-sh/ctl/internal/util/hclfile"
 	"go.yaml.in/yaml/v3"
 )
 

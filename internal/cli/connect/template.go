@@ -8,7 +8,7 @@ import (
 	"text/template"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 // templateFields are the fields that the template in envoy_bootstrap_json_tpl can use. Names, types and forms are those that Consul

@@ -21,8 +21,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
-	"github.com/ctl-sh/ctl/internal/outfile"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/outfile"
 )
 
 // Context is one cluster as an operator reaches it.

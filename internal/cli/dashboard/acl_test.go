@@ -11,8 +11,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
-	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/ctl-sh/ctl/internal/tui/page"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 // TestAccessControl prints the page of access control with answers of agents with and without it.

@@ -5,10 +5,10 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/ctl-sh/ctl/internal/tui/object"
 	"github.com/ctl-sh/ctl/internal/tui/pages"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 // schema returns the JSON Schema (draft 2020-12) of dashboard.json, for completion and validation

@@ -23,9 +23,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/spf13/cobra"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 // removal records the place and kind of a removed secret, never the secret itself.

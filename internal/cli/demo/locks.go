@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/hashicorp/consul/api"
 )
 

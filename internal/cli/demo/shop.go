@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/portowner"
+	"github.com/ctl-sh/ctl/internal/util/portowner"
 	"github.com/hashicorp/consul/api"
 )
 

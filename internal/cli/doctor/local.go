@@ -12,8 +12,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli/validate"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/config/source"
-	"github.com/ctl-sh/ctl/internal/disk"
+	"github.com/ctl-sh/ctl/internal/util/disk"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/hashicorp/consul/api"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/iostreams"
-	"github.com/ctl-sh/ctl/internal/linediff"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/linediff"
 	"github.com/spf13/cobra"
 )
 

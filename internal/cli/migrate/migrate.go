@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/manifest"
 	"github.com/ctl-sh/ctl/internal/migrate"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/spf13/cobra"
 )
 

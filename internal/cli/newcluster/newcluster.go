@@ -22,8 +22,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/shellwords"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 )

@@ -6,8 +6,8 @@ import (
 	"os"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/iostreams"
-	"github.com/ctl-sh/ctl/internal/outfile"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/outfile"
 )
 
 // standardStream is the file name for standard input or output.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/spf13/cobra"
 )
 

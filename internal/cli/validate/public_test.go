@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/argv"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/cmdline"
-	"github.com/ctl-sh/ctl/internal/config/source"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/spf13/cobra"
 )
 

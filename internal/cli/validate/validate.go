@@ -14,11 +14,11 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/config/source"
 	"github.com/ctl-sh/ctl/internal/declared"
-	"github.com/ctl-sh/ctl/internal/iostreams"
 	"github.com/ctl-sh/ctl/internal/local"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/ctl-sh/ctl/internal/watch"
 	"github.com/spf13/cobra"
 )

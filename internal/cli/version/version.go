@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/ctl-sh/ctl/internal/buildinfo"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 	"github.com/spf13/cobra"
 )
 

@@ -3,8 +3,8 @@ package version
 import (
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/buildinfo"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 
 func TestVersion(t *testing.T) {

@@ -21,7 +21,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/argv"
-	"github.com/ctl-sh/ctl/internal/program"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
 	"github.com/ctl-sh/ctl/internal/watch"
 	"github.com/spf13/cobra"
 )

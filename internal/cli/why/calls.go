@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/clusterstate"
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/hashicorp/consul/api"
 )
 

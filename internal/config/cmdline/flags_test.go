@@ -11,7 +11,7 @@ import (
 	"testing/fstest"
 
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/pflag"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
 // object checks the members of an object whose key is k. prefix is its path. In a quiet object the

@@ -3,7 +3,7 @@ package schema
 import (
 	"encoding/json"
 
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
 // Definition is a service or a check in the configuration. Its keys and the types of their values

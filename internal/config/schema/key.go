@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
 // Kind is the type of a setting's value.

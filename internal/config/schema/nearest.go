@@ -3,7 +3,7 @@ package schema
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/similar"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
 // nearest returns the key that is most similar to an unknown one: the same letters with different

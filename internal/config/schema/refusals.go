@@ -1,7 +1,7 @@
 package schema
 
 import (
-	"github.com/ctl-sh/ctl/internal/config/source"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
 // refuse reports settings whose absence would be unsafe: an agent that is configured to use

@@ -5,7 +5,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/configentry"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // bootstrap is the leader's duty: it creates the entries of its configuration that do not exist, at the beginning and

@@ -20,14 +20,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/configentry"
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/edge"
-	"github.com/ctl-sh/ctl/internal/expr"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/leader"
 	"github.com/ctl-sh/ctl/internal/query"
-	"github.com/ctl-sh/ctl/internal/signal"
-	"github.com/ctl-sh/ctl/internal/similar"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/filter"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // Config contains the settings of the edge.

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // MaxLevels is the largest number of objects and lists in an entry that contain each other, the entry included. Readers of

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // The kinds.

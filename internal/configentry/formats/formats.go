@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/expr"
+	"github.com/ctl-sh/ctl/internal/util/filter"
 )
 
 // Check fails if a filter of a subset is no expression, or if a certificate is invalid or does not belong to its key. The

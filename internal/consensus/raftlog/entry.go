@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/segment"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/durable"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // MaxEntryBytes is the largest total size of Data and Extensions of an entry. raft-wal writes records of any size, but

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 // Mark has lower bounds for the log, the snapshot and the term of a server. If the state on disk is

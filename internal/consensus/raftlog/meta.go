@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 // metaFormat is the version of the directory's layout and of the entries' encoding.

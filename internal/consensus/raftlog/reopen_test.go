@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 // mustGoOn opens the log, which must end at last and accept further entries.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
-	"github.com/ctl-sh/ctl/internal/disk"
+	"github.com/ctl-sh/ctl/internal/util/disk"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
-	"github.com/ctl-sh/ctl/internal/disk"
+	"github.com/ctl-sh/ctl/internal/util/disk"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 // files is the file system with the segments of raft-wal. It differs from raft-wal's own in three

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
+	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
 // countedFiles counts the bytes that are read.

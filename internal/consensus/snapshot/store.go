@@ -17,8 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/ctl-sh/ctl/internal/consensus/durable"
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/durable"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // The names of raft's FileSnapshotStore inside its directory, and the directory for damaged

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/coordinate"
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Limits for batching updates into log entries. Together they limit coordinates to one log entry

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/discover"
-	running "github.com/ctl-sh/ctl/internal/program"
+	running "github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 const (

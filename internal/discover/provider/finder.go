@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/discover"
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
-	"github.com/ctl-sh/ctl/internal/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )
 
 const (

@@ -18,8 +18,8 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Server answers queries; [dnsserver.Server] implements it.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Decode returns the bytes of a gossip key, which is base64 of 16, 24 or 32 bytes.

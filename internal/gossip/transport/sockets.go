@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/ctl-sh/ctl/internal/failure"
-	"github.com/ctl-sh/ctl/internal/portowner"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/portowner"
 )
 
 // sockets is memberlist's transport over UDP and TCP, with a dial that ends with its context.

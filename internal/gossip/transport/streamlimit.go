@@ -5,7 +5,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 const (

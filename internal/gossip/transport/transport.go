@@ -23,7 +23,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/ctl-sh/ctl/internal/logging"
+	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
 // Carrier sends packets and opens streams to other agents.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/gossip/memnet"
-	"github.com/ctl-sh/ctl/internal/portowner"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/portowner"
 )
 
 // open returns a transport at 127.0.0.n of a network in memory.

@@ -5,9 +5,9 @@ import (
 	"context"
 
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/spiffe"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // authorize decides whether the service of a certificate may connect to a local service. The agent answers from memory, so

@@ -5,8 +5,8 @@ import (
 	"math/bits"
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/appendjson"
 	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/util/appendjson"
 )
 
 // Entries encode themselves, as package appendjson explains. The output equals that of encoding/json;

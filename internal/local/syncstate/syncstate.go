@@ -18,7 +18,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // Kind is the type of object that a Key identifies.

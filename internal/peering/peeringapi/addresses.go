@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/peering/peerlink"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // A peer is not trusted, but servers, proxies and applications of this cluster connect to the addresses that it

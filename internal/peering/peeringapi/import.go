@@ -10,13 +10,13 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/ctl-sh/ctl/internal/batch"
 	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/codec"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/peering/peerlink"
 	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/batch"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Another cluster causes at most maxWrites writes to the log in a second, after a burst of maxWritesAtOnce. A higher limit shows its

@@ -3,7 +3,7 @@ package peerlink
 import (
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Limits of the structure of a message. An element of one byte can need a hundred bytes of memory, so the size of a

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/store/tables"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // row has a field for each kind of index.

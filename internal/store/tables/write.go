@@ -9,7 +9,7 @@ import (
 
 	"github.com/cilium/statedb/part"
 
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 var errEnded = errors.New("the transaction cannot write, or has ended")

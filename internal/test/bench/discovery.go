@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // manyConns allows the number of connections from one address that a scenario opens.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // growthClients is the number of clients that read and write in the scenario "growth".

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // lockClients is the number of clients of the scenarios for locks and transactions.

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // Config configures the scenarios.

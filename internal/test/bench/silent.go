@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/chaos"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // silenceCase is a way in which a leader becomes silent without closing its connections.

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // singleSpec returns the specification of a dev agent, or of a single server with data on disk.

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/bench/etcd"
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // watchers sends many blocking queries for one key to one server, writes the key and measures

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/test/workload"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 // fakeEnv is the environment variable with the URL of a fake store. With it the test binary

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/workload"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 // lineWriter writes progress to the test's log.

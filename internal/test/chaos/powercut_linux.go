@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // Arguments of FS_IOC_SHUTDOWN of ext4. With "no log flush" the file system ends as by a

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 func cutPower(t *testing.T, tags string, change func(*PowerCuts)) (PowerCutReport, error) {

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/workload"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // Config configures a run. DefaultConfig returns the usual values.

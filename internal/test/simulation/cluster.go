@@ -21,11 +21,11 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/config/source"
-	"github.com/ctl-sh/ctl/internal/logging"
-	"github.com/ctl-sh/ctl/internal/netaddr"
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 	"github.com/ctl-sh/ctl/internal/test/workload"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )
 
 // Cluster runs whole agents in one synctest bubble. It implements schedule.Cluster.

@@ -21,8 +21,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/schedule"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // testdata/data-N.tar.gz is the data directory of a single server, and data-N.json has the

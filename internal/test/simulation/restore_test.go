@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 var restores = flag.Uint64("restores", 6, "how many restores during which the leader is killed")

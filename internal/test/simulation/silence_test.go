@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/schedule"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 var silences = flag.Int("silences", 10, "how many leaders become silent in each cluster")

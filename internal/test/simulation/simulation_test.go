@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/test/schedule"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 // The flags are for package simulation/cmd, which plays each schedule in a process of its

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // LockNode is the node to which all sessions of Locks are bound. The caller registers it in the

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // watchWait is the maximum duration of a blocking query. It is much longer than the bound for

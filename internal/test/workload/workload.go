@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // Round is a part of a run with its own keys and history, so that the histories to check stay

@@ -16,11 +16,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/program"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/object"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 // Command is a configured command with a key. Create it with New.

@@ -3,7 +3,7 @@ package page
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 // YAML encodes v as YAML, with the same names, values and order as in JSON.

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/shellwords"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/object"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 func checkID(c *source.Check) string { return c.Node + "/" + c.ID }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/similar"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/pages/acl"
 	"github.com/ctl-sh/ctl/internal/tui/pages/contexts"
@@ -18,6 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/pages/peerings"
 	"github.com/ctl-sh/ctl/internal/tui/pages/sessions"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
 // Beginner is a page that requests an effect when it is opened.

@@ -8,7 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/ctl-sh/ctl/internal/shellwords"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 // operand quotes the first argument of a command that is not a flag. One that begins with "-" would otherwise be a flag, such as

@@ -2,8 +2,8 @@ package txnapi
 
 import (
 	"github.com/ctl-sh/ctl/internal/catalog/catalogapi"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/txn"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // checkLookupErrors contains, by verb, the start of Consul's error for a check without a node or an ID.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/proxycfg"
 	"github.com/ctl-sh/ctl/internal/spiffe"
-	"github.com/ctl-sh/ctl/internal/unixsocket"
+	"github.com/ctl-sh/ctl/internal/util/unixsocket"
 )
 
 // Directory is the absolute path of a directory for the files of the programs of one service. Only its owner can use them.

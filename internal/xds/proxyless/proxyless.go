@@ -25,9 +25,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/logging"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/signal"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 	"github.com/ctl-sh/ctl/internal/xds"
 	"github.com/ctl-sh/ctl/internal/xds/envoy"
 )

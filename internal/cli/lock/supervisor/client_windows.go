@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/ctl-sh/ctl/internal/program"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
 // Main fails, because there is no supervisor process on Windows.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/antientropy"
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/coordinate"
@@ -24,6 +23,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/routing"
 	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // agent is a client agent without gossip, DNS and HTTP: what it sends to servers by itself, and its watches of services.

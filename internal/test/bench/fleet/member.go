@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // member is an agent's place in gossip.

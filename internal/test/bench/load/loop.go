@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // Loop is one closed loop: each of the clients has a connection to Address and sends its next

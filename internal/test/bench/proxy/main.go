@@ -26,7 +26,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/portowner"
+	"github.com/ctl-sh/ctl/internal/util/portowner"
 )
 
 type options struct {

@@ -25,9 +25,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/chaos"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 func main() {
@@ -65,7 +65,7 @@ func parse(args []string) (options, error) {
 	fs.StringVar(&o.binary, "binary", "", "the ctl program to run (default: built from this module)")
 	fs.StringVar(&o.dir, "dir", "", "directory for data, logs and evidence (default: a temporary one, which is kept after a violation)")
 	fs.StringVar(&o.only, "only", "", "only these acts, separated by commas: kill, pause, isolate, restart, transfer")
-	fs.StringVar(&o.failpoint, "failpoint", "", "inject this fault into the servers (see internal/failpoint); builds with -tags failpoint")
+	fs.StringVar(&o.failpoint, "failpoint", "", "inject this fault into the servers (see internal/util/failpoint); builds with -tags failpoint")
 	fs.BoolVar(&o.noRoot, "loopback", false, "use loopback addresses even where network namespaces would work")
 	fs.BoolVar(&o.jsonOut, "json", false, "print the report as JSON")
 	fs.IntVar(&o.schedules, "schedules", 0, "play this number of random schedules of operations and faults, instead of rounds with one fault")

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/workload"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // The promises for state that belongs to the primary datacenter, which is the first one.

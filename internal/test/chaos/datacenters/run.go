@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/backoff"
 	"github.com/ctl-sh/ctl/internal/test/chaos"
 	"github.com/ctl-sh/ctl/internal/test/workload"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 // The promises of this package, as the texts of workload.Violation.Promise.

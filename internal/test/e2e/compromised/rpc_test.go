@@ -20,11 +20,11 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent"
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/tlsconf"
 	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // canary is in data that the token of the attacker may not read.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/failure"
 	"github.com/ctl-sh/ctl/internal/manifest"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // TestChangesOfOthersAreKept lets several clients add their own part to the same objects at the same time. A client whose

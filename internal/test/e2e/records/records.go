@@ -19,8 +19,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
 	"github.com/ctl-sh/ctl/internal/readonly"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 // Dir is the environment variable with the directory of the results; "" if agents are not checked.

@@ -25,10 +25,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 	"github.com/ctl-sh/ctl/internal/test/simulation"
 	"github.com/ctl-sh/ctl/internal/test/workload"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 func main() {
@@ -84,7 +84,7 @@ func parse(args []string) (options, error) {
 	fs.IntVar(&o.parallel, "parallel", runtime.NumCPU(), "number of schedules played at the same time")
 	fs.StringVar(&o.only, "only", "", "only these kinds of operations and faults, separated by commas")
 	fs.StringVar(&o.without, "without", "", "without these kinds of operations and faults, separated by commas")
-	fs.StringVar(&o.failpoint, "failpoint", "", "inject this fault into the servers (see internal/failpoint) and end when a promise is broken")
+	fs.StringVar(&o.failpoint, "failpoint", "", "inject this fault into the servers (see internal/util/failpoint) and end when a promise is broken")
 	fs.StringVar(&o.promise, "promise", "", "with -failpoint: end only when a promise whose text contains this is broken")
 	fs.StringVar(&o.dir, "dir", "", "directory for the evidence of violations (default: temporary)")
 	fs.DurationVar(&o.limit, "limit", 3*time.Minute, "real time after which a schedule counts as hanging")

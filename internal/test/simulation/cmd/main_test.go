@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/test/simulation"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 // TestFindsInjectedFaults proves that random schedules find the faults of package failpoint.

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/iostreams"
-	"github.com/ctl-sh/ctl/internal/shellwords"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 // exported is a key in a file, in the format of ctl kv export, which is that of Consul.

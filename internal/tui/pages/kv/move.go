@@ -7,11 +7,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/shellwords"
 	"github.com/ctl-sh/ctl/internal/tui/format"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 // maxKeys is the maximum number of keys that are copied, renamed, exported or imported at once. For

@@ -3,10 +3,10 @@ package peerings
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/shellwords"
 	"github.com/ctl-sh/ctl/internal/tui/page"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 // The directions in which a service is shared.

@@ -19,9 +19,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/failpoint"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/chaos/datacenters"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
 func main() {
@@ -55,7 +55,7 @@ func parse(args []string) (options, error) {
 	fs.DurationVar(&o.conf.MinHold, "min-hold", o.conf.MinHold, "duration of the shortest fault")
 	fs.DurationVar(&o.conf.Pace, "pace", o.conf.Pace, "mean pause between a client's operations; longer for long faults, whose histories take long to check")
 	fs.StringVar(&o.only, "only", "", "only these faults, separated by commas: cut, one-way, half, kill, pause, restart")
-	fs.StringVar(&o.failpoint, "failpoint", "", "inject this fault into the agents (see internal/failpoint) and end when it is found; all: each fault between datacenters in turn")
+	fs.StringVar(&o.failpoint, "failpoint", "", "inject this fault into the agents (see internal/util/failpoint) and end when it is found; all: each fault between datacenters in turn")
 	fs.StringVar(&o.conf.Binary, "binary", "", "the ctl program to run (default: built from this module)")
 	fs.StringVar(&o.conf.Dir, "dir", "", "directory for data, logs and evidence (default: a temporary one, which is kept after a violation)")
 	if err := fs.Parse(args); err != nil {

@@ -1,6 +1,6 @@
 package codec
 
-//go:generate go tool -modfile=../../scripts/tools/go.mod msgp -unexported -file sample_test.go -o sample_gen_test.go -io=false -tests=false
+//go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -unexported -file sample_test.go -o sample_gen_test.go -io=false -tests=false
 
 // sample stands for the rows and commands that are encoded in earnest.
 type sample struct {

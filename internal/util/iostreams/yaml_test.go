@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/ctl-sh/ctl/internal/iostreams"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 )
 
 func TestWriteYAML(t *testing.T) {

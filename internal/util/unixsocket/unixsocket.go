@@ -10,7 +10,7 @@ import (
 	"net"
 	"os"
 
-	"github.com/ctl-sh/ctl/internal/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )
 
 // Listen listens for connections at path, in an existing directory. It replaces the socket of a process that was killed, and fails

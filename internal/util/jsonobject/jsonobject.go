@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/ctl-sh/ctl/internal/appendjson"
+	"github.com/ctl-sh/ctl/internal/util/appendjson"
 )
 
 // Members calls use for each member of the object that follows in d; use reads its value from d. null has no members. It

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/outfile"
+	"github.com/ctl-sh/ctl/internal/util/outfile"
 )
 
 func must(t *testing.T, err error) {

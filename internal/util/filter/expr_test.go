@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/expr"
+	"github.com/ctl-sh/ctl/internal/util/filter"
 )
 
 type labels map[string]string

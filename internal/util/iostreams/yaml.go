@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/ctl-sh/ctl/internal/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 // WriteYAML writes v as YAML, with the fields, names and order of its JSON. Text that a YAML parser

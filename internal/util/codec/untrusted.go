@@ -1,7 +1,7 @@
 package codec
 
 import (
-	"github.com/ctl-sh/ctl/internal/failure"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/tinylib/msgp/msgp"
 )
 

@@ -2,7 +2,7 @@
 //
 // Release builds stamp Version, Commit and Date:
 //
-//	-ldflags "-X github.com/ctl-sh/ctl/internal/buildinfo.Version=1.2.3 -X ….Commit=… -X ….Date=…"
+//	-ldflags "-X github.com/ctl-sh/ctl/internal/util/buildinfo.Version=1.2.3 -X ….Commit=… -X ….Date=…"
 //
 // A build without the stamps takes commit and date from what the Go tool
 // recorded, if it recorded any. A stamped Version may be what git describe

@@ -1,6 +1,6 @@
 package codec
 
-import "github.com/ctl-sh/ctl/internal/failure"
+import "github.com/ctl-sh/ctl/internal/util/failure"
 
 // An Entry is the content of a log entry: the number of a command and its
 // encoded body. On disk and on the wire it is one byte Type, then Body.

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/jsonobject"
+	"github.com/ctl-sh/ctl/internal/util/jsonobject"
 )
 
 func TestEdit(t *testing.T) {

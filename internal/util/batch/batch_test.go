@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/batch"
+	"github.com/ctl-sh/ctl/internal/util/batch"
 )
 
 // TestSplit checks that batches contain all items in order, are never empty, exceed the limit only with a single item, and
