@@ -15,7 +15,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli/catalog"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 
 // TestTLS covers every way in which the TLS connection between a command and an agent can fail,

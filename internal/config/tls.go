@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/config/schema"
-	"github.com/ctl-sh/ctl/internal/tlsconf"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 )
 
 // TLS are the certificates of this agent, and the requirements for those of its peers. Settings

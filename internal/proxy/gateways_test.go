@@ -15,8 +15,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/intention"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
 
 // TestIngressGateway has a gateway with ports for TCP, TLS and HTTP.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/pki/spiffe"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/spiffe"
-	"github.com/ctl-sh/ctl/internal/tlsconf"
 )
 
 // identity is the certificate of a service, and the means to verify those of others. A change of the certificate, the roots

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tlsconf"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 )
 
 // cpu returns the processor time this process has used.

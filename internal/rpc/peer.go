@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net"
 
-	"github.com/ctl-sh/ctl/internal/tlsconf"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/tlsconf"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"google.golang.org/grpc"
 )

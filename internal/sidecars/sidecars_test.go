@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/local"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
 	"github.com/ctl-sh/ctl/internal/selfapi"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 

@@ -10,8 +10,8 @@ import (
 	"encoding/asn1"
 	"net"
 
-	"github.com/ctl-sh/ctl/internal/spiffe"
-	tlsissue "github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	tlsissue "github.com/ctl-sh/ctl/internal/pki/certgen"
+	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/consul/api"
 )

@@ -16,7 +16,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/google/uuid"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/argv"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/cmdline"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/spf13/cobra"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/proxy/relay"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
 
 // slow is a connection whose peer reads so slowly that every deadline for a write passes.

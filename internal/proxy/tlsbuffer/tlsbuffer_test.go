@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 
 // TestRelease checks that this version of Go has the buffers, and that a connection works without them.

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/bench/load"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
 
 // secureClients is the number of clients in the comparison of TLS and plain text.

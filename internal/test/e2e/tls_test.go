@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
 
 // secureCluster has three servers and a client agent. All their connections use TLS, with

@@ -12,8 +12,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/intention"
+	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/spiffe"
 )
 
 // AccessRules returns the rules for calls to a service. requests reports whether the proxy reads HTTP requests; otherwise

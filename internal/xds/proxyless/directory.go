@@ -10,8 +10,8 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/spiffe"
 	"github.com/ctl-sh/ctl/internal/util/unixsocket"
 )
 

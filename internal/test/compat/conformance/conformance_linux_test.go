@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
 
 var all = flag.Bool("all", false, "run every test of tests.txt, not only the quick ones")

@@ -27,9 +27,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/readonly"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 )
 
 // patience is the maximum time of every wait.

@@ -17,8 +17,8 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/rpc"
-	"github.com/ctl-sh/ctl/internal/tlsconf"
 )
 
 // The protocols in a hello, and the first byte of a hello.

@@ -21,9 +21,9 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/rpc"
-	"github.com/ctl-sh/ctl/internal/tlsconf"
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

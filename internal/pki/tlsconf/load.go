@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/tlsconf/issue"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 
 // A material has the content of the files of one protocol.
