@@ -36,7 +36,7 @@ PROCESS_PKGS := ./internal/test/e2e/... ./internal/test/chaos/... ./internal/tes
 RACE_PKGS    := ./internal/changes/... ./internal/tui/... \
                 ./internal/gossip/... ./internal/discover/... ./internal/agentapi ./internal/backup ./internal/checks ./internal/cli/doctor \
                 ./internal/util/watchable/... ./internal/util/lifecycle/... ./internal/util/logging/... ./internal/store/... \
-                ./internal/query/... ./internal/fsm/... ./internal/consensus/... ./internal/journal/... ./internal/local/... ./internal/rpc/... ./internal/remoteacts ./internal/replication ./internal/httpapi/... ./internal/ca/... ./internal/leafcert/... ./internal/selfapi ./internal/kvmirror ./internal/manifest ./internal/peering/... ./internal/xds/... ./internal/util/alpn \
+                ./internal/query/... ./internal/fsm/... ./internal/consensus/... ./internal/journal/... ./internal/local/... ./internal/rpc/... ./internal/remoteacts ./internal/replication ./internal/httpapi/... ./internal/ca/... ./internal/leafcert/... ./internal/api/client ./internal/api/mirror ./internal/manifest ./internal/peering/... ./internal/xds/... ./internal/util/alpn \
                 ./internal/pki/tlsconf/... ./internal/view/... ./internal/catalog/... ./internal/coordinate/... ./internal/lineage/... ./internal/forward ./internal/antientropy ./internal/cli/lock/... ./internal/util/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/debug ./internal/cli/services/... ./internal/cli/wait/...
 
 CYCLES   ?= 200

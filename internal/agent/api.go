@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/agentapi"
 	"github.com/ctl-sh/ctl/internal/agentapi/connectapi"
-	"github.com/ctl-sh/ctl/internal/clusterhealth/verdictapi"
+	"github.com/ctl-sh/ctl/internal/agentapi/verdictapi"
 	"github.com/ctl-sh/ctl/internal/dnsserver/dnsapi"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/coordinate"
 	"github.com/ctl-sh/ctl/internal/coordinate/coordinateapi"
 	"github.com/ctl-sh/ctl/internal/coordinate/coordinatesync"
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

@@ -1,8 +1,8 @@
 package agent
 
 import (
+	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/kvmirror"
 )
 
 // mirrorSpecs returns the mirrors of the configuration.

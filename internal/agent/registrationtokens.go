@@ -5,9 +5,9 @@ import (
 	"context"
 
 	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 )
 
 // registrationTokens selects the tokens for the work that the agent does for registered services and checks:

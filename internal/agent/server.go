@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/autoencrypt"
 	"github.com/ctl-sh/ctl/internal/backup"
 	"github.com/ctl-sh/ctl/internal/changes"
@@ -21,7 +22,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/history"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/kvmirror"
 	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/remoteacts"

@@ -3,8 +3,8 @@ package agent
 import (
 	"context"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 

@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/api/watch"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
-	"github.com/ctl-sh/ctl/internal/watch"
 )
 
 // watches runs the watches of the configuration files. A watch that a reload does not change keeps

@@ -10,11 +10,11 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/ctl-sh/ctl/internal/agentapi"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/peering/peerlink"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/util/alpn"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 	"github.com/ctl-sh/ctl/internal/xds"

@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/acl/aclapi"
 	"github.com/ctl-sh/ctl/internal/agentacl"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/local"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 )
 
 // still is a catalog whose state never changes.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/antientropy"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/authz"
 	servers "github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/catalog/catalogapi"
@@ -27,7 +28,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/journal"
 	"github.com/ctl-sh/ctl/internal/local"
 	"github.com/ctl-sh/ctl/internal/query"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"

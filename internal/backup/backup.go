@@ -22,7 +22,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/archive"
+	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/disk"
 	"github.com/ctl-sh/ctl/internal/util/logging"

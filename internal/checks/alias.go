@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
 // Seen is a check that an alias includes: one of the node or of the service.

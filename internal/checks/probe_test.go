@@ -24,7 +24,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
 // once runs a definition once.

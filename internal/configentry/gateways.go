@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/configentry/apigateway"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
 )
 
 // keepStatus copies the status of an API gateway or route, which clients cannot write, from the existing entry.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/discochain"
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"

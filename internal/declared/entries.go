@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
 )
 
 const keyEntries = "config_entries.bootstrap"

@@ -11,7 +11,7 @@
 package discochain
 
 import (
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
 // Chain is the plan of where calls to a service go. Its JSON is that of the public API.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
 // entries is a Source for tests, by kind and lower-case name.

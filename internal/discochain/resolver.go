@@ -2,7 +2,7 @@ package discochain
 
 import (
 	"cmp"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -3,7 +3,7 @@ package discochain
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
 // Rule is a group of requests with the places where they go.

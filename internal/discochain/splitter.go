@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/readonly"
+	"github.com/ctl-sh/ctl/internal/api/readonly"
 )
 
 // Audit records the requests that clients send to this agent, not those that other agents forward to it: every request is

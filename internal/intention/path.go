@@ -3,7 +3,7 @@ package intention
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
 // Path returns the normal form of a path, without its query string. If proxies refuse the path, it returns the reason.

@@ -3,7 +3,7 @@ package intention_test
 import (
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/intention"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/checks"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/local"
 	"github.com/ctl-sh/ctl/internal/proxyconf"
 )

@@ -6,8 +6,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/checks"
-	"github.com/ctl-sh/ctl/internal/reason"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/configentry/formats"
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry/formats"
 )
 
 // entries is the Kind of the configuration entries of one kind. Intentions are entries, too.

@@ -11,7 +11,7 @@ import (
 // that was applied must not differ from what the agent then returns.
 func TestEntriesOfConsul(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../configentry/entry/testdata/entries.txt")
+	text, err := os.ReadFile("../api/entry/testdata/entries.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

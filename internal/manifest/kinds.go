@@ -3,7 +3,7 @@ package manifest
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
 // Names of the kinds that are no configuration entries. Configuration entries have the kinds of package entry.

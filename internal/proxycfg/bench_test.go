@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 )
 
 // BenchmarkChange runs 100 proxies with 50 upstreams each at one agent, or one with 5,000, and measures the time from a changed

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
 // mesh adds the server names for which a mesh gateway passes connections on: those of the services of its datacenter to their

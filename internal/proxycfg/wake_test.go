@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/ctl-sh/ctl/internal/selfapi"
+	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
 // lost is an agent that cannot be reached.

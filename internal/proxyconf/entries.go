@@ -3,7 +3,7 @@ package proxyconf
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
 // Entries contains the configuration entries that complete the settings of some proxies. It is the form in which a server

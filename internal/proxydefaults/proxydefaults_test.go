@@ -13,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/local"
 	"github.com/ctl-sh/ctl/internal/proxydefaults"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 )
 
 // servers answers queries with the newest entries, or with an error status.

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/local"
 	"github.com/ctl-sh/ctl/internal/proxy"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 

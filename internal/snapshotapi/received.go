@@ -5,7 +5,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/ctl-sh/ctl/internal/archive"
+	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/util/disk"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

@@ -18,7 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/archive"
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/backup"
 	"github.com/ctl-sh/ctl/internal/edge"
@@ -27,7 +28,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/kv/kvapi"
 	"github.com/ctl-sh/ctl/internal/leader"
 	"github.com/ctl-sh/ctl/internal/query"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/snapshotapi"
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/store/storetest"

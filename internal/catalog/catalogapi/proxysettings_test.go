@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/configentry"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/ctl-sh/ctl/internal/readonly"
+	"github.com/ctl-sh/ctl/internal/api/readonly"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/hashicorp/consul/api"
 )

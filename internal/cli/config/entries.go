@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry/formats"
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/configentry/formats"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/ctl-sh/ctl/internal/util/jsonobject"
 	"github.com/ctl-sh/ctl/internal/util/suggest"

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	configsource "github.com/ctl-sh/ctl/internal/util/hclfile"
 	"go.yaml.in/yaml/v3"
 )

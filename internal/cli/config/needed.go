@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
 	"github.com/hashicorp/consul/api"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
-	"github.com/ctl-sh/ctl/internal/reason"
 )
 
 // TestReasons checks what operators read about each kind of failure.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/hashicorp/consul/api"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/hashicorp/consul/api"
 )
 

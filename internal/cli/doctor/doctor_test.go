@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
-	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/google/go-cmp/cmp"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/clusterstate"
 )
 
 // foreignSource is an element of the response of /v1/ctl/replication/suspended.

@@ -3,8 +3,8 @@ package doctor
 import (
 	"fmt"
 
-	"github.com/ctl-sh/ctl/internal/clusterhealth"
-	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
 // state returns the state of the servers in a line, such as "Leader s1; 3 of 3 servers, 1 may fail".

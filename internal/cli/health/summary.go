@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/clusterhealth"
-	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/hashicorp/consul/api"
 )
 

@@ -10,11 +10,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/kvmirror"
 	"github.com/ctl-sh/ctl/internal/lineage/lineageapi"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/spf13/cobra"
 )

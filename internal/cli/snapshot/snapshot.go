@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/archive"
+	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/spf13/cobra"
 )

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/ctl-sh/ctl/internal/api/watch"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/declared"
@@ -19,7 +20,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
-	"github.com/ctl-sh/ctl/internal/watch"
 	"github.com/spf13/cobra"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/hashicorp/consul/api"
 )
 

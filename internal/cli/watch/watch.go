@@ -19,10 +19,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/watch"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/argv"
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
-	"github.com/ctl-sh/ctl/internal/watch"
 	"github.com/spf13/cobra"
 )
 

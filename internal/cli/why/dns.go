@@ -6,8 +6,8 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/clusterstate"
 )
 
 // nodesPerRequest limits the length of a URL.

@@ -9,9 +9,9 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/clusterhealth"
-	"github.com/ctl-sh/ctl/internal/clusterstate"
-	"github.com/ctl-sh/ctl/internal/reason"
+	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/api/health"
+	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/hashicorp/consul/api"
 )
 

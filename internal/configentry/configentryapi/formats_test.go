@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/configentry/configentryapi"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
 )
 
 // pair returns a certificate and its key.

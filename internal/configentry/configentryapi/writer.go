@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry/formats"
 	"github.com/ctl-sh/ctl/internal/configentry"
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
-	"github.com/ctl-sh/ctl/internal/configentry/formats"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/store"

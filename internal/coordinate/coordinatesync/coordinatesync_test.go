@@ -15,9 +15,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/coordinate"
 	"github.com/ctl-sh/ctl/internal/coordinate/coordinatesync"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 )
 
 // overHTTP is a selfapi.Transport to the agent with the address.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/clusterstate"
-	"github.com/ctl-sh/ctl/internal/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
+	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 

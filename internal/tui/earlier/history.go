@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/reason"
+	"github.com/ctl-sh/ctl/internal/api/reason"
 	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )

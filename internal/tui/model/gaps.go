@@ -8,8 +8,8 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/clusterhealth"
-	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/poll"
 	"github.com/ctl-sh/ctl/internal/tui/source"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
 // State is the known state of a cluster at a point in time. It is immutable.

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/configentry/entry"
+	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
 // schema describes a JSON value. Requests and responses with the same Go type share it: members that are always present in

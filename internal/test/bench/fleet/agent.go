@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/antientropy"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/coordinate"
@@ -22,7 +23,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/local"
 	"github.com/ctl-sh/ctl/internal/routing"
 	"github.com/ctl-sh/ctl/internal/rpc"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 

@@ -27,8 +27,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/readonly"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
-	"github.com/ctl-sh/ctl/internal/readonly"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 

@@ -19,7 +19,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/readonly"
+	"github.com/ctl-sh/ctl/internal/api/readonly"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
 // ReadSnapshots reads the state of the scheduled snapshots from the leader. Agents of Consul schedule none.

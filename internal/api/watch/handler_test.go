@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/watch"
+	"github.com/ctl-sh/ctl/internal/api/watch"
 )
 
 var change = watch.Change{Index: "7", Body: []byte(`{"a":1}`)}

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/watch"
+	"github.com/ctl-sh/ctl/internal/api/watch"
 )
 
 // agent returns one answer after the other. Requests after the last answer wait until they

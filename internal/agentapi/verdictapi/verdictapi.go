@@ -12,11 +12,11 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/clusterhealth"
-	"github.com/ctl-sh/ctl/internal/clusterstate"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/selfapi"
 	"github.com/hashicorp/consul/api"
 )
 

@@ -7,10 +7,10 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/kvmirror"
 	"github.com/ctl-sh/ctl/internal/leader"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/clusterstate"
-	"github.com/ctl-sh/ctl/internal/reason"
+	"github.com/ctl-sh/ctl/internal/api/health"
+	"github.com/ctl-sh/ctl/internal/api/reason"
 )
 
 // Services is the state of the services with the reasons of failures.

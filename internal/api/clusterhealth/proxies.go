@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/hashicorp/consul/api"
 )
 

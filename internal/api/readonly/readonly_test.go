@@ -3,7 +3,7 @@ package readonly_test
 import (
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/readonly"
+	"github.com/ctl-sh/ctl/internal/api/readonly"
 )
 
 func TestRequest(t *testing.T) {

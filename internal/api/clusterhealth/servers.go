@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/clusterstate"
+	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/hashicorp/consul/api"
 )
