@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/config/autojoin"
 	"github.com/ctl-sh/ctl/internal/config/schema"
-	"github.com/ctl-sh/ctl/internal/discover"
 )
 
 // hidden replaces every secret.

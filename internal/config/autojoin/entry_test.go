@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/discover"
+	"github.com/ctl-sh/ctl/internal/config/autojoin"
 )
 
 func TestParse(t *testing.T) {

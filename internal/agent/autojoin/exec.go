@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/discover"
+	"github.com/ctl-sh/ctl/internal/config/autojoin"
 	running "github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/discover"
+	"github.com/ctl-sh/ctl/internal/config/autojoin"
 )
 
 // kubernetes queries the API server for the running pods of a namespace, or of all.

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/google"
 
-	"github.com/ctl-sh/ctl/internal/discover"
+	"github.com/ctl-sh/ctl/internal/config/autojoin"
 )
 
 // gce queries Google's Compute Engine for the running instances of a project with a network tag.
