@@ -11,10 +11,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/agentapi"
 	"github.com/ctl-sh/ctl/internal/agentapi/connectapi"
 	"github.com/ctl-sh/ctl/internal/agentapi/verdictapi"
-	"github.com/ctl-sh/ctl/internal/dnsserver/dnsapi"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/openapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/dnsapi"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

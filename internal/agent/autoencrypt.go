@@ -5,10 +5,10 @@ import (
 	"net"
 
 	"github.com/ctl-sh/ctl/internal/autoencrypt"
-	"github.com/ctl-sh/ctl/internal/ca/issue"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
+	"github.com/ctl-sh/ctl/internal/server/signer"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

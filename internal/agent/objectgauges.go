@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/mirror"
-	"github.com/ctl-sh/ctl/internal/edge"
 	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/store"
 	"github.com/ctl-sh/ctl/internal/telemetry"
 )

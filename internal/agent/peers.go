@@ -7,9 +7,9 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/peering/peeringapi"
-	"github.com/ctl-sh/ctl/internal/peering/peerlink"
 	"github.com/ctl-sh/ctl/internal/server"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/peeringapi"
+	"github.com/ctl-sh/ctl/internal/server/peerlink"
 )
 
 // peerings returns the settings of connections to other clusters. On a client agent s is nil.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/preparedquery/preparedqueryapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/preparedqueryapi"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 

@@ -10,15 +10,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/agentapi/eventapi"
 	"github.com/ctl-sh/ctl/internal/agentapi/serviceapi"
 	"github.com/ctl-sh/ctl/internal/agentapi/verdictapi"
-	"github.com/ctl-sh/ctl/internal/changes/changesapi"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/delegation"
-	"github.com/ctl-sh/ctl/internal/dnsserver/dnsapi"
-	"github.com/ctl-sh/ctl/internal/history"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/openapi"
 	"github.com/ctl-sh/ctl/internal/remoteacts"
-	"github.com/ctl-sh/ctl/internal/replication"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/dnsapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
+	"github.com/ctl-sh/ctl/internal/server/history"
+	"github.com/ctl-sh/ctl/internal/server/replication"
 )
 
 // Routes returns the route table of an agent, for those who describe it. The handlers have no dependencies and must not be

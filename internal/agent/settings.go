@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/autopilot"
-	"github.com/ctl-sh/ctl/internal/backup"
-	"github.com/ctl-sh/ctl/internal/backup/bucket"
 	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/datadir"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/identity"
+	"github.com/ctl-sh/ctl/internal/server/backup"
+	"github.com/ctl-sh/ctl/internal/server/backup/bucket"
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/acl/aclapi"
 	"github.com/ctl-sh/ctl/internal/agentacl"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

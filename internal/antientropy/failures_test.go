@@ -11,9 +11,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/authz"
 	servers "github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/catalog/catalogapi"
 	"github.com/ctl-sh/ctl/internal/checks"
 	"github.com/ctl-sh/ctl/internal/local"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -20,13 +20,13 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/ca/caapi"
-	"github.com/ctl-sh/ctl/internal/ca/issue"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/leafcert"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
+	"github.com/ctl-sh/ctl/internal/server/signer"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

@@ -7,9 +7,9 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/ca"
-	"github.com/ctl-sh/ctl/internal/ca/caapi"
-	"github.com/ctl-sh/ctl/internal/ca/issue"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
+	"github.com/ctl-sh/ctl/internal/server/signer"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"

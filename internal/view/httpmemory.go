@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/catalog/catalogapi"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/intention/intentionapi"
 	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/intentionapi"
 )
 
 // selection is the part of a view that a request reads.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agentapi/connectapi"
 	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/ca/caapi"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/leafcert"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

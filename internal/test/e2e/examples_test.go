@@ -79,7 +79,7 @@ var notRun = map[string]string{
 	"ctl peering generate-token -name east":                                         "the same",
 	"ctl peering generate-token -name east -server-external-addresses lb:8503":      "the same",
 	"ctl peering establish -name west -peering-token @west.token":                   "the same",
-	"ctl login -method ci -bearer-token-file job.jwt -token-sink-file ctl.token":    "needs a token of an identity provider; internal/acl/login tests logins",
+	"ctl login -method ci -bearer-token-file job.jwt -token-sink-file ctl.token":    "needs a token of an identity provider; internal/server/endpoint/aclapi/login tests logins",
 	"ctl logout -token-file ctl.token":                                              "the same",
 	"ctl connect grpc web":                                                          "runs until it is stopped; TestGRPC of compat/programs has some",
 	"ctl connect grpc -dir /run/web web":                                            "the same",

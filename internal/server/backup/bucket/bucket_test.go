@@ -1,0 +1,192 @@
+package bucket_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"github.com/ctl-sh/ctl/internal/api/snapshot"
+	"github.com/ctl-sh/ctl/internal/server/backup"
+	"github.com/ctl-sh/ctl/internal/server/backup/bucket"
+)
+
+// cutter is a TCP proxy that can close connections after some bytes of a request.
+type cutter struct {
+	net.Listener
+	to    string
+	after atomic.Int64 // 0 does not cut
+	cuts  atomic.Int64
+}
+
+func newCutter(t *testing.T, to string) *cutter {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cutter{Listener: ln, to: to}
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			conn, err := ln.Accept()
+			if err != nil {
+				return // closed
+			}
+			running.Go(func() { c.serve(conn) })
+		}
+	})
+	t.Cleanup(func() { _ = ln.Close(); running.Wait() })
+	return c
+}
+
+func (c *cutter) serve(from net.Conn) {
+	defer from.Close()
+	to, err := net.Dial("tcp", c.to)
+	if err != nil {
+		return
+	}
+	defer to.Close()
+	var answers sync.WaitGroup
+	answers.Go(func() { _, _ = io.Copy(from, to); _ = from.Close() })
+	defer answers.Wait()
+	defer to.Close()
+	if limit := c.after.Load(); limit > 0 {
+		if n, _ := io.CopyN(to, from, limit); n == limit {
+			c.cuts.Add(1)
+		}
+		return
+	}
+	_, _ = io.Copy(to, from)
+}
+
+// storage is an S3 server behind a cutter.
+type storage struct {
+	backend gofakes3.Backend
+	cutter  *cutter
+	bucket.S3
+}
+
+func newStorage(t *testing.T) *storage {
+	t.Helper()
+	s := &storage{backend: s3mem.New()}
+	if err := s.backend.CreateBucket("backups"); err != nil {
+		t.Fatal(err)
+	}
+	srv := httptest.NewServer(gofakes3.New(s.backend).Server())
+	t.Cleanup(srv.Close)
+	s.cutter = newCutter(t, strings.TrimPrefix(srv.URL, "http://"))
+	s.S3 = bucket.S3{Name: "backups", Prefix: "prod", Endpoint: "http://" + s.cutter.Addr().String(), PathStyle: true}
+	return s
+}
+
+// objects returns all objects with their contents.
+func (s *storage) objects(t *testing.T) map[string][]byte {
+	t.Helper()
+	list, err := s.backend.ListBucket("backups", nil, gofakes3.ListBucketPage{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := map[string][]byte{}
+	for _, o := range list.Contents {
+		object, err := s.backend.GetObject("backups", o.Key, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if all[o.Key], err = io.ReadAll(object.Contents); err != nil {
+			t.Fatal(err)
+		}
+		_ = object.Contents.Close()
+	}
+	return all
+}
+
+// TestCutUpload saves snapshots to an S3 server while the connections to it break in the middle of the upload. No
+// part of a snapshot appears, the earlier one remains, and the next one is saved once the connections hold.
+func TestCutUpload(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "very secret")
+	t.Setenv("AWS_MAX_ATTEMPTS", "1") // the scheduler repeats it, too
+	s3 := newStorage(t)
+	random := make([]byte, 4<<20)
+	_, _ = rand.Read(random) // never fails
+	var index atomic.Uint64
+	save := func(_ context.Context, w io.Writer) error {
+		return archive.Write(w, archive.Meta{Version: 1, Index: index.Add(1)}, func(w io.Writer) error { _, err := w.Write(random); return err })
+	}
+	s := backup.New(backup.Config{Datacenter: "dc1", Node: "s1", Scratch: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	s.Set(backup.Settings{Interval: time.Second, Retain: 2, Place: s3.S3})
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	done := make(chan error, 1)
+	cluster := func() backup.Cluster { return backup.Cluster{ID: "aaaaaaaa-1111-4111-8111-111111111111"} }
+	go func() { done <- s.Run(ctx, cluster, save) }()
+	stop := sync.OnceFunc(func() { cancel(); <-done })
+	defer stop()
+	await := func(what string, ok func(backup.Status) bool) backup.Status {
+		t.Helper()
+		for {
+			now, changed := s.Status()
+			if ok(now) {
+				return now
+			}
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				t.Fatalf("%s: not within 5 minutes; the status is %+v", what, now)
+			}
+		}
+	}
+	first := await("the first snapshot", func(n backup.Status) bool { return n.Took > 0 })
+	s3.cutter.after.Store(2 << 20)
+	broken := await("a cut upload", func(n backup.Status) bool { return n.Err != nil && s3.cutter.cuts.Load() > 1 })
+	if text := broken.Err.Error(); !strings.Contains(text, s3.Endpoint) || strings.Contains(text, "secret") {
+		t.Errorf("the reason of the failure is %q", text)
+	}
+	if _, ok := s3.objects(t)["prod/"+broken.Last.Name]; !ok || broken.Last.Time.Before(first.Last.Time) {
+		t.Errorf("the last good snapshot, %+v, is not stored", broken.Last)
+	}
+	s3.cutter.after.Store(0)
+	await("a snapshot after the failures", func(n backup.Status) bool { return n.Err == nil && n.Last.Index > broken.Last.Index+1 })
+	stop()
+
+	all := s3.objects(t)
+	if len(all) == 0 || len(all) > 3 { // one more if it was stopped before it removed the old one
+		t.Errorf("%d snapshots are stored, want 2", len(all))
+	}
+	for name, object := range all {
+		var got []byte
+		if _, err := archive.Read(bytes.NewReader(object), func(r io.Reader) (err error) { got, err = io.ReadAll(r); return err }); err != nil || !bytes.Equal(got, random) {
+			t.Errorf("%s, %d bytes: %v", name, len(object), err)
+		}
+	}
+	if left, err := os.ReadDir(s.Scratch); len(left) > 0 || err != nil {
+		t.Errorf("the directory for unfinished snapshots contains %v, %v", left, err)
+	}
+}
+
+// TestRefusals checks that the reason of an S3 server is reported.
+func TestRefusals(t *testing.T) {
+	t.Setenv("AWS_MAX_ATTEMPTS", "1")
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+		_, _ = io.WriteString(w, `<Error><Code>SignatureDoesNotMatch</Code><Message>Check your key.</Message><StringToSign>AWS4</StringToSign></Error>`)
+	}))
+	defer srv.Close()
+	b := bucket.S3{Name: "b", Prefix: "p", Endpoint: srv.URL, PathStyle: true, AccessKeyID: "id", SecretAccessKey: "very secret"}
+	if _, err := b.List(t.Context()); err == nil || err.Error() != "s3://b/p: SignatureDoesNotMatch: Check your key." {
+		t.Errorf("got %v", err)
+	}
+}

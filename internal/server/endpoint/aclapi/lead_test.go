@@ -1,0 +1,74 @@
+package aclapi_test
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
+)
+
+// TestFirstAgentTokens checks that a new cluster has the tokens of acl.tokens.initial_agents, and that a token that was
+// deleted does not return with the next leader.
+func TestFirstAgentTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &site{t: t, db: storetest.Open(t, acl.Module())}
+		e := aclapi.New(edge.Deps{Datacenter: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{
+			Enabled: true, InitialManagement: management,
+			InitialAgents: map[string]string{"n1": "secret 1", "n2": "secret 2", "n3": "secret 3", "Not valid": "secret 4"},
+		})
+		lead := func() {
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan error)
+			go func() { done <- e.Duties[0].Run(ctx) }()
+			synctest.Wait()
+			cancel()
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
+		}
+		secrets := func() (all []string) {
+			tx, _ := s.db.Read()
+			tokens, _, err := acl.Tokens(nil, tx)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, token := range tokens {
+				all = append(all, token.SecretID)
+			}
+			slices.Sort(all)
+			return all
+		}
+		// An earlier leader was interrupted after the first token.
+		first := acl.Token{AccessorID: "1", SecretID: "secret 1", Description: "Agent n1"}
+		if _, err := s.Apply(t.Context(), acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: first}); err != nil {
+			t.Fatal(err)
+		}
+		lead()
+		if d := cmp.Diff(secrets(), []string{management, acl.AnonymousSecret, "secret 1", "secret 2", "secret 3"}); d != "" {
+			t.Errorf("tokens of a new cluster (- got, + want):\n%s", d)
+		}
+		tx, _ := s.db.Read()
+		token, _, err := acl.TokenBySecret(nil, tx, "secret 2")
+		if err != nil || token == nil || token.Description != "Agent n2" || !cmp.Equal(token.Grants, acl.Grants{
+			NodeIdentities:    []acl.NodeIdentity{{NodeName: "n2", Datacenter: "dc1"}},
+			TemplatedPolicies: []acl.TemplatedPolicy{{TemplateName: "builtin/dns"}},
+		}) {
+			t.Errorf("token of n2 = %+v, %v", token, err)
+		}
+		if _, err := s.Apply(t.Context(), acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{token.AccessorID}}); err != nil {
+			t.Fatal(err)
+		}
+		lead()
+		if slices.Contains(secrets(), "secret 2") {
+			t.Error("the next leader has created a token again that was deleted")
+		}
+	})
+}

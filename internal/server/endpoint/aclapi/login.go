@@ -1,0 +1,107 @@
+package aclapi
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi/login"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+var errDenied = failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
+
+// login creates a token for a client that an auth method knows. It needs no token.
+func (a *api) login(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	var b struct {
+		AuthMethod, BearerToken string
+		Meta                    map[string]string
+	}
+	if err := r.DecodeBody(&b, true); err != nil {
+		return nil, err
+	}
+	if err := a.requireLocalTokens(); err != nil {
+		return nil, err
+	}
+	m, _, err := find(ctx, a, query.Options{}, byKey(acl.AuthMethodByName, b.AuthMethod))
+	if err != nil {
+		return nil, err
+	}
+	if m == nil {
+		return nil, failure.Newf(failure.PermissionDenied, "%s: auth method %q not found", failure.TextACLNotFound, b.AuthMethod)
+	}
+	id, err := login.Authenticate(ctx, m, b.BearerToken)
+	if err != nil {
+		return nil, failure.Newf(failure.Invalid, "%w", err)
+	}
+	now := time.Now()
+	t := acl.Token{
+		AccessorID: uuid.NewString(), SecretID: uuid.NewString(), AuthMethod: m.Name, Local: m.TokenLocality != "global",
+		Description: "token created via login", Created: now.UnixNano(),
+	}
+	if len(b.Meta) > 0 {
+		meta, err := json.Marshal(b.Meta)
+		if err != nil {
+			return nil, err
+		}
+		t.Description += ": " + string(meta)
+	}
+	if m.MaxTokenTTL != 0 {
+		t.Expires = now.Add(m.MaxTokenTTL).UnixNano()
+	}
+	if t.Grants, err = a.bound(ctx, m, id); err != nil {
+		return nil, err
+	}
+	if err := a.apply(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t}); err != nil {
+		return nil, err
+	}
+	return a.tokenWritten(ctx, t.AccessorID)
+}
+
+// bound returns what the binding rules of a method grant to a client, without roles and policies that do not exist. It
+// fails as PermissionDenied if they grant nothing.
+func (a *api) bound(ctx context.Context, m *acl.AuthMethod, id *login.Identity) (g acl.Grants, err error) {
+	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		all, res, err := acl.BindingRules(ws, tx)
+		if err != nil {
+			return res, err
+		}
+		var own []*acl.BindingRule
+		for _, r := range all {
+			if strings.EqualFold(r.AuthMethod, m.Name) {
+				own = append(own, r)
+			}
+		}
+		if g, err = id.Grants(own, a.Datacenter); err != nil {
+			return res, failure.Newf(failure.Invalid, "%w", err)
+		}
+		g, err = acl.Existing(tx, g)
+		return res, err
+	})
+	if err == nil && g.Empty() {
+		err = errDenied
+	}
+	return g, err
+}
+
+// logout deletes the token of the request, which a login must have created.
+func (a *api) logout(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	t, err := a.existingToken(ctx, acl.TokenBySecret, r.Options.Token)
+	switch {
+	case err != nil:
+		return nil, err
+	case t == nil || r.Options.Token == "":
+		return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: "Supplied token does not exist"}
+	case t.AuthMethod == "":
+		return nil, failure.Newf(failure.PermissionDenied, "%s: token wasn't created via login", failure.TextPermissionDenied)
+	}
+	return succeeded, a.apply(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{t.AccessorID}})
+}

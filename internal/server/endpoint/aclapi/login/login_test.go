@@ -1,0 +1,268 @@
+package login_test
+
+import (
+	"crypto"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi/login"
+)
+
+// issuer signs tokens.
+type issuer struct {
+	key    crypto.Signer
+	signer jose.Signer
+}
+
+func newIssuer(t *testing.T) *issuer {
+	t.Helper()
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: key}, new(jose.SignerOptions).WithHeader("kid", "k1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &issuer{key, s}
+}
+
+func (i *issuer) pem(t *testing.T) string {
+	t.Helper()
+	der, err := x509.MarshalPKIXPublicKey(i.key.Public())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
+}
+
+// claims are those of a valid token, with changes; a nil value removes a claim.
+func (i *issuer) token(t *testing.T, changes map[string]any) string {
+	t.Helper()
+	now := time.Now()
+	claims := map[string]any{
+		"iss": "me", "aud": "ctl", "sub": "job", "exp": now.Add(time.Minute).Unix(), "iat": now.Unix(),
+		"name": "web", "team": "ops", "groups": []string{"a", "b"}, "deep": map[string]any{"number": 7},
+	}
+	for name, v := range changes {
+		claims[name] = v
+		if v == nil {
+			delete(claims, name)
+		}
+	}
+	payload, err := json.Marshal(claims)
+	if err != nil {
+		t.Fatal(err)
+	}
+	signed, err := i.signer.Sign(payload)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := signed.CompactSerialize()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}
+
+func method(t *testing.T, typ string, settings map[string]any) *acl.AuthMethod {
+	t.Helper()
+	b, err := json.Marshal(settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config, err := login.ParseConfig(typ, b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &acl.AuthMethod{Name: "m", Type: typ, Config: config}
+}
+
+func jwtSettings(source string, value any) map[string]any {
+	return map[string]any{
+		source: value, "BoundIssuer": "me", "BoundAudiences": []string{"other", "ctl"},
+		"ClaimMappings": map[string]string{"name": "name", "team": "team", "/deep/number": "number"}, "ListClaimMappings": map[string]string{"groups": "groups"},
+	}
+}
+
+func TestJWT(t *testing.T) {
+	i := newIssuer(t)
+	m := method(t, login.JWT, jwtSettings("JWTValidationPubKeys", []string{i.pem(t)}))
+	ago := func(d time.Duration) int64 { return time.Now().Add(-d).Unix() }
+	for name, changes := range map[string]map[string]any{"valid": nil, "expired 30 s ago": {"exp": ago(30 * time.Second)}} {
+		id, err := login.Authenticate(t.Context(), m, i.token(t, changes))
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			continue
+		}
+		if got := fmt.Sprint(id.Value, id.List); got != "map[name:web number:7 team:ops] map[groups:[a b]]" {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+	for name, token := range map[string]string{
+		"expired":              i.token(t, map[string]any{"exp": ago(100 * time.Second)}),
+		"not valid yet":        i.token(t, map[string]any{"nbf": time.Now().Add(10 * time.Minute).Unix()}),
+		"another issuer":       i.token(t, map[string]any{"iss": "you"}),
+		"another audience":     i.token(t, map[string]any{"aud": "nobody"}),
+		"no audience":          i.token(t, map[string]any{"aud": nil}),
+		"another key":          newIssuer(t).token(t, nil),
+		"no token":             "abc",
+		"a claim of an object": i.token(t, map[string]any{"name": map[string]int{"a": 1}}),
+		"algorithm none":       unsigned(i.token(t, nil)),
+	} {
+		if id, err := login.Authenticate(t.Context(), m, token); err == nil {
+			t.Errorf("%s: accepted as %v", name, id)
+		} else if strings.Contains(err.Error(), token) && len(token) > 10 {
+			t.Errorf("%s: the error contains the token: %v", name, err)
+		}
+	}
+}
+
+// unsigned returns a token with the algorithm "none" and no signature.
+func unsigned(token string) string {
+	parts := strings.Split(token, ".")
+	return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + parts[1] + "."
+}
+
+// TestKeysFromServers reads keys from a key set and by OIDC discovery.
+func TestKeysFromServers(t *testing.T) {
+	i := newIssuer(t)
+	var url string
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch r.URL.Path {
+		case "/keys":
+			_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: i.key.Public(), KeyID: "k1", Algorithm: "RS256", Use: "sig"}}})
+		case "/.well-known/openid-configuration":
+			_ = json.NewEncoder(w).Encode(map[string]any{"issuer": url, "jwks_uri": url + "/keys", "authorization_endpoint": url, "token_endpoint": url})
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+	url = server.URL
+	if _, err := login.Authenticate(t.Context(), method(t, login.JWT, jwtSettings("JWKSURL", url+"/keys")), i.token(t, nil)); err != nil {
+		t.Errorf("key set: %v", err)
+	}
+	discovered := jwtSettings("OIDCDiscoveryURL", url)
+	delete(discovered, "BoundIssuer")
+	m := method(t, login.JWT, discovered)
+	if _, err := login.Authenticate(t.Context(), m, i.token(t, map[string]any{"iss": url})); err != nil {
+		t.Errorf("discovery: %v", err)
+	}
+	if _, err := login.Authenticate(t.Context(), m, i.token(t, nil)); err == nil {
+		t.Error("discovery: another issuer was accepted")
+	}
+}
+
+func TestKubernetes(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer reviewer" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		switch r.URL.Path {
+		case "/apis/authentication.k8s.io/v1/tokenreviews":
+			var review struct{ Spec struct{ Token string } }
+			if err := json.NewDecoder(r.Body).Decode(&review); err != nil || review.Spec.Token != "pod" {
+				fmt.Fprint(w, `{"status":{"authenticated":false,"error":"invalid bearer token"}}`)
+				return
+			}
+			fmt.Fprint(w, `{"status":{"authenticated":true,"user":{"username":"system:serviceaccount:shop:web","uid":"u1"}}}`)
+		case "/api/v1/namespaces/shop/serviceaccounts/web":
+			fmt.Fprint(w, `{"metadata":{"annotations":{"consul.hashicorp.com/service-name":"frontend"}}}`)
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+	m := method(t, login.Kubernetes, map[string]any{"Host": server.URL, "ServiceAccountJWT": "reviewer"})
+	id, err := login.Authenticate(t.Context(), m, "pod")
+	if err != nil || id.ServiceAccount != (login.ServiceAccount{Namespace: "shop", Name: "frontend", UID: "u1"}) {
+		t.Errorf("%+v, %v", id, err)
+	}
+	if _, err := login.Authenticate(t.Context(), m, "stranger"); err == nil || !strings.Contains(err.Error(), "invalid bearer token") {
+		t.Errorf("a stranger: %v", err)
+	}
+}
+
+func TestSettings(t *testing.T) {
+	for _, c := range []struct{ typ, config, want string }{
+		{"jwt", `{}`, `exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type "jwt"`},
+		{"jwt", `{"JWKSURL":"http://a","OIDCDiscoveryURL":"http://b"}`, `exactly one of`},
+		{"jwt", `{"JWTValidationPubKeys":["x"]}`, `JWTValidationPubKeys`},
+		{"jwt", `{"JWKSURL":"http://a","JWTSupportedAlgs":["none"]}`, `JWTSupportedAlgs`},
+		{"jwt", `{"JWKSURL":"http://a","BoundIsuer":"x"}`, `BoundIsuer`},
+		{"bogus", `{}`, `Type should be one of: [jwt kubernetes]`},
+		{"kubernetes", `{}`, `Config.Host is required`},
+		{"kubernetes", `{"Host":"https://k"}`, `Config.CACert is required`},
+		{"kubernetes", `{"Host":"k:6443"}`, `is no URL`},
+	} {
+		if _, err := login.ParseConfig(c.typ, []byte(c.config)); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s %s: %v, want %s", c.typ, c.config, err, c.want)
+		}
+	}
+}
+
+func TestGrants(t *testing.T) {
+	id := &login.Identity{Value: map[string]string{"name": "web", "team": "ops"}, List: map[string][]string{"groups": {"a", "b"}}}
+	rules := func(list ...acl.BindingRule) (all []*acl.BindingRule) {
+		for i := range list {
+			all = append(all, &list[i])
+		}
+		return all
+	}
+	g, err := id.Grants(rules(
+		acl.BindingRule{BindType: "service", BindName: "dev-${value.name}", Selector: "value.team==ops and b in list.groups"},
+		acl.BindingRule{BindType: "service", BindName: "never", Selector: "value.team==dev"},
+		acl.BindingRule{BindType: "role", BindName: "${value.team}"},
+		acl.BindingRule{BindType: "node", BindName: "n-${value.name}"},
+		acl.BindingRule{BindType: "policy", BindName: "p"},
+		acl.BindingRule{BindType: "templated-policy", BindName: "builtin/service", BindVars: &acl.TemplateVariables{Name: "${value.name}"}},
+	), "dc1")
+	got, _ := json.Marshal(g)
+	const want = `{"Policies":[{"ID":"","Name":"p"}],"Roles":[{"ID":"","Name":"ops"}],"ServiceIdentities":[{"ServiceName":"dev-web"}],` +
+		`"NodeIdentities":[{"NodeName":"n-web","Datacenter":"dc1"}],"TemplatedPolicies":[{"TemplateName":"builtin/service","TemplateVariables":{"Name":"web"}}]}`
+	if err != nil || string(got) != want {
+		t.Errorf("%v\n got %s\nwant %s", err, got, want)
+	}
+	id.Value["name"] = "bad name"
+	if _, err := id.Grants(rules(acl.BindingRule{BindType: "node", BindName: "n-${value.name}"}), "dc1"); err == nil || !strings.Contains(err.Error(), `computed "node" bind name for bind target is invalid: "n-bad name"`) {
+		t.Error(err)
+	}
+}
+
+func TestBindingRules(t *testing.T) {
+	m := method(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
+	for _, c := range []struct {
+		rule acl.BindingRule
+		want string
+	}{
+		{acl.BindingRule{BindType: "service", BindName: "${value.bogus}"}, "unknown variable accessed: value.bogus; there are value.name, value.number, value.team"},
+		{acl.BindingRule{BindType: "service"}, "no BindName"},
+		{acl.BindingRule{BindType: "servce", BindName: "x"}, "unknown BindType"},
+		{acl.BindingRule{BindType: "service", BindName: "x", Selector: "value.team=="}, "invalid Selector"},
+		{acl.BindingRule{BindType: "service", BindName: "x", Selector: "Value.team==ops"}, "invalid Selector"},
+		{acl.BindingRule{BindType: "service", BindName: "x", BindVars: &acl.TemplateVariables{Name: "x"}}, "BindVars"},
+	} {
+		if err := login.ValidateRule(m, &c.rule); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%+v: %v, want %s", c.rule, err, c.want)
+		}
+	}
+	if err := login.ValidateRule(m, &acl.BindingRule{BindType: "service", BindName: "${value.name}", Selector: "value.team==ops"}); err != nil {
+		t.Error(err)
+	}
+}

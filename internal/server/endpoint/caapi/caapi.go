@@ -1,0 +1,270 @@
+// Package caapi is the edge of the certificate authority: its HTTP routes, the signing of requests
+// on the leader, and the leader's duty to maintain a root.
+//
+// # Signing, for other agents
+//
+// Only agents can use the route SignPath: a client of the HTTP API gets a 404, so it is protected
+// like the cluster port. The request body is a SignRequest, the response a Signed. It signs
+// certificates for services and for client agents, whose identity is
+//
+//	spiffe://<trust domain>/agent/client/dc/<dc>/id/<node id>
+//
+// An agent that needs its own certificate reads the roots (/v1/connect/ca/roots, which contains the
+// trust domain), creates a request with issue.NewRequest (host names and addresses are allowed, see
+// issue.ParseRequest) and sends it to SignPath. On the leader itself, API.Sign does the same
+// without HTTP. A certificate is renewed by sending a new request: the servers store no state about
+// leaves.
+//
+// Rules: only the signer reads the private key, which is never part of a response, error or log
+// line. Before a certificate is signed, a serial number is assigned through the replicated log, for
+// the root that is active at that time; a server that is no longer the leader therefore cannot
+// sign.
+//
+// # Secondary datacenters
+//
+// Only the primary datacenter has a root. The leader of a secondary one follows the roots there, and
+// has an intermediate certificate signed (intermediatePath), with which it signs leaves. Leaves of all
+// datacenters therefore verify each other. While the primary datacenter is unreachable, the
+// intermediate remains in use until it expires. See secondary.go.
+//
+// Source: the public documentation of the HTTP API for the certificate
+// authority, and observations of two connected datacenters.
+package caapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/ca"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/pki/spiffe"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/leader"
+	"github.com/ctl-sh/ctl/internal/server/signer"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// SignPath is the route that signs certificate requests of agents.
+const SignPath = "/v1/internal/ctl/ca/sign"
+
+// Config contains the settings of the edge.
+type Config struct {
+	// Disabled makes all routes fail; there is no root in this case.
+	Disabled bool
+	// Initial is the configuration of a new cluster's authority.
+	Initial ca.Given
+	// API sends requests to the primary datacenter, which has the root, with the token that Token
+	// returns. Both are used only by the leader of a secondary datacenter.
+	API   *selfapi.Client
+	Token func() string
+}
+
+type api struct {
+	edge.Deps
+	Config
+
+	// changing serialises changes of root and settings on this server. Concurrent changes on two
+	// servers are detected when the log entry is applied.
+	changing sync.Mutex
+
+	mu     sync.Mutex
+	signer *issue.Signer // signs with the root above; replaced when the root changes
+	limit  *rate.Limiter
+	atOnce chan struct{}
+}
+
+// New returns the edge.
+func New(d edge.Deps, c Config) edge.Edge {
+	d.Logger = d.Logger.With(logging.KeyComponent, "agent.ca")
+	a := &api{Deps: d, Config: c}
+	return edge.Edge{Module: ca.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "certificate authority", Run: a.keep}}}
+}
+
+func (a *api) routes() []httpapi.Route {
+	const configuration = "/v1/connect/ca/configuration"
+	return []httpapi.Route{
+		{Method: http.MethodGet, Pattern: "/v1/connect/ca/roots", Where: httpapi.Server, Consistency: true, Handle: a.roots, Public: true},
+		{Method: http.MethodGet, Pattern: configuration, Where: httpapi.Server, Handle: a.configuration},
+		{Method: http.MethodPut, Pattern: configuration, Where: httpapi.Leader, Handle: a.changeConfiguration},
+		{Method: http.MethodPut, Pattern: SignPath, Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.sign},
+		{Method: http.MethodPut, Pattern: intermediatePath, Where: httpapi.Leader, Internal: true, Handle: a.signIntermediate},
+	}
+}
+
+var errDisabled = failure.New(failure.Invalid, "Connect must be enabled in order to use this endpoint")
+
+// noRoot returns the error for requests before there is a root.
+func (a *api) noRoot() error {
+	if a.Secondary() {
+		return failure.Newf(failure.Unavailable, "the certificate authority has no root yet: it comes from the primary datacenter %s, as soon as that can be reached", a.Primary)
+	}
+	return failure.New(failure.Unavailable, "the certificate authority has no root yet: a new leader is about to create it")
+}
+
+// root is a root in the format of the public API.
+type root struct {
+	ID                  string
+	Name                string
+	SerialNumber        uint64
+	SigningKeyID        string
+	ExternalTrustDomain string
+	NotBefore           time.Time
+	NotAfter            time.Time
+	RootCert            string
+	IntermediateCerts   []string
+	Active              bool
+	PrivateKeyType      string
+	PrivateKeyBits      int
+	CreateIndex         uint64
+	ModifyIndex         uint64
+}
+
+type rootList struct {
+	ActiveRootID string
+	TrustDomain  string
+	Roots        []root
+}
+
+func newRootList(roots []*ca.Root, authority *ca.Authority) *rootList {
+	list := &rootList{Roots: make([]root, 0, len(roots))}
+	clusterID := ""
+	if authority != nil {
+		clusterID = authority.ClusterID
+		list.TrustDomain = spiffe.DomainOf(clusterID)
+	}
+	for _, r := range roots {
+		if r.Active {
+			list.ActiveRootID = r.ID
+		}
+		list.Roots = append(list.Roots, root{
+			ID: r.ID, Name: r.Name, SerialNumber: r.Serial, SigningKeyID: r.SigningKeyID, ExternalTrustDomain: cmp.Or(r.ClusterID, clusterID),
+			NotBefore: time.Unix(r.NotBefore, 0).UTC(), NotAfter: time.Unix(r.NotAfter, 0).UTC(),
+			RootCert: r.Cert, IntermediateCerts: r.Chain(), Active: r.Active,
+			PrivateKeyType: r.KeyType, PrivateKeyBits: r.KeyBits, CreateIndex: r.CreateIndex, ModifyIndex: r.ModifyIndex,
+		})
+	}
+	return list
+}
+
+func (a *api) roots(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	asPEM := false
+	if v := r.Query.Get("pem"); v != "" {
+		var err error
+		if asPEM, err = strconv.ParseBool(v); err != nil {
+			return nil, failure.Newf(failure.BadRequest, "invalid value %q for pem: it must be true or false", v)
+		}
+	}
+	if a.Disabled {
+		return nil, errDisabled
+	}
+	var roots []*ca.Root
+	var authority *ca.Authority
+	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		if authority, _, err = ca.Get(nil, tx); err != nil {
+			return res, err
+		}
+		roots, res, err = ca.Roots(ws, tx)
+		return res, err
+	})
+	resp := &httpapi.Response{Meta: &meta}
+	if err != nil {
+		return resp, err
+	}
+	if !asPEM {
+		resp.Body = newRootList(roots, authority)
+		return resp, nil
+	}
+	var chain strings.Builder
+	for _, r := range roots {
+		chain.WriteString(r.Cert)
+	}
+	resp.ContentType, resp.Raw = "application/pem-certificate-chain", []byte(chain.String())
+	return resp, nil
+}
+
+// requireOperator fails unless the request's token has operator permission.
+func (a *api) requireOperator(ctx context.Context, r *httpapi.Request, access authz.Access) error {
+	if a.Disabled {
+		return errDisabled
+	}
+	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", access)
+}
+
+// configuration is the authority's settings in the format of the public API.
+type configuration struct {
+	Provider                 string
+	Config                   map[string]any
+	State                    map[string]string // state of the provider; may be null
+	ForceWithoutCrossSigning bool
+	CreateIndex              uint64
+	ModifyIndex              uint64
+}
+
+func (a *api) configuration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
+		return nil, err
+	}
+	var authority *ca.Authority
+	o := r.Options
+	o.MinIndex = 0 // settings do not support blocking queries
+	_, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		authority, res, err = ca.Get(ws, tx)
+		return res, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if authority == nil {
+		return nil, a.noRoot()
+	}
+	return &httpapi.Response{Body: configuration{
+		Provider: ca.Provider, Config: authority.Settings.Config(), State: authority.Settings.ProviderState(), ForceWithoutCrossSigning: authority.Settings.ForceWithoutCrossSigning,
+		CreateIndex: authority.CreateIndex, ModifyIndex: authority.ModifyIndex,
+	}}, nil
+}
+
+func (a *api) changeConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
+		return nil, err
+	}
+	var body struct {
+		Provider                 string
+		Config                   map[string]any
+		State                    map[string]string
+		ForceWithoutCrossSigning bool
+		// Rotate requests a new root even if the settings do not require one. It exists only in
+		// ctl.
+		Rotate bool
+		// Alternative spellings, and fields of a response that clients send back.
+		Snake                    bool `json:"force_without_cross_signing"`
+		CreateIndex, ModifyIndex uint64
+	}
+	if err := r.DecodeBody(&body, false); err != nil {
+		return nil, err
+	}
+	if err := ca.CheckProvider(body.Provider); err != nil {
+		return nil, err
+	}
+	given, err := ca.ParseConfig(body.Config)
+	if err != nil {
+		return nil, err
+	}
+	if len(body.State) > 0 && !maps.Equal(body.State, given.Settings.ProviderState()) {
+		return nil, failure.New(failure.BadRequest, "State must not be changed: the provider stores none")
+	}
+	given.Settings.ForceWithoutCrossSigning = body.ForceWithoutCrossSigning || body.Snake
+	return &httpapi.Response{}, a.change(ctx, given, body.Rotate)
+}

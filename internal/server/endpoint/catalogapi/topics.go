@@ -1,0 +1,451 @@
+package catalogapi
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/stream"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/appendjson"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+func topics() edge.Topics {
+	return edge.Topics{Names: []string{"services", "service:NAME", "nodes", "node:NAME", "checks", "checks:failing"}, Of: topicOf}
+}
+
+func topicOf(name string) (changes.Topic, bool, error) {
+	switch name {
+	case "services":
+		return allServices(), true, nil
+	case "nodes":
+		return allNodes(), true, nil
+	case "checks":
+		return allChecks(name, func(*catalog.Check) bool { return true }), true, nil
+	case "checks:failing":
+		return allChecks(name, func(c *catalog.Check) bool { return c.Status != catalog.Passing }), true, nil
+	}
+	kind, arg, has := strings.Cut(name, ":")
+	switch {
+	case !has || kind != "checks" && kind != "service" && kind != "node":
+		return changes.Topic{}, false, nil
+	case kind == "checks":
+		return changes.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q does not exist: use checks or checks:failing", name)
+	case arg == "":
+		return changes.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
+	case kind == "service":
+		return oneService(name, arg), true, nil
+	}
+	return oneNode(name, arg), true, nil
+}
+
+// guard shows a row only to clients that may read the node and the service; "" skips the check.
+type guard struct{ node, service string }
+
+// Visible implements edge.Guard.
+func (g guard) Visible(auth authz.Authorizer) bool {
+	return (g.node == "" || auth.Allow(authz.Node, g.node, authz.Read)) &&
+		(g.service == "" || auth.Allow(authz.Service, g.service, authz.Read))
+}
+
+// pair combines a node and an id on it to one key.
+func pair(node, id string) string {
+	return strings.NewReplacer("%", "%25", "/", "%2F").Replace(node) + "/" + id
+}
+
+func unpair(key string) (node, id string) {
+	node, id, _ = strings.Cut(key, "/")
+	return strings.NewReplacer("%2F", "/", "%25", "%").Replace(node), id
+}
+
+// moved calls add with the names of the objects of one kind that a change in the table of watch
+// indexes affects.
+func moved(c store.Change, sort string, add func(name string)) {
+	if c.Table != catalog.TableHeads {
+		return
+	}
+	row := c.After
+	if row == nil {
+		row = c.Before
+	}
+	if h, ok := row.(*catalog.Head); ok {
+		if s, name, ok := h.Moved(); ok && s == sort {
+			add(name)
+		}
+	}
+}
+
+// serviceRow is a row of the topic services.
+type serviceRow struct {
+	Name      string
+	Kind      string
+	Tags      []string
+	Instances int
+	Passing   int
+	Warning   int
+	Critical  int
+	// Maintenance is the number of critical instances in maintenance mode.
+	Maintenance int `json:",omitempty"`
+	// FailingNode is the node of an instance whose own checks fail.
+	FailingNode string `json:",omitempty"`
+	// ProxyFor is the service for which all instances are sidecar proxies.
+	ProxyFor string `json:",omitempty"`
+}
+
+// AppendJSON implements changes.Appender, because a list may have thousands of these rows.
+func (r serviceRow) AppendJSON(dst []byte) []byte {
+	dst = appendjson.String(append(dst, `{"Name":`...), r.Name)
+	dst = appendjson.String(append(dst, `,"Kind":`...), r.Kind)
+	dst = appendjson.Strings(append(dst, `,"Tags":`...), r.Tags)
+	dst = strconv.AppendInt(append(dst, `,"Instances":`...), int64(r.Instances), 10)
+	dst = strconv.AppendInt(append(dst, `,"Passing":`...), int64(r.Passing), 10)
+	dst = strconv.AppendInt(append(dst, `,"Warning":`...), int64(r.Warning), 10)
+	dst = strconv.AppendInt(append(dst, `,"Critical":`...), int64(r.Critical), 10)
+	if r.Maintenance > 0 {
+		dst = strconv.AppendInt(append(dst, `,"Maintenance":`...), int64(r.Maintenance), 10)
+	}
+	if r.FailingNode != "" {
+		dst = appendjson.String(append(dst, `,"FailingNode":`...), r.FailingNode)
+	}
+	if r.ProxyFor != "" {
+		dst = appendjson.String(append(dst, `,"ProxyFor":`...), r.ProxyFor)
+	}
+	return append(dst, '}')
+}
+
+func allServices() changes.Topic {
+	row := func(s *catalog.ServiceSummary) changes.Row {
+		return changes.Row{Key: strings.ToLower(s.Name), Guard: guard{service: s.Name}, Value: serviceRow{
+			Name: s.Name, Kind: s.Kind, Tags: s.Tags, Instances: s.Instances, Passing: s.Passing, Warning: s.Warning, Critical: s.Critical, Maintenance: s.Maintenance,
+			FailingNode: s.FailingNode, ProxyFor: s.ProxyFor,
+		}}
+	}
+	return changes.Topic{
+		Name: "services",
+		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+			moved(c, catalog.MovedService, add)
+			return nil
+		},
+		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+			s, err := catalog.SummaryOf(tx, key)
+			if err != nil || s == nil {
+				return changes.Row{}, false, err
+			}
+			return row(s), true, nil
+		},
+		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+			return catalog.Summaries(nil, tx, nil, func(s *catalog.ServiceSummary) error { return visit(row(s)) })
+		},
+	}
+}
+
+// instanceRow is a row of the topic service:NAME. Its format is that of /v1/health/service, without
+// rarely used fields.
+type instanceRow struct {
+	Node    *catalog.Node
+	Service onNode
+	Checks  []*checkRow
+}
+
+// onNode is an instance in a row of the topic node:NAME.
+type onNode struct {
+	Kind        string `json:",omitempty"`
+	ID          string
+	Service     string
+	Tags        []string
+	Address     string
+	Meta        catalog.Labels
+	Port        int
+	Weights     catalog.Weights
+	CreateIndex uint64
+	ModifyIndex uint64
+}
+
+func newOnNode(s *catalog.Service) onNode {
+	return onNode{
+		Kind: s.Kind, ID: s.ID, Service: s.Service, Tags: s.Tags, Address: s.Address, Meta: s.Meta, Port: s.Port,
+		Weights: s.Weights, CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
+	}
+}
+
+// checkRow is a row of the topic checks. Its format is that of /v1/health/state.
+type checkRow struct {
+	Node        string
+	CheckID     string
+	Name        string
+	Status      string
+	Notes       string
+	Output      string
+	ServiceID   string
+	ServiceName string
+	ServiceTags []string
+	Type        string
+	Interval    string
+	Timeout     string
+	CreateIndex uint64
+	ModifyIndex uint64
+}
+
+func newCheckRow(c *catalog.Check) *checkRow {
+	return &checkRow{
+		Node: c.Node, CheckID: c.CheckID, Name: c.Name, Status: c.Status, Notes: c.Notes, Output: c.Output,
+		ServiceID: c.ServiceID, ServiceName: c.ServiceName, ServiceTags: c.ServiceTags, Type: c.Type,
+		Interval: c.Interval, Timeout: c.Timeout, CreateIndex: c.CreateIndex, ModifyIndex: c.ModifyIndex,
+	}
+}
+
+func oneService(topic, name string) changes.Topic {
+	row := func(h *catalog.Health) changes.Row {
+		r := instanceRow{Node: h.Node, Service: newOnNode(h.Service), Checks: make([]*checkRow, 0, len(h.Checks))}
+		for _, c := range h.Checks {
+			r.Checks = append(r.Checks, newCheckRow(c))
+		}
+		return changes.Row{
+			Key: pair(strings.ToLower(h.Node.Node), h.Service.ID), Value: r,
+			Guard: guard{node: h.Node.Node, service: h.Service.Service},
+		}
+	}
+	each := func(tx *store.Txn, visit func(*catalog.Health) error) error {
+		healths, err := catalog.Healths(tx, catalog.Target{Service: name})
+		if err != nil {
+			return err
+		}
+		for i := range healths {
+			if err := visit(&healths[i]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return changes.Topic{
+		Name: topic,
+		Touch: func(tx *store.Txn, c store.Change, add func(string)) error {
+			node := ""
+			for _, row := range []any{c.Before, c.After} {
+				switch r := row.(type) {
+				case *catalog.Service:
+					if r != nil && strings.EqualFold(r.Service, name) {
+						add(pair(strings.ToLower(r.Node), r.ID))
+					}
+				case *catalog.Check:
+					switch {
+					case r.ServiceID == "":
+						node = r.Node
+					case strings.EqualFold(r.ServiceName, name):
+						add(pair(strings.ToLower(r.Node), r.ServiceID))
+					}
+				case *catalog.Node:
+					node = r.Node
+				}
+			}
+			if node == "" {
+				return nil
+			}
+			return each(tx, func(h *catalog.Health) error {
+				if strings.EqualFold(h.Node.Node, node) {
+					add(pair(strings.ToLower(node), h.Service.ID))
+				}
+				return nil
+			})
+		},
+		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+			n, id := unpair(key)
+			h, err := catalog.InstanceOn(tx, n, id)
+			if err != nil || h == nil || !strings.EqualFold(h.Service.Service, name) {
+				return changes.Row{}, false, err
+			}
+			return row(h), true, nil
+		},
+		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+			return each(tx, func(h *catalog.Health) error { return visit(row(h)) })
+		},
+	}
+}
+
+// nodeRow is a row of the topic nodes.
+type nodeRow struct {
+	ID                string
+	Node              string
+	Address           string
+	Datacenter        string
+	Meta              catalog.Labels
+	Services          int
+	Passing           int
+	Warning           int
+	Critical          int
+	Maintenance       bool   `json:",omitempty"`
+	MaintenanceReason string `json:",omitempty"`
+	ModifyIndex       uint64
+}
+
+func newNodeRow(s *catalog.NodeSummary) nodeRow {
+	return nodeRow{
+		ID: s.ID, Node: s.Node.Node, Address: s.Address, Datacenter: s.Datacenter, Meta: s.Meta,
+		Services: s.Services, Passing: s.Passing, Warning: s.Warning, Critical: s.Critical,
+		Maintenance: s.Maintenance, MaintenanceReason: s.MaintenanceReason, ModifyIndex: s.ModifyIndex,
+	}
+}
+
+func allNodes() changes.Topic {
+	rowOf := func(tx *store.Txn, key string) (changes.Row, bool, error) {
+		s, err := catalog.NodeSummaryOf(tx, key)
+		if err != nil || s == nil {
+			return changes.Row{}, false, err
+		}
+		return changes.Row{Key: strings.ToLower(s.Node.Node), Value: newNodeRow(s), Guard: guard{node: s.Node.Node}}, true, nil
+	}
+	return changes.Topic{
+		Name: "nodes",
+		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+			moved(c, catalog.MovedNode, add)
+			moved(c, catalog.MovedChecks, add)
+			return nil
+		},
+		Row: rowOf,
+		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+			all, _, err := catalog.Nodes(nil, tx)
+			if err != nil {
+				return err
+			}
+			for _, n := range all {
+				row, ok, err := rowOf(tx, n.Node)
+				if err != nil {
+					return err
+				}
+				if ok {
+					if err := visit(row); err != nil {
+						return err
+					}
+				}
+			}
+			return nil
+		},
+	}
+}
+
+// The keys of the rows of the topic node:NAME: the node itself, and the services and checks on it
+// by id.
+const (
+	theNode  = "node"
+	aService = "service/"
+	aCheck   = "check/"
+)
+
+func oneNode(topic, name string) changes.Topic {
+	checkOf := func(c *catalog.Check) changes.Row {
+		return changes.Row{Key: aCheck + c.CheckID, Value: newCheckRow(c), Same: c, Guard: guard{node: c.Node, service: c.ServiceName}}
+	}
+	serviceOf := func(s *catalog.Service) changes.Row {
+		return changes.Row{Key: aService + s.ID, Value: newOnNode(s), Same: s, Guard: guard{node: s.Node, service: s.Service}}
+	}
+	return changes.Topic{
+		Name: topic,
+		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+			for _, row := range []any{c.Before, c.After} {
+				switch r := row.(type) {
+				case *catalog.Node:
+					if strings.EqualFold(r.Node, name) {
+						add(theNode)
+					}
+				case *catalog.Service:
+					if strings.EqualFold(r.Node, name) {
+						add(aService + r.ID)
+					}
+				case *catalog.Check:
+					if strings.EqualFold(r.Node, name) {
+						add(aCheck + r.CheckID)
+					}
+				}
+			}
+			return nil
+		},
+		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+			if id, ok := strings.CutPrefix(key, aService); ok {
+				h, err := catalog.InstanceOn(tx, name, id)
+				if err != nil || h == nil {
+					return changes.Row{}, false, err
+				}
+				return serviceOf(h.Service), true, nil
+			}
+			if id, ok := strings.CutPrefix(key, aCheck); ok {
+				c, err := catalog.CheckOn(tx, name, id)
+				if err != nil || c == nil {
+					return changes.Row{}, false, err
+				}
+				return checkOf(c), true, nil
+			}
+			n, err := catalog.NodeNamed(tx, name)
+			if err != nil || n == nil {
+				return changes.Row{}, false, err
+			}
+			return changes.Row{Key: theNode, Value: n, Same: n, Guard: guard{node: n.Node}}, true, nil
+		},
+		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+			n, err := catalog.NodeNamed(tx, name)
+			if err != nil || n == nil {
+				return err
+			}
+			if err := visit(changes.Row{Key: theNode, Value: n, Guard: guard{node: n.Node}}); err != nil {
+				return err
+			}
+			services, checks, err := catalog.OnNode(tx, name)
+			if err != nil {
+				return err
+			}
+			for _, s := range services {
+				if err := visit(serviceOf(s)); err != nil {
+					return err
+				}
+			}
+			for _, c := range checks {
+				if err := visit(checkOf(c)); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+}
+
+func allChecks(topic string, shown func(*catalog.Check) bool) changes.Topic {
+	rowOf := func(c *catalog.Check) changes.Row {
+		return changes.Row{Key: pair(strings.ToLower(c.Node), c.CheckID), Value: newCheckRow(c), Same: c, Guard: guard{node: c.Node, service: c.ServiceName}}
+	}
+	return changes.Topic{
+		Name: topic,
+		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+			for _, row := range []any{c.Before, c.After} {
+				if r, ok := row.(*catalog.Check); ok {
+					add(pair(strings.ToLower(r.Node), r.CheckID))
+				}
+			}
+			return nil
+		},
+		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+			n, id := unpair(key)
+			c, err := catalog.CheckOn(tx, n, id)
+			if err != nil || c == nil || !shown(c) {
+				return changes.Row{}, false, err
+			}
+			return rowOf(c), true, nil
+		},
+		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+			all, _, err := catalog.ChecksInState(nil, tx, "any")
+			if err != nil {
+				return err
+			}
+			for _, c := range all {
+				if shown(c) {
+					if err := visit(rowOf(c)); err != nil {
+						return err
+					}
+				}
+			}
+			return nil
+		},
+	}
+}

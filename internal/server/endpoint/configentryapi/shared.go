@@ -1,0 +1,86 @@
+package configentryapi
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/configentry"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Shared marks the routes that write entries: in other datacenters than the primary one, it answers them.
+func Shared(context.Context, *httpapi.Request) (bool, error) { return true, nil }
+
+// shared returns the entries as datacenters share them.
+func (a *api) shared() edge.Shared {
+	return edge.Shared{
+		Name: "configuration entries", Tables: []string{configentry.TableEntries},
+		Rows: sharedRows, Index: sharedIndex, Readable: a.sharedReadable, Write: a.writeCopy,
+	}
+}
+
+// sharedRows returns all entries. The key of an entry is its kind and its name in lower case.
+func sharedRows(ws store.WatchSet, tx *store.Txn, table string) ([]edge.SharedRow, error) {
+	if table != configentry.TableEntries {
+		return nil, nil
+	}
+	rows, _, err := configentry.List(ws, tx, "")
+	if err != nil {
+		return nil, err
+	}
+	shared := make([]edge.SharedRow, 0, len(rows))
+	for _, r := range rows {
+		shared = append(shared, edge.SharedRow{Table: table, Key: r.Kind + "/" + strings.ToLower(r.Name), Index: r.ModifyIndex, Body: r.JSON})
+	}
+	return shared, nil
+}
+
+func sharedIndex(tx *store.Txn, table string) (store.Index, error) {
+	return store.MaxIndex(tx, table), nil
+}
+
+// sharedReadable fails if a token may not read all entries.
+func (a *api) sharedReadable(ctx context.Context, token, _ string) error {
+	auth, err := a.Authz.Resolve(ctx, token)
+	if err != nil {
+		return err
+	}
+	tx, _ := a.DB.Read()
+	rows, _, err := configentry.List(nil, tx, "")
+	if err != nil {
+		return err
+	}
+	for _, r := range rows {
+		if ok, needs, on := allowed(auth, r.Kind, r.Name, authz.Read); !ok {
+			return authz.Denied(auth, needs, on, authz.Read)
+		}
+	}
+	return nil
+}
+
+// writeCopy changes the copy. The primary datacenter has checked the entries.
+func (a *api) writeCopy(ctx context.Context, rows []edge.SharedRow) error {
+	tx, _ := a.DB.Read()
+	change := &configentry.Change{State: store.MaxIndex(tx, configentry.TableEntries)}
+	for _, r := range rows {
+		kind, name, _ := strings.Cut(r.Key, "/")
+		if len(r.Body) > 0 {
+			var head struct{ Name string }
+			if err := json.Unmarshal(r.Body, &head); err != nil {
+				return failure.Newf(failure.Invalid, "the primary datacenter sent an invalid configuration entry %s: %w", r.Key, err)
+			}
+			name = head.Name // in the spelling of the last write
+		}
+		change.Entries = append(change.Entries, configentry.Content{Kind: kind, Name: name, JSON: r.Body})
+	}
+	applied, err := a.Applier.Apply(ctx, configentry.TypeChange, change)
+	if done, _ := applied.(bool); !done && err == nil {
+		err = failure.New(failure.Conflict, "the configuration entries have changed while the copy was compared")
+	}
+	return err
+}

@@ -1,0 +1,200 @@
+// Package coordinateapi is the edge of network coordinates: the HTTP routes that read and update
+// them, and the leader's duty to write the updates to the log.
+//
+// The leader acknowledges an update immediately and batches it with others. However many agents
+// send updates, the log gets few entries, and none for updates that change nothing or belong to a
+// node that is not in the catalog. Updates that a leader has not written when it loses leadership
+// are lost; agents check whether their coordinate was stored, and send it again.
+//
+// The coordinates of the servers of all datacenters are not stored: each server gets them from the
+// WAN pool.
+//
+// Source: the public documentation of the coordinate HTTP API.
+package coordinateapi
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"sync"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/coordinate"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/leader"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// Config contains what the edge needs to know about its agent.
+type Config struct {
+	// Datacenters returns the coordinates of the servers of each known datacenter, in the order of
+	// the response. It must not block.
+	Datacenters func() []Datacenter
+	// Disabled makes every route respond with 401, on the agent that receives the request.
+	Disabled bool
+}
+
+type api struct {
+	edge.Deps
+	Config
+
+	mu sync.Mutex
+	// pending contains the newest update of each node and segment that has not been written;
+	// arrived signals the first one. Both are nil on a server that is not the leader.
+	pending map[place]*coordinate.Entry
+	arrived chan struct{}
+}
+
+// New returns the edge.
+func New(d edge.Deps, c Config) edge.Edge {
+	d.Logger = d.Logger.With(logging.KeyComponent, "agent.coordinates")
+	a := &api{Deps: d, Config: c}
+	return edge.Edge{Module: coordinate.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "coordinates", Run: a.write}}}
+}
+
+// place identifies a coordinate: node and segment.
+type place struct{ node, segment string }
+
+// Datacenter contains the coordinates of a datacenter's servers. The fields are those of the public
+// API.
+type Datacenter struct {
+	Datacenter string
+	// AreaID is always "wan".
+	AreaID      string
+	Coordinates []Entry
+}
+
+// Entry is the coordinate of a node in the format of the public API.
+type Entry struct {
+	Node    string
+	Segment string
+	Coord   *coordinate.Coordinate
+}
+
+func (a *api) routes() []httpapi.Route {
+	routes := []httpapi.Route{
+		{Method: http.MethodGet, Pattern: "/v1/coordinate/datacenters", Where: httpapi.Server, Handle: a.datacenters, Public: true, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/coordinate/nodes", Where: httpapi.Server, Handle: a.nodes, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/coordinate/node/{node}", Where: httpapi.Server, Handle: a.node, Unscoped: true},
+		{Method: http.MethodPut, Pattern: "/v1/coordinate/update", Where: httpapi.Leader, Handle: a.update},
+	}
+	if a.Disabled {
+		for i := range routes {
+			routes[i].Where, routes[i].Handle = httpapi.Local, disabled
+		}
+	}
+	return routes
+}
+
+func disabled(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+	return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: failure.TextCoordinatesDisabled}
+}
+
+func (a *api) datacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+	list := a.Datacenters()
+	if list == nil {
+		list = []Datacenter{}
+	}
+	return &httpapi.Response{Body: list}, nil
+}
+
+func (a *api) nodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.entries(ctx, r, coordinate.Entries)
+}
+
+func (a *api) node(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	name := r.PathValue("node")
+	if name == "" {
+		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
+	}
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, name, authz.Read); err != nil {
+		return nil, err
+	}
+	resp, err := a.entries(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*coordinate.Entry, query.Result, error) {
+		return coordinate.EntriesOf(ws, tx, name)
+	})
+	if err == nil && len(resp.Body.([]Entry)) == 0 {
+		resp.Status, resp.Body = http.StatusNotFound, nil
+	}
+	return resp, err
+}
+
+// entries returns the coordinates that read returns, filtered by the requested segment and by
+// permissions.
+func (a *api) entries(ctx context.Context, r *httpapi.Request, read func(store.WatchSet, *store.Txn) ([]*coordinate.Entry, query.Result, error)) (*httpapi.Response, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	var found []*coordinate.Entry
+	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		found, res, err = read(ws, tx)
+		return res, err
+	})
+	resp := &httpapi.Response{Meta: &meta}
+	if err != nil {
+		return resp, err
+	}
+	segment, only := r.Query.Get("segment"), r.Has("segment")
+	rows := make([]Entry, 0, len(found))
+	for _, e := range found {
+		if r.Visible(auth.Allow(authz.Node, e.Node, authz.Read)) && (!only || e.Segment == segment) {
+			rows = append(rows, Entry{Node: e.Node, Segment: e.Segment, Coord: &e.Coord})
+		}
+	}
+	resp.Body = rows
+	return resp, nil
+}
+
+// updateBody is the body of an update. Coord is a pointer, to distinguish a missing one from one
+// without fields.
+type updateBody struct {
+	Datacenter string // the query parameter is used instead; accepted as in Consul
+	Node       string
+	Segment    string
+	Partition  string
+	Coord      json.RawMessage
+}
+
+func (a *api) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	e, err := parseUpdate(r)
+	if err != nil {
+		return nil, err
+	}
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, e.Node, authz.Write); err != nil {
+		return nil, err
+	}
+	return nil, a.take(e)
+}
+
+// maxPlaceBytes limits the names of node and segment together. The store refuses very long keys, and
+// would refuse all other updates in the same log entry, too.
+const maxPlaceBytes = 4096
+
+func parseUpdate(r *httpapi.Request) (*coordinate.Entry, error) {
+	var body updateBody
+	if err := r.DecodeBody(&body, false); err != nil {
+		return nil, err
+	}
+	switch {
+	case body.Node == "":
+		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
+	case len(body.Node)+len(body.Segment) > maxPlaceBytes:
+		return nil, failure.Newf(failure.BadRequest, "Node and Segment are longer than %d bytes together", maxPlaceBytes)
+	case len(body.Coord) == 0 || string(body.Coord) == "null":
+		return nil, failure.Newf(failure.BadRequest, "Missing coordinate of node %s: give Coord with Vec, Error, Adjustment and Height", body.Node)
+	}
+	e := &coordinate.Entry{Node: body.Node, Segment: body.Segment}
+	inner := httpapi.Request{Body: body.Coord}
+	if err := inner.DecodeBody(&e.Coord, false); err != nil {
+		return nil, err
+	}
+	if err := e.Coord.Check(); err != nil {
+		return nil, failure.Newf(failure.Invalid, "node %s: %w", e.Node, err)
+	}
+	return e, nil
+}

@@ -1,0 +1,43 @@
+package kvapi_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
+	"github.com/ctl-sh/ctl/internal/session"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
+)
+
+// reader may read all keys and list none.
+type reader struct{}
+
+func (reader) Resolve(context.Context, string) (authz.Authorizer, error)   { return reader{}, nil }
+func (reader) Allow(_ authz.Resource, _ string, a authz.Access) bool       { return a == authz.Read }
+func (reader) AllowPrefix(_ authz.Resource, _ string, a authz.Access) bool { return a == authz.Read }
+
+func TestListPolicy(t *testing.T) {
+	for _, policy := range []bool{false, true} {
+		s := &single{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
+		a := kvapi.New(edge.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: reader{}}, kvapi.Config{ListPolicy: policy})
+		mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes, Dispatcher: s})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, list := range []string{"a?keys", "a?recurse", "a?keys&limit=1", "a?recurse&limit=1"} {
+			w := httptest.NewRecorder()
+			mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/kv/"+list, http.NoBody))
+			if refused := w.Code == http.StatusForbidden; refused != policy {
+				t.Errorf("%s with the list policy %t: %d %s", list, policy, w.Code, w.Body)
+			}
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package kvapi
+
+import (
+	"context"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/stream"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// separator separates levels of keys.
+const separator = "/"
+
+// topics returns the topics. listPolicy requires the right to list keys for all but the topic of one key.
+func topics(listPolicy bool) edge.Topics {
+	access := authz.Read
+	if listPolicy {
+		access = authz.List
+	}
+	return edge.Topics{Names: []string{"kv:PREFIX", "level:PREFIX", "key:KEY"}, Of: func(name string) (changes.Topic, bool, error) { return topicOf(name, access) }}
+}
+
+func topicOf(name string, access authz.Access) (changes.Topic, bool, error) {
+	kind, arg, has := strings.Cut(name, ":")
+	switch {
+	case !has:
+		return changes.Topic{}, false, nil
+	case kind == "kv":
+		return keysBelow(name, arg, access), true, nil
+	case kind == "level":
+		return level(name, arg, access), true, nil
+	case kind == "key" && arg == "":
+		return changes.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
+	case kind == "key":
+		return oneKey(name, arg), true, nil
+	}
+	return changes.Topic{}, false, nil
+}
+
+// guard shows a row only to clients with this access to its key.
+type guard struct {
+	key    string
+	access authz.Access
+}
+
+// Visible implements edge.Guard.
+func (g guard) Visible(auth authz.Authorizer) bool { return auth.Allow(authz.Key, g.key, g.access) }
+
+// belowGuard shows a row to clients with this access to any key below a prefix.
+type belowGuard guard
+
+// Visible implements edge.Guard.
+func (g belowGuard) Visible(auth authz.Authorizer) bool {
+	if b, ok := auth.(authz.Below); ok {
+		return b.AllowBelow(authz.Key, g.key, g.access)
+	}
+	return guard(g).Visible(auth)
+}
+
+func entryRow(e *kv.Entry, access authz.Access) changes.Row {
+	return changes.Row{Key: e.Key, Value: e, Same: e, Guard: guard{e.Key, access}}
+}
+
+// entries calls visit with the entries that a change affects.
+func entries(c store.Change, visit func(*kv.Entry)) {
+	for _, row := range []any{c.Before, c.After} {
+		if e, ok := row.(*kv.Entry); ok {
+			visit(e)
+		}
+	}
+}
+
+func rowOfKey(tx *store.Txn, key string, access authz.Access) (changes.Row, bool, error) {
+	e, _, err := kv.Get(nil, tx, key)
+	if err != nil || e == nil {
+		return changes.Row{}, false, err
+	}
+	return entryRow(e, access), true, nil
+}
+
+func keysBelow(topic, prefix string, access authz.Access) changes.Topic {
+	return changes.Topic{
+		Name: topic,
+		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+			entries(c, func(e *kv.Entry) {
+				if strings.HasPrefix(e.Key, prefix) {
+					add(e.Key)
+				}
+			})
+			return nil
+		},
+		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) { return rowOfKey(tx, key, access) },
+		Each: func(ctx context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+			all, _, err := kv.List(ctx, nil, tx, prefix)
+			if err != nil {
+				return err
+			}
+			for _, e := range all {
+				if err := visit(entryRow(e, access)); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+}
+
+func oneKey(topic, name string) changes.Topic {
+	return changes.Topic{
+		Name: topic,
+		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+			entries(c, func(e *kv.Entry) {
+				if e.Key == name {
+					add(name)
+				}
+			})
+			return nil
+		},
+		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) { return rowOfKey(tx, key, authz.Read) },
+		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+			row, ok, err := rowOfKey(tx, name, authz.Read)
+			if err != nil || !ok {
+				return err
+			}
+			return visit(row)
+		},
+	}
+}
+
+// levelRow is a row of the topic level:PREFIX.
+type levelRow struct {
+	Key string
+	// Dir is true if there are keys below.
+	Dir bool
+}
+
+// level is the source of the names directly below a prefix.
+func level(topic, prefix string, access authz.Access) changes.Topic {
+	rowOf := func(child string) changes.Row {
+		r := levelRow{Key: child, Dir: strings.HasSuffix(child, separator)}
+		row := changes.Row{Key: child, Value: r, Same: r, Guard: guard{child, access}}
+		if r.Dir {
+			row.Guard = belowGuard{child, access}
+		}
+		return row
+	}
+	return changes.Topic{
+		Name: topic,
+		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+			if c.Before != nil && c.After != nil {
+				return nil // a changed value does not change the list of names
+			}
+			entries(c, func(e *kv.Entry) {
+				if child, ok := kv.Child(prefix, e.Key, separator); ok {
+					add(child)
+				}
+			})
+			return nil
+		},
+		Row: func(tx *store.Txn, child string) (changes.Row, bool, error) {
+			ok, err := kv.IsChild(tx, child, separator)
+			return rowOf(child), ok, err
+		},
+		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+			return kv.Children(tx, prefix, separator, func(child string) error { return visit(rowOf(child)) })
+		},
+	}
+}

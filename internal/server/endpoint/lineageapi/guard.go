@@ -1,0 +1,287 @@
+package lineageapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/lineage"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// ForeignError reports that a datacenter is another cluster than the one that its data was replicated from. It is always
+// wrapped with the kind failure.Conflict.
+type ForeignError struct {
+	// Datacenter is the name of the source.
+	Datacenter string
+	// Pinned is the ID of the cluster that the replicas came from.
+	Pinned string
+	// Found is the ID of the cluster that responds now; empty if its version does not report it.
+	Found string
+	// Command is the command that accepts the new cluster; empty if the pins are not stored.
+	Command string
+}
+
+// Error implements error.
+func (e *ForeignError) Error() string {
+	found, accept := "cluster "+e.Found, "run this command again"
+	if e.Found == "" {
+		found = "a cluster of an older version"
+	}
+	if e.Command != "" {
+		accept = "run `" + e.Command + "`"
+	}
+	return fmt.Sprintf("datacenter %[1]s is now %[2]s, but its data was replicated from cluster %[3]s; the replicas are kept. "+
+		"Restore a snapshot of that cluster in %[1]s, or %[4]s to replace them with the new cluster's data",
+		e.Datacenter, found, e.Pinned, accept)
+}
+
+// RetryDelay returns the time to wait before a request that failed with err is repeated: delay, but at most a second for a
+// ForeignError. Such requests cost little, and replication is to resume right after a restore.
+func RetryDelay(err error, delay time.Duration) time.Duration {
+	if _, foreign := errors.AsType[*ForeignError](err); foreign {
+		return min(delay, time.Second)
+	}
+	return delay
+}
+
+// GuardConfig contains the dependencies of a Guard.
+type GuardConfig struct {
+	// Datacenter is the name of the local datacenter.
+	Datacenter string
+	// State returns the state and the log of the local server. It is first called by a request to another datacenter. If
+	// State is nil, pins last only as long as the Guard.
+	State  func() (*store.DB, edge.Applier)
+	Logger *slog.Logger
+}
+
+// Guard checks that requests to other datacenters are served by the pinned clusters. It may be used concurrently.
+type Guard struct {
+	cfg GuardConfig
+
+	mu sync.Mutex
+	// unstored contains the pins that cannot be stored yet, because a local server has an older version.
+	unstored map[string]lineage.Pin
+	// foreign contains the datacenters whose last response came from a foreign cluster.
+	foreign map[string]sighting
+}
+
+// sighting is a response of a foreign cluster.
+type sighting struct {
+	ForeignError
+	at time.Time
+}
+
+// sightingTTL is the time for which a foreign cluster is reported after its last response. It must exceed the retry delays
+// of all users. A longer time keeps reporting the source of a mirror that was removed.
+const sightingTTL = time.Minute
+
+// NewGuard returns a Guard.
+func NewGuard(cfg GuardConfig) *Guard {
+	return &Guard{cfg: cfg, unstored: map[string]lineage.Pin{}, foreign: map[string]sighting{}}
+}
+
+// Replicate returns a transport for leader tasks that store what they read. A request with the parameter dc fails with a
+// ForeignError unless the pinned cluster serves it. The transport stores the source's lineage before it returns a response,
+// so no replica exists without its pin. Requests without dc pass through.
+func (g *Guard) Replicate(next selfapi.Transport) selfapi.Transport { return &transport{g, next, true} }
+
+// Check is like Replicate, but never writes a pin, so any server may use it.
+func (g *Guard) Check(next selfapi.Transport) selfapi.Transport { return &transport{g, next, false} }
+
+type transport struct {
+	guard   *Guard
+	next    selfapi.Transport
+	updates bool
+}
+
+// Do implements selfapi.Transport.
+func (t *transport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+	datacenter := strings.ToLower(query.Get("dc"))
+	if datacenter == "" {
+		return t.next.Do(ctx, method, path, query, body)
+	}
+	query, err := t.guard.withPrecondition(datacenter, method, query)
+	if err != nil {
+		return 0, nil, nil, err
+	}
+	status, header, response, err := t.next.Do(ctx, method, path, query, body)
+	if err != nil {
+		return 0, nil, nil, err
+	}
+	newer, err := t.guard.verify(datacenter, status, header)
+	if err == nil && newer != nil && t.updates {
+		err = t.guard.store(ctx, &lineage.Change{Pin: *newer})
+	}
+	if err != nil {
+		return 0, nil, nil, err
+	}
+	return status, header, response, nil
+}
+
+// Forward is like Check for a client's request: it calls do with req, addressed to a datacenter. A foreign cluster does not
+// execute the request.
+func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.WireRequest, do selfapi.InProcess) (*httpapi.WireResponse, error) {
+	datacenter = strings.ToLower(datacenter)
+	query, err := url.ParseQuery(req.RawQuery)
+	if err != nil {
+		return nil, failure.Wrap(failure.BadRequest, err)
+	}
+	query.Set("dc", datacenter)
+	if query, err = g.withPrecondition(datacenter, req.Method, query); err != nil {
+		return nil, err
+	}
+	req.RawQuery = query.Encode()
+	resp := do(ctx, &req)
+	if _, err := g.verify(datacenter, resp.Status, resp.ParseHeader()); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// withPrecondition returns a copy of query that only the pinned cluster serves. Older versions ignore the precondition, so
+// it fails for a write to a datacenter that is known to be a foreign cluster of such a version.
+func (g *Guard) withPrecondition(datacenter, method string, query url.Values) (url.Values, error) {
+	for _, f := range g.Foreign() {
+		if f.Datacenter == datacenter && f.Found == "" && method != http.MethodGet {
+			return nil, failure.Wrap(failure.Conflict, &f)
+		}
+	}
+	pin, _, err := g.pin(datacenter)
+	if err != nil {
+		return nil, err
+	}
+	query = maps.Clone(query)
+	query.Set(httpapi.LineageParam, strings.Join(pin.Lineage, ","))
+	return query, nil
+}
+
+// verify fails if a response comes from a foreign cluster. Otherwise it returns the pin to store, or nil if there is nothing
+// to store. It reads the pin again, because that may have changed during a blocking query.
+func (g *Guard) verify(datacenter string, status int, header http.Header) (*lineage.Pin, error) {
+	pin, stored, err := g.pin(datacenter)
+	if err != nil {
+		return nil, err
+	}
+	got := reportedPin(datacenter, header)
+	anonymous := len(got.Lineage) == 0
+	switch {
+	case anonymous && status != http.StatusOK && status != http.StatusForbidden && status != http.StatusNotFound:
+		return nil, nil // no server has evaluated the request, or its response contains no data
+	case anonymous && !pin.Strict:
+		return nil, nil // a server that has not been upgraded yet
+	case !lineage.Matches(pin.Lineage, got.Lineage):
+		return nil, g.recordForeign(pin, got)
+	}
+	g.clearForeign(datacenter)
+	if stored && got.Strict == pin.Strict && slices.Equal(got.Lineage, pin.Lineage) {
+		return nil, nil
+	}
+	return &got, nil
+}
+
+// reportedPin returns the pin for the cluster that sent a response. Its lineage is empty if the response has none.
+func reportedPin(datacenter string, header http.Header) lineage.Pin {
+	ids := splitLineage(header.Get(Header))
+	format, _ := strconv.ParseUint(header.Get(formatHeader), 10, 64)
+	return lineage.Pin{Datacenter: datacenter, Lineage: ids, Strict: len(ids) > 0 && format >= lineage.Format}
+}
+
+// pin returns the pin of a datacenter, whose lineage is empty if there is none, and whether it is in the replicated state.
+func (g *Guard) pin(datacenter string) (pin lineage.Pin, stored bool, err error) {
+	if g.cfg.State != nil {
+		db, _ := g.cfg.State()
+		tx, _ := db.Read()
+		row, err := lineage.Get(tx, datacenter)
+		if err != nil {
+			return pin, false, err
+		}
+		if row != nil {
+			return *row, true, nil
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.unstored[datacenter], false, nil
+}
+
+// store writes a pin to the log, or keeps it in memory while the log format does not allow that.
+func (g *Guard) store(ctx context.Context, c *lineage.Change) error {
+	stored := false
+	if g.cfg.State != nil {
+		_, log := g.cfg.State()
+		_, err := log.Apply(ctx, lineage.TypeChange, c)
+		if stored = err == nil; !stored && !failure.Is(err, failure.Unsupported) {
+			return fmt.Errorf("store the cluster ID of datacenter %s: %w", c.Pin.Datacenter, err)
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if stored {
+		delete(g.unstored, c.Pin.Datacenter)
+	} else {
+		g.unstored[c.Pin.Datacenter] = c.Pin
+	}
+	return nil
+}
+
+// recordForeign records that the cluster got has responded instead of pin, and returns the error. It logs each cluster once.
+func (g *Guard) recordForeign(pin, got lineage.Pin) error {
+	e := ForeignError{Datacenter: got.Datacenter, Pinned: clusterID(pin), Found: clusterID(got)}
+	if g.cfg.State != nil {
+		e.Command = "ctl operator replication accept -datacenter " + g.cfg.Datacenter + " " + e.Datacenter
+	}
+	g.mu.Lock()
+	known := g.foreign[e.Datacenter].ForeignError == e
+	g.foreign[e.Datacenter] = sighting{e, time.Now()}
+	g.mu.Unlock()
+	if !known {
+		g.cfg.Logger.Error("replication is suspended: the source datacenter has another cluster ID", "source", e.Datacenter, "error", &e)
+	}
+	return failure.Wrap(failure.Conflict, &e)
+}
+
+func (g *Guard) clearForeign(datacenter string) {
+	g.mu.Lock()
+	_, was := g.foreign[datacenter]
+	delete(g.foreign, datacenter)
+	g.mu.Unlock()
+	if was {
+		g.cfg.Logger.Info("replication resumes", "source", datacenter)
+	}
+}
+
+// Foreign returns the datacenters that have recently responded as a foreign cluster, sorted by name.
+func (g *Guard) Foreign() []ForeignError {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	list := []ForeignError{}
+	for _, s := range g.foreign {
+		if time.Since(s.at) < sightingTTL {
+			list = append(list, s.ForeignError)
+		}
+	}
+	slices.SortFunc(list, func(a, b ForeignError) int { return strings.Compare(a.Datacenter, b.Datacenter) })
+	return list
+}
+
+// clusterID returns the ID of the pinned cluster, or "".
+func clusterID(pin lineage.Pin) string {
+	if len(pin.Lineage) == 0 {
+		return ""
+	}
+	return pin.Lineage[0]
+}

@@ -1,0 +1,157 @@
+// Package lineageapi keeps a cluster from replicating a datacenter that has become another cluster.
+//
+// Every request whose response is replicated or trusted passes through a [Guard]: ACL and configuration entry replication,
+// the CA, token resolution, forwarded writes and KV mirrors. The Guard adds the pinned lineage to the request as a
+// precondition. The server that evaluates the request checks it with [Precondition], and reports its own lineage, also with
+// errors. Each request is checked on its own, so it does not matter when the source changes.
+//
+// Limits: cluster IDs are public, so this protects against accidents, not against attackers. A source that runs an older
+// version reports no lineage and cannot be pinned. Consul has no such routes.
+package lineageapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/cluster"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/lineage"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Headers of responses to requests with httpapi.LineageParam.
+const (
+	// Header contains the lineage of the responding cluster, separated by commas.
+	Header = "X-Ctl-Lineage"
+	// formatHeader contains its log format.
+	formatHeader = "X-Ctl-Log-Format"
+)
+
+func splitLineage(text string) []string {
+	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
+}
+
+// Precondition returns the function for Lineage of httpapi.Config. It fails as Conflict if the lineage of the cluster in db
+// does not match the pinned one. barrier must return once db contains all acknowledged writes.
+func Precondition(db *store.DB, barrier func(context.Context) error) func(ctx context.Context, pinned string) (http.Header, error) {
+	current := func() (cluster.Info, error) {
+		tx, _ := db.Read()
+		return cluster.Get(nil, tx)
+	}
+	return func(ctx context.Context, pinned string) (http.Header, error) {
+		want := splitLineage(pinned)
+		info, err := current()
+		if err == nil && (info.ID == "" || !lineage.Matches(want, info.Lineage())) {
+			// This server may not have applied the cluster's ID, or a restore, yet.
+			if err = barrier(ctx); err == nil {
+				info, err = current()
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		header := http.Header{Header: {strings.Join(info.Lineage(), ",")}, formatHeader: {strconv.FormatUint(info.Format, 10)}}
+		if !lineage.Matches(want, info.Lineage()) {
+			return header, failure.Newf(failure.Conflict, "cluster %q does not descend from cluster %.36q", info.ID, want[0])
+		}
+		return header, nil
+	}
+}
+
+// Config contains the dependencies of the routes.
+type Config struct {
+	Guard *Guard
+	// API is the HTTP API of the agent, without a Guard or a default token.
+	API selfapi.Transport
+	// AsksPrimary reports whether this server resolves a token in the primary datacenter, because it has no replica of it.
+	AsksPrimary func(token string) bool
+}
+
+type api struct {
+	edge.Deps
+	Config
+	client *selfapi.Client
+}
+
+// New returns the table of pins and its routes.
+func New(d edge.Deps, c Config) edge.Edge {
+	a := &api{d, c, selfapi.New(c.API)}
+	return edge.Edge{Module: lineage.Module(), Routes: []httpapi.Route{
+		{Method: http.MethodGet, Pattern: "/v1/ctl/replication/suspended", Where: httpapi.Leader, Handle: a.suspended, Public: true},
+		{Method: http.MethodPut, Pattern: "/v1/ctl/replication/accept/{name}", Where: httpapi.Leader, Handle: a.accept},
+	}}
+}
+
+// suspended lists the sources that are foreign clusters. Like /v1/acl/replication, it needs no token: in this situation there
+// may be no token that can be resolved.
+func (a *api) suspended(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+	return &httpapi.Response{Body: a.Guard.Foreign()}, nil
+}
+
+// accepted is the response of accept.
+type accepted struct {
+	// Cluster is the ID of the cluster that is replicated from now on; empty if its version does not report it.
+	Cluster string
+}
+
+// accept pins the cluster that is now the datacenter in the path.
+func (a *api) accept(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	datacenter := strings.ToLower(r.PathValue("name"))
+	if err := a.authorizeAccept(ctx, r.Options.Token, datacenter); err != nil {
+		return nil, err
+	}
+	if datacenter == "" || strings.EqualFold(datacenter, a.Datacenter) {
+		return nil, failure.Newf(failure.BadRequest,
+			"name the datacenter that %s replicates from, and send the request to the datacenter that has the replicas", a.Datacenter)
+	}
+	o := selfapi.Options{Datacenter: datacenter, Query: url.Values{httpapi.LineageParam: {""}}}
+	resp, err := a.client.Get(ctx, "/v1/status/leader", o, nil)
+	if err != nil {
+		return nil, fmt.Errorf("read the cluster ID of datacenter %.64s: %w", datacenter, selfapi.TextOnly(err))
+	}
+	pin := reportedPin(datacenter, resp.Header)
+	if err := a.Guard.store(ctx, &lineage.Change{Pin: pin, Accept: true}); err != nil {
+		return nil, err
+	}
+	a.Logger.Warn("an operator has accepted a cluster as the source of replication", "source", datacenter, "cluster", clusterID(pin))
+	a.Guard.clearForeign(datacenter)
+	return &httpapi.Response{Body: accepted{clusterID(pin)}}, nil
+}
+
+// permission is an element of the request and the response of /v1/internal/acl/authorize.
+type permission struct {
+	Resource authz.Resource
+	Access   authz.Access
+	Allow    bool
+}
+
+// authorizeAccept requires acl:write and operator:write, because an accepted primary datacenter replaces all ACLs and the CA.
+//
+// A datacenter without token replication cannot resolve any token while its primary is foreign. It has no authority but the
+// primary, so the cluster that is being accepted decides.
+func (a *api) authorizeAccept(ctx context.Context, token, datacenter string) error {
+	denied := authz.Require(ctx, a.Authz, token, authz.ACL, "", authz.Write)
+	if denied == nil {
+		denied = authz.Require(ctx, a.Authz, token, authz.Operator, "", authz.Write)
+	}
+	if denied == nil || !strings.EqualFold(datacenter, a.Primary) || !a.AsksPrimary(token) {
+		return denied
+	}
+	needed := []permission{{Resource: authz.ACL, Access: authz.Write}, {Resource: authz.Operator, Access: authz.Write}}
+	var granted []permission
+	_, err := a.client.Post(ctx, "/v1/internal/acl/authorize", selfapi.Options{Datacenter: a.Primary, Token: token}, needed, &granted)
+	if err != nil || len(granted) != len(needed) || slices.ContainsFunc(granted, func(p permission) bool { return !p.Allow }) {
+		return denied
+	}
+	authz.Delegate(ctx)
+	return nil
+}

@@ -1,0 +1,202 @@
+// Package meshapi is the edge for what joins the catalog with the configuration entries of the service mesh: the services
+// behind gateways, the effective settings of proxies, and virtual addresses.
+//
+// The rules are in packages gateway, proxyconf and virtualip.
+//
+// Source: the public documentation of the catalog's HTTP API and of transparent proxies.
+package meshapi
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/configentry"
+	"github.com/ctl-sh/ctl/internal/gateway"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/leader"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/virtualip"
+)
+
+type api struct{ edge.Deps }
+
+// New returns the edge.
+func New(d edge.Deps) edge.Edge {
+	a := &api{Deps: d}
+	return edge.Edge{
+		Module: virtualip.Module(),
+		Routes: []httpapi.Route{
+			{
+				Method: http.MethodGet, Pattern: "/v1/catalog/gateway-services/{gateway}", Where: httpapi.Server,
+				Consistency: true, Discovery: true, Kept: true, Handle: a.gatewayServices,
+			},
+			{Method: http.MethodGet, Pattern: "/v1/ctl/proxy-defaults", Where: httpapi.Server, Handle: a.proxyDefaults},
+			{Method: http.MethodGet, Pattern: "/v1/ctl/virtual-ip/{service}", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.virtual},
+			{Method: http.MethodPut, Pattern: "/v1/internal/service-virtual-ip", Where: httpapi.Leader, Handle: a.replaceVirtual},
+		},
+		Duties: []leader.Duty{{Name: "virtual addresses", Run: a.assignMissing}},
+	}
+}
+
+// named is the name of a service in a response.
+type named struct{ Name string }
+
+// gatewayService is a service behind a gateway in the format of the public API.
+type gatewayService struct {
+	Gateway      named
+	Service      named
+	GatewayKind  string
+	Port         int      `json:",omitempty"`
+	Protocol     string   `json:",omitempty"`
+	Hosts        []string `json:",omitempty"`
+	CAFile       string   `json:",omitempty"`
+	CertFile     string   `json:",omitempty"`
+	KeyFile      string   `json:",omitempty"`
+	SNI          string   `json:",omitempty"`
+	FromWildcard bool     `json:",omitempty"`
+	CreateIndex  uint64
+	ModifyIndex  uint64
+}
+
+func (a *api) gatewayServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	name := r.PathValue("gateway")
+	if name == "" {
+		return nil, failure.New(failure.BadRequest, "Missing gateway name")
+	}
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, name, authz.Read); err != nil {
+		return nil, err
+	}
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	var links []gateway.Link
+	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		links, res, err = gateway.Links(ws, tx, name)
+		return res, err
+	})
+	body := make([]gatewayService, 0, len(links))
+	for _, l := range links {
+		if r.Visible(auth.Allow(authz.Service, l.Service, authz.Read)) {
+			body = append(body, gatewayService{
+				Gateway: named{l.Gateway}, Service: named{l.Service}, GatewayKind: l.Kind, Port: l.Port, Protocol: l.Protocol, Hosts: l.Hosts,
+				CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, SNI: l.SNI, FromWildcard: l.FromWildcard,
+				CreateIndex: l.CreateIndex, ModifyIndex: l.ModifyIndex,
+			})
+		}
+	}
+	return &httpapi.Response{Meta: &meta, Body: body}, err
+}
+
+// proxyDefaults returns the entries that complete the settings of an agent's proxies. The parameters "service" are the
+// services that the proxies represent or call.
+func (a *api) proxyDefaults(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	services := slices.DeleteFunc(slices.Clone(r.Query["service"]), func(name string) bool {
+		return !r.Visible(auth.Allow(authz.Service, name, authz.Read))
+	})
+	var found *proxyconf.Entries
+	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		found = proxyconf.Collect(configentry.Entries{Tx: tx, Watch: ws}, services)
+		return query.Result{Index: defaultsIndex(tx), Found: true}, nil
+	})
+	return &httpapi.Response{Meta: &meta, Body: found}, err
+}
+
+// defaultsIndex returns the index of the last change of the entries that complete the settings of proxies.
+func defaultsIndex(tx *store.Txn) uint64 {
+	return max(configentry.KindIndex(tx, entry.KindProxyDefaults), configentry.KindIndex(tx, entry.KindServiceDefaults))
+}
+
+// addresses contains the virtual addresses of a service.
+type addresses struct {
+	Automatic string
+	Manual    []string
+}
+
+// virtual returns the virtual addresses of a service, or null if it has none or the token may not read the service.
+func (a *api) virtual(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	service := r.PathValue("service")
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	var row *virtualip.Row
+	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		row, res, err = virtualip.Of(ws, tx, service)
+		return res, err
+	})
+	var body *addresses
+	if row != nil && r.Visible(auth.Allow(authz.Service, service, authz.Read)) {
+		body = &addresses{Automatic: row.Automatic(), Manual: row.Manual}
+	}
+	return &httpapi.Response{Meta: &meta, Body: body}, err
+}
+
+// unassigned is a service that lost an address.
+type unassigned struct {
+	ServiceName named
+	Peer        string
+}
+
+// replaceVirtual replaces the manual virtual addresses of a service.
+func (a *api) replaceVirtual(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Mesh, "", authz.Write); err != nil {
+		return nil, err
+	}
+	var body struct {
+		Service    string
+		ManualVIPs []string
+	}
+	if err := r.DecodeBody(&body, false); err != nil {
+		return nil, err
+	}
+	for _, ip := range body.ManualVIPs {
+		if parsed, err := netip.ParseAddr(ip); err != nil || !parsed.Is4() {
+			return nil, failure.Newf(failure.Invalid, "%q is not a valid IPv4 address", ip)
+		}
+	}
+	var answer struct {
+		Found          bool
+		UnassignedFrom []unassigned
+	}
+	var err error
+	if answer.Found, err = a.inMesh(ctx, body.Service); err != nil || !answer.Found {
+		return &httpapi.Response{Body: answer}, err
+	}
+	result, err := a.Applier.Apply(ctx, virtualip.TypeReplace, &virtualip.Replacement{Service: body.Service, Manual: body.ManualVIPs})
+	if err != nil {
+		return nil, err
+	}
+	losers, _ := result.([]string)
+	for _, name := range losers {
+		answer.UnassignedFrom = append(answer.UnassignedFrom, unassigned{ServiceName: named{name}})
+	}
+	return &httpapi.Response{Body: answer}, nil
+}
+
+// inMesh reports whether a service has a virtual address or should have one.
+func (a *api) inMesh(ctx context.Context, service string) (found bool, err error) {
+	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		row, res, err := virtualip.Of(ws, tx, service)
+		if found = row != nil; found || err != nil {
+			return res, err
+		}
+		names, err := configured(nil, tx)
+		found = slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, service) })
+		return res, err
+	})
+	return found, err
+}

@@ -1,0 +1,155 @@
+package meshapi
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/configentry"
+	"github.com/ctl-sh/ctl/internal/gateway"
+	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/batch"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/virtualip"
+)
+
+// Joins implements catalogapi.Mesh. Deps are those of the edges.
+type Joins struct{ edge.Deps }
+
+// IngressGateways implements catalogapi.Mesh.
+func (j Joins) IngressGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
+	return gateway.To(ws, tx, entry.KindIngressGateway, service)
+}
+
+// TerminatingGateways implements catalogapi.Mesh.
+func (j Joins) TerminatingGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
+	return gateway.To(ws, tx, entry.KindTerminatingGateway, service)
+}
+
+// Complete implements catalogapi.Mesh.
+func (j Joins) Complete(ws store.WatchSet, tx *store.Txn, s *catalog.Service) ([]byte, uint64, error) {
+	service := s.Destination
+	if service == "" {
+		service = s.Service
+	}
+	merged, err := proxyconf.Merge(s.Proxy, service, configentry.Entries{Tx: tx, Watch: ws})
+	return merged, defaultsIndex(tx), err
+}
+
+// VirtualAddress implements catalogapi.Mesh.
+func (j Joins) VirtualAddress(ctx context.Context, service string) (string, error) {
+	if ip, err := j.assigned(service); err != nil || ip != "" {
+		return ip, err
+	}
+	_, err := j.Applier.Apply(ctx, virtualip.TypeAssign, &virtualip.Assignment{Services: []string{service}})
+	switch {
+	case failure.Is(err, failure.Unsupported):
+		return "", nil // assignMissing follows when all servers have a version with virtual addresses
+	case err != nil:
+		return "", err
+	}
+	return j.assigned(service)
+}
+
+// assigned returns the virtual address that a service has, or "".
+func (j Joins) assigned(service string) (string, error) {
+	tx, _ := j.DB.Read()
+	row, _, err := virtualip.Of(nil, tx, service)
+	if err != nil || row == nil {
+		return "", err
+	}
+	return row.Automatic(), nil
+}
+
+// assignPause limits how often the leader looks for services without a virtual address.
+const assignPause = 100 * time.Millisecond
+
+// assignMissing assigns virtual addresses to the services that configuration entries name. Those of proxies are assigned
+// when a proxy is registered, so the catalog is read only once, for proxies that an earlier version has registered.
+func (a *api) assignMissing(ctx context.Context) error {
+	tx, _ := a.DB.Read()
+	registered, err := represented(tx)
+	if err != nil {
+		return err
+	}
+	for {
+		ws := store.WatchSet{}
+		tx, _ := a.DB.Read()
+		names, err := configured(ws, tx)
+		if err != nil {
+			return err
+		}
+		names, registered = append(names, registered...), nil
+		var missing []string
+		for _, name := range names {
+			row, _, err := virtualip.Of(nil, tx, name)
+			if err != nil {
+				return err
+			}
+			if row == nil && virtualip.CanAssign(name) { // any other name would fail its whole batch
+				missing = append(missing, name)
+			}
+		}
+		for services := range batch.Split(batch.LogEntry(), missing, batch.Len) {
+			if _, err := a.Applier.Apply(ctx, virtualip.TypeAssign, &virtualip.Assignment{Services: services}); err != nil {
+				return err
+			}
+		}
+		if err := ws.WatchCtx(ctx); err != nil {
+			return nil
+		}
+		select {
+		case <-time.After(assignPause):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// represented returns the names of the services that proxies and native instances represent.
+func represented(tx *store.Txn) (names []string, err error) {
+	services, _, err := catalog.Services(nil, tx)
+	for _, s := range services {
+		if name := s.Represents(); name != "" {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), err
+}
+
+// configured returns the names of the services that configuration entries name and that get virtual addresses.
+func configured(ws store.WatchSet, tx *store.Txn) ([]string, error) {
+	var names []string
+	for _, kind := range []string{
+		entry.KindServiceDefaults, entry.KindServiceResolver, entry.KindServiceSplitter, entry.KindServiceRouter, entry.KindServiceIntentions,
+	} {
+		rows, _, err := configentry.List(ws, tx, kind)
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range rows {
+			if row.Name != entry.Wildcard {
+				names = append(names, row.Name)
+			}
+		}
+	}
+	rows, _, err := configentry.List(ws, tx, entry.KindTerminatingGateway)
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range rows {
+		if e, err := row.Entry(); err == nil {
+			for _, s := range e.(*entry.TerminatingGateway).Services {
+				if s.Name != entry.Wildcard {
+					names = append(names, s.Name)
+				}
+			}
+		}
+	}
+	return names, nil
+}

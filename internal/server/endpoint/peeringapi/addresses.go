@@ -1,0 +1,306 @@
+package peeringapi
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/server/peerlink"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// A peer is not trusted, but servers, proxies and applications of this cluster connect to the addresses that it
+// supplies. This file keeps it from pointing them at ports that only this cluster can reach.
+
+// Limits of the addresses of a peer.
+const (
+	maxServers   = 64
+	maxHostBytes = 255
+	// lookupTimeout is for all names together. Longer delays the import while a DNS server is down.
+	lookupTimeout = 2 * time.Second
+	// lookupInterval is how often the names of gateways are resolved again.
+	lookupInterval = 30 * time.Second
+)
+
+// hostLocalRanges are the ranges, besides loopback, link-local and multicast, that lead each host to itself or to the
+// metadata service of its cloud.
+var hostLocalRanges = []netip.Prefix{
+	netip.MustParsePrefix("0.0.0.0/8"),
+	netip.MustParsePrefix("240.0.0.0/4"),        // virtual IPs of the mesh, and broadcast
+	netip.MustParsePrefix("100.100.100.200/32"), // Alibaba Cloud
+	netip.MustParsePrefix("168.63.129.16/32"),   // Azure
+	netip.MustParsePrefix("192.0.0.192/32"),     // Oracle Cloud
+	netip.MustParsePrefix("fd00:ec2::/32"),      // AWS
+	netip.MustParsePrefix("fd20:ce::254/128"),   // Google Cloud
+	netip.MustParsePrefix("::/96"),              // IPv4-compatible
+	netip.MustParsePrefix("::ffff:0:0:0/96"),    // IPv4-translated
+	netip.MustParsePrefix("2002::/16"),          // 6to4
+}
+
+// nat64 contains IPv4 addresses in its last four bytes. Source: RFC 6052.
+var nat64 = netip.MustParsePrefix("64:ff9b::/96")
+
+// canonicalIP returns the IPv4 address that an IPv6 address stands for, if there is one.
+func canonicalIP(ip netip.Addr) netip.Addr {
+	if nat64.Contains(ip) {
+		return netip.AddrFrom4([4]byte(ip.AsSlice()[12:]))
+	}
+	return ip.Unmap()
+}
+
+// isHostLocal reports whether an address means something different on each host.
+func isHostLocal(ip netip.Addr) bool {
+	if ip.Zone() != "" {
+		return true
+	}
+	ip = canonicalIP(ip)
+	return ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsMulticast() ||
+		slices.ContainsFunc(hostLocalRanges, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
+// addressFilter decides which addresses a peer may supply. A nil filter allows all.
+type addressFilter struct {
+	// ips and names are the addresses of the nodes in the catalog. Names are in lower case, without a final dot.
+	ips      map[netip.Addr]bool
+	names    map[string]bool
+	domains  []string
+	lookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
+}
+
+// newAddressFilter returns nil if the servers have loopback addresses themselves: then all clusters are on one host,
+// for a test.
+func newAddressFilter(a *api) (*addressFilter, error) {
+	isRemote := func(host string) bool {
+		ip, err := netip.ParseAddr(host)
+		return err != nil || !isHostLocal(ip)
+	}
+	servers, _ := a.Servers()
+	if !isRemote(a.Host) || len(servers) > 0 && !slices.ContainsFunc(servers, func(s string) bool { return isRemote(hostOf(s)) }) {
+		return nil, nil
+	}
+	tx, _ := a.DB.Read()
+	nodes, _, err := catalog.Nodes(nil, tx)
+	if err != nil {
+		return nil, err
+	}
+	f := &addressFilter{
+		ips:      map[netip.Addr]bool{},
+		names:    map[string]bool{},
+		lookupIP: a.LookupIP,
+	}
+	for _, domain := range append([]string{"localhost", "localdomain", "metadata.google.internal"}, a.Domains...) {
+		f.domains = append(f.domains, "."+canonicalName(domain))
+	}
+	f.addOwnHost(a.Host)
+	for _, n := range nodes {
+		f.addOwnHost(n.Address)
+		for _, address := range n.TaggedAddresses {
+			f.addOwnHost(address)
+		}
+	}
+	return f, nil
+}
+
+func (f *addressFilter) addOwnHost(host string) {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		f.ips[canonicalIP(ip)] = true
+	} else {
+		f.names[canonicalName(host)] = true
+	}
+}
+
+func canonicalName(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
+
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address) // "" if it is invalid
+	return host
+}
+
+func (f *addressFilter) rejectsIP(ip netip.Addr) bool {
+	return f != nil && (isHostLocal(ip) || f.ips[canonicalIP(ip)])
+}
+
+// rejectsUnresolved reports whether a host must not be passed on, as far as that is known without resolving it.
+func (f *addressFilter) rejectsUnresolved(host string) bool {
+	if f == nil {
+		return false
+	}
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return f.rejectsIP(ip)
+	}
+	name := canonicalName(host)
+	dot := strings.LastIndexByte(name, '.')
+	// Names without a dot come from /etc/hosts or a search domain. A last label that does not begin with a letter is
+	// another spelling of an IP address, such as 127.1 or 0x7f.0x1.
+	if dot < 0 || dot == len(name)-1 || name[dot+1] < 'a' || len(name) > maxHostBytes || f.names[name] {
+		return true
+	}
+	return strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" ||
+		slices.ContainsFunc(f.domains, func(domain string) bool { return strings.HasSuffix("."+name, domain) })
+}
+
+// lookup returns the IP addresses of a host, sorted. It fails if there are none.
+func (f *addressFilter) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return []netip.Addr{ip.Unmap()}, nil
+	}
+	ips, err := f.lookupIP(ctx, "ip", host)
+	for i := range ips {
+		ips[i] = ips[i].Unmap()
+	}
+	slices.SortFunc(ips, netip.Addr.Compare)
+	return ips, err
+}
+
+// resolvedHosts contains the IP addresses of hosts.
+type resolvedHosts map[string][]netip.Addr
+
+// resolveHosts returns the addresses of the hosts that resolve, and only to allowed addresses. If a lookup fails
+// temporarily, the addresses in last are used. Callers pass on these addresses and never the names, which the peer
+// could make resolve to others later.
+func (f *addressFilter) resolveHosts(ctx context.Context, hosts []string, last resolvedHosts) resolvedHosts {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	results := make([][]netip.Addr, len(hosts))
+	var lookups sync.WaitGroup
+	for i, host := range hosts {
+		lookups.Go(func() {
+			var err error
+			results[i], err = f.lookup(ctx, host)
+			if dns, ok := errors.AsType[*net.DNSError](err); err != nil && (!ok || !dns.IsNotFound) {
+				results[i] = last[host]
+			}
+		})
+	}
+	lookups.Wait()
+	resolved := resolvedHosts{}
+	for i, host := range hosts {
+		if len(results[i]) > 0 && !slices.ContainsFunc(results[i], f.rejectsIP) {
+			resolved[host] = results[i]
+		}
+	}
+	return resolved
+}
+
+// allowedGateways returns the mesh gateways that the peer of a link has announced, with IP addresses instead of names,
+// and the hosts that it has left out.
+func (f *addressFilter) allowedGateways(ctx context.Context, l *link) (_ []peering.Gateway, ignored []string) {
+	announced := l.remote.UsableGateways()
+	if f == nil {
+		return announced, nil
+	}
+	var hosts []string
+	for _, g := range announced {
+		hosts = append(hosts, g.Host)
+	}
+	l.resolved = f.resolveHosts(ctx, hosts, l.resolved)
+	var allowed peering.Cluster
+	for _, g := range announced {
+		if l.resolved[g.Host] == nil {
+			ignored = append(ignored, g.Host)
+		}
+		for _, ip := range l.resolved[g.Host] {
+			allowed.Gateways = append(allowed.Gateways, peering.Gateway{Host: ip.String(), Port: g.Port})
+		}
+	}
+	return allowed.UsableGateways(), ignored
+}
+
+// allowedServerAddresses is like allowedGateways, for addresses to which mesh gateways pass connections.
+func (f *addressFilter) allowedServerAddresses(ctx context.Context, addresses []string) []string {
+	if f == nil {
+		return addresses
+	}
+	addresses = addresses[:min(len(addresses), maxServers)]
+	var hosts []string
+	for _, address := range addresses {
+		hosts = append(hosts, hostOf(address))
+	}
+	resolved, allowed := f.resolveHosts(ctx, hosts, nil), []string{}
+	for _, address := range addresses {
+		host, port, _ := net.SplitHostPort(address)
+		for _, ip := range resolved[host] {
+			allowed = append(allowed, net.JoinHostPort(ip.String(), port))
+		}
+	}
+	return allowed
+}
+
+func hasHost(addresses []string, host string) bool {
+	return slices.ContainsFunc(addresses, func(address string) bool { return hostOf(address) == host })
+}
+
+// allowedServers returns the announced servers of a peer that may replace the known ones. Names are kept, because their
+// addresses can change while there is no connection; dialServer checks them.
+func (f *addressFilter) allowedServers(announced, known []string) (allowed []string) {
+	for _, address := range announced {
+		host := hostOf(address)
+		ip, err := netip.ParseAddr(host)
+		rejected := host == "" || len(address) > maxHostBytes || err == nil && f.rejectsIP(ip) && !hasHost(known, host)
+		if !rejected && len(allowed) < maxServers {
+			allowed = append(allowed, address)
+		}
+	}
+	return allowed
+}
+
+// dialServer connects to a server of a peer. Host-local addresses are never dialed. That of a node of this cluster is
+// dialed only if it comes from the token, which an operator has chosen to use: two clusters may share a host.
+func (f *addressFilter) dialServer(ctx context.Context, dial peerlink.Dialer, p *peering.Peering, address string) (net.Conn, error) {
+	if f == nil {
+		return dial(ctx, address)
+	}
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	_, notIP := netip.ParseAddr(host)
+	rejects := f.rejectsIP
+	if hasHost(p.Addresses, host) && (p.Given || notIP == nil) {
+		rejects = isHostLocal
+	}
+	ips, err := f.lookup(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(ips, rejects) {
+		return nil, failure.New(failure.Invalid, "the address is that of a node of this cluster, or only valid on one host")
+	}
+	var reasons []error
+	for _, ip := range ips {
+		conn, err := dial(ctx, net.JoinHostPort(ip.String(), port))
+		if err == nil {
+			return conn, nil
+		}
+		reasons = append(reasons, err)
+	}
+	return nil, failure.Newf(failure.Unavailable, "connect: %w", errors.Join(reasons...))
+}
+
+// rejectedHost replaces the address of a node. It never resolves (RFC 6761), whereas many clients take "" for localhost.
+const rejectedHost = "rejected.invalid"
+
+// clearRejectedAddresses removes addresses from an imported instance, so that DNS and the HTTP API do not send
+// applications there. The instance stays: the mesh reaches it through the gateways of its cluster.
+func (f *addressFilter) clearRejectedAddresses(in *peering.Instance) {
+	if f == nil {
+		return
+	}
+	if f.rejectsUnresolved(in.Node.Address) {
+		in.Node.Address = rejectedHost
+	}
+	if f.rejectsUnresolved(in.Service.Address) {
+		in.Service.Address = "" // clients use that of the node
+	}
+	in.Service.SocketPath = ""
+	maps.DeleteFunc(in.Node.TaggedAddresses, func(_, host string) bool { return f.rejectsUnresolved(host) })
+	maps.DeleteFunc(in.Service.TaggedAddresses, func(_ string, a catalog.Address) bool { return f.rejectsUnresolved(a.Address) })
+}

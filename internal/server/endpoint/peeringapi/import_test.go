@@ -1,0 +1,87 @@
+package peeringapi
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// importLog is an importer whose writes are applied directly.
+type importLog struct {
+	*importer
+	t       *testing.T
+	index   uint64
+	largest int // bytes of the largest entry
+}
+
+func newImportLog(t *testing.T) *importLog {
+	l := &importLog{t: t}
+	a := &api{
+		Deps: edge.Deps{DB: storetest.Open(t, catalog.Module(), peering.Module()), Applier: l},
+		Config: Config{
+			Host:        "127.0.0.1",
+			MaxImported: maxImportedBytes,
+			Servers:     func() ([]string, string) { return nil, "" },
+		},
+	}
+	l.importer = newImporter(a, &peering.Peering{Name: "b", ID: "id", State: peering.Active}, &link{})
+	if _, err := l.Apply(t.Context(), peering.TypeChange, &peering.Change{Name: "b", Peering: l.p}); err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+func (l *importLog) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+	l.index++
+	l.largest = max(l.largest, body.Msgsize())
+	return storetest.TryApply(l.t, l.DB, l.index, typ, body)
+}
+
+// put stores an instance of a service.
+func (l *importLog) put(service, id string) error {
+	in := &peering.Instance{Node: catalog.Node{Node: "n"}, Service: catalog.Service{ID: id, Service: service}}
+	update := &peering.Received{Update: peering.Update{Name: service, Put: []*peering.Instance{in}}}
+	return l.store(l.t.Context(), &changes{services: map[string]*peering.Received{service: update}})
+}
+
+// TestSmallMessageCausesBoundedEntries lets a peer delete all its services with an empty list.
+func TestSmallMessageCausesBoundedEntries(t *testing.T) {
+	l := newImportLog(t)
+	for i := range 64 {
+		if err := l.put(fmt.Sprint(i, strings.Repeat("x", 65000)), "id"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := l.store(t.Context(), &changes{names: map[string]bool{}}); err != nil {
+		t.Fatal(err)
+	}
+	tx, _ := l.DB.Read()
+	if left, err := peering.ImportedFrom(nil, tx, "b"); err != nil || len(left) > 0 || l.largest > 1<<20+1<<10 {
+		t.Errorf("got %d services, %v and an entry of %d bytes, want none and about 1 MiB at most", len(left), err, l.largest)
+	}
+}
+
+// TestImportedServiceFitsIntoALogEntry grows one service, which is one row in a snapshot.
+func TestImportedServiceFitsIntoALogEntry(t *testing.T) {
+	l := newImportLog(t)
+	var err error
+	for i := 0; err == nil && i < 10; i++ {
+		err = l.put("web", fmt.Sprint(i, strings.Repeat("x", 7<<20)))
+	}
+	if !failure.Is(err, failure.TooLarge) {
+		t.Errorf("got the error %v, want TooLarge", err)
+	}
+	empty := &peering.Received{Update: peering.Update{Name: "web"}, All: map[peering.Key]bool{}}
+	err = l.store(t.Context(), &changes{services: map[string]*peering.Received{"web": empty}})
+	if err != nil || l.largest > 31<<20 {
+		t.Errorf("removing all instances: got %v and an entry of %d bytes, want at most 31 MiB", err, l.largest)
+	}
+}

@@ -1,0 +1,272 @@
+// Package preparedqueryapi is the edge of prepared queries: the HTTP routes that define, show and run
+// them.
+//
+// Any server runs a query from its own state. If the datacenter has no matching instance, it asks servers
+// of others, in the order that the query defines.
+//
+// Source: the public documentation of the prepared query HTTP API.
+package preparedqueryapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/google/uuid"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/preparedquery"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/session"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Config contains what the edge needs to know about other datacenters.
+type Config struct {
+	// Datacenters returns the known datacenters, nearest first, including the agent's own.
+	Datacenters func() []string
+	// Ask sends a request to RunPath at a server of another datacenter, and returns the response.
+	Ask func(ctx context.Context, datacenter, token string, body []byte) ([]byte, error)
+	// Imported returns a service of another cluster, as catalogapi.Config.Imported does.
+	Imported func(ws store.WatchSet, tx *store.Txn, peer, service string) (*catalog.Head, func() []catalog.Health, query.Result, error)
+}
+
+type api struct {
+	edge.Deps
+	Config
+}
+
+// New returns the edge.
+func New(d edge.Deps, c Config) edge.Edge {
+	a := &api{d, c}
+	return edge.Edge{Module: preparedquery.Module(), Routes: a.routes()}
+}
+
+// RunPath is the internal route that runs a query in the datacenter of the receiver only.
+const RunPath = "/v1/internal/query/run"
+
+func (a *api) routes() []httpapi.Route {
+	const one = "/v1/query/{id}"
+	return []httpapi.Route{
+		{Method: http.MethodGet, Pattern: "/v1/query", Where: httpapi.Server, Handle: a.list, Consistency: true},
+		{Method: http.MethodPost, Pattern: "/v1/query", Where: httpapi.Leader, Handle: a.create},
+		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.get, Consistency: true},
+		{Method: http.MethodPut, Pattern: one, Where: httpapi.Leader, Handle: a.update},
+		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.delete},
+		{Method: http.MethodGet, Pattern: one + "/execute", Where: httpapi.Server, Handle: a.execute, Consistency: true, Addresses: true},
+		{Method: http.MethodGet, Pattern: one + "/explain", Where: httpapi.Server, Handle: a.explain, Consistency: true},
+		{Method: http.MethodPut, Pattern: RunPath, Where: httpapi.Server, Handle: a.runHere, Reads: true, Internal: true},
+	}
+}
+
+var errNotFound = failure.New(failure.NotFound, "Query not found")
+
+func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.read(ctx, r, preparedquery.All)
+}
+
+func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	id := r.PathValue("id")
+	if len(id) != 36 {
+		return nil, failure.New(failure.Invalid, "failed prepared query lookup: index error: UUID must be 36 characters")
+	}
+	return a.read(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*preparedquery.Query, query.Result, error) {
+		q, res, err := preparedquery.Get(ws, tx, id)
+		if err == nil && q == nil {
+			err = errNotFound
+		}
+		return []*preparedquery.Query{q}, res, err
+	})
+}
+
+// read returns the definitions that the token may read. Queries without a name are shown only to those
+// who know the ID, or may manage tokens.
+func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*preparedquery.Query, query.Result, error)) (*httpapi.Response, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	var found []*preparedquery.Query
+	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		found, res, err = find(ws, tx)
+		return res, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	manages := auth.Allow(authz.ACL, "", authz.Write)
+	all := make([]*preparedquery.Definition, 0, len(found)) // an empty list is [], not null
+	for _, q := range found {
+		one, named := r.PathValue("id") != "", q.Name != "" || q.Template
+		switch readable := manages || named && auth.Allow(authz.Query, q.Name, authz.Read); {
+		case readable || one && !named:
+		case one:
+			return nil, authz.Denied(auth, authz.Query, "", authz.Read)
+		default:
+			r.Visible(false)
+			continue
+		}
+		d, err := q.Parsed()
+		if err != nil {
+			return nil, err
+		}
+		if !manages {
+			d.Redact()
+		}
+		all = append(all, d)
+	}
+	return &httpapi.Response{Meta: &meta, Body: all}, nil
+}
+
+func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	d, err := preparedquery.Parse(r.Body)
+	if err != nil {
+		return nil, err
+	}
+	r.SetDecoded(d)
+	if d.ID != "" {
+		return nil, failure.New(failure.Invalid, "ID must be empty when creating a new prepared query")
+	}
+	d.ID = uuid.NewString()
+	row, err := a.authorizedRow(ctx, r, d)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := a.Applier.Apply(ctx, preparedquery.TypeChange, &preparedquery.Change{Query: *row}); err != nil {
+		return nil, applyError(err)
+	}
+	return &httpapi.Response{Body: struct{ ID string }{d.ID}}, nil
+}
+
+func (a *api) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	d, err := preparedquery.Parse(r.Body)
+	if err != nil {
+		return nil, err
+	}
+	d.ID = r.PathValue("id")
+	row, err := a.authorizedRow(ctx, r, d)
+	if err != nil {
+		return nil, err
+	}
+	return &httpapi.Response{}, a.replace(ctx, r, row)
+}
+
+func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return &httpapi.Response{}, a.replace(ctx, r, &preparedquery.Query{ID: r.PathValue("id")})
+}
+
+// replace overwrites an existing query or, if row has no definition, deletes it. The log entry contains the ModifyIndex
+// of the version that was authorized, so that it does not affect a query that was renamed or deleted meanwhile. If the
+// request has the parameter cas, the query must have this ModifyIndex.
+func (a *api) replace(ctx context.Context, r *httpapi.Request, row *preparedquery.Query) error {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return err
+	}
+	cas, err := edge.RequiredIndex(r)
+	if err != nil {
+		return err
+	}
+	change := preparedquery.Change{Query: *row}
+	for {
+		old, err := a.existing(ctx, row.ID)
+		if err != nil {
+			return err
+		}
+		if err := a.authorizeStored(ctx, auth, old); err != nil {
+			return err
+		}
+		if cas != nil && *cas != old.ModifyIndex {
+			return preparedquery.Modified(*cas)
+		}
+		_, err = a.Applier.Apply(ctx, preparedquery.TypeChecked, &preparedquery.Checked{Index: old.ModifyIndex, Change: change})
+		switch {
+		case cas != nil:
+		case failure.Is(err, failure.Conflict):
+			continue
+		case failure.Is(err, failure.Unsupported): // older servers cannot check the index
+			_, err = a.Applier.Apply(ctx, preparedquery.TypeChange, &change)
+		}
+		return applyError(err)
+	}
+}
+
+// applyError gives the error of an invalid change the text that clients know.
+func applyError(err error) error {
+	if failure.Is(err, failure.Invalid) {
+		return failure.Newf(failure.Invalid, "raft apply failed: %w", err)
+	}
+	return err
+}
+
+// existing returns the query with an ID, or fails if there is none.
+func (a *api) existing(ctx context.Context, id string) (q *preparedquery.Query, err error) {
+	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		q, res, err = preparedquery.Get(ws, tx, id)
+		return res, err
+	})
+	if err == nil && q == nil {
+		err = failure.Newf(failure.Invalid, "Cannot modify non-existent prepared query: '%s'", id)
+	}
+	return q, err
+}
+
+// authorizedRow returns the row for a definition. It fails with failure.PermissionDenied unless the token may write all
+// names that the query responds to: a template has every name that begins with its own.
+func (a *api) authorizedRow(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) (*preparedquery.Query, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	row, err := d.Row()
+	switch {
+	case err != nil:
+		return nil, err
+	case row.Template && !auth.AllowPrefix(authz.Query, row.Name, authz.Write):
+		return nil, fmt.Errorf("%w (a template needs it for all names with this prefix)", authz.Denied(auth, authz.Query, row.Name, authz.Write))
+	case row.Template:
+		return row, nil
+	case row.Name == "":
+		return row, a.authorizeSession(ctx, auth, row.Session)
+	case !auth.Allow(authz.Query, row.Name, authz.Write):
+		return nil, authz.Denied(auth, authz.Query, row.Name, authz.Write)
+	default:
+		return row, nil
+	}
+}
+
+// authorizeStored fails with failure.PermissionDenied unless the token may overwrite or delete a query.
+func (a *api) authorizeStored(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
+	switch {
+	case q.Name == "" && !q.Template:
+		return a.authorizeSession(ctx, auth, q.Session)
+	case q.Name == "" && auth.AllowPrefix(authz.Query, "", authz.Write), q.Name != "" && auth.Allow(authz.Query, q.Name, authz.Write):
+		return nil
+	default:
+		return authz.DeniedStored(auth, authz.Query, q.Name, authz.Write)
+	}
+}
+
+// authorizeSession fails with failure.PermissionDenied unless the token may write a session, which owns the queries
+// without a name that are bound to it. Their IDs are no proof of ownership: all clients that execute a query know it.
+func (a *api) authorizeSession(ctx context.Context, auth authz.Authorizer, id string) error {
+	var s *session.Session
+	_, err := a.Reader.Read(ctx, query.Options{}, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		s, res, err = session.Get(nil, tx, id)
+		return res, err
+	})
+	switch {
+	case err != nil:
+		return err
+	case s == nil && !auth.AllowPrefix(authz.Session, "", authz.Write):
+		return authz.Denied(auth, authz.Session, "", authz.Write)
+	case s != nil && !auth.Allow(authz.Session, s.Node, authz.Write):
+		return authz.DeniedStored(auth, authz.Session, s.Node, authz.Write)
+	default:
+		return nil
+	}
+}

@@ -1,0 +1,329 @@
+package preparedqueryapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/coordinate"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/preparedquery"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// answer is the response to a query that was run.
+type answer struct {
+	Service    string
+	Nodes      json.RawMessage
+	DNS        preparedquery.DNS
+	Datacenter string
+	PeerName   string
+	Failovers  int
+	httpapi.Metadata
+}
+
+// instance is an instance in a response.
+type instance struct {
+	Node    *catalog.Node
+	Service any
+	Checks  []any
+}
+
+// job is a filled query for one datacenter.
+type job struct {
+	Service preparedquery.Service
+	Limit   int
+	// Near is the name of a node, or empty.
+	Near string
+	// From is the datacenter of the requesting agent if that translates addresses; see httpapi.Request.FromOutside.
+	From string
+}
+
+// find returns the definition for a requested name with its variables replaced.
+func (a *api) find(ctx context.Context, r *httpapi.Request) (d *preparedquery.Definition, meta query.Meta, err error) {
+	name := r.PathValue("id")
+	var q *preparedquery.Query
+	o := r.Options
+	o.MinIndex = 0 // there is no index to wait on
+	meta, err = a.Reader.Read(ctx, o, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
+		q, err = preparedquery.Find(tx, name)
+		return query.Result{Index: 1}, err
+	})
+	if err != nil {
+		return nil, meta, err
+	}
+	if q == nil {
+		return nil, meta, errNotFound
+	}
+	if d, err = q.Parsed(); err != nil {
+		return nil, meta, err
+	}
+	d, err = d.Fill(name)
+	return d, meta, err
+}
+
+func about(meta query.Meta, filtered bool) httpapi.Metadata {
+	return httpapi.Metadata{Index: 1, LastContact: meta.LastContact, KnownLeader: meta.KnownLeader, ConsistencyLevel: meta.Mode.String(), ResultsFilteredByACLs: filtered}
+}
+
+func (a *api) explain(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	d, meta, err := a.find(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	if !auth.Allow(authz.ACL, "", authz.Write) {
+		if d.Name == "" && d.Template.Type == "" || !auth.Allow(authz.Query, d.Name, authz.Read) {
+			return nil, authz.Denied(auth, authz.Query, r.PathValue("id"), authz.Read)
+		}
+		d.Redact()
+	}
+	meta.Index = 1
+	return &httpapi.Response{Meta: &meta, Body: struct {
+		Query *preparedquery.Definition
+		httpapi.Metadata
+	}{d, about(meta, false)}}, nil
+}
+
+func (a *api) execute(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	d, meta, err := a.find(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	j := job{Service: d.Service, From: r.Query.Get(httpapi.OutsideParam)}
+	if text := r.Query.Get("limit"); text != "" {
+		if j.Limit, err = strconv.Atoi(text); err != nil {
+			return nil, failure.Newf(failure.Invalid, "Bad limit: %w", err)
+		}
+	}
+	if text := r.Query.Get("connect"); text != "" {
+		connect, err := strconv.ParseBool(text)
+		if err != nil {
+			return nil, failure.Newf(failure.Invalid, "Error parsing 'connect' value: %w", err)
+		}
+		j.Service.Connect = j.Service.Connect || connect
+	}
+	if j.Near, err = a.near(r, cmp.Or(r.Query.Get("near"), d.Service.Near)); err != nil {
+		return nil, err
+	}
+	token := cmp.Or(d.Token, r.Options.Token)
+	nodes, found, filtered, err := a.run(ctx, &j, token)
+	if err != nil {
+		return nil, err
+	}
+	out := answer{Service: d.Service.Service, Nodes: nodes, DNS: d.DNS, Datacenter: a.Datacenter, Metadata: about(meta, filtered)}
+	if out.PeerName = d.Service.Peer; out.PeerName != "" {
+		out.Datacenter = ""
+	}
+	if !found {
+		a.failOver(ctx, &j, token, &out)
+	}
+	r.Visible(!filtered)
+	meta.Index = 1
+	return &httpapi.Response{Meta: &meta, Body: &out}, nil
+}
+
+// runHere runs a query for a server of another datacenter.
+func (a *api) runHere(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	var j job
+	if err := r.DecodeBody(&j, true); err != nil {
+		return nil, err
+	}
+	nodes, _, _, err := a.run(ctx, &j, r.Options.Token)
+	return &httpapi.Response{Raw: nodes}, err
+}
+
+// near returns the node that a value of "near" describes: the receiving agent, the node with the
+// client's address, or the one with this name.
+func (a *api) near(r *httpapi.Request, value string) (node string, err error) {
+	switch value {
+	case "_agent":
+		return r.Agent, nil
+	case "_ip":
+	default:
+		return value, nil
+	}
+	ip := r.Query.Get("source") // from the agent's DNS server
+	if ip == "" {
+		ip, _, _ = strings.Cut(r.Header.Get("X-Forwarded-For"), ",")
+	}
+	if ip = strings.TrimSpace(ip); ip == "" {
+		ip, _, _ = net.SplitHostPort(r.RemoteAddr)
+	}
+	tx, _ := a.DB.Read()
+	nodes, _, err := catalog.Nodes(nil, tx)
+	for _, n := range nodes {
+		if n.Address == ip {
+			return n.Node, nil
+		}
+	}
+	return "", err
+}
+
+// run returns the matching instances of this datacenter as JSON, and whether there are any.
+func (a *api) run(ctx context.Context, j *job, token string) (nodes json.RawMessage, found, filtered bool, err error) {
+	auth, err := a.Authz.Resolve(ctx, token)
+	if err != nil {
+		return nil, false, false, err
+	}
+	if token == "" && authz.ReadsNone(auth, authz.Service) {
+		return json.RawMessage("[]"), false, false, nil
+	}
+	var matching []catalog.Health
+	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
+		all, err := a.healths(tx, &j.Service)
+		if err != nil {
+			return query.Result{}, err
+		}
+		imported := j.Service.Peer != "" && catalogapi.MayReadImported(auth)
+		for i := range all {
+			switch h := &all[i]; {
+			case !matches(&j.Service, h):
+			case imported, j.Service.Peer == "" && auth.Allow(authz.Service, h.Service.Service, authz.Read) && auth.Allow(authz.Node, h.Node.Node, authz.Read):
+				matching = append(matching, *h)
+			default:
+				filtered = true
+			}
+		}
+		rand.Shuffle(len(matching), func(i, k int) { matching[i], matching[k] = matching[k], matching[i] })
+		here, err := coordinate.From(tx, j.Near)
+		if err != nil {
+			return query.Result{}, err
+		}
+		return query.Result{}, coordinate.Sort(&here, matching, func(h catalog.Health) string { return h.Node.Node })
+	})
+	if err != nil {
+		return nil, false, false, err
+	}
+	if j.Limit > 0 && len(matching) > j.Limit {
+		matching = matching[:j.Limit]
+	}
+	rows := make([]instance, len(matching))
+	outside := j.From != "" && j.From != a.Datacenter
+	for i, h := range matching {
+		if outside {
+			h.Instance = catalogapi.Outside(h.Instance)
+		}
+		rows[i] = instance{h.Node, catalogapi.ServiceObject(h.Service), make([]any, len(h.Checks))}
+		for k, c := range h.Checks {
+			rows[i].Checks[k] = catalogapi.CheckObject(c)
+		}
+	}
+	nodes, err = json.Marshal(rows)
+	return nodes, len(rows) > 0, filtered, err
+}
+
+// healths returns the instances of the service of a query, in this cluster or exported by a peer.
+func (a *api) healths(tx *store.Txn, s *preparedquery.Service) ([]catalog.Health, error) {
+	if s.Peer == "" {
+		return catalog.Healths(tx, catalog.Target{Service: s.Service, Connect: s.Connect})
+	}
+	if s.Connect || a.Imported == nil {
+		return nil, nil
+	}
+	head, read, _, err := a.Imported(nil, tx, s.Peer, s.Service)
+	if head == nil || err != nil {
+		return nil, err
+	}
+	return read(), nil
+}
+
+// matches reports whether an instance is healthy and has the tags and metadata of a query.
+func matches(s *preparedquery.Service, h *catalog.Health) bool {
+	for _, c := range h.Checks {
+		ignored := slices.Contains(s.IgnoreCheckIDs, c.CheckID)
+		if !ignored && (c.Status == catalog.Critical || s.OnlyPassing && c.Status != catalog.Passing) {
+			return false
+		}
+	}
+	for _, want := range s.Tags {
+		tag, not := strings.CutPrefix(want, "!")
+		has := slices.ContainsFunc(h.Service.Tags, func(t string) bool { return strings.EqualFold(t, tag) })
+		if has == not {
+			return false
+		}
+	}
+	return includes(h.Node.Meta, s.NodeMeta) && includes(h.Service.Meta, s.ServiceMeta)
+}
+
+func includes(has catalog.Labels, wanted map[string]string) bool {
+	for key, value := range wanted {
+		if v, ok := has[key]; !ok || v != value {
+			return false
+		}
+	}
+	return true
+}
+
+// failOver asks other datacenters and peers in order, until one has matching instances.
+func (a *api) failOver(ctx context.Context, j *job, token string, out *answer) {
+	far := *j
+	far.Near, far.Service.Peer = "", "" // each target determines its peer
+	body, err := json.Marshal(&far)
+	if err != nil {
+		return
+	}
+	for _, t := range a.targets(&j.Service.Failover) {
+		out.Failovers++
+		if t.Peer != "" {
+			far.Service.Peer = t.Peer
+			if nodes, found, _, err := a.run(ctx, &far, token); err == nil && found {
+				out.Nodes, out.Datacenter, out.PeerName = nodes, "", t.Peer
+				return
+			}
+			continue
+		}
+		nodes, err := a.Ask(ctx, t.Datacenter, token, body)
+		if err != nil {
+			a.Logger.Warn("a prepared query could not be run in another datacenter", "datacenter", t.Datacenter, "service", j.Service.Service, logging.KeyError, err)
+			continue
+		}
+		if len(nodes) > 0 && !bytes.Equal(nodes, []byte("[]")) {
+			out.Nodes, out.Datacenter, out.PeerName = nodes, t.Datacenter, ""
+			return
+		}
+	}
+}
+
+// targets returns the datacenters and peers to ask, in order. Each datacenter is asked once, and those
+// that are unknown or the agent's own are omitted.
+func (a *api) targets(f *preparedquery.Failover) (list []preparedquery.Target) {
+	known := a.Datacenters()
+	add := func(t preparedquery.Target) {
+		far := t.Datacenter != "" && t.Datacenter != a.Datacenter && slices.Contains(known, t.Datacenter)
+		if (t.Peer != "" || far) && !slices.Contains(list, t) {
+			list = append(list, t)
+		}
+	}
+	if len(f.Targets) > 0 {
+		for _, t := range f.Targets {
+			add(t)
+		}
+		return list
+	}
+	for _, dc := range known {
+		if len(list) == f.NearestN {
+			break
+		}
+		add(preparedquery.Target{Datacenter: dc})
+	}
+	for _, dc := range f.Datacenters {
+		add(preparedquery.Target{Datacenter: dc})
+	}
+	return list
+}

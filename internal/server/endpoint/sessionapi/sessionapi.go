@@ -1,0 +1,196 @@
+// Package sessionapi is the edge of sessions: their HTTP routes, and the leader's duty to end sessions
+// whose TTL has passed and lock-delays.
+//
+// Source: the public documentation of the session HTTP API. Statuses, texts and fields of responses are
+// those of the public API, including unusual ones: an unknown session is an empty list, and destroying
+// it succeeds.
+package sessionapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/leader"
+	"github.com/ctl-sh/ctl/internal/session"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// Config contains the settings of the edge.
+type Config struct {
+	// MinTTL is the shortest TTL that a session may have.
+	MinTTL time.Duration
+}
+
+type api struct {
+	edge.Deps
+	Config
+	ends expiry
+}
+
+// New returns the edge.
+func New(d edge.Deps, c Config) edge.Edge {
+	if d.Logger != nil {
+		d.Logger = d.Logger.With(logging.KeyComponent, "agent.sessions")
+	}
+	a := &api{Deps: d, Config: c}
+	return edge.Edge{Module: session.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "sessions", Run: a.expire}}}
+}
+
+func (a *api) routes() []httpapi.Route {
+	return []httpapi.Route{
+		{Method: "PUT", Pattern: "/v1/session/create", Where: httpapi.Leader, Handle: a.create, Permissions: authz.Permissions(authz.Write, authz.Session)},
+		{Method: "PUT", Pattern: "/v1/session/destroy/{id}", Where: httpapi.Leader, Handle: a.destroy},
+		{Method: "PUT", Pattern: "/v1/session/renew/{id}", Where: httpapi.Leader, Handle: a.renew},
+		{Method: "GET", Pattern: "/v1/session/info/{id}", Where: httpapi.Server, Handle: a.info},
+		{Method: "GET", Pattern: "/v1/session/node/{node}", Where: httpapi.Server, Handle: a.node},
+		{Method: "GET", Pattern: "/v1/session/list", Where: httpapi.Server, Handle: a.list},
+	}
+}
+
+var errMissingSession = failure.New(failure.BadRequest, failure.TextMissingSession)
+
+func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	s, err := a.parse(r)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.authorizeCreate(ctx, r, s); err != nil {
+		return nil, err
+	}
+	s.ID, s.Time = uuid.NewString(), time.Now().Unix()
+	if _, err := a.Applier.Apply(ctx, session.TypeCreate, &session.Creation{Session: *s}); err != nil {
+		if failure.Is(err, failure.Invalid) {
+			err = failure.Newf(failure.Invalid, "apply failed: %w", err)
+		}
+		return nil, err
+	}
+	return &httpapi.Response{Body: struct{ ID string }{s.ID}}, nil
+}
+
+func (a *api) destroy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	s, err := a.writable(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if s != nil {
+		if _, err := a.Applier.Apply(ctx, session.TypeEnd, &session.End{IDs: []string{s.ID}}); err != nil {
+			return nil, err
+		}
+	}
+	return &httpapi.Response{Body: true}, nil
+}
+
+func (a *api) renew(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	s, err := a.writable(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if s != nil {
+		found, err := a.ends.renew(s, time.Now())
+		switch {
+		case err != nil:
+			return nil, err
+		case found:
+			return &httpapi.Response{Body: []*session.Session{s}}, nil
+		}
+	}
+	return nil, failure.Newf(failure.NotFound, "Session id '%s' not found", r.PathValue("id"))
+}
+
+// writable returns the session of the path if the token may write it, or nil if it does not exist.
+func (a *api) writable(ctx context.Context, r *httpapi.Request) (s *session.Session, err error) {
+	id := r.PathValue("id")
+	if id == "" {
+		return nil, errMissingSession
+	}
+	if _, err := a.Authz.Resolve(ctx, r.Options.Token); err != nil {
+		return nil, err // before the response shows whether the session exists
+	}
+	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		s, res, err = session.Get(ws, tx, id)
+		return res, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil || s == nil {
+		return nil, err
+	}
+	if !auth.Allow(authz.Session, s.Node, authz.Write) {
+		return nil, authz.DeniedStored(auth, authz.Session, s.Node, authz.Write)
+	}
+	return s, nil
+}
+
+func (a *api) info(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	id := r.PathValue("id")
+	if id == "" {
+		return nil, errMissingSession
+	}
+	return a.read(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*session.Session, query.Result, error) {
+		s, res, err := session.Get(ws, tx, id)
+		if err != nil || s == nil {
+			return nil, res, err
+		}
+		return []*session.Session{s}, res, nil
+	})
+}
+
+func (a *api) node(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	name := r.PathValue("node")
+	if name == "" {
+		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
+	}
+	return a.read(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*session.Session, query.Result, error) {
+		return session.OfNode(ws, tx, name)
+	})
+}
+
+func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.read(ctx, r, session.All)
+}
+
+// read returns the sessions that find returns and the token may read, with their locks if the request has
+// ?locks.
+func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*session.Session, query.Result, error)) (*httpapi.Response, error) {
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	var found []*session.Session
+	var locks []*kv.Lock
+	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		found, res, err = find(ws, tx)
+		if err == nil && r.Has("locks") {
+			var index uint64
+			locks, index, err = locksOf(ws, tx, found)
+			res.Index = max(res.Index, index)
+		}
+		return res, err
+	})
+	resp := &httpapi.Response{Meta: &meta}
+	if err != nil {
+		return resp, err
+	}
+	rows := make([]*session.Session, 0, len(found)) // an empty list is [], not null
+	for _, s := range found {
+		if r.Visible(auth.Allow(authz.Session, s.Node, authz.Read)) {
+			rows = append(rows, s)
+		}
+	}
+	resp.Body = rows
+	if r.Has("locks") {
+		resp.Body = holders(r, auth, rows, locks)
+	}
+	return resp, nil
+}

@@ -1,0 +1,362 @@
+package sessionapi_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/sessionapi"
+	"github.com/ctl-sh/ctl/internal/session"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// site is a single-server cluster with the node s1, whose check serfHealth passes.
+type site struct {
+	t    testing.TB
+	db   *store.DB
+	edge edge.Edge
+	mux  http.Handler
+
+	mu     sync.Mutex
+	index  uint64
+	refuse error // returned by Apply
+
+	authorizing func() // called before each request is authorized, if it is set
+	auth        authz.Resolver
+}
+
+// Resolve implements authz.Resolver.
+func (s *site) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
+	if f := s.authorizing; f != nil {
+		s.authorizing = nil
+		f()
+	}
+	return s.auth.Resolve(ctx, token)
+}
+
+// Apply applies proposals immediately, as the log of a single-server cluster.
+func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refuse != nil {
+		return nil, s.refuse
+	}
+	s.index++
+	return storetest.TryApply(s.t, s.db, s.index, typ, body)
+}
+
+func (s *site) Here(httpapi.Where, string) bool { return true }
+func (s *site) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+	panic("nothing is elsewhere")
+}
+func (*site) ReadBarrier(context.Context) error { return nil }
+func (*site) Contact() (bool, time.Duration)    { return true, 0 }
+func (*site) Complete() bool                    { return true }
+
+func newSite(t testing.TB) *site {
+	t.Helper()
+	s := &site{t: t, auth: authz.Open{}, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
+	if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"},
+		Checks: []*catalog.Check{{CheckID: "serfHealth", Status: "passing"}}}); err != nil {
+		t.Fatal(err)
+	}
+	s.restart()
+	return s
+}
+
+// restart replaces the edge, as when another server becomes the leader.
+func (s *site) restart() {
+	d := edge.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: s, Logger: slog.New(slog.DiscardHandler)}
+	s.edge = sessionapi.New(d, sessionapi.Config{MinTTL: 10 * time.Second})
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: append(s.edge.Routes, kvapi.New(d, kvapi.Config{MaxValueBytes: 100}).Routes...), Dispatcher: s, NodeName: "s1"})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.mux = mux
+}
+
+// lead performs the duty of the leader until stop is called.
+func (s *site) lead() (stop func()) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	done := make(chan error, 1)
+	run := s.edge.Duties[0].Run
+	go func() { done <- run(ctx) }()
+	synctest.Wait()
+	return func() {
+		cancel()
+		if err := <-done; err != nil {
+			s.t.Errorf("the duty ended with %v", err)
+		}
+	}
+}
+
+func (s *site) do(method, path, body string) (status int, answer string) {
+	w := httptest.NewRecorder()
+	s.mux.ServeHTTP(w, httptest.NewRequest(method, "/v1/"+path, strings.NewReader(body)))
+	return w.Code, strings.TrimSpace(w.Body.String())
+}
+
+// create creates a session and returns its id.
+func (s *site) create(body string) string {
+	s.t.Helper()
+	status, answer := s.do("PUT", "session/create", body)
+	var got struct{ ID string }
+	if err := json.Unmarshal([]byte(answer), &got); status != 200 || err != nil || got.ID == "" {
+		s.t.Fatalf("create %s: %d %s", body, status, answer)
+	}
+	return got.ID
+}
+
+func (s *site) expect(method, path string, status int, want string) {
+	s.t.Helper()
+	if got, answer := s.do(method, path, ""); got != status || answer != want {
+		s.t.Errorf("%s %s: %d %s, want %d %s", method, path, got, answer, status, want)
+	}
+}
+
+// TestStoredMembers compares what is stored with what Consul stores, for members of a request.
+func TestStoredMembers(t *testing.T) {
+	for _, c := range []struct {
+		body, want string // NodeChecks, ServiceChecks, LockDelay, TTL
+	}{
+		{``, `["serfHealth"] null 15000000000 ""`},
+		{`{"NodeChecks":[]}`, `[] null 15000000000 ""`},
+		{`{"NodeChecks":null}`, `null null 15000000000 ""`},
+		{`{"Checks":[]}`, `[] null 15000000000 ""`},
+		{`{"Checks":null}`, `[] null 15000000000 ""`},
+		{`{"checks":null}`, `[] null 15000000000 ""`},
+		{`{"CHECKS":null}`, `[] null 15000000000 ""`},
+		{`{"Checks":null,"NodeChecks":null}`, `[] null 15000000000 ""`},
+		{`{"Checks":[],"NodeChecks":null}`, `[] null 15000000000 ""`},
+		{`{"NodeChecks":[],"ServiceChecks":[]}`, `[] [] 15000000000 ""`},
+		{`{"ServiceChecks":[{"ID":"serfHealth"}]}`, `["serfHealth"] [{"ID":"serfHealth","Namespace":""}] 15000000000 ""`},
+		{`{"LockDelay":"5s"}`, `["serfHealth"] null 5000000000 ""`},
+		{`{"LockDelay":5}`, `["serfHealth"] null 5000000000 ""`},
+		{`{"LockDelay":999}`, `["serfHealth"] null 999000000000 ""`},
+		{`{"LockDelay":1000}`, `["serfHealth"] null 1000 ""`},
+		{`{"LockDelay":"2m"}`, `["serfHealth"] null 120000000000 ""`},
+		{`{"LockDelay":0}`, `["serfHealth"] null 0 ""`},
+		{`{"TTL":"10000ms"}`, `["serfHealth"] null 15000000000 "10000ms"`},
+		{`{"TTL":"0s"}`, `["serfHealth"] null 15000000000 "0s"`},
+		{`{"ID":"mine","unknown":1}`, `["serfHealth"] null 15000000000 ""`},
+	} {
+		s := newSite(t)
+		id := s.create(c.body)
+		_, answer := s.do("GET", "session/info/"+id, "")
+		var got []struct{ NodeChecks, ServiceChecks, LockDelay, TTL json.RawMessage }
+		if err := json.Unmarshal([]byte(answer), &got); err != nil || len(got) != 1 {
+			t.Fatalf("%s: %s %v", c.body, answer, err)
+		}
+		if text := fmt.Sprintf("%s %s %s %s", got[0].NodeChecks, got[0].ServiceChecks, got[0].LockDelay, got[0].TTL); text != c.want {
+			t.Errorf("%s: %s, want %s", c.body, text, c.want)
+		}
+	}
+}
+
+// TestChecksOfASession combines NodeChecks, Checks and ServiceChecks that are absent, null, empty and set. A session must end
+// with exactly the checks that it names, and with serfHealth unless the request opts out.
+func TestChecksOfASession(t *testing.T) {
+	const absent = ""
+	for _, c := range []struct{ nodeChecks, checks, want string }{
+		{absent, absent, "serfHealth"},
+		{absent, `null`, ""},
+		{absent, `[]`, ""},
+		{absent, `["old"]`, "serfHealth old"},
+		{absent, `["serfHealth"]`, "serfHealth"},
+		{`null`, absent, ""},
+		{`null`, `null`, ""},
+		{`null`, `[]`, ""},
+		{`null`, `["old"]`, "old"},
+		{`[]`, absent, ""},
+		{`[]`, `null`, ""},
+		{`[]`, `[]`, ""},
+		{`[]`, `["old"]`, "old"},
+		{`["new"]`, absent, "new"},
+		{`["new"]`, `null`, "new"},
+		{`["new"]`, `[]`, "new"},
+		{`["new"]`, `["old"]`, "new old"},
+		{`["new"]`, `["serfHealth"]`, "serfHealth new"},
+	} {
+		for serviceChecks, more := range map[string]string{absent: "", `null`: "", `[]`: "", `[{"ID":"service"}]`: " service"} {
+			body := `{"Name":"x"`
+			for name, value := range map[string]string{"NodeChecks": c.nodeChecks, "Checks": c.checks, "ServiceChecks": serviceChecks} {
+				if value != absent {
+					body += fmt.Sprintf(",%q:%s", name, value)
+				}
+			}
+			body += "}"
+			s := newSite(t)
+			setStatus := func(check, status string) {
+				if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{
+					Node:   catalog.Node{Node: "s1", Address: "10.0.0.1"},
+					Checks: []*catalog.Check{{CheckID: check, Status: status}},
+				}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			all := []string{"serfHealth", "new", "old", "service"}
+			for _, check := range all {
+				setStatus(check, catalog.Passing)
+			}
+			var got []string
+			for _, check := range all {
+				id := s.create(body)
+				setStatus(check, catalog.Critical)
+				if _, info := s.do("GET", "session/info/"+id, ""); !strings.Contains(info, id) {
+					got = append(got, check)
+				}
+				setStatus(check, catalog.Passing)
+			}
+			if want := strings.Fields(c.want + more); !slices.Equal(got, want) {
+				t.Errorf("%s: the session ends with %q, want %q", body, got, want)
+			}
+		}
+	}
+}
+
+func TestRefusedRequests(t *testing.T) {
+	s := newSite(t)
+	for _, c := range []struct {
+		body   string
+		status int
+		want   string
+	}{
+		{`{"NodeChecks":["nope"]}`, 500, "apply failed: Missing check 'nope' registration"},
+		{`{"Node":"nope"}`, 500, "apply failed: Missing node registration"},
+		{`{"Behavior":"x"}`, 500, "Invalid Behavior setting 'x'"},
+		{`{"TTL":"5s"}`, 500, "Invalid Session TTL '5000000000', must be between [10s=24h0m0s]"},
+		{`{"TTL":"25h"}`, 500, "Invalid Session TTL '90000000000000', must be between [10s=24h0m0s]"},
+		{`{"TTL":"-1s"}`, 500, "Invalid Session TTL '-1000000000', must be between [10s=24h0m0s]"},
+		{`{"TTL":"x"}`, 500, `Session TTL 'x' invalid: time: invalid duration "x"`},
+		{`{"TTL":10}`, 400, "Request decode failed: json: cannot unmarshal number into Go struct field creation.TTL of type string"},
+		{`{"LockDelay":"x"}`, 400, `Request decode failed: time: invalid duration "x"`},
+		{`{"LockDelay":true}`, 400, "Request decode failed: LockDelay must be a duration or a number"},
+		{`{`, 400, "Request decode failed: unexpected EOF"},
+	} {
+		if status, answer := s.do("PUT", "session/create", c.body); status != c.status || answer != c.want {
+			t.Errorf("%s: %d %s, want %d %s", c.body, status, answer, c.status, c.want)
+		}
+	}
+	s.expect("GET", "session/list", 200, "[]")
+	s.expect("GET", "session/info/nope", 200, "[]")
+	s.expect("GET", "session/info/", 400, "Missing session")
+	s.expect("GET", "session/node/", 400, "Missing node name")
+	s.expect("PUT", "session/destroy/nope", 200, "true")
+	s.expect("PUT", "session/renew/nope", 404, "Session id 'nope' not found")
+}
+
+func TestSessionsEndWithTheirTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		stop := s.lead()
+		id := s.create(`{"TTL":"10s","LockDelay":"3s"}`)
+		forever := s.create(``)
+		s.expect("PUT", "kv/k?acquire="+id, 200, "true")
+		time.Sleep(15 * time.Second)
+		if status, answer := s.do("PUT", "session/renew/"+id, ""); status != 200 || !strings.Contains(answer, id) {
+			t.Fatalf("renew: %d %s", status, answer)
+		}
+		time.Sleep(15 * time.Second)
+
+		// A new leader counts from its own beginning. Until then, nothing can be renewed.
+		stop()
+		s.restart()
+		s.expect("PUT", "session/renew/"+id, 500, "No cluster leader")
+		stop = s.lead()
+		time.Sleep(20*time.Second - time.Nanosecond)
+		synctest.Wait()
+		s.expect("PUT", "kv/k?acquire="+forever, 200, "false")
+		time.Sleep(time.Nanosecond)
+		synctest.Wait()
+		s.expect("GET", "session/info/"+id, 200, "[]")
+		s.expect("PUT", "session/renew/"+id, 404, "Session id '"+id+"' not found")
+
+		// The key cannot be locked for 3 s.
+		s.expect("PUT", "kv/k?acquire="+forever, 200, "false")
+		time.Sleep(3*time.Second - time.Nanosecond)
+		synctest.Wait()
+		s.expect("PUT", "kv/k?acquire="+forever, 200, "false")
+		time.Sleep(time.Nanosecond)
+		synctest.Wait()
+		s.expect("PUT", "kv/k?acquire="+forever, 200, "true")
+		stop()
+	})
+}
+
+func TestEndsAreWrittenAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		defer s.lead()()
+		id := s.create(`{"TTL":"10s"}`)
+		s.mu.Lock()
+		s.refuse = failure.New(failure.OutcomeUnknown, "no answer")
+		s.mu.Unlock()
+		time.Sleep(25 * time.Second)
+		synctest.Wait()
+		// The end may be applied later, so the session must not be renewed.
+		s.expect("PUT", "session/renew/"+id, 404, "Session id '"+id+"' not found")
+		s.mu.Lock()
+		s.refuse = nil
+		s.mu.Unlock()
+		time.Sleep(time.Second)
+		synctest.Wait()
+		s.expect("GET", "session/info/"+id, 200, "[]")
+	})
+}
+
+// TestRenewalDuringDestruction renews a session that is destroyed after the renewal has read it.
+func TestRenewalDuringDestruction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		defer s.lead()()
+		id := s.create(`{"TTL":"10s"}`)
+		s.authorizing = func() { s.expect("PUT", "session/destroy/"+id, 200, "true") }
+		s.do("PUT", "session/renew/"+id, "") // either answer is right
+		before := s.index
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if n := s.index - before; n > 1 {
+			t.Errorf("%d log entries for a session that does not exist, want at most 1", n)
+		}
+	})
+}
+
+func TestManySessionsEndTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		defer s.lead()()
+		for range 3000 {
+			s.create(`{"TTL":"10s"}`)
+		}
+		before := s.index
+		time.Sleep(20 * time.Second)
+		synctest.Wait()
+		s.expect("GET", "session/list", 200, "[]")
+		if n := s.index - before; n > 4 {
+			t.Errorf("%d log entries", n)
+		}
+	})
+}

@@ -1,0 +1,78 @@
+package snapshotapi
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/cluster"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/backup"
+)
+
+// schedulePath is the route that describes the scheduled snapshots. Consul has no such route.
+const schedulePath = "/v1/ctl/snapshots"
+
+// schedule is the response of schedulePath. Durations are in seconds, as measured by the leader, so that the clock of
+// the client does not matter.
+type schedule struct {
+	// Enabled is false if no snapshots are scheduled; then the other fields are empty.
+	Enabled bool
+	// Place is the directory or the URL of the bucket, and Node the leader, which saves the snapshots.
+	Place, Node string
+	Interval    float64
+	// Running is the time since the leader began to be responsible for the snapshots.
+	Running float64
+	// Last is the newest stored snapshot, and Age the time since it was begun; null if there is none.
+	Last *backup.Snapshot
+	Age  *float64
+	// Error is the reason why the last attempt failed; empty if it succeeded.
+	Error string
+}
+
+// scheduled responds with the state of the scheduled snapshots.
+func (a *api) scheduled(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
+		return nil, err
+	}
+	s, _ := a.Schedule.Status()
+	now := time.Now()
+	if s.Place == "" {
+		return &httpapi.Response{Body: schedule{}}, nil
+	}
+	body := schedule{
+		Enabled: true, Place: s.Place, Node: a.Schedule.Node, Interval: s.Interval.Seconds(), Running: now.Sub(s.Since).Seconds(),
+	}
+	if !s.Last.Time.IsZero() {
+		age := now.Sub(s.Last.Time).Seconds()
+		body.Last, body.Age = &s.Last, &age
+	}
+	if s.Err != nil {
+		body.Error = s.Err.Error()
+	}
+	return &httpapi.Response{Body: body}, nil
+}
+
+// saveScheduled saves snapshots on the schedule while this server leads.
+func (a *api) saveScheduled(ctx context.Context) error {
+	return a.Schedule.Run(ctx, a.cluster, func(ctx context.Context, w io.Writer) error {
+		state, meta, err := a.state(ctx, query.Options{})
+		if err != nil {
+			return err
+		}
+		return a.archive(state, meta.Index)(w)
+	})
+}
+
+func (a *api) cluster() backup.Cluster {
+	tx, _ := a.DB.Read()
+	info, _ := cluster.Get(nil, tx) // without an ID, no snapshot is removed
+	c := backup.Cluster{ID: info.ID}
+	// Only the first restore of a rebuilt cluster causes a snapshot. One after each restore would rotate good ones away.
+	if len(info.Ancestors) > 0 {
+		c.MinIndex = indexJump
+	}
+	return c
+}

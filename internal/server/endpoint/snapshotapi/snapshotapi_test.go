@@ -1,0 +1,328 @@
+package snapshotapi_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/api/snapshot"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/backup"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/snapshotapi"
+	"github.com/ctl-sh/ctl/internal/server/leader"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/session"
+)
+
+// site is a single-server cluster.
+type site struct {
+	t    testing.TB
+	db   *store.DB
+	mux  *httpapi.Mux
+	http *httptest.Server
+	dir  string
+
+	schedule *backup.Scheduler
+	duties   []leader.Duty
+
+	mu     sync.Mutex
+	index  uint64
+	refuse func(typ uint8) error
+}
+
+func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refuse != nil {
+		if err := s.refuse(typ); err != nil {
+			return nil, err
+		}
+	}
+	s.index++
+	return storetest.TryApply(s.t, s.db, s.index, typ, body)
+}
+
+func (*site) Here(httpapi.Where, string) bool { return true }
+func (*site) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+	panic("nothing is elsewhere")
+}
+func (*site) ReadBarrier(context.Context) error { return nil }
+func (*site) Contact() (bool, time.Duration)    { return true, 0 }
+func (*site) Complete() bool                    { return true }
+
+func newSite(t testing.TB) *site {
+	t.Helper()
+	s := &site{t: t, dir: t.TempDir(), db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
+	d := edge.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler)}
+	s.schedule = backup.New(backup.Config{Datacenter: "dc1", Node: "s1", Logger: d.Logger})
+	own := selfapi.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return s.mux.Do(ctx, r) })
+	e := snapshotapi.New(d, snapshotapi.Config{Recovery: func() uint64 { return 0 }, Own: own, Dir: s.dir, Describe: func(m *archive.Meta) { m.ID, m.Term = "2-9-1", 2 }, Schedule: s.schedule})
+	s.duties = e.Duties
+	var err error
+	s.mux, err = httpapi.NewMux(httpapi.Config{Routes: append(e.Routes, kvapi.New(d, kvapi.Config{MaxValueBytes: 8 << 20}).Routes...), Dispatcher: s})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.http = httptest.NewServer(s.mux)
+	t.Cleanup(s.http.Close)
+	return s
+}
+
+func (s *site) do(method, path string, body []byte) (status int, answer string, header http.Header) {
+	s.t.Helper()
+	req, err := http.NewRequestWithContext(s.t.Context(), method, s.http.URL+"/v1/"+path, bytes.NewReader(body))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	resp, err := s.http.Client().Do(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return resp.StatusCode, string(b), resp.Header
+}
+
+func (s *site) put(key, value string) {
+	s.t.Helper()
+	if status, answer, _ := s.do("PUT", "kv/"+key, []byte(value)); status != 200 {
+		s.t.Fatal(status, answer)
+	}
+}
+
+func (s *site) save() []byte {
+	s.t.Helper()
+	status, answer, h := s.do("GET", "snapshot", nil)
+	if status != 200 || h.Get("Content-Type") != "application/x-gzip" || h.Get("X-Consul-Index") == "" || h.Get("X-Consul-KnownLeader") != "true" {
+		s.t.Fatalf("save: %d %v %.100s", status, h, answer)
+	}
+	return []byte(answer)
+}
+
+func (s *site) keys() string {
+	s.t.Helper()
+	_, answer, _ := s.do("GET", "kv/?keys", nil)
+	return answer
+}
+
+func TestSaveAndRestore(t *testing.T) {
+	s := newSite(t)
+	s.put("a", "1")
+	s.put("big", strings.Repeat("0123456789", 500_000))
+	saved := s.save()
+	before, _, _ := s.do("GET", "kv/a", nil)
+	s.put("a", "2")
+	s.put("late", "x")
+	_, _, h := s.do("GET", "kv/a", nil)
+
+	// A reader waits for a change of the key.
+	woken := make(chan string, 1)
+	go func() {
+		_, answer, now := s.do("GET", "kv/a?raw&wait=1m&index="+h.Get("X-Consul-Index"), nil)
+		woken <- answer + " " + now.Get("X-Consul-Index")
+	}()
+	// It may also ask after the restore.
+	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 200 || answer != "" || before != 200 {
+		t.Fatalf("restore: %d %s", status, answer)
+	}
+	tx, _ := s.db.Read()
+	restored := store.Restored(tx)
+	if restored < 1_000_000_000 {
+		t.Errorf("restored at index %d, want a jump of at least 1,000,000,000", restored)
+	}
+	index := fmt.Sprint(restored)
+	if got := <-woken; got != "1 "+index {
+		t.Errorf("the reader got %q, want the restored value at %s", got, index)
+	}
+	if got := s.keys(); got != `["a","big"]` {
+		t.Errorf("keys %s", got)
+	}
+	if _, answer, now := s.do("GET", "kv/a", nil); now.Get("X-Consul-Index") != index || !strings.Contains(answer, `"ModifyIndex":1}`) {
+		t.Errorf("read at %s: %s", now.Get("X-Consul-Index"), answer)
+	}
+	s.put("a", "3")
+	if _, _, now := s.do("GET", "kv/a", nil); now.Get("X-Consul-Index") != fmt.Sprint(restored+1) || now.Get("X-Ctl-Restore-Index") != index {
+		t.Errorf("the next write has index %s after %s", now.Get("X-Consul-Index"), index)
+	}
+	if left, _ := os.ReadDir(s.dir); len(left) != 0 {
+		t.Errorf("files are left: %v", left)
+	}
+}
+
+func TestRefusedArchivesChangeNothing(t *testing.T) {
+	s := newSite(t)
+	s.put("a", "1")
+	saved := s.save()
+	s.put("b", "1")
+	before := s.index
+	for n := range saved {
+		if status, answer, _ := s.do("PUT", "snapshot", saved[:n]); status != 500 {
+			t.Fatalf("%d of %d bytes: %d %s", n, len(saved), status, answer)
+		}
+	}
+	if status, answer, _ := s.do("PUT", "snapshot", nil); status != 500 || answer != "failed to decompress snapshot: EOF" {
+		t.Errorf("no archive: %d %s", status, answer)
+	}
+	if status, answer, _ := s.do("PUT", "snapshot", pack(t, "\x83\xa9LastIndex")); status != 500 || !strings.Contains(answer, "made by Consul") {
+		t.Errorf("an archive of Consul: %d %s", status, answer)
+	}
+	if status, answer, _ := s.do("PUT", "snapshot", pack(t, "T\x07unknownE\x01\x00")); status != 501 || !strings.Contains(answer, `"unknown"`) || !strings.HasPrefix(answer, "ctl v9 saved the snapshot") {
+		t.Errorf("an archive of a newer version: %d %s", status, answer)
+	}
+	if s.index != before || s.keys() != `["a","b"]` {
+		t.Errorf("%d log entries, keys %s", s.index-before, s.keys())
+	}
+}
+
+// TestTextsOfRefusedArchives compares the responses with those of Consul.
+func TestTextsOfRefusedArchives(t *testing.T) {
+	s := newSite(t)
+	s.put("a", "1")
+	good := s.save()
+	sum := func(b string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(b))) }
+	const meta, state = `{"Version":1,"Size":5}`, "state"
+	sums := sum(meta) + "  meta.json\n" + sum(state) + "  state.bin\n"
+	for _, c := range []struct {
+		name    string
+		archive []byte
+		want    string
+	}{
+		{"nothing", nil, "failed to decompress snapshot: EOF"},
+		{"text", []byte("text"), "failed to decompress snapshot: unexpected EOF"},
+		{"half an archive", good[:len(good)/2], "failed to read snapshot file: failed to read or write snapshot data: unexpected EOF"},
+		{"meta.json changed", packAll(t, "meta.json", meta+" ", "state.bin", state, "SHA256SUMS", sums),
+			`failed to read snapshot file: failed checking integrity of snapshot: hash check failed for "meta.json"`},
+		{"a fourth file", packAll(t, "meta.json", meta, "extra", ""), `failed to read snapshot file: unexpected file "extra" in snapshot`},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if status, answer, _ := s.do("PUT", "snapshot", c.archive); status != 500 || answer != c.want {
+				t.Errorf("got %d %s, want 500 %s", status, answer, c.want)
+			}
+		})
+	}
+}
+
+// pack returns an archive with any state.
+func pack(t *testing.T, state string) []byte {
+	t.Helper()
+	meta := fmt.Sprintf(`{"Version":1,"ID":"1-1-1","Index":1,"Size":%d,"Program":"ctl v9"}`, len(state))
+	sums := fmt.Sprintf("%x  meta.json\n%x  state.bin\n", sha256.Sum256([]byte(meta)), sha256.Sum256([]byte(state)))
+	return packAll(t, "meta.json", meta, "state.bin", state, "SHA256SUMS", sums)
+}
+
+// packAll returns an archive with these names and contents of files.
+func packAll(t *testing.T, files ...string) []byte {
+	t.Helper()
+	var out bytes.Buffer
+	zip := gzip.NewWriter(&out)
+	w := tar.NewWriter(zip)
+	for m := range slices.Chunk(files, 2) {
+		if err := w.WriteHeader(&tar.Header{Name: m[0], Mode: 0o600, Size: int64(len(m[1]))}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.WriteString(w, m[1]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := zip.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return out.Bytes()
+}
+
+func TestInterruptedRestore(t *testing.T) {
+	s := newSite(t)
+	s.put("a", "1")
+	saved := s.save()
+	s.put("a", "2")
+	staged := 0
+	s.refuse = func(typ uint8) error {
+		if typ == store.TypeStage {
+			staged++
+		}
+		if staged == 2 {
+			return failure.New(failure.NoLeader, failure.TextNoLeader)
+		}
+		return nil
+	}
+	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 500 || !strings.Contains(answer, "nothing was changed") {
+		t.Errorf("%d %s", status, answer)
+	}
+	if _, answer, _ := s.do("GET", "kv/a?raw", nil); answer != "2" || s.db.Restoring() != "" {
+		t.Errorf("value %q, restoring %q", answer, s.db.Restoring())
+	}
+	s.refuse = nil
+	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 200 {
+		t.Errorf("the next restore: %d %s", status, answer)
+	}
+}
+
+func TestTwoRestoresAtOnce(t *testing.T) {
+	s := newSite(t)
+	s.put("a", "1")
+	saved := s.save()
+	begun, goOn := make(chan struct{}), make(chan struct{})
+	var once sync.Once
+	s.refuse = func(typ uint8) error {
+		once.Do(func() { close(begun); <-goOn })
+		return nil
+	}
+	first := make(chan int, 1)
+	go func() { status, _, _ := s.do("PUT", "snapshot", saved); first <- status }()
+	<-begun
+	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 409 || !strings.Contains(answer, "another snapshot is being restored") {
+		t.Errorf("%d %s", status, answer)
+	}
+	close(goOn)
+	if status := <-first; status != 200 {
+		t.Errorf("the first restore: %d", status)
+	}
+}
+
+func TestRestoreWaitsForABusyLog(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.put("saved", "1")
+	_, saved, _ := s.do("GET", "snapshot", nil)
+	s.put("late", "1")
+	calls := 0
+	s.refuse = func(uint8) error {
+		if calls++; calls%2 == 1 {
+			return failure.New(failure.RateLimited, "too many bytes are waiting for the log")
+		}
+		return nil
+	}
+	if status, body, _ := s.do("PUT", "snapshot", []byte(saved)); status != 200 || s.keys() != `["saved"]` {
+		t.Errorf("restore: %d %s, keys %s; want 200 and the saved key", status, body, s.keys())
+	}
+}

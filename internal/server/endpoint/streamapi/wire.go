@@ -1,0 +1,24 @@
+package changesapi
+
+import "github.com/ctl-sh/ctl/internal/rpc"
+
+//go:generate go tool -modfile=../../../../scripts/tools/go.mod msgp -file wire.go -o wire_gen.go -io=false -tests=false
+
+// Request is the request for a stream of topics from a server.
+type Request struct {
+	// Topics are names; those in Have are followed starting at position From.
+	Topics []string `msg:"t"`
+	Have   []string `msg:"h"`
+	From   string   `msg:"f"`
+	Token  string   `msg:"k"`
+	// Datacenter is the one whose topics are requested; empty is that of the server.
+	Datacenter string `msg:"d"`
+}
+
+// Chunk is a part of a stream: one or more whole lines.
+type Chunk struct {
+	Lines []byte `msg:"l"`
+}
+
+// Stream is the name of the RPC method that ServeRPC implements.
+var Stream = rpc.Stream[Request, Chunk]{Name: "changes.stream", Callers: rpc.Agents}

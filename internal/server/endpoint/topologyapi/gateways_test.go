@@ -1,0 +1,155 @@
+package topologyapi_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/topologyapi"
+)
+
+// peer adds the peering west, which exports mysql. gateway and proxies describe what is known of it.
+func (s *server) peer(gateway bool, proxies string) {
+	s.t.Helper()
+	row := &peering.Peering{Name: "west", ID: "1", State: peering.Active}
+	if gateway {
+		row.Remote.Gateways = []peering.Gateway{{Host: "192.0.2.1", Port: 8443}}
+	}
+	if _, err := s.Apply(s.t.Context(), peering.TypeChange, &peering.Change{Name: "west", Peering: row}); err != nil {
+		s.t.Fatal(err)
+	}
+	if proxies == "" {
+		return
+	}
+	imported := &peering.Import{Peering: "1", Peer: "west", Services: []*peering.Update{{Name: "mysql", Proxies: proxies}}}
+	if _, err := s.Apply(s.t.Context(), peering.TypeImport, imported); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// TestGateways lists the steps of calls through gateways, to other clusters, and of gRPC programs. A step that is not met begins
+// with "no".
+func TestGateways(t *testing.T) {
+	t.Parallel()
+	const (
+		front  = `{"Kind":"ingress-gateway","Name":"front","Listeners":[{"Port":3306,"Services":[{"Name":"db"}]}]}`
+		behind = `{"Kind":"terminating-gateway","Name":"outside","Services":[{"Name":"db"}]}`
+		far    = `{"Kind":"service-resolver","Name":"db","Redirect":{"Datacenter":"dc2"}}`
+		local  = `{"Kind":"proxy-defaults","Name":"global","MeshGateway":{"Mode":"local"}}`
+		west   = `sidecar web {"DestinationName":"mysql","DestinationPeer":"west","LocalBindPort":9191}`
+		access = "yes the default of the cluster allows the calls"
+		caller = "yes the proxy of web is healthy"
+		to     = caller + "\nyes web reaches db at 127.0.0.1:9191, an upstream of its proxy\n" + access
+		toWest = caller + "\nyes web reaches mysql at 127.0.0.1:9191, an upstream of its proxy\n"
+	)
+	for _, c := range []struct {
+		name, call string
+		writes     []string
+		// peer has the settings of the other cluster, if there is one.
+		peer func(*server)
+		want string
+	}{
+		{
+			name: "an ingress gateway", call: "front db", writes: []string{"gateway front ingress-gateway", front, "sidecar db"},
+			want: "yes the instance of front is healthy\nyes clients reach db at port 3306 of front\n" + access + "\nyes the instance of db is healthy",
+		},
+		{
+			name: "an ingress gateway without the service", call: "front web", writes: []string{"gateway front ingress-gateway", "failing front", front, "sidecar web"},
+			want: "no the instance of front fails its checks; ctl why front\n" +
+				"no no port of front leads to web: add it to the listeners of its configuration entry, of the kind ingress-gateway\n" + access + "\nyes the instance of web is healthy",
+		},
+		{
+			name: "an API gateway without a route", call: "gw db", writes: []string{"gateway gw api-gateway", "sidecar db"},
+			want: "yes the instance of gw is healthy\nno no route leads from gw to db: write one of the kind http-route or tcp-route, whose parent is gw\n" +
+				access + "\nyes the instance of db is healthy",
+		},
+		{
+			name: "a terminating gateway", call: "web db", writes: []string{"sidecar web " + toDB, "service db", "failing db", behind, "gateway outside terminating-gateway"},
+			want: to + "\nyes the terminating gateway of db is healthy\nno the instance of db fails its checks; ctl why db",
+		},
+		{
+			name: "a terminating gateway that does not run", call: "web db", writes: []string{"sidecar web " + toDB, "service db", behind},
+			want: to + "\nno the terminating gateway outside, which leads to db, is not registered; ctl connect proxy -gateway=terminating -register -service=outside",
+		},
+		{
+			name: "another datacenter without gateways here", call: "web db", writes: []string{"sidecar web " + toDB, far, local},
+			want: to + "\nno the calls need a mesh gateway in datacenter dc1, which has none; ctl connect proxy -gateway=mesh -register\n" +
+				"yes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
+		},
+		{
+			name: "another datacenter with a gateway here", call: "web db", writes: []string{"sidecar web " + toDB, far, local, "gateway mg mesh-gateway"},
+			want: to + "\nyes the mesh gateway of datacenter dc1 is healthy\nyes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
+		},
+		{
+			name: "gateways that only the upstream selects", call: "web db",
+			writes: []string{`sidecar web {"DestinationName":"db","LocalBindPort":9191,"MeshGateway":{"Mode":"local"}}`, far, "gateway mg mesh-gateway", "failing mg"},
+			want: to + "\nno the mesh gateway of datacenter dc1 fails its checks; ctl why mg\n" +
+				"yes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
+		},
+		{
+			name: "another cluster", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.peer(true, "passing") },
+			want: toWest + "yes mysql is healthy in the cluster west, whose intentions decide about the calls",
+		},
+		{
+			name: "another cluster without a gateway", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.peer(false, "passing") },
+			want: toWest + "no the cluster west has no healthy mesh gateway, through which it would accept the calls",
+		},
+		{
+			name: "another cluster that does not export the service", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.peer(true, "") },
+			want: toWest + "no the cluster west does not export mysql, or has not connected yet; ctl peering read -name=west",
+		},
+		{
+			name: "an unknown cluster", call: "web mysql", writes: []string{west},
+			want: toWest + "no there is no peering with the name west; ctl peering list",
+		},
+		{
+			name: "a redirect to another cluster", call: "web db", peer: func(s *server) { s.peer(true, "critical") },
+			writes: []string{"sidecar web " + toDB, `{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"mysql","Peer":"west"}}`},
+			want:   strings.TrimSuffix(to, access) + "no no proxy of mysql in the cluster west is healthy",
+		},
+		{
+			name: "a caller of another cluster", call: "x web", writes: []string{"sidecar web", `{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"x","Peer":"west","Action":"allow"}]}`},
+			want: "no web is not exported to the cluster west; ctl services export -name=web -consumer-peers=west\n" +
+				"no the calls need a mesh gateway in datacenter dc1, which has none; ctl connect proxy -gateway=mesh -register\n" +
+				"yes the intention west/x => web allows the calls\nyes the instance of web is healthy",
+		},
+		{
+			name: "a gRPC program", call: "web api", writes: []string{"native api"},
+			want: "yes web has no proxy, which only gRPC programs do not need; ctl connect grpc web\nyes gRPC programs reach api as xds:///api\n" + access + "\nyes the instance of api is healthy",
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			s := newServer(t, authz.Open{}, topologyapi.Config{Allow: true})
+			if c.peer != nil {
+				c.peer(s)
+			}
+			s.write(c.writes...)
+			from, to, _ := strings.Cut(c.call, " ")
+			service, other := from, to
+			if from == "x" {
+				service, other = to, ""
+			}
+			var got []string
+			calls := s.read(service+"&to="+other, "").Calls
+			wanted := slices.ContainsFunc(calls, func(c *topologyapi.Call) bool { return c.Proxies > 0 })
+			for _, call := range calls {
+				if call.From != from || call.To != to && call.Upstream != to || wanted && call.Proxies == 0 {
+					continue // as ctl why does
+				}
+				for _, step := range call.Steps {
+					line := "no "
+					if step.OK {
+						line = "yes "
+					}
+					got = append(got, strings.TrimSuffix(line+step.Text+"; "+step.Command, "; "))
+				}
+			}
+			if text := strings.Join(got, "\n"); text != c.want {
+				t.Errorf("steps of %s\n%s\nwant\n%s", c.call, text, c.want)
+			}
+		})
+	}
+}

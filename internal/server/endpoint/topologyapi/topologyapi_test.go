@@ -1,0 +1,353 @@
+package topologyapi_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/acl/rules"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/ca"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/configentry"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/configentryapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/topologyapi"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/virtualip"
+)
+
+// server is a cluster of one server, with the routes of the catalog, of configuration entries and of topologies.
+type server struct {
+	t     *testing.T
+	db    *store.DB
+	mux   http.Handler
+	mu    sync.Mutex
+	index uint64
+}
+
+func (s *server) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.index++
+	return storetest.TryApply(s.t, s.db, s.index, typ, body)
+}
+
+func (*server) Here(httpapi.Where, string) bool { return true }
+func (*server) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+	panic("nothing is elsewhere")
+}
+func (*server) ReadBarrier(context.Context) error { return nil }
+func (*server) Contact() (bool, time.Duration)    { return true, 0 }
+func (*server) Complete() bool                    { return true }
+
+func newServer(t *testing.T, auth authz.Resolver, c topologyapi.Config) *server {
+	t.Helper()
+	s := &server{t: t, db: storetest.Open(t, catalog.Module(), configentry.Module(), ca.Module(), virtualip.Module(), peering.Module())}
+	d := edge.Deps{
+		Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth, Logger: slog.New(slog.DiscardHandler),
+	}
+	var routes []httpapi.Route
+	for _, e := range []edge.Edge{
+		catalogapi.New(d, catalogapi.Config{}), configentryapi.New(d, configentryapi.Config{Writer: configentryapi.NewWriter(d)}), topologyapi.New(d, c),
+	} {
+		routes = append(routes, e.Routes...)
+	}
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: s, NodeName: "n1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.mux = mux
+	return s
+}
+
+// do sends a request such as "PUT /config {}" and returns the response.
+func (s *server) do(request, token string) *httptest.ResponseRecorder {
+	s.t.Helper()
+	method, rest, _ := strings.Cut(request, " ")
+	path, body, _ := strings.Cut(rest, " ")
+	w := httptest.NewRecorder()
+	r := httptest.NewRequest(method, "/v1"+path, strings.NewReader(body))
+	r.Header.Set("X-Consul-Token", token)
+	s.mux.ServeHTTP(w, r)
+	return w
+}
+
+// write performs writes in the short form of entries: "service NAME", "sidecar NAME UPSTREAMS", "native NAME", "gateway NAME KIND",
+// "critical NAME" for its sidecar, "failing NAME" or the JSON of a configuration entry.
+func (s *server) write(writes ...string) {
+	s.t.Helper()
+	for _, text := range writes {
+		request := "PUT /config " + text
+		if !strings.HasPrefix(text, "{") {
+			f := strings.Fields(text + " .")
+			node := `{"Node":"n-` + f[1] + `","Address":"10.0.0.1",`
+			switch f[0] {
+			case "service":
+				request = "PUT /catalog/register " + node + `"Service":{"Service":"` + f[1] + `","Port":80}}`
+			case "sidecar":
+				upstreams := strings.Join(f[2:len(f)-1], " ")
+				request = "PUT /catalog/register " + node + `"Service":{"Service":"` + f[1] + `-sidecar-proxy","Kind":"connect-proxy","Port":21000,"Meta":{"version":"1"},` +
+					`"Proxy":{"DestinationServiceName":"` + f[1] + `","Upstreams":[` + upstreams + `]}}}`
+			case "transparent":
+				request = "PUT /catalog/register " + node + `"Service":{"Service":"` + f[1] + `-sidecar-proxy","Kind":"connect-proxy","Port":21000,` +
+					`"Proxy":{"DestinationServiceName":"` + f[1] + `","Mode":"transparent"}}}`
+			case "native":
+				request = "PUT /catalog/register " + node + `"Service":{"Service":"` + f[1] + `","Port":80,"Connect":{"Native":true}}}`
+			case "gateway":
+				request = "PUT /catalog/register " + node + `"Service":{"Service":"` + f[1] + `","Port":8443,"Kind":"` + f[2] + `"}}`
+			case "failing":
+				request = "PUT /catalog/register " + node + `"Check":{"CheckID":"own","Status":"critical","ServiceID":"` + f[1] + `"}}`
+			case "critical":
+				request = "PUT /catalog/register " + node + `"Check":{"CheckID":"up","Status":"critical","Output":"connection refused","ServiceID":"` + f[1] + `-sidecar-proxy"}}`
+			}
+		}
+		if w := s.do(request, "all"); w.Code != http.StatusOK {
+			s.t.Fatalf("%s: %d %s", request, w.Code, w.Body)
+		}
+	}
+}
+
+// read returns a topology.
+func (s *server) read(path, token string) *topologyapi.Topology {
+	s.t.Helper()
+	w := s.do("GET /ctl/topology?service="+path, token)
+	found := &topologyapi.Topology{}
+	if err := json.Unmarshal(w.Body.Bytes(), found); err != nil || w.Code != http.StatusOK {
+		s.t.Fatalf("GET %s: %d %s", path, w.Code, w.Body)
+	}
+	return found
+}
+
+// brief describes a call in one line.
+func brief(c *topologyapi.Call) string {
+	text := c.From + " > " + c.To
+	if c.Peer != "" {
+		text += " peer " + c.Peer
+	}
+	if c.Proxies > 0 {
+		text += fmt.Sprintf(" by %d for %s at %s", c.Proxies, c.Upstream, c.Address)
+	}
+	by := "default"
+	if c.Intention != nil {
+		by = c.Intention.String()
+	}
+	return text + ": " + c.Result + " by " + by
+}
+
+const (
+	toDB  = `{"DestinationName":"db","LocalBindPort":9191}`
+	toAPI = `{"DestinationName":"api","LocalBindPort":9192}`
+)
+
+func intention(from, to, action string) string {
+	return `{"Kind":"service-intentions","Name":"` + to + `","Sources":[{"Name":"` + from + `","Action":"` + action + `"}]}`
+}
+
+// TestCalls lists the calls to and from a service: wanted ones first, then those with intentions, then all others.
+func TestCalls(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, authz.Open{}, topologyapi.Config{Allow: true})
+	s.write("service web", "sidecar web "+toDB+","+toAPI, "service db", "sidecar db", "sidecar shop {\"DestinationName\":\"web\"}",
+		"sidecar other "+toDB, // concerns web only if db leads to it
+		`{"Kind":"service-resolver","Name":"api","Redirect":{"Service":"api2"}}`,
+		`{"Kind":"service-resolver","Name":"old","Redirect":{"Service":"web"}}`,
+		`sidecar late {"DestinationName":"old","LocalBindPort":1},{"DestinationType":"prepared_query","DestinationName":"web"}`,
+		`sidecar far {"DestinationName":"web","DestinationPeer":"paris"}`,
+		intention("*", "db", "deny"), intention("web", "queue", "allow"),
+		`{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"shop","Action":"allow"},{"Name":"x","Peer":"paris","Action":"deny"},{"Name":"*","Action":"deny"}]}`,
+	)
+	var got []string
+	for _, c := range s.read("web", "").Calls {
+		got = append(got, brief(c))
+	}
+	want := []string{
+		"late > web by 1 for old at 127.0.0.1:1: deny by * => web",
+		"shop > web by 1 for web at : allow by shop => web",
+		"x > web peer paris: deny by paris/x => web",
+		"* > web: deny by * => web",
+		"web > api2 by 1 for api at 127.0.0.1:9192: allow by default",
+		"web > db by 1 for db at 127.0.0.1:9191: deny by * => db",
+		"web > queue: allow by web => queue",
+		"web > *: allow by default",
+	}
+	if text := strings.Join(got, "\n"); text != strings.Join(want, "\n") {
+		t.Errorf("calls of web:\n%s\nwant\n%s", text, strings.Join(want, "\n"))
+	}
+}
+
+// TestSteps finds the condition that calls from web to db do not meet.
+func TestSteps(t *testing.T) {
+	t.Parallel()
+	working := []string{"service web", "sidecar web " + toDB, "service db", "sidecar db"}
+	for _, c := range []struct {
+		name   string
+		writes []string
+		failed string // the text and command of the first step that is not met
+	}{
+		{"nothing is registered", nil, "web is not registered; ctl why web"},
+		{"no proxy", []string{"service web"}, "web has no proxy: add connect { sidecar_service {} } to its registration"},
+		{"the proxy fails", append(working, "critical web"), "the proxy of web fails its checks; ctl why web-sidecar-proxy"},
+		{"no upstream", []string{"sidecar web", "sidecar db"}, "no proxy of web has the upstream db: add it to the registration, with a local_bind_port"},
+		{"a transparent proxy needs none", []string{"transparent web", "sidecar db"}, ""},
+		{"all works", working, ""},
+		{"denied for all", append(working, intention("*", "db", "deny")), "the intention * => db denies the calls; ctl intention create web db"},
+		{"denied for one", append(working, intention("web", "db", "deny")), "the intention web => db denies the calls; ctl intention create -replace web db"},
+		{"the destination is not registered", working[:2], "db is not registered; ctl why db"},
+		{"the destination has no proxy", working[:3], "db has no proxy: add connect { sidecar_service {} } to its registration"},
+		{"the destination fails, and so does its proxy", append(working, "failing db", "critical db"), "the instance of db fails its checks; ctl why db"},
+		{"the destination fails, but its proxy passes", append(working, "failing db"), "the instance of db fails its checks; ctl why db"},
+		{"only the proxy of the destination fails", append(working, "critical db"), "the proxy of db fails its checks; ctl why db-sidecar-proxy"},
+		{
+			"an empty subset", append(working, `{"Kind":"service-resolver","Name":"db","DefaultSubset":"v2","Subsets":{"v2":{"Filter":"Service.Meta.version == \"2\""}}}`),
+			"the filter of the subset selects no instance; ctl config chain db",
+		},
+		{
+			"a redirect to another service",
+			[]string{"transparent web", "sidecar db", "sidecar spare", intention("web", "db", "allow"), `{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"spare"}}`},
+			"configuration entries send the calls to other services; ctl config chain db",
+		},
+		{
+			"failover to another service", append(working, "critical db", "sidecar spare", `{"Kind":"service-resolver","Name":"db","Failover":{"*":{"Service":"spare"}}}`),
+			"the proxy of db fails its checks; ctl why db-sidecar-proxy",
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			s := newServer(t, authz.Open{}, topologyapi.Config{Allow: true})
+			s.write(c.writes...)
+			failed := "no call"
+			for _, call := range s.read("web&to=db", "").Calls {
+				if call.From != "web" || call.To != "db" {
+					continue
+				}
+				failed = ""
+				for _, step := range call.Steps {
+					if !step.OK && failed == "" {
+						failed = strings.TrimSuffix(step.Text+"; "+step.Command, "; ")
+					}
+				}
+			}
+			if failed != c.failed {
+				t.Errorf("the first failed step is %q, want %q", failed, c.failed)
+			}
+		})
+	}
+}
+
+// TestTokens reads which requests an intention allows that only Envoy can check.
+func TestTokens(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, authz.Open{}, topologyapi.Config{Allow: true})
+	s.write("service web", "sidecar web "+toDB, "service db", "sidecar db",
+		`{"Kind":"jwt-provider","Name":"okta","JSONWebKeySet":{"Local":{"Filename":"/keys"}}}`,
+		`{"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"allow"}],"JWT":{"Providers":[{"Name":"okta"}]}}`)
+	const want = "the intention web => db allows the calls, and requires a JSON Web Token of okta; " +
+		"only Envoy can check that, and the built-in proxy refuses all connections"
+	for _, call := range s.read("web&to=db", "").Calls {
+		for _, step := range call.Steps {
+			if call.From == "web" && call.To == "db" && step.Check == topologyapi.CheckIntention && (step.Text != want || !step.OK) {
+				t.Errorf("got  %t %s\nwant true %s", step.OK, step.Text, want)
+			}
+		}
+	}
+}
+
+// TestChains counts the instances of each target.
+func TestChains(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, authz.Open{}, topologyapi.Config{})
+	s.write("sidecar web", "critical web", "sidecar spare",
+		`{"Kind":"service-defaults","Name":"web","Protocol":"http"}`, `{"Kind":"service-defaults","Name":"spare","Protocol":"http"}`,
+		`{"Kind":"service-resolver","Name":"web","Subsets":{"v1":{"Filter":"Service.Meta.version == \"1\""}},"Failover":{"*":{"Targets":[{"Service":"spare"},{"Datacenter":"dc2"}]}}}`,
+		`{"Kind":"service-splitter","Name":"web","Splits":[{"Weight":90,"ServiceSubset":"v1"},{"Weight":10,"Service":"spare"}]}`,
+		`{"Kind":"service-router","Name":"web","Routes":[{"Match":{"HTTP":{"PathPrefix":"/new"}},"Destination":{"Service":"spare"}}]}`,
+	)
+	got, err := json.Marshal(s.read("web", "").Chains["web"])
+	want := `{"Protocol":"http","Rules":[{"Requests":"/new*","Shares":[{"Percent":100,"Targets":[{"Service":"spare","Instances":1,"Healthy":1}]}]},` +
+		`{"Requests":"all others","Shares":[{"Percent":90,"Targets":[{"Service":"web","Subset":"v1","Instances":1,"Healthy":0},` +
+		`{"Service":"spare","Instances":1,"Healthy":1},{"Service":"web","Subset":"v1","Datacenter":"dc2","Instances":0,"Healthy":0}]},` +
+		`{"Percent":10,"Targets":[{"Service":"spare","Instances":1,"Healthy":1}]}]}]}`
+	if err != nil || string(got) != want {
+		t.Errorf("chain\n%s, %v\nwant\n%s", got, err, want)
+	}
+}
+
+// ruled gives a token the rules that its secret contains; "all" permits everything.
+type ruled struct{}
+
+func (ruled) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+	if token == "all" {
+		return authz.Open{}.Resolve(context.Background(), "")
+	}
+	parsed, err := rules.Parse(token)
+	return rules.NewSet([]rules.Policy{{Rules: parsed}}, false), err
+}
+
+// TestRights hides services, nodes and intentions that a token may not read.
+func TestRights(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, ruled{}, topologyapi.Config{Allow: true})
+	s.write("sidecar web "+toDB+","+toAPI, intention("web", "db", "deny"))
+	for _, path := range []string{"web", "api&to=web"} {
+		if w := s.do("GET /ctl/topology?service="+path, `service "api" { policy = "read" }`); w.Code != http.StatusForbidden {
+			t.Errorf("%s without the right for web: %d %s, want 403", path, w.Code, w.Body)
+		}
+	}
+	found := s.read("web", `service "web" { policy = "read" intentions = "deny" } service "db" { policy = "read" intentions = "deny" }`)
+	var got []string
+	for _, c := range found.Calls {
+		got = append(got, brief(c))
+	}
+	want := "* > web: allow by default\nweb > db by 1 for db at 127.0.0.1:9191: deny by default\nweb > *: allow by default"
+	if text := strings.Join(got, "\n"); text != want || len(found.Proxies) != 0 {
+		t.Errorf("calls\n%s\nand %d proxies; want\n%s\nand none, because the node is hidden", text, len(found.Proxies), want)
+	}
+	for rules, want := range map[string]int{
+		`service "web" { policy = "read" } node "n-web" { policy = "read" }`:        0, // the proxy is a service, too
+		`service_prefix "web" { policy = "read" } node "n-web" { policy = "read" }`: 1,
+	} {
+		if proxies := s.read("web", rules).Proxies; len(proxies) != want {
+			t.Errorf("%d proxies with the rules %s, want %d", len(proxies), rules, want)
+		}
+	}
+}
+
+// TestHiddenParts reads a topology in which hidden services and clusters take part.
+func TestHiddenParts(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, ruled{}, topologyapi.Config{Allow: true})
+	s.write("sidecar web", "sidecar secret", `sidecar shop {"DestinationName":"old","LocalBindPort":1}`,
+		`{"Kind":"service-resolver","Name":"old","Redirect":{"Service":"web"}}`,
+		`{"Kind":"service-resolver","Name":"web","Failover":{"*":{"Service":"secret"}}}`,
+		`{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"shop","Peer":"paris","Action":"deny"}]}`,
+	)
+	found := s.read("web", `service "web" { policy = "read" intentions = "deny" } service "shop" { policy = "read" intentions = "deny" }`)
+	for _, c := range found.Calls {
+		if c.Peer != "" {
+			t.Errorf("%s: only a hidden intention names this cluster", brief(c))
+		}
+	}
+	if found.Chains["old"] != nil {
+		t.Errorf("the chain of a hidden service is %+v, want none", found.Chains["old"])
+	}
+	got, err := json.Marshal(found.Chains["web"])
+	want := `{"Protocol":"tcp","Rules":[{"Requests":"all","Shares":[{"Percent":100,"Targets":[{"Service":"web","Instances":1,"Healthy":1},` +
+		`{"Service":"secret","Instances":0,"Healthy":0,"Problem":"the token may not read this service"}]}]}]}`
+	if err != nil || string(got) != want {
+		t.Errorf("chain\n%s, %v\nwant\n%s", got, err, want)
+	}
+}

@@ -1,0 +1,200 @@
+package txnapi
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/txn"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// plan is a transaction that was authorized against one state.
+type plan struct {
+	auth  authz.Authorizer
+	scope *catalog.Scope
+	// requested are the operations of the request, and ops those to run. They differ in reads that the token may not
+	// perform, whose outcome must not depend on the state.
+	requested, ops []*txn.Op
+	// rejected contains the errors of operations that are invalid or denied. Nothing runs if there are any.
+	rejected txn.Errors
+	// filtered is true if a read was dropped.
+	filtered bool
+}
+
+// authorize authorizes operations against the state tx, and adds the owners of the catalog rows that they change to
+// scope. It does not simulate the transaction: a row that an operation changes is either that of tx, or was written by
+// an earlier operation, whose owner is already in the scope.
+func authorize(tx *store.Txn, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (*plan, error) {
+	p := &plan{
+		auth:      auth,
+		scope:     scope,
+		requested: ops,
+		ops:       slices.Clone(ops),
+	}
+	for i := range ops {
+		switch err := p.authorizeOp(tx, i); {
+		case err == nil:
+		case failure.Is(err, failure.Internal):
+			return nil, err
+		default:
+			p.rejected = append(p.rejected, txn.Error{OpIndex: i, What: err.Error()})
+		}
+	}
+	return p, nil
+}
+
+func (p *plan) authorizeOp(tx *store.Txn, i int) error {
+	o := p.requested[i]
+	switch err := o.Validate(); {
+	case err != nil && reads(p.requested):
+		return nil // reported together with the errors of the other reads
+	case err != nil:
+		return err
+	case o.On == txn.Nothing:
+		return nil
+	case o.On == txn.Key:
+		return p.authorizeKey(i)
+	case o.Reads():
+		return p.authorizeGet(tx, i)
+	default:
+		return p.authorizeCatalogWrite(tx, i)
+	}
+}
+
+// drop replaces a read by an operation without a result.
+func (p *plan) drop(i int) { p.ops[i], p.filtered = &txn.Op{}, true }
+
+func (p *plan) authorizeKey(i int) error {
+	o := p.requested[i]
+	access, allow := authz.Write, p.auth.Allow
+	switch o.Verb {
+	case txn.Get, txn.GetOrEmpty:
+		if !p.auth.Allow(authz.Key, o.Key, authz.Read) {
+			p.drop(i)
+		}
+		return nil
+	case txn.GetTree:
+		if !authz.AllowAnyBelow(p.auth, authz.Key, o.Key, authz.Read) {
+			p.drop(i)
+		}
+		return nil
+	case txn.CheckIndex, txn.CheckSession:
+		access = authz.Read
+	case txn.DeleteTree:
+		allow = p.auth.AllowPrefix
+	default:
+	}
+	if !allow(authz.Key, o.Key, access) {
+		return authz.Denied(p.auth, authz.Key, o.Key, access)
+	}
+	return nil
+}
+
+// authorizeGet handles the read of a node, service or check. A node that is requested by name is treated like a key.
+// The owner of other objects is known only if they exist, so one that the token may not read is reported as missing.
+func (p *plan) authorizeGet(tx *store.Txn, i int) error {
+	o := p.requested[i]
+	if validateCatalogOp(o) != nil {
+		p.failRead(i)
+		return nil
+	}
+	if o.On == txn.Node && o.Node.ID == "" {
+		if !p.auth.Allow(authz.Node, o.Node.Node, authz.Read) {
+			p.drop(i)
+		}
+		return nil
+	}
+	found, err := o.Existing(tx)
+	if err == nil && !mayRead(p.auth, &found) {
+		p.failRead(i)
+	}
+	return err
+}
+
+// failRead replaces a read by one that fails when it runs, like that of a missing object: a rejection before that would
+// differ by the errors of the other operations.
+func (p *plan) failRead(i int) {
+	p.ops[i] = &txn.Op{
+		On:   txn.Node,
+		Verb: txn.Get,
+		Node: &catalog.Node{}, // no node has an empty name
+	}
+}
+
+// restoreErrors gives the reads that failRead replaced the errors of the requested operations.
+func (p *plan) restoreErrors(failed txn.Errors) txn.Errors {
+	for i, e := range failed {
+		if o := p.requested[e.OpIndex]; o != p.ops[e.OpIndex] {
+			failed[i].What = cmp.Or(validateCatalogOp(o), o.NotFound()).Error()
+		}
+	}
+	return failed
+}
+
+func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
+	o := p.requested[i]
+	if err := validateCatalogOp(o); err != nil {
+		return err
+	}
+	if o.On == txn.Service {
+		if err := catalogapi.Reserved(o.Service); err != nil {
+			return err
+		}
+	}
+	effects, err := o.Effects(tx).List()
+	if err != nil {
+		return err
+	}
+	for _, e := range effects {
+		if e.Missing && e.Requested.Service && registers(p.requested[:i], nodeName(o), e.Requested.Name) {
+			continue
+		}
+		if err := catalogapi.Authorize(p.auth, e, p.scope); err != nil {
+			return err
+		}
+	}
+	if o.On == txn.Service && (o.Verb == txn.Set || o.Verb == txn.CAS) {
+		return catalogapi.AuthorizeProxySettings(tx, p.auth, o.Node.Node, o.Service)
+	}
+	return nil
+}
+
+// registers reports whether one of the operations writes the service instance with an ID on a node.
+func registers(ops []*txn.Op, node, id string) bool {
+	node = strings.ToLower(node) // as the store folds it
+	return slices.ContainsFunc(ops, func(o *txn.Op) bool {
+		return o.On == txn.Service && (o.Verb == txn.Set || o.Verb == txn.CAS) &&
+			cmp.Or(o.Service.ID, o.Service.Service) == id && strings.ToLower(o.Node.Node) == node
+	})
+}
+
+// nodeName returns the name of the node in an operation on the catalog.
+func nodeName(o *txn.Op) string {
+	if o.On == txn.Check {
+		return o.Check.Node
+	}
+	return o.Node.Node
+}
+
+// mayRead reports whether the token may read a result.
+func mayRead(auth authz.Authorizer, x *txn.Result) bool {
+	switch {
+	case x.Key != nil:
+		return auth.Allow(authz.Key, x.Key.Key, authz.Read)
+	case x.Node != nil:
+		return auth.Allow(authz.Node, x.Node.Node, authz.Read)
+	case x.Service != nil:
+		return auth.Allow(authz.Service, x.Service.Service, authz.Read)
+	case x.Check != nil && x.Check.ServiceID != "":
+		return auth.Allow(authz.Service, x.Check.ServiceName, authz.Read)
+	case x.Check != nil:
+		return auth.Allow(authz.Node, x.Check.Node, authz.Read)
+	default:
+		return true
+	}
+}

@@ -1,0 +1,238 @@
+// Package txnapi is the edge of transactions: the HTTP route that applies them.
+//
+// Transactions that only read are answered by any server, with the consistency that the request
+// demands; others are applied by the leader. An operation that fails is part of the response, with
+// status 409, unless the body cannot be parsed or exceeds a limit.
+//
+// Source: the public documentation of the transaction HTTP API.
+package txnapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/txn"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Config contains the settings of the edge.
+type Config struct {
+	// MaxOps is the maximum number of operations, MaxBytes the maximum size of a body, and
+	// MaxValueBytes that of a key's value.
+	MaxOps, MaxBytes, MaxValueBytes int
+	// Member and Hint are those of catalogapi.Config.
+	Member func(node string) (id, address string, alive bool)
+	Hint   func(node string)
+	// Complete, if set, adds what the leader decides to a service before it is registered.
+	Complete func(ctx context.Context, s *catalog.Service) error
+}
+
+type api struct {
+	edge.Deps
+	Config
+}
+
+// New returns the edge.
+func New(d edge.Deps, c Config) edge.Edge {
+	a := &api{d, c}
+	return edge.Edge{Module: txn.Module(), Routes: []httpapi.Route{{
+		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.where, Handle: a.apply,
+		Permissions: authz.Permissions(authz.Read, authz.Key, authz.Service, authz.Node),
+		MaxBody:     int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",
+	}}}
+}
+
+// response is the body of a response. Metadata is only set if all operations read.
+type response struct {
+	Results           []result
+	Errors            txn.Errors
+	*httpapi.Metadata // only of transactions that only read
+}
+
+// result is the object that an operation returned; one member is set.
+type result struct {
+	KV      *kv.Entry     `json:",omitempty"`
+	Node    *catalog.Node `json:",omitempty"`
+	Service any           `json:",omitempty"`
+	Check   any           `json:",omitempty"`
+}
+
+func (a *api) apply(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	ops, err := a.parse(r)
+	if err != nil {
+		return nil, err
+	}
+	r.SetDecoded(ops)
+	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
+	if err != nil {
+		return nil, err
+	}
+	if reads(ops) {
+		return a.read(ctx, r, auth, ops)
+	}
+	results, err := catalogapi.RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
+		return a.write(ctx, auth, scope, ops)
+	})
+	if failed, ok := errors.AsType[txn.Errors](err); ok {
+		return &httpapi.Response{Status: http.StatusConflict, Body: response{Errors: failed}}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	a.notify(ops)
+	all, _ := results.([]txn.Result)
+	shown, _ := visible(r, auth, all)
+	return &httpapi.Response{Body: response{Results: shown}}, nil
+}
+
+// write authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if operations were
+// rejected or failed.
+func (a *api) write(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
+	var p *plan
+	// A stale read is enough, because Apply checks the scope again.
+	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
+		p, err = authorize(tx, auth, scope, ops)
+		return query.Result{}, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(p.rejected) > 0 {
+		return nil, p.rejected
+	}
+	if err := a.complete(ctx, p.ops); err != nil {
+		return nil, err
+	}
+	results, err := a.propose(ctx, scope, &txn.Txn{Ops: p.ops, At: time.Now().Unix()})
+	if failed, ok := errors.AsType[txn.Errors](err); ok {
+		return nil, p.restoreErrors(failed)
+	}
+	return results, err
+}
+
+// propose applies a transaction, with the newest command that all servers support if it writes the catalog.
+func (a *api) propose(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (any, error) {
+	if slices.ContainsFunc(t.Ops, (*txn.Op).WritesCatalog) {
+		for _, typ := range []uint8{txn.TypeStrictApply, txn.TypeScopedApply} {
+			results, err := a.Applier.Apply(ctx, typ, &txn.Scoped{Scope: *scope, Txn: *t})
+			if !failure.Is(err, failure.Unsupported) {
+				return results, err
+			}
+		}
+	}
+	return a.Applier.Apply(ctx, txn.TypeApply, t)
+}
+
+// complete adds what only the leader knows to the operations that write the catalog.
+func (a *api) complete(ctx context.Context, ops []*txn.Op) error {
+	for _, o := range ops {
+		if a.Member != nil && o.WritesCatalog() {
+			_, address, _ := a.Member(nodeName(o))
+			o.Member = address != ""
+		}
+		if a.Complete == nil || o.Service == nil || o.Verb != txn.Set && o.Verb != txn.CAS {
+			continue
+		}
+		if err := a.Complete(ctx, o.Service); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *api) read(ctx context.Context, r *httpapi.Request, auth authz.Authorizer, ops []*txn.Op) (*httpapi.Response, error) {
+	var found []txn.Result
+	var failed txn.Errors
+	var p *plan
+	meta, err := a.Reader.Read(ctx, r.Options, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		if p, err = authorize(tx, auth, &catalog.Scope{}, ops); err != nil {
+			return res, err
+		}
+		if failed = p.rejected; len(failed) == 0 {
+			if found, err = txn.Read(tx, p.ops); errors.As(err, &failed) {
+				failed, err = p.restoreErrors(failed), nil
+			}
+		}
+		return query.Result{Index: 1, Found: true}, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Consul always reports index 1 here, because transactions cannot be watched.
+	body := response{Errors: failed, Metadata: &httpapi.Metadata{Index: 1, LastContact: meta.LastContact, KnownLeader: meta.KnownLeader}}
+	resp := &httpapi.Response{Header: http.Header{
+		"X-Consul-Knownleader": {strconv.FormatBool(meta.KnownLeader)},
+		"X-Consul-Lastcontact": {strconv.FormatInt(meta.LastContact.Milliseconds(), 10)},
+	}}
+	if len(failed) > 0 {
+		resp.Status = http.StatusConflict
+	} else {
+		body.Results, body.ResultsFilteredByACLs = visible(r, auth, found)
+		body.ResultsFilteredByACLs = body.ResultsFilteredByACLs || p.filtered
+	}
+	resp.Body = body
+	return resp, nil
+}
+
+// visible converts the results that the token may read. filtered is true if there are others.
+func visible(r *httpapi.Request, auth authz.Authorizer, results []txn.Result) (shown []result, filtered bool) {
+	shown = make([]result, 0, len(results)) // an empty list is [], not null
+	for i := range results {
+		x := &results[i]
+		if !r.Visible(mayRead(auth, x)) {
+			filtered = true
+			continue
+		}
+		shown = append(shown, convert(x))
+	}
+	return shown, filtered
+}
+
+func convert(x *txn.Result) (out result) {
+	switch {
+	case x.Key != nil:
+		e := *x.Key
+		if !x.Value {
+			e.Value = nil
+		}
+		out.KV = &e
+	case x.Node != nil:
+		out.Node = x.Node
+	case x.Service != nil:
+		out.Service = catalogapi.ServiceObject(x.Service)
+	case x.Check != nil:
+		out.Check = catalogapi.CheckObject(x.Check)
+	}
+	return out
+}
+
+// notify sends a hint to the agents whose services or checks were removed.
+func (a *api) notify(ops []*txn.Op) {
+	if a.Hint == nil {
+		return
+	}
+	for _, o := range ops {
+		if !o.Member || !o.Deletes() {
+			continue
+		}
+		switch o.On {
+		case txn.Service:
+			a.Hint(o.Node.Node)
+		case txn.Check:
+			a.Hint(o.Check.Node)
+		default:
+		}
+	}
+}
