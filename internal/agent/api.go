@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/agentapi"
-	"github.com/ctl-sh/ctl/internal/agentapi/connectapi"
-	"github.com/ctl-sh/ctl/internal/agentapi/verdictapi"
+	"github.com/ctl-sh/ctl/internal/agent/agentapi"
+	"github.com/ctl-sh/ctl/internal/agent/agentapi/connectapi"
+	"github.com/ctl-sh/ctl/internal/agent/agentapi/verdictapi"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/openapi"

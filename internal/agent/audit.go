@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/audit"
+	"github.com/ctl-sh/ctl/internal/agent/audit"
+	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/telemetry"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 

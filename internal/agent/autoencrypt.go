@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/ctl-sh/ctl/internal/autoencrypt"
+	"github.com/ctl-sh/ctl/internal/agent/autoencrypt"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"

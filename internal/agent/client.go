@@ -8,13 +8,13 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/ctl-sh/ctl/internal/agent/delegation"
+	"github.com/ctl-sh/ctl/internal/agent/remoteops"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/delegation"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/identity"
-	"github.com/ctl-sh/ctl/internal/remoteacts"
 	"github.com/ctl-sh/ctl/internal/roster"
 	"github.com/ctl-sh/ctl/internal/routing"
 	"github.com/ctl-sh/ctl/internal/rpc"

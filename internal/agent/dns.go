@@ -6,9 +6,9 @@ import (
 	"net"
 	"syscall"
 
+	"github.com/ctl-sh/ctl/internal/agent/dnsserver"
+	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/dnsserver"
-	"github.com/ctl-sh/ctl/internal/telemetry"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/portowner"
 )

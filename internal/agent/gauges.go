@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/autopilot"
 	"github.com/ctl-sh/ctl/internal/catalog"
@@ -14,7 +15,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
 	"github.com/ctl-sh/ctl/internal/session"
 	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/telemetry"
 	"github.com/ctl-sh/ctl/internal/txn"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

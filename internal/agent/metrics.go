@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/telemetry"
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 

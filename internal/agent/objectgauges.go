@@ -4,11 +4,11 @@ import (
 	"math"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/telemetry"
 )
 
 // objectGauges contains the values of gauges of objects that come and go, such as peerings.

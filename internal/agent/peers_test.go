@@ -4,11 +4,11 @@ import (
 	"math"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/configentry"
 	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/store/storetest"
-	"github.com/ctl-sh/ctl/internal/telemetry"
 )
 
 func TestGaugesOfPeers(t *testing.T) {

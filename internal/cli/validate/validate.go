@@ -12,11 +12,11 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/ctl-sh/ctl/internal/agent/definitions"
+	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/api/watch"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/declared"
-	"github.com/ctl-sh/ctl/internal/local"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/antientropy"
+	"github.com/ctl-sh/ctl/internal/agent/antientropy"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/gossip"
 )

@@ -1,0 +1,49 @@
+package antientropy
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+const degradePath = "/v1/ctl/catalog/degrade"
+
+// blockedNote ends the output of a check that reportFailures sends. It explains a check that stays critical in the
+// catalog after it has recovered.
+const blockedNote = "\nThe token of this registration is denied, so a recovery will not reach the catalog: " +
+	"register it again with a valid token."
+
+// reportFailures sends the status of the failing checks in list with the agent's token, so that a service whose token
+// was deleted does not stay healthy in the catalog. The client gains nothing by it: the servers change only a check that
+// they already have for the same service, only its status and output, and only for the worse; or they start maintenance.
+func (s *Syncer) reportFailures(ctx context.Context, list []*local.Check) error {
+	for _, c := range list {
+		if c.Status == checks.Passing {
+			continue
+		}
+		body, err := json.Marshal(map[string]string{
+			"Node":        s.state.Node().Name,
+			"CheckID":     c.CheckID,
+			"ServiceID":   c.ServiceID,
+			"ServiceName": c.ServiceName,
+			"Status":      c.Status,
+			"Output":      c.Output + blockedNote,
+		})
+		if err == nil {
+			_, err = s.put(ctx, degradePath, "", body)
+		}
+		switch {
+		case err == nil:
+		case failure.Is(err, failure.PermissionDenied), failure.Is(err, failure.Invalid), failure.Is(err, failure.NotFound):
+			s.log.Warn("cannot report a failing check with the agent's token", logging.KeyCheck, c.CheckID, logging.KeyError, err)
+		default:
+			return fmt.Errorf("report the failure of check %s: %w", c.CheckID, err)
+		}
+	}
+	return nil
+}

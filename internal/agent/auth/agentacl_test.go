@@ -1,0 +1,202 @@
+package agentacl_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/agent/auth"
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
+	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// servers answers questions about tokens. The rules of a token are those in tokens.
+type servers struct {
+	tokens map[string]string
+	down   bool
+	asked  int
+}
+
+func (s *servers) Do(_ context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
+	s.asked++
+	if s.down {
+		return 0, nil, nil, errors.New("no server answers")
+	}
+	rules, ok := s.tokens[query.Get("token")]
+	if !ok || path != aclapi.RulesPath {
+		return http.StatusForbidden, nil, []byte(failure.TextACLNotFound), nil
+	}
+	b, err := json.Marshal(aclapi.Rules{AccessorID: "a", Policies: []aclapi.PolicyText{{Name: "p", Rules: rules}}})
+	return http.StatusOK, nil, b, err
+}
+
+// newClient returns the resolver of a client agent with ACLs that reaches s.
+func newClient(t *testing.T, s *servers, cfg agentacl.Config) *agentacl.Resolver {
+	t.Helper()
+	cfg.Enabled, cfg.API = true, selfapi.New(s)
+	r, err := agentacl.NewResolver(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+const readKeys = `key_prefix "" { policy = "read" }`
+
+func TestResolver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &servers{tokens: map[string]string{"t": readKeys, "anonymous": ""}}
+		r := newClient(t, s, agentacl.Config{TTL: 30 * time.Second, DownPolicy: agentacl.DownExtend})
+		may := func(token string) string {
+			t.Helper()
+			auth, err := r.Resolve(t.Context(), token)
+			switch {
+			case err != nil:
+				return err.Error()
+			case auth.Allow(authz.Key, "a", authz.Read):
+				return "yes"
+			}
+			return "no"
+		}
+		for range 3 {
+			if got := may("t"); got != "yes" {
+				t.Fatal(got)
+			}
+		}
+		if got := may(""); got != "no" || s.asked != 2 {
+			t.Errorf("without a token: %s; the servers were asked %d times, want 2", got, s.asked)
+		}
+		if got := may("unknown"); got != failure.TextACLNotFound {
+			t.Errorf("unknown token: %s", got)
+		}
+
+		// A change has effect after the TTL.
+		s.tokens["t"] = ""
+		if got := may("t"); got != "yes" {
+			t.Errorf("within the TTL: %s", got)
+		}
+		time.Sleep(31 * time.Second)
+		if got := may("t"); got != "no" {
+			t.Errorf("after the TTL: %s", got)
+		}
+
+		// While no server answers, known rules stay.
+		s.tokens["t"] = readKeys
+		time.Sleep(31 * time.Second)
+		may("t")
+		s.down = true
+		time.Sleep(time.Hour)
+		if got := may("t"); got != "yes" {
+			t.Errorf("known token without servers: %s", got)
+		}
+		if got := may("new"); got != "no" {
+			t.Errorf("unknown token without servers: %s", got)
+		}
+
+		// A deleted token is forgotten.
+		s.down = false
+		delete(s.tokens, "t")
+		if got := may("t"); got != failure.TextACLNotFound {
+			t.Errorf("deleted token: %s", got)
+		}
+		s.down = true
+		if got := may("t"); got != "no" {
+			t.Errorf("deleted token without servers: %s", got)
+		}
+	})
+}
+
+// TestPrimaryDatacenterReturns lets requests use known rules without waiting for a datacenter that has just failed to answer,
+// but not once it answers others, nor long after the failure.
+func TestPrimaryDatacenterReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &servers{tokens: map[string]string{"t": readKeys, "other": ""}}
+		r := newClient(t, s, agentacl.Config{Datacenter: "dc2", Primary: "dc1", TTL: time.Minute, DownPolicy: agentacl.DownExtend})
+		r.UseState(storetest.Open(t, acl.Module()), nil)
+		resolve := func(when, token string, known bool, asked int) {
+			t.Helper()
+			before := s.asked
+			if _, err := r.Resolve(t.Context(), token); (err == nil) != known || s.asked != before+asked {
+				t.Errorf("%s: error %v, asked %d times; want a known token: %t, asked %d times", when, err, s.asked-before, known, asked)
+			}
+			synctest.Wait()
+		}
+		fail := func() {
+			t.Helper()
+			s.down, s.tokens["t"] = false, readKeys
+			time.Sleep(time.Hour)
+			resolve("before the failure", "t", true, 1)
+			s.down = true
+			time.Sleep(2 * time.Minute)
+			resolve("first request after the failure", "t", true, 1)
+			resolve("second request after the failure", "t", true, 0)
+			s.down = false
+			delete(s.tokens, "t")
+		}
+		fail()
+		time.Sleep(time.Hour)
+		resolve("an hour later", "t", false, 1)
+		fail()
+		resolve("another token", "other", true, 1)
+		resolve("after an answer about another token", "t", false, 1)
+	})
+}
+
+func TestDownPolicies(t *testing.T) {
+	for policy, want := range map[string]bool{agentacl.DownAllow: true, agentacl.DownDeny: false, agentacl.DownExtend: false, agentacl.DownAsync: false} {
+		r := newClient(t, &servers{down: true}, agentacl.Config{TTL: time.Second, DownPolicy: policy})
+		auth, err := r.Resolve(t.Context(), "t")
+		if err != nil || auth.Allow(authz.Key, "a", authz.Read) != want {
+			t.Errorf("%s: %v, %v", policy, auth, err)
+		}
+	}
+}
+
+func TestTokens(t *testing.T) {
+	dir := t.TempDir()
+	s, err := agentacl.OpenStore(agentacl.Tokens{Default: "d", Agent: "a"}, dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := s.Own() + s.Default() + s.DNS() + s.ConfigFile(); got != "addd" {
+		t.Error(got)
+	}
+	for name, secret := range map[string]string{"agent": "a2", "acl_agent_master_token": "r", "dns": "n"} {
+		if err := s.Set(name, secret); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := s.Set("bogus", "x"); !failure.Is(err, failure.NotFound) {
+		t.Error(err)
+	}
+	s.Configure(agentacl.Tokens{Default: "d2", Agent: "a3"})
+	want := agentacl.Tokens{Default: "d2", Agent: "a2", AgentRecovery: "r", DNS: "n"}
+	if got := s.Get(); got != want {
+		t.Errorf("%+v", got)
+	}
+	again, err := agentacl.OpenStore(agentacl.Tokens{Default: "d2"}, dir)
+	if err != nil || again.Get() != want {
+		t.Errorf("after a restart: %+v, %v", again.Get(), err)
+	}
+	if info, err := os.Stat(filepath.Join(dir, agentacl.File)); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("%v, %v", info.Mode(), err)
+	}
+
+	// The recovery token needs no server.
+	res := newClient(t, &servers{down: true}, agentacl.Config{Node: "n1", Tokens: s, DownPolicy: agentacl.DownDeny})
+	auth, err := res.Resolve(t.Context(), "r")
+	if err != nil || !auth.Allow(authz.Agent, "n1", authz.Write) || auth.Allow(authz.Agent, "n2", authz.Read) || !auth.Allow(authz.Node, "n2", authz.Read) {
+		t.Errorf("recovery token: %v, %v", auth, err)
+	}
+}

@@ -1,0 +1,206 @@
+package autoencrypt
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/agent/leafcert"
+	"github.com/ctl-sh/ctl/internal/ca"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
+	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
+	"github.com/ctl-sh/ctl/internal/server/signer"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// Client keeps the automatic certificate of a client agent. All fields are required.
+type Client struct {
+	// TLS receives the certificate and the authorities to trust.
+	TLS *tlsconf.Store
+	// Dial opens TCP connections to servers.
+	Dial rpc.Dialer
+	// Servers returns the cluster addresses of the living servers.
+	Servers func() []string
+	// Roots returns the roots of the cluster's authority.
+	Roots *leafcert.Store
+	// Token returns the token of the agent, or "". With access control, it needs node:write for Node.
+	Token func() string
+	// Node is the agent's node name.
+	Node string
+	// Request returns the names and addresses for the certificate in a trust domain.
+	Request func(trustDomain string) issue.Request
+	Logger  *slog.Logger
+}
+
+// Run requests a certificate and renews it, long before it expires and when the active root changes,
+// until ctx ends. It returns nil.
+func (c *Client) Run(ctx context.Context, ready func()) error {
+	ready()
+	pool := rpc.NewPool(rpc.PoolConfig{Dial: c.TLS.Dialer(tlsconf.ProtocolSign, tlsconf.Dial(c.Dial))})
+	defer func() { _ = pool.Close() }() // there are no pending requests
+	pause := backoff.New(minPause, maxPause)
+	for ctx.Err() == nil {
+		got, err := c.request(ctx, pool)
+		if err != nil {
+			if ctx.Err() == nil {
+				d := pause.Next()
+				level := slog.LevelWarn
+				if errors.Is(err, errNoServer) {
+					level = slog.LevelDebug // the log lines about joining show the reason
+				}
+				c.Logger.Log(ctx, level, "could not get a certificate from the servers; will retry", logging.KeyError, err, "pause", d)
+				backoff.PauseUntil(ctx, backoff.RetrySignal(ctx), d)
+			}
+			continue
+		}
+		pause = backoff.New(minPause, maxPause)
+		c.TLS.SetAutomatic(got.pair, got.trusted)
+		leaf := got.pair.Leaf
+		c.Logger.Info("received a certificate from the servers", "identity", leaf.URIs[0].String(), "until", leaf.NotAfter.UTC().Format(time.RFC3339))
+		c.awaitRenewal(ctx, got)
+	}
+	return nil
+}
+
+// issued is a certificate with the roots that were returned with it.
+type issued struct {
+	pair    *tls.Certificate
+	trusted []*x509.Certificate
+	active  string // root that signed it
+}
+
+// awaitRenewal waits until the certificate must be renewed: after about two thirds of its validity, if it
+// is not valid yet, or shortly after another root has become active.
+// New roots are trusted immediately.
+func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
+	leaf := got.pair.Leaf
+	life := time.Until(leaf.NotAfter)
+	renew := time.NewTimer(life*60/100 + rand.N(max(life/10, 1)))
+	defer renew.Stop()
+	watch, stop := context.WithCancel(ctx)
+	changed := make(chan struct{})
+	done := make(chan struct{})
+	go func() { // ends with watch, whose end is awaited
+		defer close(done)
+		var index uint64
+		for watch.Err() == nil {
+			roots, _, err := c.Roots.Roots(watch, index, time.Minute)
+			if err != nil {
+				backoff.PauseUntil(watch, backoff.RetrySignal(watch), maxPause)
+				continue
+			}
+			index = roots.Index
+			trusted, answer, err := authorities(roots.JSON)
+			if err != nil {
+				continue
+			}
+			if answer.ActiveRootID != got.active {
+				close(changed)
+				return
+			}
+			if len(trusted) != len(got.trusted) {
+				got.trusted = trusted
+				c.TLS.SetAutomatic(got.pair, trusted)
+			}
+		}
+	}()
+	clock := time.NewTicker(issue.PrematureCheckInterval)
+	defer clock.Stop()
+	for waiting := true; waiting; {
+		waiting = false
+		select {
+		case <-changed:
+			backoff.Pause(ctx, rand.N(2*time.Second)) // so that not all agents renew at once
+		case <-clock.C:
+			waiting = !issue.Premature(leaf.NotBefore, time.Now())
+		case <-renew.C:
+		case <-ctx.Done():
+		}
+	}
+	stop()
+	<-done
+}
+
+var errNoServer = errors.New("no server is known yet: this agent has not joined a cluster")
+
+// request sends the request to the servers in random order, until one returns a certificate.
+func (c *Client) request(ctx context.Context, pool *rpc.Pool) (*issued, error) {
+	addresses := c.Servers()
+	if len(addresses) == 0 {
+		return nil, errNoServer
+	}
+	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	var errs []error
+	for _, addr := range addresses {
+		got, err := c.requestFrom(ctx, pool, addr)
+		if err == nil {
+			return got, nil
+		}
+		errs = append(errs, fmt.Errorf("server %s: %w", addr, err))
+	}
+	return nil, errors.Join(errs...)
+}
+
+// requestTimeout is the timeout for one server.
+const requestTimeout = 10 * time.Second
+
+func (c *Client) requestFrom(ctx context.Context, pool *rpc.Pool, addr string) (*issued, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	defer pool.Drop(addr) // the next request is hours away
+	ask := func(verb, path string, body []byte) ([]byte, error) {
+		resp, err := rpc.Call(ctx, pool, addr, method, &httpapi.WireRequest{Method: verb, Path: path, Body: body, Token: c.Token()})
+		if err == nil && resp.Status != http.StatusOK {
+			err = fmt.Errorf("status %d: %s", resp.Status, strings.TrimSpace(string(resp.Body)))
+		}
+		if err != nil {
+			return nil, err
+		}
+		return resp.Body, nil
+	}
+	body, err := ask(http.MethodGet, pathRoots, nil)
+	if err != nil {
+		return nil, err
+	}
+	trusted, answer, err := authorities(body)
+	if err != nil {
+		return nil, err
+	}
+	key, keyPEM, err := issue.NewKey(ca.KeyEC, 256)
+	if err != nil {
+		return nil, err
+	}
+	csr, err := issue.NewRequest(c.Request(answer.TrustDomain), key)
+	if err != nil {
+		return nil, err
+	}
+	if body, err = json.Marshal(caapi.SignRequest{CSR: csr, Node: c.Node}); err != nil {
+		return nil, err
+	}
+	if body, err = ask(http.MethodPut, caapi.SignPath, body); err != nil {
+		return nil, err
+	}
+	var signed caapi.Signed
+	if err := json.Unmarshal(body, &signed); err != nil {
+		return nil, fmt.Errorf("parse the certificate: %w", err)
+	}
+	pair, err := tls.X509KeyPair([]byte(signed.CertPEM), []byte(keyPEM))
+	if err != nil {
+		return nil, fmt.Errorf("parse the certificate: %w", err)
+	}
+	if now := time.Now(); now.After(pair.Leaf.NotAfter) || len(pair.Leaf.URIs) != 1 {
+		return nil, fmt.Errorf("the certificate from the server is not valid: it expires on %s; compare the clocks", pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
+	}
+	return &issued{pair: &pair, trusted: trusted, active: signed.RootID}, nil
+}

@@ -1,0 +1,134 @@
+// Package autoencrypt gives client agents certificates that the servers issue, so that only servers
+// need certificate files. It implements the setting auto_encrypt.
+//
+//	client agent                                  server
+//	    | TLS without a client certificate          |
+//	    |-- roots of the cluster's authority ------>|
+//	    |-- request for a certificate ------------->| signs it if it is for a client agent
+//	    | all other connections: TLS on both sides  |
+//
+// The client verifies the server with its own ca_file. From agents without a certificate, servers
+// accept only these two requests.
+package autoencrypt
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/agent/leafcert"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/pki/spiffe"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
+	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
+	"github.com/ctl-sh/ctl/internal/server/signer"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// method is the only call that agents without a certificate may use.
+var method = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "agent.certificate", Callers: rpc.Agents}
+
+// Handle returns the call by which a server receives the requests of agents without a certificate.
+// serve answers the permitted ones.
+func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse) rpc.Registration {
+	return rpc.Handle(method, func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+		if err := permitted(req); err != nil {
+			return nil, err
+		}
+		// Nothing else that a caller without a certificate claims is kept, such as Own, which lifts the rate limits.
+		return serve(ctx, &httpapi.WireRequest{
+			Method: req.Method,
+			Path:   req.Path,
+			Body:   req.Body,
+			Token:  req.Token,
+			From:   httpapi.FromClient,
+		}), nil
+	})
+}
+
+const pathRoots = "/v1/connect/ca/roots"
+
+// permitted fails for all requests but those for the roots and for a client agent's certificate.
+func permitted(req *httpapi.WireRequest) error {
+	switch {
+	case req.Method == http.MethodGet && req.Path == pathRoots && req.RawQuery == "":
+		return nil
+	case req.Method == http.MethodPut && req.Path == caapi.SignPath && req.RawQuery == "":
+	default:
+		return failure.Newf(failure.PermissionDenied, "%s %s: an agent without a certificate may only request one", req.Method, req.Path)
+	}
+	var body caapi.SignRequest
+	if err := json.Unmarshal(req.Body, &body); err != nil {
+		return failure.Newf(failure.BadRequest, "request for a certificate: %w", err)
+	}
+	csr, err := issue.ParseRequest([]byte(body.CSR))
+	if err != nil {
+		return err
+	}
+	if csr.Identity.Kind != spiffe.Agent {
+		return failure.Newf(failure.PermissionDenied, "an agent without a certificate may only request its own, not one for %s", csr.Identity)
+	}
+	return nil
+}
+
+// Intervals between attempts.
+const (
+	minPause = 200 * time.Millisecond
+	maxPause = 15 * time.Second
+)
+
+// FollowRoots keeps the authorities that a server accepts for automatic certificates equal to the
+// cluster's roots, until ctx ends.
+func FollowRoots(ctx context.Context, store *tlsconf.Store, cluster *leafcert.Store) error {
+	pause := backoff.New(minPause, maxPause)
+	var index uint64
+	for ctx.Err() == nil {
+		roots, _, err := cluster.Roots(ctx, index, time.Minute)
+		if err == nil && roots.Index != index {
+			var trusted []*x509.Certificate
+			if trusted, _, err = authorities(roots.JSON); err == nil {
+				index = roots.Index
+				store.SetTrusted(trusted)
+				pause = backoff.New(minPause, maxPause)
+			}
+		}
+		if err != nil {
+			backoff.Pause(ctx, pause.Next())
+		}
+	}
+	return nil
+}
+
+// authorities decodes the response of pathRoots.
+func authorities(body []byte) (trusted []*x509.Certificate, answer rootsAnswer, err error) {
+	if err := json.Unmarshal(body, &answer); err != nil {
+		return nil, answer, fmt.Errorf("decode the roots: %w", err)
+	}
+	for _, r := range answer.Roots {
+		block, _ := pem.Decode([]byte(r.RootCert))
+		if block == nil {
+			return nil, answer, fmt.Errorf("the root %s is not a certificate in PEM format", r.ID)
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, answer, fmt.Errorf("parse the root %s: %w", r.ID, err)
+		}
+		trusted = append(trusted, c)
+	}
+	if answer.ActiveRootID == "" || len(trusted) == 0 {
+		return nil, answer, failure.New(failure.Unavailable, "the cluster's certificate authority has no root yet")
+	}
+	return trusted, answer, nil
+}
+
+type rootsAnswer struct {
+	ActiveRootID string
+	TrustDomain  string
+	Roots        []struct{ ID, RootCert string }
+}

@@ -1,0 +1,255 @@
+// Package declared reads the services and checks that configuration files define.
+//
+// Package config has validated their keys and the types of their values. This package validates
+// their meaning and their combination, and reports all problems with their positions, so that files
+// can be checked without an agent. It does not know the state of an agent, for example whether a
+// service was registered over HTTP.
+package declared
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/config/schema"
+)
+
+// Definitions are the services and checks of the configuration files, with their defaults.
+type Definitions struct {
+	Services []*local.ServiceDefinition
+	Checks   []*checks.Definition
+	// Warnings describe the settings without effect.
+	Warnings []config.Warning
+	// Orphans are the checks whose service is not in any file. An agent starts with such a check
+	// only if the service was registered over HTTP.
+	Orphans config.Problems
+}
+
+const errScripts = "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' to true"
+
+const (
+	keyService = "service"
+	keyCheck   = "check"
+)
+
+// Read returns the services and checks of c. Its error is of type config.Problems and contains all
+// problems in the order of the sources, those of services first. If several definitions have the
+// same id, the last one is used; if a check has several types, the first one is used, as in Consul.
+func Read(c *config.Config) (Definitions, error) {
+	r := reading{scripts: c.EnableLocalScriptChecks}
+	services := r.parseServices(c.Services)
+	lone := r.parseChecks(c.Checks)
+	services = r.lastServices(services)
+	lone = r.lastChecks(services, lone)
+	for _, s := range services {
+		r.service(s)
+	}
+	for _, c := range lone {
+		r.check(c)
+	}
+	if len(r.problems) > 0 {
+		return Definitions{}, r.problems
+	}
+	r.orphans(lone)
+	return r.definitions, nil
+}
+
+type reading struct {
+	scripts     bool // checks may run programs
+	definitions Definitions
+	problems    config.Problems
+}
+
+type declaredService struct {
+	at config.Origin
+	*local.ServiceDefinition
+}
+
+type declaredCheck struct {
+	at config.Origin
+	*checks.Definition
+}
+
+func (r *reading) problem(at config.Origin, key, what string) {
+	r.problems = append(r.problems, config.Problem{Where: at, Key: key, What: what})
+}
+
+func (r *reading) warn(at config.Origin, key, text string, args ...any) {
+	r.definitions.Warnings = append(r.definitions.Warnings, config.Warning{Where: at, Key: key, Text: fmt.Sprintf(text, args...)})
+}
+
+func (r *reading) parseServices(list []schema.Definition) []declaredService {
+	var services []declaredService
+	for _, from := range list {
+		def, err := local.ParseService([]byte(from.JSON))
+		if err != nil {
+			r.problem(from.At, keyService, err.Error())
+			continue
+		}
+		if def.Connect != nil && def.Connect.SidecarService != nil {
+			for _, c := range def.Connect.SidecarService.AllChecks() {
+				r.oneKind(from.At, keyService, c)
+			}
+		}
+		if !local.KnownKind(def.Kind) {
+			r.warn(from.At, keyService, "unknown kind %q: it is treated as an ordinary service", def.Kind)
+			def.Kind = ""
+		}
+		if ip, err := netip.ParseAddr(def.Address); err == nil && ip.IsUnspecified() {
+			r.warn(from.At, keyService, "the address %s cannot be reached: the agent's address is used", def.Address)
+			def.Address = ""
+		}
+		if def.ID == "" {
+			def.ID = def.Name
+		}
+		services = append(services, declaredService{from.At, def})
+	}
+	return services
+}
+
+func (r *reading) parseChecks(list []schema.Definition) []declaredCheck {
+	var lone []declaredCheck
+	for _, from := range list {
+		def, err := local.ParseCheck([]byte(from.JSON))
+		if err != nil {
+			r.problem(from.At, keyCheck, err.Error())
+			continue
+		}
+		if def.ID = def.Key(); def.ID == "" {
+			def.ID = def.Name
+		}
+		r.oneKind(from.At, keyCheck, def)
+		lone = append(lone, declaredCheck{from.At, def})
+	}
+	return lone
+}
+
+// lastServices removes services whose id is used again by a later one.
+func (r *reading) lastServices(services []declaredService) []declaredService {
+	last := map[string]config.Origin{}
+	for _, s := range services {
+		last[s.ID] = s.at
+	}
+	return slices.DeleteFunc(services, func(s declaredService) bool {
+		again := s.ID != "" && last[s.ID] != s.at
+		if again {
+			r.warn(s.at, keyService, "service id %q is declared again at %s: this one has no effect", s.ID, last[s.ID])
+		}
+		return again
+	})
+}
+
+// lastChecks removes checks whose id is used again by a later one, including checks in services.
+// Checks outside services count as later than those in services.
+func (r *reading) lastChecks(services []declaredService, lone []declaredCheck) []declaredCheck {
+	type place struct {
+		at config.Origin
+		n  int // index of the check in its service
+	}
+	last := map[string]place{}
+	for _, s := range services {
+		for n, id := range s.CheckIDs() {
+			last[id] = place{s.at, n}
+		}
+	}
+	for _, c := range lone {
+		last[c.ID] = place{c.at, 0}
+	}
+	again := func(key, id string, at place) bool {
+		if id == "" || last[id] == at {
+			return false
+		}
+		r.warn(at.at, key, "check id %q is declared again at %s: this one has no effect", id, last[id].at)
+		return true
+	}
+	for _, s := range services {
+		ids, all := s.CheckIDs(), s.AllChecks()
+		var kept []*checks.Definition
+		for n, c := range all {
+			r.oneKind(s.at, keyService, c)
+			if !again(keyService, ids[n], place{s.at, n}) {
+				kept = append(kept, c)
+			}
+		}
+		if len(kept) == len(all) {
+			continue
+		}
+		for n, c := range all {
+			c.ID = ids[n] // the default id depends on the index of the check
+		}
+		s.Check, s.Checks = nil, kept
+	}
+	return slices.DeleteFunc(lone, func(c declaredCheck) bool { return again(keyCheck, c.ID, place{c.at, 0}) })
+}
+
+// oneKind removes all types of a check except the first.
+func (r *reading) oneKind(at config.Origin, key string, d *checks.Definition) {
+	kind := d.Kind()
+	for _, other := range []struct {
+		kind  checks.Kind
+		field *string
+	}{
+		{checks.HTTP, &d.HTTP}, {checks.TCP, &d.TCP}, {checks.UDP, &d.UDP}, {checks.GRPC, &d.GRPC},
+		{checks.OSService, &d.OSService}, {checks.H2Ping, &d.H2PING}, {checks.Alias, &d.AliasNode}, {checks.Alias, &d.AliasService},
+	} {
+		if other.kind != kind && *other.field != "" {
+			r.warn(at, key, "a check has one type, here %s: %s has no effect", kind, other.kind)
+			*other.field = ""
+		}
+	}
+	if len(d.ScriptArgs) > 0 && kind != checks.Script && kind != checks.Docker {
+		r.warn(at, key, "a check has one type, here %s: its program has no effect", kind)
+		d.ScriptArgs = nil
+	}
+	if kind == checks.Alias && d.Interval != 0 {
+		r.warn(at, key, "an alias check is updated immediately: interval has no effect")
+		d.Interval = 0
+	}
+}
+
+func (r *reading) service(s declaredService) {
+	if s.RunsProgram() && !r.scripts {
+		r.problem(s.at, keyService, errScripts)
+		return
+	}
+	err := cmp.Or(s.Validate(), s.RestrictedSettings().Unenforced)
+	if broken, ok := errors.AsType[local.Violations](err); ok {
+		for _, rule := range broken {
+			r.problem(s.at, keyService, "Validation failed: "+rule)
+		}
+		return
+	}
+	if err != nil {
+		r.problem(s.at, keyService, err.Error())
+		return
+	}
+	r.definitions.Services = append(r.definitions.Services, s.ServiceDefinition)
+}
+
+func (r *reading) check(c declaredCheck) {
+	if c.Runs() && !r.scripts {
+		r.problem(c.at, keyCheck, errScripts)
+		return
+	}
+	if err := local.ValidateCheck(c.Definition); err != nil {
+		r.problem(c.at, keyCheck, err.Error())
+		return
+	}
+	r.definitions.Checks = append(r.definitions.Checks, c.Definition)
+}
+
+func (r *reading) orphans(lone []declaredCheck) {
+	for _, c := range lone {
+		known := slices.ContainsFunc(r.definitions.Services, func(s *local.ServiceDefinition) bool { return s.ID == c.ServiceID })
+		if c.ServiceID != "" && !known {
+			r.definitions.Orphans = append(r.definitions.Orphans, config.Problem{
+				Where: c.at, Key: keyCheck, What: fmt.Sprintf("no file declares the service %q", c.ServiceID), Do: "declare it, or correct service_id",
+			})
+		}
+	}
+}

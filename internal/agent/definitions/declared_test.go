@@ -1,0 +1,157 @@
+package declared_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/agent/definitions"
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
+)
+
+// load returns the configuration of JSON files named a.json, b.json and so on.
+func load(t *testing.T, texts ...string) *config.Config {
+	t.Helper()
+	var in config.Input
+	for i, text := range texts {
+		in.Sources = append(in.Sources, source.File{Name: string(rune('a'+i)) + ".json", Format: "json", Data: []byte(text)})
+	}
+	c, _, err := config.Load(in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// TestProblemsNameTheirPlace reads invalid definitions together with a valid one.
+func TestProblemsNameTheirPlace(t *testing.T) {
+	t.Parallel()
+	const good = `{"service": {"name": "good", "check": {"id": "c", "ttl": "1s"}}}`
+	tests := []struct {
+		name, text string
+		want       []string
+	}{
+		{"a service without a name", `{"service": {"port": 1}}`, []string{"b.json:1:13: service: Missing service name"}},
+		{"a required Envoy extension", `{"service": {"name": "x", "port": 1, "connect": {"sidecar_service": {"proxy": {"envoy_extensions": [{"name": "builtin/wasm", "required": true}]}}}}}`, []string{"does not apply Envoy extensions"}},
+		{"a service check without an interval", `{"service": {"name": "x", "check": {"tcp": "a:1"}}}`, []string{"b.json:1:13: service: Invalid check: Interval must be > 0"}},
+		{"a service check that runs a program", `{"service": {"name": "x", "check": {"args": ["a"], "interval": "1s"}}}`, []string{"b.json:1:13: service: Scripts are disabled"}},
+		{"a value of the wrong type", `{"check": {"name": "x", "http": "http://a", "interval": "1s", "header": {"a": "b"}}}`, []string{"b.json:1:11: check: json: cannot unmarshal string"}},
+		{"a check without a kind", `{"check": {"name": "x"}}`, []string{"b.json:1:11: check: Invalid check: TTL must be > 0"}},
+		{"a check that runs a program", `{"check": {"name": "x", "args": ["a"], "interval": "1s"}}`, []string{"b.json:1:11: check: Scripts are disabled"}},
+		{"a sidecar with an id", `{"service": {"name": "x", "connect": {"sidecar_service": {"id": "y"}}}}`, []string{"b.json:1:13: service: Validation failed: A SidecarService cannot specify an ID"}},
+		{"several rules for a sidecar", `{"service": {"name": "x", "connect": {"sidecar_service": {"port": -1, "proxy": {"upstreams": [{"destination_name": "a"}]}}}}}`,
+			[]string{"b.json:1:13: service: Validation failed: Port -1", "b.json:1:13: service: Validation failed: upstream local bind port or local socket path"}},
+		{"several", `{"services": [{"id": "x"}, {"name": "y", "port": -1}], "check": {"ttl": "1s"}}`,
+			[]string{"b.json:1:15: service: Missing service name", "b.json:1:28: service: Validation failed: Port -1", "b.json:1:65: check: Missing check name"}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			d, err := declared.Read(load(t, good, tt.text))
+			var problems config.Problems
+			if !errors.As(err, &problems) || len(problems) != len(tt.want) {
+				t.Fatalf("error %v, want %d problems", err, len(tt.want))
+			}
+			for i, want := range tt.want {
+				if got := problems[i].String(); !strings.Contains(got, want) {
+					t.Errorf("problem %q does not contain %q", got, want)
+				}
+			}
+			if len(d.Services)+len(d.Checks) != 0 {
+				t.Errorf("returned %v beside an error", d)
+			}
+		})
+	}
+}
+
+// TestWhatHasNoEffect reads definitions that Consul's agent accepts although a part of them has no
+// effect.
+func TestWhatHasNoEffect(t *testing.T) {
+	t.Parallel()
+	const good = `{"service": {"name": "good", "port": 1, "check": {"id": "c", "ttl": "1s"}}}`
+	tests := []struct{ name, text, want, services, checks string }{
+		{"a service id twice", `{"service": {"id": "good", "name": "x"}}`, `a.json:1:13: service: service id "good" is declared again at b.json:1:13: this one has no effect`, "good=x[]", ""},
+		{"the check id of another service", `{"service": {"name": "x", "check": {"id": "c", "ttl": "1s"}}}`, `a.json:1:13: service: check id "c" is declared again at b.json:1:13`, "good=good[] x=x[c]", ""},
+		{"a check id of a service", `{"check": {"id": "c", "name": "x", "ttl": "1s"}}`, `a.json:1:13: service: check id "c" is declared again at b.json:1:11`, "good=good[]", "c"},
+		{"a check id twice in one service", `{"service": {"name": "x", "checks": [{"ttl": "1s"}, {"id": "d", "ttl": "1s"}, {"id": "d", "ttl": "2s"}]}}`,
+			`check id "d" is declared again`, "good=good[c] x=x[service:x:1 d]", ""},
+		{"a check outside services twice", `{"checks": [{"id": "d", "name": "x", "ttl": "1s"}, {"name": "d", "ttl": "1s"}]}`, `b.json:1:13: check: check id "d" is declared again at b.json:1:52`, "good=good[c]", "d"},
+		{"an unknown kind", `{"service": {"name": "x", "kind": "y"}}`, `unknown kind "y"`, "good=good[c] x=x[]", ""},
+		{"a wildcard address", `{"service": {"name": "x", "address": "0.0.0.0"}}`, "the address 0.0.0.0 cannot be reached", "good=good[c] x=x[]", ""},
+		{"a check with two types", `{"check": {"name": "x", "http": "http://a", "tcp": "a:1", "interval": "1s"}}`, "a check has one type, here http: tcp has no effect", "good=good[c]", "x"},
+		{"a program beside a TTL", `{"check": {"name": "x", "ttl": "1s", "args": ["a"]}}`, "its program has no effect", "good=good[c]", "x"},
+		{"an alias with an interval", `{"check": {"name": "x", "alias_service": "good", "interval": "1s"}}`, "interval has no effect", "good=good[c]", "x"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			d, err := declared.Read(load(t, good, tt.text))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(d.Warnings) != 1 || !strings.Contains(d.Warnings[0].String(), tt.want) {
+				t.Errorf("warnings %v, want one with %q", d.Warnings, tt.want)
+			}
+			var services, checks []string
+			for _, s := range d.Services {
+				services = append(services, fmt.Sprintf("%s=%s%v", s.ID, s.Name, s.CheckIDs()))
+			}
+			for _, c := range d.Checks {
+				checks = append(checks, c.ID)
+			}
+			if got := strings.Join(services, " "); got != tt.services {
+				t.Errorf("services %s, want %s", got, tt.services)
+			}
+			if got := strings.Join(checks, " "); got != tt.checks {
+				t.Errorf("checks %s, want %s", got, tt.checks)
+			}
+		})
+	}
+}
+
+func TestOrphans(t *testing.T) {
+	t.Parallel()
+	d, err := declared.Read(load(t, `{"service": {"name": "x"}, "checks": [{"name": "a", "ttl": "1s", "service_id": "x"}, {"name": "b", "ttl": "1s", "ServiceID": "y"}]}`))
+	if err != nil || len(d.Orphans) != 1 || !strings.Contains(d.Orphans[0].String(), `check: no file declares the service "y"`) {
+		t.Errorf("orphans %v, error %v, want one of y", d.Orphans, err)
+	}
+}
+
+// TestDefinitions reads definitions from several files. One of them has a sidecar.
+func TestDefinitions(t *testing.T) {
+	t.Parallel()
+	d, err := declared.Read(load(t,
+		`{"service": {"name": "x", "checks": [{"ttl": "1s"}, {"ttl": "2s"}], "connect": {"sidecar_service": {"port": 20000}}}}`,
+		`{"enable_local_script_checks": true, "check": {"name": "c", "args": ["true"], "interval": "1s"}, "service": {"id": "x2", "name": "x"}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(d.Services) != 2 || d.Services[0].ID != "x" || d.Services[1].ID != "x2" || len(d.Checks) != 1 || d.Checks[0].ID != "c" {
+		t.Errorf("read %+v", d)
+	}
+}
+
+func TestEntries(t *testing.T) {
+	t.Parallel()
+	const good = `{"config_entries": {"bootstrap": [{"kind": "proxy-defaults", "name": "global", "config": {"protocol": "http"}}]}}`
+	entries, err := declared.Entries(load(t, good))
+	if err != nil || len(entries) != 1 {
+		t.Fatalf("%v, %v", entries, err)
+	}
+	if e, ok := entries[0].(*entry.ProxyDefaults); !ok || e.Config["protocol"] != "http" {
+		t.Errorf("got %+v", entries[0])
+	}
+	_, err = declared.Entries(load(t, good, `{"config_entries": {"bootstrap": [{"kind": "service-defaults"}, {"kind": "mesh", "tsl": {}}]}}`))
+	var problems config.Problems
+	if !errors.As(err, &problems) || len(problems) != 2 {
+		t.Fatalf("error %v, want 2 problems", err)
+	}
+	for i, want := range []string{"b.json:1:35: config_entries.bootstrap: Name is required", `b.json:1:65: config_entries.bootstrap: invalid config key "tsl"`} {
+		if got := problems[i].String(); !strings.Contains(got, want) {
+			t.Errorf("problem %q does not contain %q", got, want)
+		}
+	}
+}

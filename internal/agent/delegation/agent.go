@@ -1,0 +1,169 @@
+package delegation
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/acl/rules"
+	"github.com/ctl-sh/ctl/internal/agent/auth"
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+const (
+	// redeemTimeout is the timeout for the issuer of a credential, which has responded to the operator a moment ago.
+	redeemTimeout = 5 * time.Second
+	// recheckInterval is how often the token behind a stream is checked. More lets a deleted token read for longer;
+	// less costs more RPCs.
+	recheckInterval = 2 * time.Second
+)
+
+// Agent requests and accepts credentials on an agent of any role. All fields are required. It may be used
+// concurrently.
+type Agent struct {
+	Node string
+	// ACLsEnabled reports whether this agent checks tokens.
+	ACLsEnabled func() bool
+	// API is the HTTP API of this agent.
+	API selfapi.Transport
+	// Pool holds the connections to servers.
+	Pool *rpc.Pool
+	// ServiceName returns the name of the local service with an ID, or "".
+	ServiceName func(id string) string
+}
+
+// Exchange returns what to send with req in place of token: a credential, or "" if no token is needed. It returns a
+// credential unchanged. It fails as Unsupported if the server is of a version without credentials.
+func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string, error) {
+	switch {
+	case IsCredential(token):
+		return token, nil
+	case token == "" || !a.ACLsEnabled():
+		return "", nil
+	}
+	var resp issued
+	query := url.Values{"node": {req.Node}, "method": {req.Method}, "uri": {req.URI}}
+	_, err := selfapi.New(a.API).Get(ctx, Path, selfapi.Options{Token: token, Stale: true, Query: query}, &resp)
+	if status, ok := errors.AsType[*selfapi.StatusError](err); ok && status.Status == http.StatusNotFound {
+		return "", failure.New(failure.Unsupported, "it issues no credentials for requests to other nodes")
+	}
+	return resp.Credential, selfapi.TextOnly(err)
+}
+
+// Serve calls handle for a request to this agent. If token is a credential, the context of handle makes the agent's
+// resolver return the permissions that the issuer grants, or the reason why there are none. For a stream, that context
+// ends when the permissions do.
+func (a *Agent) Serve(ctx context.Context, token, method, uri string, handle func(context.Context)) {
+	a.serve(ctx, token, Request{a.Node, method, uri}, func(ctx context.Context, _ string) { handle(ctx) })
+}
+
+// Handler returns a handler that accepts credentials in the header X-Consul-Token, and then calls next.
+func (a *Agent) Handler(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		tokens := r.Header["X-Consul-Token"]
+		if len(tokens) == 0 || !IsCredential(tokens[0]) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		req := Request{a.Node, r.Method, r.URL.RequestURI()}
+		a.serve(r.Context(), tokens[0], req, func(ctx context.Context, secret string) {
+			r := r.WithContext(ctx)
+			if secret != "" {
+				body, _ := json.Marshal(map[string]string{"Token": secret}) // strings cannot fail
+				r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+			}
+			next.ServeHTTP(w, r)
+		})
+	})
+}
+
+// serve is Serve, and also passes Grant.Secret to handle.
+func (a *Agent) serve(ctx context.Context, token string, req Request, handle func(context.Context, string)) {
+	if !IsCredential(token) || !a.ACLsEnabled() {
+		handle(ctx, "")
+		return
+	}
+	p, ok := parseRequest(req)
+	if !ok {
+		handle(agentacl.WithGrant(ctx, token, agentacl.Grant{Err: errInvalid}), "")
+		return
+	}
+	r := Redemption{Credential: token, Request: req}
+	if p.op == setServiceMaintenance {
+		r.Service = a.ServiceName(p.serviceID)
+	}
+	g, err := a.redeem(ctx, &r)
+	if err != nil {
+		handle(agentacl.WithGrant(ctx, token, agentacl.Grant{Err: err}), "")
+		return
+	}
+	if p.op == streamLog {
+		var watching sync.WaitGroup
+		defer watching.Wait()
+		stream, end := context.WithTimeout(ctx, MaxStreamTime)
+		defer end()
+		watching.Go(func() {
+			a.awaitRevocation(stream, r)
+			end()
+		})
+		ctx = stream
+	}
+	granted := agentacl.Grant{Accessor: g.Accessor, Description: g.Description, Rules: rulesOf(g.Permissions)}
+	handle(agentacl.WithGrant(ctx, token, granted), g.Secret)
+}
+
+// redeem sends r to the issuer of its credential.
+func (a *Agent) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
+	issuer, _, ok := splitCredential(r.Credential)
+	if !ok {
+		return nil, errInvalid
+	}
+	ctx, cancel := context.WithTimeout(ctx, redeemTimeout)
+	defer cancel()
+	// Anyone can write an address into a credential, and the host at that address decides what the request may do.
+	var servers []string
+	if _, err := selfapi.New(a.API).Get(ctx, "/v1/status/peers", selfapi.Options{Stale: true}, &servers); err != nil {
+		return nil, failure.Newf(failure.Unavailable, "read the servers to check a credential: %w", selfapi.TextOnly(err))
+	}
+	if !slices.Contains(servers, issuer) {
+		return nil, errInvalid
+	}
+	g, err := rpc.Call(ctx, a.Pool, issuer, redeemMethod, r)
+	if err != nil && !failure.Is(err, failure.PermissionDenied) {
+		return nil, failure.Newf(failure.Unavailable, "check a credential at server %s: %w", issuer, err)
+	}
+	return g, err
+}
+
+// awaitRevocation returns when ctx ends or the issuer no longer permits a stream. The stream also ends if the issuer
+// is down, because no other server can check it; the reader then gets a new credential.
+func (a *Agent) awaitRevocation(ctx context.Context, r Redemption) {
+	r.Streaming = true
+	for backoff.Pause(ctx, recheckInterval) {
+		if g, err := a.redeem(ctx, &r); err != nil || len(g.Permissions) == 0 {
+			return
+		}
+	}
+}
+
+func rulesOf(permissions []Permission) []rules.Rule {
+	list := make([]rules.Rule, len(permissions))
+	for i, p := range permissions {
+		list[i] = rules.Rule{Resource: authz.Resource(p.Resource), Name: p.Name, Prefix: p.Prefix, Level: rules.Read}
+		if p.Write {
+			list[i].Level = rules.Write
+		}
+	}
+	return list
+}

@@ -1,0 +1,304 @@
+package delegation_test
+
+import (
+	"context"
+	"encoding/base64"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/acl/rules"
+	"github.com/ctl-sh/ctl/internal/agent/auth"
+	"github.com/ctl-sh/ctl/internal/agent/delegation"
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
+	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/test/simulation"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+const (
+	root        = "secret-of-the-operator"
+	maintenance = "/v1/agent/maintenance?enable=true"
+	setToken    = "/v1/agent/token/agent?accessor=a1"
+)
+
+// server is a server with an issuer, on a network in memory.
+type server struct {
+	httpapi.Dispatcher
+	mux *httpapi.Mux
+
+	mu     sync.Mutex
+	tokens map[string]authz.Authorizer
+	caller tlsconf.Peer
+	off    bool
+}
+
+func (s *server) Here(httpapi.Where, string) bool { return true }
+func (s *server) Strict() authz.Resolver          { return s }
+
+func (s *server) Enabled() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.off
+}
+
+func (s *server) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if auth := s.tokens[token]; auth != nil {
+		authz.TraceOf(ctx).RecordResolve()
+		return auth, nil
+	}
+	return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)
+}
+
+func (s *server) change(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+// Do is the HTTP API of every agent. Only 10.0.0.1 is in the Raft configuration.
+func (s *server) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
+	switch path {
+	case delegation.Path:
+		return selfapi.InProcess(s.mux.Do).Do(ctx, method, path, q, body)
+	case "/v1/status/peers":
+		return http.StatusOK, nil, []byte(`["10.0.0.1:8300"]`), nil
+	case "/v1/acl/token/a1":
+		return http.StatusOK, nil, []byte(`{"SecretID":"secret-of-db"}`), nil
+	}
+	return http.StatusForbidden, nil, []byte(failure.TextACLNotFound), nil
+}
+
+func allowing(list ...rules.Rule) authz.Authorizer {
+	return rules.NewSet([]rules.Policy{{Name: "p", Rules: list}}, false)
+}
+
+// cluster is a network with the server at 10.0.0.1.
+type cluster struct {
+	*server
+	t    *testing.T
+	net  *simulation.Network
+	pool *rpc.Pool
+}
+
+func inCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, net: simulation.NewNetwork(1)}
+		c.server = c.startServer("10.0.0.1")
+		c.pool = rpc.NewPool(rpc.PoolConfig{Dial: c.net.Host(netip.MustParseAddr("10.0.0.5")).Dial})
+		defer c.pool.Close()
+		test(t, c)
+	})
+}
+
+func (c *cluster) startServer(ip string) *server {
+	all, _ := authz.Open{}.Resolve(c.t.Context(), "")
+	s := &server{tokens: map[string]authz.Authorizer{root: all}, caller: tlsconf.Peer{Node: "db"}}
+	issuer, err := delegation.NewIssuer(delegation.IssuerConfig{
+		Address: ip + ":8300",
+		ACLs:    s,
+		API:     s,
+		Members: func() []string { return []string{"db", "web"} },
+		Caller: func(context.Context) (p tlsconf.Peer) {
+			s.change(func() { p = s.caller })
+			return p
+		},
+	})
+	c.check(err)
+	s.mux, err = httpapi.NewMux(httpapi.Config{Routes: issuer.Routes(), Dispatcher: s})
+	c.check(err)
+	host := c.net.Host(netip.MustParseAddr(ip))
+	ln, err := host.Listen("tcp", ip+":8300")
+	c.check(err)
+	calls, err := rpc.NewServer(rpc.ServerConfig{Listener: ln}, issuer.Handle())
+	c.check(err)
+	var running sync.WaitGroup
+	running.Go(func() { _ = calls.Run(c.t.Context(), func() {}) })
+	c.t.Cleanup(func() {
+		host.Kill()
+		running.Wait()
+	})
+	return s
+}
+
+func (c *cluster) check(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *cluster) agent(node string, api selfapi.Transport) *delegation.Agent {
+	return &delegation.Agent{
+		Node:        node,
+		ACLsEnabled: func() bool { return true },
+		API:         api,
+		Pool:        c.pool,
+		ServiceName: func(id string) string { return strings.TrimSuffix(id, "-1") },
+	}
+}
+
+// issue returns a credential for a request to the node db.
+func (c *cluster) issue(token, method, uri string) string {
+	c.t.Helper()
+	req := delegation.Request{Node: "db", Method: method, URI: uri}
+	credential, err := c.agent("s1", c).Exchange(c.t.Context(), token, req)
+	c.check(err)
+	return credential
+}
+
+// send sends a request to the agent of a node. It returns what the handler resolves the credential to, and the body.
+func (c *cluster) send(node, credential, method, uri string) (auth authz.Authorizer, body string, err error) {
+	resolver, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Node: node, API: selfapi.New(c)})
+	c.check(err)
+	r := httptest.NewRequestWithContext(c.t.Context(), method, uri, nil)
+	r.Header.Set("X-Consul-Token", credential)
+	c.agent(node, c).Handler(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		text, _ := io.ReadAll(r.Body)
+		body = string(text)
+		auth, err = resolver.Resolve(r.Context(), credential)
+	})).ServeHTTP(httptest.NewRecorder(), r)
+	return auth, body, err
+}
+
+func TestCredentialIsValidForOneRequestOnOneNode(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster) {
+		credential := c.issue(root, "PUT", maintenance)
+		for part := range strings.SplitSeq(credential, ".") {
+			if decoded, _ := base64.RawURLEncoding.DecodeString(part); strings.Contains(part+string(decoded), root) {
+				t.Fatalf("the credential %q contains the token", credential)
+			}
+		}
+		auth, _, err := c.send("DB", credential, "PUT", maintenance)
+		if err != nil || !auth.Allow(authz.Node, "db", authz.Write) {
+			t.Fatalf("the request that it is for: got %v, want node:write on db", err)
+		}
+		if auth.Allow(authz.Node, "web", authz.Read) || auth.Allow(authz.Agent, "db", authz.Read) ||
+			auth.Allow(authz.Key, "a", authz.Read) || auth.Allow(authz.ACL, "", authz.Read) {
+			t.Error("the credential of a management token grants more than its request needs")
+		}
+		issuer := credential[:strings.LastIndex(credential, ".")+1]
+		for _, r := range []struct{ name, node, credential, method, uri string }{
+			{"another node", "web", credential, "PUT", maintenance},
+			{"another parameter", "db", credential, "PUT", "/v1/agent/maintenance?enable=false"},
+			{"one more parameter", "db", credential, "PUT", maintenance + "&reason=x"},
+			{"another method", "db", credential, "GET", maintenance},
+			{"another operation", "db", credential, "GET", "/v1/agent/monitor"},
+			{"a route with the same permission", "db", credential, "PUT", "/v1/agent/check/register"},
+			{"a route of the servers", "db", credential, "PUT", "/v1/catalog/register"},
+			{"a new credential", "db", credential, "GET", delegation.Path + "?node=db&method=GET&uri=/v1/agent/self"},
+			{"truncated", "db", credential[:len(credential)-4], "PUT", maintenance},
+			{"empty", "db", issuer, "PUT", maintenance},
+			{"not base64", "db", issuer + "!", "PUT", maintenance},
+			{"oversized", "db", issuer + strings.Repeat("A", 1<<20), "PUT", maintenance},
+		} {
+			if _, _, err := c.send(r.node, r.credential, r.method, r.uri); !failure.Is(err, failure.PermissionDenied) {
+				t.Errorf("%s: got %v, want PermissionDenied", r.name, err)
+			}
+		}
+		time.Sleep(delegation.Lifetime) // fake
+		if _, _, err := c.send("db", credential, "PUT", maintenance); !failure.Is(err, failure.PermissionDenied) {
+			t.Errorf("after its lifetime: got %v, want PermissionDenied", err)
+		}
+		if got := c.issue(root, "PUT", "/v1/agent/leave"); got != "" {
+			t.Errorf("a request that cannot be delegated has the credential %q", got)
+		}
+	})
+}
+
+func TestCredentialHasOnlyPermissionsOfItsToken(t *testing.T) {
+	for _, r := range []struct {
+		method, uri string
+		rule        rules.Rule
+		access      authz.Access
+	}{
+		{"GET", "/v1/agent/self", rules.Rule{Resource: authz.Agent, Name: "db", Level: rules.Read}, authz.Read},
+		{"GET", "/v1/agent/metrics", rules.Rule{Resource: authz.Agent, Name: "db", Level: rules.Read}, authz.Read},
+		{"GET", "/v1/agent/monitor", rules.Rule{Resource: authz.Agent, Name: "db", Level: rules.Read}, authz.Read},
+		{"GET", "/v1/ctl/acl/refused", rules.Rule{Resource: authz.Agent, Name: "db", Level: rules.Read}, authz.Read},
+		{"GET", "/v1/agent/members", rules.Rule{Resource: authz.Node, Name: "web", Level: rules.Read}, authz.Read},
+		{"GET", "/v1/ctl/diagnose?member=a", rules.Rule{Resource: authz.Operator, Level: rules.Read}, authz.Read},
+		{"PUT", maintenance, rules.Rule{Resource: authz.Node, Name: "db", Level: rules.Write}, authz.Write},
+		{"PUT", "/v1/agent/service/maintenance/api-1", rules.Rule{Resource: authz.Service, Name: "api", Level: rules.Write}, authz.Write},
+	} {
+		inCluster(t, func(t *testing.T, c *cluster) {
+			c.tokens["enough"], c.tokens["nothing"] = allowing(r.rule), allowing()
+			for token, want := range map[string]bool{"enough": true, "nothing": false} {
+				auth, _, err := c.send("db", c.issue(token, r.method, r.uri), r.method, r.uri)
+				c.check(err)
+				if got := auth.Allow(r.rule.Resource, r.rule.Name, r.access); got != want {
+					t.Errorf("%s %s with the token %q: allowed = %t, want %t", r.method, r.uri, token, got, want)
+				}
+			}
+		})
+	}
+}
+
+func TestOnlyServersOfTheRaftConfigurationIssueCredentials(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster) {
+		req := delegation.Request{Node: "db", Method: "PUT", URI: maintenance}
+		forged, err := c.agent("evil", c.startServer("10.0.0.66")).Exchange(t.Context(), root, req)
+		c.check(err)
+		if _, _, err := c.send("db", forged, "PUT", maintenance); !failure.Is(err, failure.PermissionDenied) {
+			t.Errorf("a credential of another issuer: got %v, want PermissionDenied", err)
+		}
+		credential := c.issue(root, "PUT", maintenance)
+		c.change(func() { c.off = true })
+		if _, _, err := c.send("db", credential, "PUT", maintenance); err == nil {
+			t.Error("a server that checks no tokens has granted permissions")
+		}
+	})
+}
+
+func TestTokenOfANodeGoesOnlyToThatNode(t *testing.T) {
+	const secret = `{"Token":"secret-of-db"}`
+	for _, r := range []struct {
+		name, token string
+		caller      tlsconf.Peer
+		want        string
+	}{
+		{"the node", root, tlsconf.Peer{Node: "db"}, secret},
+		{"a server", root, tlsconf.Peer{Server: true}, secret},
+		{"another node that claims the name", root, tlsconf.Peer{Node: "web"}, ""},
+		{"a certificate without a node", root, tlsconf.Peer{}, ""},
+		{"an operator without acl:write", "agent", tlsconf.Peer{Node: "db"}, ""},
+	} {
+		inCluster(t, func(t *testing.T, c *cluster) {
+			c.caller = r.caller
+			c.tokens["agent"] = allowing(rules.Rule{Resource: authz.Agent, Name: "db", Level: rules.Write})
+			_, body, err := c.send("db", c.issue(r.token, "PUT", setToken), "PUT", setToken)
+			if body != r.want || (err == nil) != (r.want != "") {
+				t.Errorf("%s: got %q, %v, want %q", r.name, body, err, r.want)
+			}
+		})
+	}
+}
+
+func TestStreamEndsWithItsToken(t *testing.T) {
+	for deleted, want := range map[time.Duration]time.Duration{
+		5 * delegation.Lifetime:      5 * delegation.Lifetime,
+		2 * delegation.MaxStreamTime: delegation.MaxStreamTime,
+	} {
+		inCluster(t, func(t *testing.T, c *cluster) {
+			const uri = "/v1/agent/monitor"
+			began := time.Now()
+			defer time.AfterFunc(deleted, func() { c.change(func() { delete(c.tokens, root) }) }).Stop()
+			c.agent("db", c).Serve(t.Context(), c.issue(root, "GET", uri), "GET", uri, func(ctx context.Context) { <-ctx.Done() })
+			if got := time.Since(began); (got - want).Abs() > 5*time.Second {
+				t.Errorf("token deleted after %v: the stream ended after %v, want %v", deleted, got, want)
+			}
+		})
+	}
+}

@@ -1,0 +1,264 @@
+package local
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// An alias check copies the status and output of other checks, so its token must be allowed to read them. An alias of
+// another node queries the catalog with that token, and the servers decide. An alias of this node is computed here:
+// its permissions are checked at the registration, and again by AuthorizeAliases, because the target can be registered
+// later, the token can change, and the agent can restart.
+
+// localAliases computes and authorizes the aliases of this node in a registry, whose mutex guards it.
+type localAliases struct {
+	*registry
+	count int // number of checks for which isLocalAlias is true
+	// targetChanged has size 1. It is full if the permissions of an alias must be checked for another service.
+	targetChanged chan struct{}
+}
+
+// aliasAccess is what the token of a local alias is allowed to read.
+type aliasAccess struct {
+	// known is false from a restart until the token has been resolved.
+	known bool
+	// target is the name of the aliased service at the time of the decision, or "" if there was none.
+	target string
+	// readsTarget and readsNode are whether the token may read that service and this node.
+	readsTarget, readsNode bool
+}
+
+// newAliasAccess returns the permissions of auth for a local alias of the service with the name target.
+func (a *localAliases) newAliasAccess(auth authz.Authorizer, target string) aliasAccess {
+	access := aliasAccess{known: true, target: target}
+	access.readsTarget = target != "" && auth.Allow(authz.Service, target, authz.Read)
+	if l, ok := auth.(authz.Lenient); ok {
+		auth = l.Strict() // the alias works without node:read, so it must not be reported as missing
+	}
+	access.readsNode = auth.Allow(authz.Node, a.cfg.Node.Name, authz.Read)
+	return access
+}
+
+// isLocalAlias reports whether a check is an alias of this node or of one of its services. updateAliases sets its
+// status, not the runner.
+func (r *registry) isLocalAlias(c *check) bool {
+	return c.def != nil && c.def.Kind() == checks.Alias &&
+		(c.def.AliasNode == "" || strings.EqualFold(c.def.AliasNode, r.cfg.Node.Name))
+}
+
+// belongsToClient reports whether a check works with the permissions of a client, not with those of the agent.
+func (c *check) belongsToClient() bool { return c.source == FromAPI && c.token != "" }
+
+// isRestricted reports whether aliasAccess applies to a local alias.
+func (a *localAliases) isRestricted(c *check) bool { return a.cfg.Authz != nil && c.belongsToClient() }
+
+// aliasTarget returns the name of the service that a local alias names by ID, or "" if there is none.
+func (a *localAliases) aliasTarget(c *check) string {
+	if i := a.services[c.def.AliasService]; i != nil {
+		return i.row.Service
+	}
+	if a.cfg.Server && c.def.AliasService == consulService {
+		return consulService
+	}
+	return ""
+}
+
+// ownsTarget reports whether a local alias belongs to the target service, or has the token of a proxy of it. Such
+// registrations require write permission for the target, and the alias outlives its token like any other check.
+func (a *localAliases) ownsTarget(c *check, target string) bool {
+	i := a.services[c.row.ServiceID]
+	if i == nil {
+		return false
+	}
+	return i.row.Service == target || i.row.Kind == kindProxy && i.represents() == target && i.token == c.token
+}
+
+// authorizeAlias requires read permission for the target of a check that is an alias. The caller holds registry.mu.
+func (cl caller) authorizeAlias(c *check) error {
+	r := cl.target
+	switch {
+	case cl.auth == nil || c.def.AliasNode == "" && c.def.AliasService == "":
+		return nil
+	case !r.isLocalAlias(c):
+		// Only the servers know the name of a service on another node. They hide the service from a token without
+		// permission.
+		return cl.require(authz.Node, c.def.AliasNode, authz.Read)
+	}
+	target := r.aliases.aliasTarget(c)
+	c.alias = r.aliases.newAliasAccess(cl.auth, target)
+	switch {
+	case c.def.AliasService == "":
+		return cl.require(authz.Node, r.cfg.Node.Name, authz.Read)
+	case target != "" && !c.alias.readsTarget:
+		return authz.Denied(cl.auth, authz.Service, target, authz.Read)
+	}
+	return nil
+}
+
+// Intervals of AuthorizeAliases.
+const (
+	// aliasRecheck is how long an alias can outlive the permissions of its token. It is the default of acl.token_ttl.
+	aliasRecheck = 30 * time.Second
+	// aliasRetry is the delay after a token could not be resolved, for example because no server is reachable.
+	aliasRetry = time.Second
+)
+
+// AuthorizeAliases keeps the permissions of local alias checks up to date until ctx ends. It requires Config.Authz.
+func (s *State) AuthorizeAliases(ctx context.Context, ready func()) error {
+	ready()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-s.registry.aliases.targetChanged:
+		case <-ctx.Done():
+			return nil
+		}
+		if s.registry.aliases.resolveAliasTokens(ctx) {
+			timer.Reset(aliasRecheck)
+		} else {
+			timer.Reset(aliasRetry)
+		}
+	}
+}
+
+// resolveAliasTokens updates the permissions of all local aliases. It returns false if a token could not be resolved;
+// its aliases then keep their permissions. It locks mu, but not while it resolves a token.
+func (a *localAliases) resolveAliasTokens(ctx context.Context) (complete bool) {
+	byToken := a.restrictedAliases()
+	resolved := make(map[string]authz.Authorizer, len(byToken)) // nil for a token that does not exist
+	for token := range byToken {
+		switch auth, err := a.cfg.Authz.Resolve(ctx, token); {
+		case err == nil:
+			resolved[token] = auth
+		case failure.Is(err, failure.PermissionDenied):
+			resolved[token] = nil
+		}
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	changed := false
+	for token, auth := range resolved {
+		for _, c := range byToken[token] {
+			access := aliasAccess{known: true, target: a.aliasTarget(c)}
+			if auth != nil {
+				access = a.newAliasAccess(auth, access.target)
+			}
+			changed = changed || access != c.alias
+			c.alias = access
+		}
+	}
+	if changed {
+		a.updateAliases()
+	}
+	return len(resolved) == len(byToken)
+}
+
+// restrictedAliases returns the local aliases of clients by token. It locks mu.
+func (a *localAliases) restrictedAliases() map[string][]*check {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.count == 0 {
+		return nil
+	}
+	byToken := map[string][]*check{}
+	for _, c := range a.checks {
+		if a.isRestricted(c) && a.isLocalAlias(c) {
+			byToken[c.token] = append(byToken[c.token], c)
+		}
+	}
+	return byToken
+}
+
+// isComputedAlias reports whether updateAliases sets the status of a check. After a restart, an alias of another
+// service keeps its status until its token has been resolved.
+func (a *localAliases) isComputedAlias(c *check) bool {
+	return a.isLocalAlias(c) && (c.alias.known || !a.isRestricted(c) || a.ownsTarget(c, a.aliasTarget(c)))
+}
+
+// updateAliases computes the status of the aliases of local services. They begin as passing, and
+// are updated until no status changes. That also works for aliases of aliases, and aliases of each
+// other do not remain critical.
+func (r *registry) updateAliases() {
+	if r.aliases.count == 0 {
+		return
+	}
+	now := make(map[string]checks.Seen, r.aliases.count)
+	for id, c := range r.checks {
+		if r.aliases.isComputedAlias(c) {
+			now[id] = checks.Seen{Status: checks.Passing}
+		}
+	}
+	for settled := false; !settled; {
+		settled = true
+		next := maps.Clone(now)
+		for id, old := range now {
+			status, output := r.aliases.aliasStatus(id, now)
+			if status != old.Status || old.Output == "" {
+				next[id] = checks.Seen{Status: status, Output: output}
+				settled = settled && status == old.Status
+			}
+		}
+		now = next
+	}
+	for id, c := range now {
+		r.setStatus(id, c.Status, c.Output)
+	}
+}
+
+// seesTarget reports whether the service of a local alias exists and the alias may read it. If the service is not the
+// one for which the permissions were checked, it requests a new check.
+func (a *localAliases) seesTarget(c *check) bool {
+	switch target := a.aliasTarget(c); {
+	case target == "":
+		return false
+	case !a.isRestricted(c) || a.ownsTarget(c, target):
+		return true
+	case target == c.alias.target:
+		return c.alias.readsTarget
+	}
+	select {
+	case a.targetChanged <- struct{}{}:
+	default:
+	}
+	return false
+}
+
+// aliasStatus returns the status and output of a local alias, given the status of the other aliases. A target that the
+// alias may not read appears not to exist.
+func (a *localAliases) aliasStatus(id string, aliases map[string]checks.Seen) (status, output string) {
+	alias := a.checks[id]
+	serviceID := alias.def.AliasService
+	readsNode := !a.isRestricted(alias) || alias.alias.readsNode
+	switch {
+	case serviceID == "" && !readsNode:
+		return checks.Critical, checks.NodeAbsent(a.cfg.Node.Name)
+	case serviceID != "" && !a.seesTarget(alias):
+		return checks.Critical, checks.ServiceAbsent(serviceID, a.cfg.Node.Name)
+	}
+	var seen []checks.Seen
+	for other, c := range a.checksOf(serviceID) {
+		if other == id {
+			continue
+		}
+		state := checks.Seen{Status: c.row.Status, Output: c.row.Output}
+		if computed, ok := aliases[other]; ok {
+			state = computed
+		}
+		state.Name = c.row.Name
+		if c.row.ServiceID == "" && !readsNode { // its status is part of the health of the service
+			state.Name, state.Output = "node check", "the token of this alias needs node:read to show its output"
+		}
+		seen = append(seen, state)
+	}
+	slices.SortFunc(seen, func(a, b checks.Seen) int { return strings.Compare(a.Name, b.Name) })
+	return checks.Mirror(seen)
+}

@@ -1,0 +1,130 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/agent/local/syncstate"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Blocked is a service, a check or the whole agent, whose changes do not reach the catalog.
+type Blocked struct {
+	// Node is the name of this node if the whole agent is blocked. The IDs are empty then.
+	Node string `json:",omitempty"`
+	// ServiceID and ServiceName are empty for a check of the node.
+	ServiceID   string
+	ServiceName string
+	// CheckID is empty for the service itself.
+	CheckID string
+	// Reason is the error of the rejected write, or of resolving the token.
+	Reason string
+	// OutOfSync is true if the catalog has rejected the last write, so that its copy is outdated. Otherwise the token
+	// no longer exists, and the next write will be rejected.
+	OutOfSync bool
+	// Deregistered is true if the rejected write is a deregistration. Only ServiceID or only CheckID is then known.
+	Deregistered bool
+}
+
+// SetSyncError records why the agent cannot compare its registrations with the catalog, for [State.Blocked]; "" clears it.
+func (s *State) SetSyncError(reason string) {
+	s.registry.mu.Lock()
+	defer s.registry.mu.Unlock()
+	s.registry.syncError = reason
+}
+
+// Limits for resolving the tokens of all registrations. The timeout matters while there is no leader.
+const (
+	resolveTimeout     = 2 * time.Second
+	resolveConcurrency = 16
+)
+
+// Blocked returns the blocked registrations for which visible is true, sorted by service and check ID; never nil. It
+// resolves their tokens with Config.Authz for up to two seconds, and assumes that a token exists if that fails.
+// visible is called for registrations that may turn out not to be blocked.
+func (s *State) Blocked(ctx context.Context, visible func(Blocked) bool) []Blocked {
+	list, byToken := s.registry.blockedCandidates()
+	hidden := func(b Blocked) bool { return !visible(b) }
+	list = slices.DeleteFunc(list, hidden)
+	for token, candidates := range byToken {
+		byToken[token] = slices.DeleteFunc(candidates, hidden)
+	}
+	maps.DeleteFunc(byToken, func(_ string, candidates []Blocked) bool { return len(candidates) == 0 })
+
+	ctx, cancel := context.WithTimeout(authz.WithTrace(ctx, nil), resolveTimeout)
+	defer cancel()
+	var (
+		mu    sync.Mutex // guards list
+		group sync.WaitGroup
+		slots = make(chan struct{}, resolveConcurrency)
+	)
+	for token, candidates := range byToken {
+		slots <- struct{}{}
+		group.Go(func() {
+			defer func() { <-slots }()
+			_, err := s.registry.cfg.Authz.Resolve(ctx, token)
+			if !failure.Is(err, failure.PermissionDenied) {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, b := range candidates {
+				b.Reason = err.Error()
+				list = append(list, b)
+			}
+		})
+	}
+	group.Wait()
+	slices.SortFunc(list, func(a, b Blocked) int {
+		return cmp.Or(cmp.Compare(a.ServiceID, b.ServiceID), cmp.Compare(a.CheckID, b.CheckID))
+	})
+	return list
+}
+
+// blockedCandidates returns the registrations whose last write was rejected, and the others by their token. The
+// agent's own token is listed once, for the node. It locks mu.
+func (r *registry) blockedCandidates() (rejected []Blocked, byToken map[string][]Blocked) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	rejected, byToken = []Blocked{}, map[string][]Blocked{}
+	reasons := r.sync.Rejected()
+	add := func(k syncstate.Key, token string, b Blocked) {
+		if b.Reason, b.OutOfSync = reasons[k]; b.OutOfSync {
+			rejected = append(rejected, b)
+			delete(reasons, k)
+		} else if (token != "" || b.Node != "") && r.cfg.Authz != nil {
+			byToken[token] = append(byToken[token], b)
+		}
+	}
+	node := syncstate.Key{Kind: syncstate.Node}
+	delete(reasons, node) // a rejected write of the node's metadata makes no status wrong
+	if r.syncError != "" {
+		reasons[node] = r.syncError
+	}
+	add(node, "", Blocked{Node: r.node.Name})
+	for id, i := range r.services {
+		add(serviceKey(id), i.token, Blocked{ServiceID: id, ServiceName: i.row.Service})
+	}
+	for id, c := range r.checks {
+		add(checkKey(id), c.token, Blocked{
+			ServiceID:   c.row.ServiceID,
+			ServiceName: c.row.ServiceName,
+			CheckID:     id,
+		})
+	}
+	for k := range reasons { // no longer registered here
+		switch k.Kind {
+		case syncstate.Service:
+			add(k, "", Blocked{ServiceID: k.ID, Deregistered: true})
+		case syncstate.Check:
+			add(k, "", Blocked{CheckID: k.ID, Deregistered: true})
+		case syncstate.Node:
+		}
+	}
+	return rejected, byToken
+}

@@ -1,0 +1,435 @@
+package local
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
+)
+
+// Address is an address of an instance for some clients. A tag names it.
+type Address struct {
+	Address string
+	Port    int
+}
+
+// Weights are the weights of an instance in DNS answers, by its health.
+type Weights struct {
+	Passing int
+	Warning int
+}
+
+// ServiceDefinition is the definition of a service, from the HTTP API or a configuration file. The
+// zero value of a field is its default.
+type ServiceDefinition struct {
+	Kind              string
+	ID                string
+	Name              string
+	Tags              []string
+	Address           string
+	TaggedAddresses   map[string]Address
+	Meta              map[string]string
+	Port              int
+	SocketPath        string
+	Check             *checks.Definition
+	Checks            []*checks.Definition
+	Weights           *Weights
+	Token             string
+	EnableTagOverride bool
+	Proxy             *Proxy
+	Connect           *Connect
+	Locality          *Locality
+	Namespace         string
+	Partition         string
+
+	// sidecar is the complete definition of Connect.SidecarService; nil if there is none.
+	sidecar *ServiceDefinition
+	// parent is the id of the service whose sidecar this is, or "".
+	parent string
+}
+
+// Connect has the mesh settings of a definition.
+type Connect struct {
+	// Native is whether the service supports the mesh's protocol itself.
+	Native bool
+	// SidecarService, if set, registers a proxy for the service, and contains its settings.
+	SidecarService *ServiceDefinition
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (c *Connect) UnmarshalJSON(b []byte) error {
+	v := struct {
+		Native         bool
+		SidecarService *sidecarDefinition
+	}{c.Native, (*sidecarDefinition)(c.SidecarService)}
+	err := checks.Decode(b, &v)
+	c.Native, c.SidecarService = v.Native, (*ServiceDefinition)(v.SidecarService)
+	return err
+}
+
+// sidecarDefinition decodes a SidecarService. It does not decode one that is nested in it, which Validate rejects:
+// every level would multiply the work.
+type sidecarDefinition ServiceDefinition
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (d *sidecarDefinition) UnmarshalJSON(b []byte) error {
+	type plain ServiceDefinition
+	wide := struct {
+		*plain
+		ServiceID string
+		Connect   *sidecarConnect
+	}{plain: (*plain)(d)}
+	if err := checks.Decode(b, &wide); err != nil {
+		return err
+	}
+	d.ID = cmp.Or(d.ID, wide.ServiceID)
+	if wide.Connect != nil {
+		d.Connect = &Connect{Native: wide.Connect.Native}
+		if wide.Connect.SidecarService != nil {
+			d.Connect.SidecarService = &ServiceDefinition{}
+		}
+	}
+	return nil
+}
+
+// sidecarConnect is the Connect of a sidecarDefinition.
+type sidecarConnect struct {
+	Native         bool
+	SidecarService *json.RawMessage
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (c *sidecarConnect) UnmarshalJSON(b []byte) error {
+	type plain sidecarConnect
+	return checks.Decode(b, (*plain)(c))
+}
+
+const kindProxy = "connect-proxy"
+
+// kinds are the valid kinds of services. "typical" is another name for "".
+var kinds = []string{"", "typical", kindProxy, "mesh-gateway", "terminating-gateway", "ingress-gateway", "api-gateway"}
+
+// KnownKind reports whether kind is a valid kind of services.
+func KnownKind(kind string) bool { return slices.Contains(kinds, kind) }
+
+// UnmarshalJSON implements json.Unmarshaler. It accepts both spellings of names, see checks.Decode;
+// serviceid is id.
+func (d *ServiceDefinition) UnmarshalJSON(b []byte) error {
+	type plain ServiceDefinition
+	wide := struct {
+		*plain
+		ServiceID string
+	}{plain: (*plain)(d)}
+	err := checks.Decode(b, &wide)
+	if err == nil && d.ID == "" {
+		d.ID = wide.ServiceID
+	}
+	return err
+}
+
+// ParseService decodes a service definition. Errors have the text of encoding/json.
+func ParseService(b []byte) (*ServiceDefinition, error) {
+	d := &ServiceDefinition{}
+	return d, json.Unmarshal(b, d)
+}
+
+// ParseCheck decodes a check definition. Errors have the text of encoding/json.
+func ParseCheck(b []byte) (*checks.Definition, error) {
+	d := &checks.Definition{}
+	return d, json.Unmarshal(b, d)
+}
+
+var metaKey = lazyregexp.New(`^[A-Za-z0-9_-]+$`)
+
+// Limits on the metadata of a service; the catalog has the same.
+const (
+	maxMetaPairs    = 64
+	maxMetaKeyLen   = 128
+	maxMetaValueLen = 512
+	maxWeight       = 65535
+)
+
+// reservedMeta is the prefix of metadata keys that are reserved for the agents' own services.
+const reservedMeta = "consul-"
+
+// consulService is the id of the service that the leader registers for servers. No
+// definition may use it.
+const consulService = "consul"
+
+// Validate sets the defaults and returns the first error as BadRequest. The order of the checks and
+// the texts are those that clients expect.
+func (d *ServiceDefinition) Validate() error {
+	err := d.validate()
+	if err != nil && failure.KindOf(err) == failure.Internal {
+		err = failure.Wrap(failure.BadRequest, err)
+	}
+	return err
+}
+
+func (d *ServiceDefinition) validate() error {
+	if d.Name == "" {
+		return errors.New(failure.TextMissingService) //nolint:staticcheck // Consul's text
+	}
+	if d.ID == "" {
+		d.ID = d.Name
+	}
+	if ip, err := netip.ParseAddr(strings.Trim(d.Address, "[]")); err == nil && ip.IsUnspecified() {
+		return errors.New("Invalid service address") //nolint:staticcheck // Consul's text
+	}
+	if d.Weights == nil {
+		d.Weights = &Weights{Passing: 1, Warning: 1}
+	}
+	if err := d.Weights.validate(); err != nil {
+		return fmt.Errorf("Invalid Weights: %w", err) //nolint:staticcheck // Consul's text
+	}
+	if err := validateMeta(d.Meta); err != nil {
+		return fmt.Errorf("Invalid Service Meta: %w", err) //nolint:staticcheck // Consul's text
+	}
+	switch broken := append(d.rules(), d.meshRules()...); {
+	case len(broken) > 0 && d.parent != "":
+		return fmt.Errorf("Failed Validation: %w", broken) //nolint:staticcheck // Consul's text
+	case len(broken) > 0:
+		return fmt.Errorf("Validation failed: %w", broken) //nolint:staticcheck // Consul's text
+	}
+	if err := d.validateChecks(); err != nil {
+		return err
+	}
+	if d.sidecar = d.newSidecar(); d.sidecar != nil {
+		return d.sidecar.validate()
+	}
+	return nil
+}
+
+// Violations are the rules that a definition violates.
+type Violations []string
+
+// maxViolations is the number of violations that an error lists.
+const maxViolations = 20
+
+// Error implements error.
+func (v Violations) Error() string {
+	if len(v) > maxViolations {
+		return failure.ListText(v[:maxViolations]...) + fmt.Sprintf("%d more are not shown", len(v)-maxViolations)
+	}
+	return failure.ListText(v...)
+}
+
+func (d *ServiceDefinition) rules() (broken Violations) {
+	for _, rule := range []struct {
+		broken bool
+		text   string
+	}{
+		{strings.EqualFold(d.ID, consulService), fmt.Sprintf("the service id %q is reserved for the servers", consulService)},
+		{strings.Contains(d.ID, "\x00"), "the service id contains a NUL character"},
+		{d.SocketPath != "" && (d.Address != "" || d.Port != 0), "SocketPath is set, but Address or Port is, too"},
+		{d.Port < 0 || d.Port > 65535, fmt.Sprintf("Port %d is not between 0 and 65535", d.Port)},
+		{d.Namespace != "" && d.Namespace != "default", "Namespaces are a Consul Enterprise feature"},
+		{d.Partition != "" && d.Partition != "default", "Partitions are a Consul Enterprise feature"},
+		{!KnownKind(d.Kind), fmt.Sprintf("unknown Kind %q", d.Kind)},
+	} {
+		if rule.broken {
+			broken = append(broken, rule.text)
+		}
+	}
+	return broken
+}
+
+func (w *Weights) validate() error {
+	switch {
+	case w.Passing < 1:
+		return errors.New("Passing must be greater than 0") //nolint:staticcheck // Consul's text
+	case w.Warning < 0:
+		return errors.New("Warning must be greater or equal than 0") //nolint:staticcheck // Consul's text
+	case w.Passing > maxWeight || w.Warning > maxWeight:
+		return fmt.Errorf("DNS Weight must be between 0 and %d", maxWeight) // Consul's text
+	}
+	return nil
+}
+
+func validateMeta(meta map[string]string) error {
+	if len(meta) > maxMetaPairs {
+		return fmt.Errorf("Node metadata cannot contain more than %d key/value pairs", maxMetaPairs) // Consul's text
+	}
+	for k, v := range meta {
+		switch {
+		case k == "":
+			return errors.New("Couldn't load metadata pair ('', '" + v + "'): Key cannot be blank") // Consul's text
+		case !metaKey().MatchString(k):
+			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key contains invalid characters", k, v) //nolint:staticcheck // Consul's text
+		case strings.HasPrefix(k, reservedMeta):
+			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key prefix '%s' is reserved for internal use", k, v, reservedMeta) //nolint:staticcheck // Consul's text
+		case len(k) > maxMetaKeyLen:
+			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key is too long (limit: %d characters)", k, v, maxMetaKeyLen) //nolint:staticcheck // Consul's text
+		case len(v) > maxMetaValueLen:
+			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Value is too long (limit: %d characters)", k, v, maxMetaValueLen) //nolint:staticcheck // Consul's text
+		}
+	}
+	return nil
+}
+
+// AllChecks returns all checks of the service, Check first. It ignores a Check without any value,
+// which some clients send for a service without a check.
+func (d *ServiceDefinition) AllChecks() []*checks.Definition {
+	var list []*checks.Definition
+	if d.Check != nil && !d.Check.Empty() {
+		list = append(list, d.Check)
+	}
+	for _, c := range d.Checks {
+		if c != nil {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// CheckIDs returns the ids of the checks of a validated definition, including generated ones.
+func (d *ServiceDefinition) CheckIDs() []string {
+	defs := d.AllChecks()
+	ids := make([]string, len(defs))
+	for n, c := range defs {
+		switch {
+		case c.Key() != "":
+			ids[n] = c.Key()
+		case len(defs) > 1:
+			ids[n] = fmt.Sprintf("service:%s:%d", d.ID, n+1)
+		default:
+			ids[n] = "service:" + d.ID
+		}
+	}
+	return ids
+}
+
+func (d *ServiceDefinition) validateChecks() error {
+	seen := map[string]bool{}
+	for _, c := range d.AllChecks() {
+		if err := c.Validate(); err != nil && d.parent != "" {
+			return fmt.Errorf("Invalid check in sidecar_service: %w", err) //nolint:staticcheck // Consul's text
+		} else if err != nil {
+			return fmt.Errorf("Invalid check: %w", err) //nolint:staticcheck // Consul's text
+		}
+		if c.AliasNode == "" && c.AliasService == d.ID {
+			return fmt.Errorf("Invalid check: an alias of the service %q itself has no effect", d.ID) //nolint:staticcheck // Consul's text
+		}
+		if c.ServiceID != "" && c.ServiceID != d.ID {
+			return fmt.Errorf("Invalid check: it belongs to the service %q, not to %q", c.ServiceID, d.ID) //nolint:staticcheck // Consul's text
+		}
+		if id := c.Key(); id != "" && seen[id] {
+			return fmt.Errorf("Invalid check: the id %q is used twice", id) //nolint:staticcheck // Consul's text
+		}
+		if isReservedCheck(c.Key()) {
+			return errReservedCheck(c.Key())
+		}
+		seen[c.Key()] = true
+		if c.Status != "" && !checks.ValidStatus(c.Status) {
+			return errors.New("Status for checks must 'passing', 'warning', 'critical'") //nolint:staticcheck // Consul's text
+		}
+	}
+	return nil
+}
+
+// RunsProgram reports whether a check of the service or of its sidecar runs a program.
+func (d *ServiceDefinition) RunsProgram() bool {
+	for _, c := range d.AllChecks() {
+		if c.Runs() {
+			return true
+		}
+	}
+	return d.Connect != nil && d.Connect.SidecarService != nil && d.Connect.SidecarService.RunsProgram()
+}
+
+var dnsLabel = lazyregexp.New(`^[A-Za-z0-9-]{1,63}$`)
+
+// Unfindable returns the name or tag of the service that is not a valid DNS label, or "". Such a
+// service is registered anyway.
+func (d *ServiceDefinition) Unfindable() string {
+	if !dnsLabel().MatchString(d.Name) {
+		return "the name " + d.Name
+	}
+	for _, t := range d.Tags {
+		if !dnsLabel().MatchString(t) {
+			return "the tag " + t
+		}
+	}
+	return ""
+}
+
+// service returns the row of a validated definition.
+func (d *ServiceDefinition) service() *Service {
+	s := &Service{
+		ID: d.ID, Service: d.Name, Tags: append([]string{}, d.Tags...), Meta: d.Meta, Port: d.Port, Address: d.Address,
+		SocketPath: d.SocketPath, TaggedAddresses: tagged(d.TaggedAddresses, d.Address, d.Port), Weights: *d.Weights, EnableTagOverride: d.EnableTagOverride,
+		Locality: d.Locality,
+	}
+	if s.Meta == nil {
+		s.Meta = map[string]string{}
+	}
+	if d.Kind != "typical" {
+		s.Kind = d.Kind
+	}
+	if s.Kind != "" {
+		s.Proxy = d.Proxy
+	}
+	if d.Connect != nil && d.Connect.Native {
+		s.Connect = &Native{Native: true}
+	}
+	return s
+}
+
+// tagged returns the tagged addresses of a service: the given ones, and those that clients expect
+// if its own address is an IP address.
+func tagged(given map[string]Address, address string, port int) map[string]Address {
+	ip, err := netip.ParseAddr(address)
+	if err != nil {
+		return given
+	}
+	lan, wan := "lan_ipv6", "wan_ipv6"
+	if ip.Unmap().Is4() {
+		lan, wan = "lan_ipv4", "wan_ipv4"
+	}
+	own := Address{Address: address, Port: port}
+	all := map[string]Address{lan: own, wan: own}
+	maps.Copy(all, given)
+	return all
+}
+
+// ValidateCheck sets the defaults of a check that is registered without a service, and returns the
+// first error as BadRequest.
+func ValidateCheck(d *checks.Definition) error {
+	switch err := d.Validate(); {
+	case d.Name == "":
+		return failure.New(failure.BadRequest, "Missing check name")
+	case d.Status != "" && !checks.ValidStatus(d.Status):
+		return failure.New(failure.BadRequest, "Bad check status")
+	case err != nil:
+		return failure.Newf(failure.BadRequest, "Invalid check: %w", err)
+	case d.AliasNode == "" && d.AliasService != "" && d.AliasService == d.ServiceID:
+		return failure.Newf(failure.BadRequest, "Invalid check: an alias of the service %q itself has no effect", d.ServiceID)
+	case d.Namespace != "" && d.Namespace != "default", d.Partition != "" && d.Partition != "default":
+		return failure.New(failure.BadRequest, "Invalid check: Namespaces and Partitions are a Consul Enterprise feature")
+	}
+	if d.ID == "" {
+		d.ID = d.CheckID
+	}
+	if d.ID == "" {
+		d.ID = d.Name
+	}
+	if strings.Contains(d.ID, "\x00") {
+		return failure.New(failure.BadRequest, "Invalid check: the id contains a NUL character")
+	}
+	if isReservedCheck(d.ID) {
+		return errReservedCheck(d.ID)
+	}
+	return nil
+}
+
+func errReservedCheck(id string) error {
+	return failure.Newf(failure.BadRequest, "Invalid check: the id %q is reserved", id)
+}

@@ -1,0 +1,147 @@
+package local
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// A proxy with Expose.Checks forwards a port of its own to each HTTP and gRPC check of its service, so that a service that
+// only accepts connections of its proxy can be checked. The agent selects the ports. Source: the public documentation of
+// the proxy configuration, "expose".
+
+// exposedService identifies the service whose checks a proxy exposes. The proxy receives these checks and decides their
+// results, and its registration was authorized for the name. So a service with the same ID and another name, which may
+// be registered at any time, is not exposed.
+type exposedService struct{ id, name string }
+
+// exposure has the ports for exposed checks of this node.
+type exposure struct {
+	ports PortRange
+	log   *slog.Logger
+	// addresses has the address of the proxy that exposes the checks of a service.
+	addresses map[exposedService]string
+	taken     map[int]bool
+}
+
+func newExposure(ports PortRange, log *slog.Logger) *exposure {
+	return &exposure{ports: ports, log: log, addresses: map[exposedService]string{}, taken: map[int]bool{}}
+}
+
+// assign sets the port at which a proxy exposes a check. It keeps a port that the check already has. Without a proxy or a
+// free port, it removes the port from the check.
+func (e *exposure) assign(c *check) {
+	address, exposed := e.addresses[exposedService{id: c.row.ServiceID, name: c.row.ServiceName}]
+	if !exposed || c.def == nil || !c.def.Exposable() {
+		e.release(c)
+		return
+	}
+	port := cmp.Or(c.row.ExposedPort, e.free())
+	if port == 0 {
+		e.log.Warn("a check connects to its service directly instead of through the proxy: no port from ports.expose_min_port to ports.expose_max_port is free",
+			logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID)
+		return
+	}
+	e.taken[port] = true
+	c.setExposed(port, net.JoinHostPort(address, strconv.Itoa(port)))
+}
+
+// release removes the port from a check, so that another one can have it.
+func (e *exposure) release(c *check) {
+	delete(e.taken, c.row.ExposedPort)
+	c.setExposed(0, "")
+}
+
+// free returns the lowest free port, or 0 if there is none.
+func (e *exposure) free() int {
+	for port := e.ports.Min; port > 0 && port <= e.ports.Max; port++ {
+		if !e.taken[port] {
+			return port
+		}
+	}
+	return 0
+}
+
+func (c *check) setExposed(port int, at string) {
+	if c.row.ExposedPort != port {
+		row := *c.row
+		row.ExposedPort, c.row = port, &row
+	}
+	c.exposedAt = at
+}
+
+// probed returns the definition that the runner receives: with the port of the proxy, if the check has one, and with the
+// client's token, if it is an alias.
+func (c *check) probed() *checks.Definition {
+	if c.def.AliasNode == "" || !c.belongsToClient() {
+		return c.def.Through(c.exposedAt)
+	}
+	d := *c.def
+	d.Token = c.token
+	return &d
+}
+
+// ExposedChecks returns what a proxy must forward so that the checks of its service reach it, sorted by port. It is empty for a
+// proxy without Expose.Checks.
+func ExposedChecks(s *State, proxy string) []ExposePath {
+	r := s.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	service := r.services[proxy].exposes()
+	var list []ExposePath
+	for _, c := range r.ofService[service.id] {
+		if c.row.ServiceName == service.name && c.row.ExposedPort > 0 {
+			path, port, http2 := c.def.Exposed()
+			one := ExposePath{ListenerPort: c.row.ExposedPort, Path: path, LocalPathPort: port, Protocol: "http", ParsedFromCheck: true}
+			if http2 {
+				one.Protocol = "http2"
+			}
+			list = append(list, one)
+		}
+	}
+	slices.SortFunc(list, func(a, b ExposePath) int { return cmp.Compare(a.ListenerPort, b.ListenerPort) })
+	return list
+}
+
+// exposes returns the service whose checks the instance exposes, or the zero value. i may be nil.
+func (i *instance) exposes() exposedService {
+	if i == nil || i.row.Kind != kindProxy || i.row.Proxy == nil || !i.row.Proxy.Expose.Checks {
+		return exposedService{}
+	}
+	return exposedService{id: i.row.Proxy.DestinationServiceID, name: i.represents()}
+}
+
+// updateExposed assigns ports to the checks of services, or takes them back, after a change of a proxy that exposes them
+// or did before. Ids may be "". If several proxies expose the checks of a service, the one with the lowest id is used.
+func (r *registry) updateExposed(services ...exposedService) {
+	for _, service := range services {
+		if service.id == "" {
+			continue
+		}
+		delete(r.exposure.addresses, service)
+		first := ""
+		for id, i := range r.proxies {
+			if i.exposes() == service && (first == "" || id < first) {
+				first = id
+				r.exposure.addresses[service] = cmp.Or(i.row.Address, loopback)
+			}
+		}
+		for _, id := range slices.Sorted(maps.Keys(r.ofService[service.id])) {
+			c := r.checks[id]
+			before := *c
+			r.exposure.assign(c)
+			if c.row != before.row {
+				r.sync.Change(checkKey(id))
+			}
+			if c.exposedAt != before.exposedAt {
+				r.runner.Start(id, c.probed(), r)
+			}
+		}
+	}
+}

@@ -1,0 +1,317 @@
+// Package local has the registrations of this agent: the services and checks of this node, the
+// status of each check, and whether the catalog has acknowledged them.
+//
+// The agent is the authority on them, and the catalog has a copy: package antientropy compares both
+// and corrects the catalog. Package checks runs the checks. This package sends no requests.
+//
+//	State ──── operations of the HTTP API, configuration files and anti-entropy
+//	 ├─ disk ──────────── registrations from the HTTP API, in the data directory
+//	 └─ registry ──────── all registrations in memory, and the status of checks
+//	     └─ syncstate ─── whether the catalog has acknowledged them
+//
+// Rules:
+//
+//   - A registration over HTTP is on disk before the client receives the response, and is
+//     restored after a restart. Definitions from configuration files are not written.
+//   - A client's change is authorized by the rows that it creates, replaces, deletes or names, under the
+//     lock that it is made under: see [State.WithAuthorizer].
+//   - Rows are replaced, never changed, so that callers may keep them.
+//   - A change that must reach the catalog signals Changed at once. A change of only a check's
+//     output waits for Config.CheckUpdateInterval, unless it is the reason of a failure.
+//
+// Source: the public documentation of the agent's services and checks and of anti-entropy.
+package local
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/agent/local/journal"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
+)
+
+// Service is an instance on this node. Its fields are those of the agent's HTTP API.
+type Service struct {
+	Kind              string `json:",omitempty"`
+	ID                string
+	Service           string
+	Tags              []string
+	Meta              map[string]string
+	Port              int
+	Address           string
+	SocketPath        string             `json:",omitempty"`
+	TaggedAddresses   map[string]Address `json:",omitempty"`
+	Weights           Weights
+	EnableTagOverride bool
+	Proxy             *Proxy    `json:",omitempty" bexpr:"-"`
+	Connect           *Native   `json:",omitempty"`
+	Locality          *Locality `json:",omitempty" bexpr:"-"`
+}
+
+// Locality is the place of a service, for clients that prefer near instances.
+type Locality struct {
+	Region string
+	Zone   string
+}
+
+// Native is whether a service supports the mesh's protocol itself, without a proxy.
+type Native struct {
+	Native bool `json:",omitempty"`
+}
+
+// Check is a check of this node with its state. Its fields are those of the HTTP API.
+type Check struct {
+	Node        string
+	CheckID     string
+	Name        string
+	Status      string
+	Notes       string
+	Output      string
+	ServiceID   string
+	ServiceName string
+	ServiceTags []string
+	Type        string
+	Interval    string
+	Timeout     string
+	ExposedPort int
+	Definition  struct{} `bexpr:"-"`
+	CreateIndex uint64   `bexpr:"-"`
+	ModifyIndex uint64   `bexpr:"-"`
+}
+
+// Reserved ids and types of checks.
+const (
+	NodeMaintenance    = "_node_maintenance"
+	serviceMaintenance = "_service_maintenance:"
+	serfHealth         = "serfHealth"
+	typeMaintenance    = "maintenance"
+)
+
+// Source is the origin of a definition.
+type Source uint8
+
+// The sources.
+const (
+	FromAPI  Source = iota // the HTTP API; written to the data directory
+	FromFile               // the configuration files
+)
+
+// Runner runs checks. It must not call back before Start has returned.
+type Runner interface {
+	Start(id string, d *checks.Definition, to checks.Notifier)
+	Stop(id string)
+	Report(id, status, output string) error
+}
+
+// Config configures a State.
+type Config struct {
+	// Node is this node as it should be in the catalog.
+	Node Node
+	// Server is whether the leader registers the service "consul" for this node.
+	Server bool
+	// Dir is the data directory; "" writes nothing to disk.
+	Dir string
+	// ProxyDefaults is whether configuration entries complete the settings of proxies. Then SetDefaults
+	// must be called for what DefaultsNeeded returns.
+	ProxyDefaults bool
+	// SidecarPorts are the ports for sidecars without one.
+	SidecarPorts PortRange
+	// ExposedPorts are the ports at which proxies expose checks of their services.
+	ExposedPorts PortRange
+	// AllowScripts is whether checks from the HTTP API may run programs. If it is false, Load skips
+	// those that were registered while it was true.
+	AllowScripts bool
+	// CheckUpdateInterval is how long changes of only the output wait on average before they are
+	// synced. The reason of a failure does not wait, unless it changes often. 0 syncs all at once.
+	CheckUpdateInterval time.Duration
+	// Authz resolves the tokens of alias checks. If it is set, AuthorizeAliases must run; if it is nil, aliases may read
+	// everything on this node.
+	Authz authz.Resolver
+	// Logger receives the log; nil discards it.
+	Logger *slog.Logger
+}
+
+// State has the registrations of this agent. Create it with New, call Load and Reload, and then
+// Run. Any number of goroutines may call its methods. Only those that register and deregister wait
+// for the disk.
+type State struct {
+	*storage
+	caller
+}
+
+// storage keeps the registry, which is in memory, and the disk consistent.
+type storage struct {
+	log  *slog.Logger
+	disk disk
+	// registering is held from the authorization of a change until the disk and the registry have it, but not during
+	// the flush. It is locked before registry.mu.
+	registering sync.Mutex
+	registry    *registry
+}
+
+// New returns an empty State that runs its checks in runner.
+func New(cfg Config, runner Runner) *State {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	r := newRegistry(cfg, runner)
+	return &State{&storage{log: cfg.Logger, disk: disk{dir: cfg.Dir, log: cfg.Logger}, registry: r}, caller{target: r}}
+}
+
+// Services returns the services by id. The map is the caller's; the rows are read-only.
+func (s *State) Services() map[string]*Service {
+	r := s.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m := make(map[string]*Service, len(r.services))
+	for id, i := range r.services {
+		m[id] = i.row
+	}
+	return m
+}
+
+// Service returns the service with an id, or nil. The row is read-only.
+func (s *State) Service(id string) *Service {
+	r := s.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if i := r.services[id]; i != nil {
+		return i.row
+	}
+	return nil
+}
+
+// Checks returns the checks by id. The map is the caller's; the rows are read-only.
+func (s *State) Checks() map[string]*Check {
+	r := s.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m := make(map[string]*Check, len(r.checks))
+	for id, c := range r.checks {
+		m[id] = c.row
+	}
+	return m
+}
+
+// Check returns the check with an id, or nil. The row is read-only.
+func (s *State) Check(id string) *Check {
+	r := s.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if c := r.checks[id]; c != nil {
+		return c.row
+	}
+	return nil
+}
+
+// ChecksOf returns the checks that determine the health of an instance: those of the node and those
+// of the service.
+func (s *State) ChecksOf(serviceID string) []*Check {
+	r := s.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	list := []*Check{}
+	for _, c := range r.checksOf(serviceID) {
+		list = append(list, c.row)
+	}
+	slices.SortFunc(list, func(a, b *Check) int { return strings.Compare(a.CheckID, b.CheckID) })
+	return list
+}
+
+// Changed holds a number that increases with every change that must reach the catalog. It also
+// wakes its readers when a service's row changes.
+func (s *State) Changed() *signal.Value[uint64] { return s.registry.sync.Version() }
+
+// Times of Run.
+const (
+	reapEvery = 30 * time.Second
+	reapFloor = time.Minute
+)
+
+// Run deregisters services whose checks were critical for too long, until ctx ends.
+func (s *State) Run(ctx context.Context, ready func()) error {
+	ready()
+	tick := time.NewTicker(reapEvery)
+	defer tick.Stop()
+	defer s.registry.stopTimers()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+		for id, check := range s.registry.overdue(time.Now()) {
+			s.log.Info("deregistering a service that was critical for too long", logging.KeyService, id, logging.KeyCheck, check)
+			if err := s.DeregisterService(id, nil); err != nil {
+				s.log.Warn("a critical service could not be deregistered", logging.KeyService, id, logging.KeyError, err)
+			}
+		}
+	}
+}
+
+// Close flushes and closes the file in the data directory. If there is one, registrations fail from
+// then on.
+func (s *State) Close() error { return s.disk.close() }
+
+// UpdateTTL sets the result of a TTL check. It fails with NotFound if there is no such check, and
+// with Invalid if the check has no TTL.
+func (s *State) UpdateTTL(id, status, output string) error {
+	differs, err := s.reportTTL(id, status, output)
+	if err != nil {
+		return err
+	}
+	s.saveTTL(id, differs)
+	return nil
+}
+
+// reportTTL authorizes and sets the result of a TTL check, and reports whether it is a new one.
+func (s *State) reportTTL(id, status, output string) (differs bool, err error) {
+	s.registering.Lock()
+	defer s.registering.Unlock()
+	row := s.Check(id)
+	if row == nil {
+		return false, errUnknownCheck(id)
+	}
+	if err := s.requireWrite(row.ServiceName); err != nil {
+		return false, err
+	}
+	return row.Status != status || row.Output != output, s.registry.runner.Report(id, status, output)
+}
+
+// saveTTL writes the last result of a TTL check to disk. It does not flush: after a power failure
+// the latest results may be missing, until the service reports again.
+func (s *storage) saveTTL(id string, differs bool) {
+	if s.disk.file == nil {
+		return
+	}
+	s.registering.Lock()
+	var err error
+	if result := s.registry.ttlResult(id, differs, time.Now()); result != nil {
+		var r journal.Record
+		if r, err = record(keyTTL, id, result); err == nil {
+			_, err = s.disk.write([]journal.Record{r})
+		}
+	}
+	s.registering.Unlock()
+	if err != nil {
+		s.log.Warn("cannot write the result of a check to disk", logging.KeyCheck, id, logging.KeyError, err)
+		return
+	}
+	s.disk.file.Compact()
+}
+
+func errUnknownCheck(id string) error {
+	return failure.Newf(failure.NotFound, "Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
+}
+
+func errUnknownService(id string) error {
+	return failure.Newf(failure.NotFound, "Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
+}

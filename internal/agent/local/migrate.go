@@ -1,0 +1,116 @@
+package local
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/agent/local/journal"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// Directories in which earlier versions had one file per registration, named after the SHA-256 of
+// its id.
+const (
+	servicesDir = "services"
+	checksDir   = "checks"
+	stateDir    = "checks/state"
+)
+
+// moveFiles adds the registrations in files of earlier versions to values, and deletes these files.
+// If a registration is in both places, the file is newer: an earlier version wrote it after this
+// one, or moveFiles was interrupted. Files that cannot be decoded remain.
+func (d *disk) moveFiles(values map[string][]byte) error {
+	var (
+		records []journal.Record
+		moved   []string
+	)
+	for _, kind := range []struct {
+		dir, key string
+		id       func(b []byte) (string, error)
+	}{{servicesDir, keyService, serviceIDOf}, {checksDir, keyCheck, checkIDOf}, {stateDir, keyTTL, ttlIDOf}} {
+		err := d.eachFile(kind.dir, func(path string, b []byte) {
+			id, err := kind.id(b)
+			if err != nil || id == "" {
+				d.log.Warn("a stored registration cannot be read and is skipped", logging.KeyFile, path, logging.KeyError, err)
+				return
+			}
+			records, moved = append(records, journal.Record{Key: kind.key + id, Value: b}), append(moved, path)
+			values[kind.key+id] = b
+		})
+		if err != nil {
+			return err
+		}
+	}
+	mark, err := d.write(records)
+	if err == nil {
+		err = d.flush(mark, nil)
+	}
+	if err != nil {
+		return err
+	}
+	for _, path := range moved {
+		if err := os.Remove(path); err != nil {
+			return err
+		}
+	}
+	for _, dir := range []string{stateDir, checksDir, servicesDir} {
+		// Remove fails if the directory still contains undecodable files, so it remains, too.
+		_ = os.Remove(filepath.Join(d.dir, filepath.FromSlash(dir)))
+	}
+	if len(moved) > 0 {
+		d.log.Info("registrations were moved from files of earlier versions into one file", logging.KeyFile, d.path(), "registrations", len(moved))
+	}
+	return nil
+}
+
+func serviceIDOf(b []byte) (string, error) {
+	var k struct{ Service struct{ ID string } }
+	err := json.Unmarshal(b, &k)
+	return k.Service.ID, err
+}
+
+func checkIDOf(b []byte) (string, error) {
+	var k struct{ Check struct{ CheckID string } }
+	err := json.Unmarshal(b, &k)
+	return k.Check.CheckID, err
+}
+
+func ttlIDOf(b []byte) (string, error) {
+	var k savedTTL
+	err := json.Unmarshal(b, &k)
+	return k.CheckID, err
+}
+
+// eachFile calls f with the content of every file in a directory. It deletes unfinished files.
+func (d *disk) eachFile(sub string, f func(path string, b []byte)) error {
+	dir := filepath.Join(d.dir, filepath.FromSlash(sub))
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		switch {
+		case e.IsDir():
+		case strings.HasSuffix(e.Name(), ".tmp"):
+			if err := os.Remove(path); err != nil {
+				return err
+			}
+		case len(e.Name()) == 2*sha256.Size:
+			b, err := os.ReadFile(path)
+			if err != nil {
+				return err
+			}
+			f(path, b)
+		}
+	}
+	return nil
+}

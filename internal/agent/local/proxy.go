@@ -1,0 +1,238 @@
+package local
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/proxyconf"
+)
+
+// Proxy is the configuration of a proxy. Source: the public documentation of service definitions,
+// "proxy".
+type Proxy struct {
+	EnvoyExtensions        []EnvoyExtension `json:",omitempty"`
+	DestinationServiceName string           `json:",omitempty"`
+	DestinationServiceID   string           `json:",omitempty"`
+	LocalServiceAddress    string           `json:",omitempty"`
+	LocalServicePort       int              `json:",omitempty"`
+	LocalServiceSocketPath string           `json:",omitempty"`
+	Mode                   string
+	Config                 json.RawMessage `json:",omitempty"`
+	Upstreams              []Upstream      `json:",omitempty"`
+	MeshGateway            MeshGateway
+	Expose                 Expose
+	TransparentProxy       *TransparentProxy `json:",omitempty"`
+	AccessLogs             *AccessLogs       `json:",omitempty"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (p *Proxy) UnmarshalJSON(b []byte) error {
+	type plain Proxy
+	return checks.Decode(b, (*plain)(p))
+}
+
+// EnvoyExtension changes the configuration of an Envoy proxy.
+type EnvoyExtension struct {
+	Name          string
+	Required      bool
+	Arguments     map[string]json.RawMessage
+	ConsulVersion string
+	EnvoyVersion  string
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (e *EnvoyExtension) UnmarshalJSON(b []byte) error {
+	type plain EnvoyExtension
+	return checks.Decode(b, (*plain)(e))
+}
+
+// Upstream is a service that a proxy connects to.
+type Upstream struct {
+	DestinationType      string
+	DestinationNamespace string `json:",omitempty"`
+	DestinationPartition string `json:",omitempty"`
+	DestinationPeer      string `json:",omitempty"`
+	DestinationName      string
+	Datacenter           string
+	LocalBindAddress     string          `json:",omitempty"`
+	LocalBindPort        int             `json:",omitempty"`
+	LocalBindSocketPath  string          `json:",omitempty"`
+	LocalBindSocketMode  string          `json:",omitempty"`
+	Config               json.RawMessage `json:",omitempty"`
+	MeshGateway          MeshGateway
+	CentrallyConfigured  bool `json:",omitempty"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler. The default type of an upstream is a service.
+func (u *Upstream) UnmarshalJSON(b []byte) error {
+	type plain Upstream
+	err := checks.Decode(b, (*plain)(u))
+	if u.DestinationType == "" {
+		u.DestinationType = "service"
+	}
+	return err
+}
+
+// MeshGateway selects a gateway: none, local or remote.
+type MeshGateway struct {
+	Mode string `json:",omitempty"`
+}
+
+// Expose has the paths that clients may request without the proxy.
+type Expose struct {
+	Checks bool         `json:",omitempty"`
+	Paths  []ExposePath `json:",omitempty"`
+}
+
+// ExposePath is one path of an Expose.
+type ExposePath struct {
+	ListenerPort    int    `json:",omitempty"`
+	Path            string `json:",omitempty"`
+	LocalPathPort   int    `json:",omitempty"`
+	Protocol        string `json:",omitempty"`
+	ParsedFromCheck bool   `json:",omitempty"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (e *ExposePath) UnmarshalJSON(b []byte) error {
+	type plain ExposePath
+	return checks.Decode(b, (*plain)(e))
+}
+
+// TransparentProxy configures how traffic to other addresses reaches the proxy.
+type TransparentProxy struct {
+	OutboundListenerPort int  `json:",omitempty"`
+	DialedDirectly       bool `json:",omitempty"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (t *TransparentProxy) UnmarshalJSON(b []byte) error {
+	type plain TransparentProxy
+	return checks.Decode(b, (*plain)(t))
+}
+
+// AccessLogs configures the log of connections.
+type AccessLogs struct {
+	Enabled             bool   `json:",omitempty"`
+	DisableListenerLogs bool   `json:",omitempty"`
+	Type                string `json:",omitempty"`
+	Path                string `json:",omitempty"`
+	JSONFormat          string `json:",omitempty"`
+	TextFormat          string `json:",omitempty"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (a *AccessLogs) UnmarshalJSON(b []byte) error {
+	type plain AccessLogs
+	return checks.Decode(b, (*plain)(a))
+}
+
+// meshRules returns the rules of the mesh that the definition violates.
+func (d *ServiceDefinition) meshRules() (broken Violations) {
+	if d.Proxy != nil {
+		broken = d.Proxy.configRules()
+	}
+	native, noPort := d.Connect != nil && d.Connect.Native, d.Port == 0 && d.SocketPath == ""
+	if d.Kind == kindProxy {
+		proxy := cmp.Or(d.Proxy, &Proxy{})
+		if noPort && d.parent == "" { // State selects the port of a sidecar
+			broken = append(broken, "Port or SocketPath must be set for a "+kindProxy)
+		}
+		switch proxy.DestinationServiceName {
+		case "":
+			broken = append(broken, "Proxy.DestinationServiceName must be non-empty for Connect proxy services")
+		case "*":
+			broken = append(broken, "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services")
+		}
+		if native {
+			broken = append(broken, "A Proxy cannot also be Connect Native, only typical services")
+		}
+		broken = append(broken, upstreamRules(proxy.Upstreams)...)
+	}
+	if native && noPort {
+		broken = append(broken, "Port or SocketPath must be set for a Connect native service.")
+	}
+	if d.Connect == nil || d.Connect.SidecarService == nil {
+		return broken
+	}
+	sidecar := d.Connect.SidecarService
+	if sidecar.ID != "" {
+		broken = append(broken, "A SidecarService cannot specify an ID as this is managed by the agent")
+	}
+	if strings.HasSuffix(sidecar.Kind, "-gateway") {
+		broken = append(broken, fmt.Sprintf("A SidecarService is a %s, and cannot have the Kind %q", kindProxy, sidecar.Kind))
+	}
+	if sidecar.Connect != nil && sidecar.Connect.SidecarService != nil {
+		broken = append(broken, "A SidecarService cannot have a nested SidecarService")
+	}
+	return broken
+}
+
+// RestrictedSettings inspects the proxy settings of the service and of its sidecar. It is not part of Validate, because
+// definitions that earlier versions stored must still be loaded.
+func (d *ServiceDefinition) RestrictedSettings() (r proxyconf.Restricted) {
+	if d.Proxy != nil {
+		settings, err := json.Marshal(d.Proxy)
+		if err != nil {
+			return proxyconf.Restricted{Unenforced: err}
+		}
+		r = proxyconf.FindRestricted(settings)
+	}
+	if d.Connect != nil && d.Connect.SidecarService != nil {
+		sidecar := d.Connect.SidecarService.RestrictedSettings()
+		r.EscapeHatch, r.Unenforced = r.EscapeHatch || sidecar.EscapeHatch, cmp.Or(r.Unenforced, sidecar.Unenforced)
+	}
+	return r
+}
+
+// configRules returns a violation for each Config that is not an object: clients could not decode the service.
+func (p *Proxy) configRules() (broken Violations) {
+	check := func(field string, config json.RawMessage) {
+		if len(config) > 0 && config[0] != '{' && string(config) != "null" {
+			broken = append(broken, field+" must be an object, such as {\"protocol\": \"http\"}")
+		}
+	}
+	check("Proxy.Config", p.Config)
+	for i, u := range p.Upstreams {
+		check(fmt.Sprintf("Proxy.Upstreams[%d].Config", i), u.Config)
+	}
+	return broken
+}
+
+// upstreamRules returns the rules that the upstreams of a proxy violate.
+func upstreamRules(upstreams []Upstream) (broken Violations) {
+	destinations, addresses := map[string]bool{}, map[string]bool{}
+	for _, u := range upstreams {
+		switch {
+		case u.DestinationName == "":
+			broken = append(broken, "upstream destination name cannot be empty")
+		case u.DestinationName == "*":
+			broken = append(broken, "upstream destination name cannot be a wildcard")
+		case !slices.Contains([]string{"service", "prepared_query"}, u.DestinationType):
+			broken = append(broken, fmt.Sprintf("unknown upstream destination type: %q", u.DestinationType))
+		}
+		if u.LocalBindPort == 0 && u.LocalBindSocketPath == "" {
+			broken = append(broken, "upstream local bind port or local socket path must be defined and nonzero")
+			continue
+		}
+		address := u.LocalBindSocketPath
+		if address == "" {
+			address = fmt.Sprintf("%s:%d", cmp.Or(u.LocalBindAddress, loopback), u.LocalBindPort)
+		}
+		if addresses[address] {
+			broken = append(broken, fmt.Sprintf("upstreams cannot contain duplicates by local bind address and port or unix path; %q is specified twice", address))
+		}
+		addresses[address] = true
+		destination := fmt.Sprintf("type=%q, name=%q, partition=%q, namespace=%q, peer=%q, datacenter=%q",
+			u.DestinationType, u.DestinationName, u.DestinationPartition, u.DestinationNamespace, u.DestinationPeer, u.Datacenter)
+		if destinations[destination] {
+			broken = append(broken, "upstreams cannot contain duplicates of ["+destination+"]")
+		}
+		destinations[destination] = true
+	}
+	return broken
+}

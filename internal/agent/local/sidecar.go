@@ -1,0 +1,156 @@
+package local
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// A sidecar is a proxy that is registered together with its service, and deregistered with it.
+// Registering the service again without a sidecar does not deregister the sidecar. Source: the
+// public documentation of sidecar services.
+
+// sidecarSuffix is appended to the id and name of a service for those of its sidecar.
+const sidecarSuffix = "-sidecar-proxy"
+
+const loopback = "127.0.0.1"
+
+// PortRange contains the ports from Min to Max. It is empty if one of them is 0.
+type PortRange struct{ Min, Max int }
+
+// newSidecar returns the definition of the service's sidecar with all settings that follow from the
+// service, or nil if it has no sidecar.
+func (d *ServiceDefinition) newSidecar() *ServiceDefinition {
+	if d.Connect == nil || d.Connect.SidecarService == nil {
+		return nil
+	}
+	s := *d.Connect.SidecarService
+	s.parent, s.Kind = d.ID, kindProxy
+	s.ID, s.Name = d.ID+sidecarSuffix, cmp.Or(s.Name, d.Name+sidecarSuffix)
+	s.Address, s.Token = cmp.Or(s.Address, d.Address), cmp.Or(s.Token, d.Token)
+	if len(s.Tags) == 0 {
+		s.Tags = d.Tags
+	}
+	if len(s.Meta) == 0 {
+		s.Meta = d.Meta
+	}
+	if s.Locality == nil {
+		s.Locality = d.Locality
+	}
+	proxy := Proxy{}
+	if s.Proxy != nil {
+		proxy = *s.Proxy
+	}
+	proxy.DestinationServiceName = cmp.Or(proxy.DestinationServiceName, d.Name)
+	proxy.DestinationServiceID = cmp.Or(proxy.DestinationServiceID, d.ID)
+	if proxy.LocalServiceSocketPath = cmp.Or(proxy.LocalServiceSocketPath, d.SocketPath); proxy.LocalServiceSocketPath == "" {
+		proxy.LocalServiceAddress = cmp.Or(proxy.LocalServiceAddress, loopback)
+		proxy.LocalServicePort = cmp.Or(proxy.LocalServicePort, d.Port)
+	}
+	s.Proxy = &proxy
+	return &s
+}
+
+// listening returns the definition of a sidecar with its port and, if it has no checks, the default
+// ones: of the port, and of the checks of its service.
+func (d *ServiceDefinition) listening(port int) *ServiceDefinition {
+	s := *d
+	s.Port = port
+	if len(s.AllChecks()) > 0 {
+		return &s
+	}
+	if port != 0 {
+		s.Checks = append(s.Checks, &checks.Definition{
+			Name: "Connect Sidecar Listening", TCP: fmt.Sprintf("%s:%d", cmp.Or(s.Address, loopback), port), Interval: checks.Duration(10 * time.Second),
+		})
+	}
+	s.Checks = append(s.Checks, &checks.Definition{Name: "Connect Sidecar Aliasing " + s.parent, AliasService: s.parent})
+	return &s
+}
+
+// allCheckIDs returns the ids of the checks of a validated definition and of its sidecar.
+func (d *ServiceDefinition) allCheckIDs() []string {
+	ids := d.CheckIDs()
+	if d.sidecar != nil {
+		ids = append(ids, d.sidecar.listening(1).CheckIDs()...) // they do not depend on the port
+	}
+	return ids
+}
+
+// sidecarOf returns the authorized registration of a sidecar with its port. The caller holds registering and
+// registry.mu.
+func (s *State) sidecarOf(d *ServiceDefinition, from Source) (*registration, error) {
+	port, noPort := s.registry.sidecarPort(d)
+	with, err := s.registration(d.listening(port), from)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(s.authorizeService(with), noPort); err != nil {
+		return nil, err
+	}
+	switch other := s.registry.samePort(with.instance.row); {
+	case other == "":
+	case from == FromFile:
+		// An agent must be able to start with the files of Consul, which does not notice this.
+		s.log.Warn("two sidecars have the same port: one of them will not be able to listen", logging.KeyService, d.ID, "other", other, "port", port)
+	case s.require(authz.Service, s.registry.services[other].row.Service, authz.Read) != nil:
+		return nil, failure.Newf(failure.Conflict, "the sidecar %q cannot use port %d, because another sidecar has it: "+
+			"choose another port, or leave it out so that the agent selects one", d.ID, port)
+	default:
+		return nil, failure.Newf(failure.Conflict, "the sidecar %q cannot use port %d, because %q has it: choose another port, leave it out so that the agent selects one, or deregister %q",
+			d.ID, port, other, strings.TrimSuffix(other, sidecarSuffix))
+	}
+	return with, nil
+}
+
+// sidecarPort returns the port for a sidecar: that of the definition, the one it already has, or the
+// lowest of the range that no service has.
+func (r *registry) sidecarPort(d *ServiceDefinition) (int, error) {
+	if d.Port != 0 || d.SocketPath != "" {
+		return d.Port, nil
+	}
+	allowed := r.cfg.SidecarPorts
+	taken := map[int]bool{}
+	for id, i := range r.services {
+		if id == d.ID && i.sidecar && i.row.Port >= allowed.Min && i.row.Port <= allowed.Max {
+			return i.row.Port, nil
+		}
+		taken[i.row.Port] = true
+	}
+	for port := allowed.Min; port > 0 && port <= allowed.Max; port++ {
+		if !taken[port] {
+			return port, nil
+		}
+	}
+	return 0, failure.Newf(failure.Invalid, "no port provided for sidecar_service and none left in the configured range [%d, %d]", allowed.Min, allowed.Max)
+}
+
+// samePort returns the id of another sidecar with the same address and port, or "".
+func (r *registry) samePort(row *Service) string {
+	for id, i := range r.services {
+		if id != row.ID && i.sidecar && row.Port != 0 && i.row.Port == row.Port && i.row.Address == row.Address {
+			return id
+		}
+	}
+	return ""
+}
+
+// withSidecars adds the sidecars of the selected services.
+func (r *registry) withSidecars(found selection) selection {
+	selected := make(map[string]bool, len(found.services))
+	for _, id := range found.services {
+		selected[id] = true
+	}
+	for _, id := range found.services {
+		if i := r.services[id+sidecarSuffix]; i != nil && i.sidecar && !selected[id+sidecarSuffix] {
+			found.services = append(found.services, id+sidecarSuffix)
+		}
+	}
+	return found
+}

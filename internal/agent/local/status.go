@@ -1,0 +1,185 @@
+package local
+
+import (
+	"math/rand/v2"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/api/reason"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// Update implements checks.Notifier: it sets the status of a check. It locks mu.
+func (r *registry) Update(id, status, output string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.setStatus(id, status, output) {
+		r.updateAliases()
+	}
+}
+
+// setStatus sets the status and output of a check, and returns whether the catalog must receive them
+// at once.
+func (r *registry) setStatus(id, status, output string) bool {
+	c := r.checks[id]
+	if c == nil {
+		return false
+	}
+	old := c.row
+	if old.Status != status || !c.reported && status != checks.Passing {
+		r.logStatus(c, status, output)
+	}
+	c.reported = true
+	if old.Status == status && old.Output == output {
+		return false
+	}
+	row := *old
+	row.Status, row.Output = status, output
+	c.row = &row
+	now := time.Now()
+	c.note(now)
+	if row.Status == old.Status && r.cfg.CheckUpdateInterval > 0 {
+		if !r.mayFollow(c, old.Output, now) {
+			r.deferOutput(id, c)
+			return false
+		}
+		c.outputsUsed = later(c.outputsUsed, now).Add(r.cfg.CheckUpdateInterval)
+	}
+	c.cancelDeferred()
+	r.sync.Change(checkKey(id))
+	return true
+}
+
+// logStatus logs a new status, and the first result of a check unless it is passing: until then, a
+// check has the status of its definition.
+func (r *registry) logStatus(c *check, status, output string) {
+	args := []any{logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID}
+	if status != checks.Passing {
+		args = append(args, logging.KeyReason, reason.Short(output))
+	}
+	r.cfg.Logger.Info("check is now "+status, args...)
+}
+
+// note records the time at which a check became critical.
+func (c *check) note(now time.Time) {
+	switch {
+	case c.row.Status != checks.Critical:
+		c.criticalSince = time.Time{}
+	case c.criticalSince.IsZero():
+		c.criticalSince = now
+	}
+}
+
+func (c *check) cancelDeferred() {
+	if c.deferred != nil {
+		c.deferred.Stop()
+		c.deferred = nil
+	}
+}
+
+// Limits for new outputs of a check whose status stays the same. Each of them costs a write to the
+// log of the servers, and some outputs contain a time or a counter and are new in every run.
+const (
+	// outputBurst is how many outputs a check may sync at once. Each CheckUpdateInterval allows one
+	// more. A lower limit delays the newest reason of a failure; a higher one costs more writes while
+	// thousands of checks fail.
+	outputBurst = 10
+	// numbersBurst is the part of outputBurst for outputs in which only numbers are new. The rest is
+	// kept for a new reason.
+	numbersBurst = 2
+)
+
+// mayFollow reports whether a new output may be synced at once. The first output of a check and
+// those of a check that is not passing may, within the limits: they are the reason of a failure.
+func (r *registry) mayFollow(c *check, old string, now time.Time) bool {
+	burst := outputBurst
+	switch {
+	case old == "":
+	case c.row.Status == checks.Passing:
+		return false
+	case onlyNumbersDiffer(old, c.row.Output):
+		burst = numbersBurst
+	}
+	return c.outputsUsed.Sub(now) <= time.Duration(burst-1)*r.cfg.CheckUpdateInterval
+}
+
+// onlyNumbersDiffer reports whether two outputs are the same except for words that contain a digit,
+// such as times, ports and identifiers.
+func onlyNumbersDiffer(a, b string) bool {
+	for a != "" && b != "" {
+		wordA, wordB := firstWord(a), firstWord(b)
+		if wordA != wordB && !(strings.ContainsAny(wordA, digits) && strings.ContainsAny(wordB, digits)) {
+			return false
+		}
+		a, b = a[len(wordA):], b[len(wordB):]
+	}
+	return a == b
+}
+
+const digits = "0123456789"
+
+// firstWord returns the letters and digits at the beginning of text, or its first byte if that is
+// neither.
+func firstWord(text string) string {
+	end := strings.IndexFunc(text, func(c rune) bool { return !unicode.IsLetter(c) && !unicode.IsDigit(c) })
+	switch end {
+	case -1:
+		return text
+	case 0:
+		return text[:1]
+	}
+	return text[:end]
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+// deferOutput syncs a new output later.
+func (r *registry) deferOutput(id string, c *check) {
+	if c.deferred != nil || r.sync.State(checkKey(id)).Pending() {
+		return // that sync will include the newest output
+	}
+	wait := r.cfg.CheckUpdateInterval/2 + rand.N(r.cfg.CheckUpdateInterval)
+	c.deferred = time.AfterFunc(wait, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.checks[id] == c && c.deferred != nil {
+			c.deferred = nil
+			c.outputsUsed = later(c.outputsUsed, time.Now().Add(numbersBurst*r.cfg.CheckUpdateInterval))
+			r.sync.Change(checkKey(id))
+			r.updateAliases()
+		}
+	})
+}
+
+// stopTimers cancels the deferred syncs. It locks mu.
+func (r *registry) stopTimers() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range r.checks {
+		c.cancelDeferred()
+	}
+}
+
+// overdue returns the services that were critical for too long, each with the critical check. It
+// locks mu.
+func (r *registry) overdue(now time.Time) map[string]string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	list := map[string]string{}
+	for id, c := range r.checks {
+		if c.def == nil || c.def.DeregisterCriticalServiceAfter <= 0 || c.row.ServiceID == "" || c.criticalSince.IsZero() {
+			continue
+		}
+		if now.Sub(c.criticalSince) >= max(time.Duration(c.def.DeregisterCriticalServiceAfter), reapFloor) {
+			list[c.row.ServiceID] = id
+		}
+	}
+	return list
+}

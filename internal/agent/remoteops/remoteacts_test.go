@@ -1,0 +1,500 @@
+package remoteacts_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/agent/delegation"
+	"github.com/ctl-sh/ctl/internal/agent/remoteops"
+	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/forward"
+	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/routing"
+	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/test/schedule"
+	"github.com/ctl-sh/ctl/internal/test/simulation"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
+)
+
+// cluster is a datacenter on a network in memory, with gossip that the test controls.
+type cluster struct {
+	t       *testing.T
+	net     *simulation.Network
+	changes signal.Value[uint64]
+
+	mu      sync.Mutex
+	members []gossip.Member
+}
+
+// agent is one run of an agent.
+type agent struct {
+	name    string
+	addr    netip.Addr
+	host    *simulation.Host
+	api     *remoteacts.API
+	mux     *httpapi.Mux
+	logs    *logging.Logs
+	refused string // text of the refusal of all requests
+	old     bool   // of a version that passes tokens on
+	stop    func()
+
+	mu  sync.Mutex
+	did []string
+}
+
+func (c *cluster) Members() []gossip.Member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.members)
+}
+
+func (c *cluster) Changes() *signal.Value[uint64] { return &c.changes }
+
+// set adds or replaces a member.
+func (c *cluster) set(m gossip.Member) {
+	c.mu.Lock()
+	c.members = append(slices.DeleteFunc(c.members, func(o gossip.Member) bool { return o.Name == m.Name }), m)
+	c.mu.Unlock()
+	c.changes.Update(func(n uint64) uint64 { return n + 1 })
+}
+
+// local is the gossip pool of one agent.
+type local struct {
+	*cluster
+	own gossip.Member
+}
+
+func (l local) LocalMember() gossip.Member { return l.own }
+
+// memberOf returns the member of a server s1, s2 … or a client agent.
+func memberOf(name, id string, addr netip.Addr, allowed bool) gossip.Member {
+	m := gossip.Member{Name: name, Addr: addr.String(), Port: 8301, Status: gossip.StatusAlive, Tags: map[string]string{"id": id, "dc": "dc1", "role": "node"}}
+	if allowed {
+		m.Tags["remote_acts"] = "1"
+	}
+	if name[0] == 's' {
+		m.Tags["role"], m.Tags["port"] = "consul", "8300"
+	}
+	return m
+}
+
+// inCluster runs test with three servers and the clients c1 and c2.
+func inCluster(t *testing.T, test func(t *testing.T, c *cluster, agents map[string]*agent)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, net: simulation.NewNetwork(1)}
+		agents := map[string]*agent{}
+		for i, name := range []string{"s1", "s2", "s3", "c1", "c2"} {
+			agents[name] = c.start(name, name+"-id", byte(i+1), true, true)
+		}
+		time.Sleep(10 * time.Second) // fake
+		defer func() {
+			for _, a := range agents {
+				a.stop()
+			}
+		}()
+		test(t, c, agents)
+	})
+}
+
+// start starts an agent; joins is whether gossip admits it.
+func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent {
+	a := &agent{name: name, addr: netip.AddrFrom4([4]byte{10, 0, 0, host})}
+	a.host = c.net.Host(a.addr)
+	own := memberOf(name, id, a.addr, allowed)
+	if joins {
+		c.set(own)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var parts sync.WaitGroup
+	run := func(part func(context.Context, func()) error) {
+		parts.Go(func() {
+			if err := part(ctx, func() {}); err != nil && ctx.Err() == nil {
+				c.t.Errorf("a part of %s ended: %v", name, err)
+			}
+		})
+	}
+	pool := rpc.NewPool(rpc.PoolConfig{Dial: a.host.Dial})
+	logs, err := logging.Open(logging.Config{Level: "ERROR"})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	a.logs = logs
+	cfg := remoteacts.Config{
+		NodeName: name, Datacenter: "dc1", Allowed: allowed, Gossip: local{c, own}, Own: a, Logs: logs, Authz: authz.Open{},
+		Logger: slog.New(slog.DiscardHandler), Pool: pool, Credentials: a,
+	}
+	place := forward.Config{Datacenter: "dc1", Sources: []routing.Source{c}, Pool: pool}
+	if name[0] == 's' {
+		ln, err := a.host.Listen("tcp", a.addr.String()+":8300")
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		if cfg.Port, err = rpc.NewMux(rpc.MuxConfig{Listener: ln}); err != nil {
+			c.t.Fatal(err)
+		}
+		a.api = remoteacts.New(cfg)
+		probed := func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse { return &httpapi.WireResponse{} }
+		calls, err := rpc.NewServer(rpc.ServerConfig{Listener: cfg.Port.GRPC()}, a.api.Handle(), forward.Handle(probed))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		run(cfg.Port.Run)
+		run(calls.Run)
+	} else {
+		f := forward.New(place)
+		run(f.Run)
+		cfg.ToServer = f.Stream
+		a.api = remoteacts.New(cfg)
+	}
+	run(a.api.Run)
+	if a.mux, err = httpapi.NewMux(httpapi.Config{Routes: a.api.Routes(), Dispatcher: forward.New(place)}); err != nil {
+		c.t.Fatal(err)
+	}
+	a.stop = sync.OnceFunc(func() {
+		cancel()
+		a.host.Kill()
+		if err := pool.Close(); err != nil {
+			c.t.Error(err)
+		}
+		parts.Wait()
+		if err := logs.Close(); err != nil {
+			c.t.Error(err)
+		}
+	})
+	return a
+}
+
+// Do is the HTTP API of the agent for itself.
+func (a *agent) Do(_ context.Context, method, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
+	if a.refused != "" {
+		return http.StatusForbidden, nil, []byte(a.refused), nil
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.did = append(a.did, method+" "+path+"?"+query.Encode())
+	return http.StatusOK, nil, nil, nil
+}
+
+// Exchange implements remoteacts.Credentials.
+func (a *agent) Exchange(_ context.Context, token string, req delegation.Request) (string, error) {
+	if token == "" || a.old || delegation.IsCredential(token) {
+		return token, nil
+	}
+	return "ctl-credential." + strings.ToLower(req.Node), nil
+}
+
+// Serve implements remoteacts.Credentials.
+func (a *agent) Serve(ctx context.Context, _, _, _ string, handle func(context.Context)) { handle(ctx) }
+
+// take returns the requests that the agent has received since the last call.
+func (a *agent) take() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	did := a.did
+	a.did = nil
+	return did
+}
+
+// put sends a request to a as a client would, and returns the status and the body.
+func (a *agent) put(target string) (int, string) {
+	w := httptest.NewRecorder()
+	a.mux.ServeHTTP(w, httptest.NewRequest(http.MethodPut, target, nil))
+	return w.Code, strings.TrimSpace(w.Body.String())
+}
+
+func (a *agent) drain(node string) (int, string) {
+	return a.put("/v1/ctl/node/" + node + "/maintenance?enable=true&reason=disk")
+}
+
+const drained = "PUT /v1/agent/maintenance?enable=true&reason=disk"
+
+// expect fails unless a request to from for node was performed there, exactly once.
+func (c *cluster) expect(from, to *agent) {
+	c.t.Helper()
+	began := time.Now()
+	status, body := from.drain(to.name)
+	if did := to.take(); status != http.StatusOK || len(did) != 1 || did[0] != drained {
+		c.t.Errorf("%s through %s after %v: %d %q, did %q, want %q", to.name, from.name, time.Since(began), status, body, did, drained)
+	}
+}
+
+func TestEveryAgentReachesEveryNode(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+		for _, from := range agents {
+			for _, to := range agents {
+				c.expect(from, to)
+			}
+		}
+		status, body := agents["c1"].put("/v1/ctl/node/C2/maintenance?enable=false&service=a%2Fb&token=secret")
+		want := "PUT /v1/agent/service/maintenance/a%2Fb?enable=false&reason=&token=ctl-credential.c2"
+		if did := agents["c2"].take(); status != http.StatusOK || len(did) != 1 || did[0] != want {
+			t.Errorf("maintenance of a service: %d %q, did %q, want %q", status, body, did, want)
+		}
+	})
+}
+
+func TestTokenNeverReachesAnotherNode(t *testing.T) {
+	inCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
+		const target, want = "/v1/ctl/node/c2/maintenance?enable=true&reason=disk&token=secret", drained + "&token=ctl-credential.c2"
+		for _, old := range []bool{false, true} {
+			agents["c1"].old = old
+			for _, from := range []string{"s1", "s2", "s3", "c1"} {
+				status, body := agents[from].put(target)
+				if did := agents["c2"].take(); !slices.Equal(did, []string{want}) {
+					t.Errorf("through %s, c1 is old: %t: got %d %q and %q, want %q", from, old, status, body, did, want)
+				}
+			}
+		}
+		agents["c2"].refused = failure.TextACLNotFound
+		if _, body := agents["s1"].put(target); !strings.Contains(body, "node c2 has an older version") {
+			t.Errorf("a node that does not know credentials: got %q, want its version as the reason", body)
+		}
+	})
+}
+
+func TestServersThatFail(t *testing.T) {
+	for _, failing := range []string{"s1", "s2", "s3"} {
+		inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+			// Gossip reports none of the failures.
+			agents[failing].stop()
+			for name, from := range agents {
+				if name != failing {
+					c.expect(from, agents["c1"])
+				}
+			}
+			agents[failing] = c.start(failing, "new", failing[1]-'0', true, true)
+			time.Sleep(10 * time.Second)
+			c.expect(agents[failing], agents["c1"])
+			// The network of this server is cut, and connections stay open.
+			for _, a := range agents {
+				if a.name != failing {
+					cut := func(l *schedule.Condition) { l.Cut = true }
+					c.net.Set(a.addr, agents[failing].addr, cut)
+					c.net.Set(agents[failing].addr, a.addr, cut)
+				}
+			}
+			time.Sleep(20 * time.Second)
+			for name, from := range agents {
+				if name != failing {
+					c.expect(from, agents["c1"])
+				}
+			}
+			if err := c.net.Heal(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestAgentThatRestarts(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+		for range 5 {
+			agents["c1"].stop()
+			agents["c1"] = c.start("c1", "c1-id", 4, true, true)
+			c.expect(agents["c2"], agents["c1"])
+			c.expect(agents["s1"], agents["c1"])
+		}
+	})
+}
+
+// TestAnotherAgentNeverAnswersForANode starts agents that have the name, and even the id, of another one.
+func TestAnotherAgentNeverAnswersForANode(t *testing.T) {
+	for _, id := range []string{"c1-id", "other-id"} {
+		inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+			other := c.start("c1", id, 9, true, false)
+			defer other.stop()
+			time.Sleep(10 * time.Second)
+			for _, from := range []string{"s1", "s2", "s3", "c2"} {
+				c.expect(agents[from], agents["c1"])
+			}
+			agents["c1"].stop()
+			if status, body := agents["c2"].drain("c1"); status != http.StatusServiceUnavailable || len(other.take()) != 0 {
+				t.Errorf("without the agent of the node: %d %q, want 503", status, body)
+			}
+			c.set(memberOf("c1", id, other.addr, true)) // gossip gives it the name
+			c.expect(agents["c2"], other)
+		})
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+		for _, name := range []string{"s4", "c4"} {
+			agents[name] = c.start(name, name+"-id", name[0], false, true)
+		}
+		liar := memberOf("c4", "c4-id", agents["c4"].addr, true)
+		time.Sleep(10 * time.Second)
+		failed := memberOf("c5", "c5-id", netip.AddrFrom4([4]byte{10, 0, 0, 55}), true)
+		failed.Status = gossip.StatusFailed
+		c.set(failed)
+		agents["c2"].refused = "Permission denied: token lacks permission 'node:write'"
+		const off = ` accepts no requests of other agents: set "remote_acts": true in the configuration of its agent and restart it, or use the agent itself`
+		for _, tt := range []struct {
+			name, target string
+			status       int
+			body         string
+		}{
+			{"a client without remote_acts", "c4/maintenance?enable=true", 403, "node c4" + off},
+			{"a server without remote_acts", "s4/maintenance?enable=true", 403, "node s4" + off},
+			{"a failed agent", "c5/maintenance?enable=true", 409, "the agent of node c5 does not run: its state is failed"},
+			{"no such node", "c6/maintenance?enable=true", 404, `node "c6" is not a member of datacenter dc1`},
+			{"the refusal of the node", "c2/maintenance?enable=true", 403, "Permission denied: token lacks permission 'node:write'"},
+			{"no value", "c1/maintenance", 400, `Invalid value for enable: ""; use enable=true or enable=false`},
+			{"an empty service", "c1/maintenance?enable=true&service=", 400, "Missing service ID"},
+			{"a long reason", "c1/maintenance?enable=true&reason=" + strings.Repeat("x", 5000), 400, "the reason has 5000 bytes; at most 4096 are allowed"},
+			{"another datacenter", "c1/maintenance?enable=true&dc=dc2", 400, `nodes of datacenter "dc2" can only be reached through an agent of that datacenter`},
+		} {
+			for _, from := range []string{"c1", "s1"} {
+				if status, body := agents[from].put("/v1/ctl/node/" + tt.target); status != tt.status || body != tt.body {
+					t.Errorf("%s, through %s: %d %q, want %d %q", tt.name, from, status, body, tt.status, tt.body)
+				}
+			}
+		}
+		if status, _ := agents["c4"].drain("c4"); status != http.StatusOK || len(agents["c4"].take()) != 1 {
+			t.Errorf("a node through its own agent: %d, want 200 without remote_acts", status)
+		}
+		c.set(liar) // gossip is wrong: the agent itself refuses, too
+		s4 := memberOf("s4", "s4-id", agents["s4"].addr, true)
+		c.set(s4)
+		if status, body := agents["c1"].drain("s4"); status != 403 || body != "node s4"+off {
+			t.Errorf("a server that gossip shows with remote_acts: %d %q, want 403", status, body)
+		}
+	})
+}
+
+// follow begins to read the log of node through a. Each line must be received from lines; leave ends it.
+func (a *agent) follow(t *testing.T, node string) (lines <-chan string, leave func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	received := make(chan string)
+	ended := make(chan error, 1)
+	go func() {
+		ended <- a.api.Follow(ctx, node, func(line []byte) error {
+			select {
+			case received <- string(line):
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		})
+	}()
+	if begin := <-received; begin != "" {
+		t.Errorf("the stream begins with %q", begin)
+	}
+	return received, func() {
+		t.Helper()
+		cancel()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			t.Errorf("the stream ended with %v, want the reader's reason", err)
+		}
+	}
+}
+
+func TestLogOfAnotherNode(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster, agents map[string]*agent) {
+		log := agents["c1"].logs.Logger()
+		lines, leave := agents["c2"].follow(t, "c1")
+		time.Sleep(time.Second)
+		log.Debug("first")
+		if line := <-lines; !strings.Contains(line, "first") {
+			t.Fatalf("line %q, want the first one", line)
+		}
+		// A reader that stops reading blocks no other request, and loses lines instead of collecting them.
+		const many = 20000
+		for i := range many {
+			log.Info(fmt.Sprintf("line %d", i), "text", strings.Repeat("x", 500))
+			if i%100 == 0 {
+				time.Sleep(time.Millisecond)
+			}
+		}
+		time.Sleep(time.Minute)
+		c.expect(agents["c2"], agents["c1"])
+		log.Info("last")
+		received, dropped := 0, false
+		for line := ""; !strings.Contains(line, "last"); received++ {
+			line = <-lines
+			dropped = dropped || strings.Contains(line, "dropped because this reader is too slow")
+		}
+		if received >= many || !dropped {
+			t.Errorf("the slow reader received %d of %d lines, dropped lines reported: %v", received, many, dropped)
+		}
+		leave()
+		time.Sleep(time.Second)
+		if log.Enabled(t.Context(), slog.LevelDebug) {
+			t.Error("the agent still writes lines for a reader that has left")
+		}
+	})
+}
+
+func TestLogOverHTTP(t *testing.T) {
+	inCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
+		for _, tt := range []struct {
+			target string
+			status int
+			want   string
+		}{
+			{"c1/monitor?loglevel=loud", http.StatusBadRequest, "Unknown log level: loud"},
+			{"c1/monitor?loglevel=warn", http.StatusOK, "[WARN]  agent: disk"},
+			{"c1/monitor?loglevel=warn&logjson", http.StatusOK, `"@message":"disk"`},
+		} {
+			ctx, cancel := context.WithCancel(t.Context())
+			w := httptest.NewRecorder()
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				agents["s1"].mux.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/v1/ctl/node/"+tt.target, nil))
+			}()
+			time.Sleep(time.Second)
+			agents["c1"].logs.Logger().Info("network")
+			agents["c1"].logs.Logger().Warn("disk")
+			time.Sleep(time.Second)
+			cancel()
+			<-done
+			if body := w.Body.String(); w.Code != tt.status || !strings.Contains(body, tt.want) || strings.Contains(body, "network") {
+				t.Errorf("%s: %d %q, want %d and only %q", tt.target, w.Code, body, tt.status, tt.want)
+			}
+		}
+	})
+}
+
+func TestNumberOfReadersIsLimited(t *testing.T) {
+	inCluster(t, func(t *testing.T, _ *cluster, agents map[string]*agent) {
+		var leave []func()
+		for range 32 {
+			_, end := agents["c2"].follow(t, "c1")
+			leave = append(leave, end)
+		}
+		another := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return agents["s1"].api.Follow(ctx, "c1", func([]byte) error { return nil })
+		}
+		if err := another(); !failure.Is(err, failure.RateLimited) {
+			t.Errorf("with 32 readers another one gets %v, want a refusal", err)
+		}
+		if status, body := agents["s1"].drain("c1"); status != http.StatusOK {
+			t.Errorf("maintenance with 32 readers: %d %q, want 200", status, body)
+		}
+		leave[0]()
+		time.Sleep(time.Second)
+		if err := another(); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("after one has left, the next reader gets %v, want the log until its timeout", err)
+		}
+		for _, end := range leave[1:] {
+			end()
+		}
+	})
+}

@@ -1,0 +1,93 @@
+// Package sidecars runs the built-in proxy within the agent, for each sidecar and gateway that is registered there. Only API
+// gateways need Envoy.
+//
+// The proxies read their configuration from the agent's own API, each with the token of its registration. They end with the
+// agent; a proxy that must outlive it runs as a process of its own, with `ctl connect proxy`.
+package sidecars
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/proxy"
+	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
+)
+
+// Keeper runs the proxies. Create it with New and call Run.
+type Keeper struct {
+	enabled bool
+	proxies *signal.Value[map[string]local.RegisteredProxy]
+	api     *selfapi.Client
+	log     *slog.Logger
+	// drain is that of the proxies.
+	drain time.Duration
+}
+
+// New returns a Keeper for the proxies of a local.State. If it is not enabled, it runs none.
+func New(enabled bool, proxies *signal.Value[map[string]local.RegisteredProxy], api *selfapi.Client, log *slog.Logger) *Keeper {
+	return &Keeper{enabled: enabled, proxies: proxies, api: api, log: log, drain: proxy.DefaultDrain}
+}
+
+// running is a proxy that runs.
+type running struct {
+	registered local.RegisteredProxy
+	stop       context.CancelFunc
+	// closed is closed when the proxy has closed its ports.
+	closed chan struct{}
+}
+
+// Run runs a proxy for each registered sidecar and gateway that the built-in proxy supports, until ctx ends.
+func (k *Keeper) Run(ctx context.Context, ready func()) error {
+	ready()
+	if !k.enabled {
+		return nil
+	}
+	var all sync.WaitGroup
+	defer all.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var cache proxycfg.Cache
+	current := map[string]*running{}
+	for {
+		registered, changed := k.proxies.Watch()
+		for id, r := range current {
+			if registered[id] != r.registered {
+				r.stop()
+				delete(current, id)
+				if _, again := registered[id]; again {
+					<-r.closed // the new one needs the same ports
+				}
+			}
+		}
+		for id, p := range registered {
+			if current[id] != nil || !proxy.Supports(p.Kind) {
+				continue
+			}
+			of, stop := context.WithCancel(ctx)
+			r := &running{registered: p, stop: stop, closed: make(chan struct{})}
+			current[id] = r
+			all.Go(func() { k.run(of, id, p.Token, &cache, func() { close(r.closed) }) })
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// run runs a proxy until ctx ends. It calls closed when the ports are closed.
+func (k *Keeper) run(ctx context.Context, id, token string, cache *proxycfg.Cache, closed func()) {
+	log := k.log.With("proxy", id)
+	w := proxycfg.New(proxycfg.Config{API: k.api, Token: token, ID: id, Connections: true, Cache: cache, Logger: log})
+	var watching sync.WaitGroup
+	watching.Go(func() { _ = w.Run(ctx) }) // has no errors
+	defer watching.Wait()
+	_ = proxy.New(proxy.Config{State: &w.State, Need: w.Need, Closed: closed, Drain: k.drain, Logger: log}).Run(ctx) // has no errors
+	log.Info("stopped a proxy")
+}
