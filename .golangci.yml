@@ -38,7 +38,7 @@ linters:
         cli:
           files: ["**/internal/cli/**/*.go"]
           deny:
-            - pkg: github.com/ctl-sh/ctl/internal/store
+            - pkg: github.com/ctl-sh/ctl/internal/state/store
               desc: commands speak HTTP only
             - pkg: github.com/ctl-sh/ctl/internal/consensus
               desc: commands speak HTTP only

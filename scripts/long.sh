@@ -21,9 +21,9 @@ fleet       go run ./internal/test/bench/fleet/cmd                    # 5,000 ag
 growth      ./scripts/growth.sh                                # up to 1,000,000 keys and 10,000 services: draws the curves in docs/explanation/growth.md
 calm        go run ./internal/test/bench/cmd calm -calm 1h        # elections in an hour of full load
 states      go test ./internal/agent -count=1 -run TestRandomStates -v -states=1000   # random states, saved and restored
-rights      go test ./internal/acl/rules -count=1 -timeout=1h -run Model -v -sets=10000000   # random rules and questions, compared with a slow model
+rights      go test ./internal/state/acl/rules -count=1 -timeout=1h -run Model -v -sets=10000000   # random rules and questions, compared with a slow model
 permissions go test ./internal/test/compat/tenants -count=1 -timeout=2h -v -requests=1000000 -seed=0    # mutated requests of one tenant against the objects of another
-intentions  go test ./internal/intention -count=1 -timeout=1h -run Model -v -cases=1000000    # random rules about calls and requests with hostile paths, compared with a slow model
+intentions  go test ./internal/state/intention -count=1 -timeout=1h -run Model -v -cases=1000000    # random rules about calls and requests with hostile paths, compared with a slow model
 keys        go test ./internal/test/e2e/keys -count=20 -timeout=1h -within=1s -v    # ends and versions of keys under faults, on a quiet machine
 patroni     go test ./internal/test/compat/programs -run=TestPatroni -count=1 -timeout=2h -v -failovers=30    # a PostgreSQL cluster that loses its primary 30 times
 migrate     go test ./internal/test/e2e/migrate -count=1 -timeout=1h -v -consul=consul    # a running Consul cluster, whose program must be in PATH, moves while clients use it

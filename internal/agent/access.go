@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/agent/audit"
 	"github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/api/client"
@@ -16,7 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/roster"
 	"github.com/ctl-sh/ctl/internal/server"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 	"github.com/ctl-sh/ctl/internal/util/logging"

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/connectapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/verdictapi"
@@ -15,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/openapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/dnsapi"
+	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
-	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 

@@ -19,12 +19,12 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/autopilot"
-	"github.com/ctl-sh/ctl/internal/cluster"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
-	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/autopilot"
+	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 

@@ -6,9 +6,9 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/api/mirror"
-	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/peering"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // objectGauges contains the values of gauges of objects that come and go, such as peerings.

@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/configentry"
-	"github.com/ctl-sh/ctl/internal/peering"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/configentry"
+	"github.com/ctl-sh/ctl/internal/state/peering"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 func TestGaugesOfPeers(t *testing.T) {

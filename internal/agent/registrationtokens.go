@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 // registrationTokens selects the tokens for the work that the agent does for registered services and checks:

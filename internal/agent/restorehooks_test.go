@@ -4,13 +4,13 @@ import (
 	"context"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/ca"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/kv"
-	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/ca"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/virtualip"
 	"github.com/ctl-sh/ctl/internal/util/codec"
-	"github.com/ctl-sh/ctl/internal/virtualip"
 )
 
 func TestRestoreDoesNotRollBackBookkeeping(t *testing.T) {

@@ -28,7 +28,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/history"
 	"github.com/ctl-sh/ctl/internal/server/replication"
 	"github.com/ctl-sh/ctl/internal/server/stream"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

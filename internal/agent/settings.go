@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/autopilot"
-	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/consensus"
 	"github.com/ctl-sh/ctl/internal/datadir"
@@ -18,6 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/identity"
 	"github.com/ctl-sh/ctl/internal/server/backup"
 	"github.com/ctl-sh/ctl/internal/server/backup/bucket"
+	"github.com/ctl-sh/ctl/internal/state/autopilot"
+	"github.com/ctl-sh/ctl/internal/state/ca"
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 

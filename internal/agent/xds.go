@@ -11,10 +11,10 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/agentapi"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/alpn"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 	"github.com/ctl-sh/ctl/internal/xds"

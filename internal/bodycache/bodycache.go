@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
 const (

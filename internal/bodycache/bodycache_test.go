@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
 // here is a Dispatcher for an agent that answers all requests.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/httpserver"
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failpoint"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
 // Waiting lets a blocking read of the agent itself return while it waits. The caller waits instead, and performs the read again

@@ -13,7 +13,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/httpserver"
 	"github.com/ctl-sh/ctl/internal/parking"
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
 // Blocking reads of clients without TLS are parked: they wait without a goroutine and without the buffers of net/http. At a

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 
 	"github.com/ctl-sh/ctl/internal/httpserver"
 )

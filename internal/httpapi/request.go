@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

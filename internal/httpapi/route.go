@@ -8,7 +8,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 // Where is the place at which a handler must run.

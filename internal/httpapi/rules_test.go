@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/query"
+	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/txtar"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/acl/names"
-	"github.com/ctl-sh/ctl/internal/acl/rules"
+	"github.com/ctl-sh/ctl/internal/state/acl/names"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules"
 )
 
 // Policy is the spec of an ACL policy.

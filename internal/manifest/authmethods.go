@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/acl/names"
+	"github.com/ctl-sh/ctl/internal/state/acl/names"
 )
 
 // AuthMethod is the spec of an auth method, with its binding rules, which have no names of their own.

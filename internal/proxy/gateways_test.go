@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/intention"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
 // TestIngressGateway has a gateway with ports for TCP, TLS and HTTP.

@@ -16,11 +16,11 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/discochain"
-	"github.com/ctl-sh/ctl/internal/intention"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/proxy"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
 // address is that of a listener or of the application.

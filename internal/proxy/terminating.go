@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/intention"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
 // terminating is the port of a terminating gateway. Clients name a service outside the mesh in the TLS handshake, and the

@@ -10,7 +10,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/proxy/relay"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )

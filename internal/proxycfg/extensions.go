@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/intention"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
 // denyAll are the rules of a service whose protection cannot be applied. They are never modified.

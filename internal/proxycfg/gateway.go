@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/discochain"
-	"github.com/ctl-sh/ctl/internal/intention"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
 // addGateway adds the configuration of a gateway. Until everything that determines its ports has been read, it is that of

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/discochain"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/intention"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/state/intention"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/watchable"

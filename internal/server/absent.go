@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 

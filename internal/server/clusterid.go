@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/cluster"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
 // An agent that restarts after a leave can register its services before gossip reports it to the leader. The same

@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )

@@ -6,13 +6,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/identity"
-	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/rpc"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/disk"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/authz"
-	servers "github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
+	servers "github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/audit"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 // tokens has the accessors of tokens by their secrets.

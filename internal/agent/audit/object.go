@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/txn"
+	"github.com/ctl-sh/ctl/internal/state/txn"
 )
 
 // Limits on the parts of a line, in bytes. Long names are shortened one by one, so that they cannot push others out.

@@ -3,7 +3,7 @@ package agentacl
 import (
 	"context"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules"
 )
 
 // Grant contains the permissions of a credential for one request, which stands for a token; see package delegation.

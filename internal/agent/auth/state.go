@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/acl/rules"
-	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

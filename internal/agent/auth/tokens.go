@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/durable"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

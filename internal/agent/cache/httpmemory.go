@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/intentionapi"
+	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
 // selection is the part of a view that a request reads.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/intention"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -29,7 +29,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/coordinate"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

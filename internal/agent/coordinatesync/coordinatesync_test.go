@@ -17,7 +17,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/coordinatesync"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/coordinate"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -3,7 +3,7 @@ package coordinatesync
 import (
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/coordinate"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
 )
 
 // Initial threshold. If both coordinates differ from the stored ones by less than the threshold,

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules"
 	"github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

@@ -14,14 +14,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules"
 	"github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/agent/delegation"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules"
 	"github.com/ctl-sh/ctl/internal/test/simulation"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

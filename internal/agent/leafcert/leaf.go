@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
 	"github.com/ctl-sh/ctl/internal/server/signer"
+	"github.com/ctl-sh/ctl/internal/state/ca"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"

@@ -3,7 +3,7 @@ package local
 import (
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 // caller is the client for whom changes are made. It derives the permissions for a change from the rows that the change

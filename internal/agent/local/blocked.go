@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/local/syncstate"
-	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

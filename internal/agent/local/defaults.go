@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 

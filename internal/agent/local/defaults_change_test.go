@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
 // TestChangesLeadToTheSameDefaults registers and removes random proxies and changes random entries, of which the state receives

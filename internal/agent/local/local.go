@@ -32,7 +32,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
-	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/watchable"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
 // Proxy is the configuration of a proxy. Source: the public documentation of service definitions,

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
-	"github.com/ctl-sh/ctl/internal/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

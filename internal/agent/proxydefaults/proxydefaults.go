@@ -22,7 +22,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/jsonobject"
 	"github.com/ctl-sh/ctl/internal/util/logging"

@@ -18,12 +18,12 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/delegation"
 	"github.com/ctl-sh/ctl/internal/agent/remoteops"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/routing"
 	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 	"github.com/ctl-sh/ctl/internal/test/simulation"
 	"github.com/ctl-sh/ctl/internal/util/failure"

@@ -11,12 +11,12 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/mirror"
-	"github.com/ctl-sh/ctl/internal/kv"
-	"github.com/ctl-sh/ctl/internal/lineage"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
-	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/lineage"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 func (d *datacenter) restore(snapshot []byte) {

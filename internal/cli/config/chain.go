@@ -9,7 +9,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
-	"github.com/ctl-sh/ctl/internal/discochain"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/kv"
-	state "github.com/ctl-sh/ctl/internal/store" //nolint:depguard // reads the format of a file
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	state "github.com/ctl-sh/ctl/internal/state/store" //nolint:depguard // reads the format of a file
 	"github.com/spf13/cobra"
 )
 

@@ -9,11 +9,11 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/api/snapshot"
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 	"github.com/ctl-sh/ctl/internal/cli/snapshot"
-	"github.com/ctl-sh/ctl/internal/kv"
-	"github.com/ctl-sh/ctl/internal/store/storetest" //nolint:depguard // writes the file that the command reads
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest" //nolint:depguard // writes the file that the command reads
 )
 
 // backup returns an archive with the keys a/b/1, a/b/2 and c.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // Shared is state of a noun that belongs to the primary datacenter. The leaders of other datacenters copy it. The zero value

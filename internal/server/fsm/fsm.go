@@ -24,7 +24,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failpoint"
 	"github.com/ctl-sh/ctl/internal/util/failure"

@@ -10,10 +10,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
-	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 

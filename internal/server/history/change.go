@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file change.go -o change_gen.go -io=false -tests=false -unexported

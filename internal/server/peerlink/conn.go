@@ -21,7 +21,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

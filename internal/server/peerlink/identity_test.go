@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/ca"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/server/signer"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/ca"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/peering"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 const clusterID = "11111111-2222-3333-4444-555555555555"

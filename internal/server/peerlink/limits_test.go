@@ -10,7 +10,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 

@@ -3,7 +3,7 @@ package peerlink
 import (
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/state/peering"
 )
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file messages.go -o messages_gen.go -io=false -tests=false

@@ -3,7 +3,7 @@
 package peerlink
 
 import (
-	"github.com/ctl-sh/ctl/internal/peering"
+	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/tinylib/msgp/msgp"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
+	"github.com/ctl-sh/ctl/internal/state/ca"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/server/signer"
+	"github.com/ctl-sh/ctl/internal/state/ca"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

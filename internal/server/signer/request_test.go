@@ -16,9 +16,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/ca"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/server/signer"
+	"github.com/ctl-sh/ctl/internal/state/ca"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // DB is the part of the state's database that a Hub needs.

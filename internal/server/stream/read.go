@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // ErrStopped is returned by Read when the agent stops.

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // Topic defines a set of rows, and which of them a change of the state may affect. Its functions

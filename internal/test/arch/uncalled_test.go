@@ -61,7 +61,7 @@ var (
 	typeArgument = regexp.MustCompile(`\[.*\]`)
 )
 
-// linkedFunctions returns the functions of this module that programs contain, as "internal/kv.Get",
+// linkedFunctions returns the functions of this module that programs contain, as "internal/state/kv.Get",
 // and their packages. The names are those of stack traces. Without inlining, every called function
 // has one.
 func linkedFunctions(t *testing.T) (functions, packages map[string]bool) {

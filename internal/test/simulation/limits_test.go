@@ -16,16 +16,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/consensus/raftlog"
-	"github.com/ctl-sh/ctl/internal/coordinate"
 	"github.com/ctl-sh/ctl/internal/datadir"
-	"github.com/ctl-sh/ctl/internal/kv"
-	"github.com/ctl-sh/ctl/internal/session"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/session"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/virtualip"
 	"github.com/ctl-sh/ctl/internal/test/schedule"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
-	"github.com/ctl-sh/ctl/internal/virtualip"
 )
 
 // The limits that clients can reach.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/discochain"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
 // BenchmarkChangedInstance measures a change of one service among the 5,000 that a proxy calls, with 3 instances each.

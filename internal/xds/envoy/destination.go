@@ -6,8 +6,8 @@ import (
 	listener "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	envoytype "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 
-	"github.com/ctl-sh/ctl/internal/discochain"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
 // A service-defaults entry with a Destination makes addresses outside the mesh a service. Transparent proxies recognise

@@ -12,9 +12,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/discochain"
-	"github.com/ctl-sh/ctl/internal/intention"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/xds"
 )
 

@@ -28,8 +28,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/intention"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/xds"
 )
 

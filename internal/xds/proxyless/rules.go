@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/intention"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
 // rules returns the intentions for the service without what gRPC cannot check. A server refuses all its rules because of one

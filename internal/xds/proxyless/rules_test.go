@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/intention"
+	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
 // TestHeadersOfTheProtocol checks permissions with conditions for which gRPC would refuse all rules of a server.

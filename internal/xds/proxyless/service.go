@@ -17,9 +17,9 @@ import (
 	matcher "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/ctl-sh/ctl/internal/discochain"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/ctl-sh/ctl/internal/xds"
 	"github.com/ctl-sh/ctl/internal/xds/envoy"
 )

@@ -10,9 +10,9 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/connectapi"
 	"github.com/ctl-sh/ctl/internal/agent/leafcert"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

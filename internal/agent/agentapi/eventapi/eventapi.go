@@ -22,8 +22,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"

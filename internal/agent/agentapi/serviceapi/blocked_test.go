@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 )
 
 func TestBlockedIsFiltered(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

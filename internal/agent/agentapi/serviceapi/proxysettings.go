@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/filter"
 	"github.com/ctl-sh/ctl/internal/util/logging"

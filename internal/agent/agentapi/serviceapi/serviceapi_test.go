@@ -17,8 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/serviceapi"
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/hashicorp/consul/api"
 )
 

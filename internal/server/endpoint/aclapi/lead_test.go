@@ -9,10 +9,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 // TestFirstAgentTokens checks that a new cluster has the tokens of acl.tokens.initial_agents, and that a token that was

@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/query"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

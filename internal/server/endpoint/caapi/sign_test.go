@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
 	"github.com/ctl-sh/ctl/internal/server/signer"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

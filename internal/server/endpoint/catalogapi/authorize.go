@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/query"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // Authorize fails with failure.PermissionDenied unless the token may write the owner of an effect, and otherwise adds

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
-	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

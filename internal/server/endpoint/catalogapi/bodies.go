@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
 // maxBodies is the maximum number of cached targets, and maxBodyBytes the maximum total size of

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
 func TestBodiesAreBounded(t *testing.T) {

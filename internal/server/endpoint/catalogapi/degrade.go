@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/agent/auth"
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 // byToken allows everything to the token "all". Others may not read the service "b".

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
 // ParseNode converts the JSON of a node, as in the public API, to a row. The caller checks its ID with [ValidNodeID].

@@ -3,7 +3,7 @@ package catalogapi
 import (
 	"cmp"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
 // outsideTags are the names of the addresses at which objects are reached from other datacenters, in order of

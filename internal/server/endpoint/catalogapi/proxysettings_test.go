@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/configentry"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/configentry"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 // meshPermission allows everything, except the resource mesh if it is false.

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
 // TestSinceWhenChecksAreCritical changes the state of a check and reads since when it is critical.

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/coordinate"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // nearAgent is the value of "near" for the agent that received the request.

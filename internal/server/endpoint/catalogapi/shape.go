@@ -3,7 +3,7 @@ package catalogapi
 import (
 	"encoding/json"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
 // The types of rows in responses. Fields, their order and which empty ones are omitted follow the

@@ -3,10 +3,10 @@ package catalogapi
 import (
 	"context"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/query"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // summary is a service with the number of its instances by health: the worst state of their own

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/configentryapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 )
 
 const webAndMesh = `service "web" { policy = "write" } mesh = "write" `

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/configentry"
+	"github.com/ctl-sh/ctl/internal/state/configentry"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -2,8 +2,8 @@ package configentryapi
 
 import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
 // authorizeEscapeHatches requires mesh:write if the upstream settings of a service contain raw Envoy configuration.

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/configentryapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 // pair returns a certificate and its key.

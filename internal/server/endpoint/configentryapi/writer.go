@@ -6,10 +6,10 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/api/entry/formats"
-	"github.com/ctl-sh/ctl/internal/configentry"
-	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/configentry"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

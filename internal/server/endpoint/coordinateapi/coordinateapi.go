@@ -18,13 +18,13 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/coordinate"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/leader"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/coordinate"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )

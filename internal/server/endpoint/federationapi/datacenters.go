@@ -16,10 +16,10 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/reason"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 // Path is the route.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/intentionapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 // exchange is a request and the response of a Consul agent.

@@ -6,8 +6,8 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
-	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
+	"github.com/ctl-sh/ctl/internal/state/kv"
 )
 
 func TestListDoesNotRevealHiddenKeys(t *testing.T) {

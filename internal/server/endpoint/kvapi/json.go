@@ -5,7 +5,7 @@ import (
 	"math/bits"
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/util/appendjson"
 )
 

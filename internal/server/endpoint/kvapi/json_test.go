@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/kv"
+	"github.com/ctl-sh/ctl/internal/state/kv"
 )
 
 func FuzzAppendEntry(f *testing.F) {

@@ -14,16 +14,16 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/kv"
-	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
-	"github.com/ctl-sh/ctl/internal/session"
-	"github.com/ctl-sh/ctl/internal/store"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/session"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )

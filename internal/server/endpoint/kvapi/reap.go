@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/kv"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // Time for which the deletion of a key is remembered, in steps of reapStep. A watcher that repeats

@@ -14,17 +14,17 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/configentry"
-	"github.com/ctl-sh/ctl/internal/gateway"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
-	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/leader"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/configentry"
+	"github.com/ctl-sh/ctl/internal/state/gateway"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/virtualip"
 	"github.com/ctl-sh/ctl/internal/util/failure"
-	"github.com/ctl-sh/ctl/internal/virtualip"
 )
 
 type api struct{ edge.Deps }

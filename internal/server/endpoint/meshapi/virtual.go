@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/configentry"
-	"github.com/ctl-sh/ctl/internal/gateway"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/configentry"
+	"github.com/ctl-sh/ctl/internal/state/gateway"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/state/virtualip"
 	"github.com/ctl-sh/ctl/internal/util/batch"
 	"github.com/ctl-sh/ctl/internal/util/failure"
-	"github.com/ctl-sh/ctl/internal/virtualip"
 )
 
 // Joins implements catalogapi.Mesh. Deps are those of the edges.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/mirror"
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/leader"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
 // Path is the route of the states.

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

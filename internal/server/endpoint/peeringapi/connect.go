@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/peering"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 

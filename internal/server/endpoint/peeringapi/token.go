@@ -14,11 +14,11 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/preparedquery"
-	"github.com/ctl-sh/ctl/internal/session"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
+	"github.com/ctl-sh/ctl/internal/state/preparedquery"
+	"github.com/ctl-sh/ctl/internal/state/session"
 )
 
 // definition returns the JSON of a query with the given fields.

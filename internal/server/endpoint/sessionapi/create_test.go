@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl/rules/rulestest"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/session"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/session"
 )
 
 func TestSessionPermissions(t *testing.T) {

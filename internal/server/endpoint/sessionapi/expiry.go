@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/kv"
 	"github.com/ctl-sh/ctl/internal/server/deadline"
-	"github.com/ctl-sh/ctl/internal/session"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/session"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/batch"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failpoint"

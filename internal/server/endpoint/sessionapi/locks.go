@@ -3,11 +3,11 @@ package sessionapi
 import (
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/authz"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/kv"
-	"github.com/ctl-sh/ctl/internal/session"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/session"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // holder is a session in the response to a request with ?locks.

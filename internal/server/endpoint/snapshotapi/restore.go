@@ -7,9 +7,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/ctl-sh/ctl/internal/cluster"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failure"

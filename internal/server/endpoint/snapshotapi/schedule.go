@@ -5,11 +5,11 @@ import (
 	"io"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/cluster"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/query"
 	"github.com/ctl-sh/ctl/internal/server/backup"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
+	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
 // schedulePath is the route that describes the scheduled snapshots. Consul has no such route.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/peering"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/topologyapi"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/peering"
 )
 
 // peer adds the peering west, which exports mysql. gateway and proxies describe what is known of it.

@@ -10,13 +10,13 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/api/reason"
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/catalog"
-	"github.com/ctl-sh/ctl/internal/configentry"
-	"github.com/ctl-sh/ctl/internal/gateway"
-	"github.com/ctl-sh/ctl/internal/intention"
-	"github.com/ctl-sh/ctl/internal/proxyconf"
-	"github.com/ctl-sh/ctl/internal/store"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/configentry"
+	"github.com/ctl-sh/ctl/internal/state/gateway"
+	"github.com/ctl-sh/ctl/internal/state/intention"
+	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
+	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
 // reader reads the topology of a service in one transaction.

@@ -1,6 +1,6 @@
 package topologyapi
 
-import "github.com/ctl-sh/ctl/internal/catalog"
+import "github.com/ctl-sh/ctl/internal/state/catalog"
 
 // Topology describes the calls to and from a service, as far as the catalog and the configuration entries determine them.
 type Topology struct {

@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/ctl-sh/ctl/internal/catalog"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
-	"github.com/ctl-sh/ctl/internal/txn"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/txn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -2,7 +2,7 @@ package txnapi
 
 import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
-	"github.com/ctl-sh/ctl/internal/txn"
+	"github.com/ctl-sh/ctl/internal/state/txn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/authz"
-	"github.com/ctl-sh/ctl/internal/store/storetest"
-	"github.com/ctl-sh/ctl/internal/txn"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/store/storetest"
+	"github.com/ctl-sh/ctl/internal/state/txn"
 )
 
 // TestIncompleteOperationsFail sends operations that Consul 1.16 rejects with status 409, alone and after a write.

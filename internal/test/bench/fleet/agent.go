@@ -17,12 +17,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/coordinate"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/identity"
 	"github.com/ctl-sh/ctl/internal/routing"
 	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/acl"
+	"github.com/ctl-sh/ctl/internal/state/acl"
 )
 
 const hidden = "6d0f3a5e-53b0-4f5c-9d53-0c0a4f2b8e11"

@@ -14,8 +14,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/acl"
-	"github.com/ctl-sh/ctl/internal/acl/names"
+	"github.com/ctl-sh/ctl/internal/state/acl"
+	"github.com/ctl-sh/ctl/internal/state/acl/names"
 	"github.com/ctl-sh/ctl/internal/util/filter"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )

@@ -17,8 +17,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/ctl-sh/ctl/internal/acl"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi/login"
+	"github.com/ctl-sh/ctl/internal/state/acl"
 )
 
 // issuer signs tokens.

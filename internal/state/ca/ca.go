@@ -1,0 +1,340 @@
+package ca
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Command types of the certificate authority in the log. Numbers are never reused.
+const (
+	TypeInstall uint8 = 60
+	TypeChange  uint8 = 61
+	TypeTake    uint8 = 62
+	TypePrune   uint8 = 63
+	TypeAdopt   uint8 = 64
+)
+
+// Table names.
+const (
+	TableRoots     = "ca-roots"
+	TableAuthority = "ca-authority"
+	tableKeys      = "ca-keys"
+	tableSerial    = "ca-serial"
+)
+
+// Module returns the noun's tables and commands.
+func Module() store.Module {
+	return store.Module{
+		Name: "ca",
+		Tables: []store.Table{
+			{Schema: table(TableRoots, func(r *Root) string { return r.ID }), New: func() codec.Message { return new(Root) }},
+			{Schema: table(TableAuthority, only[Authority]), New: func() codec.Message { return new(Authority) }},
+			{Schema: table(tableKeys, only[Key]), New: func() codec.Message { return new(Key) }},
+			{Schema: table(tableSerial, only[Counter]), New: func() codec.Message { return new(Counter) }},
+		},
+		Commands: []store.Command{
+			store.NewCommand(TypeInstall, "ca.install", applyInstall),
+			store.NewCommand(TypeChange, "ca.change", applyChange),
+			store.NewCommand(TypeTake, "ca.take", applyTake),
+			store.NewCommand(TypePrune, "ca.prune", applyPrune),
+			store.NewCommand(TypeAdopt, "ca.adopt", applyAdopt).Since(3),
+		},
+		// Certificates that were signed after the backup are still in use. Each serial number took a log entry, so the
+		// index is above all of them.
+		OnRestore: func(tx *store.WriteTxn, _ store.RestoreSources) error {
+			return tx.Put(tableSerial, &Counter{Serial: tx.Index})
+		},
+	}
+}
+
+// theOne is the key of the row in tables that have only one row.
+const theOne = "1"
+
+func only[Row any](*Row) string { return theOne }
+
+func table[Row any](name string, key func(*Row) string) *store.TableSchema {
+	return &store.TableSchema{Name: name, Indexes: map[string]*store.IndexSchema{
+		store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(key)},
+	}}
+}
+
+// errMoved returns the error for a decision that was based on a root that is no longer active.
+func errMoved(decided, active string) error {
+	return failure.Newf(failure.Conflict, "the active root is now %q, not %q: it was rotated in the meantime; try again", active, decided)
+}
+
+// applyInstall makes a root the active one. The old root stays listed, and its private key is
+// deleted.
+func applyInstall(tx *store.WriteTxn, c *Install) (any, error) {
+	old, err := active(nil, tx.Txn)
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case idOf(old) != c.Replaces:
+		return nil, errMoved(c.Replaces, idOf(old))
+	case c.Root.ID == "" || c.Key == "" || c.Root.ID == c.Replaces:
+		return nil, failure.New(failure.Invalid, "a root needs a unique id and a key")
+	}
+	a, err := authority(nil, tx.Txn)
+	if err != nil {
+		return nil, err
+	}
+	row := Authority{ClusterID: c.ClusterID, CreateIndex: tx.Index}
+	if a != nil {
+		row = *a
+	}
+	row.Settings, row.ModifyIndex = c.Settings, tx.Index
+	if err := tx.Put(TableAuthority, &row); err != nil {
+		return nil, err
+	}
+	if old != nil {
+		out := *old
+		out.Active, out.RotatedOut, out.ModifyIndex = false, c.At, tx.Index
+		if err := tx.Put(TableRoots, &out); err != nil {
+			return nil, err
+		}
+	}
+	root := c.Root
+	root.Active, root.RotatedOut, root.LeafTTL = true, 0, c.Settings.LeafTTL
+	root.CreateIndex, root.ModifyIndex = tx.Index, tx.Index
+	if err := tx.Put(TableRoots, &root); err != nil {
+		return nil, err
+	}
+	return nil, tx.Put(tableKeys, &Key{RootID: root.ID, PEM: c.Key})
+}
+
+// applyChange stores settings that do not need a new root.
+func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
+	root, err := active(nil, tx.Txn)
+	if err != nil {
+		return nil, err
+	}
+	a, err := authority(nil, tx.Txn)
+	if err != nil {
+		return nil, err
+	}
+	if root == nil || a == nil || root.ID != c.Root {
+		return nil, errMoved(c.Root, idOf(root))
+	}
+	if a.Settings != c.Settings {
+		row := *a
+		row.Settings, row.ModifyIndex = c.Settings, tx.Index
+		if err := tx.Put(TableAuthority, &row); err != nil {
+			return nil, err
+		}
+	}
+	if c.Settings.LeafTTL <= root.LeafTTL {
+		return nil, nil
+	}
+	longer := *root
+	longer.LeafTTL, longer.ModifyIndex = c.Settings.LeafTTL, tx.Index
+	return nil, tx.Put(TableRoots, &longer)
+}
+
+// Taken is the result of a Take: a unique serial number, and the index at which it was assigned.
+type Taken struct {
+	Serial, Index uint64
+}
+
+func applyTake(tx *store.WriteTxn, c *Take) (any, error) {
+	if c.Root != "" {
+		root, err := active(nil, tx.Txn)
+		if err != nil {
+			return nil, err
+		}
+		if idOf(root) != c.Root {
+			return nil, errMoved(c.Root, idOf(root))
+		}
+	}
+	row, err := tx.First(tableSerial, store.IndexID, theOne)
+	if err != nil {
+		return nil, fmt.Errorf("get the last serial number: %w", err)
+	}
+	next := Counter{Serial: 1}
+	if row != nil {
+		next.Serial = row.(*Counter).Serial + 1
+	}
+	return Taken{next.Serial, tx.Index}, tx.Put(tableSerial, &next)
+}
+
+// applyPrune deletes roots, and the cross certificates that they signed for later roots. The active
+// root is never deleted. Its result is the number of deleted roots.
+func applyPrune(tx *store.WriteTxn, c *Prune) (any, error) {
+	dropped := 0
+	for _, id := range c.IDs {
+		row, err := tx.First(TableRoots, store.IndexID, id)
+		if err != nil {
+			return nil, fmt.Errorf("get root %s: %w", id, err)
+		}
+		if row == nil || row.(*Root).Active {
+			continue
+		}
+		if err := tx.Remove(TableRoots, row); err != nil {
+			return nil, err
+		}
+		dropped++
+	}
+	if dropped == 0 {
+		return 0, nil
+	}
+	return dropped, trimIntermediates(tx)
+}
+
+// trimIntermediates removes the cross certificates of the active root whose issuers are no longer
+// listed. In a secondary datacenter, the next Adopt does this.
+func trimIntermediates(tx *store.WriteTxn) error {
+	roots, _, err := Roots(nil, tx.Txn)
+	if err != nil {
+		return err
+	}
+	for _, r := range roots {
+		if !r.Active || r.Signing != "" {
+			continue
+		}
+		kept := vouched(r, roots)
+		if len(kept) == len(r.Intermediates) {
+			return nil
+		}
+		row := *r
+		row.Intermediates, row.ModifyIndex = kept, tx.Index
+		return tx.Put(TableRoots, &row)
+	}
+	return nil
+}
+
+// vouched returns the leading intermediates of r whose issuers are among roots.
+func vouched(r *Root, roots []*Root) []string {
+	for i, text := range r.Intermediates {
+		issuer, err := issuerKeyID(text)
+		if err != nil {
+			return r.Intermediates[:i]
+		}
+		if !slices.ContainsFunc(roots, func(o *Root) bool { return !o.Active && o.hasSigned(issuer) }) {
+			return r.Intermediates[:i]
+		}
+	}
+	return r.Intermediates
+}
+
+// hasSigned reports whether the key with this id is that of the root or of its intermediate.
+func (r *Root) hasSigned(keyID string) bool {
+	if r.SigningKeyID == keyID {
+		return true
+	}
+	if r.Signing == "" {
+		return false
+	}
+	own, err := issuerKeyID(r.Signing)
+	return err == nil && own == keyID
+}
+
+// Chain returns the certificates that are sent after every leaf, in PEM format. It must not be
+// changed.
+func (r *Root) Chain() []string {
+	if r.Signing == "" {
+		return r.Intermediates
+	}
+	return slices.Insert(slices.Clone(r.Intermediates), 0, r.Signing)
+}
+
+func idOf(r *Root) string {
+	if r == nil {
+		return ""
+	}
+	return r.ID
+}
+
+func active(ws store.WatchSet, tx *store.Txn) (*Root, error) {
+	roots, _, err := Roots(ws, tx)
+	return activeOf(roots), err
+}
+
+func activeOf(roots []*Root) *Root {
+	for _, r := range roots {
+		if r.Active {
+			return r
+		}
+	}
+	return nil
+}
+
+func authority(ws store.WatchSet, tx *store.Txn) (*Authority, error) {
+	watch, row, err := tx.FirstWatch(TableAuthority, store.IndexID, theOne)
+	if err != nil {
+		return nil, fmt.Errorf("get the settings of the certificate authority: %w", err)
+	}
+	ws.Add(watch)
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Authority), nil
+}
+
+// Roots returns all roots, the active one first, then in descending order of creation, and the
+// index to wait on. The result is empty until a leader has created the first root.
+func Roots(ws store.WatchSet, tx *store.Txn) ([]*Root, query.Result, error) {
+	it, err := tx.Get(TableRoots, store.IndexID)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("list roots: %w", err)
+	}
+	ws.Add(it.WatchCh())
+	roots := store.Collect[Root](it)
+	slices.SortFunc(roots, func(x, y *Root) int {
+		switch {
+		case x.Active != y.Active && x.Active:
+			return -1
+		case x.Active != y.Active:
+			return 1
+		case x.CreateIndex != y.CreateIndex && x.CreateIndex > y.CreateIndex:
+			return -1
+		case x.CreateIndex != y.CreateIndex:
+			return 1
+		}
+		return strings.Compare(x.ID, y.ID)
+	})
+	return roots, query.Result{Index: store.MaxIndex(tx, TableRoots), Found: len(roots) > 0}, nil
+}
+
+// Active returns the root that signs certificates, or nil if there is none yet. ws may be nil.
+func Active(ws store.WatchSet, tx *store.Txn) (*Root, error) { return active(ws, tx) }
+
+// Get returns the authority, or nil if there is none yet. ws may be nil.
+func Get(ws store.WatchSet, tx *store.Txn) (*Authority, query.Result, error) {
+	a, err := authority(ws, tx)
+	if a == nil || err != nil {
+		return nil, query.Result{}, err
+	}
+	return a, query.Result{Index: a.ModifyIndex, Found: true}, nil
+}
+
+// SigningKey returns the private key of the active root, or nil if there is none yet. Only the
+// signer may call it, and must never expose the key.
+func SigningKey(tx *store.Txn) (*Key, error) {
+	row, err := tx.First(tableKeys, store.IndexID, theOne)
+	if err != nil {
+		return nil, fmt.Errorf("get the signing key: %w", err)
+	}
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Key), nil
+}
+
+// Doomed returns the roots that are no longer needed at the given time in seconds since 1970: those
+// that were replaced longer ago than twice the maximum validity of the leaves they signed.
+func Doomed(roots []*Root, now int64) []string {
+	var ids []string
+	for _, r := range roots {
+		if !r.Active && now-r.RotatedOut > int64(2*r.LeafTTL.Seconds()) {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,312 @@
+// Package catalog holds the rules of the catalog: nodes, the services on them, and the health of
+// both.
+//
+// Rules: node names are case-insensitive keys; a service belongs to a node, a check to a node or a
+// service; deleting an object also deletes what belongs to it, in the same log entry. A
+// registration that changes nothing moves no index. If a known node id is registered with a new
+// name, the node is renamed. A name used by a node with another id is refused while that node is
+// healthy.
+//
+// It does not use the network, gossip or a clock: the leader's reconciliation and the HTTP edge are
+// in catalogapi.
+//
+// Source: the public documentation of the catalog.
+package catalog
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Command types of the catalog in the log. Numbers are never reused.
+const (
+	TypeRegister   uint8 = 1
+	TypeDeregister uint8 = 2
+	TypeForget     uint8 = 3
+	// The scoped commands are those of clients. They fail with ErrOutOfScope if they would exceed their Scope.
+	TypeScopedRegister   uint8 = 4
+	TypeScopedDeregister uint8 = 5
+	// TypeDegradeCheck makes the status of a check worse; see Degraded.
+	TypeDegradeCheck uint8 = 185
+)
+
+// Table names.
+const (
+	TableNodes    = "nodes"
+	TableServices = "services"
+	TableChecks   = "checks"
+	TableHeads    = "heads"
+	TableRemoved  = "removed"
+)
+
+// Names of indexes.
+const (
+	byNodeID      = "uuid"        // nodes by id
+	byName        = "name"        // services, and checks of services, by the service's name
+	byRepresented = "represented" // services by the service that they represent in the mesh
+	byGateway     = "gateway"     // mesh gateways by their kind
+	byInstance    = "instance"    // checks by service instance
+)
+
+// Module returns the noun's tables, commands and triggers.
+func Module() store.Module {
+	return store.Module{
+		Name:   "catalog",
+		Tables: tables(),
+		Commands: []store.Command{
+			store.NewCommand(TypeRegister, "catalog.register", applyRegister),
+			store.NewCommand(TypeDeregister, "catalog.deregister", applyDeregister),
+			store.NewCommand(TypeForget, "catalog.forget", applyForget),
+			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).Since(5),
+			store.NewCommand(TypeScopedDeregister, "catalog.deregister-scoped", applyScopedDeregister).Since(5),
+			store.NewCommand(TypeDegradeCheck, "catalog.degrade-check", applyDegradeCheck).Since(6),
+		},
+		// Removals are instructions to running agents. An old one would delete a service that was registered again.
+		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error { return from.KeepTable(tx, TableRemoved) },
+		Triggers: []store.Trigger{
+			{Name: "catalog.services-of-node", Table: TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return removeAll[Service](tx, TableServices, row.(*Node).Node)
+			}},
+			{Name: "catalog.checks-of-node", Table: TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return removeAll[Check](tx, TableChecks, row.(*Node).Node)
+			}},
+			{Name: "catalog.head-of-node", Table: TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return nodeIndex.moved(tx, row.(*Node).Node)
+			}},
+			{Name: "catalog.checks-of-service", Table: TableServices, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return removeChecksOf(tx, row.(*Service))
+			}},
+			{Name: "catalog.heads-of-service", Table: TableServices, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return instanceMoved(tx, row.(*Service))
+			}},
+			{Name: "catalog.heads-of-check", Table: TableChecks, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return checkMoved(tx, row.(*Check))
+			}},
+		},
+	}
+}
+
+func removeAll[Row any](tx *store.WriteTxn, table, node string) error {
+	it, err := tx.Get(table, store.IndexID+"_prefix", strings.ToLower(node))
+	if err != nil {
+		return fmt.Errorf("list %s of %s: %w", table, node, err)
+	}
+	for _, row := range store.Collect[Row](it) {
+		if err := tx.Remove(table, row); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func removeChecksOf(tx *store.WriteTxn, s *Service) error {
+	checks, err := checksOf(tx.Txn, s.Node, s.ID)
+	if err != nil {
+		return err
+	}
+	for _, c := range checks {
+		if err := tx.Remove(TableChecks, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// applyRegister applies a Registration. It has no result.
+func applyRegister(tx *store.WriteTxn, r *Registration) (any, error) { return nil, Register(tx, r) }
+
+// Register registers a node with a service and checks. r must not be changed afterwards.
+func Register(tx *store.WriteTxn, r *Registration) error {
+	if err := r.Complete(); err != nil {
+		return err
+	}
+	if err := putNode(tx, r); err != nil {
+		return err
+	}
+	if r.Service != nil {
+		if err := putService(tx, r.Service); err != nil {
+			return err
+		}
+	}
+	for _, c := range r.Checks {
+		c.Since = r.At
+		if err := putCheck(tx, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func putNode(tx *store.WriteTxn, r *Registration) error {
+	n := r.Node
+	old, err := NodeNamed(tx.Txn, n.Node)
+	if err != nil {
+		return err
+	}
+	if old != nil && r.SkipNodeUpdate {
+		return nil
+	}
+	if n.ID != "" {
+		if err := takeName(tx, &n, old); err != nil {
+			return err
+		}
+	}
+	n.CreateIndex, n.ModifyIndex = tx.Index, tx.Index
+	if old != nil {
+		if old.same(&n) {
+			return nil
+		}
+		n.CreateIndex = old.CreateIndex
+	}
+	if err := tx.Put(TableNodes, &n); err != nil {
+		return err
+	}
+	if err := nodeIndex.moved(tx, n.Node); err != nil {
+		return err
+	}
+	return servicesMoved(tx, n.Node)
+}
+
+// takeName makes the name of n available. If its id is registered under another name, that row is
+// deleted. If another node has the name, the registration is refused while that node is healthy.
+func takeName(tx *store.WriteTxn, n, holder *Node) error {
+	if holder != nil && holder.ID != "" && !strings.EqualFold(holder.ID, n.ID) {
+		healthy, err := tx.First(TableChecks, store.IndexID, strings.ToLower(holder.Node), SerfHealth)
+		if err != nil {
+			return fmt.Errorf("get health of node %s: %w", holder.Node, err)
+		}
+		if healthy != nil && healthy.(*Check).Status != Critical {
+			return failure.Newf(failure.Invalid, "Node name %s is reserved by node %s with name %s (%s)", n.Node, holder.ID, holder.Node, holder.Address)
+		}
+	}
+	row, err := NodeWithID(tx.Txn, n.ID)
+	if err != nil {
+		return err
+	}
+	if row != nil && !strings.EqualFold(row.Node, n.Node) {
+		return tx.Remove(TableNodes, row)
+	}
+	return nil
+}
+
+func putService(tx *store.WriteTxn, s *Service) error {
+	if err := forgetRemoved(tx, &Removed{Node: s.Node, ServiceID: s.ID}); err != nil {
+		return err
+	}
+	old, err := ServiceOn(tx.Txn, s.Node, s.ID)
+	if err != nil {
+		return err
+	}
+	s.CreateIndex, s.ModifyIndex = tx.Index, tx.Index
+	if old != nil {
+		s.CreateIndex = old.CreateIndex
+		if old.same(s) {
+			return nil
+		}
+	}
+	if err := tx.Put(TableServices, s); err != nil {
+		return err
+	}
+	if old != nil {
+		if err := leaveName(tx, old, s); err != nil {
+			return err
+		}
+	}
+	return instanceMoved(tx, s)
+}
+
+// leaveName completes the change of an instance from old to s: it updates the service name in its
+// checks, and moves the watch indexes of the previous name.
+func leaveName(tx *store.WriteTxn, old, s *Service) error {
+	if old.Service != s.Service {
+		checks, err := checksOf(tx.Txn, s.Node, s.ID)
+		if err != nil {
+			return err
+		}
+		for _, c := range checks {
+			renamed := *c
+			renamed.ServiceName, renamed.ServiceTags, renamed.ModifyIndex = s.Service, s.Tags, tx.Index
+			if err := tx.Put(TableChecks, &renamed); err != nil {
+				return err
+			}
+		}
+		if len(checks) > 0 {
+			if err := checksIndex.moved(tx, s.Node); err != nil {
+				return err
+			}
+		}
+	}
+	return serviceMoved(tx, old)
+}
+
+// putCheck stores a check. If the status has changed, Since is the time of the log entry.
+func putCheck(tx *store.WriteTxn, c *Check) error {
+	if err := forgetRemoved(tx, &Removed{Node: c.Node, CheckID: c.CheckID}); err != nil {
+		return err
+	}
+	if c.ServiceID != "" {
+		s, err := ServiceOn(tx.Txn, c.Node, c.ServiceID)
+		if err != nil {
+			return err
+		}
+		if s == nil {
+			return failure.Newf(failure.Invalid, "Unknown service ID '%s' for check ID '%s'", c.ServiceID, c.CheckID)
+		}
+		c.ServiceName, c.ServiceTags = s.Service, s.Tags
+	}
+	if c.Status == "" {
+		c.Status = Critical
+	}
+	old, err := CheckOn(tx.Txn, c.Node, c.CheckID)
+	if err != nil {
+		return err
+	}
+	c.CreateIndex, c.ModifyIndex = tx.Index, tx.Index
+	if old != nil {
+		c.CreateIndex = old.CreateIndex
+		if old.same(c) {
+			return nil
+		}
+		if old.Status == c.Status {
+			c.Since = old.Since
+		}
+	}
+	if err := tx.Put(TableChecks, c); err != nil {
+		return err
+	}
+	if old != nil && old.ServiceID != c.ServiceID {
+		if err := checkMoved(tx, old); err != nil {
+			return err
+		}
+	}
+	return checkMoved(tx, c)
+}
+
+// applyDeregister applies a Removal. Its result is whether the agent of the node must be notified.
+func applyDeregister(tx *store.WriteTxn, r *Removal) (any, error) { return Deregister(tx, r) }
+
+// Deregister removes a node, service or check. It returns whether the agent of the node must be
+// notified. Removing an object that does not exist succeeds.
+func Deregister(tx *store.WriteTxn, r *Removal) (notify bool, err error) {
+	table, id := TableNodes, []any{r.Node}
+	switch {
+	case r.ServiceID != "":
+		table, id = TableServices, []any{strings.ToLower(r.Node), r.ServiceID}
+	case r.CheckID != "":
+		table, id = TableChecks, []any{strings.ToLower(r.Node), r.CheckID}
+	}
+	row, err := tx.First(table, store.IndexID, id...)
+	if err != nil || row == nil {
+		return false, err
+	}
+	if err := tx.Remove(table, row); err != nil {
+		return false, err
+	}
+	if !r.Remember || table == TableNodes {
+		return false, nil
+	}
+	return rememberRemoved(tx, r)
+}

@@ -1,0 +1,54 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/ctl-sh/ctl/internal/state/store"
+)
+
+// Degraded returns a copy of the stored check with the Status, Output and Since of report. It returns nil if report
+// changes nothing: if the node has no check with its CheckID, ServiceID and ServiceName, or if its status is not worse
+// than the stored one. The other fields of report are ignored. The check for a service's maintenance mode is
+// the only one that need not exist.
+func Degraded(tx *store.Txn, report *Check) (*Check, error) {
+	old, err := CheckOn(tx, report.Node, report.CheckID)
+	if old == nil && err == nil && report.CheckID == serviceMaintenance+report.ServiceID {
+		old, err = noMaintenance(tx, report)
+	}
+	if old == nil || old.ServiceID != report.ServiceID || old.ServiceName != report.ServiceName {
+		return nil, err
+	}
+	severity := []string{Passing, Warning, Critical}
+	if slices.Index(severity, report.Status) <= max(0, slices.Index(severity, old.Status)) {
+		return nil, nil
+	}
+	c := *old
+	c.Status, c.Output, c.Since = report.Status, report.Output, report.Since
+	return &c, nil
+}
+
+// noMaintenance returns a passing maintenance check for the service of report, or nil if there is no such service.
+func noMaintenance(tx *store.Txn, report *Check) (*Check, error) {
+	s, err := ServiceOn(tx, report.Node, report.ServiceID)
+	if s == nil {
+		return nil, err
+	}
+	return &Check{
+		Node:        s.Node,
+		CheckID:     report.CheckID,
+		Name:        "Service Maintenance Mode",
+		Status:      Passing,
+		ServiceID:   s.ID,
+		ServiceName: s.Service,
+		Type:        "maintenance",
+	}, nil
+}
+
+// applyDegradeCheck stores the result of [Degraded], if there is one. It has no result.
+func applyDegradeCheck(tx *store.WriteTxn, report *Check) (any, error) {
+	c, err := Degraded(tx.Txn, report)
+	if c == nil {
+		return nil, err
+	}
+	return nil, putCheck(tx, c)
+}

@@ -1,0 +1,291 @@
+package catalog
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
+)
+
+// NodeNamed returns the node with the name, ignoring case, or nil.
+func NodeNamed(tx *store.Txn, name string) (*Node, error) {
+	if name == "" {
+		return nil, nil
+	}
+	row, err := tx.First(TableNodes, store.IndexID, name)
+	if err != nil {
+		return nil, fmt.Errorf("get node %s: %w", name, err)
+	}
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Node), nil
+}
+
+// NodeWithID returns the node with the id, or nil.
+func NodeWithID(tx *store.Txn, id string) (*Node, error) {
+	row, err := tx.First(TableNodes, byNodeID, id)
+	if err != nil {
+		return nil, fmt.Errorf("get node by id %s: %w", id, err)
+	}
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Node), nil
+}
+
+// Nodes returns all nodes sorted by name. The index is that of the table.
+func Nodes(ws store.WatchSet, tx *store.Txn) ([]*Node, query.Result, error) {
+	nodes, err := all[Node](ws, tx, TableNodes)
+	return nodes, query.Result{Index: store.MaxIndex(tx, TableNodes), Found: true}, err
+}
+
+// NodeServices returns a node and the services on it, or nil if the node does not exist. The index
+// is not affected by changes of other nodes.
+func NodeServices(ws store.WatchSet, tx *store.Txn, name string) (*Node, []*Service, query.Result, error) {
+	_, res, err := nodeIndex.watch(ws, tx, name)
+	if err != nil || !res.Found {
+		return nil, nil, res, err
+	}
+	n, err := NodeNamed(tx, name)
+	if err != nil {
+		return nil, nil, res, err
+	}
+	services, err := allOf[Service](nil, tx, TableServices, name)
+	return n, services, res, err
+}
+
+// NodeChecks returns the checks on a node; none if the node does not exist. The index is that of
+// these checks only.
+func NodeChecks(ws store.WatchSet, tx *store.Txn, name string) ([]*Check, query.Result, error) {
+	_, res, err := checksIndex.watch(ws, tx, name)
+	if err != nil {
+		return nil, res, err
+	}
+	checks, err := allOf[Check](nil, tx, TableChecks, name)
+	return checks, res, err
+}
+
+// ServiceChecks returns the checks of the instances of a service, without those
+// of their nodes. The index is the service's.
+func ServiceChecks(ws store.WatchSet, tx *store.Txn, service string) ([]*Check, query.Result, error) {
+	_, res, err := serviceIndex.watch(ws, tx, service)
+	if err != nil {
+		return nil, res, err
+	}
+	checks, err := rowsOf[Check](tx, TableChecks, byName, strings.ToLower(service))
+	return checks, res, err
+}
+
+// ChecksInState returns the checks with the status, or all of them for "any".
+func ChecksInState(ws store.WatchSet, tx *store.Txn, status string) ([]*Check, query.Result, error) {
+	checks, err := all[Check](ws, tx, TableChecks)
+	res := query.Result{Index: store.MaxIndex(tx, TableChecks), Found: true}
+	if status == "any" {
+		return checks, res, err
+	}
+	var matching []*Check
+	for _, c := range checks {
+		if c.Status == status {
+			matching = append(matching, c)
+		}
+	}
+	return matching, res, err
+}
+
+// Services returns all instances of all services, sorted by node. The index is that of the table.
+func Services(ws store.WatchSet, tx *store.Txn) ([]*Service, query.Result, error) {
+	services, err := all[Service](ws, tx, TableServices)
+	return services, query.Result{Index: store.MaxIndex(tx, TableServices), Found: true}, err
+}
+
+// Content identifies the rows of one or two tables: if it is the same in two states, they have the same rows there. The reverse is
+// not certain.
+type Content [2]<-chan struct{}
+
+// ContentOf returns the Content of the tables, and adds to ws the channels that signal a change of it.
+func ContentOf(ws store.WatchSet, tx *store.Txn, tables ...string) (c Content, err error) {
+	for i, table := range tables {
+		it, err := tx.Get(table, store.IndexID)
+		if err != nil {
+			return c, fmt.Errorf("list %s: %w", table, err)
+		}
+		c[i] = it.WatchCh()
+		ws.Add(c[i])
+	}
+	return c, nil
+}
+
+// Instance is an instance of a service with its node.
+type Instance struct {
+	Node    *Node
+	Service *Service
+}
+
+// AllInstances returns the instances of all services, sorted by node. The index is the higher one
+// of nodes and services.
+func AllInstances(ws store.WatchSet, tx *store.Txn) ([]Instance, query.Result, error) {
+	services, res, err := Services(ws, tx)
+	if err != nil {
+		return nil, res, err
+	}
+	nodes, of, err := Nodes(ws, tx)
+	if err != nil {
+		return nil, res, err
+	}
+	res.Index = max(res.Index, of.Index)
+	byName := make(map[string]*Node, len(nodes))
+	for _, n := range nodes {
+		byName[strings.ToLower(n.Node)] = n
+	}
+	instances := make([]Instance, 0, len(services))
+	for _, s := range services {
+		if n := byName[strings.ToLower(s.Node)]; n != nil {
+			instances = append(instances, Instance{Node: n, Service: s})
+		}
+	}
+	return instances, res, nil
+}
+
+// Target selects a service by name, ignoring case, or with Connect the mesh endpoints that
+// represent it. With Gateways it selects all mesh gateways instead.
+type Target struct {
+	Service  string
+	Connect  bool
+	Gateways bool
+}
+
+// Watch returns the head of a target, or nil if the target does not exist, and its index. Its cost
+// does not depend on the number of instances. While the head is the same pointer, Instances and
+// Healths return the same data.
+func Watch(ws store.WatchSet, tx *store.Txn, t Target) (*Head, query.Result, error) {
+	switch {
+	case t.Gateways:
+		return gatewayIndex.watch(ws, tx, KindMeshGateway)
+	case t.Connect:
+		return connectIndex.watch(ws, tx, t.Service)
+	}
+	return serviceIndex.watch(ws, tx, t.Service)
+}
+
+// Instances returns the instances of a target, sorted by node. It reads no other services. To wait
+// for a change, call Watch.
+func Instances(tx *store.Txn, t Target) ([]Instance, error) {
+	index, name := byName, strings.ToLower(t.Service)
+	switch {
+	case t.Gateways:
+		index, name = byGateway, KindMeshGateway
+	case t.Connect:
+		index = byRepresented
+	}
+	services, err := rowsOf[Service](tx, TableServices, index, name)
+	if err != nil {
+		return nil, err
+	}
+	instances := make([]Instance, 0, len(services))
+	for _, s := range services {
+		n, err := NodeNamed(tx, s.Node)
+		if err != nil {
+			return nil, err
+		}
+		if n != nil {
+			instances = append(instances, Instance{Node: n, Service: s})
+		}
+	}
+	return instances, nil
+}
+
+// Health is an instance with the checks that determine its health: those of its node and its own.
+type Health struct {
+	Instance
+	Checks []*Check
+}
+
+// Healths returns the instances of a target with their checks, those of the node first. It reads no
+// other services.
+func Healths(tx *store.Txn, t Target) ([]Health, error) {
+	instances, err := Instances(tx, t)
+	if err != nil {
+		return nil, err
+	}
+	healths := make([]Health, len(instances))
+	for i, in := range instances {
+		ofNode, err := checksOf(tx, in.Service.Node, "")
+		if err != nil {
+			return nil, err
+		}
+		own, err := checksOf(tx, in.Service.Node, in.Service.ID)
+		if err != nil {
+			return nil, err
+		}
+		healths[i] = Health{Instance: in, Checks: append(ofNode, own...)}
+	}
+	return healths, nil
+}
+
+// Passing reports whether all checks are passing. This is true for an instance without checks.
+func (h *Health) Passing() bool {
+	for _, c := range h.Checks {
+		if c.Status != Passing {
+			return false
+		}
+	}
+	return true
+}
+
+// CheckOn returns a check, or nil.
+func CheckOn(tx *store.Txn, node, id string) (*Check, error) {
+	row, err := tx.First(TableChecks, store.IndexID, strings.ToLower(node), id)
+	if err != nil {
+		return nil, fmt.Errorf("get check %s on %s: %w", id, node, err)
+	}
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Check), nil
+}
+
+// ServiceOn returns the service with the id on the node, or nil.
+func ServiceOn(tx *store.Txn, node, id string) (*Service, error) {
+	row, err := tx.First(TableServices, store.IndexID, strings.ToLower(node), id)
+	if err != nil {
+		return nil, fmt.Errorf("get service %s on %s: %w", id, node, err)
+	}
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Service), nil
+}
+
+// checksOf returns the checks of an instance or, if the id is "", those of the node.
+func checksOf(tx *store.Txn, node, service string) ([]*Check, error) {
+	return rowsOf[Check](tx, TableChecks, byInstance, onNode(node, service))
+}
+
+// rowsOf returns the rows whose first key in an index of pairs is first.
+func rowsOf[Row any](tx *store.Txn, table, index, first string) ([]*Row, error) {
+	it, err := tx.Get(table, index+"_prefix", first)
+	if err != nil {
+		return nil, fmt.Errorf("list %s by %s %q: %w", table, index, first, err)
+	}
+	return store.Collect[Row](it), nil
+}
+
+func all[Row any](ws store.WatchSet, tx *store.Txn, table string) ([]*Row, error) {
+	it, err := tx.Get(table, store.IndexID)
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", table, err)
+	}
+	ws.Add(it.WatchCh())
+	return store.Collect[Row](it), nil
+}
+
+func allOf[Row any](ws store.WatchSet, tx *store.Txn, table, node string) ([]*Row, error) {
+	it, err := tx.Get(table, store.IndexID+"_prefix", strings.ToLower(node))
+	if err != nil {
+		return nil, fmt.Errorf("list %s of %s: %w", table, node, err)
+	}
+	ws.Add(it.WatchCh())
+	return store.Collect[Row](it), nil
+}

@@ -1,0 +1,165 @@
+// Package configentry holds the configuration entries of the service mesh: settings of services and proxies, rules about
+// who may call whom, and where calls go.
+//
+// Package entry has the types and the rules that an entry must meet by itself. This package stores entries, and Prepare
+// refuses changes that would break others.
+//
+// The leader checks a change before it is written to the log. The log entry contains the index of the state for which it
+// was checked, and has no effect on another state. The servers therefore need not repeat the check, and agree even if
+// their versions have different rules.
+//
+// Source: the public documentation of configuration entries. Texts of refusals are those that clients know.
+package configentry
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+)
+
+// TypeChange is the command type of a Change in the log. Numbers are never reused.
+const TypeChange uint8 = 130
+
+// TableEntries is the name of the table.
+const TableEntries = "config-entries"
+
+// indexDeleted is the name of the index of the last deletion. A read of a missing entry has this index, and one of all
+// entries of a kind that of kindIndex, so that blocking reads do not end when other entries are written.
+const indexDeleted = "configentry.deleted"
+
+// Module returns the noun's table and command.
+func Module() store.Module {
+	return store.Module{
+		Name: "configentry",
+		Tables: []store.Table{{
+			Schema: &store.TableSchema{Name: TableEntries, Indexes: map[string]*store.IndexSchema{
+				store.IndexID:  {Name: store.IndexID, Unique: true, Indexer: store.PairKey(func(r *Row) (string, string) { return r.Kind, r.Name }, true)},
+				indexReference: {Name: indexReference, AllowMissing: true, Indexer: referenceIndexer{}},
+			}},
+			New: func() codec.Message { return new(Row) },
+		}},
+		Commands: []store.Command{store.NewCommand(TypeChange, "configentry.change", apply).Since(3)},
+	}
+}
+
+// parsed remembers the decoded form of a row. Several reads may decode it at the same time, with the same result.
+type parsed struct{ entry atomic.Pointer[entry.Entry] }
+
+// Entry returns the decoded entry, which must not be changed. It fails if a newer version has written it.
+func (r *Row) Entry() (entry.Entry, error) {
+	if e := r.parsed.entry.Load(); e != nil {
+		return *e, nil
+	}
+	e, err := entry.Restore(r.Kind, r.JSON)
+	if err != nil {
+		return nil, fmt.Errorf("configuration entry %s %q: %w", r.Kind, r.Name, err)
+	}
+	r.parsed.entry.Store(&e)
+	return e, nil
+}
+
+// Get returns an entry, or nil.
+func Get(ws store.WatchSet, tx *store.Txn, kind, name string) (*Row, query.Result, error) {
+	watch, row, err := tx.FirstWatch(TableEntries, store.IndexID, kind, name)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("read table %s: %w", TableEntries, err)
+	}
+	ws.Add(watch)
+	found, _ := row.(*Row)
+	if found == nil {
+		return nil, query.Result{Index: store.MaxIndex(tx, indexDeleted)}, nil
+	}
+	return found, query.Result{Index: found.ModifyIndex, Found: true}, nil
+}
+
+// List returns all entries of a kind by name; those of all kinds if kind is "".
+func List(ws store.WatchSet, tx *store.Txn, kind string) ([]*Row, query.Result, error) {
+	var of []any
+	index := TableEntries
+	if kind != "" {
+		of, index = []any{kind}, kindIndex(kind)
+	}
+	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", of...)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("read table %s: %w", TableEntries, err)
+	}
+	ws.Add(it.WatchCh())
+	rows := store.Collect[Row](it)
+	return rows, query.Result{Index: store.MaxIndex(tx, index), Found: len(rows) > 0}, nil
+}
+
+// Count returns the number of entries of each kind.
+func Count(tx *store.Txn) (map[string]int, error) {
+	it, err := tx.Get(TableEntries, store.IndexID)
+	if err != nil {
+		return nil, fmt.Errorf("read table %s: %w", TableEntries, err)
+	}
+	n := map[string]int{}
+	for row := it.Next(); row != nil; row = it.Next() {
+		n[row.(*Row).Kind]++
+	}
+	return n, nil
+}
+
+// Entries is the current state as a discochain.Source. Entries that this version cannot decode are ignored.
+type Entries struct {
+	Tx *store.Txn
+	// Watch receives the channels that are closed when an entry that was read changes; it may be nil.
+	Watch store.WatchSet
+	// Index, unless nil, is raised to the index of the last change of the entries that were read.
+	Index *store.Index
+}
+
+// Entry implements discochain.Source.
+func (s Entries) Entry(kind, name string) entry.Entry {
+	row, res, err := Get(s.Watch, s.Tx, kind, name)
+	if s.Index != nil {
+		*s.Index = max(*s.Index, res.Index)
+	}
+	if err != nil || row == nil {
+		return nil
+	}
+	e, err := row.Entry()
+	if err != nil {
+		return nil
+	}
+	return e
+}
+
+// apply applies a Change. The result is false if the table has changed since the leader has checked the change.
+func apply(tx *store.WriteTxn, c *Change) (any, error) {
+	if tx.LastIndex(TableEntries) != c.State {
+		return false, nil
+	}
+	for _, e := range c.Entries {
+		old, _, err := Get(nil, tx.Txn, e.Kind, e.Name)
+		switch {
+		case err != nil:
+			return nil, err
+		case len(e.JSON) > 0:
+			row := &Row{Kind: e.Kind, Name: e.Name, JSON: e.JSON, CreateIndex: tx.Index, ModifyIndex: tx.Index}
+			if old != nil {
+				row.CreateIndex = old.CreateIndex
+			}
+			err = tx.Put(TableEntries, row)
+		case old != nil:
+			tx.Touch(indexDeleted)
+			err = tx.Remove(TableEntries, old)
+		}
+		if err != nil {
+			return nil, err
+		}
+		tx.Touch(kindIndex(e.Kind))
+	}
+	return true, nil
+}
+
+// kindIndex is the name under which the store records the last change of entries of a kind.
+func kindIndex(kind string) string { return "configentry." + kind }
+
+// KindIndex returns the index of the last change of entries of a kind, including deletions.
+func KindIndex(tx *store.Txn, kind string) uint64 { return store.MaxIndex(tx, kindIndex(kind)) }

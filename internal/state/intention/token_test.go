@@ -1,0 +1,35 @@
+package intention_test
+
+import (
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/state/intention"
+)
+
+// TestTokens checks that neither the default nor another permission allows what needs a JSON Web Token.
+func TestTokens(t *testing.T) {
+	t.Parallel()
+	token := &entry.IntentionJWT{Providers: []*entry.IntentionJWTProvider{{Name: "okta"}}}
+	admin := &entry.Permission{Action: "allow", HTTP: &entry.PermissionHTTP{PathPrefix: "/admin"}, JWT: token}
+	all := &entry.Permission{Action: "allow", HTTP: &entry.PermissionHTTP{PathPrefix: "/"}}
+	const problem = "requests need a JSON Web Token of okta"
+	for _, byDefault := range []bool{true, false} {
+		r := &intention.Rules{Allow: byDefault, Intentions: []intention.Intention{
+			{SourceName: "web", Permissions: []*entry.Permission{admin}},
+			{SourceName: "api", Permissions: []*entry.Permission{admin, all}},
+			{SourceName: "app", Action: "allow", JWT: token},
+		}}
+		for _, source := range []string{"web", "api", "app"} {
+			if d := r.Request(source, intention.Request{Method: "GET", Path: "/admin"}); d.Allow || d.Problem != problem {
+				t.Errorf("default %t, request of %s: %+v, want that it is refused because %s", byDefault, source, d, problem)
+			}
+		}
+		if d := r.Request("api", intention.Request{Method: "GET", Path: "/"}); !d.Allow {
+			t.Errorf("default %t, request without a protected path: %+v, want that it is allowed", byDefault, d)
+		}
+		if d := r.Connection("app"); d.Allow || d.Problem != problem {
+			t.Errorf("default %t, connection: %+v, want that it is refused because %s", byDefault, d, problem)
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package kv
+
+import "time"
+
+//go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file entry.go -o entry_gen.go -io=false -tests=false -unexported
+
+// Entry is a key with its value: a row of the key/value table. Entries are immutable, so callers
+// may keep them.
+//
+// The JSON fields, their names and their order are those of the public API.
+type Entry struct {
+	// LockIndex is the number of times that the key was locked, also before it was deleted and written
+	// again. It never decreases.
+	LockIndex uint64 `msg:"l,omitempty"`
+	Key       string `msg:"k"`
+	// Flags are set by clients and not interpreted.
+	Flags uint64 `msg:"f,omitempty"`
+	// Value is nil if an empty value was written.
+	Value []byte `msg:"v,omitempty"`
+	// Session is the id of the session that holds the lock, or "".
+	Session string `json:",omitempty" msg:"s,omitempty"`
+	// Expires is the time at which the key is deleted, in milliseconds of Unix time by the leader's
+	// clock; 0 is never.
+	Expires int64 `json:",omitempty" msg:"x,omitempty"`
+	// Time is the time of the last write in seconds of Unix time, while earlier versions are kept;
+	// otherwise 0.
+	Time int64 `json:"-" msg:"t,omitempty"`
+	// Past contains the earlier versions that are kept, the oldest first.
+	Past []*Version `json:"-" msg:"h,omitempty"`
+	// CreateIndex and ModifyIndex are the indexes of the log entries that
+	// made the key and last changed it.
+	CreateIndex uint64 `msg:"c"`
+	ModifyIndex uint64 `msg:"m"`
+}
+
+// Tombstone records the index at which a key, or all keys below a prefix, were deleted, so that the
+// index of a prefix never goes back and waiting queries wake.
+type Tombstone struct {
+	Key   string `msg:"k"`
+	Index uint64 `msg:"i"`
+	// LockIndex is that of the deleted key. The next lock of the key continues with it.
+	LockIndex uint64 `msg:"l,omitempty"`
+}
+
+// Lock is a row that exists while a session holds the lock of a key. Entries do not contain the time of their
+// lock, because most of them have none.
+type Lock struct {
+	Key     string `msg:"k"`
+	Session string `msg:"s"`
+	// Time is the time of the proposal in seconds of Unix time; 0 if unknown.
+	Time int64 `msg:"t,omitempty"`
+}
+
+// Delay is a lock-delay: since the log entry at Index the key cannot be locked for the duration Time.
+// The leader decides when it has passed, and deletes the row.
+type Delay struct {
+	Key   string        `msg:"k"`
+	Index uint64        `msg:"i"`
+	Time  time.Duration `msg:"t"`
+}
+
+// Forgotten is the only row of its table: the highest LockIndex of the tombstones that were deleted.
+// The first lock of every key continues with it, because the key may have been among them.
+type Forgotten struct {
+	LockIndex uint64 `msg:"l"`
+}
+
+// EndDelays is the body of the log entry that ends lock-delays. Time is ignored.
+type EndDelays struct {
+	Delays []Delay `msg:"d"`
+}
+
+// Op is the operation of a Change.
+type Op uint8
+
+// The operations. Their numbers are stored in the log and never reused.
+const (
+	// Set writes Value and Flags.
+	Set Op = iota + 1
+	// SetCAS writes only if the key's ModifyIndex equals Index; Index 0 means that the key must not
+	// exist.
+	SetCAS
+	// Delete deletes the key.
+	Delete
+	// DeleteCAS deletes the key only if its ModifyIndex equals Index.
+	DeleteCAS
+	// DeleteTree deletes all keys that begin with Key; "" deletes all.
+	DeleteTree
+)
+
+// Change is the body of the log entry that changes the table.
+type Change struct {
+	Op    Op     `msg:"o"`
+	Key   string `msg:"k"`
+	Value []byte `msg:"v,omitempty"`
+	Flags uint64 `msg:"f,omitempty"`
+	Index uint64 `msg:"i,omitempty"`
+	// Expires is that of the entry. Only the command TypeExpiring has it.
+	Expires int64 `msg:"x,omitempty"`
+	// Time is the time of the proposal, in seconds of Unix time; 0 if unknown.
+	Time int64 `msg:"t,omitempty"`
+}
+
+// Past contains the versions of a deleted key, the oldest first.
+type Past struct {
+	Key      string     `msg:"k"`
+	Versions []*Version `msg:"v"`
+}
+
+// Version is a value that a key had, or its deletion.
+type Version struct {
+	// ModifyIndex is the index of the log entry that wrote it or, if Deleted is set, deleted the key.
+	ModifyIndex uint64 `msg:"m"`
+	Value       []byte `msg:"v,omitempty"`
+	Flags       uint64 `msg:"f,omitempty"`
+	Deleted     bool   `msg:"d,omitempty"`
+	// Time is the time of the write in seconds of Unix time; 0 if unknown.
+	Time int64 `msg:"t,omitempty"`
+}
+
+// Keep is the body of the log entry that sets how many versions are kept.
+type Keep struct {
+	// Versions is the maximum number of earlier versions of a key; 0 keeps none.
+	Versions int `msg:"n"`
+	// Bytes is the maximum size of all earlier versions together.
+	Bytes int64 `msg:"b"`
+	// KeyBytes is the maximum size of the earlier versions of one key; 0 is no limit. Only TypeKeepBounded may set it.
+	KeyBytes int64 `msg:"k,omitempty"`
+}
+
+// Purge is the body of the log entry that deletes the earlier versions of a key.
+type Purge struct {
+	Key string `msg:"k"`
+}
+
+// kept is the only row of its table: the setting.
+type kept struct {
+	Keep Keep `msg:"k"`
+	// Next is the key at which the search for old versions to delete continues.
+	Next string `msg:"x,omitempty"`
+}
+
+// Expiry is the body of the log entry that deletes keys whose time has come.
+type Expiry struct {
+	Keys []Expired `msg:"k"`
+	// Now is the time of the proposal, in milliseconds of Unix time by the leader's clock. Keys that expire
+	// later are kept: a restore has replaced them in the meantime.
+	Now int64 `msg:"n"`
+}
+
+// Expired is a key with the ModifyIndex that it must still have.
+type Expired struct {
+	Key   string `msg:"k"`
+	Index uint64 `msg:"i"`
+}
+
+// Reap is the body of the log entry that deletes old tombstones.
+type Reap struct {
+	// Index is the highest index whose tombstones are deleted.
+	Index uint64 `msg:"i"`
+}

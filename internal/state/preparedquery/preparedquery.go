@@ -1,0 +1,221 @@
+// Package preparedquery holds the rules of prepared queries: named searches for healthy instances of a
+// service, which clients run by name over HTTP or DNS.
+//
+// A template answers for all names that begin with its own, and can use parts of the requested name. A
+// query can end with a session.
+//
+// Source: the public documentation of the prepared query HTTP API.
+package preparedquery
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/session"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Command types of prepared queries in the log. Numbers are never reused.
+const (
+	TypeChange  uint8 = 100
+	TypeChecked uint8 = 101
+)
+
+// Table is the name of the table.
+const Table = "prepared-queries"
+
+// Names of indexes.
+const (
+	byName     = "name"     // queries that are no templates
+	byTemplate = "template" // templates
+	bySession  = "session"
+)
+
+// templateKey precedes names in the index of templates, because a template's name may be empty.
+const templateKey = "t"
+
+// Module returns the noun's table, command and trigger. It needs the table of package session.
+func Module() store.Module {
+	return store.Module{
+		Name: "prepared-query",
+		Tables: []store.Table{{
+			Schema: &store.TableSchema{Name: Table, Indexes: map[string]*store.IndexSchema{
+				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(q *Query) string { return q.ID })},
+				byName: {Name: byName, Unique: true, AllowMissing: true, Indexer: store.Key(func(q *Query) string {
+					if q.Template {
+						return ""
+					}
+					return strings.ToLower(q.Name)
+				})},
+				byTemplate: {Name: byTemplate, Unique: true, AllowMissing: true, Indexer: store.Key(func(q *Query) string {
+					if !q.Template {
+						return ""
+					}
+					return templateKey + strings.ToLower(q.Name)
+				})},
+				bySession: {Name: bySession, AllowMissing: true, Indexer: store.Key(func(q *Query) string { return q.Session })},
+			}},
+			New: func() codec.Message { return new(Query) },
+		}},
+		Commands: []store.Command{
+			store.NewCommand(TypeChange, "prepared-query.change", applyChange).Since(2),
+			store.NewCommand(TypeChecked, "prepared-query.checked", applyChecked).Since(4),
+		},
+		Triggers: []store.Trigger{{Name: "prepared-query.queries-of-session", Table: session.Table, OnDelete: func(tx *store.WriteTxn, row any) error {
+			return removeAll(tx, row.(*session.Session).ID)
+		}}},
+	}
+}
+
+func removeAll(tx *store.WriteTxn, id string) error {
+	it, err := tx.Get(Table, bySession, id)
+	if err != nil {
+		return fmt.Errorf("list prepared queries of session %s: %w", id, err)
+	}
+	for _, q := range store.Collect[Query](it) {
+		if err := tx.Remove(Table, q); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// applyChange applies a Change. It has no result.
+func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
+	q := c.Query
+	old, err := first(tx.Txn, store.IndexID, q.ID)
+	if err != nil {
+		return nil, err
+	}
+	if len(q.Definition) == 0 {
+		if old == nil {
+			return nil, nil
+		}
+		return nil, tx.Remove(Table, old)
+	}
+	if err := validate(tx.Txn, &q); err != nil {
+		return nil, err
+	}
+	q.CreateIndex, q.ModifyIndex = tx.Index, tx.Index
+	if old != nil {
+		q.CreateIndex = old.CreateIndex
+	}
+	return nil, tx.Put(Table, &q)
+}
+
+// applyChecked applies a Checked. It has no result, and fails as Conflict if the query has another index.
+func applyChecked(tx *store.WriteTxn, c *Checked) (any, error) {
+	old, err := first(tx.Txn, store.IndexID, c.Change.Query.ID)
+	if err != nil {
+		return nil, err
+	}
+	if old == nil || old.ModifyIndex != c.Index {
+		return nil, Modified(c.Index)
+	}
+	return applyChange(tx, &c.Change)
+}
+
+// Modified returns the error for a change that requires a ModifyIndex that the query does not have.
+func Modified(index uint64) error {
+	return failure.Newf(failure.Conflict, "the prepared query no longer has the ModifyIndex %d: another client has changed it in the meantime", index)
+}
+
+// validate checks the rules that depend on other rows.
+func validate(tx *store.Txn, q *Query) error {
+	if q.Session != "" {
+		if err := session.Check(tx, q.Session); err != nil {
+			return err
+		}
+	}
+	d, err := q.Parsed()
+	if err != nil {
+		return err
+	}
+	if _, err := d.Fill(d.Name); err != nil {
+		return err
+	}
+	index, key := byName, strings.ToLower(q.Name)
+	if q.Template {
+		index, key = byTemplate, templateKey+key
+	}
+	if q.Name != "" || q.Template {
+		same, err := first(tx, index, key)
+		switch {
+		case err != nil:
+			return err
+		case same != nil && same.ID != q.ID && q.Template && q.Name == "":
+			return failure.New(failure.Invalid, "a query template with an empty name already exists")
+		case same != nil && same.ID != q.ID:
+			return failure.Newf(failure.Invalid, "name '%s' aliases an existing query name", q.Name)
+		}
+	}
+	if q.Name == "" {
+		return nil
+	}
+	same, err := first(tx, store.IndexID, q.Name)
+	if same != nil {
+		err = failure.Newf(failure.Invalid, "name '%s' aliases an existing query ID", q.Name)
+	}
+	return err
+}
+
+func first(tx *store.Txn, index, key string) (*Query, error) {
+	row, err := tx.First(Table, index, key)
+	if err != nil {
+		return nil, fmt.Errorf("get prepared query %q: %w", key, err)
+	}
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Query), nil
+}
+
+// Get returns the query with an ID, or nil, and the index to wait on.
+func Get(ws store.WatchSet, tx *store.Txn, id string) (*Query, query.Result, error) {
+	watch, row, err := tx.FirstWatch(Table, store.IndexID, id)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("get prepared query %q: %w", id, err)
+	}
+	ws.Add(watch)
+	if row == nil {
+		return nil, query.Result{Index: store.MaxIndex(tx, Table)}, nil
+	}
+	q := row.(*Query)
+	return q, query.Result{Index: q.ModifyIndex, Found: true}, nil
+}
+
+// All returns all queries by ID, and the index to wait on.
+func All(ws store.WatchSet, tx *store.Txn) ([]*Query, query.Result, error) {
+	it, err := tx.Get(Table, store.IndexID)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("list prepared queries: %w", err)
+	}
+	ws.Add(it.WatchCh())
+	all := store.Collect[Query](it)
+	return all, query.Result{Index: store.MaxIndex(tx, Table), Found: len(all) > 0}, nil
+}
+
+// Find returns the query that answers for an ID or a name, or nil: the one with this ID, the one with
+// this name, or the template with the longest name that begins it.
+func Find(tx *store.Txn, idOrName string) (*Query, error) {
+	if idOrName == "" {
+		return nil, nil
+	}
+	name := strings.ToLower(idOrName)
+	for _, x := range [][2]string{{store.IndexID, idOrName}, {byName, name}} {
+		if q, err := first(tx, x[0], x[1]); q != nil || err != nil {
+			return q, err
+		}
+	}
+	row, err := tx.LongestPrefix(Table, byTemplate+"_prefix", templateKey+name)
+	if err != nil {
+		return nil, fmt.Errorf("get the template for %q: %w", idOrName, err)
+	}
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Query), nil
+}

@@ -1,0 +1,253 @@
+// Package session holds the rules of sessions and of the locks that they hold on keys.
+//
+// A session is bound to a node and to checks. It ends when it is destroyed or its TTL has passed
+// (which the leader decides, see sessionapi), when its node or one of its checks is deregistered, or
+// when one of its checks becomes critical. Its locks end in the same transaction, whatever the cause.
+// Then the keys cannot be locked for the lock-delay, so that the former holder has time to notice.
+//
+// Source: the public documentation of sessions and of the session HTTP API.
+package session
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Command types of sessions in the log. Numbers are never reused.
+const (
+	TypeCreate uint8 = 80
+	TypeEnd    uint8 = 81
+	TypeLock   uint8 = 82
+)
+
+// Table is the name of the table of sessions.
+const Table = "sessions"
+
+const byNode = "node"
+
+// The values of Session.Behavior.
+const (
+	Release = "release"
+	Delete  = "delete"
+)
+
+// MaxLockDelay is the longest lock-delay that has an effect.
+const MaxLockDelay = 60 * time.Second
+
+// Module returns the noun's table, commands and triggers. The triggers need the tables of package
+// catalog, and the commands those of package kv.
+func Module() store.Module {
+	return store.Module{
+		Name: "session",
+		Tables: []store.Table{{
+			Schema: &store.TableSchema{Name: Table, Indexes: map[string]*store.IndexSchema{
+				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(s *Session) string { return s.ID })},
+				byNode: {Name: byNode, Unique: true, Indexer: store.PairKey(func(s *Session) (string, string) {
+					return strings.ToLower(s.Node), s.ID
+				}, false)},
+			}},
+			New: func() codec.Message { return new(Session) },
+		}},
+		Commands: []store.Command{
+			store.NewCommand(TypeCreate, "session.create", applyCreate).Since(2),
+			store.NewCommand(TypeEnd, "session.end", applyEnd).Since(2),
+			store.NewCommand(TypeLock, "session.lock", applyLock).Since(2),
+		},
+		Triggers: []store.Trigger{
+			{Name: "session.sessions-of-node", Table: catalog.TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return endOn(tx, row.(*catalog.Node).Node, func(*Session) bool { return true })
+			}},
+			{Name: "session.sessions-of-check", Table: catalog.TableChecks, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return endWith(tx, row.(*catalog.Check))
+			}, OnPut: func(tx *store.WriteTxn, row any) error {
+				if c := row.(*catalog.Check); c.Status == catalog.Critical {
+					return endWith(tx, c)
+				}
+				return nil
+			}},
+			{Name: "session.locks-of-session", Table: Table, OnDelete: func(tx *store.WriteTxn, row any) error {
+				s := row.(*Session)
+				return kv.EndLocks(tx, s.ID, s.Behavior == Delete, min(s.LockDelay, MaxLockDelay))
+			}},
+		},
+	}
+}
+
+// applyCreate creates a session. It has no result.
+func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
+	s := c.Session
+	n, err := catalog.NodeNamed(tx.Txn, s.Node)
+	if err != nil {
+		return nil, err
+	}
+	if n == nil {
+		return nil, failure.New(failure.Invalid, "Missing node registration")
+	}
+	s.Node, s.CreateIndex, s.ModifyIndex = n.Node, tx.Index, tx.Index
+	for id := range s.Checks {
+		check, err := catalog.CheckOn(tx.Txn, s.Node, id)
+		switch {
+		case err != nil:
+			return nil, err
+		case check == nil:
+			return nil, failure.Newf(failure.Invalid, "Missing check '%s' registration", id)
+		case check.Status == catalog.Critical:
+			return nil, failure.Newf(failure.Invalid, "Check '%s' is in critical state", id)
+		}
+	}
+	return nil, tx.Put(Table, &s)
+}
+
+// Checks yields the ids of all checks on which the session depends.
+func (s *Session) Checks(yield func(string) bool) {
+	for _, id := range s.NodeChecks {
+		if !yield(id) {
+			return
+		}
+	}
+	for _, c := range s.ServiceChecks {
+		if !yield(c.ID) {
+			return
+		}
+	}
+}
+
+// applyEnd ends sessions. It has no result.
+func applyEnd(tx *store.WriteTxn, e *End) (any, error) {
+	for _, id := range e.IDs {
+		s, err := find(tx.Txn, id)
+		if err != nil {
+			return nil, err
+		}
+		if s == nil {
+			continue
+		}
+		if err := tx.Remove(Table, s); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+// endWith ends the sessions that depend on a check.
+func endWith(tx *store.WriteTxn, c *catalog.Check) error {
+	return endOn(tx, c.Node, func(s *Session) bool {
+		for id := range s.Checks {
+			if id == c.CheckID {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// endOn ends the sessions of a node for which ends returns true.
+func endOn(tx *store.WriteTxn, node string, ends func(*Session) bool) error {
+	sessions, _, err := OfNode(nil, tx.Txn, node)
+	if err != nil {
+		return err
+	}
+	for _, s := range sessions {
+		if !ends(s) {
+			continue
+		}
+		if err := tx.Remove(Table, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// applyLock applies a Lock. Its result is a bool: whether the key was locked or unlocked.
+func applyLock(tx *store.WriteTxn, l *Lock) (any, error) {
+	if l.Key == "" {
+		return false, failure.New(failure.Invalid, failure.TextMissingKey)
+	}
+	switch l.Op {
+	case Acquire:
+		if err := Check(tx.Txn, l.Session); err != nil {
+			return false, err
+		}
+		return done(kv.Acquire(tx, l.Session, l.Key, l.Value, l.Flags, l.Time))
+	case Unlock:
+		if l.Session == "" {
+			return false, errMissingSession
+		}
+		return done(kv.Unlock(tx, l.Session, l.Key, l.Value, l.Flags, l.Time))
+	default:
+		return false, failure.Newf(failure.Unsupported, "lock has the unknown operation %d", l.Op)
+	}
+}
+
+// done converts the result of an operation on a lock: a refusal is no error.
+func done(refused kv.Refusal, err error) (any, error) {
+	return err == nil && refused == kv.Accepted, err
+}
+
+var errMissingSession = failure.New(failure.Invalid, "missing session")
+
+// Check fails as Invalid if there is no session with this id.
+func Check(tx *store.Txn, id string) error {
+	if id == "" {
+		return errMissingSession
+	}
+	s, err := find(tx, id)
+	if err == nil && s == nil {
+		err = failure.Newf(failure.Invalid, "invalid session %q", id)
+	}
+	return err
+}
+
+func find(tx *store.Txn, id string) (*Session, error) {
+	row, err := tx.First(Table, store.IndexID, id)
+	if err != nil {
+		return nil, fmt.Errorf("get session %q: %w", id, err)
+	}
+	if row == nil {
+		return nil, nil
+	}
+	return row.(*Session), nil
+}
+
+// Get returns a session, or nil, and the index to wait on.
+func Get(ws store.WatchSet, tx *store.Txn, id string) (*Session, query.Result, error) {
+	watch, row, err := tx.FirstWatch(Table, store.IndexID, id)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("get session %q: %w", id, err)
+	}
+	ws.Add(watch)
+	if row == nil {
+		return nil, query.Result{Index: store.MaxIndex(tx, Table)}, nil
+	}
+	s := row.(*Session)
+	return s, query.Result{Index: s.ModifyIndex, Found: true}, nil
+}
+
+// All returns all sessions by id, and the index to wait on.
+func All(ws store.WatchSet, tx *store.Txn) ([]*Session, query.Result, error) {
+	return list(ws, tx, store.IndexID)
+}
+
+// OfNode returns the sessions of a node by id, and the index to wait on.
+func OfNode(ws store.WatchSet, tx *store.Txn, node string) ([]*Session, query.Result, error) {
+	return list(ws, tx, byNode+"_prefix", strings.ToLower(node))
+}
+
+func list(ws store.WatchSet, tx *store.Txn, index string, args ...any) ([]*Session, query.Result, error) {
+	it, err := tx.Get(Table, index, args...)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("list sessions: %w", err)
+	}
+	ws.Add(it.WatchCh())
+	sessions := slices.Clip(store.Collect[Session](it))
+	return sessions, query.Result{Index: store.MaxIndex(tx, Table), Found: len(sessions) > 0}, nil
+}

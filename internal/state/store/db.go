@@ -1,0 +1,301 @@
+package store
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ctl-sh/ctl/internal/state/store/tables"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// DB is the state of one server. Reads are safe for concurrent use; only the goroutine that applies the log may
+// call Apply and Load.
+type DB struct {
+	schema *schema
+	now    atomic.Pointer[generation]
+	staged atomic.Pointer[staged] // nil without a restore
+
+	// following is held during a commit and the calls of followers, so that a new follower receives each
+	// commit exactly once.
+	following sync.Mutex
+	followers []*follower
+}
+
+// generation is the state until the next restore.
+type generation struct {
+	data      *tables.DB
+	abandoned chan struct{} // closed when a restore replaces the state
+	offset    Index         // is added to the position of an entry in the log to get its index
+}
+
+func newGeneration(data *tables.DB) *generation {
+	return &generation{data: data, abandoned: make(chan struct{}), offset: indexOffset(data.Read())}
+}
+
+// Open creates an empty state with the tables of the modules. It fails if two modules declare the same table or
+// command type, or if a trigger refers to an unknown table.
+func Open(modules ...Module) (*DB, error) {
+	s, err := compile(modules)
+	if err != nil {
+		return nil, err
+	}
+	d := &DB{schema: s}
+	d.now.Store(newGeneration(tables.New(s.compiled)))
+	return d, nil
+}
+
+// Read returns the newest state and a channel that is closed when a restore replaces it; blocking queries must
+// watch this channel too. Read never blocks.
+func (d *DB) Read() (tx *Txn, abandoned <-chan struct{}) {
+	g := d.now.Load()
+	return g.data.Read(), g.abandoned
+}
+
+// Format returns the log format that introduced a command type; ok is false if no module declares the type.
+func (d *DB) Format(typ uint8) (format uint64, ok bool) {
+	c := d.schema.commands[typ]
+	if c == nil {
+		return 0, false
+	}
+	return c.Format, true
+}
+
+// NewestFormat returns the newest log format: the highest one in which a command was introduced.
+func (d *DB) NewestFormat() (newest uint64) {
+	for _, c := range d.schema.commands {
+		if c != nil {
+			newest = max(newest, c.Format)
+		}
+	}
+	return newest
+}
+
+// Entry is one committed log entry.
+type Entry struct {
+	// Index is the position in the log. After a restore, rows get a higher index; see WriteTxn.Index.
+	Index uint64
+	Type  uint8
+	Body  []byte
+}
+
+// Result is the result of applying an entry: the command's value, or the error that refused it.
+type Result struct {
+	Value any
+	Err   error
+}
+
+// Apply applies entries in order and returns a result for each. All entries share one transaction, so they become
+// visible together; nevertheless each has its own index and is applied completely or not at all. Apply does no
+// I/O. It refuses an unknown command type with failure.Unsupported.
+func (d *DB) Apply(entries []Entry) []Result {
+	results := make([]Result, len(entries))
+	begin := 0
+	for i := range entries {
+		if isRestore(entries[i].Type) {
+			d.applyRows(entries[begin:i], results[begin:i])
+			results[i] = d.applyRestore(entries[i])
+			begin = i + 1
+		}
+	}
+	d.applyRows(entries[begin:], results[begin:])
+	return results
+}
+
+// applyRows applies entries that change rows.
+func (d *DB) applyRows(entries []Entry, results []Result) {
+	if len(entries) == 0 || d.applyTogether(entries, results) {
+		return
+	}
+	// An entry failed after its first write. A part of a transaction cannot be undone, so each entry
+	// gets its own.
+	for i := range entries {
+		d.applyTogether(entries[i:i+1], results[i:i+1])
+	}
+}
+
+// applyTogether applies entries in one transaction. If one of several entries fails after its first write, it
+// changes nothing and returns false.
+func (d *DB) applyTogether(entries []Entry, results []Result) bool {
+	d.following.Lock()
+	defer d.following.Unlock()
+	g := d.now.Load()
+	tx := &WriteTxn{Txn: g.data.Write(), schema: d.schema}
+	defer tx.Abort()
+	if len(d.followers) > 0 {
+		tx.TrackChanges()
+	}
+	for i, e := range entries {
+		tx.Index, tx.dirty = e.Index+g.offset, false
+		results[i] = d.applyOne(tx, e)
+		if results[i].Err != nil && tx.dirty {
+			return len(entries) == 1
+		}
+	}
+	tx.flush()
+	if len(d.followers) == 0 {
+		tx.Commit()
+		return true
+	}
+	changes := tx.Changes()
+	tx.Commit()
+	d.notify(Commit{Index: tx.Index, Changes: changes, Tx: g.data.Read()})
+	return true
+}
+
+func (d *DB) applyOne(tx *WriteTxn, e Entry) Result {
+	c := d.schema.commands[e.Type]
+	if c == nil {
+		return Result{Err: failure.Newf(failure.Unsupported, "log entry %d has the unknown command type %d: a newer server wrote it", e.Index, e.Type)}
+	}
+	v, err := c.Apply(tx, e.Body)
+	if err != nil {
+		return Result{Err: err}
+	}
+	return Result{Value: v}
+}
+
+// WriteTxn is the transaction in which an entry reads and changes the state. It is valid only during
+// Command.Apply and the functions of triggers.
+type WriteTxn struct {
+	*Txn
+	// Index is the entry's index: its position in the log, plus the offset that the last restore has set. Changed
+	// rows store it as CreateIndex and ModifyIndex.
+	Index Index
+
+	schema  *schema
+	dirty   bool // true after the first write of the current entry
+	depth   int
+	touched []touch
+	// counters are the totals that the transaction has changed.
+	counters []CounterRow
+}
+
+type touch struct {
+	table string
+	index Index
+}
+
+// flush writes the indexes and totals that the transaction has changed.
+func (tx *WriteTxn) flush() {
+	for _, t := range tx.touched {
+		tx.setIndex(t.table, t.index)
+	}
+	for _, c := range tx.counters {
+		if err := tx.Insert(tableCounters, &c); err != nil {
+			panic(fmt.Sprintf("store: set counter %q: %v", c.Name, err)) // the schema is ours: cannot happen
+		}
+	}
+}
+
+func (tx *WriteTxn) setIndex(name string, index Index) {
+	if err := tx.Insert(tableIndexes, &IndexRow{Name: name, Value: index}); err != nil {
+		panic(fmt.Sprintf("store: move index of %q: %v", name, err)) // the schema is ours: cannot happen
+	}
+}
+
+// maxTriggerDepth stops triggers that call each other endlessly, which is a bug in the modules. Correct cascades
+// are shorter.
+const maxTriggerDepth = 8
+
+// Put inserts a row or replaces the row with the same id, and runs the triggers of its table. The caller must not
+// change the row afterwards.
+func (tx *WriteTxn) Put(table string, row any) error {
+	tx.Touch(table)
+	if err := tx.Insert(table, row); err != nil {
+		return fmt.Errorf("put into %s: %w", table, err)
+	}
+	return tx.trigger(tx.schema.triggers[table].onPut, row)
+}
+
+// Remove deletes a row and runs the triggers of its table. It fails if the row does not exist.
+func (tx *WriteTxn) Remove(table string, row any) error {
+	tx.Touch(table)
+	if err := tx.Delete(table, row); err != nil {
+		return fmt.Errorf("remove from %s: %w", table, err)
+	}
+	return tx.trigger(tx.schema.triggers[table].onDelete, row)
+}
+
+// trigger runs triggers for a row.
+func (tx *WriteTxn) trigger(triggers []trigger, row any) error {
+	if len(triggers) == 0 {
+		return nil
+	}
+	if tx.depth >= maxTriggerDepth {
+		return failure.Newf(failure.Internal, "trigger %s is nested deeper than %d", triggers[0].name, maxTriggerDepth)
+	}
+	tx.depth++
+	defer func() { tx.depth-- }()
+	for _, t := range triggers {
+		if err := t.run(tx, row); err != nil {
+			return fmt.Errorf("trigger %s: %w", t.name, err)
+		}
+	}
+	return nil
+}
+
+// Touch sets the index of a table, or of a part of a table that the noun has named, to the entry's index. Put and
+// Remove do this for their table.
+func (tx *WriteTxn) Touch(name string) { tx.TouchAt(name, tx.Index) }
+
+// TouchAt sets the named index to an index before the entry's. It ignores an index lower than the current one.
+func (tx *WriteTxn) TouchAt(name string, index Index) {
+	tx.dirty = true
+	for i := range tx.touched {
+		if t := &tx.touched[i]; t.table == name {
+			t.index = max(t.index, index)
+			return
+		}
+	}
+	tx.touched = append(tx.touched, touch{name, max(index, MaxIndex(tx.Txn, name))})
+}
+
+// LastIndex returns the index of the last change of a table. Unlike MaxIndex, it includes earlier entries of the same
+// transaction.
+func (tx *WriteTxn) LastIndex(table string) Index {
+	for _, t := range tx.touched {
+		if t.table == table {
+			return t.index
+		}
+	}
+	return MaxIndex(tx.Txn, table)
+}
+
+// Count adds to a total that the noun has named, and returns it. A total is 0 at first. It is written once for all
+// entries of a transaction, and is therefore cheaper than a row.
+func (tx *WriteTxn) Count(name string, add int64) (total int64) {
+	for i := range tx.counters {
+		if c := &tx.counters[i]; c.Name == name {
+			tx.dirty = tx.dirty || add != 0
+			c.Value += add
+			return c.Value
+		}
+	}
+	total = storedCount(tx.Txn, name) + add
+	if add != 0 {
+		tx.dirty = true
+		tx.counters = append(tx.counters, CounterRow{Name: name, Value: total})
+	}
+	return total
+}
+
+func storedCount(tx *Txn, name string) int64 {
+	row, err := tx.First(tableCounters, IndexID, name)
+	if err != nil {
+		panic(fmt.Sprintf("store: counter %q: %v", name, err)) // the schema is ours: cannot happen
+	}
+	if row == nil {
+		return 0
+	}
+	return row.(*CounterRow).Value
+}
+
+// Collect returns all rows of an iterator. Use it before changing a table while iterating over it.
+func Collect[Row any](it Iterator) []*Row {
+	var rows []*Row
+	for r := it.Next(); r != nil; r = it.Next() {
+		rows = append(rows, r.(*Row))
+	}
+	return rows
+}

@@ -1,0 +1,70 @@
+package store
+
+import (
+	"fmt"
+
+	"github.com/ctl-sh/ctl/internal/util/codec"
+)
+
+//go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file indexrow.go -o indexrow_gen.go -io=false -tests=false
+
+// tableIndexes contains a row for each table that has ever changed.
+const tableIndexes = "indexes"
+
+// IndexRow stores the index of the last change of a table, or of a part of a table that the noun has named.
+// Snapshots contain these rows, so that indexes do not decrease after a restore.
+type IndexRow struct {
+	Name  string `msg:"n"`
+	Value uint64 `msg:"v"`
+}
+
+// tableCounters contains the totals that nouns keep with WriteTxn.Count.
+const tableCounters = "counters"
+
+// CounterRow stores a total.
+type CounterRow struct {
+	Name  string `msg:"n"`
+	Value int64  `msg:"v"`
+}
+
+func indexModule() Module {
+	return Module{Name: "store", Commands: restoreCommands(), Tables: []Table{{
+		Schema: &TableSchema{Name: tableIndexes, Indexes: map[string]*IndexSchema{
+			IndexID: {Name: IndexID, Unique: true, Indexer: Key(func(r *IndexRow) string { return r.Name })},
+		}},
+		New: func() codec.Message { return new(IndexRow) },
+	}, {
+		Schema: &TableSchema{Name: tableCounters, Indexes: map[string]*IndexSchema{
+			IndexID: {Name: IndexID, Unique: true, Indexer: Key(func(r *CounterRow) string { return r.Name })},
+		}},
+		New: func() codec.Message { return new(CounterRow) },
+	}}}
+}
+
+// MaxIndex returns the highest index of a change in the named tables, and zero if they have never changed.
+func MaxIndex(tx *Txn, names ...string) Index {
+	var highest Index
+	for _, name := range names {
+		row, err := tx.First(tableIndexes, IndexID, name)
+		if err != nil {
+			panic(fmt.Sprintf("store: index of %q: %v", name, err)) // the schema is ours: cannot happen
+		}
+		if row != nil {
+			highest = max(highest, row.(*IndexRow).Value)
+		}
+	}
+	return highest
+}
+
+// Count returns the number of rows in a table. It iterates over the table.
+func Count(tx *Txn, table string) (int, error) {
+	it, err := tx.Get(table, IndexID)
+	if err != nil {
+		return 0, fmt.Errorf("count %s: %w", table, err)
+	}
+	n := 0
+	for it.Next() != nil {
+		n++
+	}
+	return n, nil
+}

@@ -1,0 +1,458 @@
+// Package txn holds the rules of transactions: operations on keys, nodes, services and checks that
+// are applied all or none, in one log entry.
+//
+// Each operation sees the effects of those before it. If operations fail, nothing is applied, and all
+// of their errors are reported.
+//
+// Source: the public documentation of the transaction HTTP API.
+package txn
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/session"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Command types of transactions in the log. Numbers are never reused.
+const (
+	TypeApply       uint8 = 90
+	TypeScopedApply uint8 = 91
+	TypeStrictApply uint8 = 176
+)
+
+// Module returns the commands. They use the tables of packages catalog, kv and session.
+func Module() store.Module {
+	return store.Module{Name: "txn", Commands: []store.Command{
+		store.NewCommand(TypeApply, "txn.apply", apply).Since(2),
+		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScoped).Since(5),
+		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrict).Since(6),
+	}}
+}
+
+// Result is an object that an operation returned; one member is set. Its value must not be changed.
+type Result struct {
+	Key *kv.Entry
+	// Value is true if the result includes the value of the key.
+	Value   bool
+	Node    *catalog.Node
+	Service *catalog.Service
+	Check   *catalog.Check
+}
+
+// Error is the error of the operation with an index.
+type Error struct {
+	OpIndex int
+	What    string
+}
+
+// Errors are the errors of all operations that failed.
+type Errors []Error
+
+// Error implements error.
+func (e Errors) Error() string {
+	texts := make([]string, len(e))
+	for i, x := range e {
+		texts[i] = fmt.Sprintf("operation %d: %s", x.OpIndex, x.What)
+	}
+	return strings.Join(texts, "; ")
+}
+
+// Reads reports whether the operation only reads.
+func (o *Op) Reads() bool {
+	switch o.Verb {
+	case Get, GetOrEmpty, GetTree, CheckIndex, CheckSession:
+		return true
+	default:
+		return o.On == Nothing
+	}
+}
+
+// apply applies a transaction. Its result is a []Result. It fails with Errors if operations failed.
+func apply(tx *store.WriteTxn, t *Txn) (any, error) {
+	return run(t.Ops, func(o *Op) ([]Result, error) { return o.apply(tx, t.At) })
+}
+
+// applyScoped is like apply, and fails with catalog.ErrOutOfScope if an operation would exceed the scope in the state
+// that the operations before it have left.
+func applyScoped(tx *store.WriteTxn, s *Scoped) (any, error) { return s.run(tx, (*Op).apply) }
+
+// applyStrict is like applyScoped, with the rules of [Op.applyStrict].
+func applyStrict(tx *store.WriteTxn, s *Scoped) (any, error) { return s.run(tx, (*Op).applyStrict) }
+
+func (s *Scoped) run(tx *store.WriteTxn, apply func(*Op, *store.WriteTxn, int64) ([]Result, error)) (any, error) {
+	return run(s.Txn.Ops, func(o *Op) ([]Result, error) {
+		if o.WritesCatalog() {
+			if err := s.Scope.Check(o.Effects(tx.Txn)); err != nil {
+				return nil, err
+			}
+		}
+		return apply(o, tx, s.Txn.At)
+	})
+}
+
+func (o *Op) apply(tx *store.WriteTxn, at int64) ([]Result, error) {
+	if o.Reads() {
+		return o.read(tx.Txn)
+	}
+	return o.write(tx, at)
+}
+
+// applyStrict is apply with two rules of Consul that the entries of earlier commands were applied without: delete-cas of a
+// missing node, service or check fails, and cas of a node compares the index of the node with that name, whatever its ID.
+func (o *Op) applyStrict(tx *store.WriteTxn, at int64) ([]Result, error) {
+	switch {
+	case o.WritesCatalog() && o.Verb == DeleteCAS:
+		if _, index, err := o.object(tx.Txn); err != nil || index == 0 {
+			return nil, cmp.Or(err, refuse("failed to delete %s, index is stale", o.name()))
+		}
+	case o.On == Node && o.Verb == CAS && o.Node.Node != "":
+		named := Op{On: Node, Node: &catalog.Node{Node: o.Node.Node}}
+		if _, index, err := named.object(tx.Txn); err != nil || index != o.Index {
+			return nil, cmp.Or(err, refuse("failed to set %s, index is stale", named.name()))
+		}
+		set := *o
+		set.Verb = Set
+		return set.apply(tx, at)
+	}
+	return o.apply(tx, at)
+}
+
+// WritesCatalog reports whether the operation writes or deletes a node, service or check.
+func (o *Op) WritesCatalog() bool { return o.On != Key && !o.Reads() }
+
+// Deletes reports whether the operation deletes one object.
+func (o *Op) Deletes() bool { return o.Verb == Delete || o.Verb == DeleteCAS }
+
+// Effects returns the effects on the state tx of an operation that writes the catalog.
+func (o *Op) Effects(tx *store.Txn) *catalog.Effects {
+	e := catalog.NewEffects(tx)
+	switch {
+	case o.On == Node:
+		e.ChangeNode(o.Node)
+	case o.On == Service && o.Deletes():
+		e.DeleteService(o.Node.Node, o.Service)
+	case o.On == Service:
+		e.PutService(o.Node.Node, o.Service)
+	case o.On == Check && o.Deletes():
+		e.DeleteCheck(o.Check)
+	case o.On == Check:
+		e.PutCheck(o.Check.Node, o.Check, nil)
+	}
+	return e
+}
+
+// Read performs operations that only read.
+func Read(tx *store.Txn, ops []*Op) ([]Result, error) {
+	return run(ops, func(o *Op) ([]Result, error) { return o.read(tx) })
+}
+
+func run(ops []*Op, do func(*Op) ([]Result, error)) ([]Result, error) {
+	var all []Result
+	var failed Errors
+	for i, o := range ops {
+		results, err := do(o)
+		switch {
+		case failure.Is(err, failure.Internal) && err != nil, errors.Is(err, catalog.ErrOutOfScope):
+			return nil, err
+		case err != nil:
+			failed = append(failed, Error{i, err.Error()})
+		}
+		all = append(all, results...)
+	}
+	if len(failed) > 0 {
+		return nil, failure.Wrap(failure.Conflict, failed)
+	}
+	return all, nil
+}
+
+// refuse returns the error of an operation that breaks a rule.
+func refuse(format string, args ...any) error { return failure.Newf(failure.Invalid, format, args...) }
+
+func unknownVerb(o *Op) error {
+	return refuse("unknown %s verb %q", [...]string{"", "KV", "Node", "Service", "Check"}[o.On], o.Verb)
+}
+
+// Validate fails if the operation can never be applied.
+func (o *Op) Validate() error {
+	switch o.On {
+	case Nothing:
+		return nil
+	case Key:
+		switch o.Verb {
+		case GetTree, DeleteTree:
+			return nil
+		case Set, CAS, Lock, Unlock, Get, GetOrEmpty, CheckIndex, CheckSession, CheckNotExists, Delete, DeleteCAS:
+			if o.Key == "" {
+				return refuse("Must provide key")
+			}
+			return nil
+		}
+	case Node, Service, Check:
+		switch o.Verb {
+		case Get, Set, CAS, Delete, DeleteCAS:
+			return nil
+		default:
+		}
+	}
+	return unknownVerb(o)
+}
+
+func (o *Op) read(tx *store.Txn) ([]Result, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	switch o.On {
+	case Key:
+		return o.readKey(tx)
+	case Node, Service, Check:
+		found, _, err := o.object(tx)
+		if err == nil && found == (Result{}) {
+			err = o.NotFound()
+		}
+		return []Result{found}, err
+	default:
+		return nil, nil
+	}
+}
+
+func (o *Op) readKey(tx *store.Txn) ([]Result, error) {
+	if o.Verb == GetTree {
+		entries, _, err := kv.List(context.Background(), nil, tx, o.Key)
+		results := make([]Result, len(entries))
+		for i, e := range entries {
+			results[i] = Result{Key: e, Value: true}
+		}
+		return results, err
+	}
+	e, _, err := kv.Get(nil, tx, o.Key)
+	if err != nil {
+		return nil, err
+	}
+	found := []Result{{Key: e, Value: o.Verb == Get || o.Verb == GetOrEmpty}}
+	switch {
+	case o.Verb == GetOrEmpty && e == nil:
+		found[0].Key = &kv.Entry{Key: o.Key}
+	case o.Verb == CheckIndex && e == nil:
+		return nil, refuse("failed to check index, key %q doesn't exist", o.Key)
+	case o.Verb == CheckIndex && e.ModifyIndex != o.Index:
+		return nil, refuse("failed index check for key %q, current modify index %d != %d", o.Key, e.ModifyIndex, o.Index)
+	case o.Verb == CheckSession && e == nil:
+		return nil, refuse("failed to check session, key %q doesn't exist", o.Key)
+	case o.Verb == CheckSession && e.Session != o.Session:
+		return nil, refuse("failed session check for key %q, current session %q != %q", o.Key, e.Session, o.Session)
+	case e == nil:
+		return nil, refuse("key %q doesn't exist", o.Key)
+	}
+	return found, nil
+}
+
+func (o *Op) write(tx *store.WriteTxn, at int64) ([]Result, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	if o.On == Key {
+		if err := o.writeKey(tx, at); err != nil || o.Verb == CheckNotExists || strings.HasPrefix(string(o.Verb), string(Delete)) {
+			return nil, err
+		}
+		e, _, err := kv.Get(nil, tx.Txn, o.Key)
+		return []Result{{Key: e}}, err
+	}
+	return o.writeObject(tx, at)
+}
+
+func (o *Op) writeKey(tx *store.WriteTxn, at int64) error {
+	c := kv.Change{Key: o.Key, Value: o.Value, Flags: o.Flags, Index: o.Index, Time: at}
+	switch o.Verb {
+	case Set:
+		c.Op = kv.Set
+	case CAS:
+		c.Op = kv.SetCAS
+	case Delete:
+		c.Op = kv.Delete
+	case DeleteCAS:
+		c.Op = kv.DeleteCAS
+	case DeleteTree:
+		c.Op = kv.DeleteTree
+	case Lock:
+		return o.lock(tx, at)
+	case Unlock:
+		if o.Session == "" {
+			return session.Check(tx.Txn, o.Session)
+		}
+		refused, err := kv.Unlock(tx, o.Session, o.Key, o.Value, o.Flags, at)
+		if refused != kv.Accepted {
+			err = refuse("failed to unlock key %q, lock isn't held, or is held by another session", o.Key)
+		}
+		return err
+	case CheckNotExists:
+		e, _, err := kv.Get(nil, tx.Txn, o.Key)
+		if e != nil {
+			err = refuse("key %q exists", o.Key)
+		}
+		return err
+	default:
+		return unknownVerb(o)
+	}
+	done, err := c.Apply(tx)
+	switch {
+	case err != nil || done:
+		return err
+	case o.Verb == CAS:
+		return refuse("failed to set key %q, index is stale", o.Key)
+	default:
+		return refuse("failed to delete key %q, index is stale", o.Key)
+	}
+}
+
+func (o *Op) lock(tx *store.WriteTxn, at int64) error {
+	if err := session.Check(tx.Txn, o.Session); err != nil {
+		return err
+	}
+	refused, err := kv.Acquire(tx, o.Session, o.Key, o.Value, o.Flags, at)
+	switch refused {
+	case kv.Held:
+		return refuse("failed to lock key %q, lock is already held", o.Key)
+	case kv.Delayed:
+		return refuse("failed to lock key %q due to lock delay", o.Key)
+	default:
+		return err
+	}
+}
+
+// Existing returns the node, service or check that the operation reads or changes; the zero Result for none.
+func (o *Op) Existing(tx *store.Txn) (Result, error) {
+	r, _, err := o.object(tx)
+	return r, err
+}
+
+// object returns the current node, service or check, or the zero Result, and its ModifyIndex.
+func (o *Op) object(tx *store.Txn) (r Result, index uint64, err error) {
+	switch o.On {
+	case Node:
+		r.Node, err = o.node(tx)
+		if r.Node != nil {
+			index = r.Node.ModifyIndex
+		}
+	case Service:
+		r.Service, err = catalog.ServiceOn(tx, o.Node.Node, o.serviceID())
+		if r.Service != nil {
+			index = r.Service.ModifyIndex
+		}
+	case Check:
+		r.Check, err = catalog.CheckOn(tx, o.Check.Node, o.checkID())
+		if r.Check != nil {
+			index = r.Check.ModifyIndex
+		}
+	default:
+	}
+	return r, index, err
+}
+
+// node returns the node of an operation on a node, or nil. The ID takes precedence over the name.
+func (o *Op) node(tx *store.Txn) (*catalog.Node, error) {
+	if o.Node.ID != "" {
+		return catalog.NodeWithID(tx, o.Node.ID)
+	}
+	return catalog.NodeNamed(tx, o.Node.Node)
+}
+
+func (o *Op) serviceID() string { return cmp.Or(o.Service.ID, o.Service.Service) }
+func (o *Op) checkID() string   { return cmp.Or(o.Check.CheckID, o.Check.Name) }
+
+// name returns the name of the object for errors.
+func (o *Op) name() string {
+	switch o.On {
+	case Service:
+		return fmt.Sprintf("service %q on node %q", o.serviceID(), o.Node.Node)
+	case Check:
+		return fmt.Sprintf("check %q on node %q", o.checkID(), o.Check.Node)
+	default:
+		return fmt.Sprintf("node %q", o.Node.Node)
+	}
+}
+
+// NotFound returns the error of an operation that reads a node, service or check that does not exist.
+func (o *Op) NotFound() error { return refuse("%s doesn't exist", o.name()) }
+
+func (o *Op) writeObject(tx *store.WriteTxn, at int64) ([]Result, error) {
+	_, index, err := o.object(tx.Txn)
+	if err != nil {
+		return nil, err
+	}
+	deletes := o.Deletes()
+	switch {
+	case deletes && index == 0:
+		return nil, nil
+	case o.Verb == CAS && index != o.Index:
+		return nil, refuse("failed to set %s, index is stale", o.name())
+	case o.Verb == DeleteCAS && index != o.Index:
+		return nil, refuse("failed to delete %s, index is stale", o.name())
+	case deletes:
+		return nil, o.remove(tx, at)
+	}
+	if err := o.register(tx, at); err != nil {
+		return nil, err
+	}
+	stored, _, err := o.object(tx.Txn)
+	return []Result{stored}, err
+}
+
+func (o *Op) register(tx *store.WriteTxn, at int64) error {
+	r := catalog.Registration{SkipNodeUpdate: o.On != Node, At: at}
+	switch o.On {
+	case Node:
+		r.Node = *o.Node
+	case Service:
+		s := *o.Service
+		r.Node.Node, r.Service = o.Node.Node, &s
+	case Check:
+		c := *o.Check
+		r.Node.Node, r.Checks = o.Check.Node, []*catalog.Check{&c}
+	default:
+	}
+	if o.On != Node {
+		n, err := catalog.NodeNamed(tx.Txn, r.Node.Node)
+		if err != nil {
+			return err
+		}
+		if n == nil {
+			return refuse("Missing node registration")
+		}
+	}
+	if o.On == Check && o.Check.ServiceID != "" {
+		s, err := catalog.ServiceOn(tx.Txn, o.Check.Node, o.Check.ServiceID)
+		if err != nil {
+			return err
+		}
+		if s == nil {
+			return refuse("Missing service registration")
+		}
+	}
+	return catalog.Register(tx, &r)
+}
+
+func (o *Op) remove(tx *store.WriteTxn, at int64) error {
+	r := catalog.Removal{Remember: true, At: at, Member: o.Member}
+	switch o.On {
+	case Node:
+		n, err := o.node(tx.Txn)
+		if err != nil || n == nil {
+			return err
+		}
+		r.Node = n.Node
+	case Service:
+		r.Node, r.ServiceID = o.Node.Node, o.serviceID()
+	default:
+		r.Node, r.CheckID = o.Check.Node, o.checkID()
+	}
+	_, err := catalog.Deregister(tx, &r)
+	return err
+}

@@ -1,0 +1,153 @@
+// Package virtualip assigns virtual addresses to the services of the mesh. Transparent proxies recognise a service by them.
+//
+// Each service gets an automatic address when its first proxy is registered or its first configuration entry is written.
+// It keeps the address permanently, also while it has no instances, because clients may know the address. Manual addresses
+// are those of another system, such as Kubernetes. An address belongs to one service at most.
+//
+// Source: the public documentation of transparent proxies.
+package virtualip
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// Command types of the log. Numbers are never reused.
+const (
+	TypeAssign  uint8 = 140
+	TypeReplace uint8 = 141
+)
+
+// TableServices is the name of the table.
+const TableServices = "virtual-ips"
+
+// TaggedAddress is the name of the automatic address among the tagged addresses of an instance.
+const TaggedAddress = "consul-virtual"
+
+// The automatic addresses are those of 240.0.0.0/4 without the first and the last one.
+const (
+	firstAddress = 240 << 24
+	maxNumber    = 1<<28 - 2
+)
+
+// assigned is the name of the counter of automatic addresses.
+const assigned = "virtualip.assigned"
+
+// Module returns the noun's table and commands.
+func Module() store.Module {
+	return store.Module{
+		Name: "virtualip",
+		Tables: []store.Table{{
+			Schema: &store.TableSchema{Name: TableServices, Indexes: map[string]*store.IndexSchema{
+				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.FoldKey(func(r *Row) string { return r.Service })},
+			}},
+			New: func() codec.Message { return new(Row) },
+		}},
+		Commands: []store.Command{
+			store.NewCommand(TypeAssign, "virtualip.assign", applyAssignment).Since(3),
+			store.NewCommand(TypeReplace, "virtualip.replace", applyReplacement).Since(3),
+		},
+		// Clients may still know an address that was assigned after the backup, so no other service may get it.
+		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error {
+			from.KeepHigherCount(tx, assigned)
+			return nil
+		},
+	}
+}
+
+// Automatic returns the automatic address.
+func (r *Row) Automatic() string {
+	ip := firstAddress + r.Number
+	return fmt.Sprintf("%d.%d.%d.%d", ip>>24, ip>>16&0xff, ip>>8&0xff, ip&0xff)
+}
+
+// Of returns the addresses of a service, or nil if it has none.
+func Of(ws store.WatchSet, tx *store.Txn, service string) (*Row, query.Result, error) {
+	watch, row, err := tx.FirstWatch(TableServices, store.IndexID, service)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("read table %s: %w", TableServices, err)
+	}
+	ws.Add(watch)
+	found, _ := row.(*Row)
+	return found, query.Result{Index: store.MaxIndex(tx, TableServices), Found: found != nil}, nil
+}
+
+// All returns the addresses of all services.
+func All(ws store.WatchSet, tx *store.Txn) ([]*Row, query.Result, error) {
+	it, err := tx.Get(TableServices, store.IndexID)
+	if err != nil {
+		return nil, query.Result{}, fmt.Errorf("read table %s: %w", TableServices, err)
+	}
+	ws.Add(it.WatchCh())
+	rows := store.Collect[Row](it)
+	return rows, query.Result{Index: store.MaxIndex(tx, TableServices), Found: len(rows) > 0}, nil
+}
+
+// CanAssign reports whether the table can store a service with this name. Config entries can name services with longer ones.
+func CanAssign(service string) bool {
+	return service != "" && len(strings.ToLower(service)) <= store.MaxKeyBytes
+}
+
+// applyAssignment applies an Assignment. It has no result.
+func applyAssignment(tx *store.WriteTxn, a *Assignment) (any, error) {
+	for _, service := range a.Services {
+		if _, err := assign(tx, service); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+// assign returns the row of a service, and creates it if there is none.
+func assign(tx *store.WriteTxn, service string) (*Row, error) {
+	row, _, err := Of(nil, tx.Txn, service)
+	if err != nil || row != nil {
+		return row, err
+	}
+	number := tx.Count(assigned, 1)
+	if number > maxNumber {
+		return nil, failure.New(failure.Invalid, "all virtual addresses are assigned")
+	}
+	row = &Row{Service: service, Number: uint32(number), CreateIndex: tx.Index, ModifyIndex: tx.Index}
+	return row, tx.Put(TableServices, row)
+}
+
+// applyReplacement applies a Replacement. The result is a list of the services that lost an address.
+func applyReplacement(tx *store.WriteTxn, r *Replacement) (any, error) {
+	own, err := assign(tx, r.Service)
+	if err != nil {
+		return nil, err
+	}
+	rows, _, err := All(nil, tx.Txn)
+	if err != nil {
+		return nil, err
+	}
+	var losers []string
+	for _, row := range rows {
+		left := slices.DeleteFunc(slices.Clone(row.Manual), func(ip string) bool { return slices.Contains(r.Manual, ip) })
+		if row == own || len(left) == len(row.Manual) {
+			continue
+		}
+		losers = append(losers, row.Service)
+		if err := put(tx, row, left); err != nil {
+			return nil, err
+		}
+	}
+	return losers, put(tx, own, r.Manual)
+}
+
+// put replaces the manual addresses of a service.
+func put(tx *store.WriteTxn, old *Row, manual []string) error {
+	if slices.Equal(old.Manual, manual) {
+		return nil
+	}
+	row := *old
+	row.Manual, row.ModifyIndex = manual, tx.Index
+	return tx.Put(TableServices, &row)
+}
