@@ -40,7 +40,7 @@ linters:
           deny:
             - pkg: github.com/ctl-sh/ctl/internal/state/store
               desc: commands speak HTTP only
-            - pkg: github.com/ctl-sh/ctl/internal/consensus
+            - pkg: github.com/ctl-sh/ctl/internal/cluster/consensus
               desc: commands speak HTTP only
         retired:
           deny:

@@ -7,7 +7,7 @@ runs='
 schedules   go run ./internal/test/chaos/cmd -schedules 100         # operations and faults on real processes, as root on Linux
 locks       go run ./internal/test/chaos/cmd -schedules 1000 -locks 50 -handovers 1000    # the same with many locks, until 1,000 had a new holder
 handovers   go test ./internal/test/chaos/locks -count=1 -timeout=1h -run TestHandovers -v -handovers=200    # ctl lock under partitions, SIGSTOP and kills: no program runs beside its successor
-silences    go test ./internal/consensus -count=1 -timeout=1h -run TestSilentLeader -v -silences=2000    # leaders that become silent, under fake time
+silences    go test ./internal/cluster/consensus -count=1 -timeout=1h -run TestSilentLeader -v -silences=2000    # leaders that become silent, under fake time
 simulation  go run ./internal/test/simulation/cmd -schedules 900    # the same on agents in one process under fake time
 recovery    go run ./internal/test/simulation/cmd -recovery -schedules 500    # restores and rebuilt clusters in two datacenters and a peer, under fake time
 chaos       go run ./internal/test/chaos/cmd -cycles 200            # three servers until 200 rounds had a kill -9

@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/agentapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/connectapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/verdictapi"
-	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/openapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/dnsapi"

@@ -9,8 +9,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/coordinatesync"
 	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/gossip"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/coordinateapi"
 	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"

@@ -2,8 +2,8 @@ package agent
 
 import (
 	"github.com/ctl-sh/ctl/internal/agent/delegation"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/rpc"
 )
 
 // credentials returns the component that requests and accepts credentials for single requests.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"net"
 
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/rpc"
 )
 
 // Network opens the ports of an agent and its connections to other agents. It replaces the

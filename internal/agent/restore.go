@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 )
 
 // followRestores resynchronizes this agent after each snapshot restore that a server reports, until ctx ends. Gossip spreads

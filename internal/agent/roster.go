@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/cluster/roster"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/roster"
-	"github.com/ctl-sh/ctl/internal/rpc"
 )
 
 // requestACLPhase confirms a server of an older version for a client agent. The route needs no token and no leader.

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/consensus"
-	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/identity"
+	"github.com/ctl-sh/ctl/internal/cluster/consensus"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 

@@ -3,7 +3,7 @@ package server
 import (
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 )
 
 //go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false

@@ -3,8 +3,8 @@ package server
 import (
 	"context"
 
-	"github.com/ctl-sh/ctl/internal/consensus"
-	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/cluster/consensus"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 )
 
 // The calls of consensus.

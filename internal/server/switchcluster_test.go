@@ -6,9 +6,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/identity"
-	"github.com/ctl-sh/ctl/internal/rpc"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/identity"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 )
 
 // TestForgedOtherClusterIsNotConfirmed reports a real server under a false cluster ID. If that were believed, a server

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/gossip"
-	"github.com/ctl-sh/ctl/internal/roster"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 )
 
 func TestForeignServers(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ctl-sh/ctl/internal/consensus/raftlog"
-	"github.com/ctl-sh/ctl/internal/datadir"
+	"github.com/ctl-sh/ctl/internal/cluster/consensus/raftlog"
+	"github.com/ctl-sh/ctl/internal/cluster/datadir"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/state/kv"

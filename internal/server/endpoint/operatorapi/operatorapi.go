@@ -17,8 +17,8 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/ctl-sh/ctl/internal/consensus"
-	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/consensus"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"

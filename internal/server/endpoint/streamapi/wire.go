@@ -1,6 +1,6 @@
 package changesapi
 
-import "github.com/ctl-sh/ctl/internal/rpc"
+import "github.com/ctl-sh/ctl/internal/cluster/rpc"
 
 //go:generate go tool -modfile=../../../../scripts/tools/go.mod msgp -file wire.go -o wire_gen.go -io=false -tests=false
 

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/ctl-sh/ctl/internal/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/antientropy"
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/gossip"
 )
 
 // load is what one server sends and receives, per second.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
-	"github.com/ctl-sh/ctl/internal/rpc"
 )
 
 // The protocols in a hello, and the first byte of a hello.

@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
-	"github.com/ctl-sh/ctl/internal/rpc"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

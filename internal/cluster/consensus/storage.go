@@ -1,0 +1,285 @@
+package consensus
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/ctl-sh/ctl/internal/cluster/consensus/raftlog"
+	"github.com/ctl-sh/ctl/internal/cluster/consensus/snapshot"
+	"github.com/ctl-sh/ctl/internal/util/durable"
+	"github.com/ctl-sh/ctl/internal/util/logging"
+)
+
+// Limits for a log in memory. It is much shorter than one on disk, because it uses memory and only
+// has to serve followers that were down for a short time.
+const (
+	memoryTrailing = 512
+	memoryEntries  = 16384
+	memoryBytes    = 16 << 20
+)
+
+// storage has the stores for the log, the term, the vote and the snapshots.
+type storage struct {
+	logs   raft.LogStore
+	stable raft.StableStore
+	snaps  raft.SnapshotStore
+
+	disk      *raftlog.Disk   // nil in memory
+	files     *snapshot.Store // snaps on disk; nil in memory
+	memory    *raftlog.Memory // nil on disk
+	probation *probation      // nil when this server may vote
+	log       *slog.Logger
+	again     chan struct{} // size one: a snapshot was damaged, take another
+	noRoom    atomic.Bool   // the disk had no space for a snapshot, and no entry was appended since
+}
+
+func openStorage(c *Config, log *slog.Logger) (*storage, error) {
+	if c.Dir == "" {
+		m := &raftlog.Memory{}
+		return &storage{log: log, logs: m, stable: m, snaps: snapshot.NewMemory(), memory: m, again: make(chan struct{}, 1)}, nil
+	}
+	if err := finishQuarantine(c.Dir); err != nil {
+		return nil, err
+	}
+	s, err := openDisk(c, log)
+	var d *durable.Damage
+	if !errors.As(err, &d) {
+		return s, err
+	}
+	if c.OnDamage == Refuse {
+		return nil, fmt.Errorf("%w; this server has no others to copy from and does not start: "+
+			"restore the directory from a backup, or move %s away to start empty", err, c.Dir)
+	}
+	aside, err := quarantine(c.Dir, d, c.Keep)
+	if err != nil {
+		return nil, err
+	}
+	log.Error("stored raft state is damaged; starting empty, without a vote until caught up with the leader",
+		logging.KeyError, d, "set_aside_as", aside)
+	return openDisk(c, log)
+}
+
+// openDisk opens and verifies the stores, before raft uses them.
+func openDisk(c *Config, log *slog.Logger) (_ *storage, err error) {
+	start := time.Now()
+	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+		return nil, err
+	}
+	s := &storage{log: log, again: make(chan struct{}, 1)}
+	if s.probation, err = loadProbation(c.Dir); err != nil {
+		return nil, err
+	}
+	s.disk, err = raftlog.Open(raftlog.Config{Dir: c.Dir, SegmentBytes: c.SegmentBytes, Logger: log})
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, s.disk.Close())
+		}
+	}()
+	snaps, err := snapshot.Open(snapshot.Config{
+		Dir: c.Dir, Retain: c.RetainSnapshots, Logger: log, Stored: s.disk.NoteSnapshot,
+		Full: func() { s.noRoom.Store(true) },
+		Damaged: func(d *durable.Damage) {
+			log.Error("moved a damaged snapshot away", logging.KeyError, d)
+			wake(s.again)
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	var newest raftlog.Point
+	meta, err := snaps.Verify()
+	if err != nil {
+		return nil, err
+	}
+	if meta != nil {
+		newest = raftlog.Point{Index: meta.Index, Term: meta.Term}
+	}
+	report, err := s.disk.Check(newest)
+	if err != nil {
+		return nil, err
+	}
+	if report.MarkMissing {
+		log.Warn("the mark of the log is missing; the log is assumed to be complete", logging.KeyPath, c.Dir)
+	}
+	log.Info("raft state verified", "snapshot", newest.Index, "first", report.First, "last", report.Last,
+		"trimmed", report.Trimmed, logging.KeyDuration, time.Since(start))
+	s.logs, s.stable, s.snaps, s.files = s.disk, s.disk, snaps, snaps
+	return s, nil
+}
+
+func (s *storage) close() error {
+	if s.disk == nil {
+		return nil
+	}
+	return s.disk.Close()
+}
+
+// syncMark flushes the mark of a log on disk.
+func (s *storage) syncMark() {
+	if s.disk == nil {
+		return
+	}
+	if err := s.disk.Sync(); err != nil {
+		s.log.Warn("could not flush the mark of the log", logging.KeyError, err)
+	}
+}
+
+// noteApplied records on disk that entries up to index are about to be applied.
+func (s *storage) noteApplied(index uint64) {
+	if s.disk == nil {
+		return
+	}
+	if err := s.disk.NoteApplied(index); err != nil {
+		s.log.Warn("could not record the progress of the state", logging.KeyIndex, index, logging.KeyError, err)
+	}
+}
+
+// wantsSnapshot reports whether a log in memory needs a snapshot: because the log has grown too
+// large, or because another server was added and there is no snapshot for it.
+func (s *storage) wantsSnapshot(r *raft.Raft) bool {
+	if s.memory == nil {
+		return false
+	}
+	if entries, bytes := s.memory.Size(); entries > memoryEntries || bytes > memoryBytes {
+		return true
+	}
+	if first, _ := s.memory.FirstIndex(); first <= 1 || len(r.GetConfiguration().Configuration().Servers) < 2 {
+		return false
+	}
+	kept, err := s.snaps.List()
+	return err == nil && len(kept) == 0
+}
+
+// wake sends to ch, a channel of size one, unless it is full.
+func wake(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// probation is the condition under which a server that has lost its state may vote again. It is
+// stored in a file, so that a restart does not end it.
+type probation struct {
+	Index  uint64 // the log had entries up to this index, or more
+	Term   uint64 // the server may have voted in terms up to this one
+	Reason string
+
+	path string
+}
+
+const probationName = "probation"
+
+func loadProbation(dir string) (*probation, error) {
+	p := &probation{path: filepath.Join(dir, probationName)}
+	b, err := durable.Read(p.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(b, p)
+	}
+	if err != nil {
+		// This is not a Damage, because a new quarantine would lose the Index and Term in this
+		// file.
+		return nil, fmt.Errorf("cannot determine when this server may vote again: %s; "+
+			"remove the server from the cluster, move %s away, and restart it to join again", err, dir)
+	}
+	return p, nil
+}
+
+// end ends the probation by deleting its file.
+func (p *probation) end() error {
+	if err := os.Remove(p.path); err != nil {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(p.path))
+}
+
+// quarantine renames the damaged directory and replaces it by an empty one with a probation. It
+// returns the new name of the damaged directory.
+func quarantine(dir string, d *durable.Damage, keep func(dir string) error) (string, error) {
+	m := raftlog.Salvage(dir)
+	p := probation{Index: m.Index(), Term: max(m.Term, m.LogTerm, m.SnapTerm), Reason: d.Error()}
+	if old, err := loadProbation(dir); err != nil {
+		return "", err
+	} else if old != nil {
+		p.Index, p.Term = max(p.Index, old.Index), max(p.Term, old.Term)
+	}
+	b, err := json.Marshal(p)
+	if err != nil {
+		return "", err
+	}
+	next := dir + ".new"
+	if err := os.MkdirAll(next, 0o700); err != nil {
+		return "", err
+	}
+	if err := durable.Write(filepath.Join(next, probationName), b); err != nil {
+		return "", err
+	}
+	if keep != nil {
+		if err := keep(next); err != nil {
+			return "", err
+		}
+	}
+	aside, err := SetAside(dir, "damaged")
+	if err != nil {
+		return "", err
+	}
+	return aside, finishQuarantine(dir)
+}
+
+// SetAside renames dir, the directory of a Node that does not run, to dir.<why>-<time>, and returns
+// the new name.
+func SetAside(dir, why string) (string, error) {
+	aside, err := freeName(dir + "." + why + "-" + time.Now().UTC().Format("20060102T150405Z"))
+	if err != nil {
+		return "", err
+	}
+	if err := os.Rename(dir, aside); err != nil {
+		return "", fmt.Errorf("move the raft directory away: %w", err)
+	}
+	return aside, nil
+}
+
+// finishQuarantine renames the prepared directory to dir after the damaged one was renamed. It also
+// completes a quarantine that a crash interrupted.
+func finishQuarantine(dir string) error {
+	next := dir + ".new"
+	if _, err := os.Stat(next); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if _, err := os.Stat(dir); err == nil {
+		return os.RemoveAll(next) // crash before the damaged directory was renamed: its damage is found again
+	}
+	if err := os.Rename(next, dir); err != nil {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(dir))
+}
+
+func freeName(name string) (string, error) {
+	try := name
+	for n := 2; ; n++ {
+		_, err := os.Lstat(try)
+		if errors.Is(err, fs.ErrNotExist) {
+			return try, nil
+		}
+		if err != nil {
+			return "", err
+		}
+		try = fmt.Sprintf("%s-%d", name, n)
+	}
+}

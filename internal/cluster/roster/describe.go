@@ -1,0 +1,151 @@
+package roster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
+	"github.com/ctl-sh/ctl/internal/cluster/identity"
+	"github.com/ctl-sh/ctl/internal/cluster/rpc"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// methodDescribe needs no token: every agent already has the same data from gossip and /v1/status/peers.
+var methodDescribe = rpc.Method[request, description]{Name: "server.describe", Callers: rpc.Agents}
+
+// Handle returns the RPC method by which this server describes itself.
+func (r *Roster) Handle() rpc.Registration {
+	return rpc.Handle(methodDescribe, func(context.Context, *request) (*description, error) {
+		m := r.cfg.Gossip.LocalMember()
+		if m.Name == "" {
+			return nil, failure.New(failure.Unavailable, "this server is still starting")
+		}
+		d := descriptionOf(m)
+		d.Peers = r.cfg.Peers()
+		return d, nil
+	})
+}
+
+func descriptionOf(m gossip.Member) *description {
+	return &description{
+		Name:        m.Name,
+		Addr:        m.Addr,
+		Port:        m.Port,
+		Tags:        m.Tags,
+		Status:      int(m.Status),
+		ProtocolMin: m.ProtocolMin,
+		ProtocolMax: m.ProtocolMax,
+		ProtocolCur: m.ProtocolCur,
+	}
+}
+
+func (d *description) member() gossip.Member {
+	return gossip.Member{
+		Name:        d.Name,
+		Addr:        d.Addr,
+		Port:        d.Port,
+		Tags:        d.Tags,
+		Status:      gossip.Status(d.Status),
+		ProtocolMin: d.ProtocolMin,
+		ProtocolMax: d.ProtocolMax,
+		ProtocolCur: d.ProtocolCur,
+	}
+}
+
+// requestDescription requests the description of the server at addr. old is what the roster knows about the address.
+func (r *Roster) requestDescription(ctx context.Context, addr string, old confirmation) (*description, error) {
+	pool := r.cfg.Pool
+	if !old.responds {
+		// The shared pool would keep reconnecting to every address that anybody has ever proposed.
+		pool = pool.As(r.hello())
+		defer func() { _ = pool.Close() }() // no call is pending
+	}
+	d, err := rpc.Call(ctx, pool, addr, methodDescribe, &request{})
+	if !failure.Is(err, failure.Unsupported) {
+		return d, err
+	}
+	proof, err := r.cfg.Legacy(ctx, pool, addr)
+	if err != nil {
+		return nil, err
+	}
+	return legacyDescription(addr, proof, old.member, r.cfg.Gossip.Members())
+}
+
+// hello returns the identity for connections to unconfirmed addresses. Servers of other clusters reject it.
+func (r *Roster) hello() identity.Peer {
+	if r.cfg.Identity != nil {
+		return r.cfg.Identity.Hello()
+	}
+	return identity.Peer{Cluster: r.Cluster()}
+}
+
+// Proof is what a server has confirmed whose version cannot describe itself.
+type Proof struct {
+	// RaftID is empty if the caller cannot find it out.
+	RaftID string
+	// ACLPhase is as in gossip.Server. It is empty if the caller does not need it.
+	ACLPhase string
+}
+
+// legacyDescription describes an older server by the gossip member that agrees with its proof, or else by previous, its
+// last description. Such a server cannot report that it is leaving, and a cluster of two would lose its quorum if it were
+// removed only after it has stopped. So gossip is believed about that, until the server is upgraded.
+func legacyDescription(addr string, proof Proof, previous gossip.Member, members []gossip.Member) (*description, error) {
+	agrees := func(m gossip.Member) bool {
+		s, ok := gossip.ServerOf(m)
+		return ok && s.Addr == addr && s.ID == identity.NodeOf(s.RaftID) && (proof.RaftID == "" || proof.RaftID == s.RaftID)
+	}
+	var best gossip.Member
+	bestScore := 0
+	if agrees(previous) {
+		best, bestScore = previous, 1
+	}
+	for _, m := range members {
+		score := 0
+		if m.Name == previous.Name {
+			score += 2
+		}
+		if isAlive(m.Status) {
+			score += 3 // a server that was renamed is listed as failed under its previous name
+		}
+		if score > bestScore && agrees(m) {
+			best, bestScore = m, score
+		}
+	}
+	if bestScore == 0 {
+		return nil, errors.New("it runs an older version, and no gossip member matches it")
+	}
+	if best.Status == gossip.StatusFailed {
+		best.Status = gossip.StatusAlive
+	}
+	return descriptionOf(best.WithACLPhase(proof.ACLPhase)), nil
+}
+
+// checkDescription returns the server that d describes, if it is the one that belongs at addr.
+func (r *Roster) checkDescription(addr string, t *target, d *description) (gossip.Server, error) {
+	s, ok := gossip.ServerOf(d.member())
+	switch {
+	case !ok || s.Datacenter != r.cfg.Datacenter:
+		return s, fmt.Errorf("it is not a server of datacenter %q", r.cfg.Datacenter)
+	case s.Addr != addr:
+		return s, fmt.Errorf("server %s responds there, but advertises the address %s", s.Name, s.Addr)
+	}
+	rejoins := t.server.Status == gossip.StatusLeft && s.Status != gossip.StatusLeft
+	if (t.responds || t.disputed || t.awaited) && t.server.RaftID == s.RaftID && !rejoins {
+		return s, nil
+	}
+	for _, h := range t.hints {
+		if r.proposes(h) && h.RaftID == s.RaftID {
+			return s, nil
+		}
+	}
+	for _, p := range r.peers {
+		if p.ID == s.RaftID {
+			return s, nil
+		}
+	}
+	return s, fmt.Errorf("server %s responds there, but has not joined the gossip pool", s.Name)
+}
+
+func isAlive(s gossip.Status) bool { return s == gossip.StatusAlive || s == gossip.StatusLeaving }

@@ -1,0 +1,264 @@
+package roster
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/cluster/gossip"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
+)
+
+// snapshot is the result of the probes so far. It is immutable. The lists combine it with the current state of gossip, so
+// that a caller that has just joined a pool sees its servers at least as unconfirmed.
+type snapshot struct {
+	confirmed []confirmation // in order of precedence
+	peers     []Peer
+	probed    map[string]bool   // whether an address has had a probe
+	addresses map[string]string // of the confirmed, alive servers by Raft ID
+}
+
+// level is how well a server is confirmed.
+type level int
+
+const (
+	unconfirmed level = iota // only gossip reports it
+	inRaft                   // its ID and address are in the Raft configuration; the rest is from gossip
+	silent                   // it has described itself, but no longer responds; its status is from gossip
+	disputed                 // like silent, but gossip is known to be wrong about it and is ignored
+	responding               // everything is from the server itself
+)
+
+// listed is a server in the roster.
+type listed struct {
+	gossip.Server
+	level  level
+	member gossip.Member // its description, from the level silent up
+}
+
+// claims contains the names and IDs that belong to a server.
+type claims map[[2]string]bool
+
+func keysOf(name, nodeID, raftID string) [3][2]string {
+	// The catalog compares names and node IDs in lower case.
+	return [3][2]string{{"name", strings.ToLower(name)}, {"id", strings.ToLower(nodeID)}, {"raft", raftID}}
+}
+
+func (c claims) add(s gossip.Server) {
+	for _, key := range keysOf(s.Name, s.ID, s.RaftID) {
+		c[key] = key[1] != ""
+	}
+}
+
+func (c claims) has(name, nodeID, raftID string) bool {
+	keys := keysOf(name, nodeID, raftID)
+	return c[keys[0]] || c[keys[1]] || c[keys[2]]
+}
+
+// hintFor returns the member that gossip has for a confirmed server.
+func hintFor(s gossip.Server, hints []gossip.Server) (gossip.Server, bool) {
+	for _, h := range hints {
+		if h.Name == s.Name && h.RaftID == s.RaftID && h.Addr == s.Addr {
+			return h, true
+		}
+	}
+	return gossip.Server{}, false
+}
+
+// sortConfirmed decides between real servers with the same name or ID, such as a server and a copy of its machine. The one
+// in the Raft configuration comes first, then the one in gossip, then the one that responded first.
+func (n *snapshot) sortConfirmed(hints []gossip.Server) {
+	score := func(c confirmation) (score int) {
+		if c.responds {
+			score += 4
+		}
+		if slices.Contains(n.peers, Peer{c.server.RaftID, c.server.Addr}) {
+			score += 2
+		}
+		if h, ok := hintFor(c.server, hints); ok && isAlive(h.Status) {
+			score++
+		}
+		return score
+	}
+	slices.SortFunc(n.confirmed, func(a, b confirmation) int {
+		return cmp.Or(cmp.Compare(score(b), score(a)), a.since.Compare(b.since), strings.Compare(a.server.Addr, b.server.Addr))
+	})
+}
+
+// list returns this agent if it is a server, the confirmed servers, and the hints that do not claim the name or an ID of a
+// server that responds. It is sorted by name.
+func (n *snapshot) list(local gossip.Member, hints []gossip.Server) []listed {
+	var all []listed
+	taken, addrs, names := claims{}, map[string]bool{}, map[string]bool{}
+	add := func(s listed) {
+		all = append(all, s)
+		taken.add(s.Server)
+		addrs[s.Addr], names[s.Name] = true, true
+	}
+	if self, ok := gossip.ServerOf(local); ok {
+		add(listed{self, responding, local})
+	}
+	for _, c := range n.confirmed {
+		s := c.server
+		if taken.has(s.Name, s.ID, s.RaftID) {
+			continue
+		}
+		if c.responds {
+			add(listed{s, responding, c.member})
+		} else if c.disputed {
+			add(listed{s, disputed, c.member})
+		} else if h, ok := hintFor(s, hints); ok {
+			s.Status = h.Status
+			add(listed{s, silent, c.member})
+		}
+	}
+	protected := claimsOf(all)
+	for _, h := range hints {
+		h.ACLPhase, h.Restored = "", 0
+		switch {
+		case names[h.Name] || protected.has(h.Name, h.ID, h.RaftID):
+		case slices.Contains(n.peers, Peer{h.RaftID, h.Addr}) && !addrs[h.Addr] && !taken.has(h.Name, h.ID, h.RaftID):
+			add(listed{Server: h, level: inRaft})
+		default:
+			all = append(all, listed{Server: h})
+		}
+	}
+	slices.SortFunc(all, func(a, b listed) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// claimsOf returns the names and IDs of the servers about which gossip is ignored.
+func claimsOf(servers []listed) claims {
+	c := claims{}
+	for _, s := range servers {
+		if s.level >= disputed {
+			c.add(s.Server)
+		}
+	}
+	return c
+}
+
+func (r *Roster) list() []listed {
+	return r.current.Load().list(r.cfg.Gossip.LocalMember(), r.cfg.Gossip.Servers())
+}
+
+// Servers returns the servers that have described themselves, and those whose ID and address are in the Raft
+// configuration, sorted by name. Their Raft IDs, addresses and ACL phases never come from gossip alone.
+func (r *Roster) Servers() []gossip.Server {
+	known, _ := r.ServersAndUnconfirmed()
+	return known
+}
+
+// ServersAndUnconfirmed returns [Roster.Servers], and the servers at other addresses that only gossip reports.
+func (r *Roster) ServersAndUnconfirmed() (known, others []gossip.Server) {
+	for _, s := range r.list() {
+		if s.level == unconfirmed {
+			others = append(others, s.Server)
+		} else {
+			known = append(known, s.Server)
+		}
+	}
+	return known, slices.DeleteFunc(others, func(o gossip.Server) bool {
+		return slices.ContainsFunc(known, func(s gossip.Server) bool { return s.Addr == o.Addr && isAlive(s.Status) })
+	})
+}
+
+// Members returns the members of the pool, sorted by name, without those that claim the name or node ID of a server that
+// responds. A server is alive or leaving only if it responds: if only gossip reports that, it has gossip.StatusNone.
+func (r *Roster) Members() []gossip.Member {
+	members, _ := r.members(gossip.StatusNone)
+	return members
+}
+
+// members returns the members with the status doubted for servers that are alive in gossip but do not respond, and whether
+// any server responds.
+func (r *Roster) members(doubted gossip.Status) (members []gossip.Member, anyResponds bool) {
+	all := r.cfg.Gossip.Members()
+	var hints []gossip.Server
+	hinted := map[string]gossip.Member{}
+	for _, m := range all {
+		if s, ok := gossip.ServerOf(m); ok {
+			hints, hinted[m.Name] = append(hints, s), m
+		}
+	}
+	servers := r.current.Load().list(r.cfg.Gossip.LocalMember(), hints)
+	protected := claimsOf(servers)
+	members = slices.DeleteFunc(slices.Clone(all), func(m gossip.Member) bool {
+		_, isServer := hinted[m.Name]
+		return isServer || protected.has(m.Name, m.Tags["id"], "")
+	})
+	for _, s := range servers {
+		m := s.member
+		if s.level < silent {
+			m = hinted[s.Name]
+		}
+		if m.Status = s.Status; s.level != responding && isAlive(s.Status) {
+			m.Status = doubted
+		}
+		members, anyResponds = append(members, m), anyResponds || s.level == responding
+	}
+	slices.SortFunc(members, func(a, b gossip.Member) int { return strings.Compare(a.Name, b.Name) })
+	return members, anyResponds
+}
+
+// Routes is the roster as a routing.Source.
+type Routes struct{ roster *Roster }
+
+// Routes returns the members for package routing.
+func (r *Roster) Routes() Routes { return Routes{r} }
+
+// Members is like [Roster.Members], but servers that do not respond count as failed, so that they are tried last. While no
+// server responds, it returns what gossip reports: a request then does not wait for a probe, and its error shows what is wrong
+// with the connection. TLS keeps it from reaching a host that is not a server.
+func (s Routes) Members() []gossip.Member {
+	if members, anyResponds := s.roster.members(gossip.StatusFailed); anyResponds {
+		return members
+	}
+	return s.roster.cfg.Gossip.Members()
+}
+
+// Changes is [Roster.Changes].
+func (s Routes) Changes() *signal.Value[uint64] { return s.roster.Changes() }
+
+// Address returns the confirmed address, host:port, of the alive server with a Raft ID, or "". It is fast enough to be
+// called for each Raft message.
+func (r *Roster) Address(raftID string) string { return r.current.Load().addresses[raftID] }
+
+// Responding returns the servers that responded to their last probe, including this one. Its cost does not depend on the
+// number of members.
+func (r *Roster) Responding() []gossip.Server {
+	var servers []gossip.Server
+	for _, s := range r.current.Load().list(r.cfg.Gossip.LocalMember(), nil) {
+		if s.level == responding {
+			servers = append(servers, s.Server)
+		}
+	}
+	return servers
+}
+
+// Cluster returns the cluster ID of the servers that respond, or "".
+func (r *Roster) Cluster() string {
+	for _, s := range r.Responding() {
+		if s.ClusterID != "" && s.Status == gossip.StatusAlive {
+			return s.ClusterID
+		}
+	}
+	return ""
+}
+
+// Complete reports whether every server in this server's Raft configuration has had a probe. Until then, the lists repeat
+// what gossip reports about servers that may well respond. [Roster.Changes] signals when the result may have changed.
+func (r *Roster) Complete() bool {
+	self, _ := gossip.ServerOf(r.cfg.Gossip.LocalMember())
+	probed := r.current.Load().probed
+	for _, p := range r.cfg.Peers() {
+		if p.ID != self.RaftID && p.Addr != self.Addr && !probed[p.Addr] {
+			select {
+			case r.wake <- struct{}{}:
+			default: // Run has already been woken
+			}
+			return false
+		}
+	}
+	return true
+}

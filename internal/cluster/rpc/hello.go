@@ -1,0 +1,190 @@
+package rpc
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/cluster/identity"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// A connection between agents begins with a hello: the identity of the dialling agent, its cluster,
+// and the server that it wants to reach. The other side answers with its own identity, or with the
+// reason why it refuses. Versions without hellos close such a connection at once.
+//
+//	dialler:  0x02, length (2 bytes, big endian), hello as JSON
+//	listener: length, answer as JSON
+//	dialler:  Raft's messages, or the HTTP/2 preface, which the listener sends on a reverse connection
+
+// firstByteHello begins a hello.
+const firstByteHello = 0x02
+
+// maxHelloBytes is the largest size of a hello and of its answer.
+const maxHelloBytes = 4096
+
+// Identity has the identity of this agent and accepts those of others. Servers use an
+// identity.Store.
+type Identity interface {
+	// Hello returns the identity of this agent.
+	Hello() identity.Peer
+	// Welcome returns the reason to refuse a connection from p, or nil. raft is true if the
+	// connection is for Raft's messages.
+	Welcome(p identity.Peer, raft bool) error
+	// WelcomeUnnamed returns the reason to refuse a connection without a hello, or nil.
+	WelcomeUnnamed(raft bool) error
+}
+
+type hello struct {
+	identity.Peer
+	Speaks byte `json:"speaks"` // firstByteRaft, firstByteGRPC or firstByteReverse
+	Node        // the dialler of a reverse connection
+}
+
+type answer struct {
+	identity.Peer
+	Refused string `json:"refused,omitempty"`
+}
+
+// RefusedError is the error for a connection that the other side refused because of this agent's
+// identity. Its kind is failure.Conflict.
+type RefusedError struct {
+	Addr   string
+	Peer   identity.Peer // the other side
+	Reason string
+	// OtherCluster is whether the two sides belong to different clusters of one datacenter.
+	OtherCluster bool
+}
+
+// Error implements error.
+func (e *RefusedError) Error() string { return e.Addr + " refused the connection: " + e.Reason }
+
+// errNoHello is the error for a connection that ended before its hello was answered.
+type errNoHello struct{ err error }
+
+func (e *errNoHello) Error() string {
+	return fmt.Sprintf("connection closed before the other side identified itself: %v", e.err)
+}
+func (e *errNoHello) Unwrap() error { return e.err }
+
+// greet opens a connection to addr for a protocol and sends a hello. speaks is the first byte of
+// the protocol. want is the server to reach; empty means any. If the server's version does not know
+// hellos, greet connects again without one, unless all servers of this agent's cluster know them.
+func greet(ctx context.Context, dial Dialer, id Identity, speaks byte, want, addr string) (net.Conn, error) {
+	if id == nil {
+		return dialUnnamed(ctx, dial, speaks, addr)
+	}
+	c, err := dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	me := id.Hello()
+	me.Want = want
+	err = sayHello(ctx, c, hello{Peer: me, Speaks: speaks}, addr)
+	if err == nil {
+		return c, nil
+	}
+	_ = c.Close() // the error that matters is err
+	if ended := new(errNoHello); !errors.As(err, &ended) || me.Strict || ctx.Err() != nil {
+		return nil, err
+	}
+	return dialUnnamed(ctx, dial, speaks, addr)
+}
+
+// dialUnnamed opens a connection without a hello, for older versions: a connection for Raft begins
+// with Raft's byte, one for gRPC with the HTTP/2 preface.
+func dialUnnamed(ctx context.Context, dial Dialer, speaks byte, addr string) (net.Conn, error) {
+	c, err := dial(ctx, addr)
+	if err != nil || speaks != firstByteRaft {
+		return c, err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
+	defer stop()
+	if _, err := c.Write([]byte{firstByteRaft}); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
+func sayHello(ctx context.Context, c net.Conn, h hello, addr string) error {
+	// The exchange ends when ctx is cancelled, also if ctx has no deadline.
+	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
+	defer stop()
+	if err := writeJSON(c, []byte{firstByteHello}, h); err != nil {
+		return &errNoHello{err}
+	}
+	var a answer
+	if err := readJSON(c, &a); err != nil {
+		return &errNoHello{err}
+	}
+	if a.Refused != "" {
+		other := h.Datacenter == "" && h.Cluster != "" && a.Cluster != "" && a.Cluster != h.Cluster
+		return failure.Wrap(failure.Conflict, &RefusedError{Addr: addr, Peer: a.Peer, Reason: a.Refused, OtherCluster: other})
+	}
+	if !stop() {
+		return ctx.Err() // the deadline may have been set to the past
+	}
+	return nil
+}
+
+// answerHello reads a hello after its first byte, and answers it. cert is the certificate of the other
+// side, and announced its protocol in the TLS handshake.
+func (m *Mux) answerHello(c net.Conn, cert tlsconf.Peer, announced string) (h hello, err error) {
+	if err := readJSON(c, &h); err != nil {
+		return h, fmt.Errorf("hello: %w", err)
+	}
+	a := answer{}
+	err = checkProtocol(h.Speaks, announced, cert)
+	if err == nil && m.cfg.Identity != nil {
+		a.Peer = m.cfg.Identity.Hello()
+		raft := h.Speaks == firstByteRaft
+		if h.Datacenter != "" {
+			err = h.CheckDatacenter(m.cfg.Datacenter, raft)
+		} else {
+			err = m.cfg.Identity.Welcome(h.Peer, raft)
+		}
+	}
+	if err == nil && h.Speaks == firstByteReverse {
+		err = checkReverse(h, cert)
+	}
+	if err != nil {
+		a.Refused = err.Error()
+		return h, errors.Join(&refusal{err}, writeJSON(c, nil, a))
+	}
+	return h, writeJSON(c, nil, a)
+}
+
+func writeJSON(w io.Writer, prefix []byte, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	if len(b) > maxHelloBytes {
+		return failure.Newf(failure.Internal, "hello of %d bytes", len(b))
+	}
+	_, err = w.Write(append(binary.BigEndian.AppendUint16(prefix, uint16(len(b))), b...))
+	return err
+}
+
+// readJSON reads one message into v, and no byte after it.
+func readJSON(r io.Reader, v any) error {
+	var size [2]byte
+	if _, err := io.ReadFull(r, size[:]); err != nil {
+		return err
+	}
+	n := binary.BigEndian.Uint16(size[:])
+	if n > maxHelloBytes {
+		return fmt.Errorf("%d bytes are too long", n)
+	}
+	b := make([]byte, n)
+	if _, err := io.ReadFull(r, b); err != nil {
+		return err
+	}
+	return json.Unmarshal(b, v)
+}

@@ -1,0 +1,88 @@
+package rpc
+
+import (
+	"context"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/cluster/identity"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
+	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+func TestOnlyServersMayCallByDefault(t *testing.T) {
+	p := newPKI(t)
+	m, _ := startMux(t, MuxConfig{Security: p.store(nil, nil), Datacenter: "dc1"})
+	noMessages := func(context.Context, *note, func(*note) error) error { return nil }
+	s, err := NewServer(ServerConfig{Listener: m.GRPC()},
+		Handle(Method[note, note]{Name: "default.call"}, echoHandler),
+		Handle(Method[note, note]{Name: "agents.call", Callers: Agents}, echoHandler),
+		HandleStream(Stream[note, note]{Name: "default.stream"}, noMessages),
+		HandleStream(Stream[note, note]{Name: "agents.stream", Callers: Agents}, noMessages))
+	if err != nil {
+		t.Fatal(err)
+	}
+	run(t, s.Run)
+	addr := m.cfg.Listener.Addr().String()
+	for _, c := range []struct {
+		name   string
+		cert   issue.Options
+		server bool
+	}{
+		{"server", issue.Options{Role: issue.Server}, true},
+		{"client agent", issue.Options{Role: issue.Client}, false},
+		{"command line", issue.Options{Role: issue.CLI}, false},
+		{"server of another datacenter", issue.Options{Role: issue.Server, Datacenter: "dc2"}, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			pool := newPool(t, PoolConfig{Dial: overTLS(tlsconf.ProtocolRPC, p.pair("caller", c.cert))})
+			for prefix, allowed := range map[string]bool{"default": c.server, "agents": true} {
+				// The declaration of the server counts, not that of the caller.
+				call := Method[note, note]{Name: prefix + ".call", Callers: Agents}
+				errs := map[string]error{}
+				_, errs["call stream"] = Call(t.Context(), pool, addr, call, &note{})
+				call.Waits = true
+				_, errs["call"] = Call(t.Context(), pool, addr, call, &note{})
+				stream := Stream[note, note]{Name: prefix + ".stream", Callers: Agents}
+				errs["stream"] = Open(t.Context(), pool, addr, stream, &note{}, func(*note) error { return nil })
+				for form, err := range errs {
+					if allowed && err != nil || !allowed && !failure.Is(err, failure.PermissionDenied) {
+						t.Errorf("%s with callers %q: got %v, want allowed = %v", form, prefix, err, allowed)
+					}
+				}
+			}
+		})
+	}
+}
+
+// A server without a cluster joins that of the first Raft connection that it welcomes, so a connection that must be
+// refused must not get that far.
+func TestClientCannotAssignAClusterToANewServer(t *testing.T) {
+	p := newPKI(t)
+	for name, cert := range map[string]issue.Options{
+		"client agent":                 {Role: issue.Client, Node: "web"},
+		"server of another datacenter": {Role: issue.Server, Datacenter: "dc2"},
+	} {
+		for form, caller := range map[string]Identity{
+			"hello":    fixedIdentity{Cluster: "forged", Server: "s9", Strict: true},
+			"no hello": nil,
+		} {
+			t.Run(name+", "+form, func(t *testing.T) {
+				own, err := identity.Open("", "s1", false)
+				if err != nil {
+					t.Fatal(err)
+				}
+				before := own.Get()
+				m, _ := startMux(t, MuxConfig{Security: p.store(nil, nil), Identity: own, Datacenter: "dc1"})
+				dial := overTLS(tlsconf.ProtocolRPC, p.pair("caller", cert))
+				if c, err := greet(t.Context(), dial, caller, firstByteRaft, "", m.cfg.Listener.Addr().String()); err == nil {
+					ended(t, c)
+					c.Close()
+				}
+				if got := own.Get(); got != before {
+					t.Errorf("identity: got %+v, want %+v", got, before)
+				}
+			})
+		}
+	}
+}

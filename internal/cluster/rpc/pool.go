@@ -1,0 +1,320 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/cluster/identity"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+)
+
+// Transport settings of clients and servers. Fixed windows above 64 KiB disable gRPC's bandwidth
+// estimation, whose pings cost more than they gain in a local network. The stream window has room
+// for the largest value, the connection window for several large answers at once.
+const (
+	streamWindow     = 1 << 20
+	connWindow       = 8 << 20
+	bufferBytes      = 32 << 10
+	keepaliveTime    = 10 * time.Second // gRPC's minimum for clients
+	keepaliveTimeout = 5 * time.Second
+)
+
+// Dialer opens a connection to addr, host:port. It fails when ctx ends.
+type Dialer func(ctx context.Context, addr string) (net.Conn, error)
+
+// PoolMetrics has the counters of a pool. Nil counters are ignored.
+type PoolMetrics struct {
+	Calls  Counter // started calls
+	Failed Counter // calls that ended with an error of either side
+}
+
+// PoolConfig configures a [Pool].
+type PoolConfig struct {
+	// Dial opens connections; nil means TCP without TLS.
+	Dial Dialer
+	// DialDatacenter returns the Dialer for the servers of another datacenter; nil uses Dial.
+	DialDatacenter func(datacenter string) Dialer
+	// Identity is the identity that this agent sends at the start of each connection; nil
+	// sends none.
+	Identity Identity
+	// OtherCluster, if set, is called when the server at addr rejects a connection because it
+	// belongs to another cluster. It must not block.
+	OtherCluster func(addr string)
+	Metrics      PoolMetrics
+	// ConnsPerServer is the number of HTTP/2 connections to one address; zero means 1.
+	ConnsPerServer int
+	// MaxResponseBytes bounds one answer; zero means 256 MiB, because lists have no other
+	// limit.
+	MaxResponseBytes int
+	// MaxRequestBytes bounds one request before it is sent. It should equal the limit of the
+	// servers; zero means their default.
+	MaxRequestBytes int
+	// DialTimeout bounds one attempt to connect; zero means 5 s.
+	DialTimeout time.Duration
+	// KeepaliveInterval is how long a connection may be idle before it is probed; the minimum
+	// and default is 10 s. KeepaliveTimeout is how long the answer to a probe may take; the
+	// default is 5 s.
+	KeepaliveInterval, KeepaliveTimeout time.Duration
+}
+
+func (c PoolConfig) withDefaults() PoolConfig {
+	if c.Dial == nil {
+		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			var d net.Dialer
+			return d.DialContext(ctx, "tcp", addr)
+		}
+	}
+	if c.ConnsPerServer == 0 {
+		c.ConnsPerServer = 1
+	}
+	if c.MaxResponseBytes == 0 {
+		c.MaxResponseBytes = 256 << 20
+	}
+	if c.MaxRequestBytes == 0 {
+		c.MaxRequestBytes = DefaultServerConfig().MaxRequestBytes
+	}
+	if c.DialTimeout == 0 {
+		c.DialTimeout = 5 * time.Second
+	}
+	c.Metrics.Calls = counterOr(c.Metrics.Calls)
+	c.Metrics.Failed = counterOr(c.Metrics.Failed)
+	c.KeepaliveInterval = max(c.KeepaliveInterval, keepaliveTime)
+	if c.KeepaliveTimeout == 0 {
+		c.KeepaliveTimeout = keepaliveTimeout
+	}
+	return c
+}
+
+// Pool has the connections to other servers. It opens them when they are first used. Any number of
+// goroutines may call its methods. Close it after the last call.
+type Pool struct {
+	cfg     PoolConfig
+	options []grpc.DialOption
+
+	mu      sync.RWMutex
+	closed  bool
+	servers map[string]*serverConns
+	others  map[string]*Pool // by datacenter; see Datacenter
+}
+
+// serverConns are the connections to one address, used in turn.
+type serverConns struct {
+	next  atomic.Uint32
+	conns []*connection
+}
+
+// NewPool returns a pool without connections.
+func NewPool(cfg PoolConfig) *Pool {
+	cfg = cfg.withDefaults()
+	return &Pool{cfg: cfg, options: dialOptions(cfg), servers: make(map[string]*serverConns)}
+}
+
+// As returns a pool without connections that identifies itself as who instead of this agent. The
+// caller closes it.
+func (p *Pool) As(who identity.Peer) *Pool {
+	cfg := p.cfg
+	cfg.Identity = fixedIdentity(who)
+	return NewPool(cfg)
+}
+
+// Clone returns a pool with the configuration of p and without connections. The caller closes it.
+func (p *Pool) Clone() *Pool { return NewPool(p.cfg) }
+
+// Datacenter returns the pool of connections to the servers of another datacenter. It is created by
+// the first call and closed with p. A server of a different datacenter refuses its connections, so
+// that a request never reaches the wrong data after an address has been reused.
+func (p *Pool) Datacenter(name string) *Pool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	other := p.others[name]
+	if other != nil {
+		return other
+	}
+	cfg := p.cfg
+	if cfg.DialDatacenter != nil {
+		cfg.Dial = cfg.DialDatacenter(name)
+	}
+	if cfg.Identity != nil {
+		cfg.Identity = visitor{cfg.Identity, name}
+	}
+	other = NewPool(cfg)
+	other.closed = p.closed
+	if p.others == nil {
+		p.others = map[string]*Pool{}
+	}
+	p.others[name] = other
+	return other
+}
+
+// visitor is an agent's identity on connections to another datacenter.
+type visitor struct {
+	Identity
+	datacenter string // the other one
+}
+
+// Hello implements Identity.
+func (v visitor) Hello() identity.Peer {
+	p := v.Identity.Hello()
+	p.Datacenter = v.datacenter
+	return p
+}
+
+// fixedIdentity is the Identity of an agent that only opens connections.
+type fixedIdentity identity.Peer
+
+// Hello implements Identity.
+func (f fixedIdentity) Hello() identity.Peer { return identity.Peer(f) }
+
+// Welcome implements Identity.
+func (fixedIdentity) Welcome(identity.Peer, bool) error { return nil }
+
+// WelcomeUnnamed implements Identity.
+func (fixedIdentity) WelcomeUnnamed(bool) error { return nil }
+
+func dialOptions(cfg PoolConfig) []grpc.DialOption {
+	return []grpc.DialOption{
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := greet(ctx, cfg.Dial, cfg.Identity, firstByteGRPC, "", addr)
+			if refused, ok := errors.AsType[*RefusedError](err); ok && refused.OtherCluster && cfg.OtherCluster != nil {
+				cfg.OtherCluster(addr)
+			}
+			return conn, err
+		}),
+		grpc.WithDefaultCallOptions(
+			grpc.ForceCodecV2(newCodec()),
+			grpc.MaxCallRecvMsgSize(cfg.MaxResponseBytes),
+			grpc.MaxCallSendMsgSize(cfg.MaxRequestBytes),
+		),
+		grpc.WithStaticStreamWindowSize(streamWindow),
+		grpc.WithStaticConnWindowSize(connWindow),
+		grpc.WithReadBufferSize(bufferBytes),
+		grpc.WithWriteBufferSize(bufferBytes),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{
+			Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout, PermitWithoutStream: true,
+		}),
+		// Connect to a restarted server at once. gRPC's default pause between attempts
+		// grows to two minutes.
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.3, MaxDelay: time.Second},
+			MinConnectTimeout: cfg.DialTimeout,
+		}),
+		grpc.WithDisableRetry(), // package routing decides about retries
+		grpc.WithDisableServiceConfig(),
+		grpc.WithDisableHealthCheck(),
+	}
+}
+
+// conn returns a connection to addr, which may not be established yet.
+func (p *Pool) conn(addr string) (*connection, error) {
+	p.mu.RLock()
+	s := p.servers[addr]
+	p.mu.RUnlock()
+	if s == nil {
+		var err error
+		if s, err = p.add(addr); err != nil {
+			return nil, err
+		}
+	}
+	if len(s.conns) == 1 {
+		return s.conns[0], nil
+	}
+	return s.conns[int(s.next.Add(1))%len(s.conns)], nil
+}
+
+func (p *Pool) add(addr string) (*serverConns, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return nil, failure.New(failure.Unavailable, "call "+addr+": this agent is shutting down")
+	}
+	if s := p.servers[addr]; s != nil {
+		return s, nil
+	}
+	s := &serverConns{}
+	for range p.cfg.ConnsPerServer {
+		cc, err := grpc.NewClient("passthrough:///"+addr, p.options...)
+		if err != nil {
+			return nil, errors.Join(failure.Newf(failure.Unavailable, "connect to %s: %w", addr, err), s.close())
+		}
+		s.conns = append(s.conns, &connection{ClientConn: cc, large: semaphore.NewWeighted(poolBytes)})
+	}
+	p.servers[addr] = s
+	return s, nil
+}
+
+func (s *serverConns) close() error {
+	var errs []error
+	for _, cc := range s.conns {
+		errs = append(errs, cc.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// Ready reports whether a connection to addr is established. If not, it starts to open one, unless
+// the last attempt was a moment ago. It does not block.
+func (p *Pool) Ready(addr string) bool {
+	cc, err := p.conn(addr)
+	if err != nil {
+		return false
+	}
+	cc.Connect()
+	return cc.GetState() == connectivity.Ready
+}
+
+// Drop closes the connections to addr; calls in progress on them fail. The next call opens a new
+// connection.
+func (p *Pool) Drop(addr string) {
+	p.mu.Lock()
+	s := p.servers[addr]
+	delete(p.servers, addr)
+	p.mu.Unlock()
+	if s != nil {
+		_ = s.close() // fails only if it was closed before
+	}
+}
+
+// Retain closes the connections to all addresses that are not in addrs, because the servers have
+// left.
+func (p *Pool) Retain(addrs []string) {
+	p.mu.Lock()
+	var gone []*serverConns
+	for addr, s := range p.servers {
+		if !slices.Contains(addrs, addr) {
+			gone = append(gone, s)
+			delete(p.servers, addr)
+		}
+	}
+	p.mu.Unlock()
+	for _, s := range gone {
+		_ = s.close() // fails only if it was closed before
+	}
+}
+
+// Close closes all connections; later calls fail as failure.Unavailable.
+func (p *Pool) Close() error {
+	p.mu.Lock()
+	p.closed = true
+	servers, others := p.servers, p.others
+	p.servers = make(map[string]*serverConns)
+	p.mu.Unlock()
+	var errs []error
+	for _, other := range others {
+		errs = append(errs, other.Close())
+	}
+	for _, s := range servers {
+		errs = append(errs, s.close())
+	}
+	return errors.Join(errs...)
+}
