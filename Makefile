@@ -37,7 +37,7 @@ RACE_PKGS    := ./internal/server/stream/... ./internal/tui/... \
                 ./internal/cluster/gossip/... ./internal/config/autojoin/... ./internal/agent/agentapi ./internal/server/backup ./internal/agent/checks ./internal/cli/doctor \
                 ./internal/util/watchable/... ./internal/util/lifecycle/... ./internal/util/logging/... ./internal/state/store/... \
                 ./internal/state/query/... ./internal/server/fsm/... ./internal/cluster/consensus/... ./internal/agent/local/journal/... ./internal/agent/local/... ./internal/cluster/rpc/... ./internal/agent/remoteops ./internal/server/replication ./internal/httpapi/... ./internal/state/ca/... ./internal/agent/leafcert/... ./internal/api/client ./internal/api/mirror ./internal/manifest ./internal/state/peering/... ./internal/xds/... ./internal/util/alpn \
-                ./internal/pki/tlsconf/... ./internal/agent/cache/... ./internal/state/catalog/... ./internal/state/coordinate/... ./internal/state/lineage/... ./internal/forward ./internal/agent/antientropy ./internal/cli/lock/... ./internal/util/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/debug ./internal/cli/services/... ./internal/cli/wait/...
+                ./internal/pki/tlsconf/... ./internal/agent/cache/... ./internal/state/catalog/... ./internal/state/coordinate/... ./internal/state/lineage/... ./internal/httpapi/forward ./internal/agent/antientropy ./internal/cli/lock/... ./internal/util/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/debug ./internal/cli/services/... ./internal/cli/wait/...
 
 CYCLES   ?= 200
 CHAOS    ?=

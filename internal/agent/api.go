@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/verdictapi"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/openapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/openapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/dnsapi"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/util/failure"

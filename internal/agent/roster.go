@@ -10,8 +10,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
-	"github.com/ctl-sh/ctl/internal/forward"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/forward"
 )
 
 // requestACLPhase confirms a server of an older version for a client agent. The route needs no token and no leader.

@@ -14,7 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/remoteops"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/openapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/openapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/dnsapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 	"github.com/ctl-sh/ctl/internal/server/history"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/state/query"
 
-	"github.com/ctl-sh/ctl/internal/httpserver"
+	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
 // constant is a route whose response is like that of reading one key.

@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/httpserver"
+	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/httpserver"
-	"github.com/ctl-sh/ctl/internal/parking"
+	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
+	"github.com/ctl-sh/ctl/internal/httpapi/parking"
 	"github.com/ctl-sh/ctl/internal/state/query"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/state/query"
 
-	"github.com/ctl-sh/ctl/internal/httpserver"
+	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
 // parkedRoute is a route whose blocking reads are parked immediately.

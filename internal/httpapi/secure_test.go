@@ -16,7 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 
-	"github.com/ctl-sh/ctl/internal/httpserver"
+	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
 // secured is an HTTP server with a port for plain HTTP and one for TLS. It records refused

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/httpserver"
+	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
 // TestClientsThatDoNotRead opens many connections that misbehave in the same way. Other clients

@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/httpserver"
+	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
 // lists returns routes for large responses. encoded counts the bodies that were encoded.

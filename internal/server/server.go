@@ -20,7 +20,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
-	"github.com/ctl-sh/ctl/internal/forward"
+	"github.com/ctl-sh/ctl/internal/httpapi/forward"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/operatorapi"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
 	"github.com/ctl-sh/ctl/internal/server/leader"

@@ -8,7 +8,7 @@ import (
 
 // TestDocumentIsValid checks the description of the HTTP API with the library that oapi-codegen uses.
 func TestDocumentIsValid(t *testing.T) {
-	document, err := openapi3.NewLoader().LoadFromFile("../../../internal/openapi/openapi.json")
+	document, err := openapi3.NewLoader().LoadFromFile("../../../internal/httpapi/openapi/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}

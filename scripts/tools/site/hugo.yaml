@@ -33,6 +33,6 @@ module:
     - {source: scripts/tools/site/node_modules/minisearch/dist/es, target: assets/minisearch}
     - {source: scripts/tools/site/node_modules/minisearch/LICENSE.txt, target: static/minisearch-license.txt}
     # files that pages link to; links to other files lead to GitHub
-    - {source: internal/openapi/openapi.json, target: assets/internal/openapi/openapi.json}
+    - {source: internal/httpapi/openapi/openapi.json, target: assets/internal/httpapi/openapi/openapi.json}
     - {source: deploy, target: assets/deploy}
     - {source: internal/webui/app/src/ui/ui.css, target: assets/ui.css}

@@ -25,8 +25,8 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/ctl-sh/ctl/internal/bodycache"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/bodycache"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/leader"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/ctl-sh/ctl/internal/bodycache"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/bodycache"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"

@@ -55,7 +55,7 @@ func TestGeneratedClient(t *testing.T) {
 // with a member that it does not know.
 func TestDescribedMembersAreAccepted(t *testing.T) {
 	t.Parallel()
-	d, err := openapitest.Read("../../../openapi/openapi.json")
+	d, err := openapitest.Read("../../../httpapi/openapi/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}

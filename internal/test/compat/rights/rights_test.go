@@ -149,7 +149,7 @@ type agent struct {
 
 func newAgent(t *testing.T, address string) *agent {
 	t.Helper()
-	described, err := openapitest.Read("../../../openapi/openapi.json")
+	described, err := openapitest.Read("../../../httpapi/openapi/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,7 +210,7 @@ func (a *agent) compareDescription(req *http.Request, sent []byte, resp *http.Re
 		err = errors.Join(err, a.described.Request(req.Method, req.URL.EscapedPath(), sent))
 	}
 	if err != nil {
-		a.Errorf("change internal/openapi/api.txt: %v", err)
+		a.Errorf("change internal/httpapi/openapi/api.txt: %v", err)
 	}
 }
 

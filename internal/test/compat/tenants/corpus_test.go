@@ -129,7 +129,7 @@ func (c *corpus) loadOperations(t *testing.T) {
 		Paths      map[string]object
 		Components struct{ Schemas, Parameters object }
 	}
-	if err := json.Unmarshal([]byte(readFile(t, "../../../openapi/openapi.json")), &document); err != nil {
+	if err := json.Unmarshal([]byte(readFile(t, "../../../httpapi/openapi/openapi.json")), &document); err != nil {
 		t.Fatal(err)
 	}
 	c.schemas = document.Components.Schemas

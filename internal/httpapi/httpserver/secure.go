@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/parking"
+	"github.com/ctl-sh/ctl/internal/httpapi/parking"
 	"github.com/ctl-sh/ctl/internal/util/connlimit"
 )
 

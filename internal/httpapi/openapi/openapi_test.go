@@ -50,7 +50,7 @@ func TestEntriesAreAsDescribed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile("../api/entry/testdata/observed.txt")
+	text, err := os.ReadFile("../../api/entry/testdata/observed.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/parking"
+	"github.com/ctl-sh/ctl/internal/httpapi/parking"
 )
 
 // lot is a Lot with a way to connect to it.

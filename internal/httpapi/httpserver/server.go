@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/parking"
+	"github.com/ctl-sh/ctl/internal/httpapi/parking"
 	"github.com/ctl-sh/ctl/internal/util/connlimit"
 )
 
