@@ -12,13 +12,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/agentapi"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/mesh/xds"
+	"github.com/ctl-sh/ctl/internal/mesh/xds/envoy"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/alpn"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
-	"github.com/ctl-sh/ctl/internal/xds"
-	"github.com/ctl-sh/ctl/internal/xds/envoy"
 )
 
 // proxyPorts are the ports from which Envoy proxies get their configuration. Other clusters use the one with TLS, too.

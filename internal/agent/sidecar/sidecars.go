@@ -13,8 +13,8 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/proxy"
-	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/mesh/proxy"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 

@@ -17,11 +17,11 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/mesh/xds"
+	"github.com/ctl-sh/ctl/internal/mesh/xds/proxyless"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
-	"github.com/ctl-sh/ctl/internal/xds"
-	"github.com/ctl-sh/ctl/internal/xds/proxyless"
 )
 
 type grpcOptions struct {

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/proxycfg"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 )
 
 // overHTTP is a selfapi.Transport to the agent with the address.

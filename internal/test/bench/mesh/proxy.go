@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/proxycfg"
-	"github.com/ctl-sh/ctl/internal/xds"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/mesh/xds"
 )
 
 // proxy receives the configuration of a proxy like Envoy or the built-in proxy.

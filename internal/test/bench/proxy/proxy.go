@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/mesh/proxy"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
-	"github.com/ctl-sh/ctl/internal/proxy"
-	"github.com/ctl-sh/ctl/internal/proxycfg"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/util/watchable"

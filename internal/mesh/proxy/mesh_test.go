@@ -1,0 +1,323 @@
+package proxy_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/mesh/proxy"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
+	"github.com/ctl-sh/ctl/internal/state/intention"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// patience limits every wait of the tests.
+const patience = 30 * time.Second
+
+const domain = "11111111-2222-3333-4444-555555555555.consul"
+
+// authority is a certificate authority of a mesh.
+type authority struct {
+	testing.TB
+	*issue.Authority
+}
+
+func newAuthority(t testing.TB) authority { return authorityOf(t, domain) }
+
+func authorityOf(t testing.TB, domain string) authority {
+	t.Helper()
+	a, err := issue.NewAuthority(issue.AuthorityOptions{Domain: domain, Life: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return authority{t, a}
+}
+
+// roots returns the roots of authorities.
+func roots(all ...authority) *proxycfg.Roots {
+	r := &proxycfg.Roots{Pool: x509.NewCertPool(), TrustDomain: domain}
+	for _, a := range all {
+		r.Pool.AddCert(a.Cert)
+	}
+	return r
+}
+
+func uri(service string) string { return "spiffe://" + domain + "/ns/default/dc/dc1/svc/" + service }
+
+// leaf returns a certificate with an identity, and expired one that has just expired.
+func (a authority) leaf(uri string) *proxycfg.Leaf    { return a.valid(uri, time.Hour) }
+func (a authority) expired(uri string) *proxycfg.Leaf { return a.valid(uri, time.Second) }
+
+func (a authority) valid(uri string, life time.Duration) *proxycfg.Leaf {
+	a.Helper()
+	c, err := a.IssueURI(uri, nil, life)
+	if err != nil {
+		a.Fatal(err)
+	}
+	return &proxycfg.Leaf{Certificate: *c, URI: uri}
+}
+
+// listen opens a port on the loopback interface until the end of the test.
+func listen(t testing.TB) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+func portOf(a net.Addr) int { return a.(*net.TCPAddr).Port }
+
+// ports contains the results of freePort.
+var ports sync.Map
+
+// freePort returns a port on which no process listens. It is below those that the system gives to parallel tests for connections
+// and for listeners without a port.
+func freePort(t testing.TB) int {
+	t.Helper()
+	for {
+		port := 10000 + rand.IntN(20000)
+		if _, used := ports.LoadOrStore(port, true); used {
+			continue
+		}
+		if l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil {
+			_ = l.Close()
+			return port
+		}
+	}
+}
+
+// sidecar is a proxy with a snapshot that the test changes.
+type sidecar struct {
+	testing.TB
+	state signal.Value[proxycfg.State]
+	port  int
+	log   logs
+	// needed is the last argument of Config.Need.
+	needed signal.Value[string]
+	// stop stops the proxy that run started last, and ended is closed at its end.
+	stop  context.CancelFunc
+	ended chan struct{}
+}
+
+// startSidecar starts a proxy for a service whose application has the port application. change completes its snapshot.
+func startSidecar(t testing.TB, a authority, service string, application int, change ...func(*proxycfg.Snapshot)) *sidecar {
+	t.Helper()
+	s := &sidecar{TB: t, port: freePort(t)}
+	s.set(&proxycfg.Snapshot{
+		Registration: &proxycfg.Registration{
+			ID: service + "-proxy", Kind: proxycfg.Sidecar, Address: "127.0.0.1", Port: s.port,
+			Proxy: proxycfg.Settings{DestinationServiceName: service, LocalServicePort: application, Config: map[string]any{}},
+		},
+		Datacenter: "dc1", Roots: roots(a), Leaf: a.leaf(uri(service)), Rules: &intention.Rules{Allow: true},
+	}, change...)
+	s.run(patience)
+	return s
+}
+
+// run starts a proxy that waits for open connections at its end.
+func (s *sidecar) run(drain time.Duration) {
+	p := proxy.New(proxy.Config{
+		State:  &s.state,
+		Need:   s.needed.Set,
+		Drain:  drain,
+		Logger: slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+	})
+	ctx, stop := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	s.stop, s.ended = stop, ended
+	go func() {
+		defer close(ended)
+		_ = p.Run(ctx) // has no errors
+	}()
+	s.Cleanup(func() {
+		stop()
+		<-ended
+	})
+}
+
+// set publishes a snapshot with changes.
+func (s *sidecar) set(snapshot *proxycfg.Snapshot, change ...func(*proxycfg.Snapshot)) {
+	for _, f := range change {
+		f(snapshot)
+	}
+	s.state.Set(proxycfg.State{Snapshot: snapshot})
+}
+
+// change publishes a changed copy of the snapshot, and waits until the proxy uses it. f must replace what pointers refer to.
+func (s *sidecar) change(f func(*proxycfg.Snapshot)) {
+	s.Helper()
+	const used = "the proxy uses a new configuration"
+	s.logged(used, 1)
+	before := s.log.count(used)
+	next := *s.state.Get().Snapshot
+	s.set(&next, f)
+	s.logged(used, before+1)
+}
+
+// allow is a change that sets the rules. Sources are denied with a minus sign before their name.
+func allow(byDefault bool, sources ...string) func(*proxycfg.Snapshot) {
+	rules := &intention.Rules{Allow: byDefault}
+	for _, source := range sources {
+		name, denied := strings.CutPrefix(source, "-")
+		action := intention.Allow
+		if denied {
+			action = intention.Deny
+		}
+		rules.Intentions = append(rules.Intentions, intention.Intention{SourceName: name, DestinationName: "db", Action: action, Precedence: 9})
+	}
+	return func(s *proxycfg.Snapshot) { s.Rules = rules }
+}
+
+// instance is an instance of db on a port.
+func instance(port int) proxycfg.Endpoint {
+	return proxycfg.Endpoint{Address: "127.0.0.1", Port: port, Service: "db", Passing: true, Weight: 1, ID: strconv.Itoa(port)}
+}
+
+// upstream returns an upstream db at a port of the application, with the instances of each target. The first target is the
+// preferred one.
+func upstream(port int, targets ...[]proxycfg.Endpoint) *proxycfg.Upstream {
+	u := &proxycfg.Upstream{
+		UpstreamSettings: proxycfg.UpstreamSettings{DestinationType: "service", DestinationName: "db", LocalBindPort: port},
+		Endpoints:        map[string]*proxycfg.Endpoints{},
+		Chain:            &discochain.Chain{StartNode: "resolver:db", Targets: map[string]*discochain.Target{}},
+	}
+	r := &discochain.Resolver{ConnectTimeout: entry.Duration(patience), Target: "0", Failover: &discochain.Failover{}}
+	u.Chain.Nodes = map[string]*discochain.Node{"resolver:db": {Type: discochain.TypeResolver, Resolver: r}}
+	for i, instances := range targets {
+		id := strconv.Itoa(i)
+		u.Chain.Targets[id] = &discochain.Target{ID: id, Service: "db", Datacenter: "dc1"}
+		u.Endpoints[id] = &proxycfg.Endpoints{Instances: instances}
+		if i > 0 {
+			r.Failover.Targets = append(r.Failover.Targets, id)
+		}
+	}
+	return u
+}
+
+// calls is a change that sets the upstreams.
+func calls(all ...*proxycfg.Upstream) func(*proxycfg.Snapshot) {
+	return func(s *proxycfg.Snapshot) { s.Upstreams = all }
+}
+
+// logs collects log lines.
+type logs struct {
+	mu    sync.Mutex
+	lines []string
+	added signal.Value[int]
+}
+
+// Write implements io.Writer.
+func (l *logs) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	l.lines = append(l.lines, string(p))
+	n := len(l.lines)
+	l.mu.Unlock()
+	l.added.Set(n)
+	return len(p), nil
+}
+
+func (l *logs) count(text string) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, line := range l.lines {
+		if strings.Contains(line, text) {
+			n++
+		}
+	}
+	return n
+}
+
+// logged waits until n lines contain a text.
+func (s *sidecar) logged(text string, n int) {
+	s.Helper()
+	limit := time.After(patience)
+	for {
+		_, more := s.log.added.Watch()
+		if s.log.count(text) >= n {
+			return
+		}
+		select {
+		case <-more:
+		case <-limit:
+			s.Fatalf("%d lines with %q, want %d, in:\n%s", s.log.count(text), text, n, strings.Join(s.log.lines, ""))
+		}
+	}
+}
+
+// application is the application behind a proxy: it accepts connections and leaves them to the test.
+type application struct {
+	testing.TB
+	net.Listener
+	accepted chan net.Conn
+}
+
+func newApplication(t testing.TB) *application {
+	t.Helper()
+	a := &application{TB: t, Listener: listen(t), accepted: make(chan net.Conn, 100)}
+	go func() {
+		for {
+			c, err := a.Accept()
+			if err != nil {
+				return
+			}
+			a.accepted <- c
+		}
+	}()
+	return a
+}
+
+func (a *application) port() int { return portOf(a.Addr()) }
+
+// next returns the next connection.
+func (a *application) next() *net.TCPConn {
+	a.Helper()
+	select {
+	case c := <-a.accepted:
+		a.Cleanup(func() { _ = c.Close() })
+		_ = c.SetDeadline(time.Now().Add(patience)) // the connection is open
+		return c.(*net.TCPConn)
+	case <-time.After(patience):
+		a.Fatal("no connection arrives at the application")
+		return nil
+	}
+}
+
+// connect opens a connection to a port, and waits until there is a listener.
+func connect(t testing.TB, port int) *net.TCPConn {
+	t.Helper()
+	for end := time.Now().Add(patience); ; {
+		c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(port))
+		if err == nil {
+			t.Cleanup(func() { _ = c.Close() })
+			_ = c.SetDeadline(time.Now().Add(patience)) // the connection is open
+			return c.(*net.TCPConn)
+		}
+		if time.Now().After(end) {
+			t.Fatal(err)
+		}
+		<-time.After(time.Millisecond)
+	}
+}
+
+// client returns the TLS configuration of a program with a certificate.
+func client(leaf *proxycfg.Leaf) *tls.Config {
+	return &tls.Config{Certificates: []tls.Certificate{leaf.Certificate}, InsecureSkipVerify: true} //nolint:gosec // the test checks the server
+}

@@ -1,0 +1,128 @@
+package relay_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/mesh/proxy/relay"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
+)
+
+// slow is a connection whose peer reads so slowly that every deadline for a write passes.
+type slow struct{ *net.TCPConn }
+
+// SetWriteDeadline implements net.Conn.
+func (s slow) SetWriteDeadline(d time.Time) error {
+	if !d.IsZero() {
+		d = time.Unix(1, 0)
+	}
+	return s.TCPConn.SetWriteDeadline(d)
+}
+
+// connected returns both ends of a connection.
+func connected(t testing.TB) (client, server *net.TCPConn) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	one, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	other, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = one.Close(), other.Close() })
+	return one.(*net.TCPConn), other.(*net.TCPConn)
+}
+
+// TestEndWaitsForSlowPeer ends the data before the peer has read it.
+func TestEndWaitsForSlowPeer(t *testing.T) {
+	t.Parallel()
+	a, err := issue.NewAuthority(issue.AuthorityOptions{Domain: "x", Life: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate, err := a.IssueURI("spiffe://x", nil, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	application, local := connected(t)
+	client, remote := connected(t)
+	peer := tls.Client(client, &tls.Config{InsecureSkipVerify: true})                            //nolint:gosec // the identity does not matter
+	to := relay.Server(slow{remote}, &tls.Config{Certificates: []tls.Certificate{*certificate}}) //nolint:gosec // the version does not matter
+	ready := make(chan error, 1)
+	go func() { ready <- peer.Handshake() }()
+	if err := errors.Join(to.Handshake(time.Minute), <-ready); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	relay.Join(relay.Plain(local), to, func(err error) { ended <- err })
+	if _, err := io.WriteString(application, "data"); err != nil {
+		t.Fatal(err)
+	}
+	_ = application.CloseWrite() // the peer notices a failure
+	if got, err := io.ReadAll(peer); string(got) != "data" || err != nil {
+		t.Errorf("received %q, %v, want all data and its end", got, err)
+	}
+	_ = peer.CloseWrite() // the relay notices a failure
+	if err := <-ended; err != nil {
+		t.Errorf("the relay ended with %v", err)
+	}
+}
+
+// plainRelay returns the ends of a relay without TLS, and a channel with its result.
+func plainRelay(t testing.TB) (sender, receiver *net.TCPConn, ended <-chan error) {
+	sender, in := connected(t)
+	out, receiver := connected(t)
+	result := make(chan error, 1)
+	relay.Join(relay.Plain(in), relay.Plain(out), func(err error) { result <- err })
+	return sender, receiver, result
+}
+
+// TestPlainStreamKeepsItsOrder sends much more than a buffer holds, so that the relay both copies and splices.
+func TestPlainStreamKeepsItsOrder(t *testing.T) {
+	t.Parallel()
+	sender, receiver, ended := plainRelay(t)
+	want := make([]byte, 16<<20+1)
+	rand.Read(want)
+	go func() { // the receiver notices a failure
+		_, _ = sender.Write(want)
+		_ = sender.CloseWrite()
+	}()
+	if got, err := io.ReadAll(receiver); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("received %d bytes, %v, want the %d bytes that were sent, and their end", len(got), err, len(want))
+	}
+	_ = receiver.CloseWrite() // the relay notices a failure
+	if err := <-ended; err != nil {
+		t.Errorf("the relay ended with %v", err)
+	}
+}
+
+// BenchmarkPlain passes a stream as a mesh gateway does. Its time includes that of the sender and the receiver.
+func BenchmarkPlain(b *testing.B) {
+	sender, receiver, _ := plainRelay(b)
+	go func() { // ends with the connection
+		for buf := make([]byte, 1<<20); ; {
+			if _, err := receiver.Read(buf); err != nil {
+				return
+			}
+		}
+	}()
+	block := make([]byte, 1<<20)
+	b.SetBytes(int64(len(block)))
+	for b.Loop() {
+		if _, err := sender.Write(block); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,299 @@
+package proxycfg_test
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"maps"
+	"math/big"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// fakeAgent is an HTTP API in memory. Its objects have a path, with the parameters that select an instance list, and an
+// index of their own. Reads with the last index or hash block.
+type fakeAgent struct {
+	mu      sync.Mutex
+	index   uint64
+	objects map[string]object
+	// changed contains a channel for each object that is read. It is closed by the next change.
+	changed map[string]chan struct{}
+	// reading counts the requests that wait, by object.
+	reading map[string]int
+	// lost fails all requests without a response.
+	lost error
+	// stuck is an object whose requests get no response.
+	stuck string
+}
+
+// object is a response. A kind other than Internal makes it an error with the body as text.
+type object struct {
+	body  string
+	kind  failure.Kind
+	index uint64
+}
+
+func newFake() *fakeAgent {
+	return &fakeAgent{index: 10, objects: map[string]object{}, changed: map[string]chan struct{}{}, reading: map[string]int{}}
+}
+
+// set changes the response for an object, fail makes requests for it fail, and lose all requests.
+func (f *fakeAgent) set(path, body string) { f.change(path, object{body: body}) }
+func (f *fakeAgent) fail(path string, kind failure.Kind, text string) {
+	f.change(path, object{body: text, kind: kind})
+}
+
+func (f *fakeAgent) lose(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.lost = err
+	for path := range f.changed {
+		f.wake(path)
+	}
+}
+
+func (f *fakeAgent) change(path string, o object) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.index++
+	o.index = f.index
+	f.objects[path] = o
+	f.wake(path)
+}
+
+// wake ends the requests that wait for a change of an object.
+func (f *fakeAgent) wake(path string) {
+	if c := f.changed[path]; c != nil {
+		close(c)
+		delete(f.changed, path)
+	}
+}
+
+// waiting returns the objects for which requests wait, sorted.
+func (f *fakeAgent) waiting() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Sorted(maps.Keys(f.reading))
+}
+
+// Do implements selfapi.Transport.
+func (f *fakeAgent) Do(ctx context.Context, _, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
+	for _, param := range []string{"dc", "compile-dc", "peer", "filter"} {
+		if value := q.Get(param); value != "" {
+			path += " " + param + "=" + value
+		}
+	}
+	if len(body) > 0 {
+		path += " " + string(body)
+	}
+	deadline := time.NewTimer(time.Hour)
+	if text := q.Get("wait"); text != "" {
+		wait, _ := time.ParseDuration(text)
+		deadline.Reset(wait)
+	}
+	defer deadline.Stop()
+	if path == f.stuck {
+		<-ctx.Done()
+		return 0, nil, nil, ctx.Err()
+	}
+	for {
+		f.mu.Lock()
+		o, found := f.objects[path]
+		if f.changed[path] == nil {
+			f.changed[path] = make(chan struct{})
+		}
+		changed, lost := f.changed[path], f.lost
+		f.mu.Unlock()
+		at := strconv.FormatUint(o.index, 10)
+		switch {
+		case lost != nil:
+			return 0, nil, nil, lost
+		case !found:
+			return http.StatusNotFound, nil, []byte("not found: " + path), nil
+		case o.kind != failure.Internal:
+			return o.kind.HTTPStatus(), http.Header{httpapi.KindHeader: {o.kind.String()}}, []byte(o.body), nil
+		case q.Get("index") != at && q.Get("hash") != at:
+			return http.StatusOK, http.Header{"X-Consul-Index": {at}, "X-Consul-Contenthash": {at}}, []byte(o.body), nil
+		}
+		f.count(path, 1)
+		select {
+		case <-changed:
+			f.count(path, -1)
+		case <-deadline.C:
+			f.count(path, -1)
+			return http.StatusOK, http.Header{"X-Consul-Index": {at}, "X-Consul-Contenthash": {at}}, []byte(o.body), nil
+		case <-ctx.Done():
+			f.count(path, -1)
+			return 0, nil, nil, ctx.Err()
+		}
+	}
+}
+
+func (f *fakeAgent) count(path string, n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.reading[path] += n; f.reading[path] == 0 {
+		delete(f.reading, path)
+	}
+}
+
+// Paths of objects.
+const (
+	registrationPath = "/v1/agent/service/web-proxy"
+	selfPath         = "/v1/agent/self"
+	rootsPath        = "/v1/agent/connect/ca/roots"
+	leafPath         = "/v1/agent/connect/ca/leaf/web"
+	rulesPath        = "/v1/ctl/intentions/web"
+	meshPath         = "/v1/config/mesh/mesh"
+	apiChainPath     = "/v1/discovery-chain/api"
+	apiPath          = "/v1/health/connect/api"
+)
+
+// registration returns the registration of a proxy for web with upstreams, each as JSON.
+func registration(upstreams ...string) string {
+	return `{"Kind":"connect-proxy","ID":"web-proxy","Service":"web-sidecar-proxy","Port":21000,"Datacenter":"dc1","ContentHash":"x",
+		"Proxy":{"DestinationServiceName":"web","LocalServicePort":80,"Upstreams":[` + strings.Join(upstreams, ",") + `]}}`
+}
+
+// chain returns a discovery chain with targets, each as SERVICE[/FILTER][@DATACENTER]. The first one is that of the start node.
+func chain(targets ...string) string {
+	all := map[string]any{}
+	for _, id := range targets {
+		rest, dc, _ := strings.Cut(id, "@")
+		service, filter, _ := strings.Cut(rest, "/")
+		if dc == "" {
+			dc = "dc1"
+		}
+		all[id] = map[string]any{"ID": id, "Service": service, "Datacenter": dc, "Subset": map[string]string{"Filter": filter}, "ConnectTimeout": "5s"}
+	}
+	text, _ := json.Marshal(map[string]any{"Chain": map[string]any{
+		"ServiceName": targets[0], "StartNode": "resolver:" + targets[0], "Targets": all,
+		"Nodes": map[string]any{"resolver:" + targets[0]: map[string]any{"Type": "resolver", "Resolver": map[string]string{"Target": targets[0], "ConnectTimeout": "5s"}}},
+	}})
+	return string(text)
+}
+
+// sidecars returns proxies for a service at addresses.
+func sidecars(service string, addresses ...string) string {
+	list := make([]string, 0, len(addresses))
+	for _, a := range addresses {
+		list = append(list, fmt.Sprintf(`{"Node":{"Node":"n-%[2]s","Address":%[2]q},"Service":{"ID":"%[1]s-proxy","Service":"%[1]s-sidecar-proxy","Kind":"connect-proxy",
+			"Port":21000,"Weights":{"Passing":1,"Warning":1},"Proxy":{"DestinationServiceName":%[1]q}},"Checks":[{"Status":"passing"}]}`, service, a))
+	}
+	return "[" + strings.Join(list, ",") + "]"
+}
+
+// certificate returns a self-signed certificate and its key.
+func certificate(t testing.TB, valid time.Duration) (cert, key string) {
+	t.Helper()
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := time.Now()
+	template := &x509.Certificate{SerialNumber: big.NewInt(now.UnixNano()), NotBefore: now.Add(-time.Minute), NotAfter: now.Add(valid)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	secret, err := x509.MarshalPKCS8PrivateKey(private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}))
+}
+
+// jsonOf returns JSON with pairs of keys and values.
+func jsonOf(pairs ...any) string {
+	members := map[string]any{}
+	for i := 0; i < len(pairs); i += 2 {
+		members[pairs[i].(string)] = pairs[i+1]
+	}
+	text, _ := json.Marshal(members)
+	return string(text)
+}
+
+func leaf(t testing.TB, valid time.Duration) string {
+	cert, key := certificate(t, valid)
+	return jsonOf("CertPEM", cert, "PrivateKeyPEM", key, "ServiceURI", "spiffe://x.consul/ns/default/dc/dc1/svc/web")
+}
+
+func roots(t testing.TB) string {
+	cert, _ := certificate(t, 1000*time.Hour)
+	return jsonOf("ActiveRootID", "a", "TrustDomain", "x.consul", "Roots", []any{map[string]string{"ID": "a", "RootCert": cert}})
+}
+
+const api = `{"DestinationType":"service","DestinationName":"api","LocalBindPort":9191,"Config":null,"MeshGateway":{}}`
+
+// complete fills the fake with everything for a proxy of web that calls api. Its leaf is valid for an hour.
+func complete(t testing.TB) *fakeAgent {
+	f := newFake()
+	f.set(registrationPath, registration(api))
+	f.set(selfPath, `{"Config":{"NodeName":"node1"}}`)
+	f.set(rootsPath, roots(t))
+	f.set(leafPath, leaf(t, time.Hour))
+	f.set(rulesPath, `{"Allow":true,"Intentions":[]}`)
+	f.set(meshPath, `{"Kind":"mesh","TransparentProxy":{"MeshDestinationsOnly":true}}`)
+	f.set(apiChainPath, chain("api"))
+	f.set(apiPath, sidecars("api", "10.0.0.1"))
+	return f
+}
+
+// running is a Watcher that runs.
+type running struct {
+	*proxycfg.Watcher
+	stop func()
+}
+
+func (r *running) snapshot() *proxycfg.Snapshot { return r.state().Snapshot }
+
+func (r *running) state() proxycfg.State {
+	synctest.Wait()
+	return r.State.Get()
+}
+
+// run starts a Watcher in a bubble, which must be stopped.
+func run(t testing.TB, c proxycfg.Config) *running {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &running{Watcher: proxycfg.New(c)}
+	var done sync.WaitGroup
+	done.Go(func() {
+		if err := r.Run(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+	r.stop = func() { cancel(); done.Wait() }
+	return r
+}
+
+// inBubble runs test with the Watcher of a proxy for web at f, in fake time.
+func inBubble(t *testing.T, test func(t *testing.T, f *fakeAgent, w *running)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := complete(t)
+		w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+		defer w.stop()
+		test(t, f, w)
+	})
+}

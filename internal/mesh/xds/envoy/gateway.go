@@ -1,0 +1,489 @@
+package envoy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	listener "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	hcm "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	tls "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/mesh/xds"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
+)
+
+// gateway adds the ports of an ingress or API gateway. The clusters of its services exist already.
+func (t *translation) gateway() {
+	for _, l := range t.Gateway.Listeners {
+		if err := t.gatewayPort(l); err != nil {
+			t.problem("port %d of the gateway %s: %w", l.Port, t.Registration.Service, err)
+		}
+	}
+}
+
+// gatewayPort adds a port, or fails without opening it.
+func (t *translation) gatewayPort(from *proxycfg.GatewayListener) error {
+	if len(from.Upstreams) == 0 {
+		return nil // it leads nowhere yet
+	}
+	if e, ok := t.Gateway.Entry.(*entry.APIGateway); ok {
+		for i := range e.Listeners {
+			if x := &e.Listeners[i]; x.Name == from.Name && x.RequiresJWT() {
+				return errNoTokens
+			}
+		}
+	}
+	secure, err := t.clientTLS(from)
+	if err != nil {
+		return err
+	}
+	host := t.Registration.Address
+	if !isIP(host) {
+		host = anyAddress
+	}
+	at, place := listenAt(host, from.Port, "", "")
+	l := &listener.Listener{Address: at, TrafficDirection: core.TrafficDirection_OUTBOUND}
+	chain := &listener.FilterChain{TransportSocket: secure}
+	l.FilterChains = []*listener.FilterChain{chain}
+	if !isHTTP(from.Protocol) {
+		u := from.Upstreams[0]
+		to := t.outgoing(u)
+		if to == nil || len(to.routes) > 0 {
+			return fmt.Errorf("connections cannot be sent to %s", u.DestinationName)
+		}
+		chain.Filters = []*listener.Filter{to.filter}
+		l.Name = id(u) + ":" + place
+		t.add(xds.Listeners, l.Name, l)
+		return nil
+	}
+	hosts := t.virtualHosts(from)
+	name := strconv.Itoa(from.Port)
+	t.add(xds.Routes, name, &route.RouteConfiguration{Name: name, VirtualHosts: hosts, ValidateClusters: wrapperspb.Bool(true)})
+	m := httpManager("ingress_upstream_"+name, from.Protocol)
+	if _, ok := t.Gateway.Entry.(*entry.APIGateway); ok { // its routes may compare paths in order to protect them
+		normalize(m, t.normalization())
+	}
+	m.RouteSpecifier = &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: ADS(), RouteConfigName: name}}
+	chain.Filters = []*listener.Filter{networkFilter(httpManagerName, m)}
+	l.Name = from.Protocol + ":" + place
+	t.add(xds.Listeners, l.Name, l, name)
+	return nil
+}
+
+// normalization returns the settings of the mesh for the normal form of requests.
+func (t *translation) normalization() *entry.RequestNormalization {
+	if t.Mesh == nil || t.Mesh.HTTP == nil || t.Mesh.HTTP.Incoming == nil {
+		return nil
+	}
+	return t.Mesh.HTTP.Incoming.RequestNormalization
+}
+
+// clientTLS returns the TLS settings of a port for clients outside the mesh, or nil without TLS.
+func (t *translation) clientTLS(l *proxycfg.GatewayListener) (*core.TransportSocket, error) {
+	if !l.TLS {
+		return nil, nil
+	}
+	common := &tls.CommonTlsContext{TlsParams: &tls.TlsParameters{}}
+	limit := func(oldest, newest string, suites []string) {
+		common.TlsParams.TlsMinimumProtocolVersion = cmp.Or(tlsVersion(oldest), common.TlsParams.TlsMinimumProtocolVersion)
+		common.TlsParams.TlsMaximumProtocolVersion = cmp.Or(tlsVersion(newest), common.TlsParams.TlsMaximumProtocolVersion)
+		if len(suites) > 0 {
+			common.TlsParams.CipherSuites = suites
+		}
+	}
+	switch e := t.Gateway.Entry.(type) {
+	case *entry.IngressGateway:
+		own := e.TLS
+		limit(own.TLSMinVersion, own.TLSMaxVersion, own.CipherSuites)
+		for i := range e.Listeners {
+			if x := &e.Listeners[i]; x.Port == l.Port && x.TLS != nil {
+				limit(x.TLS.TLSMinVersion, x.TLS.TLSMaxVersion, x.TLS.CipherSuites)
+			}
+		}
+		if e.UsesSDS(l.Port) {
+			return nil, errors.New("certificates of other services (SDS) are not supported yet")
+		}
+		common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inline(t.Leaf.CertPEM), PrivateKey: inline(t.Leaf.KeyPEM)}}
+	case *entry.APIGateway:
+		for i := range e.Listeners {
+			if x := &e.Listeners[i]; x.Name == l.Name {
+				limit(x.TLS.MinVersion, x.TLS.MaxVersion, x.TLS.CipherSuites)
+			}
+		}
+		for _, c := range l.Certificates {
+			switch c := c.(type) {
+			case *entry.InlineCertificate:
+				common.TlsCertificates = append(common.TlsCertificates, &tls.TlsCertificate{CertificateChain: inline(c.Certificate), PrivateKey: inline(c.PrivateKey)})
+			case *entry.FileSystemCertificate:
+				common.TlsCertificates = append(common.TlsCertificates, &tls.TlsCertificate{CertificateChain: file(c.Certificate), PrivateKey: file(c.PrivateKey)})
+			}
+		}
+	}
+	if len(common.TlsCertificates) == 0 {
+		return nil, errors.New("it has no certificate")
+	}
+	if isHTTP(l.Protocol) {
+		common.AlpnProtocols = []string{"h2", "http/1.1"}
+	}
+	return transportSocket(Packed(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(false)})), nil
+}
+
+// file returns a file on the gateway's machine.
+func file(path string) *core.DataSource {
+	return &core.DataSource{Specifier: &core.DataSource_Filename{Filename: path}}
+}
+
+// domains returns the names by which clients reach a host at a port.
+func domains(hosts []string, port int) []string {
+	var list []string
+	for _, h := range hosts {
+		if list = append(list, h); h != "*" {
+			list = append(list, h+":"+strconv.Itoa(port))
+		}
+	}
+	return list
+}
+
+// virtualHosts returns the routes of a port by host name.
+func (t *translation) virtualHosts(l *proxycfg.GatewayListener) []*route.VirtualHost {
+	if e, ok := t.Gateway.Entry.(*entry.APIGateway); ok {
+		return t.boundHosts(e, l)
+	}
+	var list []*route.VirtualHost
+	for _, u := range l.Upstreams {
+		name := u.DestinationName
+		if u.Chain == nil {
+			continue // the Watcher reports it
+		}
+		routes, err := ChainRoutes(u.Chain)
+		if err != nil {
+			t.problem("service %s: %w", name, err)
+			continue
+		}
+		hosts := l.Hosts[name]
+		if len(hosts) == 0 {
+			hosts = []string{name + ".ingress.*"}
+		}
+		one := &route.VirtualHost{Name: name, Domains: domains(hosts, l.Port), Routes: routes}
+		if s := t.ingressService(l.Port, name); s != nil {
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headers(s.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headers(s.ResponseHeaders)
+		}
+		list = append(list, one)
+	}
+	return list
+}
+
+// ingressService returns the settings of a service at a port of an ingress gateway, or nil.
+func (t *translation) ingressService(port int, name string) *entry.IngressService {
+	e, _ := t.Gateway.Entry.(*entry.IngressGateway)
+	if e == nil {
+		return nil
+	}
+	var found *entry.IngressService
+	for i := range e.Listeners {
+		if e.Listeners[i].Port != port {
+			continue
+		}
+		for j := range e.Listeners[i].Services {
+			s := &e.Listeners[i].Services[j]
+			if strings.EqualFold(s.Name, name) || s.Name == entry.Wildcard && found == nil {
+				found = s
+			}
+		}
+	}
+	return found
+}
+
+// boundHosts returns the routes of a port of an API gateway by host name.
+func (t *translation) boundHosts(e *entry.APIGateway, l *proxycfg.GatewayListener) []*route.VirtualHost {
+	standard := []string{"*"}
+	for i := range e.Listeners {
+		if x := &e.Listeners[i]; x.Name == l.Name && x.Hostname != "" {
+			standard = []string{x.Hostname}
+		}
+	}
+	byHost := map[string][]*route.Route{}
+	for _, bound := range l.Routes {
+		r, ok := bound.(*entry.HTTPRoute)
+		if !ok {
+			continue
+		}
+		routes, err := httpRoutes(l, r)
+		if err != nil {
+			t.problem("route %s: %w", r.Name, err)
+		}
+		denials := deniedRoutes(r)
+		if err != nil && len(denials) == 0 {
+			continue
+		}
+		hosts := r.Hostnames
+		if len(hosts) == 0 {
+			hosts = standard
+		}
+		for _, h := range hosts {
+			byHost[h] = slices.Concat(denials, byHost[h], routes)
+		}
+	}
+	var list []*route.VirtualHost
+	for _, h := range slices.Sorted(maps.Keys(byHost)) {
+		list = append(list, &route.VirtualHost{Name: h, Domains: domains([]string{h}, l.Port), Routes: byHost[h]})
+	}
+	return list
+}
+
+// deniedRoutes returns routes that deny the requests which need a JWT. Without them, these requests could reach the
+// service through a less specific route.
+func deniedRoutes(r *entry.HTTPRoute) (list []*route.Route) {
+	for i := range r.Rules {
+		if !r.Rules[i].RequiresJWT() {
+			continue
+		}
+		for _, m := range routeMatches(&r.Rules[i]) {
+			list = append(list, &route.Route{
+				Match:  m,
+				Action: &route.Route_DirectResponse{DirectResponse: &route.DirectResponseAction{Status: http.StatusForbidden}},
+			})
+		}
+	}
+	return list
+}
+
+// routeMatches returns the conditions of a rule. A rule without any matches all requests.
+func routeMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
+	matches := rule.Matches
+	if len(matches) == 0 {
+		matches = []entry.HTTPRouteMatch{{}}
+	}
+	for i := range matches {
+		list = append(list, match(&entry.RouteMatch{HTTP: httpMatch(&matches[i])}))
+	}
+	return list
+}
+
+var errNoTokens = errors.New("JSON Web Tokens are not verified yet, so that no request could be allowed")
+
+// httpRoutes returns the routes of an entry for an API gateway.
+func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route, error) {
+	var list []*route.Route
+	for i := range r.Rules {
+		rule := &r.Rules[i]
+		if rule.RequiresJWT() {
+			return nil, errNoTokens
+		}
+		weighted := &route.WeightedCluster{}
+		for j := range rule.Services {
+			shares, err := shareOf(l, &rule.Services[j])
+			if err != nil {
+				return nil, err
+			}
+			weighted.Clusters = append(weighted.Clusters, shares...)
+		}
+		if len(weighted.Clusters) == 0 {
+			continue
+		}
+		action := &route.RouteAction{ClusterSpecifier: &route.RouteAction_WeightedClusters{WeightedClusters: weighted}}
+		d := &entry.RouteDestination{}
+		if f := rule.Filters.URLRewrite; f != nil {
+			d.PrefixRewrite = f.Path
+		}
+		if f := rule.Filters.TimeoutFilter; f != nil {
+			d.RequestTimeout, d.IdleTimeout = entry.Duration(f.RequestTimeout), entry.Duration(f.IdleTimeout)
+		}
+		if f := rule.Filters.RetryFilter; f != nil {
+			d.NumRetries, d.RetryOn, d.RetryOnStatusCodes, d.RetryOnConnectFailure = f.NumRetries, f.RetryOn, f.RetryOnStatusCodes, f.RetryOnConnectFailure
+		}
+		apply(action, d)
+		for _, m := range routeMatches(rule) {
+			one := &route.Route{Match: m, Action: &route.Route_Route{Route: action}}
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = filtered(rule.Filters.Headers)
+			if f := rule.ResponseFilters; f != nil {
+				one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = filtered(f.Headers)
+			}
+			list = append(list, one)
+		}
+	}
+	return list, nil
+}
+
+// shareOf returns the clusters that receive the share of a service.
+func shareOf(l *proxycfg.GatewayListener, s *entry.HTTPRouteService) ([]*route.WeightedCluster_ClusterWeight, error) {
+	i := slices.IndexFunc(l.Upstreams, func(u *proxycfg.Upstream) bool { return strings.EqualFold(u.DestinationName, s.Name) })
+	if i < 0 || l.Upstreams[i].Chain == nil {
+		return nil, fmt.Errorf("the service %s is not known yet", s.Name)
+	}
+	c := l.Upstreams[i].Chain
+	start := c.Nodes[c.StartNode]
+	if start == nil || start.Type == discochain.TypeRouter {
+		return nil, fmt.Errorf("the service %s has a router, which is not supported behind a route yet", s.Name)
+	}
+	const whole = 100
+	splits := start.Splits
+	if start.Type == discochain.TypeResolver {
+		splits = []*discochain.Split{{Weight: whole, NextNode: c.StartNode}}
+	}
+	var list []*route.WeightedCluster_ClusterWeight
+	for _, split := range splits {
+		next := c.Nodes[split.NextNode]
+		if next == nil || next.Resolver == nil || ClusterName(c, next.Resolver.Target) == "" {
+			return nil, fmt.Errorf("the target %s is not supported yet", split.NextNode)
+		}
+		one := &route.WeightedCluster_ClusterWeight{
+			Name:   ClusterName(c, next.Resolver.Target),
+			Weight: number(int(float64(max(s.Weight, 1)) * float64(split.Weight))),
+		}
+		one.RequestHeadersToAdd, one.RequestHeadersToRemove = filtered(s.Filters.Headers)
+		if f := s.ResponseFilters; f != nil {
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = filtered(f.Headers)
+		}
+		list = append(list, one)
+	}
+	return list, nil
+}
+
+// filtered returns the changes of headers by filters.
+func filtered(filters []entry.HeaderFilter) (add []*core.HeaderValueOption, remove []string) {
+	for _, f := range filters {
+		a, r := headers(&entry.HeaderChanges{Add: f.Add, Set: f.Set, Remove: f.Remove})
+		add, remove = append(add, a...), append(remove, r...)
+	}
+	return add, remove
+}
+
+// httpMatch converts a condition of an API gateway to that of a router.
+func httpMatch(m *entry.HTTPRouteMatch) *entry.HTTPMatch {
+	to := &entry.HTTPMatch{}
+	switch m.Path.Match {
+	case "exact":
+		to.PathExact = m.Path.Value
+	case "prefix":
+		to.PathPrefix = m.Path.Value
+	case "regex":
+		to.PathRegex = m.Path.Value
+	}
+	if m.Method != "" {
+		to.Methods = []string{m.Method}
+	}
+	for _, h := range m.Headers {
+		one := entry.HeaderMatch{Name: h.Name}
+		switch h.Match {
+		case "exact":
+			one.Exact = h.Value
+		case "prefix":
+			one.Prefix = h.Value
+		case "suffix":
+			one.Suffix = h.Value
+		case "regex":
+			one.Regex = h.Value
+		default:
+			one.Present = true
+		}
+		to.Header = append(to.Header, one)
+	}
+	for _, q := range m.Query {
+		one := entry.QueryParamMatch{Name: q.Name}
+		switch q.Match {
+		case "exact":
+			one.Exact = q.Value
+		case "regex":
+			one.Regex = q.Value
+		default:
+			one.Present = true
+		}
+		to.QueryParam = append(to.QueryParam, one)
+	}
+	return to
+}
+
+// terminating adds the port of a terminating gateway. Clients name the service in the TLS handshake, and the gateway acts as
+// that service: with its certificate and its intentions.
+func (t *translation) terminating() {
+	l := &listener.Listener{
+		TrafficDirection: core.TrafficDirection_INBOUND,
+		ListenerFilters:  []*listener.ListenerFilter{tlsInspector()},
+	}
+	for _, s := range t.Gateway.Services {
+		name := strings.Join([]string{s.Link.Name, "default", t.Datacenter, "internal", t.Roots.TrustDomain}, ".")
+		all := s.Endpoints
+		if d := s.Destination; d != nil {
+			all = proxycfg.Addresses(d.Port, d.Addresses...)
+			for _, address := range d.Addresses {
+				protocol := s.Protocol
+				if !isIP(address) {
+					protocol = protocolTCP // the application encrypts these connections itself
+				}
+				t.outsideService(l, s, proxycfg.DestinationName(address, name), protocol, proxycfg.Addresses(d.Port, address))
+			}
+		}
+		t.outsideService(l, s, name, s.Protocol, all)
+	}
+	if len(l.FilterChains) > 0 {
+		t.listen(l)
+	}
+}
+
+// outsideService adds to the port of a terminating gateway what happens with connections for a name in the TLS handshake: they go to
+// instances of a service outside the mesh.
+func (t *translation) outsideService(l *listener.Listener, s *proxycfg.GatewayService, name, protocol string, to *proxycfg.Endpoints) {
+	t.targetCluster(protocol, nil, outsideTarget(name, protocol, s, to))
+	if t.resources[xds.Clusters][name] == nil {
+		return
+	}
+	common := t.certificates(negotiated(protocol)...)
+	common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inline(s.Leaf.CertPEM), PrivateKey: inline(s.Leaf.KeyPEM)}}
+	t.meshTLS(common, true)
+	statistics := "upstream." + service(s.Link.Name, t.Datacenter)
+	chain := &listener.FilterChain{
+		FilterChainMatch: &listener.FilterChainMatch{ServerNames: []string{name}},
+		TransportSocket:  transportSocket(Packed(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)})),
+	}
+	if isHTTP(protocol) {
+		action := toCluster(name)
+		if !s.Link.DisableAutoHostRewrite && hasHostNames(to) {
+			action.HostRewriteSpecifier = &route.RouteAction_AutoHostRewrite{AutoHostRewrite: wrapperspb.Bool(true)}
+		}
+		routes := oneRoute(name, name, action)
+		routes.RequestHeadersToRemove = []string{"x-forwarded-client-cert"} // the certificates of callers are not for others
+		chain.Filters = []*listener.Filter{t.inboundHTTP(statistics, protocol, s.Rules, routes)}
+	} else {
+		chain.Filters = []*listener.Filter{t.connectionRules(s.Rules), tcpProxy(statistics, name)}
+	}
+	l.FilterChains = append(l.FilterChains, chain)
+}
+
+// hasHostNames reports whether the address of an instance is a host name.
+func hasHostNames(e *proxycfg.Endpoints) bool {
+	return e != nil && slices.ContainsFunc(e.Instances, func(i proxycfg.Endpoint) bool { return !isIP(i.Address) })
+}
+
+// outsideTarget returns instances of a service outside the mesh. If the entry names an authority, connections use TLS.
+func outsideTarget(name, protocol string, s *proxycfg.GatewayService, endpoints *proxycfg.Endpoints) *target {
+	to := &target{name: name, timeout: connectTimeout, endpoints: endpoints}
+	if s.Link.CAFile != "" {
+		common := &tls.CommonTlsContext{ValidationContextType: &tls.CommonTlsContext_ValidationContext{
+			ValidationContext: &tls.CertificateValidationContext{TrustedCa: file(s.Link.CAFile)},
+		}}
+		if s.Link.SNI != "" { // without it, every certificate of the CA would be accepted
+			common.GetValidationContext().MatchTypedSubjectAltNames = hostMatchers(s.Link.SNI)
+		}
+		if s.Link.CertFile != "" {
+			common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: file(s.Link.CertFile), PrivateKey: file(s.Link.KeyFile)}}
+		}
+		if isHTTP2(protocol) {
+			common.AlpnProtocols = []string{"h2"}
+		}
+		to.security = transportSocket(Packed(&tls.UpstreamTlsContext{CommonTlsContext: common, Sni: s.Link.SNI}))
+	}
+	return to
+}

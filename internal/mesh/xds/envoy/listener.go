@@ -1,0 +1,331 @@
+package envoy
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	listener "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	grpcbridge "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/grpc_http1_bridge/v3"
+	grpcstats "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/grpc_stats/v3"
+	metadata "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_to_metadata/v3"
+	router "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
+	originaldst "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/original_dst/v3"
+	tlsinspector "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/tls_inspector/v3"
+	connlimit "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/connection_limit/v3"
+	hcm "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	netrbac "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/rbac/v3"
+	tcp "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
+	tls "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	matcher "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	envoytype "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/mesh/xds"
+	"github.com/ctl-sh/ctl/internal/state/intention"
+)
+
+// anyAddress is the address of listeners on all interfaces.
+const anyAddress = "0.0.0.0"
+
+// publicListener is the name of the listener for other proxies, and of its parts.
+const publicListener = "public_listener"
+
+// publicListenerJSON is the setting that replaces that listener.
+const publicListenerJSON = "envoy_public_listener_json"
+
+// public adds the listener for other proxies.
+func (t *translation) public() {
+	c := settings(t.Registration.Proxy.Config)
+	host := cmp.Or(c.text("bind_address"), t.Registration.Address)
+	if !isIP(host) {
+		host = anyAddress
+	}
+	port, _ := c.number("bind_port")
+	at, place := listenAt(host, cmp.Or(port, t.Registration.Port), t.Registration.SocketPath, "")
+	other, rules := &listener.Listener{}, t.Rules
+	replaced := t.custom(c, publicListenerJSON, other)
+	if !replaced && c.text(publicListenerJSON) != "" {
+		// The unusable listener may have filters that restrict access, which the standard one lacks.
+		rules = &intention.Rules{}
+	}
+	chain := &listener.FilterChain{}
+	if n, _ := c.number("max_inbound_connections"); n > 0 {
+		chain.Filters = append(chain.Filters, networkFilter("envoy.filters.network.connection_limit", &connlimit.ConnectionLimit{
+			StatPrefix: "inbound_connection_limit", MaxConnections: wrapperspb.UInt64(uint64(n)), //nolint:gosec // not negative
+		}))
+	}
+	if protocol := t.protocol(); isHTTP(protocol) {
+		action := toCluster(localApp)
+		action.Timeout = orNil(c.milliseconds("local_request_timeout_ms", 0))
+		action.IdleTimeout = orNil(c.milliseconds("local_idle_timeout_ms", 0))
+		chain.Filters = append(chain.Filters, t.inboundHTTP(publicListener, protocol, rules, oneRoute(publicListener, publicListener, action)))
+	} else {
+		chain.Filters = append(chain.Filters, t.connectionRules(rules), tcpProxy(publicListener, localApp))
+	}
+	common := t.certificates(negotiated(t.protocol())...)
+	t.trustCallers(common)
+	t.meshTLS(common, true)
+	chain.TransportSocket = transportSocket(Packed(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)}))
+	if replaced {
+		t.protect(other, chain)
+		t.add(xds.Listeners, other.GetName(), other)
+		return
+	}
+	name := publicListener + ":" + place
+	t.add(xds.Listeners, name, &listener.Listener{
+		Name:                    name,
+		Address:                 at,
+		FilterChains:            []*listener.FilterChain{chain},
+		TrafficDirection:        core.TrafficDirection_INBOUND,
+		ConnectionBalanceConfig: balancing(c.text("balance_inbound_connections")),
+	})
+}
+
+// negotiated returns what a listener for a protocol offers in the TLS handshake (ALPN).
+func negotiated(protocol string) []string {
+	switch {
+	case isHTTP2(protocol):
+		return []string{"h2", "http/1.1"}
+	case isHTTP(protocol):
+		return []string{"http/1.1"}
+	default:
+		return nil
+	}
+}
+
+// listenAt returns the address of a listener, and how it appears in the listener's name.
+func listenAt(host string, port int, path, mode string) (at *core.Address, place string) {
+	if path != "" {
+		return socket(path, mode), path
+	}
+	return Address(host, port), net.JoinHostPort(host, strconv.Itoa(port))
+}
+
+// balancing returns how a listener distributes connections among the threads of the proxy.
+func balancing(setting string) *listener.Listener_ConnectionBalanceConfig {
+	if setting != "exact_balance" {
+		return nil
+	}
+	return &listener.Listener_ConnectionBalanceConfig{BalanceType: &listener.Listener_ConnectionBalanceConfig_ExactBalance_{
+		ExactBalance: &listener.Listener_ConnectionBalanceConfig_ExactBalance{},
+	}}
+}
+
+func networkFilter(name string, config proto.Message) *listener.Filter {
+	return &listener.Filter{Name: name, ConfigType: &listener.Filter_TypedConfig{TypedConfig: Packed(config)}}
+}
+
+// HTTPFilter returns a filter for requests.
+func HTTPFilter(name string, config proto.Message) *hcm.HttpFilter {
+	return &hcm.HttpFilter{Name: name, ConfigType: &hcm.HttpFilter_TypedConfig{TypedConfig: Packed(config)}}
+}
+
+// connectionRules returns the filter that decides about connections.
+func (t *translation) connectionRules(r *intention.Rules) *listener.Filter {
+	return networkFilter("envoy.filters.network.rbac", &netrbac.RBAC{
+		Rules: AccessRules(r, t.Roots.TrustDomain, false, t.callers()...), StatPrefix: "connect_authz",
+	})
+}
+
+func tcpProxy(statistics, cluster string) *listener.Filter {
+	return networkFilter("envoy.filters.network.tcp_proxy", &tcp.TcpProxy{
+		StatPrefix: statistics, ClusterSpecifier: &tcp.TcpProxy_Cluster{Cluster: cluster},
+	})
+}
+
+// httpManager returns the part that all HTTP listeners have in common. Filters run before the request is routed.
+func httpManager(statistics, protocol string, filters ...*hcm.HttpFilter) *hcm.HttpConnectionManager {
+	m := &hcm.HttpConnectionManager{
+		StatPrefix:     statistics,
+		HttpFilters:    filters,
+		Tracing:        &hcm.HttpConnectionManager_Tracing{RandomSampling: &envoytype.Percent{}},
+		UpgradeConfigs: []*hcm.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket"}},
+	}
+	if isHTTP2(protocol) {
+		m.Http2ProtocolOptions = &core.Http2ProtocolOptions{}
+	}
+	if protocol == protocolGRPC {
+		m.HttpFilters = append(m.HttpFilters,
+			HTTPFilter("envoy.filters.http.grpc_stats", &grpcstats.FilterConfig{
+				PerMethodStatSpecifier: &grpcstats.FilterConfig_StatsForAllMethods{StatsForAllMethods: wrapperspb.Bool(true)},
+			}),
+			HTTPFilter("envoy.filters.http.grpc_http1_bridge", &grpcbridge.Config{}))
+	}
+	m.HttpFilters = append(m.HttpFilters, HTTPFilter("envoy.filters.http.router", &router.Router{}))
+	return m
+}
+
+const httpManagerName = "envoy.filters.network.http_connection_manager"
+
+// inboundHTTP returns the filter that receives requests of other services. It is the only function that builds such a
+// filter: paths are always brought to their normal form before the rules compare them.
+func (t *translation) inboundHTTP(name, protocol string, r *intention.Rules, routes *route.RouteConfiguration) *listener.Filter {
+	for i := range r.Intentions {
+		for _, p := range r.Intentions[i].Permissions {
+			if err := invalid(p.HTTP); err != nil {
+				t.problem("the intention %s denies requests, because a permission is invalid: %w", &r.Intentions[i], err)
+			}
+		}
+	}
+	m := httpManager(name, protocol, append(t.requestRules(r), callerMetadata())...)
+	m.RouteSpecifier = &hcm.HttpConnectionManager_RouteConfig{RouteConfig: routes}
+	m.ForwardClientCertDetails = hcm.HttpConnectionManager_APPEND_FORWARD
+	m.SetCurrentClientCertDetails = &hcm.HttpConnectionManager_SetCurrentClientCertDetails{
+		Subject: wrapperspb.Bool(true), Cert: true, Chain: true, Dns: true, Uri: true,
+	}
+	if t.Mesh != nil && t.Mesh.HTTP != nil && t.Mesh.HTTP.SanitizeXForwardedClientCert {
+		m.ForwardClientCertDetails, m.SetCurrentClientCertDetails = hcm.HttpConnectionManager_SANITIZE, nil
+	}
+	normalize(m, r.Normalization)
+	return networkFilter(httpManagerName, m)
+}
+
+// normalize sets how requests are brought to their normal form.
+func normalize(m *hcm.HttpConnectionManager, n *entry.RequestNormalization) {
+	if n == nil {
+		n = &entry.RequestNormalization{}
+	}
+	m.NormalizePath, m.MergeSlashes = wrapperspb.Bool(!n.InsecureDisablePathNormalization), n.MergeSlashes
+	m.PathWithEscapedSlashesAction = hcm.HttpConnectionManager_PathWithEscapedSlashesAction(
+		hcm.HttpConnectionManager_PathWithEscapedSlashesAction_value[n.PathWithEscapedSlashesAction])
+	if action := core.HttpProtocolOptions_HeadersWithUnderscoresAction_value[n.HeadersWithUnderscoresAction]; action != 0 {
+		m.CommonHttpProtocolOptions = &core.HttpProtocolOptions{
+			HeadersWithUnderscoresAction: core.HttpProtocolOptions_HeadersWithUnderscoresAction(action),
+		}
+	}
+}
+
+// callerMetadata returns the filter that makes the identity of the caller available to extensions.
+func callerMetadata() *hcm.HttpFilter {
+	const identity = `.*URI=spiffe://([^/]+.[^/]+)(?:/ap/([^/]+))?/ns/([^/]+)/dc/([^/]+)/svc/([^/;,]+).*`
+	c := &metadata.Config{}
+	for i, key := range []string{"trust-domain", "partition", "namespace", "datacenter", "service"} {
+		c.RequestRules = append(c.RequestRules, &metadata.Config_Rule{
+			Header: "x-forwarded-client-cert",
+			OnHeaderPresent: &metadata.Config_KeyValuePair{
+				MetadataNamespace: "consul",
+				Key:               key,
+				RegexValueRewrite: &matcher.RegexMatchAndSubstitute{
+					Pattern: &matcher.RegexMatcher{Regex: identity}, Substitution: `\` + strconv.Itoa(i+1),
+				},
+			},
+		})
+	}
+	return HTTPFilter("envoy.filters.http.header_to_metadata", c)
+}
+
+// exposed adds listeners for the paths that clients outside the mesh may request, such as health checks.
+func (t *translation) exposed() {
+	p := &t.Registration.Proxy
+	for _, e := range p.Expose.Paths {
+		protocol := cmp.Or(e.Protocol, "http")
+		cluster := localApp
+		if e.LocalPathPort != p.LocalServicePort {
+			cluster = fmt.Sprintf("exposed_cluster_%d", e.LocalPathPort)
+			app := static(cluster, connectTimeout, Address(cmp.Or(p.LocalServiceAddress, "127.0.0.1"), e.LocalPathPort))
+			app.TypedExtensionProtocolOptions = protocolOptions(protocol)
+			t.add(xds.Clusters, cluster, app)
+		}
+		path := "exposed_path_" + strings.Trim(strings.Map(func(r rune) rune {
+			if r == '/' || r == ':' {
+				return '_'
+			}
+			return r
+		}, e.Path), "_")
+		m := httpManager(path, protocol)
+		routes := oneRoute(path, path, toCluster(cluster))
+		routes.VirtualHosts[0].Routes[0].Match = &route.RouteMatch{PathSpecifier: &route.RouteMatch_Path{Path: e.Path}}
+		m.RouteSpecifier = &hcm.HttpConnectionManager_RouteConfig{RouteConfig: routes}
+		normalize(m, t.Rules.Normalization)
+		at, place := listenAt(anyAddress, e.ListenerPort, "", "")
+		name := path + ":" + place
+		l := &listener.Listener{Name: name, Address: at, TrafficDirection: core.TrafficDirection_INBOUND}
+		matches := []*listener.FilterChainMatch{nil}
+		if e.ParsedFromCheck {
+			matches = fromAgent(t.AgentAddress)
+		}
+		for _, match := range matches {
+			l.FilterChains = append(l.FilterChains, &listener.FilterChain{
+				FilterChainMatch: match, Filters: []*listener.Filter{networkFilter(httpManagerName, m)},
+			})
+		}
+		t.add(xds.Listeners, name, l)
+	}
+}
+
+// fromAgent returns conditions for connections of the agent's checks: from this machine or, if the proxy has a network of its own,
+// from the agent's address.
+func fromAgent(address string) []*listener.FilterChainMatch {
+	list := []*listener.FilterChainMatch{{SourceType: listener.FilterChainMatch_SAME_IP_OR_LOOPBACK}}
+	if isIP(address) {
+		list = append(list, &listener.FilterChainMatch{SourcePrefixRanges: []*core.CidrRange{single(address)}})
+	}
+	return list
+}
+
+// single returns the range that contains one IP address.
+func single(ip string) *core.CidrRange {
+	bits := 32
+	if strings.Contains(ip, ":") {
+		bits = 128
+	}
+	return &core.CidrRange{AddressPrefix: ip, PrefixLen: number(bits)}
+}
+
+// tlsInspector returns the filter that reads the server name of TLS handshakes.
+func tlsInspector() *listener.ListenerFilter {
+	return &listener.ListenerFilter{
+		Name:       "envoy.filters.listener.tls_inspector",
+		ConfigType: &listener.ListenerFilter_TypedConfig{TypedConfig: Packed(&tlsinspector.TlsInspector{})},
+	}
+}
+
+// outbound adds the listener that receives all connections of the application of a transparent proxy.
+func (t *translation) outbound(upstreams map[*proxycfg.Upstream]*translated) {
+	at, place := listenAt("127.0.0.1", t.Registration.Proxy.OutboundPort(), "", "")
+	l := &listener.Listener{
+		Name:    "outbound_listener:" + place,
+		Address: at,
+		ListenerFilters: []*listener.ListenerFilter{{
+			Name:       "envoy.filters.listener.original_dst",
+			ConfigType: &listener.ListenerFilter_TypedConfig{TypedConfig: Packed(&originaldst.OriginalDst{})},
+		}},
+		TrafficDirection: core.TrafficDirection_OUTBOUND,
+	}
+	var children []string
+	for _, u := range t.Upstreams {
+		to := upstreams[u].to
+		if to == nil || len(u.VirtualAddresses) == 0 {
+			continue
+		}
+		l.FilterChains = append(l.FilterChains, t.toDestination(u)...)
+		match := &listener.FilterChainMatch{}
+		for _, ip := range slices.Sorted(slices.Values(u.VirtualAddresses)) {
+			match.PrefixRanges = append(match.PrefixRanges, single(ip))
+		}
+		l.FilterChains = append(l.FilterChains, &listener.FilterChain{FilterChainMatch: match, Filters: []*listener.Filter{to.filter}})
+		children = append(children, to.routes...)
+	}
+	if t.Mesh == nil || !t.Mesh.TransparentProxy.MeshDestinationsOnly {
+		l.DefaultFilterChain = &listener.FilterChain{Filters: []*listener.Filter{tcpProxy("upstream."+originalDestination, originalDestination)}}
+		t.passthrough()
+	}
+	if ports := namedPorts(l.FilterChains); ports != nil {
+		inspector := tlsInspector()
+		inspector.FilterDisabled = ports
+		l.ListenerFilters = append(l.ListenerFilters, inspector)
+	}
+	if len(l.FilterChains) == 0 && l.DefaultFilterChain == nil {
+		return // Envoy refuses a listener that leads nowhere
+	}
+	t.add(xds.Listeners, l.Name, l, children...)
+}

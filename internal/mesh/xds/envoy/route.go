@@ -1,0 +1,235 @@
+package envoy
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	matcher "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
+	"github.com/ctl-sh/ctl/internal/mesh/xds"
+	"github.com/ctl-sh/ctl/internal/state/discochain"
+)
+
+// toCluster returns the action that sends requests to a cluster.
+func toCluster(name string) *route.RouteAction {
+	return &route.RouteAction{ClusterSpecifier: &route.RouteAction_Cluster{Cluster: name}}
+}
+
+// allRequests matches every request.
+func allRequests() *route.RouteMatch {
+	return &route.RouteMatch{PathSpecifier: &route.RouteMatch_Prefix{Prefix: "/"}}
+}
+
+// oneRoute returns routes that treat all requests alike.
+func oneRoute(name, host string, action *route.RouteAction) *route.RouteConfiguration {
+	return &route.RouteConfiguration{Name: name, VirtualHosts: []*route.VirtualHost{{
+		Name:    host,
+		Domains: []string{"*"},
+		Routes:  []*route.Route{{Match: allRequests(), Action: &route.Route_Route{Route: action}}},
+	}}}
+}
+
+// routes adds the separate routes of an upstream.
+func (t *translation) routes(name string, u *proxycfg.Upstream) {
+	list, err := ChainRoutes(u.Chain)
+	if err != nil {
+		t.problem("upstream %s: %w", u.DestinationName, err)
+		return
+	}
+	t.add(xds.Routes, name, &route.RouteConfiguration{
+		Name:             name,
+		VirtualHosts:     []*route.VirtualHost{{Name: name, Domains: []string{"*"}, Routes: list}},
+		ValidateClusters: wrapperspb.Bool(true),
+	})
+}
+
+// ChainRoutes returns the routes for a chain. The last one matches all requests.
+func ChainRoutes(c *discochain.Chain) ([]*route.Route, error) {
+	start := c.Nodes[c.StartNode]
+	if start == nil {
+		return nil, fmt.Errorf("the discovery chain has no node %s", c.StartNode)
+	}
+	if start.Type != discochain.TypeRouter {
+		action, err := toNode(c, c.StartNode)
+		return []*route.Route{{Match: allRequests(), Action: &route.Route_Route{Route: action}}}, err
+	}
+	var list []*route.Route
+	for _, r := range start.Routes {
+		action, err := toNode(c, r.NextNode)
+		if err != nil {
+			return nil, err
+		}
+		one := &route.Route{Match: match(r.Definition.Match), Action: &route.Route_Route{Route: action}}
+		if d := r.Definition.Destination; d != nil {
+			apply(action, d)
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headers(d.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headers(d.ResponseHeaders)
+		}
+		list = append(list, one)
+	}
+	return list, nil
+}
+
+// toNode returns the action that sends requests to a splitter or a resolver.
+func toNode(c *discochain.Chain, key string) (*route.RouteAction, error) {
+	n := c.Nodes[key]
+	if n == nil {
+		return nil, fmt.Errorf("the discovery chain has no node %s", key)
+	}
+	action := &route.RouteAction{HashPolicy: hashPolicies(n.LoadBalancer)}
+	if n.Type == discochain.TypeResolver {
+		name := ClusterName(c, n.Resolver.Target)
+		if name == "" {
+			return nil, fmt.Errorf("the target %s is not supported yet", n.Resolver.Target)
+		}
+		action.ClusterSpecifier = &route.RouteAction_Cluster{Cluster: name}
+		action.Timeout = orNil(time.Duration(n.Resolver.RequestTimeout))
+		return action, nil
+	}
+	weighted := &route.WeightedCluster{}
+	for _, s := range n.Splits {
+		next := c.Nodes[s.NextNode]
+		if next == nil || next.Resolver == nil || ClusterName(c, next.Resolver.Target) == "" {
+			return nil, fmt.Errorf("the split to %s is not supported yet", s.NextNode)
+		}
+		one := &route.WeightedCluster_ClusterWeight{
+			Name: ClusterName(c, next.Resolver.Target), Weight: number(int(math.Round(float64(s.Weight) * 100))),
+		}
+		if d := s.Definition; d != nil {
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headers(d.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headers(d.ResponseHeaders)
+		}
+		weighted.Clusters = append(weighted.Clusters, one)
+	}
+	action.ClusterSpecifier = &route.RouteAction_WeightedClusters{WeightedClusters: weighted}
+	return action, nil
+}
+
+// match returns the condition of a route.
+func match(m *entry.RouteMatch) *route.RouteMatch {
+	to := allRequests()
+	if m == nil || m.HTTP == nil {
+		return to
+	}
+	h := m.HTTP
+	switch {
+	case h.PathExact != "":
+		to.PathSpecifier = &route.RouteMatch_Path{Path: h.PathExact}
+	case h.PathPrefix != "":
+		to.PathSpecifier = &route.RouteMatch_Prefix{Prefix: h.PathPrefix}
+	case h.PathRegex != "":
+		to.PathSpecifier = &route.RouteMatch_SafeRegex{SafeRegex: &matcher.RegexMatcher{Regex: h.PathRegex}}
+	}
+	if h.CaseInsensitive {
+		to.CaseSensitive = wrapperspb.Bool(false)
+	}
+	to.Headers = headerMatches(h.Header)
+	if len(h.Methods) > 0 {
+		to.Headers = append(to.Headers, methodMatch(h.Methods))
+	}
+	for _, q := range h.QueryParam {
+		one := &route.QueryParameterMatcher{Name: q.Name, QueryParameterMatchSpecifier: &route.QueryParameterMatcher_PresentMatch{PresentMatch: true}}
+		text := &matcher.StringMatcher{}
+		switch {
+		case q.Exact != "":
+			text.MatchPattern = &matcher.StringMatcher_Exact{Exact: q.Exact}
+		case q.Regex != "":
+			text.MatchPattern = &matcher.StringMatcher_SafeRegex{SafeRegex: &matcher.RegexMatcher{Regex: q.Regex}}
+		}
+		if text.MatchPattern != nil {
+			one.QueryParameterMatchSpecifier = &route.QueryParameterMatcher_StringMatch{StringMatch: text}
+		}
+		to.QueryParameters = append(to.QueryParameters, one)
+	}
+	return to
+}
+
+// apply sets how a route sends its requests.
+func apply(action *route.RouteAction, d *entry.RouteDestination) {
+	action.PrefixRewrite = d.PrefixRewrite
+	if d.RequestTimeout > 0 {
+		action.Timeout = duration(time.Duration(d.RequestTimeout))
+	}
+	action.IdleTimeout = cmp.Or(orNil(time.Duration(d.IdleTimeout)), action.IdleTimeout)
+	on := slices.Clone(d.RetryOn)
+	if d.RetryOnConnectFailure {
+		on = append(on, "connect-failure")
+	}
+	if len(d.RetryOnStatusCodes) > 0 {
+		on = append(on, "retriable-status-codes")
+	}
+	if d.NumRetries == 0 && len(on) == 0 {
+		return
+	}
+	action.RetryPolicy = &route.RetryPolicy{RetryOn: strings.Join(on, ","), RetriableStatusCodes: d.RetryOnStatusCodes}
+	if d.NumRetries > 0 {
+		action.RetryPolicy.NumRetries = number(d.NumRetries)
+	}
+}
+
+// headers returns changes of headers.
+func headers(c *entry.HeaderChanges) (add []*core.HeaderValueOption, remove []string) {
+	if c == nil {
+		return nil, nil
+	}
+	for _, change := range []struct {
+		values map[string]string
+		action core.HeaderValueOption_HeaderAppendAction
+	}{
+		{c.Add, core.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD},
+		{c.Set, core.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD},
+	} {
+		for _, name := range slices.Sorted(maps.Keys(change.values)) {
+			add = append(add, &core.HeaderValueOption{
+				Header: &core.HeaderValue{Key: name, Value: change.values[name]}, AppendAction: change.action,
+			})
+		}
+	}
+	return add, c.Remove
+}
+
+// hashPolicies returns the parts of a request that select an instance.
+func hashPolicies(b *entry.LoadBalancer) []*route.RouteAction_HashPolicy {
+	if b == nil {
+		return nil
+	}
+	var list []*route.RouteAction_HashPolicy
+	for _, p := range b.HashPolicies {
+		one := &route.RouteAction_HashPolicy{Terminal: p.Terminal}
+		switch {
+		case p.SourceIP:
+			one.PolicySpecifier = &route.RouteAction_HashPolicy_ConnectionProperties_{
+				ConnectionProperties: &route.RouteAction_HashPolicy_ConnectionProperties{SourceIp: true},
+			}
+		case p.Field == "header":
+			one.PolicySpecifier = &route.RouteAction_HashPolicy_Header_{Header: &route.RouteAction_HashPolicy_Header{HeaderName: p.FieldValue}}
+		case p.Field == "query_parameter":
+			one.PolicySpecifier = &route.RouteAction_HashPolicy_QueryParameter_{
+				QueryParameter: &route.RouteAction_HashPolicy_QueryParameter{Name: p.FieldValue},
+			}
+		case p.Field == "cookie":
+			cookie := &route.RouteAction_HashPolicy_Cookie{Name: p.FieldValue}
+			if c := p.CookieConfig; c != nil {
+				cookie.Path = c.Path
+				if cookie.Ttl = orNil(time.Duration(c.TTL)); c.Session {
+					cookie.Ttl = duration(0) // until the browser is closed
+				}
+			}
+			one.PolicySpecifier = &route.RouteAction_HashPolicy_Cookie_{Cookie: cookie}
+		default:
+			continue
+		}
+		list = append(list, one)
+	}
+	return list
+}

@@ -1,0 +1,75 @@
+package proxyless
+
+import (
+	"net/netip"
+
+	listener "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	rbac "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
+	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	httprbac "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
+	hcm "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	tls "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/ctl-sh/ctl/internal/mesh/xds"
+	"github.com/ctl-sh/ctl/internal/mesh/xds/envoy"
+)
+
+// server adds the listener of a server, which may use any address. It requires certificates of the mesh, and applies the
+// intentions to each call.
+func (t *translation) server(name, address string) {
+	at, err := netip.ParseAddrPort(address)
+	if err != nil {
+		t.problem("the address of a server is invalid: %w", err)
+		return
+	}
+	rules := envoy.AccessRules(t.rules(), t.Roots.TrustDomain, true)
+	for _, p := range rules.GetPolicies() {
+		simplifyPermissions(p.GetPermissions())
+	}
+	manager := &hcm.HttpConnectionManager{
+		StatPrefix: "server",
+		RouteSpecifier: &hcm.HttpConnectionManager_RouteConfig{RouteConfig: &route.RouteConfiguration{
+			Name: "server",
+			VirtualHosts: []*route.VirtualHost{{
+				Name:    "server",
+				Domains: []string{"*"},
+				Routes: []*route.Route{{
+					Match:  &route.RouteMatch{PathSpecifier: &route.RouteMatch_Prefix{Prefix: "/"}},
+					Action: &route.Route_NonForwardingAction{NonForwardingAction: &route.NonForwardingAction{}},
+				}},
+			}},
+		}},
+		HttpFilters: []*hcm.HttpFilter{envoy.HTTPFilter("envoy.filters.http.rbac", &httprbac.RBAC{Rules: rules}), routerFilter()},
+	}
+	t.add(xds.Listeners, name, &listener.Listener{
+		Name:    name,
+		Address: envoy.Address(at.Addr().String(), int(at.Port())),
+		FilterChains: []*listener.FilterChain{{
+			Name: "server",
+			Filters: []*listener.Filter{{
+				Name:       "envoy.filters.network.http_connection_manager",
+				ConfigType: &listener.Filter_TypedConfig{TypedConfig: envoy.Packed(manager)},
+			}},
+			TransportSocket: transportSocket(&tls.DownstreamTlsContext{
+				CommonTlsContext:         certificates(&tls.CertificateValidationContext{}),
+				RequireClientCertificate: wrapperspb.Bool(true),
+			}),
+		}},
+	})
+}
+
+// simplifyPermissions replaces conditions that old versions of gRPC refuse.
+func simplifyPermissions(all []*rbac.Permission) {
+	for _, p := range all {
+		switch r := p.GetRule().(type) {
+		case *rbac.Permission_Header:
+			simplifyHeader(r.Header)
+		case *rbac.Permission_NotRule:
+			simplifyPermissions([]*rbac.Permission{r.NotRule})
+		case *rbac.Permission_AndRules:
+			simplifyPermissions(r.AndRules.GetRules())
+		default:
+		}
+	}
+}
