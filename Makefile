@@ -34,10 +34,10 @@ CROWDED_PKG  := ./internal/test/e2e/outage
 PROCESS_PKGS := ./internal/test/e2e/... ./internal/test/chaos/... ./internal/test/compat/... ./internal/test/bench/... ./internal/test/simulation/cmd ./internal/test/bench/tui/feed/... ./internal/test/bench/mesh/... ./internal/test/bench/fleet/...
 # Packages whose tests also run under the race detector in `make test`.
 RACE_PKGS    := ./internal/server/stream/... ./internal/tui/... \
-                ./internal/cluster/gossip/... ./internal/config/autojoin/... ./internal/agent/agentapi ./internal/server/backup ./internal/agent/checks ./internal/cli/doctor \
+                ./internal/cluster/gossip/... ./internal/config/autojoin/... ./internal/agent/agentapi ./internal/server/backup ./internal/agent/checks ./internal/cli/cmd/doctor \
                 ./internal/util/watchable/... ./internal/util/lifecycle/... ./internal/util/logging/... ./internal/state/store/... \
-                ./internal/state/query/... ./internal/server/fsm/... ./internal/cluster/consensus/... ./internal/agent/local/journal/... ./internal/agent/local/... ./internal/cluster/rpc/... ./internal/agent/remoteops ./internal/server/replication ./internal/httpapi/... ./internal/state/ca/... ./internal/agent/leafcert/... ./internal/api/client ./internal/api/mirror ./internal/manifest ./internal/state/peering/... ./internal/mesh/xds/... ./internal/util/alpn \
-                ./internal/pki/tlsconf/... ./internal/agent/cache/... ./internal/state/catalog/... ./internal/state/coordinate/... ./internal/state/lineage/... ./internal/httpapi/forward ./internal/agent/antientropy ./internal/cli/lock/... ./internal/util/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/debug ./internal/cli/services/... ./internal/cli/wait/...
+                ./internal/state/query/... ./internal/server/fsm/... ./internal/cluster/consensus/... ./internal/agent/local/journal/... ./internal/agent/local/... ./internal/cluster/rpc/... ./internal/agent/remoteops ./internal/server/replication ./internal/httpapi/... ./internal/state/ca/... ./internal/agent/leafcert/... ./internal/api/client ./internal/api/mirror ./internal/cli/manifest ./internal/state/peering/... ./internal/mesh/xds/... ./internal/util/alpn \
+                ./internal/pki/tlsconf/... ./internal/agent/cache/... ./internal/state/catalog/... ./internal/state/coordinate/... ./internal/state/lineage/... ./internal/httpapi/forward ./internal/agent/antientropy ./internal/cli/cmd/lock/... ./internal/util/iostreams ./internal/cli ./internal/cli/agentconn ./internal/cli/cmd/debug ./internal/cli/cmd/services/... ./internal/cli/cmd/wait/...
 
 CYCLES   ?= 200
 CHAOS    ?=

@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/cli/agent"
-	"github.com/ctl-sh/ctl/internal/cli/tree"
+	"github.com/ctl-sh/ctl/internal/cli/cmd"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/agent"
 )
 
 func main() {

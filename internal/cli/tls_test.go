@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/cli/catalog"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/catalog"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 

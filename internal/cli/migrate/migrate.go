@@ -1,332 +1,137 @@
-// Package migrate contains the command migrate, which moves the state of another cluster to this one.
+// Package migrate moves the state of an old cluster, of Consul or of ctl, to a new one.
+//
+// It copies keys, access control with the secrets of tokens, configuration entries, prepared queries and external nodes. It
+// can then repeat each change of the old cluster, and register the services of each cluster in the other one, so that
+// clients find all instances while agents move one by one.
+//
+// Rules: the old cluster determines the state until the move ends, but objects that a client has changed in the new cluster
+// are left as they are. A journal in the new cluster records the copies, so that an interrupted migration continues. The old
+// cluster is only read, except that it receives the copies of services.
 package migrate
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/url"
-	"os"
-	"slices"
-	"strings"
+	"sync"
 
-	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/manifest"
-	"github.com/ctl-sh/ctl/internal/migrate"
-	"github.com/ctl-sh/ctl/internal/util/failure"
-	"github.com/spf13/cobra"
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
-type options struct {
-	f        *cli.Factory
-	conn     *cli.Conn
-	change   *cli.Change
-	progress *cli.Progress
+// Actions of events.
+const (
+	Create = "create"
+	Update = "update"
+	Delete = "delete"
+	// Leave is an object that is not copied, because it cannot be or because the new cluster has another one.
+	Leave = "leave"
+	// Fail is a change that the new cluster has refused. The next pass tries it again.
+	Fail = "fail"
+	// Retry is a pass of Follow that has failed and is repeated, and Recover its success. Only Reason is set.
+	Retry   = "retry"
+	Recover = "recover"
+)
 
-	from, token, tokenFile, caFile, snapshot string
-	follow, overwrite, finish, all           bool
+// Event is a change, or the reason why there is none.
+type Event struct {
+	Action string
+	Kind   string `json:",omitempty"`
+	Name   string `json:",omitempty"`
+	Reason string `json:",omitempty"`
 }
 
-// NewCommand returns the command migrate.
-func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &options{f: f}
-	cmd := &cobra.Command{
-		Use:   "migrate [options] -from ADDRESS",
-		Short: "Move the state of a Consul cluster to this one",
-		Long: `Copy keys, policies, roles, tokens with their secrets, auth methods, configuration entries,
-intentions, prepared queries and external nodes from another cluster, of Consul or of ctl.
-The command can be repeated, and continues if it was interrupted. Objects that differ here are
-left as they are, and listed.
-
-With -follow, it then repeats each change of the other cluster until it is interrupted, and
-registers the services of each cluster in the other one, so that clients find all instances
-while agents move one by one. -finish removes these registrations at the end.
-
-Both clusters need a management token. Locks, sessions, certificates of the mesh and services
-of agents are not copied: their owners create them.`,
-		Example: `ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -dry-run
-ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -follow
-ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -finish
-consul snapshot decode backup.snap | ctl migrate -snapshot -`,
-		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
-	}
-	flags := cmd.Flags()
-	flags.StringVar(&o.from, "from", "", "`ADDRESS` of an agent of the other cluster, or the name of a context")
-	flags.StringVar(&o.token, "from-token", "", "management `TOKEN` of the other cluster")
-	flags.StringVar(&o.tokenFile, "from-token-file", "", "`FILE` that holds this token")
-	flags.StringVar(&o.caFile, "from-ca-file", "", "`FILE` with the CA certificates of the other cluster; a context has more settings")
-	flags.StringVar(&o.snapshot, "snapshot", "", "copy from the output of \"consul snapshot decode\" in `FILE`, or -")
-	flags.BoolVar(&o.follow, "follow", false, "repeat changes until interrupted, and let clients find the services of both clusters")
-	flags.BoolVar(&o.overwrite, "overwrite", false, "replace objects that differ here")
-	flags.BoolVar(&o.finish, "finish", false, "remove the registrations of -follow, in the other cluster only with -from")
-	flags.BoolVarP(&o.all, "verbose", "v", false, "list every copied object")
-	o.conn = f.ConnectServer(cmd)
-	o.change = f.Change(cmd, o.conn)
-	o.progress = f.Progress(cmd)
-	cli.DetailedExit(cmd)
-	return cmd
+// Config contains the two clusters and the settings of a Migration.
+type Config struct {
+	// From is the old cluster. Its token must permit to read everything, and to write ACLs, which shows secrets.
+	From manifest.Agent
+	// To is the new cluster, with a management token.
+	To manifest.Agent
+	// Overwrite makes the first pass replace objects that differ, even if they were changed in the new cluster.
+	Overwrite bool
+	// Report receives the events, one call at a time.
+	Report func(Event)
 }
 
-func (o *options) check(cmd *cobra.Command) error {
-	switch {
-	case o.from == "" && (o.snapshot == "" && !o.finish || o.token+o.tokenFile+o.caFile != ""):
-		return cli.Usagef(cmd, "Give the address of an agent of the other cluster with -from")
-	case o.from != "" && o.snapshot != "":
-		return cli.Usagef(cmd, "-from and -snapshot exclude each other")
-	case o.snapshot != "" && (o.follow || o.finish):
-		return cli.Usagef(cmd, "a snapshot does not change: -follow and -finish require -from")
-	case o.finish && (o.follow || o.overwrite):
-		return cli.Usagef(cmd, "-finish excludes -follow and -overwrite")
-	case o.token != "" && o.tokenFile != "":
-		return cli.Usagef(cmd, "-from-token and -from-token-file exclude each other")
-	}
-	return nil
+// Migration copies the state of a cluster. Its methods must not be called concurrently.
+type Migration struct {
+	Config
+	journal       *journal
+	keys, objects *part
+	health        health
+	// additive is true if objects that the old cluster lacks are never deleted in the new one. A snapshot can be older than an
+	// earlier copy, or from another cluster.
+	additive bool
+
+	passing  sync.Mutex        // held while a part is compared and copied; guards the fields above
+	reported map[string]string // the last reason by object, so that it is reported once; guarded by passing
+
+	reporting sync.Mutex // held during calls of Report
 }
 
-func (o *options) run(cmd *cobra.Command) error {
-	if err := o.check(cmd); err != nil {
-		return err
+// New returns a Migration. It continues an earlier one to the same cluster.
+func New(ctx context.Context, c Config) (*Migration, error) {
+	_, additive := c.From.(*Snapshot)
+	if !additive {
+		c.From = patient{c.From}
 	}
-	if _, err := o.conn.Client(); err != nil {
-		return err
-	}
-	if o.finish {
-		return o.end(cmd.Context())
-	}
-	from, err := o.source()
+	c.From = complete{c.From}
+	c.To = patient{c.To}
+	source, err := serverIDs(ctx, c.From)
 	if err != nil {
+		return nil, fmt.Errorf("read the servers of the old cluster: %w", err)
+	}
+	j := &journal{to: c.To, source: source}
+	return &Migration{
+		Config:   c,
+		journal:  j,
+		keys:     &part{list: listKeys, read: readKeys},
+		objects:  &part{list: listObjects},
+		health:   health{from: c.From, to: c.To},
+		additive: additive,
+		reported: map[string]string{},
+	}, j.read(ctx)
+}
+
+// parts returns the parts in the order in which they are copied.
+func (m *Migration) parts() []*part { return []*part{m.objects, m.keys} }
+
+// Plan compares the clusters and returns the changes that Copy would make. It reports the objects that it would leave.
+func (m *Migration) Plan(ctx context.Context) ([]manifest.Change, error) {
+	var all []manifest.Change
+	for _, p := range m.parts() {
+		c, err := m.compare(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, c.changes...)
+	}
+	return all, nil
+}
+
+// Copy makes the new cluster equal to the old one. Refused objects do not prevent the others. Another process that copies to
+// the same cluster stops.
+func (m *Migration) Copy(ctx context.Context) error {
+	if err := m.journal.take(ctx); err != nil {
 		return err
 	}
-	if o.from != "" {
-		if err := o.differ(cmd.Context(), from); err != nil {
+	for _, p := range m.parts() {
+		if err := m.pass(ctx, p); err != nil {
 			return err
 		}
 	}
-	return o.copy(cmd.Context(), from)
+	return m.health.copy(ctx)
 }
 
-// other is the connection to the other cluster. Its errors contain the address, because error reports describe the connection
-// to this cluster.
-type other struct{ conn *cli.Conn }
-
-// Do implements manifest.Agent.
-func (c other) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	resp, err := c.conn.Do(ctx, method, path, query, body)
-	if err != nil && ctx.Err() == nil {
-		if asked, ok := errors.AsType[*url.Error](err); ok {
-			err = asked.Err // without the address of the request
-		}
-		return nil, failure.Newf(failure.Unavailable, "the other cluster did not answer at %s: %s", c.conn.Address(), err)
-	}
-	return resp, err
+func (m *Migration) report(e Event) {
+	m.reporting.Lock()
+	defer m.reporting.Unlock()
+	m.Report(e)
 }
 
-// source returns the cluster from which to copy.
-func (o *options) source() (manifest.Agent, error) {
-	if o.snapshot != "" {
-		return o.readSnapshot()
-	}
-	if file, _, err := o.f.Contexts(); err == nil && slices.Contains(file.Names(), o.from) && o.token+o.tokenFile+o.caFile == "" {
-		conn, err := o.f.ConnTo(o.from)
-		if err != nil {
-			return nil, cli.Failf("-from: context %s: %w", o.from, err)
-		}
-		return other{conn}, nil
-	}
-	settings := map[string]string{"http-addr": o.from}
-	for name, value := range map[string]string{"token": o.token, "token-file": o.tokenFile, "ca-file": o.caFile} {
-		if value != "" {
-			settings[name] = value
-		}
-	}
-	conn, err := o.f.ConnAt(settings)
-	if err != nil {
-		return nil, cli.Failf("-from: %w", err)
-	}
-	return other{conn}, nil
-}
-
-func (o *options) readSnapshot() (manifest.Agent, error) {
-	in, name := o.f.Streams.In, "standard input"
-	if o.snapshot != "-" {
-		file, err := os.Open(o.snapshot)
-		if err != nil {
-			return nil, cli.Failf("-snapshot: %w", err)
-		}
-		defer file.Close()
-		in, name = file, o.snapshot
-	}
-	s, err := migrate.ReadSnapshot(in)
-	if err != nil {
-		return nil, cli.Failf("%s: %w", name, err)
-	}
-	for _, kind := range s.UnknownTypes() {
-		fmt.Fprintf(o.f.Streams.Err, "Left out: %s, which this command does not copy\n", kind)
-	}
-	return s, nil
-}
-
-// differ fails if both addresses belong to the same cluster: its services would be registered in itself. It warns of parts of the
-// other cluster that are not copied.
-func (o *options) differ(ctx context.Context, from manifest.Agent) error {
-	same, err := migrate.SameCluster(ctx, from, o.conn)
-	switch {
-	case err != nil:
-		return cli.Failf("Error comparing the clusters: %w", err)
-	case same:
-		return cli.Failf("%s belongs to the cluster of %s: give an agent of the old cluster with -from, and one of the new cluster with -http-addr", o.from, o.conn.Address())
-	}
-	parts, err := migrate.Unsupported(ctx, from)
-	if err != nil {
-		return cli.Failf("Error reading the other cluster: %w", err)
-	}
-	for _, part := range parts {
-		fmt.Fprintf(o.f.Streams.Err, "Left out: %s\n", part)
-	}
-	return nil
-}
-
-// copy copies everything and then, with -follow, each change.
-func (o *options) copy(ctx context.Context, from manifest.Agent) error {
-	out := o.change.List()
-	shown := events
-	if o.change.DryRun() {
-		shown.Line = lineOf(map[string]string{migrate.Create: "Would create", migrate.Update: "Would update", migrate.Delete: "Would delete"})
-	}
-	r := &report{sink: cli.NewSink(out, shown), brief: out.Pretty() && !o.all, left: map[string]int{}}
-	m, err := migrate.New(ctx, migrate.Config{From: from, To: o.conn, Overwrite: o.overwrite, Report: r.add})
-	if err != nil {
-		return cli.Failf("Error starting the migration: %w", err)
-	}
-	changes, err := m.Plan(ctx)
-	if err != nil {
-		return cli.Failf("Error comparing the clusters: %w", err)
-	}
-	if o.change.DryRun() {
-		r.verb = "Would copy"
-		for _, c := range changes {
-			d := c.Document()
-			r.add(migrate.Event{Action: c.Verb(), Kind: d.Kind, Name: d.Name})
-		}
-		return r.close()
-	}
-	what := "copy " + cli.Count(len(changes), "object", "objects")
-	if n := count(changes, m.Overwrites); n > 0 {
-		what += fmt.Sprintf(", which replaces %s here", cli.Count(n, "that differs", "that differ"))
-		o.change.Ask()
-	}
-	if ok, err := o.change.Begin("%s", what); !ok {
-		return err
-	}
-	r.verb = "Copied"
-	r.bar = o.progress.Start(cli.Work{What: "Copying", Unit: "objects", Items: int64(len(changes))})
-	err = m.Copy(ctx)
-	r.bar.End()
-	r.bar = nil
-	if err != nil {
-		_ = r.summary() // the error matters more than a closed output
-		return cli.Failf("Error copying the state: %w. Run the same command again to continue", err)
-	}
-	if o.follow {
-		if err := r.summary(); err != nil {
-			return err
-		}
-		fmt.Fprintln(o.f.Streams.Err, "Following the other cluster until interrupted.")
-		r.brief = false
-		if err := m.Follow(ctx); err != nil {
-			return cli.Failf("Stopped following the other cluster: %w", err)
-		}
-		return r.sink.Close()
-	}
-	refused := r.refused
-	if err := r.close(); err != nil || refused == 0 {
-		return err
-	}
-	return cli.Failf("%s refused by the new cluster; run the same command again after you have corrected the reason",
-		cli.Count(refused, "object was", "objects were"))
-}
-
-func count(changes []manifest.Change, is func(manifest.Change) bool) (n int) {
-	for _, c := range changes {
-		if is(c) {
-			n++
-		}
-	}
-	return n
-}
-
-// end removes the copies of services.
-func (o *options) end(ctx context.Context) error {
-	where := "in the new cluster"
-	if o.from != "" {
-		where = "in both clusters"
-	}
-	what := fmt.Sprintf("remove the copies of services that -follow has registered %s, and the journal of the migration", where)
-	names, err := migrate.Copied(ctx, o.conn)
-	if err != nil {
-		return cli.Failf("Error reading the new cluster: %w", err)
-	}
-	if len(names) > 0 {
-		o.change.Ask()
-		listed := names[:min(len(names), maxAlike)]
-		what += fmt.Sprintf(", after which clients of the new cluster do not find the services of %s not moved (%s",
-			cli.Count(len(names), "node that has", "nodes that have"), strings.Join(listed, ", "))
-		if len(names) > len(listed) {
-			what += ", …"
-		}
-		what += ")"
-	}
-	if ok, err := o.change.Begin("%s", what); !ok {
-		return err
-	}
-	n, err := migrate.Finish(ctx, o.conn)
-	if err != nil {
-		return cli.Failf("Error removing the copies of services: %w", err)
-	}
-	if err := o.change.Printf("Removed %s of the old cluster from the new one", cli.Count(n, "node", "nodes")); err != nil || o.from == "" {
-		return err
-	}
-	from, err := o.source()
-	if err != nil {
-		return err
-	}
-	if n, err = migrate.FinishOld(ctx, from); err != nil {
-		return cli.Failf("Error removing the copies of services from the old cluster: %w", err)
-	}
-	return o.change.Printf("Removed %s of the new cluster from the old one", cli.Count(n, "node", "nodes"))
-}
-
-var events = cli.View[migrate.Event]{
-	Name: func(e migrate.Event) string { return strings.Trim(e.Kind+"/"+e.Name, "/") },
-	Line: lineOf(map[string]string{migrate.Create: "Created", migrate.Update: "Updated", migrate.Delete: "Deleted"}),
-	Columns: []cli.Column[migrate.Event]{
-		{Name: "Action", Value: func(e migrate.Event) string { return e.Action }},
-		{Name: "Kind", Value: func(e migrate.Event) string { return e.Kind }},
-		{Name: "Name", Value: func(e migrate.Event) string { return e.Name }},
-		{Name: "Reason", Value: func(e migrate.Event) string { return e.Reason }, Fit: true},
-	},
-}
-
-// lineOf returns a function that writes an event as a line. verbs has the words for the changes of objects, by action.
-func lineOf(verbs map[string]string) func(io.Writer, int, migrate.Event) {
-	return func(w io.Writer, _ int, e migrate.Event) {
-		object := e.Kind + " " + e.Name
-		switch e.Action {
-		case "":
-			fmt.Fprintln(w, e.Reason)
-		case migrate.Leave:
-			fmt.Fprintf(w, "Left %s: %s\n", object, e.Reason)
-		case migrate.Fail:
-			fmt.Fprintf(w, "Refused %s: %s\n", object, e.Reason)
-		case migrate.Retry:
-			fmt.Fprintf(w, "Will try again to %s\n", e.Reason)
-		case migrate.Recover:
-			fmt.Fprintf(w, "Succeeded to %s\n", e.Reason)
-		default:
-			fmt.Fprintf(w, "%s %s\n", verbs[e.Action], object)
-		}
+// leave reports an object that is not copied, or that was refused, unless the reason is known.
+func (m *Migration) leave(action, kind, name, reason string) {
+	id := identity(kind, name)
+	if m.reported[id] != reason {
+		m.reported[id] = reason
+		m.report(Event{action, kind, name, reason})
 	}
 }

@@ -1,33 +1,128 @@
 package migrate
 
 import (
+	"encoding/json"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
-func TestBadInput(t *testing.T) {
+func TestDecisions(t *testing.T) {
 	t.Parallel()
-	clitest.Check(t, NewCommand, []clitest.Case{
-		{Name: "no source", Args: "migrate", Code: 1, Err: "Give the address of an agent of the other cluster with -from"},
-		{Name: "two sources", Args: "migrate -from a -snapshot b", Code: 1, Err: "-from and -snapshot exclude each other"},
-		{Name: "follow a file", Args: "migrate -snapshot b -follow", Code: 1, Err: "a snapshot does not change"},
-		{Name: "two tokens", Args: "migrate -from a -from-token b -from-token-file c", Code: 1, Err: "-from-token and -from-token-file exclude each other"},
-		{Name: "no token file", Args: "migrate -from a:1 -from-token-file no/such", Code: 1, Err: "-from: "},
-		{Name: "another file", Args: "migrate -snapshot -", In: "x", Code: 1, Err: "standard input: object 1 is not a line of `consul snapshot decode`"},
-		{Name: "another object", Args: "migrate -snapshot -", In: `{"Type":"KVS","Data":{"Key":"a"}}` + "\n" + `{"Kind":"mesh"}`, Code: 1, Err: "standard input: object 2 is not a line of `consul snapshot decode`: it has no Type or no Data; use the output of this command"},
-		{Name: "a snapshot that is not decoded", Args: "migrate -snapshot -", In: "\x1f\x8b\x08", Code: 1, Err: "standard input: this is a snapshot that is not decoded; use the output of \"consul snapshot decode FILE\""},
-		{Name: "no snapshot", Args: "migrate -snapshot no/such", Code: 1, Err: "-snapshot: "},
-		{Name: "no agent", Args: "migrate -from http://127.0.0.1:1", Code: 10, Err: "Error comparing the clusters: the other cluster did not answer at http://127.0.0.1:1: "},
-	})
+	const a, b, c, none = 1, 2, 3, 0
+	for _, test := range []struct {
+		name     string
+		from, to uint64
+		last     *copied
+		want     decision
+	}{
+		{"new object", a, none, nil, decision{change: true}},
+		{"equal", a, a, nil, decision{}},
+		{"the new cluster has its own one", none, a, nil, decision{}},
+		{"another one with the same name", a, b, nil, decision{reason: reasonOther}},
+		{"changed in the old cluster", b, a, &copied{none, a}, decision{change: true}},
+		{"deleted in the old cluster", none, a, &copied{none, a}, decision{change: true}},
+		{"changed in the new cluster", a, b, &copied{none, a}, decision{}},
+		{"changed in both", b, c, &copied{none, a}, decision{reason: reasonBoth}},
+		{"changed in the new cluster, deleted in the old one", none, b, &copied{none, a}, decision{reason: reasonDeleted}},
+		{"interrupted before the object was created", a, none, &copied{none, a}, decision{change: true}},
+		{"interrupted before the update, and changed again", c, a, &copied{a, b}, decision{change: true}},
+		{"interrupted after the update, and changed again", c, b, &copied{a, b}, decision{change: true}},
+	} {
+		var last copied
+		if test.last != nil {
+			last = *test.last
+		}
+		if got := decide(test.from, test.to, last, test.last != nil); got != test.want {
+			t.Errorf("%s: %+v, want %+v", test.name, got, test.want)
+		}
+	}
 }
 
-func TestBothAddressesOfOneCluster(t *testing.T) {
+// node returns the document of a node with services of two checks each.
+func node(t *testing.T, services ...string) *manifest.Document {
+	t.Helper()
+	n := manifest.ExternalNode{Address: "10.0.0.1"}
+	for _, s := range services {
+		id, port, _ := strings.Cut(s, ":")
+		one := manifest.ExternalService{ID: id, Service: "web", Port: len(port)}
+		for i := range 2 {
+			one.Checks = append(one.Checks, manifest.ExternalCheck{CheckID: fmt.Sprint(id, i), Status: "passing"})
+		}
+		n.Services = append(n.Services, one)
+	}
+	text, err := json.Marshal(n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec, err := manifest.Find(manifest.KindExternalNode).Check("n", text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &manifest.Document{Kind: manifest.KindExternalNode, Name: "n", Spec: spec}
+}
+
+// TestSteps checks that no step of a node with many services exceeds the operations that an agent accepts.
+func TestSteps(t *testing.T) {
 	t.Parallel()
-	agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/catalog/service/consul": {Body: `[{"ID":"1"}]`}})
-	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"migrate", "-from", agent.URL}, Agent: agent})
-	if want := agent.URL + " belongs to the cluster of " + agent.URL; got.Code != 1 || !strings.HasPrefix(got.Err, want) {
-		t.Errorf("exit code %d, standard error %s, want 1 and %s", got.Code, got.Err, want)
+	var many, others []string
+	for i := range 100 {
+		many = append(many, fmt.Sprint("s", i))
+		others = append(others, fmt.Sprint("s", i+50, ":x"))
+	}
+	servicesOf := func(d *manifest.Document) map[string]string {
+		all := map[string]string{}
+		var n manifest.ExternalNode
+		if d == nil {
+			return all
+		}
+		if err := json.Unmarshal(d.Spec, &n); err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range n.Services {
+			all[s.ID] = fmt.Sprint(s.Port)
+		}
+		return all
+	}
+	for _, test := range []struct {
+		name       string
+		want, have *manifest.Document
+		steps      int
+	}{
+		{"a small node", node(t, "a"), nil, 1},
+		{"many new services", node(t, many...), nil, 7},
+		{"other services", node(t, others...), node(t, many...), 8},
+		{"many services end", node(t), node(t, many...), 2},
+		{"one of many changes", node(t, append(slices.Clone(many[1:]), "s0:x")...), node(t, many...), 1},
+	} {
+		list, err := steps(*test.want, test.have)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(list) != test.steps || string(list[len(list)-1].Spec) != string(test.want.Spec) {
+			t.Errorf("%s: %d steps, want %d that end in the wanted state", test.name, len(list), test.steps)
+		}
+		before := servicesOf(test.have)
+		for i := range list {
+			after := servicesOf(&list[i])
+			operations := 1
+			for id, port := range after {
+				if before[id] != port {
+					operations += 3
+				}
+			}
+			for id := range before {
+				if after[id] == "" {
+					operations++
+				}
+			}
+			if operations > 64 {
+				t.Errorf("%s: step %d has %d operations", test.name, i, operations)
+			}
+			before = after
+		}
 	}
 }

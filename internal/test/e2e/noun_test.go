@@ -62,7 +62,7 @@ func TestAddNoun(t *testing.T) {
 		replace[filepath.Join(root, file)] = to
 	}
 	register("internal/agent/nouns.go", "statusapi.New(", "greetingapi.New(d),", "greeting/greetingapi")
-	register("internal/cli/tree/tree.go", "keygen.NewCommand}", `{[]string{"greet"}, greet.NewCommand},`, "cli/greet")
+	register("internal/cli/cmd/tree.go", "keygen.NewCommand}", `{[]string{"greet"}, greet.NewCommand},`, "cli/greet")
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		t.Fatal(err)

@@ -19,8 +19,8 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/cli/agent"
-	"github.com/ctl-sh/ctl/internal/cli/tree"
+	"github.com/ctl-sh/ctl/internal/cli/cmd"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/agent"
 	"github.com/spf13/cobra"
 )
 

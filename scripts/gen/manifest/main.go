@@ -1,5 +1,5 @@
 // Command gen writes the JSON Schema of documents, for editors. The descriptions are the comments of the fields. It is run
-// by go generate in internal/manifest.
+// by go generate in internal/cli/manifest.
 package main
 
 import (
@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
-	"github.com/ctl-sh/ctl/internal/manifest"
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
 func main() {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/manifest"
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 )
 

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/manifest"
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
 )
 
 // choices are documents with several versions. A state contains one version of each, or none. The versions of a line are

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/manifest"
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 

@@ -1,0 +1,62 @@
+package acl_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/acl"
+	"github.com/ctl-sh/ctl/internal/cli/contextfile"
+)
+
+// TestQuestionsInReadOnlyContext runs commands that change nothing, but send POST requests.
+func TestQuestionsInReadOnlyContext(t *testing.T) {
+	t.Parallel()
+	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+		"POST /v1/internal/acl/authorize?explain=":              {Body: `[{"Resource":"key","Access":"read","Allow":true}]`},
+		"POST /v1/acl/templated-policy/preview/builtin/service": {Body: `{"Rules":"service \"web\" {}"}`},
+		"PUT /v1/acl/token": {Body: `{}`},
+	})
+	dir := t.TempDir()
+	file := &contextfile.File{Current: "prod", Contexts: map[string]*contextfile.Context{"prod": {Addresses: []string{agent.URL}, ReadOnly: true}}}
+	if err := file.Save(filepath.Join(dir, "ctl", "config.json")); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ args, out, err string }{
+		{"acl explain key:read", "Allowed", ""},
+		{"acl templated-policy preview -name builtin/service -var name:web", `service "web" {}`, ""},
+		{"acl token create -policy-name p", "", "Context prod is read-only"},
+	} {
+		got := clitest.Do(t, acl.NewCommand, clitest.Run{Args: strings.Fields(c.args), Env: map[string]string{"XDG_CONFIG_HOME": dir}})
+		if (got.Code != 0) != (c.err != "") || !strings.Contains(got.Out, c.out) || !strings.Contains(got.Err, c.err) {
+			t.Errorf("%s: exit code %d, %q, error %q", c.args, got.Code, got.Out, got.Err)
+		}
+	}
+}
+
+// TestExplainByAccessor asks about a token of which only the beginning of the accessor is given.
+func TestExplainByAccessor(t *testing.T) {
+	t.Parallel()
+	const (
+		accessor = "4b7c9a1e-0000-4000-8000-000000000001"
+		ask      = "POST /v1/internal/acl/authorize?explain="
+		answer   = `[{"Resource":"key","Segment":"a","Access":"read","Allow":true,"AccessorID":"` + accessor + `","Policy":"p","Rule":"key \"a\" {}"}]`
+	)
+	list := clitest.Answer{Body: `[{"AccessorID":"` + accessor + `"},{"AccessorID":"5b7c9a1e-0000-4000-8000-000000000001"}]`}
+	clitest.Check(t, acl.NewCommand, []clitest.Case{
+		{
+			Name: "a beginning", Args: "acl explain -accessor-id 4b7c key:read a", Answers: map[string]clitest.Answer{"GET /v1/acl/tokens": list, ask: {Body: answer}},
+			Out: "Allowed: the rule key \"a\" {} in the policy p\n",
+		},
+		{
+			Name: "no such token", Args: "acl explain -accessor-id 6 key:read a", Answers: map[string]clitest.Answer{"GET /v1/acl/tokens": list}, Code: 1,
+			Err: "Error! There is no token whose ID begins with \"6\"",
+		},
+		{
+			Name: "older servers, which answer for the token of the request", Args: "acl explain -accessor-id " + accessor + " key:read a", Code: 1,
+			Answers: map[string]clitest.Answer{ask: {Body: `[{"Resource":"key","Segment":"a","Access":"read","Allow":true}]`}},
+			Err:     "The servers explain only the token of the request: ",
+		},
+	})
+}

@@ -1,0 +1,86 @@
+package apply
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
+	"github.com/ctl-sh/ctl/internal/util/suggest"
+	"github.com/spf13/cobra"
+)
+
+// NewExportCommand returns the command export.
+func NewExportCommand(f *cli.Factory) *cobra.Command {
+	var (
+		conn *cli.Conn
+		out  *cli.Output
+	)
+	kinds := manifest.KindNames()
+	cmd := &cobra.Command{
+		Use:   "export [options] [KIND [PREFIX]]",
+		Short: "Write the state of the cluster as files for apply",
+		Long: `Write keys, configuration entries, intentions, policies, roles, auth methods, prepared
+queries and external nodes as documents that ctl apply reads: all of them, those of a KIND,
+or those of a KIND whose names begin with PREFIX. The result does not depend on the time, so
+that it can be compared with an earlier one.
+
+Objects that belong to a running program are left out, such as locks; standard error names
+them. Tokens are not included, but keys, auth methods, prepared queries and certificates can
+contain secrets.`,
+		Example: `ctl export > cluster.yaml
+ctl export key config/ > config.yaml
+ctl export service-defaults -o json`,
+		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			return kinds, cobra.ShellCompDirectiveNoFileComp
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 2 {
+				return cli.Usagef(cmd, "a KIND and a PREFIX are permitted, %d arguments were given", len(args))
+			}
+			var selected []string
+			prefix := ""
+			if len(args) > 0 {
+				if manifest.Find(args[0]) == nil {
+					return cli.Usagef(cmd, "unknown kind %q%s", args[0], similar.Suggest(args[0], kinds))
+				}
+				selected = args[:1]
+			}
+			if len(args) > 1 {
+				prefix = args[1]
+			}
+			if _, err := conn.Client(); err != nil {
+				return err
+			}
+			found, omitted, err := manifest.List(cmd.Context(), conn, selected, prefix)
+			if err != nil {
+				return cli.Failf("Error reading the state of the cluster: %w", err)
+			}
+			for _, o := range omitted {
+				fmt.Fprintf(f.Streams.Err, "Left out: %s %s: %s\n", o.Kind, o.Name, o.Reason)
+			}
+			return cli.Show(out, documents, found)
+		},
+	}
+	out = f.Output(cmd)
+	conn = f.ConnectServer(cmd)
+	cli.DetailedExit(cmd)
+	return cmd
+}
+
+var documents = cli.View[manifest.Document]{
+	Name: func(d manifest.Document) string { return d.Kind + "/" + d.Name },
+	Line: func(w io.Writer, i int, d manifest.Document) {
+		if i > 0 {
+			fmt.Fprintln(w, "---")
+		}
+		_ = manifest.WriteYAML(w, d) // write errors are kept by w, which is buffered
+	},
+	Columns: []cli.Column[manifest.Document]{
+		{Name: "Kind", Value: func(d manifest.Document) string { return d.Kind }},
+		{Name: "Name", Value: func(d manifest.Document) string { return d.Name }},
+	},
+}

@@ -1,0 +1,246 @@
+// Package lock holds the command that runs a program while it holds a lock.
+//
+// Flags, texts, exit codes and the keys that it uses are those of Consul's command line, so that both can
+// compete for the same lock.
+//
+// Invariant: the program and its descendants have exited before the lock is released, and before it can expire. See
+// docs/decisions/0067-locks-exclude-by-deadline.md.
+package lock
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"path"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/argv"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/lock/supervisor"
+	"github.com/ctl-sh/ctl/internal/util/subprocess"
+	"github.com/hashicorp/consul/api"
+	"github.com/spf13/cobra"
+)
+
+// exitChild is the exit code if the program has failed, with -child-exit-code.
+const exitChild = 2
+
+type options struct {
+	f         *cli.Factory
+	conn      *cli.Conn
+	name      string
+	holders   int
+	retries   int
+	try       time.Duration
+	timeout   time.Duration
+	childCode bool
+	stdin     bool
+	shell     bool
+	verbose   bool
+}
+
+// NewCommand returns `ctl lock`.
+func NewCommand(f *cli.Factory) *cobra.Command {
+	o := &options{f: f}
+	cmd := &cobra.Command{
+		Use:   "lock [options] PREFIX CHILD...",
+		Short: "Run a program while holding a lock",
+		Long: `Wait for the lock below the key PREFIX, run a program, and release the lock when it
+ends. With -n, up to N programs can hold the lock at the same time. Signals are
+forwarded to the program. Its environment contains CONSUL_LOCK_HELD=true.
+
+The program and its descendants end before anyone else can get the lock. They get
+SIGTERM 10 s after the session's last successful renewal was sent, and SIGKILL 4 s
+later. If the lock is taken away, and when the program exits, they get SIGTERM at
+once and SIGKILL within 5 s. If this command is killed, they are killed too. Only
+Linux tracks descendants that leave the program's process group.`,
+		Example: `ctl lock deploy ./deploy.sh
+ctl lock -try 10s backup ./backup.sh      # give up after 10 s
+ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,
+		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+	}
+	argv.FreeTail(cmd)
+	flags := cmd.Flags()
+	flags.IntVarP(&o.holders, "limit", "n", 1, "`NUMBER` of programs that can hold the lock at the same time")
+	flags.StringVar(&o.name, "name", "", "`NAME` of the session; by default it contains the program")
+	flags.DurationVar(&o.try, "try", 0, "give up after `TIME` if the lock is not free; 0 waits forever")
+	flags.DurationVar(&o.timeout, "timeout", 0, "old name of -try")
+	flags.IntVar(&o.retries, "monitor-retry", 3, "ignored `NUMBER`; requests are retried until the session's deadline")
+	flags.BoolVar(&o.childCode, "child-exit-code", false, "exit with 2 if the program fails, not with 0")
+	flags.BoolVar(&o.stdin, "pass-stdin", false, "pass standard input on to the program")
+	flags.BoolVar(&o.shell, "shell", true, "run CHILD with a shell, as one command line")
+	flags.BoolVar(&o.verbose, "verbose", false, "print each step")
+	o.conn = f.ConnectServer(cmd)
+	return cmd
+}
+
+func (o *options) run(cmd *cobra.Command, args []string) error {
+	o.try = cmp.Or(o.try, o.timeout)
+	switch {
+	case len(args) < 2:
+		return cli.Usagef(cmd, "Key prefix and child command must be specified")
+	case o.holders < 1:
+		return cli.Usagef(cmd, "-n must be at least 1")
+	case o.try < 0:
+		return cli.Usagef(cmd, "-try must be at least 0")
+	case o.retries < 0:
+		return cli.Usagef(cmd, "-monitor-retry must be at least 0")
+	}
+	client, err := o.conn.Client()
+	if err != nil {
+		return err
+	}
+	prefix, line := strings.TrimPrefix(args[0], "/"), strings.Join(args[1:], " ")
+	name := cmp.Or(o.name, fmt.Sprintf("Consul lock for '%s' at '%s'", line, prefix))
+	behavior := api.SessionBehaviorRelease
+	if o.holders > 1 {
+		behavior = api.SessionBehaviorDelete // for the contender key
+	}
+	s, err := createSession(cmd.Context(), o.conn, client, name, behavior)
+	if err != nil {
+		return cli.Failf("Lock setup failed: %w", err)
+	}
+	c := contender{session: s, keys: keys{
+		kv:      client.KV(),
+		conn:    o.conn,
+		dir:     strings.TrimSuffix(path.Join(prefix, api.DefaultSemaphoreKey), api.DefaultSemaphoreKey),
+		session: s.id,
+		limit:   o.holders,
+	}}
+	run := args[1:]
+	if o.shell {
+		shell, _ := o.f.LookupEnv("SHELL")
+		run = program.Shell(shell, line)
+	}
+	return o.runLocked(cmd.Context(), c, run)
+}
+
+// runLocked acquires the lock, runs a program, releases the lock and destroys the session.
+func (o *options) runLocked(ctx context.Context, c contender, args []string) error {
+	defer background(ctx, c.session.keepAlive)()
+	signals := make(chan os.Signal, 8)
+	supervisor.Notify(signals)
+	defer signal.Stop(signals)
+
+	var failed error
+	lost := false
+	err := o.acquire(ctx, c, signals)
+	if err == nil {
+		o.say("The lock is held; starting the program")
+		lost, failed = o.supervise(ctx, c, args, signals)
+		o.say("Releasing the lock")
+	}
+	signal.Stop(signals) // a signal may now end a release that hangs
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	released := c.release(ctx)
+	c.session.destroy(ctx)
+	switch {
+	case err != nil:
+		return err
+	case released != nil:
+		return cli.Failf("Lock release failed: %w", released)
+	case lost && (failed == nil || !o.childCode):
+		return cli.Failf("The program may not have finished, because the lock was lost")
+	case failed == nil:
+		return nil
+	case o.childCode:
+		return cli.ExitAs(exitChild, cli.Failf("Error running handler: %w", failed))
+	}
+	return cli.ExitAs(cli.ExitOK, cli.Failf("Error running handler: %w", failed))
+}
+
+// background runs f in a goroutine. stop cancels its context and waits for it.
+func background(ctx context.Context, f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { f(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+func (o *options) say(text string) {
+	if o.verbose {
+		fmt.Fprintln(o.f.Streams.Err, text)
+	}
+}
+
+// acquire waits for the lock, until a signal asks this process to end.
+func (o *options) acquire(ctx context.Context, c contender, signals <-chan os.Signal) error {
+	o.say("Waiting for the lock")
+	done := make(chan error, 1)
+	defer background(ctx, func(ctx context.Context) { done <- c.acquire(ctx, o.try) })()
+	for {
+		select {
+		case s := <-signals:
+			switch s {
+			case syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGABRT, syscall.SIGALRM:
+				return cli.ErrInterrupted
+			}
+		case err := <-done:
+			if err != nil {
+				return cli.Failf("Lock acquisition failed: %w", err)
+			}
+			return nil
+		}
+	}
+}
+
+// supervise runs the program while the lock is held, and returns its result once its descendants have exited too.
+// lost is whether it was ended because the lock was lost.
+func (o *options) supervise(ctx context.Context, c contender, args []string, signals <-chan os.Signal) (lost bool, err error) {
+	p := supervisor.Program{
+		Args:     args,
+		Env:      append(os.Environ(), "CONSUL_LOCK_HELD=true"),
+		Stdout:   o.f.Streams.Out.Raw(),
+		Stderr:   o.f.Streams.Err.Raw(),
+		Terminal: program.HasTerminal(),
+	}
+	if o.stdin {
+		p.Stdin = o.f.Streams.In
+	}
+	_, renewed := c.session.renewed.Watch()
+	child, err := supervisor.Start(p, c.session.deadline())
+	if err != nil {
+		return false, err
+	}
+	losses := make(chan loss)
+	defer background(ctx, func(ctx context.Context) { c.watch(ctx, losses) })()
+	ended := c.session.ended
+	for {
+		var l loss
+		select {
+		case result := <-child.Done:
+			if result.Expired && !lost {
+				fmt.Fprintf(o.f.Streams.Err, "The lock was lost (the session was not renewed for %s); the program was ended\n", termAfter)
+			}
+			return lost || result.Expired, result.Err
+		case s := <-signals:
+			child.Signal(s)
+			continue
+		case <-renewed:
+			_, renewed = c.session.renewed.Watch()
+			child.SetDeadline(c.session.deadline())
+			continue
+		case <-ended:
+			ended, l = nil, loss{errSessionEnded, supervisor.Grace}
+		case l = <-losses:
+		}
+		renewed = nil
+		d := c.session.deadline()
+		d.Term = time.Now()
+		d.Kill = d.Term.Add(min(l.grace, d.Kill.Sub(d.Term)))
+		child.SetDeadline(d)
+		if !lost {
+			fmt.Fprintf(o.f.Streams.Err, "The lock was lost (%v); ending the program\n", l.reason)
+		}
+		lost = true
+	}
+}

@@ -1,0 +1,106 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/lock/supervisor"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
+	"github.com/hashicorp/consul/api"
+)
+
+const (
+	// sessionTTL is both the TTL and the lock-delay of the session. A successful renewal proves that the session existed
+	// after the request was sent. So no other session gets the lock for sessionTTL after that, whether the session then
+	// expires or is destroyed.
+	sessionTTL = 15 * time.Second
+	// killAfter and termAfter are the times from sending the last successful renewal to SIGKILL and SIGTERM. The last
+	// second is for the processes to exit, and for clocks that run at different rates.
+	killAfter = sessionTTL - time.Second
+	termAfter = killAfter - 4*time.Second
+	// renewInterval is the time between two renewals that succeed. Until one does, another is sent after half of it. An
+	// outage shorter than termAfter - 1.5*renewInterval costs no lock.
+	renewInterval = 2 * time.Second
+)
+
+var errSessionEnded = errors.New("the session has ended")
+
+// session is a session that renews itself.
+type session struct {
+	id string
+	// renewed is the time at which the last successful renewal, or the creation, was sent.
+	renewed signal.Value[time.Time]
+	// ended is closed when a server has reported that the session does not exist.
+	ended chan struct{}
+
+	api  *api.Session
+	conn *cli.Conn
+}
+
+// createSession creates a session. The caller must run keepAlive.
+//
+// The session has no health checks. With serfHealth, gossip could end it before its TTL, for example during a restart of
+// the agent.
+func createSession(ctx context.Context, conn *cli.Conn, client *api.Client, name, behavior string) (*session, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	s := &session{ended: make(chan struct{}), api: client.Session(), conn: conn}
+	s.renewed.Set(time.Now())
+	var err error
+	s.id, _, err = s.api.CreateNoChecks(&api.SessionEntry{
+		Name:      name,
+		Behavior:  behavior,
+		TTL:       sessionTTL.String(),
+		LockDelay: sessionTTL,
+	}, conn.Write(ctx))
+	return s, err
+}
+
+// keepAlive renews the session until ctx ends. Renewals overlap, so that one that hangs does not delay the next.
+func (s *session) keepAlive(ctx context.Context) {
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
+	end := sync.OnceFunc(func() { close(s.ended) })
+	tick := time.NewTicker(renewInterval / 2)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if time.Since(s.renewed.Get()) < renewInterval*3/4 {
+			continue
+		}
+		renewals.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, termAfter)
+			defer cancel()
+			sent := time.Now()
+			entry, _, err := s.api.Renew(s.id, s.conn.Write(ctx))
+			switch {
+			case err != nil: // the deadline stays
+			case entry == nil:
+				end()
+			default:
+				s.renewed.Update(func(last time.Time) time.Time {
+					if last.After(sent) {
+						return last
+					}
+					return sent
+				})
+			}
+		})
+	}
+}
+
+// deadline returns the times at which the program must be ended unless another renewal succeeds.
+func (s *session) deadline() supervisor.Deadline {
+	renewed := s.renewed.Get()
+	return supervisor.Deadline{Term: renewed.Add(termAfter), Kill: renewed.Add(killAfter)}
+}
+
+// destroy destroys the session. If that fails, the session expires.
+func (s *session) destroy(ctx context.Context) { _, _ = s.api.Destroy(s.id, s.conn.Write(ctx)) }

@@ -1,0 +1,231 @@
+package maint_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/maint"
+)
+
+const (
+	selfURL  = "GET /v1/agent/self"
+	nodeURL  = "GET /v1/catalog/node/n1"
+	webURL   = "GET /v1/health/service/web"
+	stateURL = "GET /v1/health/node/n1"
+	onURL    = "PUT /v1/agent/maintenance?enable=true"
+
+	self = `{"Config":{"NodeName":"n1","Datacenter":"dc1"},"DebugConfig":{"DNSPort":%d}}`
+	node = `{"Node":{"Node":"n1","Address":"127.0.0.1","Datacenter":"dc1"},"Services":{"web":{"ID":"web","Service":"web"}}}`
+	web1 = `{"Node":{"Node":"n1"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[]}`
+	web2 = `{"Node":{"Node":"n2"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[]}`
+	// inIt are the checks of a node in maintenance.
+	inIt = `[{"CheckID":"_node_maintenance","Status":"critical","Notes":"new disk"}]`
+	sick = `{"Node":{"Node":"n2"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[{"CheckID":"c","Status":"critical"}]}`
+)
+
+// onNode returns an agent on node n1, whose DNS server has the port dns.
+func onNode(dns int, web string) map[string]clitest.Answer {
+	return map[string]clitest.Answer{
+		selfURL: {Body: fmt.Sprintf(self, dns)}, nodeURL: {Body: node}, webURL: {Body: "[" + web + "]"},
+		stateURL: {Body: "[]"}, onURL: {Then: map[string]clitest.Answer{stateURL: {Body: inIt}}},
+	}
+}
+
+func TestDrain(t *testing.T) {
+	// Agents on node n9 with which n1 is drained.
+	onOther := func(config, members string) map[string]clitest.Answer {
+		answers := onNode(0, web1)
+		delete(answers, onURL)
+		answers[selfURL] = clitest.Answer{Body: `{"Config":{"NodeName":"n9","Datacenter":"dc1"},"DebugConfig":{` + config + `}}`}
+		answers["GET /v1/agent/members"] = clitest.Answer{Body: members}
+		return answers
+	}
+	const reachable = `[{"Name":"n1","Tags":{"remote_acts":"1"}},{"Name":"n9"}]`
+	through := onOther(`"RemoteActs":false`, reachable)
+	through["PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk"] = onNode(0, "")[onURL]
+	through["PUT /v1/ctl/node/n1/maintenance?enable=false&service=web"] = clitest.Answer{}
+	// Node n1 without its agent.
+	dead := onOther(`"RemoteActs":false`, `[{"Name":"n1","Status":4},{"Name":"n9","Status":1}]`)
+	dead[stateURL] = clitest.Answer{Body: inIt}
+	dead["PUT /v1/catalog/deregister"] = clitest.Answer{Body: "true"}
+	undone := onNode(0, web1)
+	undone[stateURL] = clitest.Answer{Body: inIt}
+	undone["PUT /v1/agent/maintenance?enable=false"] = clitest.Answer{Then: map[string]clitest.Answer{stateURL: {Body: "[]"}}}
+	with := func(answers map[string]clitest.Answer, url string, a clitest.Answer) map[string]clitest.Answer {
+		answers = maps.Clone(answers)
+		answers[url] = a
+		return answers
+	}
+	const noDNS = " DNS could not be checked: agent n1 has no DNS server\n"
+	clitest.Check(t, maint.NewDrainCommand, []clitest.Case{
+		{
+			Name: "without a terminal and --yes nothing is changed", Args: "drain n1", Answers: onNode(0, web1+","+sick), Code: 1,
+			Err:   "To drain node n1 (no healthy instance would be left of web), at http://127.0.0.1:",
+			Asked: []string{nodeURL, selfURL, stateURL, webURL},
+		},
+		{
+			Name: "the last healthy instance", Args: "drain --yes n1", Answers: onNode(0, web1+","+sick),
+			Out: "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+		},
+		{
+			Name: "a healthy instance elsewhere", Args: "drain --yes n1", Answers: onNode(0, web1+","+web2),
+			Out: "Node n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+		},
+		{
+			Name: "already in maintenance", Args: "drain --yes n1", Answers: with(onNode(0, web2), stateURL, clitest.Answer{Body: inIt}),
+			Out: "Node n1 was already in maintenance, and its reason remains: new disk\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+		},
+		{
+			Name: "the other instance was drained after the question", Args: "drain --yes n1",
+			Answers: with(onNode(0, web1+","+web2), onURL, clitest.Answer{Then: map[string]clitest.Answer{stateURL: {Body: inIt}, webURL: {Body: "[" + web1 + "," + sick + "]"}}}),
+			Out:     "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+		},
+		{
+			Name: "another operator ends the maintenance", Args: "drain --yes n1", Code: 14,
+			Answers: with(onNode(0, web1+","+web2), onURL, clitest.Answer{Then: map[string]clitest.Answer{
+				stateURL: {Body: inIt, Then: map[string]clitest.Answer{stateURL: {Body: "[]"}}},
+			}}),
+			Err: "Node n1 is no longer in maintenance: another operator has ended it.\n",
+		},
+		{
+			Name: "the agent of the node does not run", Args: "drain --yes -reason=disk n1", Code: 10,
+			Answers: with(through, "PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk", clitest.Answer{Status: 409, Body: "the agent of node n1 does not run: its state is failed"}),
+			Err:     "The agent of node n1 did not confirm the change: the agent of node n1 does not run: its state is failed.\n",
+		},
+		{Name: "the way back of a node that is not in maintenance", Args: "drain -undo n1", Answers: with(undone, stateURL, clitest.Answer{Body: "[]"}), Out: "Node n1 was not in maintenance.\n"},
+		{
+			Name: "the way back without the agent", Args: "drain -undo n1", Answers: dead,
+			Out: "Node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
+		},
+		{
+			Name: "the way back of a node without an agent", Args: "drain -undo n1", Answers: with(dead, "GET /v1/agent/members", clitest.Answer{Body: `[{"Name":"n9","Status":1}]`}),
+			Out: "Node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
+		},
+		{
+			Name: "the way back without the agent and without the right", Args: "drain -undo n1", Code: 12,
+			Answers: with(dead, "PUT /v1/catalog/deregister", clitest.Answer{Status: 403, Body: "Permission denied: token lacks permission 'node:write' on \"n1\""}),
+			Err:     "No agent runs on node n1, and the check _node_maintenance cannot be removed from the catalog: ",
+		},
+		{
+			Name: "nothing to end without the agent", Args: "drain -undo n1", Answers: with(dead, stateURL, clitest.Answer{Body: "[]"}),
+			Out: "Node n1 was not in maintenance.\n", Asked: []string{nodeURL, selfURL, "GET /v1/agent/members", stateURL},
+		},
+		{
+			Name: "maintenance needs the agent", Args: "drain --yes n1", Answers: dead, Code: 10,
+			Err: "Only the node's own agent can start its maintenance mode, but the agent of node n1 does not run: its state is failed. Nothing was changed.\n",
+		},
+		{Name: "an empty name", Args: "drain ''", Code: 1, Err: "the node name is empty\n"},
+		{Name: "the way back asks nothing", Args: "drain -undo n1", Answers: undone, Out: "Node n1 is no longer in maintenance.\n"},
+		{
+			Name: "another node with remote_acts", Args: "drain --yes -reason=disk n1", Answers: through,
+			Out: "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances. DNS could not be checked: agent n9 has no DNS server\n",
+		},
+		{
+			Name: "another node without it", Args: "drain --yes n1", Answers: onOther(`"RemoteActs":true`, `[{"Name":"n1"},{"Name":"n9","Tags":{"remote_acts":"1"}}]`), Code: 10,
+			Err: "Only the node's own agent can change its maintenance mode, but node n1 accepts no requests of other agents: " +
+				`set "remote_acts": true in the configuration of its agent and restart it, or run this command on node n1 (the agent at http://127.0.0.1:`,
+		},
+		{
+			Name: "another node through an agent of an older version", Args: "drain --yes n1", Answers: onOther("", reachable), Code: 10,
+			Err: "Only the node's own agent can change its maintenance mode, but agent n9 is of a version that does not pass requests on to other nodes: query a newer agent",
+		},
+		{
+			Name: "a wrong address", Args: "drain --yes -addr=127.0.0.1:1 n1", Answers: through, Code: 10,
+			Err: "Only the node's own agent can change its maintenance mode, but the agent of node n1 cannot be reached at http://127.0.0.1:1: ",
+		},
+		{
+			Name: "no such node", Args: "drain --yes n1", Answers: map[string]clitest.Answer{nodeURL: {Body: "null"}}, Code: 13,
+			Err: "Node \"n1\" does not exist. `ctl catalog nodes` lists all nodes.\n",
+		},
+		{Name: "no name", Args: "drain", Code: 1, Err: "exactly one node name is required, 0 were given\n"},
+	})
+	clitest.Check(t, maint.NewCommand, []clitest.Case{
+		{Name: "maint -node", Args: "maint -disable -node=n1", Answers: undone, Out: "Node n1 is no longer in maintenance.\n"},
+		{
+			Name: "a service of another node", Args: "maint -disable -node=n1 -service=web", Answers: through,
+			Out: "Service maintenance is now disabled for \"web\" on node n1\n",
+		},
+		{
+			Name: "a service of a node without its agent", Args: "maint -disable -node=n1 -service=web",
+			Answers: with(dead, stateURL, clitest.Answer{Body: `[{"CheckID":"_service_maintenance:web","ServiceID":"web","Status":"critical"}]`}),
+			Out:     "Service \"web\" on node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
+		},
+		{Name: "maint -node and nothing to do", Args: "maint -node=n1", Code: 1, Err: "Node requires either -enable or -disable\n"},
+	})
+}
+
+func TestDrainWaitsForDNS(t *testing.T) {
+	port, queries := serveDNS(t, 2)
+	r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "n1"}, Agent: clitest.NewAgent(t, onNode(port, web1+","+web2))})
+	if want := "the catalog and DNS no longer return its instances.\n"; r.Code != 0 || !strings.HasSuffix(r.Out, want) || queries.Load() != 3 {
+		t.Errorf("%d queries and %+v, want 3 and an output that ends with %q", queries.Load(), r, want)
+	}
+	port, _ = serveDNS(t, 1<<30)
+	r = clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "-timeout=1ms", "n1"}, Agent: clitest.NewAgent(t, onNode(port, web1+","+web2))})
+	if want := "after 1ms the DNS server of agent n1 still returns its instance of web."; r.Code != 15 || !strings.Contains(r.Err, want) {
+		t.Errorf("got %+v, want code 15 and %q", r, want)
+	}
+}
+
+// serveDNS starts a DNS server on TCP that returns port 80 of node n1 to the first queries, and then that
+// of n2.
+func serveDNS(t *testing.T, first int32) (port int, queries *atomic.Int32) {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ln.Close() })
+	queries = &atomic.Int32{}
+	go func() {
+		for {
+			conn, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			target := "\x02n2\x04node\x03dc1\x06consul\x00"
+			if queries.Add(1) <= first {
+				target = "\x02n1\x04node\x03dc1\x06consul\x00"
+			}
+			var size uint16
+			if binary.Read(conn, binary.BigEndian, &size) == nil {
+				query := make([]byte, size)
+				_, _ = io.ReadFull(conn, query)
+				name := strings.IndexByte(string(query[12:]), 0) + 1
+				reply := append(query[:2:2], 0x81, 0x80, 0, 1, 0, 1, 0, 0, 0, 0) // one question, one answer
+				reply = append(reply, query[12:12+name+4]...)
+				reply = append(reply, 0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 0, 0, byte(6+len(target)), 0, 1, 0, 1, 0, 80) // SRV
+				reply = append(reply, target...)
+				_, _ = conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(reply))), reply...))
+			}
+			_ = conn.Close()
+		}
+	}()
+	return ln.Addr().(*net.TCPAddr).Port, queries
+}
+
+func TestDrainAsksOnATerminal(t *testing.T) {
+	for _, c := range []struct {
+		name, answer string
+		changed      bool
+	}{{"yes", "y\n", true}, {"anything else is no", "\n", false}} {
+		t.Run(c.name, func(t *testing.T) {
+			agent := clitest.NewAgent(t, onNode(0, web1))
+			r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "n1"}, In: c.answer, Terminal: true, Agent: agent})
+			if want := "About to drain node n1 (no healthy instance would be left of web), at "; !strings.HasPrefix(r.Err, want) {
+				t.Errorf("standard error %q, want it to begin with %q", r.Err, want)
+			}
+			if changed := slices.Contains(agent.Lines(), onURL); changed != c.changed || (r.Code == 0) != c.changed {
+				t.Errorf("maintenance set: %v, exit code %d, want set: %v", changed, r.Code, c.changed)
+			}
+		})
+	}
+}

@@ -1,0 +1,363 @@
+package newcluster
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
+)
+
+func run(t *testing.T, args ...string) clitest.Result {
+	t.Helper()
+	return clitest.Do(t, NewCommand, clitest.Run{Args: append([]string{"init"}, args...)})
+}
+
+// newFiles creates a cluster and returns its directory and files.
+func newFiles(t *testing.T, args ...string) (string, files) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "cluster")
+	if got := run(t, append(args, dir)...); got.Code != 0 {
+		t.Fatalf("exit code %d: %s", got.Code, got.Err)
+	}
+	all, err := read(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir, all
+}
+
+func decode[T any](t *testing.T, text []byte) (v T) {
+	t.Helper()
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&v); err != nil {
+		t.Fatalf("%v in %s", err, text)
+	}
+	return v
+}
+
+func certificateIn(t *testing.T, text []byte) *x509.Certificate {
+	t.Helper()
+	block, _ := pem.Decode(text)
+	c, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestFilesOfACluster(t *testing.T) {
+	t.Parallel()
+	_, all := newFiles(t, "-servers", "10.0.0.1,db=root@10.0.0.2,10.0.0.3", "-clients", "10.0.0.4", "-datacenter", "west")
+	roots := x509.NewCertPool()
+	roots.AddCert(certificateIn(t, all[authorityFile]))
+	var gossip []string
+	agents := map[string]string{}
+	for _, m := range []struct {
+		name, address string
+		server        bool
+	}{{"server1", "10.0.0.1", true}, {"db", "10.0.0.2", true}, {"server2", "10.0.0.3", true}, {"client1", "10.0.0.4", false}} {
+		dir := machineDir(m.name) + "/"
+		set := decode[settings](t, all[dir+settingsFile])
+		if set.NodeName != m.name || set.BindAddr != m.address || set.Server != m.server || set.Datacenter != "west" || !slices.Equal(set.RetryJoin, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}) {
+			t.Errorf("%s: settings %+v", m.name, set)
+		}
+		if want := map[bool]int{true: 3}[m.server]; set.BootstrapExpect != want || set.Autopilot["min_quorum"] != want {
+			t.Errorf("%s: bootstrap_expect %d and autopilot %v, want %d", m.name, set.BootstrapExpect, set.Autopilot, want)
+		}
+		cert := certificateIn(t, all[dir+certFile])
+		role := map[bool]issue.Role{true: issue.Server, false: issue.Client}[m.server]
+		for _, name := range []string{role.Name("west", domain), m.name, m.address, "localhost"} {
+			if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err != nil {
+				t.Errorf("%s: certificate: %v", m.name, err)
+			}
+		}
+		if _, err := tls.X509KeyPair(all[dir+certFile], all[dir+keyFile]); err != nil {
+			t.Errorf("%s: %v", m.name, err)
+		}
+		s := decode[secrets](t, all[dir+secretsFile])
+		gossip = append(gossip, s.Encrypt)
+		agents[m.name] = s.ACL.Tokens.Agent
+		if has := s.ACL.Tokens.InitialManagement != ""; has != m.server {
+			t.Errorf("%s has the management token: %t, want %t", m.name, has, m.server)
+		}
+	}
+	if n := len(slices.Compact(gossip)); n != 1 {
+		t.Errorf("%d gossip keys, want 1", n)
+	}
+	first := decode[secrets](t, all[machineDir("server1")+"/"+secretsFile])
+	if d := cmp.Diff(first.ACL.Tokens.InitialAgents, agents); d != "" {
+		t.Errorf("tokens that the servers create (- got), and those that the agents have (+ want):\n%s", d)
+	}
+	if got, want := string(all[managementFile]), first.ACL.Tokens.InitialManagement+"\n"; got != want {
+		t.Errorf("%s contains %q, want %q", managementFile, got, want)
+	}
+}
+
+// TestSecretsAreMarked checks that only files that are marked as secret, and readable only by their owner, contain one.
+func TestSecretsAreMarked(t *testing.T) {
+	t.Parallel()
+	dir, all := newFiles(t, "-servers", "10.0.0.1", "-clients", "10.0.0.2")
+	s := decode[secrets](t, all[machineDir("server1")+"/"+secretsFile])
+	hidden := []string{"PRIVATE KEY", s.Encrypt, s.ACL.Tokens.InitialManagement}
+	for _, token := range s.ACL.Tokens.InitialAgents {
+		hidden = append(hidden, token)
+	}
+	for name, text := range all {
+		info, err := os.Stat(filepath.Join(dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		secret := slices.ContainsFunc(hidden, func(h string) bool { return strings.Contains(string(text), h) })
+		if marked := strings.Contains(name, "secret") || strings.HasSuffix(name, "-key.pem"); marked != secret {
+			t.Errorf("%s: contains a secret: %t, is marked: %t", name, secret, marked)
+		}
+		if private := info.Mode()&0o077 == 0; private != secret {
+			t.Errorf("%s: contains a secret: %t, has the mode %v", name, secret, info.Mode())
+		}
+	}
+	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("mode of the directory: %v, %v, want 0700", info.Mode(), err)
+	}
+}
+
+func TestRenewedCertificates(t *testing.T) {
+	t.Parallel()
+	dir, before := newFiles(t, "-servers", "10.0.0.1", "-clients", "10.0.0.2")
+	if got := run(t, "-renew", dir); got.Code != 0 {
+		t.Fatal(got.Err)
+	}
+	after, err := read(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var changed []string
+	for name := range before {
+		if !bytes.Equal(before[name], after[name]) {
+			changed = append(changed, name)
+		}
+	}
+	slices.Sort(changed)
+	want := []string{"machines/client1/" + keyFile, "machines/client1/" + certFile, "machines/server1/" + keyFile, "machines/server1/" + certFile}
+	if d := cmp.Diff(changed, want); d != "" || len(before) != len(after) {
+		t.Errorf("changed files (- got, + want):\n%s", d)
+	}
+}
+
+func TestMistakes(t *testing.T) {
+	t.Parallel()
+	full, _ := newFiles(t, "-servers", "10.0.0.1")
+	for _, c := range []struct{ args, want string }{
+		{"", "The directory of the cluster's files is missing"},
+		{"x", "A cluster needs a server: give its address with -servers"},
+		{"-servers 10.0.0.1 10.0.0.2 x", "Too many arguments: give the machines with -servers"},
+		{"-servers 10.0.0.1 " + full, full + " is not empty. Nothing was written"},
+		{"-servers 10.0.0.1,10.0.0.1 x", "-servers: server1 and server2 have the same address, 10.0.0.1"},
+		{"-servers a=10.0.0.1 -clients a=10.0.0.2 x", "-clients: two machines have the name a"},
+		{"-servers 10.0.0.1 -clients server=10.0.0.2 x", `-clients: the name "server" identifies a server`},
+		{"-servers A=10.0.0.1 x", `-servers: "A" cannot be the name of a machine`},
+		{"-servers =10.0.0.1 x", `-servers: "" cannot be the name of a machine`},
+		{"-servers a=-oProxyCommand=x x", `-servers: "a=-oProxyCommand=x" is not a machine`},
+		{"-servers 10.0.0.1,, x", `-servers: "" is not a machine`},
+		{"-servers 0.0.0.0 x", "-servers: 0.0.0.0 is not the address of a machine"},
+		{"-servers 127.0.0.1 -clients 10.0.0.2 x", "server1 has the address 127.0.0.1, at which other machines cannot reach it"},
+		{"-servers localhost x", "-servers: localhost has only the address "},
+		{"-servers 10.0.0.1 -datacenter D_1 x", `-datacenter "D_1" cannot be part of a name in a certificate`},
+		{"-add " + full, "-add needs machines"},
+		{"-add -renew " + full, "-add, -join and -renew cannot be used together"},
+		{"-add -clients 10.0.0.2 x", "x does not contain the files of a cluster"},
+		{"-add -clients server1=10.0.0.2 " + full, "-clients: the cluster has a machine server1 with the other role"},
+		{"-join x", "The invitation is damaged or incomplete"},
+		{"-renew -clients 10.0.0.2 " + full, "-renew creates certificates for all machines"},
+	} {
+		if got := run(t, strings.Fields(c.args)...); got.Code != 1 || !strings.HasPrefix(got.Err, c.want) || got.Out != "" {
+			t.Errorf("ctl init %s: exit code %d, %q, %q, want 1 and %q", c.args, got.Code, got.Out, got.Err, c.want)
+		}
+	}
+	if _, err := os.Stat("x"); err == nil {
+		t.Error("a failed command has written x")
+	}
+}
+
+func TestEvenNumberOfServers(t *testing.T) {
+	t.Parallel()
+	got := run(t, "-dry-run", "-servers", "10.0.0.1,10.0.0.2", "x")
+	if want := "Warning: 2 servers tolerate no more failures than 1."; !strings.HasPrefix(got.Err, want) || got.Code != 0 {
+		t.Errorf("exit code %d, %q, want 0 and %q", got.Code, got.Err, want)
+	}
+	if want := "Dry run, nothing was changed. Would create the files of 2 servers in x\n"; got.Out != want {
+		t.Errorf("output %q, want %q", got.Out, want)
+	}
+}
+
+// TestOnlyServersOfTheAuthorityAreTrusted connects to servers with the certificates of a server and a client, and of another
+// cluster.
+func TestOnlyServersOfTheAuthorityAreTrusted(t *testing.T) {
+	t.Parallel()
+	var authorities [2]*issue.Authority
+	for i := range authorities {
+		ca, err := issue.NewAuthority(issue.AuthorityOptions{Life: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		authorities[i] = ca
+	}
+	for _, c := range []struct {
+		name   string
+		ca     *issue.Authority
+		role   issue.Role
+		refuse string
+	}{
+		{"a server", authorities[0], issue.Server, ""},
+		{"a client", authorities[0], issue.Client, "the certificate is not that of a server"},
+		{"another cluster", authorities[1], issue.Server, "the certificate was not issued by the authority of the cluster"},
+	} {
+		cert, key, err := c.ca.Issue(issue.Options{Role: c.role, Datacenter: "dc1", Domain: domain, Life: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		pair, err := tls.X509KeyPair(slices.Concat(cert, c.ca.CertPEM), key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		srv := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		srv.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+		srv.Config.ErrorLog = nil
+		srv.StartTLS()
+		defer srv.Close()
+		for _, known := range [][]*x509.Certificate{nil, {authorities[0].Cert}} { // of a new machine, and of the operator
+			_, err = connect(t.Context(), []string{srv.URL}, pinned(sha256.Sum256(authorities[0].Cert.Raw), known...), "secret")
+			if (err == nil) != (c.refuse == "") || err != nil && !strings.Contains(err.Error(), c.refuse) {
+				t.Errorf("%s: %v, want %q", c.name, err, c.refuse)
+			}
+		}
+	}
+}
+
+// TestInterruptedWrite checks that a command that was killed does not stand in the way of the next one, and that a failed write
+// leaves nothing.
+func TestInterruptedWrite(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(dir, unfinished+"1", "secret"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := (files{"a/b": nil, "a/b/c": nil}).write(dir); err == nil {
+		t.Error("a file below a file was written")
+	}
+	if left, err := os.ReadDir(dir); len(left) > 0 || err != nil {
+		t.Errorf("a failed write has left %v, %v", left, err)
+	}
+	if err := os.MkdirAll(filepath.Join(dir, unfinished+"1", "secret"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if got := run(t, "-servers", "10.0.0.1", dir); got.Code != 0 {
+		t.Fatalf("exit code %d after an interrupted command: %s", got.Code, got.Err)
+	}
+	if left, err := filepath.Glob(filepath.Join(dir, ".new-*")); len(left) > 0 || err != nil {
+		t.Errorf("%v are left, %v", left, err)
+	}
+}
+
+func TestFilesStayInTheDirectory(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{
+		"../escaped", "../../escaped", "a/../../../escaped", "/escaped", "a/../b", "./a", "a/", "a//b", "..", ".", "",
+		"a\x00b", "a\nb",
+	} {
+		parent := t.TempDir()
+		if err := (files{"name": nil, name: nil}).write(filepath.Join(parent, "above", "files")); err == nil {
+			t.Errorf("write(%q) succeeded, want an error", name)
+		}
+		if written, err := read(parent); len(written) > 0 || err != nil {
+			t.Errorf("write(%q) left %v, %v, want no files", name, written, err)
+		}
+	}
+	dir, outside := t.TempDir(), t.TempDir()
+	if err := os.Symlink(outside, filepath.Join(dir, "link")); err != nil {
+		t.Fatal(err)
+	}
+	if err := (files{"link/escaped": nil}).replace(dir); err == nil {
+		t.Error("replace wrote through a symbolic link, want an error")
+	}
+}
+
+// TestGossipKeyWhileAServerIsDown has the responses of a cluster of three servers, one of which is down, during a rotation.
+func TestGossipKeyWhileAServerIsDown(t *testing.T) {
+	t.Parallel()
+	agent := clitest.NewAgent(t, map[string]clitest.Answer{
+		"GET /v1/operator/keyring": {Status: http.StatusInternalServerError, Body: "WAN: the keys of 1 of 3 members are unknown: server1.dc1 (it did not answer)"},
+		"GET /v1/operator/keyring?local-only": {Body: `[{"WAN":false,"Datacenter":"dc1","Messages":{"server1":"its keys are unknown: it is failed"},` +
+			`"Keys":{"new":4,"old":4},"PrimaryKeys":{"new":3,"old":1},"NumNodes":4}]`},
+	})
+	a := &api{http: http.DefaultClient, url: agent.URL}
+	if got, err := a.gossipKey(t.Context()); got != "new" || err != nil {
+		t.Errorf("gossip key %q, %v, want \"new\"", got, err)
+	}
+}
+
+// TestAgentToken checks which existing token an added machine gets.
+func TestAgentToken(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ name, rights, want string }{
+		{"that of its node", `"NodeIdentities":[{"NodeName":"web","Datacenter":"dc1"}]`, "old"},
+		{"not one with only the same description", `"Policies":[{"Name":"global-management"}]`, "new"},
+		{"not that of another datacenter", `"NodeIdentities":[{"NodeName":"web","Datacenter":"dc2"}]`, "new"},
+	} {
+		agent := clitest.NewAgent(t, map[string]clitest.Answer{
+			"GET /v1/acl/tokens": {Body: `[{"SecretID":"old","Description":"Agent web",` + c.rights + `}]`},
+			"PUT /v1/acl/token":  {Body: `{"SecretID":"new"}`},
+		})
+		a := &api{http: http.DefaultClient, url: agent.URL}
+		if got, err := a.agentToken(t.Context(), "dc1", "web"); got != c.want || err != nil {
+			t.Errorf("%s: token %q, %v, want %q", c.name, got, err, c.want)
+		}
+	}
+}
+
+func TestInvitationIsAWord(t *testing.T) {
+	t.Parallel()
+	i := &invitation{machine: "web", urls: []string{"https://10.0.0.1:8501", "https://[fd00::1]:8501"}}
+	i.Key[3], i.ID[5], i.Authority[7] = 1, 2, 3
+	text := i.String()
+	got, err := parseInvitation(text)
+	if err != nil || got.fixed != i.fixed || got.machine != i.machine || !slices.Equal(got.urls, i.urls) {
+		t.Errorf("%s = %+v, %v, want %+v", text, got, err, i)
+	}
+	for n := range text {
+		if _, err := parseInvitation(text[:n]); err == nil {
+			t.Errorf("the first %d characters are accepted", n)
+		}
+	}
+}
+
+func TestUnitIsThatOfThePackage(t *testing.T) {
+	t.Parallel()
+	packaged, err := os.ReadFile("../../../../scripts/packaging/ctl.service")
+	if err != nil || !bytes.Equal(packaged, unit) {
+		t.Errorf("ctl.service differs from scripts/packaging/ctl.service, %v: copy it", err)
+	}
+}
+
+func TestScriptIn(t *testing.T) {
+	for dir, want := range map[string]string{".": "./install.sh", "my-cluster": "my-cluster/install.sh", "/a b": "'/a b/install.sh'"} {
+		if got := scriptIn(dir); got != want {
+			t.Errorf("the command for %q is %s, want %s", dir, got, want)
+		}
+	}
+}

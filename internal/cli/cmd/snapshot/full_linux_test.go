@@ -1,0 +1,44 @@
+package snapshot_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ctl-sh/ctl/internal/cli/clitest"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/snapshot"
+)
+
+// TestSaveOnAFullDisk saves to a disk without space. An earlier file must stay as it is.
+func TestSaveOnAFullDisk(t *testing.T) {
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
+		t.Skip("mounting a small file system needs root")
+	}
+	dir := t.TempDir()
+	if err := unix.Mount("none", dir, "tmpfs", 0, "size=4k"); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
+			t.Error(err)
+		}
+	})
+	file := filepath.Join(dir, "backup.snap")
+	if err := os.WriteFile(file, []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	agent := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/snapshot": {Body: string(backup(t))}})
+	got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "save", file}, Agent: agent})
+	if got.Code != 1 || !strings.Contains(got.Err, "Error writing the file: ") || !strings.Contains(got.Err, "no space left on device") {
+		t.Errorf("%+v", got)
+	}
+	if b, err := os.ReadFile(file); err != nil || string(b) != "old" {
+		t.Errorf("the file has %d bytes, %v", len(b), err)
+	}
+	if left, _ := os.ReadDir(dir); len(left) != 1 {
+		t.Errorf("left: %v", left)
+	}
+}

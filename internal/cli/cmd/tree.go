@@ -1,0 +1,161 @@
+// Package tree assembles all commands of ctl. It is the only package that imports them all; they do
+// not import each other.
+package tree
+
+import (
+	stdcontext "context"
+	"slices"
+
+	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/acl"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/apply"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/catalog"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/changes"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/check"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/completion"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/config"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/connect"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/context"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/dashboard"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/debug"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/demo"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/doctor"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/event"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/health"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/info"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/intention"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/keygen"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/keyring"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/kv"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/lock"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/lock/supervisor"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/maint"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/members"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/migrate"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/monitor"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/newcluster"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/operator"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/peering"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/query"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/reload"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/rtt"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/services"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/session"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/snapshot"
+	tlscmd "github.com/ctl-sh/ctl/internal/cli/cmd/tls"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/validate"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/version"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/wait"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/watch"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/why"
+	"github.com/spf13/cobra"
+)
+
+// command is a command below the root: its name and aliases, and its constructor.
+type command struct {
+	names []string
+	make  func(*cli.Factory) *cobra.Command
+}
+
+// all lists the commands below the root.
+func all(f *cli.Factory) []command {
+	list := []command{
+		{[]string{"acl"}, acl.NewCommand},
+		{[]string{"apply"}, apply.NewCommand},
+		{[]string{"catalog"}, catalog.NewCommand},
+		{[]string{"changes"}, changes.NewCommand},
+		{[]string{"check"}, check.NewCommand},
+		{[]string{"completion"}, completion.NewCommand},
+		{[]string{"connect"}, connect.NewCommand},
+		{[]string{"config"}, config.NewCommand},
+		{[]string{"context"}, context.NewCommand},
+		{[]string{"dashboard", "dash"}, dashboard.NewCommand},
+		{[]string{"debug"}, debug.NewCommand},
+		{[]string{"demo"}, demo.NewCommand},
+		{[]string{"diff"}, apply.NewDiffCommand},
+		{[]string{"doctor"}, doctor.NewCommand},
+		{[]string{"drain"}, maint.NewDrainCommand},
+		{[]string{"event"}, event.NewCommand},
+		{[]string{"exec"}, event.NewExecCommand},
+		{[]string{"export"}, apply.NewExportCommand},
+		{[]string{"force-leave"}, members.NewForceLeaveCommand},
+		{[]string{"health"}, health.NewCommand},
+		{[]string{"info"}, info.NewCommand},
+		{[]string{"init"}, newcluster.NewCommand},
+		{[]string{"intention"}, intention.NewCommand},
+		{[]string{"join"}, members.NewJoinCommand},
+		{[]string{"keygen"}, keygen.NewCommand},
+		{[]string{"keyring"}, keyring.NewCommand},
+		{[]string{"kv"}, kv.NewCommand},
+		{[]string{"leave"}, members.NewLeaveCommand},
+		{[]string{"lock"}, lock.NewCommand},
+		{[]string{"login"}, acl.NewLoginCommand},
+		{[]string{"logout"}, acl.NewLogoutCommand},
+		{[]string{"logs"}, monitor.NewLogsCommand},
+		{[]string{"maint"}, maint.NewCommand},
+		{[]string{"members"}, members.NewCommand},
+		{[]string{"migrate"}, migrate.NewCommand},
+		{[]string{"monitor"}, monitor.NewCommand},
+		{[]string{"operator"}, operator.NewCommand},
+		{[]string{"peering"}, peering.NewCommand},
+		{[]string{"query"}, query.NewCommand},
+		{[]string{"reload"}, reload.NewCommand},
+		{[]string{"rtt"}, rtt.NewCommand},
+		{[]string{"services", "service"}, services.NewCommand},
+		{[]string{"session", "sessions"}, session.NewCommand},
+		{[]string{"snapshot"}, snapshot.NewCommand},
+		{[]string{"tls"}, tlscmd.NewCommand},
+		{[]string{"validate"}, validate.NewCommand},
+		{[]string{"wait"}, wait.NewCommand},
+		{[]string{"watch"}, watch.NewCommand},
+		{[]string{"why"}, why.NewCommand},
+	}
+	if f.Agent != nil {
+		list = append(list, command{[]string{"agent"}, f.Agent})
+	}
+	return list
+}
+
+// New returns the whole command tree. It may be used for one run.
+func New(f *cli.Factory) *cobra.Command { return build(f, all(f)) }
+
+// forRun returns the tree that args need: only the command they name, if they begin with a name,
+// because building all commands takes as long as running many of them. In all other cases, such as
+// help, completion and flags before a command, it returns the whole tree.
+func forRun(f *cli.Factory, args []string) *cobra.Command {
+	if len(args) == 0 {
+		return New(f)
+	}
+	list := all(f)
+	if i := slices.IndexFunc(list, func(c command) bool { return slices.Contains(c.names, args[0]) }); i >= 0 {
+		return build(f, list[i:i+1])
+	}
+	return New(f)
+}
+
+func build(f *cli.Factory, list []command) *cobra.Command {
+	below := make([]*cobra.Command, 0, len(list))
+	for _, c := range list {
+		below = append(below, c.make(f))
+	}
+	root := f.Root("ctl", "Run and use a cluster of agents", `ctl runs a cluster agent that is compatible with Consul, and operates clusters of
+such agents. The members of a cluster find each other by gossip, elect a leader,
+and store keys and a catalog of services with their health.`,
+		version.NewCommand(f), below...)
+	root.Example = `ctl demo                       # a cluster to try ctl with
+ctl agent -dev                 # a server for development
+ctl dash                       # watch it
+ctl kv put greeting hello
+ctl kv get greeting
+ctl services register -name web -port 8080`
+	return root
+}
+
+// Main runs the command line args, without the program's name, and returns the
+// exit code.
+func Main(ctx stdcontext.Context, f *cli.Factory, args []string) int {
+	if len(args) > 0 && args[0] == supervisor.Arg {
+		return supervisor.Main(args[1:])
+	}
+	return f.Run(ctx, forRun(f, args), args)
+}

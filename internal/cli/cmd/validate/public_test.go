@@ -1,0 +1,191 @@
+package validate
+
+import (
+	"errors"
+	"flag"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/cli/argv"
+	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/config/cmdline"
+	"github.com/ctl-sh/ctl/internal/pki/certgen"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
+	"github.com/spf13/cobra"
+)
+
+var update = flag.Bool("update", false, "rewrite the outcomes in the table of public configurations")
+
+// TestPublicConfigurations loads configurations of public projects as an agent does, and compares
+// the outcome with the table of the reference page, warning by warning. A configuration consists of
+// all files in testdata/public with the same name: .json and .hcl files, and an .args file with
+// command-line arguments, one per line.
+func TestPublicConfigurations(t *testing.T) {
+	page, err := filepath.Abs("../../../../docs/reference/public-configurations.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := publicFiles(t)
+	t.Chdir(t.TempDir()) // the configurations name certificates in certs/
+	row := regexp.MustCompile("(?m)^(\\| `([a-z0-9-]+)` \\| (json|hcl|ansible|terraform|helm|compose) \\| .* \\|) (.*) \\|$")
+	written := row.ReplaceAllStringFunc(string(text), func(line string) string {
+		m := row.FindStringSubmatch(line)
+		name, want := m[2], m[4]
+		if files[name] == nil {
+			t.Errorf("the table has %s, which is no file of testdata/public", name)
+			return line
+		}
+		warnings, err := start(t, files[name])
+		for _, w := range warnings {
+			if w.Where == (config.Origin{}) {
+				t.Errorf("%s: a warning without a place: %v", name, w)
+			}
+		}
+		got := outcome(warnings, err)
+		delete(files, name)
+		if got != want && !*update {
+			t.Errorf("%s\n got %s\nwant %s", name, got, want)
+		}
+		return m[1] + " " + got + " |"
+	})
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		t.Errorf("the table lacks %s", name)
+	}
+	if *update {
+		if err := os.WriteFile(page, []byte(written), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// publicFiles returns the files of testdata/public by their names up to the first dot.
+func publicFiles(t *testing.T) map[string][]string {
+	t.Helper()
+	dir, err := filepath.Abs("testdata/public")
+	if err != nil {
+		t.Fatal(err)
+	}
+	paths, err := filepath.Glob(filepath.Join(dir, "*"))
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("%d files in %s (%v)", len(paths), dir, err)
+	}
+	files := map[string][]string{}
+	for _, path := range paths {
+		name, _, _ := strings.Cut(filepath.Base(path), ".")
+		files[name] = append(files[name], path)
+	}
+	return files
+}
+
+// start performs all steps of `ctl agent` for its flags and files up to opening a port.
+func start(t *testing.T, files []string) ([]config.Warning, error) {
+	t.Helper()
+	args := []string{"agent", "-data-dir=data"}
+	for _, path := range files {
+		if filepath.Ext(path) != ".args" {
+			args = append(args, "-config-file="+path)
+			continue
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		args = append(args, strings.Split(strings.TrimSpace(string(text)), "\n")...)
+	}
+	root, agent := &cobra.Command{Use: "ctl"}, &cobra.Command{Use: "agent"}
+	root.AddCommand(agent)
+	argv.Prepare(root)
+	flags := cmdline.Bind(agent.Flags())
+	if err := agent.ParseFlags(argv.Rewrite(root, args)[1:]); err != nil {
+		t.Fatalf("%v: %v", args, err)
+	}
+	c, warnings, err := flags.Load(source.OS{})
+	if err != nil {
+		return warnings, err
+	}
+	makeCertificates(t, c)
+	_, more, err := inspect(c, config.Machine{Addresses: oneAddress{}, Hostname: func() (string, error) { return "host", nil }, Stat: os.Stat})
+	return append(warnings, more...), err
+}
+
+// makeCertificates writes the files certs/ca.pem, agent.pem and agent-key.pem for a
+// server of the datacenter and domain of c.
+func makeCertificates(t *testing.T, c *config.Config) {
+	t.Helper()
+	authority, err := issue.NewAuthority(issue.AuthorityOptions{Life: 48 * time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert, key, err := authority.Issue(issue.Options{Role: issue.Server, Datacenter: c.Datacenter, Domain: c.Domain, Life: 24 * time.Hour})
+	err = errors.Join(err, os.MkdirAll("certs", 0o700),
+		os.WriteFile("certs/ca.pem", authority.CertPEM, 0o600),
+		os.WriteFile("certs/agent.pem", cert, 0o600),
+		os.WriteFile("certs/agent-key.pem", key, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// outcome formats the result of a start as in the table: the error that stops the agent, and the
+// key of every warning.
+func outcome(warnings []config.Warning, err error) string {
+	var parts []string
+	if problems, ok := errors.AsType[config.Problems](err); ok {
+		for _, p := range problems {
+			what, _, _ := strings.Cut(p.What, ",")
+			parts = append(parts, "refused: `"+p.Key+"` "+what)
+		}
+	}
+	var idle, old, advice []string
+	for _, w := range warnings {
+		key := "`" + w.Key + "`"
+		switch {
+		case strings.Contains(w.Text, "no effect"), strings.Contains(w.Text, "is ignored"):
+			idle = append(idle, key)
+		case strings.Contains(w.Text, "deprecated"):
+			old = append(old, key)
+		default:
+			advice = append(advice, key)
+		}
+	}
+	for _, group := range []struct {
+		title string
+		keys  []string
+	}{{"without effect", idle}, {"old names", old}, {"advice", advice}} {
+		if len(group.keys) > 0 {
+			parts = append(parts, group.title+": "+strings.Join(group.keys, ", "))
+		}
+	}
+	switch {
+	case err != nil:
+	case len(parts) == 0:
+		return "starts"
+	default:
+		parts[0] = "warns: " + parts[0]
+	}
+	return strings.Join(parts, "; ")
+}
+
+// oneAddress is a machine with a single private address, which all templates return.
+type oneAddress struct{}
+
+func (oneAddress) Expand(template string) (string, error) {
+	return regexp.MustCompile(`\{\{.*?\}\}`).ReplaceAllString(template, "10.0.0.9"), nil
+}
+
+func (oneAddress) PrivateIPv4() ([]netip.Addr, error) {
+	return []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, 9})}, nil
+}
+
+func (oneAddress) PublicIPv6() ([]netip.Addr, error) { return nil, nil }

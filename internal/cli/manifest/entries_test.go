@@ -1,0 +1,52 @@
+package manifest
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+)
+
+// TestEntriesOfConsul compares documents of the requests and the responses that were recorded with Consul 1.16. A file
+// that was applied must not differ from what the agent then returns.
+func TestEntriesOfConsul(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../api/entry/testdata/entries.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines, compared := strings.Split(string(text), "\n"), 0
+	for i, line := range lines[:len(lines)-1] {
+		request, ok := strings.CutPrefix(line, "> ")
+		response, answered := strings.CutPrefix(lines[i+1], "< ")
+		var members map[string]any
+		if !ok || !answered || json.Unmarshal([]byte(response), &members) != nil { // some responses are abridged
+			continue
+		}
+		k := entries{members["Kind"].(string)}
+		got, err := k.document(members)
+		if err != nil {
+			t.Errorf("%s: %v", response, err)
+			continue
+		}
+		spec, err := fields(json.RawMessage(request))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, member := range []string{"Kind", "kind", "Name", "name"} {
+			delete(spec, member)
+		}
+		sent, err := json.Marshal(spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want, err := k.Check(got.Name, sent)
+		if err != nil || string(got.Spec) != string(want) {
+			t.Errorf("%s\nreturned as %s\nwant %s, error %v", request, got.Spec, want, err)
+		}
+		compared++
+	}
+	if compared < 25 {
+		t.Errorf("%d entries were compared; the recording has more", compared)
+	}
+}

@@ -1,0 +1,167 @@
+package migrate
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
+)
+
+// Snapshot is the decoded snapshot of a cluster of Consul. It responds to requests as an agent of the cluster would have, as far
+// as a Migration needs it. Its methods may be called concurrently.
+//
+// The documentation of Consul names the types of the lines, but not the members of their objects. They are read both as the HTTP
+// API shows them and as the snapshots of Consul 1.16 contain them. An object with a value in an unknown member is omitted, because
+// its copy would be incomplete.
+type Snapshot struct {
+	keys []storedKey
+	// answers are the bodies of all other responses by path. Binding rules have the path of the list and the auth method.
+	answers map[string]any
+	omitted []manifest.Omitted
+	unknown map[string]int // numbers of objects by type
+}
+
+// storedKey is a key in a snapshot and in responses. Large clusters have millions of them, so it has no other members.
+type storedKey struct {
+	Key   string
+	Value []byte
+	Flags uint64
+}
+
+// recomputed are the types of objects that each cluster computes itself, or whose owners create them again.
+var recomputed = []string{
+	"SnapshotHeader", "Index", "Autopilot", "Session", "CoordinateBatchUpdate", "Tombstone", "FederationState", "ChunkingState",
+	"SystemMetadata", "ServiceVirtualIP", "FreeVirtualIP", "ConnectCA", "ConnectCAConfig", "ConnectCAProviderState",
+}
+
+// ReadSnapshot reads the output of "consul snapshot decode". It keeps the keys in memory, and the other objects that are copied.
+func ReadSnapshot(from io.Reader) (*Snapshot, error) {
+	in := bufio.NewReaderSize(from, 1<<16)
+	if begin, _ := in.Peek(2); string(begin) == "\x1f\x8b" { // a short input is reported below
+		return nil, errors.New(`this is a snapshot that is not decoded; use the output of "consul snapshot decode FILE"`)
+	}
+	r := newSnapshotReader()
+	lines := json.NewDecoder(in)
+	for n := 1; ; n++ {
+		var line struct {
+			Type string
+			Data json.RawMessage
+		}
+		err := lines.Decode(&line)
+		switch {
+		case err == io.EOF && n == 1:
+			return nil, errors.New(`the input is empty; use the output of "consul snapshot decode FILE", which Consul 1.19 and later have`)
+		case err == io.EOF:
+			return r.finish(), nil
+		case errors.Is(err, io.ErrUnexpectedEOF):
+			return nil, fmt.Errorf("the input ends in the middle of object %d; decode the snapshot again", n)
+		case err == nil && (line.Type == "" || len(line.Data) == 0):
+			err = errors.New("it has no Type or no Data")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("object %d is not a line of `consul snapshot decode`: %w; use the output of this command of Consul 1.19 or later", n, err)
+		}
+		r.add(n, line.Type, line.Data)
+	}
+}
+
+// UnknownTypes returns the types of the objects that were left out, each with their number.
+//
+// Objects that each cluster computes itself, such as sessions and coordinates, are not among them.
+func (s *Snapshot) UnknownTypes() []string {
+	var all []string
+	for _, name := range slices.Sorted(maps.Keys(s.unknown)) {
+		all = append(all, fmt.Sprintf("%d of type %s", s.unknown[name], name))
+	}
+	return all
+}
+
+// Do implements manifest.Agent.
+func (s *Snapshot) Do(_ context.Context, method, path string, query url.Values, _ []byte) (*http.Response, error) {
+	if method != http.MethodGet {
+		return nil, fmt.Errorf("%s %s: a snapshot cannot be changed", method, path)
+	}
+	if path == "/v1/kv/" {
+		return respond(http.StatusOK, &keyList{left: s.keys}), nil
+	}
+	if method := query.Get("authmethod"); method != "" {
+		path += "?" + method
+	}
+	answer, exists := s.answers[path]
+	if !exists {
+		return respond(http.StatusNotFound, strings.NewReader("")), nil
+	}
+	text, err := json.Marshal(answer)
+	if err != nil {
+		return nil, fmt.Errorf("encode %s of the snapshot: %w", path, err)
+	}
+	return respond(http.StatusOK, bytes.NewReader(text)), nil
+}
+
+func respond(status int, body io.Reader) *http.Response {
+	return &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(body)}
+}
+
+// keyList reads as the JSON list of keys. It encodes them one by one, because all together need much memory.
+type keyList struct {
+	left  []storedKey
+	text  []byte // encoded and not yet read
+	begun bool
+	ended bool
+}
+
+// Read implements io.Reader.
+func (l *keyList) Read(p []byte) (int, error) {
+	if len(l.text) == 0 {
+		switch {
+		case l.ended:
+			return 0, io.EOF
+		case len(l.left) == 0:
+			l.text, l.ended = []byte("]"), true
+			if !l.begun {
+				l.text = []byte("[]")
+			}
+		default:
+			text, err := json.Marshal(l.left[0])
+			if err != nil {
+				return 0, fmt.Errorf("encode key %s: %w", l.left[0].Key, err)
+			}
+			separator := byte(',')
+			if !l.begun {
+				separator = '['
+			}
+			l.text, l.left, l.begun = append([]byte{separator}, text...), l.left[1:], true
+		}
+	}
+	n := copy(p, l.text)
+	l.text = l.text[n:]
+	return n, nil
+}
+
+// omittedBy returns the objects of a kind that a snapshot contains, and that its responses lack. Other agents have none. The kind
+// "" stands for all that are no keys.
+func omittedBy(a manifest.Agent, kind string) (found []manifest.Omitted) {
+	if c, ok := a.(complete); ok {
+		a = c.Agent
+	}
+	s, ok := a.(*Snapshot)
+	if !ok {
+		return nil
+	}
+	for _, o := range s.omitted {
+		if (o.Kind == manifest.KindKey) == (kind == manifest.KindKey) {
+			found = append(found, o)
+		}
+	}
+	return found
+}

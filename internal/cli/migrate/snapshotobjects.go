@@ -1,0 +1,447 @@
+package migrate
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/cli/manifest"
+)
+
+// Objects of a snapshot, with the members that are copied. They embed the types of specs; a member of the same name replaces that
+// of the spec, because it has another form in snapshots.
+type (
+	storedPolicy struct {
+		ID, Name string
+		manifest.Policy
+	}
+	storedRole struct {
+		ID, Name string
+		Policies []link
+		manifest.Role
+	}
+	storedToken struct {
+		AccessorID string
+		token
+	}
+	storedMethod struct {
+		Name string
+		manifest.AuthMethod
+		Config json.RawMessage
+	}
+	storedRule struct {
+		ID, AuthMethod string
+		manifest.BindingRule
+	}
+	storedQuery struct {
+		ID, Name, Session string
+		manifest.PreparedQuery
+	}
+	// storedRegistration registers a node, and at most one of its services or some of its checks.
+	storedRegistration struct {
+		ID, Node, Address string
+		TaggedAddresses   map[string]string
+		NodeMeta          map[string]string
+		Locality          *manifest.Locality
+		Service           *storedService
+		Check             *storedCheck
+		Checks            []*storedCheck
+	}
+	storedService struct {
+		manifest.ExternalService
+		Kind    string
+		Connect struct{ Native bool }
+		Proxy   json.RawMessage `json:",omitempty"`
+	}
+	storedCheck struct {
+		Node, Output, ServiceID string
+		manifest.ExternalCheck
+		Definition *manifest.CheckDefinition `json:",omitempty"`
+	}
+)
+
+// withoutEffect are members that clusters compute, and those that only describe the history of an object.
+var withoutEffect = []string{
+	"CreateIndex", "ModifyIndex", "LockIndex", "Session", "Hash", "CreateTime", "ExpirationTTL", "AuthMethod", "Datacenter", "SkipNodeUpdate",
+	"ServiceName", "ServiceTags", "Type",
+}
+
+// directory contains the names of policies or roles by ID. Tokens and roles refer to them by ID, also to those that were deleted.
+type directory struct {
+	names map[string]string
+	// partial is true if the name or the ID of an object is unknown.
+	partial bool
+}
+
+func (d *directory) add(id, name string) {
+	d.names[id] = name
+	d.partial = d.partial || id == "" || name == ""
+}
+
+// resolve returns the links to existing objects, or an ID that it cannot resolve.
+func (d *directory) resolve(links []link) (found []link, unknown string) {
+	for _, l := range links {
+		name, exists := d.names[l.ID]
+		switch {
+		case exists:
+			found = append(found, link{l.ID, name})
+		case strings.HasPrefix(l.ID, builtInPrefix), l.ID == "":
+			found = append(found, l)
+		case d.partial || len(d.names) == 0:
+			return nil, l.ID
+		}
+	}
+	return found, ""
+}
+
+// snapshotReader collects the objects of a snapshot, until all are known and the responses can be made.
+type snapshotReader struct {
+	*Snapshot
+	policies, roles directory
+	storedRoles     []storedRole
+	tokens          []storedToken
+	methods         []storedMethod
+	rules           map[string][]storedRule      // by auth method
+	partial         map[string]bool              // auth methods of which a rule was omitted
+	nodes           map[string][]json.RawMessage // the registrations of nodes without an agent
+	agents          map[string]bool              // nodes with an agent
+}
+
+func newSnapshotReader() *snapshotReader {
+	r := &snapshotReader{
+		Snapshot: &Snapshot{answers: map[string]any{}, unknown: map[string]int{}},
+		policies: directory{names: map[string]string{}},
+		roles:    directory{names: map[string]string{}},
+		rules:    map[string][]storedRule{},
+		partial:  map[string]bool{},
+		nodes:    map[string][]json.RawMessage{},
+		agents:   map[string]bool{},
+	}
+	for _, kind := range manifest.KindNames() {
+		r.answers["/v1/config/"+kind] = []any{}
+	}
+	for _, list := range []string{"acl/policies", "acl/roles", "acl/auth-methods", "acl/tokens", "query", "catalog/nodes", "health/state/any"} {
+		r.answers["/v1/"+list] = []any{}
+	}
+	return r
+}
+
+// list adds an object to the response for a list.
+func (r *snapshotReader) list(path string, object any) {
+	all, _ := r.answers[path].([]any)
+	r.answers[path] = append(all, object)
+}
+
+// omit records an object that is not copied. n is its number in the input.
+func (r *snapshotReader) omit(n int, kind, name, reason string) {
+	r.omitted = append(r.omitted, manifest.Omitted{Kind: kind, Name: cmp.Or(name, fmt.Sprintf("in object %d of the snapshot", n)), Reason: reason})
+}
+
+// add adds the object with number n.
+func (r *snapshotReader) add(n int, name string, data json.RawMessage) {
+	// Some versions write the names of some types with this end.
+	switch name = strings.TrimSuffix(name, "Request"); name {
+	case "KVS":
+		var k struct { // with all members that keys have, because removing unknown ones takes three times as long
+			storedKey
+			Session                             string
+			LockIndex, CreateIndex, ModifyIndex uint64
+		}
+		if reason := decodeStored(data, &k); reason != "" || k.Key == "" {
+			r.omit(n, manifest.KindKey, k.Key, cmp.Or(reason, reasonNoName))
+			return
+		}
+		r.keys = append(r.keys, k.storedKey)
+	case "ACLPolicy":
+		var p storedPolicy
+		reason := decodeStored(data, &p)
+		r.policies.add(p.ID, p.Name)
+		if reason != "" || p.ID == "" || p.Name == "" {
+			r.omit(n, manifest.KindPolicy, p.Name, cmp.Or(reason, reasonNoName))
+			return
+		}
+		r.list("/v1/acl/policies", map[string]string{"ID": p.ID, "Name": p.Name})
+		r.answers["/v1/acl/policy/"+p.ID] = p
+	case "ACLRole":
+		var role storedRole
+		reason := decodeStored(data, &role)
+		r.roles.add(role.ID, role.Name)
+		if reason != "" || role.ID == "" || role.Name == "" {
+			r.omit(n, manifest.KindRole, role.Name, cmp.Or(reason, reasonNoName))
+			return
+		}
+		r.storedRoles = append(r.storedRoles, role)
+	case "ACLToken":
+		var t storedToken
+		if reason := decodeStored(data, &t); reason != "" || t.AccessorID == "" || t.SecretID == "" {
+			r.omit(n, KindToken, t.AccessorID, cmp.Or(reason, "it has no AccessorID or no SecretID"))
+			return
+		}
+		if t.ExpirationTime == nil || t.ExpirationTime.After(time.Now()) {
+			r.tokens = append(r.tokens, t)
+		}
+	case "ACLAuthMethod":
+		var m storedMethod
+		if reason := decodeStored(data, &m); reason != "" || m.Name == "" {
+			r.omit(n, manifest.KindAuthMethod, m.Name, cmp.Or(reason, reasonNoName))
+			return
+		}
+		r.methods = append(r.methods, m)
+	case "ACLBindingRule":
+		var rule storedRule
+		if reason := decodeStored(data, &rule); reason != "" || rule.AuthMethod == "" {
+			r.omit(n, "binding-rule", rule.ID, cmp.Or(reason, "it has no AuthMethod"))
+			r.partial[rule.AuthMethod] = true
+			return
+		}
+		r.rules[rule.AuthMethod] = append(r.rules[rule.AuthMethod], rule)
+	case "PreparedQuery":
+		var q storedQuery
+		if reason := decodeStored(data, &q); reason != "" {
+			r.omit(n, manifest.KindPreparedQuery, q.Name, reason)
+			return
+		}
+		r.list("/v1/query", q)
+	case "ConfigEntry":
+		r.addEntry(n, data)
+	case "Register":
+		r.addRegistration(n, data)
+	default:
+		if !slices.Contains(recomputed, name) {
+			r.unknown[name]++
+		}
+	}
+}
+
+const (
+	reasonNoName = "it has no name or no ID"
+	reasonForm   = "this version of ctl does not understand it: "
+)
+
+// addEntry adds a configuration entry. Consul 1.16 stores it as the member Entry of an object, which may contain the kind.
+func (r *snapshotReader) addEntry(n int, data json.RawMessage) {
+	members, err := readMembers(data)
+	if err != nil {
+		r.omit(n, "configuration entry", "", reasonForm+err.Error())
+		return
+	}
+	kind, _ := members["Kind"].(string)
+	if inner, ok := members["Entry"].(map[string]any); ok {
+		members = inner
+		if inner["Kind"] == nil {
+			inner["Kind"] = kind
+		}
+		kind, _ = inner["Kind"].(string)
+	}
+	if config, ok := members["Config"].(map[string]any); ok && kind == "proxy-defaults" && members["Protocol"] == config["protocol"] {
+		delete(members, "Protocol") // Consul 1.16 stores a copy
+	}
+	k := manifest.Find(kind)
+	switch {
+	case kind == "bound-api-gateway": // the servers write it
+	case k == nil:
+		r.unknown["ConfigEntry with kind "+cmp.Or(kind, "none")]++
+	default:
+		removeEmpty(members, reflect.TypeOf(k.Spec()), nil) // the migration reports entries with unknown members
+		r.list("/v1/config/"+kind, members)
+	}
+}
+
+// addRegistration adds a part of a node, unless the node has an agent, which registers it, or belongs to a peer.
+func (r *snapshotReader) addRegistration(n int, data json.RawMessage) {
+	type check struct{ CheckID string }
+	var part struct {
+		Node, PeerName string
+		Check          check
+		Checks         []check
+	}
+	if err := json.Unmarshal(data, &part); err != nil || part.Node == "" {
+		r.omit(n, manifest.KindExternalNode, part.Node, reasonNoName)
+		return
+	}
+	if slices.Contains(append(part.Checks, part.Check), check{serfHealth}) {
+		r.agents[part.Node] = true
+		delete(r.nodes, part.Node)
+	}
+	if !r.agents[part.Node] && part.PeerName == "" {
+		r.nodes[part.Node] = append(r.nodes[part.Node], data)
+	}
+}
+
+// finish makes the responses that need several objects.
+func (r *snapshotReader) finish() *Snapshot {
+	for _, role := range r.storedRoles {
+		found, unknown := r.policies.resolve(role.Policies)
+		if unknown != "" {
+			r.omit(0, manifest.KindRole, role.Name, "the name of its policy "+unknown+" is unknown")
+			continue
+		}
+		role.Policies = found
+		r.list("/v1/acl/roles", role)
+	}
+	for _, t := range r.tokens {
+		var noPolicy, noRole string
+		t.Policies, noPolicy = r.policies.resolve(t.Policies)
+		t.Roles, noRole = r.roles.resolve(t.Roles)
+		if unknown := cmp.Or(noPolicy, noRole); unknown != "" {
+			r.omit(0, KindToken, t.AccessorID, "the name of its policy or role "+unknown+" is unknown")
+			continue
+		}
+		r.list("/v1/acl/tokens", t)
+	}
+	for _, m := range r.methods {
+		if r.partial[m.Name] {
+			r.omit(0, manifest.KindAuthMethod, m.Name, "one of its binding rules cannot be copied")
+			continue
+		}
+		r.list("/v1/acl/auth-methods", map[string]string{"Name": m.Name})
+		r.answers["/v1/acl/auth-method/"+m.Name] = struct {
+			storedMethod
+			MaxTokenTTL string
+		}{m, time.Duration(m.MaxTokenTTL).String()}
+		r.answers["/v1/acl/binding-rules?"+m.Name] = append([]storedRule{}, r.rules[m.Name]...)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.nodes)) {
+		r.finishNode(name)
+	}
+	return r.Snapshot
+}
+
+// finishNode makes the responses for an external node.
+func (r *snapshotReader) finishNode(name string) {
+	services, checks := map[string]*storedService{}, []*storedCheck{}
+	var node storedRegistration
+	for _, data := range r.nodes[name] {
+		node = storedRegistration{}
+		if reason := decodeStored(data, &node); reason != "" {
+			r.omit(0, manifest.KindExternalNode, name, reason)
+			return
+		}
+		if node.Service != nil {
+			services[cmp.Or(node.Service.ID, node.Service.Service)] = node.Service
+		}
+		for _, c := range append(node.Checks, node.Check) {
+			if c == nil {
+				continue
+			}
+			if c.Node = name; c.Definition != nil && reflect.ValueOf(*c.Definition).IsZero() {
+				c.Definition = nil
+			}
+			checks = append(checks, c)
+			r.list("/v1/health/state/any", c)
+		}
+	}
+	found := map[string]any{
+		"ID": node.ID, "Node": name, "Address": node.Address, "TaggedAddresses": node.TaggedAddresses, "Meta": node.NodeMeta, "Locality": node.Locality,
+	}
+	r.list("/v1/catalog/nodes", found)
+	r.answers["/v1/catalog/node/"+name] = map[string]any{"Node": found, "Services": services}
+	r.answers["/v1/health/node/"+name] = checks
+}
+
+// decodeStored decodes an object, and returns the reason why it cannot be copied, or "".
+func decodeStored(data json.RawMessage, object any) string {
+	if strict(data, object) == nil {
+		return ""
+	}
+	members, err := readMembers(data)
+	if err != nil {
+		return reasonForm + err.Error()
+	}
+	unknown := removeEmpty(members, reflect.TypeOf(object), withoutEffect)
+	text, err := json.Marshal(members)
+	if err == nil {
+		err = json.Unmarshal(text, object)
+	}
+	switch {
+	case err != nil:
+		return reasonForm + err.Error()
+	case unknown != "":
+		return "this version of ctl does not know its member " + unknown
+	}
+	return ""
+}
+
+// strict decodes an object and refuses unknown members.
+func strict(data json.RawMessage, object any) error {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.DisallowUnknownFields()
+	return d.Decode(object)
+}
+
+// readMembers decodes an object. Its numbers keep their digits.
+func readMembers(data json.RawMessage) (members map[string]any, err error) {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.UseNumber()
+	err = d.Decode(&members)
+	return members, err
+}
+
+// removeEmpty removes the members that type t does not have, if they have no value or their name is in ignored. It returns the path
+// of one that is left, or "".
+func removeEmpty(value any, t reflect.Type, ignored []string) (unknown string) {
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	switch value := value.(type) {
+	case map[string]any:
+		var fields []manifest.Field
+		if t.Kind() == reflect.Struct {
+			fields = manifest.FieldsOf(t)
+		} else if t.Kind() != reflect.Map {
+			return "" // an object of any form
+		}
+		for _, name := range slices.Sorted(maps.Keys(value)) {
+			member, of := value[name], reflect.Type(nil)
+			if t.Kind() == reflect.Map {
+				of = t.Elem()
+			} else if i := slices.IndexFunc(fields, func(f manifest.Field) bool { return f.Name == name }); i >= 0 {
+				of = fields[i].Type
+			}
+			path := name
+			switch {
+			case of != nil:
+				if path = removeEmpty(member, of, ignored); path != "" {
+					path = name + "." + path
+				}
+			case isEmpty(member), slices.Contains(ignored, name), (name == "Namespace" || name == "Partition") && member == "default":
+				delete(value, name)
+				continue
+			}
+			unknown = cmp.Or(unknown, path)
+		}
+	case []any:
+		for _, element := range value {
+			if t.Kind() == reflect.Slice {
+				unknown = cmp.Or(unknown, removeEmpty(element, t.Elem(), ignored))
+			}
+		}
+	}
+	return unknown
+}
+
+// isEmpty reports whether a JSON value contains nothing but empty texts, zeros and false.
+func isEmpty(value any) bool {
+	switch value := value.(type) {
+	case map[string]any:
+		for _, member := range value {
+			if !isEmpty(member) {
+				return false
+			}
+		}
+		return true
+	case []any:
+		return len(value) == 0
+	case json.Number:
+		n, err := value.Float64()
+		return err == nil && n == 0
+	default:
+		return value == nil || value == "" || value == false
+	}
+}
