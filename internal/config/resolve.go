@@ -14,7 +14,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/ctl-sh/ctl/internal/config/autojoin"
+	"github.com/ctl-sh/ctl/internal/config/joinspec"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )

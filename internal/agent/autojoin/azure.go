@@ -10,7 +10,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/ctl-sh/ctl/internal/config/autojoin"
+	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
 // azure queries the Azure Resource Manager for network interfaces with a tag, or for those of a

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/config/autojoin"
+	"github.com/ctl-sh/ctl/internal/config/joinspec"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )

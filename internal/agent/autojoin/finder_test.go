@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/config/autojoin"
+	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
 // finder returns a Finder for an entry. Its provider is replaced if s is not nil.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/config/autojoin"
+	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
 // kubernetes queries the API server for the running pods of a namespace, or of all.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/config/autojoin"
+	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
 func TestParse(t *testing.T) {
