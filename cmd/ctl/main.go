@@ -14,5 +14,5 @@ import (
 func main() {
 	f := cli.NewFactory()
 	f.Agent = agent.NewCommand
-	os.Exit(tree.Main(context.Background(), f, os.Args[1:]))
+	os.Exit(cmd.Main(context.Background(), f, os.Args[1:]))
 }

@@ -24,8 +24,8 @@ import (
 
 // access is the ACL state of this agent: the resolver for the tokens of requests, its own tokens, and the audit log.
 type access struct {
-	*agentacl.Resolver
-	tokens *agentacl.Store
+	*auth.Resolver
+	tokens *auth.Store
 	audit  *audit.Log // nil if it is disabled
 	// configured is whether the configuration enables access control. Then there are no phases.
 	configured bool
@@ -41,11 +41,11 @@ func (a *Agent) newAccess(rt *config.Runtime) (*access, error) {
 	if rt.ACL.EnableTokenPersistence || !rt.ACL.Enabled {
 		tokensDir = dir
 	}
-	tokens, err := agentacl.OpenStore(configuredTokens(rt), tokensDir)
+	tokens, err := auth.OpenStore(configuredTokens(rt), tokensDir)
 	if err != nil {
 		return nil, err
 	}
-	resolver, err := agentacl.NewResolver(agentacl.Config{
+	resolver, err := auth.NewResolver(auth.Config{
 		Enabled:         rt.ACL.Enabled,
 		Dir:             dir,
 		Node:            rt.NodeName,
@@ -54,17 +54,17 @@ func (a *Agent) newAccess(rt *config.Runtime) (*access, error) {
 		Allow:           rt.AllowsRequests(),
 		ReplicateTokens: rt.ACL.EnableTokenReplication,
 		Tokens:          tokens,
-		API:             selfapi.New(a.guard.Check(a.clientAPI())),
+		API:             client.New(a.guard.Check(a.clientAPI())),
 		TTL:             rt.ACL.TokenTTL,
-		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, agentacl.DownExtend),
+		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, auth.DownExtend),
 		Invalidate:      func(changed func(string) bool) { a.views.Forget(changed) },
 	})
 	return &access{Resolver: resolver, tokens: tokens, configured: rt.ACL.Enabled}, err
 }
 
-func configuredTokens(rt *config.Runtime) agentacl.Tokens {
+func configuredTokens(rt *config.Runtime) auth.Tokens {
 	t := rt.ACL.Tokens
-	return agentacl.Tokens{
+	return auth.Tokens{
 		Default: t.Default, Agent: t.Agent, AgentRecovery: t.AgentRecovery, Replication: t.Replication,
 		ConfigFile: t.ConfigFileServiceRegistration, DNS: t.DNS,
 	}
@@ -82,8 +82,8 @@ func (a *access) ofServer(s *server.Server, lan *gossip.Pool, log *slog.Logger) 
 
 // clientAPI is like ownAPI, for requests on behalf of clients: those without a token have the rights of the anonymous
 // token, not of this agent.
-func (a *Agent) clientAPI() selfapi.Transport {
-	return selfapi.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, r) })
+func (a *Agent) clientAPI() client.Transport {
+	return client.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, r) })
 }
 
 // phasePart returns the part of a server that follows the phase of access control in the state and publishes it.

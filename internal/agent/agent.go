@@ -73,7 +73,7 @@ type Agent struct {
 	identity *identity.Store // nil on clients
 	log      *slog.Logger
 	lock     *dirlock.Lock // nil in dev mode
-	metrics  *telemetry.Metrics
+	metrics  *metrics.Metrics
 	access   *access
 	// guard checks the cluster behind each request to a datacenter that this one replicates from.
 	guard    *lineageapi.Guard
@@ -91,9 +91,9 @@ type Agent struct {
 	leaves   *leafcert.Store // certificates of local services
 	leading  leading
 	watches  watches
-	views    *view.Store          // data from which DNS and the HTTP API answer
-	dns      *dnsserver.Server    // nil if it is disabled
-	restored signal.Value[uint64] // index of the last snapshot restore; see followRestores
+	views    *cache.Store            // data from which DNS and the HTTP API answer
+	dns      *dnsserver.Server       // nil if it is disabled
+	restored watchable.Value[uint64] // index of the last snapshot restore; see followRestores
 
 	reloading sync.Mutex
 	leaving   sync.Mutex
@@ -110,11 +110,11 @@ type leading struct {
 	// copies contains the state of the copies of the primary datacenter's state.
 	copies replication.Progress
 	// entries contains the configuration entries of the files, which are created if they do not exist.
-	entries signal.Value[[]entry.Entry]
+	entries watchable.Value[[]entry.Entry]
 	// peers accept connections from other clusters. Servers that do not lead name the leader.
 	peers []net.Listener
 	// mirrors copies keys of other datacenters.
-	mirrors *kvmirror.Mirrors
+	mirrors *mirror.Mirrors
 }
 
 // backend contains what differs between servers and clients.
@@ -163,7 +163,7 @@ func New(cfg Config) (_ *Agent, err error) {
 		return nil, err
 	}
 	a.metrics = newMetrics(rt, a.log.With(logging.KeyComponent, "agent.metrics"))
-	if err := telemetry.BridgeGoMetrics(a.metrics); err != nil {
+	if err := metrics.BridgeGoMetrics(a.metrics); err != nil {
 		return nil, fmt.Errorf("collect the libraries' metrics: %w", err)
 	}
 	if a.tls, err = tlsconf.New(rt.TLSConfig(a.log.With(logging.KeyComponent, "agent.tls"))); err != nil {
@@ -187,9 +187,9 @@ func New(cfg Config) (_ *Agent, err error) {
 	})
 	a.leading.snapshots = backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, Scratch: rt.DataDir, Logger: a.log})
 	a.leading.snapshots.Set(snapshotSettings(rt))
-	a.leading.mirrors = kvmirror.NewMirrors(a.guard.Replicate(a.ownAPI()), a.log)
+	a.leading.mirrors = mirror.NewMirrors(a.guard.Replicate(a.ownAPI()), a.log)
 	a.leading.mirrors.Set(mirrorSpecs(rt))
-	entries, err := declared.Entries(rt.Config)
+	entries, err := definitions.Entries(rt.Config)
 	if err != nil {
 		return nil, err
 	}
@@ -228,8 +228,8 @@ func New(cfg Config) (_ *Agent, err error) {
 		return nil, err
 	}
 	opened = append(opened, secure...)
-	a.views = view.New(view.Config{
-		Token: a.access.tokens.DNS, API: selfapi.New(a.clientAPI()), Datacenter: rt.Datacenter, Logger: a.log.With(logging.KeyComponent, "agent.views"),
+	a.views = cache.New(cache.Config{
+		Token: a.access.tokens.DNS, API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Logger: a.log.With(logging.KeyComponent, "agent.views"),
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
 	})
 	if len(rt.DNS) > 0 {
@@ -238,7 +238,7 @@ func New(cfg Config) (_ *Agent, err error) {
 		}
 	}
 	a.leaves = leafcert.New(leafcert.Config{
-		API: selfapi.New(a.clientAPI()), Datacenter: rt.Datacenter, Nodes: a.lan.Size,
+		API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Nodes: a.lan.Size,
 		Logger: a.log.With(logging.KeyComponent, "agent.certificates"),
 	})
 	if a.services, err = a.newServices(rt); err != nil {
@@ -325,10 +325,10 @@ func (a *Agent) joins(rt *config.Runtime) error {
 }
 
 // sources returns a source for each entry of retry_join that names a provider.
-func sources(entries []discover.Entry) []gossip.Source {
+func sources(entries []joinspec.Entry) []gossip.Source {
 	list := make([]gossip.Source, len(entries))
 	for i, e := range entries {
-		list[i] = gossip.Source{Name: e.String(), Addresses: provider.New(e).Addresses}
+		list[i] = gossip.Source{Name: e.String(), Addresses: autojoin.New(e).Addresses}
 	}
 	return list
 }
@@ -637,7 +637,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	entries, err := declared.Entries(fresh.Config)
+	entries, err := definitions.Entries(fresh.Config)
 	if err != nil {
 		return nil, err
 	}
@@ -654,7 +654,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	a.watches.wanted.Set(watched)
 	a.access.tokens.Configure(configuredTokens(fresh))
 	takeFiles()
-	filter, _ := telemetry.ParseFilter(fresh.Telemetry.PrefixFilter, fresh.Telemetry.FilterDefault)
+	filter, _ := metrics.ParseFilter(fresh.Telemetry.PrefixFilter, fresh.Telemetry.FilterDefault)
 	a.metrics.SetFilter(filter)
 	if a.dns != nil {
 		a.dns.SetSettings(dnsSettings(fresh))

@@ -33,7 +33,7 @@ func startDenying(t *testing.T, name, ip, settings string) string {
 	text := fmt.Appendf(nil, `{"node_name": %q, "bind_addr": %q, "client_addr": %[2]q, "data_dir": %q, "ports": {"dns": -1},
 		"acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": %[4]q, "agent": %[4]q}}, %s}`,
 		name, ip, t.TempDir(), managementToken, settings)
-	conf, _, err := config.Load(config.Input{Sources: []source.File{{Name: "test.json", Data: text}}})
+	conf, _, err := config.Load(config.Input{Sources: []hclfile.File{{Name: "test.json", Data: text}}})
 	if err != nil {
 		t.Fatal(err)
 	}

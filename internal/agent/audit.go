@@ -15,7 +15,7 @@ import (
 )
 
 // openAudit opens the audit log. It returns nil if it is disabled.
-func (a *access) openAudit(rt *config.Runtime, lost *telemetry.Counter, log *slog.Logger) (*httpapi.Audit, error) {
+func (a *access) openAudit(rt *config.Runtime, lost *metrics.Counter, log *slog.Logger) (*httpapi.Audit, error) {
 	if !rt.Audit.Enabled {
 		return nil, nil
 	}

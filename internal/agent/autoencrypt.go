@@ -20,7 +20,7 @@ func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Part {
 	case rt.AutoEncrypt.TLS:
 		client := &autoencrypt.Client{
 			TLS: a.tls, Dial: dialer(rt), Roots: a.leaves, Node: rt.NodeName, Token: a.access.tokens.Own, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
-			Request: func(trustDomain string) issue.Request { return certificateRequest(rt, a.id, trustDomain) },
+			Request: func(trustDomain string) signer.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
 				servers := a.back.Roster().Responding()
 				if len(servers) == 0 {
@@ -45,8 +45,8 @@ func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Part {
 }
 
 // certificateRequest returns the names and addresses for this agent's certificate.
-func certificateRequest(rt *config.Runtime, id, trustDomain string) issue.Request {
-	r := issue.Request{
+func certificateRequest(rt *config.Runtime, id, trustDomain string) signer.Request {
+	r := signer.Request{
 		Identity: spiffe.ID{Kind: spiffe.Agent, TrustDomain: trustDomain, Datacenter: rt.Datacenter, Name: id},
 		DNSNames: append([]string{"localhost"}, rt.AutoEncrypt.DNSSAN...), Addresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
 	}

@@ -85,7 +85,7 @@ func (s *replica) save() []byte {
 	s.t.Helper()
 	tx, _ := s.db.Read()
 	var out bytes.Buffer
-	if err := archive.Write(&out, archive.Meta{Version: 1, Index: s.index}, func(w io.Writer) error { return s.db.Persist(tx, w) }); err != nil {
+	if err := snapshot.Write(&out, snapshot.Meta{Version: 1, Index: s.index}, func(w io.Writer) error { return s.db.Persist(tx, w) }); err != nil {
 		s.t.Fatal(err)
 	}
 	return out.Bytes()
@@ -94,7 +94,7 @@ func (s *replica) save() []byte {
 // restore replaces the state by that in an archive.
 func (s *replica) restore(saved []byte) error {
 	var state bytes.Buffer
-	if _, err := archive.Read(bytes.NewReader(saved), func(r io.Reader) error { return s.db.CheckBackup(io.TeeReader(r, &state)) }); err != nil {
+	if _, err := snapshot.Read(bytes.NewReader(saved), func(r io.Reader) error { return s.db.CheckBackup(io.TeeReader(r, &state)) }); err != nil {
 		return err
 	}
 	seq := uint64(0)
@@ -122,7 +122,7 @@ func (s *replica) restore(saved []byte) error {
 func rows(t *testing.T, saved []byte) (tables map[string][]string, count int) {
 	t.Helper()
 	tables = map[string][]string{}
-	if _, err := archive.Read(bytes.NewReader(saved), func(r io.Reader) error {
+	if _, err := snapshot.Read(bytes.NewReader(saved), func(r io.Reader) error {
 		return store.EachRow(r, func(table string, row []byte) error {
 			tables[table] = append(tables[table], string(row))
 			count++

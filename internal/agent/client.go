@@ -31,8 +31,8 @@ type clientRole struct {
 	nouns  nouns
 	lan    *gossip.Pool
 	roster *roster.Roster
-	stream *changesapi.API
-	acts   *remoteacts.API
+	stream *streamapi.API
+	acts   *remoteops.API
 	access lifecycle.Part
 	limit  *rate.Limiter // for requests to servers
 }
@@ -57,24 +57,24 @@ func (a *Agent) newClient(rt *config.Runtime) backend {
 			return errRate
 		},
 	})
-	r.stream = &changesapi.API{
+	r.stream = &streamapi.API{
 		NodeName: rt.NodeName, Authz: a.access, Local: streamView{a}, State: r.nouns.topics(), Reach: reachDatacenter(a.clientAPI()),
-		Upstream: func(ctx context.Context, req *changesapi.Request, receive func([]byte) error) error {
+		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			return r.Stream(ctx, func(ctx context.Context, addr string) error {
-				return rpc.Open(ctx, a.pool, addr, changesapi.Stream, req, func(c *changesapi.Chunk) error { return receive(c.Lines) })
+				return rpc.Open(ctx, a.pool, addr, streamapi.Stream, req, func(c *streamapi.Chunk) error { return receive(c.Lines) })
 			})
 		},
 	}
 	acts := a.remoteActs(rt)
 	acts.ToServer = r.Stream
-	r.acts = remoteacts.New(acts)
+	r.acts = remoteops.New(acts)
 	r.access = a.access.followServers(r.roster, a.log)
 	return r
 }
 
 // remoteActs returns the settings of remoteacts that servers and clients have in common.
-func (a *Agent) remoteActs(rt *config.Runtime) remoteacts.Config {
-	return remoteacts.Config{
+func (a *Agent) remoteActs(rt *config.Runtime) remoteops.Config {
+	return remoteops.Config{
 		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Allowed: rt.RemoteActs, Gossip: a.lan, Own: a.clientAPI(), Logs: a.cfg.Logs,
 		Authz: a.access, Logger: a.log.With(logging.KeyComponent, "agent.remote_acts"), Pool: a.pool,
 		Credentials: a.credentials(rt),

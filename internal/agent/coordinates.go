@@ -25,7 +25,7 @@ func (a *Agent) coordinatesPart(rt *config.Runtime) lifecycle.Part {
 		Nodes:      a.lan.Size,
 		RateTarget: rt.SyncCoordinateRateTarget, MinInterval: rt.SyncCoordinateIntervalMin,
 		Logger: a.log.With(logging.KeyComponent, "agent.coordinates"),
-	}, selfapi.New(untilLeft{a.ownAPI(), &a.services.left}))
+	}, client.New(untilLeft{a.ownAPI(), &a.services.left}))
 	return lifecycle.Part{Name: "coordinates", Run: s.Run}
 }
 

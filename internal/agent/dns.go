@@ -21,7 +21,7 @@ func (a *Agent) newDNS(rt *config.Runtime) (err error) {
 		Metrics: dnsserver.Metrics{
 			Domain: a.metrics.Sample("dns.domain_query"), Reverse: a.metrics.Sample("dns.ptr_query"),
 			ByType: func(qtype string) dnsserver.Counter {
-				return a.metrics.Counter("dns.query", telemetry.Label{Name: "type", Value: qtype})
+				return a.metrics.Counter("dns.query", metrics.Label{Name: "type", Value: qtype})
 			},
 		},
 	}

@@ -25,7 +25,7 @@ const gaugesEvery = 10 * time.Second
 // keepGauges updates the gauges of the agent and, on a server, of its state.
 func (a *Agent) keepGauges(ctx context.Context, ready func()) error {
 	ready()
-	dc := telemetry.Label{Name: "datacenter", Value: a.rt.Load().Datacenter}
+	dc := metrics.Label{Name: "datacenter", Value: a.rt.Load().Datacenter}
 	leaf := a.metrics.Gauge("mesh.leaf.expiry")
 	servers, clients := a.metrics.Gauge("members.servers", dc), a.metrics.Gauge("members.clients", dc)
 	expiry := a.metrics.Gauge("agent.tls.cert.expiry")
@@ -59,24 +59,24 @@ func (a *Agent) keepGauges(ctx context.Context, ready func()) error {
 
 // serverGauges are the gauges of a server's state.
 type serverGauges struct {
-	metrics                           *telemetry.Metrics
-	isLeader, applied, last, blocking *telemetry.Gauge
-	healthy, tolerance                *telemetry.Gauge
-	nodes, instances, keys            *telemetry.Gauge
-	entries                           map[string]*telemetry.Gauge // configuration entries by kind
-	sessions                          *telemetry.Gauge
-	root, signing                     *telemetry.Gauge
-	saved, failed, size, took         *telemetry.Gauge // scheduled snapshots
-	queries                           *telemetry.Counter
+	metrics                           *metrics.Metrics
+	isLeader, applied, last, blocking *metrics.Gauge
+	healthy, tolerance                *metrics.Gauge
+	nodes, instances, keys            *metrics.Gauge
+	entries                           map[string]*metrics.Gauge // configuration entries by kind
+	sessions                          *metrics.Gauge
+	root, signing                     *metrics.Gauge
+	saved, failed, size, took         *metrics.Gauge // scheduled snapshots
+	queries                           *metrics.Counter
 	counted                           uint64 // reads that were already added to queries
 	objects                           objectGauges
 }
 
-func newServerGauges(m *telemetry.Metrics, dc string) *serverGauges {
-	label := telemetry.Label{Name: "datacenter", Value: dc}
-	entries := map[string]*telemetry.Gauge{}
+func newServerGauges(m *metrics.Metrics, dc string) *serverGauges {
+	label := metrics.Label{Name: "datacenter", Value: dc}
+	entries := map[string]*metrics.Gauge{}
 	for _, kind := range entry.Kinds() {
-		entries[kind] = m.Gauge("state.config_entries", label, telemetry.Label{Name: "kind", Value: kind})
+		entries[kind] = m.Gauge("state.config_entries", label, metrics.Label{Name: "kind", Value: kind})
 	}
 	return &serverGauges{
 		metrics: m, isLeader: m.Gauge("server.isLeader"), applied: m.Gauge("raft.applied_index"), last: m.Gauge("raft.last_index"),
@@ -128,7 +128,7 @@ func (r *serverRole) gauges() {
 		}
 	}
 	g.sessions.Set(float64(expiring))
-	for table, gauge := range map[string]*telemetry.Gauge{
+	for table, gauge := range map[string]*metrics.Gauge{
 		catalog.TableNodes: g.nodes, catalog.TableServices: g.instances, kv.TableEntries: g.keys,
 	} {
 		n, err := store.Count(tx, table)
@@ -149,7 +149,7 @@ func (r *serverRole) gauges() {
 func (r *serverRole) snapshotGauges() {
 	g := r.measured
 	s, _ := r.snapshots.Status()
-	known := func(gauge *telemetry.Gauge, known bool, v float64) {
+	known := func(gauge *metrics.Gauge, known bool, v float64) {
 		if !known {
 			v = math.NaN()
 		}
@@ -169,8 +169,8 @@ func truth(b bool) float64 {
 }
 
 // applySamples returns the functions that record the duration of each noun's writes.
-func applySamples(m *telemetry.Metrics) func(typ uint8, began time.Time) {
-	samples := [256]*telemetry.Sample{
+func applySamples(m *metrics.Metrics) func(typ uint8, began time.Time) {
+	samples := [256]*metrics.Sample{
 		kv.TypeChange:                m.Sample("kvs.apply"),
 		kv.TypeExpiring:              m.Sample("kvs.apply"),
 		session.TypeLock:             m.Sample("kvs.apply"),

@@ -6,10 +6,10 @@ import (
 )
 
 // mirrorSpecs returns the mirrors of the configuration.
-func mirrorSpecs(rt *config.Runtime) []kvmirror.Spec {
-	var specs []kvmirror.Spec
+func mirrorSpecs(rt *config.Runtime) []mirror.Spec {
+	var specs []mirror.Spec
 	for _, m := range rt.Mirrors() {
-		specs = append(specs, kvmirror.Spec{Datacenter: m.Datacenter, Prefix: m.Prefix, Target: m.TargetPrefix, Token: m.Token})
+		specs = append(specs, mirror.Spec{Datacenter: m.Datacenter, Prefix: m.Prefix, Target: m.TargetPrefix, Token: m.Token})
 	}
 	return specs
 }

@@ -18,7 +18,7 @@ import (
 // requestLimits limits the requests that this agent answers as a server, for all clients together.
 // Create it with newRequestLimits.
 type requestLimits struct {
-	metrics *telemetry.Metrics
+	metrics *metrics.Metrics
 	log     *slog.Logger
 	logged  rate.Sometimes
 	limits  atomic.Pointer[[2]requestLimit] // for reads and for writes; nil if disabled
@@ -26,7 +26,7 @@ type requestLimits struct {
 
 type requestLimit struct {
 	rate     *rate.Limiter
-	exceeded *telemetry.Counter
+	exceeded *metrics.Counter
 	refusal  error // nil if requests are only counted
 }
 
@@ -38,7 +38,7 @@ var (
 	}
 )
 
-func newRequestLimits(c config.RequestLimits, metrics *telemetry.Metrics, log *slog.Logger) *requestLimits {
+func newRequestLimits(c config.RequestLimits, metrics *metrics.Metrics, log *slog.Logger) *requestLimits {
 	l := &requestLimits{metrics: metrics, log: log, logged: rate.Sometimes{Interval: 10 * time.Second}}
 	l.set(c)
 	return l
@@ -55,7 +55,7 @@ func (l *requestLimits) set(c config.RequestLimits) {
 			refusal = nil
 		}
 		r := requestLimit{rate: rate.NewLimiter(rate.Inf, 0), refusal: refusal, exceeded: l.metrics.Counter("rpc.rate_limit.exceeded",
-			telemetry.Label{Name: "limit_type", Value: "global/" + kind}, telemetry.Label{Name: "mode", Value: c.Mode})}
+			metrics.Label{Name: "limit_type", Value: "global/" + kind}, metrics.Label{Name: "mode", Value: c.Mode})}
 		if perSecond > 0 {
 			r.rate = rate.NewLimiter(rate.Limit(perSecond), int(math.Ceil(perSecond)))
 		}

@@ -25,8 +25,8 @@ func TestRequestLimits(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				metrics := telemetry.New(telemetry.Config{})
-				l := newRequestLimits(config.RequestLimits{}, metrics, slog.New(slog.DiscardHandler))
+				counters := metrics.New(metrics.Config{})
+				l := newRequestLimits(config.RequestLimits{}, counters, slog.New(slog.DiscardHandler))
 				l.set(c.set)
 				for range 2 {
 					reads, writes := 0, 0
@@ -43,8 +43,8 @@ func TestRequestLimits(t *testing.T) {
 					}
 					time.Sleep(time.Minute)
 				}
-				labels := []telemetry.Label{{Name: "limit_type", Value: "global/read"}, {Name: "mode", Value: c.set.Mode}}
-				if got := metrics.Counter("rpc.rate_limit.exceeded", labels...).Total(); got != 2*c.exceeded {
+				labels := []metrics.Label{{Name: "limit_type", Value: "global/read"}, {Name: "mode", Value: c.set.Mode}}
+				if got := counters.Counter("rpc.rate_limit.exceeded", labels...).Total(); got != 2*c.exceeded {
 					t.Errorf("%v reads counted, want %v", got, 2*c.exceeded)
 				}
 			})

@@ -47,7 +47,7 @@ func formatDir(module string) string { return filepath.Join("..", module, "testd
 // modules returns the tables and commands of all nouns, and those of the server itself.
 func modules() []store.Module {
 	a := &Agent{access: &access{}, log: slog.New(slog.DiscardHandler)}
-	return append(a.nouns(&config.Runtime{Config: &config.Config{}}, nil).modules(), autopilot.Module(), cluster.Module())
+	return append(a.nouns(&config.Runtime{Config: &config.Config{}}, nil).modules(), autopilot.Module(), clusterinfo.Module())
 }
 
 // record is a command or a table, as today's code writes and reads it.

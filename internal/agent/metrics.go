@@ -13,27 +13,27 @@ import (
 )
 
 // newMetrics creates the agent's metrics.
-func newMetrics(rt *config.Runtime, log *slog.Logger) *telemetry.Metrics {
+func newMetrics(rt *config.Runtime, log *slog.Logger) *metrics.Metrics {
 	host, err := os.Hostname()
 	if err != nil {
 		host = ""
 	}
 	c := metricSettings(&rt.Telemetry, host)
 	c.Logger = log
-	m := telemetry.New(c)
+	m := metrics.New(c)
 	version, pre := buildinfo.Get().Number()
-	m.Gauge("version", telemetry.Label{Name: "version", Value: version}, telemetry.Label{Name: "pre_release", Value: pre}).Set(1)
+	m.Gauge("version", metrics.Label{Name: "version", Value: version}, metrics.Label{Name: "pre_release", Value: pre}).Set(1)
 	return m
 }
 
 // metricSettings converts the telemetry settings t for a host.
-func metricSettings(t *config.Telemetry, host string) telemetry.Config {
-	filter, _ := telemetry.ParseFilter(t.PrefixFilter, t.FilterDefault)
-	c := telemetry.Config{Prefix: t.MetricsPrefix, Filter: filter}
-	for _, s := range []telemetry.Sink{
-		{Protocol: telemetry.Statsd, Address: t.StatsdAddr},
-		{Protocol: telemetry.Statsite, Address: t.StatsiteAddr},
-		{Protocol: telemetry.DogStatsD, Address: t.DogstatsdAddr, Tags: t.DogstatsdTags},
+func metricSettings(t *config.Telemetry, host string) metrics.Config {
+	filter, _ := metrics.ParseFilter(t.PrefixFilter, t.FilterDefault)
+	c := metrics.Config{Prefix: t.MetricsPrefix, Filter: filter}
+	for _, s := range []metrics.Sink{
+		{Protocol: metrics.Statsd, Address: t.StatsdAddr},
+		{Protocol: metrics.Statsite, Address: t.StatsiteAddr},
+		{Protocol: metrics.DogStatsD, Address: t.DogstatsdAddr, Tags: t.DogstatsdTags},
 	} {
 		if s.Address != "" {
 			c.Sinks = append(c.Sinks, s)
@@ -46,14 +46,14 @@ func metricSettings(t *config.Telemetry, host string) telemetry.Config {
 }
 
 // routeMetrics creates a sample for each HTTP route. It implements httpapi.Metrics.
-type routeMetrics struct{ m *telemetry.Metrics }
+type routeMetrics struct{ m *metrics.Metrics }
 
 // Route implements httpapi.Metrics.
 func (r routeMetrics) Route(method, path string) httpapi.Observer {
-	return routeObserver{r.m.Sample("api.http", telemetry.Label{Name: "method", Value: method}, telemetry.Label{Name: "path", Value: path})}
+	return routeObserver{r.m.Sample("api.http", metrics.Label{Name: "method", Value: method}, metrics.Label{Name: "path", Value: path})}
 }
 
-type routeObserver struct{ sample *telemetry.Sample }
+type routeObserver struct{ sample *metrics.Sample }
 
 // Observe implements httpapi.Observer.
 func (o routeObserver) Observe(_ int, d time.Duration) {

@@ -45,10 +45,10 @@ import (
 // nouns returns the edges of all nouns, one line each. On a client agent s is nil, and also before a
 // server is created, which needs the modules.
 func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
-	d := edge.Deps{Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Authz: a.access, Logger: a.log}
+	d := endpoint.Deps{Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Authz: a.access, Logger: a.log}
 	var operator operatorapi.Config
 	if s != nil {
-		d.DB, d.Reader, d.Applier = s.DB(), s.Reader(), edge.RequireGrant(s)
+		d.DB, d.Reader, d.Applier = s.DB(), s.Reader(), endpoint.RequireGrant(s)
 		operator = operatorapi.Config{
 			Raft: s.Raft(), Servers: s.Servers, Health: s.Health, LastIndexes: s.LastIndexes,
 			LANKeys: a.lan, WANKeys: keysOf(a.wan),
@@ -83,12 +83,12 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 			Recovery: func() uint64 { return a.identity.Get().Recovery.Generation },
 			Schedule: a.leading.snapshots,
 		}),
-		kvmirrorapi.New(d, a.leading.mirrors),
+		mirrorapi.New(d, a.leading.mirrors),
 		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), AsksPrimary: a.access.AsksPrimary}),
 		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: far.names, Ask: a.runQueryIn, Imported: peering.Lookup}),
 		caapi.New(d, caapi.Config{
 			Disabled: !rt.Connect.Enabled, Initial: authoritySettings(rt),
-			API: selfapi.New(a.guard.Replicate(a.clientAPI())), Token: func() string { return a.access.tokens.ReplicationToken() },
+			API: client.New(a.guard.Replicate(a.clientAPI())), Token: func() string { return a.access.tokens.ReplicationToken() },
 		}),
 		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leading.entries, Writer: entries}),
 		intentionapi.New(d, intentionapi.Config{
@@ -98,7 +98,7 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 				return a.views.Rules(ctx, token, service)
 			},
 		}),
-		datacenters.New(d, datacenters.Config{Names: far.names, API: a.clientAPI(), Reach: func(ctx context.Context, dc string) []forward.Reached {
+		federationapi.New(d, federationapi.Config{Names: far.names, API: a.clientAPI(), Reach: func(ctx context.Context, dc string) []forward.Reached {
 			return a.back.(*serverRole).Reach(ctx, dc)
 		}}),
 		coordinateapi.New(d, coordinateapi.Config{Datacenters: far.datacenters, Disabled: rt.DisableCoordinates}),
@@ -114,8 +114,8 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 }
 
 // describe returns a function that adds the state of Raft to the description of a snapshot.
-func describe(s *server.Server) func(*archive.Meta) {
-	return func(m *archive.Meta) {
+func describe(s *server.Server) func(*snapshot.Meta) {
+	return func(m *snapshot.Meta) {
 		m.Program = "ctl " + buildinfo.Get().Version
 		m.Term = s.Raft().Leadership().Get().Term
 		m.ID = fmt.Sprintf("%d-%d-%d", m.Term, m.Index, time.Now().UnixMilli())
@@ -129,7 +129,7 @@ func describe(s *server.Server) func(*archive.Meta) {
 			if x.Voter {
 				suffrage = 0
 			}
-			m.Configuration.Servers = append(m.Configuration.Servers, archive.Server{Suffrage: suffrage, ID: x.ID, Address: x.Address})
+			m.Configuration.Servers = append(m.Configuration.Servers, snapshot.Server{Suffrage: suffrage, ID: x.ID, Address: x.Address})
 		}
 	}
 }
@@ -142,7 +142,7 @@ func keysOf(p *gossip.Pool) operatorapi.KeyPool {
 	return p
 }
 
-type nouns []edge.Edge
+type nouns []endpoint.Edge
 
 func (n nouns) modules() (all []store.Module) {
 	for _, e := range n {
@@ -174,7 +174,7 @@ func (n nouns) parts() (all []lifecycle.Part) {
 	return all
 }
 
-func (n nouns) shared() (all []edge.Shared) {
+func (n nouns) shared() (all []endpoint.Shared) {
 	for _, e := range n {
 		if e.Shared.Name != "" {
 			all = append(all, e.Shared)
@@ -183,7 +183,7 @@ func (n nouns) shared() (all []edge.Shared) {
 	return all
 }
 
-func (n nouns) topics() (all []edge.Topics) {
+func (n nouns) topics() (all []endpoint.Topics) {
 	for _, e := range n {
 		all = append(all, e.Topics)
 	}

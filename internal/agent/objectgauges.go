@@ -12,7 +12,7 @@ import (
 )
 
 // objectGauges contains the values of gauges of objects that come and go, such as peerings.
-type objectGauges map[*telemetry.Gauge]float64
+type objectGauges map[*metrics.Gauge]float64
 
 // replace sets the gauges to new values. Those that have none any more become unknown.
 func (o *objectGauges) replace(values objectGauges) {
@@ -28,7 +28,7 @@ func (o *objectGauges) replace(values objectGauges) {
 }
 
 // addPeers adds the connections to other clusters. Only the leader has values for them.
-func (o objectGauges) addPeers(m *telemetry.Metrics, tx *store.Txn, leads bool) {
+func (o objectGauges) addPeers(m *metrics.Metrics, tx *store.Txn, leads bool) {
 	all, _, err := peering.List(nil, tx)
 	if err != nil || !leads {
 		return
@@ -38,14 +38,14 @@ func (o objectGauges) addPeers(m *telemetry.Metrics, tx *store.Txn, leads bool) 
 		return
 	}
 	for _, p := range all {
-		label := telemetry.Label{Name: "peer_name", Value: p.Name}
+		label := metrics.Label{Name: "peer_name", Value: p.Name}
 		o[m.Gauge("peering.healthy", label)] = truth(p.State == peering.Active)
 		o[m.Gauge("peering.exported_services", label)] = float64(len(exports.To(p.Name)))
 	}
 }
 
 // addCopies adds the copies of the primary datacenter's tables, which the leader makes.
-func (o objectGauges) addCopies(m *telemetry.Metrics, copies map[string]edge.Copy, now time.Time) {
+func (o objectGauges) addCopies(m *metrics.Metrics, copies map[string]endpoint.Copy, now time.Time) {
 	for _, c := range copies {
 		lag := 0.0
 		if c.Failing() {
@@ -61,10 +61,10 @@ func (o objectGauges) addCopies(m *telemetry.Metrics, copies map[string]edge.Cop
 }
 
 // addMirrors adds the mirrors of keys that this server runs, by the prefix of the copies.
-func (o objectGauges) addMirrors(m *telemetry.Metrics, states []kvmirror.State, now time.Time) {
+func (o objectGauges) addMirrors(m *metrics.Metrics, states []mirror.State, now time.Time) {
 	for i := range states {
 		s := &states[i]
-		label := telemetry.Label{Name: "prefix", Value: s.Target}
+		label := metrics.Label{Name: "prefix", Value: s.Target}
 		o[m.Gauge("kv_mirror.lag", label)] = s.Lag(now).Seconds()
 		o[m.Gauge("kv_mirror.keys", label)] = float64(s.Keys)
 		o[m.Gauge("kv_mirror.failing", label)] = truth(s.Err != nil)

@@ -13,9 +13,9 @@ import (
 
 func TestGaugesOfPeers(t *testing.T) {
 	db := storetest.Open(t, peering.Module(), configentry.Module(), catalog.Module())
-	m := telemetry.New(telemetry.Config{})
+	m := metrics.New(metrics.Config{})
 	var g objectGauges
-	gauge := m.Gauge("peering.healthy", telemetry.Label{Name: "peer_name", Value: "a"})
+	gauge := m.Gauge("peering.healthy", metrics.Label{Name: "peer_name", Value: "a"})
 	was := uint64(0)
 	for i, c := range []struct {
 		name  string

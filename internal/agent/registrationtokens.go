@@ -46,8 +46,8 @@ func (t registrationTokens) Resolve(ctx context.Context, stored string) (authz.A
 }
 
 // registrationAPI is like Agent.ownAPI, for requests with the stored token of a registration.
-func registrationAPI(a *Agent) selfapi.Transport {
-	return selfapi.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
+func registrationAPI(a *Agent) client.Transport {
+	return client.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		r.Token = registrationTokens{a.access}.effective(r.Token)
 		return a.mux.Do(ctx, r)
 	})

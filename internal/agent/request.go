@@ -15,8 +15,8 @@ import (
 // ownAPI returns a transport for requests of this agent's parts to its own HTTP API, within the process: they are
 // handled here or by a server, like those of clients, and wait for a leader if there is none. Those without a token have
 // the rights of the agent's own. It may be called before the API is built.
-func (a *Agent) ownAPI() selfapi.Transport {
-	return selfapi.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
+func (a *Agent) ownAPI() client.Transport {
+	return client.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		if r.Token == "" {
 			r.Token = a.access.tokens.Own()
 		}
@@ -43,12 +43,12 @@ func (a *Agent) AwaitCluster(ctx context.Context) bool {
 
 // await repeats a blocking query until the body of a response satisfies done. It reports false if ctx ends first.
 func (a *Agent) await(ctx context.Context, path string, done func(body []byte) bool) bool {
-	api := selfapi.New(a.ownAPI())
+	api := client.New(a.ownAPI())
 	ask := func(ctx context.Context, index uint64) ([]byte, uint64, error) {
-		answer, err := api.Get(ctx, path, selfapi.Options{Index: index, Wait: time.Minute}, nil)
+		answer, err := api.Get(ctx, path, client.Options{Index: index, Wait: time.Minute}, nil)
 		return answer.Body, answer.Index, err
 	}
-	for body, err := range selfapi.Watch(ctx, 0, backoff.New(10*time.Millisecond, time.Second), ask) {
+	for body, err := range client.Watch(ctx, 0, backoff.New(10*time.Millisecond, time.Second), ask) {
 		if err == nil && done(body) {
 			return true
 		}
@@ -58,7 +58,7 @@ func (a *Agent) await(ctx context.Context, path string, done func(body []byte) b
 
 // runQueryIn runs a prepared query at a server of another datacenter.
 func (a *Agent) runQueryIn(ctx context.Context, datacenter, token string, body []byte) ([]byte, error) {
-	o := selfapi.Options{Datacenter: datacenter, Token: token}
-	answer, err := selfapi.New(a.clientAPI()).Put(ctx, preparedqueryapi.RunPath, o, json.RawMessage(body), nil)
+	o := client.Options{Datacenter: datacenter, Token: token}
+	answer, err := client.New(a.clientAPI()).Put(ctx, preparedqueryapi.RunPath, o, json.RawMessage(body), nil)
 	return answer.Body, err
 }

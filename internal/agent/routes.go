@@ -26,9 +26,9 @@ import (
 func Routes() []httpapi.Route {
 	a := &Agent{log: slog.New(slog.DiscardHandler), access: &access{}}
 	return slices.Concat(
-		a.nouns(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteacts.New(remoteacts.Config{}).Routes(), history.Routes(nil),
+		a.nouns(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteops.New(remoteops.Config{}).Routes(), history.Routes(nil),
 		(&agentapi.API{}).Routes(), (&connectapi.API{}).Routes(), (&dnsapi.API{}).Routes(), (&serviceapi.API{}).Routes(), (&eventapi.API{}).Routes(),
-		(&changesapi.API{}).Routes(), (&agentacl.Store{}).Routes(nil), (&agentacl.Resolver{}).Routes(), openapi.Routes(),
+		(&streamapi.API{}).Routes(), (&auth.Store{}).Routes(nil), (&auth.Resolver{}).Routes(), openapi.Routes(),
 		(*delegation.Issuer)(nil).Routes(), (&verdictapi.API{}).Routes(),
 		replication.New(replication.Config{}).Routes(),
 	)

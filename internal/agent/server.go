@@ -40,10 +40,10 @@ type serverRole struct {
 	log      *slog.Logger
 	nouns    nouns
 	port     *rpc.Mux
-	hub      *changes.Hub
+	hub      *stream.Hub
 	history  *history.Recorder
-	stream   *changesapi.API
-	acts     *remoteacts.API
+	stream   *streamapi.API
+	acts     *remoteops.API
 	issuer   *delegation.Issuer
 	copies   *replication.Replication
 	access   lifecycle.Part
@@ -51,7 +51,7 @@ type serverRole struct {
 	// snapshots saves the state on a schedule while this server leads.
 	snapshots *backup.Scheduler
 	// mirrors copies keys of other datacenters while this server leads.
-	mirrors *kvmirror.Mirrors
+	mirrors *mirror.Mirrors
 }
 
 // compareEvery is the interval at which servers compare their states. Shorter costs more reads of
@@ -78,7 +78,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	r.port = port
 	acts := a.remoteActs(rt)
 	acts.Port, acts.Rights = port, a.access.Rights
-	r.acts = remoteacts.New(acts)
+	r.acts = remoteops.New(acts)
 	if r.issuer, err = a.newIssuer(rt); err != nil {
 		return nil, fmt.Errorf("create the key for credentials: %w", err)
 	}
@@ -104,8 +104,8 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 			r.acts.Handle(),
 			r.issuer.Handle(),
 			history.Handle(func() *history.Recorder { return r.history }),
-			rpc.HandleStream(changesapi.Stream, func(ctx context.Context, req *changesapi.Request, send func(*changesapi.Chunk) error) error {
-				return r.stream.ServeRPC(ctx, rpc.HostOf(ctx), req, func(lines []byte) error { return send(&changesapi.Chunk{Lines: lines}) })
+			rpc.HandleStream(streamapi.Stream, func(ctx context.Context, req *streamapi.Request, send func(*streamapi.Chunk) error) error {
+				return r.stream.ServeRPC(ctx, rpc.HostOf(ctx), req, func(lines []byte) error { return send(&streamapi.Chunk{Lines: lines}) })
 			}),
 		},
 		CallsWithoutCertificate: unknown,
@@ -124,15 +124,15 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Token: a.access.tokens.ReplicationToken, Abroad: a.access.TokenForRemoteDC, Progress: &a.leading.copies, Logger: log,
 		Guard: a.guard,
 	})
-	r.hub = changes.New(changes.Config{DB: r.DB(), Logger: log})
-	r.stream = &changesapi.API{
+	r.hub = stream.New(stream.Config{DB: r.DB(), Logger: log})
+	r.stream = &streamapi.API{
 		NodeName: rt.NodeName, Authz: a.access, Rights: a.access.Rights, Local: streamView{a}, State: r.nouns.topics(),
 		Hub: r.hub, Complete: r.Reader().AwaitComplete, Raft: r.Raft(), Reach: reachDatacenter(a.clientAPI()),
-		Upstream: func(ctx context.Context, req *changesapi.Request, receive func([]byte) error) error {
+		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			there := *req
 			there.Token = a.access.TokenForRemoteDC(req.Token)
 			return r.StreamTo(ctx, req.Datacenter, func(ctx context.Context, pool *rpc.Pool, addr string) error {
-				return rpc.Open(ctx, pool, addr, changesapi.Stream, &there, func(c *changesapi.Chunk) error { return receive(c.Lines) })
+				return rpc.Open(ctx, pool, addr, streamapi.Stream, &there, func(c *streamapi.Chunk) error { return receive(c.Lines) })
 			})
 		},
 	}
@@ -203,7 +203,7 @@ func (r *serverRole) lineage() func(context.Context, string) (http.Header, error
 func (a *Agent) newGuard(rt *config.Runtime) *lineageapi.Guard {
 	return lineageapi.NewGuard(lineageapi.GuardConfig{
 		Datacenter: rt.Datacenter,
-		State: func() (*store.DB, edge.Applier) {
+		State: func() (*store.DB, endpoint.Applier) {
 			s := a.back.(*serverRole).Server
 			return s.DB(), s
 		},

@@ -40,7 +40,7 @@ type services struct {
 	// defaults is nil if configuration entries do not complete the settings of proxies.
 	defaults *proxydefaults.Keeper
 	proxies  *proxyPorts
-	sidecars *sidecars.Keeper
+	sidecars *sidecar.Keeper
 	events   *eventapi.API
 	lan      *gossip.Pool
 	access   *access
@@ -64,7 +64,7 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	s.runner = checks.New(checks.Config{
 		FollowAnywhere: rt.CheckRedirectsToOtherHosts, AllowedNetworks: allowed,
 		AgentTLS: agentTLS, OutputMaxSize: rt.CheckOutputMaxSize, DiscardOutput: rt.DiscardCheckOutput,
-		API: selfapi.New(registrationAPI(a)), DockerHost: os.Getenv("DOCKER_HOST"),
+		API: client.New(registrationAPI(a)), DockerHost: os.Getenv("DOCKER_HOST"),
 	})
 	dir := rt.DataDir
 	if rt.DevMode {
@@ -79,12 +79,12 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	}, s.runner)
 	s.sync = antientropy.New(antientropy.Config{
 		Nodes: a.lan.Size, NameTaken: a.lan.Yield, ServiceToken: a.access.tokens.ConfigFile, Logger: log,
-	}, s.state, selfapi.New(untilLeft{registrationAPI(a), &s.left}))
+	}, s.state, client.New(untilLeft{registrationAPI(a), &s.left}))
 	a.access.tokens.OnChange(s.sync.Recheck) // to repeat rejected writes
 	if rt.EnableCentralServiceConfig {
-		s.defaults = proxydefaults.New(s.state, selfapi.New(registrationAPI(a)), log)
+		s.defaults = proxydefaults.New(s.state, client.New(registrationAPI(a)), log)
 	}
-	s.sidecars = sidecars.New(rt.Connect.RunProxies, s.state.Proxies(), selfapi.New(registrationAPI(a)), a.log.With(logging.KeyComponent, "agent.proxy"))
+	s.sidecars = sidecar.New(rt.Connect.RunProxies, s.state.Proxies(), client.New(registrationAPI(a)), a.log.With(logging.KeyComponent, "agent.proxy"))
 	s.events = s.newEvents(rt)
 	if err := s.state.Load(); err != nil {
 		return nil, fmt.Errorf("load the services stored in data_dir: %w", err)
@@ -99,13 +99,13 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 // untilLeft sends the requests of anti-entropy until the agent leaves. The leader deregisters a
 // node that has left; the node must not register itself again while it still serves requests.
 type untilLeft struct {
-	selfapi.Transport
+	client.Transport
 	left *atomic.Bool
 }
 
 var errLeft = errors.New("this agent has left its cluster")
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (u untilLeft) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	if u.left.Load() {
 		return 0, nil, nil, errLeft
@@ -130,8 +130,8 @@ func catalogMeta(rt *config.Runtime) map[string]string {
 }
 
 // defined parses the definitions in the configuration and logs invalid ones.
-func (s *services) defined(rt *config.Runtime) (declared.Definitions, error) {
-	d, err := declared.Read(rt.Config)
+func (s *services) defined(rt *config.Runtime) (definitions.Definitions, error) {
+	d, err := definitions.Read(rt.Config)
 	for _, w := range d.Warnings {
 		s.log.Warn(w.String())
 	}
@@ -145,7 +145,7 @@ func (s *services) defined(rt *config.Runtime) (declared.Definitions, error) {
 }
 
 // reload applies the changes of the configuration; d is the result of defined.
-func (s *services) reload(rt *config.Runtime, d declared.Definitions) error {
+func (s *services) reload(rt *config.Runtime, d definitions.Definitions) error {
 	s.runner.SetDiscardOutput(rt.DiscardCheckOutput)
 	s.state.SetNodeMeta(catalogMeta(rt))
 	s.proxies.limit(rt)

@@ -22,7 +22,7 @@ func noServices() *services {
 func TestDefinitionsThatCannotBeUsed(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{`{"check": {"name": "x"}}`, `{"check": {"name": "x", "service_id": "nope", "ttl": "1s"}}`} {
-		c, _, err := config.Load(config.Input{Sources: []source.File{
+		c, _, err := config.Load(config.Input{Sources: []hclfile.File{
 			{Name: "good.json", Format: "json", Data: []byte(`{"service": {"name": "good"}}`)},
 			{Name: "bad.json", Format: "json", Data: []byte(text)},
 		}})
@@ -46,7 +46,7 @@ func TestDefinitionsThatCannotBeUsed(t *testing.T) {
 // TestSidecarsOfFiles loads the definition of a service with a sidecar.
 func TestSidecarsOfFiles(t *testing.T) {
 	t.Parallel()
-	c, _, err := config.Load(config.Input{Sources: []source.File{
+	c, _, err := config.Load(config.Input{Sources: []hclfile.File{
 		{Name: "a.json", Format: "json", Data: []byte(`{"service": {"name": "x", "connect": {"sidecar_service": {"port": 20000}}}}`)},
 	}})
 	if err != nil {

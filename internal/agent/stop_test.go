@@ -21,7 +21,7 @@ func TestAStopBeforeTheStartCounts(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	conf, _, err := config.Load(config.Input{Sources: []source.File{{Name: "test.json", Data: fmt.Appendf(nil,
+	conf, _, err := config.Load(config.Input{Sources: []hclfile.File{{Name: "test.json", Data: fmt.Appendf(nil,
 		`{"node_name": "c1", "bind_addr": "127.0.0.1", "data_dir": %q, "ports": {"serf_lan": %d, "http": -1, "dns": -1}}`, t.TempDir(), port)}}})
 	if err != nil {
 		t.Fatal(err)

@@ -9,22 +9,22 @@ import (
 )
 
 // reachDatacenter returns a function that fails if no server of a datacenter answers the agent with this API.
-func reachDatacenter(own selfapi.Transport) func(ctx context.Context, datacenter string) error {
-	api := selfapi.New(own)
+func reachDatacenter(own client.Transport) func(ctx context.Context, datacenter string) error {
+	api := client.New(own)
 	return func(ctx context.Context, datacenter string) error {
-		_, err := api.Get(ctx, "/v1/status/leader", selfapi.Options{Datacenter: datacenter, Stale: true}, nil)
-		return selfapi.TextOnly(err)
+		_, err := api.Get(ctx, "/v1/status/leader", client.Options{Datacenter: datacenter, Stale: true}, nil)
+		return client.TextOnly(err)
 	}
 }
 
 // streamView is the agent as its change stream sees it. It implements
-// changesapi.Local.
+// streamapi.Local.
 type streamView struct{ a *Agent }
 
-// Datacenter implements changesapi.Local.
+// Datacenter implements streamapi.Local.
 func (v streamView) Datacenter() string { return v.a.rt.Load().Datacenter }
 
-// Members implements changesapi.Local.
+// Members implements streamapi.Local.
 func (v streamView) Members(wan bool) ([]gossip.Member, <-chan struct{}) {
 	p := v.a.lan
 	if wan {
@@ -37,7 +37,7 @@ func (v streamView) Members(wan bool) ([]gossip.Member, <-chan struct{}) {
 	return p.Members(), changed
 }
 
-// Subscribe implements changesapi.Local.
+// Subscribe implements streamapi.Local.
 func (v streamView) Subscribe(level string, json bool) (*logging.Subscription, error) {
 	return v.a.cfg.Logs.Subscribe(level, json)
 }

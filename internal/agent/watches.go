@@ -20,8 +20,8 @@ import (
 // running, so that its handler is not called again with the same result.
 type watches struct {
 	log    *slog.Logger
-	api    selfapi.Transport
-	wanted signal.Value[[]watched]
+	api    client.Transport
+	wanted watchable.Value[[]watched]
 }
 
 // watched is one watch; equal keys mean the same watch.

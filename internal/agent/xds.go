@@ -62,7 +62,7 @@ func (p *proxyPorts) parts() (all []lifecycle.Part) {
 }
 
 // configure returns the part that configures proxies, or none without a port for them.
-func (p *proxyPorts) configure(rt *config.Runtime, api selfapi.Transport, certificates *tlsconf.Store, tokens *access, log *slog.Logger) []lifecycle.Part {
+func (p *proxyPorts) configure(rt *config.Runtime, api client.Transport, certificates *tlsconf.Store, tokens *access, log *slog.Logger) []lifecycle.Part {
 	var secure []net.Listener
 	for _, port := range p.shared {
 		if rt.HasGRPCCertificate() {
@@ -75,7 +75,7 @@ func (p *proxyPorts) configure(rt *config.Runtime, api selfapi.Transport, certif
 		return nil
 	}
 	server := xds.New(xds.Config{
-		Source: &envoy.Proxies{API: selfapi.New(api), Updates: p.updates, Logger: log},
+		Source: &envoy.Proxies{API: client.New(api), Updates: p.updates, Logger: log},
 		Admit:  tokens.admitProxy,
 		Plain:  p.plain,
 		Secure: secure,

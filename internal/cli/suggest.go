@@ -15,12 +15,12 @@ func suggestCommand(parent *cobra.Command, name string) string {
 	meant := meantBy(parent, parent, name)
 	if len(meant) == 0 {
 		for _, c := range parent.Commands() {
-			if c.IsAvailableCommand() && similar.Alike(name, c.Name()) {
+			if c.IsAvailableCommand() && suggest.Alike(name, c.Name()) {
 				meant = append(meant, c.CommandPath())
 			}
 		}
 	}
-	return similar.DidYouMean(meant)
+	return suggest.DidYouMean(meant)
 }
 
 func meantBy(parent, group *cobra.Command, name string) []string {
@@ -46,7 +46,7 @@ func suggestHelp(parent *cobra.Command, name string) string {
 	for _, t := range Topics() {
 		names = append(names, t.Name)
 	}
-	return similar.Suggest(name, names)
+	return suggest.Suggest(name, names)
 }
 
 // suggestFlag returns a sentence with similar flags of cmd. err is the error of pflag.
@@ -54,9 +54,9 @@ func suggestFlag(cmd *cobra.Command, err *pflag.NotExistError) string {
 	name := err.GetSpecifiedName()
 	var near []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden && similar.Alike(name, f.Name) {
+		if !f.Hidden && suggest.Alike(name, f.Name) {
 			near = append(near, "--"+f.Name)
 		}
 	})
-	return similar.DidYouMean(near)
+	return suggest.DidYouMean(near)
 }

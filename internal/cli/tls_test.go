@@ -29,8 +29,8 @@ func TestTLS(t *testing.T) {
 		}
 		return path
 	}
-	authority := func() *issue.Authority {
-		ca, err := issue.NewAuthority(issue.AuthorityOptions{NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
+	authority := func() *certgen.Authority {
+		ca, err := certgen.NewAuthority(certgen.AuthorityOptions{NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +39,7 @@ func TestTLS(t *testing.T) {
 	ca, other := authority(), authority()
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
-	pair := func(a *issue.Authority, name string, o issue.Options) (tls.Certificate, string, string) {
+	pair := func(a *certgen.Authority, name string, o certgen.Options) (tls.Certificate, string, string) {
 		o.Datacenter, o.Domain = "dc1", "consul"
 		if o.Life == 0 {
 			o.Life = time.Hour
@@ -68,13 +68,13 @@ func TestTLS(t *testing.T) {
 		return hostPort
 	}
 	caFile := write("ca.pem", ca.CertPEM)
-	good, _, _ := pair(ca, "server", issue.Options{Role: issue.Server})
-	old, _, _ := pair(ca, "old", issue.Options{Role: issue.Server, NotBefore: time.Now().Add(-2 * time.Hour)})
-	foreign, _, _ := pair(other, "foreign", issue.Options{Role: issue.Server})
-	cliOnly, _, _ := pair(ca, "clionly", issue.Options{Role: issue.CLI, DNSNames: []string{"localhost"}})
-	_, mine, myKey := pair(ca, "mine", issue.Options{Role: issue.CLI})
-	_, theirs, theirKey := pair(other, "theirs", issue.Options{Role: issue.CLI})
-	_, late, lateKey := pair(ca, "late", issue.Options{Role: issue.CLI, NotBefore: time.Now().Add(-2 * time.Hour)})
+	good, _, _ := pair(ca, "server", certgen.Options{Role: certgen.Server})
+	old, _, _ := pair(ca, "old", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(-2 * time.Hour)})
+	foreign, _, _ := pair(other, "foreign", certgen.Options{Role: certgen.Server})
+	cliOnly, _, _ := pair(ca, "clionly", certgen.Options{Role: certgen.CLI, DNSNames: []string{"localhost"}})
+	_, mine, myKey := pair(ca, "mine", certgen.Options{Role: certgen.CLI})
+	_, theirs, theirKey := pair(other, "theirs", certgen.Options{Role: certgen.CLI})
+	_, late, lateKey := pair(ca, "late", certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(-2 * time.Hour)})
 	open, closed := serve(&good, tls.NoClientCert), serve(&good, tls.RequireAndVerifyClientCert)
 	plain := serve(nil, 0)
 	tests := []struct {

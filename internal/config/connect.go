@@ -79,11 +79,11 @@ func (v validator) connect() {
 // they create the first root, which may be long after the start of this agent.
 func (v validator) root(s *CAConfig) {
 	const without = "; a new cluster has no certificate authority until this is corrected"
-	if _, err := issue.ParseKey([]byte(s.PrivateKey)); err != nil {
+	if _, err := certgen.ParseKey([]byte(s.PrivateKey)); err != nil {
 		v.warn("connect.ca_config.private_key", "%s"+without, err.Error())
 		return
 	}
-	a, err := issue.LoadAuthority("root_cert", []byte(s.RootCert), "private_key", []byte(s.PrivateKey))
+	a, err := certgen.LoadAuthority("root_cert", []byte(s.RootCert), "private_key", []byte(s.PrivateKey))
 	switch {
 	case err != nil:
 	case a.Cert.CheckSignatureFrom(a.Cert) != nil:

@@ -41,7 +41,7 @@ services { name = "one" checks { ttl = "2s" } proxy { expose { paths { path = "/
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			c, warnings, err := Load(Input{Sources: []source.File{{Name: test.file, Data: []byte(test.text)}}})
+			c, warnings, err := Load(Input{Sources: []hclfile.File{{Name: test.file, Data: []byte(test.text)}}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -73,14 +73,14 @@ func TestDefinitionFaults(t *testing.T) {
 		`{"service":{"nme":"web"}}`, `{"services":[{"name":7}]}`, `{"services":{"name":"web"},"x":1}`,
 		`{"service":{"name":"web","check":{"interval":10}}}`, `{"check_output_max_size":0}`,
 	} {
-		if c, _, err := Load(Input{Sources: []source.File{{Name: "a.json", Data: []byte(text)}}}); err == nil {
+		if c, _, err := Load(Input{Sources: []hclfile.File{{Name: "a.json", Data: []byte(text)}}}); err == nil {
 			t.Errorf("%s: accepted as %v", text, c.Services)
 		}
 	}
 }
 
 func TestDefinitionsAreRedacted(t *testing.T) {
-	c, _, err := Load(Input{Sources: []source.File{{Name: "a.json", Data: []byte(`{"service":{"name":"web","token":"s3cret","check":{"ttl":"1s","token":"s3cret","header":{"A":["s3cret"]}}}}`)}}})
+	c, _, err := Load(Input{Sources: []hclfile.File{{Name: "a.json", Data: []byte(`{"service":{"name":"web","token":"s3cret","check":{"ttl":"1s","token":"s3cret","header":{"A":["s3cret"]}}}}`)}}})
 	if err != nil {
 		t.Fatal(err)
 	}

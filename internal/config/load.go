@@ -7,23 +7,23 @@ import (
 
 type (
 	// Origin is the place of a setting.
-	Origin = source.Origin
+	Origin = hclfile.Origin
 	// Problem is an error in a configuration.
-	Problem = source.Problem
+	Problem = hclfile.Problem
 	// Problems is the type of the errors of Load and Resolve.
-	Problems = source.Problems
+	Problems = hclfile.Problems
 	// Warning is information for the operator that does not prevent the agent from starting.
-	Warning = source.Warning
+	Warning = hclfile.Warning
 )
 
 // Input contains the sources of an agent's configuration. Later ones override earlier ones; lists
 // are joined in the order in which the sources are applied: Dev, list flags, Sources, scalar flags,
 // Fragments.
 type Input struct {
-	Dev       bool          // -dev: use the development defaults
-	Flags     []schema.Flag // in any order
-	Sources   []source.File // files, in order
-	Fragments []source.File // values of -hcl, in order
+	Dev       bool           // -dev: use the development defaults
+	Flags     []schema.Flag  // in any order
+	Sources   []hclfile.File // files, in order
+	Fragments []hclfile.File // values of -hcl, in order
 }
 
 // devDefaults are the defaults of -dev; files and flags override them. The timing of Raft is not
@@ -46,12 +46,12 @@ gossip_wan { gossip_interval = "100ms" probe_interval = "100ms" probe_timeout = 
 // warnings are returned in either case, in the order of the input. Load is pure: it reads no file
 // and no environment variable. Source: agent configuration, "configuration files" and their order.
 func Load(in Input) (*Config, []Warning, error) {
-	out := &source.Report{}
+	out := &hclfile.Report{}
 	c := Default()
 	c.DevMode = in.Dev
 	r := Schema().Reader(out)
 	if in.Dev {
-		r.Defaults(source.File{Name: "-dev", Format: "hcl", Data: []byte(devDefaults)})
+		r.Defaults(hclfile.File{Name: "-dev", Format: "hcl", Data: []byte(devDefaults)})
 	}
 	r.Flags(in.Flags, true)
 	for _, s := range in.Sources {

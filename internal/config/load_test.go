@@ -19,12 +19,12 @@ import (
 // base contains the required settings, so that only the setting of a test case causes problems.
 const base = `{"data_dir":"/d"}`
 
-func jsonSource(name, text string) source.File { return source.File{Name: name, Data: []byte(text)} }
+func jsonSource(name, text string) hclfile.File { return hclfile.File{Name: name, Data: []byte(text)} }
 
 // load merges the texts, named a.json, b.json …, after base.
 func load(t *testing.T, in Input, texts ...string) (*Config, []Warning, error) {
 	t.Helper()
-	in.Sources = append([]source.File{jsonSource("base.json", base)}, in.Sources...)
+	in.Sources = append([]hclfile.File{jsonSource("base.json", base)}, in.Sources...)
 	for i, text := range texts {
 		name := string(rune('a'+i)) + ".json"
 		if !strings.HasPrefix(strings.TrimSpace(text), "{") {
@@ -49,15 +49,15 @@ func TestMerge(t *testing.T) {
 		{name: "null leaves it", texts: []string{`{"node_name":"a"}`, `{"node_name":null}`}, check: func(c *Config) any { return c.NodeName }, want: "a"},
 		{name: "null in lists and maps is nothing", texts: []string{`{"retry_join":["a",null],"node_meta":{"a":null},"services":[null],"ports":null,"checks":null}`},
 			check: func(c *Config) any { return []any{c.RetryJoin, c.NodeMeta, len(c.Services)} }, want: []any{[]string{"a", ""}, map[string]string{"a": ""}, 0}},
-		{name: "a file that is null", texts: []string{`{"node_name":"a"}`}, in: Input{Sources: []source.File{jsonSource("n.json", "null")}}, check: func(c *Config) any { return c.NodeName }, want: "a"},
+		{name: "a file that is null", texts: []string{`{"node_name":"a"}`}, in: Input{Sources: []hclfile.File{jsonSource("n.json", "null")}}, check: func(c *Config) any { return c.NodeName }, want: "a"},
 		{name: "of a key given twice the last one is used", texts: []string{`{"retry_join":["a"],"ports":{"http":1,"HTTP":2},"RetryJoin":["b"]}`},
 			check: func(c *Config) any { return []any{c.RetryJoin, c.Ports.HTTP} }, want: []any{[]string{"b"}, 2}},
 		{name: "capitals", texts: []string{`{"DATA_DIR":"/x","Ports":{"Http":1},"Dns_Config":{"UDPAnswerLimit":2}}`},
 			check: func(c *Config) any { return []any{c.DataDir, c.Ports.HTTP, c.DNS.UDPAnswerLimit} }, want: []any{"/x", 1, 2}},
 		{name: "certificate authority in the API's spelling", texts: []string{`{"connect":{"ca_config":{"LeafCertTTL":"2h","ClusterID":"A-1"}}}`},
 			check: func(c *Config) any { return []any{c.Connect.CAConfig.LeafCertTTL, c.Connect.CAConfig.ClusterID} }, want: []any{2 * time.Hour, "a-1"}},
-		{name: "JSON in a file of HCL", in: Input{Sources: []source.File{jsonSource("x.hcl", " \n{\"node_name\":\"a\"}")}}, check: func(c *Config) any { return c.NodeName }, want: "a"},
-		{name: "JSON in -hcl", in: Input{Fragments: []source.File{{Name: "-hcl", Format: "hcl", Data: []byte(`{"node_name":"a"}`)}}}, check: func(c *Config) any { return c.NodeName }, want: "a"},
+		{name: "JSON in a file of HCL", in: Input{Sources: []hclfile.File{jsonSource("x.hcl", " \n{\"node_name\":\"a\"}")}}, check: func(c *Config) any { return c.NodeName }, want: "a"},
+		{name: "JSON in -hcl", in: Input{Fragments: []hclfile.File{{Name: "-hcl", Format: "hcl", Data: []byte(`{"node_name":"a"}`)}}}, check: func(c *Config) any { return c.NodeName }, want: "a"},
 		{name: "an empty node name is the host's", texts: []string{`{"node_name":"a"}`, `{"node_name":" "}`}, check: func(c *Config) any { return c.NodeName }, want: ""},
 		{name: "bootstrap and bootstrap_expect 1", texts: []string{`{"server":true,"bootstrap":true,"bootstrap_expect":1}`}, check: func(c *Config) any { return []any{c.Bootstrap, c.BootstrapExpect} }, want: []any{true, 0}},
 		{name: "struct field by field", texts: []string{`{"ports":{"http":1}}`, `{"ports":{"dns":2}}`},
@@ -72,7 +72,7 @@ func TestMerge(t *testing.T) {
 			texts: []string{`{"node_name":"a"}`}, check: func(c *Config) any { return c.NodeName }, want: "flag"},
 		{name: "map flag overlays files", in: Input{Flags: []schema.Flag{{Name: "node-meta", Key: "node_meta", Values: []string{"b:2", "c:x:y"}}}},
 			texts: []string{`{"node_meta":{"a":"1","b":"1"}}`}, check: func(c *Config) any { return c.NodeMeta }, want: map[string]string{"a": "1", "b": "2", "c": "x:y"}},
-		{name: "-hcl overrides flags", in: Input{Flags: []schema.Flag{{Name: "node", Key: "node_name", Values: []string{"flag"}}}, Fragments: []source.File{{Name: "-hcl", Format: "hcl", Data: []byte(`node_name = "hcl"`)}}},
+		{name: "-hcl overrides flags", in: Input{Flags: []schema.Flag{{Name: "node", Key: "node_name", Values: []string{"flag"}}}, Fragments: []hclfile.File{{Name: "-hcl", Format: "hcl", Data: []byte(`node_name = "hcl"`)}}},
 			check: func(c *Config) any { return c.NodeName }, want: "hcl"},
 		{name: "a directory replaces the UI of -dev", in: Input{Dev: true}, texts: []string{`{"ui_config":{"dir":"/my-ui"}}`}, check: func(c *Config) any { return c.UI.Dir }, want: "/my-ui"},
 		{name: "an empty path of the UI", texts: []string{`{"ui_config":{"enabled":true,"content_path":""}}`}, check: func(c *Config) any { return c.UI.ContentPath }, want: ""},
@@ -131,8 +131,8 @@ func TestProblems(t *testing.T) {
 		{name: "not HCL", texts: []string{"server = = 1"}, want: []string{"a.hcl:1:10: not valid HCL: Unknown token: 1:10 ASSIGN =; correct it; a file in JSON is named .json or read with -config-format json"}},
 		{name: "text without quotes", texts: []string{"node_name = web"}, want: []string{"a.hcl:1:13: not valid HCL: Unknown token: 1:13 IDENT web; put text in quotes"}},
 		{name: "HCL cut off", texts: []string{"node_name = \"a\"\nbind_addr = # to do\n"}, want: []string{"a.hcl:2:11: not valid HCL: the file ends after =; give the key a value"}},
-		{name: "not an object", in: Input{Sources: []source.File{jsonSource("x.json", "[1]")}}, want: []string{"x.json:1:1: a configuration must be an object, not a list"}},
-		{name: "unknown extension", in: Input{Sources: []source.File{jsonSource("x.yaml", "a: 1")}}, want: []string{"file x.yaml has unknown extension; must be .hcl or .json, or config format must be set"}},
+		{name: "not an object", in: Input{Sources: []hclfile.File{jsonSource("x.json", "[1]")}}, want: []string{"x.json:1:1: a configuration must be an object, not a list"}},
+		{name: "unknown extension", in: Input{Sources: []hclfile.File{jsonSource("x.yaml", "a: 1")}}, want: []string{"file x.yaml has unknown extension; must be .hcl or .json, or config format must be set"}},
 		{name: "unknown key", texts: []string{"{\n\"datacentre\":\"x\"}"}, want: []string{`a.json:2:1: datacentre: invalid config key; did you mean "datacenter"?`}},
 		{name: "unknown nested key", texts: []string{`{"dns_config":{"foo":1}}`}, want: []string{"dns_config.foo: invalid config key"}},
 		{name: "unknown nested key of a check", texts: []string{`{"services":[{"name":"x","check":{"intervall":"1s"}}]}`}, want: []string{`services[0].check.intervall: invalid config key; did you mean "services[0].check.interval"?`}},
@@ -162,7 +162,7 @@ func TestProblems(t *testing.T) {
 			want: []string{`did you mean "server"?`, "ports.http: expected", "11 cannot be used. Must be between 1 and 10"}},
 		{name: "nothing invented after a broken file", texts: []string{`{"server":`, `{"bootstrap_expect":3}`}, want: []string{"ends in the middle"}},
 
-		{name: "no data_dir", in: Input{Sources: []source.File{jsonSource("x.json", `{"data_dir":""}`)}}, want: []string{"x.json:1:13: data_dir: data_dir cannot be empty; set data_dir (or -data-dir)"}},
+		{name: "no data_dir", in: Input{Sources: []hclfile.File{jsonSource("x.json", `{"data_dir":""}`)}}, want: []string{"x.json:1:13: data_dir: data_dir cannot be empty; set data_dir (or -data-dir)"}},
 		{name: "bootstrap_expect on a client", texts: []string{`{"bootstrap_expect":3}`}, want: []string{"a.json:1:21: bootstrap_expect: 'bootstrap_expect > 0' requires 'server = true'"}},
 		{name: "bootstrap_expect 1 on a client", texts: []string{`{"bootstrap_expect":1}`}, want: []string{"requires 'server = true'"}},
 		{name: "bootstrap_expect in dev", in: Input{Dev: true}, texts: []string{`{"bootstrap_expect":3}`}, want: []string{"'bootstrap_expect > 0' not allowed in dev mode"}},
@@ -370,8 +370,8 @@ func TestAuditOfConsul(t *testing.T) {
 // TestRootsToBeginWith loads certificates that the authority would refuse later, and a valid one.
 func TestRootsToBeginWith(t *testing.T) {
 	long := 24 * time.Hour
-	authority := func(from time.Time) *issue.Authority {
-		a, err := issue.NewAuthority(issue.AuthorityOptions{Domain: "consul", NotBefore: from, Life: long})
+	authority := func(from time.Time) *certgen.Authority {
+		a, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "consul", NotBefore: from, Life: long})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -502,7 +502,7 @@ func FuzzLoad(f *testing.F) {
 		if isJSON {
 			format = "json"
 		}
-		c, _, err := Load(Input{Dev: true, Sources: []source.File{{Name: "fuzz", Format: format, Data: data}}})
+		c, _, err := Load(Input{Dev: true, Sources: []hclfile.File{{Name: "fuzz", Format: format, Data: data}}})
 		if (c == nil) == (err == nil) {
 			t.Fatalf("configuration %v and error %v", c, err)
 		}

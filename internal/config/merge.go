@@ -39,7 +39,7 @@ func (c *Config) isSet(path string) bool { _, ok := c.origins[path]; return ok }
 func (c *Config) Origin(path string) Origin { return c.origins[path] }
 
 // derive sets the values that depend on other settings, and adds the resulting warnings.
-func (c *Config) derive(out *source.Report) {
+func (c *Config) derive(out *hclfile.Report) {
 	c.Datacenter = strings.ToLower(c.Datacenter)
 	if c.ACLDatacenter != "" {
 		c.ACL.Enabled = true

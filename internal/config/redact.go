@@ -82,7 +82,7 @@ func (c *Config) shown(k *schema.Key) any {
 func shownList(list []string) []string {
 	out := make([]string, len(list))
 	for i, s := range list {
-		if discover.Is(s) {
+		if joinspec.Is(s) {
 			s = hidden
 		}
 		out[i] = s

@@ -81,7 +81,7 @@ type Runtime struct {
 	RetryJoin, RetryJoinWAN []string
 	// Discover and DiscoverWAN are the entries of the same settings that query a provider for
 	// addresses.
-	Discover, DiscoverWAN []discover.Entry
+	Discover, DiscoverWAN []joinspec.Entry
 	// Recursors are the DNS servers for names of other domains, as host:port. They shadow
 	// Config.Recursors, which contains the configured texts.
 	Recursors []string
@@ -118,7 +118,7 @@ func (l Listener) Local() string {
 // twice; the Runtime returned with an error is only for further checks. It opens no socket, and
 // reads the interfaces of the machine only if a template or the detection needs them.
 func (c *Config) Resolve(m Machine) (*Runtime, []Warning, error) {
-	out := &source.Report{}
+	out := &hclfile.Report{}
 	r := resolver{validator: validator{c, out}, host: m.Addresses, rt: &Runtime{Config: c, NodeName: c.NodeName}}
 	r.name(m.Hostname)
 	r.dataDir(m.DataHome)
@@ -442,7 +442,7 @@ func (r *resolver) joins() {
 	expand := func(key string, texts []string) []string {
 		var list []string
 		for _, t := range texts {
-			if discover.Is(t) {
+			if joinspec.Is(t) {
 				continue
 			}
 			text, err := netaddr.Expand(r.host, t)
@@ -470,13 +470,13 @@ func (r *resolver) joins() {
 
 // providers parses the entries that query a provider. An invalid one is omitted with a warning,
 // too.
-func (r *resolver) providers(key string, texts []string) []discover.Entry {
-	var list []discover.Entry
+func (r *resolver) providers(key string, texts []string) []joinspec.Entry {
+	var list []joinspec.Entry
 	for _, t := range texts {
-		if !discover.Is(t) {
+		if !joinspec.Is(t) {
 			continue
 		}
-		e, err := discover.Parse(t)
+		e, err := joinspec.Parse(t)
 		if err != nil {
 			r.warn(key, "this entry is ignored: %s", err.Error())
 			continue

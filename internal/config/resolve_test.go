@@ -350,7 +350,7 @@ func TestAnAgentWithoutDataDirGetsOneOfItsOwn(t *testing.T) {
 		{"dev", `{}`, true, "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg, _, err := Load(Input{Dev: c.dev, Sources: []source.File{{Name: "a.json", Format: "json", Data: []byte(c.text)}}})
+			cfg, _, err := Load(Input{Dev: c.dev, Sources: []hclfile.File{{Name: "a.json", Format: "json", Data: []byte(c.text)}}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -107,8 +107,8 @@ func TestRoundTrip(t *testing.T) {
 		delete(cases, k.Path)
 		t.Run(k.Path, func(t *testing.T) {
 			settings := map[string][]schema.Setting{
-				"json": settingsOf(t, source.File{Name: "a.json", Data: []byte(nest(k.Path, text, true))}),
-				"hcl":  settingsOf(t, source.File{Name: "a.hcl", Data: []byte(nest(k.Path, text, false))}),
+				"json": settingsOf(t, hclfile.File{Name: "a.json", Data: []byte(nest(k.Path, text, true))}),
+				"hcl":  settingsOf(t, hclfile.File{Name: "a.hcl", Data: []byte(nest(k.Path, text, false))}),
 			}
 			if k.Flag != "" {
 				settings["flag"] = flagSettings(t, k, text)
@@ -132,9 +132,9 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-func settingsOf(t *testing.T, s source.File) []schema.Setting {
+func settingsOf(t *testing.T, s hclfile.File) []schema.Setting {
 	t.Helper()
-	out := &source.Report{}
+	out := &hclfile.Report{}
 	r := config.Schema().Reader(out)
 	r.File(s)
 	if err := out.Err(); err != nil {
@@ -168,7 +168,7 @@ func flagSettings(t *testing.T, k *schema.Key, text string) []schema.Setting {
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	out := &source.Report{}
+	out := &hclfile.Report{}
 	r := config.Schema().Reader(out)
 	r.Flags(f.Values(), true)
 	r.Flags(f.Values(), false)

@@ -38,7 +38,7 @@ const (
 // validator reports violated rules. It ignores settings whose value could not be parsed.
 type validator struct {
 	c   *Config
-	out *source.Report
+	out *hclfile.Report
 }
 
 // fail reports a violated rule about the keys, at the place of the first one.
@@ -83,7 +83,7 @@ func (v validator) place(key string) Origin {
 }
 
 // validate performs the checks that do not need the machine.
-func (c *Config) validate(out *source.Report) {
+func (c *Config) validate(out *hclfile.Report) {
 	v := validator{c, out}
 	v.role()
 	v.identity()

@@ -48,7 +48,7 @@ func (p gzipPool) compress(body []byte) *gzipped {
 	}
 	defer func() { <-p.slots }()
 	if len(body) >= longBytes {
-		turn, ok := longwork.TryBegin()
+		turn, ok := cpulimit.TryBegin()
 		if !ok {
 			return nil
 		}

@@ -24,20 +24,20 @@ import (
 type secured struct {
 	plain, secure string
 	refused       chan string
-	ca            *issue.Authority
+	ca            *certgen.Authority
 	roots         *x509.CertPool
 }
 
-func newAuthority(t *testing.T) *issue.Authority {
+func newAuthority(t *testing.T) *certgen.Authority {
 	t.Helper()
-	ca, err := issue.NewAuthority(issue.AuthorityOptions{NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
+	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return ca
 }
 
-func pairOf(t *testing.T, ca *issue.Authority, o issue.Options) tls.Certificate {
+func pairOf(t *testing.T, ca *certgen.Authority, o certgen.Options) tls.Certificate {
 	t.Helper()
 	o.Datacenter, o.Domain = "dc1", "consul"
 	if o.Life == 0 {
@@ -64,7 +64,7 @@ func startSecuredOn(t *testing.T, plain, secure net.Listener) *secured {
 	s := &secured{refused: make(chan string, 100), ca: newAuthority(t), roots: x509.NewCertPool()}
 	s.roots.AddCert(s.ca.Cert)
 	dir := t.TempDir()
-	cert, key, err := s.ca.Issue(issue.Options{Role: issue.Server, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+	cert, key, err := s.ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,15 +139,15 @@ func (s *secured) await(t *testing.T, text string) {
 
 func TestHTTPS(t *testing.T) {
 	s := startSecured(t)
-	good := pairOf(t, s.ca, issue.Options{Role: issue.CLI})
+	good := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI})
 	for h2, want := range map[bool]string{false: "200 OK HTTP/1.1", true: "200 OK HTTP/2.0"} {
 		if got, err := s.get(t, "https://"+s.secure+"/", &good, h2); got != want || err != nil {
 			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
 	}
-	expired := pairOf(t, s.ca, issue.Options{Role: issue.CLI, NotBefore: time.Now().Add(-2 * time.Hour)})
-	early := pairOf(t, s.ca, issue.Options{Role: issue.CLI, NotBefore: time.Now().Add(time.Hour)})
-	foreign := pairOf(t, newAuthority(t), issue.Options{Role: issue.CLI})
+	expired := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(-2 * time.Hour)})
+	early := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(time.Hour)})
+	foreign := pairOf(t, newAuthority(t), certgen.Options{Role: certgen.CLI})
 	for _, c := range []struct {
 		name, url string
 		cert      *tls.Certificate
@@ -190,7 +190,7 @@ func TestHTTPSHandshakeIsBounded(t *testing.T) {
 			t.Errorf("refused with %q", got)
 		}
 		// The deadline of the handshake must not apply to later requests.
-		good := pairOf(t, s.ca, issue.Options{Role: issue.CLI})
+		good := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI})
 		conn := tls.Client(secure.dial(), &tls.Config{RootCAs: s.roots, Certificates: []tls.Certificate{good}, ServerName: "localhost"})
 		defer conn.Close()
 		if err := conn.Handshake(); err != nil {
@@ -253,7 +253,7 @@ func TestLimitHoldsOverTLS(t *testing.T) {
 		}
 		held = append(held, c)
 	}
-	good := pairOf(t, s.ca, issue.Options{Role: issue.CLI})
+	good := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI})
 	if got, err := s.get(t, "https://"+s.secure, &good, false); err == nil {
 		t.Errorf("the 21st connection got %q", got)
 	}

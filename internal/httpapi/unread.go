@@ -132,7 +132,7 @@ func (u *unread) encoded(ctx context.Context, key any, size int, encode func(*by
 		close(b.ready)
 	}()
 	if size >= longBytes {
-		turn, err := longwork.Begin(ctx)
+		turn, err := cpulimit.Begin(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -23,7 +23,7 @@ func (s *Server) followCluster(ctx context.Context, ready func()) error {
 		ws := store.WatchSet{}
 		tx, abandoned := s.db.Read()
 		ws.Add(abandoned)
-		now, err := cluster.Get(ws, tx)
+		now, err := clusterinfo.Get(ws, tx)
 		if err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ const votersInterval = 2 * time.Second
 func (s *Server) recordVoters(ctx context.Context) error {
 	for {
 		tx, _ := s.db.Read()
-		now, err := cluster.Get(nil, tx)
+		now, err := clusterinfo.Get(nil, tx)
 		if err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (s *Server) recordVoters(ctx context.Context) error {
 		}
 		if n > now.Voters && n > uint64(s.cfg.BootstrapExpect) {
 			// Older servers do not support the command; then it is sent after their upgrade.
-			if _, err := s.Apply(ctx, cluster.TypeResize, &cluster.Resize{Voters: n}); err != nil && !failure.Is(err, failure.Unsupported) {
+			if _, err := s.Apply(ctx, clusterinfo.TypeResize, &clusterinfo.Resize{Voters: n}); err != nil && !failure.Is(err, failure.Unsupported) {
 				return err
 			}
 		}

@@ -34,7 +34,7 @@ type logFormat struct {
 	servers  func() ([]gossip.Server, <-chan struct{})
 	apply    func(ctx context.Context, typ uint8, body codec.Message) (any, error)
 	progress func(ctx context.Context, s gossip.Server) (*progress, error)
-	outdated signal.Value[[]string] // names of the servers that support only an older format
+	outdated watchable.Value[[]string] // names of the servers that support only an older format
 }
 
 // firstCommand returns the first command of a term. In a cluster with an id it contains this id, so that
@@ -44,7 +44,7 @@ func (f *logFormat) firstCommand() []byte {
 	if !id.Strict {
 		return []byte{fsm.TypeNoop}
 	}
-	entry, err := codec.EncodeEntry(cluster.TypeChange, &cluster.Change{ID: id.Cluster, Format: 1})
+	entry, err := codec.EncodeEntry(clusterinfo.TypeChange, &clusterinfo.Change{ID: id.Cluster, Format: 1})
 	if err != nil {
 		f.log.Error("could not encode the cluster's id", "error", err)
 		return []byte{fsm.TypeNoop}
@@ -59,14 +59,14 @@ func (f *logFormat) checkSupported(ctx context.Context, typ uint8) error {
 	if !ok {
 		return failure.Newf(failure.Internal, "no module declares command type %d", typ)
 	}
-	if need == 0 || typ == cluster.TypeChange {
+	if need == 0 || typ == clusterinfo.TypeChange {
 		return nil
 	}
 	var limit <-chan time.Time
 	for {
 		outdated, changed := f.outdated.Watch()
 		tx, _ := f.db.Read()
-		now, err := cluster.Get(nil, tx)
+		now, err := clusterinfo.Get(nil, tx)
 		if err != nil || now.Format >= need {
 			return err
 		}
@@ -95,7 +95,7 @@ func unsupported(servers string) error {
 func (f *logFormat) raise(ctx context.Context) error {
 	for logged := ""; ; {
 		tx, _ := f.db.Read()
-		now, err := cluster.Get(nil, tx)
+		now, err := clusterinfo.Get(nil, tx)
 		if err != nil || now.Format >= f.db.NewestFormat() {
 			f.outdated.Set(nil)
 			return err
@@ -106,7 +106,7 @@ func (f *logFormat) raise(ctx context.Context) error {
 			if id == "" {
 				id = identity.NewCluster()
 			}
-			if _, err := f.apply(ctx, cluster.TypeChange, &cluster.Change{ID: id, Format: common}); err != nil {
+			if _, err := f.apply(ctx, clusterinfo.TypeChange, &clusterinfo.Change{ID: id, Format: common}); err != nil {
 				return err
 			}
 			level := slog.LevelDebug // as in every new cluster

@@ -22,7 +22,7 @@ func TestCommandsOfNewerFormats(t *testing.T) {
 		want  string // part of the error
 	}{
 		{"every server supports it", func(t *testing.T, f *logFormat) {
-			storetest.Apply(t, f.db, 2, cluster.TypeChange, &cluster.Change{ID: "a", Format: f.db.NewestFormat()})
+			storetest.Apply(t, f.db, 2, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: f.db.NewestFormat()})
 			f.outdated.Set(nil)
 		}, time.Second, ""},
 		{"one server is older", func(_ *testing.T, f *logFormat) { f.outdated.Set([]string{"s3"}) }, time.Second, "upgrade s3"},
@@ -30,8 +30,8 @@ func TestCommandsOfNewerFormats(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := &logFormat{db: storetest.Open(t, cluster.Module(), kv.Module())}
-				storetest.Apply(t, f.db, 1, cluster.TypeChange, &cluster.Change{ID: "a", Format: 1})
+				f := &logFormat{db: storetest.Open(t, clusterinfo.Module(), kv.Module())}
+				storetest.Apply(t, f.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 1})
 				time.AfterFunc(time.Second, func() { c.learn(t, f) })
 				began := time.Now()
 				err := f.checkSupported(t.Context(), kv.TypeExpiring)

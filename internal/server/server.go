@@ -36,7 +36,7 @@ import (
 )
 
 // ownModules returns the tables and commands that the server itself needs.
-func ownModules() []store.Module { return []store.Module{autopilot.Module(), cluster.Module()} }
+func ownModules() []store.Module { return []store.Module{autopilot.Module(), clusterinfo.Module()} }
 
 // Config configures a Server. All fields are required except WAN and CallsWithoutCertificate.
 type Config struct {
@@ -395,7 +395,7 @@ func (s *Server) lead(ctx context.Context, nouns []leader.Duty) {
 // largest value of limits.kv_max_value_size.
 const maxCommandBytes = 31 << 20
 
-// Apply implements edge.Applier: it proposes a command to the log and returns its result once this server has
+// Apply implements endpoint.Applier: it proposes a command to the log and returns its result once this server has
 // applied it.
 func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
 	if err := s.format.checkSupported(ctx, typ); err != nil {
@@ -462,7 +462,7 @@ func (s *Server) Applied() uint64 { return s.machine.Applied() }
 func (s *Server) LastIndex() uint64 { return s.progress().LastIndex }
 
 // Leadership returns the current leader, as far as this server knows it.
-func (s *Server) Leadership() *signal.Value[consensus.Leadership] { return s.node.Leadership() }
+func (s *Server) Leadership() *watchable.Value[consensus.Leadership] { return s.node.Leadership() }
 
 // Leader returns the leader's address, host:port, or "".
 func (s *Server) Leader() string { return s.node.Leadership().Get().LeaderAddr }

@@ -47,7 +47,7 @@ type comparison struct {
 	node    *consensus.Node
 	servers func() []gossip.Server
 	pool    *rpc.Pool
-	hash    signal.Value[stateHash]
+	hash    watchable.Value[stateHash]
 }
 
 // mark is the leader's duty to write the marks.

@@ -316,7 +316,7 @@ func (s *supervisor) addPeer(ctx context.Context, server gossip.Server) error {
 // that the log may contain.
 func (s *supervisor) checkServer(ctx context.Context, server gossip.Server) error {
 	tx, _ := s.db.Read()
-	now, err := cluster.Get(nil, tx)
+	now, err := clusterinfo.Get(nil, tx)
 	if err != nil {
 		return err
 	}

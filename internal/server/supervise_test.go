@@ -88,8 +88,8 @@ func TestReplacedServerInRaft(t *testing.T) {
 		return gossip.Server{ID: "node-" + name, RaftID: id, Name: name, Datacenter: "dc1", Addr: addr, Status: gossip.StatusAlive}
 	}
 	known := []gossip.Server{server("a", "a", string(address))}
-	db := storetest.Open(t, cluster.Module())
-	storetest.Apply(t, db, 1, cluster.TypeChange, &cluster.Change{ID: "x", Format: 2})
+	db := storetest.Open(t, clusterinfo.Module())
+	storetest.Apply(t, db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "x", Format: 2})
 	s := &supervisor{
 		id: "a", dc: "dc1", log: slog.New(slog.DiscardHandler), db: db,
 		progress: func(_ context.Context, s gossip.Server) (*progress, error) {

@@ -18,7 +18,7 @@ func (a *API) members(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	if wan && segment != "" && segment != allSegments {
 		return nil, failure.New(failure.BadRequest, "Cannot provide a segment with wan=true")
 	}
-	filter, err := expr.Compile[gossip.Member](r.Query.Get("filter"))
+	filter, err := filter.Compile[gossip.Member](r.Query.Get("filter"))
 	if err != nil {
 		return nil, failure.Wrap(failure.Invalid, err)
 	}

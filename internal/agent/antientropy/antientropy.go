@@ -62,7 +62,7 @@ type Config struct {
 type Syncer struct {
 	cfg     Config
 	state   *local.State
-	api     *selfapi.Client
+	api     *client.Client
 	log     *slog.Logger
 	turn    chan struct{} // size 1; full during a sync
 	full    chan struct{} // size 1; full if a full sync is requested
@@ -78,7 +78,7 @@ type Syncer struct {
 }
 
 // New returns a Syncer that sends the registrations in state to the catalog behind api.
-func New(cfg Config, state *local.State, api *selfapi.Client) *Syncer {
+func New(cfg Config, state *local.State, api *client.Client) *Syncer {
 	if cfg.Interval <= 0 {
 		cfg.Interval = time.Minute
 	}

@@ -202,7 +202,7 @@ func live(t *testing.T, f func(t *testing.T, w *fixture)) {
 		}, checks.New(checks.Config{}))
 		w.syncer = antientropy.New(antientropy.Config{
 			Blocked: func(what string) { w.blocked = append(w.blocked, what) }, NameTaken: func(string) { w.taken++ },
-		}, w.state, selfapi.New(w.catalog))
+		}, w.state, client.New(w.catalog))
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- w.syncer.Run(ctx, func() {}) }()

@@ -57,7 +57,7 @@ func BenchmarkQuietSync(b *testing.B) {
 	if c.checks, err = json.Marshal(list); err != nil {
 		b.Fatal(err)
 	}
-	s := New(Config{}, state, selfapi.New(c))
+	s := New(Config{}, state, client.New(c))
 	b.ReportAllocs()
 	for b.Loop() {
 		if err := s.compare(b.Context(), true); err != nil {

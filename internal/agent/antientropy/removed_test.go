@@ -38,7 +38,7 @@ import (
 type catalogFixture struct {
 	t     *testing.T
 	db    *store.DB
-	edge  edge.Edge
+	edge  endpoint.Edge
 	deaf  bool           // whether the agent receives no notification about removals
 	authz authz.Resolver // nil allows everything
 	mux   *httpapi.Mux
@@ -77,7 +77,7 @@ func (w *catalogFixture) Do(ctx context.Context, method, path string, q url.Valu
 	if away {
 		return 0, nil, nil, failure.New(failure.Unavailable, "away")
 	}
-	return selfapi.InProcess(w.mux.Do).Do(ctx, method, path, q, body)
+	return client.InProcess(w.mux.Do).Do(ctx, method, path, q, body)
 }
 
 func (w *catalogFixture) setAway(away bool) {
@@ -106,7 +106,7 @@ func (w *catalogFixture) serve(c catalogapi.Config) {
 			w.syncer.Recheck()
 		}
 	}
-	w.edge = catalogapi.New(edge.Deps{Datacenter: "dc1", DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: cmp.Or[authz.Resolver](w.authz, authz.Open{})}, c)
+	w.edge = catalogapi.New(endpoint.Deps{Datacenter: "dc1", DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: cmp.Or[authz.Resolver](w.authz, authz.Open{})}, c)
 	var err error
 	if w.mux, err = httpapi.NewMux(httpapi.Config{Routes: w.edge.Routes, Dispatcher: w}); err != nil {
 		w.t.Fatal(err)
@@ -122,7 +122,7 @@ func (w *catalogFixture) start() {
 		w.t.Fatal(err)
 	}
 	w.reload()
-	w.syncer = antientropy.New(antientropy.Config{}, w.state, selfapi.New(w))
+	w.syncer = antientropy.New(antientropy.Config{}, w.state, client.New(w))
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var group sync.WaitGroup
 	for _, run := range []func(context.Context, func()) error{runner.Run, w.state.Run, w.syncer.Run} {

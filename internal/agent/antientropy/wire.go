@@ -123,14 +123,14 @@ func (s *Syncer) removed(ctx context.Context) (local.Removed, error) {
 
 // get reads path into the value that into points to, and returns the body of the response.
 func (s *Syncer) get(ctx context.Context, path string, stale bool, into any) ([]byte, error) {
-	answer, err := s.api.Get(ctx, path, selfapi.Options{Datacenter: s.state.Node().Datacenter, Stale: stale}, into)
+	answer, err := s.api.Get(ctx, path, client.Options{Datacenter: s.state.Node().Datacenter, Stale: stale}, into)
 	return answer.Body, err
 }
 
 // refusal changes the kind of an error to Invalid if the catalog will never accept the change.
 // Other errors remain: PermissionDenied, and those after which a retry may succeed.
 func refusal(err error) error {
-	if _, answered := errors.AsType[*selfapi.StatusError](err); !answered {
+	if _, answered := errors.AsType[*client.StatusError](err); !answered {
 		return err
 	}
 	switch failure.KindOf(err) {
@@ -327,7 +327,7 @@ func (s *Syncer) sendBatch(ctx context.Context, b *batch) error {
 		if r != nil {
 			// The kind depends on the status. NoLeader, which has the status of a refusal, fails
 			// the whole request.
-			err = refusal(failure.Wrap(failure.KindOfStatus(r.Status), &selfapi.StatusError{Status: r.Status, Text: r.Text}))
+			err = refusal(failure.Wrap(failure.KindOfStatus(r.Status), &client.StatusError{Status: r.Status, Text: r.Text}))
 		}
 		if err := s.done(ctx, b.token, &b.messages[i], err); err != nil {
 			return err
@@ -352,7 +352,7 @@ func (s *Syncer) put(ctx context.Context, path, token string, body json.RawMessa
 	if path != registerPath {
 		query.Set("origin", "agent") // the agent needs no notification about its own change
 	}
-	answer, err := s.api.Put(ctx, path, selfapi.Options{Token: token, Query: query}, body, nil)
+	answer, err := s.api.Put(ctx, path, client.Options{Token: token, Query: query}, body, nil)
 	return answer.Body, refusal(err)
 }
 

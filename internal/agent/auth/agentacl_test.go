@@ -1,4 +1,4 @@
-package agentacl_test
+package auth_test
 
 import (
 	"context"
@@ -42,10 +42,10 @@ func (s *servers) Do(_ context.Context, _, path string, query url.Values, _ []by
 }
 
 // newClient returns the resolver of a client agent with ACLs that reaches s.
-func newClient(t *testing.T, s *servers, cfg agentacl.Config) *agentacl.Resolver {
+func newClient(t *testing.T, s *servers, cfg auth.Config) *auth.Resolver {
 	t.Helper()
-	cfg.Enabled, cfg.API = true, selfapi.New(s)
-	r, err := agentacl.NewResolver(cfg)
+	cfg.Enabled, cfg.API = true, client.New(s)
+	r, err := auth.NewResolver(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ const readKeys = `key_prefix "" { policy = "read" }`
 func TestResolver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &servers{tokens: map[string]string{"t": readKeys, "anonymous": ""}}
-		r := newClient(t, s, agentacl.Config{TTL: 30 * time.Second, DownPolicy: agentacl.DownExtend})
+		r := newClient(t, s, auth.Config{TTL: 30 * time.Second, DownPolicy: auth.DownExtend})
 		may := func(token string) string {
 			t.Helper()
 			auth, err := r.Resolve(t.Context(), token)
@@ -122,7 +122,7 @@ func TestResolver(t *testing.T) {
 func TestPrimaryDatacenterReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &servers{tokens: map[string]string{"t": readKeys, "other": ""}}
-		r := newClient(t, s, agentacl.Config{Datacenter: "dc2", Primary: "dc1", TTL: time.Minute, DownPolicy: agentacl.DownExtend})
+		r := newClient(t, s, auth.Config{Datacenter: "dc2", Primary: "dc1", TTL: time.Minute, DownPolicy: auth.DownExtend})
 		r.UseState(storetest.Open(t, acl.Module()), nil)
 		resolve := func(when, token string, known bool, asked int) {
 			t.Helper()
@@ -154,8 +154,8 @@ func TestPrimaryDatacenterReturns(t *testing.T) {
 }
 
 func TestDownPolicies(t *testing.T) {
-	for policy, want := range map[string]bool{agentacl.DownAllow: true, agentacl.DownDeny: false, agentacl.DownExtend: false, agentacl.DownAsync: false} {
-		r := newClient(t, &servers{down: true}, agentacl.Config{TTL: time.Second, DownPolicy: policy})
+	for policy, want := range map[string]bool{auth.DownAllow: true, auth.DownDeny: false, auth.DownExtend: false, auth.DownAsync: false} {
+		r := newClient(t, &servers{down: true}, auth.Config{TTL: time.Second, DownPolicy: policy})
 		auth, err := r.Resolve(t.Context(), "t")
 		if err != nil || auth.Allow(authz.Key, "a", authz.Read) != want {
 			t.Errorf("%s: %v, %v", policy, auth, err)
@@ -165,7 +165,7 @@ func TestDownPolicies(t *testing.T) {
 
 func TestTokens(t *testing.T) {
 	dir := t.TempDir()
-	s, err := agentacl.OpenStore(agentacl.Tokens{Default: "d", Agent: "a"}, dir)
+	s, err := auth.OpenStore(auth.Tokens{Default: "d", Agent: "a"}, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,21 +180,21 @@ func TestTokens(t *testing.T) {
 	if err := s.Set("bogus", "x"); !failure.Is(err, failure.NotFound) {
 		t.Error(err)
 	}
-	s.Configure(agentacl.Tokens{Default: "d2", Agent: "a3"})
-	want := agentacl.Tokens{Default: "d2", Agent: "a2", AgentRecovery: "r", DNS: "n"}
+	s.Configure(auth.Tokens{Default: "d2", Agent: "a3"})
+	want := auth.Tokens{Default: "d2", Agent: "a2", AgentRecovery: "r", DNS: "n"}
 	if got := s.Get(); got != want {
 		t.Errorf("%+v", got)
 	}
-	again, err := agentacl.OpenStore(agentacl.Tokens{Default: "d2"}, dir)
+	again, err := auth.OpenStore(auth.Tokens{Default: "d2"}, dir)
 	if err != nil || again.Get() != want {
 		t.Errorf("after a restart: %+v, %v", again.Get(), err)
 	}
-	if info, err := os.Stat(filepath.Join(dir, agentacl.File)); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(filepath.Join(dir, auth.File)); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
 
 	// The recovery token needs no server.
-	res := newClient(t, &servers{down: true}, agentacl.Config{Node: "n1", Tokens: s, DownPolicy: agentacl.DownDeny})
+	res := newClient(t, &servers{down: true}, auth.Config{Node: "n1", Tokens: s, DownPolicy: auth.DownDeny})
 	auth, err := res.Resolve(t.Context(), "r")
 	if err != nil || !auth.Allow(authz.Agent, "n1", authz.Write) || auth.Allow(authz.Agent, "n2", authz.Read) || !auth.Allow(authz.Node, "n2", authz.Read) {
 		t.Errorf("recovery token: %v, %v", auth, err)

@@ -1,4 +1,4 @@
-package agentacl
+package auth
 
 import (
 	"context"
@@ -201,7 +201,7 @@ func (r *remoteTokens) ask(ctx context.Context, token string) (*entry, error) {
 		secret = acl.AnonymousSecret // the API would use the agent's token
 	}
 	var found aclapi.Rules
-	o := selfapi.Options{Token: secret, Stale: true, Datacenter: r.primary}
+	o := client.Options{Token: secret, Stale: true, Datacenter: r.primary}
 	if r.primary != "" {
 		o.Query = url.Values{aclapi.RulesIn: {r.cfg.Datacenter}}
 	}
@@ -217,7 +217,7 @@ func (r *remoteTokens) ask(ctx context.Context, token string) (*entry, error) {
 			if old != nil {
 				r.cfg.invalidate(token)
 			}
-			err = selfapi.TextOnly(err)
+			err = client.TextOnly(err)
 		}
 		return nil, err
 	}

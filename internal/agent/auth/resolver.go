@@ -1,10 +1,10 @@
-// Package agentacl is an agent's side of ACLs: it resolves the tokens of requests, and stores the tokens that the agent
+// Package auth is an agent's side of ACLs: it resolves the tokens of requests, and stores the tokens that the agent
 // itself uses.
 //
 // [Resolver] is the only place that turns a secret into permissions. It tries, in this order: the [Grant] of the request,
 // the agent's recovery token, the state of a server, and another agent (a server for a client agent, the primary
 // datacenter for a secondary one).
-package agentacl
+package auth
 
 import (
 	"cmp"
@@ -55,7 +55,7 @@ type Config struct {
 	Tokens *Store
 
 	// API reaches the agents that know the tokens that this one does not.
-	API *selfapi.Client
+	API *client.Client
 	// TTL is the time for which their response is cached, and DownPolicy the behavior while they are unreachable.
 	TTL        time.Duration
 	DownPolicy string
@@ -135,7 +135,7 @@ func NewResolver(cfg Config) (*Resolver, error) {
 
 // UseState makes a server resolve tokens from its state. It must be called before any other method, and is separate from
 // NewResolver because the state is built from components that need the resolver.
-func (r *Resolver) UseState(db *store.DB, reader edge.Reader) {
+func (r *Resolver) UseState(db *store.DB, reader endpoint.Reader) {
 	r.state, r.remote = &stateTokens{cfg: &r.cfg, db: db, reader: reader}, nil
 	if r.cfg.Enabled && r.cfg.Primary != r.cfg.Datacenter {
 		r.remote = newRemoteTokens(&r.cfg, r.cfg.Primary)

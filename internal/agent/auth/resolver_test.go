@@ -1,4 +1,4 @@
-package agentacl_test
+package auth_test
 
 import (
 	"os"
@@ -17,15 +17,15 @@ import (
 func TestPhases(t *testing.T) {
 	dir := t.TempDir()
 	invalidated := 0
-	cfg := agentacl.Config{
-		Dir: dir, Node: "n1", TTL: time.Hour, API: selfapi.New(&servers{tokens: map[string]string{"reader": readKeys}}),
+	cfg := auth.Config{
+		Dir: dir, Node: "n1", TTL: time.Hour, API: client.New(&servers{tokens: map[string]string{"reader": readKeys}}),
 		Invalidate: func(changed func(string) bool) {
 			if changed("any token") {
 				invalidated++
 			}
 		},
 	}
-	g, err := agentacl.NewResolver(cfg)
+	g, err := auth.NewResolver(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestPhases(t *testing.T) {
 		if got := authz.RequirePrefix(t.Context(), g, "reader", authz.Key, "a", authz.Write) == nil; got != c.writePrefixed {
 			t.Errorf("%s: writing a prefix: %t", c.phase, got)
 		}
-		again, err := agentacl.NewResolver(cfg)
+		again, err := auth.NewResolver(cfg)
 		if err != nil || again.Phase() != c.phase {
 			t.Errorf("after a restart: %s, %v; want %s", again.Phase(), err, c.phase)
 		}
@@ -73,7 +73,7 @@ func TestPhases(t *testing.T) {
 		if !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("refusals without a token: %v, %v", resp, err)
 		}
-		for _, want := range []agentacl.Refused{
+		for _, want := range []auth.Refused{
 			{Client: "10.0.0.1", Accessor: "a", Resource: authz.Key, Access: authz.Write, Names: []string{"a"}, Requests: 1},
 			{Client: "10.0.0.1", Accessor: "an unknown token", Resource: authz.Key, Access: authz.Read, Names: []string{"a"}, Requests: 1},
 		} {
@@ -82,19 +82,19 @@ func TestPhases(t *testing.T) {
 			}
 		}
 	}
-	if err := os.WriteFile(filepath.Join(dir, agentacl.PhaseFile), []byte("off"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, auth.PhaseFile), []byte("off"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := agentacl.NewResolver(cfg); !failure.Is(err, failure.Invalid) {
+	if _, err := auth.NewResolver(cfg); !failure.Is(err, failure.Invalid) {
 		t.Errorf("a damaged file opens the gate: %v", err)
 	}
 	cfg.Enabled = true
-	if g, err := agentacl.NewResolver(cfg); err != nil || g.Phase() != acl.Enforcing {
+	if g, err := auth.NewResolver(cfg); err != nil || g.Phase() != acl.Enforcing {
 		t.Errorf("with acl.enabled: %v, %v", g.Phase(), err)
 	}
 }
 
-func contains(list []agentacl.Refused, want agentacl.Refused) bool {
+func contains(list []auth.Refused, want auth.Refused) bool {
 	for _, r := range list {
 		if r.Client == want.Client && r.Accessor == want.Accessor && r.Resource == want.Resource && r.Access == want.Access &&
 			r.Requests == want.Requests && len(r.Names) == len(want.Names) && r.Names[0] == want.Names[0] {

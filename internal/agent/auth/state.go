@@ -1,4 +1,4 @@
-package agentacl
+package auth
 
 import (
 	"cmp"
@@ -23,7 +23,7 @@ var errTokenNotFound = failure.New(failure.PermissionDenied, failure.TextACLNotF
 type stateTokens struct {
 	cfg    *Config
 	db     *store.DB
-	reader edge.Reader
+	reader endpoint.Reader
 
 	mu     sync.RWMutex
 	cached map[string]*stateEntry // by secret

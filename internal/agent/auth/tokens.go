@@ -1,4 +1,4 @@
-package agentacl
+package auth
 
 import (
 	"cmp"

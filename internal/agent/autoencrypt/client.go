@@ -39,7 +39,7 @@ type Client struct {
 	// Node is the agent's node name.
 	Node string
 	// Request returns the names and addresses for the certificate in a trust domain.
-	Request func(trustDomain string) issue.Request
+	Request func(trustDomain string) signer.Request
 	Logger  *slog.Logger
 }
 
@@ -115,7 +115,7 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
 			}
 		}
 	}()
-	clock := time.NewTicker(issue.PrematureCheckInterval)
+	clock := time.NewTicker(signer.PrematureCheckInterval)
 	defer clock.Stop()
 	for waiting := true; waiting; {
 		waiting = false
@@ -123,7 +123,7 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
 		case <-changed:
 			backoff.Pause(ctx, rand.N(2*time.Second)) // so that not all agents renew at once
 		case <-clock.C:
-			waiting = !issue.Premature(leaf.NotBefore, time.Now())
+			waiting = !signer.Premature(leaf.NotBefore, time.Now())
 		case <-renew.C:
 		case <-ctx.Done():
 		}
@@ -177,11 +177,11 @@ func (c *Client) requestFrom(ctx context.Context, pool *rpc.Pool, addr string) (
 	if err != nil {
 		return nil, err
 	}
-	key, keyPEM, err := issue.NewKey(ca.KeyEC, 256)
+	key, keyPEM, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		return nil, err
 	}
-	csr, err := issue.NewRequest(c.Request(answer.TrustDomain), key)
+	csr, err := signer.NewRequest(c.Request(answer.TrustDomain), key)
 	if err != nil {
 		return nil, err
 	}

@@ -67,7 +67,7 @@ func permitted(req *httpapi.WireRequest) error {
 	if err := json.Unmarshal(req.Body, &body); err != nil {
 		return failure.Newf(failure.BadRequest, "request for a certificate: %w", err)
 	}
-	csr, err := issue.ParseRequest([]byte(body.CSR))
+	csr, err := signer.ParseRequest([]byte(body.CSR))
 	if err != nil {
 		return err
 	}

@@ -16,11 +16,11 @@ import (
 // TestWithoutACertificate checks which requests an agent without a certificate may send.
 func TestWithoutACertificate(t *testing.T) {
 	sign := func(id spiffe.ID, names ...string) []byte {
-		key, _, err := issue.NewKey(ca.KeyEC, 256)
+		key, _, err := signer.NewKey(ca.KeyEC, 256)
 		if err != nil {
 			t.Fatal(err)
 		}
-		csr, err := issue.NewRequest(issue.Request{Identity: id, DNSNames: names, Addresses: []net.IP{}}, key)
+		csr, err := signer.NewRequest(signer.Request{Identity: id, DNSNames: names, Addresses: []net.IP{}}, key)
 		if err != nil {
 			t.Fatal(err)
 		}

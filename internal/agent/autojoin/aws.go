@@ -1,4 +1,4 @@
-package provider
+package autojoin
 
 import (
 	"cmp"
@@ -25,7 +25,7 @@ import (
 // the container or instance.
 type aws struct{}
 
-func (aws) addresses(ctx context.Context, e discover.Entry) ([]string, error) {
+func (aws) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	options := []func(*config.LoadOptions) error{
 		config.WithEC2IMDSRegion(),
 		config.WithLogger(logging.Nop{}), // the default writes to standard error

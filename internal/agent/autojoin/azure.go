@@ -1,4 +1,4 @@
-package provider
+package autojoin
 
 import (
 	"cmp"
@@ -26,7 +26,7 @@ const (
 	metadataVersion   = "2018-02-01"
 )
 
-func (a azure) addresses(ctx context.Context, e discover.Entry) ([]string, error) {
+func (a azure) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	subscription := azureSetting(e, "subscription_id", "SUBSCRIPTION_ID")
 	if subscription == "" {
 		return nil, errors.New("subscription_id is missing: set it, or ARM_SUBSCRIPTION_ID in the environment")
@@ -116,14 +116,14 @@ func (i azureInterface) address() string {
 
 // azureSetting returns an argument, or the environment variable of Terraform and Consul or of
 // Azure's own tools.
-func azureSetting(e discover.Entry, argument, variable string) string {
+func azureSetting(e joinspec.Entry, argument, variable string) string {
 	return cmp.Or(e.Get(argument), os.Getenv("ARM_"+variable), os.Getenv("AZURE_"+variable))
 }
 
 // token returns an access token of the service principal. If one of the principal's three settings
 // is missing, it returns one of the machine's managed identity. As in Consul, AZURE_CLIENT_ID
 // selects that identity, client_id does not.
-func (a azure) token(ctx context.Context, e discover.Entry) (string, error) {
+func (a azure) token(ctx context.Context, e joinspec.Entry) (string, error) {
 	tenant, id := azureSetting(e, "tenant_id", "TENANT_ID"), azureSetting(e, "client_id", "CLIENT_ID")
 	secret := azureSetting(e, "secret_access_key", "CLIENT_SECRET")
 	var token struct {

@@ -1,4 +1,4 @@
-// Package provider queries cloud providers, Kubernetes and programs for the addresses to join, as
+// Package autojoin queries cloud providers, Kubernetes and programs for the addresses to join, as
 // configured in retry_join.
 //
 // Each provider needs only one read-only request, so this package does not use their client
@@ -12,4 +12,4 @@
 //   - No error contains a secret.
 //
 // Source: the public API references of the providers; for the arguments Consul, "Cloud auto-join".
-package provider
+package autojoin

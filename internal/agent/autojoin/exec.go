@@ -1,4 +1,4 @@
-package provider
+package autojoin
 
 import (
 	"bytes"
@@ -26,7 +26,7 @@ const (
 // program runs a program without a shell. The program prints addresses separated by white space.
 type program struct{}
 
-func (program) addresses(ctx context.Context, e discover.Entry) ([]string, error) {
+func (program) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	command := e.Command()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...) //nolint:gosec // running it is what was asked
 	running.OwnGroup(cmd)

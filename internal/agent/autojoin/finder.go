@@ -1,4 +1,4 @@
-package provider
+package autojoin
 
 import (
 	"context"
@@ -28,12 +28,12 @@ const (
 // source is one provider.
 type source interface {
 	// addresses returns hosts with or without a port. An empty result is not an error.
-	addresses(ctx context.Context, e discover.Entry) ([]string, error)
+	addresses(ctx context.Context, e joinspec.Entry) ([]string, error)
 }
 
 // Finder queries the provider of one entry. Any number of goroutines may use it.
 type Finder struct {
-	entry  discover.Entry
+	entry  joinspec.Entry
 	source source
 	turn   chan struct{} // size 1; contains a token while no query runs, which guards the fields below
 	asked  time.Time
@@ -42,7 +42,7 @@ type Finder struct {
 }
 
 // New returns a Finder. It sends no request.
-func New(e discover.Entry) *Finder {
+func New(e joinspec.Entry) *Finder {
 	f := &Finder{entry: e, source: sources()[e.Provider()], turn: make(chan struct{}, 1)}
 	f.turn <- struct{}{}
 	return f

@@ -1,4 +1,4 @@
-package provider
+package autojoin
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 // finder returns a Finder for an entry. Its provider is replaced if s is not nil.
 func finder(t *testing.T, entry string, s source) *Finder {
 	t.Helper()
-	e, err := discover.Parse(entry)
+	e, err := joinspec.Parse(entry)
 	if err != nil {
 		t.Fatalf("entry %q: %v", entry, err)
 	}
@@ -86,7 +86,7 @@ type fake struct {
 	ask   func(ctx context.Context, n int) ([]string, error)
 }
 
-func (f *fake) addresses(ctx context.Context, _ discover.Entry) ([]string, error) {
+func (f *fake) addresses(ctx context.Context, _ joinspec.Entry) ([]string, error) {
 	f.asked++
 	return f.ask(ctx, f.asked)
 }

@@ -1,4 +1,4 @@
-package provider
+package autojoin
 
 import (
 	"cmp"
@@ -29,7 +29,7 @@ type gce struct {
 // computeScope permits listing instances, but no changes.
 const computeScope = "https://www.googleapis.com/auth/compute.readonly"
 
-func (g gce) addresses(ctx context.Context, e discover.Entry) ([]string, error) {
+func (g gce) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	zones, err := regexp.Compile(e.Get("zone_pattern"))
 	if err != nil {
 		return nil, fmt.Errorf("zone_pattern: %w", err)

@@ -1,4 +1,4 @@
-package provider
+package autojoin
 
 import (
 	"context"
@@ -22,7 +22,7 @@ type kubernetes struct {
 // port of its containers.
 const portAnnotation = "consul.hashicorp.com/auto-join-port"
 
-func (k kubernetes) addresses(ctx context.Context, e discover.Entry) ([]string, error) {
+func (k kubernetes) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	server, err := k.server(e.Get("kubeconfig"))
 	if err != nil {
 		return nil, err

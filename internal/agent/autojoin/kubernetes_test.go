@@ -1,4 +1,4 @@
-package provider
+package autojoin
 
 import (
 	"crypto/tls"

@@ -1,4 +1,4 @@
-// Package view keeps responses of the HTTP API in this agent's memory and keeps them up to date:
+// Package cache keeps responses of the HTTP API in this agent's memory and keeps them up to date:
 // the instances of a service, a node, the owner of an address, the intentions for a service, and all
 // other reads of the catalog and of health that block or use ?cached.
 //
@@ -19,4 +19,4 @@
 // docs/decisions/0012-answer-watches-from-memory.md.
 //
 // Source: the public HTTP API, blocking queries, health and agent caching.
-package view
+package cache

@@ -1,4 +1,4 @@
-package view
+package cache
 
 import (
 	"context"
@@ -272,7 +272,7 @@ func (s *Store) begin(k key, wanted, confirm bool) (e *entry, here bool) {
 
 // run loads a view and keeps it up to date until ctx ends.
 func (s *Store) run(ctx context.Context, k key, e *entry) {
-	ctx = selfapi.TrackCluster(ctx)
+	ctx = client.TrackCluster(ctx)
 	loading, cancel := context.WithTimeout(ctx, s.cfg.LoadTimeout)
 	got, err := s.load(loading, k, !k.strict())
 	cancel()
@@ -322,7 +322,7 @@ func (s *Store) follow(ctx context.Context, k key, e *entry) {
 		u, err := s.next(ctx, k, e, index)
 		return u, u.index, err
 	}
-	for u, err := range selfapi.Watch(ctx, e.current.Load().index, backoff.New(time.Second, 30*time.Second), ask) {
+	for u, err := range client.Watch(ctx, e.current.Load().index, backoff.New(time.Second, 30*time.Second), ask) {
 		switch {
 		case failure.Is(err, failure.PermissionDenied):
 			return

@@ -1,4 +1,4 @@
-package view
+package cache
 
 import (
 	"context"
@@ -45,7 +45,7 @@ func newPair(t testing.TB, change func(*Config, *httpapi.Config)) *pair {
 	t.Helper()
 	p := &pair{t: t, db: storetest.Open(t, catalog.Module()), index: 10, leader: true}
 	catalogEdge := catalogapi.New(
-		edge.Deps{Datacenter: "dc1", DB: p.db, Reader: query.New(query.Config{DB: p.db, Freshness: p}), Applier: p, Authz: authz.Open{}},
+		endpoint.Deps{Datacenter: "dc1", DB: p.db, Reader: query.New(query.Config{DB: p.db, Freshness: p}), Applier: p, Authz: authz.Open{}},
 		catalogapi.Config{Datacenters: func() []string { return []string{"dc1"} }},
 	)
 	mux := func(c httpapi.Config) *httpapi.Mux {
@@ -56,7 +56,7 @@ func newPair(t testing.TB, change func(*Config, *httpapi.Config)) *pair {
 		return m
 	}
 	p.server = mux(httpapi.Config{Routes: catalogEdge.Routes, Dispatcher: everywhere{}})
-	views := Config{API: selfapi.New(selfapi.InProcess(p.own)), Datacenter: "dc1"}
+	views := Config{API: client.New(client.InProcess(p.own)), Datacenter: "dc1"}
 	client := httpapi.Config{Routes: catalogEdge.Routes, Dispatcher: wire{p}}
 	if change != nil {
 		change(&views, &client)

@@ -1,4 +1,4 @@
-package view
+package cache
 
 import (
 	"context"
@@ -88,7 +88,7 @@ func (s *Store) Owner(ctx context.Context, ip netip.Addr, o Options) (Owner, err
 
 func (s *Store) nodeOwners(ctx context.Context, out map[netip.Addr]Owner) error {
 	var rows []catalog.Node
-	if _, err := s.cfg.API.Get(ctx, "/v1/catalog/nodes", selfapi.Options{Token: s.cfg.Token(), Stale: true}, &rows); err != nil {
+	if _, err := s.cfg.API.Get(ctx, "/v1/catalog/nodes", client.Options{Token: s.cfg.Token(), Stale: true}, &rows); err != nil {
 		return err
 	}
 	for _, n := range rows {
@@ -103,12 +103,12 @@ func (s *Store) nodeOwners(ctx context.Context, out map[netip.Addr]Owner) error 
 // serviceOwners adds the addresses of services that are not addresses of nodes.
 func (s *Store) serviceOwners(ctx context.Context, out map[netip.Addr]Owner) error {
 	var names map[string][]string
-	if _, err := s.cfg.API.Get(ctx, "/v1/catalog/services", selfapi.Options{Token: s.cfg.Token(), Stale: true}, &names); err != nil {
+	if _, err := s.cfg.API.Get(ctx, "/v1/catalog/services", client.Options{Token: s.cfg.Token(), Stale: true}, &names); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		var rows []struct{ ServiceName, ServiceAddress string }
-		if _, err := s.cfg.API.Get(ctx, "/v1/catalog/service/"+url.PathEscape(name), selfapi.Options{Token: s.cfg.Token(), Stale: true}, &rows); err != nil {
+		if _, err := s.cfg.API.Get(ctx, "/v1/catalog/service/"+url.PathEscape(name), client.Options{Token: s.cfg.Token(), Stale: true}, &rows); err != nil {
 			return err
 		}
 		for _, r := range rows {

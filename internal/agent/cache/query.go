@@ -1,4 +1,4 @@
-package view
+package cache
 
 import (
 	"context"
@@ -139,7 +139,7 @@ func (s *Store) execute(ctx context.Context, k key, from netip.Addr, o Options) 
 		Nodes               json.RawMessage
 		DNS                 struct{ TTL string }
 	}
-	_, err := s.cfg.API.Get(ctx, "/v1/query/"+url.PathEscape(k.name)+"/execute", selfapi.Options{
+	_, err := s.cfg.API.Get(ctx, "/v1/query/"+url.PathEscape(k.name)+"/execute", client.Options{
 		Datacenter: k.dc, Token: k.token, Stale: !o.Fresh, Query: url.Values{"source": {from.String()}},
 	}, &answer)
 	if failure.Is(err, failure.NotFound) {

@@ -1,4 +1,4 @@
-package view
+package cache
 
 import (
 	"context"
@@ -83,7 +83,7 @@ func (a *slowAPI) Do(ctx context.Context, method, path string, query url.Values,
 
 func TestSlowQueryAnswersInTimeAndStillUpdates(t *testing.T) {
 	slow := &slowAPI{api: newAPI()}
-	inBubble(t, func(c *Config) { c.API = selfapi.New(slow) }, func(t *testing.T, _ *api, s *Store) {
+	inBubble(t, func(c *Config) { c.API = client.New(slow) }, func(t *testing.T, _ *api, s *Store) {
 		slow.change(queryPath, queryResult("10.0.0.1"), 10)
 		wantQuery(t, s, "at first", Options{}, "10.0.0.1")
 		slow.delay.Store(int64(3 * time.Second))

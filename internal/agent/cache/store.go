@@ -1,4 +1,4 @@
-package view
+package cache
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 // Config contains the dependencies and limits of a Store. API and Datacenter are required; other
 // zero values use the defaults.
 type Config struct {
-	API *selfapi.Client
+	API *client.Client
 	// Token returns the token with which nodes and services are read for DNS; nil uses that of
 	// anonymous requests.
 	Token func() string
@@ -196,7 +196,7 @@ func (s *Store) Rules(ctx context.Context, token, service string) (*intention.Ru
 		err = failure.New(failure.Unavailable, "the servers are older than this agent and know no intentions")
 	}
 	if err != nil {
-		return nil, selfapi.TextOnly(err)
+		return nil, client.TextOnly(err)
 	}
 	return c.rules, nil
 }
@@ -233,8 +233,8 @@ type key struct {
 func (k key) strict() bool { return k.kind == rules }
 
 // target returns the percent-encoded path of the request, and its options.
-func (k key) target() (path string, o selfapi.Options) {
-	o = selfapi.Options{Datacenter: k.dc, Token: k.token}
+func (k key) target() (path string, o client.Options) {
+	o = client.Options{Datacenter: k.dc, Token: k.token}
 	if peer, ok := strings.CutSuffix(k.dc, PeerSuffix); ok {
 		o.Datacenter, o.Query = "", url.Values{"peer": {peer}}
 	}

@@ -1,4 +1,4 @@
-package view
+package cache
 
 import (
 	"context"
@@ -141,7 +141,7 @@ func inBubble(t *testing.T, change func(*Config), test func(*testing.T, *api, *S
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI()
-		c := Config{API: selfapi.New(a), Datacenter: "dc1"}
+		c := Config{API: client.New(a), Datacenter: "dc1"}
 		if change != nil {
 			change(&c)
 		}
@@ -445,7 +445,7 @@ func TestOwner(t *testing.T) {
 
 func TestLoadIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Config{API: selfapi.New(stuck{}), Datacenter: "dc1"}) // not running: every lookup is a load
+		s := New(Config{API: client.New(stuck{}), Datacenter: "dc1"}) // not running: every lookup is a load
 		if _, err := s.Service(t.Context(), "", "web", Options{Wait: true}); failure.KindOf(err) != failure.Timeout {
 			t.Errorf("got %v", err)
 		}

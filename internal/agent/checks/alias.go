@@ -103,7 +103,7 @@ func ServiceAbsent(service, node string) string {
 // ask queries the catalog for the node of an alias. It waits for a change since index, and returns
 // the index for the next query.
 func (r *Runner) ask(ctx context.Context, d *Definition, path string, index uint64, into any) (uint64, error) {
-	o := selfapi.Options{Token: d.Token, Stale: true, Index: index, Wait: aliasWait}
+	o := client.Options{Token: d.Token, Stale: true, Index: index, Wait: aliasWait}
 	answer, err := r.cfg.API.Get(ctx, path+url.PathEscape(d.AliasNode), o, into)
 	return answer.Index, err
 }

@@ -53,7 +53,7 @@ type Config struct {
 	DiscardOutput bool
 	// API sends requests to the catalog, for aliases of other nodes. If it is nil, these are
 	// critical.
-	API *selfapi.Client
+	API *client.Client
 	// AgentTLS returns the TLS configuration for checks, with the agent's current certificate and
 	// authorities. The caller may change it. nil means no certificate and the system's authorities.
 	AgentTLS func() *tls.Config

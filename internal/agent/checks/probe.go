@@ -175,7 +175,7 @@ func (r *Runner) httpProbe(d *Definition) probe {
 			return Critical, d.errorText(ctx, err), netaddr.Refused(err)
 		}
 		defer resp.Body.Close()
-		seen := program.NewTail(limit)
+		seen := subprocess.NewTail(limit)
 		buf := buffers.Get().(*[bufferBytes]byte)
 		// If the body ends early, the part before is still useful output.
 		_, _ = io.CopyBuffer(seen, io.LimitReader(resp.Body, maxBody), buf[:])

@@ -321,7 +321,7 @@ func (s *servers) Do(_ context.Context, _, path string, query url.Values, _ []by
 func TestAliasOfAnotherNode(t *testing.T) {
 	const checks, node = "/v1/health/node/n2 ", "/v1/catalog/node/n2 "
 	s := &servers{}
-	p := New(Config{API: selfapi.New(s)}).probe(&Definition{AliasNode: "n2", AliasService: "web"})
+	p := New(Config{API: client.New(s)}).probe(&Definition{AliasNode: "n2", AliasService: "web"})
 	for _, step := range []struct {
 		name       string
 		there, web bool

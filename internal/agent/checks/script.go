@@ -19,9 +19,9 @@ const lingering = 2 * time.Second
 func scriptProbe(d *Definition, limit int) probe {
 	return func(ctx context.Context) (string, string) {
 		cmd := exec.CommandContext(ctx, d.ScriptArgs[0], d.ScriptArgs[1:]...) //nolint:gosec // the user configured the program
-		program.OwnGroup(cmd)
+		subprocess.OwnGroup(cmd)
 		cmd.WaitDelay = lingering
-		seen := program.NewTail(limit)
+		seen := subprocess.NewTail(limit)
 		cmd.Stdout, cmd.Stderr = seen, seen
 		err := cmd.Run()
 		if errors.Is(err, exec.ErrWaitDelay) {

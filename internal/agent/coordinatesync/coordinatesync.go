@@ -53,12 +53,12 @@ type Config struct {
 // Syncer sends the coordinate to the servers. Create it with New and start it with Run.
 type Syncer struct {
 	cfg Config
-	api *selfapi.Client
+	api *client.Client
 	log *slog.Logger
 }
 
 // New returns a Syncer that asks api.
-func New(cfg Config, api *selfapi.Client) *Syncer {
+func New(cfg Config, api *client.Client) *Syncer {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -122,7 +122,7 @@ func (s *Syncer) sync(ctx context.Context, t *threshold) error {
 		Node  string
 		Coord coordinate.Coordinate
 	}{s.cfg.Node, here}
-	if _, err := s.api.Put(ctx, "/v1/coordinate/update", selfapi.Options{}, update, nil); err != nil {
+	if _, err := s.api.Put(ctx, "/v1/coordinate/update", client.Options{}, update, nil); err != nil {
 		return fmt.Errorf("send the coordinate of this node: %w", refusal(err))
 	}
 	t.sent(time.Now())
@@ -132,7 +132,7 @@ func (s *Syncer) sync(ctx context.Context, t *threshold) error {
 // known returns the stored coordinate, or nil if there is none. It accepts a stale read.
 func (s *Syncer) known(ctx context.Context) (*coordinate.Coordinate, error) {
 	var entries []struct{ Coord *coordinate.Coordinate }
-	_, err := s.api.Get(ctx, "/v1/coordinate/node/"+url.PathEscape(s.cfg.Node), selfapi.Options{Stale: true}, &entries)
+	_, err := s.api.Get(ctx, "/v1/coordinate/node/"+url.PathEscape(s.cfg.Node), client.Options{Stale: true}, &entries)
 	switch {
 	case failure.Is(err, failure.NotFound):
 		return nil, nil
@@ -146,7 +146,7 @@ func (s *Syncer) known(ctx context.Context) (*coordinate.Coordinate, error) {
 
 // refusal returns errDisabled for the answer of servers that take no coordinates, and any other err as it is.
 func refusal(err error) error {
-	if answer, ok := errors.AsType[*selfapi.StatusError](err); ok && answer.Status == http.StatusUnauthorized {
+	if answer, ok := errors.AsType[*client.StatusError](err); ok && answer.Status == http.StatusUnauthorized {
 		return errDisabled
 	}
 	return err

@@ -35,7 +35,7 @@ type servers struct {
 	lose   bool  // do not store updates
 }
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (s *servers) Do(_ context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +91,7 @@ func run(t *testing.T, nodes int, s *servers, here func() place) {
 			return here().Coordinate
 		},
 		Nodes: func() int { return nodes }, RateTarget: 64, MinInterval: 15 * time.Second,
-	}, selfapi.New(s))
+	}, client.New(s))
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	s.mu.Lock() // released only while the test waits

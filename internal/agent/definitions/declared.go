@@ -1,10 +1,10 @@
-// Package declared reads the services and checks that configuration files define.
+// Package definitions reads the services and checks that configuration files define.
 //
 // Package config has validated their keys and the types of their values. This package validates
 // their meaning and their combination, and reports all problems with their positions, so that files
 // can be checked without an agent. It does not know the state of an agent, for example whether a
 // service was registered over HTTP.
-package declared
+package definitions
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package declared
+package definitions
 
 import (
 	"encoding/json"

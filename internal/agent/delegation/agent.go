@@ -36,7 +36,7 @@ type Agent struct {
 	// ACLsEnabled reports whether this agent checks tokens.
 	ACLsEnabled func() bool
 	// API is the HTTP API of this agent.
-	API selfapi.Transport
+	API client.Transport
 	// Pool holds the connections to servers.
 	Pool *rpc.Pool
 	// ServiceName returns the name of the local service with an ID, or "".
@@ -54,11 +54,11 @@ func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string
 	}
 	var resp issued
 	query := url.Values{"node": {req.Node}, "method": {req.Method}, "uri": {req.URI}}
-	_, err := selfapi.New(a.API).Get(ctx, Path, selfapi.Options{Token: token, Stale: true, Query: query}, &resp)
-	if status, ok := errors.AsType[*selfapi.StatusError](err); ok && status.Status == http.StatusNotFound {
+	_, err := client.New(a.API).Get(ctx, Path, client.Options{Token: token, Stale: true, Query: query}, &resp)
+	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusNotFound {
 		return "", failure.New(failure.Unsupported, "it issues no credentials for requests to other nodes")
 	}
-	return resp.Credential, selfapi.TextOnly(err)
+	return resp.Credential, client.TextOnly(err)
 }
 
 // Serve calls handle for a request to this agent. If token is a credential, the context of handle makes the agent's
@@ -96,7 +96,7 @@ func (a *Agent) serve(ctx context.Context, token string, req Request, handle fun
 	}
 	p, ok := parseRequest(req)
 	if !ok {
-		handle(agentacl.WithGrant(ctx, token, agentacl.Grant{Err: errInvalid}), "")
+		handle(auth.WithGrant(ctx, token, auth.Grant{Err: errInvalid}), "")
 		return
 	}
 	r := Redemption{Credential: token, Request: req}
@@ -105,7 +105,7 @@ func (a *Agent) serve(ctx context.Context, token string, req Request, handle fun
 	}
 	g, err := a.redeem(ctx, &r)
 	if err != nil {
-		handle(agentacl.WithGrant(ctx, token, agentacl.Grant{Err: err}), "")
+		handle(auth.WithGrant(ctx, token, auth.Grant{Err: err}), "")
 		return
 	}
 	if p.op == streamLog {
@@ -119,8 +119,8 @@ func (a *Agent) serve(ctx context.Context, token string, req Request, handle fun
 		})
 		ctx = stream
 	}
-	granted := agentacl.Grant{Accessor: g.Accessor, Description: g.Description, Rules: rulesOf(g.Permissions)}
-	handle(agentacl.WithGrant(ctx, token, granted), g.Secret)
+	granted := auth.Grant{Accessor: g.Accessor, Description: g.Description, Rules: rulesOf(g.Permissions)}
+	handle(auth.WithGrant(ctx, token, granted), g.Secret)
 }
 
 // redeem sends r to the issuer of its credential.
@@ -133,8 +133,8 @@ func (a *Agent) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
 	defer cancel()
 	// Anyone can write an address into a credential, and the host at that address decides what the request may do.
 	var servers []string
-	if _, err := selfapi.New(a.API).Get(ctx, "/v1/status/peers", selfapi.Options{Stale: true}, &servers); err != nil {
-		return nil, failure.Newf(failure.Unavailable, "read the servers to check a credential: %w", selfapi.TextOnly(err))
+	if _, err := client.New(a.API).Get(ctx, "/v1/status/peers", client.Options{Stale: true}, &servers); err != nil {
+		return nil, failure.Newf(failure.Unavailable, "read the servers to check a credential: %w", client.TextOnly(err))
 	}
 	if !slices.Contains(servers, issuer) {
 		return nil, errInvalid

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/agent/auth"
+	agentacl "github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/agent/delegation"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
@@ -55,9 +55,9 @@ func (s *server) Enabled() bool {
 func (s *server) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if auth := s.tokens[token]; auth != nil {
+	if resolver := s.tokens[token]; resolver != nil {
 		authz.TraceOf(ctx).RecordResolve()
-		return auth, nil
+		return resolver, nil
 	}
 	return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)
 }
@@ -72,7 +72,7 @@ func (s *server) change(f func()) {
 func (s *server) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
 	switch path {
 	case delegation.Path:
-		return selfapi.InProcess(s.mux.Do).Do(ctx, method, path, q, body)
+		return client.InProcess(s.mux.Do).Do(ctx, method, path, q, body)
 	case "/v1/status/peers":
 		return http.StatusOK, nil, []byte(`["10.0.0.1:8300"]`), nil
 	case "/v1/acl/token/a1":
@@ -140,7 +140,7 @@ func (c *cluster) check(err error) {
 	}
 }
 
-func (c *cluster) agent(node string, api selfapi.Transport) *delegation.Agent {
+func (c *cluster) agent(node string, api client.Transport) *delegation.Agent {
 	return &delegation.Agent{
 		Node:        node,
 		ACLsEnabled: func() bool { return true },
@@ -161,7 +161,7 @@ func (c *cluster) issue(token, method, uri string) string {
 
 // send sends a request to the agent of a node. It returns what the handler resolves the credential to, and the body.
 func (c *cluster) send(node, credential, method, uri string) (auth authz.Authorizer, body string, err error) {
-	resolver, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Node: node, API: selfapi.New(c)})
+	resolver, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Node: node, API: client.New(c)})
 	c.check(err)
 	r := httptest.NewRequestWithContext(c.t.Context(), method, uri, nil)
 	r.Header.Set("X-Consul-Token", credential)
@@ -181,12 +181,12 @@ func TestCredentialIsValidForOneRequestOnOneNode(t *testing.T) {
 				t.Fatalf("the credential %q contains the token", credential)
 			}
 		}
-		auth, _, err := c.send("DB", credential, "PUT", maintenance)
-		if err != nil || !auth.Allow(authz.Node, "db", authz.Write) {
+		resolver, _, err := c.send("DB", credential, "PUT", maintenance)
+		if err != nil || !resolver.Allow(authz.Node, "db", authz.Write) {
 			t.Fatalf("the request that it is for: got %v, want node:write on db", err)
 		}
-		if auth.Allow(authz.Node, "web", authz.Read) || auth.Allow(authz.Agent, "db", authz.Read) ||
-			auth.Allow(authz.Key, "a", authz.Read) || auth.Allow(authz.ACL, "", authz.Read) {
+		if resolver.Allow(authz.Node, "web", authz.Read) || resolver.Allow(authz.Agent, "db", authz.Read) ||
+			resolver.Allow(authz.Key, "a", authz.Read) || resolver.Allow(authz.ACL, "", authz.Read) {
 			t.Error("the credential of a management token grants more than its request needs")
 		}
 		issuer := credential[:strings.LastIndex(credential, ".")+1]
@@ -236,9 +236,9 @@ func TestCredentialHasOnlyPermissionsOfItsToken(t *testing.T) {
 		inCluster(t, func(t *testing.T, c *cluster) {
 			c.tokens["enough"], c.tokens["nothing"] = allowing(r.rule), allowing()
 			for token, want := range map[string]bool{"enough": true, "nothing": false} {
-				auth, _, err := c.send("db", c.issue(token, r.method, r.uri), r.method, r.uri)
+				resolver, _, err := c.send("db", c.issue(token, r.method, r.uri), r.method, r.uri)
 				c.check(err)
-				if got := auth.Allow(r.rule.Resource, r.rule.Name, r.access); got != want {
+				if got := resolver.Allow(r.rule.Resource, r.rule.Name, r.access); got != want {
 					t.Errorf("%s %s with the token %q: allowed = %t, want %t", r.method, r.uri, token, got, want)
 				}
 			}

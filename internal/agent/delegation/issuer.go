@@ -57,7 +57,7 @@ func splitCredential(credential string) (issuer string, sealed []byte, ok bool) 
 var errInvalid = failure.New(failure.PermissionDenied,
 	failure.TextPermissionDenied+": the credential has expired, or is for another node or request")
 
-// ACLs resolves tokens; agentacl.Resolver implements it.
+// ACLs resolves tokens; auth.Resolver implements it.
 type ACLs interface {
 	authz.Resolver
 	// Enabled reports whether tokens are checked.
@@ -72,7 +72,7 @@ type IssuerConfig struct {
 	Address string
 	ACLs    ACLs
 	// API is the HTTP API of this server.
-	API selfapi.Transport
+	API client.Transport
 	// Members returns the names of the members of the datacenter.
 	Members func() []string
 	// Caller is rpc.CallerOf.
@@ -236,6 +236,6 @@ func (i *Issuer) secretForNode(ctx context.Context, token string, p parsedReques
 	}
 	var found struct{ SecretID string }
 	path := "/v1/acl/token/" + url.PathEscape(p.query.Get("accessor"))
-	_, err := selfapi.New(i.cfg.API).Get(ctx, path, selfapi.Options{Token: token}, &found)
-	return found.SecretID, selfapi.TextOnly(err)
+	_, err := client.New(i.cfg.API).Get(ctx, path, client.Options{Token: token}, &found)
+	return found.SecretID, client.TextOnly(err)
 }

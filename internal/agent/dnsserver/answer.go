@@ -16,15 +16,15 @@ import (
 
 // Lookup finds nodes and services by name. If there are none, it returns nil without an error; an
 // unknown datacenter is NoPath. If the options do not allow waiting and the data is not in memory,
-// it fails with view.ErrNotHere.
+// it fails with cache.ErrNotHere.
 type Lookup interface {
-	Service(ctx context.Context, dc, name string, o view.Options) (*view.Service, error)
-	Connect(ctx context.Context, dc, name string, o view.Options) (*view.Service, error)
-	Ingress(ctx context.Context, dc, name string, o view.Options) (*view.Service, error)
-	Virtual(ctx context.Context, dc, name string, o view.Options) (netip.Addr, error)
-	Node(ctx context.Context, dc, name string, o view.Options) (*view.Node, error)
-	Owner(ctx context.Context, ip netip.Addr, o view.Options) (view.Owner, error)
-	Query(ctx context.Context, dc, name string, from netip.Addr, o view.Options) (*view.Selection, error)
+	Service(ctx context.Context, dc, name string, o cache.Options) (*cache.Service, error)
+	Connect(ctx context.Context, dc, name string, o cache.Options) (*cache.Service, error)
+	Ingress(ctx context.Context, dc, name string, o cache.Options) (*cache.Service, error)
+	Virtual(ctx context.Context, dc, name string, o cache.Options) (netip.Addr, error)
+	Node(ctx context.Context, dc, name string, o cache.Options) (*cache.Node, error)
+	Owner(ctx context.Context, ip netip.Addr, o cache.Options) (cache.Owner, error)
+	Query(ctx context.Context, dc, name string, from netip.Addr, o cache.Options) (*cache.Selection, error)
 }
 
 // transport is the protocol of a query.
@@ -42,7 +42,7 @@ type exchange struct {
 	req    dnswire.Query
 	via    transport
 	client netip.Addr // only valid if the query may wait
-	opts   view.Options
+	opts   cache.Options
 	rules  *rules
 
 	msg    dnswire.Message
@@ -72,14 +72,14 @@ var errUnknown = errors.New("no such name")
 
 // answer returns the response to packet, or nil if there must be none. It is valid until the next
 // call. wait allows requests to other agents and recursors; without it, a query that needs them
-// fails with view.ErrNotHere.
+// fails with cache.ErrNotHere.
 func (x *exchange) answer(ctx context.Context, packet []byte, via transport, wait bool) ([]byte, error) {
 	req, ok := dnswire.ParseQuery(packet)
 	if !ok {
 		return nil, nil
 	}
 	x.ctx, x.req, x.via, x.rules = ctx, req, via, x.server.rules.Load()
-	x.opts = view.Options{Wait: wait, Fresh: !x.rules.AllowStale, MaxStale: x.rules.MaxStale}
+	x.opts = cache.Options{Wait: wait, Fresh: !x.rules.AllowStale, MaxStale: x.rules.MaxStale}
 	x.msg.Reset()
 	x.relay, x.zone, x.places, x.sorted = nil, nil, x.places[:0], false
 	x.msg.Rcode, x.msg.RecursionAvailable = req.Rcode, len(x.rules.Recursors) > 0
@@ -88,7 +88,7 @@ func (x *exchange) answer(ctx context.Context, packet []byte, via transport, wai
 		start := time.Now()
 		serial := uint32(start.Unix()) //nolint:gosec // serial numbers wrap, RFC 1982
 		x.msg.SOA = dnswire.SOA{Serial: serial, Refresh: x.rules.SOA.Refresh, Retry: x.rules.SOA.Retry, Expire: x.rules.SOA.Expire, MinTTL: x.rules.SOA.MinTTL}
-		if err := x.route(); errors.Is(err, view.ErrNotHere) {
+		if err := x.route(); errors.Is(err, cache.ErrNotHere) {
 			return nil, err
 		}
 		x.server.measure(&x.req, x.zone != nil, start)
@@ -118,7 +118,7 @@ func (x *exchange) limit() int {
 }
 
 // route selects the handler of a query and converts errors to the response code; it only returns
-// view.ErrNotHere.
+// cache.ErrNotHere.
 func (x *exchange) route() error {
 	n := copy(x.folded[:], x.req.Name)
 	folded := x.folded[:n]
@@ -141,7 +141,7 @@ func (x *exchange) route() error {
 		err = x.inZone()
 	}
 	switch {
-	case err == nil, errors.Is(err, view.ErrNotHere):
+	case err == nil, errors.Is(err, cache.ErrNotHere):
 		return err
 	case errors.Is(err, errUnknown), failure.Is(err, failure.NoPath):
 		x.fail(dns.RcodeNameError)

@@ -26,21 +26,21 @@ func defaultSettings() Settings {
 
 // fakeLookup is a catalog in memory. Names are dc/name; dc is empty for the agent's own.
 type fakeLookup struct {
-	services, connect map[string]*view.Service
-	nodes             map[string]*view.Node
-	owners            map[string]view.Owner
-	queries           map[string]*view.Selection
+	services, connect map[string]*cache.Service
+	nodes             map[string]*cache.Node
+	owners            map[string]cache.Owner
+	queries           map[string]*cache.Selection
 	err               error
 	notHere           bool // fail without Wait
 }
 
-func (f *fakeLookup) check(dc string, o view.Options) error {
+func (f *fakeLookup) check(dc string, o cache.Options) error {
 	switch {
 	case f.notHere && !o.Wait:
-		return view.ErrNotHere
+		return cache.ErrNotHere
 	case f.err != nil:
 		return f.err
-	case dc != "" && dc != "dc1" && dc != "dc2" && !strings.HasSuffix(dc, view.PeerSuffix):
+	case dc != "" && dc != "dc1" && dc != "dc2" && !strings.HasSuffix(dc, cache.PeerSuffix):
 		return failure.New(failure.NoPath, failure.TextNoPath)
 	}
 	return nil
@@ -53,89 +53,89 @@ func inDC(dc, name string) string {
 	return dc + "/" + name
 }
 
-func (f *fakeLookup) Service(_ context.Context, dc, name string, o view.Options) (*view.Service, error) {
+func (f *fakeLookup) Service(_ context.Context, dc, name string, o cache.Options) (*cache.Service, error) {
 	return f.services[inDC(dc, name)], f.check(dc, o)
 }
 
-func (f *fakeLookup) Connect(_ context.Context, dc, name string, o view.Options) (*view.Service, error) {
+func (f *fakeLookup) Connect(_ context.Context, dc, name string, o cache.Options) (*cache.Service, error) {
 	return f.connect[inDC(dc, name)], f.check(dc, o)
 }
 
-func (f *fakeLookup) Ingress(_ context.Context, dc, name string, o view.Options) (*view.Service, error) {
+func (f *fakeLookup) Ingress(_ context.Context, dc, name string, o cache.Options) (*cache.Service, error) {
 	if name != "web" {
 		return nil, f.check(dc, o)
 	}
 	return f.connect[inDC(dc, name)], f.check(dc, o)
 }
 
-func (f *fakeLookup) Virtual(_ context.Context, dc, name string, o view.Options) (ip netip.Addr, err error) {
+func (f *fakeLookup) Virtual(_ context.Context, dc, name string, o cache.Options) (ip netip.Addr, err error) {
 	if name == "web" {
 		ip = netip.MustParseAddr("240.0.0.1")
 	}
 	return ip, f.check(dc, o)
 }
 
-func (f *fakeLookup) Node(_ context.Context, dc, name string, o view.Options) (*view.Node, error) {
+func (f *fakeLookup) Node(_ context.Context, dc, name string, o cache.Options) (*cache.Node, error) {
 	return f.nodes[inDC(dc, name)], f.check(dc, o)
 }
 
-func (f *fakeLookup) Owner(_ context.Context, ip netip.Addr, o view.Options) (view.Owner, error) {
+func (f *fakeLookup) Owner(_ context.Context, ip netip.Addr, o cache.Options) (cache.Owner, error) {
 	return f.owners[ip.String()], f.check("", o)
 }
 
-func (f *fakeLookup) Query(_ context.Context, dc, name string, from netip.Addr, o view.Options) (*view.Selection, error) {
+func (f *fakeLookup) Query(_ context.Context, dc, name string, from netip.Addr, o cache.Options) (*cache.Selection, error) {
 	if from.IsValid() {
 		name += " from " + from.String()
 	}
 	return f.queries[inDC(dc, name)], f.check(dc, o)
 }
 
-func addr(text string) view.Address {
+func addr(text string) cache.Address {
 	ip, _ := netip.ParseAddr(text)
-	return view.Address{Text: text, IP: ip}
+	return cache.Address{Text: text, IP: ip}
 }
 
-func tagged(pairs ...string) map[string]view.Address {
-	m := map[string]view.Address{}
+func tagged(pairs ...string) map[string]cache.Address {
+	m := map[string]cache.Address{}
 	for i := 0; i < len(pairs); i += 2 {
 		m[pairs[i]] = addr(pairs[i+1])
 	}
 	return m
 }
 
-func instances(list ...view.Instance) *view.Service { return &view.Service{Instances: list} }
+func instances(list ...cache.Instance) *cache.Service { return &cache.Service{Instances: list} }
 
 // catalog is the data that most tests use.
 func catalog() *fakeLookup {
-	n1 := &view.Node{Name: "n1", Address: addr("10.0.0.1"), Tagged: tagged("lan", "10.0.0.1", "lan_ipv4", "10.0.0.1", "wan", "198.51.100.1", "wan_ipv4", "198.51.100.1")}
-	n2 := &view.Node{Name: "n2", Address: addr("10.0.0.2"), Meta: []view.Pair{{Key: "a=b", Value: "c"}, {Key: "rfc1035-x", Value: "only value"}}}
-	n6 := &view.Node{Name: "n6", Address: addr("fd00::6")}
-	dual := &view.Node{Name: "dual", Address: addr("10.0.0.7"), Tagged: tagged("lan_ipv4", "10.0.0.7", "lan_ipv6", "fd00::7")}
-	named := &view.Node{Name: "named", Address: addr("n1.node.consul")}
-	outside := &view.Node{Name: "outside", Address: addr("www.example.com")}
+	n1 := &cache.Node{Name: "n1", Address: addr("10.0.0.1"), Tagged: tagged("lan", "10.0.0.1", "lan_ipv4", "10.0.0.1", "wan", "198.51.100.1", "wan_ipv4", "198.51.100.1")}
+	n2 := &cache.Node{Name: "n2", Address: addr("10.0.0.2"), Meta: []cache.Pair{{Key: "a=b", Value: "c"}, {Key: "rfc1035-x", Value: "only value"}}}
+	n6 := &cache.Node{Name: "n6", Address: addr("fd00::6")}
+	dual := &cache.Node{Name: "dual", Address: addr("10.0.0.7"), Tagged: tagged("lan_ipv4", "10.0.0.7", "lan_ipv6", "fd00::7")}
+	named := &cache.Node{Name: "named", Address: addr("n1.node.consul")}
+	outside := &cache.Node{Name: "outside", Address: addr("www.example.com")}
 	return &fakeLookup{
-		nodes: map[string]*view.Node{"/n1": n1, "/n2": n2, "/n6": n6, "/dual": dual, "/named": named, "/outside": outside, "/a.b": {Name: "a.b", Address: addr("10.0.0.9")}, "dc2/n1": n1, "east.peer/n1": n1},
-		services: map[string]*view.Service{
-			"/consul":       instances(view.Instance{Node: n1, Port: 8300}, view.Instance{Node: &view.Node{Name: "bad_name", Address: addr("10.0.0.8")}}),
-			"/web":          instances(view.Instance{Node: n1, Service: "web", Port: 80, Weight: 1, Tags: []string{"v1", "blue.green"}}),
-			"/own":          instances(view.Instance{Node: n1, Service: "own", Port: 8080, Weight: 5, Address: addr("10.1.0.1")}),
-			"/meta":         instances(view.Instance{Node: n2, Port: 1, Weight: 1}, view.Instance{Node: n2, ID: "2", Port: 2, Weight: 1}),
-			"/sick":         instances(view.Instance{Node: n1, Port: 1, Health: view.Critical}, view.Instance{Node: n2, Port: 1, Health: view.Warning, Weight: 3}),
-			"/dead":         instances(view.Instance{Node: n1, Health: view.Critical}),
-			"/six":          instances(view.Instance{Node: n6, Port: 6, Weight: 1}),
-			"/dual":         instances(view.Instance{Node: dual, Port: 7, Weight: 1}),
-			"/alias":        instances(view.Instance{Node: n2, Port: 1, Weight: 1, Address: addr("n1.node.consul")}),
-			"/self":         instances(view.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("Self.service.consul")}),
-			"/far":          instances(view.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("www.example.com")}),
-			"/loop":         instances(view.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("pool.service.consul")}),
-			"/pool":         instances(view.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("loop.service.consul")}),
-			"dc2/web":       instances(view.Instance{Node: n1, Port: 80, Weight: 1}),
-			"east.peer/web": instances(view.Instance{Node: n1, Port: 80, Weight: 1}),
-			"east.peer/api": instances(view.Instance{Node: n1, Address: addr("10.0.0.7"), Port: 81, Weight: 1}),
-			"/ttl-long":     instances(view.Instance{Node: n1}),
+		nodes: map[string]*cache.Node{"/n1": n1, "/n2": n2, "/n6": n6, "/dual": dual, "/named": named, "/outside": outside, "/a.b": {Name: "a.b", Address: addr("10.0.0.9")}, "dc2/n1": n1, "east.peer/n1": n1},
+		services: map[string]*cache.Service{
+			"/consul":       instances(cache.Instance{Node: n1, Port: 8300}, cache.Instance{Node: &cache.Node{Name: "bad_name", Address: addr("10.0.0.8")}}),
+			"/web":          instances(cache.Instance{Node: n1, Service: "web", Port: 80, Weight: 1, Tags: []string{"v1", "blue.green"}}),
+			"/own":          instances(cache.Instance{Node: n1, Service: "own", Port: 8080, Weight: 5, Address: addr("10.1.0.1")}),
+			"/meta":         instances(cache.Instance{Node: n2, Port: 1, Weight: 1}, cache.Instance{Node: n2, ID: "2", Port: 2, Weight: 1}),
+			"/sick":         instances(cache.Instance{Node: n1, Port: 1, Health: cache.Critical}, cache.Instance{Node: n2, Port: 1, Health: cache.Warning, Weight: 3}),
+			"/dead":         instances(cache.Instance{Node: n1, Health: cache.Critical}),
+			"/six":          instances(cache.Instance{Node: n6, Port: 6, Weight: 1}),
+			"/dual":         instances(cache.Instance{Node: dual, Port: 7, Weight: 1}),
+			"/alias":        instances(cache.Instance{Node: n2, Port: 1, Weight: 1, Address: addr("n1.node.consul")}),
+			"/self":         instances(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("Self.service.consul")}),
+			"/far":          instances(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("www.example.com")}),
+			"/loop":         instances(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("pool.service.consul")}),
+			"/pool":         instances(cache.Instance{Node: n1, Port: 1, Weight: 1, Address: addr("loop.service.consul")}),
+			"dc2/web":       instances(cache.Instance{Node: n1, Port: 80, Weight: 1}),
+			"east.peer/web": instances(cache.Instance{Node: n1, Port: 80, Weight: 1}),
+			"east.peer/api": instances(cache.Instance{Node: n1, Address: addr("10.0.0.7"), Port: 81, Weight: 1}),
+			"/ttl-long":     instances(cache.Instance{Node: n1}),
 		},
-		connect: map[string]*view.Service{"/web": instances(view.Instance{Node: n2, Port: 21000, Weight: 1})},
-		owners:  map[string]view.Owner{"10.0.0.1": {Node: "n1"}, "10.1.0.1": {Service: "own"}, "fd00::6": {Node: "n6"}},
+		connect: map[string]*cache.Service{"/web": instances(cache.Instance{Node: n2, Port: 21000, Weight: 1})},
+		owners:  map[string]cache.Owner{"10.0.0.1": {Node: "n1"}, "10.1.0.1": {Service: "own"}, "fd00::6": {Node: "n6"}},
 	}
 }
 
@@ -352,11 +352,11 @@ func TestNamesThatLeadInCirclesEnd(t *testing.T) {
 func TestPreparedQueries(t *testing.T) {
 	l := catalog()
 	n1, n2 := l.nodes["/n1"], l.nodes["/n2"]
-	l.queries = map[string]*view.Selection{
-		"/db.main":             {Name: "Web", Datacenter: "dc1", TTL: 7 * time.Second, Service: instances(view.Instance{Node: n2, Port: 5, Weight: 1}, view.Instance{Node: n1, Port: 5, Weight: 1})},
-		"/far":                 {Name: "web", Datacenter: "dc2", TTL: -1, Service: instances(view.Instance{Node: n1, Port: 5, Weight: 1, Health: view.Critical})},
+	l.queries = map[string]*cache.Selection{
+		"/db.main":             {Name: "Web", Datacenter: "dc1", TTL: 7 * time.Second, Service: instances(cache.Instance{Node: n2, Port: 5, Weight: 1}, cache.Instance{Node: n1, Port: 5, Weight: 1})},
+		"/far":                 {Name: "web", Datacenter: "dc2", TTL: -1, Service: instances(cache.Instance{Node: n1, Port: 5, Weight: 1, Health: cache.Critical})},
 		"/empty":               {Name: "web", Datacenter: "dc1", TTL: -1, Service: instances()},
-		"/near from 192.0.2.0": {Name: "web", Datacenter: "dc1", Service: instances(view.Instance{Node: n1, Port: 5, Weight: 1})},
+		"/near from 192.0.2.0": {Name: "web", Datacenter: "dc1", Service: instances(cache.Instance{Node: n1, Port: 5, Weight: 1})},
 	}
 	s := testServer(t, l, func(c *Config) {
 		c.Settings.NodeMetaTXT = false

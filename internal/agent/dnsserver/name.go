@@ -83,7 +83,7 @@ func (s *subject) locality(labels [][]byte) bool {
 	case s.kind == kindVirtual && len(labels) == 1: // the name of a peer; there are none
 		return false
 	case len(labels) == 2 && (s.kind == kindService || s.kind == kindNode) && string(labels[1]) == "peer":
-		s.dc = string(labels[0]) + view.PeerSuffix
+		s.dc = string(labels[0]) + cache.PeerSuffix
 		return datacenterName(labels[0])
 	case len(labels) == 1, len(labels) == 2 && s.kind != kindQuery && string(labels[1]) == "dc":
 		s.dc = string(labels[0])

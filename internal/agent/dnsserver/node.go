@@ -36,7 +36,7 @@ func (f family) fits(ip netip.Addr) bool {
 
 // translate returns the address for the family from an address and its tagged variants; wan prefers
 // those for other datacenters.
-func translate(a view.Address, tagged map[string]view.Address, f family, wan bool) view.Address {
+func translate(a cache.Address, tagged map[string]cache.Address, f family, wan bool) cache.Address {
 	if len(tagged) == 0 {
 		return a
 	}
@@ -44,7 +44,7 @@ func translate(a view.Address, tagged map[string]view.Address, f family, wan boo
 	if wan {
 		v4, v6 = "wan_ipv4", "wan_ipv6"
 	}
-	pick := func(tag string) (view.Address, bool) {
+	pick := func(tag string) (cache.Address, bool) {
 		t, ok := tagged[tag]
 		return t, ok && !t.IsZero()
 	}
@@ -145,7 +145,7 @@ func addressRecord(owner dnswire.Name, ip netip.Addr, ttl uint32) dnswire.Record
 }
 
 // meta adds the metadata of a node as TXT records of owner.
-func (x *exchange) meta(to *[]dnswire.Record, n *view.Node, owner dnswire.Name, of int32) {
+func (x *exchange) meta(to *[]dnswire.Record, n *cache.Node, owner dnswire.Name, of int32) {
 	for _, p := range n.Meta {
 		x.text = x.text[:0]
 		if !isRaw(p.Key) {
@@ -187,7 +187,7 @@ func (x *exchange) nameServers(to *[]dnswire.Record) error {
 	}
 	x.order = x.order[:0]
 	for i := range svc.Instances {
-		if in := &svc.Instances[i]; in.Health != view.Critical && hostName(in.Node.Name) {
+		if in := &svc.Instances[i]; in.Health != cache.Critical && hostName(in.Node.Name) {
 			x.order = append(x.order, int32(i)) //nolint:gosec // the number of instances fits
 		}
 	}

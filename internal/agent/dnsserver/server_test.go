@@ -152,12 +152,12 @@ type blockingLookup struct {
 	release chan struct{}
 }
 
-func (b *blockingLookup) Service(ctx context.Context, dc, name string, o view.Options) (*view.Service, error) {
+func (b *blockingLookup) Service(ctx context.Context, dc, name string, o cache.Options) (*cache.Service, error) {
 	if name != "slow" {
 		return b.fakeLookup.Service(ctx, dc, name, o)
 	}
 	if !o.Wait {
-		return nil, view.ErrNotHere
+		return nil, cache.ErrNotHere
 	}
 	b.entered <- struct{}{}
 	select {

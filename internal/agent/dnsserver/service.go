@@ -86,7 +86,7 @@ func (x *exchange) source() netip.Addr {
 }
 
 // chosen answers a query with the instances in x.order.
-func (x *exchange) chosen(svc *view.Service, s subject, ttl uint32) error {
+func (x *exchange) chosen(svc *cache.Service, s subject, ttl uint32) error {
 	if x.req.Type == dns.TypeSRV {
 		return x.srv(svc, s, ttl)
 	}
@@ -113,7 +113,7 @@ func asksAddress(qtype uint16) bool {
 	return false
 }
 
-func (x *exchange) instances(s subject) (*view.Service, error) {
+func (x *exchange) instances(s subject) (*cache.Service, error) {
 	if s.kind == kindConnect {
 		return x.server.cfg.Lookup.Connect(x.ctx, s.dc, s.name, x.opts)
 	}
@@ -124,14 +124,14 @@ func (x *exchange) instances(s subject) (*view.Service, error) {
 }
 
 // choose stores the instances for the response in x.order, from which they are drawn.
-func (x *exchange) choose(svc *view.Service, tag string) {
+func (x *exchange) choose(svc *cache.Service, tag string) {
 	x.order = x.order[:0]
 	if svc == nil {
 		return
 	}
-	worst := view.Warning
+	worst := cache.Warning
 	if x.rules.OnlyPassing {
-		worst = view.Passing
+		worst = cache.Passing
 	}
 	for i := range svc.Instances {
 		if in := &svc.Instances[i]; in.Health <= worst && (tag == "" || in.HasTag(tag)) {
@@ -142,13 +142,13 @@ func (x *exchange) choose(svc *view.Service, tag string) {
 
 // endpoint is the address of an instance for one query.
 type endpoint struct {
-	view.Address
+	cache.Address
 	port   int
 	isNode bool // the node's own address, as registered
 }
 
 // name identifies an address that several instances share.
-func (c endpoint) name(in *view.Instance) string {
+func (c endpoint) name(in *cache.Instance) string {
 	if c.isNode {
 		return in.Node.Name
 	}
@@ -156,7 +156,7 @@ func (c endpoint) name(in *view.Instance) string {
 }
 
 // at returns the address of an instance.
-func (x *exchange) at(in *view.Instance, f family, wan bool) endpoint {
+func (x *exchange) at(in *cache.Instance, f family, wan bool) endpoint {
 	c := endpoint{Address: translate(in.Address, in.Tagged, f, wan), port: in.Port}
 	if wan && c.Port != 0 {
 		c.port = c.Port
@@ -201,7 +201,7 @@ func (x *exchange) most(qtype uint16) int {
 
 // addresses adds the addresses of the chosen instances or, if they have only host names, the first
 // of these.
-func (x *exchange) addresses(svc *view.Service, s subject, f family, ttl uint32) error {
+func (x *exchange) addresses(svc *cache.Service, s subject, f family, ttl uint32) error {
 	m, wan := &x.msg, x.wan(s.dc)
 	most := x.most(x.req.Type)
 	wanted := most
@@ -253,7 +253,7 @@ func (x *exchange) again(k recordKey) bool {
 
 // srv adds a record for each chosen instance, the addresses of the targets and the metadata of the
 // nodes.
-func (x *exchange) srv(svc *view.Service, s subject, ttl uint32) error {
+func (x *exchange) srv(svc *cache.Service, s subject, ttl uint32) error {
 	m, wan := &x.msg, x.wan(s.dc)
 	dc := s.dc
 	if dc == "" {
@@ -297,7 +297,7 @@ func (x *exchange) srv(svc *view.Service, s subject, ttl uint32) error {
 }
 
 // nodeMeta adds the metadata of a node, once for all its instances.
-func (x *exchange) nodeMeta(n *view.Node, a endpoint, target dnswire.Name, dc string, of int32) {
+func (x *exchange) nodeMeta(n *cache.Node, a endpoint, target dnswire.Name, dc string, of int32) {
 	if x.again(recordKey{what: theMeta, text: n.Name}) {
 		return
 	}
@@ -312,7 +312,7 @@ func (x *exchange) nodeMeta(n *view.Node, a endpoint, target dnswire.Name, dc st
 
 // target returns the name for an SRV record. It reports whether the additional section already
 // contains the addresses of that name.
-func (x *exchange) target(in *view.Instance, a endpoint, dc string, ttl uint32, of int32) (target dnswire.Name, known bool, err error) {
+func (x *exchange) target(in *cache.Instance, a endpoint, dc string, ttl uint32, of int32) (target dnswire.Name, known bool, err error) {
 	m := &x.msg
 	if !a.IP.IsValid() {
 		target, ok := m.AddName(a.Text, dnswire.Root)
@@ -333,7 +333,7 @@ func (x *exchange) target(in *view.Instance, a endpoint, dc string, ttl uint32, 
 	raw := a.IP.AsSlice()
 	digits[0] = byte(2 * len(raw))
 	hex.Encode(digits[1:], raw)
-	if strings.HasSuffix(dc, view.PeerSuffix) {
+	if strings.HasSuffix(dc, cache.PeerSuffix) {
 		dc = "" // as in Consul; the datacenter of an address does not matter
 	}
 	target = m.AddLabels(digits[:1+2*len(raw)], x.place("addr", dc))
@@ -379,7 +379,7 @@ func (x *exchange) resolve(owner dnswire.Name, host string, f family, ttl uint32
 // resolveOwn adds the addresses of a name in the own zones. If the name refers to another host
 // name, it returns that name.
 func (x *exchange) resolveOwn(owner dnswire.Name, s subject, f family, ttl uint32, to *[]dnswire.Record, of int32) (next string, err error) {
-	add := func(a view.Address) {
+	add := func(a cache.Address) {
 		if f.fits(a.IP) {
 			r := addressRecord(owner, a.IP, ttl)
 			r.Of = of
@@ -391,7 +391,7 @@ func (x *exchange) resolveOwn(owner dnswire.Name, s subject, f family, ttl uint3
 	switch s.kind {
 	case kindAddr:
 		if ip, ok := hexAddress(s.name); ok {
-			add(view.Address{IP: ip.Unmap()})
+			add(cache.Address{IP: ip.Unmap()})
 		}
 	case kindNode:
 		n, err := x.server.cfg.Lookup.Node(x.ctx, s.dc, s.name, x.opts)

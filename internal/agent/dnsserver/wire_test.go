@@ -13,12 +13,12 @@ import (
 )
 
 // many returns a service with n instances, each on its own node.
-func many(n int) *view.Service {
-	s := &view.Service{}
+func many(n int) *cache.Service {
+	s := &cache.Service{}
 	for i := range n {
 		ip := netip.AddrFrom4([4]byte{10, 2, byte(i >> 8), byte(i)})
-		node := &view.Node{Name: fmt.Sprintf("node-%d", i), Address: view.Address{Text: ip.String(), IP: ip}}
-		s.Instances = append(s.Instances, view.Instance{Node: node, Port: 80, Weight: 1})
+		node := &cache.Node{Name: fmt.Sprintf("node-%d", i), Address: cache.Address{Text: ip.String(), IP: ip}}
+		s.Instances = append(s.Instances, cache.Instance{Node: node, Port: 80, Weight: 1})
 	}
 	return s
 }
@@ -105,7 +105,7 @@ func checkTargets(t *testing.T, m *dns.Msg) {
 func TestCountsOfAnswers(t *testing.T) {
 	l := catalog()
 	l.services["/many"] = many(20)
-	l.nodes["/many"] = &view.Node{Name: "many", Address: addr("10.0.0.1"), Meta: make([]view.Pair, 10)}
+	l.nodes["/many"] = &cache.Node{Name: "many", Address: addr("10.0.0.1"), Meta: make([]cache.Pair, 10)}
 	for _, c := range []struct {
 		name   string
 		change func(*Settings)

@@ -37,7 +37,7 @@ type key struct{ token, service string }
 // entry is a leaf and its readers. Store.mu guards the fields below state.
 type entry struct {
 	key   key
-	state signal.Value[leafState]
+	state watchable.Value[leafState]
 
 	asked   time.Time // time of the last request
 	waiting int
@@ -277,18 +277,18 @@ func (s *Store) make(ctx context.Context, k key, r *roots) (*Leaf, error) {
 	if err != nil {
 		return nil, err
 	}
-	private, text, err := issue.NewKey(ca.KeyEC, 256)
+	private, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		return nil, err
 	}
 	id := spiffe.ID{Kind: spiffe.Service, TrustDomain: roots.TrustDomain, Datacenter: s.cfg.Datacenter, Name: k.service}
-	csr, err := issue.NewRequest(issue.Request{Identity: id}, private)
+	csr, err := signer.NewRequest(signer.Request{Identity: id}, private)
 	if err != nil {
 		return nil, err
 	}
 	leaf := &Leaf{PrivateKeyPEM: text, Service: k.service}
-	if _, err := s.cfg.API.Put(ctx, caapi.SignPath, selfapi.Options{Token: k.token}, caapi.SignRequest{CSR: csr}, &leaf.Signed); err != nil {
-		return nil, selfapi.TextOnly(err)
+	if _, err := s.cfg.API.Put(ctx, caapi.SignPath, client.Options{Token: k.token}, caapi.SignRequest{CSR: csr}, &leaf.Signed); err != nil {
+		return nil, client.TextOnly(err)
 	}
 	now := time.Now()
 	leaf.made = now
@@ -311,7 +311,7 @@ func renewAfter(life time.Duration) time.Duration {
 func (s *Store) awaitRenewal(ctx context.Context, e *entry, leaf *Leaf, r *roots) bool {
 	age := time.NewTimer(time.Until(leaf.renewAt))
 	defer age.Stop()
-	clock := time.NewTicker(issue.PrematureCheckInterval)
+	clock := time.NewTicker(signer.PrematureCheckInterval)
 	defer clock.Stop()
 	for {
 		now, changed := r.state.Watch()
@@ -324,7 +324,7 @@ func (s *Store) awaitRenewal(ctx context.Context, e *entry, leaf *Leaf, r *roots
 		select {
 		case <-changed:
 		case <-clock.C:
-			if issue.Premature(leaf.ValidAfter, time.Now()) {
+			if signer.Premature(leaf.ValidAfter, time.Now()) {
 				return !s.dropUnless(e, leaf.made)
 			}
 		case <-age.C:

@@ -34,7 +34,7 @@ import (
 
 // Config describes a Store. API and Datacenter are required; the other fields have defaults.
 type Config struct {
-	API *selfapi.Client
+	API *client.Client
 	// Datacenter is the datacenter of this agent.
 	Datacenter string
 	Logger     *slog.Logger
@@ -135,7 +135,7 @@ type rootState struct {
 
 // roots keeps the roots current while they are needed.
 type roots struct {
-	state signal.Value[rootState]
+	state watchable.Value[rootState]
 
 	// Guarded by Store.mu.
 	used    time.Time // time of the last use
@@ -221,7 +221,7 @@ const (
 
 // follow keeps r current until it is no longer needed.
 func (s *Store) follow(ctx context.Context, r *roots) {
-	for fresh, err := range selfapi.Watch(ctx, 0, backoff.New(minPause, maxPause), s.askRoots) {
+	for fresh, err := range client.Watch(ctx, 0, backoff.New(minPause, maxPause), s.askRoots) {
 		now := rootState{Roots: fresh, at: time.Now()}
 		if err != nil {
 			now = r.state.Get()
@@ -252,9 +252,9 @@ func (s *Store) dropRoots(r *roots) bool {
 // askRoots queries a server once. If index is not zero, the query blocks until theirs is higher.
 func (s *Store) askRoots(ctx context.Context, index uint64) (*Roots, uint64, error) {
 	var list struct{ ActiveRootID, TrustDomain string }
-	answer, err := s.cfg.API.Get(ctx, "/v1/connect/ca/roots", selfapi.Options{Index: index, Wait: s.cfg.Wait}, &list)
+	answer, err := s.cfg.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Index: index, Wait: s.cfg.Wait}, &list)
 	if err != nil {
-		return nil, 0, selfapi.TextOnly(err)
+		return nil, 0, client.TextOnly(err)
 	}
 	at := max(answer.Index, 1)
 	return &Roots{JSON: answer.Body, ActiveID: list.ActiveRootID, TrustDomain: list.TrustDomain, Index: at}, at, nil

@@ -38,7 +38,7 @@ type fixture struct {
 	t     *testing.T
 	db    *store.DB
 	ca    caapi.Config
-	edge  edge.Edge
+	edge  endpoint.Edge
 	mux   *httpapi.Mux
 	store *leafcert.Store
 	log   *buffer
@@ -68,7 +68,7 @@ func (w *fixture) Apply(_ context.Context, typ uint8, body codec.Message) (any, 
 	return storetest.TryApply(w.t, w.db, w.index, typ, body)
 }
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (w *fixture) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
 	w.mu.Lock()
 	away := w.away
@@ -89,7 +89,7 @@ func (w *fixture) Do(ctx context.Context, method, path string, q url.Values, bod
 	if away {
 		return http.StatusInternalServerError, nil, []byte("No known Consul servers"), nil
 	}
-	status, header, response, err := selfapi.InProcess(w.mux.Do).Do(ctx, method, path, q, body)
+	status, header, response, err := client.InProcess(w.mux.Do).Do(ctx, method, path, q, body)
 	if time.Now().Before(w.aheadUntil) {
 		response = bytes.Replace(response, []byte(`"ValidAfter":"1999`), []byte(`"ValidAfter":"2001`), 1)
 	}
@@ -144,12 +144,12 @@ func inBubble(t *testing.T, change func(*fixture, *leafcert.Config), test func(t
 		w := &fixture{t: t, db: storetest.Open(t, ca.Module()), index: 10, signed: map[string]int{}, log: &buffer{}}
 		log := slog.New(slog.NewTextHandler(w.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		w.ca.Initial.Settings = ca.DefaultSettings()
-		c := leafcert.Config{API: selfapi.New(w), Datacenter: "dc1", Logger: log, Nodes: func() int { return 4 }}
+		c := leafcert.Config{API: client.New(w), Datacenter: "dc1", Logger: log, Nodes: func() int { return 4 }}
 		if change != nil {
 			change(w, &c)
 		}
 		w.store = leafcert.New(c)
-		deps := edge.Deps{DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: only{}, Datacenter: "dc1", Logger: log}
+		deps := endpoint.Deps{DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: only{}, Datacenter: "dc1", Logger: log}
 		w.edge = caapi.New(deps, w.ca)
 		var err error
 		if w.mux, err = httpapi.NewMux(httpapi.Config{Routes: w.edge.Routes, Dispatcher: w}); err != nil {
@@ -435,7 +435,7 @@ func TestNoHandshakeFailsWhileTheRootIsRotated(t *testing.T) {
 	late := func(w *fixture, _ *leafcert.Config) { w.lag = 3 * time.Second }
 	inBubble(t, late, func(t *testing.T, w *fixture) {
 		ctx, cancel := context.WithCancel(context.Background())
-		second := leafcert.New(leafcert.Config{API: selfapi.New(w), Datacenter: "dc1", Nodes: func() int { return 200 }})
+		second := leafcert.New(leafcert.Config{API: client.New(w), Datacenter: "dc1", Nodes: func() int { return 200 }})
 		var running sync.WaitGroup
 		running.Go(func() {
 			if err := second.Run(ctx, func() {}); err != nil {

@@ -72,11 +72,11 @@ func (r *registry) complete(i *instance) {
 }
 
 // merged returns the settings of the registration completed by entries, or nil if there are none.
-func (i *instance) merged(source proxyconf.Source) *Proxy {
+func (i *instance) merged(source proxydefaults.Source) *Proxy {
 	merged := &Proxy{}
 	registered, err := json.Marshal(i.registered)
 	if err == nil {
-		registered, err = proxyconf.Merge(registered, i.represents(), source)
+		registered, err = proxydefaults.Merge(registered, i.represents(), source)
 	}
 	if err == nil {
 		err = json.Unmarshal(registered, merged)
@@ -127,7 +127,7 @@ type RegisteredProxy struct {
 }
 
 // Proxies holds the proxies and gateways by id. It changes whenever one is registered or deregistered, or DefaultsNeeded changes.
-func (s *State) Proxies() *signal.Value[map[string]RegisteredProxy] { return &s.registry.registered }
+func (s *State) Proxies() *watchable.Value[map[string]RegisteredProxy] { return &s.registry.registered }
 
 // DefaultsNeeded returns, by token, the names of the services whose configuration entries complete
 // the proxies of this agent, in lower case and sorted. If missing is true, it only returns those for
@@ -159,7 +159,7 @@ func lookups(proxies map[string]*instance, selected func(*instance) bool) map[st
 
 // defaults contains the configuration entries for proxies by token, which determines which ones they may read. A service
 // without an entry has nil.
-type defaults map[string]*proxyconf.Entries
+type defaults map[string]*proxydefaults.Entries
 
 // forget deletes the entries that none of the proxies with the token needs any more. Their changes are not followed, and a proxy
 // that is registered later must not receive an old one.
@@ -185,13 +185,13 @@ func (d defaults) forget(token string, proxies map[string]*instance) {
 //
 // Only proxies for which an entry has changed are completed again: an agent can have many proxies with thousands of
 // upstreams, and each registration leads to a call.
-func (s *State) SetDefaults(token string, services []string, entries *proxyconf.Entries) {
+func (s *State) SetDefaults(token string, services []string, entries *proxydefaults.Entries) {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.defaults[token]
 	if known == nil {
-		known = &proxyconf.Entries{Services: map[string]*entry.ServiceDefaults{}}
+		known = &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 		r.defaults[token] = known
 	}
 	if entries == nil {

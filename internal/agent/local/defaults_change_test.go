@@ -24,11 +24,11 @@ func TestChangesLeadToTheSameDefaults(t *testing.T) {
 	open := func() *local.State {
 		return local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
 	}
-	stored := &proxyconf.Entries{Services: map[string]*entry.ServiceDefaults{}}
+	stored := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 	// read sets the entries for which proxies wait, or all. As in responses of a server, no entry is shared.
 	read := func(s *local.State, missing bool) {
 		for token, services := range s.DefaultsNeeded(missing) {
-			found := &proxyconf.Entries{Services: map[string]*entry.ServiceDefaults{}}
+			found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 			if stored.Proxy != nil {
 				e := *stored.Proxy
 				found.Proxy = &e
@@ -97,7 +97,7 @@ func TestForgottenDefaults(t *testing.T) {
 		must(t, s.RegisterService(service(t, `{"name":"g","kind":"mesh-gateway","port":1,"token":"s"}`), local.FromAPI, false, nil))
 	}
 	register()
-	s.SetDefaults("s", []string{"g"}, &proxyconf.Entries{Services: map[string]*entry.ServiceDefaults{"g": {Protocol: "http"}}})
+	s.SetDefaults("s", []string{"g"}, &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{"g": {Protocol: "http"}}})
 	must(t, s.DeregisterService("g", nil))
 	register()
 	if got, want := fmt.Sprint(s.DefaultsNeeded(true)), "map[s:[g]]"; got != want {
@@ -121,7 +121,7 @@ func TestRefusedDefaults(t *testing.T) {
 		must(t, s.RegisterService(service(t, fmt.Sprintf(`{"name":%q,"kind":"connect-proxy","port":1,"proxy":{"destination_service_name":%[1]q}}`, name)), local.FromAPI, false, nil))
 	}
 	register("a")
-	s.SetDefaults("", []string{"a"}, &proxyconf.Entries{Services: map[string]*entry.ServiceDefaults{"a": {Protocol: "http"}}})
+	s.SetDefaults("", []string{"a"}, &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{"a": {Protocol: "http"}}})
 	register("b")
 	s.SetDefaults("", []string{"a", "b"}, nil)
 	if got, want := protocols(), `a{"protocol":"http"} b `; got != want || len(s.DefaultsNeeded(true)) > 0 {

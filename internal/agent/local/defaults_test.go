@@ -49,8 +49,8 @@ func TestProxiesWaitForDefaults(t *testing.T) {
 		must(t, err)
 		return string(text)
 	}
-	protocol := func(name string) *proxyconf.Entries {
-		return &proxyconf.Entries{Services: map[string]*entry.ServiceDefaults{"web": {Protocol: name}}}
+	protocol := func(name string) *proxydefaults.Entries {
+		return &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{"web": {Protocol: name}}}
 	}
 	s.SetDefaults("other", []string{"db", "web"}, protocol("grpc"))
 	s.SetDefaults("s", []string{"db", "web"}, protocol("http"))

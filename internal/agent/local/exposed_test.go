@@ -57,7 +57,7 @@ func TestExposedChecks(t *testing.T) {
 	}
 	register := func(text string) { t.Helper(); must(t, s.RegisterService(service(t, text), local.FromAPI, false, nil)) }
 	entries := func(expose string) {
-		found := &proxyconf.Entries{Services: map[string]*entry.ServiceDefaults{"web": {}}}
+		found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{"web": {}}}
 		if expose != "" {
 			found.Services["web"].Expose.Checks = true
 		}

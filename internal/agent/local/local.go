@@ -228,7 +228,7 @@ func (s *State) ChecksOf(serviceID string) []*Check {
 
 // Changed holds a number that increases with every change that must reach the catalog. It also
 // wakes its readers when a service's row changes.
-func (s *State) Changed() *signal.Value[uint64] { return s.registry.sync.Version() }
+func (s *State) Changed() *watchable.Value[uint64] { return s.registry.sync.Version() }
 
 // Times of Run.
 const (

@@ -174,13 +174,13 @@ func (d *ServiceDefinition) meshRules() (broken Violations) {
 
 // RestrictedSettings inspects the proxy settings of the service and of its sidecar. It is not part of Validate, because
 // definitions that earlier versions stored must still be loaded.
-func (d *ServiceDefinition) RestrictedSettings() (r proxyconf.Restricted) {
+func (d *ServiceDefinition) RestrictedSettings() (r proxydefaults.Restricted) {
 	if d.Proxy != nil {
 		settings, err := json.Marshal(d.Proxy)
 		if err != nil {
-			return proxyconf.Restricted{Unenforced: err}
+			return proxydefaults.Restricted{Unenforced: err}
 		}
-		r = proxyconf.FindRestricted(settings)
+		r = proxydefaults.FindRestricted(settings)
 	}
 	if d.Connect != nil && d.Connect.SidecarService != nil {
 		sidecar := d.Connect.SidecarService.RestrictedSettings()

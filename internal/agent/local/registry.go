@@ -32,7 +32,7 @@ type registry struct {
 	// complete them, and registered has what Proxies returns.
 	defaults   defaults
 	proxies    map[string]*instance
-	registered signal.Value[map[string]RegisteredProxy]
+	registered watchable.Value[map[string]RegisteredProxy]
 	exposure   *exposure
 	aliases    localAliases
 	// persistedPending is false only if no registration on disk is marked as pending.

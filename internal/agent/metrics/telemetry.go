@@ -1,4 +1,4 @@
-// Package telemetry records metrics of the agent and exports them in the Prometheus text format, as
+// Package metrics records metrics of the agent and exports them in the Prometheus text format, as
 // the JSON of /v1/agent/metrics, and as lines for statsd servers.
 //
 // It is not for logs or traces. Rules:
@@ -16,7 +16,7 @@
 // Prometheus format is always available and its names never contain the host, because Prometheus
 // adds the instance label; and summaries are not reset every ten seconds.
 // seconds.
-package telemetry
+package metrics
 
 import (
 	"context"

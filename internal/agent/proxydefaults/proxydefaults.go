@@ -41,14 +41,14 @@ const (
 // Keeper reads the entries. Create it with New and call Run.
 type Keeper struct {
 	state *local.State
-	api   *selfapi.Client
+	api   *client.Client
 	log   *slog.Logger
 	// reported contains the kinds and names of the entries whose errors have been logged.
 	reported sync.Map
 }
 
 // New returns a Keeper for the proxies in state.
-func New(state *local.State, api *selfapi.Client, log *slog.Logger) *Keeper {
+func New(state *local.State, api *client.Client, log *slog.Logger) *Keeper {
 	return &Keeper{state: state, api: api, log: log}
 }
 
@@ -94,10 +94,10 @@ func (k *Keeper) Run(ctx context.Context, ready func()) error {
 
 // follow keeps the entries for one token current until ctx ends.
 func (k *Keeper) follow(ctx context.Context, token string, services []string) {
-	ask := func(ctx context.Context, index uint64) (*proxyconf.Entries, uint64, error) {
+	ask := func(ctx context.Context, index uint64) (*proxydefaults.Entries, uint64, error) {
 		return k.read(ctx, token, services, index)
 	}
-	for entries, err := range selfapi.Watch(ctx, 0, backoff.New(minPause, maxPause), ask) {
+	for entries, err := range client.Watch(ctx, 0, backoff.New(minPause, maxPause), ask) {
 		k.set(token, services, entries, err)
 	}
 }
@@ -112,8 +112,8 @@ func (k *Keeper) Refresh(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) read(ctx context.Context, token string, services []string, index uint64) (*proxyconf.Entries, uint64, error) {
-	answer, err := k.api.Get(ctx, "/v1/ctl/proxy-defaults", selfapi.Options{
+func (k *Keeper) read(ctx context.Context, token string, services []string, index uint64) (*proxydefaults.Entries, uint64, error) {
+	answer, err := k.api.Get(ctx, "/v1/ctl/proxy-defaults", client.Options{
 		Token: token, Stale: true, Index: index, Wait: wait, Query: url.Values{"service": services},
 	}, nil)
 	if err != nil {
@@ -124,8 +124,8 @@ func (k *Keeper) read(ctx context.Context, token string, services []string, inde
 
 // decode returns the entries in a response. Those that cannot be decoded are missing: another query would have the same
 // response, and proxies that wait for it would never be in the catalog.
-func (k *Keeper) decode(body []byte, services []string) *proxyconf.Entries {
-	found := &proxyconf.Entries{Services: map[string]*entry.ServiceDefaults{}}
+func (k *Keeper) decode(body []byte, services []string) *proxydefaults.Entries {
+	found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 	d := json.NewDecoder(bytes.NewReader(body))
 	err := jsonobject.Members(d, func(part string) error {
 		switch part {
@@ -181,9 +181,9 @@ func (k *Keeper) report(name string, services []string, err error) {
 
 // set stores the result of a query. If a server refuses the query, proxies keep the settings that they have, and new ones
 // are registered without the entries. Without a server they wait, because the catalog could not be reached either.
-func (k *Keeper) set(token string, services []string, entries *proxyconf.Entries, err error) {
+func (k *Keeper) set(token string, services []string, entries *proxydefaults.Entries, err error) {
 	if err != nil {
-		var refused *selfapi.StatusError
+		var refused *client.StatusError
 		if !errors.As(err, &refused) || refused.Status >= 500 {
 			k.log.Debug("cannot read the configuration entries for proxies", logging.KeyError, err)
 			return

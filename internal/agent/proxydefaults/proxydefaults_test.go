@@ -38,7 +38,7 @@ func (s *servers) set(status int, entries string) {
 	s.changed = make(chan struct{})
 }
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (s *servers) Do(ctx context.Context, _, _ string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
 	index, _ := strconv.ParseUint(q.Get("index"), 10, 64)
 	s.mu.Lock()
@@ -77,7 +77,7 @@ func TestKeeper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from := &servers{status: http.StatusOK, index: 5, changed: make(chan struct{}), entries: `{"Proxy":{"Mode":"transparent"}}`}
 		state := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
-		k := proxydefaults.New(state, selfapi.New(from), slog.New(slog.DiscardHandler))
+		k := proxydefaults.New(state, client.New(from), slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() {
@@ -139,7 +139,7 @@ func TestUndecodableEntries(t *testing.T) {
 			from := &servers{status: http.StatusOK, index: 5, changed: make(chan struct{}), entries: c.entries}
 			state := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
 			var log bytes.Buffer
-			k := proxydefaults.New(state, selfapi.New(from), slog.New(slog.NewTextHandler(&log, nil)))
+			k := proxydefaults.New(state, client.New(from), slog.New(slog.NewTextHandler(&log, nil)))
 			register(t, state, "a", "s")
 			for range 2 { // the second time, the log already has the warning
 				k.Refresh(t.Context())

@@ -1,4 +1,4 @@
-// Package remoteacts lets operators act on any node through any agent of the datacenter: set the
+// Package remoteops lets operators act on any node through any agent of the datacenter: set the
 // maintenance mode of a node or service, and read the log of an agent.
 //
 //	asked agent > server > server with the agent's connection > agent
@@ -16,4 +16,4 @@
 //     so that one of two machines with the same name or id never answers for the other.
 //   - Repeating a request has no further effect. It is therefore repeated by the asked agent for some
 //     seconds, while servers fail or the agent of the node connects to another server.
-package remoteacts
+package remoteops

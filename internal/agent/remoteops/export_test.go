@@ -1,4 +1,4 @@
-package remoteacts
+package remoteops
 
 import "context"
 

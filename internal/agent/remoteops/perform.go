@@ -1,4 +1,4 @@
-package remoteacts
+package remoteops
 
 import (
 	"context"
@@ -70,8 +70,8 @@ func (r *Request) equivalent() (method, path string, query url.Values) {
 // setMaintenance uses the routes for clients of this agent, which check permissions.
 func (a *API) setMaintenance(ctx context.Context, req *Request) error {
 	_, path, query := req.equivalent()
-	_, err := a.own.Put(ctx, path, selfapi.Options{Token: req.Token, Query: query}, json.RawMessage(nil), nil)
-	if status, ok := errors.AsType[*selfapi.StatusError](err); ok {
+	_, err := a.own.Put(ctx, path, client.Options{Token: req.Token, Query: query}, json.RawMessage(nil), nil)
+	if status, ok := errors.AsType[*client.StatusError](err); ok {
 		return failure.New(failure.KindOf(err), status.Text)
 	}
 	return err

@@ -1,4 +1,4 @@
-package remoteacts
+package remoteops
 
 import (
 	"cmp"
@@ -46,7 +46,7 @@ type Config struct {
 	Allowed bool
 	Gossip  Gossip
 	// Own is the HTTP API of this agent.
-	Own    selfapi.Transport
+	Own    client.Transport
 	Logs   Logs
 	Authz  authz.Resolver
 	Logger *slog.Logger
@@ -66,7 +66,7 @@ type Config struct {
 // API acts on this agent and passes requests on. Create it with New.
 type API struct {
 	cfg Config
-	own *selfapi.Client
+	own *client.Client
 	// running has an element for each request of another agent in progress, and readers for each reader of
 	// the log. They are separate, so that readers never prevent maintenance.
 	running, readers chan struct{}
@@ -78,7 +78,7 @@ const maxRunning = 32
 
 // New returns an API. Run must run for other agents to reach this one.
 func New(cfg Config) *API {
-	return &API{cfg: cfg, own: selfapi.New(cfg.Own), running: make(chan struct{}, maxRunning), readers: make(chan struct{}, maxRunning)}
+	return &API{cfg: cfg, own: client.New(cfg.Own), running: make(chan struct{}, maxRunning), readers: make(chan struct{}, maxRunning)}
 }
 
 // Routes returns the routes.

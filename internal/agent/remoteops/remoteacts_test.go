@@ -1,4 +1,4 @@
-package remoteacts_test
+package remoteops_test
 
 import (
 	"context"
@@ -35,7 +35,7 @@ import (
 type cluster struct {
 	t       *testing.T
 	net     *simulation.Network
-	changes signal.Value[uint64]
+	changes watchable.Value[uint64]
 
 	mu      sync.Mutex
 	members []gossip.Member
@@ -46,7 +46,7 @@ type agent struct {
 	name    string
 	addr    netip.Addr
 	host    *simulation.Host
-	api     *remoteacts.API
+	api     *remoteops.API
 	mux     *httpapi.Mux
 	logs    *logging.Logs
 	refused string // text of the refusal of all requests
@@ -63,7 +63,7 @@ func (c *cluster) Members() []gossip.Member {
 	return slices.Clone(c.members)
 }
 
-func (c *cluster) Changes() *signal.Value[uint64] { return &c.changes }
+func (c *cluster) Changes() *watchable.Value[uint64] { return &c.changes }
 
 // set adds or replaces a member.
 func (c *cluster) set(m gossip.Member) {
@@ -134,7 +134,7 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 		c.t.Fatal(err)
 	}
 	a.logs = logs
-	cfg := remoteacts.Config{
+	cfg := remoteops.Config{
 		NodeName: name, Datacenter: "dc1", Allowed: allowed, Gossip: local{c, own}, Own: a, Logs: logs, Authz: authz.Open{},
 		Logger: slog.New(slog.DiscardHandler), Pool: pool, Credentials: a,
 	}
@@ -147,7 +147,7 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 		if cfg.Port, err = rpc.NewMux(rpc.MuxConfig{Listener: ln}); err != nil {
 			c.t.Fatal(err)
 		}
-		a.api = remoteacts.New(cfg)
+		a.api = remoteops.New(cfg)
 		probed := func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse { return &httpapi.WireResponse{} }
 		calls, err := rpc.NewServer(rpc.ServerConfig{Listener: cfg.Port.GRPC()}, a.api.Handle(), forward.Handle(probed))
 		if err != nil {
@@ -159,7 +159,7 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 		f := forward.New(place)
 		run(f.Run)
 		cfg.ToServer = f.Stream
-		a.api = remoteacts.New(cfg)
+		a.api = remoteops.New(cfg)
 	}
 	run(a.api.Run)
 	if a.mux, err = httpapi.NewMux(httpapi.Config{Routes: a.api.Routes(), Dispatcher: forward.New(place)}); err != nil {
@@ -190,7 +190,7 @@ func (a *agent) Do(_ context.Context, method, path string, query url.Values, _ [
 	return http.StatusOK, nil, nil, nil
 }
 
-// Exchange implements remoteacts.Credentials.
+// Exchange implements remoteops.Credentials.
 func (a *agent) Exchange(_ context.Context, token string, req delegation.Request) (string, error) {
 	if token == "" || a.old || delegation.IsCredential(token) {
 		return token, nil
@@ -198,7 +198,7 @@ func (a *agent) Exchange(_ context.Context, token string, req delegation.Request
 	return "ctl-credential." + strings.ToLower(req.Node), nil
 }
 
-// Serve implements remoteacts.Credentials.
+// Serve implements remoteops.Credentials.
 func (a *agent) Serve(ctx context.Context, _, _, _ string, handle func(context.Context)) { handle(ctx) }
 
 // take returns the requests that the agent has received since the last call.

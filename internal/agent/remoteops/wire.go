@@ -1,4 +1,4 @@
-package remoteacts
+package remoteops
 
 import "github.com/ctl-sh/ctl/internal/cluster/rpc"
 

@@ -1,9 +1,9 @@
-// Package sidecars runs the built-in proxy within the agent, for each sidecar and gateway that is registered there. Only API
+// Package sidecar runs the built-in proxy within the agent, for each sidecar and gateway that is registered there. Only API
 // gateways need Envoy.
 //
 // The proxies read their configuration from the agent's own API, each with the token of its registration. They end with the
 // agent; a proxy that must outlive it runs as a process of its own, with `ctl connect proxy`.
-package sidecars
+package sidecar
 
 import (
 	"context"
@@ -21,15 +21,15 @@ import (
 // Keeper runs the proxies. Create it with New and call Run.
 type Keeper struct {
 	enabled bool
-	proxies *signal.Value[map[string]local.RegisteredProxy]
-	api     *selfapi.Client
+	proxies *watchable.Value[map[string]local.RegisteredProxy]
+	api     *client.Client
 	log     *slog.Logger
 	// drain is that of the proxies.
 	drain time.Duration
 }
 
 // New returns a Keeper for the proxies of a local.State. If it is not enabled, it runs none.
-func New(enabled bool, proxies *signal.Value[map[string]local.RegisteredProxy], api *selfapi.Client, log *slog.Logger) *Keeper {
+func New(enabled bool, proxies *watchable.Value[map[string]local.RegisteredProxy], api *client.Client, log *slog.Logger) *Keeper {
 	return &Keeper{enabled: enabled, proxies: proxies, api: api, log: log, drain: proxy.DefaultDrain}
 }
 

@@ -1,4 +1,4 @@
-package sidecars
+package sidecar
 
 import (
 	"bytes"
@@ -33,7 +33,7 @@ type agent struct {
 	once    sync.Once
 }
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (a *agent) Do(ctx context.Context, _, path string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
 	if q.Get("token") == "new" {
 		a.once.Do(func() { close(a.renewed) })
@@ -68,7 +68,7 @@ func (l *log) Write(line []byte) (int, error) {
 func newAgent(t *testing.T, port int) *agent {
 	t.Helper()
 	const domain = "11111111-2222-3333-4444-555555555555.consul"
-	authority, err := issue.NewAuthority(issue.AuthorityOptions{Domain: domain, Life: time.Hour})
+	authority, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: domain, Life: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,13 +116,13 @@ func TestNewTokenDoesNotWaitForConnections(t *testing.T) {
 	address := l.Addr().(*net.TCPAddr)
 	_ = l.Close() // the proxy gets its port
 	a := newAgent(t, address.Port)
-	var proxies signal.Value[map[string]local.RegisteredProxy]
+	var proxies watchable.Value[map[string]local.RegisteredProxy]
 	register := func(token string) {
 		proxies.Set(map[string]local.RegisteredProxy{"db-proxy": {Kind: proxycfg.Sidecar, Token: token}})
 	}
 	register("old")
 	lines := &log{listening: make(chan struct{})}
-	k := New(true, &proxies, selfapi.New(a), slog.New(slog.NewTextHandler(lines, nil)))
+	k := New(true, &proxies, client.New(a), slog.New(slog.NewTextHandler(lines, nil)))
 	k.drain = time.Hour
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup

@@ -1,4 +1,4 @@
-package selfapi
+package client
 
 import (
 	"context"

@@ -1,10 +1,10 @@
-// Package selfapi is a client for the HTTP API of the agent itself. The components of an agent use it to query the
+// Package client is a client for the HTTP API of the agent itself. The components of an agent use it to query the
 // cluster.
 //
 // Commands and the dashboard do not use it, but the official Go client of Consul; only `ctl kv mirror` runs a component of
 // agents. Two rules: an error keeps the failure kind that the server set, even if other agents forwarded it, so that
 // callers never search its text; and all blocking queries of an agent's components use [Watch].
-package selfapi
+package client
 
 import (
 	"context"

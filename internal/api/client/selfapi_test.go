@@ -1,4 +1,4 @@
-package selfapi_test
+package client_test
 
 import (
 	"context"
@@ -26,9 +26,9 @@ func (h hop) Forward(ctx context.Context, _ httpapi.Where, _ string, r *httpapi.
 	return h.next.ServeWire(ctx, r), nil
 }
 
-// client returns a client of an agent that hands the path /v1/x on, over so many hops, to an agent that answers it
+// newClient returns a client of an agent that hands the path /v1/x on, over so many hops, to an agent that answers it
 // with handle.
-func client(t *testing.T, hops int, handle func(context.Context, *httpapi.Request) (*httpapi.Response, error)) *selfapi.Client {
+func newClient(t *testing.T, hops int, handle func(context.Context, *httpapi.Request) (*httpapi.Response, error)) *client.Client {
 	t.Helper()
 	routes := []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/x/{name}", Where: httpapi.Leader, Handle: handle},
@@ -42,7 +42,7 @@ func client(t *testing.T, hops int, handle func(context.Context, *httpapi.Reques
 		}
 		mux = next
 	}
-	return selfapi.New(selfapi.InProcess(mux.Do))
+	return client.New(client.InProcess(mux.Do))
 }
 
 func TestKindsSurviveEveryHop(t *testing.T) {
@@ -53,13 +53,13 @@ func TestKindsSurviveEveryHop(t *testing.T) {
 	}
 	for hops := range 3 {
 		for _, kind := range kinds {
-			c := client(t, hops, func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+			c := newClient(t, hops, func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 				return nil, failure.New(kind, "no luck")
 			})
-			_, getErr := c.Get(t.Context(), "/v1/x/a", selfapi.Options{}, nil)
-			_, putErr := c.Put(t.Context(), "/v1/x/a", selfapi.Options{}, 1, nil)
+			_, getErr := c.Get(t.Context(), "/v1/x/a", client.Options{}, nil)
+			_, putErr := c.Put(t.Context(), "/v1/x/a", client.Options{}, 1, nil)
 			for method, err := range map[string]error{"Get": getErr, "Put": putErr} {
-				said, ok := errors.AsType[*selfapi.StatusError](err)
+				said, ok := errors.AsType[*client.StatusError](err)
 				if !ok || failure.KindOf(err) != kind || said.Status != kind.HTTPStatus() || said.Text != "no luck" {
 					t.Errorf("%s over %d hops from a server that fails with %v: got %v (%v), want %d: no luck", method, hops, kind, err, failure.KindOf(err), kind.HTTPStatus())
 				}
@@ -70,12 +70,12 @@ func TestKindsSurviveEveryHop(t *testing.T) {
 
 func TestFailuresWithoutAKind(t *testing.T) {
 	t.Parallel()
-	c := client(t, 0, func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+	c := newClient(t, 0, func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 		return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: "disabled"}
 	})
 	for path, want := range map[string]failure.Kind{"/v1/x/a": failure.Internal, "/v1/unknown": failure.NotFound} {
-		_, err := c.Get(t.Context(), path, selfapi.Options{}, nil)
-		if said, ok := errors.AsType[*selfapi.StatusError](err); !ok || failure.KindOf(err) != want {
+		_, err := c.Get(t.Context(), path, client.Options{}, nil)
+		if said, ok := errors.AsType[*client.StatusError](err); !ok || failure.KindOf(err) != want {
 			t.Errorf("%s: got %v (%v), want an answer of kind %v", path, said, failure.KindOf(err), want)
 		}
 	}
@@ -84,11 +84,11 @@ func TestFailuresWithoutAKind(t *testing.T) {
 func TestGetAndPut(t *testing.T) {
 	t.Parallel()
 	var asked *httpapi.Request
-	c := client(t, 1, func(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	c := newClient(t, 1, func(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		asked = r
 		return &httpapi.Response{Meta: &query.Meta{Index: 7, KnownLeader: true, LastContact: 30 * time.Millisecond}, Body: map[string]int{"N": 5}}, nil
 	})
-	o := selfapi.Options{Token: "secret", Datacenter: "dc2", Stale: true, Index: 3, Wait: time.Minute, Query: map[string][]string{"tag": {"a", "b"}}}
+	o := client.Options{Token: "secret", Datacenter: "dc2", Stale: true, Index: 3, Wait: time.Minute, Query: map[string][]string{"tag": {"a", "b"}}}
 	var got struct{ N int }
 	answer, err := c.Get(t.Context(), "/v1/x/a%2Fb", o, &got)
 	if err != nil || got.N != 5 || answer.Index != 7 || !answer.KnownLeader || answer.LastContact != 30*time.Millisecond || string(answer.Body) != `{"N":5}` {
@@ -102,25 +102,25 @@ func TestGetAndPut(t *testing.T) {
 		t.Errorf("Get was asked for %q with the tags %q", name, asked.Query["tag"])
 	}
 	for _, body := range []any{map[string]int{"a": 1}, json.RawMessage(`{"a":1}`)} {
-		if _, err := c.Put(t.Context(), "/v1/x/a", selfapi.Options{}, body, &got); err != nil || string(asked.Body) != `{"a":1}` {
+		if _, err := c.Put(t.Context(), "/v1/x/a", client.Options{}, body, &got); err != nil || string(asked.Body) != `{"a":1}` {
 			t.Errorf("Put(%v) sent %s, %v", body, asked.Body, err)
 		}
 	}
 	var wrong []string
-	if _, err := c.Get(t.Context(), "/v1/x/a", selfapi.Options{}, &wrong); err == nil {
+	if _, err := c.Get(t.Context(), "/v1/x/a", client.Options{}, &wrong); err == nil {
 		t.Error("an object was read as a list without an error")
 	}
 }
 
 func TestEndOfTheContextIsNoAnswer(t *testing.T) {
 	t.Parallel()
-	c := client(t, 0, func(ctx context.Context, _ *httpapi.Request) (*httpapi.Response, error) {
+	c := newClient(t, 0, func(ctx context.Context, _ *httpapi.Request) (*httpapi.Response, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := c.Get(ctx, "/v1/x/a", selfapi.Options{}, nil); !errors.Is(err, context.Canceled) {
+	if _, err := c.Get(ctx, "/v1/x/a", client.Options{}, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want the end of the context", err)
 	}
 }
@@ -176,7 +176,7 @@ func TestWatch(t *testing.T) {
 					return len(asked), a.at, a.err
 				}
 				n := 0
-				for got, err := range selfapi.Watch(ctx, c.from, &steps{}, ask) {
+				for got, err := range client.Watch(ctx, c.from, &steps{}, ask) {
 					if n++; got != n || !errors.Is(err, c.answers[n-1].err) {
 						t.Errorf("answer %d: got %d, %v, want %v", n, got, err, c.answers[n-1].err)
 					}
@@ -198,7 +198,7 @@ func TestWatchEndsDuringAPause(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
 		defer cancel()
 		began, questions := time.Now(), 0
-		for range selfapi.Watch(ctx, 0, &steps{}, func(context.Context, uint64) (int, uint64, error) { return 0, 0, errors.New("no") }) {
+		for range client.Watch(ctx, 0, &steps{}, func(context.Context, uint64) (int, uint64, error) { return 0, 0, errors.New("no") }) {
 			questions++
 		}
 		if took := time.Since(began); took != 1500*time.Millisecond || questions != 2 {
@@ -214,7 +214,7 @@ func TestWatchRetriesAtTheSignal(t *testing.T) {
 		ctx := backoff.WithRetrySignal(t.Context(), func() <-chan struct{} { return signal })
 		began := time.Now()
 		var sent []time.Duration
-		for range selfapi.Watch(ctx, 0, &steps{}, func(context.Context, uint64) (int, uint64, error) {
+		for range client.Watch(ctx, 0, &steps{}, func(context.Context, uint64) (int, uint64, error) {
 			if sent = append(sent, time.Since(began)); len(sent) == 3 { // while the failure is on its way
 				close(signal)
 				signal = make(chan struct{})
@@ -234,7 +234,7 @@ func TestWatchRetriesAtTheSignal(t *testing.T) {
 func TestWatchEndsWithItsLoop(t *testing.T) {
 	t.Parallel()
 	questions := 0
-	for range selfapi.Watch(t.Context(), 0, &steps{}, func(context.Context, uint64) (int, uint64, error) { questions++; return 0, 0, nil }) {
+	for range client.Watch(t.Context(), 0, &steps{}, func(context.Context, uint64) (int, uint64, error) { questions++; return 0, 0, nil }) {
 		break
 	}
 	if questions != 1 {
@@ -248,7 +248,7 @@ func TestUnwound(t *testing.T) {
 	changed := make(chan struct{})
 	close(changed)
 	reads, ended := 0, 0
-	c := client(t, 0, func(ctx context.Context, _ *httpapi.Request) (*httpapi.Response, error) {
+	c := newClient(t, 0, func(ctx context.Context, _ *httpapi.Request) (*httpapi.Response, error) {
 		state := query.ParkingOf(ctx).State
 		if reads++; reads == 1 {
 			return nil, &query.Parked{
@@ -257,8 +257,8 @@ func TestUnwound(t *testing.T) {
 		}
 		return &httpapi.Response{Meta: &query.Meta{Index: 7}, Body: state}, nil
 	})
-	ask := selfapi.Unwound(func(ctx context.Context, index uint64) (state string, at uint64, err error) {
-		answer, err := c.Get(ctx, "/v1/x/a", selfapi.Options{Index: index, Wait: time.Minute}, &state)
+	ask := client.Unwound(func(ctx context.Context, index uint64) (state string, at uint64, err error) {
+		answer, err := c.Get(ctx, "/v1/x/a", client.Options{Index: index, Wait: time.Minute}, &state)
 		return state, answer.Index, err
 	})
 	if state, at, err := ask(t.Context(), 3); state != "waits" || at != 7 || err != nil || reads != 2 || ended != 1 {
@@ -287,11 +287,11 @@ func TestWatchDoesNotBlockOnTheIndexOfAnotherCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := selfapi.New(selfapi.InProcess(agent.Do))
+	c := client.New(client.InProcess(agent.Do))
 	clusters := []string{"red", "red", "blue", "blue"}
-	for _, err := range selfapi.Watch(t.Context(), 0, &steps{}, func(ctx context.Context, index uint64) (bool, uint64, error) {
+	for _, err := range client.Watch(t.Context(), 0, &steps{}, func(ctx context.Context, index uint64) (bool, uint64, error) {
 		cluster = clusters[len(received)]
-		a, err := c.Get(ctx, "/v1/x", selfapi.Options{Index: index, Wait: time.Minute}, nil)
+		a, err := c.Get(ctx, "/v1/x", client.Options{Index: index, Wait: time.Minute}, nil)
 		return true, a.Index, err
 	}) {
 		if err != nil {

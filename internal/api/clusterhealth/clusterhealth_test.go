@@ -48,28 +48,28 @@ func TestReadServices(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		agent       agent
-		level       clusterstate.Level
+		level       health.Level
 		text        string
 		maintenance string
 	}{
-		{"nothing fails", agent{checks: "[]"}, clusterstate.OK, "no check fails", ""},
-		{"no instance left", agent{checks: "[" + web + "," + db + "]", services: `[{"Name":"web","Critical":1},{"Name":"db","Critical":1,"Passing":2}]`}, clusterstate.Critical, "web has no healthy instance, 2 checks fail", ""},
-		{"others are left", agent{checks: "[" + db + "]", services: `[{"Name":"db","Critical":1,"Warning":1}]`}, clusterstate.Warning, "1 check fails", ""},
+		{"nothing fails", agent{checks: "[]"}, health.OK, "no check fails", ""},
+		{"no instance left", agent{checks: "[" + web + "," + db + "]", services: `[{"Name":"web","Critical":1},{"Name":"db","Critical":1,"Passing":2}]`}, health.Critical, "web has no healthy instance, 2 checks fail", ""},
+		{"others are left", agent{checks: "[" + db + "]", services: `[{"Name":"db","Critical":1,"Warning":1}]`}, health.Warning, "1 check fails", ""},
 		{
 			"a node in maintenance with a failing check", agent{checks: `[{"Node":"n1","CheckID":"_node_maintenance"},` + web + "]", services: `[{"Name":"web","Critical":1,"Maintenance":1}]`},
-			clusterstate.OK, "no check fails", "n1",
+			health.OK, "no check fails", "n1",
 		},
 		{
 			"a service in maintenance, another one on its node fails",
 			agent{checks: `[{"Node":"n1","CheckID":"_service_maintenance:web","ServiceID":"web"},` + web + `,{"Node":"n1","CheckID":"db","ServiceID":"db"}]`, services: `[{"Name":"db","Critical":1},{"Name":"web","Critical":1,"Maintenance":1}]`},
-			clusterstate.Critical, "db has no healthy instance, 1 check fails", "web on n1",
+			health.Critical, "db has no healthy instance, 1 check fails", "web on n1",
 		},
-		{"the only node of a service has failed", agent{checks: `[{"Node":"n1","CheckID":"serfHealth"}]`, services: `[{"Name":"a","Critical":1},{"Name":"b","Critical":1}]`}, clusterstate.Critical, "2 services have no healthy instance (a, b)", ""},
-		{"an agent that does not count instances", agent{checks: "[" + web + "]"}, clusterstate.Warning, "1 check fails", ""},
+		{"the only node of a service has failed", agent{checks: `[{"Node":"n1","CheckID":"serfHealth"}]`, services: `[{"Name":"a","Critical":1},{"Name":"b","Critical":1}]`}, health.Critical, "2 services have no healthy instance (a, b)", ""},
+		{"an agent that does not count instances", agent{checks: "[" + web + "]"}, health.Warning, "1 check fails", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s, err := ReadServices(t.Context(), c.agent.get, clusterstate.Gaps{})
+			s, err := ReadServices(t.Context(), c.agent.get, health.Gaps{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -108,11 +108,11 @@ func TestTheNextLeaderIsAwaited(t *testing.T) {
 
 func TestTimes(t *testing.T) {
 	const path, at = "/v1/ctl/changes?kind=member,leader", `{"Time":"2026-01-31T08:00:`
-	server := func(name string) *clusterstate.Server { return &clusterstate.Server{Node: name} }
+	server := func(name string) *health.Server { return &health.Server{Node: name} }
 	for _, c := range []struct {
 		name    string
 		changes string
-		leader  *clusterstate.Server
+		leader  *health.Server
 		time    string
 		missing string
 	}{
@@ -124,7 +124,7 @@ func TestTimes(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := &Servers{Leader: c.leader}
-			s.Missing = []*clusterstate.Server{server("s2")}
+			s.Missing = []*health.Server{server("s2")}
 			s.ReadTimes(t.Context(), agent{path: `{"Now":"2026-01-31T08:01:00Z","Changes":[` + c.changes + `]}`}.get)
 			if got := strings.Join(s.Lacking(), ", "); For(s.LeaderFor) != c.time || got != c.missing {
 				t.Errorf("leader%s, missing %s; want%s, %s", For(s.LeaderFor), got, c.time, c.missing)
@@ -140,7 +140,7 @@ func TestFailures(t *testing.T) {
 	s, err := ReadServices(t.Context(), agent{
 		"/v1/health/state/critical?stale": checks, "/v1/ctl/services?stale": `[{"Name":"web","Critical":1}]`,
 		"/v1/ctl/critical?stale": `[{"Node":"n1","CheckID":"w","Seconds":245}]`,
-	}.get, clusterstate.Gaps{})
+	}.get, health.Gaps{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,10 +21,10 @@ type Scope struct {
 
 // ReadGaps determines why the catalog's data in scope may be incomplete or wrong. hasLeader is false if the cluster
 // has no leader. It needs no permission and no leader. A failed request is a gap itself, see Gaps.Error.
-func ReadGaps(ctx context.Context, send Send, scope Scope, hasLeader bool) clusterstate.Gaps {
+func ReadGaps(ctx context.Context, send Send, scope Scope, hasLeader bool) health.Gaps {
 	visibility, err := readVisibility(ctx, send, scope)
 	unsynced, syncErr := readUnsynced(ctx, send.Get, scope)
-	gaps := clusterstate.Gaps{Unsynced: unsynced, NoLeader: !hasLeader}
+	gaps := health.Gaps{Unsynced: unsynced, NoLeader: !hasLeader}
 	if scope.Service != "" {
 		gaps = gaps.OfService(scope.Service)
 	}
@@ -36,10 +36,10 @@ func ReadGaps(ctx context.Context, send Send, scope Scope, hasLeader bool) clust
 }
 
 // ReadCurrentGaps is ReadGaps for callers that do not know whether there is a leader.
-func ReadCurrentGaps(ctx context.Context, send Send, scope Scope) clusterstate.Gaps {
+func ReadCurrentGaps(ctx context.Context, send Send, scope Scope) health.Gaps {
 	var leader string
 	if err := send.Get(ctx, "/v1/status/leader", &leader); err != nil {
-		return clusterstate.Gaps{Error: err.Error()}
+		return health.Gaps{Error: err.Error()}
 	}
 	return ReadGaps(ctx, send, scope, leader != "")
 }
@@ -49,7 +49,7 @@ const recheckInterval = 2 * time.Second
 
 // Query calls read, which reads the data in scope with q, and returns the gaps of that data. It changes q to allow a
 // stale read if there is no leader. The error is that of read.
-func Query(send Send, scope Scope, q *api.QueryOptions, read func() error) (clusterstate.Gaps, error) {
+func Query(send Send, scope Scope, q *api.QueryOptions, read func() error) (health.Gaps, error) {
 	scope.Datacenter = q.Datacenter
 	gaps := ReadCurrentGaps(q.Context(), send, scope)
 	q.AllowStale = q.AllowStale || gaps.NoLeader
@@ -65,7 +65,7 @@ func Query(send Send, scope Scope, q *api.QueryOptions, read func() error) (clus
 	return ReadCurrentGaps(q.Context(), send, scope), nil
 }
 
-func readVisibility(ctx context.Context, send Send, scope Scope) (v clusterstate.Visibility, err error) {
+func readVisibility(ctx context.Context, send Send, scope Scope) (v health.Visibility, err error) {
 	path := "/v1/ctl/visibility?stale"
 	switch {
 	case scope.Service != "":
@@ -81,7 +81,7 @@ func readVisibility(ctx context.Context, send Send, scope Scope) (v clusterstate
 
 // inferVisibility is readVisibility for Consul agents. They flag filtered results only if the request has a token, so
 // it also tests the rules for the names in scope. The empty name matches only a rule for all names.
-func inferVisibility(ctx context.Context, send Send, scope Scope) (v clusterstate.Visibility, err error) {
+func inferVisibility(ctx context.Context, send Send, scope Scope) (v health.Visibility, err error) {
 	type permission struct {
 		Resource, Segment, Access string
 		Allow                     bool `json:",omitempty"`
@@ -119,7 +119,7 @@ func inferVisibility(ctx context.Context, send Send, scope Scope) (v clusterstat
 }
 
 // readUnsynced returns the registrations of the queried agent that the catalog rejects. Consul agents report none.
-func readUnsynced(ctx context.Context, get Get, scope Scope) ([]clusterstate.Unsynced, error) {
+func readUnsynced(ctx context.Context, get Get, scope Scope) ([]health.Unsynced, error) {
 	var blocked []struct {
 		Node, ServiceID, ServiceName, CheckID, Reason string
 		OutOfSync                                     bool
@@ -127,10 +127,10 @@ func readUnsynced(ctx context.Context, get Get, scope Scope) ([]clusterstate.Uns
 	if err := get(ctx, "/v1/ctl/blocked", &blocked); err != nil && !hasStatus(err, http.StatusNotFound) {
 		return nil, err
 	}
-	var list []clusterstate.Unsynced
+	var list []health.Unsynced
 	for _, b := range blocked {
 		if b.OutOfSync {
-			list = append(list, clusterstate.Unsynced{
+			list = append(list, health.Unsynced{
 				Node:    b.Node,
 				Service: cmp.Or(b.ServiceName, b.ServiceID),
 				Check:   b.CheckID,

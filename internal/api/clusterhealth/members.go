@@ -32,7 +32,7 @@ func Members(client *api.Client, q *api.QueryOptions) ([]*api.AgentMember, error
 	if err != nil {
 		return nil, err
 	}
-	there.Filter = `CheckID == "` + clusterstate.SerfHealth + `"`
+	there.Filter = `CheckID == "` + health.SerfHealth + `"`
 	checks, _, err := client.Health().State(api.HealthAny, &there)
 	if err != nil {
 		return nil, err

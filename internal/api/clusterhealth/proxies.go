@@ -12,7 +12,7 @@ import (
 
 // FailingProxies returns a phrase about the sidecar proxies of a service that have a critical check of their own, or "" if
 // it sees none. It only adds to a verdict about the instances, so it ignores proxies that it cannot read.
-func FailingProxies(ctx context.Context, get Get, service string, gaps clusterstate.Gaps) string {
+func FailingProxies(ctx context.Context, get Get, service string, gaps health.Gaps) string {
 	path := "/v1/health/connect/" + url.PathEscape(service)
 	if gaps.NoLeader {
 		path += "?stale"

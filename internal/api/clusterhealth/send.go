@@ -26,7 +26,7 @@ func (send Send) Get(ctx context.Context, path string, out any) error {
 	return err
 }
 
-// Do sends a request and returns the response, whatever its status, like the method of a selfapi.Transport.
+// Do sends a request and returns the response, whatever its status, like the method of a client.Transport.
 type Do func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error)
 
 // Over returns a Send that uses do.

@@ -22,11 +22,11 @@ const alive = 1
 
 // Servers is the state of the voting servers.
 type Servers struct {
-	clusterstate.Servers
+	health.Servers
 	// Raft lists the servers of the Raft configuration.
-	Raft []*clusterstate.Server
+	Raft []*health.Server
 	// Leader is the leader; nil if there is none.
-	Leader *clusterstate.Server
+	Leader *health.Server
 
 	// Set by ReadTimes; 0 is unknown.
 
@@ -60,16 +60,16 @@ func ReadServers(ctx context.Context, get Get, members []*api.AgentMember, filte
 	// decides.
 	_ = get(ctx, "/v1/operator/autopilot/configuration?stale", &settings)
 
-	pool := make([]clusterstate.Member, len(members))
+	pool := make([]health.Member, len(members))
 	for i, m := range members {
-		pool[i] = clusterstate.Member{Name: m.Name, Alive: m.Status == alive, Tags: m.Tags}
+		pool[i] = health.Member{Name: m.Name, Alive: m.Status == alive, Tags: m.Tags}
 	}
 	read := func(ctx context.Context, path string) (*Servers, error) {
-		var raft struct{ Servers []*clusterstate.Server }
+		var raft struct{ Servers []*health.Server }
 		if err := get(ctx, path, &raft); err != nil {
 			return nil, err
 		}
-		return newServers(clusterstate.Judge(raft.Servers, pool, settings.MinQuorum, filtered), raft.Servers), nil
+		return newServers(health.Judge(raft.Servers, pool, settings.MinQuorum, filtered), raft.Servers), nil
 	}
 	s, err := readEither(ctx, read, leader)
 	if err != nil {
@@ -80,7 +80,7 @@ func ReadServers(ctx context.Context, get Get, members []*api.AgentMember, filte
 		if err := get(ctx, "/v1/status/leader?stale", &address); err != nil {
 			return s, nil // the state is known, except for the leader
 		}
-		s.setLeader(func(p *clusterstate.Server) bool { return p.Address == address })
+		s.setLeader(func(p *health.Server) bool { return p.Address == address })
 		if s.Leader == nil {
 			backoff.Pause(ctx, electionPause)
 		}
@@ -136,15 +136,15 @@ func readEither(ctx context.Context, read func(context.Context, string) (*Server
 }
 
 // newServers returns the state with the leader that the servers report.
-func newServers(judged *clusterstate.Servers, raft []*clusterstate.Server) *Servers {
+func newServers(judged *health.Servers, raft []*health.Server) *Servers {
 	s := &Servers{Servers: *judged, Raft: raft}
-	s.setLeader(func(p *clusterstate.Server) bool { return p.Leader })
+	s.setLeader(func(p *health.Server) bool { return p.Leader })
 	return s
 }
 
 // setLeader sets the leader to the server for which is returns true, unless that one does not run: the
 // others report it for a moment after its end.
-func (s *Servers) setLeader(is func(*clusterstate.Server) bool) {
+func (s *Servers) setLeader(is func(*health.Server) bool) {
 	for _, p := range s.Raft {
 		if is(p) && !slices.Contains(s.Missing, p) {
 			s.Leader = p

@@ -14,7 +14,7 @@ import (
 
 // Services is the state of the services with the reasons of failures.
 type Services struct {
-	clusterstate.Services
+	health.Services
 	// Failures contains a failing check of each service without a healthy instance, then all others.
 	Failures []Failure
 }
@@ -36,14 +36,14 @@ func (f Failure) String() string {
 
 // ReadServices reads and judges the state of the services. It accepts that of any server, because
 // there may be no leader. gaps are those of the whole datacenter.
-func ReadServices(ctx context.Context, get Get, gaps clusterstate.Gaps) (*Services, error) {
+func ReadServices(ctx context.Context, get Get, gaps health.Gaps) (*Services, error) {
 	var failures []Failure
 	if err := get(ctx, "/v1/health/state/critical?stale", &failures); err != nil {
 		return nil, err
 	}
 	var down []string
 	if len(failures) > 0 {
-		var services []clusterstate.Service
+		var services []health.Service
 		err := get(ctx, "/v1/ctl/services?stale", &services)
 		// Consul's agents do not count instances.
 		if err != nil && !hasStatus(err, http.StatusNotFound) {
@@ -55,11 +55,11 @@ func ReadServices(ctx context.Context, get Get, gaps clusterstate.Gaps) (*Servic
 			}
 		}
 	}
-	checks := make([]clusterstate.Check, len(failures))
+	checks := make([]health.Check, len(failures))
 	for i, f := range failures {
-		checks[i] = clusterstate.Check{Node: f.Node, CheckID: f.CheckID, ServiceID: f.ServiceID}
+		checks[i] = health.Check{Node: f.Node, CheckID: f.CheckID, ServiceID: f.ServiceID}
 	}
-	s := &Services{Services: *clusterstate.JudgeServices(slices.Values(checks), gaps.ConfirmDown(down), gaps)}
+	s := &Services{Services: *health.JudgeServices(slices.Values(checks), gaps.ConfirmDown(down), gaps)}
 	if s.Failing > 0 {
 		s.Failures = s.sorted(failures)
 		readSeconds(ctx, get, s.Failures)
@@ -73,7 +73,7 @@ func (s *Services) sorted(all []Failure) []Failure {
 	shown := map[string]bool{}
 	for _, f := range all {
 		switch {
-		case f.CheckID == clusterstate.SerfHealth || s.Expected(f.Node, f.ServiceID):
+		case f.CheckID == health.SerfHealth || s.Expected(f.Node, f.ServiceID):
 		case slices.Contains(s.Down, f.ServiceName) && !shown[f.ServiceName]:
 			shown[f.ServiceName] = true
 			first = append(first, f)

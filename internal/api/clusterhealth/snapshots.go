@@ -8,8 +8,8 @@ import (
 )
 
 // ReadSnapshots reads the state of the scheduled snapshots from the leader. Agents of Consul schedule none.
-func ReadSnapshots(ctx context.Context, get Get) (*clusterstate.Snapshots, error) {
-	s := &clusterstate.Snapshots{}
+func ReadSnapshots(ctx context.Context, get Get) (*health.Snapshots, error) {
+	s := &health.Snapshots{}
 	err := get(ctx, "/v1/ctl/snapshots", s)
 	if hasStatus(err, http.StatusNotFound) {
 		return s, nil

@@ -1,4 +1,4 @@
-package clusterstate
+package health
 
 // DatacentersPath is the route of the states of all datacenters. Agents of Consul do not have it.
 const DatacentersPath = "/v1/ctl/datacenters"

@@ -1,9 +1,9 @@
-// Package clusterstate evaluates the health of a cluster: whether the servers have a quorum and how many of them may
+// Package health evaluates the health of a cluster: whether the servers have a quorum and how many of them may
 // fail, which services have no healthy instance, and whether the data permits a verdict at all.
 //
 // `ctl health`, `check`, `doctor` and `why`, the dashboard and the web UI take their verdicts from it. Data with
 // [Gaps] is never OK. The package works on plain values; package clusterhealth reads them.
-package clusterstate
+package health
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package clusterstate
+package health
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package kvmirror
+package mirror
 
 import (
 	"context"
@@ -53,7 +53,7 @@ type epoch struct {
 	restore string // the index of its last restore; empty if there was none
 }
 
-func epochOf(a *selfapi.Answer) epoch {
+func epochOf(a *client.Answer) epoch {
 	cluster, _, _ := strings.Cut(a.Header.Get(lineageapi.Header), ",")
 	return epoch{cluster, a.Header.Get(restoreHeader)}
 }
@@ -61,7 +61,7 @@ func epochOf(a *selfapi.Answer) epoch {
 // copier makes the keys of the target equal to those of the source. Only awaitTargetRestore may be called concurrently.
 type copier struct {
 	Spec
-	api *selfapi.Client
+	api *client.Client
 	log *slog.Logger
 	// dry counts the changes without making them.
 	dry  bool
@@ -90,7 +90,7 @@ type copier struct {
 
 // read calls each with the keys below prefix that o selects, in pages: of entries, or of names if o has "keys". It fails if
 // the token may not read all of them: missing keys would be deleted.
-func read[T entry | string](ctx context.Context, c *copier, datacenter, prefix string, o selfapi.Options, each func(page []T, first bool, total int, index uint64) error) error {
+func read[T entry | string](ctx context.Context, c *copier, datacenter, prefix string, o client.Options, each func(page []T, first bool, total int, index uint64) error) error {
 	o.Datacenter, o.Token = datacenter, c.Token
 	for first := true; ; first = false {
 		var page []T
@@ -144,17 +144,17 @@ func (c *copier) checkSource(now epoch) error {
 func (c *copier) awaitTargetRestore(ctx context.Context) {
 	// A restore ends every blocking query. One for a single key, which usually does not exist, rarely ends otherwise.
 	ask := func(ctx context.Context, index uint64) (epoch, uint64, error) {
-		answer, err := c.get(ctx, c.Target, selfapi.Options{Token: c.Token, Index: index, Wait: waitTime}, nil)
+		answer, err := c.get(ctx, c.Target, client.Options{Token: c.Token, Index: index, Wait: waitTime}, nil)
 		return epochOf(&answer), answer.Index, err
 	}
-	for now, err := range selfapi.Watch(ctx, 0, backoff.New(minPause, maxPause), ask) {
+	for now, err := range client.Watch(ctx, 0, backoff.New(minPause, maxPause), ask) {
 		if read := c.target.Load(); err == nil && read != nil && *read != now {
 			return
 		}
 	}
 }
 
-func (c *copier) get(ctx context.Context, prefix string, o selfapi.Options, into any) (selfapi.Answer, error) {
+func (c *copier) get(ctx context.Context, prefix string, o client.Options, into any) (client.Answer, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitTime+answerTime, failure.New(failure.Timeout, "the datacenter did not answer in time"))
 	defer cancel()
 	path := (&url.URL{Path: "/v1/kv/" + prefix}).EscapedPath()
@@ -167,7 +167,7 @@ func (c *copier) get(ctx context.Context, prefix string, o selfapi.Options, into
 	case err != nil && ctx.Err() != nil:
 		return answer, context.Cause(ctx)
 	}
-	return answer, selfapi.TextOnly(err)
+	return answer, client.TextOnly(err)
 }
 
 // sync waits until the source has changed, and copies the changes. The first time, or after reset, it compares all keys.
@@ -190,7 +190,7 @@ func (c *copier) syncEpoch(ctx context.Context) error {
 		}
 		c.index = 0
 	}
-	o := selfapi.Options{Index: c.index, Wait: waitTime, Query: url.Values{"recurse": {""}, "since": {strconv.FormatUint(c.index, 10)}}}
+	o := client.Options{Index: c.index, Wait: waitTime, Query: url.Values{"recurse": {""}, "since": {strconv.FormatUint(c.index, 10)}}}
 	if c.failed {
 		o.Index = 0 // the source may be another cluster now, for which the index means nothing
 	}
@@ -237,7 +237,7 @@ func (c *copier) reset() {
 func (c *copier) readTarget(ctx context.Context) error {
 	copied := map[string]uint64{}
 	var seen uint64
-	o := selfapi.Options{Query: url.Values{"recurse": {""}, "since": {"0"}}}
+	o := client.Options{Query: url.Values{"recurse": {""}, "since": {"0"}}}
 	err := read(ctx, c, "", c.Target, o, func(page []entry, first bool, _ int, at uint64) error {
 		if first {
 			seen = at
@@ -260,7 +260,7 @@ func (c *copier) checkTarget(ctx context.Context) error {
 		return nil
 	}
 	seen, differs := c.seen, false
-	o := selfapi.Options{Query: url.Values{"recurse": {""}, "since": {strconv.FormatUint(c.seen, 10)}}}
+	o := client.Options{Query: url.Values{"recurse": {""}, "since": {strconv.FormatUint(c.seen, 10)}}}
 	err := read(ctx, c, "", c.Target, o, func(page []entry, first bool, total int, at uint64) error {
 		if first {
 			seen = at
@@ -289,7 +289,7 @@ func (c *copier) hash(e *entry) uint64 {
 // deleteOthers deletes the copies of keys that the source does not have.
 func (c *copier) deleteOthers(ctx context.Context, refused *refusals) error {
 	exists := map[string]bool{}
-	o := selfapi.Options{Query: url.Values{"keys": {""}, "since": {"0"}}}
+	o := client.Options{Query: url.Values{"keys": {""}, "since": {"0"}}}
 	err := read(ctx, c, c.Datacenter, c.Prefix, o, func(names []string, _ bool, _ int, _ uint64) error {
 		for _, name := range names {
 			exists[strings.TrimPrefix(name, c.Prefix)] = true
@@ -432,18 +432,18 @@ func (c *copier) send(ctx context.Context, operations []operation) error {
 	defer cancel()
 	if first := &operations[0]; first.Verb == "set" && first.size() > batchBytes {
 		path := (&url.URL{Path: "/v1/kv/" + first.Key}).EscapedPath()
-		_, err := c.api.Put(ctx, path, selfapi.Options{Token: c.Token, Query: url.Values{"flags": {strconv.FormatUint(first.Flags, 10)}}}, json.RawMessage(first.Value), nil)
-		return selfapi.TextOnly(err)
+		_, err := c.api.Put(ctx, path, client.Options{Token: c.Token, Query: url.Values{"flags": {strconv.FormatUint(first.Flags, 10)}}}, json.RawMessage(first.Value), nil)
+		return client.TextOnly(err)
 	}
 	type kv struct{ KV operation }
 	body := make([]kv, len(operations))
 	for i := range operations {
 		body[i].KV = operations[i]
 	}
-	answer, err := c.api.Put(ctx, "/v1/txn", selfapi.Options{Token: c.Token}, body, nil)
+	answer, err := c.api.Put(ctx, "/v1/txn", client.Options{Token: c.Token}, body, nil)
 	var reasons struct{ Errors []struct{ What string } }
 	if err != nil && json.Unmarshal(answer.Body, &reasons) == nil && len(reasons.Errors) > 0 {
 		return failure.New(failure.KindOf(err), reasons.Errors[0].What)
 	}
-	return selfapi.TextOnly(err)
+	return client.TextOnly(err)
 }

@@ -1,4 +1,4 @@
-// Package kvmirror copies keys of one datacenter to another, and keeps the copies up to date.
+// Package mirror copies keys of one datacenter to another, and keeps the copies up to date.
 //
 //	datacenter dc1, config/a  >  this datacenter, config/a
 //
@@ -14,7 +14,7 @@
 //   - After a restore in either datacenter, all keys are compared at once.
 //   - After the first comparison, only changed keys are transferred. All keys are compared again after [compareEvery], so
 //     that copies that were changed by hand are corrected. Until then, the state contains a lag.
-package kvmirror
+package mirror
 
 import (
 	"context"
@@ -79,12 +79,12 @@ func (s *State) Lag(now time.Time) time.Duration {
 type Mirror struct {
 	copier copier
 	log    *slog.Logger
-	state  signal.Value[State]
+	state  watchable.Value[State]
 }
 
 // New returns a mirror whose target is the datacenter of the agent that api belongs to. With dry, it only counts the
 // changes that it would make.
-func New(spec Spec, api *selfapi.Client, dry bool, log *slog.Logger) *Mirror {
+func New(spec Spec, api *client.Client, dry bool, log *slog.Logger) *Mirror {
 	m := &Mirror{log: log.With("datacenter", spec.Datacenter, "prefix", spec.Prefix, "target", spec.Target)}
 	m.copier = copier{Spec: spec, api: api, log: m.log, dry: dry, seed: maphash.MakeSeed(), changed: m.behind}
 	m.state.Set(State{Spec: spec, Behind: time.Now()})
@@ -187,17 +187,17 @@ func (m *Mirror) follow(ctx context.Context) {
 // Mirrors runs the mirrors of an agent's configuration while it leads. Its methods may be called concurrently, except
 // for Run.
 type Mirrors struct {
-	api    *selfapi.Client
+	api    *client.Client
 	log    *slog.Logger
-	wanted signal.Value[[]Spec]
+	wanted watchable.Value[[]Spec]
 
 	mu      sync.Mutex
 	running []*Mirror // in the order of the configuration
 }
 
 // NewMirrors returns Mirrors without any.
-func NewMirrors(api selfapi.Transport, log *slog.Logger) *Mirrors {
-	return &Mirrors{api: selfapi.New(api), log: log.With(logging.KeyComponent, "agent.kv_mirrors")}
+func NewMirrors(api client.Transport, log *slog.Logger) *Mirrors {
+	return &Mirrors{api: client.New(api), log: log.With(logging.KeyComponent, "agent.kv_mirrors")}
 }
 
 // Set replaces the mirrors. Those that do not change continue.

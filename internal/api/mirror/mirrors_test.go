@@ -1,4 +1,4 @@
-package kvmirror_test
+package mirror_test
 
 import (
 	"cmp"
@@ -78,10 +78,10 @@ func (d *datacenter) AllowPrefix(_ authz.Resource, prefix string, _ authz.Access
 }
 
 func newDatacenter(t *testing.T) *datacenter {
-	d := &datacenter{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), txn.Module(), cluster.Module(), lineage.Module()), index: 10}
+	d := &datacenter{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), txn.Module(), clusterinfo.Module(), lineage.Module()), index: 10}
 	d.hidden.Store("")
-	storetest.Apply(t, d.db, 1, cluster.TypeChange, &cluster.Change{ID: uuid.NewString(), Format: lineage.Format})
-	deps := edge.Deps{DB: d.db, Reader: query.New(query.Config{DB: d.db, Freshness: d, DefaultWait: 5 * time.Minute, MaxWait: 10 * time.Minute}), Applier: d, Authz: d}
+	storetest.Apply(t, d.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: uuid.NewString(), Format: lineage.Format})
+	deps := endpoint.Deps{DB: d.db, Reader: query.New(query.Config{DB: d.db, Freshness: d, DefaultWait: 5 * time.Minute, MaxWait: 10 * time.Minute}), Applier: d, Authz: d}
 	routes := slices.Concat(kvapi.New(deps, kvapi.Config{MaxValueBytes: 1 << 20}).Routes, txnapi.New(deps, txnapi.Config{MaxOps: 64, MaxBytes: 512 << 10, MaxValueBytes: 1 << 20}).Routes)
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: d, Lineage: lineageapi.Precondition(d.db, d.ReadBarrier)})
 	if err != nil {
@@ -138,7 +138,7 @@ func (p *pair) Do(ctx context.Context, method, path string, q url.Values, body [
 			return 0, nil, nil, failure.New(failure.NoServer, "Remote DC has no server currently reachable")
 		}
 	}
-	status, header, answer, err := selfapi.InProcess(to.mux.Do).Do(ctx, method, path, q, body)
+	status, header, answer, err := client.InProcess(to.mux.Do).Do(ctx, method, path, q, body)
 	if to == p.there {
 		p.reads.Add(int64(len(answer)))
 	}
@@ -172,8 +172,8 @@ func TestMirrors(t *testing.T) {
 			}
 		}
 
-		m := kvmirror.NewMirrors(p, slog.New(slog.DiscardHandler))
-		m.Set([]kvmirror.Spec{{Datacenter: "there", Prefix: "config/", Target: "copy/"}})
+		m := mirror.NewMirrors(p, slog.New(slog.DiscardHandler))
+		m.Set([]mirror.Spec{{Datacenter: "there", Prefix: "config/", Target: "copy/"}})
 		lead := func() (stop func()) {
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 1)
@@ -295,7 +295,7 @@ func TestRefusedKeys(t *testing.T) {
 		p.there.put("a/2", "2")
 		p.there.put("a/3", "3")
 		p.here.fixed = "a/2"
-		m := kvmirror.New(kvmirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, selfapi.New(p), false, slog.New(slog.DiscardHandler))
+		m := mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(p), false, slog.New(slog.DiscardHandler))
 		err := m.Sync(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "write a/2: Permission denied") {
 			t.Errorf("error %v", err)
@@ -311,7 +311,7 @@ func TestDryRun(t *testing.T) {
 	p := &pair{here: newDatacenter(t), there: newDatacenter(t)}
 	p.there.put("a/1", "1")
 	p.here.put("a/2", "2")
-	m := kvmirror.New(kvmirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, selfapi.New(p), true, slog.New(slog.DiscardHandler))
+	m := mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(p), true, slog.New(slog.DiscardHandler))
 	if err := m.Sync(t.Context()); err != nil {
 		t.Fatal(err)
 	}

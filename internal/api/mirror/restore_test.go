@@ -1,4 +1,4 @@
-package kvmirror_test
+package mirror_test
 
 import (
 	"fmt"
@@ -30,11 +30,11 @@ func (d *datacenter) restore(snapshot []byte) {
 }
 
 // newMirror returns a mirror of the prefix a/ that stores its pin here, like that of a new leader.
-func (p *pair) newMirror() *kvmirror.Mirror {
+func (p *pair) newMirror() *mirror.Mirror {
 	log := slog.New(slog.DiscardHandler)
-	state := func() (*store.DB, edge.Applier) { return p.here.db, p.here }
+	state := func() (*store.DB, endpoint.Applier) { return p.here.db, p.here }
 	guard := lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: "here", State: state, Logger: log})
-	return kvmirror.New(kvmirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, selfapi.New(guard.Replicate(p)), false, log)
+	return mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(guard.Replicate(p)), false, log)
 }
 
 // wantSoon checks the keys of the target after two seconds.

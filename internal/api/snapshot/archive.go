@@ -1,11 +1,11 @@
-// Package archive reads and writes backups of a cluster's state: the file that GET /v1/snapshot returns.
+// Package snapshot reads and writes backups of a cluster's state: the file that GET /v1/snapshot returns.
 //
 // An archive is a gzip file with a tar file of three members: meta.json, state.bin with the state, and
 // SHA256SUMS with the hashes of both, in the format of sha256sum. Archives of Consul have the same members,
 // but another encoding of the state.
 //
 // Source: the public documentation of snapshots, and archives of Consul.
-package archive
+package snapshot
 
 import (
 	"archive/tar"

@@ -1,4 +1,4 @@
-package archive
+package snapshot
 
 import (
 	"archive/tar"

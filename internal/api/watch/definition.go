@@ -92,7 +92,7 @@ func Parse(text []byte, shell string, output func(text string)) (*Definition, er
 	case len(d.Args) > 0:
 		def.Handler = &loggedProgram{d.Args, output}
 	case d.Handler != "":
-		def.Handler = &loggedProgram{program.Shell(shell, d.Handler), output}
+		def.Handler = &loggedProgram{subprocess.Shell(shell, d.Handler), output}
 	default:
 		return nil, errors.New(`a watch needs a handler: "args", or "handler_type": "http" with "http_handler_config"`)
 	}
@@ -110,7 +110,7 @@ type loggedProgram struct {
 
 // Handle implements Handler.
 func (l *loggedProgram) Handle(ctx context.Context, c Change) error {
-	tail := program.NewTail(maxOutput)
+	tail := subprocess.NewTail(maxOutput)
 	err := (&Program{Args: l.args, Stdout: tail, Stderr: tail}).Handle(ctx, c)
 	l.output(tail.String())
 	return err
@@ -124,7 +124,7 @@ type loggedPost struct {
 
 // Handle implements Handler.
 func (p *loggedPost) Handle(ctx context.Context, c Change) error {
-	tail := program.NewTail(maxOutput)
+	tail := subprocess.NewTail(maxOutput)
 	post := p.Post
 	post.Body = tail
 	err := post.Handle(ctx, c)

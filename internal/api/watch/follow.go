@@ -35,7 +35,7 @@ const (
 	maxPause  = 3 * time.Minute
 )
 
-// pauses counts the failures in a row. It implements selfapi.Pauses.
+// pauses counts the failures in a row. It implements client.Pauses.
 type pauses int
 
 // pause returns the pause before the next request if the current one fails.
@@ -44,34 +44,34 @@ func (p *pauses) pause() time.Duration {
 	return min(pauseStep*n*n, maxPause)
 }
 
-// Next implements selfapi.Pauses.
+// Next implements client.Pauses.
 func (p *pauses) Next() time.Duration {
 	d := p.pause()
 	*p++
 	return d
 }
 
-// Reset implements selfapi.Pauses.
+// Reset implements client.Pauses.
 func (p *pauses) Reset() { *p = 0 }
 
 // Get returns the current content.
-func (p *Plan) Get(ctx context.Context, t selfapi.Transport) (Change, error) {
-	c, _, err := p.ask(ctx, selfapi.New(t), selfapi.Options{})
+func (p *Plan) Get(ctx context.Context, t client.Transport) (Change, error) {
+	c, _, err := p.ask(ctx, client.New(t), client.Options{})
 	return c, err
 }
 
 // Follow calls fire with the current content, and again after every change, one call at a
 // time. It calls failed after each failed request, with the pause before the next. It
 // returns when ctx ends or one of the functions fails, with that error.
-func (p *Plan) Follow(ctx context.Context, t selfapi.Transport, fire func(context.Context, Change) error, failed func(err error, pause time.Duration) error) error {
+func (p *Plan) Follow(ctx context.Context, t client.Transport, fire func(context.Context, Change) error, failed func(err error, pause time.Duration) error) error {
 	var (
-		api      = selfapi.New(t)
+		api      = client.New(t)
 		failures pauses
 		last     []byte
 		position string // Index of the last change
 	)
 	ask := func(ctx context.Context, index uint64) (Change, uint64, error) {
-		from := selfapi.Options{Index: index, Wait: wait}
+		from := client.Options{Index: index, Wait: wait}
 		switch {
 		case index == 0:
 		case p.byHash():
@@ -86,7 +86,7 @@ func (p *Plan) Follow(ctx context.Context, t selfapi.Transport, fire func(contex
 		position = c.Index
 		return c, at, err
 	}
-	for c, err := range selfapi.Watch(ctx, 0, &failures, ask) {
+	for c, err := range client.Watch(ctx, 0, &failures, ask) {
 		if err != nil {
 			if err := failed(err, failures.pause()); err != nil {
 				return err
@@ -108,12 +108,12 @@ func (p *Plan) Follow(ctx context.Context, t selfapi.Transport, fire func(contex
 
 // ask sends one request, which waits for a change as from specifies, and returns the index
 // for the next request. It is 1 if positions have no order: hashes, and the indexes of events.
-func (p *Plan) ask(ctx context.Context, api *selfapi.Client, from selfapi.Options) (Change, uint64, error) {
+func (p *Plan) ask(ctx context.Context, api *client.Client, from client.Options) (Change, uint64, error) {
 	path, o := p.request()
 	o.Index, o.Hash, o.Wait = from.Index, from.Hash, from.Wait
 	answer, err := api.Get(ctx, path, o, nil)
 	body := answer.Body
-	if refused, ok := errors.AsType[*selfapi.StatusError](err); ok {
+	if refused, ok := errors.AsType[*client.StatusError](err); ok {
 		if refused.Status != http.StatusNotFound || p.Type != "key" && p.Type != "keyprefix" && !p.byHash() {
 			return Change{}, 0, failure.Newf(failure.KindOf(err), "Unexpected response code: %d (%s)", refused.Status, refused.Text) // Consul's text
 		}

@@ -39,7 +39,7 @@ const outputDelay = 100 * time.Millisecond
 // Handle implements Handler.
 func (p *Program) Handle(ctx context.Context, c Change) error {
 	cmd := exec.CommandContext(ctx, p.Args[0], p.Args[1:]...) //nolint:gosec // the user configured this program
-	program.OwnGroup(cmd)
+	subprocess.OwnGroup(cmd)
 	cmd.WaitDelay = outputDelay
 	cmd.Env = append(os.Environ(), "CONSUL_INDEX="+c.Index)
 	cmd.Stdin = bytes.NewReader(append(bytes.Clone(c.Body), '\n'))

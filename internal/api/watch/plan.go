@@ -83,12 +83,12 @@ func (p *Plan) Validate() error {
 func has(words, word string) bool { return strings.Contains(" "+words+" ", " "+word+" ") }
 
 // request returns the path and the options of the request, without those that make it wait.
-func (p *Plan) request() (path string, o selfapi.Options) {
+func (p *Plan) request() (path string, o client.Options) {
 	q := url.Values{}
 	if p.Filter != "" {
 		q.Set("filter", p.Filter)
 	}
-	o = selfapi.Options{Token: p.Token, Datacenter: p.Datacenter, Stale: p.Stale, Query: q}
+	o = client.Options{Token: p.Token, Datacenter: p.Datacenter, Stale: p.Stale, Query: q}
 	switch p.Type {
 	case "key":
 		return "/v1/kv/" + escape(p.Key), o

@@ -194,7 +194,7 @@ func (c *Conn) Do(ctx context.Context, method, path string, query url.Values, bo
 	return c.send(ctx, method, path, query, bytes.NewReader(body))
 }
 
-// Transport is a selfapi.Transport over a Conn, for components of agents that run in a command.
+// Transport is a client.Transport over a Conn, for components of agents that run in a command.
 type Transport struct{ *Conn }
 
 // Do sends a request whose path is percent-encoded, and returns the response, whatever its status. Client must have been

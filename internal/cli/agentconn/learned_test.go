@@ -149,7 +149,7 @@ func TestRedirectsDoNotLeaveTheGivenAgent(t *testing.T) {
 }
 
 func TestOnlyTheCertificateOfAServerGetsTheToken(t *testing.T) {
-	ca, err := issue.NewAuthority(issue.AuthorityOptions{Domain: "consul", Life: time.Hour})
+	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "consul", Life: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,8 +157,8 @@ func TestOnlyTheCertificateOfAServerGetsTheToken(t *testing.T) {
 	if err := os.WriteFile(caFile, ca.CertPEM, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	certificate := func(role issue.Role) *tls.Certificate {
-		cert, key, err := ca.Issue(issue.Options{Role: role, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+	certificate := func(role certgen.Role) *tls.Certificate {
+		cert, key, err := ca.Issue(certgen.Options{Role: role, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -178,11 +178,11 @@ func TestOnlyTheCertificateOfAServerGetsTheToken(t *testing.T) {
 		env  map[string]string
 		want bool
 	}{
-		{"a server", certificate(issue.Server), nil, true},
+		{"a server", certificate(certgen.Server), nil, true},
 		{"plain HTTP", nil, nil, false},
-		{"a client agent", certificate(issue.Client), nil, false},
+		{"a client agent", certificate(certgen.Client), nil, false},
 		{"a client agent that chose the name of a server", automatic, nil, false},
-		{"without verification", certificate(issue.Server), map[string]string{"CONSUL_HTTP_SSL_VERIFY": "false"}, false},
+		{"without verification", certificate(certgen.Server), map[string]string{"CONSUL_HTTP_SSL_VERIFY": "false"}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			host := listen(t, c.cert, http.NotFound)

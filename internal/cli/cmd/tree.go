@@ -1,6 +1,6 @@
-// Package tree assembles all commands of ctl. It is the only package that imports them all; they do
+// Package cmd assembles all commands of ctl. It is the only package that imports them all; they do
 // not import each other.
-package tree
+package cmd
 
 import (
 	stdcontext "context"

@@ -30,7 +30,7 @@ func (l Leadership) same(o Leadership) bool {
 }
 
 // Leadership returns the value that always has the current leader.
-func (n *Node) Leadership() *signal.Value[Leadership] { return &n.leadership }
+func (n *Node) Leadership() *watchable.Value[Leadership] { return &n.leadership }
 
 // TransferLeadership transfers leadership to the server id, or to any other voter if id is empty.
 // It does not try voters that do not respond, because raft would block writes meanwhile. It returns
@@ -49,7 +49,7 @@ func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 type tracker struct {
 	cfg     *Config
 	raft    *raft.Raft
-	value   *signal.Value[Leadership]
+	value   *watchable.Value[Leadership]
 	stalled func() bool // reports that the disk does not respond, so that this server must not lead
 	ended   <-chan struct{}
 	wg      *sync.WaitGroup

@@ -42,7 +42,7 @@ type Node struct {
 	log *slog.Logger
 
 	run        atomic.Pointer[running] // set while Run is ready
-	leadership signal.Value[Leadership]
+	leadership watchable.Value[Leadership]
 	stopped    chan struct{}  // closed when Run stops
 	wg         sync.WaitGroup // goroutines that Run waits for
 

@@ -61,7 +61,7 @@ func (n *Node) HandleTerm(_ context.Context, _ TermRequest) (TermReply, error) {
 type reads struct {
 	cfg        *Config
 	raft       *raft.Raft
-	leadership *signal.Value[Leadership]
+	leadership *watchable.Value[Leadership]
 	elections  *elections
 	addresses  *addresses
 	stopped    <-chan struct{} // closed when the Node stops

@@ -46,7 +46,7 @@ func (c *recovery) complete(l Leadership) bool {
 }
 
 // catchUp waits until barrier succeeds for a read, and then marks the state as complete.
-func (c *recovery) catchUp(ctx context.Context, leadership *signal.Value[Leadership], barrier func(context.Context) (uint64, error)) {
+func (c *recovery) catchUp(ctx context.Context, leadership *watchable.Value[Leadership], barrier func(context.Context) (uint64, error)) {
 	for ctx.Err() == nil {
 		l, changed := leadership.Watch()
 		if l.LeaderID == "" {

@@ -50,7 +50,7 @@ type admission struct {
 	otherPort  string // the port of the servers' other pool; empty if it is that of this one
 	filter     *transport.Filter
 	conflicts  *conflicts
-	others     signal.Value[[]Server] // servers of another cluster that were refused last
+	others     watchable.Value[[]Server] // servers of another cluster that were refused last
 
 	mu   sync.RWMutex
 	self string // gossip address of this agent; empty before the pool runs

@@ -25,7 +25,7 @@ type membership struct {
 	kind    Kind
 	self    string // name of this agent in the pool
 	session atomic.Pointer[session]
-	changes signal.Value[uint64]
+	changes watchable.Value[uint64]
 }
 
 // running returns the session, or an Unavailable error before the pool runs.

@@ -276,7 +276,7 @@ func (p *Pool) LocalMember() Member { return p.members.local() }
 
 // Changes counts changes of members. Read it before [Pool.Members], so that no change is missed. A change of a server counts
 // at once. Changes of client agents that follow each other count together, at most 0.2 ms for each member later.
-func (p *Pool) Changes() *signal.Value[uint64] { return &p.members.changes }
+func (p *Pool) Changes() *watchable.Value[uint64] { return &p.members.changes }
 
 // Previous returns the gossip addresses (host:port) of the members that were alive when this
 // agent last stopped, from its snapshot file.
@@ -311,7 +311,7 @@ func (p *Pool) NameConflicts() []NameConflict { return p.conflicts.list() }
 
 // OtherCluster holds the alive servers of another cluster that this agent refused last, as their
 // gossip tags describe them; nil if there were none. Treat it as read-only.
-func (p *Pool) OtherCluster() *signal.Value[[]Server] { return &p.admission.others }
+func (p *Pool) OtherCluster() *watchable.Value[[]Server] { return &p.admission.others }
 
 // Holder returns the node id and the IP address of the agent that has a name, in any letter case,
 // and whether it is alive. If no agent has the name, the address is empty.

@@ -136,7 +136,7 @@ type RetryJoin struct {
 	pool     *Pool
 	cfg      RetryJoinConfig
 	log      *slog.Logger
-	progress signal.Value[JoinProgress]
+	progress watchable.Value[JoinProgress]
 }
 
 // NewRetryJoin returns an Invalid error if an address has a wrong form.
@@ -155,7 +155,7 @@ func NewRetryJoin(pool *Pool, cfg RetryJoinConfig) (*RetryJoin, error) {
 }
 
 // Progress holds the current progress.
-func (r *RetryJoin) Progress() *signal.Value[JoinProgress] { return &r.progress }
+func (r *RetryJoin) Progress() *watchable.Value[JoinProgress] { return &r.progress }
 
 // Run calls ready at once, joins, and then waits for ctx to end. It fails only if retry_max is
 // exceeded. The pool must run.

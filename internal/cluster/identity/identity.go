@@ -61,7 +61,7 @@ const fileName = "identity"
 // its methods.
 type Store struct {
 	dir string // directory of the log; empty keeps the identity in memory
-	now signal.Value[Identity]
+	now watchable.Value[Identity]
 
 	superseded chan struct{}
 	supersede  func() // closes superseded once
@@ -146,7 +146,7 @@ func write(dir string, id Identity) error {
 }
 
 // Value holds the identity and signals its changes.
-func (s *Store) Value() *signal.Value[Identity] { return &s.now }
+func (s *Store) Value() *watchable.Value[Identity] { return &s.now }
 
 // Get returns the identity.
 func (s *Store) Get() Identity { return s.now.Get() }

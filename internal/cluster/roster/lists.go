@@ -218,7 +218,7 @@ func (s Routes) Members() []gossip.Member {
 }
 
 // Changes is [Roster.Changes].
-func (s Routes) Changes() *signal.Value[uint64] { return s.roster.Changes() }
+func (s Routes) Changes() *watchable.Value[uint64] { return s.roster.Changes() }
 
 // Address returns the confirmed address, host:port, of the alive server with a Raft ID, or "". It is fast enough to be
 // called for each Raft message.

@@ -48,7 +48,7 @@ type Gossip interface {
 	Servers() []gossip.Server
 	LocalMember() gossip.Member
 	Size() int
-	Changes() *signal.Value[uint64]
+	Changes() *watchable.Value[uint64]
 }
 
 // Config configures a [Roster]. Identity and Peers are nil on a client agent; the other fields are required.
@@ -70,7 +70,7 @@ type Config struct {
 // use, and none waits for the network.
 type Roster struct {
 	cfg     Config
-	changes signal.Value[uint64]
+	changes watchable.Value[uint64]
 	current atomic.Pointer[snapshot]
 	wake    chan struct{} // size 1; makes Run read the Raft configuration again
 	// describe is requestDescription; tests replace it.
@@ -122,7 +122,7 @@ func New(cfg Config) *Roster {
 }
 
 // Changes counts the changes of the gossip pool and of the confirmed servers. Read it before the lists.
-func (r *Roster) Changes() *signal.Value[uint64] { return &r.changes }
+func (r *Roster) Changes() *watchable.Value[uint64] { return &r.changes }
 
 // Run probes servers until ctx ends, and returns nil.
 func (r *Roster) Run(ctx context.Context, ready func()) error {

@@ -54,7 +54,7 @@ func as(status gossip.Status, m gossip.Member) gossip.Member {
 type world struct {
 	*Roster
 	local    gossip.Member
-	gossiped signal.Value[uint64]
+	gossiped watchable.Value[uint64]
 
 	mu      sync.Mutex
 	members []gossip.Member
@@ -66,9 +66,9 @@ type world struct {
 // pool is the Gossip of a world.
 type pool struct{ w *world }
 
-func (p pool) LocalMember() gossip.Member     { return p.w.local }
-func (p pool) Size() int                      { return len(p.Members()) }
-func (p pool) Changes() *signal.Value[uint64] { return &p.w.gossiped }
+func (p pool) LocalMember() gossip.Member        { return p.w.local }
+func (p pool) Size() int                         { return len(p.Members()) }
+func (p pool) Changes() *watchable.Value[uint64] { return &p.w.gossiped }
 
 func (p pool) Members() []gossip.Member {
 	p.w.mu.Lock()

@@ -29,7 +29,7 @@ type Source interface {
 	// Members returns all known members.
 	Members() []gossip.Member
 	// Changes counts the changes of members.
-	Changes() *signal.Value[uint64]
+	Changes() *watchable.Value[uint64]
 }
 
 // Config describes a [Router].
@@ -56,7 +56,7 @@ type Config struct {
 type Router struct {
 	cfg     Config
 	log     *slog.Logger
-	changes signal.Value[uint64]
+	changes watchable.Value[uint64]
 	remotes remotes
 
 	// table is read without a lock and replaced as a whole, never changed.
@@ -177,7 +177,7 @@ func (r *Router) NotifyFailed(addr string) {
 }
 
 // Changes counts the changes of the results of Pick.
-func (r *Router) Changes() *signal.Value[uint64] { return &r.changes }
+func (r *Router) Changes() *watchable.Value[uint64] { return &r.changes }
 
 // Servers returns the servers of a datacenter (empty is this agent's) in order of preference, including this
 // agent and failed servers. The slice is shared: callers must not change it.

@@ -22,7 +22,7 @@ import (
 type pool struct {
 	mu      sync.Mutex
 	members []gossip.Member
-	changes signal.Value[uint64]
+	changes watchable.Value[uint64]
 }
 
 func (p *pool) Members() []gossip.Member {
@@ -31,7 +31,7 @@ func (p *pool) Members() []gossip.Member {
 	return slices.Clone(p.members)
 }
 
-func (p *pool) Changes() *signal.Value[uint64] { return &p.changes }
+func (p *pool) Changes() *watchable.Value[uint64] { return &p.changes }
 
 func (p *pool) set(members ...gossip.Member) {
 	p.mu.Lock()

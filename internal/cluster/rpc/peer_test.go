@@ -26,13 +26,13 @@ func TestOnlyServersMayCallByDefault(t *testing.T) {
 	addr := m.cfg.Listener.Addr().String()
 	for _, c := range []struct {
 		name   string
-		cert   issue.Options
+		cert   certgen.Options
 		server bool
 	}{
-		{"server", issue.Options{Role: issue.Server}, true},
-		{"client agent", issue.Options{Role: issue.Client}, false},
-		{"command line", issue.Options{Role: issue.CLI}, false},
-		{"server of another datacenter", issue.Options{Role: issue.Server, Datacenter: "dc2"}, false},
+		{"server", certgen.Options{Role: certgen.Server}, true},
+		{"client agent", certgen.Options{Role: certgen.Client}, false},
+		{"command line", certgen.Options{Role: certgen.CLI}, false},
+		{"server of another datacenter", certgen.Options{Role: certgen.Server, Datacenter: "dc2"}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			pool := newPool(t, PoolConfig{Dial: overTLS(tlsconf.ProtocolRPC, p.pair("caller", c.cert))})
@@ -59,9 +59,9 @@ func TestOnlyServersMayCallByDefault(t *testing.T) {
 // refused must not get that far.
 func TestClientCannotAssignAClusterToANewServer(t *testing.T) {
 	p := newPKI(t)
-	for name, cert := range map[string]issue.Options{
-		"client agent":                 {Role: issue.Client, Node: "web"},
-		"server of another datacenter": {Role: issue.Server, Datacenter: "dc2"},
+	for name, cert := range map[string]certgen.Options{
+		"client agent":                 {Role: certgen.Client, Node: "web"},
+		"server of another datacenter": {Role: certgen.Server, Datacenter: "dc2"},
 	} {
 		for form, caller := range map[string]Identity{
 			"hello":    fixedIdentity{Cluster: "forged", Server: "s9", Strict: true},

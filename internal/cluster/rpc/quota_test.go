@@ -89,7 +89,7 @@ func serveClients(t *testing.T, regs ...Registration) (addr string, poolOf func(
 	certs := map[string]*tls.Certificate{}
 	return m.cfg.Listener.Addr().String(), func(node string) *Pool {
 		if certs[node] == nil {
-			certs[node] = p.pair(node, issue.Options{Role: issue.Client, Node: node})
+			certs[node] = p.pair(node, certgen.Options{Role: certgen.Client, Node: node})
 		}
 		return newPool(t, PoolConfig{Dial: overTLS(tlsconf.ProtocolRPC, certs[node])})
 	}

@@ -23,12 +23,12 @@ import (
 type pki struct {
 	t   testing.TB
 	dir string
-	ca  *issue.Authority
+	ca  *certgen.Authority
 }
 
 func newPKI(t testing.TB) *pki {
 	t.Helper()
-	ca, err := issue.NewAuthority(issue.AuthorityOptions{Domain: "consul", NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
+	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "consul", NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func (p *pki) write(name string, data []byte) string {
 }
 
 // files issues a certificate and returns its files.
-func (p *pki) files(name string, o issue.Options) (cert, key string) {
+func (p *pki) files(name string, o certgen.Options) (cert, key string) {
 	p.t.Helper()
 	o.Domain = "consul"
 	if o.Life == 0 {
@@ -62,7 +62,7 @@ func (p *pki) files(name string, o issue.Options) (cert, key string) {
 	return p.write(name+".pem", c), p.write(name+"-key.pem", k)
 }
 
-func (p *pki) pair(name string, o issue.Options) *tls.Certificate {
+func (p *pki) pair(name string, o certgen.Options) *tls.Certificate {
 	cert, key := p.files(name, o)
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
@@ -74,7 +74,7 @@ func (p *pki) pair(name string, o issue.Options) *tls.Certificate {
 // store returns the TLS settings of one agent, with full verification.
 func (p *pki) store(log *slog.Logger, change func(*tlsconf.Config)) *tlsconf.Store {
 	p.t.Helper()
-	cert, key := p.files("own", issue.Options{Role: issue.Server})
+	cert, key := p.files("own", certgen.Options{Role: certgen.Server})
 	c := tlsconf.Config{
 		InternalRPC: tlsconf.Settings{
 			CAFile: filepath.Join(p.dir, "ca.pem"), CertFile: cert, KeyFile: key,
@@ -213,12 +213,12 @@ func overTLS(protocol string, cert *tls.Certificate) Dialer {
 func wrong(t *testing.T, p *pki) map[string]*tls.Certificate {
 	other := newPKI(t)
 	return map[string]*tls.Certificate{
-		"expired":              p.pair("expired", issue.Options{Role: issue.Server, NotBefore: time.Now().Add(-2 * time.Hour)}),
-		"not yet valid":        p.pair("early", issue.Options{Role: issue.Server, NotBefore: time.Now().Add(time.Hour)}),
-		"of another authority": other.pair("foreign", issue.Options{Role: issue.Server}),
-		"for another host":     p.pair("dc2", issue.Options{Role: issue.Server, Datacenter: "dc2"}),
-		"of a client":          p.pair("client", issue.Options{Role: issue.Client}),
-		"of the command line":  p.pair("cli", issue.Options{Role: issue.CLI}),
+		"expired":              p.pair("expired", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(-2 * time.Hour)}),
+		"not yet valid":        p.pair("early", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(time.Hour)}),
+		"of another authority": other.pair("foreign", certgen.Options{Role: certgen.Server}),
+		"for another host":     p.pair("dc2", certgen.Options{Role: certgen.Server, Datacenter: "dc2"}),
+		"of a client":          p.pair("client", certgen.Options{Role: certgen.Client}),
+		"of the command line":  p.pair("cli", certgen.Options{Role: certgen.CLI}),
 	}
 }
 
@@ -273,14 +273,14 @@ func TestWrongPeersAreRefused(t *testing.T) {
 		})
 		t.Run(name+" announced as the other protocol", func(t *testing.T) {
 			lie := map[string]string{"Raft": tlsconf.ProtocolRPC, "RPC": tlsconf.ProtocolRaft}[name]
-			if err := port.speak(t, name, overTLS(lie, p.pair("s", issue.Options{Role: issue.Server})), echo); err == nil {
+			if err := port.speak(t, name, overTLS(lie, p.pair("s", certgen.Options{Role: certgen.Server})), echo); err == nil {
 				t.Error("the connection was accepted")
 			}
 			log.await(t, "refused", "announced "+lie)
 		})
 		t.Run(name+" over TLS without a protocol", func(t *testing.T) {
 			dial := func(ctx context.Context, addr string) (net.Conn, error) {
-				return (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*p.pair("s", issue.Options{Role: issue.Server})}}}).DialContext(ctx, "tcp", addr) //nolint:gosec // a test
+				return (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*p.pair("s", certgen.Options{Role: certgen.Server})}}}).DialContext(ctx, "tcp", addr) //nolint:gosec // a test
 			}
 			if err := port.speak(t, name, dial, echo); err == nil {
 				t.Error("the connection was accepted")
@@ -340,7 +340,7 @@ func TestWrongServersAreRefused(t *testing.T) {
 			})
 		}
 		t.Run(name+" to a port of another program", func(t *testing.T) {
-			addr := impostor(t, p.pair("web", issue.Options{Role: issue.Server}), "h2")
+			addr := impostor(t, p.pair("web", certgen.Options{Role: certgen.Server}), "h2")
 			if _, err := s.Dialer(protocol, tcp)(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "do not use the same protocol") {
 				t.Errorf("got %v", err)
 			}
@@ -432,7 +432,7 @@ func TestTLSHandshakeIsBounded(t *testing.T) {
 
 func TestExplainedErrorsKeepTheirCause(t *testing.T) {
 	p := newPKI(t)
-	addr := impostor(t, newPKI(t).pair("x", issue.Options{Role: issue.Server}), tlsconf.ProtocolRPC)
+	addr := impostor(t, newPKI(t).pair("x", certgen.Options{Role: certgen.Server}), tlsconf.ProtocolRPC)
 	_, err := p.store(nil, nil).Dialer(tlsconf.ProtocolRPC, tcp)(t.Context(), addr)
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); !ok {
 		t.Errorf("got %v", err)

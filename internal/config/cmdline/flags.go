@@ -91,24 +91,24 @@ func (f *Flags) Values() []schema.Flag {
 
 // Load reads the files given by flags and merges everything into one configuration. Its results are
 // those of config.Load; the error includes files that cannot be read.
-func (f *Flags) Load(files source.Files) (*config.Config, []source.Warning, error) {
-	var bad source.Problems
+func (f *Flags) Load(files hclfile.Files) (*config.Config, []hclfile.Warning, error) {
+	var bad hclfile.Problems
 	if *f.format != "" && *f.format != "json" && *f.format != "hcl" {
-		bad = append(bad, source.Problem{Where: source.Origin{Source: "flag -config-format"}, What: "-config-format must be either \"hcl\" or \"json\", not " + strconv.Quote(*f.format)})
+		bad = append(bad, hclfile.Problem{Where: hclfile.Origin{Source: "flag -config-format"}, What: "-config-format must be either \"hcl\" or \"json\", not " + strconv.Quote(*f.format)})
 		return nil, nil, bad
 	}
-	sources, warnings, err := source.Read(files, f.paths, *f.format)
+	sources, warnings, err := hclfile.Read(files, f.paths, *f.format)
 	f.loaded.Store(fingerprint(sources, err))
-	if unread, ok := err.(source.Problems); ok { //nolint:errorlint // ReadSources returns no other type
+	if unread, ok := err.(hclfile.Problems); ok { //nolint:errorlint // ReadSources returns no other type
 		bad = unread
 	}
 	in := config.Input{Dev: *f.dev, Flags: f.Values(), Sources: sources}
 	for i, text := range *f.fragments {
-		in.Fragments = append(in.Fragments, source.File{Name: "flag -hcl[" + strconv.Itoa(i) + "]", Format: "hcl", Data: []byte(text)})
+		in.Fragments = append(in.Fragments, hclfile.File{Name: "flag -hcl[" + strconv.Itoa(i) + "]", Format: "hcl", Data: []byte(text)})
 	}
 	c, more, err := config.Load(in)
 	warnings = append(warnings, more...)
-	switch wrong, _ := err.(source.Problems); { //nolint:errorlint // Load returns no other type
+	switch wrong, _ := err.(hclfile.Problems); { //nolint:errorlint // Load returns no other type
 	case len(bad) > 0 && len(wrong) > 0:
 		return nil, warnings, append(bad, onlyPlaced(wrong)...)
 	case len(bad) > 0:
@@ -120,15 +120,15 @@ func (f *Flags) Load(files source.Files) (*config.Config, []source.Warning, erro
 }
 
 // Fingerprint returns a number that changes when the files that Load reads change. It reads them.
-func (f *Flags) Fingerprint(files source.Files) uint64 {
-	sources, _, err := source.Read(files, f.paths, *f.format)
+func (f *Flags) Fingerprint(files hclfile.Files) uint64 {
+	sources, _, err := hclfile.Read(files, f.paths, *f.format)
 	return fingerprint(sources, err)
 }
 
 // Loaded returns the Fingerprint of the files as the last Load read them. Any goroutine may call it.
 func (f *Flags) Loaded() uint64 { return f.loaded.Load() }
 
-func fingerprint(sources []source.File, err error) uint64 {
+func fingerprint(sources []hclfile.File, err error) uint64 {
 	sum := fnv.New64a()
 	for _, s := range sources {
 		fmt.Fprintf(sum, "%q %q\n", s.Name, s.Data)
@@ -141,8 +141,8 @@ func fingerprint(sources []source.File, err error) uint64 {
 
 // onlyPlaced removes problems without a place, such as a missing setting: if files could not be
 // read, one of them may contain it.
-func onlyPlaced(p source.Problems) source.Problems {
-	return slices.DeleteFunc(p, func(x source.Problem) bool { return x.Where == source.Origin{} })
+func onlyPlaced(p hclfile.Problems) hclfile.Problems {
+	return slices.DeleteFunc(p, func(x hclfile.Problem) bool { return x.Where == hclfile.Origin{} })
 }
 
 // pathsValue collects the paths of several flags in one list.

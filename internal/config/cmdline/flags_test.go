@@ -36,7 +36,7 @@ func files(pairs ...string) memFiles {
 }
 
 // flagLoad parses a command line and loads the configuration.
-func flagLoad(t *testing.T, f source.Files, args ...string) (*config.Config, []source.Warning, error) {
+func flagLoad(t *testing.T, f hclfile.Files, args ...string) (*config.Config, []hclfile.Warning, error) {
 	t.Helper()
 	set := pflag.NewFlagSet("agent", pflag.ContinueOnError)
 	flags := Bind(set)
@@ -163,7 +163,7 @@ func TestExamples(t *testing.T) {
 		}
 		seen++
 		t.Run(filepath.Base(path), func(t *testing.T) {
-			if _, _, err := flagLoad(t, source.OS{}, "--config-dir="+path); err != nil {
+			if _, _, err := flagLoad(t, hclfile.OS{}, "--config-dir="+path); err != nil {
 				t.Error(err)
 			}
 		})

@@ -1,4 +1,4 @@
-// Package discover parses the entries of retry_join that contain a provider instead of an address,
+// Package joinspec parses the entries of retry_join that contain a provider instead of an address,
 // such as "provider=aws tag_key=role tag_value=server".
 //
 // It checks the arguments of each provider without a network, so that `ctl validate` finds errors
@@ -8,4 +8,4 @@
 // be public.
 //
 // Source: Consul, "Cloud auto-join"; README of github.com/hashicorp/go-discover.
-package discover
+package joinspec

@@ -1,4 +1,4 @@
-package discover_test
+package joinspec_test
 
 import (
 	"cmp"
@@ -31,10 +31,10 @@ func TestParse(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			if !discover.Is(tt.text) {
+			if !joinspec.Is(tt.text) {
 				t.Errorf("Is(%q) = false", tt.text)
 			}
-			e, err := discover.Parse(tt.text)
+			e, err := joinspec.Parse(tt.text)
 			if err != nil {
 				t.Fatalf("Parse(%q): %v", tt.text, err)
 			}
@@ -78,7 +78,7 @@ func TestParseRefuses(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			_, err := discover.Parse(tt.text)
+			_, err := joinspec.Parse(tt.text)
 			if err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("Parse(%q) = %v, want %q", tt.text, err, tt.want)
 			}
@@ -91,7 +91,7 @@ func TestParseRefuses(t *testing.T) {
 
 func TestUnknownArgumentsHaveNoEffect(t *testing.T) {
 	t.Parallel()
-	e, err := discover.Parse("provider=aws tag_key=a regoin=eu-west-1 tag_value=b retries=3")
+	e, err := joinspec.Parse("provider=aws tag_key=a regoin=eu-west-1 tag_value=b retries=3")
 	if got := e.Unknown(); err != nil || !slices.Equal(got, []string{"regoin", "retries"}) {
 		t.Errorf("unknown arguments = %q (%v), want regoin and retries", got, err)
 	}
@@ -100,7 +100,7 @@ func TestUnknownArgumentsHaveNoEffect(t *testing.T) {
 func TestIs(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]bool{"provider=aws": true, "tag_key=a provider = aws": true, "10.0.0.1:8301": false, "provider.example.com": false} {
-		if got := discover.Is(text); got != want {
+		if got := joinspec.Is(text); got != want {
 			t.Errorf("Is(%q) = %v, want %v", text, got, want)
 		}
 	}
@@ -112,7 +112,7 @@ func TestCommand(t *testing.T) {
 		`/bin/find  --tag 'a b' x=\"c d\" ''`: {"/bin/find", "--tag", "a b", "x=c d", ""},
 		`C:\\bin\\find.exe it\"'\"s`:          {`C:\bin\find.exe`, "it's"},
 	} {
-		e, err := discover.Parse(`provider=exec command="` + command + `"`)
+		e, err := joinspec.Parse(`provider=exec command="` + command + `"`)
 		if got := e.Command(); err != nil || !slices.Equal(got, want) {
 			t.Errorf("command %s = %q (%v), want %q", command, got, err, want)
 		}
@@ -135,7 +135,7 @@ func TestHide(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			e, err := discover.Parse(tt.entry)
+			e, err := joinspec.Parse(tt.entry)
 			if got := e.Hide(tt.text); err != nil || got != tt.want {
 				t.Errorf("Hide(%q) = %q (%v), want %q", tt.text, got, err, tt.want)
 			}

@@ -15,7 +15,7 @@ import (
 // object checks the members of an object whose key is k. prefix is its path. In a quiet object the
 // warning about a missing capability was already given; with collect false (definitions in lists)
 // no settings are stored. If a member is given twice, the last one is used.
-func (r *Reader) object(k *Key, o source.Object, prefix string, quiet, collect bool) {
+func (r *Reader) object(k *Key, o hclfile.Object, prefix string, quiet, collect bool) {
 	last := k.lastOf(o)
 	for i, m := range o {
 		name := k.nameOf(m.Key)
@@ -40,7 +40,7 @@ func (r *Reader) object(k *Key, o source.Object, prefix string, quiet, collect b
 
 // unknown reports a key that does not exist, with the most similar one. The settings of a
 // certificate authority depend on its provider, so an unknown one there only causes a warning.
-func (r *Reader) unknown(parent *Key, m source.Member, path string) {
+func (r *Reader) unknown(parent *Key, m hclfile.Member, path string) {
 	if parent.Path == "connect.ca_config" {
 		r.out.Warn(m.KeyAt, path, "the built-in certificate authority does not have this setting: it has no effect")
 		return
@@ -55,7 +55,7 @@ func (r *Reader) unknown(parent *Key, m source.Member, path string) {
 }
 
 // member checks one key with its value.
-func (r *Reader) member(k *Key, keyAt source.Origin, v source.Value, path string, quiet, collect bool) {
+func (r *Reader) member(k *Key, keyAt hclfile.Origin, v hclfile.Value, path string, quiet, collect bool) {
 	switch k.Status {
 	case Works:
 		r.typed(k, v, path, false, quiet, collect)
@@ -78,9 +78,9 @@ func (r *Reader) member(k *Key, keyAt source.Origin, v source.Value, path string
 }
 
 // laterText returns the warning about a key whose capability is not built.
-func laterText(k *Key, v source.Value) string {
+func laterText(k *Key, v hclfile.Value) string {
 	what := ""
-	if o, ok := single(v).Data.(source.Object); ok && k.Kind == Object && k.definition == 0 && len(o) > 0 {
+	if o, ok := single(v).Data.(hclfile.Object); ok && k.Kind == Object && k.definition == 0 && len(o) > 0 {
 		names := make([]string, len(o))
 		for i, m := range o {
 			names[i] = m.Key
@@ -98,7 +98,7 @@ func laterText(k *Key, v source.Value) string {
 }
 
 // deprecated checks an old key and stores its value for the new one.
-func (r *Reader) deprecated(k *Key, keyAt source.Origin, v source.Value, path string, collect bool) {
+func (r *Reader) deprecated(k *Key, keyAt hclfile.Origin, v hclfile.Value, path string, collect bool) {
 	target := r.schema.byPath[k.Replaced]
 	if target == nil {
 		r.out.Warn(keyAt, path, "The '%s' field is deprecated and has no effect.", path)
@@ -118,14 +118,14 @@ func (r *Reader) deprecated(k *Key, keyAt source.Origin, v source.Value, path st
 }
 
 // typed checks the value against the type of the key.
-func (r *Reader) typed(k *Key, v source.Value, path string, old, quiet, collect bool) {
+func (r *Reader) typed(k *Key, v hclfile.Value, path string, old, quiet, collect bool) {
 	switch k.Kind {
 	case Object, Free:
 		v = single(v)
 		if k.named {
 			v = unnamed(v)
 		}
-		o, ok := v.Data.(source.Object)
+		o, ok := v.Data.(hclfile.Object)
 		switch {
 		case v.Blocks:
 			do := "merge them into one"
@@ -143,7 +143,7 @@ func (r *Reader) typed(k *Key, v source.Value, path string, old, quiet, collect 
 		}
 	case Objects:
 		r.objects(k, v, path, quiet)
-		if list, ok := v.Data.([]source.Value); ok && collect && k.field != nil {
+		if list, ok := v.Data.([]hclfile.Value); ok && collect && k.field != nil {
 			data := []Definition{}
 			for _, e := range list {
 				if e.Data != nil {
@@ -160,15 +160,15 @@ func (r *Reader) typed(k *Key, v source.Value, path string, old, quiet, collect 
 }
 
 // objects checks a list of definitions.
-func (r *Reader) objects(k *Key, v source.Value, path string, quiet bool) {
-	list, ok := v.Data.([]source.Value)
+func (r *Reader) objects(k *Key, v hclfile.Value, path string, quiet bool) {
+	list, ok := v.Data.([]hclfile.Value)
 	if !ok {
 		r.wrongType(k, v, path)
 		return
 	}
 	for i, e := range list {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		if o, ok := e.Data.(source.Object); ok {
+		if o, ok := e.Data.(hclfile.Object); ok {
 			r.object(k, o, at+".", quiet, false)
 		} else if e.Data != nil {
 			r.out.Problem(e.At, at, "", "expected an object, got %s", e.Describe())
@@ -178,16 +178,16 @@ func (r *Reader) objects(k *Key, v source.Value, path string, quiet bool) {
 
 // single returns the only element of a list of one, which is the form of a block in HCL, and of
 // some JSON generated from HCL.
-func single(v source.Value) source.Value {
-	if list, ok := v.Data.([]source.Value); ok && len(list) == 1 {
+func single(v hclfile.Value) hclfile.Value {
+	if list, ok := v.Data.([]hclfile.Value); ok && len(list) == 1 {
 		return list[0]
 	}
 	return v
 }
 
 // unnamed returns the object inside of an object that has only a name for it.
-func unnamed(v source.Value) source.Value {
-	if o, ok := v.Data.(source.Object); ok && len(o) == 1 {
+func unnamed(v hclfile.Value) hclfile.Value {
+	if o, ok := v.Data.(hclfile.Object); ok && len(o) == 1 {
 		if inner := single(o[0].Value); isObject(inner) {
 			return inner
 		}
@@ -195,21 +195,21 @@ func unnamed(v source.Value) source.Value {
 	return v
 }
 
-func isObject(v source.Value) bool { _, ok := v.Data.(source.Object); return ok }
+func isObject(v hclfile.Value) bool { _, ok := v.Data.(hclfile.Object); return ok }
 
 // scalar converts a value to the type of the key, or reports a problem.
-func (r *Reader) scalar(k *Key, v source.Value, path string) (any, bool) {
+func (r *Reader) scalar(k *Key, v hclfile.Value, path string) (any, bool) {
 	switch k.Kind {
 	case Bool:
 		if b, ok := v.Data.(bool); ok {
 			return b, true
 		}
 	case Int:
-		if n, ok := v.Data.(source.Number); ok {
+		if n, ok := v.Data.(hclfile.Number); ok {
 			return r.integer(n, v.At, path)
 		}
 	case Float:
-		if n, ok := v.Data.(source.Number); ok {
+		if n, ok := v.Data.(hclfile.Number); ok {
 			if f, err := strconv.ParseFloat(string(n), 64); err == nil {
 				return f, true
 			}
@@ -237,7 +237,7 @@ func (r *Reader) scalar(k *Key, v source.Value, path string) (any, bool) {
 	return nil, false
 }
 
-func (r *Reader) integer(n source.Number, at source.Origin, path string) (any, bool) {
+func (r *Reader) integer(n hclfile.Number, at hclfile.Origin, path string) (any, bool) {
 	if i, err := strconv.Atoi(string(n)); err == nil {
 		return i, true
 	}
@@ -249,7 +249,7 @@ func (r *Reader) integer(n source.Number, at source.Origin, path string) (any, b
 	return nil, false
 }
 
-func (r *Reader) duration(s string, at source.Origin, path string) (any, bool) {
+func (r *Reader) duration(s string, at hclfile.Origin, path string) (any, bool) {
 	d, err := time.ParseDuration(s)
 	switch {
 	case err != nil:
@@ -263,8 +263,8 @@ func (r *Reader) duration(s string, at source.Origin, path string) (any, bool) {
 	return nil, false
 }
 
-func (r *Reader) stringList(k *Key, v source.Value, path string) (any, bool) {
-	list, ok := v.Data.([]source.Value)
+func (r *Reader) stringList(k *Key, v hclfile.Value, path string) (any, bool) {
+	list, ok := v.Data.([]hclfile.Value)
 	if !ok {
 		r.wrongType(k, v, path)
 		return nil, false
@@ -282,9 +282,9 @@ func (r *Reader) stringList(k *Key, v source.Value, path string) (any, bool) {
 	return texts, true
 }
 
-func (r *Reader) stringMap(k *Key, v source.Value, path string) (any, bool) {
+func (r *Reader) stringMap(k *Key, v hclfile.Value, path string) (any, bool) {
 	v = single(v)
-	o, ok := v.Data.(source.Object)
+	o, ok := v.Data.(hclfile.Object)
 	if !ok {
 		r.wrongType(k, v, path)
 		return nil, false
@@ -306,7 +306,7 @@ func (r *Reader) stringMap(k *Key, v source.Value, path string) (any, bool) {
 }
 
 // wrongType reports a value of the wrong type, with the correct syntax if it can be guessed.
-func (r *Reader) wrongType(k *Key, v source.Value, path string) {
+func (r *Reader) wrongType(k *Key, v hclfile.Value, path string) {
 	got := v.Describe()
 	if k.Secret {
 		got = "something else"
@@ -315,9 +315,9 @@ func (r *Reader) wrongType(k *Key, v source.Value, path string) {
 }
 
 // spelling suggests how to write a value of the wrong type.
-func spelling(k Kind, v source.Value) string {
+func spelling(k Kind, v hclfile.Value) string {
 	s, isString := v.Data.(string)
-	n, isNumber := v.Data.(source.Number)
+	n, isNumber := v.Data.(hclfile.Number)
 	switch {
 	case k == Bool && isString && slices.Contains([]string{"true", "yes", "on", "1"}, strings.ToLower(s)):
 		return "write true, without quotes"
@@ -343,16 +343,16 @@ func spelling(k Kind, v source.Value) string {
 // requests nothing: false, zero, an empty value, the default of Consul, or a block with enabled =
 // false. For an Ignored key with a default of true, true needs no warning either. Typed keys list
 // such values themselves.
-func asksNothing(k *Key, v source.Value) bool {
+func asksNothing(k *Key, v hclfile.Value) bool {
 	if k.field != nil && len(k.off) > 0 {
 		return slices.Contains(k.off, plainText(v)) || v.Data == ""
 	}
 	switch d := v.Data.(type) {
-	case source.Object:
-		off := func(m source.Member) bool { return fold(m.Key) == "enabled" && m.Value.Data == false }
-		asks := func(m source.Member) bool { return !asksNothing(cmp.Or(k.child(m.Key), &Key{}), m.Value) }
+	case hclfile.Object:
+		off := func(m hclfile.Member) bool { return fold(m.Key) == "enabled" && m.Value.Data == false }
+		asks := func(m hclfile.Member) bool { return !asksNothing(cmp.Or(k.child(m.Key), &Key{}), m.Value) }
 		return slices.ContainsFunc(d, off) || !slices.ContainsFunc(d, asks)
-	case []source.Value:
+	case []hclfile.Value:
 		return len(d) == 0 || len(d) == 1 && asksNothing(k, d[0])
 	}
 	text := plainText(v)
@@ -360,11 +360,11 @@ func asksNothing(k *Key, v source.Value) bool {
 }
 
 // plainText returns a scalar in the form used by the off values of a key.
-func plainText(v source.Value) string {
+func plainText(v hclfile.Value) string {
 	switch d := v.Data.(type) {
 	case nil:
 		return ""
-	case bool, string, source.Number:
+	case bool, string, hclfile.Number:
 		return fmt.Sprint(d)
 	}
 	return "?"

@@ -10,7 +10,7 @@ import (
 // have been validated; the package that registers it validates their meaning and combination.
 type Definition struct {
 	// At is the place in the configuration.
-	At source.Origin
+	At hclfile.Origin
 	// JSON is the definition as an object with the key names of files.
 	JSON string
 }
@@ -20,7 +20,7 @@ func (d Definition) MarshalJSON() ([]byte, error) { return []byte(d.JSON), nil }
 
 // define returns the definition for a checked value. Invalid values are included, because the
 // configuration is refused in that case.
-func define(k *Key, v source.Value) Definition {
+func define(k *Key, v hclfile.Value) Definition {
 	b, err := json.Marshal(render(k, v))
 	if err != nil {
 		b = []byte("{}") // an invalid number, which the check has reported
@@ -30,12 +30,12 @@ func define(k *Key, v source.Value) Definition {
 
 // render converts a value to a type that encoding/json supports. k is nil if any key is valid. A
 // block of HCL is a list of one object, which is unwrapped if an object is expected.
-func render(k *Key, v source.Value) any {
+func render(k *Key, v hclfile.Value) any {
 	if k == nil && v.Blocks || k != nil && (k.Kind == Object || k.Kind == Free || k.Kind == StringMap) {
 		v = single(v)
 	}
 	switch d := v.Data.(type) {
-	case source.Object:
+	case hclfile.Object:
 		m := make(map[string]any, len(d))
 		for _, e := range d {
 			name := e.Key
@@ -49,13 +49,13 @@ func render(k *Key, v source.Value) any {
 			}
 		}
 		return m
-	case []source.Value:
+	case []hclfile.Value:
 		list := make([]any, len(d))
 		for i, e := range d {
 			list[i] = render(k, e)
 		}
 		return list
-	case source.Number:
+	case hclfile.Number:
 		return json.Number(d)
 	}
 	return v.Data

@@ -137,7 +137,7 @@ func (k *Key) nameOf(member string) string {
 
 // lastOf returns, for every name in o, an object of this key, the index of the last member that
 // sets it.
-func (k *Key) lastOf(o source.Object) map[string]int {
+func (k *Key) lastOf(o hclfile.Object) map[string]int {
 	last := make(map[string]int, len(o))
 	for i, m := range o {
 		last[k.nameOf(m.Key)] = i

@@ -19,7 +19,7 @@ func (s *Schema) nearest(parent *Key, path, name string) string {
 		if k.Status == Deprecated {
 			continue
 		}
-		if d := similar.Distance(name, k.name()); d < distance {
+		if d := suggest.Distance(name, k.name()); d < distance {
 			best, distance = prefix+k.name(), d
 		}
 	}

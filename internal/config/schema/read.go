@@ -13,7 +13,7 @@ type Setting struct {
 	Key  *Key
 	Old  bool // set by an old name: a new name overrides it
 	Data any  // bool, int, float64, string, time.Duration, []string or map[string]string
-	At   source.Origin
+	At   hclfile.Origin
 }
 
 // effective removes the settings made with old names if the new name is also set, in any source.
@@ -32,12 +32,12 @@ func effective(settings []Setting) []Setting {
 // schema. Problems and warnings are added to a report.
 type Reader struct {
 	schema   *Schema
-	out      *source.Report
+	out      *hclfile.Report
 	settings []Setting
 }
 
 // Reader returns a reader without settings, which adds its problems and warnings to out.
-func (s *Schema) Reader(out *source.Report) *Reader { return &Reader{schema: s, out: out} }
+func (s *Schema) Reader(out *hclfile.Report) *Reader { return &Reader{schema: s, out: out} }
 
 // Settings returns the valid values of all sources in the order in which they were read. It reports
 // settings that would be unsafe to ignore.
@@ -48,20 +48,20 @@ func (r *Reader) Settings() []Setting {
 }
 
 // Defaults reads a file that is part of this program: nothing is reported about it.
-func (r *Reader) Defaults(f source.File) {
+func (r *Reader) Defaults(f hclfile.File) {
 	out := r.out
-	r.out = &source.Report{}
+	r.out = &hclfile.Report{}
 	r.File(f)
 	r.out = out
 }
 
 // File reads a file. An empty one is skipped.
-func (r *Reader) File(f source.File) {
+func (r *Reader) File(f hclfile.File) {
 	v, ok := f.Parse(r.out)
 	if !ok || v.Data == nil {
 		return
 	}
-	o, ok := v.Data.(source.Object)
+	o, ok := v.Data.(hclfile.Object)
 	if !ok {
 		r.out.Problem(v.At, "", `write { "key": value, … }`, "a configuration must be an object, not %s", v.Describe())
 		return
@@ -74,9 +74,9 @@ func (r *Reader) File(f source.File) {
 }
 
 // foreign reports whether none of the object's keys is a configuration key, or similar to one.
-func (r *Reader) foreign(o source.Object) bool {
+func (r *Reader) foreign(o hclfile.Object) bool {
 	root := r.schema.root
-	return len(o) > 0 && !slices.ContainsFunc(o, func(m source.Member) bool {
+	return len(o) > 0 && !slices.ContainsFunc(o, func(m hclfile.Member) bool {
 		return root.child(m.Key) != nil || r.schema.nearest(root, m.Key, m.Key) != ""
 	})
 }
@@ -93,13 +93,13 @@ func (r *Reader) Flags(flags []Flag, lists bool) {
 	for _, f := range flags {
 		k := r.schema.byPath[f.Key]
 		if k == nil {
-			r.out.Problem(source.Origin{Source: "flag -" + f.Name}, f.Key, "", "invalid config key")
+			r.out.Problem(hclfile.Origin{Source: "flag -" + f.Name}, f.Key, "", "invalid config key")
 			continue
 		}
 		if (k.Kind == Strings) != lists || len(f.Values) == 0 {
 			continue
 		}
-		at := source.Origin{Source: "flag -" + f.Name}
+		at := hclfile.Origin{Source: "flag -" + f.Name}
 		v, err := flagValue(k, f, at)
 		if err != nil {
 			r.out.Problem(at, f.Key, "", "%s", err.Error())
@@ -110,9 +110,9 @@ func (r *Reader) Flags(flags []Flag, lists bool) {
 }
 
 // flagValue converts the values of a flag to the value that a file would have.
-func flagValue(k *Key, f Flag, at source.Origin) (source.Value, error) {
+func flagValue(k *Key, f Flag, at hclfile.Origin) (hclfile.Value, error) {
 	last := f.Values[len(f.Values)-1]
-	v := source.Value{At: at}
+	v := hclfile.Value{At: at}
 	switch k.Kind {
 	case Bool:
 		if last != "true" && last != "false" {
@@ -120,21 +120,21 @@ func flagValue(k *Key, f Flag, at source.Origin) (source.Value, error) {
 		}
 		v.Data = last == "true"
 	case Int, Float:
-		v.Data = source.Number(last)
+		v.Data = hclfile.Number(last)
 	case Strings:
-		list := make([]source.Value, len(f.Values))
+		list := make([]hclfile.Value, len(f.Values))
 		for i, text := range f.Values {
-			list[i] = source.Value{At: at, Data: text}
+			list[i] = hclfile.Value{At: at, Data: text}
 		}
 		v.Data = list
 	case StringMap:
-		o := source.Object{}
+		o := hclfile.Object{}
 		for _, text := range f.Values {
 			key, val, ok := strings.Cut(text, ":")
 			if !ok {
 				return v, fmt.Errorf("expected key:value, got %q", text)
 			}
-			o = append(o, source.Member{Key: key, KeyAt: at, Value: source.Value{At: at, Data: val}})
+			o = append(o, hclfile.Member{Key: key, KeyAt: at, Value: hclfile.Value{At: at, Data: val}})
 		}
 		v.Data = o
 	default:

@@ -7,7 +7,7 @@ import (
 // refuse reports settings whose absence would be unsafe: an agent that is configured to use
 // certificates must not run without them. settings are all values that were
 // set, as returned by effective. Warnings that such a setting has no effect are removed.
-func refuse(settings []Setting, out *source.Report) {
+func refuse(settings []Setting, out *hclfile.Report) {
 	last := map[string]Setting{}
 	for _, s := range settings {
 		last[s.Key.Path] = s

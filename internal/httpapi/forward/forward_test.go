@@ -19,7 +19,7 @@ import (
 
 // three servers are all there is.
 type three struct {
-	changes signal.Value[uint64]
+	changes watchable.Value[uint64]
 	status  atomic.Int64 // of all; 0 is alive
 }
 
@@ -38,7 +38,7 @@ func (s *three) Members() []gossip.Member {
 	return out
 }
 
-func (s *three) Changes() *signal.Value[uint64] { return &s.changes }
+func (s *three) Changes() *watchable.Value[uint64] { return &s.changes }
 
 func TestAServerThatIsNotReadyIsAskedLast(t *testing.T) {
 	for _, c := range []struct {
@@ -132,11 +132,11 @@ func TestLostServers(t *testing.T) {
 // members is a gossip pool whose members do not change.
 type members struct {
 	list    []gossip.Member
-	changes signal.Value[uint64]
+	changes watchable.Value[uint64]
 }
 
-func (m *members) Members() []gossip.Member       { return m.list }
-func (m *members) Changes() *signal.Value[uint64] { return &m.changes }
+func (m *members) Members() []gossip.Member          { return m.list }
+func (m *members) Changes() *watchable.Value[uint64] { return &m.changes }
 
 func member(dc, id, addr string, status gossip.Status) gossip.Member {
 	return gossip.Member{

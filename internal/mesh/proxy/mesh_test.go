@@ -34,14 +34,14 @@ const domain = "11111111-2222-3333-4444-555555555555.consul"
 // authority is a certificate authority of a mesh.
 type authority struct {
 	testing.TB
-	*issue.Authority
+	*certgen.Authority
 }
 
 func newAuthority(t testing.TB) authority { return authorityOf(t, domain) }
 
 func authorityOf(t testing.TB, domain string) authority {
 	t.Helper()
-	a, err := issue.NewAuthority(issue.AuthorityOptions{Domain: domain, Life: time.Hour})
+	a, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: domain, Life: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,11 +107,11 @@ func freePort(t testing.TB) int {
 // sidecar is a proxy with a snapshot that the test changes.
 type sidecar struct {
 	testing.TB
-	state signal.Value[proxycfg.State]
+	state watchable.Value[proxycfg.State]
 	port  int
 	log   logs
 	// needed is the last argument of Config.Need.
-	needed signal.Value[string]
+	needed watchable.Value[string]
 	// stop stops the proxy that run started last, and ended is closed at its end.
 	stop  context.CancelFunc
 	ended chan struct{}
@@ -221,7 +221,7 @@ func calls(all ...*proxycfg.Upstream) func(*proxycfg.Snapshot) {
 type logs struct {
 	mu    sync.Mutex
 	lines []string
-	added signal.Value[int]
+	added watchable.Value[int]
 }
 
 // Write implements io.Writer.

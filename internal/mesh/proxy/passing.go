@@ -24,7 +24,7 @@ import (
 // which takes place between the proxies on both sides.
 type passing struct {
 	p       *Proxy
-	gateway signal.Value[*proxycfg.Gateway]
+	gateway watchable.Value[*proxycfg.Gateway]
 
 	mu       sync.Mutex
 	name     string

@@ -34,7 +34,7 @@ const DefaultDrain = 5 * time.Second
 // Config describes a Proxy. State is required.
 type Config struct {
 	// State is that of a proxycfg.Watcher, which the caller runs.
-	State *signal.Value[proxycfg.State]
+	State *watchable.Value[proxycfg.State]
 	// Need is Watcher.Need. Without it, a transparent proxy only reaches services that its registration names.
 	Need func(service string)
 	// Closed is called when a stopped proxy has closed its ports, before it waits for open connections. From then on, another

@@ -74,7 +74,7 @@ func (p *Proxy) warnAboutEnvoySettings(r *proxycfg.Registration) {
 	p.checked = r
 	settings, _ := json.Marshal(&r.Proxy) // cannot fail: they were decoded from JSON
 	logs := r.Proxy.AccessLogs != nil && r.Proxy.AccessLogs.Enabled
-	if logs || len(r.Proxy.EnvoyExtensions) > 0 || proxyconf.FindRestricted(settings).EscapeHatch {
+	if logs || len(r.Proxy.EnvoyExtensions) > 0 || proxydefaults.FindRestricted(settings).EscapeHatch {
 		p.c.Logger.Warn("the built-in proxy ignores EnvoyExtensions, AccessLogs and envoy_*_json settings", "proxy", r.ID)
 	}
 }

@@ -27,7 +27,7 @@ type transparent struct {
 	snapshot *proxycfg.Snapshot
 	// services contains the upstreams without a port of their own, by name.
 	services map[string]*outbound
-	changed  signal.Value[*proxycfg.Snapshot]
+	changed  watchable.Value[*proxycfg.Snapshot]
 	// direct contains both connections of each session that goes to its destination directly.
 	direct sync.Map // of flow
 }
@@ -40,7 +40,7 @@ var errOwn = errors.New("the kernel redirects the proxy's own connections to thi
 
 // transparentAddress returns where a transparent proxy accepts connections, if r is one.
 func transparentAddress(r *proxycfg.Registration) (address, bool) {
-	if r.Proxy.Mode != proxyconf.ModeTransparent {
+	if r.Proxy.Mode != proxydefaults.ModeTransparent {
 		return address{}, false
 	}
 	return tcp("127.0.0.1", r.Proxy.OutboundPort()), true

@@ -27,7 +27,7 @@ func BenchmarkChange(b *testing.B) {
 			}
 			f.set(registrationPath, registration(named...))
 			before := inUse()
-			client, cache := selfapi.New(f), &proxycfg.Cache{}
+			client, cache := client.New(f), &proxycfg.Cache{}
 			all := make([]*running, c.proxies)
 			for i := range all {
 				all[i] = run(b, proxycfg.Config{API: client, ID: "web-proxy", Token: strconv.Itoa(i % c.tokens), Cache: cache})

@@ -92,13 +92,13 @@ const (
 // always is a constant pause.
 type always time.Duration
 
-// Next and Reset implement selfapi.Pauses.
+// Next and Reset implement client.Pauses.
 func (a always) Next() time.Duration { return time.Duration(a) }
 func (always) Reset()                {}
 
 // follow reads an object again and again until ctx ends.
 func (c *Cache) follow(ctx context.Context, k key, f *follower) {
-	var pauses selfapi.Pauses = backoff.New(minPause, maxPause)
+	var pauses client.Pauses = backoff.New(minPause, maxPause)
 	switch k.kind {
 	case registrations: // the agent answers itself
 		pauses = backoff.New(minPause, registrationPause)
@@ -108,7 +108,7 @@ func (c *Cache) follow(ctx context.Context, k key, f *follower) {
 		pauses = always(serversPause)
 	default:
 	}
-	for value, err := range selfapi.Watch(ctx, 0, pauses, selfapi.Unwound(k.reader())) {
+	for value, err := range client.Watch(ctx, 0, pauses, client.Unwound(k.reader())) {
 		old := f.newest.Load()
 		next := &result{err: err}
 		if err == nil {

@@ -97,7 +97,7 @@ func (f *fakeAgent) waiting() []string {
 	return slices.Sorted(maps.Keys(f.reading))
 }
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (f *fakeAgent) Do(ctx context.Context, _, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
 	for _, param := range []string{"dc", "compile-dc", "peer", "filter"} {
 		if value := q.Get(param); value != "" {
@@ -292,7 +292,7 @@ func run(t testing.TB, c proxycfg.Config) *running {
 func inBubble(t *testing.T, test func(t *testing.T, f *fakeAgent, w *running)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := complete(t)
-		w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer w.stop()
 		test(t, f, w)
 	})

@@ -23,7 +23,7 @@ func atGateway(t *testing.T, kind string, objects map[string]string, test func(t
 		for path, body := range objects {
 			f.set(path, body)
 		}
-		w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer w.stop()
 		state := w.state()
 		if state.Snapshot == nil || state.Snapshot.Gateway == nil {
@@ -175,7 +175,7 @@ func TestMeshGateway(t *testing.T) {
 		}
 
 		// A proxy that only passes connections follows the services that are needed.
-		lazy := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy", Connections: true})
+		lazy := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", Connections: true})
 		defer lazy.stop()
 		const name = "db.default.dc1.internal.x.consul"
 		if to, known := lazy.snapshot().Gateway.Passes(name); to != nil || !known {
@@ -211,7 +211,7 @@ func TestModesOfMeshGateways(t *testing.T) {
 				f.set(apiPath+" dc=dc2", strings.ReplaceAll(sidecars("api", "10.0.0.1"), "passing", tt.instance))
 				f.set("/v1/ctl/mesh-gateways", gateways("10.0.0.8", "passing"))
 				f.set("/v1/ctl/mesh-gateways dc=dc2", gateways("10.0.0.9", "passing"))
-				w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+				w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 				defer w.stop()
 				got := ""
 				for _, e := range w.snapshot().Upstreams[0].Reach("api@dc2").Instances {

@@ -44,7 +44,7 @@ const (
 
 // key identifies an object, as a token sees it.
 type key struct {
-	api        *selfapi.Client
+	api        *client.Client
 	token      string
 	kind       kind
 	datacenter string
@@ -89,9 +89,9 @@ type link struct {
 }
 
 // target returns the percent-encoded path of the object, and the options of a read.
-func (k *key) target() (path string, o selfapi.Options) {
+func (k *key) target() (path string, o client.Options) {
 	name := url.PathEscape(k.name)
-	o = selfapi.Options{Token: k.token, Datacenter: k.datacenter, Wait: wait, Query: url.Values{}}
+	o = client.Options{Token: k.token, Datacenter: k.datacenter, Wait: wait, Query: url.Values{}}
 	set := func(param, value string) {
 		if value != "" {
 			o.Query.Set(param, value)
@@ -146,7 +146,7 @@ func (k *key) target() (path string, o selfapi.Options) {
 	return path, o
 }
 
-// reader returns a function that reads the object for selfapi.Watch.
+// reader returns a function that reads the object for client.Watch.
 func (k *key) reader() func(ctx context.Context, index uint64) (any, uint64, error) {
 	path, o := k.target()
 	return func(ctx context.Context, index uint64) (any, uint64, error) {
@@ -168,14 +168,14 @@ func (k *key) reader() func(ctx context.Context, index uint64) (any, uint64, err
 			return &configured{}, at, nil
 		}
 		if err != nil {
-			return nil, at, selfapi.TextOnly(err)
+			return nil, at, client.TextOnly(err)
 		}
 		value, err := k.decode(answer.Body)
 		return value, at, err
 	}
 }
 
-func (k *key) read(ctx context.Context, path string, o selfapi.Options) (selfapi.Answer, error) {
+func (k *key) read(ctx context.Context, path string, o client.Options) (client.Answer, error) {
 	if k.overrides == (discochain.Overrides{}) {
 		return k.api.Get(ctx, path, o, nil)
 	}

@@ -50,7 +50,7 @@ func TestInstances(t *testing.T) {
 func upstreamOf(t *testing.T, f *fakeAgent, settings string, connections bool) *proxycfg.Upstream {
 	t.Helper()
 	f.set(registrationPath, registration(settings))
-	w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy", Connections: connections})
+	w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", Connections: connections})
 	defer w.stop()
 	return w.snapshot().Upstreams[0]
 }

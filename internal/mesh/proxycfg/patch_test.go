@@ -31,7 +31,7 @@ func TestChangesLeadToTheSameSnapshot(t *testing.T) {
 			f.set("/v1/health/connect/"+name, sidecars(name, "10.0.0.1"))
 		}
 		f.set(registrationPath, registration(upstreams...))
-		w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer w.stop()
 		last := w.snapshot()
 		for n := range 200 {
@@ -52,7 +52,7 @@ func TestChangesLeadToTheSameSnapshot(t *testing.T) {
 			if want := slices.Compact(slices.Sorted(maps.Values(targets))); !slices.Equal(followed, want) {
 				t.Fatalf("change %d: follows the instances of %q, want %q", n, followed, want)
 			}
-			fresh := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+			fresh := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 			want := fresh.snapshot()
 			fresh.stop()
 			if d := cmp.Diff(s.Upstreams, want.Upstreams); d != "" {

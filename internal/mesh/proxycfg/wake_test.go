@@ -21,7 +21,7 @@ func (lost) Do(context.Context, string, string, url.Values, []byte) (int, http.H
 // TestWakeWithoutAChange wakes a Watcher for a change that it has already processed. A complete update would process all upstreams.
 func TestWakeWithoutAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := New(Config{API: selfapi.New(lost{}), ID: "web-proxy"})
+		w := New(Config{API: client.New(lost{}), ID: "web-proxy"})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- w.Run(ctx) }()

@@ -21,7 +21,7 @@ import (
 // Config describes a Watcher. API and ID are required.
 type Config struct {
 	// API sends requests to the agent at which the proxy is registered.
-	API   *selfapi.Client
+	API   *client.Client
 	Token string
 	// ID is that of the proxy's registration.
 	ID string
@@ -60,7 +60,7 @@ const settle = time.Second
 // certificate until it expires. The same applies if the token loses its rights.
 type Watcher struct {
 	// State contains the newest state.
-	State signal.Value[State]
+	State watchable.Value[State]
 
 	c Config
 	// changed receives a value after each change of a used object.
@@ -312,7 +312,7 @@ func (w *Watcher) assemble(ctx context.Context, r *registered, old *Snapshot) (s
 		check("the intentions for "+service, err)
 		complete = complete && s.Rules != nil
 	}
-	if r.Kind == Sidecar && r.Proxy.Mode == proxyconf.ModeTransparent {
+	if r.Kind == Sidecar && r.Proxy.Mode == proxydefaults.ModeTransparent {
 		s.Virtual, err = get[Virtual](ctx, w, key{kind: virtuals, name: service})
 		check("the services that "+service+" may call", err)
 		complete = complete && s.Virtual != nil

@@ -49,7 +49,7 @@ func TestNoSnapshotWithoutAnEssentialPart(t *testing.T) {
 				f := complete(t)
 				before := f.objects[path]
 				f.fail(path, failure.PermissionDenied, "Permission denied")
-				w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+				w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 				defer w.stop()
 				time.Sleep(time.Minute)
 				if s := w.state(); s.Snapshot != nil || !failure.Is(s.Err, failure.PermissionDenied) {
@@ -71,7 +71,7 @@ func TestFirstSnapshotDoesNotWaitLongForInstances(t *testing.T) {
 		f := complete(t)
 		f.set(apiChainPath, chain("api", "api@dc2"))
 		f.stuck = apiPath + " dc=dc2"
-		w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer w.stop()
 		if s := w.snapshot(); s != nil {
 			t.Errorf("got a snapshot before the instances of a target were known or a second had passed")
@@ -164,7 +164,7 @@ func TestInvalidChain(t *testing.T) {
 
 		// A new proxy has no last valid chain.
 		f.fail(apiChainPath, failure.Invalid, "detected circular reference")
-		other := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy"})
+		other := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy"})
 		defer other.stop()
 		if s := other.snapshot(); s == nil || s.Upstreams[0].Chain != nil || s.Upstreams[0].Err == nil {
 			t.Errorf("a new proxy: got %+v, want a snapshot with the reason", s)
@@ -244,7 +244,7 @@ func TestDeregistration(t *testing.T) {
 func TestWatchersShareQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := complete(t)
-		client, cache := selfapi.New(f), &proxycfg.Cache{}
+		client, cache := client.New(f), &proxycfg.Cache{}
 		var all []*running
 		for range 3 {
 			all = append(all, run(t, proxycfg.Config{API: client, ID: "web-proxy", Cache: cache}))
@@ -316,7 +316,7 @@ func TestServiceWithoutProxyAndRegistration(t *testing.T) {
 		f.set(selfPath, `{"Config":{"NodeName":"node1","Datacenter":"dc1"}}`)
 		f.set("/v1/discovery-chain/db", chain("db"))
 		f.set("/v1/health/connect/db", sidecars("db", "10.0.0.2"))
-		w := run(t, proxycfg.Config{API: selfapi.New(f), Registration: &proxycfg.Registration{ID: "web", Service: "web"}})
+		w := run(t, proxycfg.Config{API: client.New(f), Registration: &proxycfg.Registration{ID: "web", Service: "web"}})
 		defer w.stop()
 		s := w.snapshot()
 		if s.Leaf == nil || s.Rules == nil || len(s.Upstreams) != 0 {
@@ -334,7 +334,7 @@ func TestEachProblemIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		f := complete(t)
-		w := run(t, proxycfg.Config{API: selfapi.New(f), ID: "web-proxy", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		w := run(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		defer w.stop()
 		logged := func(when string, want ...string) {
 			t.Helper()

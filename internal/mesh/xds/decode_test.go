@@ -100,7 +100,7 @@ func TestDecodeIsBounded(t *testing.T) {
 }
 
 func TestNamesOfAStreamAreBounded(t *testing.T) {
-	s := New(Config{Source: follower(func(ctx context.Context, to *signal.Value[Resources]) error {
+	s := New(Config{Source: follower(func(ctx context.Context, to *watchable.Value[Resources]) error {
 		to.Set(Resources{})
 		<-ctx.Done()
 		return nil

@@ -22,7 +22,7 @@ import (
 // silent is a Source that makes no resources, as for a client without rights.
 type silent struct{}
 
-func (silent) Follow(ctx context.Context, _ *Client, _ *signal.Value[Resources]) error {
+func (silent) Follow(ctx context.Context, _ *Client, _ *watchable.Value[Resources]) error {
 	<-ctx.Done()
 	return nil
 }
@@ -58,9 +58,9 @@ func TestClientWithoutResources(t *testing.T) {
 }
 
 // follower is a Source for one client.
-type follower func(ctx context.Context, to *signal.Value[Resources]) error
+type follower func(ctx context.Context, to *watchable.Value[Resources]) error
 
-func (f follower) Follow(ctx context.Context, _ *Client, to *signal.Value[Resources]) error {
+func (f follower) Follow(ctx context.Context, _ *Client, to *watchable.Value[Resources]) error {
 	return f(ctx, to)
 }
 
@@ -68,7 +68,7 @@ func (f follower) Follow(ctx context.Context, _ *Client, to *signal.Value[Resour
 func TestClientThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		deleted := make(chan struct{})
-		s := New(Config{Source: follower(func(_ context.Context, to *signal.Value[Resources]) error {
+		s := New(Config{Source: follower(func(_ context.Context, to *watchable.Value[Resources]) error {
 			for i := range 1000 {
 				r := Resources{}
 				r.Add(Clusters, &Resource{Name: "a", Version: strconv.Itoa(i)})

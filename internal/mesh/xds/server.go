@@ -34,7 +34,7 @@ type Source interface {
 	// receives nothing; this is also the way to wait for a client that is not known yet.
 	//
 	// An error ends the stream. The client learns its text, and by the kind whether it needs another token.
-	Follow(ctx context.Context, c *Client, to *signal.Value[Resources]) error
+	Follow(ctx context.Context, c *Client, to *watchable.Value[Resources]) error
 }
 
 // Client is the program at the other end of a stream.
@@ -45,7 +45,7 @@ type Client struct {
 	Token string
 	// Names contains the names that the client currently requests, sorted by type. A Source that cannot make all resources in
 	// advance follows it.
-	Names signal.Value[map[Type][]string]
+	Names watchable.Value[map[Type][]string]
 }
 
 // Config describes a Server. Source is required.
@@ -240,7 +240,7 @@ type conversation struct {
 	*dialog
 	client    *Client
 	requests  chan *request
-	resources signal.Value[Resources]
+	resources watchable.Value[Resources]
 	send      func(*response) error
 	log       *slog.Logger
 }

@@ -35,12 +35,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // source provides the same resources to all clients. It ends streams with an error as soon as end is set.
 type source struct {
-	resources signal.Value[xds.Resources]
-	end       signal.Value[error]
+	resources watchable.Value[xds.Resources]
+	end       watchable.Value[error]
 	clients   chan *xds.Client
 }
 
-func (s *source) Follow(ctx context.Context, c *xds.Client, to *signal.Value[xds.Resources]) error {
+func (s *source) Follow(ctx context.Context, c *xds.Client, to *watchable.Value[xds.Resources]) error {
 	select {
 	case s.clients <- c:
 	default:

@@ -1,4 +1,4 @@
-package issue
+package certgen
 
 import (
 	"crypto/ecdsa"

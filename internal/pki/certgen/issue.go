@@ -1,4 +1,4 @@
-// Package issue creates the certificates of agents: an authority, and certificates for the three
+// Package certgen creates the certificates of agents: an authority, and certificates for the three
 // roles (server, client, command line). `ctl tls` and tests use it.
 //
 // It is not the cluster's own authority, whose keys are in the replicated state. Here the operator
@@ -8,7 +8,7 @@
 // server.<datacenter>.<domain> from a server.
 //
 // Source: the public documentation of Consul's agent certificates; RFC 5280.
-package issue
+package certgen
 
 import (
 	"bytes"

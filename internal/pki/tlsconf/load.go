@@ -188,11 +188,11 @@ func (l loader) pair(certFile, keyFile string) (_ *tls.Certificate, certPEM, key
 	case len(chain) == 0:
 		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s contains no certificate in PEM format%s", l.name, certFile, instead(certPEM))
 	}
-	key, err := issue.ParseKey(keyPEM)
+	key, err := certgen.ParseKey(keyPEM)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("%s.key_file: %s: %w", l.name, keyFile, err)
 	}
-	if !issue.KeyOf(key, chain[0]) {
+	if !certgen.KeyOf(key, chain[0]) {
 		return nil, nil, nil, fmt.Errorf("%s.key_file: %s is not the key of the certificate in %s (%s); use the two files that were created together",
 			l.name, keyFile, certFile, chain[0].Subject)
 	}

@@ -25,19 +25,19 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type files struct {
 	t   testing.TB
 	dir string
-	ca  *issue.Authority
+	ca  *certgen.Authority
 }
 
 func newFiles(t testing.TB) *files {
 	t.Helper()
-	ca, err := issue.NewAuthority(issue.AuthorityOptions{NotBefore: time.Now().Add(-1000 * time.Hour), Life: 9000 * time.Hour})
+	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{NotBefore: time.Now().Add(-1000 * time.Hour), Life: 9000 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := &files{t, t.TempDir(), ca}
 	f.put("ca.pem", ca.CertPEM)
-	f.issue("server", issue.Options{Role: issue.Server})
-	f.issue("client", issue.Options{Role: issue.Client})
+	f.issue("server", certgen.Options{Role: certgen.Server})
+	f.issue("client", certgen.Options{Role: certgen.Client})
 	return f
 }
 
@@ -57,7 +57,7 @@ func (f *files) put(name string, data []byte) string {
 }
 
 // issue creates NAME.pem and NAME-key.pem.
-func (f *files) issue(name string, o issue.Options) {
+func (f *files) issue(name string, o certgen.Options) {
 	f.t.Helper()
 	if o.Life == 0 {
 		o.Life = time.Hour
@@ -85,7 +85,7 @@ func TestClient(t *testing.T) {
 	if len(first.Certificates) != 1 || first.RootCAs == nil || first.InsecureSkipVerify || first.MinVersion != tls.VersionTLS12 {
 		t.Errorf("got %+v", first)
 	}
-	f.issue("client", issue.Options{Role: issue.Client})
+	f.issue("client", certgen.Options{Role: certgen.Client})
 	commit, err := s.Prepare(f.settings("client"), Settings{}, Settings{})
 	if err != nil {
 		t.Fatal(err)
@@ -159,10 +159,10 @@ func (r *record) await(t *testing.T, text string) {
 func TestFilesThatCannotBeUsed(t *testing.T) {
 	f := newFiles(t)
 	other := newFiles(t)
-	f.issue("old", issue.Options{Role: issue.Server, NotBefore: time.Now().Add(-2 * time.Hour)})
-	f.issue("early", issue.Options{Role: issue.Server, NotBefore: time.Now().Add(time.Hour)})
-	f.issue("dc2", issue.Options{Role: issue.Server, Datacenter: "dc2"})
-	f.issue("cli", issue.Options{Role: issue.CLI})
+	f.issue("old", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(-2 * time.Hour)})
+	f.issue("early", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(time.Hour)})
+	f.issue("dc2", certgen.Options{Role: certgen.Server, Datacenter: "dc2"})
+	f.issue("cli", certgen.Options{Role: certgen.CLI})
 	f.put("empty.pem", nil)
 	f.put("text.pem", []byte("hello"))
 	f.put("locked-key.pem", []byte("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n"))
@@ -331,7 +331,7 @@ func TestReloadIsTakenWholeOrNotAtAll(t *testing.T) {
 	if serial, _, _, err := handshake(t, s.Incoming(), s.client(ProtocolRPC)); err != nil || serial != first {
 		t.Errorf("a bad file changed what is in force: %v", err)
 	}
-	f.issue("server", issue.Options{Role: issue.Server})
+	f.issue("server", certgen.Options{Role: certgen.Server})
 	commit, err := s.Prepare(f.settings("server"), f.settings("server"), Settings{})
 	if err != nil {
 		t.Fatal(err)
@@ -371,9 +371,9 @@ func follow(t *testing.T, s *Store) {
 
 func TestChangedFilesAreNoticed(t *testing.T) {
 	for name, replace := range map[string]func(*files){
-		"renamed into place": func(f *files) { f.issue("server", issue.Options{Role: issue.Server}) },
+		"renamed into place": func(f *files) { f.issue("server", certgen.Options{Role: certgen.Server}) },
 		"written in place": func(f *files) {
-			c, k, err := f.ca.Issue(issue.Options{Role: issue.Server, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+			c, k, err := f.ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
 			if err != nil {
 				f.t.Fatal(err)
 			}
@@ -437,7 +437,7 @@ func TestSwappedDirectoryIsNoticed(t *testing.T) {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		f.issue("server", issue.Options{Role: issue.Server})
+		f.issue("server", certgen.Options{Role: certgen.Server})
 		for _, file := range []string{"ca.pem", "server.pem", "server-key.pem"} {
 			data, err := os.ReadFile(f.path(file))
 			if err != nil {
@@ -487,7 +487,7 @@ func TestExpiryIsWarnedOf(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFiles(t)
 			now := time.Now()
-			f.issue("server", issue.Options{Role: issue.Server, NotBefore: now, Life: c.life})
+			f.issue("server", certgen.Options{Role: certgen.Server, NotBefore: now, Life: c.life})
 			r, log := newRecord()
 			conf := f.config()
 			conf.Logger, conf.Now = log, func() time.Time { return now.Add(time.Minute) }
@@ -532,7 +532,7 @@ func TestNoKeyIsEverInAText(t *testing.T) {
 }
 
 // automatic issues a certificate as the cluster's own authority does.
-func automatic(t *testing.T, ca *issue.Authority, uri string, dns ...string) *tls.Certificate {
+func automatic(t *testing.T, ca *certgen.Authority, uri string, dns ...string) *tls.Certificate {
 	t.Helper()
 	pair, err := ca.IssueURI(uri, dns, time.Hour)
 	if err != nil {
@@ -551,7 +551,7 @@ func TestAutomaticCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cluster, err := issue.NewAuthority(issue.AuthorityOptions{Life: time.Hour})
+	cluster, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -653,7 +653,7 @@ func TestTextsOfTheLibraryAreExplained(t *testing.T) {
 		}
 		return certs[0]
 	}
-	f.issue("cli", issue.Options{Role: issue.CLI})
+	f.issue("cli", certgen.Options{Role: certgen.CLI})
 	own, cli := cert("server.pem"), cert("cli.pem")
 	roots, none := x509.NewCertPool(), x509.NewCertPool()
 	roots.AddCert(f.ca.Cert)

@@ -95,8 +95,8 @@ type Save func(ctx context.Context, w io.Writer) error
 // Scheduler saves snapshots on a schedule. Its methods may be called concurrently, except for Run.
 type Scheduler struct {
 	Config
-	settings signal.Value[Settings]
-	status   signal.Value[Status]
+	settings watchable.Value[Settings]
+	status   watchable.Value[Status]
 }
 
 // New returns a Scheduler that saves nothing before Set enables it.
@@ -253,7 +253,7 @@ func (r *run) write(ctx context.Context) (path string, index uint64, err error) 
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return path, 0, err
 	}
-	meta, err := archive.Read(f, func(state io.Reader) error { _, err := io.Copy(io.Discard, state); return err })
+	meta, err := snapshot.Read(f, func(state io.Reader) error { _, err := io.Copy(io.Discard, state); return err })
 	if err != nil {
 		return path, 0, fmt.Errorf("the snapshot is damaged: %w", err)
 	}

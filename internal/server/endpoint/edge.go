@@ -1,10 +1,10 @@
-// Package edge defines the common interface of the HTTP edges of all nouns: their dependencies, and
+// Package endpoint defines the common interface of the HTTP edges of all nouns: their dependencies, and
 // what they provide to an agent.
 //
 // The edge of a noun, such as kvapi, has a function New, which takes Deps and its own Config and
 // returns a complete Edge; no field is set later. Agents list the nouns in one place, one line
 // each, and need no other knowledge of them.
-package edge
+package endpoint
 
 import (
 	"context"
@@ -88,10 +88,10 @@ type Topics struct {
 	Names []string
 	// Of returns the topic for a name such as "service:web", or false if the name belongs to
 	// another noun. It fails as BadRequest if the name belongs to this noun but is invalid.
-	Of func(name string) (changes.Topic, bool, error)
+	Of func(name string) (stream.Topic, bool, error)
 }
 
-// Guard is the type of Guard in a [changes.Row]: it determines who may see the row.
+// Guard is the type of Guard in a [stream.Row]: it determines who may see the row.
 type Guard interface {
 	Visible(auth authz.Authorizer) bool
 }

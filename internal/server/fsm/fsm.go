@@ -50,7 +50,7 @@ type Marked struct {
 type Machine struct {
 	db      *store.DB
 	applied atomic.Uint64
-	marked  signal.Value[Marked]
+	marked  watchable.Value[Marked]
 	entries []store.Entry // reused between batches
 	slots   []int
 
@@ -142,7 +142,7 @@ func (m *Machine) applyEntries(responses []any) {
 }
 
 // Marked returns the state at the newest mark. Its value is the zero Marked after [Machine.Drop].
-func (m *Machine) Marked() *signal.Value[Marked] { return &m.marked }
+func (m *Machine) Marked() *watchable.Value[Marked] { return &m.marked }
 
 // Drop releases the state at the mark with this index. It does nothing if a newer mark was applied.
 func (m *Machine) Drop(index uint64) {

@@ -24,7 +24,7 @@ const maxReason = 240
 type history struct {
 	// newest changes with every change. It begins with the time of the start, so that the indexes of
 	// two servers differ: a client that waits for a change may ask another server each time.
-	newest signal.Value[uint64]
+	newest watchable.Value[uint64]
 
 	mu    sync.Mutex
 	begin time.Time

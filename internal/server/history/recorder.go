@@ -26,7 +26,7 @@ type State interface {
 
 // Raft is the consensus node of this server.
 type Raft interface {
-	Leadership() *signal.Value[consensus.Leadership]
+	Leadership() *watchable.Value[consensus.Leadership]
 	Configuration() ([]consensus.Server, uint64, error)
 }
 

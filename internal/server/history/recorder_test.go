@@ -32,8 +32,8 @@ type cluster struct {
 	t       *testing.T
 	db      *store.DB
 	index   store.Index
-	leader  signal.Value[consensus.Leadership]
-	members signal.Value[[]gossip.Member]
+	leader  watchable.Value[consensus.Leadership]
+	members watchable.Value[[]gossip.Member]
 
 	mu      sync.Mutex
 	servers []consensus.Server
@@ -52,7 +52,7 @@ func (c *cluster) ask(ctx context.Context, addr string, req *request, receive fu
 	return other.send(ctx, req, receive)
 }
 
-func (c *cluster) Leadership() *signal.Value[consensus.Leadership] { return &c.leader }
+func (c *cluster) Leadership() *watchable.Value[consensus.Leadership] { return &c.leader }
 
 func (c *cluster) Configuration() ([]consensus.Server, uint64, error) {
 	c.mu.Lock()

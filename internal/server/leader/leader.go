@@ -113,7 +113,7 @@ func attempt(ctx context.Context, d Duty) (err error) {
 }
 
 // Of adapts a signal to what Run watches.
-func Of[T any](s *signal.Value[T], state func(T) State) func() (State, <-chan struct{}) {
+func Of[T any](s *watchable.Value[T], state func(T) State) func() (State, <-chan struct{}) {
 	return func() (State, <-chan struct{}) {
 		v, changed := s.Watch()
 		return state(v), changed

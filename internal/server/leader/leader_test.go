@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-func run(ctx context.Context, s *signal.Value[leader.State], duties ...leader.Duty) <-chan struct{} {
+func run(ctx context.Context, s *watchable.Value[leader.State], duties ...leader.Duty) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -25,7 +25,7 @@ func run(ctx context.Context, s *signal.Value[leader.State], duties ...leader.Du
 
 func TestADutyRunsWhileThisServerLeads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s signal.Value[leader.State]
+		var s watchable.Value[leader.State]
 		var began, running atomic.Int32
 		slow := leader.Duty{Name: "slow to stop", Run: func(ctx context.Context) error {
 			began.Add(1)
@@ -70,7 +70,7 @@ func TestADutyRunsWhileThisServerLeads(t *testing.T) {
 
 func TestAFailedDutyRunsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s signal.Value[leader.State]
+		var s watchable.Value[leader.State]
 		s.Set(leader.State{Leads: true, Term: 1})
 		var at []time.Duration
 		start := time.Now()
@@ -106,9 +106,9 @@ func TestAFailedDutyRunsAgain(t *testing.T) {
 
 func TestRestoreRestartsDuties(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var state signal.Value[leader.State]
+		var state watchable.Value[leader.State]
 		state.Set(leader.State{Leads: true, Term: 1})
-		var restores signal.Value[int]
+		var restores watchable.Value[int]
 		restored := func() <-chan struct{} {
 			_, changed := restores.Watch()
 			return changed

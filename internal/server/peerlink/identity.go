@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
-	"github.com/ctl-sh/ctl/internal/server/signer"
+	issue "github.com/ctl-sh/ctl/internal/server/signer"
 	"github.com/ctl-sh/ctl/internal/state/ca"
 	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/state/store"

@@ -20,23 +20,23 @@ import (
 const clusterID = "11111111-2222-3333-4444-555555555555"
 
 // newIdentity returns the identity of a server in a new cluster, and the signer of its root.
-func newIdentity(t *testing.T, id string, now time.Time) (*Identity, *issue.Signer) {
+func newIdentity(t *testing.T, id string, now time.Time) (*Identity, *signer.Signer) {
 	t.Helper()
-	key, text, err := issue.NewKey(ca.KeyEC, 256)
+	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := issue.NewRoot(id, key, 1, now, 24*365*time.Hour)
+	root, err := signer.NewRoot(id, key, 1, now, 24*365*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	db := storetest.Open(t, ca.Module(), catalog.Module())
 	storetest.Apply(t, db, 1, ca.TypeInstall, &ca.Install{Root: *root, Key: text, ClusterID: id, Settings: ca.Settings{LeafTTL: 72 * time.Hour}})
-	signer, err := issue.NewSigner(root, text)
+	issuer, err := signer.NewSigner(root, text)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Identity{DB: db, Datacenter: "dc1"}, signer
+	return &Identity{DB: db, Datacenter: "dc1"}, issuer
 }
 
 func parse(t *testing.T, c *tls.Certificate) []*x509.Certificate {
@@ -55,7 +55,7 @@ func parse(t *testing.T, c *tls.Certificate) []*x509.Certificate {
 func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	id, signer := newIdentity(t, clusterID, now)
+	id, issuer := newIdentity(t, clusterID, now)
 	cluster, err := id.Cluster(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -70,18 +70,18 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 		t.Fatal(err)
 	}
 	// An agent can get a certificate with any DNS name.
-	key, _, err := issue.NewKey(ca.KeyEC, 256)
+	key, _, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := signer.Leaf(&issue.Request{
+	leaf, err := issuer.Leaf(&signer.Request{
 		Identity: spiffe.ID{Kind: spiffe.Agent, TrustDomain: spiffe.DomainOf(clusterID), Datacenter: "dc1", Name: "n1"},
 		DNSNames: []string{cluster.ServerName}, Key: key.Public(),
 	}, 7, now, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	agent, err := issue.ParseCertificate(leaf.PEM)
+	agent, err := signer.ParseCertificate(leaf.PEM)
 	if err != nil {
 		t.Fatal(err)
 	}

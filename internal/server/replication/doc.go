@@ -13,5 +13,5 @@
 // All requests to the primary datacenter pass through a lineageapi.Guard, so a primary that has lost its data neither erases
 // the replicas nor receives writes.
 //
-// Nouns describe what they share as an edge.Shared. This package knows none of them.
+// Nouns describe what they share as an endpoint.Shared. This package knows none of them.
 package replication

@@ -19,7 +19,7 @@ import (
 const maxContents = 512 << 10
 
 // named returns the shared state that a request is about.
-func (r *Replication) named(name string) (*edge.Shared, error) {
+func (r *Replication) named(name string) (*endpoint.Shared, error) {
 	for i := range r.cfg.Shared {
 		if r.cfg.Shared[i].Name == name {
 			return &r.cfg.Shared[i], nil
@@ -29,7 +29,7 @@ func (r *Replication) named(name string) (*edge.Shared, error) {
 }
 
 // readable returns the shared state that a request is about, if its token may read some tables.
-func (r *Replication) readable(ctx context.Context, req *httpapi.Request, tables ...string) (*edge.Shared, error) {
+func (r *Replication) readable(ctx context.Context, req *httpapi.Request, tables ...string) (*endpoint.Shared, error) {
 	if err := r.requirePrimary(); err != nil {
 		return nil, err
 	}

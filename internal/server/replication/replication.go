@@ -20,9 +20,9 @@ import (
 type Config struct {
 	// Datacenter is that of this server, and Primary the one to which the shared state belongs. They may be equal.
 	Datacenter, Primary string
-	Shared              []edge.Shared
+	Shared              []endpoint.Shared
 	DB                  *store.DB
-	Reader              edge.Reader
+	Reader              endpoint.Reader
 	// Do answers a request like one of a client, here or at another agent.
 	Do func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse
 	// Guard rejects a primary datacenter that has become another cluster.
@@ -39,12 +39,12 @@ type Config struct {
 // Replication is a server's part in sharing state. In the primary datacenter it answers the others, elsewhere it copies.
 type Replication struct {
 	cfg Config
-	api *selfapi.Client
+	api *client.Client
 }
 
 // New returns a Replication.
 func New(cfg Config) *Replication {
-	return &Replication{cfg, selfapi.New(cfg.Guard.Replicate(selfapi.InProcess(cfg.Do)))}
+	return &Replication{cfg, client.New(cfg.Guard.Replicate(client.InProcess(cfg.Do)))}
 }
 
 // Paths of the internal routes.
@@ -78,7 +78,7 @@ func (r *Replication) Duties() (duties []leader.Duty) {
 }
 
 // Copies returns the state of the copies that this server makes.
-func (r *Replication) Copies() map[string]edge.Copy { return r.cfg.Progress.Copies() }
+func (r *Replication) Copies() map[string]endpoint.Copy { return r.cfg.Progress.Copies() }
 
 func (r *Replication) secondary() bool { return r.cfg.Primary != r.cfg.Datacenter }
 

@@ -49,7 +49,7 @@ type datacenter struct {
 	others   *sync.Map // *datacenter by name
 	db       *store.DB
 	mux      *httpapi.Mux
-	edges    []edge.Edge
+	edges    []endpoint.Edge
 	copies   *replication.Replication
 	progress replication.Progress
 	guard    *lineageapi.Guard
@@ -121,13 +121,13 @@ func (*datacenter) Complete() bool                    { return true }
 // start returns a new cluster for a datacenter whose primary one is dc1.
 func start(t testing.TB, name string, others *sync.Map, s settings) *datacenter {
 	t.Helper()
-	db := storetest.Open(t, acl.Module(), configentry.Module(), cluster.Module(), lineage.Module())
+	db := storetest.Open(t, acl.Module(), configentry.Module(), clusterinfo.Module(), lineage.Module())
 	d := &datacenter{t: t, name: name, others: others, db: db, settings: s}
-	info := &cluster.Change{ID: uuid.NewString(), Format: lineage.Format}
+	info := &clusterinfo.Change{ID: uuid.NewString(), Format: lineage.Format}
 	if s.olderServers {
 		info.Format--
 	}
-	if _, err := d.Apply(t.Context(), cluster.TypeChange, info); err != nil {
+	if _, err := d.Apply(t.Context(), clusterinfo.TypeChange, info); err != nil {
 		t.Fatal(err)
 	}
 	d.assemble()
@@ -140,31 +140,31 @@ func (d *datacenter) assemble() {
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(&d.logged, nil))
 	do := func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return d.mux.Do(ctx, r) }
-	state := func() (*store.DB, edge.Applier) { return d.db, d }
+	state := func() (*store.DB, endpoint.Applier) { return d.db, d }
 	d.guard = lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: name, State: state, Logger: log})
 	reader := query.New(query.Config{DB: d.db, Freshness: d})
-	resolver, err := agentacl.NewResolver(agentacl.Config{
+	resolver, err := auth.NewResolver(auth.Config{
 		Enabled: true, Datacenter: name, Primary: "dc1", ReplicateTokens: !d.noTokens,
-		API: selfapi.New(d.guard.Check(selfapi.InProcess(do))), TTL: 30 * time.Second, DownPolicy: agentacl.DownExtend,
+		API: client.New(d.guard.Check(client.InProcess(do))), TTL: 30 * time.Second, DownPolicy: auth.DownExtend,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	resolver.UseState(d.db, reader)
-	deps := edge.Deps{
+	deps := endpoint.Deps{
 		Datacenter: name, Primary: "dc1", DB: d.db, Reader: reader, Applier: d, Logger: log,
 		Authz: resolver,
 	}
-	d.edges = []edge.Edge{
+	d.edges = []endpoint.Edge{
 		aclapi.New(deps, aclapi.Config{
 			Enabled: true, CopyTokens: !d.noTokens, InitialManagement: cmp.Or(d.management, root), Copies: d.progress.Copies, RulesFor: resolver.RulesFor,
 		}),
-		configentryapi.New(deps, configentryapi.Config{Writer: configentryapi.NewWriter(deps), Bootstrap: new(signal.Value[[]entry.Entry])}),
+		configentryapi.New(deps, configentryapi.Config{Writer: configentryapi.NewWriter(deps), Bootstrap: new(watchable.Value[[]entry.Entry])}),
 	}
 	leader := func(context.Context, *httpapi.Request) (*httpapi.Response, error) { return nil, nil }
-	routes := lineageapi.New(deps, lineageapi.Config{Guard: d.guard, API: selfapi.InProcess(do), AsksPrimary: resolver.AsksPrimary}).Routes
+	routes := lineageapi.New(deps, lineageapi.Config{Guard: d.guard, API: client.InProcess(do), AsksPrimary: resolver.AsksPrimary}).Routes
 	routes = append(routes, httpapi.Route{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: leader})
-	var shared []edge.Shared
+	var shared []endpoint.Shared
 	for _, e := range d.edges {
 		routes, shared = append(routes, e.Routes...), append(shared, e.Shared)
 	}

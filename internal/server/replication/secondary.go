@@ -43,12 +43,12 @@ const (
 )
 
 // follow keeps the copy of a noun's shared state until ctx ends.
-func (r *Replication) follow(ctx context.Context, s edge.Shared) error {
+func (r *Replication) follow(ctx context.Context, s endpoint.Shared) error {
 	log := r.cfg.Logger.With("copy", s.Name, "primary", r.cfg.Primary)
 	c := &copying{Replication: r, Shared: s, pace: rate.NewLimiter(maxRounds, maxRounds), pauses: backoff.New(firstPause, longestPause)}
 	defer r.cfg.Progress.forget(s.Name)
 	complete, reported := time.Now(), false
-	for at, err := range selfapi.Watch(ctx, 0, noPauses{}, c.attempt) {
+	for at, err := range client.Watch(ctx, 0, noPauses{}, c.attempt) {
 		r.cfg.Progress.note(s.Name, c.began, at, err)
 		switch {
 		case err == nil:
@@ -67,7 +67,7 @@ func (r *Replication) follow(ctx context.Context, s edge.Shared) error {
 // copying is the work of one duty.
 type copying struct {
 	*Replication
-	edge.Shared
+	endpoint.Shared
 	pace  *rate.Limiter
 	since uint64 // index of the last complete copy
 
@@ -113,19 +113,19 @@ func (c *copying) round(ctx context.Context, index uint64) (map[string]store.Ind
 		}
 	}()
 	query := url.Values{"table": c.Tables, "since": {strconv.FormatUint(c.since, 10)}}
-	answer, err := c.api.Get(waiting, sharedPath+c.Name, c.options(selfapi.Options{Index: index, Wait: patience, Query: query}), nil)
+	answer, err := c.api.Get(waiting, sharedPath+c.Name, c.options(client.Options{Index: index, Wait: patience, Query: query}), nil)
 	if err != nil {
 		if waiting.Err() != nil && ctx.Err() == nil {
 			return c.round(ctx, 0)
 		}
-		return nil, 0, selfapi.TextOnly(err)
+		return nil, 0, client.TextOnly(err)
 	}
 	var all listing
 	if err := codec.Decode(answer.Body, &all); err != nil {
 		return nil, 0, err
 	}
 	copied := map[string]store.Index{}
-	var changed []edge.SharedRow
+	var changed []endpoint.SharedRow
 	for _, t := range all.Tables {
 		rows, err := c.differences(ctx, &t)
 		if err != nil {
@@ -144,7 +144,7 @@ func (c *copying) round(ctx context.Context, index uint64) (map[string]store.Ind
 
 // reportDeleted logs the deletions among the changes of a table if they are many, or most of the table. A leader's first
 // comparison logs all deletions: they may be state that this datacenter had before it got a primary one.
-func (c *copying) reportDeleted(t *table, changed []edge.SharedRow) {
+func (c *copying) reportDeleted(t *table, changed []endpoint.SharedRow) {
 	var keys []string
 	for _, r := range changed {
 		if len(r.Body) == 0 {
@@ -164,13 +164,13 @@ const largeDeletion = 10
 const maxReported = 100
 
 // options returns o for a request to the primary datacenter.
-func (c *copying) options(o selfapi.Options) selfapi.Options {
+func (c *copying) options(o client.Options) client.Options {
 	o.Datacenter, o.Token = c.cfg.Primary, c.cfg.Token()
 	return o
 }
 
 // differences returns the rows by which a table of the primary datacenter differs from the copy.
-func (c *copying) differences(ctx context.Context, t *table) (changed []edge.SharedRow, err error) {
+func (c *copying) differences(ctx context.Context, t *table) (changed []endpoint.SharedRow, err error) {
 	tx, _ := c.cfg.DB.Read()
 	own, err := c.Rows(nil, tx, t.Name)
 	if err != nil {
@@ -188,7 +188,7 @@ func (c *copying) differences(ctx context.Context, t *table) (changed []edge.Sha
 		switch {
 		case known:
 		case len(theirs.Body) > 0:
-			changed = append(changed, edge.SharedRow{Table: t.Name, Key: theirs.Key, Body: theirs.Body})
+			changed = append(changed, endpoint.SharedRow{Table: t.Name, Key: theirs.Key, Body: theirs.Body})
 		default:
 			missing.Keys = append(missing.Keys, theirs.Key)
 		}
@@ -197,7 +197,7 @@ func (c *copying) differences(ctx context.Context, t *table) (changed []edge.Sha
 		clear(hashes)
 	}
 	for key := range hashes {
-		changed = append(changed, edge.SharedRow{Table: t.Name, Key: key})
+		changed = append(changed, endpoint.SharedRow{Table: t.Name, Key: key})
 	}
 	for len(missing.Keys) > 0 {
 		rows, err := c.ask(ctx, &missing)
@@ -211,12 +211,12 @@ func (c *copying) differences(ctx context.Context, t *table) (changed []edge.Sha
 
 // ask gets the contents of some of the rows that are missing, and removes them from the list. Rows that no longer exist are
 // removed from it, too: the next round deletes them.
-func (c *copying) ask(ctx context.Context, missing *wanted) (rows []edge.SharedRow, err error) {
+func (c *copying) ask(ctx context.Context, missing *wanted) (rows []endpoint.SharedRow, err error) {
 	n := len(batch.First(batch.Limit{Items: maxBatchRows, Bytes: maxKeysBytes}, missing.Keys, batch.Len))
 	part := wanted{missing.Table, missing.Keys[:n]}
-	answer, err := c.api.Put(ctx, sharedPath+c.Name, c.options(selfapi.Options{}), part, nil)
+	answer, err := c.api.Put(ctx, sharedPath+c.Name, c.options(client.Options{}), part, nil)
 	if err != nil {
-		return nil, selfapi.TextOnly(err)
+		return nil, client.TextOnly(err)
 	}
 	var t table
 	if err := codec.Decode(answer.Body, &t); err != nil {
@@ -227,7 +227,7 @@ func (c *copying) ask(ctx context.Context, missing *wanted) (rows []edge.SharedR
 		rest[key] = len(t.Rows) > 0
 	}
 	for _, r := range t.Rows {
-		rows = append(rows, edge.SharedRow{Table: t.Name, Key: r.Key, Body: r.Body})
+		rows = append(rows, endpoint.SharedRow{Table: t.Name, Key: r.Key, Body: r.Body})
 		rest[r.Key] = false
 	}
 	left := missing.Keys[n:]
@@ -242,8 +242,8 @@ func (c *copying) ask(ctx context.Context, missing *wanted) (rows []edge.SharedR
 
 // write writes rows to the log, in entries of limited size. It stops if restored is closed: the rows were compared with, and
 // their source was checked against, a state that no longer exists.
-func (c *copying) write(ctx context.Context, rows []edge.SharedRow, restored <-chan struct{}) error {
-	size := func(r edge.SharedRow) int { return len(r.Key) + len(r.Body) }
+func (c *copying) write(ctx context.Context, rows []endpoint.SharedRow, restored <-chan struct{}) error {
+	size := func(r endpoint.SharedRow) int { return len(r.Key) + len(r.Body) }
 	for part := range batch.Split(batch.Limit{Items: maxBatchRows, Bytes: maxBatch}, rows, size) {
 		select {
 		case <-restored:

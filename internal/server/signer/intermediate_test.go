@@ -1,4 +1,4 @@
-package issue_test
+package signer_test
 
 import (
 	"crypto/rand"
@@ -16,14 +16,14 @@ import (
 )
 
 // secondary returns the signer of a datacenter whose intermediate s has signed.
-func secondary(t testing.TB, s *issue.Signer, datacenter string) *issue.Signer {
+func secondary(t testing.TB, s *signer.Signer, datacenter string) *signer.Signer {
 	t.Helper()
 	key, text := mustKey(t, ca.KeyEC, 256)
-	csr, err := issue.NewIntermediateRequest(domain, key)
+	csr, err := signer.NewIntermediateRequest(domain, key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	public, err := issue.ParseIntermediateRequest([]byte(csr))
+	public, err := signer.ParseIntermediateRequest([]byte(csr))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,17 +33,17 @@ func secondary(t testing.TB, s *issue.Signer, datacenter string) *issue.Signer {
 	}
 	root := *s.Root
 	root.Signing = cert
-	signer, err := issue.NewSigner(&root, text)
+	issuer, err := signer.NewSigner(&root, text)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return signer
+	return issuer
 }
 
 func TestIntermediate(t *testing.T) {
 	root := mustSigner(t, ca.KeyEC, 256)
 	s := secondary(t, root, "dc2")
-	_, chain := mustLeaf(t, s, issue.Request{Identity: web}, 9)
+	_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 9)
 	if len(chain) != 2 {
 		t.Fatalf("the leaf is followed by %d certificates, want the intermediate", len(chain)-1)
 	}
@@ -63,7 +63,7 @@ func TestIntermediate(t *testing.T) {
 		t.Fatal("openssl is needed: scripts/test-deps.sh installs it")
 	}
 	dir := t.TempDir()
-	leaf, _ := mustLeaf(t, s, issue.Request{Identity: web}, 10)
+	leaf, _ := mustLeaf(t, s, signer.Request{Identity: web}, 10)
 	file := writeFile(t, dir, "leaf.pem", leaf.PEM)
 	out, err := exec.CommandContext(t.Context(), openssl, "verify", "-x509_strict", "-CAfile", writeFile(t, dir, "root.pem", root.Root.Cert),
 		"-untrusted", writeFile(t, dir, "intermediate.pem", s.Root.Signing), file).CombinedOutput()
@@ -82,8 +82,8 @@ func TestIntermediateSignsTheRootOfANewPrimaryDatacenter(t *testing.T) {
 		t.Fatal(err)
 	}
 	root.Root.Intermediates = append([]string{cross}, promoted.Root.Chain()...)
-	for _, s := range []*issue.Signer{root, secondary(t, root, "dc3")} {
-		_, chain := mustLeaf(t, s, issue.Request{Identity: web}, 9)
+	for _, s := range []*signer.Signer{root, secondary(t, root, "dc3")} {
+		_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 9)
 		for _, trusted := range []*ca.Root{lost.Root, root.Root} {
 			if err := verify(chain, pool(t, trusted), now); err != nil {
 				t.Errorf("a program that trusts only %s: %v", trusted.ID, err)
@@ -102,7 +102,7 @@ func TestRootsThatCannotSignIntermediates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	short, err := issue.NewSigner(&ca.Root{ID: "short", Cert: ca.EncodeCertificate(der)}, text)
+	short, err := signer.NewSigner(&ca.Root{ID: "short", Cert: ca.EncodeCertificate(der)}, text)
 	if err != nil {
 		t.Fatal(err)
 	}

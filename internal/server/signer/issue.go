@@ -1,4 +1,4 @@
-// Package issue creates keys and certificates for package ca: roots, cross certificates that one
+// Package signer creates keys and certificates for package ca: roots, cross certificates that one
 // root signs for the next, and leaves.
 //
 // It has no state and no clock: the caller passes the time and the serial number. It does not
@@ -16,7 +16,7 @@
 //
 // Source: the public documentation of Consul's certificate authority, RFC 5280
 // and the SPIFFE X.509-SVID standard.
-package issue
+package signer
 
 import (
 	"cmp"

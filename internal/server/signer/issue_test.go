@@ -1,4 +1,4 @@
-package issue_test
+package signer_test
 
 import (
 	"bytes"
@@ -24,7 +24,7 @@ var now = time.Now().Truncate(time.Second)
 
 func mustKey(t testing.TB, keyType string, bits int) (crypto.Signer, string) {
 	t.Helper()
-	key, text, err := issue.NewKey(keyType, bits)
+	key, text, err := signer.NewKey(keyType, bits)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,35 +33,35 @@ func mustKey(t testing.TB, keyType string, bits int) (crypto.Signer, string) {
 
 func mustRoot(t testing.TB, key string) *ca.Root {
 	t.Helper()
-	signer, err := issue.ParseKey(key)
+	issuer, err := signer.ParseKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := issue.NewRoot(clusterID, signer, 1, now, ca.DefaultSettings().RootTTL)
+	root, err := signer.NewRoot(clusterID, issuer, 1, now, ca.DefaultSettings().RootTTL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return root
 }
 
-func mustSigner(t testing.TB, keyType string, bits int) *issue.Signer {
+func mustSigner(t testing.TB, keyType string, bits int) *signer.Signer {
 	t.Helper()
 	_, text := mustKey(t, keyType, bits)
-	s, err := issue.NewSigner(mustRoot(t, text), text)
+	s, err := signer.NewSigner(mustRoot(t, text), text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func mustLeaf(t testing.TB, s *issue.Signer, r issue.Request, serial uint64) (*issue.Leaf, []*x509.Certificate) {
+func mustLeaf(t testing.TB, s *signer.Signer, r signer.Request, serial uint64) (*signer.Leaf, []*x509.Certificate) {
 	t.Helper()
 	key := ecKey(t, elliptic.P256())
-	text, err := issue.NewRequest(r, key)
+	text, err := signer.NewRequest(r, key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	parsed, err := issue.ParseRequest([]byte(text))
+	parsed, err := signer.ParseRequest([]byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func mustLeaf(t testing.TB, s *issue.Signer, r issue.Request, serial uint64) (*i
 	var chain []*x509.Certificate
 	for rest := leaf.PEM; strings.TrimSpace(rest) != ""; {
 		end := strings.Index(rest, "-----END CERTIFICATE-----\n") + len("-----END CERTIFICATE-----\n")
-		cert, err := issue.ParseCertificate(rest[:end])
+		cert, err := signer.ParseCertificate(rest[:end])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,7 +104,7 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) error
 
 func TestProfiles(t *testing.T) {
 	s := mustSigner(t, ca.KeyEC, 256)
-	root, err := issue.ParseCertificate(s.Root.Cert)
+	root, err := signer.ParseCertificate(s.Root.Cert)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func TestProfiles(t *testing.T) {
 	if len(s.Root.ID) != 20*3-1 || len(s.Root.SigningKeyID) != 32*3-1 {
 		t.Errorf("the root has the ids %s, %s", s.Root.ID, s.Root.SigningKeyID)
 	}
-	leaf, chain := mustLeaf(t, s, issue.Request{Identity: web}, 9)
+	leaf, chain := mustLeaf(t, s, signer.Request{Identity: web}, 9)
 	c := chain[0]
 	if len(chain) != 1 || leaf.Serial != "09" || c.IsCA || len(c.Subject.Names) > 0 ||
 		c.KeyUsage != x509.KeyUsageDigitalSignature|x509.KeyUsageKeyEncipherment|x509.KeyUsageDataEncipherment|x509.KeyUsageKeyAgreement ||
@@ -137,7 +137,7 @@ func TestProfiles(t *testing.T) {
 	if err := verify(chain, pool(t, s.Root), now); err != nil {
 		t.Error(err)
 	}
-	_, chain = mustLeaf(t, s, issue.Request{Identity: agent, DNSNames: []string{"localhost"}, Addresses: []net.IP{net.IPv6loopback}}, 1<<40)
+	_, chain = mustLeaf(t, s, signer.Request{Identity: agent, DNSNames: []string{"localhost"}, Addresses: []net.IP{net.IPv6loopback}}, 1<<40)
 	if c := chain[0]; c.VerifyHostname("localhost") != nil || c.VerifyHostname("[::1]") != nil {
 		t.Errorf("the agent's certificate has the names %v %v", c.DNSNames, c.IPAddresses)
 	}
@@ -152,12 +152,12 @@ func TestEveryKeyTypeSigns(t *testing.T) {
 		if s.Root.KeyType != c.keyType || s.Root.KeyBits != c.bits {
 			t.Errorf("%s %d is described as %s %d", c.keyType, c.bits, s.Root.KeyType, s.Root.KeyBits)
 		}
-		_, chain := mustLeaf(t, s, issue.Request{Identity: web}, 2)
+		_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 2)
 		if err := verify(chain, pool(t, s.Root), now); err != nil {
 			t.Errorf("%s %d: %v", c.keyType, c.bits, err)
 		}
 	}
-	if _, _, err := issue.NewKey(ca.KeyEC, 255); err == nil {
+	if _, _, err := signer.NewKey(ca.KeyEC, 255); err == nil {
 		t.Error("a key of 255 bits was made")
 	}
 }
@@ -165,7 +165,7 @@ func TestEveryKeyTypeSigns(t *testing.T) {
 // TestWhoTrustsAnyRootVerifies rotates twice and checks that a leaf of the last root can be
 // verified with any one of the three roots.
 func TestWhoTrustsAnyRootVerifies(t *testing.T) {
-	signers := []*issue.Signer{mustSigner(t, ca.KeyEC, 256), mustSigner(t, ca.KeyRSA, 2048), mustSigner(t, ca.KeyEC, 384)}
+	signers := []*signer.Signer{mustSigner(t, ca.KeyEC, 256), mustSigner(t, ca.KeyRSA, 2048), mustSigner(t, ca.KeyEC, 384)}
 	for i, s := range signers[1:] {
 		old := signers[i]
 		cross, err := old.Vouch(s.Root, uint64(i+5), now)
@@ -174,7 +174,7 @@ func TestWhoTrustsAnyRootVerifies(t *testing.T) {
 		}
 		s.Root.Intermediates = append([]string{cross}, old.Root.Intermediates...)
 	}
-	_, chain := mustLeaf(t, signers[2], issue.Request{Identity: web}, 9)
+	_, chain := mustLeaf(t, signers[2], signer.Request{Identity: web}, 9)
 	if len(chain) != 3 {
 		t.Fatalf("%d certificates are sent", len(chain))
 	}
@@ -193,19 +193,19 @@ func TestWhoTrustsAnyRootVerifies(t *testing.T) {
 
 func TestLeafEndsWithItsRoot(t *testing.T) {
 	key, text := mustKey(t, ca.KeyEC, 256)
-	root, err := issue.NewRoot(clusterID, key, 1, now, time.Hour)
+	root, err := signer.NewRoot(clusterID, key, 1, now, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := issue.NewSigner(root, text)
+	s, err := signer.NewSigner(root, text)
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, _ := mustLeaf(t, s, issue.Request{Identity: web}, 2)
+	leaf, _ := mustLeaf(t, s, signer.Request{Identity: web}, 2)
 	if !leaf.NotAfter.Equal(now.Add(time.Hour)) {
 		t.Errorf("the leaf ends at %v, its root at %v", leaf.NotAfter, now.Add(time.Hour))
 	}
-	r := &issue.Request{Identity: web, Key: key.Public()}
+	r := &signer.Request{Identity: web, Key: key.Public()}
 	if _, err := s.Leaf(r, 3, now.Add(2*time.Hour), time.Hour); !failure.Is(err, failure.Unavailable) {
 		t.Errorf("a root that expired signs: %v", err)
 	}
@@ -213,7 +213,7 @@ func TestLeafEndsWithItsRoot(t *testing.T) {
 
 func TestRootsOfOperators(t *testing.T) {
 	key, text := mustKey(t, ca.KeyEC, 384)
-	root, err := issue.NewRoot(clusterID, key, 77, now, time.Hour)
+	root, err := signer.NewRoot(clusterID, key, 77, now, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,7 +223,7 @@ func TestRootsOfOperators(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, _ := mustLeaf(t, s, issue.Request{Identity: web}, 9)
+	leaf, _ := mustLeaf(t, s, signer.Request{Identity: web}, 9)
 	for _, c := range []struct {
 		name, cert, key, domain string
 		at                      time.Time
@@ -243,7 +243,7 @@ func TestRootsOfOperators(t *testing.T) {
 		{"a certificate for a key", root.Cert, root.Cert, domain, now, "type \"CERTIFICATE\""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := issue.TakeRoot(c.cert, c.key, c.domain, c.at)
+			got, err := signer.TakeRoot(c.cert, c.key, c.domain, c.at)
 			switch {
 			case c.want == "" && (err != nil || got.ID != root.ID || got.Serial != 77 || got.KeyBits != 384):
 				t.Errorf("taken as %+v, %v", got, err)
@@ -269,7 +269,7 @@ func TestOpenSSLAgrees(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Root.Intermediates = []string{cross}
-	leaf, _ := mustLeaf(t, s, issue.Request{Identity: web}, 9)
+	leaf, _ := mustLeaf(t, s, signer.Request{Identity: web}, 9)
 	dir := t.TempDir()
 	write := func(name, text string) string { return writeFile(t, dir, name, text) }
 	leafFile, chainFile := write("leaf.pem", leaf.PEM), write("chain.pem", cross)
@@ -295,15 +295,15 @@ func TestOpenSSLAgrees(t *testing.T) {
 
 func TestIdentityOfARootCertificate(t *testing.T) {
 	s := mustSigner(t, ca.KeyEC, 256)
-	cert, err := issue.ParseCertificate(s.Root.Cert)
+	cert, err := signer.ParseCertificate(s.Root.Cert)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := issue.DomainOf(cert); err != nil || got != spiffe.DomainOf(clusterID) {
+	if got, err := signer.DomainOf(cert); err != nil || got != spiffe.DomainOf(clusterID) {
 		t.Errorf("domain %q, %v", got, err)
 	}
-	_, chain := mustLeaf(t, s, issue.Request{Identity: web}, 9)
-	if got, err := issue.DomainOf(chain[0]); err == nil {
+	_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 9)
+	if got, err := signer.DomainOf(chain[0]); err == nil {
 		t.Errorf("a service's certificate names the domain %q", got)
 	}
 }

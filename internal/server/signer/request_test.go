@@ -1,4 +1,4 @@
-package issue_test
+package signer_test
 
 import (
 	"crypto"
@@ -84,7 +84,7 @@ func TestRequestsThatAreTaken(t *testing.T) {
 		{"CA:FALSE", &x509.CertificateRequest{URIs: []*url.URL{web.URI()}, ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Value: []byte{0x30, 0}}}}, key, web, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r, err := issue.ParseRequest([]byte(csr(t, c.template, c.key)))
+			r, err := signer.ParseRequest([]byte(csr(t, c.template, c.key)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -162,7 +162,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		{"an agent with too many names", agentWith(strings.Split(strings.Repeat("a,", 65)+"a", ",")...), "limit is 64"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := issue.ParseRequest([]byte(c.csr))
+			_, err := signer.ParseRequest([]byte(c.csr))
 			if err == nil || !strings.Contains(err.Error(), c.want) || !failure.Is(err, failure.BadRequest) {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
@@ -183,9 +183,9 @@ func FuzzParseRequest(f *testing.F) {
 		}
 		f.Add(der)
 	}
-	signer := mustSigner(f, ca.KeyEC, 256)
+	issuer := mustSigner(f, ca.KeyEC, 256)
 	f.Fuzz(func(t *testing.T, der []byte) {
-		checkRequest(t, signer, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
+		checkRequest(t, issuer, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
 	})
 }
 
@@ -198,7 +198,7 @@ func FuzzRequestNames(f *testing.F) {
 		f.Add(san(f, names...).Value, []byte{0x30, 0}, []byte{})
 		f.Add(san(f, names...).Value, []byte{0x30, 3, 1, 1, 0xff}, san(f, uri(agent)).Value)
 	}
-	signer, key := mustSigner(f, ca.KeyEC, 256), ecKey(f, elliptic.P256())
+	issuer, key := mustSigner(f, ca.KeyEC, 256), ecKey(f, elliptic.P256())
 	f.Fuzz(func(t *testing.T, names, constraints, more []byte) {
 		template := &x509.CertificateRequest{ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: names}}}
 		if len(constraints) > 0 {
@@ -211,23 +211,23 @@ func FuzzRequestNames(f *testing.F) {
 		if err != nil {
 			return // it cannot be encoded as a request
 		}
-		checkRequest(t, signer, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
+		checkRequest(t, issuer, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
 	})
 }
 
 // checkRequest checks that every accepted request leads to a certificate with exactly its one
 // identity, which is not an authority and has no other permissions.
-func checkRequest(t *testing.T, signer *issue.Signer, text []byte) {
+func checkRequest(t *testing.T, issuer *signer.Signer, text []byte) {
 	t.Helper()
-	r, err := issue.ParseRequest(text)
+	r, err := signer.ParseRequest(text)
 	if err != nil {
 		return
 	}
-	leaf, err := signer.Leaf(r, 7, now, ca.DefaultSettings().LeafTTL)
+	leaf, err := issuer.Leaf(r, 7, now, ca.DefaultSettings().LeafTTL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, err := issue.ParseCertificate(leaf.PEM)
+	cert, err := signer.ParseCertificate(leaf.PEM)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-// Package changes converts commits to the state into streams of changed rows, for readers that
+// Package stream converts commits to the state into streams of changed rows, for readers that
 // follow a topic, such as all services or the keys below a prefix.
 //
 // It does not know nouns or transports: a [Topic] defines how its rows are read from the state.
@@ -13,4 +13,4 @@
 //   - Applying the log never waits: a commit is appended to a list, and another goroutine processes
 //     it. If the list grows too long, all readers start again.
 //   - Without readers no work is done.
-package changes
+package stream

@@ -1,4 +1,4 @@
-package changes_test
+package stream_test
 
 import (
 	"context"
@@ -25,11 +25,11 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // below returns the topic of the keys below a prefix.
-func below(prefix string) changes.Topic {
-	row := func(e *kv.Entry) changes.Row {
-		return changes.Row{Key: e.Key, Value: string(e.Value), Guard: e.Key, Same: e}
+func below(prefix string) stream.Topic {
+	row := func(e *kv.Entry) stream.Row {
+		return stream.Row{Key: e.Key, Value: string(e.Value), Guard: e.Key, Same: e}
 	}
-	return changes.Topic{
+	return stream.Topic{
 		Name: "kv:" + prefix,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			for _, r := range []any{c.Before, c.After} {
@@ -39,14 +39,14 @@ func below(prefix string) changes.Topic {
 			}
 			return nil
 		},
-		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			e, _, err := kv.Get(nil, tx, key)
 			if err != nil || e == nil {
-				return changes.Row{}, false, err
+				return stream.Row{}, false, err
 			}
 			return row(e), true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := kv.List(context.Background(), nil, tx, prefix)
 			for _, e := range all {
 				if err := visit(row(e)); err != nil {
@@ -88,7 +88,7 @@ func (r *reader) Write(lines []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for line := range strings.Lines(string(lines)) {
-		var f changes.Frame
+		var f stream.Frame
 		if err := json.Unmarshal([]byte(line), &f); err != nil {
 			return fmt.Errorf("%q: %w", line, err)
 		}
@@ -98,12 +98,12 @@ func (r *reader) Write(lines []byte) error {
 			into = r.filling
 		}
 		switch f.Type {
-		case changes.FrameReset:
+		case stream.FrameReset:
 			r.resets = append(r.resets, f.Reason)
 			r.filling = map[string]string{}
-		case changes.FrameReady:
+		case stream.FrameReady:
 			r.rows, r.filling = r.filling, nil
-		case changes.FramePut:
+		case stream.FramePut:
 			var value string
 			if err := json.Unmarshal(f.Row, &value); err != nil {
 				return err
@@ -112,12 +112,12 @@ func (r *reader) Write(lines []byte) error {
 				return fmt.Errorf("an event of %d came after everything up to %d was sent", f.Index, r.index)
 			}
 			into[f.Key] = value
-		case changes.FrameDel:
+		case stream.FrameDel:
 			if _, ok := into[f.Key]; !ok {
 				return fmt.Errorf("%q is gone, but was never there", f.Key)
 			}
 			delete(into, f.Key)
-		case changes.FrameAt:
+		case stream.FrameAt:
 			r.position = f.Position
 			_, number, _ := strings.Cut(f.Position, ".")
 			if _, err := fmt.Sscan(number, &r.index); err != nil {
@@ -131,7 +131,7 @@ func (r *reader) Write(lines []byte) error {
 }
 
 // start makes r read, continuing at its position if it has one.
-func (r *reader) start(h *changes.Hub, topic changes.Topic) {
+func (r *reader) start(h *stream.Hub, topic stream.Topic) {
 	if r.rows == nil {
 		r.rows = map[string]string{}
 	}
@@ -140,7 +140,7 @@ func (r *reader) start(h *changes.Hub, topic changes.Topic) {
 	r.done = make(chan struct{})
 	go func() {
 		defer close(r.done)
-		r.err = h.Read(ctx, r.position, []changes.Want{{Topic: topic, Have: r.position != ""}}, r)
+		r.err = h.Read(ctx, r.position, []stream.Want{{Topic: topic, Have: r.position != ""}}, r)
 	}()
 }
 
@@ -166,9 +166,9 @@ func (r *reader) holds(t *testing.T, who string, want map[string]string) {
 }
 
 // run runs the hub until the end of the test.
-func run(t *testing.T, cfg changes.Config) *changes.Hub {
+func run(t *testing.T, cfg stream.Config) *stream.Hub {
 	t.Helper()
-	h := changes.New(cfg)
+	h := stream.New(cfg)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- h.Run(ctx, func() {}) }()
@@ -222,7 +222,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rnd := rand.New(rand.NewPCG(seed, 7))
 				db := storetest.Open(t, kv.Module())
-				h := run(t, changes.Config{DB: db, MaxEvents: 8 + rnd.IntN(30)})
+				h := run(t, stream.Config{DB: db, MaxEvents: 8 + rnd.IntN(30)})
 				model := map[string]string{}
 				index := uint64(10)
 				stay, everything, comes := &reader{}, &reader{}, &reader{}
@@ -290,7 +290,7 @@ func TestPositions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, kv.Module())
 		put(t, db, 5, "a", "0")
-		h := run(t, changes.Config{DB: db, MaxEvents: 4, Linger: 10 * time.Second})
+		h := run(t, stream.Config{DB: db, MaxEvents: 4, Linger: 10 * time.Second})
 		r := &reader{}
 		again := func(what string, reasons ...string) {
 			t.Helper()
@@ -302,7 +302,7 @@ func TestPositions(t *testing.T) {
 				t.Errorf("%s (-want +got):\n%s", what, diff)
 			}
 		}
-		again("the first time", changes.ReasonStart)
+		again("the first time", stream.ReasonStart)
 		again("where nothing changed")
 		put(t, db, 6, "a", "1")
 		put(t, db, 7, "b", "1")
@@ -312,28 +312,28 @@ func TestPositions(t *testing.T) {
 			put(t, db, 8+i, "a", fmt.Sprint(i))
 			synctest.Wait() // otherwise all changes would be one event
 		}
-		again("more changes later than are kept", changes.ReasonPosition)
+		again("more changes later than are kept", stream.ReasonPosition)
 		time.Sleep(5 * time.Second)
 		again("a pause later")
 		time.Sleep(30 * time.Second)
 		put(t, db, 20, "b", "2")
-		again("longer away than a topic is kept", changes.ReasonPosition)
+		again("longer away than a topic is kept", stream.ReasonPosition)
 		r.holds(t, "it", map[string]string{"a": "5", "b": "2"})
 		r.hide, r.rights = "b", 1
-		again("with fewer rights", changes.ReasonPosition)
+		again("with fewer rights", stream.ReasonPosition)
 		r.holds(t, "it", map[string]string{"a": "5"})
 		again("with the same rights")
 		r.position = "other.7"
-		again("another server's position", changes.ReasonPosition)
+		again("another server's position", stream.ReasonPosition)
 		r.position = "nonsense"
-		again("nonsense", changes.ReasonPosition)
+		again("nonsense", stream.ReasonPosition)
 	})
 }
 
 func TestASlowReaderBeginsAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, kv.Module())
-		h := run(t, changes.Config{DB: db, MaxEvents: 10})
+		h := run(t, stream.Config{DB: db, MaxEvents: 10})
 		slow, quick := &reader{stall: make(chan struct{})}, &reader{}
 		slow.start(h, below(""))
 		quick.start(h, below(""))
@@ -348,10 +348,10 @@ func TestASlowReaderBeginsAnew(t *testing.T) {
 			r.holds(t, "a reader", map[string]string{"a": "99"})
 			r.stop(t)
 		}
-		if diff := cmp.Diff([]string{changes.ReasonStart, changes.ReasonSlow}, slow.resets); diff != "" {
+		if diff := cmp.Diff([]string{stream.ReasonStart, stream.ReasonSlow}, slow.resets); diff != "" {
 			t.Errorf("the slow one (-want +got):\n%s", diff)
 		}
-		if diff := cmp.Diff([]string{changes.ReasonStart}, quick.resets); diff != "" || quick.frames < 200 {
+		if diff := cmp.Diff([]string{stream.ReasonStart}, quick.resets); diff != "" || quick.frames < 200 {
 			t.Errorf("the quick one saw %d frames (-want +got):\n%s", quick.frames, diff)
 		}
 	})
@@ -361,7 +361,7 @@ func TestWhatMayNotBeSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, kv.Module())
 		put(t, db, 5, "secret", "0")
-		h := run(t, changes.Config{DB: db})
+		h := run(t, stream.Config{DB: db})
 		r := &reader{hide: "secret"}
 		r.start(h, below(""))
 		synctest.Wait()
@@ -377,7 +377,7 @@ func TestWhatMayNotBeSeen(t *testing.T) {
 func TestTheHubsEndEndsReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, kv.Module())
-		h := changes.New(changes.Config{DB: db})
+		h := stream.New(stream.Config{DB: db})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- h.Run(ctx, func() {}) }()
@@ -386,7 +386,7 @@ func TestTheHubsEndEndsReads(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		<-r.done
-		if !errors.Is(r.err, changes.ErrStopped) || <-done != nil {
+		if !errors.Is(r.err, stream.ErrStopped) || <-done != nil {
 			t.Errorf("read ended with %v", r.err)
 		}
 		r.end()
@@ -399,13 +399,13 @@ func BenchmarkCommit(b *testing.B) {
 	for _, readers := range []int{0, 1, 100} {
 		b.Run(fmt.Sprintf("readers=%d", readers), func(b *testing.B) {
 			db := storetest.Open(b, kv.Module())
-			h := changes.New(changes.Config{DB: db})
+			h := stream.New(stream.Config{DB: db})
 			ctx, cancel := context.WithCancel(context.Background())
 			var wg sync.WaitGroup
 			wg.Go(func() { _ = h.Run(ctx, func() {}) })
 			for range readers {
 				wg.Go(func() {
-					_ = h.Read(ctx, "", []changes.Want{{Topic: below("")}}, discard{})
+					_ = h.Read(ctx, "", []stream.Want{{Topic: below("")}}, discard{})
 				})
 			}
 			body := &kv.Change{Op: kv.Set, Key: "a", Value: []byte("value")}

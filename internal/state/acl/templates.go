@@ -72,7 +72,7 @@ func FindTemplate(name string) (Template, error) {
 		}
 		names = append(names, t.TemplateName)
 	}
-	return Template{}, invalid("no such ACL templated policy %q%s", name, similar.Suggest(name, names))
+	return Template{}, invalid("no such ACL templated policy %q%s", name, suggest.Suggest(name, names))
 }
 
 // rules returns the rules of the template with its variables. It fails if a variable is missing or superfluous.

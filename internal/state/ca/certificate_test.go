@@ -12,17 +12,17 @@ import (
 )
 
 // authority makes a root with its key and what signs with both.
-func authority(t *testing.T, serial uint64) (*issue.Signer, string) {
+func authority(t *testing.T, serial uint64) (*signer.Signer, string) {
 	t.Helper()
-	key, text, err := issue.NewKey(ca.KeyEC, 256)
+	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := issue.NewRoot("cluster", key, serial, time.Unix(1e9, 0), 24*time.Hour)
+	root, err := signer.NewRoot("cluster", key, serial, time.Unix(1e9, 0), 24*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := issue.NewSigner(root, text)
+	s, err := signer.NewSigner(root, text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func authority(t *testing.T, serial uint64) (*issue.Signer, string) {
 // certificate that the second root signed for the third one still leads to a listed root.
 func TestPrunedRootsTakeTheirSignaturesAlong(t *testing.T) {
 	db := storetest.Open(t, ca.Module())
-	var signers []*issue.Signer
+	var signers []*signer.Signer
 	var chain []string // the newest signature first
 	replaces := ""
 	for i := range uint64(3) {

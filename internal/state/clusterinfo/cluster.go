@@ -1,4 +1,4 @@
-// Package cluster stores the replicated identity of the cluster: its id, the newest log format that
+// Package clusterinfo stores the replicated identity of the cluster: its id, the newest log format that
 // all its servers support, and how many voters it is meant to have if it has grown.
 //
 // A server that does not support a command skips or misreads it, and its state then differs from
@@ -9,7 +9,7 @@
 //
 // The package has only the rules of one row. Package server asks the servers for their formats,
 // package identity compares clusters on connections.
-package cluster
+package clusterinfo
 
 import (
 	"fmt"

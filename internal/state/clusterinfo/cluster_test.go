@@ -1,4 +1,4 @@
-package cluster_test
+package clusterinfo_test
 
 import (
 	"reflect"
@@ -13,22 +13,22 @@ import (
 func TestChange(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		change  cluster.Change
-		want    cluster.Info
+		change  clusterinfo.Change
+		want    clusterinfo.Info
 		refused bool
 	}{
-		{"the same again changes nothing", cluster.Change{ID: "a", Format: 2}, cluster.Info{ID: "a", Format: 2, CreateIndex: 5, ModifyIndex: 5}, false},
-		{"the format rises", cluster.Change{ID: "a", Format: 3}, cluster.Info{ID: "a", Format: 3, CreateIndex: 5, ModifyIndex: 9}, false},
-		{"the format never falls", cluster.Change{ID: "a", Format: 1}, cluster.Info{ID: "a", Format: 2, CreateIndex: 5, ModifyIndex: 5}, false},
-		{"another cluster is refused", cluster.Change{ID: "b", Format: 3}, cluster.Info{ID: "a", Format: 2, CreateIndex: 5, ModifyIndex: 5}, true},
+		{"the same again changes nothing", clusterinfo.Change{ID: "a", Format: 2}, clusterinfo.Info{ID: "a", Format: 2, CreateIndex: 5, ModifyIndex: 5}, false},
+		{"the format rises", clusterinfo.Change{ID: "a", Format: 3}, clusterinfo.Info{ID: "a", Format: 3, CreateIndex: 5, ModifyIndex: 9}, false},
+		{"the format never falls", clusterinfo.Change{ID: "a", Format: 1}, clusterinfo.Info{ID: "a", Format: 2, CreateIndex: 5, ModifyIndex: 5}, false},
+		{"another cluster is refused", clusterinfo.Change{ID: "b", Format: 3}, clusterinfo.Info{ID: "a", Format: 2, CreateIndex: 5, ModifyIndex: 5}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			db := storetest.Open(t, cluster.Module())
-			storetest.Apply(t, db, 5, cluster.TypeChange, &cluster.Change{ID: "a", Format: 2})
-			_, err := storetest.TryApply(t, db, 9, cluster.TypeChange, &c.change)
+			db := storetest.Open(t, clusterinfo.Module())
+			storetest.Apply(t, db, 5, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 2})
+			_, err := storetest.TryApply(t, db, 9, clusterinfo.TypeChange, &c.change)
 			refused := err != nil
 			tx, _ := db.Read()
-			got, err := cluster.Get(nil, tx)
+			got, err := clusterinfo.Get(nil, tx)
 			if err != nil || !reflect.DeepEqual(got, c.want) || refused != c.refused {
 				t.Errorf("after %+v: %+v, refused %v, error %v; want %+v, refused %v", c.change, got, refused, err, c.want, c.refused)
 			}
@@ -39,21 +39,21 @@ func TestChange(t *testing.T) {
 func TestResize(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		resize cluster.Resize
+		resize clusterinfo.Resize
 		want   uint64
 	}{
-		{"the cluster has grown", cluster.Resize{Voters: 7}, 7},
-		{"servers were lost", cluster.Resize{Voters: 3}, 5},
-		{"an operator has removed servers", cluster.Resize{Voters: 3, Reduce: true}, 3},
+		{"the cluster has grown", clusterinfo.Resize{Voters: 7}, 7},
+		{"servers were lost", clusterinfo.Resize{Voters: 3}, 5},
+		{"an operator has removed servers", clusterinfo.Resize{Voters: 3, Reduce: true}, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			db := storetest.Open(t, cluster.Module())
-			storetest.Apply(t, db, 5, cluster.TypeChange, &cluster.Change{ID: "a", Format: 2})
-			storetest.Apply(t, db, 6, cluster.TypeResize, &cluster.Resize{Voters: 5})
-			storetest.Apply(t, db, 7, cluster.TypeResize, &c.resize)
-			storetest.Apply(t, db, 8, cluster.TypeChange, &cluster.Change{ID: "a", Format: 3})
+			db := storetest.Open(t, clusterinfo.Module())
+			storetest.Apply(t, db, 5, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 2})
+			storetest.Apply(t, db, 6, clusterinfo.TypeResize, &clusterinfo.Resize{Voters: 5})
+			storetest.Apply(t, db, 7, clusterinfo.TypeResize, &c.resize)
+			storetest.Apply(t, db, 8, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 3})
 			tx, _ := db.Read()
-			if got, err := cluster.Get(nil, tx); err != nil || got.Voters != c.want || got.Format != 3 {
+			if got, err := clusterinfo.Get(nil, tx); err != nil || got.Voters != c.want || got.Format != 3 {
 				t.Errorf("after %+v: %+v, %v; want %d voters", c.resize, got, err, c.want)
 			}
 		})
@@ -61,10 +61,10 @@ func TestResize(t *testing.T) {
 }
 
 func TestLineage(t *testing.T) {
-	clusters, backups := map[string]*store.DB{}, map[string][]byte{"no ID": storetest.Dump(t, storetest.Open(t, cluster.Module()))}
+	clusters, backups := map[string]*store.DB{}, map[string][]byte{"no ID": storetest.Dump(t, storetest.Open(t, clusterinfo.Module()))}
 	for _, id := range []string{"a", "b", "c"} {
-		clusters[id] = storetest.Open(t, cluster.Module())
-		storetest.Apply(t, clusters[id], 1, cluster.TypeChange, &cluster.Change{ID: id, Format: 1})
+		clusters[id] = storetest.Open(t, clusterinfo.Module())
+		storetest.Apply(t, clusters[id], 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: id, Format: 1})
 		backups[id] = storetest.Dump(t, clusters[id])
 	}
 	for i, step := range []struct{ cluster, backup, want string }{
@@ -78,10 +78,10 @@ func TestLineage(t *testing.T) {
 		if err := storetest.Restore(t, db, position, backups[step.backup], store.Replace{Jump: 100}); err != nil {
 			t.Fatal(err)
 		}
-		storetest.Apply(t, db, position+1, cluster.TypeChange, &cluster.Change{ID: step.cluster, Format: position})
+		storetest.Apply(t, db, position+1, clusterinfo.TypeChange, &clusterinfo.Change{ID: step.cluster, Format: position})
 		backups[step.cluster] = storetest.Dump(t, db)
 		tx, _ := db.Read()
-		info, err := cluster.Get(nil, tx)
+		info, err := clusterinfo.Get(nil, tx)
 		if got := strings.Join(info.Lineage(), " "); err != nil || got != step.want {
 			t.Errorf("%s restored from %s: lineage %q, %v; want %q", step.cluster, step.backup, got, err, step.want)
 		}

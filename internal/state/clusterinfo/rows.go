@@ -1,4 +1,4 @@
-package cluster
+package clusterinfo
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 

@@ -1,11 +1,11 @@
-// Package proxyconf computes the effective settings of proxies: those of the registration, completed by the configuration
+// Package proxydefaults computes the effective settings of proxies: those of the registration, completed by the configuration
 // entries service-defaults of the represented service and proxy-defaults.
 //
 // Merge is a pure function. Agents use it for the proxies that they register, and servers for reads with
 // merge-central-config.
 //
 // Source: the public documentation of proxy configuration and of both kinds of entries.
-package proxyconf
+package proxydefaults
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package proxyconf_test
+package proxydefaults_test
 
 import (
 	"encoding/json"
@@ -56,14 +56,14 @@ func TestRecorded(t *testing.T) {
 			_, want, _ = strings.Cut(lines[i+1], `"ServiceProxy":`)
 		}
 	}
-	once, err := proxyconf.Merge(registered.Proxy, "web", source)
+	once, err := proxydefaults.Merge(registered.Proxy, "web", source)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(comparable(t, once), comparable(t, []byte(want))); d != "" {
 		t.Errorf("got - recorded +:\n%s", d)
 	}
-	if again, err := proxyconf.Merge(once, "web", source); err != nil || string(again) != string(once) {
+	if again, err := proxydefaults.Merge(once, "web", source); err != nil || string(again) != string(once) {
 		t.Errorf("merged again: got %s, %v, want %s", again, err, once)
 	}
 }
@@ -122,7 +122,7 @@ func TestMerge(t *testing.T) {
 			for _, text := range test.entries {
 				source.add(t, text)
 			}
-			if got, err := proxyconf.Merge([]byte(test.registered), "w", source); err != nil || string(got) != test.want {
+			if got, err := proxydefaults.Merge([]byte(test.registered), "w", source); err != nil || string(got) != test.want {
 				t.Errorf("got %s, %v\nwant %s", got, err, test.want)
 			}
 		})

@@ -55,7 +55,7 @@ type Engine struct {
 	blocked atomic.Int64
 	reads   atomic.Uint64
 
-	leaderless signal.Value[struct{}] // set by WatchLeader
+	leaderless watchable.Value[struct{}] // set by WatchLeader
 }
 
 // New returns an engine.

@@ -51,7 +51,7 @@ func TestBlockingReadWithoutLeader(t *testing.T) {
 				db := storetest.Open(t, kv.Module())
 				set(t, db, 5, "a")
 				e := query.New(query.Config{DB: db, Freshness: &freshness{}})
-				var known signal.Value[bool]
+				var known watchable.Value[bool]
 				known.Set(c.lostFor == 0)
 				go e.WatchLeader(t.Context(), hold, known.Watch)
 				time.Sleep(c.lostFor)

@@ -18,7 +18,7 @@ const manyRows = 1024
 // It stops early if ctx ends while the read waits: the caller must check ctx afterwards.
 func Rows[Row any](ctx context.Context, it store.Iterator) iter.Seq[*Row] {
 	return func(yield func(*Row) bool) {
-		var turn longwork.Turn
+		var turn cpulimit.Turn
 		for n := 1; ; n++ {
 			r := it.Next()
 			if r == nil {
@@ -27,7 +27,7 @@ func Rows[Row any](ctx context.Context, it store.Iterator) iter.Seq[*Row] {
 			switch {
 			case n == manyRows:
 				var err error
-				if turn, err = longwork.Begin(ctx); err != nil {
+				if turn, err = cpulimit.Begin(ctx); err != nil {
 					return
 				}
 				defer turn.End()

@@ -22,9 +22,9 @@ func (i *numbers) Next() any {
 
 func TestRowsOfLongReadsTakeTurns(t *testing.T) {
 	for _, c := range []struct{ rows, stop int }{{0, 0}, {manyRows - 1, 0}, {3*manyRows + 1, 0}, {3 * manyRows, manyRows + 5}} {
-		var turns []longwork.Turn
+		var turns []cpulimit.Turn
 		for c.rows < manyRows { // a short read needs no turn
-			turn, ok := longwork.TryBegin()
+			turn, ok := cpulimit.TryBegin()
 			if !ok {
 				break
 			}
@@ -46,7 +46,7 @@ func TestRowsOfLongReadsTakeTurns(t *testing.T) {
 		for _, turn := range turns {
 			turn.End()
 		}
-		turn, err := longwork.Begin(t.Context()) // would block if the read had kept its turn
+		turn, err := cpulimit.Begin(t.Context()) // would block if the read had kept its turn
 		if err != nil {
 			t.Fatal(err)
 		}

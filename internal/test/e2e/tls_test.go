@@ -27,7 +27,7 @@ import (
 type secureCluster struct {
 	t     *testing.T
 	dir   string
-	ca    *issue.Authority
+	ca    *certgen.Authority
 	procs []*agentproc.Process
 }
 
@@ -35,11 +35,11 @@ type secureCluster struct {
 // careful programs do. It returns the serial number.
 func (c *secureCluster) put(i int) string {
 	c.t.Helper()
-	role := issue.Server
+	role := certgen.Server
 	if i == 3 {
-		role = issue.Client
+		role = certgen.Client
 	}
-	cert, key, err := c.ca.Issue(issue.Options{
+	cert, key, err := c.ca.Issue(certgen.Options{
 		Role: role, Datacenter: "dc1", Domain: "consul", Life: time.Hour, IPs: []net.IP{net.ParseIP(c.bind(i))},
 	})
 	if err != nil {
@@ -91,7 +91,7 @@ func (c *secureCluster) files(i int) map[string]any {
 func startAgents(t *testing.T, config func(*secureCluster, int) map[string]any) *secureCluster {
 	t.Helper()
 	binDir := programDir(t)
-	ca, err := issue.NewAuthority(issue.AuthorityOptions{Life: 24 * time.Hour})
+	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: 24 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func startAgents(t *testing.T, config func(*secureCluster, int) map[string]any) 
 
 // client returns a client with a certificate for commands.
 func (c *secureCluster) client() *http.Client {
-	cert, key, err := c.ca.Issue(issue.Options{Role: issue.CLI, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+	cert, key, err := c.ca.Issue(certgen.Options{Role: certgen.CLI, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
 	if err != nil {
 		c.t.Fatal(err)
 	}

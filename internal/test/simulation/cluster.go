@@ -100,7 +100,7 @@ func configure(s *schedule.Server, disk string) (*config.Runtime, error) {
 	if err != nil {
 		return nil, err
 	}
-	read, _, err := config.Load(config.Input{Sources: []source.File{{Name: s.Name, Format: "json", Data: data}}})
+	read, _, err := config.Load(config.Input{Sources: []hclfile.File{{Name: s.Name, Format: "json", Data: data}}})
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // DatacenterRow returns a datacenter for the dashboard.
-func DatacenterRow(j *clusterstate.Datacenter) *source.Datacenter {
+func DatacenterRow(j *health.Datacenter) *source.Datacenter {
 	d := &source.Datacenter{Name: j.Name, Leader: j.Leader, Failing: -1, Problem: j.Error}
 	if j.RoundTrip != nil {
 		d.RoundTrip = seconds(*j.RoundTrip)

@@ -307,5 +307,5 @@ type NodeServices struct {
 type Raft struct {
 	Leader, LeaderAddr                       string
 	Term, Commit, Applied, LastLog, Snapshot uint64
-	Servers                                  []*clusterstate.Server
+	Servers                                  []*health.Server
 }

@@ -52,8 +52,8 @@ func (l *List) Readers(a *poll.Agent, _ source.Interest) map[string]func(context
 // readStates returns nothing if the agent does not report the states, or the token lacks the right.
 func readStates(ctx context.Context, a *poll.Agent) map[string]*source.Datacenter {
 	states := map[string]*source.Datacenter{}
-	var rows []*clusterstate.Datacenter
-	if _, err := a.Get(ctx, clusterstate.DatacentersPath, nil, &rows); err == nil {
+	var rows []*health.Datacenter
+	if _, err := a.Get(ctx, health.DatacentersPath, nil, &rows); err == nil {
 		for _, r := range rows {
 			states[r.Name] = api.DatacenterRow(r)
 		}

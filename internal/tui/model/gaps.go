@@ -85,7 +85,7 @@ func (s *gaps) build(st, last *source.State) {
 	g := st.Gaps.Gaps
 	if g.Any() {
 		st.Problems.Gaps, st.Services.Gaps, st.Nodes.Gaps = g.String(), g.String(), g.String()
-		st.Members.Gaps = clusterstate.Gaps{Visibility: clusterstate.Visibility{NodesHidden: g.NodesHidden}}.String()
+		st.Members.Gaps = health.Gaps{Visibility: health.Visibility{NodesHidden: g.NodesHidden}}.String()
 		// Without rows it is unknown whether the token is allowed to read the object.
 		service, node := g, g
 		if len(st.Service.Rows) > 0 {

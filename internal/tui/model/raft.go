@@ -31,10 +31,10 @@ type Raft struct {
 	states  *undolog.Kind // changes of cluster
 	kept    time.Time     // time of the last recorded change
 
-	health    *api.Health            // last result of autopilot; nil if there is none
-	servers   []*clusterstate.Server // as they were last read, with their indexes
-	minQuorum int                    // number of servers that the operator has set, or 0
-	unjudged  bool                   // servers or members have changed since they were judged
+	health    *api.Health      // last result of autopilot; nil if there is none
+	servers   []*health.Server // as they were last read, with their indexes
+	minQuorum int              // number of servers that the operator has set, or 0
+	unjudged  bool             // servers or members have changed since they were judged
 	// autopilotRead means that autopilot has answered, perhaps with an error.
 	autopilotRead bool
 }
@@ -113,9 +113,9 @@ func (s *Raft) finish(*source.State) {}
 
 // readServers reads the Raft configuration from any server, which asks the others for the indexes of
 // their logs. answered is the number of servers that reported one the last time.
-func readServers(ctx context.Context, a *poll.Agent, answered *int) ([]*clusterstate.Server, time.Duration, error) {
+func readServers(ctx context.Context, a *poll.Agent, answered *int) ([]*health.Server, time.Duration, error) {
 	for before := *answered; ; before = 0 {
-		var raft struct{ Servers []*clusterstate.Server }
+		var raft struct{ Servers []*health.Server }
 		got, err := a.Get(ctx, "/v1/operator/raft/configuration", stale(), &raft)
 		*answered = 0
 		for _, p := range raft.Servers {
@@ -256,18 +256,18 @@ func (s *Raft) set(c source.Cluster, stale bool) {
 }
 
 // judge returns the state of the voters, or old if it has not changed.
-func (s *Raft) judge(old *clusterstate.Servers) *clusterstate.Servers {
+func (s *Raft) judge(old *health.Servers) *health.Servers {
 	if !s.unjudged || s.servers == nil || !s.members.asked || s.gaps.current.Pending {
 		return old
 	}
 	s.unjudged = false
-	var members []clusterstate.Member
+	var members []health.Member
 	for _, r := range s.members.lan.Rows {
 		if r.Server {
-			members = append(members, clusterstate.Member{Name: r.Name, Alive: r.State == "alive", Tags: r.Tags})
+			members = append(members, health.Member{Name: r.Name, Alive: r.State == "alive", Tags: r.Tags})
 		}
 	}
-	now := clusterstate.Judge(s.servers, members, s.minQuorum, s.gaps.current.NodesHidden)
+	now := health.Judge(s.servers, members, s.minQuorum, s.gaps.current.NodesHidden)
 	if old != nil && old.Equal(now) {
 		return old
 	}

@@ -16,7 +16,7 @@ type services struct {
 	part
 	rows    ordered.List[source.Service]
 	changes *undolog.Kind  // changes of rows
-	health  map[string]int // number of services by source.Service.Health
+	health  map[string]int // number of services by hclfile.Service.Health
 	down    []string       // services without a healthy instance
 	shared  bool           // a State contains down, so it must not be modified
 }

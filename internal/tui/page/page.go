@@ -1,7 +1,7 @@
 // Package page defines the interface of pages, and contains their common parts: lists, notes and
 // texts. The pages themselves are in package pages.
 //
-// A page converts a source.State to lines, and keys to effects, which the model executes. Pages
+// A page converts a hclfile.State to lines, and keys to effects, which the model executes. Pages
 // perform no input or output, start no goroutines, and do not know the terminal. Rules: a page
 // always shows one state and keeps no data of earlier ones, except the operator's selection; it
 // distinguishes between loading, empty, filtered and failed; actions that cannot be undone need a

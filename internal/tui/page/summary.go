@@ -52,19 +52,19 @@ func urgency(l ui.Level) int {
 }
 
 // levelOf returns the level for the judgement about a state.
-func levelOf(l clusterstate.Level) ui.Level {
+func levelOf(l health.Level) ui.Level {
 	return [...]ui.Level{
-		clusterstate.OK:       ui.Passing,
-		clusterstate.Warning:  ui.Warning,
-		clusterstate.Critical: ui.Critical,
-		clusterstate.Unknown:  ui.Unknown,
+		health.OK:       ui.Passing,
+		health.Warning:  ui.Warning,
+		health.Critical: ui.Critical,
+		health.Unknown:  ui.Unknown,
 	}[l]
 }
 
 // serviceNote describes the services, or else the failing checks.
 func serviceNote(s *source.State) (n Note, known bool) {
 	h, st := &s.Health, &s.Problems.Status
-	if st.At.IsZero() || st.Phase == source.Failed || s.Gaps.Pending && h.Level() == clusterstate.OK {
+	if st.At.IsZero() || st.Phase == source.Failed || s.Gaps.Pending && h.Level() == health.OK {
 		return n, false
 	}
 	text := ""
@@ -73,7 +73,7 @@ func serviceNote(s *source.State) (n Note, known bool) {
 		text = h.Down[0] + " has no healthy instance"
 	case len(h.Down) > 1:
 		text = strconv.Itoa(len(h.Down)) + " services fail"
-	case h.Failing == 0 && h.Level() == clusterstate.Unknown:
+	case h.Failing == 0 && h.Level() == health.Unknown:
 		text = "health unknown" // the pages show the causes
 	case h.Failing > 0: // a visible failure keeps its warning sign
 		return Line(ui.Warning, h.Seen()), true

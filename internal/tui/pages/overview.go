@@ -70,7 +70,7 @@ func failingName(c *source.Check) ui.Cell {
 	cell := ui.Cell{Text: c.ServiceName, Level: format.Level(c.Status), Glyph: true}
 	switch {
 	case c.ServiceName != "":
-	case c.ID == clusterstate.SerfHealth:
+	case c.ID == health.SerfHealth:
 		cell.Text = "(node)"
 	default:
 		cell.Text = cmp.Or(c.Name, c.ID)
@@ -211,8 +211,8 @@ func (p *overview) Data(env *page.Env) any {
 	return struct {
 		Agent    source.Agent
 		Cluster  source.Cluster
-		Health   clusterstate.Services
-		Status   clusterstate.Level // of Health
+		Health   health.Services
+		Status   health.Level // of Health
 		Members  map[string]int
 		Services map[string]int
 		Problems []*source.Check
@@ -264,7 +264,7 @@ func figures(env *page.Env) []string {
 	}
 	if c.Voting == nil || c.Voting.Voters == 0 {
 		out = append(out, "servers", missing(c.Status))
-	} else if c.Voting.Level() == clusterstate.Unknown {
+	} else if c.Voting.Level() == health.Unknown {
 		out = append(out, "servers", c.Voting.String())
 	}
 	if c.Term > 0 {

@@ -15,16 +15,16 @@ import (
 // -http-addr.
 func operand(s string) string {
 	if strings.HasPrefix(s, "-") {
-		return "-- " + shellwords.Quote(s)
+		return "-- " + shellquote.Quote(s)
 	}
-	return shellwords.Quote(s)
+	return shellquote.Quote(s)
 }
 
 // Words joins words to a command line, quoted for a shell.
 func Words(all []string) string {
 	quoted := make([]string, len(all))
 	for i, w := range all {
-		quoted[i] = shellwords.Quote(w)
+		quoted[i] = shellquote.Quote(w)
 	}
 	return strings.Join(quoted, " ")
 }
@@ -49,7 +49,7 @@ func flag(name, value string) string {
 	if value == "" {
 		return ""
 	}
-	return "-" + name + "=" + shellwords.Quote(value)
+	return "-" + name + "=" + shellquote.Quote(value)
 }
 
 func when(b bool, s string) string {
@@ -67,7 +67,7 @@ func curl(method, path string, body any) string {
 		if err != nil {
 			panic(fmt.Sprintf("encode %T: %v", body, err)) // maps of strings always encode
 		}
-		data = "-d " + shellwords.Quote(string(text))
+		data = "-d " + shellquote.Quote(string(text))
 	}
 	return words("curl -X", method, data, `"${CONSUL_HTTP_ADDR:-127.0.0.1:8500}`+path+`"`)
 }
@@ -89,7 +89,7 @@ func valueWords(key string, value []byte) string {
 	case strings.HasPrefix(text, "@") || text == "-":
 		return words("-base64", operand(key), base64.StdEncoding.EncodeToString(value))
 	default:
-		return words(operand(key), shellwords.Quote(text))
+		return words(operand(key), shellquote.Quote(text))
 	}
 }
 

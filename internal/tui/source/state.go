@@ -40,7 +40,7 @@ type State struct {
 	Datacenters Datacenters
 
 	// Health is the state of the services and checks, judged as by `ctl doctor` and `ctl check`.
-	Health clusterstate.Services
+	Health health.Services
 	// Gaps are the reasons why the catalog's data may be incomplete or wrong. NoLeader is set only if Cluster cannot
 	// be read; see Leaderless.
 	Gaps Gaps
@@ -51,7 +51,7 @@ type State struct {
 
 // Gaps is the section for the gaps of the catalog's data.
 type Gaps struct {
-	clusterstate.Gaps
+	health.Gaps
 	// Pending means that they have not been read yet, so that no verdict is possible.
 	Pending bool
 }
@@ -70,9 +70,9 @@ func (s *State) JudgeServices() {
 	if s.Connection.Transport == LongPoll { // the stream counts instances on hidden nodes, too
 		down = gaps.ConfirmDown(down)
 	}
-	s.Health = *clusterstate.JudgeServices(func(yield func(clusterstate.Check) bool) {
+	s.Health = *health.JudgeServices(func(yield func(health.Check) bool) {
 		for _, c := range s.Problems.Rows {
-			if c.Status != Warning && !yield(clusterstate.Check{Node: c.Node, CheckID: c.ID, ServiceID: c.ServiceID}) {
+			if c.Status != Warning && !yield(health.Check{Node: c.Node, CheckID: c.ID, ServiceID: c.ServiceID}) {
 				return
 			}
 		}
@@ -357,7 +357,7 @@ type Cluster struct {
 	Peers                    []*Peer // the leader first, then by name
 	// Voting is the state of the servers with a vote, judged as by `ctl doctor` and `ctl check`. It is
 	// nil until it is known.
-	Voting *clusterstate.Servers
+	Voting *health.Servers
 	// Healthy is autopilot's result. Judged reports whether there is one, because the leader checks
 	// the servers only periodically.
 	Healthy, Judged bool
@@ -390,7 +390,7 @@ func (c *Cluster) OrderPeers() {
 		if p.Match > 0 && top > p.Match {
 			p.Gap = top - p.Match
 		}
-		p.Ended = c.Voting != nil && slices.ContainsFunc(c.Voting.Missing, func(s *clusterstate.Server) bool { return s.ID == p.ID })
+		p.Ended = c.Voting != nil && slices.ContainsFunc(c.Voting.Missing, func(s *health.Server) bool { return s.ID == p.ID })
 	}
 	slices.SortFunc(c.Peers, func(a, b *Peer) int {
 		if a.Leader != b.Leader {
@@ -406,14 +406,14 @@ func (c *Cluster) OrderPeers() {
 // JudgeByGossip sets Voting and orders the peers, for an earlier time of which only the gossip pool is
 // known.
 func (c *Cluster) JudgeByGossip() {
-	servers := make([]*clusterstate.Server, len(c.Peers))
-	members := make([]clusterstate.Member, len(c.Peers))
+	servers := make([]*health.Server, len(c.Peers))
+	members := make([]health.Member, len(c.Peers))
 	for i, p := range c.Peers {
-		servers[i] = &clusterstate.Server{ID: p.ID, Node: p.Name, Voter: p.Voter}
-		members[i] = clusterstate.Member{Name: p.Name, Alive: p.Serf == "alive", Tags: map[string]string{"role": "consul"}}
+		servers[i] = &health.Server{ID: p.ID, Node: p.Name, Voter: p.Voter}
+		members[i] = health.Member{Name: p.Name, Alive: p.Serf == "alive", Tags: map[string]string{"role": "consul"}}
 		p.Ended = p.Voter && p.Serf == "failed"
 	}
-	c.Voting = clusterstate.Judge(servers, members, 0, false)
+	c.Voting = health.Judge(servers, members, 0, false)
 	c.OrderPeers()
 }
 
@@ -541,7 +541,7 @@ func (s *Service) ProxyFails() bool {
 
 // Down reports whether the service has no healthy instance. Instances in maintenance do not count.
 func (s *Service) Down() bool {
-	c := clusterstate.Service{Passing: s.Passing, Warning: s.Warning, Critical: s.Critical + s.Maintenance, Maintenance: s.Maintenance}
+	c := health.Service{Passing: s.Passing, Warning: s.Warning, Critical: s.Critical + s.Maintenance, Maintenance: s.Maintenance}
 	return s.Counted && c.Down()
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// Feed is a source.Feed whose state is set by the test. It is safe for concurrent use.
+// Feed is a hclfile.Feed whose state is set by the test. It is safe for concurrent use.
 type Feed struct {
 	mu        sync.Mutex
 	state     *source.State
@@ -69,14 +69,14 @@ func (f *Feed) Set(s *source.State) {
 	}
 }
 
-// Current implements source.Feed.
+// Current implements hclfile.Feed.
 func (f *Feed) Current() *source.State {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.state
 }
 
-// At implements source.Feed with the states of Earlier.
+// At implements hclfile.Feed with the states of Earlier.
 func (f *Feed) At(at time.Time) *source.State {
 	if len(f.Earlier) == 0 {
 		s := *f.Current()
@@ -96,7 +96,7 @@ func (f *Feed) earlier(at time.Time) int {
 	return sort.Search(len(f.Earlier), func(i int) bool { return f.Earlier[i].AsOf.After(at) })
 }
 
-// Step implements source.Feed: every state of Earlier is a step.
+// Step implements hclfile.Feed: every state of Earlier is a step.
 func (f *Feed) Step(from time.Time, back bool) (time.Time, bool) {
 	n := len(f.Earlier)
 	if !from.IsZero() {
@@ -114,10 +114,10 @@ func (f *Feed) Step(from time.Time, back bool) (time.Time, bool) {
 	return f.Earlier[n].AsOf, true
 }
 
-// Changed implements source.Feed.
+// Changed implements hclfile.Feed.
 func (f *Feed) Changed() <-chan struct{} { return f.changed }
 
-// Interest implements source.Feed.
+// Interest implements hclfile.Feed.
 func (f *Feed) Interest(i source.Interest) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -134,17 +134,17 @@ func (f *Feed) Wanted() source.Interest {
 	return f.interests[len(f.interests)-1]
 }
 
-// Retry implements source.Feed. It does nothing.
+// Retry implements hclfile.Feed. It does nothing.
 func (*Feed) Retry() {}
 
-// Seen implements source.Feed.
+// Seen implements hclfile.Feed.
 func (f *Feed) Seen() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.seen++
 }
 
-// SetReadOnly implements source.Feed.
+// SetReadOnly implements hclfile.Feed.
 func (f *Feed) SetReadOnly(reason string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -154,7 +154,7 @@ func (f *Feed) SetReadOnly(reason string) {
 	f.state = &s
 }
 
-// Do implements source.Feed.
+// Do implements hclfile.Feed.
 func (f *Feed) Do(_ context.Context, a source.Action) (source.Outcome, error) {
 	f.mu.Lock()
 	f.acts = append(f.acts, a)
@@ -173,7 +173,7 @@ func (f *Feed) Acts() []source.Action {
 	return append([]source.Action(nil), f.acts...)
 }
 
-// Probe implements source.Feed.
+// Probe implements hclfile.Feed.
 func (f *Feed) Probe(_ context.Context, q source.Question) (source.Answer, error) {
 	f.mu.Lock()
 	on := f.OnProbe
@@ -184,7 +184,7 @@ func (f *Feed) Probe(_ context.Context, q source.Question) (source.Answer, error
 	return source.Answer{Question: q, Server: "127.0.0.1:8600", Code: "NOERROR"}, nil
 }
 
-// Keys implements source.Feed: it returns the keys of the state's tree, and the value of the
+// Keys implements hclfile.Feed: it returns the keys of the state's tree, and the value of the
 // visible one.
 func (f *Feed) Keys(_ context.Context, r source.Range) ([]source.Key, error) {
 	f.mu.Lock()
@@ -210,7 +210,7 @@ func (f *Feed) Keys(_ context.Context, r source.Range) ([]source.Key, error) {
 	return out, nil
 }
 
-// Allowed implements source.Feed.
+// Allowed implements hclfile.Feed.
 func (f *Feed) Allowed(_ context.Context, rights []source.Right) ([]bool, error) {
 	out := make([]bool, len(rights))
 	for i, r := range rights {
@@ -219,7 +219,7 @@ func (f *Feed) Allowed(_ context.Context, rights []source.Right) ([]bool, error)
 	return out, nil
 }
 
-// FindKeys implements source.Feed with Keys.
+// FindKeys implements hclfile.Feed with Keys.
 func (f *Feed) FindKeys(ctx context.Context, found func(name string) bool) error {
 	all, err := f.Keys(ctx, source.Range{Below: true, Names: true})
 	for _, k := range all {
@@ -230,7 +230,7 @@ func (f *Feed) FindKeys(ctx context.Context, found func(name string) bool) error
 	return err
 }
 
-// FindChecks implements source.Feed with the checks of the visible service and node.
+// FindChecks implements hclfile.Feed with the checks of the visible service and node.
 func (f *Feed) FindChecks(_ context.Context, word string, found func(*source.Check) bool) error {
 	s := f.Current()
 	all := slices.Clone(s.Node.Checks)

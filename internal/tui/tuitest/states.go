@@ -23,7 +23,7 @@ func Live() *source.State {
 		Transport: source.Stream, RTT: 400 * time.Microsecond,
 		Agent: source.Agent{Node: "client-1", ID: "c1", Datacenter: "dc1", Version: "1.16.0", Build: "ctl 0.5.0", DNS: "127.0.0.1:8600"}}
 	s.Cluster = source.Cluster{Status: ready(), Leader: "id-2", LeaderName: "server-2", LeaderAddr: "10.0.0.2:8300", LeaderSince: Now().Add(-26 * time.Minute), Elected: true,
-		Term: 7, Commit: 4711, Applied: 4711, LastLog: 4711, Voting: &clusterstate.Servers{Voters: 3, Alive: 3, Wanted: 3}, Healthy: true, Judged: true, AutopilotRead: true, Elections: 1, Snapshot: 4096}
+		Term: 7, Commit: 4711, Applied: 4711, LastLog: 4711, Voting: &health.Servers{Voters: 3, Alive: 3, Wanted: 3}, Healthy: true, Judged: true, AutopilotRead: true, Elections: 1, Snapshot: 4096}
 	for i, n := range []int{2, 1, 3} {
 		s.Cluster.Peers = append(s.Cluster.Peers, &source.Peer{ID: fmt.Sprint("id-", n), Name: fmt.Sprint("server-", n), Address: fmt.Sprintf("10.0.0.%d:8300", n),
 			Voter: true, Leader: i == 0, Serf: "alive", Version: "1.16.0", Known: true, Healthy: true, LastContact: time.Duration(i) * 7 * time.Millisecond,
@@ -336,7 +336,7 @@ func Leaderless() *source.State {
 	c.Version++
 	c.Leader, c.LeaderName, c.LeaderAddr, c.Healthy = "", "", "", false
 	c.LeaderSince = Now().Add(-5 * time.Second)
-	c.Voting = &clusterstate.Servers{Voters: 3, Alive: 1, Wanted: 3}
+	c.Voting = &health.Servers{Voters: 3, Alive: 1, Wanted: 3}
 	for i, p := range c.Peers {
 		q := *p
 		q.Leader = false

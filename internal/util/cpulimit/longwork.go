@@ -1,10 +1,10 @@
-// Package longwork limits long computations, such as a read of a million rows, so that other
+// Package cpulimit limits long computations, such as a read of a million rows, so that other
 // goroutines are not delayed. Without it, a client with a hundred such requests could block the
 // processors for seconds, and delay the heartbeats of the cluster.
 //
 // Only a few run at a time, and they pause if other goroutines wait for a processor. Rule: code
 // that holds a Turn only computes, and never blocks.
-package longwork
+package cpulimit
 
 import (
 	"context"

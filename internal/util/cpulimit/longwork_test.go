@@ -1,4 +1,4 @@
-package longwork
+package cpulimit
 
 import (
 	"context"

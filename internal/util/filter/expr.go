@@ -1,4 +1,4 @@
-// Package expr compiles the filter expressions of the HTTP API (?filter=) for the type of the rows
+// Package filter compiles the filter expressions of the HTTP API (?filter=) for the type of the rows
 // that they select.
 //
 // Compile reports all errors in an expression: invalid syntax, a selector that the row does not
@@ -12,7 +12,7 @@
 // the evaluator of that library reports unknown selectors only when it evaluates a row.
 //
 // Source: the public documentation of filtering.
-package expr
+package filter
 
 import (
 	"fmt"

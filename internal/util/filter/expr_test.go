@@ -1,4 +1,4 @@
-package expr_test
+package filter_test
 
 import (
 	"strings"
@@ -75,7 +75,7 @@ func TestMatch(t *testing.T) {
 		{`not (Port == 81 or Up == true)`, false, true},
 	} {
 		t.Run(c.expression, func(t *testing.T) {
-			f, err := expr.Compile[row](c.expression)
+			f, err := filter.Compile[row](c.expression)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -111,7 +111,7 @@ func TestCompileRefuses(t *testing.T) {
 		{"too deep", strings.Repeat("(", 200) + "Port == 1" + strings.Repeat(")", 200), "max number of expressions"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := expr.Compile[row](c.expression)
+			_, err := filter.Compile[row](c.expression)
 			if err == nil || !strings.HasPrefix(err.Error(), "Failed to create boolean expression evaluator: ") || !strings.Contains(err.Error(), c.text) {
 				t.Errorf("got %v, want %q", err, c.text)
 			}
@@ -123,7 +123,7 @@ func FuzzCompile(f *testing.F) {
 	f.Add(`Name == "a" and not (Meta.x is empty)`)
 	f.Add(`Checks.Status in "`)
 	f.Fuzz(func(t *testing.T, expression string) {
-		filter, err := expr.Compile[row](expression)
+		filter, err := filter.Compile[row](expression)
 		if err == nil {
 			filter.Match(&row{Checks: []*check{nil, {}}})
 		}

@@ -1,9 +1,9 @@
-// Package source reads configuration files: it finds them in directories, parses HCL and JSON to
+// Package hclfile reads configuration files: it finds them in directories, parses HCL and JSON to
 // values with their positions, and collects the problems and warnings about these values.
 //
 // It does not know which keys exist; package schema checks them. Every value keeps its position, so
 // that a problem found later can name file, line and column.
-package source
+package hclfile
 
 import (
 	"errors"

@@ -1,5 +1,5 @@
-// Package shellwords writes command lines that people copy into a shell.
-package shellwords
+// Package shellquote writes command lines that people copy into a shell.
+package shellquote
 
 import (
 	"fmt"

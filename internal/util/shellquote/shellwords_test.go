@@ -1,4 +1,4 @@
-package shellwords
+package shellquote
 
 import "testing"
 

@@ -1,4 +1,4 @@
-package program_test
+package subprocess_test
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 )
 
 func TestTail(t *testing.T) {
-	w := program.NewTail(5)
+	w := subprocess.NewTail(5)
 	for _, s := range []string{"ab", "cdef", "g", "0123456789abc"} {
 		fmt.Fprint(w, s)
 	}
@@ -18,7 +18,7 @@ func TestTail(t *testing.T) {
 	if got, want := w.String(), "Captured 5 of 20 bytes\n...\n89abc"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	short := program.NewTail(5)
+	short := subprocess.NewTail(5)
 	fmt.Fprint(short, "ab")
 	fmt.Fprint(short, "cde")
 	if got := short.String(); got != "abcde" {

@@ -1,5 +1,5 @@
-// Package similar finds the names that an operator probably meant by a mistyped one.
-package similar
+// Package suggest finds the names that an operator probably meant by a mistyped one.
+package suggest
 
 import "strings"
 

@@ -1,4 +1,4 @@
-package similar
+package suggest
 
 import (
 	"strings"

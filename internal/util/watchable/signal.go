@@ -1,9 +1,9 @@
-// Package signal broadcasts the newest value of a state to any number of readers.
+// Package watchable broadcasts the newest value of a state to any number of readers.
 //
 // It is for states, such as the current leader or the living members, not for events: a reader that
 // was busy receives the newest value and no backlog, so a publisher never waits. Use a channel if
 // every value counts.
-package signal
+package watchable
 
 import "sync"
 

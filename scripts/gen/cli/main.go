@@ -49,7 +49,7 @@ func main() {
 func commands() *cobra.Command {
 	f := cli.NewFactory()
 	f.Agent = agent.NewCommand
-	return tree.New(f)
+	return cmd.New(f)
 }
 
 func writePages(dir string) error {

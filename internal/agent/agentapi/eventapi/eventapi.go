@@ -57,7 +57,7 @@ type API struct {
 	// time that it may name.
 	DefaultWait, MaxWait time.Duration
 
-	received signal.Value[[]*Event] // the oldest first; replaced, never changed
+	received watchable.Value[[]*Event] // the oldest first; replaced, never changed
 }
 
 // Event is an event in the format of the public API.

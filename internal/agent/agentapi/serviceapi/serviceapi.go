@@ -280,8 +280,8 @@ func (a *API) nodeMaintenance(ctx context.Context, r *httpapi.Request, state *lo
 }
 
 // selecting compiles the filter of the request and resolves its token.
-func selecting[Row any](ctx context.Context, a *API, r *httpapi.Request) (*expr.Filter[Row], authz.Authorizer, error) {
-	f, err := expr.Compile[Row](r.Query.Get("filter"))
+func selecting[Row any](ctx context.Context, a *API, r *httpapi.Request) (*filter.Filter[Row], authz.Authorizer, error) {
+	f, err := filter.Compile[Row](r.Query.Get("filter"))
 	if err != nil {
 		return nil, nil, failure.Wrap(failure.Invalid, err)
 	}

@@ -24,7 +24,7 @@ import (
 type API struct {
 	Authz authz.Resolver
 	// Self is the agent's HTTP API, and Datacenter its datacenter.
-	Self       selfapi.Transport
+	Self       client.Transport
 	Datacenter string
 }
 
@@ -90,7 +90,7 @@ func (a *API) verdict(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	return &httpapi.Response{Body: v}, nil
 }
 
-func readServers(ctx context.Context, send clusterhealth.Send, gaps clusterstate.Gaps) *servers {
+func readServers(ctx context.Context, send clusterhealth.Send, gaps health.Gaps) *servers {
 	var (
 		members []*api.AgentMember
 		state   *clusterhealth.Servers
@@ -100,7 +100,7 @@ func readServers(ctx context.Context, send clusterhealth.Send, gaps clusterstate
 		state, err = clusterhealth.ReadServers(ctx, send.Get, members, clusterhealth.Filtered(header), !gaps.NoLeader)
 	}
 	if err != nil {
-		return &servers{Status: clusterstate.Unknown.String(), Message: clusterhealth.Cause(err), Missing: []string{}}
+		return &servers{Status: health.Unknown.String(), Message: clusterhealth.Cause(err), Missing: []string{}}
 	}
 	s := &servers{
 		Status:  state.Level().String(),

@@ -86,7 +86,7 @@ type Tracker struct {
 	// rejected has the reason for each key whose last write the catalog has rejected.
 	rejected map[Key]string
 	last     uint64 // last version
-	version  signal.Value[uint64]
+	version  watchable.Value[uint64]
 }
 
 // NewTracker returns a Tracker of a node without services and checks.
@@ -101,7 +101,7 @@ func NewTracker() *Tracker {
 
 // Version holds a number that increases with every change that must reach the catalog. Notify also
 // wakes its readers.
-func (t *Tracker) Version() *signal.Value[uint64] { return &t.version }
+func (t *Tracker) Version() *watchable.Value[uint64] { return &t.version }
 
 // Notify wakes the readers of Version without a change for the catalog.
 func (t *Tracker) Notify() { t.version.Update(func(v uint64) uint64 { return v }) }

@@ -21,11 +21,11 @@ func Check(e entry.Entry) error {
 	switch e := e.(type) {
 	case *entry.ServiceResolver:
 		for _, name := range slices.Sorted(maps.Keys(e.Subsets)) {
-			filter := e.Subsets[name].Filter
-			if filter == "" {
+			matcher := e.Subsets[name].Filter
+			if matcher == "" {
 				continue
 			}
-			if err := expr.CheckSyntax(filter); err != nil {
+			if err := filter.CheckSyntax(matcher); err != nil {
 				return fmt.Errorf("Filter for subset %q is not a valid expression: %w", name, err) //nolint:staticcheck // Consul's text
 			}
 		}

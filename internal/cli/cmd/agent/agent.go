@@ -62,7 +62,7 @@ ctl agent -retry-join 10.0.0.1                # a client of that server`,
 
 // load reads and resolves the configuration.
 func (o *options) load() (*config.Runtime, []config.Warning, error) {
-	cfg, warnings, err := o.flags.Load(source.OS{})
+	cfg, warnings, err := o.flags.Load(hclfile.OS{})
 	if err != nil {
 		return nil, warnings, err
 	}
@@ -147,7 +147,7 @@ func (o *options) live(ctx context.Context, a *agent.Agent, rt *config.Runtime, 
 	for {
 		select {
 		case <-look:
-			if follow.due(o.flags.Fingerprint(source.OS{}), o.flags.Loaded()) {
+			if follow.due(o.flags.Fingerprint(hclfile.OS{}), o.flags.Loaded()) {
 				log.Info("configuration files have changed")
 				reload()
 			}

@@ -64,7 +64,7 @@ func tlsWord(verified, possible bool) string {
 func invitation(program, address string) string {
 	option := ""
 	if address != agentconn.DefaultAddress {
-		option = " -http-addr=" + shellwords.Quote(address)
+		option = " -http-addr=" + shellquote.Quote(address)
 	}
 	return fmt.Sprintf(`
 ==> The agent is ready. Try these commands in another terminal; Ctrl-C here stops the agent:

@@ -163,11 +163,11 @@ func (o *pruneOptions) find(ctx context.Context) ([]*leftover, error) {
 		l := &leftover{Node: c.Node, ServiceID: c.ServiceID, Since: c.Since, Seconds: c.Seconds}
 		switch {
 		case c.CheckID == serfHealth:
-			l.Command = "ctl force-leave -prune " + shellwords.Quote(c.Node)
+			l.Command = "ctl force-leave -prune " + shellquote.Quote(c.Node)
 		case c.ServiceID == "" || c.ServiceID == reserved || dead[c.Node]:
 			continue // node checks other than serfHealth are not about the agent
 		default:
-			l.Command = fmt.Sprintf("ctl services deregister -node=%s -id=%s", shellwords.Quote(c.Node), shellwords.Quote(c.ServiceID))
+			l.Command = fmt.Sprintf("ctl services deregister -node=%s -id=%s", shellquote.Quote(c.Node), shellquote.Quote(c.ServiceID))
 		}
 		if known := found[l.Command]; known != nil {
 			l = known

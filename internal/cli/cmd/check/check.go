@@ -26,10 +26,10 @@ import (
 
 // The results of a check; their values are the exit codes of plugins.
 const (
-	ok       = clusterstate.OK
-	warning  = clusterstate.Warning
-	critical = clusterstate.Critical
-	unknown  = clusterstate.Unknown
+	ok       = health.OK
+	warning  = health.Warning
+	critical = health.Critical
+	unknown  = health.Unknown
 )
 
 // Default thresholds for the number of log entries that a server is behind the leader.
@@ -141,7 +141,7 @@ func parseWanted(text string) (wanted, error) {
 // result is the outcome of one check.
 type result struct {
 	Check    string
-	Status   clusterstate.Level
+	Status   health.Level
 	Message  string
 	Value    *float64 `json:",omitempty"` // measured value; nil if unknown
 	Warning  string   `json:",omitempty"` // range without a warning, in the syntax of plugins
@@ -176,7 +176,7 @@ func (o *options) run(cmd *cobra.Command) error {
 	results := o.look(client, o.conn.Query(ctx), services)
 	overall := ok
 	for _, r := range results {
-		overall = clusterstate.Worse(overall, r.Status)
+		overall = health.Worse(overall, r.Status)
 	}
 	if err := o.write(overall, results); err != nil {
 		return cli.ExitAs(int(unknown), err)
@@ -208,7 +208,7 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 	if serversErr != nil {
 		results = append(results, notKnown("servers", serversErr), notKnown("gap", serversErr))
 	} else {
-		if servers.Level() != clusterstate.OK {
+		if servers.Level() != health.OK {
 			servers.ReadTimes(q.Context(), o.send.Get)
 		}
 		results[0] = leaderOf(servers, results[0], members)
@@ -329,10 +329,10 @@ func (o *options) checkServers(s *clusterhealth.Servers) result {
 	}
 	if missing := s.Lacking(); len(missing) > 0 {
 		slices.Sort(missing)
-		r.Message += "; missing: " + clusterstate.Names(missing)
+		r.Message += "; missing: " + health.Names(missing)
 	}
 	if joining := s.Joining(); len(joining) > 0 {
-		r.Message += "; without a vote yet: " + clusterstate.Names(joining)
+		r.Message += "; without a vote yet: " + health.Names(joining)
 	}
 	return r
 }
@@ -347,7 +347,7 @@ func checkServices(s *clusterhealth.Services) result {
 		r.Message += "; " + strings.Join(s.Reasons(), "; ")
 	}
 	if len(s.Maintenance) > 0 {
-		r.Message += "; in maintenance: " + clusterstate.Names(s.Maintenance)
+		r.Message += "; in maintenance: " + health.Names(s.Maintenance)
 	}
 	return r
 }
@@ -373,7 +373,7 @@ func (o *options) checkSnapshots(ctx context.Context) []result {
 
 // checkGap checks how many entries the server with the oldest log is behind the leader. An index of
 // 0 means that the server did not report one.
-func (o *options) checkGap(servers []*clusterstate.Server) result {
+func (o *options) checkGap(servers []*health.Server) result {
 	var lead, gap uint64
 	for _, s := range servers {
 		if s.Leader {
@@ -408,7 +408,7 @@ func (o *options) checkGap(servers []*clusterstate.Server) result {
 
 // checkMembers checks whether members have failed, and whether two agents have the same name. A node in
 // maintenance mode may be switched off; services is nil if it is unknown which these are.
-func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, shared []string, gaps clusterstate.Gaps) result {
+func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, shared []string, gaps health.Gaps) result {
 	var names, off []string
 	up := 0
 	for _, m := range members {
@@ -429,21 +429,21 @@ func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, 
 	}
 	if len(off) > 0 {
 		slices.Sort(off)
-		r.Message += "; off for maintenance: " + clusterstate.Names(off)
+		r.Message += "; off for maintenance: " + health.Names(off)
 	}
 	if len(shared) > 0 {
 		r.Status = warning
-		r.Message += "; two agents have the name " + clusterstate.Names(shared)
+		r.Message += "; two agents have the name " + health.Names(shared)
 	}
 	// Gossip needs neither a leader nor the catalog.
-	hidden := clusterstate.Gaps{Visibility: clusterstate.Visibility{NodesHidden: gaps.NodesHidden}, Error: gaps.Error}
+	hidden := health.Gaps{Visibility: health.Visibility{NodesHidden: gaps.NodesHidden}, Error: gaps.Error}
 	if hidden.Any() {
 		r.Status, r.Value, r.Message = hidden.Verdict(r.Status), nil, r.Message+"; "+hidden.String()
 	}
 	return r
 }
 
-func checkService(client *api.Client, q *api.QueryOptions, w wanted, gaps clusterstate.Gaps) result {
+func checkService(client *api.Client, q *api.QueryOptions, w wanted, gaps health.Gaps) result {
 	name := "service/" + w.name
 	instances, _, err := client.Health().Service(w.name, "", false, q)
 	if err != nil {

@@ -19,10 +19,10 @@ const (
 
 func formats() []string { return []string{formatText, formatNagios, formatPrometheus, formatJSON} }
 
-func (o *options) write(overall clusterstate.Level, results []result) error {
+func (o *options) write(overall health.Level, results []result) error {
 	var b strings.Builder
 	document := struct {
-		Status clusterstate.Level
+		Status health.Level
 		Code   int
 		Checks []result
 	}{overall, int(overall), results}
@@ -52,7 +52,7 @@ func oneLine(text string) string {
 
 // writeNagios writes the output of a plugin: one line with the problems, or that there are none,
 // and the performance data; then a line for every check.
-func writeNagios(w io.Writer, overall clusterstate.Level, results []result) {
+func writeNagios(w io.Writer, overall health.Level, results []result) {
 	var wrong, perf []string
 	for _, r := range results {
 		if r.Status != ok {
@@ -75,7 +75,7 @@ func writeNagios(w io.Writer, overall clusterstate.Level, results []result) {
 
 func decimal(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
-func writePrometheus(w io.Writer, overall clusterstate.Level, results []result) {
+func writePrometheus(w io.Writer, overall health.Level, results []result) {
 	fmt.Fprintln(w, "# HELP ctl_check_status State of a check: 0 ok, 1 warning, 2 critical, 3 unknown.")
 	fmt.Fprintln(w, "# TYPE ctl_check_status gauge")
 	for _, r := range results {

@@ -103,7 +103,7 @@ func (o *grpcOptions) serve(ctx context.Context, dir proxyless.Directory, servic
 		return cli.Failf("Error preparing the directory for the programs: %w", err)
 	}
 	w := proxycfg.New(proxycfg.Config{
-		API:          selfapi.New(cli.Transport{Conn: o.conn}),
+		API:          client.New(cli.Transport{Conn: o.conn}),
 		ID:           service,
 		Registration: &proxycfg.Registration{ID: service, Service: service},
 		Logger:       log,

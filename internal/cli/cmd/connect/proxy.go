@@ -86,11 +86,11 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	client, err := o.conn.Client()
+	consul, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
-	id, service, err := o.registered(client, registration)
+	id, service, err := o.registered(consul, registration)
 	if err != nil {
 		return err
 	}
@@ -111,13 +111,13 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 	}
 	var running sync.WaitGroup
 	if service != nil {
-		r := registrar{client.Agent(), service, log}
+		r := registrar{consul.Agent(), service, log}
 		if err := r.register(ctx); err != nil {
 			return errors.Join(cli.Failf("Error registering the proxy: %w", err), logs.Close())
 		}
 		running.Go(func() { r.run(ctx) })
 	}
-	w := proxycfg.New(proxycfg.Config{API: selfapi.New(cli.Transport{Conn: o.conn}), ID: id, Registration: registration, Connections: true, Logger: log})
+	w := proxycfg.New(proxycfg.Config{API: client.New(cli.Transport{Conn: o.conn}), ID: id, Registration: registration, Connections: true, Logger: log})
 	running.Go(func() { _ = w.Run(ctx) }) // has no errors
 	err = proxy.New(proxy.Config{State: &w.State, Need: w.Need, Logger: log}).Run(ctx)
 	running.Wait()
@@ -137,10 +137,10 @@ func (o *proxyOptions) complete() {
 }
 
 // registered returns the ID of the proxy, and the registration that exists only while the command runs, or nil.
-func (o *proxyOptions) registered(client *api.Client, unregistered *proxycfg.Registration) (id string, service *api.AgentServiceRegistration, err error) {
+func (o *proxyOptions) registered(consul *api.Client, unregistered *proxycfg.Registration) (id string, service *api.AgentServiceRegistration, err error) {
 	switch {
 	case o.gateway.kind != "" && o.register:
-		if err := o.gateway.supported(client); err != nil {
+		if err := o.gateway.supported(consul); err != nil {
 			return "", nil, err
 		}
 		if service, err = o.gateway.registration(o.proxyID); err != nil {
@@ -158,10 +158,10 @@ func (o *proxyOptions) registered(client *api.Client, unregistered *proxycfg.Reg
 	case o.proxyID != "" || unregistered != nil:
 		return o.proxyID, nil, nil
 	case o.gateway.kind != "":
-		id, err = o.gateway.find(client)
+		id, err = o.gateway.find(consul)
 		return id, nil, err
 	default:
-		id, err = sidecarFor(client, o.sidecarFor)
+		id, err = sidecarFor(consul, o.sidecarFor)
 		return id, nil, err
 	}
 	service.Check = &api.AgentServiceCheck{

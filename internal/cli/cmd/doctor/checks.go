@@ -156,7 +156,7 @@ func (c *cluster) hasLeader() bool {
 func living(m *api.AgentMember) bool { return m != nil && m.Status == statusAlive }
 
 // member returns the member that belongs to a Raft peer, or nil.
-func (c *cluster) member(s *clusterstate.Server) *api.AgentMember {
+func (c *cluster) member(s *health.Server) *api.AgentMember {
 	var byAddress *api.AgentMember
 	for _, m := range c.raftFrom.members {
 		if m.Tags["role"] != "consul" {
@@ -177,7 +177,7 @@ func raftID(m *api.AgentMember) string { return cmp.Or(m.Tags["raft_id"], m.Tags
 
 // successor returns the running server at the address of a Raft peer that is no longer a member, or
 // nil.
-func (c *cluster) successor(s *clusterstate.Server) *api.AgentMember {
+func (c *cluster) successor(s *health.Server) *api.AgentMember {
 	for _, m := range c.raftFrom.members {
 		if m.Tags["role"] == "consul" && living(m) && net.JoinHostPort(m.Addr, m.Tags["port"]) == s.Address {
 			return m
@@ -186,7 +186,7 @@ func (c *cluster) successor(s *clusterstate.Server) *api.AgentMember {
 	return nil
 }
 
-func nameOf(s *clusterstate.Server, m *api.AgentMember) string {
+func nameOf(s *health.Server, m *api.AgentMember) string {
 	switch {
 	case m != nil:
 		return m.Name
@@ -269,11 +269,11 @@ func checkMembers(c *cluster) []finding {
 			if c.servers != nil {
 				text := c.servers.String()
 				if missing := c.servers.Lacking(); len(missing) > 0 {
-					text += "; missing: " + clusterstate.Names(missing)
+					text += "; missing: " + health.Names(missing)
 				}
 				f.Evidence = append(f.Evidence, text)
 			}
-			if id := raftID(m); id != "" && c.servers != nil && slices.ContainsFunc(c.servers.Raft, func(s *clusterstate.Server) bool { return s.ID == id }) {
+			if id := raftID(m); id != "" && c.servers != nil && slices.ContainsFunc(c.servers.Raft, func(s *health.Server) bool { return s.ID == id }) {
 				f.Evidence = append(f.Evidence, "it is still a Raft peer and counts towards the quorum")
 				if c.hasLeader() {
 					f.Fix += ", and if it remains a Raft peer " + removePeer(id)

@@ -19,8 +19,8 @@ import (
 type datacenters struct {
 	// known is the report of a server of this datacenter, and reports has those of the others, by name: connections may
 	// be blocked in one direction.
-	known   []*clusterstate.Datacenter
-	reports map[string][]*clusterstate.Datacenter
+	known   []*health.Datacenter
+	reports map[string][]*health.Datacenter
 	err     error // reason why they are unknown
 	// suspended contains the sources that each datacenter no longer replicates, by the name of that datacenter.
 	suspended map[string][]foreignSource
@@ -33,13 +33,13 @@ func (o *options) readDatacenters(ctx context.Context, views []*view) (d datacen
 	if i < 0 {
 		return d
 	}
-	_, err := o.get(ctx, views[i], clusterstate.DatacentersPath, &d.known)
+	_, err := o.get(ctx, views[i], health.DatacentersPath, &d.known)
 	if refusal, ok := errors.AsType[api.StatusError](err); ok && refusal.Code == http.StatusNotFound {
 		return d // Consul's agents do not report them
 	}
 	d.err = err
 	d.suspended, d.unknown = o.readSuspended(ctx, views[i], d.known)
-	d.reports = map[string][]*clusterstate.Datacenter{}
+	d.reports = map[string][]*health.Datacenter{}
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	for _, to := range d.known {
@@ -47,9 +47,9 @@ func (o *options) readDatacenters(ctx context.Context, views []*view) (d datacen
 			continue
 		}
 		all.Go(func() {
-			var list []*clusterstate.Datacenter
+			var list []*health.Datacenter
 			// A datacenter with an older version, or where the token is not valid, reports nothing.
-			_, _ = o.get(ctx, views[i], clusterstate.DatacentersPath+"?"+url.Values{"dc": {to.Name}}.Encode(), &list)
+			_, _ = o.get(ctx, views[i], health.DatacentersPath+"?"+url.Values{"dc": {to.Name}}.Encode(), &list)
 			mu.Lock()
 			defer mu.Unlock()
 			d.reports[to.Name] = list
@@ -91,7 +91,7 @@ func checkDatacenters(c *cluster) []finding {
 }
 
 // unreachable returns a finding if servers of from do not reach some servers of a datacenter, or nil.
-func unreachable(from string, to *clusterstate.Datacenter) *finding {
+func unreachable(from string, to *health.Datacenter) *finding {
 	var members, ended []string
 	for _, s := range to.Servers {
 		at := fmt.Sprintf("%s (%s)", s.Name, s.Address)
@@ -176,7 +176,7 @@ func (c *cluster) otherDatacenters() string {
 }
 
 // distance describes how a datacenter answers.
-func distance(d *clusterstate.Datacenter) string {
+func distance(d *health.Datacenter) string {
 	if d.RoundTrip == nil {
 		return d.Name + " (does not answer)"
 	}

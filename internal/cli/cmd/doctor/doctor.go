@@ -127,7 +127,7 @@ type asked struct {
 type report struct {
 	Healthy bool // Status is OK
 	// Status is CRITICAL or WARNING according to the findings; without those UNKNOWN or OK.
-	Status clusterstate.Level
+	Status health.Level
 	// Unknown lists the reasons why servers or services may have a failure that no finding shows.
 	Unknown []string `json:",omitempty"`
 	State   string   // leader and servers in one line; empty if unknown
@@ -174,7 +174,7 @@ func (o *options) run(ctx context.Context) error {
 	switch {
 	case err != nil || r.Healthy:
 		return err
-	case r.Status == clusterstate.Unknown:
+	case r.Status == health.Unknown:
 		return cli.Unknown(strings.Join(r.Unknown, "; "))
 	default:
 		return cli.ErrUnhealthy
@@ -212,13 +212,13 @@ func (r *report) settle() {
 	})
 	switch {
 	case len(r.Findings) > 0 && r.Findings[0].Severity == critical:
-		r.Status = clusterstate.Critical
+		r.Status = health.Critical
 	case len(r.Findings) > 0 && r.Findings[0].Severity == warning:
-		r.Status = clusterstate.Warning
+		r.Status = health.Warning
 	case len(r.Unknown) > 0:
-		r.Status = clusterstate.Unknown
+		r.Status = health.Unknown
 	}
-	r.Healthy = r.Status == clusterstate.OK
+	r.Healthy = r.Status == health.OK
 	r.Agents = append([]asked{}, r.Agents...)
 	r.Findings = append([]finding{}, r.Findings...)
 	r.Unchecked = append([]string{}, r.Unchecked...)

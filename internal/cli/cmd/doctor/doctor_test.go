@@ -665,7 +665,7 @@ func TestFailedReadsAreUnknown(t *testing.T) {
 	if r, code := seek(t, healthy(nil), "-addr", other.URL); code != 3 {
 		t.Errorf("blocked registrations: got exit code %d, report %+v, want 3", code, r)
 	}
-	if r, code := seek(t, healthy(answers{"GET " + clusterstate.DatacentersPath: list(), "GET /v1/ctl/replication/suspended?dc=dc1": failed})); code != 3 {
+	if r, code := seek(t, healthy(answers{"GET " + health.DatacentersPath: list(), "GET /v1/ctl/replication/suspended?dc=dc1": failed})); code != 3 {
 		t.Errorf("suspended replication: got exit code %d, report %+v, want 3", code, r)
 	}
 }

@@ -55,12 +55,12 @@ func (c *cluster) readEnded() {
 
 // silent reports whether the other servers get no answer from the server.
 func (c *cluster) silent(name string) bool {
-	return c.servers != nil && slices.ContainsFunc(c.servers.Missing, func(s *clusterstate.Server) bool { return s.Node == name })
+	return c.servers != nil && slices.ContainsFunc(c.servers.Missing, func(s *health.Server) bool { return s.Node == name })
 }
 
 // lost reports whether the servers have no quorum.
 func (c *cluster) lost() bool {
 	return c.servers != nil && c.servers.Voters > 0 && !c.servers.Quorum() &&
 		// A server that answers the others is alive, even if the agent that was queried cannot reach it.
-		!slices.ContainsFunc(c.servers.Missing, func(s *clusterstate.Server) bool { return s.LastIndex > 0 })
+		!slices.ContainsFunc(c.servers.Missing, func(s *health.Server) bool { return s.LastIndex > 0 })
 }

@@ -28,7 +28,7 @@ type local struct {
 // readLocal reads the configuration as the agent does.
 func readLocal(paths []string) *local {
 	l := &local{paths: paths}
-	sources, warnings, err := source.Read(source.OS{}, paths, "")
+	sources, warnings, err := hclfile.Read(hclfile.OS{}, paths, "")
 	l.note(warnings)
 	if err != nil {
 		l.invalid(err)

@@ -37,7 +37,7 @@ type cluster struct {
 	authority    *authority
 	services     *clusterhealth.Services
 	servicesFrom *view
-	snapshots    *clusterstate.Snapshots
+	snapshots    *health.Snapshots
 	subsets      *subsets
 
 	datacenters datacenters
@@ -472,7 +472,7 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 				reasons["raft peers"] = err
 			} else {
 				c.raftFrom, c.servers = v, servers
-				if servers.Level() != clusterstate.OK {
+				if servers.Level() != health.OK {
 					servers.ReadTimes(ctx, get)
 				}
 			}

@@ -19,7 +19,7 @@ type foreignSource struct{ Datacenter, Pinned, Found, Command string }
 
 // readSuspended returns the sources that each reachable datacenter no longer replicates. The route needs no token, so the
 // local datacenter is queried even if the list of datacenters could not be read. unknown describes the failed reads.
-func (o *options) readSuspended(ctx context.Context, v *view, known []*clusterstate.Datacenter) (suspended map[string][]foreignSource, unknown []string) {
+func (o *options) readSuspended(ctx context.Context, v *view, known []*health.Datacenter) (suspended map[string][]foreignSource, unknown []string) {
 	names := []string{v.self.Config.Datacenter}
 	for _, d := range known {
 		if d.RoundTrip != nil && d.Leader != "" && d.Name != names[0] {

@@ -34,10 +34,10 @@ func checkSize(c *cluster) []finding {
 			s.Voters, s.Voters),
 	}
 	if len(s.Removed) > 0 {
-		f.Evidence = append(f.Evidence, "missing, because they failed or left: "+clusterstate.Names(s.Lacking()))
+		f.Evidence = append(f.Evidence, "missing, because they failed or left: "+health.Names(s.Lacking()))
 	}
 	if joining := s.Joining(); len(joining) > 0 {
-		f.Evidence = append(f.Evidence, "without a vote yet: "+clusterstate.Names(joining))
+		f.Evidence = append(f.Evidence, "without a vote yet: "+health.Names(joining))
 		if len(joining) >= s.Wanted-s.Voters {
 			f.Fix = "Wait: a server gets its vote after it has been healthy for autopilot's server_stabilization_time, 10 s by default."
 		}
@@ -56,7 +56,7 @@ func checkServices(c *cluster) []finding {
 	from := "according to the catalog, read from " + c.servicesFrom.where()
 	if len(s.Down) > 0 || s.Failing > 0 { // the report lists the gaps separately
 		severity, text := warning, s.Seen()
-		if s.Level() == clusterstate.Critical {
+		if s.Level() == health.Critical {
 			severity = critical
 		}
 		if len(s.Down) == 1 {
@@ -69,7 +69,7 @@ func checkServices(c *cluster) []finding {
 	}
 	if len(s.Maintenance) > 0 {
 		list = append(list, finding{
-			note, "maintenance", "", "In maintenance mode: " + clusterstate.Names(s.Maintenance) + ".", []string{from},
+			note, "maintenance", "", "In maintenance mode: " + health.Names(s.Maintenance) + ".", []string{from},
 			"None, if this is intended. Otherwise run `ctl drain -undo NODE` for a node, or `ctl maint -disable -service ID` on the node of a service.",
 		})
 	}
@@ -79,7 +79,7 @@ func checkServices(c *cluster) []finding {
 // checkSnapshots reports that scheduled snapshots fail, or that the last one is too old.
 func checkSnapshots(c *cluster) []finding {
 	s := c.snapshots
-	if s == nil || s.Level() == clusterstate.OK {
+	if s == nil || s.Level() == health.OK {
 		return nil
 	}
 	f := finding{

@@ -128,7 +128,7 @@ func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetc
 			return err
 		})
 		if o.peer != "" { // the rules and registrations for local names do not apply to imported services
-			gaps = clusterstate.Gaps{NoLeader: gaps.NoLeader, Error: gaps.Error}
+			gaps = health.Gaps{NoLeader: gaps.NoLeader, Error: gaps.Error}
 			gaps.ServicesHidden = filtered
 		}
 		if gaps.Any() && len(list) == 0 && q.WaitIndex == 0 && (err == nil || failure.Is(err, failure.NotFound)) {
@@ -147,9 +147,9 @@ func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetc
 		}
 		checks := judge(list, gaps)
 		slices.SortFunc(checks, worstFirst)
-		seen := clusterstate.OK
+		seen := health.OK
 		if len(checks) > 0 && checks[0].state == api.HealthCritical {
-			seen = clusterstate.Critical
+			seen = health.Critical
 		}
 		verdict = exitError(gaps.Verdict(seen), cli.Unknown(gaps.String()))
 		return checks, meta, nil
@@ -162,11 +162,11 @@ func (o *options) send() clusterhealth.Send {
 }
 
 // exitError returns the error with which the command ends for a verdict.
-func exitError(verdict clusterstate.Level, ifUnknown error) error {
+func exitError(verdict health.Level, ifUnknown error) error {
 	switch verdict {
-	case clusterstate.Critical:
+	case health.Critical:
 		return cli.ErrUnhealthy
-	case clusterstate.Unknown:
+	case health.Unknown:
 		return ifUnknown
 	default:
 		return nil
@@ -225,12 +225,12 @@ func (c check) key() string { return checkKey(c.HealthCheck) }
 // stateUnknown replaces the status of a passing check if that status is stale or out of sync.
 const stateUnknown = "unknown"
 
-func judge(list api.HealthChecks, gaps clusterstate.Gaps) []check {
-	all := make([]clusterstate.Check, len(list))
+func judge(list api.HealthChecks, gaps health.Gaps) []check {
+	all := make([]health.Check, len(list))
 	for i, c := range list {
-		all[i] = clusterstate.Check{Node: c.Node, CheckID: c.CheckID, ServiceID: c.ServiceID}
+		all[i] = health.Check{Node: c.Node, CheckID: c.CheckID, ServiceID: c.ServiceID}
 	}
-	services := clusterstate.JudgeServices(slices.Values(all), nil, gaps)
+	services := health.JudgeServices(slices.Values(all), nil, gaps)
 	checks := make([]check, len(list))
 	for i, c := range list {
 		checks[i] = check{c, c.Status}

@@ -29,7 +29,7 @@ type summary struct {
 	// maintenance may have failed. It is false if that is unknown.
 	Healthy bool
 	// Status is OK, CRITICAL or UNKNOWN.
-	Status clusterstate.Level
+	Status health.Level
 	// Unknown lists the reasons why the other fields may be incomplete or wrong.
 	Unknown    []string `json:",omitempty"`
 	Leader     string   // address; empty if there is no leader
@@ -41,7 +41,7 @@ type summary struct {
 	// NotPassing are the checks that are not passing, in descending order of severity.
 	NotPassing []check
 
-	gaps clusterstate.Gaps
+	gaps health.Gaps
 }
 
 // cluster shows the summary of the cluster.
@@ -50,7 +50,7 @@ func (o *options) cluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	verdict := clusterstate.OK
+	verdict := health.OK
 	_, err = cli.ReadDocument(ctx, o.watch, checkView, check.key, func(q *api.QueryOptions) (cli.Document[check], *api.QueryMeta, error) {
 		s, meta, err := readSummary(client, o.send(), q)
 		if err != nil {
@@ -119,12 +119,12 @@ func readSummary(client *api.Client, send clusterhealth.Send, q *api.QueryOption
 	missing := slices.ContainsFunc(s.Clients.Failed, func(node string) bool {
 		return !slices.ContainsFunc(checks, func(c check) bool { return c.Node == node && c.CheckID == api.NodeMaint })
 	})
-	seen := clusterstate.OK
+	seen := health.OK
 	if s.Leader == "" || s.Checks.Critical > 0 || len(s.Servers.Failed) > 0 || missing {
-		seen = clusterstate.Critical
+		seen = health.Critical
 	}
 	s.Status, s.Unknown = s.gaps.Verdict(seen), s.gaps.Causes()
-	s.Healthy = s.Status == clusterstate.OK
+	s.Healthy = s.Status == health.OK
 	return s, meta, nil
 }
 

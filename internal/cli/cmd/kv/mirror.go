@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/api/mirror"
+	kvmirror "github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
@@ -121,7 +121,7 @@ func (o *mirrorOptions) run(ctx context.Context, spec kvmirror.Spec) error {
 		return err
 	}
 	log := slog.New(slog.DiscardHandler)
-	client := selfapi.New(lineageapi.NewGuard(lineageapi.GuardConfig{Logger: log}).Replicate(cli.Transport{Conn: o.conn}))
+	client := client.New(lineageapi.NewGuard(lineageapi.GuardConfig{Logger: log}).Replicate(cli.Transport{Conn: o.conn}))
 	plan := kvmirror.New(spec, client, true, log)
 	if err := plan.Sync(ctx); err != nil {
 		return failed(spec, err)

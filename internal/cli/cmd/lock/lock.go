@@ -115,7 +115,7 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 	run := args[1:]
 	if o.shell {
 		shell, _ := o.f.LookupEnv("SHELL")
-		run = program.Shell(shell, line)
+		run = subprocess.Shell(shell, line)
 	}
 	return o.runLocked(cmd.Context(), c, run)
 }
@@ -201,7 +201,7 @@ func (o *options) supervise(ctx context.Context, c contender, args []string, sig
 		Env:      append(os.Environ(), "CONSUL_LOCK_HELD=true"),
 		Stdout:   o.f.Streams.Out.Raw(),
 		Stderr:   o.f.Streams.Err.Raw(),
-		Terminal: program.HasTerminal(),
+		Terminal: subprocess.HasTerminal(),
 	}
 	if o.stdin {
 		p.Stdin = o.f.Streams.In

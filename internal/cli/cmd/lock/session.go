@@ -32,7 +32,7 @@ var errSessionEnded = errors.New("the session has ended")
 type session struct {
 	id string
 	// renewed is the time at which the last successful renewal, or the creation, was sent.
-	renewed signal.Value[time.Time]
+	renewed watchable.Value[time.Time]
 	// ended is closed when a server has reported that the session does not exist.
 	ended chan struct{}
 

@@ -126,7 +126,7 @@ func pinned(hash [sha256.Size]byte, known ...*x509.Certificate) *tls.Config {
 				if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots}); err != nil {
 					return fmt.Errorf("%w: %w", errOtherAuthority, err)
 				}
-				if !slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return strings.HasPrefix(name, string(issue.Server)+".") }) {
+				if !slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return strings.HasPrefix(name, string(certgen.Server)+".") }) {
 					return errors.New("the certificate is not that of a server")
 				}
 				return nil

@@ -95,7 +95,7 @@ func (c *cluster) include(ctx context.Context, flag string, entries []string, se
 		if m.Name == "" {
 			m.Name = c.freeName(server)
 		}
-		if err := issue.CheckHost(m.Name); err != nil && !server {
+		if err := certgen.CheckHost(m.Name); err != nil && !server {
 			return cli.Failf("%s: %w: give another name, NAME=%s", flag, err, m.Host)
 		}
 		same := slices.IndexFunc(c.Machines, func(o machine) bool { return o.Name == m.Name })
@@ -125,9 +125,9 @@ func (c *cluster) include(ctx context.Context, flag string, entries []string, se
 
 // freeName returns the first unused name of a role, such as server1.
 func (c *cluster) freeName(server bool) string {
-	role := issue.Client
+	role := certgen.Client
 	if server {
-		role = issue.Server
+		role = certgen.Server
 	}
 	for n := 1; ; n++ {
 		name := fmt.Sprint(role, n)

@@ -127,7 +127,7 @@ func (o *options) create(ctx context.Context, dir string) error {
 	if ok, err := o.change.Begin("create the files of %s in %s", c, dir); !ok {
 		return err
 	}
-	ca, err := issue.NewAuthority(issue.AuthorityOptions{
+	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{
 		Domain: domain, CommonName: "ctl " + c.Datacenter + " " + uuid.NewString()[:8], NotBefore: time.Now().Add(-clockDifference), Life: authorityLife,
 	})
 	if err != nil {
@@ -165,7 +165,7 @@ func next(dir string, c *cluster) string {
 	ctl := program()
 	var addresses strings.Builder
 	for _, url := range c.urls() {
-		addresses.WriteString(" -http-addr " + shellwords.Quote(url))
+		addresses.WriteString(" -http-addr " + shellquote.Quote(url))
 	}
 	return fmt.Sprintf(`
 Next, copy the files to the machines by ssh and start the agents, and give ctl a name for the cluster:
@@ -176,7 +176,7 @@ Next, copy the files to the machines by ssh and start the agents, and give ctl a
   %s wait -timeout 2m "members>=%d"
   %s doctor -all
 `, installCommand(abs),
-		ctl, c.Datacenter, &addresses, shellwords.Quote(filepath.Join(abs, authorityFile)), shellwords.Quote(filepath.Join(abs, managementFile)),
+		ctl, c.Datacenter, &addresses, shellquote.Quote(filepath.Join(abs, authorityFile)), shellquote.Quote(filepath.Join(abs, managementFile)),
 		ctl, c.Datacenter,
 		ctl, len(c.Machines),
 		ctl)
@@ -195,7 +195,7 @@ func program() string {
 			return "ctl"
 		}
 	}
-	return shellwords.Quote(self)
+	return shellquote.Quote(self)
 }
 
 // scriptIn returns the path of the script that installs the files of a directory, as a command. A shell does not search the
@@ -205,7 +205,7 @@ func scriptIn(dir string) string {
 	if path == installFile {
 		path = "./" + path
 	}
-	return shellwords.Quote(path)
+	return shellquote.Quote(path)
 }
 
 // installCommand returns the command that installs the files of a directory. It copies this program to machines that have none.
@@ -226,7 +226,7 @@ func (o *options) include(ctx context.Context, c *cluster) error {
 }
 
 // open reads the directory of a cluster.
-func open(dir string) (*cluster, *issue.Authority, error) {
+func open(dir string) (*cluster, *certgen.Authority, error) {
 	c, err := readCluster(filepath.Join(dir, clusterFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, cli.Failf("%s does not contain the files of a cluster: %w. Create them with `ctl init -servers`", dir, err)
@@ -243,7 +243,7 @@ func open(dir string) (*cluster, *issue.Authority, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	ca, err := issue.LoadAuthority(certFile, cert, keyFile, key)
+	ca, err := certgen.LoadAuthority(certFile, cert, keyFile, key)
 	return c, ca, err
 }
 

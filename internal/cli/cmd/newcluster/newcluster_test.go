@@ -81,7 +81,7 @@ func TestFilesOfACluster(t *testing.T) {
 			t.Errorf("%s: bootstrap_expect %d and autopilot %v, want %d", m.name, set.BootstrapExpect, set.Autopilot, want)
 		}
 		cert := certificateIn(t, all[dir+certFile])
-		role := map[bool]issue.Role{true: issue.Server, false: issue.Client}[m.server]
+		role := map[bool]certgen.Role{true: certgen.Server, false: certgen.Client}[m.server]
 		for _, name := range []string{role.Name("west", domain), m.name, m.address, "localhost"} {
 			if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err != nil {
 				t.Errorf("%s: certificate: %v", m.name, err)
@@ -209,9 +209,9 @@ func TestEvenNumberOfServers(t *testing.T) {
 // cluster.
 func TestOnlyServersOfTheAuthorityAreTrusted(t *testing.T) {
 	t.Parallel()
-	var authorities [2]*issue.Authority
+	var authorities [2]*certgen.Authority
 	for i := range authorities {
-		ca, err := issue.NewAuthority(issue.AuthorityOptions{Life: time.Hour})
+		ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -219,15 +219,15 @@ func TestOnlyServersOfTheAuthorityAreTrusted(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		ca     *issue.Authority
-		role   issue.Role
+		ca     *certgen.Authority
+		role   certgen.Role
 		refuse string
 	}{
-		{"a server", authorities[0], issue.Server, ""},
-		{"a client", authorities[0], issue.Client, "the certificate is not that of a server"},
-		{"another cluster", authorities[1], issue.Server, "the certificate was not issued by the authority of the cluster"},
+		{"a server", authorities[0], certgen.Server, ""},
+		{"a client", authorities[0], certgen.Client, "the certificate is not that of a server"},
+		{"another cluster", authorities[1], certgen.Server, "the certificate was not issued by the authority of the cluster"},
 	} {
-		cert, key, err := c.ca.Issue(issue.Options{Role: c.role, Datacenter: "dc1", Domain: domain, Life: time.Hour})
+		cert, key, err := c.ca.Issue(certgen.Options{Role: c.role, Datacenter: "dc1", Domain: domain, Life: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}

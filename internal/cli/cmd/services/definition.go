@@ -57,17 +57,17 @@ func definitions(f *cli.Factory, paths []string) ([]*definition, error) {
 }
 
 func read(f *cli.Factory, path string) ([]*definition, error) {
-	var sources []source.File
+	var sources []hclfile.File
 	if path == "-" {
 		data, err := f.ReadData(path)
 		if err != nil {
 			return nil, err
 		}
-		sources = []source.File{{Name: "standard input", Format: "hcl", Data: data}}
+		sources = []hclfile.File{{Name: "standard input", Format: "hcl", Data: data}}
 	} else {
 		var err error
-		if sources, _, err = source.Read(source.OS{}, []string{path}, ""); err != nil {
-			return nil, source.WithoutOption(err)
+		if sources, _, err = hclfile.Read(hclfile.OS{}, []string{path}, ""); err != nil {
+			return nil, hclfile.WithoutOption(err)
 		}
 	}
 	c, warnings, err := config.Load(config.Input{Sources: sources})
@@ -75,7 +75,7 @@ func read(f *cli.Factory, path string) ([]*definition, error) {
 		fmt.Fprintln(f.Streams.Err, w)
 	}
 	if err != nil {
-		return nil, source.WithoutOption(err)
+		return nil, hclfile.WithoutOption(err)
 	}
 	var list []*definition
 	for _, d := range c.Services {

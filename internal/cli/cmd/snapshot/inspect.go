@@ -109,7 +109,7 @@ func (s shares) list() (list []share, total int64) {
 
 func inspect(r io.Reader, keys details) (*content, error) {
 	tables, prefixes := shares{}, shares{}
-	meta, err := archive.Read(r, func(r io.Reader) error {
+	meta, err := snapshot.Read(r, func(r io.Reader) error {
 		return state.EachRow(r, func(table string, row []byte) error {
 			tables.add(table, len(row))
 			if !keys.on || table != kv.TableEntries {

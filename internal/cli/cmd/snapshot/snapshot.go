@@ -70,8 +70,8 @@ func (s *sending) end() {
 }
 
 // check reads a whole archive and returns its description.
-func check(r io.Reader) (*archive.Meta, error) {
-	return archive.Read(r, func(state io.Reader) error { _, err := io.Copy(io.Discard, state); return err })
+func check(r io.Reader) (*snapshot.Meta, error) {
+	return snapshot.Read(r, func(state io.Reader) error { _, err := io.Copy(io.Discard, state); return err })
 }
 
 func newSave(f *cli.Factory) *cobra.Command {
@@ -118,7 +118,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			if isStandardOutput(f.Streams, name) {
 				messages = f.Streams.Err
 			}
-			var meta *archive.Meta
+			var meta *snapshot.Meta
 			// The output is opened first, so that the reader of a pipe sees its end if the request fails.
 			err = writeOutput(f.Streams, name, func(out io.Writer) error {
 				bar := progress.Start(cli.Work{What: "Saving"})
@@ -183,7 +183,7 @@ func (s *stored) Write(b []byte) (n int, err error) {
 }
 
 // copyVerified copies an archive from r to w, and fails if it is truncated or corrupt.
-func copyVerified(w io.Writer, r io.Reader) (*archive.Meta, error) {
+func copyVerified(w io.Writer, r io.Reader) (*snapshot.Meta, error) {
 	out := &stored{Writer: w}
 	meta, err := check(io.TeeReader(r, out))
 	switch {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/api/snapshot"
+	archive "github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/snapshot"
 	"github.com/ctl-sh/ctl/internal/state/catalog"

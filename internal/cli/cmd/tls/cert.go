@@ -69,10 +69,10 @@ ctl tls cert create -cli`,
 }
 
 // check converts the flags to the certificate request.
-func (o *certOptions) check(cmd *cobra.Command) (issue.Options, error) {
-	var none issue.Options
-	roles := map[issue.Role]bool{issue.Server: o.server, issue.Client: o.client, issue.CLI: o.cli}
-	var role issue.Role
+func (o *certOptions) check(cmd *cobra.Command) (certgen.Options, error) {
+	var none certgen.Options
+	roles := map[certgen.Role]bool{certgen.Server: o.server, certgen.Client: o.client, certgen.CLI: o.cli}
+	var role certgen.Role
 	chosen := 0
 	for r, on := range roles {
 		if on {
@@ -93,18 +93,18 @@ func (o *certOptions) check(cmd *cobra.Command) (issue.Options, error) {
 		return none, cli.Usagef(cmd, "-days must be a positive number, not %d", o.days)
 	case !datacenterName().MatchString(dc):
 		return none, cli.Usagef(cmd, "-dc %q cannot be part of a name in a certificate: use letters, digits and -", o.datacenter)
-	case o.node != "" && role == issue.CLI:
+	case o.node != "" && role == certgen.CLI:
 		return none, cli.Usagef(cmd, "-node is for certificates of agents, with -server or -client")
-	case o.node != "" && !dnsLabels().MatchString(o.node), role == issue.Client && strings.Contains(o.node, "*"):
+	case o.node != "" && !dnsLabels().MatchString(o.node), role == certgen.Client && strings.Contains(o.node, "*"):
 		return none, cli.Usagef(cmd, "-node %q cannot be part of a name in a certificate", o.node)
 	}
-	out := issue.Options{Role: role, Datacenter: dc, Domain: domain, Node: o.node, Life: time.Duration(o.days) * day}
+	out := certgen.Options{Role: role, Datacenter: dc, Domain: domain, Node: o.node, Life: time.Duration(o.days) * day}
 	for _, name := range o.dnsNames {
 		if name = strings.TrimSuffix(strings.TrimSpace(name), "."); !dnsLabels().MatchString(name) {
 			return none, cli.Usagef(cmd, "-additional-dnsname %q is not a DNS name", name)
 		}
 		matchesServer := strings.HasPrefix(strings.ToLower(name), "server.") || strings.EqualFold(name, "*."+dc+"."+domain)
-		if role != issue.Server && matchesServer {
+		if role != certgen.Server && matchesServer {
 			return none, cli.Usagef(cmd, "-additional-dnsname %q identifies a server: a certificate created with -%s must not contain it", name, role)
 		}
 		out.DNSNames = append(out.DNSNames, name)
@@ -145,8 +145,8 @@ func (o *certOptions) run(cmd *cobra.Command) error {
 }
 
 // issue creates the certificate and reports the authority that signed it.
-func (o *certOptions) issue(ca *issue.Authority, wanted issue.Options, certFile, keyFile, using string) error {
-	if wanted.Role == issue.Server {
+func (o *certOptions) issue(ca *certgen.Authority, wanted certgen.Options, certFile, keyFile, using string) error {
+	if wanted.Role == certgen.Server {
 		if err := o.change.Printf(`==> WARNING: a server's certificate allows its owner to join the cluster as a
     server and read all its data. Install it on servers only, and protect its
     key like that of the authority.`); err != nil {
@@ -163,7 +163,7 @@ func (o *certOptions) issue(ca *issue.Authority, wanted issue.Options, certFile,
 	return save(o.change, certFile, cert, keyFile, key)
 }
 
-func loadAuthority(certFile, keyFile string) (*issue.Authority, error) {
+func loadAuthority(certFile, keyFile string) (*certgen.Authority, error) {
 	cert, err := os.ReadFile(certFile)
 	if err != nil {
 		return nil, cli.Failf("the authority's certificate cannot be read: %w. Create one with `ctl tls ca create`, or give its file with -ca", err)
@@ -172,7 +172,7 @@ func loadAuthority(certFile, keyFile string) (*issue.Authority, error) {
 	if err != nil {
 		return nil, cli.Failf("the authority's key cannot be read: %w. Give its file with -key", err)
 	}
-	return issue.LoadAuthority(certFile, cert, keyFile, key)
+	return certgen.LoadAuthority(certFile, cert, keyFile, key)
 }
 
 // freeNames returns the first pair of file names that are not in use.

@@ -34,7 +34,7 @@ type inspectOptions struct {
 // Finding is the result for one file or port.
 type Finding struct {
 	Source       string
-	Certificates []issue.Description
+	Certificates []certgen.Description
 	// Chain reports whether the first certificate was issued by -ca-file; empty if that was not
 	// given.
 	Chain string `json:",omitempty"`
@@ -115,7 +115,7 @@ func (o *inspectOptions) run(cmd *cobra.Command, args []string) error {
 type row struct {
 	Source string
 	Number int // position in its file or chain, from 1
-	issue.Description
+	certgen.Description
 	Problems []string // of the finding; set on its first certificate
 }
 
@@ -170,7 +170,7 @@ func (o *inspectOptions) look(ctx context.Context, arg string, roots *x509.CertP
 		return out, err
 	}
 	for _, c := range certs {
-		out.Certificates = append(out.Certificates, issue.Describe(c))
+		out.Certificates = append(out.Certificates, certgen.Describe(c))
 	}
 	out.Problems = append(out.Problems, o.problems(certs, roots)...)
 	if roots != nil {
@@ -248,11 +248,11 @@ func readFile(name string) (certs []*x509.Certificate, key []byte, err error) {
 }
 
 func matches(cert *x509.Certificate, keyPEM []byte) []string {
-	key, err := issue.ParseKey(keyPEM)
+	key, err := certgen.ParseKey(keyPEM)
 	if err != nil {
 		return []string{err.Error()}
 	}
-	if !issue.KeyOf(key, cert) {
+	if !certgen.KeyOf(key, cert) {
 		return []string{"the private key in the file does not match the certificate"}
 	}
 	return nil

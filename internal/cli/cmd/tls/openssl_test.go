@@ -29,7 +29,7 @@ func openssl(t *testing.T, args ...string) string {
 }
 
 // inspected returns ctl's description of the first certificate of source.
-func inspected(t *testing.T, source string, args ...string) (Finding, issue.Description) {
+func inspected(t *testing.T, source string, args ...string) (Finding, certgen.Description) {
 	t.Helper()
 	var found []Finding
 	got := ok(t, append([]string{"inspect", "-format=json"}, append(args, source)...)...)

@@ -136,7 +136,7 @@ func (o *options) listed(warnings []config.Warning, err error) error {
 
 // check runs all checks that the agent performs on its files before it opens a port.
 func check(paths []string, format string) ([]config.Warning, error) {
-	sources, warnings, err := source.Read(source.OS{}, paths, format)
+	sources, warnings, err := hclfile.Read(hclfile.OS{}, paths, format)
 	if err != nil {
 		return warnings, err
 	}
@@ -173,7 +173,7 @@ func Contents(rt *config.Runtime) ([]config.Warning, error) {
 	found.add(nil, err)
 	found.add(services(rt.Config))
 	found.add(nil, watches(rt.Config))
-	_, err = declared.Entries(rt.Config)
+	_, err = definitions.Entries(rt.Config)
 	found.add(nil, err)
 	return found.warnings, found.err()
 }
@@ -223,7 +223,7 @@ func foreign(rt *config.Runtime) []config.Warning {
 
 // services validates the services and checks of the files.
 func services(c *config.Config) ([]config.Warning, error) {
-	d, err := declared.Read(c)
+	d, err := definitions.Read(c)
 	if err != nil || len(d.Orphans) == 0 {
 		return d.Warnings, err
 	}

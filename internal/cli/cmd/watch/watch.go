@@ -146,7 +146,7 @@ func (o *options) handler(args []string) watch.Handler {
 	}
 	if o.shell {
 		shell, _ := o.f.LookupEnv("SHELL")
-		args = program.Shell(shell, strings.Join(args, " "))
+		args = subprocess.Shell(shell, strings.Join(args, " "))
 	}
 	return &watch.Program{Args: args, Stdout: o.f.Streams.Out, Stderr: o.f.Streams.Err}
 }
@@ -154,7 +154,7 @@ func (o *options) handler(args []string) watch.Handler {
 // requester sends requests over the connection of the command.
 type requester struct{ conn *cli.Conn }
 
-// Do implements selfapi.Transport for GET.
+// Do implements client.Transport for GET.
 func (r requester) Do(ctx context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
 	plain, err := url.PathUnescape(path)
 	if err != nil {

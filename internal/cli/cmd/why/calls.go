@@ -102,7 +102,7 @@ func (o *options) runCalls(ctx context.Context, from, to string) error {
 			return err
 		})
 		// The server evaluates the steps with all instances, or denies the request.
-		gaps.Visibility = clusterstate.Visibility{}
+		gaps.Visibility = health.Visibility{}
 		gaps.Unsynced = slices.Concat(gaps.OfService(from).Unsynced, gaps.OfService(to).Unsynced)
 		for i := range list {
 			list[i].Unknown = gaps.Causes()

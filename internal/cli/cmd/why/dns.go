@@ -15,7 +15,7 @@ const nodesPerRequest = 100
 
 // readDNSToken excludes the instances from DNS that the agent's DNS token cannot read. It adds to gaps if that cannot be
 // determined. Consul agents do not report it.
-func (o *options) readDNSToken(ctx context.Context, service string, list []instance, gaps *clusterstate.Gaps) {
+func (o *options) readDNSToken(ctx context.Context, service string, list []instance, gaps *health.Gaps) {
 	for part := range slices.Chunk(list, nodesPerRequest) {
 		query := url.Values{"service": {service}}
 		for i := range part {

@@ -30,7 +30,7 @@ func (p *proxy) String() string {
 
 // readProxies sets FailingProxy of the instances of a service that DNS returns: a sidecar fails with its instance
 // anyway. It adds to gaps if proxies cannot be read, and reports whether the service has proxies and all of them fail.
-func (o *options) readProxies(ctx context.Context, service string, list []instance, gaps *clusterstate.Gaps) (allFail bool) {
+func (o *options) readProxies(ctx context.Context, service string, list []instance, gaps *health.Gaps) (allFail bool) {
 	path := "/v1/health/connect/" + url.PathEscape(service)
 	if gaps.NoLeader {
 		path += "?stale"

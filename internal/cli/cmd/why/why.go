@@ -170,11 +170,11 @@ func (o *options) send() clusterhealth.Send {
 }
 
 // exitError returns the error with which the command ends. failed is whether the data shows a failure.
-func exitError(failed bool, gaps clusterstate.Gaps) error {
+func exitError(failed bool, gaps health.Gaps) error {
 	switch {
 	case failed:
 		return cli.ErrUnhealthy
-	case gaps.Verdict(clusterstate.OK) == clusterstate.Unknown:
+	case gaps.Verdict(health.OK) == health.Unknown:
 		return cli.Unknown(gaps.String())
 	default:
 		return nil

@@ -17,7 +17,7 @@ const (
 // Filter selects the addresses with which an agent exchanges messages. The zero Filter allows
 // all. All methods may be called by any number of goroutines.
 type Filter struct {
-	isolated signal.Value[time.Time] // since when; zero if the agent is not isolated
+	isolated watchable.Value[time.Time] // since when; zero if the agent is not isolated
 
 	mu      sync.Mutex
 	blocked map[string]time.Time // gossip address (host:port) to the end of its block
@@ -86,4 +86,4 @@ func (f *Filter) Reconnect() {
 func (f *Filter) Isolated() bool { return !f.isolated.Get().IsZero() }
 
 // IsolatedSince holds the time at which the isolation began; it is zero if there is none.
-func (f *Filter) IsolatedSince() *signal.Value[time.Time] { return &f.isolated }
+func (f *Filter) IsolatedSince() *watchable.Value[time.Time] { return &f.isolated }

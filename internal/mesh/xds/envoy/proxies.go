@@ -21,7 +21,7 @@ import (
 // Proxies makes the resources of the proxies that are registered at an agent. It implements xds.Source.
 type Proxies struct {
 	// API sends requests to the agent.
-	API *selfapi.Client
+	API *client.Client
 	// Updates limits how often resources are made, for all proxies together. nil means no limit.
 	Updates *rate.Limiter
 	Logger  *slog.Logger
@@ -34,7 +34,7 @@ const checkInterval = 10 * time.Second
 
 // Follow implements xds.Source. The ID of the client's node is that of the proxy's registration. While it is not registered,
 // the client waits.
-func (p *Proxies) Follow(ctx context.Context, c *xds.Client, to *signal.Value[xds.Resources]) error {
+func (p *Proxies) Follow(ctx context.Context, c *xds.Client, to *watchable.Value[xds.Resources]) error {
 	w := proxycfg.New(proxycfg.Config{API: p.API, Token: c.Token, ID: c.Node.GetId(), Cache: &p.cache, Logger: p.Logger})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx) })
@@ -103,9 +103,9 @@ func (p *Proxies) authorize(ctx context.Context, token string, s *proxycfg.Snaps
 	if s.Registration.Kind == proxycfg.Sidecar {
 		service = s.Registration.Proxy.DestinationServiceName
 	}
-	_, err := p.API.Get(ctx, "/v1/agent/connect/ca/leaf/"+url.PathEscape(service), selfapi.Options{Token: token}, nil)
+	_, err := p.API.Get(ctx, "/v1/agent/connect/ca/leaf/"+url.PathEscape(service), client.Options{Token: token}, nil)
 	if failure.Is(err, failure.PermissionDenied) {
-		return selfapi.TextOnly(err)
+		return client.TextOnly(err)
 	}
 	return nil // the agent keeps working while it cannot reach a server
 }

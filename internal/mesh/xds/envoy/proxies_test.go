@@ -50,7 +50,7 @@ func (f *fakeAgent) change(how func()) {
 	f.changed = make(chan struct{})
 }
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (f *fakeAgent) Do(ctx context.Context, _, path string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
 	if q.Get("index") != "" || q.Get("hash") != "" {
 		f.mu.Lock()
@@ -117,10 +117,10 @@ func TestProxyThatIsRegisteredLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		agent := newFakeAgent(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		var resources signal.Value[xds.Resources]
+		var resources watchable.Value[xds.Resources]
 		ended := make(chan error, 1)
 		go func() {
-			p := &Proxies{API: selfapi.New(agent), Logger: slog.New(slog.DiscardHandler)}
+			p := &Proxies{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
 			ended <- p.Follow(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
 		}()
 		time.Sleep(time.Minute)
@@ -158,8 +158,8 @@ func TestUpdatesAreLimited(t *testing.T) {
 		defer cancel()
 		agent := newFakeAgent(t)
 		agent.bodies[registrationPath] = registration
-		p := &Proxies{API: selfapi.New(agent), Updates: rate.NewLimiter(rate.Every(time.Minute), 1), Logger: slog.New(slog.DiscardHandler)}
-		var resources signal.Value[xds.Resources]
+		p := &Proxies{API: client.New(agent), Updates: rate.NewLimiter(rate.Every(time.Minute), 1), Logger: slog.New(slog.DiscardHandler)}
+		var resources watchable.Value[xds.Resources]
 		go func() { _ = p.Follow(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources) }()
 		ports := func() (all []string) { return slices.Sorted(maps.Keys(resources.Get()[xds.Listeners])) }
 		time.Sleep(5 * time.Second)
@@ -182,8 +182,8 @@ func TestWrongToken(t *testing.T) {
 		agent := newFakeAgent(t)
 		agent.bodies[registrationPath] = registration
 		agent.denied = true
-		var resources signal.Value[xds.Resources]
-		p := &Proxies{API: selfapi.New(agent), Logger: slog.New(slog.DiscardHandler)}
+		var resources watchable.Value[xds.Resources]
+		p := &Proxies{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
 		err := p.Follow(t.Context(), &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "wrong"}, &resources)
 		if !failure.Is(err, failure.PermissionDenied) || !strings.Contains(err.Error(), failure.TextACLNotFound) || resources.Get() != nil {
 			t.Errorf("the stream ended with %v, and has the resources %v, want a refusal and none", err, resources.Get())
@@ -199,9 +199,9 @@ func TestDeletedTokenOfANewStream(t *testing.T) {
 		defer cancel()
 		agent := newFakeAgent(t)
 		agent.bodies[registrationPath] = registration
-		p := &Proxies{API: selfapi.New(agent), Logger: slog.New(slog.DiscardHandler)}
-		open := func() (*signal.Value[xds.Resources], chan error) {
-			var resources signal.Value[xds.Resources]
+		p := &Proxies{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
+		open := func() (*watchable.Value[xds.Resources], chan error) {
+			var resources watchable.Value[xds.Resources]
 			ended := make(chan error, 1)
 			go func() {
 				ended <- p.Follow(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)

@@ -51,7 +51,7 @@ type Programs struct {
 }
 
 // Follow implements xds.Source. It adds called services to those that the Watcher follows.
-func (p *Programs) Follow(ctx context.Context, c *xds.Client, to *signal.Value[xds.Resources]) error {
+func (p *Programs) Follow(ctx context.Context, c *xds.Client, to *watchable.Value[xds.Resources]) error {
 	problems := ""
 	for {
 		requested, renamed := c.Names.Watch()

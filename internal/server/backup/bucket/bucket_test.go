@@ -125,7 +125,7 @@ func TestCutUpload(t *testing.T) {
 	_, _ = rand.Read(random) // never fails
 	var index atomic.Uint64
 	save := func(_ context.Context, w io.Writer) error {
-		return archive.Write(w, archive.Meta{Version: 1, Index: index.Add(1)}, func(w io.Writer) error { _, err := w.Write(random); return err })
+		return snapshot.Write(w, snapshot.Meta{Version: 1, Index: index.Add(1)}, func(w io.Writer) error { _, err := w.Write(random); return err })
 	}
 	s := backup.New(backup.Config{Datacenter: "dc1", Node: "s1", Scratch: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
 	s.Set(backup.Settings{Interval: time.Second, Retain: 2, Place: s3.S3})
@@ -168,7 +168,7 @@ func TestCutUpload(t *testing.T) {
 	}
 	for name, object := range all {
 		var got []byte
-		if _, err := archive.Read(bytes.NewReader(object), func(r io.Reader) (err error) { got, err = io.ReadAll(r); return err }); err != nil || !bytes.Equal(got, random) {
+		if _, err := snapshot.Read(bytes.NewReader(object), func(r io.Reader) (err error) { got, err = io.ReadAll(r); return err }); err != nil || !bytes.Equal(got, random) {
 			t.Errorf("%s, %d bytes: %v", name, len(object), err)
 		}
 	}

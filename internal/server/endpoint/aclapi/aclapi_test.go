@@ -57,7 +57,7 @@ func newSite(t testing.TB) *site {
 	s := &site{t: t, db: storetest.Open(t, acl.Module()), dir: t.TempDir()}
 	reader := query.New(query.Config{DB: s.db, Freshness: s})
 	resolver := s.newResolver(nil)
-	e := aclapi.New(edge.Deps{
+	e := aclapi.New(endpoint.Deps{
 		Datacenter: "dc1", DB: s.db, Reader: reader, Applier: s, Logger: slog.New(slog.DiscardHandler),
 		Authz: resolver,
 	}, aclapi.Config{Enabled: true, DownPolicy: "extend-cache", NodeName: "s1", DataDir: s.dir, RulesFor: resolver.RulesFor})
@@ -73,9 +73,9 @@ func newSite(t testing.TB) *site {
 }
 
 // newResolver returns a resolver for the state of the site.
-func (s *site) newResolver(invalidate func(func(string) bool)) *agentacl.Resolver {
+func (s *site) newResolver(invalidate func(func(string) bool)) *auth.Resolver {
 	s.t.Helper()
-	r, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Datacenter: "dc1", Invalidate: invalidate})
+	r, err := auth.NewResolver(auth.Config{Enabled: true, Datacenter: "dc1", Invalidate: invalidate})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -432,7 +432,7 @@ func TestLocalTokenDoesNotExistForOtherDatacenters(t *testing.T) {
 // TestNoBootstrapBeforeConfiguredToken sends a bootstrap before the leader has created the configured management token.
 func TestNoBootstrapBeforeConfiguredToken(t *testing.T) {
 	s := &site{t: t, db: storetest.Open(t, acl.Module())}
-	deps := edge.Deps{Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s}
+	deps := endpoint.Deps{Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s}
 	e := aclapi.New(deps, aclapi.Config{Enabled: true, InitialManagement: management})
 	var err error
 	if s.mux, err = httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s}); err != nil {

@@ -20,7 +20,7 @@ import (
 func TestFirstAgentTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &site{t: t, db: storetest.Open(t, acl.Module())}
-		e := aclapi.New(edge.Deps{Datacenter: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{
+		e := aclapi.New(endpoint.Deps{Datacenter: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{
 			Enabled: true, InitialManagement: management,
 			InitialAgents: map[string]string{"n1": "secret 1", "n2": "secret 2", "n3": "secret 3", "Not valid": "secret 4"},
 		})

@@ -20,8 +20,8 @@ const sharedName = "acl"
 
 // shared returns what datacenters share. The information that the cluster has been bootstrapped comes last: with it, the copy
 // of the tokens is complete.
-func (a *api) shared() edge.Shared {
-	s := edge.Shared{
+func (a *api) shared() endpoint.Shared {
+	s := endpoint.Shared{
 		Name: sharedName, Tables: []string{acl.TablePolicies, acl.TableRoles},
 		Rows: a.sharedRows, Index: acl.SharedIndex, Readable: a.sharedReadable, Write: a.writeCopy,
 	}
@@ -32,18 +32,18 @@ func (a *api) shared() edge.Shared {
 	return s
 }
 
-func (a *api) sharedRows(ws store.WatchSet, tx *store.Txn, table string) ([]edge.SharedRow, error) {
+func (a *api) sharedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.SharedRow, error) {
 	rows, err := acl.SharedRows(ws, tx, table, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	shared := make([]edge.SharedRow, 0, len(rows))
+	shared := make([]endpoint.SharedRow, 0, len(rows))
 	for _, r := range rows {
 		body, err := codec.Encode(r.Row)
 		if err != nil {
 			return nil, err
 		}
-		shared = append(shared, edge.SharedRow{Table: table, Key: r.Key, Index: r.Index, Body: body})
+		shared = append(shared, endpoint.SharedRow{Table: table, Key: r.Key, Index: r.Index, Body: body})
 	}
 	return shared, nil
 }
@@ -57,7 +57,7 @@ func (a *api) sharedReadable(ctx context.Context, token, table string) error {
 }
 
 // writeCopy changes the copy.
-func (a *api) writeCopy(ctx context.Context, rows []edge.SharedRow) error {
+func (a *api) writeCopy(ctx context.Context, rows []endpoint.SharedRow) error {
 	tx, _ := a.DB.Read()
 	existing := map[string]map[string][]byte{}
 	change, empty := &acl.Copy{}, true
@@ -97,7 +97,7 @@ func (a *api) writeCopy(ctx context.Context, rows []edge.SharedRow) error {
 
 // addCopied adds a row to a change, unless the copy has it. A newer version in the primary datacenter may know more fields,
 // so that the encoded row differs although this version could not store the difference.
-func addCopied(tx *store.Txn, change *acl.Copy, r edge.SharedRow, existing []byte) (added bool, err error) {
+func addCopied(tx *store.Txn, change *acl.Copy, r endpoint.SharedRow, existing []byte) (added bool, err error) {
 	switch r.Table {
 	case acl.TablePolicies:
 		return decodeCopied(&change.Policies, r.Body, existing, nil)

@@ -23,7 +23,7 @@ import (
 func TestCopyIsWrittenOnce(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	e := aclapi.New(edge.Deps{Datacenter: "dc2", Primary: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{Enabled: true, CopyTokens: true})
+	e := aclapi.New(endpoint.Deps{Datacenter: "dc2", Primary: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{Enabled: true, CopyTokens: true})
 	encode := func(m codec.Message) []byte {
 		b, err := codec.Encode(m)
 		if err != nil {
@@ -46,17 +46,17 @@ func TestCopyIsWrittenOnce(t *testing.T) {
 	expired := acl.Token{AccessorID: "2", SecretID: "3", Expires: time.Now().Add(-time.Hour).UnixNano()}
 	for _, c := range []struct {
 		name string
-		row  edge.SharedRow
+		row  endpoint.SharedRow
 		want uint64 // log entries
 	}{
-		{"a newer version has more fields", edge.SharedRow{Table: acl.TablePolicies, Key: "1", Body: newer}, 1},
-		{"the clock of the primary datacenter is behind", edge.SharedRow{Table: acl.TableTokens, Key: "2", Body: encode(&expired)}, 0},
-		{"this datacenter has an auth method of its own with the name", edge.SharedRow{Table: acl.TableAuthMethods, Key: "m", Body: encode(&global)}, 0},
-		{"an older version lacks a built-in policy", edge.SharedRow{Table: acl.TablePolicies, Key: acl.ReadOnlyPolicy}, 0},
+		{"a newer version has more fields", endpoint.SharedRow{Table: acl.TablePolicies, Key: "1", Body: newer}, 1},
+		{"the clock of the primary datacenter is behind", endpoint.SharedRow{Table: acl.TableTokens, Key: "2", Body: encode(&expired)}, 0},
+		{"this datacenter has an auth method of its own with the name", endpoint.SharedRow{Table: acl.TableAuthMethods, Key: "m", Body: encode(&global)}, 0},
+		{"an older version lacks a built-in policy", endpoint.SharedRow{Table: acl.TablePolicies, Key: acl.ReadOnlyPolicy}, 0},
 	} {
 		before := s.index
 		for range 3 {
-			if err := e.Shared.Write(t.Context(), []edge.SharedRow{c.row}); err != nil {
+			if err := e.Shared.Write(t.Context(), []endpoint.SharedRow{c.row}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -70,7 +70,7 @@ func TestCopyIsWrittenOnce(t *testing.T) {
 func TestTokenReadsFollowReplicatedPolicies(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	e := aclapi.New(edge.Deps{
+	e := aclapi.New(endpoint.Deps{
 		Datacenter: "dc2",
 		Primary:    "dc1",
 		DB:         s.db,

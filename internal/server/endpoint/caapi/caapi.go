@@ -10,8 +10,8 @@
 //	spiffe://<trust domain>/agent/client/dc/<dc>/id/<node id>
 //
 // An agent that needs its own certificate reads the roots (/v1/connect/ca/roots, which contains the
-// trust domain), creates a request with issue.NewRequest (host names and addresses are allowed, see
-// issue.ParseRequest) and sends it to SignPath. On the leader itself, API.Sign does the same
+// trust domain), creates a request with signer.NewRequest (host names and addresses are allowed, see
+// signer.ParseRequest) and sends it to SignPath. On the leader itself, API.Sign does the same
 // without HTTP. A certificate is renewed by sending a new request: the servers store no state about
 // leaves.
 //
@@ -68,12 +68,12 @@ type Config struct {
 	Initial ca.Given
 	// API sends requests to the primary datacenter, which has the root, with the token that Token
 	// returns. Both are used only by the leader of a secondary datacenter.
-	API   *selfapi.Client
+	API   *client.Client
 	Token func() string
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 
 	// changing serialises changes of root and settings on this server. Concurrent changes on two
@@ -81,16 +81,16 @@ type api struct {
 	changing sync.Mutex
 
 	mu     sync.Mutex
-	signer *issue.Signer // signs with the root above; replaced when the root changes
+	signer *signer.Signer // signs with the root above; replaced when the root changes
 	limit  *rate.Limiter
 	atOnce chan struct{}
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.ca")
 	a := &api{Deps: d, Config: c}
-	return edge.Edge{Module: ca.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "certificate authority", Run: a.keep}}}
+	return endpoint.Edge{Module: ca.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "certificate authority", Run: a.keep}}}
 }
 
 func (a *api) routes() []httpapi.Route {

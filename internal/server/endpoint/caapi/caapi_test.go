@@ -34,7 +34,7 @@ import (
 
 // setup contains the dependencies of an edge.
 type setup struct {
-	edge.Deps
+	endpoint.Deps
 	caapi.Config
 }
 
@@ -43,7 +43,7 @@ type single struct {
 	t     testing.TB
 	db    *store.DB
 	setup setup
-	edge  edge.Edge
+	edge  endpoint.Edge
 	mux   *httpapi.Mux
 	log   locked
 	mu    sync.Mutex
@@ -107,7 +107,7 @@ func prepare(t testing.TB, change func(*setup)) *single {
 	t.Helper()
 	s := &single{t: t, db: storetest.Open(t, ca.Module(), catalog.Module()), index: 10}
 	s.setup = setup{
-		edge.Deps{
+		endpoint.Deps{
 			DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Datacenter: "dc1",
 			Logger: slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		},
@@ -199,7 +199,7 @@ func request(t testing.TB, id spiffe.ID) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := issue.NewRequest(issue.Request{Identity: id}, key)
+	text, err := signer.NewRequest(signer.Request{Identity: id}, key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +233,7 @@ func (s *single) sign(id spiffe.ID) *caapi.Signed {
 func verify(t testing.TB, signed *caapi.Signed, root string) error {
 	t.Helper()
 	first, rest, _ := strings.Cut(signed.CertPEM, "-----END CERTIFICATE-----\n")
-	leaf, err := issue.ParseCertificate(first + "-----END CERTIFICATE-----\n")
+	leaf, err := signer.ParseCertificate(first + "-----END CERTIFICATE-----\n")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -427,11 +427,11 @@ func TestRotationByForce(t *testing.T) {
 func TestRootOfAnOperator(t *testing.T) {
 	s := cluster(t, nil)
 	domain := s.roots().TrustDomain
-	key, keyText, err := issue.NewKey(ca.KeyEC, 384)
+	key, keyText, err := signer.NewKey(ca.KeyEC, 384)
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := issue.NewRoot(strings.TrimSuffix(domain, ".consul"), key, 77, time.Now(), 90000*time.Hour)
+	root, err := signer.NewRoot(strings.TrimSuffix(domain, ".consul"), key, 77, time.Now(), 90000*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -470,11 +470,11 @@ func TestRootOfAnOperator(t *testing.T) {
 
 func TestFirstRootOfAnOperatorNamesTheCluster(t *testing.T) {
 	const id = "99999999-2222-3333-4444-555555555555"
-	key, text, err := issue.NewKey(ca.KeyEC, 256)
+	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := issue.NewRoot(id, key, 5, time.Now(), time.Hour)
+	root, err := signer.NewRoot(id, key, 5, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -650,11 +650,11 @@ func TestBeforeThereIsARoot(t *testing.T) {
 // TestNoKeyGetsOut searches every response and log line for the private key.
 func TestNoKeyGetsOut(t *testing.T) {
 	s := cluster(t, nil)
-	key, text, err := issue.NewKey(ca.KeyEC, 256)
+	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := issue.NewRoot(strings.TrimSuffix(s.roots().TrustDomain, ".consul"), key, 9, time.Now(), 90000*time.Hour)
+	root, err := signer.NewRoot(strings.TrimSuffix(s.roots().TrustDomain, ".consul"), key, 9, time.Now(), 90000*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}

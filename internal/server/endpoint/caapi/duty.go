@@ -60,8 +60,8 @@ func (a *api) begin(ctx context.Context) error {
 	}
 	if cert := a.Initial.Settings.RootCert; cert != "" {
 		// The trust domain of a given root determines the id of this cluster.
-		if parsed, err := issue.ParseCertificate(cert); err == nil {
-			if domain, err := issue.DomainOf(parsed); err == nil && domain != "" {
+		if parsed, err := signer.ParseCertificate(cert); err == nil {
+			if domain, err := signer.DomainOf(parsed); err == nil && domain != "" {
 				clusterID = strings.TrimSuffix(domain, ".consul")
 			}
 		}
@@ -85,7 +85,7 @@ func newUUID() string {
 // install creates a root, or uses the given one with its key, and makes it the active one. It
 // replaces old, which is nil for the first root. If by is not nil, it signs the new root with old's
 // key. The lock changing must be held.
-func (a *api) install(ctx context.Context, old *ca.Root, by *issue.Signer, clusterID string, given ca.Given) (*ca.Root, error) {
+func (a *api) install(ctx context.Context, old *ca.Root, by *signer.Signer, clusterID string, given ca.Given) (*ca.Root, error) {
 	lasting := given
 	if old != nil && time.Now().Unix() < old.NotBefore {
 		// If it is this server's clock that is wrong, the new root must still be valid once that is corrected.
@@ -118,7 +118,7 @@ const maxVouched = 16
 
 // vouch signs the new root's certificate with the old root's key, and adds the cross certificates
 // of the old root.
-func (a *api) vouch(ctx context.Context, old *issue.Signer, root *ca.Root) error {
+func (a *api) vouch(ctx context.Context, old *signer.Signer, root *ca.Root) error {
 	now := time.Now()
 	if !now.Before(old.NotAfter()) {
 		return failure.New(failure.Invalid, "the active root has expired and cannot sign the new one: set ForceWithoutCrossSigning")
@@ -140,18 +140,18 @@ func (a *api) vouch(ctx context.Context, old *issue.Signer, root *ca.Root) error
 func (a *api) newRoot(ctx context.Context, clusterID string, given ca.Given) (*ca.Root, string, error) {
 	now, s := time.Now(), given.Settings
 	if s.RootCert != "" {
-		root, err := issue.TakeRoot(s.RootCert, given.PrivateKey, spiffe.DomainOf(clusterID), now)
+		root, err := signer.TakeRoot(s.RootCert, given.PrivateKey, spiffe.DomainOf(clusterID), now)
 		return root, given.PrivateKey, err
 	}
 	taken, err := a.take(ctx, "")
 	if err != nil {
 		return nil, "", err
 	}
-	key, text, err := issue.NewKey(s.KeyType, s.KeyBits)
+	key, text, err := signer.NewKey(s.KeyType, s.KeyBits)
 	if err != nil {
 		return nil, "", err
 	}
-	root, err := issue.NewRoot(clusterID, key, taken.Serial, now, s.RootTTL)
+	root, err := signer.NewRoot(clusterID, key, taken.Serial, now, s.RootTTL)
 	return root, text, err
 }
 
@@ -184,7 +184,7 @@ func (a *api) change(ctx context.Context, given ca.Given, rotate bool) error {
 	case s.RootCert != "" && given.PrivateKey == "":
 		return failure.New(failure.Invalid, "RootCert is given without PrivateKey, which is needed for signing")
 	}
-	var by *issue.Signer
+	var by *signer.Signer
 	if !s.ForceWithoutCrossSigning {
 		if by, err = a.signerOf(tx, old); err != nil {
 			return err
@@ -274,7 +274,7 @@ func Expiry(db *store.DB, now time.Time) (root, signing time.Duration, ok bool) 
 	root = time.Unix(r.NotAfter, 0).Sub(now)
 	signing = root
 	if r.Signing != "" {
-		cert, err := issue.ParseCertificate(r.Signing)
+		cert, err := signer.ParseCertificate(r.Signing)
 		if err != nil {
 			return 0, 0, false
 		}

@@ -52,7 +52,7 @@ func (a *api) signIntermediate(ctx context.Context, r *httpapi.Request) (*httpap
 	if a.Secondary() {
 		return nil, failure.Newf(failure.Invalid, "%s is not the primary datacenter: its primary_datacenter is %s; all agents of all datacenters need the same value", a.Datacenter, a.Primary)
 	}
-	key, err := issue.ParseIntermediateRequest([]byte(body.CSR))
+	key, err := signer.ParseIntermediateRequest([]byte(body.CSR))
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (a *api) follow(ctx context.Context) error {
 		return struct{}{}, at, a.adopt(ctx, list, nil)
 	}
 	var failing, reported time.Time // beginning of a failure, and its last log line; zero if there is none
-	for _, err := range selfapi.Watch(ctx, 0, backoff.New(minPause, maxPause), ask) {
+	for _, err := range client.Watch(ctx, 0, backoff.New(minPause, maxPause), ask) {
 		now := time.Now()
 		switch {
 		case err == nil:
@@ -140,7 +140,7 @@ func (a *api) reportFailure(err error) {
 // is higher.
 func (a *api) primaryRoots(ctx context.Context, index uint64) (*rootList, uint64, error) {
 	list := new(rootList)
-	answer, err := a.API.Get(ctx, "/v1/connect/ca/roots", selfapi.Options{Datacenter: a.Primary, Index: index, Wait: followWait}, list)
+	answer, err := a.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Datacenter: a.Primary, Index: index, Wait: followWait}, list)
 	return list, answer.Index, err
 }
 
@@ -236,7 +236,7 @@ func (c *adoption) ownCrossCertificates() (kept []string) {
 		return nil
 	}
 	for _, text := range c.old.Intermediates {
-		cert, err := issue.ParseCertificate(text)
+		cert, err := signer.ParseCertificate(text)
 		if err != nil {
 			continue // cannot happen: it was checked before it was stored
 		}
@@ -253,7 +253,7 @@ func (l *rootList) rows() ([]ca.Root, error) {
 	rows := make([]ca.Root, 0, len(l.Roots))
 	signs := false
 	for _, r := range l.Roots {
-		row, err := issue.ReadRoot(r.RootCert, "")
+		row, err := signer.ReadRoot(r.RootCert, "")
 		if err != nil {
 			return nil, fmt.Errorf("root %.60s: %w", r.ID, err)
 		}
@@ -273,7 +273,7 @@ func (l *rootList) rows() ([]ca.Root, error) {
 // renewalDue reports whether half of the validity of an intermediate certificate has passed. It is true
 // for "".
 func renewalDue(text string, now time.Time) bool {
-	cert, err := issue.ParseCertificate(text)
+	cert, err := signer.ParseCertificate(text)
 	return err != nil || now.After(cert.NotBefore.Add(cert.NotAfter.Sub(cert.NotBefore)/2))
 }
 
@@ -281,14 +281,14 @@ func renewalDue(text string, now time.Time) bool {
 // It reports false, and c has no new key, if the certificate is to be kept: while the clock of the primary datacenter is still
 // ahead, every new one would become valid even later.
 func (a *api) renewPremature(ctx context.Context, c *adoption) (bool, error) {
-	old, err := issue.ParseCertificate(c.old.Signing)
+	old, err := signer.ParseCertificate(c.old.Signing)
 	if err != nil || old.NotBefore.Sub(c.now) <= clockTolerance {
 		return false, err
 	}
 	if err := a.renew(ctx, c); err != nil {
 		return false, err
 	}
-	fresh, err := issue.ParseCertificate(c.active.Signing)
+	fresh, err := signer.ParseCertificate(c.active.Signing)
 	if err != nil || !fresh.NotBefore.Before(old.NotBefore) {
 		c.Key = ""
 		return false, err
@@ -299,31 +299,31 @@ func (a *api) renewPremature(ctx context.Context, c *adoption) (bool, error) {
 // renew creates a key, has the primary datacenter sign an intermediate certificate for it, and adds both
 // to c.
 func (a *api) renew(ctx context.Context, c *adoption) error {
-	root, err := issue.ParseCertificate(c.active.Cert)
+	root, err := signer.ParseCertificate(c.active.Cert)
 	if err != nil {
 		return err
 	}
-	if err := issue.CheckValidity(root, c.now); err != nil {
+	if err := signer.CheckValidity(root, c.now); err != nil {
 		return failure.Newf(failure.Unavailable, "the root certificate of the datacenter %s cannot be used: %w, and the clock of this server shows %s: compare the clocks",
 			a.Primary, err, c.now.UTC().Format(time.RFC3339))
 	}
-	key, keyText, err := issue.NewKey(c.Settings.KeyType, c.Settings.KeyBits)
+	key, keyText, err := signer.NewKey(c.Settings.KeyType, c.Settings.KeyBits)
 	if err != nil {
 		return err
 	}
-	csr, err := issue.NewIntermediateRequest(spiffe.DomainOf(c.ClusterID), key)
+	csr, err := signer.NewIntermediateRequest(spiffe.DomainOf(c.ClusterID), key)
 	if err != nil {
 		return err
 	}
 	var signed intermediate
-	o := selfapi.Options{Datacenter: a.Primary, Token: a.Token()}
+	o := client.Options{Datacenter: a.Primary, Token: a.Token()}
 	if _, err := a.API.Put(ctx, intermediatePath, o, intermediateRequest{CSR: csr, Datacenter: a.Datacenter}, &signed); err != nil {
-		return fmt.Errorf("request an intermediate certificate: %w", selfapi.TextOnly(err))
+		return fmt.Errorf("request an intermediate certificate: %w", client.TextOnly(err))
 	}
 	if signed.RootID != c.active.ID {
 		return failure.Newf(failure.Conflict, "the root certificate of the datacenter %s was rotated in the meantime: try again", a.Primary)
 	}
-	cert, err := issue.ParseCertificate(signed.CertPEM)
+	cert, err := signer.ParseCertificate(signed.CertPEM)
 	if err == nil {
 		err = cert.CheckSignatureFrom(root)
 	}
@@ -388,7 +388,7 @@ func (a *api) changeSecondary(ctx context.Context, authority *ca.Authority, old 
 	}
 	list, _, err := a.primaryRoots(ctx, 0)
 	if err != nil {
-		return fmt.Errorf("the datacenter %s must sign another intermediate certificate: %w", a.Primary, selfapi.TextOnly(err))
+		return fmt.Errorf("the datacenter %s must sign another intermediate certificate: %w", a.Primary, client.TextOnly(err))
 	}
 	return a.adopt(ctx, list, &s)
 }
@@ -396,7 +396,7 @@ func (a *api) changeSecondary(ctx context.Context, authority *ca.Authority, old 
 // promote creates a root in a datacenter that was a secondary one until now: its operator has made it
 // the primary one. The intermediate signs the new root, so that programs that trust only the old root
 // accept new leaves. The trust domain stays the same. The lock changing must be held.
-func (a *api) promote(ctx context.Context, authority *ca.Authority, by *issue.Signer) error {
+func (a *api) promote(ctx context.Context, authority *ca.Authority, by *signer.Signer) error {
 	old := by.Root
 	given := ca.Given{Settings: authority.Settings}
 	if given.Settings.ForceWithoutCrossSigning || !time.Now().Before(by.NotAfter()) {

@@ -46,7 +46,7 @@ func (b *border) Do(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireRe
 func joined(b *border, token string) func(*setup) {
 	return func(s *setup) {
 		s.Datacenter, s.Primary = "dc2", "dc1"
-		s.API, s.Token = selfapi.New(selfapi.InProcess(b.Do)), func() string { return token }
+		s.API, s.Token = client.New(client.InProcess(b.Do)), func() string { return token }
 	}
 }
 
@@ -349,11 +349,11 @@ func TestWhoGetsAnIntermediate(t *testing.T) {
 func TestClockBehindThatOfThePrimaryDatacenter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const id = "11111111-2222-3333-4444-555555555555"
-		key, text, err := issue.NewKey(ca.KeyEC, 256)
+		key, text, err := signer.NewKey(ca.KeyEC, 256)
 		if err != nil {
 			t.Fatal(err)
 		}
-		root, err := issue.NewRoot(id, key, 1, time.Now().Add(time.Hour), 90000*time.Hour)
+		root, err := signer.NewRoot(id, key, 1, time.Now().Add(time.Hour), 90000*time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -77,7 +77,7 @@ func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*Signed
 	if err != nil {
 		return nil, err
 	}
-	csr, err := issue.ParseRequest([]byte(req.CSR))
+	csr, err := signer.ParseRequest([]byte(req.CSR))
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (a *api) authorizeAgent(ctx context.Context, token, node, id string) error 
 }
 
 // signLeaf signs a request that has been checked.
-func (a *api) signLeaf(ctx context.Context, req *issue.Request) (*Signed, error) {
+func (a *api) signLeaf(ctx context.Context, req *signer.Request) (*Signed, error) {
 	authority, signer, taken, err := a.takeForActive(ctx)
 	if err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func (a *api) signLeaf(ctx context.Context, req *issue.Request) (*Signed, error)
 }
 
 // takeForActive returns the authority, the signer of the active root, and a serial number for a certificate that it signs.
-func (a *api) takeForActive(ctx context.Context) (*ca.Authority, *issue.Signer, ca.Taken, error) {
+func (a *api) takeForActive(ctx context.Context) (*ca.Authority, *signer.Signer, ca.Taken, error) {
 	for tries := 0; ; tries++ {
 		authority, signer, err := a.current()
 		if err != nil {
@@ -176,7 +176,7 @@ func (a *api) take(ctx context.Context, root string) (ca.Taken, error) {
 }
 
 // current returns the authority and its signer. It fails with Unavailable if there is no root yet.
-func (a *api) current() (*ca.Authority, *issue.Signer, error) {
+func (a *api) current() (*ca.Authority, *signer.Signer, error) {
 	tx, _ := a.DB.Read()
 	authority, _, err := ca.Get(nil, tx)
 	if err != nil {
@@ -195,7 +195,7 @@ func (a *api) current() (*ca.Authority, *issue.Signer, error) {
 
 // signerOf returns the signer for root, which is the active root in tx. It is cached until the
 // root's row changes.
-func (a *api) signerOf(tx *store.Txn, root *ca.Root) (*issue.Signer, error) {
+func (a *api) signerOf(tx *store.Txn, root *ca.Root) (*signer.Signer, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.signer != nil && a.signer.Root == root {
@@ -208,7 +208,7 @@ func (a *api) signerOf(tx *store.Txn, root *ca.Root) (*issue.Signer, error) {
 	if key == nil || key.RootID != root.ID {
 		return nil, failure.Newf(failure.Internal, "the state contains no private key for the active root %s: rotate it (ctl connect ca rotate -force-without-cross-signing)", root.ID)
 	}
-	signer, err := issue.NewSigner(root, key.PEM)
+	signer, err := signer.NewSigner(root, key.PEM)
 	if err != nil {
 		return nil, fmt.Errorf("load the signing key: %w", err)
 	}

@@ -40,7 +40,7 @@ func TestAgentCertificateProvesOnlyTheAuthorizedNode(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if cert, err := issue.ParseCertificate(signed.CertPEM); err != nil || cert.Subject.CommonName != c.node {
+			if cert, err := signer.ParseCertificate(signed.CertPEM); err != nil || cert.Subject.CommonName != c.node {
 				t.Errorf("got %+v, %v, want the common name %q", cert, err, c.node)
 			}
 		})

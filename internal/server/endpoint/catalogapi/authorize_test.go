@@ -142,7 +142,7 @@ func TestDenialDoesNotDependOnState(t *testing.T) {
 
 // interceptor is an Applier that calls before ahead of each proposal, and fails with its error.
 type interceptor struct {
-	edge.Applier
+	endpoint.Applier
 	before func(typ uint8) error
 }
 

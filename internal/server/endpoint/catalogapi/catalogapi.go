@@ -61,16 +61,16 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 	bodies bodies
 	lists  bodycache.Cache[string, catalog.Content] // complete lists by name
 }
 
 // New returns the edge. Nodes are registered in the datacenter of d.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{Deps: d, Config: c}
-	return edge.Edge{Module: catalog.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "removed services", Run: a.forget}}, Topics: topics()}
+	return endpoint.Edge{Module: catalog.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "removed services", Run: a.forget}}, Topics: topics()}
 }
 
 func (a *api) routes() []httpapi.Route {
@@ -123,7 +123,7 @@ func (a *api) datacenters(context.Context, *httpapi.Request) (*httpapi.Response,
 
 // selection contains the filters of a request and the permissions of its token.
 type selection[Row any] struct {
-	filter *expr.Filter[Row]
+	filter *filter.Filter[Row]
 	auth   authz.Authorizer
 	req    *httpapi.Request
 	peer   bool // the request is for another cluster
@@ -139,7 +139,7 @@ func selecting[Row any](ctx context.Context, a *api, r *httpapi.Request) (select
 	if peer && (r.Query.Get("sameness-group") != "" || r.Query.Get("sg") != "") {
 		return selection[Row]{}, errPeerAndGroup
 	}
-	f, err := expr.Compile[Row](r.Query.Get("filter"))
+	f, err := filter.Compile[Row](r.Query.Get("filter"))
 	if err != nil {
 		return selection[Row]{}, failure.Wrap(failure.Invalid, err)
 	}

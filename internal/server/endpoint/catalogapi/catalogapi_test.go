@@ -40,13 +40,13 @@ func (leading) Complete() bool                    { return true }
 
 // setup contains the dependencies of an edge.
 type setup struct {
-	edge.Deps
+	endpoint.Deps
 	catalogapi.Config
 }
 
 func open(db *store.DB) *setup {
 	return &setup{
-		edge.Deps{DB: db, Reader: query.New(query.Config{DB: db, Freshness: leading{}}), Authz: authz.Open{}, Datacenter: "dc1"},
+		endpoint.Deps{DB: db, Reader: query.New(query.Config{DB: db, Freshness: leading{}}), Authz: authz.Open{}, Datacenter: "dc1"},
 		catalogapi.Config{Datacenters: func() []string { return []string{"dc1", "dc2"} }},
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // beforeDegrade is the log of a cluster whose servers do not all support TypeDegradeCheck.
-type beforeDegrade struct{ edge.Applier }
+type beforeDegrade struct{ endpoint.Applier }
 
 func (b beforeDegrade) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
 	if typ == catalog.TypeDegradeCheck {

@@ -84,7 +84,7 @@ func (f *Found) Rows() []catalog.Health { return f.rows }
 
 // whoAsks parses the selection of requests with an edge that allows everything: the rows are
 // already those that the server returned for the same token.
-var whoAsks = &api{Deps: edge.Deps{Authz: authz.Open{}}}
+var whoAsks = &api{Deps: endpoint.Deps{Authz: authz.Open{}}}
 
 // ChooseHealths parses the filters of a request for health/service or health/connect, and returns a
 // function that selects the response from the rows as a server would.

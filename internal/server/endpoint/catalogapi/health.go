@@ -209,11 +209,11 @@ func (f *Found) instances(w *wanted[serviceNode]) (*httpapi.Shared, error) {
 }
 
 // Selector compiles a filter for instances with their checks, such as that of a subset; "" selects all.
-func Selector(filter string) (func(*catalog.Health) bool, error) {
-	if filter == "" {
+func Selector(expression string) (func(*catalog.Health) bool, error) {
+	if expression == "" {
 		return func(*catalog.Health) bool { return true }, nil
 	}
-	f, err := expr.Compile[instanceHealth](filter)
+	f, err := filter.Compile[instanceHealth](expression)
 	if err != nil {
 		return nil, err
 	}

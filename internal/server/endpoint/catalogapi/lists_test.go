@@ -84,7 +84,7 @@ func TestListsRecordMissingRights(t *testing.T) {
 	storetest.Apply(t, db, 3, acl.TypeToken, &acl.TokenChange{Op: acl.Update, Token: acl.Token{
 		AccessorID: acl.AnonymousToken, SecretID: acl.AnonymousSecret, Grants: acl.Grants{Policies: []acl.Link{{ID: "p"}}},
 	}})
-	gate, err := agentacl.NewResolver(agentacl.Config{Allow: true})
+	gate, err := auth.NewResolver(auth.Config{Allow: true})
 	if err == nil {
 		err = gate.SetPhase(acl.Permissive)
 	}

@@ -20,10 +20,10 @@ func AuthorizeProxySettings(tx *store.Txn, auth authz.Authorizer, node string, s
 	if s == nil {
 		return nil
 	}
-	if r := proxyconf.FindRestricted(s.Proxy); !r.EscapeHatch && r.Unenforced == nil {
+	if r := proxydefaults.FindRestricted(s.Proxy); !r.EscapeHatch && r.Unenforced == nil {
 		return nil
 	}
-	approved := proxyconf.Inherited(cmp.Or(s.Represents(), s.Service), configentry.Entries{Tx: tx})
+	approved := proxydefaults.Inherited(cmp.Or(s.Represents(), s.Service), configentry.Entries{Tx: tx})
 	stored, err := catalog.ServiceOn(tx, node, cmp.Or(s.ID, s.Service))
 	if err != nil {
 		return err
@@ -31,7 +31,7 @@ func AuthorizeProxySettings(tx *store.Txn, auth authz.Authorizer, node string, s
 	if stored != nil {
 		approved = append(approved, stored.Proxy)
 	}
-	r := proxyconf.FindRestricted(s.Proxy, approved...)
+	r := proxydefaults.FindRestricted(s.Proxy, approved...)
 	if r.EscapeHatch && !auth.Allow(authz.Mesh, "", authz.Write) {
 		return authz.Denied(auth, authz.Mesh, "", authz.Write)
 	}

@@ -14,11 +14,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func topics() edge.Topics {
-	return edge.Topics{Names: []string{"services", "service:NAME", "nodes", "node:NAME", "checks", "checks:failing"}, Of: topicOf}
+func topics() endpoint.Topics {
+	return endpoint.Topics{Names: []string{"services", "service:NAME", "nodes", "node:NAME", "checks", "checks:failing"}, Of: topicOf}
 }
 
-func topicOf(name string) (changes.Topic, bool, error) {
+func topicOf(name string) (stream.Topic, bool, error) {
 	switch name {
 	case "services":
 		return allServices(), true, nil
@@ -32,11 +32,11 @@ func topicOf(name string) (changes.Topic, bool, error) {
 	kind, arg, has := strings.Cut(name, ":")
 	switch {
 	case !has || kind != "checks" && kind != "service" && kind != "node":
-		return changes.Topic{}, false, nil
+		return stream.Topic{}, false, nil
 	case kind == "checks":
-		return changes.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q does not exist: use checks or checks:failing", name)
+		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q does not exist: use checks or checks:failing", name)
 	case arg == "":
-		return changes.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
+		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
 	case kind == "service":
 		return oneService(name, arg), true, nil
 	}
@@ -46,7 +46,7 @@ func topicOf(name string) (changes.Topic, bool, error) {
 // guard shows a row only to clients that may read the node and the service; "" skips the check.
 type guard struct{ node, service string }
 
-// Visible implements edge.Guard.
+// Visible implements endpoint.Guard.
 func (g guard) Visible(auth authz.Authorizer) bool {
 	return (g.node == "" || auth.Allow(authz.Node, g.node, authz.Read)) &&
 		(g.service == "" || auth.Allow(authz.Service, g.service, authz.Read))
@@ -96,7 +96,7 @@ type serviceRow struct {
 	ProxyFor string `json:",omitempty"`
 }
 
-// AppendJSON implements changes.Appender, because a list may have thousands of these rows.
+// AppendJSON implements stream.Appender, because a list may have thousands of these rows.
 func (r serviceRow) AppendJSON(dst []byte) []byte {
 	dst = appendjson.String(append(dst, `{"Name":`...), r.Name)
 	dst = appendjson.String(append(dst, `,"Kind":`...), r.Kind)
@@ -117,27 +117,27 @@ func (r serviceRow) AppendJSON(dst []byte) []byte {
 	return append(dst, '}')
 }
 
-func allServices() changes.Topic {
-	row := func(s *catalog.ServiceSummary) changes.Row {
-		return changes.Row{Key: strings.ToLower(s.Name), Guard: guard{service: s.Name}, Value: serviceRow{
+func allServices() stream.Topic {
+	row := func(s *catalog.ServiceSummary) stream.Row {
+		return stream.Row{Key: strings.ToLower(s.Name), Guard: guard{service: s.Name}, Value: serviceRow{
 			Name: s.Name, Kind: s.Kind, Tags: s.Tags, Instances: s.Instances, Passing: s.Passing, Warning: s.Warning, Critical: s.Critical, Maintenance: s.Maintenance,
 			FailingNode: s.FailingNode, ProxyFor: s.ProxyFor,
 		}}
 	}
-	return changes.Topic{
+	return stream.Topic{
 		Name: "services",
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			moved(c, catalog.MovedService, add)
 			return nil
 		},
-		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			s, err := catalog.SummaryOf(tx, key)
 			if err != nil || s == nil {
-				return changes.Row{}, false, err
+				return stream.Row{}, false, err
 			}
 			return row(s), true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			return catalog.Summaries(nil, tx, nil, func(s *catalog.ServiceSummary) error { return visit(row(s)) })
 		},
 	}
@@ -198,13 +198,13 @@ func newCheckRow(c *catalog.Check) *checkRow {
 	}
 }
 
-func oneService(topic, name string) changes.Topic {
-	row := func(h *catalog.Health) changes.Row {
+func oneService(topic, name string) stream.Topic {
+	row := func(h *catalog.Health) stream.Row {
 		r := instanceRow{Node: h.Node, Service: newOnNode(h.Service), Checks: make([]*checkRow, 0, len(h.Checks))}
 		for _, c := range h.Checks {
 			r.Checks = append(r.Checks, newCheckRow(c))
 		}
-		return changes.Row{
+		return stream.Row{
 			Key: pair(strings.ToLower(h.Node.Node), h.Service.ID), Value: r,
 			Guard: guard{node: h.Node.Node, service: h.Service.Service},
 		}
@@ -221,7 +221,7 @@ func oneService(topic, name string) changes.Topic {
 		}
 		return nil
 	}
-	return changes.Topic{
+	return stream.Topic{
 		Name: topic,
 		Touch: func(tx *store.Txn, c store.Change, add func(string)) error {
 			node := ""
@@ -252,15 +252,15 @@ func oneService(topic, name string) changes.Topic {
 				return nil
 			})
 		},
-		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			n, id := unpair(key)
 			h, err := catalog.InstanceOn(tx, n, id)
 			if err != nil || h == nil || !strings.EqualFold(h.Service.Service, name) {
-				return changes.Row{}, false, err
+				return stream.Row{}, false, err
 			}
 			return row(h), true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			return each(tx, func(h *catalog.Health) error { return visit(row(h)) })
 		},
 	}
@@ -290,15 +290,15 @@ func newNodeRow(s *catalog.NodeSummary) nodeRow {
 	}
 }
 
-func allNodes() changes.Topic {
-	rowOf := func(tx *store.Txn, key string) (changes.Row, bool, error) {
+func allNodes() stream.Topic {
+	rowOf := func(tx *store.Txn, key string) (stream.Row, bool, error) {
 		s, err := catalog.NodeSummaryOf(tx, key)
 		if err != nil || s == nil {
-			return changes.Row{}, false, err
+			return stream.Row{}, false, err
 		}
-		return changes.Row{Key: strings.ToLower(s.Node.Node), Value: newNodeRow(s), Guard: guard{node: s.Node.Node}}, true, nil
+		return stream.Row{Key: strings.ToLower(s.Node.Node), Value: newNodeRow(s), Guard: guard{node: s.Node.Node}}, true, nil
 	}
-	return changes.Topic{
+	return stream.Topic{
 		Name: "nodes",
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			moved(c, catalog.MovedNode, add)
@@ -306,7 +306,7 @@ func allNodes() changes.Topic {
 			return nil
 		},
 		Row: rowOf,
-		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := catalog.Nodes(nil, tx)
 			if err != nil {
 				return err
@@ -335,14 +335,14 @@ const (
 	aCheck   = "check/"
 )
 
-func oneNode(topic, name string) changes.Topic {
-	checkOf := func(c *catalog.Check) changes.Row {
-		return changes.Row{Key: aCheck + c.CheckID, Value: newCheckRow(c), Same: c, Guard: guard{node: c.Node, service: c.ServiceName}}
+func oneNode(topic, name string) stream.Topic {
+	checkOf := func(c *catalog.Check) stream.Row {
+		return stream.Row{Key: aCheck + c.CheckID, Value: newCheckRow(c), Same: c, Guard: guard{node: c.Node, service: c.ServiceName}}
 	}
-	serviceOf := func(s *catalog.Service) changes.Row {
-		return changes.Row{Key: aService + s.ID, Value: newOnNode(s), Same: s, Guard: guard{node: s.Node, service: s.Service}}
+	serviceOf := func(s *catalog.Service) stream.Row {
+		return stream.Row{Key: aService + s.ID, Value: newOnNode(s), Same: s, Guard: guard{node: s.Node, service: s.Service}}
 	}
-	return changes.Topic{
+	return stream.Topic{
 		Name: topic,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			for _, row := range []any{c.Before, c.After} {
@@ -363,33 +363,33 @@ func oneNode(topic, name string) changes.Topic {
 			}
 			return nil
 		},
-		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			if id, ok := strings.CutPrefix(key, aService); ok {
 				h, err := catalog.InstanceOn(tx, name, id)
 				if err != nil || h == nil {
-					return changes.Row{}, false, err
+					return stream.Row{}, false, err
 				}
 				return serviceOf(h.Service), true, nil
 			}
 			if id, ok := strings.CutPrefix(key, aCheck); ok {
 				c, err := catalog.CheckOn(tx, name, id)
 				if err != nil || c == nil {
-					return changes.Row{}, false, err
+					return stream.Row{}, false, err
 				}
 				return checkOf(c), true, nil
 			}
 			n, err := catalog.NodeNamed(tx, name)
 			if err != nil || n == nil {
-				return changes.Row{}, false, err
+				return stream.Row{}, false, err
 			}
-			return changes.Row{Key: theNode, Value: n, Same: n, Guard: guard{node: n.Node}}, true, nil
+			return stream.Row{Key: theNode, Value: n, Same: n, Guard: guard{node: n.Node}}, true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			n, err := catalog.NodeNamed(tx, name)
 			if err != nil || n == nil {
 				return err
 			}
-			if err := visit(changes.Row{Key: theNode, Value: n, Guard: guard{node: n.Node}}); err != nil {
+			if err := visit(stream.Row{Key: theNode, Value: n, Guard: guard{node: n.Node}}); err != nil {
 				return err
 			}
 			services, checks, err := catalog.OnNode(tx, name)
@@ -411,11 +411,11 @@ func oneNode(topic, name string) changes.Topic {
 	}
 }
 
-func allChecks(topic string, shown func(*catalog.Check) bool) changes.Topic {
-	rowOf := func(c *catalog.Check) changes.Row {
-		return changes.Row{Key: pair(strings.ToLower(c.Node), c.CheckID), Value: newCheckRow(c), Same: c, Guard: guard{node: c.Node, service: c.ServiceName}}
+func allChecks(topic string, shown func(*catalog.Check) bool) stream.Topic {
+	rowOf := func(c *catalog.Check) stream.Row {
+		return stream.Row{Key: pair(strings.ToLower(c.Node), c.CheckID), Value: newCheckRow(c), Same: c, Guard: guard{node: c.Node, service: c.ServiceName}}
 	}
-	return changes.Topic{
+	return stream.Topic{
 		Name: topic,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			for _, row := range []any{c.Before, c.After} {
@@ -425,15 +425,15 @@ func allChecks(topic string, shown func(*catalog.Check) bool) changes.Topic {
 			}
 			return nil
 		},
-		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) {
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			n, id := unpair(key)
 			c, err := catalog.CheckOn(tx, n, id)
 			if err != nil || c == nil || !shown(c) {
-				return changes.Row{}, false, err
+				return stream.Row{}, false, err
 			}
 			return rowOf(c), true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := catalog.ChecksInState(nil, tx, "any")
 			if err != nil {
 				return err

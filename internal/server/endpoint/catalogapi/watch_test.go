@@ -19,7 +19,7 @@ import (
 // counting is a Reader that counts evaluations of reads by the watched path. Reads outside of a
 // watcher are not counted.
 type counting struct {
-	edge.Reader
+	endpoint.Reader
 	mu        sync.Mutex
 	evaluated map[string]int
 }

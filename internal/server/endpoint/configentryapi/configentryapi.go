@@ -35,20 +35,20 @@ type Config struct {
 	// Disabled reports that there is no certificate authority, so that there are no discovery chains.
 	Disabled bool
 	// Bootstrap contains entries that the leader creates if they do not exist.
-	Bootstrap *signal.Value[[]entry.Entry]
+	Bootstrap *watchable.Value[[]entry.Entry]
 	// Writer is the one that all edges of the server use.
 	Writer *Writer
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{d, c}
-	return edge.Edge{
+	return endpoint.Edge{
 		Module: configentry.Module(),
 		Routes: a.routes(),
 		Duties: []leader.Duty{{Name: "configuration entries", Run: a.bootstrap}},
@@ -175,7 +175,7 @@ func (a *api) check(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 func instead(e *entry.UnknownKeyError) string {
 	var near []string
 	for _, name := range e.Known {
-		if similar.Alike(strings.ToLower(e.Key()), strings.ToLower(name)) {
+		if suggest.Alike(strings.ToLower(e.Key()), strings.ToLower(name)) {
 			near = append(near, name)
 		}
 	}
@@ -322,7 +322,7 @@ func selecting(kind string, rows []*configentry.Row, expression string) (func(*c
 		if err != nil {
 			continue // a newer version wrote it
 		}
-		selects, err := expr.CompileLike(e, expression)
+		selects, err := filter.CompileLike(e, expression)
 		if err != nil {
 			failed = failure.Wrap(failure.Invalid, err)
 			continue

@@ -32,7 +32,7 @@ import (
 type server struct {
 	t     testing.TB
 	db    *store.DB
-	edge  edge.Edge
+	edge  endpoint.Edge
 	mux   http.Handler
 	mu    sync.Mutex
 	index uint64
@@ -71,7 +71,7 @@ func (r rights) AllowPrefix(authz.Resource, string, authz.Access) bool { return 
 func newServer(t testing.TB, auth authz.Resolver, c configentryapi.Config) *server {
 	t.Helper()
 	s := &server{t: t, db: storetest.Open(t, configentry.Module(), catalog.Module(), ca.Module(), virtualip.Module())}
-	d := edge.Deps{
+	d := endpoint.Deps{
 		Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth, Logger: slog.New(slog.DiscardHandler),
 	}
 	c.Writer = configentryapi.NewWriter(d)
@@ -362,7 +362,7 @@ func TestEntriesOfTheConfigurationAreCreated(t *testing.T) {
 		return all
 	}
 	synctest.Test(t, func(t *testing.T) {
-		var entries signal.Value[[]entry.Entry]
+		var entries watchable.Value[[]entry.Entry]
 		entries.Set(parsed(
 			`{"Kind":"service-router","Name":"web"}`, // needs the protocol below
 			`{"Kind":"service-defaults","Name":"web","Protocol":"http"}`,

@@ -14,7 +14,7 @@ func authorizeEscapeHatches(auth authz.Authorizer, e entry.Entry) error {
 		return nil
 	}
 	text, err := entry.Encode(&entry.ServiceDefaults{UpstreamConfig: defaults.UpstreamConfig})
-	if err != nil || !proxyconf.FindRestricted(text).EscapeHatch || auth.Allow(authz.Mesh, "", authz.Write) {
+	if err != nil || !proxydefaults.FindRestricted(text).EscapeHatch || auth.Allow(authz.Mesh, "", authz.Write) {
 		return err
 	}
 	return authz.Denied(auth, authz.Mesh, "", authz.Write)

@@ -17,15 +17,15 @@ import (
 func Shared(context.Context, *httpapi.Request) (bool, error) { return true, nil }
 
 // shared returns the entries as datacenters share them.
-func (a *api) shared() edge.Shared {
-	return edge.Shared{
+func (a *api) shared() endpoint.Shared {
+	return endpoint.Shared{
 		Name: "configuration entries", Tables: []string{configentry.TableEntries},
 		Rows: sharedRows, Index: sharedIndex, Readable: a.sharedReadable, Write: a.writeCopy,
 	}
 }
 
 // sharedRows returns all entries. The key of an entry is its kind and its name in lower case.
-func sharedRows(ws store.WatchSet, tx *store.Txn, table string) ([]edge.SharedRow, error) {
+func sharedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.SharedRow, error) {
 	if table != configentry.TableEntries {
 		return nil, nil
 	}
@@ -33,9 +33,9 @@ func sharedRows(ws store.WatchSet, tx *store.Txn, table string) ([]edge.SharedRo
 	if err != nil {
 		return nil, err
 	}
-	shared := make([]edge.SharedRow, 0, len(rows))
+	shared := make([]endpoint.SharedRow, 0, len(rows))
 	for _, r := range rows {
-		shared = append(shared, edge.SharedRow{Table: table, Key: r.Kind + "/" + strings.ToLower(r.Name), Index: r.ModifyIndex, Body: r.JSON})
+		shared = append(shared, endpoint.SharedRow{Table: table, Key: r.Kind + "/" + strings.ToLower(r.Name), Index: r.ModifyIndex, Body: r.JSON})
 	}
 	return shared, nil
 }
@@ -64,7 +64,7 @@ func (a *api) sharedReadable(ctx context.Context, token, _ string) error {
 }
 
 // writeCopy changes the copy. The primary datacenter has checked the entries.
-func (a *api) writeCopy(ctx context.Context, rows []edge.SharedRow) error {
+func (a *api) writeCopy(ctx context.Context, rows []endpoint.SharedRow) error {
 	tx, _ := a.DB.Read()
 	change := &configentry.Change{State: store.MaxIndex(tx, configentry.TableEntries)}
 	for _, r := range rows {

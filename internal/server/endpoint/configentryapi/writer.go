@@ -16,14 +16,14 @@ import (
 // Writer changes configuration entries. Only the leader may use its method Write. A server has one Writer for all edges: with
 // two of them, the changes of one could make those of the other invalid again and again, so that a slow check would never end.
 type Writer struct {
-	edge.Deps
+	endpoint.Deps
 	// turn contains a value while a change is being written. Each change is checked for one state, so that others would
 	// have to be checked again.
 	turn chan struct{}
 }
 
 // NewWriter returns a Writer.
-func NewWriter(d edge.Deps) *Writer { return &Writer{d, make(chan struct{}, 1)} }
+func NewWriter(d endpoint.Deps) *Writer { return &Writer{d, make(chan struct{}, 1)} }
 
 // Check fails if Write would refuse an entry, according to the state of this server. Any server may use it.
 func (w *Writer) Check(ctx context.Context, o query.Options, p *configentry.Proposal) error {

@@ -39,7 +39,7 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 
 	mu sync.Mutex
@@ -50,10 +50,10 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.coordinates")
 	a := &api{Deps: d, Config: c}
-	return edge.Edge{Module: coordinate.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "coordinates", Run: a.write}}}
+	return endpoint.Edge{Module: coordinate.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "coordinates", Run: a.write}}}
 }
 
 // place identifies a coordinate: node and segment.

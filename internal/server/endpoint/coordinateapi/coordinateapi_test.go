@@ -33,9 +33,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type site struct {
 	t      testing.TB
 	db     *store.DB
-	deps   edge.Deps
+	deps   endpoint.Deps
 	config coordinateapi.Config
-	edge   edge.Edge
+	edge   endpoint.Edge
 	mux    http.Handler
 
 	mu      sync.Mutex
@@ -84,7 +84,7 @@ func newSite(t testing.TB) *site {
 		s.index++
 		storetest.Apply(t, s.db, s.index, catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: fmt.Sprint("n", i), Address: "10.0.0.1"}})
 	}
-	s.deps = edge.Deps{
+	s.deps = endpoint.Deps{
 		DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: leading{}}), Applier: s, Authz: authz.Open{},
 		Logger: slog.New(slog.DiscardHandler),
 	}

@@ -1,10 +1,10 @@
-// Package datacenters reports the state of all datacenters as a server sees it: which of their servers answer, how far away
+// Package federationapi reports the state of all datacenters as a server sees it: which of their servers answer, how far away
 // they are, their leader, their failing checks, and how far their copies of other datacenters' data lag behind.
 //
 // `ctl doctor` and the dashboard read it with one request. It stores nothing. Members of the WAN pool that do not answer
 // requests are the most frequent mistake when datacenters are joined: gossip uses another port than requests, and the
 // advertised address may be private. Consul has no such route.
-package datacenters
+package federationapi
 
 import (
 	"cmp"
@@ -66,19 +66,19 @@ type Config struct {
 	// Reach probes the servers of a datacenter.
 	Reach func(ctx context.Context, datacenter string) []forward.Reached
 	// API is the HTTP API of the agent. Requests use the token of the client.
-	API selfapi.Transport
+	API client.Transport
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
-	client *selfapi.Client
+	client *client.Client
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
-	a := &api{d, c, selfapi.New(c.API)}
-	return edge.Edge{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.list}}}
+func New(d endpoint.Deps, c Config) endpoint.Edge {
+	a := &api{d, c, client.New(c.API)}
+	return endpoint.Edge{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.list}}}
 }
 
 // answerTime is the timeout of the requests to a datacenter.
@@ -128,10 +128,10 @@ func (a *api) read(ctx context.Context, name, token string) Datacenter {
 	if !answers {
 		return d
 	}
-	o := selfapi.Options{Datacenter: name, Token: token, Stale: true}
+	o := client.Options{Datacenter: name, Token: token, Stale: true}
 	var checks []struct{}
 	if _, err := a.client.Get(ctx, "/v1/health/state/critical", o, &checks); err != nil {
-		d.Error = selfapi.TextOnly(err).Error()
+		d.Error = client.TextOnly(err).Error()
 	} else {
 		n := len(checks)
 		d.Failing = &n
@@ -150,7 +150,7 @@ func cause(err error) string {
 }
 
 // keys returns the mirrors of keys of a datacenter. It has none if its version is too old to report them.
-func (a *api) keys(ctx context.Context, o selfapi.Options) []Copy {
+func (a *api) keys(ctx context.Context, o client.Options) []Copy {
 	var mirrors []struct {
 		Datacenter, TargetPrefix, Error string
 		Lag                             float64
@@ -166,7 +166,7 @@ func (a *api) keys(ctx context.Context, o selfapi.Options) []Copy {
 }
 
 // rights returns the copy of the primary datacenter's access control, if there is one.
-func (a *api) rights(ctx context.Context, o selfapi.Options) []Copy {
+func (a *api) rights(ctx context.Context, o client.Options) []Copy {
 	var state struct {
 		Enabled, Running                   bool
 		SourceDatacenter, LastErrorMessage string

@@ -1,4 +1,4 @@
-package datacenters
+package federationapi
 
 import (
 	"context"
@@ -23,7 +23,7 @@ import (
 // request that does not have the client's token, the datacenter and stale fails.
 type answers map[string]string
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (a answers) Do(_ context.Context, _, path string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
 	if q.Get("token") != "secret" || q.Get("dc") != "dc2" || !q.Has("stale") {
 		return 0, nil, nil, errors.New("wrong parameters: " + q.Encode())
@@ -43,7 +43,7 @@ func read(t *testing.T, auth authz.Resolver, c Config) ([]Datacenter, error) {
 	t.Helper()
 	r := &httpapi.Request{}
 	r.Options.Token = "secret"
-	resp, err := New(edge.Deps{Authz: auth}, c).Routes[0].Handle(t.Context(), r)
+	resp, err := New(endpoint.Deps{Authz: auth}, c).Routes[0].Handle(t.Context(), r)
 	if err != nil {
 		return nil, err
 	}

@@ -44,14 +44,14 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{d, c}
-	return edge.Edge{Routes: a.routes()}
+	return endpoint.Edge{Routes: a.routes()}
 }
 
 // Path is the beginning of the public routes.
@@ -167,7 +167,7 @@ func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	if err != nil {
 		return nil, err
 	}
-	selects, err := expr.Compile[intention.Intention](r.Query.Get("filter"))
+	selects, err := filter.Compile[intention.Intention](r.Query.Get("filter"))
 	if err != nil {
 		return nil, failure.Wrap(failure.Invalid, err)
 	}

@@ -72,7 +72,7 @@ func (s *server) rules(ctx context.Context, token, service string) (*intention.R
 func newServer(t testing.TB, auth authz.Resolver, c intentionapi.Config) *server {
 	t.Helper()
 	s := &server{t: t, db: storetest.Open(t, configentry.Module(), catalog.Module(), ca.Module(), virtualip.Module())}
-	d := edge.Deps{
+	d := endpoint.Deps{
 		Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth, Logger: slog.New(slog.DiscardHandler),
 	}
 	c.Rules, c.Writer = s.rules, configentryapi.NewWriter(d)

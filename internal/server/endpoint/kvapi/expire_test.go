@@ -46,7 +46,7 @@ func TestKeysExpire(t *testing.T) {
 		s, _ := serve(t, authz.Open{})
 		l := &locked{single: s}
 		var counted atomic.Int64
-		e := kvapi.New(edge.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: l, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler)},
+		e := kvapi.New(endpoint.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: l, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler)},
 			kvapi.Config{MaxValueBytes: 32, CountExpired: func(n int) { counted.Add(int64(n)) }})
 		mux, err := httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s})
 		if err != nil {

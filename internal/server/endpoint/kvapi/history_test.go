@@ -104,7 +104,7 @@ func TestARestoreKeepsTheSetting(t *testing.T) {
 		s, _ := serve(t, authz.Open{})
 		backup := storetest.Dump(t, s.db)
 		want := kv.Keep{Versions: 3, Bytes: 1000}
-		e := kvapi.New(edge.Deps{DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: want})
+		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: want})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- e.Duties[2].Run(ctx) }()
@@ -127,7 +127,7 @@ func TestARestoreKeepsTheSetting(t *testing.T) {
 
 // olderServers rejects the newest command until upgraded is set.
 type olderServers struct {
-	edge.Applier
+	endpoint.Applier
 	upgraded atomic.Bool
 }
 
@@ -144,7 +144,7 @@ func TestLimitOfOneKeyWaitsForOlderServers(t *testing.T) {
 		s, _ := serve(t, authz.Open{})
 		servers := &olderServers{Applier: s}
 		bounded := kv.Keep{Versions: 3, Bytes: 1000, KeyBytes: 500}
-		e := kvapi.New(edge.Deps{DB: s.db, Applier: servers, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: bounded})
+		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: servers, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: bounded})
 		go func() { _ = e.Duties[2].Run(t.Context()) }() // ends with the test
 		for _, want := range []kv.Keep{{Versions: 3, Bytes: 1000}, bounded} {
 			time.Sleep(time.Minute)

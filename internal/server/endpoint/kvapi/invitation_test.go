@@ -51,7 +51,7 @@ func TestInvitationIsAcceptedOnce(t *testing.T) {
 				}
 			}
 			// The requests have no token, and nothing is allowed without one.
-			deps := edge.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: deny{}}
+			deps := endpoint.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: deny{}}
 			if c.overtaken {
 				deps.Applier = overtaken{s}
 			}

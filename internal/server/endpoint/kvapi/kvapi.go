@@ -42,15 +42,15 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 	lists bodycache.Cache[question, kv.Content]
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{Deps: d, Config: c}
-	return edge.Edge{Module: kv.Module(), Routes: a.routes(), Topics: topics(c.ListPolicy), Duties: []leader.Duty{
+	return endpoint.Edge{Module: kv.Module(), Routes: a.routes(), Topics: topics(c.ListPolicy), Duties: []leader.Duty{
 		{Name: "kv tombstones", Run: a.reap}, {Name: "kv expiry", Run: a.expire}, {Name: "kv history", Run: a.keep},
 	}}
 }

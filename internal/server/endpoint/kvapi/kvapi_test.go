@@ -74,7 +74,7 @@ func serve(t testing.TB, auth authz.Resolver) (*single, http.Handler) {
 // routes returns the routes for other clients of s.
 func (s *single) routes(auth authz.Resolver) http.Handler {
 	s.t.Helper()
-	a := kvapi.New(edge.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth}, kvapi.Config{MaxValueBytes: 32})
+	a := kvapi.New(endpoint.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth}, kvapi.Config{MaxValueBytes: 32})
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes, Dispatcher: s})
 	if err != nil {
 		s.t.Fatal(err)
@@ -273,7 +273,7 @@ func TestOfficialClient(t *testing.T) {
 func TestReaperForgetsOldDeletions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &single{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
-		a := kvapi.New(edge.Deps{DB: s.db, Applier: s}, kvapi.Config{})
+		a := kvapi.New(endpoint.Deps{DB: s.db, Applier: s}, kvapi.Config{})
 		apply := func(c kv.Change) {
 			if _, err := s.Apply(t.Context(), kv.TypeChange, &c); err != nil {
 				t.Error(err)

@@ -27,7 +27,7 @@ func (reader) AllowPrefix(_ authz.Resource, _ string, a authz.Access) bool { ret
 func TestListPolicy(t *testing.T) {
 	for _, policy := range []bool{false, true} {
 		s := &single{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
-		a := kvapi.New(edge.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: reader{}}, kvapi.Config{ListPolicy: policy})
+		a := kvapi.New(endpoint.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: reader{}}, kvapi.Config{ListPolicy: policy})
 		mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes, Dispatcher: s})
 		if err != nil {
 			t.Fatal(err)

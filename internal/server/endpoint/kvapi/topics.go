@@ -16,29 +16,29 @@ import (
 const separator = "/"
 
 // topics returns the topics. listPolicy requires the right to list keys for all but the topic of one key.
-func topics(listPolicy bool) edge.Topics {
+func topics(listPolicy bool) endpoint.Topics {
 	access := authz.Read
 	if listPolicy {
 		access = authz.List
 	}
-	return edge.Topics{Names: []string{"kv:PREFIX", "level:PREFIX", "key:KEY"}, Of: func(name string) (changes.Topic, bool, error) { return topicOf(name, access) }}
+	return endpoint.Topics{Names: []string{"kv:PREFIX", "level:PREFIX", "key:KEY"}, Of: func(name string) (stream.Topic, bool, error) { return topicOf(name, access) }}
 }
 
-func topicOf(name string, access authz.Access) (changes.Topic, bool, error) {
+func topicOf(name string, access authz.Access) (stream.Topic, bool, error) {
 	kind, arg, has := strings.Cut(name, ":")
 	switch {
 	case !has:
-		return changes.Topic{}, false, nil
+		return stream.Topic{}, false, nil
 	case kind == "kv":
 		return keysBelow(name, arg, access), true, nil
 	case kind == "level":
 		return level(name, arg, access), true, nil
 	case kind == "key" && arg == "":
-		return changes.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
+		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
 	case kind == "key":
 		return oneKey(name, arg), true, nil
 	}
-	return changes.Topic{}, false, nil
+	return stream.Topic{}, false, nil
 }
 
 // guard shows a row only to clients with this access to its key.
@@ -47,13 +47,13 @@ type guard struct {
 	access authz.Access
 }
 
-// Visible implements edge.Guard.
+// Visible implements endpoint.Guard.
 func (g guard) Visible(auth authz.Authorizer) bool { return auth.Allow(authz.Key, g.key, g.access) }
 
 // belowGuard shows a row to clients with this access to any key below a prefix.
 type belowGuard guard
 
-// Visible implements edge.Guard.
+// Visible implements endpoint.Guard.
 func (g belowGuard) Visible(auth authz.Authorizer) bool {
 	if b, ok := auth.(authz.Below); ok {
 		return b.AllowBelow(authz.Key, g.key, g.access)
@@ -61,8 +61,8 @@ func (g belowGuard) Visible(auth authz.Authorizer) bool {
 	return guard(g).Visible(auth)
 }
 
-func entryRow(e *kv.Entry, access authz.Access) changes.Row {
-	return changes.Row{Key: e.Key, Value: e, Same: e, Guard: guard{e.Key, access}}
+func entryRow(e *kv.Entry, access authz.Access) stream.Row {
+	return stream.Row{Key: e.Key, Value: e, Same: e, Guard: guard{e.Key, access}}
 }
 
 // entries calls visit with the entries that a change affects.
@@ -74,16 +74,16 @@ func entries(c store.Change, visit func(*kv.Entry)) {
 	}
 }
 
-func rowOfKey(tx *store.Txn, key string, access authz.Access) (changes.Row, bool, error) {
+func rowOfKey(tx *store.Txn, key string, access authz.Access) (stream.Row, bool, error) {
 	e, _, err := kv.Get(nil, tx, key)
 	if err != nil || e == nil {
-		return changes.Row{}, false, err
+		return stream.Row{}, false, err
 	}
 	return entryRow(e, access), true, nil
 }
 
-func keysBelow(topic, prefix string, access authz.Access) changes.Topic {
-	return changes.Topic{
+func keysBelow(topic, prefix string, access authz.Access) stream.Topic {
+	return stream.Topic{
 		Name: topic,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			entries(c, func(e *kv.Entry) {
@@ -93,8 +93,8 @@ func keysBelow(topic, prefix string, access authz.Access) changes.Topic {
 			})
 			return nil
 		},
-		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) { return rowOfKey(tx, key, access) },
-		Each: func(ctx context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return rowOfKey(tx, key, access) },
+		Each: func(ctx context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := kv.List(ctx, nil, tx, prefix)
 			if err != nil {
 				return err
@@ -109,8 +109,8 @@ func keysBelow(topic, prefix string, access authz.Access) changes.Topic {
 	}
 }
 
-func oneKey(topic, name string) changes.Topic {
-	return changes.Topic{
+func oneKey(topic, name string) stream.Topic {
+	return stream.Topic{
 		Name: topic,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			entries(c, func(e *kv.Entry) {
@@ -120,8 +120,8 @@ func oneKey(topic, name string) changes.Topic {
 			})
 			return nil
 		},
-		Row: func(tx *store.Txn, key string) (changes.Row, bool, error) { return rowOfKey(tx, key, authz.Read) },
-		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return rowOfKey(tx, key, authz.Read) },
+		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			row, ok, err := rowOfKey(tx, name, authz.Read)
 			if err != nil || !ok {
 				return err
@@ -139,16 +139,16 @@ type levelRow struct {
 }
 
 // level is the source of the names directly below a prefix.
-func level(topic, prefix string, access authz.Access) changes.Topic {
-	rowOf := func(child string) changes.Row {
+func level(topic, prefix string, access authz.Access) stream.Topic {
+	rowOf := func(child string) stream.Row {
 		r := levelRow{Key: child, Dir: strings.HasSuffix(child, separator)}
-		row := changes.Row{Key: child, Value: r, Same: r, Guard: guard{child, access}}
+		row := stream.Row{Key: child, Value: r, Same: r, Guard: guard{child, access}}
 		if r.Dir {
 			row.Guard = belowGuard{child, access}
 		}
 		return row
 	}
-	return changes.Topic{
+	return stream.Topic{
 		Name: topic,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			if c.Before != nil && c.After != nil {
@@ -161,11 +161,11 @@ func level(topic, prefix string, access authz.Access) changes.Topic {
 			})
 			return nil
 		},
-		Row: func(tx *store.Txn, child string) (changes.Row, bool, error) {
+		Row: func(tx *store.Txn, child string) (stream.Row, bool, error) {
 			ok, err := kv.IsChild(tx, child, separator)
 			return rowOf(child), ok, err
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(changes.Row) error) error {
+		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			return kv.Children(tx, prefix, separator, func(child string) error { return visit(rowOf(child)) })
 		},
 	}

@@ -64,7 +64,7 @@ type GuardConfig struct {
 	Datacenter string
 	// State returns the state and the log of the local server. It is first called by a request to another datacenter. If
 	// State is nil, pins last only as long as the Guard.
-	State  func() (*store.DB, edge.Applier)
+	State  func() (*store.DB, endpoint.Applier)
 	Logger *slog.Logger
 }
 
@@ -97,18 +97,18 @@ func NewGuard(cfg GuardConfig) *Guard {
 // Replicate returns a transport for leader tasks that store what they read. A request with the parameter dc fails with a
 // ForeignError unless the pinned cluster serves it. The transport stores the source's lineage before it returns a response,
 // so no replica exists without its pin. Requests without dc pass through.
-func (g *Guard) Replicate(next selfapi.Transport) selfapi.Transport { return &transport{g, next, true} }
+func (g *Guard) Replicate(next client.Transport) client.Transport { return &transport{g, next, true} }
 
 // Check is like Replicate, but never writes a pin, so any server may use it.
-func (g *Guard) Check(next selfapi.Transport) selfapi.Transport { return &transport{g, next, false} }
+func (g *Guard) Check(next client.Transport) client.Transport { return &transport{g, next, false} }
 
 type transport struct {
 	guard   *Guard
-	next    selfapi.Transport
+	next    client.Transport
 	updates bool
 }
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (t *transport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	datacenter := strings.ToLower(query.Get("dc"))
 	if datacenter == "" {
@@ -134,7 +134,7 @@ func (t *transport) Do(ctx context.Context, method, path string, query url.Value
 
 // Forward is like Check for a client's request: it calls do with req, addressed to a datacenter. A foreign cluster does not
 // execute the request.
-func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.WireRequest, do selfapi.InProcess) (*httpapi.WireResponse, error) {
+func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.WireRequest, do client.InProcess) (*httpapi.WireResponse, error) {
 	datacenter = strings.ToLower(datacenter)
 	query, err := url.ParseQuery(req.RawQuery)
 	if err != nil {

@@ -43,9 +43,9 @@ func splitLineage(text string) []string {
 // Precondition returns the function for Lineage of httpapi.Config. It fails as Conflict if the lineage of the cluster in db
 // does not match the pinned one. barrier must return once db contains all acknowledged writes.
 func Precondition(db *store.DB, barrier func(context.Context) error) func(ctx context.Context, pinned string) (http.Header, error) {
-	current := func() (cluster.Info, error) {
+	current := func() (clusterinfo.Info, error) {
 		tx, _ := db.Read()
-		return cluster.Get(nil, tx)
+		return clusterinfo.Get(nil, tx)
 	}
 	return func(ctx context.Context, pinned string) (http.Header, error) {
 		want := splitLineage(pinned)
@@ -71,21 +71,21 @@ func Precondition(db *store.DB, barrier func(context.Context) error) func(ctx co
 type Config struct {
 	Guard *Guard
 	// API is the HTTP API of the agent, without a Guard or a default token.
-	API selfapi.Transport
+	API client.Transport
 	// AsksPrimary reports whether this server resolves a token in the primary datacenter, because it has no replica of it.
 	AsksPrimary func(token string) bool
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
-	client *selfapi.Client
+	client *client.Client
 }
 
 // New returns the table of pins and its routes.
-func New(d edge.Deps, c Config) edge.Edge {
-	a := &api{d, c, selfapi.New(c.API)}
-	return edge.Edge{Module: lineage.Module(), Routes: []httpapi.Route{
+func New(d endpoint.Deps, c Config) endpoint.Edge {
+	a := &api{d, c, client.New(c.API)}
+	return endpoint.Edge{Module: lineage.Module(), Routes: []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/ctl/replication/suspended", Where: httpapi.Leader, Handle: a.suspended, Public: true},
 		{Method: http.MethodPut, Pattern: "/v1/ctl/replication/accept/{name}", Where: httpapi.Leader, Handle: a.accept},
 	}}
@@ -113,10 +113,10 @@ func (a *api) accept(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 		return nil, failure.Newf(failure.BadRequest,
 			"name the datacenter that %s replicates from, and send the request to the datacenter that has the replicas", a.Datacenter)
 	}
-	o := selfapi.Options{Datacenter: datacenter, Query: url.Values{httpapi.LineageParam: {""}}}
+	o := client.Options{Datacenter: datacenter, Query: url.Values{httpapi.LineageParam: {""}}}
 	resp, err := a.client.Get(ctx, "/v1/status/leader", o, nil)
 	if err != nil {
-		return nil, fmt.Errorf("read the cluster ID of datacenter %.64s: %w", datacenter, selfapi.TextOnly(err))
+		return nil, fmt.Errorf("read the cluster ID of datacenter %.64s: %w", datacenter, client.TextOnly(err))
 	}
 	pin := reportedPin(datacenter, resp.Header)
 	if err := a.Guard.store(ctx, &lineage.Change{Pin: pin, Accept: true}); err != nil {
@@ -148,7 +148,7 @@ func (a *api) authorizeAccept(ctx context.Context, token, datacenter string) err
 	}
 	needed := []permission{{Resource: authz.ACL, Access: authz.Write}, {Resource: authz.Operator, Access: authz.Write}}
 	var granted []permission
-	_, err := a.client.Post(ctx, "/v1/internal/acl/authorize", selfapi.Options{Datacenter: a.Primary, Token: token}, needed, &granted)
+	_, err := a.client.Post(ctx, "/v1/internal/acl/authorize", client.Options{Datacenter: a.Primary, Token: token}, needed, &granted)
 	if err != nil || len(granted) != len(needed) || slices.ContainsFunc(granted, func(p permission) bool { return !p.Allow }) {
 		return denied
 	}

@@ -27,12 +27,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-type api struct{ edge.Deps }
+type api struct{ endpoint.Deps }
 
 // New returns the edge.
-func New(d edge.Deps) edge.Edge {
+func New(d endpoint.Deps) endpoint.Edge {
 	a := &api{Deps: d}
-	return edge.Edge{
+	return endpoint.Edge{
 		Module: virtualip.Module(),
 		Routes: []httpapi.Route{
 			{
@@ -107,9 +107,9 @@ func (a *api) proxyDefaults(ctx context.Context, r *httpapi.Request) (*httpapi.R
 	services := slices.DeleteFunc(slices.Clone(r.Query["service"]), func(name string) bool {
 		return !r.Visible(auth.Allow(authz.Service, name, authz.Read))
 	})
-	var found *proxyconf.Entries
+	var found *proxydefaults.Entries
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		found = proxyconf.Collect(configentry.Entries{Tx: tx, Watch: ws}, services)
+		found = proxydefaults.Collect(configentry.Entries{Tx: tx, Watch: ws}, services)
 		return query.Result{Index: defaultsIndex(tx), Found: true}, nil
 	})
 	return &httpapi.Response{Meta: &meta, Body: found}, err

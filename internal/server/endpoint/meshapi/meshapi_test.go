@@ -29,7 +29,7 @@ type server struct {
 	t    *testing.T
 	db   *store.DB
 	mux  http.Handler
-	edge edge.Edge
+	edge endpoint.Edge
 
 	mu    sync.Mutex
 	index uint64
@@ -42,7 +42,7 @@ func (s *server) Apply(_ context.Context, typ uint8, body codec.Message) (any, e
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-// Read implements edge.Reader without waiting.
+// Read implements endpoint.Reader without waiting.
 func (s *server) Read(_ context.Context, _ query.Options, read query.ReadFunc) (query.Meta, error) {
 	tx, _ := s.db.Read()
 	res, err := read(store.WatchSet{}, tx)
@@ -59,7 +59,7 @@ func (here) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest
 func newServer(t *testing.T) *server {
 	t.Helper()
 	s := &server{t: t, db: storetest.Open(t, catalog.Module(), configentry.Module(), virtualip.Module()), index: 10}
-	d := edge.Deps{Datacenter: "dc1", Authz: authz.Open{}, DB: s.db, Reader: s, Applier: s}
+	d := endpoint.Deps{Datacenter: "dc1", Authz: authz.Open{}, DB: s.db, Reader: s, Applier: s}
 	s.edge = meshapi.New(d)
 	routes := append(catalogapi.New(d, catalogapi.Config{Mesh: meshapi.Joins{Deps: d}}).Routes, s.edge.Routes...)
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: here{}})

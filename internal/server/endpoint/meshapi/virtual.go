@@ -18,7 +18,7 @@ import (
 )
 
 // Joins implements catalogapi.Mesh. Deps are those of the edges.
-type Joins struct{ edge.Deps }
+type Joins struct{ endpoint.Deps }
 
 // IngressGateways implements catalogapi.Mesh.
 func (j Joins) IngressGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
@@ -36,7 +36,7 @@ func (j Joins) Complete(ws store.WatchSet, tx *store.Txn, s *catalog.Service) ([
 	if service == "" {
 		service = s.Service
 	}
-	merged, err := proxyconf.Merge(s.Proxy, service, configentry.Entries{Tx: tx, Watch: ws})
+	merged, err := proxydefaults.Merge(s.Proxy, service, configentry.Entries{Tx: tx, Watch: ws})
 	return merged, defaultsIndex(tx), err
 }
 

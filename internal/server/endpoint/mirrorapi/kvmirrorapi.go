@@ -1,6 +1,6 @@
-// Package kvmirrorapi is the edge of package kvmirror: the leader's duty to run the mirrors of the configuration, and the
+// Package mirrorapi is the edge of package kvmirror: the leader's duty to run the mirrors of the configuration, and the
 // route that reports their states. Consul has no such route.
-package kvmirrorapi
+package mirrorapi
 
 import (
 	"context"
@@ -32,14 +32,14 @@ type state struct {
 }
 
 type api struct {
-	edge.Deps
-	mirrors *kvmirror.Mirrors
+	endpoint.Deps
+	mirrors *mirror.Mirrors
 }
 
 // New returns the edge.
-func New(d edge.Deps, mirrors *kvmirror.Mirrors) edge.Edge {
+func New(d endpoint.Deps, mirrors *mirror.Mirrors) endpoint.Edge {
 	a := &api{d, mirrors}
-	return edge.Edge{
+	return endpoint.Edge{
 		Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Leader, Handle: a.states}},
 		Duties: []leader.Duty{{Name: "kv mirrors", Run: mirrors.Run}},
 	}

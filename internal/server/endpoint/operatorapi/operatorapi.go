@@ -30,7 +30,7 @@ type Raft interface {
 	// Configuration returns the servers and the index of the configuration.
 	Configuration() ([]consensus.Server, uint64, error)
 	// Leadership returns the current leader.
-	Leadership() *signal.Value[consensus.Leadership]
+	Leadership() *watchable.Value[consensus.Leadership]
 	// TransferLeadership transfers leadership to a voter, or to any if the id is "", and returns
 	// when this server is no longer the leader.
 	TransferLeadership(ctx context.Context, id string) error
@@ -53,15 +53,15 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 	keys sync.Mutex // serialises changes of keys
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{Deps: d, Config: c}
-	return edge.Edge{Routes: a.routes()}
+	return endpoint.Edge{Routes: a.routes()}
 }
 
 func (a *api) routes() []httpapi.Route {

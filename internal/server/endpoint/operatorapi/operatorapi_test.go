@@ -40,12 +40,12 @@ func (server) Forward(context.Context, httpapi.Where, string, *httpapi.WireReque
 // raft returns a configuration and records its calls.
 type raft struct {
 	servers    []consensus.Server
-	leadership signal.Value[consensus.Leadership]
+	leadership watchable.Value[consensus.Leadership]
 	asked      []string
 }
 
 func (r *raft) Configuration() ([]consensus.Server, uint64, error) { return r.servers, 12, nil }
-func (r *raft) Leadership() *signal.Value[consensus.Leadership]    { return &r.leadership }
+func (r *raft) Leadership() *watchable.Value[consensus.Leadership] { return &r.leadership }
 func (r *raft) TransferLeadership(_ context.Context, id string) error {
 	return r.ask("transfer to " + id)
 }
@@ -73,7 +73,7 @@ type fixture struct {
 	raft   *raft
 	state  *state
 	health operatorapi.Health
-	deps   edge.Deps
+	deps   endpoint.Deps
 	config operatorapi.Config
 }
 
@@ -86,7 +86,7 @@ func newFixture(t *testing.T) *fixture {
 			{ID: "id-2", Address: "10.0.0.2:8300", Voter: true},
 			{ID: "id-3", Address: "10.0.0.3:8300"},
 		}},
-		state: &state{t: t, db: storetest.Open(t, autopilot.Module(), catalog.Module(), cluster.Module()), index: 20},
+		state: &state{t: t, db: storetest.Open(t, autopilot.Module(), catalog.Module(), clusterinfo.Module()), index: 20},
 		health: operatorapi.Health{
 			Healthy: true, FailureTolerance: 1, Leader: "id-1", Voters: []string{"id-1", "id-2"},
 			Servers: []operatorapi.ServerHealth{
@@ -96,7 +96,7 @@ func newFixture(t *testing.T) *fixture {
 		},
 	}
 	f.raft.leadership.Set(consensus.Leadership{LeaderID: "id-1", IsLeader: true})
-	f.deps = edge.Deps{DB: f.state.db, Reader: query.New(query.Config{DB: f.state.db, Freshness: f.state}), Applier: f.state, Authz: authz.Open{}}
+	f.deps = endpoint.Deps{DB: f.state.db, Reader: query.New(query.Config{DB: f.state.db, Freshness: f.state}), Applier: f.state, Authz: authz.Open{}}
 	f.config = operatorapi.Config{
 		Raft:    f.raft,
 		LANKeys: &keys{},
@@ -359,13 +359,13 @@ func checkSettings(t *testing.T, op *api.Operator) {
 // meant to have as many as remain.
 func TestRemovalReducesTheNumberOfVoters(t *testing.T) {
 	f := newFixture(t)
-	storetest.Apply(t, f.state.db, 1, cluster.TypeChange, &cluster.Change{ID: "a", Format: 2})
-	storetest.Apply(t, f.state.db, 2, cluster.TypeResize, &cluster.Resize{Voters: 5})
+	storetest.Apply(t, f.state.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 2})
+	storetest.Apply(t, f.state.db, 2, clusterinfo.TypeResize, &clusterinfo.Resize{Voters: 5})
 	if w := f.do(t, "DELETE", "/v1/operator/raft/peer?id=id-3", ""); w.Code != 200 {
 		t.Fatal(w.Body)
 	}
 	tx, _ := f.state.db.Read()
-	if now, err := cluster.Get(nil, tx); err != nil || now.Voters != 2 {
+	if now, err := clusterinfo.Get(nil, tx); err != nil || now.Voters != 2 {
 		t.Errorf("%+v, %v; want 2 voters", now, err)
 	}
 }

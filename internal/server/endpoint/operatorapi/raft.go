@@ -137,7 +137,7 @@ func (a *api) removePeer(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 // has removed one.
 func (a *api) reduceVoters(ctx context.Context) error {
 	tx, _ := a.DB.Read()
-	now, err := cluster.Get(nil, tx)
+	now, err := clusterinfo.Get(nil, tx)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (a *api) reduceVoters(ctx context.Context) error {
 	if n >= now.Voters {
 		return nil
 	}
-	if _, err := a.Applier.Apply(ctx, cluster.TypeResize, &cluster.Resize{Voters: n, Reduce: true}); err != nil && !failure.Is(err, failure.NoLeader) {
+	if _, err := a.Applier.Apply(ctx, clusterinfo.TypeResize, &clusterinfo.Resize{Voters: n, Reduce: true}); err != nil && !failure.Is(err, failure.NoLeader) {
 		return err
 	}
 	return nil // a leader that removed itself leaves the number as it is

@@ -186,7 +186,7 @@ func TestStrangersLearnNothing(t *testing.T) {
 // stranger connects with a certificate that it has signed itself, and returns all that it receives after h.
 func stranger(t *testing.T, address string, h peerlink.Hello) []byte {
 	t.Helper()
-	key, _, err := issue.NewKey(ca.KeyEC, 256)
+	key, _, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ type importLog struct {
 func newImportLog(t *testing.T) *importLog {
 	l := &importLog{t: t}
 	a := &api{
-		Deps: edge.Deps{DB: storetest.Open(t, catalog.Module(), peering.Module()), Applier: l},
+		Deps: endpoint.Deps{DB: storetest.Open(t, catalog.Module(), peering.Module()), Applier: l},
 		Config: Config{
 			Host:        "127.0.0.1",
 			MaxImported: maxImportedBytes,

@@ -21,7 +21,7 @@ type links struct {
 	leading context.Context //nolint:containedctx // the term of the duty, in which connections run
 	open    map[string]*link
 	running sync.WaitGroup
-	allowed signal.Value[bool] // whether there is a term
+	allowed watchable.Value[bool] // whether there is a term
 }
 
 // link is the connection of one peering.

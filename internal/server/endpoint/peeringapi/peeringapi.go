@@ -67,7 +67,7 @@ type Config struct {
 const maxImportedBytes = 128 << 20
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 	identity *peerlink.Identity
 	links    links
@@ -78,7 +78,7 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	if d.Logger == nil {
 		d.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -88,7 +88,7 @@ func New(d edge.Deps, c Config) edge.Edge {
 	}
 	a := &api{Deps: d, Config: c, identity: &peerlink.Identity{DB: d.DB, Datacenter: d.Datacenter}}
 	a.Logger = d.Logger.With(logging.KeyComponent, "agent.peering")
-	e := edge.Edge{Module: peering.Module(), Routes: a.routes()}
+	e := endpoint.Edge{Module: peering.Module(), Routes: a.routes()}
 	if !c.Disabled {
 		e.Duties = []leader.Duty{{Name: "peerings", Run: a.lead}}
 	}

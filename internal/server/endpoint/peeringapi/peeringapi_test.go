@@ -46,7 +46,7 @@ type cluster struct {
 	writes atomic.Int64 // of peerings and imported services
 	leads  atomic.Bool
 	warned lines
-	root   *issue.Signer
+	root   *signer.Signer
 	// dialed contains the addresses to which the server has connected.
 	dialed sync.Map
 	// servers replaces the addresses that the server names.
@@ -82,11 +82,11 @@ func (*cluster) Complete() bool                    { return true }
 // rotate replaces the root of the cluster by a new one, which the old one has signed.
 func (c *cluster) rotate(id string) {
 	c.t.Helper()
-	key, text, err := issue.NewKey(ca.KeyEC, 256)
+	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	root, err := issue.NewRoot(id, key, 1, time.Now(), 24*time.Hour)
+	root, err := signer.NewRoot(id, key, 1, time.Now(), 24*time.Hour)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func (c *cluster) rotate(id string) {
 	if _, err := c.Apply(c.t.Context(), ca.TypeInstall, change); err != nil {
 		c.t.Fatal(err)
 	}
-	if c.root, err = issue.NewSigner(root, text); err != nil {
+	if c.root, err = signer.NewSigner(root, text); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -117,7 +117,7 @@ func start(t testing.TB, datacenter, id string, auth authz.Resolver) *cluster {
 		t.Fatal(err)
 	}
 	c.address = ln.Addr().String()
-	d := edge.Deps{Datacenter: datacenter, DB: c.db, Reader: query.New(query.Config{DB: c.db, Freshness: c}), Applier: c, Authz: auth}
+	d := endpoint.Deps{Datacenter: datacenter, DB: c.db, Reader: query.New(query.Config{DB: c.db, Freshness: c}), Applier: c, Authz: auth}
 	d.Logger = slog.New(slog.NewTextHandler(&c.warned, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	e := peeringapi.New(d, peeringapi.Config{
 		Listeners: []net.Listener{ln},

@@ -36,14 +36,14 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{d, c}
-	return edge.Edge{Module: preparedquery.Module(), Routes: a.routes()}
+	return endpoint.Edge{Module: preparedquery.Module(), Routes: a.routes()}
 }
 
 // RunPath is the internal route that runs a query in the datacenter of the receiver only.
@@ -167,7 +167,7 @@ func (a *api) replace(ctx context.Context, r *httpapi.Request, row *preparedquer
 	if err != nil {
 		return err
 	}
-	cas, err := edge.RequiredIndex(r)
+	cas, err := endpoint.RequiredIndex(r)
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func newSite(t testing.TB, name string) *site {
 	t.Helper()
 	s := &site{t: t, name: name, Resolver: authz.Open{}, others: map[string]*site{}, down: map[string]bool{},
 		db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), coordinate.Module(), preparedquery.Module())}
-	e := preparedqueryapi.New(edge.Deps{
+	e := preparedqueryapi.New(endpoint.Deps{
 		Datacenter: name, DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: s, Logger: slog.New(slog.DiscardHandler),
 	}, preparedqueryapi.Config{Datacenters: s.datacenters, Ask: s.ask, Imported: imported})
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s, NodeName: "n1"})

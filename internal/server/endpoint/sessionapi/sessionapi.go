@@ -31,18 +31,18 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 	ends expiry
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	if d.Logger != nil {
 		d.Logger = d.Logger.With(logging.KeyComponent, "agent.sessions")
 	}
 	a := &api{Deps: d, Config: c}
-	return edge.Edge{Module: session.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "sessions", Run: a.expire}}}
+	return endpoint.Edge{Module: session.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "sessions", Run: a.expire}}}
 }
 
 func (a *api) routes() []httpapi.Route {

@@ -37,7 +37,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type site struct {
 	t    testing.TB
 	db   *store.DB
-	edge edge.Edge
+	edge endpoint.Edge
 	mux  http.Handler
 
 	mu     sync.Mutex
@@ -89,7 +89,7 @@ func newSite(t testing.TB) *site {
 
 // restart replaces the edge, as when another server becomes the leader.
 func (s *site) restart() {
-	d := edge.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: s, Logger: slog.New(slog.DiscardHandler)}
+	d := endpoint.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: s, Logger: slog.New(slog.DiscardHandler)}
 	s.edge = sessionapi.New(d, sessionapi.Config{MinTTL: 10 * time.Second})
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: append(s.edge.Routes, kvapi.New(d, kvapi.Config{MaxValueBytes: 100}).Routes...), Dispatcher: s, NodeName: "s1"})
 	if err != nil {

@@ -130,10 +130,10 @@ func (a *api) state(ctx context.Context, o query.Options) (state *store.Txn, met
 
 // archive returns a function that writes an archive of a state.
 func (a *api) archive(state *store.Txn, index uint64) func(io.Writer) error {
-	description := archive.Meta{Version: 1, Index: index}
+	description := snapshot.Meta{Version: 1, Index: index}
 	a.Describe(&description)
 	return func(w io.Writer) error {
-		return archive.Write(w, description, func(w io.Writer) error { return a.DB.Persist(state, w) })
+		return snapshot.Write(w, description, func(w io.Writer) error { return a.DB.Persist(state, w) })
 	}
 }
 

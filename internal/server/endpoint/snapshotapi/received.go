@@ -17,7 +17,7 @@ type received struct {
 	checked chan struct{} // closed after the end of the archive, or its first fault
 
 	// After checked:
-	meta *archive.Meta
+	meta *snapshot.Meta
 	err  error
 	file *os.File // at the begin of the state
 }
@@ -33,7 +33,7 @@ func (a *api) receive() (*received, error) {
 	r := &received{pieces: to, checked: make(chan struct{}), file: file}
 	go func() { // ends with the pieces
 		defer close(r.checked)
-		r.meta, r.err = archive.Read(from, r.unpack(a))
+		r.meta, r.err = snapshot.Read(from, r.unpack(a))
 		switch {
 		case r.err == nil:
 			_, r.err = file.Seek(0, io.SeekStart)
@@ -85,7 +85,7 @@ func (r *received) write(b []byte) {
 }
 
 // end returns the description of the archive after its last piece, or its fault.
-func (r *received) end() (*archive.Meta, error) {
+func (r *received) end() (*snapshot.Meta, error) {
 	_ = r.pieces.Close() // never fails
 	<-r.checked
 	return r.meta, r.err

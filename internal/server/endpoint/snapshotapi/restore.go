@@ -146,7 +146,7 @@ func (a *api) followRecovery(ctx context.Context) error {
 		return nil
 	}
 	tx, _ := a.DB.Read()
-	info, err := cluster.Get(nil, tx)
+	info, err := clusterinfo.Get(nil, tx)
 	if err != nil || generation <= info.Recovery {
 		return err
 	}
@@ -158,8 +158,8 @@ func (a *api) followRecovery(ctx context.Context) error {
 		return fmt.Errorf("raise the indexes after the recovery from raft/peers.json: %w", err)
 	}
 	tx, _ = a.DB.Read() // the cluster may have got its ID meanwhile
-	if info, err = cluster.Get(nil, tx); err == nil {
-		_, err = a.Applier.Apply(ctx, cluster.TypeChange, &cluster.Change{ID: info.ID, Recovery: generation})
+	if info, err = clusterinfo.Get(nil, tx); err == nil {
+		_, err = a.Applier.Apply(ctx, clusterinfo.TypeChange, &clusterinfo.Change{ID: info.ID, Recovery: generation})
 	}
 	return err
 }

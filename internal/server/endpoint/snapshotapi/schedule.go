@@ -68,7 +68,7 @@ func (a *api) saveScheduled(ctx context.Context) error {
 
 func (a *api) cluster() backup.Cluster {
 	tx, _ := a.DB.Read()
-	info, _ := cluster.Get(nil, tx) // without an ID, no snapshot is removed
+	info, _ := clusterinfo.Get(nil, tx) // without an ID, no snapshot is removed
 	c := backup.Cluster{ID: info.ID}
 	// Only the first restore of a rebuilt cluster causes a snapshot. One after each restore would rotate good ones away.
 	if len(info.Ancestors) > 0 {

@@ -40,12 +40,12 @@ import (
 // Config contains what the edge needs to know about its agent.
 type Config struct {
 	// Own is the HTTP API of this agent.
-	Own selfapi.Transport
+	Own client.Transport
 	// Dir is the directory for archives that are being restored; empty is the system's directory for temporary
 	// files.
 	Dir string
 	// Describe fills the members of an archive's description that concern Raft.
-	Describe func(*archive.Meta)
+	Describe func(*snapshot.Meta)
 	// Recovery returns the generation of this server's last recovery from raft/peers.json, or 0.
 	Recovery func() uint64
 	// Schedule saves snapshots while this server leads.
@@ -53,19 +53,19 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
-	own      *selfapi.Client
+	own      *client.Client
 	archives archives
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	if d.Logger != nil {
 		d.Logger = d.Logger.With(logging.KeyComponent, "agent.snapshots")
 	}
-	a := &api{Deps: d, Config: c, own: selfapi.New(c.Own)}
-	return edge.Edge{Routes: a.routes(), Duties: []leader.Duty{
+	a := &api{Deps: d, Config: c, own: client.New(c.Own)}
+	return endpoint.Edge{Routes: a.routes(), Duties: []leader.Duty{
 		{Name: "abandoned restores", Run: a.discard},
 		{Name: "recovery", Run: a.followRecovery},
 		{Name: "scheduled snapshots", Run: a.saveScheduled},
@@ -112,7 +112,7 @@ type begun struct {
 
 func (a *api) save(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx) // to the internal routes
-	o := selfapi.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
+	o := client.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
 	if r.Has("stale") {
 		o.Query.Set("any", "")
 	}
@@ -141,7 +141,7 @@ func (a *api) save(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 
 func (a *api) restore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx) // to the internal routes
-	o := selfapi.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
+	o := client.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
 	var b begun
 	if _, err := a.own.Put(ctx, restorePath, o, nil, &b); err != nil {
 		return nil, unchanged(err)
@@ -185,7 +185,7 @@ func unchanged(err error) error {
 // bare removes the status from the text of an error, because the response has one. The text of a refused archive is
 // that of Consul.
 func bare(err error) error {
-	if s := (*selfapi.StatusError)(nil); errors.As(err, &s) {
+	if s := (*client.StatusError)(nil); errors.As(err, &s) {
 		return failure.New(failure.KindOf(err), s.Text)
 	}
 	return err

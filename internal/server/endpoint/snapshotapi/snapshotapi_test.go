@@ -77,10 +77,10 @@ func (*site) Complete() bool                    { return true }
 func newSite(t testing.TB) *site {
 	t.Helper()
 	s := &site{t: t, dir: t.TempDir(), db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
-	d := edge.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler)}
+	d := endpoint.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler)}
 	s.schedule = backup.New(backup.Config{Datacenter: "dc1", Node: "s1", Logger: d.Logger})
-	own := selfapi.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return s.mux.Do(ctx, r) })
-	e := snapshotapi.New(d, snapshotapi.Config{Recovery: func() uint64 { return 0 }, Own: own, Dir: s.dir, Describe: func(m *archive.Meta) { m.ID, m.Term = "2-9-1", 2 }, Schedule: s.schedule})
+	own := client.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return s.mux.Do(ctx, r) })
+	e := snapshotapi.New(d, snapshotapi.Config{Recovery: func() uint64 { return 0 }, Own: own, Dir: s.dir, Describe: func(m *snapshot.Meta) { m.ID, m.Term = "2-9-1", 2 }, Schedule: s.schedule})
 	s.duties = e.Duties
 	var err error
 	s.mux, err = httpapi.NewMux(httpapi.Config{Routes: append(e.Routes, kvapi.New(d, kvapi.Config{MaxValueBytes: 8 << 20}).Routes...), Dispatcher: s})

@@ -1,4 +1,4 @@
-package changesapi
+package streamapi
 
 import (
 	"context"
@@ -53,11 +53,11 @@ type API struct {
 	// Local contains the topics of this agent.
 	Local Local
 	// State contains the topics of the replicated state, by noun.
-	State []edge.Topics
+	State []endpoint.Topics
 	// Hub creates the topics of the state. It is used only after Complete has returned without an
 	// error, because until then the state may lack data that other servers have. Raft creates the
 	// topic of the servers.
-	Hub      *changes.Hub
+	Hub      *stream.Hub
 	Complete func(ctx context.Context) error
 	Raft     Raft
 	// Upstream requests topics from a server, which is one of the requested datacenter if this agent is a
@@ -126,7 +126,7 @@ func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	return &httpapi.Response{ContentType: "application/x-ndjson", Header: unbuffered, Stream: func(ctx context.Context, w io.Writer) error {
 		release, err := a.acquire(quotas)
 		if err != nil {
-			_, err = w.Write((&changes.Frame{Type: changes.FrameEnd, Reason: err.Error()}).Append(nil))
+			_, err = w.Write((&stream.Frame{Type: stream.FrameEnd, Reason: err.Error()}).Append(nil))
 			return err
 		}
 		defer release()
@@ -194,7 +194,7 @@ func (a *API) valid(ctx context.Context, req *Request) error {
 }
 
 // topicOf returns the topic of the state for a name such as "services" or "kv:app/".
-func (a *API) topicOf(name string) (changes.Topic, error) {
+func (a *API) topicOf(name string) (stream.Topic, error) {
 	known := []string{"members", "members:wan", "raft"}
 	for _, noun := range a.State {
 		if noun.Of == nil {
@@ -205,7 +205,7 @@ func (a *API) topicOf(name string) (changes.Topic, error) {
 		}
 		known = append(known, noun.Names...)
 	}
-	return changes.Topic{}, failure.Newf(failure.BadRequest, "unknown topic %q: topics are %s and log:LEVEL", name, strings.Join(known, ", "))
+	return stream.Topic{}, failure.Newf(failure.BadRequest, "unknown topic %q: topics are %s and log:LEVEL", name, strings.Join(known, ", "))
 }
 
 // out serialises the lines that the goroutines of a stream write.
@@ -223,7 +223,7 @@ func (o *out) Write(lines []byte) (int, error) {
 	return len(lines), o.write(lines)
 }
 
-func (o *out) frame(f changes.Frame) error {
+func (o *out) frame(f stream.Frame) error {
 	_, err := o.Write(f.Append(nil))
 	return err
 }
@@ -247,7 +247,7 @@ func (a *API) stream(ctx context.Context, req *Request, w io.Writer) error {
 		return err
 	}}
 	now := time.Now()
-	if err := o.frame(changes.Frame{Type: changes.FrameHello, Version: changes.Version, Node: a.NodeName, Time: &now}); err != nil {
+	if err := o.frame(stream.Frame{Type: stream.FrameHello, Version: stream.Version, Node: a.NodeName, Time: &now}); err != nil {
 		return err
 	}
 	state := *req
@@ -281,7 +281,7 @@ func (a *API) stream(ctx context.Context, req *Request, w io.Writer) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return nil
 	}
-	_ = o.frame(changes.Frame{Type: changes.FrameEnd, Reason: err.Error()}) // an error does not matter: the stream ends in any case
+	_ = o.frame(stream.Frame{Type: stream.FrameEnd, Reason: err.Error()}) // an error does not matter: the stream ends in any case
 	return nil
 }
 
@@ -298,7 +298,7 @@ func (a *API) beat(ctx context.Context, req *Request, o *out) error {
 				return err
 			}
 			if o.silent(now) {
-				if err := o.frame(changes.Frame{Type: changes.FrameBeat, Time: &now}); err != nil {
+				if err := o.frame(stream.Frame{Type: stream.FrameBeat, Time: &now}); err != nil {
 					return err
 				}
 			}
@@ -324,7 +324,7 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 	if req.Datacenter != "" {
 		parts.Go(func() error { return a.beat(ctx, req, o) }) // so that the agent in the other datacenter gets frames
 	}
-	var want []changes.Want
+	var want []stream.Want
 	hidden := authz.ReadsNone(auth, authz.Key, authz.Node, authz.Service)
 	for _, name := range req.Topics {
 		if a.local(name) {
@@ -339,7 +339,7 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 		if err != nil {
 			return err
 		}
-		want = append(want, changes.Want{Topic: t, Have: slices.Contains(req.Have, name), Hidden: hidden})
+		want = append(want, stream.Want{Topic: t, Have: slices.Contains(req.Have, name), Hidden: hidden})
 	}
 	if len(want) > 0 {
 		parts.Go(func() error {
@@ -358,13 +358,13 @@ type sink struct {
 	auth authz.Authorizer
 }
 
-// See implements changes.Sink.
+// See implements stream.Sink.
 func (s *sink) See(g any) bool {
-	who, ok := g.(edge.Guard)
+	who, ok := g.(endpoint.Guard)
 	return ok && who.Visible(s.auth)
 }
 
-// Rights implements changes.Sink.
+// Rights implements stream.Sink.
 func (s *sink) Rights() uint64 {
 	if set, ok := s.auth.(interface{ Revision() uint64 }); ok {
 		return set.Revision()
@@ -372,11 +372,11 @@ func (s *sink) Rights() uint64 {
 	return 0 // access control is off, or refuses nothing yet
 }
 
-// Write implements changes.Sink.
+// Write implements stream.Sink.
 func (s *sink) Write(lines []byte) error {
 	_, err := s.out.Write(lines)
 	return err
 }
 
-// Flush implements changes.Sink. It does nothing, because every write is flushed.
+// Flush implements stream.Sink. It does nothing, because every write is flushed.
 func (s *sink) Flush() error { return nil }

@@ -1,4 +1,4 @@
-// Package changesapi is the edge of the change stream: the route /v1/ctl/stream, and the request
+// Package streamapi is the edge of the change stream: the route /v1/ctl/stream, and the request
 // with which a client agent reads a stream from a server and forwards it.
 //
 // The agent that receives the request creates the topics about itself (members, log). A server
@@ -6,4 +6,4 @@
 // row is checked against the permissions of the token.
 //
 // Source: docs/reference/stream.md.
-package changesapi
+package streamapi

@@ -1,4 +1,4 @@
-package changesapi
+package streamapi
 
 import (
 	"bytes"
@@ -32,7 +32,7 @@ type Local interface {
 
 // Raft is the source of the topic about the servers.
 type Raft interface {
-	Leadership() *signal.Value[consensus.Leadership]
+	Leadership() *watchable.Value[consensus.Leadership]
 	Configuration() ([]consensus.Server, uint64, error)
 	Stats() map[string]string
 }
@@ -88,12 +88,12 @@ type table struct {
 
 func (t *table) send(rows map[string]any, o *out) error {
 	var buf []byte
-	add := func(f changes.Frame) {
+	add := func(f stream.Frame) {
 		f.Topic = t.name
 		buf = f.Append(buf)
 	}
 	if !t.sent {
-		add(changes.Frame{Type: changes.FrameReset, Reason: changes.ReasonStart})
+		add(stream.Frame{Type: stream.FrameReset, Reason: stream.ReasonStart})
 	}
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
 		b, err := json.Marshal(rows[key])
@@ -102,17 +102,17 @@ func (t *table) send(rows map[string]any, o *out) error {
 		}
 		if !bytes.Equal(b, t.rows[key]) {
 			t.rows[key] = b
-			add(changes.Frame{Type: changes.FramePut, Key: key, Row: b})
+			add(stream.Frame{Type: stream.FramePut, Key: key, Row: b})
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(t.rows)) {
 		if _, ok := rows[key]; !ok {
 			delete(t.rows, key)
-			add(changes.Frame{Type: changes.FrameDel, Key: key})
+			add(stream.Frame{Type: stream.FrameDel, Key: key})
 		}
 	}
 	if !t.sent {
-		add(changes.Frame{Type: changes.FrameReady})
+		add(stream.Frame{Type: stream.FrameReady})
 		t.sent = true
 	}
 	if len(buf) == 0 {
@@ -124,7 +124,7 @@ func (t *table) send(rows map[string]any, o *out) error {
 
 // denied sends an error frame for a topic; the other topics continue.
 func denied(ctx context.Context, name string, err error, o *out) error {
-	if err := o.frame(changes.Frame{Type: changes.FrameError, Topic: name, Kind: failure.KindOf(err).String(), Text: err.Error()}); err != nil {
+	if err := o.frame(stream.Frame{Type: stream.FrameError, Topic: name, Kind: failure.KindOf(err).String(), Text: err.Error()}); err != nil {
 		return err
 	}
 	<-ctx.Done()
@@ -140,7 +140,7 @@ func (a *API) followLog(ctx context.Context, auth authz.Authorizer, name, level 
 		return denied(ctx, name, failure.Wrap(failure.BadRequest, err), o)
 	}
 	defer lines.Close()
-	if err := o.frame(changes.Frame{Type: changes.FrameReady, Topic: name}); err != nil {
+	if err := o.frame(stream.Frame{Type: stream.FrameReady, Topic: name}); err != nil {
 		return err
 	}
 	for {
@@ -149,9 +149,9 @@ func (a *API) followLog(ctx context.Context, auth authz.Authorizer, name, level 
 			return ctx.Err()
 		case line, ok := <-lines.Lines():
 			if !ok {
-				return changes.ErrStopped
+				return stream.ErrStopped
 			}
-			f := changes.Frame{Type: changes.FrameLine, Topic: name, Text: strings.TrimSuffix(string(line), "\n")}
+			f := stream.Frame{Type: stream.FrameLine, Topic: name, Text: strings.TrimSuffix(string(line), "\n")}
 			if err := o.frame(f); err != nil {
 				return err
 			}

@@ -1,4 +1,4 @@
-package changesapi
+package streamapi
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package changesapi
+package streamapi
 
 import (
 	"context"
@@ -20,7 +20,7 @@ func idleServer(rights func() (any, error)) *API {
 		State:    state,
 		Authz:    accessors{},
 		Rights:   func(context.Context, string, bool) (any, error) { return rights() },
-		Hub:      new(changes.Hub),
+		Hub:      new(stream.Hub),
 		Complete: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 	}
 }

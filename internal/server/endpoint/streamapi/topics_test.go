@@ -1,4 +1,4 @@
-package changesapi
+package streamapi
 
 import (
 	"context"
@@ -31,9 +31,9 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // state has the topics of the nouns.
-var state = []edge.Topics{
-	catalogapi.New(edge.Deps{}, catalogapi.Config{}).Topics,
-	kvapi.New(edge.Deps{}, kvapi.Config{}).Topics,
+var state = []endpoint.Topics{
+	catalogapi.New(endpoint.Deps{}, catalogapi.Config{}).Topics,
+	kvapi.New(endpoint.Deps{}, kvapi.Config{}).Topics,
 }
 
 // holder stores the rows of a stream.
@@ -50,24 +50,24 @@ func (h *holder) take(lines []byte) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for line := range strings.Lines(string(lines)) {
-		var f changes.Frame
+		var f stream.Frame
 		if err := json.Unmarshal([]byte(line), &f); err != nil {
 			h.t.Errorf("%q: %v", line, err)
 		}
 		switch f.Type {
-		case changes.FrameReset:
+		case stream.FrameReset:
 			h.rows[f.Topic] = map[string]string{}
-		case changes.FrameReady:
+		case stream.FrameReady:
 			h.puts[f.Topic] = 0
-		case changes.FramePut:
+		case stream.FramePut:
 			h.rows[f.Topic][f.Key] = string(f.Row)
 			h.puts[f.Topic]++
-		case changes.FrameDel:
+		case stream.FrameDel:
 			if _, ok := h.rows[f.Topic][f.Key]; !ok {
 				h.t.Errorf("topic %s: %q is gone, but was never there", f.Topic, f.Key)
 			}
 			delete(h.rows[f.Topic], f.Key)
-		case changes.FrameError:
+		case stream.FrameError:
 			h.errors = append(h.errors, f.Topic+": "+f.Text)
 		}
 	}
@@ -83,7 +83,7 @@ func whole(t *testing.T, db *store.DB, name string) map[string]string {
 	}
 	rows := map[string]string{}
 	tx, _ := db.Read()
-	err = topic.Each(t.Context(), tx, func(r changes.Row) error {
+	err = topic.Each(t.Context(), tx, func(r stream.Row) error {
 		b, err := json.Marshal(r.Value)
 		rows[r.Key] = string(b)
 		one, ok, rowErr := topic.Row(tx, r.Key)
@@ -101,14 +101,14 @@ func whole(t *testing.T, db *store.DB, name string) map[string]string {
 // follow serves the topics of the state of db until the end of the test.
 func follow(t *testing.T, db *store.DB, auth authz.Resolver, topics ...string) *holder {
 	t.Helper()
-	hub := changes.New(changes.Config{DB: db})
+	hub := stream.New(stream.Config{DB: db})
 	api := &API{State: state, Authz: auth, Hub: hub, Complete: func(context.Context) error { return nil }}
 	h := &holder{t: t, rows: map[string]map[string]string{}, puts: map[string]int{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = hub.Run(ctx, func() {}) })
 	running.Go(func() {
-		if err := api.Serve(ctx, &Request{Topics: topics}, h.take); !errors.Is(err, context.Canceled) && !errors.Is(err, changes.ErrStopped) {
+		if err := api.Serve(ctx, &Request{Topics: topics}, h.take); !errors.Is(err, context.Canceled) && !errors.Is(err, stream.ErrStopped) {
 			t.Errorf("the stream ended with %v", err)
 		}
 	})
@@ -189,7 +189,7 @@ func TestTopicsFollowTheState(t *testing.T) {
 
 // A server that has not caught up would send "ready" without any rows.
 func TestAnIncompleteStateIsNotSent(t *testing.T) {
-	api := &API{State: state, Authz: authz.Open{}, Hub: changes.New(changes.Config{DB: storetest.Open(t, catalog.Module())}), Complete: func(context.Context) error {
+	api := &API{State: state, Authz: authz.Open{}, Hub: stream.New(stream.Config{DB: storetest.Open(t, catalog.Module())}), Complete: func(context.Context) error {
 		return failure.New(failure.NoLeader, failure.TextNoLeader)
 	}}
 	err := api.Serve(t.Context(), &Request{Topics: []string{"services"}}, func(lines []byte) error {

@@ -1,4 +1,4 @@
-package changesapi
+package streamapi
 
 import "github.com/ctl-sh/ctl/internal/cluster/rpc"
 

@@ -75,7 +75,7 @@ func (r *reader) ownGateways() ([]Step, error) {
 	all, err := r.instances(catalog.Target{Gateways: true})
 	s := Step{Check: CheckGateway}
 	if len(all) == 0 {
-		s.Text, s.Command = "the calls need a mesh gateway in datacenter "+r.datacenter+", which has none", shellwords.Command("connect proxy -gateway=mesh -register")
+		s.Text, s.Command = "the calls need a mesh gateway in datacenter "+r.datacenter+", which has none", shellquote.Command("connect proxy -gateway=mesh -register")
 		return []Step{s}, err
 	}
 	return []Step{gatewayStep(all, "mesh gateway", "datacenter "+r.datacenter)}, err
@@ -91,7 +91,7 @@ func gatewayStep(all []catalog.Health, noun, of string) Step {
 	}
 	s := Step{Check: CheckGateway, OK: up > 0, Text: count(up, len(all), noun, of)}
 	if !s.OK {
-		s.Command = shellwords.Command("why", all[0].Service.Service)
+		s.Command = shellquote.Command("why", all[0].Service.Service)
 	}
 	return s
 }
@@ -119,9 +119,9 @@ func (r *reader) exported(c *Call) ([]Step, error) {
 	s := Step{Check: CheckDestination}
 	switch {
 	case p == nil:
-		s.Text, s.Command = "there is no peering with the name "+c.Peer, shellwords.Command("peering list")
+		s.Text, s.Command = "there is no peering with the name "+c.Peer, shellquote.Command("peering list")
 	case found == nil:
-		s.Text, s.Command = there+" does not export "+c.To+", or has not connected yet", shellwords.Command("peering read -name="+shellwords.Quote(c.Peer))
+		s.Text, s.Command = there+" does not export "+c.To+", or has not connected yet", shellquote.Command("peering read -name="+shellquote.Quote(c.Peer))
 	case len(p.Remote.Gateways) == 0:
 		s.Text = there + " has no healthy mesh gateway, through which it would accept the calls"
 	case found.Proxies == "":
@@ -147,7 +147,7 @@ func (r *reader) exports(c *Call) ([]Step, error) {
 	}
 	if !s.OK {
 		s.Text = c.To + " is not exported to the cluster " + c.Peer
-		s.Command = shellwords.Command("services export -name=" + shellwords.Quote(c.To) + " -consumer-peers=" + shellwords.Quote(c.Peer))
+		s.Command = shellquote.Command("services export -name=" + shellquote.Quote(c.To) + " -consumer-peers=" + shellquote.Quote(c.Peer))
 	}
 	steps, err := r.ownGateways()
 	return append([]Step{s}, steps...), err
@@ -159,7 +159,7 @@ func (r *reader) outside(c *Call, to *side) ([]Step, error) {
 		return []Step{{
 			Check:   CheckGateway,
 			Text:    "the terminating gateway " + to.through[0] + ", which leads to " + c.To + ", is not registered",
-			Command: shellwords.Command("connect proxy -gateway=terminating -register -service=" + shellwords.Quote(to.through[0])),
+			Command: shellquote.Command("connect proxy -gateway=terminating -register -service=" + shellquote.Quote(to.through[0])),
 		}}, nil
 	}
 	s := Step{Check: CheckDestination}
@@ -177,7 +177,7 @@ func (r *reader) outside(c *Call, to *side) ([]Step, error) {
 		s.Text = c.To + " has neither instances nor addresses: register it, or write its destination to service-defaults"
 	default:
 		if s.OK, s.Text = up > 0, count(up, len(to.plain), "instance", c.To); !s.OK {
-			s.Command = shellwords.Command("why", c.To)
+			s.Command = shellquote.Command("why", c.To)
 		}
 	}
 	return []Step{gatewayStep(to.endpoints, "terminating gateway", c.To), s}, nil

@@ -349,7 +349,7 @@ func (r *reader) side(name string) (*side, error) {
 			s.healthy++
 		}
 		s.native = s.native || h.Service.ConnectNative
-		s.transparent = s.transparent || settingsOf(h.Service).Mode == proxyconf.ModeTransparent
+		s.transparent = s.transparent || settingsOf(h.Service).Mode == proxydefaults.ModeTransparent
 	}
 	gateways, err := r.throughGateways(name, s)
 	if err != nil {
@@ -403,7 +403,7 @@ func proxyOf(h *catalog.Health) Proxy {
 	s := h.Service
 	p := Proxy{
 		Node: h.Node.Node, ID: s.ID, Service: s.Service, Address: cmp.Or(s.Address, h.Node.Address), Port: s.Port,
-		Native: s.ConnectNative, Transparent: settingsOf(s).Mode == proxyconf.ModeTransparent, Status: catalog.Passing,
+		Native: s.ConnectNative, Transparent: settingsOf(s).Mode == proxydefaults.ModeTransparent, Status: catalog.Passing,
 	}
 	for _, c := range h.Checks {
 		if c.Status == catalog.Passing || p.Status != catalog.Passing && c.Status == catalog.Warning {

@@ -83,7 +83,7 @@ func (r *reader) caller(c *Call) ([]Step, error) {
 		grpc, err := r.grpc(c)
 		if grpc || err != nil {
 			return []Step{
-				{Check: CheckSource, OK: true, Text: c.From + " has no proxy, which only gRPC programs do not need", Command: shellwords.Command("connect grpc", c.From)},
+				{Check: CheckSource, OK: true, Text: c.From + " has no proxy, which only gRPC programs do not need", Command: shellquote.Command("connect grpc", c.From)},
 				{Check: CheckUpstream, OK: true, Text: "gRPC programs reach " + cmp.Or(c.Upstream, c.To) + " as xds:///" + cmp.Or(c.Upstream, c.To)},
 			}, err
 		}
@@ -100,13 +100,13 @@ func joins(c *Call, from *side) Step {
 	}
 	switch {
 	case !from.registered:
-		s.Text, s.Command = c.From+" is not registered", shellwords.Command("why", c.From)
+		s.Text, s.Command = c.From+" is not registered", shellquote.Command("why", c.From)
 	case len(from.proxies) == 0:
 		s.Text = c.From + " has no proxy: add connect { sidecar_service {} } to its registration"
 	default:
 		s.OK, s.Text = from.healthy > 0, count(from.healthy, len(from.proxies), noun, c.From)
 		if !s.OK {
-			s.Command = shellwords.Command("why", from.proxies[0].Service.Service)
+			s.Command = shellquote.Command("why", from.proxies[0].Service.Service)
 		}
 	}
 	return s
@@ -167,15 +167,15 @@ func allowed(c *Call, i *intention.Intention, native bool) Step {
 	case Deny:
 		verb = " denies the calls"
 		if named {
-			s.Command = shellwords.Command("intention create", c.From, c.To)
+			s.Command = shellquote.Command("intention create", c.From, c.To)
 			if i != nil && i.SourceName == c.From && i.DestinationName == c.To {
-				s.Command = shellwords.Command("intention create -replace", c.From, c.To)
+				s.Command = shellquote.Command("intention create -replace", c.From, c.To)
 			}
 		}
 	case Permissions:
 		verb = " decides about each request"
 		if named {
-			s.Command = shellwords.Command("intention check -path /", c.From, c.To)
+			s.Command = shellquote.Command("intention check -path /", c.From, c.To)
 		}
 	}
 	if i != nil && c.Result != Deny && i.ReadsRequests() {
@@ -208,7 +208,7 @@ func (r *reader) reached(c *Call) ([]Step, error) {
 		return nil, err
 	}
 	if plan.Problem != "" {
-		s.Text, s.Command = "the configuration entries contradict each other: "+plan.Problem, shellwords.Command("config chain", cmp.Or(c.Upstream, c.To))
+		s.Text, s.Command = "the configuration entries contradict each other: "+plan.Problem, shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
 		return []Step{s}, nil
 	}
 	to, err := r.side(c.To)
@@ -231,19 +231,19 @@ func (r *reader) reached(c *Call) ([]Step, error) {
 		s.OK, s.Text = true, count(healthy, instances, "instance", c.To)
 	case elsewhere != "":
 		s.OK, s.Text = true, "the instances of "+c.To+" in datacenter "+elsewhere+" are not checked here"
-		s.Command = shellwords.Command("why -datacenter="+shellwords.Quote(elsewhere), c.To)
+		s.Command = shellquote.Command("why -datacenter="+shellquote.Quote(elsewhere), c.To)
 	case !to.registered:
-		s.Text, s.Command = c.To+" is not registered", shellwords.Command("why", c.To)
+		s.Text, s.Command = c.To+" is not registered", shellquote.Command("why", c.To)
 	case len(to.endpoints) == 0:
 		s.Text = c.To + " has no proxy: add connect { sidecar_service {} } to its registration"
 	case instances == 0 && problem != "":
-		s.Text, s.Command = problem, shellwords.Command("config chain", cmp.Or(c.Upstream, c.To))
+		s.Text, s.Command = problem, shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
 	case instances == 0:
-		s.Text, s.Command = "configuration entries send the calls to other services", shellwords.Command("config chain", cmp.Or(c.Upstream, c.To))
+		s.Text, s.Command = "configuration entries send the calls to other services", shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
 	case proxy != "":
-		s.Text, s.Command = count(0, instances, "proxy", c.To), shellwords.Command("why", proxy)
+		s.Text, s.Command = count(0, instances, "proxy", c.To), shellquote.Command("why", proxy)
 	default:
-		s.Text, s.Command = count(0, instances, "instance", c.To), shellwords.Command("why", c.To)
+		s.Text, s.Command = count(0, instances, "instance", c.To), shellquote.Command("why", c.To)
 	}
 	return []Step{s}, nil
 }

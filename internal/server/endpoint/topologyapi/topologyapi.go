@@ -30,14 +30,14 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{d, c}
-	return edge.Edge{Routes: []httpapi.Route{
+	return endpoint.Edge{Routes: []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/ctl/topology", Where: httpapi.Server, Consistency: true, Handle: a.topology},
 	}}
 }

@@ -57,11 +57,11 @@ func (*server) Complete() bool                    { return true }
 func newServer(t *testing.T, auth authz.Resolver, c topologyapi.Config) *server {
 	t.Helper()
 	s := &server{t: t, db: storetest.Open(t, catalog.Module(), configentry.Module(), ca.Module(), virtualip.Module(), peering.Module())}
-	d := edge.Deps{
+	d := endpoint.Deps{
 		Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth, Logger: slog.New(slog.DiscardHandler),
 	}
 	var routes []httpapi.Route
-	for _, e := range []edge.Edge{
+	for _, e := range []endpoint.Edge{
 		catalogapi.New(d, catalogapi.Config{}), configentryapi.New(d, configentryapi.Config{Writer: configentryapi.NewWriter(d)}), topologyapi.New(d, c),
 	} {
 		routes = append(routes, e.Routes...)

@@ -40,14 +40,14 @@ type Config struct {
 }
 
 type api struct {
-	edge.Deps
+	endpoint.Deps
 	Config
 }
 
 // New returns the edge.
-func New(d edge.Deps, c Config) edge.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{d, c}
-	return edge.Edge{Module: txn.Module(), Routes: []httpapi.Route{{
+	return endpoint.Edge{Module: txn.Module(), Routes: []httpapi.Route{{
 		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.where, Handle: a.apply,
 		Permissions: authz.Permissions(authz.Read, authz.Key, authz.Service, authz.Node),
 		MaxBody:     int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",

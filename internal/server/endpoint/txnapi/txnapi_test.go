@@ -70,7 +70,7 @@ func newSite(t testing.TB, auth authz.Resolver) *site {
 	for _, id := range []string{"A", "B"} {
 		s.must(session.TypeCreate, &session.Creation{Session: session.Session{ID: id, Node: "s1", Behavior: session.Release, LockDelay: time.Second}})
 	}
-	e := txnapi.New(edge.Deps{Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth}, txnapi.Config{
+	e := txnapi.New(endpoint.Deps{Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth}, txnapi.Config{
 		MaxOps: 128, MaxBytes: 20_000, MaxValueBytes: 100,
 		Member: func(node string) (string, string, bool) { return "", map[string]string{"s1": "10.0.0.1"}[node], true },
 		Hint:   func(node string) { s.hinted += node },

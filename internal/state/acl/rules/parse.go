@@ -136,8 +136,8 @@ func Parse(text string) ([]Rule, error) {
 	case n > maxDepth:
 		return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: %d nested brackets exceed the limit of %d", n, maxDepth)
 	}
-	var report source.Report
-	v, ok := source.File{Name: "rules", Format: "hcl", Data: []byte(text)}.Parse(&report)
+	var report hclfile.Report
+	v, ok := hclfile.File{Name: "rules", Format: "hcl", Data: []byte(text)}.Parse(&report)
 	if !ok {
 		for _, p := range report.Problems {
 			return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: At %d:%d: %s", p.Where.Line, p.Where.Col, p.What)
@@ -145,7 +145,7 @@ func Parse(text string) ([]Rule, error) {
 		return nil, nil // an empty text
 	}
 	var p parser
-	root, ok := v.Data.(source.Object)
+	root, ok := v.Data.(hclfile.Object)
 	if !ok {
 		return nil, p.fail(v.At, "the rules are %s, not an object", v.Describe())
 	}
@@ -159,17 +159,17 @@ func Parse(text string) ([]Rule, error) {
 
 type parser struct{ rules []Rule }
 
-func (*parser) fail(at source.Origin, format string, args ...any) error {
+func (*parser) fail(at hclfile.Origin, format string, args ...any) error {
 	return failure.Newf(failure.Invalid, "Failed to parse ACL rules: At %d:%d: %s", at.Line, at.Col, fmt.Sprintf(format, args...))
 }
 
 // invalid returns the error for a value that a rule cannot have. Its first words are those of Consul.
-func (*parser) invalid(what string, at source.Origin, format string, args ...any) error {
+func (*parser) invalid(what string, at hclfile.Origin, format string, args ...any) error {
 	return failure.Newf(failure.Invalid, "Invalid %s policy: at %d:%d: %s", what, at.Line, at.Col, fmt.Sprintf(format, args...))
 }
 
 // resource reads one member of the top level: a resource with its level, or with rules for names.
-func (p *parser) resource(m source.Member) error {
+func (p *parser) resource(m hclfile.Member) error {
 	word := strings.ToLower(m.Key)
 	if slices.Contains(foreign, word) {
 		return nil
@@ -178,7 +178,7 @@ func (p *parser) resource(m source.Member) error {
 	r := Rule{Resource: authz.Resource(name), Prefix: prefix}
 	hasNames, known := named[r.Resource]
 	if !known || prefix && !hasNames {
-		return p.fail(m.KeyAt, "there is no resource %q%s", m.Key, similar.Suggest(word, words()))
+		return p.fail(m.KeyAt, "there is no resource %q%s", m.Key, suggest.Suggest(word, words()))
 	}
 	if hasNames {
 		return p.names(r, m.Value)
@@ -195,8 +195,8 @@ func (p *parser) resource(m source.Member) error {
 
 // names reads the rules for a resource with names. They are in objects or lists of objects, whose members
 // are the names.
-func (p *parser) names(r Rule, v source.Value) error {
-	if list, ok := v.Data.([]source.Value); ok {
+func (p *parser) names(r Rule, v hclfile.Value) error {
+	if list, ok := v.Data.([]hclfile.Value); ok {
 		for _, x := range list {
 			if err := p.names(r, x); err != nil {
 				return err
@@ -204,7 +204,7 @@ func (p *parser) names(r Rule, v source.Value) error {
 		}
 		return nil
 	}
-	o, ok := v.Data.(source.Object)
+	o, ok := v.Data.(hclfile.Object)
 	if !ok {
 		return p.fail(v.At, `%s needs a name: write %s "NAME" { policy = "read" }`, r.Resource, r.Resource)
 	}
@@ -221,14 +221,14 @@ func (p *parser) names(r Rule, v source.Value) error {
 }
 
 // rule reads the members of a rule for a name. at is the position of the name.
-func (p *parser) rule(r Rule, v source.Value, at source.Origin) error {
-	bodies, ok := v.Data.([]source.Value)
+func (p *parser) rule(r Rule, v hclfile.Value, at hclfile.Origin) error {
+	bodies, ok := v.Data.([]hclfile.Value)
 	if !ok {
-		bodies = []source.Value{v}
+		bodies = []hclfile.Value{v}
 	}
 	for _, body := range bodies {
 		r.Level, r.Intentions = 0, 0
-		o, ok := body.Data.(source.Object)
+		o, ok := body.Data.(hclfile.Object)
 		if !ok {
 			return p.invalid(string(r.Resource), body.At, "the rule for %q is %s, not an object", r.Name, body.Describe())
 		}
@@ -241,10 +241,10 @@ func (p *parser) rule(r Rule, v source.Value, at source.Origin) error {
 				r.Intentions, _, err = p.level("service intentions", m.Value, Rule{})
 			case word == "sentinel": // of another edition
 			default:
-				if _, nested := m.Value.Data.(source.Object); nested || isBlocks(m.Value) {
+				if _, nested := m.Value.Data.(hclfile.Object); nested || isBlocks(m.Value) {
 					return p.invalid(string(r.Resource), m.KeyAt, "the rule has a second name, %q", m.Key)
 				}
-				return p.invalid(string(r.Resource), m.KeyAt, "the rule for %q has the unknown member %q%s", r.Name, m.Key, similar.Suggest(word, []string{"policy", "intentions"}))
+				return p.invalid(string(r.Resource), m.KeyAt, "the rule for %q has the unknown member %q%s", r.Name, m.Key, suggest.Suggest(word, []string{"policy", "intentions"}))
 			}
 			if err != nil {
 				return err
@@ -258,13 +258,13 @@ func (p *parser) rule(r Rule, v source.Value, at source.Origin) error {
 	return nil
 }
 
-func isBlocks(v source.Value) bool {
-	_, list := v.Data.([]source.Value)
+func isBlocks(v hclfile.Value) bool {
+	_, list := v.Data.([]hclfile.Value)
 	return list
 }
 
 // level reads the name of a level that rules like r can have. what names the rule in errors.
-func (p *parser) level(what string, v source.Value, r Rule) (Level, source.Origin, error) {
+func (p *parser) level(what string, v hclfile.Value, r Rule) (Level, hclfile.Origin, error) {
 	text, ok := v.Data.(string)
 	l := levels[text]
 	if !ok || l == 0 || l == List && r.Resource != authz.Key {

@@ -32,7 +32,7 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	c := loadgen.DefaultConfig()
+	c := bench.DefaultConfig()
 	c.Log = os.Stderr
 	fs := flag.NewFlagSet("bench", flag.ExitOnError)
 	clients := fs.String("clients", "1,16,64,256", "numbers of clients in the scenario kv, separated by commas; health and dns use them if they are fewer than three")
@@ -51,7 +51,7 @@ func run(ctx context.Context, args []string) error {
 	jsonFile := fs.String("json", "", "also write the measurements to this file, as JSON")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: bench [flags] [scenario...]\n\nscenarios:")
-		for _, s := range loadgen.Scenarios() {
+		for _, s := range bench.Scenarios() {
 			fmt.Fprintf(fs.Output(), "  %-10s %s\n", s.Name, s.What)
 		}
 		fmt.Fprintln(fs.Output(), "\nflags:")
@@ -113,11 +113,11 @@ func writeTable(programs []compare.Program, results []compare.Result) error {
 	if len(programs) > 1 {
 		return compare.WriteTable(os.Stdout, programs, results)
 	}
-	var rows []loadgen.Measurement
+	var rows []bench.Measurement
 	for _, r := range results {
 		rows = append(rows, r.Measurement)
 	}
-	return loadgen.WriteTable(os.Stdout, rows)
+	return bench.WriteTable(os.Stdout, rows)
 }
 
 // writeJSON writes the results to a file, unless its name is empty.
@@ -134,14 +134,14 @@ func writeJSON(name string, results []compare.Result) error {
 
 // choose returns the named scenarios. Without names, or for "all", it returns all scenarios
 // except the optional ones.
-func choose(names []string) ([]loadgen.Scenario, error) {
-	all := loadgen.Scenarios()
+func choose(names []string) ([]bench.Scenario, error) {
+	all := bench.Scenarios()
 	if len(names) == 0 || slices.Equal(names, []string{"all"}) {
-		return slices.DeleteFunc(all, func(s loadgen.Scenario) bool { return s.Optional }), nil
+		return slices.DeleteFunc(all, func(s bench.Scenario) bool { return s.Optional }), nil
 	}
-	var out []loadgen.Scenario
+	var out []bench.Scenario
 	for _, name := range names {
-		i := slices.IndexFunc(all, func(s loadgen.Scenario) bool { return s.Name == name })
+		i := slices.IndexFunc(all, func(s bench.Scenario) bool { return s.Name == name })
 		if i < 0 {
 			return nil, fmt.Errorf("unknown scenario %q; -h lists the scenarios", name)
 		}

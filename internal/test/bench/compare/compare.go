@@ -20,7 +20,7 @@ import (
 type Program struct {
 	Name string // the title of its column
 	Path string
-	Kind loadgen.Kind
+	Kind bench.Kind
 }
 
 // ParsePeers reads a list such as "consul=/usr/bin/consul etcd=etcd before=old/ctl". A name that begins with "consul" or
@@ -42,9 +42,9 @@ func ParsePeers(list string) ([]Program, error) {
 		p := Program{Name: name, Path: path}
 		switch name := strings.ToLower(name); {
 		case strings.HasPrefix(name, "consul"):
-			p.Kind = loadgen.Consul
+			p.Kind = bench.Consul
 		case strings.HasPrefix(name, "etcd"):
-			p.Kind = loadgen.Etcd
+			p.Kind = bench.Etcd
 		}
 		peers = append(peers, p)
 	}
@@ -53,14 +53,14 @@ func ParsePeers(list string) ([]Program, error) {
 
 // Result is one measurement of one program.
 type Result struct {
-	loadgen.Measurement
+	bench.Measurement
 	Program string `json:"program"`
 	Round   int    `json:"round"` // from 0
 }
 
 // Run runs each scenario the given number of times with each program that can run it. It continues after a scenario has failed,
 // and returns all results together with all errors. It stops when ctx ends.
-func Run(ctx context.Context, c loadgen.Config, programs []Program, scenarios []loadgen.Scenario, rounds int) ([]Result, error) {
+func Run(ctx context.Context, c bench.Config, programs []Program, scenarios []bench.Scenario, rounds int) ([]Result, error) {
 	var results []Result
 	var failures error
 	for _, s := range scenarios {
@@ -88,7 +88,7 @@ func Run(ctx context.Context, c loadgen.Config, programs []Program, scenarios []
 }
 
 // runOnce runs a scenario and deletes its data.
-func runOnce(ctx context.Context, c loadgen.Config, p Program, s loadgen.Scenario) (rows []loadgen.Measurement, err error) {
+func runOnce(ctx context.Context, c bench.Config, p Program, s bench.Scenario) (rows []bench.Measurement, err error) {
 	if c.Dir, err = os.MkdirTemp(c.Dir, ""); err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func TestParsePeers(t *testing.T) {
 	}{
 		{name: "no peers", list: " "},
 		{name: "the name decides the kind", list: "Consul1.16=P etcd=P before=P", want: []Program{
-			{"Consul1.16", program, loadgen.Consul}, {"etcd", program, loadgen.Etcd}, {"before", program, loadgen.Ctl},
+			{"Consul1.16", program, bench.Consul}, {"etcd", program, bench.Etcd}, {"before", program, bench.Ctl},
 		}},
 		{name: "a program without a name", list: "P", wantErr: "is not NAME=PROGRAM"},
 		{name: "commas", list: "a=P,b=P", wantErr: "separate them by spaces"},
@@ -51,18 +51,18 @@ func TestParsePeers(t *testing.T) {
 func TestProgramsTakeTurns(t *testing.T) {
 	t.Parallel()
 	var order []string
-	run := func(_ context.Context, c loadgen.Config) ([]loadgen.Measurement, error) {
+	run := func(_ context.Context, c bench.Config) ([]bench.Measurement, error) {
 		order = append(order, c.Binary)
 		if len(order) == 2 {
 			return nil, errors.New("no leader")
 		}
-		return []loadgen.Measurement{{}}, nil
+		return []bench.Measurement{{}}, nil
 	}
-	c := loadgen.DefaultConfig()
+	c := bench.DefaultConfig()
 	c.Dir = t.TempDir()
 	results, err := Run(t.Context(), c,
-		[]Program{{"ctl", "a", loadgen.Ctl}, {"consul", "b", loadgen.Consul}, {"etcd", "c", loadgen.Etcd}},
-		[]loadgen.Scenario{{Name: "kv", Peers: loadgen.Etcd, Run: run}, {Name: "dns", Peers: loadgen.Consul, Run: run}}, 2)
+		[]Program{{"ctl", "a", bench.Ctl}, {"consul", "b", bench.Consul}, {"etcd", "c", bench.Etcd}},
+		[]bench.Scenario{{Name: "kv", Peers: bench.Etcd, Run: run}, {Name: "dns", Peers: bench.Consul, Run: run}}, 2)
 	if got, want := strings.Join(order, ""), "abcbca"+"abba"; got != want {
 		t.Errorf("order of the programs = %s, want %s", got, want)
 	}
@@ -74,7 +74,7 @@ func TestProgramsTakeTurns(t *testing.T) {
 func TestWriteTable(t *testing.T) {
 	t.Parallel()
 	put := func(program string, round int, rate float64) Result {
-		return Result{loadgen.Measurement{Scenario: "kv", Case: "put", Clients: 64, Rate: rate, Ops: 1, CPU: time.Millisecond}, program, round}
+		return Result{bench.Measurement{Scenario: "kv", Case: "put", Clients: 64, Rate: rate, Ops: 1, CPU: time.Millisecond}, program, round}
 	}
 	failed := put("etcd", 2, 1000)
 	failed.Errors, failed.Problem = 2, "timeout"
@@ -82,8 +82,8 @@ func TestWriteTable(t *testing.T) {
 	err := WriteTable(&out, []Program{{Name: "ctl"}, {Name: "etcd"}}, []Result{
 		// The ratio of the medians would be 3.
 		put("ctl", 0, 2000), put("etcd", 0, 1000), put("ctl", 1, 8000), put("etcd", 1, 4000), put("ctl", 2, 3000), failed,
-		{loadgen.Measurement{Scenario: "kv", Case: "get", Clients: 1}, "ctl", 0},
-		{loadgen.Measurement{Scenario: "memory", Case: "dev agent", Bytes: 30 << 20}, "ctl", 0},
+		{bench.Measurement{Scenario: "kv", Case: "get", Clients: 1}, "ctl", 0},
+		{bench.Measurement{Scenario: "memory", Case: "dev agent", Bytes: 30 << 20}, "ctl", 0},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ type figure struct {
 }
 
 // figures returns the numbers of a measurement that are worth a comparison.
-func figures(m loadgen.Measurement) []figure {
+func figures(m bench.Measurement) []figure {
 	millis := func(d time.Duration) float64 { return d.Seconds() * 1e3 }
 	switch cpu := (figure{"µs CPU", m.CPU.Seconds() * 1e6}); {
 	case m.Clients > 0 && m.Ops == 0:
@@ -73,7 +73,7 @@ func WriteTable(w io.Writer, programs []Program, results []Result) error {
 			problems = append(problems, fmt.Sprintf("\n%s, %s: %d errors, such as: %s\n", r.Program, work, r.Errors, r.Problem))
 		}
 		if r.Clients > 0 && r.Ops == 0 {
-			problems = append(problems, fmt.Sprintf("\n%s, %s: %s\n", r.Program, work, loadgen.NothingMeasured))
+			problems = append(problems, fmt.Sprintf("\n%s, %s: %s\n", r.Program, work, bench.NothingMeasured))
 		}
 		for _, f := range figures(r.Measurement) {
 			at := row{r.Scenario, work, f.unit}

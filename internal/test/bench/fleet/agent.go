@@ -1,4 +1,4 @@
-package fleetbench
+package fleet
 
 import (
 	"context"
@@ -33,7 +33,7 @@ type agent struct {
 	state    *local.State
 	pool     *rpc.Pool
 	forward  *forward.Forwarder
-	api      *selfapi.Client
+	api      *client.Client
 	nodes    func() int // number of members of the cluster
 	watched  []string
 	// heard is the index of the last answer about the announced service.
@@ -118,7 +118,7 @@ func newAgent(node local.Node, cluster string, f *fleet, watched []string, defau
 	if err != nil {
 		return nil, err
 	}
-	a.api = selfapi.New(selfapi.InProcess(mux.Do))
+	a.api = client.New(client.InProcess(mux.Do))
 	a.state = local.New(local.Config{Node: node}, checks.New(checks.Config{}))
 	service, err := local.ParseService(fmt.Appendf(nil, `{"Name":%q,"Port":8080,"Check":{"TTL":"24h","Status":"passing"}}`, watched[0]))
 	if err == nil {
@@ -161,11 +161,11 @@ const announced = "announced"
 func (a *agent) watch(ctx context.Context, name string) {
 	ctx = httpapi.Patient(ctx)
 	ask := func(ctx context.Context, index uint64) (at, next uint64, err error) {
-		o := selfapi.Options{Stale: true, Index: index, Wait: a.defaults.MaxQueryTime}
+		o := client.Options{Stale: true, Index: index, Wait: a.defaults.MaxQueryTime}
 		answer, err := a.api.Get(ctx, "/v1/health/service/"+url.PathEscape(name), o, nil)
 		return answer.Index, answer.Index, err
 	}
-	for at, err := range selfapi.Watch(ctx, 0, backoff.New(time.Second, 30*time.Second), ask) {
+	for at, err := range client.Watch(ctx, 0, backoff.New(time.Second, 30*time.Second), ask) {
 		if err == nil && name == announced {
 			a.heard.Store(at)
 		}

@@ -1,4 +1,4 @@
-// Package fleetbench measures what the agents of a large cluster cost its servers: connections, messages, bytes, processor
+// Package fleet measures what the agents of a large cluster cost its servers: connections, messages, bytes, processor
 // time and memory, while nothing changes, after the leader was killed, and after all servers were killed.
 //
 // The servers are processes. The agents run in this process, with the real code for anti-entropy, coordinates, blocking
@@ -8,4 +8,4 @@
 // replaced by as many copies from the new one.
 //
 // The page docs/explanation/large-clusters.md compares the results with a calculation.
-package fleetbench
+package fleet

@@ -1,4 +1,4 @@
-package fleetbench
+package fleet
 
 import (
 	"bytes"
@@ -73,7 +73,7 @@ type fleet struct {
 	alloc   agentproc.Allocator
 	addrs   []string     // free addresses for agents
 	total   atomic.Int64 // members of the cluster
-	changes signal.Value[uint64]
+	changes watchable.Value[uint64]
 	changed int // number of changes of the announced service
 
 	mu    sync.RWMutex
@@ -88,7 +88,7 @@ func (f *fleet) Members() []gossip.Member {
 }
 
 // Changes implements routing.Source.
-func (f *fleet) Changes() *signal.Value[uint64] { return &f.changes }
+func (f *fleet) Changes() *watchable.Value[uint64] { return &f.changes }
 
 // Run performs the measurement and prints the results.
 func Run(ctx context.Context, c Config) error {

@@ -1,9 +1,9 @@
-// Package meshbench measures the configuration of many proxies by one agent: the time from a changed instance until the proxies
+// Package mesh measures the configuration of many proxies by one agent: the time from a changed instance until the proxies
 // that call its service know it, and the memory and processor time of the agent.
 //
 // It starts a server as a process, and receives configurations like Envoy (with the delta variant of xDS) and like the built-in
 // proxy. Most proxies call few services; of 50, one has all as upstreams, and another one is transparent. [Run] fails if a proxy receives something that it does not need.
-package meshbench
+package mesh
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package meshbench
+package mesh
 
 import (
 	"bytes"
@@ -150,7 +150,7 @@ func (p *proxy) complete() bool {
 
 // watch receives the configuration like the built-in proxy.
 func (p *proxy) watch(ctx context.Context) error {
-	w := proxycfg.New(proxycfg.Config{API: selfapi.New(p.of), ID: p.id, Token: p.token, Connections: true})
+	w := proxycfg.New(proxycfg.Config{API: client.New(p.of), ID: p.id, Token: p.token, Connections: true})
 	ended := make(chan error)
 	go func() { ended <- w.Run(ctx) }()
 	var last *proxycfg.Snapshot
@@ -195,7 +195,7 @@ func (p *proxy) snapshot(s, last *proxycfg.Snapshot) {
 	}
 }
 
-// Do implements selfapi.Transport.
+// Do implements client.Transport.
 func (m *mesh) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+m.agent.Spec.HTTPAddr()+path+"?"+query.Encode(), bytes.NewReader(body))
 	if err != nil {

@@ -22,7 +22,7 @@ const domain = "11111111-2222-3333-4444-555555555555.consul"
 
 // createCertificates writes the roots, and a certificate with its key for each proxy.
 func createCertificates(dir string) error {
-	a, err := issue.NewAuthority(issue.AuthorityOptions{Domain: domain, Life: 24 * time.Hour})
+	a, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: domain, Life: 24 * time.Hour})
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func runProxy(ctx context.Context, host, role, dir string) error {
 			}}}},
 		}}
 	}
-	var state signal.Value[proxycfg.State]
+	var state watchable.Value[proxycfg.State]
 	state.Set(proxycfg.State{Snapshot: s})
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	return proxy.New(proxy.Config{State: &state, Logger: log.With("role", role)}).Run(ctx)

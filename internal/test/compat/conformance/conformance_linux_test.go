@@ -118,11 +118,11 @@ func (s suite) work() string { return filepath.Join(s.dir, "work") }
 // certify creates the files that tests of TLS read in ../test.
 func (s suite) certify(t *testing.T) {
 	t.Helper()
-	ca, err := issue.NewAuthority(issue.AuthorityOptions{Life: time.Hour})
+	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: time.Hour})
 	must(t, err)
 	files := map[string][]byte{"rootca.crt": ca.CertPEM}
-	for _, role := range []issue.Role{issue.Server, issue.Client} {
-		files[string(role)+".crt"], files[string(role)+".key"], err = ca.Issue(issue.Options{
+	for _, role := range []certgen.Role{certgen.Server, certgen.Client} {
+		files[string(role)+".crt"], files[string(role)+".key"], err = ca.Issue(certgen.Options{
 			Role: role, Datacenter: "dc1", Domain: "consul", DNSNames: []string{"consul.test"}, Life: time.Hour})
 		must(t, err)
 	}

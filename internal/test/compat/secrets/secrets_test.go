@@ -68,7 +68,7 @@ func start(t *testing.T) *cluster {
 	if _, err := rand.Read(gossip); err != nil {
 		t.Fatal(err)
 	}
-	ca, err := issue.NewAuthority(issue.AuthorityOptions{Domain: "consul", Life: 10 * 365 * 24 * time.Hour})
+	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "consul", Life: 10 * 365 * 24 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -335,12 +335,12 @@ func (a *rpcAttacker) keepStreamsOpen() {
 // useOlderCertificate has a certificate as `ctl init` created them before they identified a node, and then a renewed one.
 func (a *rpcAttacker) useOlderCertificate() {
 	certPEM, keyPEM := a.readFile(filepath.Join(a.dir, "authority.pem")), a.readFile(filepath.Join(a.dir, "secret", "authority-key.pem"))
-	ca, err := issue.LoadAuthority("CA", []byte(certPEM), "key", []byte(keyPEM))
+	ca, err := certgen.LoadAuthority("CA", []byte(certPEM), "key", []byte(keyPEM))
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	cert, key, err := ca.Issue(issue.Options{
-		Role:       issue.Client,
+	cert, key, err := ca.Issue(certgen.Options{
+		Role:       certgen.Client,
 		Datacenter: "dc1",
 		Domain:     "consul",
 		DNSNames:   []string{attackerNode},

@@ -263,9 +263,9 @@ func (p *contexts) Do(env *page.Env, a ui.Action) page.Effect {
 		case a == ui.CopyValue:
 			return page.Effect{Copy: x.name(), What: "name"}
 		case a == ui.CopyCtl && x.context != nil:
-			return page.Effect{Copy: "ctl dash --context=" + shellwords.Quote(x.context.Name), What: "command"}
+			return page.Effect{Copy: "ctl dash --context=" + shellquote.Quote(x.context.Name), What: "command"}
 		case a == ui.CopyCtl:
-			return page.Effect{Copy: "ctl dash --datacenter=" + shellwords.Quote(x.datacenter), What: "command"}
+			return page.Effect{Copy: "ctl dash --datacenter=" + shellquote.Quote(x.datacenter), What: "command"}
 		case a != ui.Open:
 			return page.Effect{}
 		case x.current:
@@ -398,7 +398,7 @@ func (p *failing) Do(env *page.Env, a ui.Action) page.Effect {
 		case a == ui.CopyValue:
 			return page.Effect{Copy: c.Output, What: "output of " + cmp.Or(c.Name, c.ID)}
 		case a == ui.CopyCtl:
-			return page.Effect{Copy: "ctl dash --context=" + shellwords.Quote(c.context) + " " + shellwords.Quote(path), What: "command"}
+			return page.Effect{Copy: "ctl dash --context=" + shellquote.Quote(c.context) + " " + shellquote.Quote(path), What: "command"}
 		case a != ui.Open:
 			return page.Effect{}
 		case c.current:

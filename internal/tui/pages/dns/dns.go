@@ -139,7 +139,7 @@ func (p *lookup) Versions(*source.State) (v [4]uint64) { return v }
 func (p *lookup) Update(*page.Env)                     {}
 func (p *lookup) Ready(*source.State) bool             { return !p.waiting }
 func (p *lookup) Command() string {
-	return strings.TrimSpace("dig @127.0.0.1 -p 8600 " + shellwords.Quote(cmp.Or(p.question.Name, "web.service.consul")) + " " + p.question.Type)
+	return strings.TrimSpace("dig @127.0.0.1 -p 8600 " + shellquote.Quote(cmp.Or(p.question.Name, "web.service.consul")) + " " + p.question.Type)
 }
 
 func (p *lookup) Data(*page.Env) any {

@@ -184,5 +184,5 @@ func confirmImport(env *page.Env, file string, keys []exported, read [][]source.
 		blast = append(blast, format.Plural(n, "key")+" with the same value already")
 	}
 	return page.Confirm(env, "Import", objects, blast, source.WriteKeys{What: "import " + file, Done: format.Plural(len(steps), "key") + " written from " + file,
-		Line: shellwords.Command("kv import", "@"+file), Steps: steps})
+		Line: shellquote.Command("kv import", "@"+file), Steps: steps})
 }

@@ -10,11 +10,11 @@ import (
 
 // call is the result for calls from one service to another.
 type call struct {
-	// From and To are services; source.AllServices stands for those that no other call of the list names.
+	// From and To are services; hclfile.AllServices stands for those that no other call of the list names.
 	From, To string
 	// Peer is the cluster of From, or "" for this one.
 	Peer string `json:",omitempty"`
-	// Result is source.Allow, source.Deny, or "" if permissions decide about each HTTP request, or if it is unknown.
+	// Result is hclfile.Allow, hclfile.Deny, or "" if permissions decide about each HTTP request, or if it is unknown.
 	Result string
 	// Intention is the one that decides, or nil if the default of the cluster does.
 	Intention *source.MeshObject `json:",omitempty"`

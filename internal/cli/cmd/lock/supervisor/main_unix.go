@@ -29,7 +29,7 @@ func Main(args []string) int {
 	socket := os.NewFile(uintptr(fd), "caller")
 	reports := json.NewEncoder(socket)
 	// A service manager signals every process of a unit, but this one must outlive the program. The program would inherit
-	// signal.Ignore.
+	// watchable.Ignore.
 	Notify(make(chan os.Signal, 1))
 	result := supervise(args[2:], args[1] == "true", readOrders(socket), func(pid int) {
 		_ = reports.Encode(report{PID: pid}) // fails if the caller has ended, which closes the orders

@@ -123,7 +123,7 @@ func ValidateRule(m *acl.AuthMethod, r *acl.BindingRule) error {
 	if r.BindVars != nil && r.BindType != bindTemplate {
 		return errors.New("BindVars can only be set with the BindType templated-policy")
 	}
-	if _, err := expr.Compile[Identity](r.Selector); err != nil {
+	if _, err := filter.Compile[Identity](r.Selector); err != nil {
 		return fmt.Errorf("invalid Selector: %w", err)
 	}
 	texts := []string{r.BindName}
@@ -158,7 +158,7 @@ func (i *Identity) Grants(bindings []*acl.BindingRule, datacenter string) (g acl
 		return variable().ReplaceAllStringFunc(text, func(v string) string { return values[v[2:len(v)-1]] })
 	}
 	for _, r := range bindings {
-		selects, err := expr.Compile[Identity](r.Selector)
+		selects, err := filter.Compile[Identity](r.Selector)
 		if err != nil {
 			return g, err
 		}

@@ -23,7 +23,7 @@ func main() {
 }
 
 func run() error {
-	c := fleetbench.Config{Out: os.Stdout}
+	c := fleet.Config{Out: os.Stdout}
 	flag.StringVar(&c.Binary, "ctl", "", "path of the ctl program (default: built from this module)")
 	agents := flag.String("agents", "100,1000,5000", "numbers of client agents to measure, in ascending order: the cluster grows")
 	flag.IntVar(&c.Watches, "watches", 3, "number of services that each agent watches, besides its own and one that all watch")
@@ -54,5 +54,5 @@ func run() error {
 			return err
 		}
 	}
-	return fleetbench.Run(ctx, c)
+	return fleet.Run(ctx, c)
 }

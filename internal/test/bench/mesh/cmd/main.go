@@ -20,7 +20,7 @@ func main() {
 }
 
 func run() error {
-	c := meshbench.Config{Out: os.Stdout}
+	c := mesh.Config{Out: os.Stdout}
 	flag.StringVar(&c.Binary, "ctl", "", "path of the ctl program (default: built from this module)")
 	flag.IntVar(&c.Services, "services", 5000, "number of services with 3 instances each")
 	flag.IntVar(&c.Proxies, "proxies", 100, "number of proxies")
@@ -45,5 +45,5 @@ func run() error {
 			return err
 		}
 	}
-	return meshbench.Run(ctx, c)
+	return mesh.Run(ctx, c)
 }

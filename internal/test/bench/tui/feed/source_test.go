@@ -1,4 +1,4 @@
-package watchbench
+package feed
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package watchbench
+package feed
 
 import (
 	"errors"

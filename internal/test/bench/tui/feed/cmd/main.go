@@ -31,7 +31,7 @@ func run() error {
 	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	if *watch != "" {
-		return watchbench.Watch(ctx, *watch, *noStream, os.Stdin, os.Stdout)
+		return feed.Watch(ctx, *watch, *noStream, os.Stdin, os.Stdout)
 	}
 	dir, err := os.MkdirTemp("", "ctl-watchbench-")
 	if err != nil {
@@ -47,7 +47,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	return watchbench.Run(ctx, watchbench.Config{
+	return feed.Run(ctx, feed.Config{
 		Binary: *binary, Self: self, Dir: dir, Services: *services, Samples: *samples, Rate: *rate, Duration: *duration, Out: os.Stdout,
 	})
 }
