@@ -24,7 +24,7 @@ import (
 // proxyPorts are the ports from which Envoy proxies get their configuration. Other clusters use the one with TLS, too.
 type proxyPorts struct {
 	plain  []net.Listener
-	shared []*alpn.Port
+	shared []*alpn.ALPNMux
 	// updates limits how many configurations are prepared per second.
 	updates *rate.Limiter
 }
@@ -34,12 +34,12 @@ func newProxyPorts(rt *config.Runtime, plain, secure []net.Listener) (p *proxyPo
 	p = &proxyPorts{plain: plain, updates: rate.NewLimiter(0, 0)}
 	p.limit(rt)
 	for _, ln := range secure {
-		port := alpn.New(ln, peerlink.Protocol)
+		port := alpn.NewALPNMux(ln, peerlink.Protocol)
 		p.shared = append(p.shared, port)
 		if rt.Server && rt.Peering.Enabled {
-			peers = append(peers, port.Named())
+			peers = append(peers, port.Matched())
 		} else {
-			_ = port.Named().Close() // refuses them
+			_ = port.Matched().Close() // refuses them
 		}
 	}
 	return p, peers
@@ -66,9 +66,9 @@ func (p *proxyPorts) configure(rt *config.Runtime, api client.Transport, certifi
 	var secure []net.Listener
 	for _, port := range p.shared {
 		if rt.HasGRPCCertificate() {
-			secure = append(secure, port.Others())
+			secure = append(secure, port.Unmatched())
 		} else {
-			_ = port.Others().Close() // refuses them
+			_ = port.Unmatched().Close() // refuses them
 		}
 	}
 	if len(p.plain)+len(secure) == 0 {

@@ -68,7 +68,7 @@ const dnsPort = 53
 func (r *resolver) recursors() {
 	const key = "recursors"
 	for _, t := range r.c.Recursors {
-		text, err := netaddr.Expand(r.host, t)
+		text, err := netaddr.ExpandTemplate(r.host, t)
 		if err != nil {
 			r.fail([]string{key}, "correct the template", "%s", err.Error())
 			continue

@@ -172,7 +172,7 @@ func (r *Runner) httpProbe(d *Definition) probe {
 		setHeader(req, d.Header)
 		resp, err := client().Do(req)
 		if err != nil {
-			return Critical, d.errorText(ctx, err), netaddr.Refused(err)
+			return Critical, d.errorText(ctx, err), netaddr.IsConnRefused(err)
 		}
 		defer resp.Body.Close()
 		seen := subprocess.NewTail(limit)

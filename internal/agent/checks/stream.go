@@ -31,7 +31,7 @@ func (r *Runner) grpcProbe(d *Definition) probe {
 		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(transport), grpc.WithUserAgent("Consul Health Check"),
 			grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 				c, err := r.dialer.DialContext(ctx, "tcp", addr)
-				noListener.Store(netaddr.Refused(err))
+				noListener.Store(netaddr.IsConnRefused(err))
 				return c, err
 			}))
 		if err != nil {

@@ -102,7 +102,7 @@ func (f *failover) processEnded(ctx context.Context, id raft.ServerID, addr raft
 			_ = c.Close() // it was only a test
 		case !connectionLost(err):
 			// If another server has the address, the leader's process has ended as well.
-			return netaddr.Refused(err) || failure.Is(err, failure.Conflict)
+			return netaddr.IsConnRefused(err) || failure.Is(err, failure.Conflict)
 		}
 		if !backoff.Pause(ctx, dialAgain) || f.raft.LastContact().After(asked) {
 			return false

@@ -142,7 +142,7 @@ type RetryJoin struct {
 // NewRetryJoin returns an Invalid error if an address has a wrong form.
 func NewRetryJoin(pool *Pool, cfg RetryJoinConfig) (*RetryJoin, error) {
 	for _, a := range cfg.Addresses {
-		if _, _, err := netaddr.HostPort(strings.TrimSpace(a), DefaultLANPort); err != nil {
+		if _, _, err := netaddr.SplitHostPort(strings.TrimSpace(a), DefaultLANPort); err != nil {
 			return nil, failure.Newf(failure.Invalid, "retry_join: %w", err)
 		}
 	}

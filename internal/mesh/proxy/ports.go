@@ -105,7 +105,7 @@ func (p *ports) keepOpen(ctx context.Context, a address, s server) {
 // listen opens a listener.
 func (a address) listen() (net.Listener, error) {
 	if a.network == "unix" {
-		l, err := unixsocket.Listen(a.text)
+		l, err := unixsocket.ListenUnix(a.text)
 		if err == nil && a.mode != 0 {
 			if err = os.Chmod(a.text, a.mode); err != nil {
 				_ = l.Close()
@@ -115,7 +115,7 @@ func (a address) listen() (net.Listener, error) {
 	}
 	l, err := net.Listen(a.network, a.text)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("the address is in use by another process%s", portowner.Find(a.network, a.text))
+		return nil, fmt.Errorf("the address is in use by another process%s", portowner.PortOwner(a.network, a.text))
 	}
 	return l, err
 }

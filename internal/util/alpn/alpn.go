@@ -23,29 +23,29 @@ const (
 	maxSilent = 512 // connections that have not announced a protocol yet; a further one replaces the oldest
 )
 
-// Port divides the connections of a listener. Create it with New and start it with Run.
-type Port struct {
+// ALPNMux divides the connections of a listener. Create it with New and start it with Run.
+type ALPNMux struct {
 	ln     net.Listener
-	named  *listener
-	others *listener
+	named  *muxListener
+	others *muxListener
 	name   string
 }
 
-// New returns a Port that distinguishes the connections of clients that announce the protocol name from all others.
-func New(ln net.Listener, name string) *Port {
-	create := func() *listener {
-		return &listener{address: ln.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
+// NewALPNMux returns a Port that distinguishes the connections of clients that announce the protocol name from all others.
+func NewALPNMux(ln net.Listener, name string) *ALPNMux {
+	create := func() *muxListener {
+		return &muxListener{address: ln.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
 	}
-	return &Port{ln: ln, name: name, named: create(), others: create()}
+	return &ALPNMux{ln: ln, name: name, named: create(), others: create()}
 }
 
-// Named returns the listener for the protocol, and Others the one for all other connections. Closing one of them refuses its
+// Matched returns the listener for the protocol, and Others the one for all other connections. Closing one of them refuses its
 // connections; it does not close the port.
-func (p *Port) Named() net.Listener  { return p.named }
-func (p *Port) Others() net.Listener { return p.others }
+func (p *ALPNMux) Matched() net.Listener   { return p.named }
+func (p *ALPNMux) Unmatched() net.Listener { return p.others }
 
 // Run accepts connections until ctx ends. Then it closes the port and both listeners.
-func (p *Port) Run(ctx context.Context, ready func()) error {
+func (p *ALPNMux) Run(ctx context.Context, ready func()) error {
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	defer func() { _, _ = p.named.Close(), p.others.Close() }() // never fail
@@ -76,18 +76,18 @@ func (p *Port) Run(ctx context.Context, ready func()) error {
 		ctx, cancel := context.WithCancel(ctx)
 		drop[n] = cancel
 		reading.Go(func() {
-			to, conn := p.classify(ctx, conn)
-			to.pass(ctx, conn)
+			to, conn := p.classifyConn(ctx, conn)
+			to.deliverConn(ctx, conn)
 		})
 	}
 }
 
-// classify reads the first message of a client. It returns the connection as it was before.
-func (p *Port) classify(ctx context.Context, conn net.Conn) (*listener, net.Conn) {
+// classifyConn reads the first message of a client. It returns the connection as it was before.
+func (p *ALPNMux) classifyConn(ctx context.Context, conn net.Conn) (*muxListener, net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	_ = conn.SetReadDeadline(time.Now().Add(helloTime)) // a closed connection is noticed below
-	first := &recorder{Conn: conn}
+	first := &recordingConn{Conn: conn}
 	to := p.others
 	_ = tls.Server(first, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) { //nolint:gosec // no handshake
 		if slices.Contains(hello.SupportedProtos, p.name) {
@@ -96,43 +96,43 @@ func (p *Port) classify(ctx context.Context, conn net.Conn) (*listener, net.Conn
 		return nil, errRead
 	}}).HandshakeContext(ctx) // always fails; the receiver reports invalid messages
 	_ = conn.SetReadDeadline(time.Time{})
-	return to, &replayed{Conn: conn, rest: io.MultiReader(&first.read, conn)}
+	return to, &replayConn{Conn: conn, rest: io.MultiReader(&first.read, conn)}
 }
 
 var errRead = errors.New("the protocols are known")
 
-// recorder keeps what is read, and writes nothing.
-type recorder struct {
+// recordingConn keeps what is read, and writes nothing.
+type recordingConn struct {
 	net.Conn
 	read bytes.Buffer
 }
 
-func (r *recorder) Read(b []byte) (int, error) {
+func (r *recordingConn) Read(b []byte) (int, error) {
 	n, err := r.Conn.Read(b)
 	_, _ = r.read.Write(b[:n]) // never fails
 	return n, err
 }
 
-func (r *recorder) Write(b []byte) (int, error) { return len(b), nil }
+func (r *recordingConn) Write(b []byte) (int, error) { return len(b), nil }
 
-// replayed is a connection whose first bytes are read again.
-type replayed struct {
+// replayConn is a connection whose first bytes are read again.
+type replayConn struct {
 	net.Conn
 	rest io.Reader
 }
 
-func (r *replayed) Read(b []byte) (int, error) { return r.rest.Read(b) }
+func (r *replayConn) Read(b []byte) (int, error) { return r.rest.Read(b) }
 
-// listener receives a part of the connections of a port.
-type listener struct {
+// muxListener receives a part of the connections of a port.
+type muxListener struct {
 	address net.Addr
 	conns   chan net.Conn
 	closed  chan struct{}
 	once    sync.Once
 }
 
-// pass waits until the connection is accepted, or closes it.
-func (l *listener) pass(ctx context.Context, conn net.Conn) {
+// deliverConn waits until the connection is accepted, or closes it.
+func (l *muxListener) deliverConn(ctx context.Context, conn net.Conn) {
 	if ctx.Err() != nil {
 		_ = conn.Close()
 		return
@@ -147,7 +147,7 @@ func (l *listener) pass(ctx context.Context, conn net.Conn) {
 }
 
 // Accept implements net.Listener.
-func (l *listener) Accept() (net.Conn, error) {
+func (l *muxListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.conns:
 		return conn, nil
@@ -157,10 +157,10 @@ func (l *listener) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (l *listener) Close() error {
+func (l *muxListener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return nil
 }
 
 // Addr implements net.Listener.
-func (l *listener) Addr() net.Addr { return l.address }
+func (l *muxListener) Addr() net.Addr { return l.address }

@@ -13,14 +13,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start runs a port. The caller must call cancel, and receive its result from ended.
-func start(t *testing.T) (p *Port, ln net.Listener, cancel context.CancelFunc, ended <-chan error) {
+// startALPNMux runs a port. The caller must call cancel, and receive its result from ended.
+func startALPNMux(t *testing.T) (p *ALPNMux, ln net.Listener, cancel context.CancelFunc, ended <-chan error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p = New(ln, "own/1")
+	p = NewALPNMux(ln, "own/1")
 	ctx, cancel := context.WithCancel(t.Context())
 	result := make(chan error, 1)
 	go func() { result <- p.Run(ctx, func() {}) }()
@@ -29,15 +29,15 @@ func start(t *testing.T) (p *Port, ln net.Listener, cancel context.CancelFunc, e
 
 // TestConnectionsReachTheirProtocol checks that both listeners receive the handshakes of their clients, from the first byte on.
 func TestConnectionsReachTheirProtocol(t *testing.T) {
-	p, ln, cancel, ended := start(t)
+	p, ln, cancel, ended := startALPNMux(t)
 	for _, c := range []struct {
 		name      string
 		protocols []string
 		at        net.Listener
 	}{
-		{"the named protocol", []string{"own/1", "h2"}, p.Named()},
-		{"another protocol", []string{"h2"}, p.Others()},
-		{"no protocol", nil, p.Others()},
+		{"the named protocol", []string{"own/1", "h2"}, p.Matched()},
+		{"another protocol", []string{"h2"}, p.Unmatched()},
+		{"no protocol", nil, p.Unmatched()},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			client, err := net.Dial("tcp", ln.Addr().String())
@@ -73,7 +73,7 @@ func TestConnectionsReachTheirProtocol(t *testing.T) {
 		if _, err := io.WriteString(client, "GET / HTTP/1.1\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		server, err := p.Others().Accept()
+		server, err := p.Unmatched().Accept()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,14 +87,14 @@ func TestConnectionsReachTheirProtocol(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	if _, err := p.Named().Accept(); !errors.Is(err, net.ErrClosed) {
+	if _, err := p.Matched().Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("after the end, Accept fails with %v, want net.ErrClosed", err)
 	}
 }
 
 // TestSilentClientsKeepOutNoOthers has as many silent connections as the port allows.
 func TestSilentClientsKeepOutNoOthers(t *testing.T) {
-	p, ln, cancel, ended := start(t)
+	p, ln, cancel, ended := startALPNMux(t)
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", ln.Addr().String())
 		if err != nil {
@@ -111,7 +111,7 @@ func TestSilentClientsKeepOutNoOthers(t *testing.T) {
 		_ = client.Handshake() // fails when the connection is closed, here or by the port
 		cancel()
 	}()
-	if server, err := p.Named().Accept(); err != nil {
+	if server, err := p.Matched().Accept(); err != nil {
 		t.Errorf("the port refuses a client: %v", err)
 	} else {
 		_ = server.Close()

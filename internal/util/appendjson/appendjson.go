@@ -15,8 +15,8 @@ import (
 	"fmt"
 )
 
-// String appends s as a JSON string.
-func String(dst []byte, s string) []byte {
+// AppendString appends s as a JSON string.
+func AppendString(dst []byte, s string) []byte {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
 			b, err := json.Marshal(s)
@@ -31,8 +31,8 @@ func String(dst []byte, s string) []byte {
 	return append(dst, '"')
 }
 
-// Strings appends list as a JSON array; nil is null.
-func Strings(dst []byte, list []string) []byte {
+// AppendStrings appends list as a JSON array; nil is null.
+func AppendStrings(dst []byte, list []string) []byte {
 	if list == nil {
 		return append(dst, "null"...)
 	}
@@ -41,7 +41,7 @@ func Strings(dst []byte, list []string) []byte {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = String(dst, s)
+		dst = AppendString(dst, s)
 	}
 	return append(dst, ']')
 }

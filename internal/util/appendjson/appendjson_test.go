@@ -15,7 +15,7 @@ func FuzzStrings(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := Strings([]byte("x"), list); string(got) != "x"+string(want) {
+			if got := AppendStrings([]byte("x"), list); string(got) != "x"+string(want) {
 				t.Errorf("Strings(%q) = %s, want x%s", list, got, want)
 			}
 		}
@@ -29,8 +29,8 @@ type row struct {
 }
 
 func (r *row) append(dst []byte) []byte {
-	dst = String(append(dst, `{"Name":`...), r.Name)
-	dst = Strings(append(dst, `,"Tags":`...), r.Tags)
+	dst = AppendString(append(dst, `{"Name":`...), r.Name)
+	dst = AppendStrings(append(dst, `,"Tags":`...), r.Tags)
 	dst = strconv.AppendInt(append(dst, `,"Count":`...), int64(r.Count), 10)
 	return append(dst, '}')
 }

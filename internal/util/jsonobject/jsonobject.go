@@ -9,9 +9,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/appendjson"
 )
 
-// Members calls use for each member of the object that follows in d; use reads its value from d. null has no members. It
+// DecodeMembers calls use for each member of the object that follows in d; use reads its value from d. null has no members. It
 // fails if another value follows, or with the first error of d or use.
-func Members(d *json.Decoder, use func(name string) error) error {
+func DecodeMembers(d *json.Decoder, use func(name string) error) error {
 	start, err := d.Token()
 	if err != nil || start == nil {
 		return err
@@ -32,10 +32,10 @@ func Members(d *json.Decoder, use func(name string) error) error {
 	return err
 }
 
-// Each calls use for each member of an object. It fails if the object is not valid, after the members before the error.
-func Each(object json.RawMessage, use func(name string, value json.RawMessage)) error {
+// EachMember calls use for each member of an object. It fails if the object is not valid, after the members before the error.
+func EachMember(object json.RawMessage, use func(name string, value json.RawMessage)) error {
 	d := json.NewDecoder(bytes.NewReader(object))
-	return Members(d, func(name string) error {
+	return DecodeMembers(d, func(name string) error {
 		var value json.RawMessage
 		err := d.Decode(&value)
 		if err == nil {
@@ -45,18 +45,18 @@ func Each(object json.RawMessage, use func(name string, value json.RawMessage)) 
 	})
 }
 
-// Edit returns an object with the values that change returns for its members. It leaves out those for which change returns
+// EditMembers returns an object with the values that change returns for its members. It leaves out those for which change returns
 // nil. It fails like Each.
-func Edit(object json.RawMessage, change func(name string, value json.RawMessage) json.RawMessage) (json.RawMessage, error) {
+func EditMembers(object json.RawMessage, change func(name string, value json.RawMessage) json.RawMessage) (json.RawMessage, error) {
 	edited := json.RawMessage{'{'}
-	err := Each(object, func(name string, value json.RawMessage) {
+	err := EachMember(object, func(name string, value json.RawMessage) {
 		if value = change(name, value); value == nil {
 			return
 		}
 		if len(edited) > 1 {
 			edited = append(edited, ',')
 		}
-		edited = append(append(appendjson.String(edited, name), ':'), value...)
+		edited = append(append(appendjson.AppendString(edited, name), ':'), value...)
 	})
 	return append(edited, '}'), err
 }

@@ -16,7 +16,7 @@ func TestEdit(t *testing.T) {
 		{"an incomplete object", `{"a":1,"b":`, `{"a":1}`, "EOF"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := jsonobject.Edit(json.RawMessage(c.object), func(name string, value json.RawMessage) json.RawMessage {
+			got, err := jsonobject.EditMembers(json.RawMessage(c.object), func(name string, value json.RawMessage) json.RawMessage {
 				if name == "secret" {
 					return nil
 				}

@@ -19,11 +19,11 @@ import (
 	"strings"
 )
 
-// ErrNone is wrapped by the errors of One and Detect that found no address.
-var ErrNone = errors.New("no address")
+// ErrNoAddress is wrapped by the errors of One and Detect that found no address.
+var ErrNoAddress = errors.New("no address")
 
-// ErrMultiple is wrapped by the errors of One and Detect that found several.
-var ErrMultiple = errors.New("multiple addresses found")
+// ErrMultipleAddresses is wrapped by the errors of One and Detect that found several.
+var ErrMultipleAddresses = errors.New("multiple addresses found")
 
 // Host is what this package asks of the machine. System is the real one.
 type Host interface {
@@ -39,9 +39,9 @@ type Host interface {
 	PublicIPv6() ([]netip.Addr, error)
 }
 
-// Expand returns text with its template evaluated by h. A text without "{{" is
+// ExpandTemplate returns text with its template evaluated by h. A text without "{{" is
 // returned unchanged and h is not asked.
-func Expand(h Host, text string) (string, error) {
+func ExpandTemplate(h Host, text string) (string, error) {
 	if !strings.Contains(text, "{{") {
 		return text, nil
 	}
@@ -52,24 +52,24 @@ func Expand(h Host, text string) (string, error) {
 	return strings.TrimSpace(out), nil
 }
 
-// One expands text, which must name exactly one IP address. It fails with
-// ErrNone when the text is or expands to nothing, and with ErrMultiple when it
+// ParseAddr expands text, which must name exactly one IP address. It fails with
+// ErrNoAddress when the text is or expands to nothing, and with ErrMultipleAddresses when it
 // names several.
-func One(h Host, text string) (netip.Addr, error) {
-	out, err := Expand(h, text)
+func ParseAddr(h Host, text string) (netip.Addr, error) {
+	out, err := ExpandTemplate(h, text)
 	if err != nil {
 		return netip.Addr{}, err
 	}
 	fields := strings.Fields(out)
 	switch {
 	case len(fields) == 0:
-		return netip.Addr{}, fmt.Errorf("%q contains no address: %w", text, ErrNone)
+		return netip.Addr{}, fmt.Errorf("%q contains no address: %w", text, ErrNoAddress)
 	case len(fields) > 1:
-		return netip.Addr{}, fmt.Errorf("%q names %s: %w", text, strings.Join(fields, " and "), ErrMultiple)
+		return netip.Addr{}, fmt.Errorf("%q names %s: %w", text, strings.Join(fields, " and "), ErrMultipleAddresses)
 	case isUnix(fields[0]):
 		return netip.Addr{}, fmt.Errorf("%q is a unix socket: an IP address is needed", fields[0])
 	}
-	return parse(fields[0])
+	return parseIP(fields[0])
 }
 
 // Endpoint is one address a client listener may have: an IP address, or the
@@ -79,13 +79,13 @@ type Endpoint struct {
 	Unix string
 }
 
-// Many expands text, a list separated by spaces of IP addresses and unix://
+// ParseEndpoints expands text, a list separated by spaces of IP addresses and unix://
 // paths, in order and without duplicates. Nothing in, or a template that finds
 // nothing, is an empty list and no error. Paths of unix sockets are left alone:
 // a text that begins with unix:// and has no other such element is one path
 // even if it contains spaces.
-func Many(h Host, text string) ([]Endpoint, error) {
-	out, err := Expand(h, text)
+func ParseEndpoints(h Host, text string) ([]Endpoint, error) {
+	out, err := ExpandTemplate(h, text)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func Many(h Host, text string) ([]Endpoint, error) {
 			if e.Unix = strings.TrimPrefix(f, "unix://"); e.Unix == "" {
 				return nil, fmt.Errorf("%q contains no path: write unix:///path/to/socket", f)
 			}
-		} else if e.IP, err = parse(f); err != nil {
+		} else if e.IP, err = parseIP(f); err != nil {
 			return nil, err
 		}
 		if !seen[e] {
@@ -116,16 +116,16 @@ func Many(h Host, text string) ([]Endpoint, error) {
 // addresses.
 func laterIP(fields []string) bool {
 	for _, f := range fields[1:] {
-		if _, err := parse(f); err == nil {
+		if _, err := parseIP(f); err == nil {
 			return true
 		}
 	}
 	return false
 }
 
-// HostPort reads the address of another agent: host, host:port, IPv6, [IPv6] or
+// SplitHostPort reads the address of another agent: host, host:port, IPv6, [IPv6] or
 // [IPv6]:port. Where it names no port, port is defaultPort.
-func HostPort(text string, defaultPort uint16) (host string, port uint16, err error) {
+func SplitHostPort(text string, defaultPort uint16) (host string, port uint16, err error) {
 	bare := strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
 	if _, err := netip.ParseAddr(bare); err == nil {
 		return bare, defaultPort, nil
@@ -147,11 +147,11 @@ func HostPort(text string, defaultPort uint16) (host string, port uint16, err er
 	return host, uint16(n), nil
 }
 
-// Detect finds the address others can reach this machine by when it binds to
+// DetectAdvertiseAddr finds the address others can reach this machine by when it binds to
 // the wildcard address bind: the only private IPv4 address for 0.0.0.0, the
-// only public IPv6 address for [::]. It fails with ErrNone or ErrMultiple when
+// only public IPv6 address for [::]. It fails with ErrNoAddress or ErrMultipleAddresses when
 // there is not exactly one.
-func Detect(h Host, bind netip.Addr) (netip.Addr, error) {
+func DetectAdvertiseAddr(h Host, bind netip.Addr) (netip.Addr, error) {
 	kind, list, err := "private IPv4", []netip.Addr(nil), error(nil)
 	if bind.Is4() {
 		list, err = h.PrivateIPv4()
@@ -163,9 +163,9 @@ func Detect(h Host, bind netip.Addr) (netip.Addr, error) {
 	case err != nil:
 		return netip.Addr{}, fmt.Errorf("list the addresses of this machine: %w", err)
 	case len(list) == 0:
-		return netip.Addr{}, detectError{text: fmt.Sprintf("No %s address found. Please configure one with 'bind' and/or 'advertise'.", kind), kind: ErrNone}
+		return netip.Addr{}, detectError{text: fmt.Sprintf("No %s address found. Please configure one with 'bind' and/or 'advertise'.", kind), kind: ErrNoAddress}
 	case len(list) > 1:
-		return netip.Addr{}, detectError{text: fmt.Sprintf("Multiple %s addresses found. Please configure one with 'bind' and/or 'advertise'. Found: %s.", kind, join(list)), kind: ErrMultiple}
+		return netip.Addr{}, detectError{text: fmt.Sprintf("Multiple %s addresses found. Please configure one with 'bind' and/or 'advertise'. Found: %s.", kind, joinAddrs(list)), kind: ErrMultipleAddresses}
 	}
 	return list[0], nil
 }
@@ -179,17 +179,17 @@ type detectError struct {
 func (e detectError) Error() string { return e.text }
 func (e detectError) Unwrap() error { return e.kind }
 
-// Overlap reports whether listeners on a and b with the same port would be in
+// AddrsOverlap reports whether listeners on a and b with the same port would be in
 // each other's way: the addresses are equal, or one is a wildcard that covers
 // the other. [::] covers IPv4 too, as a dual-stack socket does.
-func Overlap(a, b netip.Addr) bool {
+func AddrsOverlap(a, b netip.Addr) bool {
 	covers := func(w, x netip.Addr) bool {
 		return w.IsUnspecified() && (w.Is6() || x.Is4())
 	}
 	return a == b || covers(a, b) || covers(b, a)
 }
 
-func parse(text string) (netip.Addr, error) {
+func parseIP(text string) (netip.Addr, error) {
 	bare := text
 	if strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]") {
 		bare = text[1 : len(text)-1]
@@ -203,7 +203,7 @@ func parse(text string) (netip.Addr, error) {
 
 func isUnix(text string) bool { return strings.HasPrefix(text, "unix://") }
 
-func join(list []netip.Addr) string {
+func joinAddrs(list []netip.Addr) string {
 	texts := make([]string, len(list))
 	for i, a := range list {
 		texts[i] = a.String()

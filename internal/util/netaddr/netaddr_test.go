@@ -51,17 +51,17 @@ func TestOne(t *testing.T) {
 		{name: "IPv4 in IPv6 is IPv4", text: "::ffff:10.0.0.9", want: "10.0.0.9"},
 		{name: "IPv6 with a zone", text: "fe80::1%eth0", want: "fe80::1%eth0"},
 		{name: "template", text: "{{ one }}", want: "10.0.0.1"},
-		{name: "template with two results", text: "{{ two }}", wantErr: "multiple addresses found", is: ErrMultiple},
-		{name: "template with no result", text: "{{ none }}", wantErr: "contains no address", is: ErrNone},
+		{name: "template with two results", text: "{{ two }}", wantErr: "multiple addresses found", is: ErrMultipleAddresses},
+		{name: "template with no result", text: "{{ none }}", wantErr: "contains no address", is: ErrNoAddress},
 		{name: "template that does not parse", text: "{{ nope }}", wantErr: "bad template"},
-		{name: "empty", text: "", wantErr: "contains no address", is: ErrNone},
-		{name: "two addresses", text: "10.0.0.1 10.0.0.2", wantErr: "multiple addresses found", is: ErrMultiple},
+		{name: "empty", text: "", wantErr: "contains no address", is: ErrNoAddress},
+		{name: "two addresses", text: "10.0.0.1 10.0.0.2", wantErr: "multiple addresses found", is: ErrMultipleAddresses},
 		{name: "host name", text: "localhost", wantErr: `"localhost" is not an IP address`},
 		{name: "address with a port", text: "10.0.0.1:8301", wantErr: "is not an IP address"},
 		{name: "unix socket", text: "unix:///run/x", wantErr: "is a unix socket"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := One(h, c.text)
+			got, err := ParseAddr(h, c.text)
 			checkErr(t, err, c.wantErr, c.is)
 			if err == nil && got.String() != c.want {
 				t.Errorf("got %v, want %v", got, c.want)
@@ -89,7 +89,7 @@ func TestMany(t *testing.T) {
 		{name: "not an address", text: "127.0.0.1 here", wantErr: `"here" is not an IP address`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := Many(h, c.text)
+			got, err := ParseEndpoints(h, c.text)
 			checkErr(t, err, c.wantErr, nil)
 			if d := cmp.Diff(got, c.want, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
 				t.Errorf("got - want +:\n%s", d)
@@ -107,16 +107,16 @@ func TestDetect(t *testing.T) {
 		is                  error
 	}{
 		{name: "the only private address", host: fakeHost{v4: []string{"10.0.0.7"}}, bind: v4, want: "10.0.0.7"},
-		{name: "no private address", bind: v4, wantErr: "No private IPv4 address found", is: ErrNone},
+		{name: "no private address", bind: v4, wantErr: "No private IPv4 address found", is: ErrNoAddress},
 		{name: "several private addresses", host: fakeHost{v4: []string{"10.0.0.7", "172.17.0.1"}}, bind: v4,
-			wantErr: "Multiple private IPv4 addresses found. Please configure one with 'bind' and/or 'advertise'.", is: ErrMultiple},
+			wantErr: "Multiple private IPv4 addresses found. Please configure one with 'bind' and/or 'advertise'.", is: ErrMultipleAddresses},
 		{name: "several are named", host: fakeHost{v4: []string{"10.0.0.7", "172.17.0.1"}}, bind: v4, wantErr: "10.0.0.7, 172.17.0.1"},
 		{name: "the only public IPv6 address", host: fakeHost{v4: []string{"10.0.0.7"}, v6: []string{"2001:db8::1"}}, bind: v6, want: "2001:db8::1"},
-		{name: "no public IPv6 address", host: fakeHost{v4: []string{"10.0.0.7"}}, bind: v6, wantErr: "No public IPv6 address found", is: ErrNone},
+		{name: "no public IPv6 address", host: fakeHost{v4: []string{"10.0.0.7"}}, bind: v6, wantErr: "No public IPv6 address found", is: ErrNoAddress},
 		{name: "interfaces unreadable", host: fakeHost{err: errors.New("netlink")}, bind: v4, wantErr: "netlink"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := Detect(c.host, c.bind)
+			got, err := DetectAdvertiseAddr(c.host, c.bind)
 			checkErr(t, err, c.wantErr, c.is)
 			if err == nil && got.String() != c.want {
 				t.Errorf("got %v, want %v", got, c.want)
@@ -138,7 +138,7 @@ func TestOverlap(t *testing.T) {
 		{"IPv6 wildcard covers both", "::", "127.0.0.1", true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := Overlap(netip.MustParseAddr(c.a), netip.MustParseAddr(c.b)); got != c.want {
+			if got := AddrsOverlap(netip.MustParseAddr(c.a), netip.MustParseAddr(c.b)); got != c.want {
 				t.Errorf("got %v, want %v", got, c.want)
 			}
 		})
@@ -146,7 +146,7 @@ func TestOverlap(t *testing.T) {
 }
 
 func TestSystem(t *testing.T) {
-	out, err := System{}.Expand(`{{ GetAllInterfaces | include "type" "IPv4" | include "address" "127.0.0.1" | attr "address" }}`)
+	out, err := SystemHost{}.Expand(`{{ GetAllInterfaces | include "type" "IPv4" | include "address" "127.0.0.1" | attr "address" }}`)
 	if err != nil || (out != "127.0.0.1" && out != "") {
 		t.Errorf("loopback template gave %q, %v", out, err)
 	}
@@ -156,7 +156,7 @@ func TestSystem(t *testing.T) {
 		{"methods can be called", `{{ range . }}{{ if ne .SockAddr.String (attr "string" .) }}{{ .Name }}{{ end }}{{ end }}`, ""},
 		{"functions that sort, filter and help", `{{ GetAllInterfaces | exclude "name" ".*" | sort "address" | unique "address" | join "address" "," }}`, ""},
 	} {
-		if out, err := (System{}).Expand(c.text); err != nil || out != c.want {
+		if out, err := (SystemHost{}).Expand(c.text); err != nil || out != c.want {
 			t.Errorf("%s: %s gave %q, %v; want %q", c.name, c.text, out, err, c.want)
 		}
 	}
@@ -165,10 +165,10 @@ func TestSystem(t *testing.T) {
 		{"an argument too few", `{{ GetInterfaceIP }}`, "wrong number of args for GetInterfaceIP: want 1 got 0"},
 		{"an unknown field", `{{ range . }}{{ .Nonsense }}{{ end }}`, "can't evaluate field Nonsense"},
 	} {
-		_, err := System{}.Expand(c.text)
+		_, err := SystemHost{}.Expand(c.text)
 		checkErr(t, err, c.want, nil)
 	}
-	v4, err := System{}.PrivateIPv4()
+	v4, err := SystemHost{}.PrivateIPv4()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestSystem(t *testing.T) {
 			t.Errorf("%v is no private IPv4 address", a)
 		}
 	}
-	if _, err := (System{}).PublicIPv6(); err != nil {
+	if _, err := (SystemHost{}).PublicIPv6(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -7,5 +7,5 @@ import (
 	"syscall"
 )
 
-// Refused reports whether err, from a dialer, means that no process listens on the port.
-func Refused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
+// IsConnRefused reports whether err, from a dialer, means that no process listens on the port.
+func IsConnRefused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }

@@ -12,14 +12,14 @@ import (
 	functions "github.com/hashicorp/go-sockaddr/template"
 )
 
-// System is the machine this process runs on. Its zero value is ready to use,
+// SystemHost is the machine this process runs on. Its zero value is ready to use,
 // by any number of goroutines; every call reads the interfaces again.
-type System struct{}
+type SystemHost struct{}
 
 // Expand implements Host: go-sockaddr's functions, over all interfaces. The
 // library's own Parse does the same, but its errors repeat the template, which
 // the caller's error quotes already.
-func (System) Expand(text string) (string, error) {
+func (SystemHost) Expand(text string) (string, error) {
 	interfaces, err := sockaddr.GetAllInterfaces()
 	if err != nil {
 		return "", fmt.Errorf("list the interfaces of this machine: %w", err)
@@ -39,7 +39,7 @@ func (System) Expand(text string) (string, error) {
 }
 
 // PrivateIPv4 implements Host.
-func (System) PrivateIPv4() ([]netip.Addr, error) {
+func (SystemHost) PrivateIPv4() ([]netip.Addr, error) {
 	all, err := interfaceAddrs()
 	return privateIPv4(all), err
 }
@@ -54,7 +54,7 @@ func privateIPv4(all []netip.Addr) []netip.Addr {
 }
 
 // PublicIPv6 implements Host.
-func (System) PublicIPv6() ([]netip.Addr, error) {
+func (SystemHost) PublicIPv6() ([]netip.Addr, error) {
 	all, err := interfaceAddrs()
 	return publicIPv6(all), err
 }

@@ -16,9 +16,9 @@ import (
 	"strings"
 )
 
-// Find returns the name and id of the process that keeps others from listening on address, which is
+// PortOwner returns the name and id of the process that keeps others from listening on address, which is
 // IP:PORT, as in " (ctl, pid 4711)", or "". network is tcp or udp.
-func Find(network, address string) string {
+func PortOwner(network, address string) string {
 	want, err := netip.ParseAddrPort(address)
 	if strings.HasPrefix(address, ":") {
 		want, err = netip.ParseAddrPort("0.0.0.0" + address)
@@ -30,7 +30,7 @@ func Find(network, address string) string {
 	for _, family := range []string{"", "6"} {
 		table, err := os.ReadFile("/proc/net/" + network + family)
 		if err == nil {
-			sockets = append(sockets, conflicting(table, want)...)
+			sockets = append(sockets, conflictingSockets(table, want)...)
 		}
 	}
 	if len(sockets) == 0 {
@@ -49,11 +49,11 @@ func Find(network, address string) string {
 	return ""
 }
 
-// conflicting returns the sockets in table, as the links in /proc/PID/fd name them, that are bound to
+// conflictingSockets returns the sockets in table, as the links in /proc/PID/fd name them, that are bound to
 // the port of want and to its address, or where one of the two is for all addresses.
 //
 // Source: proc_net_tcp in the documentation of Linux.
-func conflicting(table []byte, want netip.AddrPort) []string {
+func conflictingSockets(table []byte, want netip.AddrPort) []string {
 	const (
 		local  = 1
 		state  = 3
@@ -67,7 +67,7 @@ func conflicting(table []byte, want netip.AddrPort) []string {
 		if len(f) <= inode || f[state] != listen && f[state] != bound {
 			continue
 		}
-		got, ok := parse(f[local])
+		got, ok := parseProcAddr(f[local])
 		if ok && got.Port() == want.Port() &&
 			(got.Addr() == want.Addr().Unmap() || got.Addr().IsUnspecified() || want.Addr().IsUnspecified()) {
 			sockets = append(sockets, "socket:["+f[inode]+"]")
@@ -76,8 +76,8 @@ func conflicting(table []byte, want netip.AddrPort) []string {
 	return sockets
 }
 
-// parse parses an address such as 0100007F:1F90, whose 32-bit words have the machine's byte order.
-func parse(text string) (netip.AddrPort, bool) {
+// parseProcAddr parses an address such as 0100007F:1F90, whose 32-bit words have the machine's byte order.
+func parseProcAddr(text string) (netip.AddrPort, bool) {
 	ip, port, _ := strings.Cut(text, ":")
 	b, err := hex.DecodeString(ip)
 	n, portErr := strconv.ParseUint(port, 16, 16)

@@ -13,16 +13,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netaddr"
 )
 
-// Listen listens for connections at path, in an existing directory. It replaces the socket of a process that was killed, and fails
+// ListenUnix listens for connections at path, in an existing directory. It replaces the socket of a process that was killed, and fails
 // for any other existing file. Errors contain path.
-func Listen(path string) (net.Listener, error) {
-	if err := removeOld(path); err != nil {
+func ListenUnix(path string) (net.Listener, error) {
+	if err := removeStaleSocket(path); err != nil {
 		return nil, err
 	}
 	return net.Listen("unix", path)
 }
 
-func removeOld(path string) error {
+func removeStaleSocket(path string) error {
 	f, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -37,7 +37,7 @@ func removeOld(path string) error {
 	case err == nil:
 		_ = c.Close()
 		return fmt.Errorf("the socket %s is in use by another process; stop it, or choose another path", path)
-	case !netaddr.Refused(err): // for example, it receives datagrams
+	case !netaddr.IsConnRefused(err): // for example, it receives datagrams
 		return fmt.Errorf("the socket %s may be in use by another process; stop it, or choose another path: %w", path, err)
 	}
 	return os.Remove(path)

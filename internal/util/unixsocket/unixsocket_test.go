@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestListen listens on paths that exist already. Only the socket of a process that has ended is replaced.
-func TestListen(t *testing.T) {
+// TestListenUnix listens on paths that exist already. Only the socket of a process that has ended is replaced.
+func TestListenUnix(t *testing.T) {
 	t.Chdir(t.TempDir()) // the path of a socket is short
 	if err := os.WriteFile("file", []byte("kept"), 0o600); err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ func TestListen(t *testing.T) {
 		"file":      "file exists and is not a socket",
 		"file/new":  "not a directory",
 	} {
-		l, err := Listen(path)
+		l, err := ListenUnix(path)
 		if (err == nil) != (want == "") || err != nil && !(strings.Contains(err.Error(), want) && strings.Contains(err.Error(), path)) {
 			t.Errorf("listen on %s = %v, want an error with %q", path, err, want)
 		}

@@ -230,7 +230,7 @@ ctl config read -kind service-defaults -name web -o yaml`,
 
 // withoutHash removes the member Hash of an object: its number is too large for most programs.
 func withoutHash(object json.RawMessage) (json.RawMessage, error) {
-	return jsonobject.Edit(object, func(name string, value json.RawMessage) json.RawMessage {
+	return jsonobject.EditMembers(object, func(name string, value json.RawMessage) json.RawMessage {
 		if name == "Hash" {
 			return nil
 		}

@@ -56,7 +56,7 @@ func (d Directory) Listen() (net.Listener, error) {
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o022 != 0 {
 		return nil, fmt.Errorf("other users could replace the certificates in %s: choose a directory that only you can change, or run chmod go-w on it", d)
 	}
-	ln, err := unixsocket.Listen(path)
+	ln, err := unixsocket.ListenUnix(path)
 	if err != nil {
 		return nil, err
 	}

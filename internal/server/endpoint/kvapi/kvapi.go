@@ -167,7 +167,7 @@ func (a *api) keys(ctx context.Context, r *httpapi.Request, prefix string) (*htt
 		if keys == nil {
 			keys = []string{} // an empty store is [], not null
 		}
-		return stringsSize(keys), func(dst []byte) []byte { return appendjson.Strings(dst, keys) }
+		return stringsSize(keys), func(dst []byte) []byte { return appendjson.AppendStrings(dst, keys) }
 	})
 }
 

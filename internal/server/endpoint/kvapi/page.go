@@ -76,7 +76,7 @@ func writePage(resp *httpapi.Response, page []*kv.Entry, more, names bool) {
 		keys[i] = e.Key
 	}
 	resp.Size = stringsSize(keys)
-	resp.Append = func(dst []byte) []byte { return appendjson.Strings(dst, keys) }
+	resp.Append = func(dst []byte) []byte { return appendjson.AppendStrings(dst, keys) }
 }
 
 // totalHeader contains the number of all keys below the prefix, whether they have changed or not.
