@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/util/logging"
-	"github.com/ctl-sh/ctl/internal/util/portowner"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // newDNS opens the DNS ports, over UDP and TCP, and prepares the DNS server.
@@ -46,7 +46,7 @@ func (a *Agent) newDNS(rt *config.Runtime) (err error) {
 		packets, err := net.ListenPacket("udp", l.Address)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return fmt.Errorf("address %s is in use by another process%s over UDP; stop it, or change ports.dns: %w",
-				l.Address, portowner.PortOwner("udp", l.Address), err)
+				l.Address, netutil.PortOwner("udp", l.Address), err)
 		}
 		if err != nil {
 			return fmt.Errorf("listen on %s over UDP (ports.dns): %w", l.Address, err)

@@ -9,8 +9,7 @@ import (
 	"syscall"
 
 	"github.com/ctl-sh/ctl/internal/config"
-	"github.com/ctl-sh/ctl/internal/util/portowner"
-	"github.com/ctl-sh/ctl/internal/util/unixsocket"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // listen opens a port. key is the setting that changes its address, for errors.
@@ -19,7 +18,7 @@ func listen(l config.Listener, key string) (net.Listener, error) {
 		if err := os.MkdirAll(filepath.Dir(l.Address), 0o755); err != nil {
 			return nil, fmt.Errorf("create the directory of the unix socket: %w", err)
 		}
-		ln, err := unixsocket.ListenUnix(l.Address)
+		ln, err := netutil.ListenUnix(l.Address)
 		if err != nil {
 			return nil, fmt.Errorf("addresses: %w", err)
 		}
@@ -29,7 +28,7 @@ func listen(l config.Listener, key string) (net.Listener, error) {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, fmt.Errorf("address %s is in use by another process%s; stop it, or change %s: %w",
-			l.Address, portowner.PortOwner("tcp", l.Address), key, err)
+			l.Address, netutil.PortOwner("tcp", l.Address), key, err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return nil, fmt.Errorf("address %s is not an address of this machine; change bind_addr, client_addr or %s: %w", l.Address, key, err)
 	case err != nil:

@@ -17,14 +17,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
-	"github.com/ctl-sh/ctl/internal/util/alpn"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // proxyPorts are the ports from which Envoy proxies get their configuration. Other clusters use the one with TLS, too.
 type proxyPorts struct {
 	plain  []net.Listener
-	shared []*alpn.ALPNMux
+	shared []*netutil.ALPNMux
 	// updates limits how many configurations are prepared per second.
 	updates *rate.Limiter
 }
@@ -34,7 +34,7 @@ func newProxyPorts(rt *config.Runtime, plain, secure []net.Listener) (p *proxyPo
 	p = &proxyPorts{plain: plain, updates: rate.NewLimiter(0, 0)}
 	p.limit(rt)
 	for _, ln := range secure {
-		port := alpn.NewALPNMux(ln, peerlink.Protocol)
+		port := netutil.NewALPNMux(ln, peerlink.Protocol)
 		p.shared = append(p.shared, port)
 		if rt.Server && rt.Peering.Enabled {
 			peers = append(peers, port.Matched())

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // dns validates the domains and the settings of DNS responses.
@@ -68,7 +68,7 @@ const dnsPort = 53
 func (r *resolver) recursors() {
 	const key = "recursors"
 	for _, t := range r.c.Recursors {
-		text, err := netaddr.ExpandTemplate(r.host, t)
+		text, err := netutil.ExpandTemplate(r.host, t)
 		if err != nil {
 			r.fail([]string{key}, "correct the template", "%s", err.Error())
 			continue

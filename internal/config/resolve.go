@@ -16,12 +16,12 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // Machine contains the functions of the machine that Resolve needs.
 type Machine struct {
-	Addresses netaddr.Host
+	Addresses netutil.Host
 	Hostname  func() (string, error)                 // os.Hostname
 	DataHome  func() (string, error)                 // parent of the default data directories
 	Stat      func(path string) (fs.FileInfo, error) // os.Stat; nil skips the checks of files
@@ -29,7 +29,7 @@ type Machine struct {
 
 // ThisMachine returns the machine that this process runs on.
 func ThisMachine() Machine {
-	return Machine{Addresses: netaddr.SystemHost{}, Hostname: os.Hostname, DataHome: dataHome, Stat: os.Stat}
+	return Machine{Addresses: netutil.SystemHost{}, Hostname: os.Hostname, DataHome: dataHome, Stat: os.Stat}
 }
 
 // dataHome returns the parent directory for agents without a data_dir.
@@ -139,7 +139,7 @@ func (c *Config) Resolve(m Machine) (*Runtime, []Warning, error) {
 
 type resolver struct {
 	validator
-	host netaddr.Host
+	host netutil.Host
 	rt   *Runtime
 	used []taken
 }
@@ -248,10 +248,10 @@ func (r *resolver) address(key, text string, otherwise netip.Addr) netip.Addr {
 	if strings.TrimSpace(text) == "" {
 		return otherwise
 	}
-	ip, err := netaddr.ParseAddr(r.host, text)
+	ip, err := netutil.ParseAddr(r.host, text)
 	if err != nil {
 		r.fail([]string{key}, "give one IP address or a template that yields one", "%s", err.Error())
-		if strings.Contains(text, "{{") && (errors.Is(err, netaddr.ErrNoAddress) || errors.Is(err, netaddr.ErrMultipleAddresses)) {
+		if strings.Contains(text, "{{") && (errors.Is(err, netutil.ErrNoAddress) || errors.Is(err, netutil.ErrMultipleAddresses)) {
 			r.here()
 		}
 	}
@@ -296,7 +296,7 @@ func (r *resolver) advertise(bind netip.Addr) netip.Addr {
 	if !bind.IsUnspecified() {
 		return bind
 	}
-	ip, err := netaddr.DetectAdvertiseAddr(r.host, bind)
+	ip, err := netutil.DetectAdvertiseAddr(r.host, bind)
 	if err != nil {
 		r.fail([]string{"advertise_addr"}, `for example -bind '{{ GetInterfaceIP "eth0" }}'`, "%s", err.Error())
 		r.here()
@@ -382,7 +382,7 @@ func (r *resolver) checkPlaintextGRPC() {
 // clients resolves the listeners for clients.
 func (r *resolver) clients() {
 	c := r.c
-	common, err := netaddr.ParseEndpoints(r.host, c.ClientAddr)
+	common, err := netutil.ParseEndpoints(r.host, c.ClientAddr)
 	if err != nil {
 		r.fail([]string{"client_addr"}, "give IP addresses or a template, separated by spaces", "%s", err.Error())
 	} else if len(common) == 0 {
@@ -406,11 +406,11 @@ func (r *resolver) clients() {
 	}
 }
 
-func (r *resolver) listeners(name, key, portKey, text string, port int, common []netaddr.Endpoint) []Listener {
+func (r *resolver) listeners(name, key, portKey, text string, port int, common []netutil.Endpoint) []Listener {
 	list := common
 	if strings.TrimSpace(text) != "" {
 		var err error
-		if list, err = netaddr.ParseEndpoints(r.host, text); err != nil {
+		if list, err = netutil.ParseEndpoints(r.host, text); err != nil {
 			r.fail([]string{key}, "give IP addresses, templates or unix:// paths, separated by spaces", "%s", err.Error())
 		}
 	} else {
@@ -445,7 +445,7 @@ func (r *resolver) joins() {
 			if joinspec.Is(t) {
 				continue
 			}
-			text, err := netaddr.ExpandTemplate(r.host, t)
+			text, err := netutil.ExpandTemplate(r.host, t)
 			if err != nil {
 				r.fail([]string{key}, "correct the template", "%s", err.Error())
 				continue
@@ -455,7 +455,7 @@ func (r *resolver) joins() {
 				addresses = strings.Fields(text)
 			}
 			for _, a := range addresses {
-				if _, _, err := netaddr.SplitHostPort(a, 1); err != nil {
+				if _, _, err := netutil.SplitHostPort(a, 1); err != nil {
 					r.warn(key, "%s; this entry is ignored", err.Error())
 					continue
 				}
@@ -493,7 +493,7 @@ func (r *resolver) providers(key string, texts []string) []joinspec.Entry {
 func (r *resolver) collisions() {
 	for i, b := range r.used {
 		for _, a := range r.used[:i] {
-			if a.at.Port() != b.at.Port() || !netaddr.AddrsOverlap(a.at.Addr(), b.at.Addr()) {
+			if a.at.Port() != b.at.Port() || !netutil.AddrsOverlap(a.at.Addr(), b.at.Addr()) {
 				continue
 			}
 			if a.name == b.name {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 const (
@@ -98,7 +98,7 @@ func (f *Finder) ask(ctx context.Context) ([]string, error) {
 		return nil, errors.New("no running machine matches")
 	}
 	for _, a := range found {
-		if host, _, err := netaddr.SplitHostPort(a, 1); err != nil || !isHost(host) {
+		if host, _, err := netutil.SplitHostPort(a, 1); err != nil || !isHost(host) {
 			shown := f.entry.Hide(a)
 			if len(shown) > maxShownBytes {
 				shown = shown[:maxShownBytes] + "…"

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
@@ -172,7 +172,7 @@ func (r *Runner) httpProbe(d *Definition) probe {
 		setHeader(req, d.Header)
 		resp, err := client().Do(req)
 		if err != nil {
-			return Critical, d.errorText(ctx, err), netaddr.IsConnRefused(err)
+			return Critical, d.errorText(ctx, err), netutil.IsConnRefused(err)
 		}
 		defer resp.Body.Close()
 		seen := subprocess.NewTail(limit)

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // grpcProbe queries host:port/service with the gRPC health protocol, version 1.
@@ -31,7 +31,7 @@ func (r *Runner) grpcProbe(d *Definition) probe {
 		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(transport), grpc.WithUserAgent("Consul Health Check"),
 			grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 				c, err := r.dialer.DialContext(ctx, "tcp", addr)
-				noListener.Store(netaddr.IsConnRefused(err))
+				noListener.Store(netutil.IsConnRefused(err))
 				return c, err
 			}))
 		if err != nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
-	"github.com/ctl-sh/ctl/internal/util/jsonobject"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
@@ -127,12 +127,12 @@ func (k *Keeper) read(ctx context.Context, token string, services []string, inde
 func (k *Keeper) decode(body []byte, services []string) *proxydefaults.Entries {
 	found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 	d := json.NewDecoder(bytes.NewReader(body))
-	err := jsonobject.DecodeMembers(d, func(part string) error {
+	err := jsonutil.DecodeMembers(d, func(part string) error {
 		switch part {
 		case "Proxy":
 			return decodeEntry(k, d, &found.Proxy, entry.KindProxyDefaults+"/"+entry.GlobalName, services)
 		case "Services":
-			return jsonobject.DecodeMembers(d, func(service string) error {
+			return jsonutil.DecodeMembers(d, func(service string) error {
 				var e *entry.ServiceDefaults
 				err := decodeEntry(k, d, &e, entry.KindServiceDefaults+"/"+service, []string{service})
 				found.Services[service] = e

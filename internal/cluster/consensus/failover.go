@@ -14,7 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // The pauses before a follower becomes a candidate after the leader has died. The voters take
@@ -102,7 +102,7 @@ func (f *failover) processEnded(ctx context.Context, id raft.ServerID, addr raft
 			_ = c.Close() // it was only a test
 		case !connectionLost(err):
 			// If another server has the address, the leader's process has ended as well.
-			return netaddr.IsConnRefused(err) || failure.Is(err, failure.Conflict)
+			return netutil.IsConnRefused(err) || failure.Is(err, failure.Conflict)
 		}
 		if !backoff.Pause(ctx, dialAgain) || f.raft.LastContact().After(asked) {
 			return false

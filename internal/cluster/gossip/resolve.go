@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // lookupTimeout limits the name resolution of one address.
@@ -76,7 +76,7 @@ func (r *resolver) resolve(ctx context.Context, addrs []string) ([]target, joinR
 }
 
 func (r *resolver) resolveOne(ctx context.Context, given string) ([]netip.AddrPort, error) {
-	host, port, err := netaddr.SplitHostPort(strings.TrimSpace(given), r.defaultPort())
+	host, port, err := netutil.SplitHostPort(strings.TrimSpace(given), r.defaultPort())
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
@@ -142,7 +142,7 @@ type RetryJoin struct {
 // NewRetryJoin returns an Invalid error if an address has a wrong form.
 func NewRetryJoin(pool *Pool, cfg RetryJoinConfig) (*RetryJoin, error) {
 	for _, a := range cfg.Addresses {
-		if _, _, err := netaddr.SplitHostPort(strings.TrimSpace(a), DefaultLANPort); err != nil {
+		if _, _, err := netutil.SplitHostPort(strings.TrimSpace(a), DefaultLANPort); err != nil {
 			return nil, failure.Newf(failure.Invalid, "retry_join: %w", err)
 		}
 	}

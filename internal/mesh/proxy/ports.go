@@ -12,8 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/logging"
-	"github.com/ctl-sh/ctl/internal/util/portowner"
-	"github.com/ctl-sh/ctl/internal/util/unixsocket"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // server accepts connections of a listener.
@@ -105,7 +104,7 @@ func (p *ports) keepOpen(ctx context.Context, a address, s server) {
 // listen opens a listener.
 func (a address) listen() (net.Listener, error) {
 	if a.network == "unix" {
-		l, err := unixsocket.ListenUnix(a.text)
+		l, err := netutil.ListenUnix(a.text)
 		if err == nil && a.mode != 0 {
 			if err = os.Chmod(a.text, a.mode); err != nil {
 				_ = l.Close()
@@ -115,7 +114,7 @@ func (a address) listen() (net.Listener, error) {
 	}
 	l, err := net.Listen(a.network, a.text)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("the address is in use by another process%s", portowner.PortOwner(a.network, a.text))
+		return nil, fmt.Errorf("the address is in use by another process%s", netutil.PortOwner(a.network, a.text))
 	}
 	return l, err
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/ctl-sh/ctl/internal/util/appendjson"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
 // Appender is implemented by row values that encode themselves, for topics with very many rows. The
@@ -18,7 +18,7 @@ type Appender interface {
 // why it is not used.
 func (f *Frame) Append(dst []byte) []byte {
 	dst = append(dst, `{"type":`...)
-	dst = appendjson.AppendString(dst, f.Type)
+	dst = jsonutil.AppendString(dst, f.Type)
 	dst = appendText(dst, `,"topic":`, f.Topic)
 	dst = appendText(dst, `,"key":`, f.Key)
 	if f.Index != 0 {
@@ -50,7 +50,7 @@ func appendText(dst []byte, name, value string) []byte {
 	if value == "" {
 		return dst
 	}
-	return appendjson.AppendString(append(dst, name...), value)
+	return jsonutil.AppendString(append(dst, name...), value)
 }
 
 // appendRow appends the JSON of the row.

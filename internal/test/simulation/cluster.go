@@ -25,7 +25,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/ctl-sh/ctl/internal/util/logging"
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // Cluster runs whole agents in one synctest bubble. It implements schedule.Cluster.
@@ -115,16 +115,16 @@ func configure(s *schedule.Server, disk string) (*config.Runtime, error) {
 // machine returns the network interfaces of a server.
 type machine struct{ addr netip.Addr }
 
-// Expand implements netaddr.Host.
+// Expand implements netutil.Host.
 func (machine) Expand(string) (string, error) { return "", errors.ErrUnsupported }
 
-// PrivateIPv4 implements netaddr.Host.
+// PrivateIPv4 implements netutil.Host.
 func (m machine) PrivateIPv4() ([]netip.Addr, error) { return []netip.Addr{m.addr}, nil }
 
-// PublicIPv6 implements netaddr.Host.
+// PublicIPv6 implements netutil.Host.
 func (machine) PublicIPv6() ([]netip.Addr, error) { return nil, nil }
 
-var _ netaddr.Host = machine{}
+var _ netutil.Host = machine{}
 
 // machine returns the slot of a server, or an empty slot if another server is in it.
 func (c *Cluster) machine(s *schedule.Server) slot {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/tui/source"
-	"github.com/ctl-sh/ctl/internal/util/jsonobject"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
 // object is an intention or a configuration entry in a response.
@@ -71,7 +71,7 @@ func (o *object) entry() *source.MeshObject {
 	}
 	var settings []string
 	length := 0
-	text, _ := jsonobject.EditMembers(o.text, func(name string, value json.RawMessage) json.RawMessage { // is a part of a valid response
+	text, _ := jsonutil.EditMembers(o.text, func(name string, value json.RawMessage) json.RawMessage { // is a part of a valid response
 		switch name {
 		case "Hash": // of no use to readers
 			return nil
@@ -114,7 +114,7 @@ func summarize(all []string, name string, value json.RawMessage, length *int) []
 	case text == "null" || text == `""` || text == "0" || text == "false" || *length > maxSummary:
 		return all
 	case text[0] == '{':
-		_ = jsonobject.EachMember(value, func(member string, value json.RawMessage) { // part of a valid object
+		_ = jsonutil.EachMember(value, func(member string, value json.RawMessage) { // part of a valid object
 			all = summarize(all, name+"."+member, value, length)
 		})
 		return all

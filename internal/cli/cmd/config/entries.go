@@ -16,7 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry/formats"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
-	"github.com/ctl-sh/ctl/internal/util/jsonobject"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 	"github.com/ctl-sh/ctl/internal/util/suggest"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
@@ -230,7 +230,7 @@ ctl config read -kind service-defaults -name web -o yaml`,
 
 // withoutHash removes the member Hash of an object: its number is too large for most programs.
 func withoutHash(object json.RawMessage) (json.RawMessage, error) {
-	return jsonobject.EditMembers(object, func(name string, value json.RawMessage) json.RawMessage {
+	return jsonutil.EditMembers(object, func(name string, value json.RawMessage) json.RawMessage {
 		if name == "Hash" {
 			return nil
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/util/failure"
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // gatewayOptions are the flags that select a gateway, and register it at the agent.
@@ -140,7 +140,7 @@ func (g *gatewayOptions) supported(client *api.Client) error {
 
 // expanded returns the parts of an address that may contain a template. The host or the port may be missing.
 func expanded(text string) (host string, port int, err error) {
-	if text, err = netaddr.ExpandTemplate(netaddr.SystemHost{}, text); err != nil {
+	if text, err = netutil.ExpandTemplate(netutil.SystemHost{}, text); err != nil {
 		return "", 0, err
 	}
 	if _, err := netip.ParseAddr(text); err == nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/ctl-sh/ctl/internal/util/failure"
-	"github.com/ctl-sh/ctl/internal/util/portowner"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // sockets is memberlist's transport over UDP and TCP, with a dial that ends with its context.
@@ -41,7 +41,7 @@ func listenError(cfg Config, err error) error {
 	switch {
 	case errors.Is(cause, syscall.EADDRINUSE):
 		return failure.Newf(failure.Invalid, "gossip address %s is in use%s: stop the other process, "+
-			"or change `bind_addr` or `%s`", addr, cmp.Or(portowner.PortOwner("tcp", addr), portowner.PortOwner("udp", addr)), cfg.PortKey)
+			"or change `bind_addr` or `%s`", addr, cmp.Or(netutil.PortOwner("tcp", addr), netutil.PortOwner("udp", addr)), cfg.PortKey)
 	case errors.Is(cause, syscall.EADDRNOTAVAIL):
 		return failure.Newf(failure.Invalid, "gossip address %s is not an address of this machine: "+
 			"correct `bind_addr`", addr)

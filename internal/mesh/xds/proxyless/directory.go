@@ -12,7 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
-	"github.com/ctl-sh/ctl/internal/util/unixsocket"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // Directory is the absolute path of a directory for the files of the programs of one service. Only its owner can use them.
@@ -56,7 +56,7 @@ func (d Directory) Listen() (net.Listener, error) {
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o022 != 0 {
 		return nil, fmt.Errorf("other users could replace the certificates in %s: choose a directory that only you can change, or run chmod go-w on it", d)
 	}
-	ln, err := unixsocket.ListenUnix(path)
+	ln, err := netutil.ListenUnix(path)
 	if err != nil {
 		return nil, err
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/store"
-	"github.com/ctl-sh/ctl/internal/util/appendjson"
 	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
 func topics() endpoint.Topics {
@@ -98,9 +98,9 @@ type serviceRow struct {
 
 // AppendJSON implements stream.Appender, because a list may have thousands of these rows.
 func (r serviceRow) AppendJSON(dst []byte) []byte {
-	dst = appendjson.AppendString(append(dst, `{"Name":`...), r.Name)
-	dst = appendjson.AppendString(append(dst, `,"Kind":`...), r.Kind)
-	dst = appendjson.AppendStrings(append(dst, `,"Tags":`...), r.Tags)
+	dst = jsonutil.AppendString(append(dst, `{"Name":`...), r.Name)
+	dst = jsonutil.AppendString(append(dst, `,"Kind":`...), r.Kind)
+	dst = jsonutil.AppendStrings(append(dst, `,"Tags":`...), r.Tags)
 	dst = strconv.AppendInt(append(dst, `,"Instances":`...), int64(r.Instances), 10)
 	dst = strconv.AppendInt(append(dst, `,"Passing":`...), int64(r.Passing), 10)
 	dst = strconv.AppendInt(append(dst, `,"Warning":`...), int64(r.Warning), 10)
@@ -109,10 +109,10 @@ func (r serviceRow) AppendJSON(dst []byte) []byte {
 		dst = strconv.AppendInt(append(dst, `,"Maintenance":`...), int64(r.Maintenance), 10)
 	}
 	if r.FailingNode != "" {
-		dst = appendjson.AppendString(append(dst, `,"FailingNode":`...), r.FailingNode)
+		dst = jsonutil.AppendString(append(dst, `,"FailingNode":`...), r.FailingNode)
 	}
 	if r.ProxyFor != "" {
-		dst = appendjson.AppendString(append(dst, `,"ProxyFor":`...), r.ProxyFor)
+		dst = jsonutil.AppendString(append(dst, `,"ProxyFor":`...), r.ProxyFor)
 	}
 	return append(dst, '}')
 }

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/ctl-sh/ctl/internal/state/kv"
-	"github.com/ctl-sh/ctl/internal/util/appendjson"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
 // Entries encode themselves, as package appendjson explains. The output equals that of encoding/json;
@@ -47,7 +47,7 @@ func appendEntry(dst []byte, e *kv.Entry) []byte {
 	dst = append(dst, `{"LockIndex":`...)
 	dst = strconv.AppendUint(dst, e.LockIndex, 10)
 	dst = append(dst, `,"Key":`...)
-	dst = appendjson.AppendString(dst, e.Key)
+	dst = jsonutil.AppendString(dst, e.Key)
 	dst = append(dst, `,"Flags":`...)
 	dst = strconv.AppendUint(dst, e.Flags, 10)
 	dst = append(dst, `,"Value":`...)
@@ -60,7 +60,7 @@ func appendEntry(dst []byte, e *kv.Entry) []byte {
 	}
 	if e.Session != "" {
 		dst = append(dst, `,"Session":`...)
-		dst = appendjson.AppendString(dst, e.Session)
+		dst = jsonutil.AppendString(dst, e.Session)
 	}
 	if e.Expires != 0 {
 		dst = append(dst, `,"Expires":`...)

@@ -25,8 +25,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/session"
 	"github.com/ctl-sh/ctl/internal/state/store"
-	"github.com/ctl-sh/ctl/internal/util/appendjson"
 	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
 // Config contains the settings of the edge.
@@ -167,7 +167,7 @@ func (a *api) keys(ctx context.Context, r *httpapi.Request, prefix string) (*htt
 		if keys == nil {
 			keys = []string{} // an empty store is [], not null
 		}
-		return stringsSize(keys), func(dst []byte) []byte { return appendjson.AppendStrings(dst, keys) }
+		return stringsSize(keys), func(dst []byte) []byte { return jsonutil.AppendStrings(dst, keys) }
 	})
 }
 

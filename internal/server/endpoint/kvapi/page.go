@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
-	"github.com/ctl-sh/ctl/internal/util/appendjson"
 	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
 // nextHeader contains the value of "after" for the next page, percent-encoded. The last page has none.
@@ -76,7 +76,7 @@ func writePage(resp *httpapi.Response, page []*kv.Entry, more, names bool) {
 		keys[i] = e.Key
 	}
 	resp.Size = stringsSize(keys)
-	resp.Append = func(dst []byte) []byte { return appendjson.AppendStrings(dst, keys) }
+	resp.Append = func(dst []byte) []byte { return jsonutil.AppendStrings(dst, keys) }
 }
 
 // totalHeader contains the number of all keys below the prefix, whether they have changed or not.

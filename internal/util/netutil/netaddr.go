@@ -1,14 +1,9 @@
-// Package netaddr turns the address settings of an agent into addresses: it
-// expands go-sockaddr templates, splits lists, and finds this machine's own
-// address when none was configured.
+// Package netutil parses address settings, including go-sockaddr templates, and helps to open listeners: Unix
+// sockets, and a port that several TLS protocols share. It does not resolve host names.
 //
-// It is not for host names (those are resolved when something is dialled) and
-// opens no socket. Rules that keep it right: what depends on the machine goes
-// through Host, so tests never see real interfaces; a text without "{{" never
-// looks at an interface; an ambiguous machine is an error that names the
-// candidates, never a guess. The texts about private and public addresses are
-// the ones operators of Consul know.
-package netaddr
+// Everything that depends on the host's interfaces goes through [Host], so tests never see real ones. If several
+// addresses qualify, the result is an error that lists them, never a guess.
+package netutil
 
 import (
 	"errors"

@@ -1,4 +1,4 @@
-package alpn
+package netutil
 
 import (
 	"context"

@@ -1,7 +1,4 @@
-// Package portowner finds the process that has a TCP or UDP port open, for error messages. It reads
-// /proc, and so finds nothing on systems without it, nor processes of other users unless it runs as
-// root.
-package portowner
+package netutil
 
 import (
 	"bytes"
@@ -18,6 +15,8 @@ import (
 
 // PortOwner returns the name and id of the process that keeps others from listening on address, which is
 // IP:PORT, as in " (ctl, pid 4711)", or "". network is tcp or udp.
+//
+// It reads /proc, so it finds nothing on systems without it, and the processes of other users only as root.
 func PortOwner(network, address string) string {
 	want, err := netip.ParseAddrPort(address)
 	if strings.HasPrefix(address, ":") {

@@ -1,10 +1,10 @@
-package jsonobject_test
+package jsonutil_test
 
 import (
 	"encoding/json"
 	"testing"
 
-	"github.com/ctl-sh/ctl/internal/util/jsonobject"
+	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
 func TestEdit(t *testing.T) {
@@ -16,7 +16,7 @@ func TestEdit(t *testing.T) {
 		{"an incomplete object", `{"a":1,"b":`, `{"a":1}`, "EOF"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := jsonobject.EditMembers(json.RawMessage(c.object), func(name string, value json.RawMessage) json.RawMessage {
+			got, err := jsonutil.EditMembers(json.RawMessage(c.object), func(name string, value json.RawMessage) json.RawMessage {
 				if name == "secret" {
 					return nil
 				}

@@ -1,8 +1,4 @@
-// Package unixsocket listens on Unix sockets, whose files remain when their process is killed.
-//
-// A file is removed only if it is a socket without a process. Two processes that start at the same time with the same path are
-// not kept apart.
-package unixsocket
+package netutil
 
 import (
 	"errors"
@@ -10,11 +6,13 @@ import (
 	"net"
 	"os"
 
-	"github.com/ctl-sh/ctl/internal/util/netaddr"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // ListenUnix listens for connections at path, in an existing directory. It replaces the socket of a process that was killed, and fails
 // for any other existing file. Errors contain path.
+//
+// Two processes that start at the same time with the same path are not protected from each other.
 func ListenUnix(path string) (net.Listener, error) {
 	if err := removeStaleSocket(path); err != nil {
 		return nil, err
@@ -37,7 +35,7 @@ func removeStaleSocket(path string) error {
 	case err == nil:
 		_ = c.Close()
 		return fmt.Errorf("the socket %s is in use by another process; stop it, or choose another path", path)
-	case !netaddr.IsConnRefused(err): // for example, it receives datagrams
+	case !netutil.IsConnRefused(err): // for example, it receives datagrams
 		return fmt.Errorf("the socket %s may be in use by another process; stop it, or choose another path: %w", path, err)
 	}
 	return os.Remove(path)

@@ -1,14 +1,10 @@
-// Package appendjson appends JSON strings to a buffer, for types that encode themselves because
-// clients read thousands of them at once. The output equals that of encoding/json.
+// Package jsonutil complements encoding/json: it iterates over the members of an object in document order, which
+// maps do not preserve, and appends JSON strings to a buffer.
 //
-//	String(dst, s) --+-- s is plain ASCII ---> copied between quotes
-//	                 +-- otherwise ----------> encoded by encoding/json
-//
-// The types append the rest themselves: names of members as constants, numbers with strconv. They
-// are kv.Entry, changes.Frame and the rows of the topic services. With encoding/json, reading 10,000
-// keys takes 29 % more time, and the list of 5,000 services 68 %; a single key takes the same, so
-// other types use encoding/json. BenchmarkRow compares the two.
-package appendjson
+// The append functions are for the few types that encode themselves because clients read thousands of them at once:
+// kv.Entry, stream.Frame and the rows of the services topic. Their output equals that of encoding/json, with which
+// reading 10,000 keys takes 29 % longer, and listing 5,000 services 68 % longer. BenchmarkRow compares the two.
+package jsonutil
 
 import (
 	"encoding/json"

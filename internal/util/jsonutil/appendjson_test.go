@@ -1,4 +1,4 @@
-package appendjson
+package jsonutil
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package portowner
+package netutil
 
 import (
 	"fmt"

@@ -1,6 +1,6 @@
 //go:build !windows
 
-package netaddr
+package netutil
 
 import (
 	"errors"

@@ -1,9 +1,4 @@
-// Package alpn shares a port among protocols over TLS. It reads the first message of each connection, in which the client
-// announces its protocols (ALPN), and passes the connection on with that message unread. The receiver does the handshake, so
-// that each protocol has its own certificates.
-//
-// Source: RFC 7301 (ALPN).
-package alpn
+package netutil
 
 import (
 	"bytes"
@@ -24,6 +19,9 @@ const (
 )
 
 // ALPNMux divides the connections of a listener. Create it with New and start it with Run.
+//
+// It reads the ClientHello of each connection to learn the offered protocols (RFC 7301), and hands the connection
+// over with that message unread. The receiver performs the handshake, so each protocol has its own certificates.
 type ALPNMux struct {
 	ln     net.Listener
 	named  *muxListener

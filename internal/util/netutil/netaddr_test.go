@@ -1,4 +1,4 @@
-package netaddr
+package netutil
 
 import (
 	"errors"

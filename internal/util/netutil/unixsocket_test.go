@@ -1,4 +1,4 @@
-package unixsocket
+package netutil
 
 import (
 	"io"
