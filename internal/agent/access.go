@@ -14,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/store"
@@ -83,7 +84,7 @@ func (a *access) ofServer(s *server.Server, lan *gossip.Pool, log *slog.Logger) 
 // clientAPI is like ownAPI, for requests on behalf of clients: those without a token have the rights of the anonymous
 // token, not of this agent.
 func (a *Agent) clientAPI() client.Transport {
-	return client.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, r) })
+	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, r) })
 }
 
 // phasePart returns the part of a server that follows the phase of access control in the state and publishes it.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
@@ -47,7 +48,7 @@ func (t registrationTokens) Resolve(ctx context.Context, stored string) (authz.A
 
 // registrationAPI is like Agent.ownAPI, for requests with the stored token of a registration.
 func registrationAPI(a *Agent) client.Transport {
-	return client.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
+	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		r.Token = registrationTokens{a.access}.effective(r.Token)
 		return a.mux.Do(ctx, r)
 	})

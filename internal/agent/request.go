@@ -8,6 +8,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/preparedqueryapi"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
@@ -16,7 +17,7 @@ import (
 // handled here or by a server, like those of clients, and wait for a leader if there is none. Those without a token have
 // the rights of the agent's own. It may be called before the API is built.
 func (a *Agent) ownAPI() client.Transport {
-	return client.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
+	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		if r.Token == "" {
 			r.Token = a.access.tokens.Own()
 		}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/failpoint"
@@ -159,21 +160,13 @@ func (m *Mux) attempt(ctx context.Context, c call) *answer {
 	if m.cfg.ClusterID == nil || w == Local || !c.own || c.req.Method != http.MethodGet {
 		return evaluate(ctx, c)
 	}
-	if from := c.req.Query.Get(ClusterParam); from != "" && from != m.cfg.ClusterID() {
+	if from := c.req.Query.Get(api.ClusterParam); from != "" && from != m.cfg.ClusterID() {
 		c.req.Options.MinIndex = 0
 	}
 	a := evaluate(ctx, c)
-	a.wire += string(appendLine(nil, ClusterHeader, m.cfg.ClusterID()))
+	a.wire += string(appendLine(nil, api.ClusterHeader, m.cfg.ClusterID()))
 	return a
 }
-
-// An index is only meaningful in the cluster that returned it. Servers therefore send their cluster ID in ClusterHeader when an
-// agent reads for itself, and the agent repeats it in ClusterParam with the index. Another cluster, such as one that was
-// rebuilt empty, then responds immediately instead of blocking.
-const (
-	ClusterHeader = "X-Ctl-Cluster"
-	ClusterParam  = "ctl-cluster"
-)
 
 // LineageParam is the query parameter with which another datacenter names the clusters that it expects to serve a request.
 const LineageParam = "ctl-lineage"

@@ -123,7 +123,7 @@ type Config struct {
 	// Hold is the time for which a request that was certainly not applied is retried while there is
 	// no leader or no server; zero disables retries.
 	Hold time.Duration
-	// ClusterID returns the ID of the cluster that this agent belongs to, or "". It may be nil. See [ClusterParam].
+	// ClusterID returns the ID of the cluster that this agent belongs to, or "". It may be nil. See [api.ClusterParam].
 	ClusterID func() string
 	// ForwardTimeout is the timeout of a forwarded request, in addition to the wait of a blocking
 	// one; zero means 60 s.

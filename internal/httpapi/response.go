@@ -156,12 +156,9 @@ func (a *answer) forClient(method string) {
 	}
 	h := http.Header{}
 	maps.Copy(h, a.header)
-	h.Set(KindHeader, a.kind.String())
+	h.Set(failure.KindHeader, a.kind.String())
 	a.header = h
 }
-
-// KindHeader is the header that contains the kind of a failure if the status does not determine it.
-const KindHeader = failure.KindHeader
 
 // buffers are reused for encoding, except those that grew beyond maxPooledBody.
 var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}

@@ -18,7 +18,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -58,7 +57,7 @@ func (c *catalog) Do(_ context.Context, method, path string, _ url.Values, body 
 		return 0, nil, nil, c.fail
 	}
 	if c.kind != failure.Internal {
-		return c.kind.HTTPStatus(), http.Header{httpapi.KindHeader: {c.kind.String()}}, []byte("no luck"), nil
+		return c.kind.HTTPStatus(), http.Header{failure.KindHeader: {c.kind.String()}}, []byte("no luck"), nil
 	}
 	switch {
 	case method == http.MethodGet:

@@ -23,6 +23,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -77,7 +78,7 @@ func (w *catalogFixture) Do(ctx context.Context, method, path string, q url.Valu
 	if away {
 		return 0, nil, nil, failure.New(failure.Unavailable, "away")
 	}
-	return client.InProcess(w.mux.Do).Do(ctx, method, path, q, body)
+	return inprocess.Transport(w.mux.Do).Do(ctx, method, path, q, body)
 }
 
 func (w *catalogFixture) setAway(away bool) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/intentionapi"
@@ -44,7 +45,7 @@ var targets = []struct {
 var (
 	otherParams = map[string]bool{
 		"index": true, "wait": true, "stale": true, "consistent": true, "leader": true, "max_stale": true, "cached": true,
-		"pretty": true, "token": true, "dc": true, "datacenter": true, "ns": true, "partition": true, httpapi.ClusterParam: true,
+		"pretty": true, "token": true, "dc": true, "datacenter": true, "ns": true, "partition": true, api.ClusterParam: true,
 	}
 	filterParams = map[string]bool{"passing": true, "tag": true, "node-meta": true, "filter": true, httpapi.OutsideParam: true}
 )

@@ -15,6 +15,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -56,7 +57,7 @@ func newPair(t testing.TB, change func(*Config, *httpapi.Config)) *pair {
 		return m
 	}
 	p.server = mux(httpapi.Config{Routes: catalogEdge.Routes, Dispatcher: everywhere{}})
-	views := Config{API: client.New(client.InProcess(p.own)), Datacenter: "dc1"}
+	views := Config{API: client.New(inprocess.Transport(p.own)), Datacenter: "dc1"}
 	client := httpapi.Config{Routes: catalogEdge.Routes, Dispatcher: wire{p}}
 	if change != nil {
 		change(&views, &client)
@@ -582,7 +583,7 @@ func TestBytesAreBounded(t *testing.T) {
 }
 
 func TestLowerIndexWakesWatchers(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		done := make(chan *httpapi.Response, 1)
 		go func() {

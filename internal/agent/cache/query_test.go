@@ -37,7 +37,7 @@ func wantQuery(t *testing.T, s *Store, when string, o Options, addresses ...stri
 
 func TestLastResultOfAQueryOutlivesTheServers(t *testing.T) {
 	down := failure.New(failure.NoServer, "no server")
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		for _, address := range []string{"10.0.0.1", "10.0.0.2"} {
 			a.change(queryPath, queryResult(address), 10)
 			wantQuery(t, s, "with servers", Options{}, address)
@@ -72,7 +72,7 @@ func TestLastResultOfAQueryOutlivesTheServers(t *testing.T) {
 
 // slowAPI delays the requests to another API.
 type slowAPI struct {
-	*api
+	*fakeAPI
 	delay atomic.Int64
 }
 
@@ -83,7 +83,7 @@ func (a *slowAPI) Do(ctx context.Context, method, path string, query url.Values,
 
 func TestSlowQueryAnswersInTimeAndStillUpdates(t *testing.T) {
 	slow := &slowAPI{api: newAPI()}
-	inBubble(t, func(c *Config) { c.API = client.New(slow) }, func(t *testing.T, _ *api, s *Store) {
+	inBubble(t, func(c *Config) { c.API = client.New(slow) }, func(t *testing.T, _ *fakeAPI, s *Store) {
 		slow.change(queryPath, queryResult("10.0.0.1"), 10)
 		wantQuery(t, s, "at first", Options{}, "10.0.0.1")
 		slow.delay.Store(int64(3 * time.Second))

@@ -19,7 +19,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -33,9 +32,9 @@ func (s *Store) Views() int {
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// api is an HTTP API in memory with a body per path, whose blocking queries wait for the next
+// fakeAPI is an HTTP API in memory with a body per path, whose blocking queries wait for the next
 // change.
-type api struct {
+type fakeAPI struct {
 	mu      sync.Mutex
 	index   uint64
 	bodies  map[string]string
@@ -49,29 +48,29 @@ type api struct {
 	leaderless bool
 }
 
-func newAPI() *api { return &api{index: 10, bodies: map[string]string{}, changed: make(chan struct{})} }
+func newAPI() *fakeAPI { return &fakeAPI{index: 10, bodies: map[string]string{}, changed: make(chan struct{})} }
 
 // change sets the body of a path; an empty one deletes it.
-func (a *api) change(path, body string, index uint64) {
+func (a *fakeAPI) change(path, body string, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.bodies[path], a.index = body, index
 	a.wake()
 }
 
-func (a *api) fail(err error, status int) {
+func (a *fakeAPI) fail(err error, status int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.err, a.status = err, status
 	a.wake()
 }
 
-func (a *api) wake() {
+func (a *fakeAPI) wake() {
 	close(a.changed)
 	a.changed = make(chan struct{})
 }
 
-func (a *api) requests() []string {
+func (a *fakeAPI) requests() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	list := a.asked
@@ -79,7 +78,7 @@ func (a *api) requests() []string {
 	return list
 }
 
-func (a *api) Do(ctx context.Context, method, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
+func (a *fakeAPI) Do(ctx context.Context, method, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
 	a.mu.Lock()
 	a.asked = append(a.asked, fmt.Sprintf("%s %s?%s", method, path, query.Encode()))
 	at, changed, fails := a.index, a.changed, a.err != nil || a.status != 0
@@ -102,11 +101,11 @@ func (a *api) Do(ctx context.Context, method, path string, query url.Values, _ [
 	case a.behind > 0 && query.Has("stale"):
 		return http.StatusOK, http.Header{"X-Consul-Index": {strconv.FormatUint(a.behind, 10)}}, []byte("[]"), nil
 	case a.leaderless:
-		return http.StatusInternalServerError, http.Header{httpapi.KindHeader: {failure.NoLeader.String()}}, []byte(failure.TextNoLeader), nil
+		return http.StatusInternalServerError, http.Header{failure.KindHeader: {failure.NoLeader.String()}}, []byte(failure.TextNoLeader), nil
 	case a.err != nil:
 		return 0, nil, nil, a.err
 	case a.status != 0:
-		return a.status, http.Header{httpapi.KindHeader: {failure.NoPath.String()}}, []byte("rpc error: " + failure.TextNoPath), nil
+		return a.status, http.Header{failure.KindHeader: {failure.NoPath.String()}}, []byte("rpc error: " + failure.TextNoPath), nil
 	case a.bodies[path] == "":
 		return http.StatusNotFound, nil, nil, nil
 	}
@@ -137,7 +136,7 @@ func addressesOf(s *Service) []string {
 }
 
 // inBubble runs a Store in fake time.
-func inBubble(t *testing.T, change func(*Config), test func(*testing.T, *api, *Store)) {
+func inBubble(t *testing.T, change func(*Config), test func(*testing.T, *fakeAPI, *Store)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI()
@@ -175,7 +174,7 @@ func want(t *testing.T, s *Store, o Options, addresses ...string) {
 }
 
 func TestViewIsLoadedOnceAndKeptCurrent(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		if _, err := s.Service(t.Context(), "", "web", Options{}); !errors.Is(err, ErrNotHere) {
 			t.Fatalf("without waiting: %v", err)
@@ -198,7 +197,7 @@ func TestViewIsLoadedOnceAndKeptCurrent(t *testing.T) {
 }
 
 func TestManyFirstUsersLoadOnce(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		var wg sync.WaitGroup
 		for range 20 {
@@ -213,7 +212,7 @@ func TestManyFirstUsersLoadOnce(t *testing.T) {
 }
 
 func TestMissingNamesAreNotKept(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		want(t, s, Options{Wait: true})
 		a.change(webPath, "[]", 10)
 		want(t, s, Options{Wait: true})
@@ -226,7 +225,7 @@ func TestMissingNamesAreNotKept(t *testing.T) {
 }
 
 func TestUnusedViewsAreDropped(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		want(t, s, Options{Wait: true}, "10.0.0.1")
 		for range 10 { // used every minute
@@ -247,7 +246,7 @@ func TestUnusedViewsAreDropped(t *testing.T) {
 }
 
 func TestViewOutlivesFailures(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		want(t, s, Options{Wait: true}, "10.0.0.1")
 		a.fail(errors.New("no servers"), 0)
@@ -264,7 +263,7 @@ func TestViewOutlivesFailures(t *testing.T) {
 }
 
 func TestLowerIndex(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		want(t, s, Options{Wait: true}, "10.0.0.1")
 		synctest.Wait()
@@ -279,7 +278,7 @@ func TestLowerIndex(t *testing.T) {
 
 // A server that returns after a while has an old state until it has caught up.
 func TestLaggingServerEmptiesNoView(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		want(t, s, Options{Wait: true}, "10.0.0.1")
 		a.fail(errors.New("no servers"), 0)
@@ -313,7 +312,7 @@ func TestFirstLoadThatFails(t *testing.T) {
 		{"no servers", failure.New(failure.Unavailable, "gone"), 0, failure.Unavailable},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+			inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 				a.fail(c.err, c.status)
 				if _, err := s.Service(t.Context(), "dc9", "web", Options{Wait: true}); failure.KindOf(err) != c.want {
 					t.Errorf("got %v, want the kind %v", err, c.want)
@@ -329,7 +328,7 @@ func TestFirstLoadThatFails(t *testing.T) {
 // TestServersAreUnreachable responds like an agent that reaches no server. For NoPath, DNS would respond
 // that the name does not exist.
 func TestServersAreUnreachable(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.fail(failure.New(failure.NoServer, failure.TextNoServers), 0)
 		for _, o := range []Options{{Wait: true}, {Wait: true, Fresh: true}} {
 			if _, err := s.Service(t.Context(), "dc1", "web", o); failure.KindOf(err) != failure.NoServer {
@@ -343,7 +342,7 @@ func TestServersAreUnreachable(t *testing.T) {
 }
 
 func TestFreshAsksTheLeaderEveryTime(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		if _, err := s.Service(t.Context(), "", "web", Options{Fresh: true}); !errors.Is(err, ErrNotHere) {
 			t.Errorf("without waiting: %v", err)
@@ -358,7 +357,7 @@ func TestFreshAsksTheLeaderEveryTime(t *testing.T) {
 }
 
 func TestViewsAreBounded(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxViews = 2 }, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, func(c *Config) { c.MaxViews = 2 }, func(t *testing.T, a *fakeAPI, s *Store) {
 		for i := range 5 {
 			name := fmt.Sprintf("s%d", i)
 			a.change("/v1/health/service/"+name, web("10.0.0.1"), 10)
@@ -374,7 +373,7 @@ func TestViewsAreBounded(t *testing.T) {
 }
 
 func TestInstances(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change(webPath, `[
 			{"Node":{"Node":"n1","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":{"wan":"1.2.3.4"},"Meta":{"b":"2","a":"1"}},
 			 "Service":{"ID":"w1","Service":"web","Tags":["Blue"],"Address":"web.example","Port":80,"Weights":{"Passing":5,"Warning":2},"TaggedAddresses":{"wan":{"Address":"1.2.3.5","Port":81}}},
@@ -397,7 +396,7 @@ func TestInstances(t *testing.T) {
 }
 
 func TestNode(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change("/v1/catalog/node/n1", `{"Node":{"Node":"n1","Address":"10.0.0.1"},"Services":{}}`, 10)
 		a.change("/v1/catalog/node/n2", `null`, 10)
 		if n, err := s.Node(t.Context(), "", "n1", Options{Wait: true}); err != nil || n == nil || n.Address.Text != "10.0.0.1" {
@@ -410,7 +409,7 @@ func TestNode(t *testing.T) {
 }
 
 func TestOwner(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change("/v1/catalog/nodes", `[{"Node":"n1","Address":"10.0.0.1"}]`, 10)
 		a.change("/v1/catalog/services", `{"web":[],"db":[]}`, 10)
 		a.change("/v1/catalog/service/web", `[{"ServiceName":"web","ServiceAddress":"10.1.0.1"},{"ServiceName":"web","ServiceAddress":"10.0.0.1"},{"ServiceName":"web","ServiceAddress":""}]`, 10)
@@ -461,7 +460,7 @@ func (stuck) Do(ctx context.Context, _, _ string, _ url.Values, _ []byte) (int, 
 
 // TestRulesOutliveServers uses the rules about calls to a service while no server can be reached.
 func TestRulesOutliveServers(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		const path = intention.RulesPath + "web"
 		decide := func(want string) {
 			t.Helper()
@@ -495,7 +494,7 @@ func TestRulesOutliveServers(t *testing.T) {
 
 // TestMeshNames looks up the virtual address of a service and the gateways that lead to it.
 func TestMeshNames(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *api, s *Store) {
+	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.change("/v1/ctl/virtual-ip/web", `{"Automatic":"240.0.0.1","Manual":null}`, 11)
 		a.change("/v1/ctl/virtual-ip/none", `null`, 12)
 		a.change("/v1/health/ingress/web", web("10.0.0.9"), 13)

@@ -19,6 +19,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/acl/rules"
@@ -72,7 +73,7 @@ func (s *server) change(f func()) {
 func (s *server) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
 	switch path {
 	case delegation.Path:
-		return client.InProcess(s.mux.Do).Do(ctx, method, path, q, body)
+		return inprocess.Transport(s.mux.Do).Do(ctx, method, path, q, body)
 	case "/v1/status/peers":
 		return http.StatusOK, nil, []byte(`["10.0.0.1:8300"]`), nil
 	case "/v1/acl/token/a1":

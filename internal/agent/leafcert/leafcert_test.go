@@ -22,6 +22,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/leafcert"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -89,7 +90,7 @@ func (w *fixture) Do(ctx context.Context, method, path string, q url.Values, bod
 	if away {
 		return http.StatusInternalServerError, nil, []byte("No known Consul servers"), nil
 	}
-	status, header, response, err := client.InProcess(w.mux.Do).Do(ctx, method, path, q, body)
+	status, header, response, err := inprocess.Transport(w.mux.Do).Do(ctx, method, path, q, body)
 	if time.Now().Before(w.aheadUntil) {
 		response = bytes.Replace(response, []byte(`"ValidAfter":"1999`), []byte(`"ValidAfter":"2001`), 1)
 	}

@@ -8,7 +8,7 @@ import (
 type clustersKey struct{}
 
 // TrackCluster returns a context for a series of reads in which each blocks on the index of an earlier one. If the datacenter
-// has become another cluster in between, the read returns immediately; see httpapi.ClusterParam. [Watch] does this itself
+// has become another cluster in between, the read returns immediately; see api.ClusterParam. [Watch] does this itself
 // unless it starts from an index.
 func TrackCluster(ctx context.Context) context.Context {
 	return context.WithValue(ctx, clustersKey{}, new(clusters))

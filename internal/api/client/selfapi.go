@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -26,29 +26,6 @@ import (
 // response. path is percent-encoded; the token is a parameter of query. Do may be called concurrently.
 type Transport interface {
 	Do(ctx context.Context, method, path string, query url.Values, body []byte) (status int, header http.Header, answer []byte, err error)
-}
-
-// InProcess is a Transport without a network: the Do method of a *httpapi.Mux.
-type InProcess func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse
-
-// Do implements Transport. It fails only if ctx ended.
-func (do InProcess) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
-	resp := do(ctx, &httpapi.WireRequest{
-		Method: method, Path: path, RawQuery: query.Encode(), Body: body, RemoteAddr: "@", Token: query.Get("token"),
-	})
-	if resp.Status >= http.StatusInternalServerError && ctx.Err() != nil {
-		return 0, nil, nil, ctx.Err()
-	}
-	header := http.Header{}
-	for line := range strings.SplitSeq(resp.Header, "\n") {
-		if key, value, ok := strings.Cut(line, ": "); ok {
-			header.Add(key, value)
-		}
-	}
-	if resp.Kind != 0 {
-		header.Set(httpapi.KindHeader, failure.Kind(resp.Kind).String())
-	}
-	return resp.Status, header, resp.Body, nil
 }
 
 // Client sends requests to the HTTP API. It may be used concurrently.
@@ -161,7 +138,7 @@ func (c *Client) send(ctx context.Context, method, path string, o Options, body,
 func (c *Client) do(ctx context.Context, method, path string, o Options, body []byte, into any) (Answer, error) {
 	query, clusters := o.values(), clustersOf(ctx)
 	if id := clusters.get(o.Datacenter); id != "" && o.Index > 0 {
-		query.Set(httpapi.ClusterParam, id)
+		query.Set(api.ClusterParam, id)
 	}
 	status, header, answer, err := c.transport.Do(ctx, method, path, query, body)
 	if err != nil {
@@ -172,7 +149,7 @@ func (c *Client) do(ctx context.Context, method, path string, o Options, body []
 	contact, _ := strconv.ParseInt(header.Get("X-Consul-Lastcontact"), 10, 64)
 	a.LastContact = time.Duration(contact) * time.Millisecond
 	if a.Index > 0 {
-		clusters.set(o.Datacenter, header.Get(httpapi.ClusterHeader))
+		clusters.set(o.Datacenter, header.Get(api.ClusterHeader))
 	}
 	if status < 200 || status > 299 {
 		return a, failure.Wrap(failure.KindOfAnswer(status, header.Get, string(answer)), &StatusError{status, strings.TrimSpace(string(answer))})

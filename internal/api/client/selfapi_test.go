@@ -13,6 +13,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -42,7 +43,7 @@ func newClient(t *testing.T, hops int, handle func(context.Context, *httpapi.Req
 		}
 		mux = next
 	}
-	return client.New(client.InProcess(mux.Do))
+	return client.New(inprocess.Transport(mux.Do))
 }
 
 func TestKindsSurviveEveryHop(t *testing.T) {
@@ -257,7 +258,7 @@ func TestUnwound(t *testing.T) {
 		}
 		return &httpapi.Response{Meta: &query.Meta{Index: 7}, Body: state}, nil
 	})
-	ask := client.Unwound(func(ctx context.Context, index uint64) (state string, at uint64, err error) {
+	ask := inprocess.Unwound(func(ctx context.Context, index uint64) (state string, at uint64, err error) {
 		answer, err := c.Get(ctx, "/v1/x/a", client.Options{Index: index, Wait: time.Minute}, &state)
 		return state, answer.Index, err
 	})
@@ -287,7 +288,7 @@ func TestWatchDoesNotBlockOnTheIndexOfAnotherCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := client.New(client.InProcess(agent.Do))
+	c := client.New(inprocess.Transport(agent.Do))
 	clusters := []string{"red", "red", "blue", "blue"}
 	for _, err := range client.Watch(t.Context(), 0, &steps{}, func(ctx context.Context, index uint64) (bool, uint64, error) {
 		cluster = clusters[len(received)]

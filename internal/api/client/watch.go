@@ -5,7 +5,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
@@ -53,21 +52,6 @@ func Watch[T any](
 				pauses.Reset()
 			}
 			index = at
-		}
-	}
-}
-
-// Unwound returns a function for [Watch] that waits for changes with a small stack, for thousands of queries. ask must send
-// one request, which can be repeated.
-func Unwound[T any](ask func(ctx context.Context, index uint64) (T, uint64, error)) func(ctx context.Context, index uint64) (T, uint64, error) {
-	return func(ctx context.Context, index uint64) (T, uint64, error) {
-		var w httpapi.Waiting
-		request := w.Context(ctx)
-		for {
-			answer, at, err := ask(request, index)
-			if !w.Wait(ctx) {
-				return answer, at, err
-			}
 		}
 	}
 }

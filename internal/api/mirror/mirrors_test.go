@@ -21,6 +21,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
@@ -138,7 +139,7 @@ func (p *pair) Do(ctx context.Context, method, path string, q url.Values, body [
 			return 0, nil, nil, failure.New(failure.NoServer, "Remote DC has no server currently reachable")
 		}
 	}
-	status, header, answer, err := client.InProcess(to.mux.Do).Do(ctx, method, path, q, body)
+	status, header, answer, err := inprocess.Transport(to.mux.Do).Do(ctx, method, path, q, body)
 	if to == p.there {
 		p.reads.Add(int64(len(answer)))
 	}

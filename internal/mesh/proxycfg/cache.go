@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -108,7 +109,7 @@ func (c *Cache) follow(ctx context.Context, k key, f *follower) {
 		pauses = always(serversPause)
 	default:
 	}
-	for value, err := range client.Watch(ctx, 0, pauses, client.Unwound(k.reader())) {
+	for value, err := range client.Watch(ctx, 0, pauses, inprocess.Unwound(k.reader())) {
 		old := f.newest.Load()
 		next := &result{err: err}
 		if err == nil {

@@ -24,7 +24,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
-	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -132,7 +131,7 @@ func (f *fakeAgent) Do(ctx context.Context, _, path string, q url.Values, body [
 		case !found:
 			return http.StatusNotFound, nil, []byte("not found: " + path), nil
 		case o.kind != failure.Internal:
-			return o.kind.HTTPStatus(), http.Header{httpapi.KindHeader: {o.kind.String()}}, []byte(o.body), nil
+			return o.kind.HTTPStatus(), http.Header{failure.KindHeader: {o.kind.String()}}, []byte(o.body), nil
 		case q.Get("index") != at && q.Get("hash") != at:
 			return http.StatusOK, http.Header{"X-Consul-Index": {at}, "X-Consul-Contenthash": {at}}, []byte(o.body), nil
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
 	"github.com/ctl-sh/ctl/internal/server/leader"
@@ -44,7 +45,7 @@ type Replication struct {
 
 // New returns a Replication.
 func New(cfg Config) *Replication {
-	return &Replication{cfg, client.New(cfg.Guard.Replicate(client.InProcess(cfg.Do)))}
+	return &Replication{cfg, client.New(cfg.Guard.Replicate(inprocess.Transport(cfg.Do)))}
 }
 
 // Paths of the internal routes.

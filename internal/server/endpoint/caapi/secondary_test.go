@@ -11,6 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
 	"github.com/ctl-sh/ctl/internal/server/signer"
@@ -46,7 +47,7 @@ func (b *border) Do(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireRe
 func joined(b *border, token string) func(*setup) {
 	return func(s *setup) {
 		s.Datacenter, s.Primary = "dc2", "dc1"
-		s.API, s.Token = client.New(client.InProcess(b.Do)), func() string { return token }
+		s.API, s.Token = client.New(inprocess.Transport(b.Do)), func() string { return token }
 	}
 }
 

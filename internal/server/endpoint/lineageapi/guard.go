@@ -16,6 +16,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/state/lineage"
 	"github.com/ctl-sh/ctl/internal/state/store"
@@ -134,7 +135,7 @@ func (t *transport) Do(ctx context.Context, method, path string, query url.Value
 
 // Forward is like Check for a client's request: it calls do with req, addressed to a datacenter. A foreign cluster does not
 // execute the request.
-func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.WireRequest, do client.InProcess) (*httpapi.WireResponse, error) {
+func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.WireRequest, do inprocess.Transport) (*httpapi.WireResponse, error) {
 	datacenter = strings.ToLower(datacenter)
 	query, err := url.ParseQuery(req.RawQuery)
 	if err != nil {

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/snapshot"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/backup"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
@@ -79,7 +79,7 @@ func newSite(t testing.TB) *site {
 	s := &site{t: t, dir: t.TempDir(), db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
 	d := endpoint.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler)}
 	s.schedule = backup.New(backup.Config{Datacenter: "dc1", Node: "s1", Logger: d.Logger})
-	own := client.InProcess(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return s.mux.Do(ctx, r) })
+	own := inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return s.mux.Do(ctx, r) })
 	e := snapshotapi.New(d, snapshotapi.Config{Recovery: func() uint64 { return 0 }, Own: own, Dir: s.dir, Describe: func(m *snapshot.Meta) { m.ID, m.Term = "2-9-1", 2 }, Schedule: s.schedule})
 	s.duties = e.Duties
 	var err error

@@ -22,6 +22,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/forward"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
@@ -118,7 +119,7 @@ func newAgent(node local.Node, cluster string, f *fleet, watched []string, defau
 	if err != nil {
 		return nil, err
 	}
-	a.api = client.New(client.InProcess(mux.Do))
+	a.api = client.New(inprocess.Transport(mux.Do))
 	a.state = local.New(local.Config{Node: node}, checks.New(checks.Config{}))
 	service, err := local.ParseService(fmt.Appendf(nil, `{"Name":%q,"Port":8080,"Check":{"TTL":"24h","Status":"passing"}}`, watched[0]))
 	if err == nil {
