@@ -222,14 +222,10 @@ type permits struct {
 // exceptions reads lines of the form "file function... -- reason".
 func exceptions(t *testing.T, file string) permits {
 	t.Helper()
-	libraries, err := ParseLibraries(open(t, file))
-	if err != nil {
-		t.Fatalf("%s: %v", file, err)
-	}
 	p := permits{file, map[string]bool{}}
-	for _, h := range libraries {
-		for _, fn := range h.Packages {
-			p.used[h.Prefix+" "+fn] = false
+	for source, functions := range readList(t, file) {
+		for _, fn := range functions {
+			p.used[source+" "+fn] = false
 		}
 	}
 	return p

@@ -45,7 +45,7 @@ type tree struct {
 
 var parsed = sync.OnceValue(func() (p tree) {
 	p.fset = token.NewFileSet()
-	for _, top := range []string{"cmd", "internal"} {
+	for _, top := range []string{"cmd", "internal", "scripts/gen"} {
 		err := filepath.WalkDir(filepath.Join(root, top), func(path string, d fs.DirEntry, err error) error {
 			switch {
 			case err != nil:
@@ -264,14 +264,13 @@ var clocks = map[string][]string{
 }
 
 // TestRulesReadNoClock checks that the rules that every server applies do not read the clock, which
-// differs between servers. TestImportsFollowTheTable checks the same for random numbers.
+// differs between servers. TestImportRule checks the same for random numbers.
 func TestRulesReadNoClock(t *testing.T) {
 	t.Parallel()
-	table := layersTable(t)
 	fset, all := sources(t)
 	for _, s := range all {
-		pkg := strings.TrimPrefix(filepath.ToSlash(filepath.Dir(s.path)), "internal/")
-		if s.isTest() || table[pkg].Layer != nounLayer && pkg != "store" {
+		// Package query only reads the state; it needs a clock to time out blocking queries.
+		if s.isTest() || topDir(s.path) != "state" || s.file.Name.Name == "query" {
 			continue
 		}
 		for _, use := range usesOfClocks(s.file) {

@@ -13,10 +13,6 @@ import (
 	"testing"
 )
 
-// productLayers is the number of layers that the program consists of. The packages of higher layers
-// test it.
-const productLayers = 8
-
 // programs are the programs whose calls count: the released one, and the generator of the
 // configuration reference.
 var programs = []string{"./cmd/ctl", "./scripts/gen/config"}
@@ -30,14 +26,12 @@ var programs = []string{"./cmd/ctl", "./scripts/gen/config"}
 // interface, and takes half a minute of processor time.
 func TestEveryFunctionIsCalled(t *testing.T) {
 	t.Parallel()
-	table := layersTable(t)
 	linked, packages := linkedFunctions(t)
 	allowed := exceptions(t, "uncalled.txt")
 	fset, all := sources(t)
 	for _, s := range all {
 		dir := filepath.ToSlash(filepath.Dir(s.path))
-		row, listed := table[name(modulePath+dir)]
-		if s.isTest() || s.generated() || s.file.Name.Name == "main" || listed && row.Layer >= productLayers || !builtForLinux(t, s.path) {
+		if s.isTest() || s.generated() || s.file.Name.Name == "main" || topDir(dir) == "test" || !builtForLinux(t, s.path) {
 			continue
 		}
 		if !packages[dir] && allowed.has(dir, &ast.FuncDecl{Name: ast.NewIdent("*")}) {
