@@ -31,7 +31,7 @@ HUGO           = $(shell command -v hugo || echo '$(GO) run github.com/gohugoio/
 # They wait half of the time, so two run at once. CROWDED_PKG starts so many agents
 # that it needs two cores for itself; it runs first, and builds the program.
 CROWDED_PKG  := ./internal/test/e2e/outage
-PROCESS_PKGS := ./internal/test/e2e/... ./internal/test/chaos/... ./internal/test/compat/... ./internal/test/bench/... ./internal/test/simulation/cmd ./internal/test/bench/tui/feed/... ./internal/test/bench/mesh/... ./internal/test/bench/fleet/...
+PROCESS_PKGS := ./internal/test/e2e/... ./internal/test/chaos/... ./internal/test/compat/... ./internal/test/bench/... ./internal/test/simulation/cmd
 # Packages whose tests also run under the race detector in `make test`.
 RACE_PKGS    := ./internal/server/stream/... ./internal/tui/... \
                 ./internal/cluster/gossip/... ./internal/config/joinspec/... ./internal/agent/agentapi ./internal/server/backup ./internal/agent/checks ./internal/cli/cmd/doctor \
@@ -76,7 +76,7 @@ image: ## Build the container image, and load it into Docker if that runs: make 
 	  GOOS=linux GOARCH=$$arch $(MAKE) --no-print-directory build BIN=build/image/$$arch && \
 	  CGO_ENABLED=0 GOOS=linux GOARCH=$$arch $(GO) build -trimpath -ldflags '-s -w' -o build/image/$$arch/ ./cmd/entrypoint || exit; \
 	done
-	$(GO) run -C tools ./image -programs=../build/image -out=../build -version='$(VERSION)' -commit='$(COMMIT)' -date='$(DATE)' -push='$(PUSH)'
+	$(GO) run -C scripts/tools ./image -programs=../../build/image -out=../../build -version='$(VERSION)' -commit='$(COMMIT)' -date='$(DATE)' -push='$(PUSH)'
 	! docker info >/dev/null 2>&1 || docker load -i build/ctl-image-$$($(GO) env GOARCH).tar
 
 # The shell of these two ends without an error after Ctrl-C, whatever the program's exit code is.
@@ -100,7 +100,7 @@ vet: ## Run go vet, also with failpoints
 
 unit: ## Run the tests that start no processes
 	$(GO) test -vet=off $$($(GO) list ./... | ./scripts/except.sh $(PROCESS_PKGS))
-	$(GO) test -C tools ./...
+	$(GO) test -C scripts/tools ./...
 
 race: ## Run the tests of concurrent packages with the race detector
 	CGO_ENABLED=1 $(GO) test -vet=off -race $(RACE_PKGS)
@@ -165,7 +165,7 @@ fuzz: ## Run the fuzz tests, each for FUZZTIME: make fuzz FUZZTIME=5m FUZZ='Fuzz
 	GO=$(GO) FUZZTIME=$(FUZZTIME) ./scripts/fuzz.sh $(FUZZ)
 bench-tui: ## Measure the dashboard: make bench-tui TUI='-no-stream'
 	$(GO) run ./internal/test/bench/tui $(TUI)
-	$(GO) run ./internal/test/bench/tui/feed/cmd
+	$(GO) run
 
 release-check: ## Check goreleaser.yaml
 	$(GO) run $(GORELEASER) check

@@ -41,7 +41,6 @@ archives:
       - README.md
       - CHANGELOG.md
       - src: configs/**/*
-      - src: deploy/*
       - src: scripts/packaging/ctl.service
       - src: build/man/*.1
       - src: build/completion/*
@@ -111,8 +110,6 @@ nfpms:
       # Not "type: tree": apk refuses the modes that it gives to directories.
       - src: configs/
         dst: /usr/share/doc/ctl/examples
-      - src: deploy/
-        dst: /usr/share/doc/ctl/deploy
       - dst: /var/lib/ctl
         type: dir
         file_info: {mode: 0750, owner: ctl, group: ctl}

@@ -42,7 +42,7 @@ import (
 var write = flag.Bool("write", false, "add goldens for commands, tables and fields that have none; existing goldens stay as they are")
 
 // formatDir returns the directory with the samples of a module, which has the name of its package.
-func formatDir(module string) string { return filepath.Join("..", module, "testdata", "format") }
+func formatDir(module string) string { return filepath.Join("../state/testdata/format", module) }
 
 // modules returns the tables and commands of all nouns, and those of the server itself.
 func modules() []store.Module {

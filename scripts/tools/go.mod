@@ -1,6 +1,6 @@
 // Versions of the tools that `go generate` runs, kept apart from the product's
 // own dependencies. Use: go tool -modfile=scripts/tools/go.mod msgp
-module github.com/ctl-sh/ctl/tools
+module github.com/ctl-sh/ctl/scripts/tools
 
 go 1.26.7
 

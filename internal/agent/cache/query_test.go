@@ -78,11 +78,11 @@ type slowAPI struct {
 
 func (a *slowAPI) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	backoff.Pause(ctx, time.Duration(a.delay.Load()))
-	return a.api.Do(ctx, method, path, query, body)
+	return a.fakeAPI.Do(ctx, method, path, query, body)
 }
 
 func TestSlowQueryAnswersInTimeAndStillUpdates(t *testing.T) {
-	slow := &slowAPI{api: newAPI()}
+	slow := &slowAPI{fakeAPI: newAPI()}
 	inBubble(t, func(c *Config) { c.API = client.New(slow) }, func(t *testing.T, _ *fakeAPI, s *Store) {
 		slow.change(queryPath, queryResult("10.0.0.1"), 10)
 		wantQuery(t, s, "at first", Options{}, "10.0.0.1")

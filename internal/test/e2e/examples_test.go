@@ -148,7 +148,7 @@ func (c *commandLine) here(line string) string {
 func TestExamples(t *testing.T) {
 	t.Parallel()
 	c := startCommandLine(t, "5d3c7bb2-9d1f-4d0c-8e6a-2f6f5c7a1b90")
-	pages, err := filepath.Glob("../../docs/reference/cli/ctl*.md")
+	pages, err := filepath.Glob("../../../docs/reference/cli/ctl*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages: %v", err)
 	}

@@ -61,8 +61,8 @@ func TestAddNoun(t *testing.T) {
 		}
 		replace[filepath.Join(root, file)] = to
 	}
-	register("internal/agent/nouns.go", "statusapi.New(", "greetingapi.New(d),", "greeting/greetingapi")
-	register("internal/cli/cmd/tree.go", "keygen.NewCommand}", `{[]string{"greet"}, greet.NewCommand},`, "cli/greet")
+	register("internal/agent/nouns.go", "statusapi.New(", "greetingapi.New(d),", "server/endpoint/greetingapi")
+	register("internal/cli/cmd/tree.go", "keygen.NewCommand}", `{[]string{"greet"}, greet.NewCommand},`, "cli/cmd/greet")
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +81,6 @@ func TestAddNoun(t *testing.T) {
 		}
 	}
 	run("build", "-o", filepath.Join(dir, "ctl"), "./cmd/ctl")
-	run("test", "./internal/test/arch", "-count=1", "-run", "TestImportsFollowTheTable|TestRulesKnowNoNetwork")
+	run("test", "./internal/test/arch", "-count=1", "-run", "TestImportRule")
 	runScripts(t, filepath.Join(nounSource, "script"), dir)
 }

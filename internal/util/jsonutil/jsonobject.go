@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-
-	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
 // DecodeMembers calls use for each member of the object that follows in d; use reads its value from d. null has no members. It
@@ -55,7 +53,7 @@ func EditMembers(object json.RawMessage, change func(name string, value json.Raw
 		if len(edited) > 1 {
 			edited = append(edited, ',')
 		}
-		edited = append(append(jsonutil.AppendString(edited, name), ':'), value...)
+		edited = append(append(AppendString(edited, name), ':'), value...)
 	})
 	return append(edited, '}'), err
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-
-	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // ListenUnix listens for connections at path, in an existing directory. It replaces the socket of a process that was killed, and fails
@@ -35,7 +33,7 @@ func removeStaleSocket(path string) error {
 	case err == nil:
 		_ = c.Close()
 		return fmt.Errorf("the socket %s is in use by another process; stop it, or choose another path", path)
-	case !netutil.IsConnRefused(err): // for example, it receives datagrams
+	case !IsConnRefused(err): // for example, it receives datagrams
 		return fmt.Errorf("the socket %s may be in use by another process; stop it, or choose another path: %w", path, err)
 	}
 	return os.Remove(path)

@@ -1,6 +1,6 @@
 // Command image writes the container image of ctl, without a container engine. `make image` builds its programs and calls it:
 //
-//	go run -C tools ./image -programs ../build/image -out ../build [-version 1.0.0] [-push registry.example.com/ctl:1.0.0]
+//	go run -C scripts/tools ./image -programs ../../build/image -out ../../build [-version 1.0.0] [-push registry.example.com/ctl:1.0.0]
 //
 // The directory of programs has one directory for each architecture, such as amd64, with ctl and entrypoint. For each of them
 // the command writes ctl-image-ARCH.tar, which Docker, Podman, skopeo and containerd read. With -push it also uploads the
@@ -24,7 +24,7 @@ func main() {
 	programs := flag.String("programs", "", "`directory` of the programs")
 	out := flag.String("out", ".", "`directory` of the archives")
 	push := flag.String("push", "", "`name` to upload the image under")
-	about := release{Licences: ".."}
+	about := release{Licences: "../.."}
 	flag.StringVar(&about.Version, "version", "dev", "`version` of the programs")
 	flag.StringVar(&about.Commit, "commit", "", "`commit` of the sources")
 	flag.Func("date", "`time` of the commit, such as 2026-12-24T12:00:00Z", func(text string) (err error) {

@@ -1,9 +1,9 @@
 // Command webui builds the web UI from internal/webui/app into internal/webui/dist. It needs neither node nor npm.
 //
-//	go run -C tools ./webui
-//	go run -C tools ./webui -serve 127.0.0.1:8600 -agent http://127.0.0.1:8500
+//	go run -C scripts/tools ./webui
+//	go run -C scripts/tools ./webui -serve 127.0.0.1:8600 -agent http://127.0.0.1:8500
 //
-//	go run -C tools ./webui -tests | node --input-type=module -
+//	go run -C scripts/tools ./webui -tests | node --input-type=module -
 //
 // With -serve it builds for each load of the page, and sends requests of the page to an agent. With -tests it prints all tests
 // as a script that runs them.
@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	source = "../internal/webui/app"
-	output = "../internal/webui/dist"
+	source = "../../internal/webui/app"
+	output = "../../internal/webui/dist"
 )
 
 func main() {

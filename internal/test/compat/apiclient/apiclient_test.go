@@ -26,7 +26,7 @@ func TestGeneratedClient(t *testing.T) {
 	}
 	dir := t.TempDir()
 	client, overlay, program := filepath.Join(dir, "client.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "apiclient")
-	files, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, "tools/apiclient/client.go"): client}})
+	files, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, "scripts/tools/apiclient/client.go"): client}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,14 +36,14 @@ func TestGeneratedClient(t *testing.T) {
 	run := func(name string, args ...string) string {
 		t.Helper()
 		command := exec.CommandContext(t.Context(), name, args...)
-		command.Dir = filepath.Join(root, "tools")
+		command.Dir = filepath.Join(root, "scripts/tools")
 		out, err := command.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", filepath.Base(name), err, out)
 		}
 		return string(out)
 	}
-	run("go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "main", "-o", client, "../internal/openapi/openapi.json")
+	run("go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "main", "-o", client, "../../internal/httpapi/openapi/openapi.json")
 	run("go", "build", "-tags", "generated", "-overlay", overlay, "-o", program, "./apiclient")
 
 	if got, want := run(program, "http://"+start(t, dir)), "web 8080\n"; got != want {

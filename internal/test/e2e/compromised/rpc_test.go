@@ -72,7 +72,7 @@ func declaredMethods(t *testing.T) (names []string) {
 			return err
 		}
 		source, err := os.ReadFile(path)
-		if !bytes.Contains(source, []byte(`/internal/rpc"`)) {
+		if !bytes.Contains(source, []byte(`/internal/cluster/rpc"`)) {
 			return err
 		}
 		for _, match := range declaration.FindAllSubmatch(source, -1) {

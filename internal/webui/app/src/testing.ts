@@ -1,5 +1,5 @@
 // Tests of functions without a page. `make browser` runs them in Chromium; while writing:
-//   go run -C tools ./webui -tests | node --input-type=module -
+//   go run -C scripts/tools ./webui -tests | node --input-type=module -
 import { stringify } from './api/json.ts';
 
 const tests: { name: string; run(): unknown }[] = [];

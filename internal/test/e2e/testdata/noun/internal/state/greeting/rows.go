@@ -1,6 +1,6 @@
 package greeting
 
-//go:generate go tool -modfile=../../tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
+//go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
 // Greeting is a row of the table.
 type Greeting struct {

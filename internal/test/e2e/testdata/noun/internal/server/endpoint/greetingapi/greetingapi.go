@@ -5,21 +5,21 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/ctl-sh/ctl/internal/greeting"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/greeting"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-type api struct{ edge.Deps }
+type api struct{ endpoint.Deps }
 
 // New returns the edge.
-func New(d edge.Deps) edge.Edge {
+func New(d endpoint.Deps) endpoint.Edge {
 	a := &api{d}
 	const pattern = "/v1/greeting/{name}"
-	return edge.Edge{Module: greeting.Module(), Routes: []httpapi.Route{
+	return endpoint.Edge{Module: greeting.Module(), Routes: []httpapi.Route{
 		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.get},
 		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.put, RawBody: true},
 	}}
