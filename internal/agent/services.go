@@ -38,9 +38,9 @@ type services struct {
 	runner *checks.Runner
 	sync   *antientropy.Syncer
 	// defaults is nil if configuration entries do not complete the settings of proxies.
-	defaults *proxydefaults.Keeper
+	defaults *proxydefaults.DefaultsWatcher
 	proxies  *proxyPorts
-	sidecars *sidecar.Keeper
+	sidecars *sidecar.Runner
 	events   *eventapi.API
 	lan      *gossip.Pool
 	access   *access
@@ -82,9 +82,9 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	}, s.state, client.New(untilLeft{registrationAPI(a), &s.left}))
 	a.access.tokens.OnChange(s.sync.Recheck) // to repeat rejected writes
 	if rt.EnableCentralServiceConfig {
-		s.defaults = proxydefaults.New(s.state, client.New(registrationAPI(a)), log)
+		s.defaults = proxydefaults.NewDefaultsWatcher(s.state, client.New(registrationAPI(a)), log)
 	}
-	s.sidecars = sidecar.New(rt.Connect.RunProxies, s.state.Proxies(), client.New(registrationAPI(a)), a.log.With(logging.KeyComponent, "agent.proxy"))
+	s.sidecars = sidecar.NewRunner(rt.Connect.RunProxies, s.state.Proxies(), client.New(registrationAPI(a)), a.log.With(logging.KeyComponent, "agent.proxy"))
 	s.events = s.newEvents(rt)
 	if err := s.state.Load(); err != nil {
 		return nil, fmt.Errorf("load the services stored in data_dir: %w", err)

@@ -38,8 +38,8 @@ const (
 	settle = time.Second
 )
 
-// Keeper reads the entries. Create it with New and call Run.
-type Keeper struct {
+// DefaultsWatcher reads the entries. Create it with New and call Run.
+type DefaultsWatcher struct {
 	state *local.State
 	api   *client.Client
 	log   *slog.Logger
@@ -47,9 +47,9 @@ type Keeper struct {
 	reported sync.Map
 }
 
-// New returns a Keeper for the proxies in state.
-func New(state *local.State, api *client.Client, log *slog.Logger) *Keeper {
-	return &Keeper{state: state, api: api, log: log}
+// NewDefaultsWatcher returns a Keeper for the proxies in state.
+func NewDefaultsWatcher(state *local.State, api *client.Client, log *slog.Logger) *DefaultsWatcher {
+	return &DefaultsWatcher{state: state, api: api, log: log}
 }
 
 // follower is a running query.
@@ -59,7 +59,7 @@ type follower struct {
 }
 
 // Run follows the entries until ctx ends.
-func (k *Keeper) Run(ctx context.Context, ready func()) error {
+func (k *DefaultsWatcher) Run(ctx context.Context, ready func()) error {
 	ready()
 	followers := map[string]follower{} // by token
 	var running sync.WaitGroup
@@ -93,7 +93,7 @@ func (k *Keeper) Run(ctx context.Context, ready func()) error {
 }
 
 // follow keeps the entries for one token current until ctx ends.
-func (k *Keeper) follow(ctx context.Context, token string, services []string) {
+func (k *DefaultsWatcher) follow(ctx context.Context, token string, services []string) {
 	ask := func(ctx context.Context, index uint64) (*proxydefaults.Entries, uint64, error) {
 		return k.read(ctx, token, services, index)
 	}
@@ -103,7 +103,7 @@ func (k *Keeper) follow(ctx context.Context, token string, services []string) {
 }
 
 // Refresh reads the entries for which proxies wait, so that they can be sent to the catalog.
-func (k *Keeper) Refresh(ctx context.Context) {
+func (k *DefaultsWatcher) Refresh(ctx context.Context) {
 	for range 2 { // the entry of a service can name upstreams, whose entries are needed, too
 		for token, services := range k.state.DefaultsNeeded(true) {
 			entries, _, err := k.read(ctx, token, services, 0)
@@ -112,7 +112,7 @@ func (k *Keeper) Refresh(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) read(ctx context.Context, token string, services []string, index uint64) (*proxydefaults.Entries, uint64, error) {
+func (k *DefaultsWatcher) read(ctx context.Context, token string, services []string, index uint64) (*proxydefaults.Entries, uint64, error) {
 	answer, err := k.api.Get(ctx, "/v1/ctl/proxy-defaults", client.Options{
 		Token: token, Stale: true, Index: index, Wait: wait, Query: url.Values{"service": services},
 	}, nil)
@@ -124,7 +124,7 @@ func (k *Keeper) read(ctx context.Context, token string, services []string, inde
 
 // decode returns the entries in a response. Those that cannot be decoded are missing: another query would have the same
 // response, and proxies that wait for it would never be in the catalog.
-func (k *Keeper) decode(body []byte, services []string) *proxydefaults.Entries {
+func (k *DefaultsWatcher) decode(body []byte, services []string) *proxydefaults.Entries {
 	found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 	d := json.NewDecoder(bytes.NewReader(body))
 	err := jsonutil.DecodeMembers(d, func(part string) error {
@@ -148,7 +148,7 @@ func (k *Keeper) decode(body []byte, services []string) *proxydefaults.Entries {
 
 // decodeEntry decodes the entry that follows in d. If that is not possible, it reports the error and leaves into unchanged.
 // It fails only if d cannot continue after the entry.
-func decodeEntry[T any](k *Keeper, d *json.Decoder, into **T, name string, services []string) error {
+func decodeEntry[T any](k *DefaultsWatcher, d *json.Decoder, into **T, name string, services []string) error {
 	var text json.RawMessage
 	if err := d.Decode(&text); err != nil {
 		return err
@@ -168,7 +168,7 @@ func decodeEntry[T any](k *Keeper, d *json.Decoder, into **T, name string, servi
 }
 
 // report logs that an entry cannot be decoded, once until it can be decoded again.
-func (k *Keeper) report(name string, services []string, err error) {
+func (k *DefaultsWatcher) report(name string, services []string, err error) {
 	if err == nil {
 		k.reported.Delete(name)
 		return
@@ -181,7 +181,7 @@ func (k *Keeper) report(name string, services []string, err error) {
 
 // set stores the result of a query. If a server refuses the query, proxies keep the settings that they have, and new ones
 // are registered without the entries. Without a server they wait, because the catalog could not be reached either.
-func (k *Keeper) set(token string, services []string, entries *proxydefaults.Entries, err error) {
+func (k *DefaultsWatcher) set(token string, services []string, entries *proxydefaults.Entries, err error) {
 	if err != nil {
 		var refused *client.StatusError
 		if !errors.As(err, &refused) || refused.Status >= 500 {

@@ -18,8 +18,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Keeper runs the proxies. Create it with New and call Run.
-type Keeper struct {
+// Runner runs the proxies. Create it with New and call Run.
+type Runner struct {
 	enabled bool
 	proxies *watchable.Value[map[string]local.RegisteredProxy]
 	api     *client.Client
@@ -28,9 +28,9 @@ type Keeper struct {
 	drain time.Duration
 }
 
-// New returns a Keeper for the proxies of a local.State. If it is not enabled, it runs none.
-func New(enabled bool, proxies *watchable.Value[map[string]local.RegisteredProxy], api *client.Client, log *slog.Logger) *Keeper {
-	return &Keeper{enabled: enabled, proxies: proxies, api: api, log: log, drain: proxy.DefaultDrain}
+// NewRunner returns a Keeper for the proxies of a local.State. If it is not enabled, it runs none.
+func NewRunner(enabled bool, proxies *watchable.Value[map[string]local.RegisteredProxy], api *client.Client, log *slog.Logger) *Runner {
+	return &Runner{enabled: enabled, proxies: proxies, api: api, log: log, drain: proxy.DefaultDrain}
 }
 
 // running is a proxy that runs.
@@ -42,7 +42,7 @@ type running struct {
 }
 
 // Run runs a proxy for each registered sidecar and gateway that the built-in proxy supports, until ctx ends.
-func (k *Keeper) Run(ctx context.Context, ready func()) error {
+func (k *Runner) Run(ctx context.Context, ready func()) error {
 	ready()
 	if !k.enabled {
 		return nil
@@ -82,7 +82,7 @@ func (k *Keeper) Run(ctx context.Context, ready func()) error {
 }
 
 // run runs a proxy until ctx ends. It calls closed when the ports are closed.
-func (k *Keeper) run(ctx context.Context, id, token string, cache *proxycfg.Cache, closed func()) {
+func (k *Runner) run(ctx context.Context, id, token string, cache *proxycfg.Cache, closed func()) {
 	log := k.log.With("proxy", id)
 	w := proxycfg.New(proxycfg.Config{API: k.api, Token: token, ID: id, Connections: true, Cache: cache, Logger: log})
 	var watching sync.WaitGroup

@@ -122,7 +122,7 @@ func TestNewTokenDoesNotWaitForConnections(t *testing.T) {
 	}
 	register("old")
 	lines := &log{listening: make(chan struct{})}
-	k := New(true, &proxies, client.New(a), slog.New(slog.NewTextHandler(lines, nil)))
+	k := NewRunner(true, &proxies, client.New(a), slog.New(slog.NewTextHandler(lines, nil)))
 	k.drain = time.Hour
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
