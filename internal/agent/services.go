@@ -20,7 +20,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/definitions"
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/agent/proxydefaults"
 	"github.com/ctl-sh/ctl/internal/agent/sidecar"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
@@ -38,7 +37,7 @@ type services struct {
 	runner *checks.Runner
 	sync   *antientropy.Syncer
 	// defaults is nil if configuration entries do not complete the settings of proxies.
-	defaults *proxydefaults.DefaultsWatcher
+	defaults *sidecar.DefaultsWatcher
 	proxies  *proxyPorts
 	sidecars *sidecar.Runner
 	events   *eventapi.API
@@ -82,7 +81,7 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	}, s.state, client.New(untilLeft{registrationAPI(a), &s.left}))
 	a.access.tokens.OnChange(s.sync.Recheck) // to repeat rejected writes
 	if rt.EnableCentralServiceConfig {
-		s.defaults = proxydefaults.NewDefaultsWatcher(s.state, client.New(registrationAPI(a)), log)
+		s.defaults = sidecar.NewDefaultsWatcher(s.state, client.New(registrationAPI(a)), log)
 	}
 	s.sidecars = sidecar.NewRunner(rt.Connect.RunProxies, s.state.Proxies(), client.New(registrationAPI(a)), a.log.With(logging.KeyComponent, "agent.proxy"))
 	s.events = s.newEvents(rt)

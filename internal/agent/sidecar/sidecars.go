@@ -1,8 +1,5 @@
-// Package sidecar runs the built-in proxy within the agent, for each sidecar and gateway that is registered there. Only API
-// gateways need Envoy.
-//
-// The proxies read their configuration from the agent's own API, each with the token of its registration. They end with the
-// agent; a proxy that must outlive it runs as a process of its own, with `ctl connect proxy`.
+// Package sidecar supports the proxies that are registered at an agent. [Runner] runs the built-in proxy inside the
+// agent, and [DefaultsWatcher] watches the config entries that complete the proxies' settings.
 package sidecar
 
 import (
@@ -19,6 +16,9 @@ import (
 )
 
 // Runner runs the proxies. Create it with New and call Run.
+//
+// The proxies read their configuration from the agent's own API, each with the token of its registration. They end with the
+// agent; a proxy that must outlive it runs as a process of its own, with `ctl connect proxy`.
 type Runner struct {
 	enabled bool
 	proxies *watchable.Value[map[string]local.RegisteredProxy]

@@ -97,7 +97,7 @@ func newAgent(t *testing.T, port int) *agent {
 	}}
 }
 
-func wait(t *testing.T, event <-chan struct{}, problem string) {
+func awaitEvent(t *testing.T, event <-chan struct{}, problem string) {
 	t.Helper()
 	select {
 	case <-event:
@@ -129,12 +129,12 @@ func TestNewTokenDoesNotWaitForConnections(t *testing.T) {
 	running.Go(func() { _ = k.Run(ctx, func() {}) }) // has no errors
 	defer running.Wait()
 	defer stop()
-	wait(t, lines.listening, "the proxy does not accept connections")
+	awaitEvent(t, lines.listening, "the proxy does not accept connections")
 	open, err := net.Dial("tcp", address.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer open.Close()
 	register("new")
-	wait(t, a.renewed, "the proxy with the new token has not started")
+	awaitEvent(t, a.renewed, "the proxy with the new token has not started")
 }

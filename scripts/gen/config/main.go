@@ -30,7 +30,7 @@ func run(args []string) error {
 		if err := os.WriteFile("comments_gen.go", src, 0o644); err != nil {
 			return err
 		}
-		again := exec.Command("go", "run", "./gen", "documents")
+		again := exec.Command("go", "run", "../../scripts/gen/config", "documents")
 		again.Stdout, again.Stderr = os.Stdout, os.Stderr
 		return again.Run()
 	}

@@ -1,4 +1,4 @@
-package proxydefaults_test
+package sidecar_test
 
 import (
 	"bytes"
@@ -15,7 +15,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/agent/proxydefaults"
+	"github.com/ctl-sh/ctl/internal/agent/sidecar"
 	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
@@ -77,7 +77,7 @@ func TestDefaultsWatcher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from := &servers{status: http.StatusOK, index: 5, changed: make(chan struct{}), entries: `{"Proxy":{"Mode":"transparent"}}`}
 		state := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
-		k := proxydefaults.NewDefaultsWatcher(state, client.New(from), slog.New(slog.DiscardHandler))
+		k := sidecar.NewDefaultsWatcher(state, client.New(from), slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() {
@@ -139,7 +139,7 @@ func TestUndecodableEntries(t *testing.T) {
 			from := &servers{status: http.StatusOK, index: 5, changed: make(chan struct{}), entries: c.entries}
 			state := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
 			var log bytes.Buffer
-			k := proxydefaults.NewDefaultsWatcher(state, client.New(from), slog.New(slog.NewTextHandler(&log, nil)))
+			k := sidecar.NewDefaultsWatcher(state, client.New(from), slog.New(slog.NewTextHandler(&log, nil)))
 			register(t, state, "a", "s")
 			for range 2 { // the second time, the log already has the warning
 				k.Refresh(t.Context())

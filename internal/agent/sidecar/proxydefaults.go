@@ -1,10 +1,4 @@
-// Package proxydefaults keeps the configuration entries current that complete the settings of this agent's proxies.
-//
-// Package local merges the entries into the registrations. This package reads them from a server, with one blocking query
-// for each token with which proxies are registered.
-//
-// Source: the public documentation of the configuration entries service-defaults and proxy-defaults.
-package proxydefaults
+package sidecar
 
 import (
 	"bytes"
@@ -39,6 +33,11 @@ const (
 )
 
 // DefaultsWatcher reads the entries. Create it with New and call Run.
+//
+// Package local merges the entries into the registrations. This package reads them from a server, with one blocking query
+// for each token with which proxies are registered.
+//
+// Source: the public documentation of the configuration entries service-defaults and proxy-defaults.
 type DefaultsWatcher struct {
 	state *local.State
 	api   *client.Client
