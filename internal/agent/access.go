@@ -88,11 +88,11 @@ func (a *Agent) clientAPI() client.Transport {
 }
 
 // phasePart returns the part of a server that follows the phase of access control in the state and publishes it.
-func (a *access) phasePart(s *server.Server, lan *gossip.Pool, log *slog.Logger) lifecycle.Part {
-	return lifecycle.Part{Name: "access control", Run: func(ctx context.Context, ready func()) error {
+func (a *access) phasePart(s *server.Server, lan *gossip.Pool, log *slog.Logger) lifecycle.Component {
+	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		for s.Reader().AwaitComplete(ctx) != nil { // there may be no leader yet, and an old state could open the server
-			if !backoff.Pause(ctx, time.Second) {
+			if !backoff.Sleep(ctx, time.Second) {
 				return ctx.Err()
 			}
 		}
@@ -119,8 +119,8 @@ func (a *access) phasePart(s *server.Server, lan *gossip.Pool, log *slog.Logger)
 
 // followServers returns the part of a client agent that follows the ACL phase that the servers report over RPC. If they
 // differ, the strictest applies, so that a lagging server cannot open this agent.
-func (a *access) followServers(servers *roster.Roster, log *slog.Logger) lifecycle.Part {
-	return lifecycle.Part{Name: "access control", Run: func(ctx context.Context, ready func()) error {
+func (a *access) followServers(servers *roster.Roster, log *slog.Logger) lifecycle.Component {
+	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		for {
 			_, changed := servers.Changes().Watch()
@@ -147,8 +147,8 @@ func (a *access) followServers(servers *roster.Roster, log *slog.Logger) lifecyc
 }
 
 // dnsPart returns the part that notices changes of the rights of DNS: its answers come from memory, without a decision.
-func (a *access) dnsPart(every time.Duration) lifecycle.Part {
-	return lifecycle.Part{Name: "rights of DNS", Run: func(ctx context.Context, ready func()) error {
+func (a *access) dnsPart(every time.Duration) lifecycle.Component {
+	return lifecycle.Component{Name: "rights of DNS", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		tick := time.NewTicker(max(every, time.Second))
 		defer tick.Stop()

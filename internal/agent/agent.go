@@ -121,7 +121,7 @@ type leading struct {
 type backend interface {
 	httpapi.Dispatcher
 	// parts returns the parts that start before gossip, and those that start after it.
-	parts() (port, cluster []lifecycle.Part)
+	parts() (port, cluster []lifecycle.Component)
 	// Roster returns the servers of this datacenter as they describe themselves.
 	Roster() *roster.Roster
 	// leave removes this agent permanently from the cluster.
@@ -434,7 +434,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.stopMu.Unlock()
 	group := lifecycle.New(a.parts()...).Observe(func(e lifecycle.Event) {
-		a.log.Debug("agent part", logging.KeyPart, e.Part, "step", e.Step, logging.KeyDuration, e.Took, logging.KeyError, e.Err)
+		a.log.Debug("agent part", logging.KeyPart, e.Component, "step", e.Step, logging.KeyDuration, e.Took, logging.KeyError, e.Err)
 	})
 	err := group.Run(ctx)
 	again := errors.Is(err, consensus.ErrAbandoned)
@@ -461,47 +461,47 @@ func (*StartAgain) Error() string { return "the agent must be restarted as a new
 const poolStop = 20 * time.Second
 
 // parts returns all parts of the agent in the order in which they start.
-func (a *Agent) parts() []lifecycle.Part {
+func (a *Agent) parts() []lifecycle.Component {
 	rt := a.rt.Load()
 	port, cluster := a.back.parts()
-	var parts []lifecycle.Part
+	var parts []lifecycle.Component
 	if rt.PidFile != "" {
-		parts = append(parts, lifecycle.Part{Name: "pid file", Run: pidFile(rt.PidFile)})
+		parts = append(parts, lifecycle.Component{Name: "pid file", Run: pidFile(rt.PidFile)})
 	}
-	parts = append(parts, lifecycle.Part{Name: "memory", Run: tuneMemory}, lifecycle.Part{Name: "metrics", Run: a.metrics.Run},
-		lifecycle.Part{Name: "certificate files", Run: a.tls.Run})
+	parts = append(parts, lifecycle.Component{Name: "memory", Run: tuneMemory}, lifecycle.Component{Name: "metrics", Run: a.metrics.Run},
+		lifecycle.Component{Name: "certificate files", Run: a.tls.Run})
 	parts = append(parts, a.services.proxies.parts()...)
 	parts = append(parts, port...)
-	parts = append(parts, lifecycle.Part{Name: "gossip", Run: a.lan.Run, StopTimeout: poolStop})
+	parts = append(parts, lifecycle.Component{Name: "gossip", Run: a.lan.Run, StopTimeout: poolStop})
 	if a.wan != nil {
-		parts = append(parts, lifecycle.Part{Name: "gossip over the WAN", Run: a.wan.Run, StopTimeout: poolStop})
+		parts = append(parts, lifecycle.Component{Name: "gossip over the WAN", Run: a.wan.Run, StopTimeout: poolStop})
 	}
 	// Views must stop after the parts that read them.
 	parts = append(parts, cluster...)
-	parts = append(parts, lifecycle.Part{Name: "certificates of services", Run: a.leaves.Run}, lifecycle.Part{Name: "views", Run: a.views.Run})
+	parts = append(parts, lifecycle.Component{Name: "certificates of services", Run: a.leaves.Run}, lifecycle.Component{Name: "views", Run: a.views.Run})
 	if len(rt.HTTP)+len(rt.HTTPS) > 0 {
-		parts = append(parts, lifecycle.Part{Name: "HTTP API", Run: a.http.Run})
+		parts = append(parts, lifecycle.Component{Name: "HTTP API", Run: a.http.Run})
 	}
 	parts = append(parts, a.autoEncrypt(rt)...)
 	parts = append(parts, a.services.parts()...)
-	parts = append(parts, lifecycle.Part{Name: "restores", Run: a.followRestores})
+	parts = append(parts, lifecycle.Component{Name: "restores", Run: a.followRestores})
 	parts = append(parts, a.services.proxies.configure(rt, a.clientAPI(), a.tls, a.access, a.log.With(logging.KeyComponent, "agent.proxies"))...)
-	parts = append(parts, lifecycle.Part{Name: "watches", Run: a.watches.Run})
+	parts = append(parts, lifecycle.Component{Name: "watches", Run: a.watches.Run})
 	if !rt.DisableCoordinates {
 		parts = append(parts, a.coordinatesPart(rt))
 	}
 	if a.dns != nil {
-		parts = append(parts, a.access.dnsPart(rt.ACL.TokenTTL), lifecycle.Part{Name: "DNS", Run: a.dns.Run})
+		parts = append(parts, a.access.dnsPart(rt.ACL.TokenTTL), lifecycle.Component{Name: "DNS", Run: a.dns.Run})
 	}
 	if rt.Server && !rt.DevMode {
-		parts = append(parts, lifecycle.Part{Name: "server metadata", Run: a.keepSeen})
+		parts = append(parts, lifecycle.Component{Name: "server metadata", Run: a.keepSeen})
 	}
 	for _, r := range a.retry {
-		parts = append(parts, lifecycle.Part{Name: "retry join", Run: r.Run})
+		parts = append(parts, lifecycle.Component{Name: "retry join", Run: r.Run})
 	}
 	return append(parts,
-		lifecycle.Part{Name: "gauges", Run: a.keepGauges},
-		lifecycle.Part{Name: "readiness", Run: a.notify})
+		lifecycle.Component{Name: "gauges", Run: a.keepGauges},
+		lifecycle.Component{Name: "readiness", Run: a.notify})
 }
 
 // seenEvery is the interval at which a server records that it is running.
@@ -592,7 +592,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 	}
 	a.left = true
 	if rt := a.rt.Load(); rt.Server && a.lan.Size() > 1 {
-		backoff.Pause(ctx, rt.Performance.LeaveDrainTime)
+		backoff.Sleep(ctx, rt.Performance.LeaveDrainTime)
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func startDenying(t *testing.T, name, ip, settings string) string {
 	defer cancel()
 	addr := net.JoinHostPort(ip, "8500")
 	for exchange(addr, rawRequest("PUT", "/v1/kv/ready", "X-Consul-Token: "+managementToken+"\r\n", "")) != http.StatusOK {
-		if !backoff.Pause(ctx, 50*time.Millisecond) {
+		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			t.Fatalf("%s accepts no write", name)
 		}
 	}

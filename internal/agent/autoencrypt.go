@@ -15,7 +15,7 @@ import (
 
 // autoEncrypt returns the part that renews this agent's automatic certificate or, on a server,
 // updates the authorities of such certificates.
-func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Part {
+func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Component {
 	switch {
 	case rt.AutoEncrypt.TLS:
 		client := &autoencrypt.Client{
@@ -34,9 +34,9 @@ func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Part {
 				return addresses
 			},
 		}
-		return []lifecycle.Part{{Name: "automatic certificate", Run: client.Run}}
+		return []lifecycle.Component{{Name: "automatic certificate", Run: client.Run}}
 	case rt.AutoEncrypt.AllowTLS:
-		return []lifecycle.Part{{Name: "authorities of automatic certificates", Run: func(ctx context.Context, ready func()) error {
+		return []lifecycle.Component{{Name: "authorities of automatic certificates", Run: func(ctx context.Context, ready func()) error {
 			ready()
 			return autoencrypt.FollowRoots(ctx, a.tls, a.leaves)
 		}}}

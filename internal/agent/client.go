@@ -33,7 +33,7 @@ type clientRole struct {
 	roster *roster.Roster
 	stream *streamapi.API
 	acts   *remoteops.API
-	access lifecycle.Part
+	access lifecycle.Component
 	limit  *rate.Limiter // for requests to servers
 }
 
@@ -134,8 +134,8 @@ func requestRate(rt *config.Runtime) (rate.Limit, int) {
 var errRate = failure.New(failure.RateLimited, "this agent's rate of requests to servers (limits.rpc_rate) is exceeded; try again later")
 
 // parts implements backend.
-func (r *clientRole) parts() (port, cluster []lifecycle.Part) {
-	return nil, []lifecycle.Part{
+func (r *clientRole) parts() (port, cluster []lifecycle.Component) {
+	return nil, []lifecycle.Component{
 		{Name: "server roster", Run: r.roster.Run},
 		{Name: "routes to servers", Run: r.Run},
 		{Name: "remote acts", Run: r.acts.Run},

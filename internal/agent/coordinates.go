@@ -18,7 +18,7 @@ import (
 )
 
 // coordinatesPart returns the part that sends this node's network coordinate to the servers.
-func (a *Agent) coordinatesPart(rt *config.Runtime) lifecycle.Part {
+func (a *Agent) coordinatesPart(rt *config.Runtime) lifecycle.Component {
 	s := coordinatesync.New(coordinatesync.Config{
 		Node:       rt.NodeName,
 		Here:       func() coordinate.Coordinate { return coordinate.Coordinate(a.lan.Coordinate()) },
@@ -26,7 +26,7 @@ func (a *Agent) coordinatesPart(rt *config.Runtime) lifecycle.Part {
 		RateTarget: rt.SyncCoordinateRateTarget, MinInterval: rt.SyncCoordinateIntervalMin,
 		Logger: a.log.With(logging.KeyComponent, "agent.coordinates"),
 	}, client.New(untilLeft{a.ownAPI(), &a.services.left}))
-	return lifecycle.Part{Name: "coordinates", Run: s.Run}
+	return lifecycle.Component{Name: "coordinates", Run: s.Run}
 }
 
 // wide contains the coordinates of the servers of all datacenters, as known by a server.

@@ -167,7 +167,7 @@ func (n nouns) duties() (all []leader.Duty) {
 	return all
 }
 
-func (n nouns) parts() (all []lifecycle.Part) {
+func (n nouns) parts() (all []lifecycle.Component) {
 	for _, e := range n {
 		all = append(all, e.Parts...)
 	}

@@ -46,7 +46,7 @@ type serverRole struct {
 	acts     *remoteops.API
 	issuer   *delegation.Issuer
 	copies   *replication.Replication
-	access   lifecycle.Part
+	access   lifecycle.Component
 	measured *serverGauges
 	// snapshots saves the state on a schedule while this server leads.
 	snapshots *backup.Scheduler
@@ -157,13 +157,13 @@ func (r *serverRole) serverAddresses() (addrs []string) {
 }
 
 // parts implements backend.
-func (r *serverRole) parts() (port, cluster []lifecycle.Part) {
+func (r *serverRole) parts() (port, cluster []lifecycle.Component) {
 	port, cluster = r.Parts(append(r.nouns.duties(), r.copies.Duties()...)...)
 	return port, append(append(cluster, r.nouns.parts()...),
-		lifecycle.Part{Name: "routes to servers", Run: r.Forwarder.Run},
-		lifecycle.Part{Name: "remote acts", Run: r.acts.Run},
-		lifecycle.Part{Name: "change stream", Run: r.hub.Run},
-		lifecycle.Part{Name: "history", Run: r.history.Run}, r.access)
+		lifecycle.Component{Name: "routes to servers", Run: r.Forwarder.Run},
+		lifecycle.Component{Name: "remote acts", Run: r.acts.Run},
+		lifecycle.Component{Name: "change stream", Run: r.hub.Run},
+		lifecycle.Component{Name: "history", Run: r.history.Run}, r.access)
 }
 
 // leave implements backend.

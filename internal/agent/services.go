@@ -178,8 +178,8 @@ func (s soon) Push(ctx context.Context) error {
 }
 
 // parts returns the parts for services.
-func (s *services) parts() []lifecycle.Part {
-	parts := []lifecycle.Part{
+func (s *services) parts() []lifecycle.Component {
+	parts := []lifecycle.Component{
 		{Name: "checks", Run: s.runner.Run},
 		{Name: "services", Run: s.state.Run},
 		{Name: "permissions of alias checks", Run: s.state.AuthorizeAliases},
@@ -188,7 +188,7 @@ func (s *services) parts() []lifecycle.Part {
 		{Name: "proxies of services", Run: s.sidecars.Run},
 	}
 	if s.defaults != nil {
-		parts = append(parts, lifecycle.Part{Name: "settings of proxies", Run: s.defaults.Run})
+		parts = append(parts, lifecycle.Component{Name: "settings of proxies", Run: s.defaults.Run})
 	}
 	return parts
 }

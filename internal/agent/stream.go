@@ -13,7 +13,7 @@ func reachDatacenter(own client.Transport) func(ctx context.Context, datacenter 
 	api := client.New(own)
 	return func(ctx context.Context, datacenter string) error {
 		_, err := api.Get(ctx, "/v1/status/leader", client.Options{Datacenter: datacenter, Stale: true}, nil)
-		return client.TextOnly(err)
+		return client.StripStatus(err)
 	}
 }
 

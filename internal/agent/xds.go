@@ -54,15 +54,15 @@ func (p *proxyPorts) limit(rt *config.Runtime) {
 }
 
 // parts returns the parts that accept connections.
-func (p *proxyPorts) parts() (all []lifecycle.Part) {
+func (p *proxyPorts) parts() (all []lifecycle.Component) {
 	for _, port := range p.shared {
-		all = append(all, lifecycle.Part{Name: "ports.grpc_tls", Run: port.Run})
+		all = append(all, lifecycle.Component{Name: "ports.grpc_tls", Run: port.Run})
 	}
 	return all
 }
 
 // configure returns the part that configures proxies, or none without a port for them.
-func (p *proxyPorts) configure(rt *config.Runtime, api client.Transport, certificates *tlsconf.Store, tokens *access, log *slog.Logger) []lifecycle.Part {
+func (p *proxyPorts) configure(rt *config.Runtime, api client.Transport, certificates *tlsconf.Store, tokens *access, log *slog.Logger) []lifecycle.Component {
 	var secure []net.Listener
 	for _, port := range p.shared {
 		if rt.HasGRPCCertificate() {
@@ -82,7 +82,7 @@ func (p *proxyPorts) configure(rt *config.Runtime, api client.Transport, certifi
 		TLS:    certificates.GRPC(),
 		Logger: log,
 	})
-	return []lifecycle.Part{{Name: "configuration of proxies", Run: server.Run}}
+	return []lifecycle.Component{{Name: "configuration of proxies", Run: server.Run}}
 }
 
 // admitProxy fails unless a token has service:write on some service, which every proxy needs.

@@ -164,7 +164,7 @@ func (s *watching[T]) run(ctx context.Context, first Document[T], meta *api.Quer
 	}
 	index, wait, failed := indexOf(meta), retryTime, false
 	for {
-		if index == 0 && !failed && !backoff.Pause(ctx, pollTime) {
+		if index == 0 && !failed && !backoff.Sleep(ctx, pollTime) {
 			return s.end(ctx)
 		}
 		q := s.conn.Query(ctx)
@@ -175,7 +175,7 @@ func (s *watching[T]) run(ctx context.Context, first Document[T], meta *api.Quer
 			return s.end(ctx)
 		case err != nil:
 			fmt.Fprintf(s.f.Streams.Err, "%v; trying again in %v\n", err, wait)
-			if !backoff.Pause(ctx, wait) {
+			if !backoff.Sleep(ctx, wait) {
 				return s.end(ctx)
 			}
 			index, failed, wait = 0, true, min(2*wait, maxRetryTime)

@@ -99,7 +99,7 @@ func (b *bootstrapper) run(ctx context.Context) error {
 			b.log.Info("waiting to bootstrap", "reason", waiting, "expect", b.expect, "servers", len(candidates))
 			logged = waiting
 		}
-		backoff.PauseUntil(ctx, changed, bootstrapPause+rand.N(bootstrapPause))
+		backoff.SleepUntilSignal(ctx, changed, bootstrapPause+rand.N(bootstrapPause))
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -97,7 +97,7 @@ func (s *Server) recordVoters(ctx context.Context) error {
 				return err
 			}
 		}
-		if !backoff.Pause(ctx, votersInterval) {
+		if !backoff.Sleep(ctx, votersInterval) {
 			return nil
 		}
 	}

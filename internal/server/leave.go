@@ -60,7 +60,7 @@ func (d *leaver) awaitSuccessor(ctx context.Context) error {
 		if err != nil || !lastVoter(servers, d.id, d.answers) {
 			return err
 		}
-		if !backoff.Pause(ctx, 200*time.Millisecond) {
+		if !backoff.Sleep(ctx, 200*time.Millisecond) {
 			return failure.Newf(failure.Conflict, "this server does not leave: it is the only voter, and after %v no other server has become one; "+
 				"`ctl operator raft list-peers` shows when one has", successorTimeout)
 		}

@@ -122,7 +122,7 @@ func (f *logFormat) raise(ctx context.Context) error {
 			logged = names
 		}
 		_, changed := f.servers()
-		backoff.PauseUntil(ctx, changed, formatInterval)
+		backoff.SleepUntilSignal(ctx, changed, formatInterval)
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -115,7 +115,7 @@ func (r *reconciler) run(ctx context.Context) error {
 		complete := r.complete() // before members, which must not be older
 		members, changed := r.members()
 		if !complete {
-			if backoff.PauseUntil(ctx, changed, settleTime); ctx.Err() != nil {
+			if backoff.SleepUntilSignal(ctx, changed, settleTime); ctx.Err() != nil {
 				return nil
 			}
 			continue
@@ -136,8 +136,8 @@ func (r *reconciler) run(ctx context.Context) error {
 			reason = ""
 			r.observe(began)
 		}
-		if backoff.PauseUntil(ctx, changed, wait) {
-			backoff.Pause(ctx, settleTime)
+		if backoff.SleepUntilSignal(ctx, changed, wait) {
+			backoff.Sleep(ctx, settleTime)
 		}
 		if ctx.Err() != nil {
 			return nil

@@ -313,15 +313,15 @@ func (s *Server) registrations() []rpc.Registration {
 
 // Parts returns the parts of the server to run, in order: port before the LAN pool, cluster after it. duties are
 // the leader duties of the nouns.
-func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Part) {
-	port = []lifecycle.Part{
+func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Component) {
+	port = []lifecycle.Component{
 		{Name: "cluster port", Run: s.cfg.Mux.Run},
 		{Name: "calls", Run: s.rpc.Run},
 	}
 	if s.sign != nil {
-		port = append(port, lifecycle.Part{Name: "certificate signing", Run: s.sign.Run})
+		port = append(port, lifecycle.Component{Name: "certificate signing", Run: s.sign.Run})
 	}
-	cluster = []lifecycle.Part{
+	cluster = []lifecycle.Component{
 		{Name: "server roster", Run: s.roster.Run},
 		{Name: "raft", Run: s.node.Run},
 		{Name: "bootstrap", Run: s.runBootstrap},
@@ -337,7 +337,7 @@ func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Part) {
 		{Name: "state comparison", Run: s.comparison.run},
 	}
 	if s.cfg.WAN != nil {
-		cluster = append(cluster, lifecycle.Part{Name: "wan join", Run: func(ctx context.Context, ready func()) error {
+		cluster = append(cluster, lifecycle.Component{Name: "wan join", Run: func(ctx context.Context, ready func()) error {
 			ready()
 			return joinWAN(ctx, s.id, s.roster, s.cfg.WAN, s.log)
 		}})

@@ -55,7 +55,7 @@ func (c *comparison) mark(ctx context.Context) error {
 	if c.every == 0 {
 		return nil
 	}
-	for backoff.Pause(ctx, max(c.every, hashCost*c.hash.Get().took)) {
+	for backoff.Sleep(ctx, max(c.every, hashCost*c.hash.Get().took)) {
 		if _, _, err := c.node.Apply(ctx, fsm.MarkEntry()); err != nil {
 			return err
 		}

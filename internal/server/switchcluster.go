@@ -37,7 +37,7 @@ func (s *Server) watchOtherClusters(ctx context.Context, ready func()) error {
 				"cluster", identity.Short(others[0].ClusterID), "error", err)
 		}
 		if retry {
-			backoff.PauseUntil(ctx, met, otherClusterRetry)
+			backoff.SleepUntilSignal(ctx, met, otherClusterRetry)
 			continue
 		}
 		select {

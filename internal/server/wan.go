@@ -43,7 +43,7 @@ func joinWAN(ctx context.Context, id string, lan *roster.Roster, wan *gossip.Poo
 				log.Debug("could not join a server of this datacenter over the WAN yet", "server", server.Name, "error", err)
 			}
 		}
-		backoff.PauseUntil(ctx, changed, wanJoinInterval)
+		backoff.SleepUntilSignal(ctx, changed, wanJoinInterval)
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -85,7 +85,7 @@ func (s *surveys) survey(name string, pause time.Duration) tea.Cmd {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
 		defer context.AfterFunc(r.ctx, stop)()
-		if pause > 0 && !backoff.Pause(ctx, pause) {
+		if pause > 0 && !backoff.Sleep(ctx, pause) {
 			return nil
 		}
 		ctx, stopLook := context.WithTimeout(ctx, surveyTime)

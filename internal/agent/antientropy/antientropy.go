@@ -265,7 +265,7 @@ func (s *Syncer) next(ctx context.Context, due extent, changed <-chan struct{}, 
 	for {
 		select {
 		case <-changed:
-			backoff.Pause(ctx, collectTime)
+			backoff.Sleep(ctx, collectTime)
 			return due
 		case <-timer.C:
 			return max(due, compareAll)

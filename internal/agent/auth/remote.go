@@ -217,7 +217,7 @@ func (r *remoteTokens) ask(ctx context.Context, token string) (*entry, error) {
 			if old != nil {
 				r.cfg.invalidate(token)
 			}
-			err = client.TextOnly(err)
+			err = client.StripStatus(err)
 		}
 		return nil, err
 	}

@@ -289,7 +289,7 @@ func (r *Resolver) RequireAny(ctx context.Context, token string, permissions []a
 // delayDenial returns the error of a lookup, after unknownTokenDelay if the token is unknown.
 func delayDenial(ctx context.Context, err error) error {
 	if failure.Is(err, failure.PermissionDenied) {
-		backoff.Pause(ctx, unknownTokenDelay)
+		backoff.Sleep(ctx, unknownTokenDelay)
 	}
 	return err
 }

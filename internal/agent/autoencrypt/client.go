@@ -60,7 +60,7 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 					level = slog.LevelDebug // the log lines about joining show the reason
 				}
 				c.Logger.Log(ctx, level, "could not get a certificate from the servers; will retry", logging.KeyError, err, "pause", d)
-				backoff.PauseUntil(ctx, backoff.RetrySignal(ctx), d)
+				backoff.SleepUntilSignal(ctx, backoff.RetrySignal(ctx), d)
 			}
 			continue
 		}
@@ -97,7 +97,7 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
 		for watch.Err() == nil {
 			roots, _, err := c.Roots.Roots(watch, index, time.Minute)
 			if err != nil {
-				backoff.PauseUntil(watch, backoff.RetrySignal(watch), maxPause)
+				backoff.SleepUntilSignal(watch, backoff.RetrySignal(watch), maxPause)
 				continue
 			}
 			index = roots.Index
@@ -121,7 +121,7 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
 		waiting = false
 		select {
 		case <-changed:
-			backoff.Pause(ctx, rand.N(2*time.Second)) // so that not all agents renew at once
+			backoff.Sleep(ctx, rand.N(2*time.Second)) // so that not all agents renew at once
 		case <-clock.C:
 			waiting = !signer.Premature(leaf.NotBefore, time.Now())
 		case <-renew.C:

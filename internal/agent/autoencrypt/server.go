@@ -99,7 +99,7 @@ func FollowRoots(ctx context.Context, store *tlsconf.Store, cluster *leafcert.St
 			}
 		}
 		if err != nil {
-			backoff.Pause(ctx, pause.Next())
+			backoff.Sleep(ctx, pause.Next())
 		}
 	}
 	return nil

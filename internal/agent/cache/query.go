@@ -70,7 +70,7 @@ func (s *Store) Query(ctx context.Context, dc, name string, from netip.Addr, o O
 		found, err = s.executeAndKeep(ctx, k, from, o)
 	})
 	s.mu.Unlock()
-	if !backoff.PauseUntil(ctx, done, queryPatience) {
+	if !backoff.SleepUntilSignal(ctx, done, queryPatience) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		last.overdue = done

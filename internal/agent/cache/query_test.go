@@ -77,7 +77,7 @@ type slowAPI struct {
 }
 
 func (a *slowAPI) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
-	backoff.Pause(ctx, time.Duration(a.delay.Load()))
+	backoff.Sleep(ctx, time.Duration(a.delay.Load()))
 	return a.fakeAPI.Do(ctx, method, path, query, body)
 }
 

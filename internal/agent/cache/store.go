@@ -196,7 +196,7 @@ func (s *Store) Rules(ctx context.Context, token, service string) (*intention.Ru
 		err = failure.New(failure.Unavailable, "the servers are older than this agent and know no intentions")
 	}
 	if err != nil {
-		return nil, client.TextOnly(err)
+		return nil, client.StripStatus(err)
 	}
 	return c.rules, nil
 }

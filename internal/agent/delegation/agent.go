@@ -58,7 +58,7 @@ func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string
 	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusNotFound {
 		return "", failure.New(failure.Unsupported, "it issues no credentials for requests to other nodes")
 	}
-	return resp.Credential, client.TextOnly(err)
+	return resp.Credential, client.StripStatus(err)
 }
 
 // Serve calls handle for a request to this agent. If token is a credential, the context of handle makes the agent's
@@ -134,7 +134,7 @@ func (a *Agent) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
 	// Anyone can write an address into a credential, and the host at that address decides what the request may do.
 	var servers []string
 	if _, err := client.New(a.API).Get(ctx, "/v1/status/peers", client.Options{Stale: true}, &servers); err != nil {
-		return nil, failure.Newf(failure.Unavailable, "read the servers to check a credential: %w", client.TextOnly(err))
+		return nil, failure.Newf(failure.Unavailable, "read the servers to check a credential: %w", client.StripStatus(err))
 	}
 	if !slices.Contains(servers, issuer) {
 		return nil, errInvalid
@@ -150,7 +150,7 @@ func (a *Agent) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
 // is down, because no other server can check it; the reader then gets a new credential.
 func (a *Agent) awaitRevocation(ctx context.Context, r Redemption) {
 	r.Streaming = true
-	for backoff.Pause(ctx, recheckInterval) {
+	for backoff.Sleep(ctx, recheckInterval) {
 		if g, err := a.redeem(ctx, &r); err != nil || len(g.Permissions) == 0 {
 			return
 		}

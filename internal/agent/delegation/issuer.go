@@ -237,5 +237,5 @@ func (i *Issuer) secretForNode(ctx context.Context, token string, p parsedReques
 	var found struct{ SecretID string }
 	path := "/v1/acl/token/" + url.PathEscape(p.query.Get("accessor"))
 	_, err := client.New(i.cfg.API).Get(ctx, path, client.Options{Token: token}, &found)
-	return found.SecretID, client.TextOnly(err)
+	return found.SecretID, client.StripStatus(err)
 }

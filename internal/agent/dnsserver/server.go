@@ -236,7 +236,7 @@ func (s *Server) servePackets(ctx context.Context, pc net.PacketConn) error {
 			return fmt.Errorf("read from DNS socket %v: %w", pc.LocalAddr(), err)
 		case err != nil: // such as an ICMP error for the last response; the socket still works
 			if failed > 100 {
-				backoff.Pause(ctx, socketPause)
+				backoff.Sleep(ctx, socketPause)
 			}
 			continue
 		}
@@ -303,7 +303,7 @@ func (s *Server) serveConns(ctx context.Context, ln net.Listener) error {
 			return fmt.Errorf("accept DNS connections on %v: %w", ln.Addr(), err)
 		case err != nil:
 			s.log.Warn("could not accept a DNS connection", logging.KeyError, err)
-			backoff.Pause(ctx, socketPause)
+			backoff.Sleep(ctx, socketPause)
 			continue
 		}
 		if !s.admit(ctx, conn) {

@@ -288,7 +288,7 @@ func (s *Store) make(ctx context.Context, k key, r *roots) (*Leaf, error) {
 	}
 	leaf := &Leaf{PrivateKeyPEM: text, Service: k.service}
 	if _, err := s.cfg.API.Put(ctx, caapi.SignPath, client.Options{Token: k.token}, caapi.SignRequest{CSR: csr}, &leaf.Signed); err != nil {
-		return nil, client.TextOnly(err)
+		return nil, client.StripStatus(err)
 	}
 	now := time.Now()
 	leaf.made = now

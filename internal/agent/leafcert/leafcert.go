@@ -254,7 +254,7 @@ func (s *Store) askRoots(ctx context.Context, index uint64) (*Roots, uint64, err
 	var list struct{ ActiveRootID, TrustDomain string }
 	answer, err := s.cfg.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Index: index, Wait: s.cfg.Wait}, &list)
 	if err != nil {
-		return nil, 0, client.TextOnly(err)
+		return nil, 0, client.StripStatus(err)
 	}
 	at := max(answer.Index, 1)
 	return &Roots{JSON: answer.Body, ActiveID: list.ActiveRootID, TrustDomain: list.TrustDomain, Index: at}, at, nil

@@ -217,9 +217,9 @@ const maxViolations = 20
 // Error implements error.
 func (v Violations) Error() string {
 	if len(v) > maxViolations {
-		return failure.ListText(v[:maxViolations]...) + fmt.Sprintf("%d more are not shown", len(v)-maxViolations)
+		return failure.FormatErrorList(v[:maxViolations]...) + fmt.Sprintf("%d more are not shown", len(v)-maxViolations)
 	}
-	return failure.ListText(v...)
+	return failure.FormatErrorList(v...)
 }
 
 func (d *ServiceDefinition) rules() (broken Violations) {

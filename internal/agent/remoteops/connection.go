@@ -67,7 +67,7 @@ func (a *API) connect(ctx context.Context) {
 			warnings.Do(func() { a.cfg.Logger.Warn("a server refused the connection for remote_acts", logging.KeyError, err) })
 		}
 		a.cfg.Logger.Debug("no connection for remote_acts", logging.KeyError, err)
-		backoff.Pause(ctx, pause.Next())
+		backoff.Sleep(ctx, pause.Next())
 	}
 }
 

@@ -166,7 +166,7 @@ func (a *API) do(ctx context.Context, req *Request, receive func(*Part) error) e
 		return a.perform(ctx, req, receive)
 	}
 	began := false
-	for end := time.Now().Add(retryTime); ; backoff.Pause(ctx, retryPause) {
+	for end := time.Now().Add(retryTime); ; backoff.Sleep(ctx, retryPause) {
 		m, err := a.member(req.Node)
 		if err != nil {
 			return err

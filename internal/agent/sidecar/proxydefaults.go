@@ -82,7 +82,7 @@ func (k *DefaultsWatcher) Run(ctx context.Context, ready func()) error {
 			followers[token] = follower{services: services, stop: stop}
 			running.Go(func() { k.follow(of, token, services) })
 		}
-		backoff.Pause(ctx, settle)
+		backoff.Sleep(ctx, settle)
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -5,24 +5,25 @@ import (
 	"sync"
 )
 
-type clustersKey struct{}
+type clusterIDsKey struct{}
 
-// TrackCluster returns a context for a series of reads in which each blocks on the index of an earlier one. If the datacenter
-// has become another cluster in between, the read returns immediately; see api.ClusterParam. [Watch] does this itself
-// unless it starts from an index.
+// TrackCluster returns a context for a series of blocking queries, each using the index of a previous one. If the
+// datacenter's cluster ID changes in between, the query returns immediately; see api.ClusterParam. [Watch] does this
+// itself unless it starts from an index.
 func TrackCluster(ctx context.Context) context.Context {
-	return context.WithValue(ctx, clustersKey{}, new(clusters))
+	return context.WithValue(ctx, clusterIDsKey{}, new(clusterIDs))
 }
 
-// clusters has the ID of the cluster that returned the last index, by datacenter. A nil *clusters tracks nothing.
-type clusters struct{ ids sync.Map }
+// clusterIDs maps each datacenter to the ID of the cluster that returned the last index. A nil *clusterIDs tracks
+// nothing.
+type clusterIDs struct{ ids sync.Map }
 
-func clustersOf(ctx context.Context) *clusters {
-	c, _ := ctx.Value(clustersKey{}).(*clusters)
+func clusterIDsFromContext(ctx context.Context) *clusterIDs {
+	c, _ := ctx.Value(clusterIDsKey{}).(*clusterIDs)
 	return c
 }
 
-func (c *clusters) get(datacenter string) string {
+func (c *clusterIDs) get(datacenter string) string {
 	if c == nil {
 		return ""
 	}
@@ -31,7 +32,7 @@ func (c *clusters) get(datacenter string) string {
 	return id
 }
 
-func (c *clusters) set(datacenter, id string) {
+func (c *clusterIDs) set(datacenter, id string) {
 	if c != nil && c.get(datacenter) != id {
 		c.ids.Store(datacenter, id)
 	}

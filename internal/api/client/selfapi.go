@@ -1,9 +1,8 @@
-// Package client is a client for the HTTP API of the agent itself. The components of an agent use it to query the
-// cluster.
+// Package client is a client for the local agent's HTTP API. Agent components use it to query the cluster.
 //
-// Commands and the dashboard do not use it, but the official Go client of Consul; only `ctl kv mirror` runs a component of
-// agents. Two rules: an error keeps the failure kind that the server set, even if other agents forwarded it, so that
-// callers never search its text; and all blocking queries of an agent's components use [Watch].
+// Commands and the dashboard use Consul's official Go client instead; only `ctl kv mirror` runs an agent component. Two
+// rules apply: an error keeps the failure kind that the server set, even if other agents forwarded it, so callers never
+// match on its text; and agent components use [Watch] for all blocking queries.
 package client
 
 import (
@@ -23,34 +22,34 @@ import (
 )
 
 // Transport sends a request to the HTTP API and returns the response, whatever its status. It fails only if there is no
-// response. path is percent-encoded; the token is a parameter of query. Do may be called concurrently.
+// response. path is percent-encoded; the token is passed in query. Do may be called concurrently.
 type Transport interface {
 	Do(ctx context.Context, method, path string, query url.Values, body []byte) (status int, header http.Header, answer []byte, err error)
 }
 
-// Client sends requests to the HTTP API. It may be used concurrently.
+// Client sends requests to the HTTP API. It is safe for concurrent use.
 type Client struct{ transport Transport }
 
 // New returns a client that sends its requests through t.
 func New(t Transport) *Client { return &Client{t} }
 
-// Options are the parameters that many routes have in common. The zero value requests the newest state, with the agent's
-// token, from its datacenter.
+// Options holds the parameters common to many routes. The zero value requests the latest state from the local
+// datacenter with the agent's token.
 type Options struct {
 	Token      string
 	Datacenter string
 	// Stale allows a response from any server, even one that lags behind the leader.
 	Stale bool
-	// Index makes a read block until the index of the response is higher; Hash, on routes with a content hash,
-	// until the hash differs. Wait limits the time. With an Index of 0 and no Hash, the read does not block.
+	// Index makes a read block until the response's index is higher; Hash, on routes with a content hash, until the
+	// hash differs. Wait limits how long. If Index is 0 and Hash is empty, the read does not block.
 	Index uint64
 	Hash  string
 	Wait  time.Duration
-	// Query contains the parameters that are specific to the route. It is not modified.
+	// Query holds route-specific parameters. It is not modified.
 	Query url.Values
 }
 
-func (o *Options) values() url.Values {
+func (o *Options) queryValues() url.Values {
 	q := make(url.Values, len(o.Query)+5)
 	maps.Copy(q, o.Query)
 	if o.Token != "" {
@@ -74,8 +73,8 @@ func (o *Options) values() url.Values {
 	return q
 }
 
-// Answer is a response with the metadata from its headers.
-type Answer struct {
+// Response is an API response with the metadata parsed from its headers.
+type Response struct {
 	// Body is the unmodified body. The caller may change it.
 	Body []byte
 	// Index and Hash are the values to pass in Options to wait for the next change; 0 and "" if the response has none.
@@ -89,8 +88,8 @@ type Answer struct {
 	Header http.Header
 }
 
-// StatusError is a response with a status other than 2xx. Errors of Get and Put that wrap one come from the API and have
-// the failure kind that the server set. All other errors mean that there is no response, or an invalid one.
+// StatusError is a non-2xx response. Errors from Get and Put that wrap one come from the API and carry the failure kind
+// that the server set. Any other error means that the response was missing or invalid.
 type StatusError struct {
 	Status int
 	Text   string
@@ -99,65 +98,65 @@ type StatusError struct {
 // Error implements error.
 func (e *StatusError) Error() string { return fmt.Sprintf("%d: %s", e.Status, e.Text) }
 
-// TextOnly reduces a response in err to its text, for a program that requested the same from this agent. It returns other
-// errors unchanged.
-func TextOnly(err error) error {
-	if answer, ok := errors.AsType[*StatusError](err); ok {
-		return failure.New(failure.KindOf(err), answer.Text)
+// StripStatus reduces a StatusError in err to its text and kind, for relaying to a client that made the same request to
+// this agent. It returns other errors unchanged.
+func StripStatus(err error) error {
+	if statusErr, ok := errors.AsType[*StatusError](err); ok {
+		return failure.New(failure.KindOf(err), statusErr.Text)
 	}
 	return err
 }
 
-// Get requests path, which is percent-encoded, and decodes the JSON response into the value that into points to. If into
-// is nil, nothing is decoded: the caller uses the Body. The Answer is also returned with a StatusError.
-func (c *Client) Get(ctx context.Context, path string, o Options, into any) (Answer, error) {
-	return c.do(ctx, http.MethodGet, path, o, nil, into)
+// Get requests path, which is percent-encoded, and decodes the JSON response into out. If out is nil, nothing is
+// decoded and the caller uses Body. The Response is also returned along with a StatusError.
+func (c *Client) Get(ctx context.Context, path string, o Options, out any) (Response, error) {
+	return c.do(ctx, http.MethodGet, path, o, nil, out)
 }
 
 // Put sends body to path as JSON; a json.RawMessage is sent unmodified. See Get for the response.
-func (c *Client) Put(ctx context.Context, path string, o Options, body, into any) (Answer, error) {
-	return c.send(ctx, http.MethodPut, path, o, body, into)
+func (c *Client) Put(ctx context.Context, path string, o Options, body, out any) (Response, error) {
+	return c.doJSON(ctx, http.MethodPut, path, o, body, out)
 }
 
-// Post is Put with the method POST.
-func (c *Client) Post(ctx context.Context, path string, o Options, body, into any) (Answer, error) {
-	return c.send(ctx, http.MethodPost, path, o, body, into)
+// Post is like Put but uses the POST method.
+func (c *Client) Post(ctx context.Context, path string, o Options, body, out any) (Response, error) {
+	return c.doJSON(ctx, http.MethodPost, path, o, body, out)
 }
 
-func (c *Client) send(ctx context.Context, method, path string, o Options, body, into any) (Answer, error) {
+func (c *Client) doJSON(ctx context.Context, method, path string, o Options, body, out any) (Response, error) {
 	encoded, ok := body.(json.RawMessage)
 	if !ok {
 		var err error
 		if encoded, err = json.Marshal(body); err != nil {
-			return Answer{}, fmt.Errorf("encode the body for %s: %w", path, err)
+			return Response{}, fmt.Errorf("encode the body for %s: %w", path, err)
 		}
 	}
-	return c.do(ctx, method, path, o, encoded, into)
+	return c.do(ctx, method, path, o, encoded, out)
 }
 
-func (c *Client) do(ctx context.Context, method, path string, o Options, body []byte, into any) (Answer, error) {
-	query, clusters := o.values(), clustersOf(ctx)
+func (c *Client) do(ctx context.Context, method, path string, o Options, body []byte, out any) (Response, error) {
+	query, clusters := o.queryValues(), clusterIDsFromContext(ctx)
 	if id := clusters.get(o.Datacenter); id != "" && o.Index > 0 {
 		query.Set(api.ClusterParam, id)
 	}
-	status, header, answer, err := c.transport.Do(ctx, method, path, query, body)
+	status, header, respBody, err := c.transport.Do(ctx, method, path, query, body)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
-	a := Answer{Body: answer, Header: header, Hash: header.Get("X-Consul-Contenthash"), KnownLeader: header.Get("X-Consul-Knownleader") == "true"}
-	a.Index, _ = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64)
+	resp := Response{Body: respBody, Header: header, Hash: header.Get("X-Consul-Contenthash"), KnownLeader: header.Get("X-Consul-Knownleader") == "true"}
+	resp.Index, _ = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64)
 	contact, _ := strconv.ParseInt(header.Get("X-Consul-Lastcontact"), 10, 64)
-	a.LastContact = time.Duration(contact) * time.Millisecond
-	if a.Index > 0 {
+	resp.LastContact = time.Duration(contact) * time.Millisecond
+	if resp.Index > 0 {
 		clusters.set(o.Datacenter, header.Get(api.ClusterHeader))
 	}
 	if status < 200 || status > 299 {
-		return a, failure.Wrap(failure.KindOfAnswer(status, header.Get, string(answer)), &StatusError{status, strings.TrimSpace(string(answer))})
+		return resp, failure.Wrap(failure.KindOfResponse(status, header.Get, string(respBody)), &StatusError{status, strings.TrimSpace(string(respBody))})
 	}
-	if into != nil {
-		if err := json.Unmarshal(answer, into); err != nil {
-			return a, failure.Newf(failure.Internal, "decode the response of %s: %w", path, err)
+	if out != nil {
+		if err := json.Unmarshal(respBody, out); err != nil {
+			return resp, failure.Newf(failure.Internal, "decode the response of %s: %w", path, err)
 		}
 	}
-	return a, nil
+	return resp, nil
 }

@@ -19,16 +19,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// hop is the dispatcher of an agent that hands requests on to next; an agent without a next one answers them itself.
-type hop struct{ next *httpapi.Mux }
+// forwardingDispatcher forwards requests to next, or serves them locally if next is nil.
+type forwardingDispatcher struct{ next *httpapi.Mux }
 
-func (h hop) Here(w httpapi.Where, _ string) bool { return h.next == nil || w == httpapi.Local }
-func (h hop) Forward(ctx context.Context, _ httpapi.Where, _ string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (h forwardingDispatcher) Here(w httpapi.Where, _ string) bool {
+	return h.next == nil || w == httpapi.Local
+}
+func (h forwardingDispatcher) Forward(ctx context.Context, _ httpapi.Where, _ string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return h.next.ServeWire(ctx, r), nil
 }
 
-// newClient returns a client of an agent that hands the path /v1/x on, over so many hops, to an agent that answers it
-// with handle.
+// newClient returns a client whose requests for /v1/x are forwarded hops times and then served by handle.
 func newClient(t *testing.T, hops int, handle func(context.Context, *httpapi.Request) (*httpapi.Response, error)) *client.Client {
 	t.Helper()
 	routes := []httpapi.Route{
@@ -37,7 +38,7 @@ func newClient(t *testing.T, hops int, handle func(context.Context, *httpapi.Req
 	}
 	var mux *httpapi.Mux
 	for range hops + 1 {
-		next, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: hop{mux}})
+		next, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: forwardingDispatcher{mux}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,8 +61,8 @@ func TestKindsSurviveEveryHop(t *testing.T) {
 			_, getErr := c.Get(t.Context(), "/v1/x/a", client.Options{}, nil)
 			_, putErr := c.Put(t.Context(), "/v1/x/a", client.Options{}, 1, nil)
 			for method, err := range map[string]error{"Get": getErr, "Put": putErr} {
-				said, ok := errors.AsType[*client.StatusError](err)
-				if !ok || failure.KindOf(err) != kind || said.Status != kind.HTTPStatus() || said.Text != "no luck" {
+				statusErr, ok := errors.AsType[*client.StatusError](err)
+				if !ok || failure.KindOf(err) != kind || statusErr.Status != kind.HTTPStatus() || statusErr.Text != "no luck" {
 					t.Errorf("%s over %d hops from a server that fails with %v: got %v (%v), want %d: no luck", method, hops, kind, err, failure.KindOf(err), kind.HTTPStatus())
 				}
 			}
@@ -76,35 +77,35 @@ func TestFailuresWithoutAKind(t *testing.T) {
 	})
 	for path, want := range map[string]failure.Kind{"/v1/x/a": failure.Internal, "/v1/unknown": failure.NotFound} {
 		_, err := c.Get(t.Context(), path, client.Options{}, nil)
-		if said, ok := errors.AsType[*client.StatusError](err); !ok || failure.KindOf(err) != want {
-			t.Errorf("%s: got %v (%v), want an answer of kind %v", path, said, failure.KindOf(err), want)
+		if statusErr, ok := errors.AsType[*client.StatusError](err); !ok || failure.KindOf(err) != want {
+			t.Errorf("%s: got %v (%v), want an answer of kind %v", path, statusErr, failure.KindOf(err), want)
 		}
 	}
 }
 
 func TestGetAndPut(t *testing.T) {
 	t.Parallel()
-	var asked *httpapi.Request
+	var received *httpapi.Request
 	c := newClient(t, 1, func(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-		asked = r
+		received = r
 		return &httpapi.Response{Meta: &query.Meta{Index: 7, KnownLeader: true, LastContact: 30 * time.Millisecond}, Body: map[string]int{"N": 5}}, nil
 	})
 	o := client.Options{Token: "secret", Datacenter: "dc2", Stale: true, Index: 3, Wait: time.Minute, Query: map[string][]string{"tag": {"a", "b"}}}
 	var got struct{ N int }
-	answer, err := c.Get(t.Context(), "/v1/x/a%2Fb", o, &got)
-	if err != nil || got.N != 5 || answer.Index != 7 || !answer.KnownLeader || answer.LastContact != 30*time.Millisecond || string(answer.Body) != `{"N":5}` {
-		t.Errorf("Get: got %+v, %+v, %v", got, answer, err)
+	resp, err := c.Get(t.Context(), "/v1/x/a%2Fb", o, &got)
+	if err != nil || got.N != 5 || resp.Index != 7 || !resp.KnownLeader || resp.LastContact != 30*time.Millisecond || string(resp.Body) != `{"N":5}` {
+		t.Errorf("Get: got %+v, %+v, %v", got, resp, err)
 	}
 	want := query.Options{Token: "secret", Datacenter: "dc2", Mode: query.Stale, MinIndex: 3, MaxWait: time.Minute}
-	if have := asked.Options; have.Token != want.Token || have.Datacenter != want.Datacenter || have.Mode != want.Mode || have.MinIndex != want.MinIndex || have.MaxWait != want.MaxWait {
+	if have := received.Options; have.Token != want.Token || have.Datacenter != want.Datacenter || have.Mode != want.Mode || have.MinIndex != want.MinIndex || have.MaxWait != want.MaxWait {
 		t.Errorf("Get was asked with %+v, want %+v", have, want)
 	}
-	if name := asked.PathValue("name"); name != "a/b" || !slices.Equal(asked.Query["tag"], []string{"a", "b"}) {
-		t.Errorf("Get was asked for %q with the tags %q", name, asked.Query["tag"])
+	if name := received.PathValue("name"); name != "a/b" || !slices.Equal(received.Query["tag"], []string{"a", "b"}) {
+		t.Errorf("Get was asked for %q with the tags %q", name, received.Query["tag"])
 	}
 	for _, body := range []any{map[string]int{"a": 1}, json.RawMessage(`{"a":1}`)} {
-		if _, err := c.Put(t.Context(), "/v1/x/a", client.Options{}, body, &got); err != nil || string(asked.Body) != `{"a":1}` {
-			t.Errorf("Put(%v) sent %s, %v", body, asked.Body, err)
+		if _, err := c.Put(t.Context(), "/v1/x/a", client.Options{}, body, &got); err != nil || string(received.Body) != `{"a":1}` {
+			t.Errorf("Put(%v) sent %s, %v", body, received.Body, err)
 		}
 	}
 	var wrong []string
@@ -113,7 +114,7 @@ func TestGetAndPut(t *testing.T) {
 	}
 }
 
-func TestEndOfTheContextIsNoAnswer(t *testing.T) {
+func TestCanceledContextReturnsError(t *testing.T) {
 	t.Parallel()
 	c := newClient(t, 0, func(ctx context.Context, _ *httpapi.Request) (*httpapi.Response, error) {
 		<-ctx.Done()
@@ -126,84 +127,84 @@ func TestEndOfTheContextIsNoAnswer(t *testing.T) {
 	}
 }
 
-// steps pauses a second longer each time.
-type steps struct{ n time.Duration }
+// linearBackoff increases its delay by one second each time.
+type linearBackoff struct{ n time.Duration }
 
-func (s *steps) Next() time.Duration { s.n++; return s.n * time.Second }
-func (s *steps) Reset()              { s.n = 0 }
+func (s *linearBackoff) Next() time.Duration { s.n++; return s.n * time.Second }
+func (s *linearBackoff) Reset()              { s.n = 0 }
 
 func TestWatch(t *testing.T) {
 	t.Parallel()
 	failed := errors.New("no leader")
-	type answer struct {
-		at  uint64
-		err error
-	}
-	type question struct {
+	type response struct {
 		index uint64
-		after time.Duration // since the question before
+		err   error
+	}
+	type request struct {
+		index uint64
+		after time.Duration // since the previous request
 	}
 	for _, c := range []struct {
-		name    string
-		from    uint64
-		answers []answer
-		asked   []question
+		name         string
+		from         uint64
+		responses    []response
+		wantRequests []request
 	}{
-		{"waits from the last index", 0, []answer{{5, nil}, {5, nil}, {9, nil}}, []question{{0, 0}, {5, 0}, {5, 0}, {9, 0}}},
-		{"begins where it is told to", 4, []answer{{5, nil}}, []question{{4, 0}, {5, 0}}},
-		{"an index that went back does not count", 0, []answer{{40, nil}, {3, nil}, {3, nil}}, []question{{0, 0}, {40, 0}, {0, 0}, {3, 0}}},
+		{"waits from the last index", 0, []response{{5, nil}, {5, nil}, {9, nil}}, []request{{0, 0}, {5, 0}, {5, 0}, {9, 0}}},
+		{"begins where it is told to", 4, []response{{5, nil}}, []request{{4, 0}, {5, 0}}},
+		{"an index that went back does not count", 0, []response{{40, nil}, {3, nil}, {3, nil}}, []request{{0, 0}, {40, 0}, {0, 0}, {3, 0}}},
 		{
 			"pauses longer after each failure, and then does not wait for a change", 0,
-			[]answer{{5, nil}, {0, failed}, {0, failed}, {7, failed}, {8, nil}, {0, failed}, {8, nil}},
-			[]question{{0, 0}, {5, 0}, {0, time.Second}, {0, 2 * time.Second}, {0, 3 * time.Second}, {8, 0}, {0, time.Second}, {8, 0}},
+			[]response{{5, nil}, {0, failed}, {0, failed}, {7, failed}, {8, nil}, {0, failed}, {8, nil}},
+			[]request{{0, 0}, {5, 0}, {0, time.Second}, {0, 2 * time.Second}, {0, 3 * time.Second}, {8, 0}, {0, time.Second}, {8, 0}},
 		},
-		{"pauses where there is no index", 0, []answer{{5, nil}, {0, nil}, {0, nil}}, []question{{0, 0}, {5, 0}, {0, time.Second}, {0, 2 * time.Second}}},
+		{"pauses where there is no index", 0, []response{{5, nil}, {0, nil}, {0, nil}}, []request{{0, 0}, {5, 0}, {0, time.Second}, {0, 2 * time.Second}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
-				var asked []question
+				var requests []request
 				last := time.Now()
-				ask := func(ctx context.Context, index uint64) (int, uint64, error) {
-					asked = append(asked, question{index, time.Since(last)})
+				fetch := func(ctx context.Context, index uint64) (int, uint64, error) {
+					requests = append(requests, request{index, time.Since(last)})
 					last = time.Now()
-					if len(asked) > len(c.answers) {
+					if len(requests) > len(c.responses) {
 						<-ctx.Done()
 						return 0, 0, ctx.Err()
 					}
-					a := c.answers[len(asked)-1]
-					return len(asked), a.at, a.err
+					a := c.responses[len(requests)-1]
+					return len(requests), a.index, a.err
 				}
 				n := 0
-				for got, err := range client.Watch(ctx, c.from, &steps{}, ask) {
-					if n++; got != n || !errors.Is(err, c.answers[n-1].err) {
-						t.Errorf("answer %d: got %d, %v, want %v", n, got, err, c.answers[n-1].err)
+				for got, err := range client.Watch(ctx, c.from, &linearBackoff{}, fetch) {
+					if n++; got != n || !errors.Is(err, c.responses[n-1].err) {
+						t.Errorf("answer %d: got %d, %v, want %v", n, got, err, c.responses[n-1].err)
 					}
 				}
-				if n != len(c.answers) || ctx.Err() == nil {
-					t.Errorf("%d answers before the end of the context, want %d", n, len(c.answers))
+				if n != len(c.responses) || ctx.Err() == nil {
+					t.Errorf("%d answers before the end of the context, want %d", n, len(c.responses))
 				}
-				if !slices.Equal(asked, c.asked) {
-					t.Errorf("asked %v, want %v", asked, c.asked)
+				if !slices.Equal(requests, c.wantRequests) {
+					t.Errorf("asked %v, want %v", requests, c.wantRequests)
 				}
 			})
 		})
 	}
 }
 
-func TestWatchEndsDuringAPause(t *testing.T) {
+func TestWatchStopsDuringBackoff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
 		defer cancel()
-		began, questions := time.Now(), 0
-		for range client.Watch(ctx, 0, &steps{}, func(context.Context, uint64) (int, uint64, error) { return 0, 0, errors.New("no") }) {
-			questions++
+		began, queries := time.Now(), 0
+		for range client.Watch(ctx, 0, &linearBackoff{}, func(context.Context, uint64) (int, uint64, error) { return 0, 0, errors.New("no") }) {
+			queries++
 		}
-		if took := time.Since(began); took != 1500*time.Millisecond || questions != 2 {
-			t.Errorf("ended after %v and %d questions, want 1.5s and 2", took, questions)
+		if took := time.Since(began); took != 1500*time.Millisecond || queries != 2 {
+			t.Errorf("ended after %v and %d questions, want 1.5s and 2", took, queries)
 		}
 	})
 }
@@ -215,8 +216,8 @@ func TestWatchRetriesAtTheSignal(t *testing.T) {
 		ctx := backoff.WithRetrySignal(t.Context(), func() <-chan struct{} { return signal })
 		began := time.Now()
 		var sent []time.Duration
-		for range client.Watch(ctx, 0, &steps{}, func(context.Context, uint64) (int, uint64, error) {
-			if sent = append(sent, time.Since(began)); len(sent) == 3 { // while the failure is on its way
+		for range client.Watch(ctx, 0, &linearBackoff{}, func(context.Context, uint64) (int, uint64, error) {
+			if sent = append(sent, time.Since(began)); len(sent) == 3 { // while the failing query is in flight
 				close(signal)
 				signal = make(chan struct{})
 			}
@@ -232,14 +233,14 @@ func TestWatchRetriesAtTheSignal(t *testing.T) {
 	})
 }
 
-func TestWatchEndsWithItsLoop(t *testing.T) {
+func TestWatchStopsOnBreak(t *testing.T) {
 	t.Parallel()
-	questions := 0
-	for range client.Watch(t.Context(), 0, &steps{}, func(context.Context, uint64) (int, uint64, error) { questions++; return 0, 0, nil }) {
+	queries := 0
+	for range client.Watch(t.Context(), 0, &linearBackoff{}, func(context.Context, uint64) (int, uint64, error) { queries++; return 0, 0, nil }) {
 		break
 	}
-	if questions != 1 {
-		t.Errorf("%d questions, want 1", questions)
+	if queries != 1 {
+		t.Errorf("%d questions, want 1", queries)
 	}
 }
 
@@ -258,12 +259,12 @@ func TestUnwound(t *testing.T) {
 		}
 		return &httpapi.Response{Meta: &query.Meta{Index: 7}, Body: state}, nil
 	})
-	ask := inprocess.Unwound(func(ctx context.Context, index uint64) (state string, at uint64, err error) {
-		answer, err := c.Get(ctx, "/v1/x/a", client.Options{Index: index, Wait: time.Minute}, &state)
-		return state, answer.Index, err
+	fetch := inprocess.Unwound(func(ctx context.Context, index uint64) (state string, newIndex uint64, err error) {
+		resp, err := c.Get(ctx, "/v1/x/a", client.Options{Index: index, Wait: time.Minute}, &state)
+		return state, resp.Index, err
 	})
-	if state, at, err := ask(t.Context(), 3); state != "waits" || at != 7 || err != nil || reads != 2 || ended != 1 {
-		t.Errorf("got %q, %d, %v after %d reads and %d ends, want the result of the second one with the state of the first", state, at, err, reads, ended)
+	if state, newIndex, err := fetch(t.Context(), 3); state != "waits" || newIndex != 7 || err != nil || reads != 2 || ended != 1 {
+		t.Errorf("got %q, %d, %v after %d reads and %d ends, want the result of the second one with the state of the first", state, newIndex, err, reads, ended)
 	}
 }
 
@@ -280,17 +281,17 @@ func TestWatchDoesNotBlockOnTheIndexOfAnotherCluster(t *testing.T) {
 			return &httpapi.Response{Meta: &query.Meta{Index: 7}, Body: true}, nil
 		},
 	}}
-	server, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: hop{}, ClusterID: func() string { return cluster }})
+	server, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: forwardingDispatcher{}, ClusterID: func() string { return cluster }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	agent, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: hop{server}})
+	agent, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: forwardingDispatcher{server}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := client.New(inprocess.Transport(agent.Do))
 	clusters := []string{"red", "red", "blue", "blue"}
-	for _, err := range client.Watch(t.Context(), 0, &steps{}, func(ctx context.Context, index uint64) (bool, uint64, error) {
+	for _, err := range client.Watch(t.Context(), 0, &linearBackoff{}, func(ctx context.Context, index uint64) (bool, uint64, error) {
 		cluster = clusters[len(received)]
 		a, err := c.Get(ctx, "/v1/x", client.Options{Index: index, Wait: time.Minute}, nil)
 		return true, a.Index, err

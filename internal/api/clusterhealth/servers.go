@@ -82,7 +82,7 @@ func ReadServers(ctx context.Context, get Get, members []*api.AgentMember, filte
 		}
 		s.setLeader(func(p *health.Server) bool { return p.Address == address })
 		if s.Leader == nil {
-			backoff.Pause(ctx, electionPause)
+			backoff.Sleep(ctx, electionPause)
 		}
 	}
 	return s, nil

@@ -83,7 +83,7 @@ func (p problems) Error() string {
 	for i, err := range p {
 		texts[i] = err.Error()
 	}
-	return failure.ListText(texts...)
+	return failure.FormatErrorList(texts...)
 }
 
 // checkName refuses entries without a name.

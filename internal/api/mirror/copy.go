@@ -53,7 +53,7 @@ type epoch struct {
 	restore string // the index of its last restore; empty if there was none
 }
 
-func epochOf(a *client.Answer) epoch {
+func epochOf(a *client.Response) epoch {
 	cluster, _, _ := strings.Cut(a.Header.Get(lineageapi.Header), ",")
 	return epoch{cluster, a.Header.Get(restoreHeader)}
 }
@@ -154,7 +154,7 @@ func (c *copier) awaitTargetRestore(ctx context.Context) {
 	}
 }
 
-func (c *copier) get(ctx context.Context, prefix string, o client.Options, into any) (client.Answer, error) {
+func (c *copier) get(ctx context.Context, prefix string, o client.Options, into any) (client.Response, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitTime+answerTime, failure.New(failure.Timeout, "the datacenter did not answer in time"))
 	defer cancel()
 	path := (&url.URL{Path: "/v1/kv/" + prefix}).EscapedPath()
@@ -167,7 +167,7 @@ func (c *copier) get(ctx context.Context, prefix string, o client.Options, into 
 	case err != nil && ctx.Err() != nil:
 		return answer, context.Cause(ctx)
 	}
-	return answer, client.TextOnly(err)
+	return answer, client.StripStatus(err)
 }
 
 // sync waits until the source has changed, and copies the changes. The first time, or after reset, it compares all keys.
@@ -433,7 +433,7 @@ func (c *copier) send(ctx context.Context, operations []operation) error {
 	if first := &operations[0]; first.Verb == "set" && first.size() > batchBytes {
 		path := (&url.URL{Path: "/v1/kv/" + first.Key}).EscapedPath()
 		_, err := c.api.Put(ctx, path, client.Options{Token: c.Token, Query: url.Values{"flags": {strconv.FormatUint(first.Flags, 10)}}}, json.RawMessage(first.Value), nil)
-		return client.TextOnly(err)
+		return client.StripStatus(err)
 	}
 	type kv struct{ KV operation }
 	body := make([]kv, len(operations))
@@ -445,5 +445,5 @@ func (c *copier) send(ctx context.Context, operations []operation) error {
 	if err != nil && json.Unmarshal(answer.Body, &reasons) == nil && len(reasons.Errors) > 0 {
 		return failure.New(failure.KindOf(err), reasons.Errors[0].What)
 	}
-	return client.TextOnly(err)
+	return client.StripStatus(err)
 }

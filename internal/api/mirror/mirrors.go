@@ -164,7 +164,7 @@ func (m *Mirror) follow(ctx context.Context) {
 				m.log.Warn("could not copy the keys of another datacenter; will retry", logging.KeyError, err)
 			}
 			last = err.Error()
-			backoff.Pause(ctx, lineageapi.RetryDelay(err, pauses.Next()))
+			backoff.Sleep(ctx, lineageapi.RetryDelay(err, pauses.Next()))
 			continue
 		}
 		if first || last != "" {
@@ -180,7 +180,7 @@ func (m *Mirror) follow(ctx context.Context) {
 			checked = time.Now()
 			m.check(ctx)
 		}
-		backoff.Pause(ctx, collectTime)
+		backoff.Sleep(ctx, collectTime)
 	}
 }
 

@@ -35,7 +35,7 @@ const (
 	maxPause  = 3 * time.Minute
 )
 
-// pauses counts the failures in a row. It implements client.Pauses.
+// pauses counts the failures in a row. It implements client.Backoff.
 type pauses int
 
 // pause returns the pause before the next request if the current one fails.
@@ -44,14 +44,14 @@ func (p *pauses) pause() time.Duration {
 	return min(pauseStep*n*n, maxPause)
 }
 
-// Next implements client.Pauses.
+// Next implements client.Backoff.
 func (p *pauses) Next() time.Duration {
 	d := p.pause()
 	*p++
 	return d
 }
 
-// Reset implements client.Pauses.
+// Reset implements client.Backoff.
 func (p *pauses) Reset() { *p = 0 }
 
 // Get returns the current content.

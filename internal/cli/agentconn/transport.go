@@ -56,7 +56,7 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 	if resp.StatusCode < http.StatusBadRequest {
 		return resp, nil
 	}
-	switch kind := failure.KindOfAnswer(resp.StatusCode, resp.Header.Get, ""); {
+	switch kind := failure.KindOfResponse(resp.StatusCode, resp.Header.Get, ""); {
 	case kind == failure.OutcomeUnknown:
 		return nil, outcomeUnknown(ErrorOf(resp))
 	case resp.Header.Get(failure.KindHeader) == "": // the status and the text determine the kind
@@ -109,7 +109,7 @@ func (k *answerKinds) get(answer api.StatusError) failure.Kind {
 	if kind, ok := k.of[answer]; ok {
 		return kind
 	}
-	return failure.KindOfAnswer(answer.Code, http.Header{}.Get, answer.Body)
+	return failure.KindOfResponse(answer.Code, http.Header{}.Get, answer.Body)
 }
 
 // maxErrorText limits how much of an error's text is read.

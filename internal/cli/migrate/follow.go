@@ -73,15 +73,15 @@ func (m *Migration) repeat(ctx context.Context, what string, every time.Duration
 				last = reason
 				m.report(Event{Action: Retry, Reason: what + ": " + err.Error()})
 			}
-			backoff.Pause(ctx, pauses.Next())
+			backoff.Sleep(ctx, pauses.Next())
 			continue
 		case last != "":
 			last = ""
 			m.report(Event{Action: Recover, Reason: what})
 		}
 		pauses.Reset()
-		backoff.Pause(ctx, max(collectTime, 2*time.Since(began)))
-		backoff.PauseUntil(ctx, changed, every)
+		backoff.Sleep(ctx, max(collectTime, 2*time.Since(began)))
+		backoff.SleepUntilSignal(ctx, changed, every)
 	}
 }
 
@@ -100,7 +100,7 @@ func watch(ctx context.Context, a manifest.Agent, list string, changed chan<- st
 		index, err := get(asked, a, u.Path, query, nil)
 		cancel()
 		if err != nil {
-			backoff.Pause(ctx, pauses.Next()) // the pass reports the failure
+			backoff.Sleep(ctx, pauses.Next()) // the pass reports the failure
 			last = 0
 			continue
 		}
@@ -112,6 +112,6 @@ func watch(ctx context.Context, a manifest.Agent, list string, changed chan<- st
 			}
 		}
 		last = index
-		backoff.Pause(ctx, collectTime)
+		backoff.Sleep(ctx, collectTime)
 	}
 }

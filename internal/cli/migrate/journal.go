@@ -182,7 +182,7 @@ func (j *journal) guard(ctx context.Context) error {
 		cancel()
 		switch {
 		case err != nil:
-			backoff.Pause(ctx, pauses.Next()) // the passes report the failure
+			backoff.Sleep(ctx, pauses.Next()) // the passes report the failure
 			continue
 		case len(keys) == 0 || keys[0].ModifyIndex != j.taken:
 			return j.replaced(ctx)

@@ -132,9 +132,9 @@ func (p patient) Do(ctx context.Context, method, path string, query url.Values, 
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // if reading fails, the part received is shown
 		resp.Body.Close()
 		resp.Body = io.NopCloser(bytes.NewReader(text))
-		switch failure.KindOfAnswer(resp.StatusCode, resp.Header.Get, string(text)) {
+		switch failure.KindOfResponse(resp.StatusCode, resp.Header.Get, string(text)) {
 		case failure.NoLeader, failure.Unavailable, failure.OutcomeUnknown, failure.RateLimited:
-			if time.Since(began) < electionTime && backoff.Pause(ctx, pauses.Next()) {
+			if time.Since(began) < electionTime && backoff.Sleep(ctx, pauses.Next()) {
 				continue
 			}
 		}

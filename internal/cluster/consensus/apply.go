@@ -94,7 +94,7 @@ func (w *writes) admit(size int) (func(), error) {
 
 // drain returns when all commands have their result, or ctx ends. It checks after each pause.
 func (w *writes) drain(ctx context.Context, pause time.Duration) {
-	for w.waiting.Load() > 0 && backoff.Pause(ctx, pause) {
+	for w.waiting.Load() > 0 && backoff.Sleep(ctx, pause) {
 	}
 }
 

@@ -70,13 +70,13 @@ func (f *failover) checkLeader(ctx context.Context) {
 		return
 	}
 	asked := time.Now()
-	if !f.processEnded(ctx, id, addr, asked) || !backoff.Pause(ctx, turn(f.elections.servers(), id, raft.ServerID(f.cfg.ID))+rand.N(campaignJitter)) {
+	if !f.processEnded(ctx, id, addr, asked) || !backoff.Sleep(ctx, turn(f.elections.servers(), id, raft.ServerID(f.cfg.ID))+rand.N(campaignJitter)) {
 		return
 	}
 	if _, now := f.raft.LeaderWithID(); now == "" {
 		// Another server has started an election. If its log is shorter than this one's, it does
 		// not get this server's vote and may lose.
-		if !backoff.Pause(ctx, campaignGrace) {
+		if !backoff.Sleep(ctx, campaignGrace) {
 			return
 		}
 		if _, now := f.raft.LeaderWithID(); now != "" {
@@ -104,7 +104,7 @@ func (f *failover) processEnded(ctx context.Context, id raft.ServerID, addr raft
 			// If another server has the address, the leader's process has ended as well.
 			return netutil.IsConnRefused(err) || failure.Is(err, failure.Conflict)
 		}
-		if !backoff.Pause(ctx, dialAgain) || f.raft.LastContact().After(asked) {
+		if !backoff.Sleep(ctx, dialAgain) || f.raft.LastContact().After(asked) {
 			return false
 		}
 	}

@@ -172,7 +172,7 @@ func (s *space) offerLeadership(ctx context.Context, f *fullDisk) {
 // shrinkLogs shortens the log while the disk is nearly full, until ctx ends. It has its own
 // goroutine, because a snapshot waits for raft, and raft may wait for free space.
 func (s *space) shrinkLogs(ctx context.Context) {
-	for backoff.Pause(ctx, fullPause) {
+	for backoff.Sleep(ctx, fullPause) {
 		if s.watchdog.room == nil || !s.watchdog.room.Crowded() {
 			continue
 		}
@@ -183,7 +183,7 @@ func (s *space) shrinkLogs(ctx context.Context) {
 			s.compact()
 			pause = shrinkShare * time.Since(began)
 		}
-		backoff.Pause(ctx, pause)
+		backoff.Sleep(ctx, pause)
 	}
 }
 

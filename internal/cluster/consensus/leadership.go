@@ -145,7 +145,7 @@ func (t *tracker) claim(ctx context.Context, term uint64) {
 		f := t.raft.Apply(command, t.cfg.EnqueueTimeout)
 		if err := await(ctx, f); err != nil {
 			t.cfg.Logger.Debug("could not commit the first entry of the term", logging.KeyTerm, term, logging.KeyError, err)
-			backoff.Pause(ctx, 10*time.Millisecond)
+			backoff.Sleep(ctx, 10*time.Millisecond)
 			continue
 		}
 		t.value.Update(func(l Leadership) Leadership {

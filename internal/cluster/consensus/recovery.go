@@ -60,7 +60,7 @@ func (c *recovery) catchUp(ctx context.Context, leadership *watchable.Value[Lead
 			c.machine.completed()
 			return
 		}
-		backoff.Pause(ctx, 20*time.Millisecond)
+		backoff.Sleep(ctx, 20*time.Millisecond)
 	}
 }
 

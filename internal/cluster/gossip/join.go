@@ -145,7 +145,7 @@ func (j *joiner) exchange(ctx context.Context, addr string) (joinRefusal, error)
 		}
 		// The other agent answers before it decides about this agent. Meanwhile it may have
 		// given this agent the name of a dead one.
-		if !backoff.Pause(ctx, confirmPause) {
+		if !backoff.Sleep(ctx, confirmPause) {
 			return why, err
 		}
 	}
@@ -182,7 +182,7 @@ func (j *joiner) verifyClusters(ctx context.Context) {
 		for _, addr := range j.admission.takeUnverified() {
 			j.visit(ctx, addr)
 		}
-		if !backoff.Pause(ctx, max(verifyPause, time.Duration(j.admission.size())*exchangePausePerMember)) {
+		if !backoff.Sleep(ctx, max(verifyPause, time.Duration(j.admission.size())*exchangePausePerMember)) {
 			return
 		}
 		if j.admission.verifyReplaced() {

@@ -248,7 +248,7 @@ func (r *RetryJoin) awaitLoss(ctx context.Context) {
 					p.joiner.visit(ctx, c.Holder)
 				}
 			}
-			backoff.Pause(ctx, max(time.Until(isolated.Add(isolationTime)), heldRetry))
+			backoff.Sleep(ctx, max(time.Until(isolated.Add(isolationTime)), heldRetry))
 			return
 		}
 		alive := slices.ContainsFunc(p.members.otherServers(), func(s Server) bool { return s.Status == StatusAlive })

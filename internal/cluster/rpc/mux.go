@@ -194,7 +194,7 @@ func (m *Mux) accept(ctx context.Context, classifying *sync.WaitGroup) error {
 			// closed.
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 			m.log.Warn("accept failed, pausing", "error", err, "pause", pause)
-			backoff.Pause(ctx, pause)
+			backoff.Sleep(ctx, pause)
 			continue
 		}
 		pause = 0

@@ -139,7 +139,7 @@ func (f *Forwarder) sendWrite(ctx context.Context, addr string, req *httpapi.Wir
 			if silent && f.leave("", addr, 0).wait(ctx) && !f.probe(ctx, f.cfg.Pool, addr, far.probe) {
 				cancel(errSilent)
 			}
-			if !backoff.Pause(ctx, writeProbeInterval) {
+			if !backoff.Sleep(ctx, writeProbeInterval) {
 				return
 			}
 		}

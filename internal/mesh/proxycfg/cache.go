@@ -93,13 +93,13 @@ const (
 // always is a constant pause.
 type always time.Duration
 
-// Next and Reset implement client.Pauses.
+// Next and Reset implement client.Backoff.
 func (a always) Next() time.Duration { return time.Duration(a) }
 func (always) Reset()                {}
 
 // follow reads an object again and again until ctx ends.
 func (c *Cache) follow(ctx context.Context, k key, f *follower) {
-	var pauses client.Pauses = backoff.New(minPause, maxPause)
+	var pauses client.Backoff = backoff.New(minPause, maxPause)
 	switch k.kind {
 	case registrations: // the agent answers itself
 		pauses = backoff.New(minPause, registrationPause)

@@ -168,14 +168,14 @@ func (k *key) reader() func(ctx context.Context, index uint64) (any, uint64, err
 			return &configured{}, at, nil
 		}
 		if err != nil {
-			return nil, at, client.TextOnly(err)
+			return nil, at, client.StripStatus(err)
 		}
 		value, err := k.decode(answer.Body)
 		return value, at, err
 	}
 }
 
-func (k *key) read(ctx context.Context, path string, o client.Options) (client.Answer, error) {
+func (k *key) read(ctx context.Context, path string, o client.Options) (client.Response, error) {
 	if k.overrides == (discochain.Overrides{}) {
 		return k.api.Get(ctx, path, o, nil)
 	}

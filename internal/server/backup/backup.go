@@ -164,7 +164,7 @@ func (s *Scheduler) follow(ctx context.Context, settings Settings, cluster func(
 			s.Logger.Warn("could not save a snapshot; will retry", "place", r.Place.String(), logging.KeyError, err, "pause", pause)
 			s.status.Update(func(now Status) Status { now.Err, now.Failed = err, time.Now(); return now })
 		}
-		if !backoff.Pause(ctx, pause) {
+		if !backoff.Sleep(ctx, pause) {
 			return
 		}
 	}

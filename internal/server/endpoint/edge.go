@@ -77,7 +77,7 @@ type Edge struct {
 	// Duties are performed by the leader.
 	Duties []leader.Duty
 	// Parts run on every server, whether it leads or not.
-	Parts  []lifecycle.Part
+	Parts  []lifecycle.Component
 	Topics Topics
 	Shared Shared
 }

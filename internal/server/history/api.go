@@ -62,8 +62,8 @@ func (r *Recorder) read(ctx context.Context, req *httpapi.Request) (*httpapi.Res
 		if wait == 0 {
 			wait = defaultWait
 		}
-		if backoff.PauseUntil(ctx, changed, min(wait, maxWait)) {
-			backoff.Pause(ctx, gatherTime)
+		if backoff.SleepUntilSignal(ctx, changed, min(wait, maxWait)) {
+			backoff.Sleep(ctx, gatherTime)
 		}
 		index = r.newest.Get()
 	}

@@ -100,7 +100,7 @@ func (r *Recorder) Run(ctx context.Context, ready func()) error {
 			}
 		}
 	})
-	for backoff.Pause(ctx, expirePause) {
+	for backoff.Sleep(ctx, expirePause) {
 		r.expire(time.Now().Add(-MaxAge))
 	}
 	return nil
@@ -110,7 +110,7 @@ func (r *Recorder) Run(ctx context.Context, ready func()) error {
 // complete: while a server starts, it applies entries of its log that are old.
 func (r *Recorder) followState(ctx context.Context) {
 	for r.cfg.ReadBarrier(ctx) != nil {
-		if !backoff.Pause(ctx, barrierPause) {
+		if !backoff.Sleep(ctx, barrierPause) {
 			return
 		}
 	}
@@ -341,7 +341,7 @@ func (r *Recorder) followLeader(ctx context.Context) {
 		if l.LeaderID != "" && name == "" {
 			wait = pause // gossip does not know the leader yet
 		}
-		if backoff.PauseUntil(ctx, changed, wait); ctx.Err() != nil {
+		if backoff.SleepUntilSignal(ctx, changed, wait); ctx.Err() != nil {
 			return
 		}
 	}
@@ -374,7 +374,7 @@ func (r *Recorder) followConfiguration(ctx context.Context) {
 			}
 			last = current
 		}
-		if !backoff.Pause(ctx, pause) {
+		if !backoff.Sleep(ctx, pause) {
 			return
 		}
 	}

@@ -95,7 +95,7 @@ func keep(ctx context.Context, d Duty, log *slog.Logger) {
 			return
 		}
 		log.Warn("a duty of the leader failed; will retry", "duty", d.Name, "error", err, "pause", pause)
-		if !backoff.Pause(ctx, pause) {
+		if !backoff.Sleep(ctx, pause) {
 			return
 		}
 	}

@@ -86,7 +86,7 @@ func (noPauses) Reset()              {}
 // attempt calls round. After a failure it pauses first, until the primary datacenter responds to another request.
 func (c *copying) attempt(ctx context.Context, index uint64) (map[string]store.Index, uint64, error) {
 	if c.err != nil {
-		backoff.PauseUntil(ctx, c.reached, lineageapi.RetryDelay(c.err, c.pauses.Next()))
+		backoff.SleepUntilSignal(ctx, c.reached, lineageapi.RetryDelay(c.err, c.pauses.Next()))
 	}
 	_, c.reached = c.cfg.Progress.reached.Watch()
 	c.began = time.Now()
@@ -118,7 +118,7 @@ func (c *copying) round(ctx context.Context, index uint64) (map[string]store.Ind
 		if waiting.Err() != nil && ctx.Err() == nil {
 			return c.round(ctx, 0)
 		}
-		return nil, 0, client.TextOnly(err)
+		return nil, 0, client.StripStatus(err)
 	}
 	var all listing
 	if err := codec.Decode(answer.Body, &all); err != nil {
@@ -216,7 +216,7 @@ func (c *copying) ask(ctx context.Context, missing *wanted) (rows []endpoint.Sha
 	part := wanted{missing.Table, missing.Keys[:n]}
 	answer, err := c.api.Put(ctx, sharedPath+c.Name, c.options(client.Options{}), part, nil)
 	if err != nil {
-		return nil, client.TextOnly(err)
+		return nil, client.StripStatus(err)
 	}
 	var t table
 	if err := codec.Decode(answer.Body, &t); err != nil {

@@ -154,7 +154,7 @@ func (c *check) provided(names []string) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return failure.New(failure.Invalid, failure.ListText(missing...))
+	return failure.New(failure.Invalid, failure.FormatErrorList(missing...))
 }
 
 // unique fails if there is an entry of another kind with the name.

@@ -78,7 +78,7 @@ func (c Config) checkMemory(ctx context.Context, t *testing.T) {
 		}
 		var u agentproc.Usage
 		for range 12 {
-			backoff.Pause(ctx, 5*time.Second)
+			backoff.Sleep(ctx, 5*time.Second)
 			if u, err = p.Usage(); err != nil || u.RSS <= m.bound {
 				break
 			}

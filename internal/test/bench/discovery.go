@@ -121,7 +121,7 @@ func (a *agents) awaitCatalog(ctx context.Context, agent int, begin string, n in
 		if have = bytes.Count(body, []byte(begin)); have == n {
 			return nil
 		}
-		backoff.Pause(ctx, 10*time.Millisecond)
+		backoff.Sleep(ctx, 10*time.Millisecond)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -312,13 +312,13 @@ func (c Config) services(ctx context.Context, n, tcp int) ([]Measurement, error)
 		return nil, err
 	}
 	took := time.Since(began)
-	backoff.Pause(ctx, 4*c.Duration) // for the end of work that follows a registration, such as a snapshot
+	backoff.Sleep(ctx, 4*c.Duration) // for the end of work that follows a registration, such as a snapshot
 	before, err := p.Usage()
 	if err != nil {
 		return nil, err
 	}
 	start := time.Now()
-	backoff.Pause(ctx, 12*c.Duration) // a minute, with one full comparison with the catalog
+	backoff.Sleep(ctx, 12*c.Duration) // a minute, with one full comparison with the catalog
 	after, err := p.Usage()
 	if err != nil {
 		return nil, err

@@ -84,7 +84,7 @@ func (c Config) atSize(ctx context.Context, p population, size int) ([]Measureme
 	if err := sendAll(ctx, load.DialSession, address, parts, func(buf []byte, n int) []byte { return p.write(buf, address, n, 0) }); err != nil {
 		return nil, err
 	}
-	backoff.Pause(ctx, c.Duration) // the server returns unused memory
+	backoff.Sleep(ctx, c.Duration) // the server returns unused memory
 	u, err := server.Usage()
 	if err != nil {
 		return nil, err

@@ -258,7 +258,7 @@ func writeAtRate(ctx context.Context, address string, n int) error {
 			defer c.Close()
 			var buf []byte
 			for i := client; i < n; i += expiryClients {
-				if !backoff.Pause(ctx, time.Until(began.Add(time.Duration(i)*time.Second/expiryRate))) {
+				if !backoff.Sleep(ctx, time.Until(began.Add(time.Duration(i)*time.Second/expiryRate))) {
 					errs[client] = ctx.Err()
 					return
 				}

@@ -173,7 +173,7 @@ func memory(ctx context.Context, c Config) ([]Measurement, error) {
 		if err := c.fill(ctx, p.Spec.HTTPAddr(), keys); err != nil {
 			return err
 		}
-		backoff.Pause(ctx, c.Duration)
+		backoff.Sleep(ctx, c.Duration)
 		u, err := p.Usage()
 		if err != nil {
 			return err

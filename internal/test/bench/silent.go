@@ -70,7 +70,7 @@ func (s silenceCase) trial(ctx context.Context, c *chaos.Cluster) (time.Duration
 			return 0, err
 		}
 	}
-	backoff.Pause(ctx, time.Second) // the servers elect no leader meanwhile
+	backoff.Sleep(ctx, time.Second) // the servers elect no leader meanwhile
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		return 0, err

@@ -64,7 +64,7 @@ func snapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
 	address, file := a.procs[leader].Spec.HTTPAddr(), filepath.Join(dir, "backup.snap")
 	filled, err := a.during(func() error {
 		err := a.fillState(ctx, address, c.State)
-		backoff.Pause(ctx, c.Duration) // the servers return unused memory
+		backoff.Sleep(ctx, c.Duration) // the servers return unused memory
 		return err
 	})
 	if err != nil {
@@ -90,7 +90,7 @@ func snapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
 	if _, err := a.send(ctx, http.MethodPut, leader, "/v1/kv/late"); err != nil {
 		return rows, err
 	}
-	backoff.Pause(ctx, c.Duration)
+	backoff.Sleep(ctx, c.Duration)
 	restored, err := a.during(func() error { return a.restore(ctx, address, file) })
 	if err != nil {
 		return rows, err
@@ -103,9 +103,9 @@ func snapshots(ctx context.Context, c Config) (rows []Measurement, err error) {
 		return rows, err
 	}
 
-	backoff.Pause(ctx, c.Duration)
+	backoff.Sleep(ctx, c.Duration)
 	writing := a.write(ctx, address)
-	before := writing.rate(func() { backoff.Pause(ctx, c.Duration) })
+	before := writing.rate(func() { backoff.Sleep(ctx, c.Duration) })
 	var busy usage
 	during := writing.rate(func() { busy, err = a.during(save) })
 	if err := errors.Join(err, writing.stop()); err != nil {

@@ -175,6 +175,6 @@ func (a *agents) failOver(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	a.procs[leader] = p
-	backoff.Pause(ctx, 2*time.Second) // the next trial needs three servers that have caught up
+	backoff.Sleep(ctx, 2*time.Second) // the next trial needs three servers that have caught up
 	return took, nil
 }

@@ -31,7 +31,7 @@ func watchers(ctx context.Context, c Config) ([]Measurement, error) {
 	rested := Measurement{Scenario: name, Case: "resident memory for each, " + rest.String() + " later", Each: true}
 	w.waiting = func(r round) error { // for the first round; later ones use the memory that a server has kept
 		w.waiting = nil
-		backoff.Pause(ctx, rest)
+		backoff.Sleep(ctx, rest)
 		u, err := p.Usage()
 		arrived.Bytes = max(1, (r.waiting.rss-r.before.rss)/int64(c.Watchers))
 		rested.Bytes = max(1, (u.RSS-r.before.rss)/int64(c.Watchers))
@@ -223,7 +223,7 @@ func (w *watch) settled(ctx context.Context, before held) (held, error) {
 func (w *watch) until(ctx context.Context, ok func(now, last held) bool, complaint string) (held, error) {
 	var last held
 	for range 120 {
-		backoff.Pause(ctx, 500*time.Millisecond)
+		backoff.Sleep(ctx, 500*time.Millisecond)
 		now, err := w.held(ctx)
 		if err != nil {
 			return now, err

@@ -288,14 +288,14 @@ func (p *powerCuts) round(ctx context.Context, n int) error {
 // write writes increasing numbers to a key until ctx ends, and takes a new key for every 20.
 func (p *powerCuts) write(ctx context.Context, server int, name string, pause time.Duration) {
 	for n := 1; ctx.Err() == nil; n++ {
-		backoff.Pause(ctx, pause)
+		backoff.Sleep(ctx, pause)
 		key := fmt.Sprintf("%s-%d", name, n/20)
 		value := strconv.Itoa(n)
 		if n%7 == 0 {
 			value += strings.Repeat(" ", 20_000) // fills log files faster
 		}
 		if !p.cluster.Process(server).Put(ctx, p.cluster.clients[server], key, value) {
-			backoff.Pause(ctx, 5*time.Millisecond)
+			backoff.Sleep(ctx, 5*time.Millisecond)
 			continue
 		}
 		p.mu.Lock()

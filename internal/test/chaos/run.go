@@ -198,7 +198,7 @@ func (r *run) round(ctx context.Context, number int) error {
 		Pace:    r.Pace,
 	})
 	defer stop()
-	backoff.Pause(ctx, fault.Before)
+	backoff.Sleep(ctx, fault.Before)
 	hit, err := r.inject(ctx, fault, rd)
 	if err != nil {
 		return fmt.Errorf("round %d, %v: %w", number, fault, err)
@@ -302,7 +302,7 @@ func (r *run) readLedger(ctx context.Context) error {
 // just begun to wait and others have waited for some time.
 func (r *run) checkWatchers(ctx context.Context) {
 	for _, between := range []time.Duration{0, 30 * time.Millisecond, 150 * time.Millisecond} {
-		backoff.Pause(ctx, between)
+		backoff.Sleep(ctx, between)
 		for _, key := range watchedKeys {
 			r.writes++
 			value := fmt.Sprintf("watched.%d", r.writes)
@@ -340,7 +340,7 @@ func (r *run) inject(ctx context.Context, f Fault, rd *workload.Round) ([]int, e
 		} else {
 			r.cluster.Kill(hit...)
 		}
-		backoff.Pause(ctx, f.Hold)
+		backoff.Sleep(ctx, f.Hold)
 		for _, i := range hit {
 			if err := r.cluster.Start(i); err != nil {
 				return hit, err
@@ -352,7 +352,7 @@ func (r *run) inject(ctx context.Context, f Fault, rd *workload.Round) ([]int, e
 			if err := r.cluster.Process(i).Stop(time.Minute); err != nil {
 				return hit, err
 			}
-			backoff.Pause(ctx, f.Hold)
+			backoff.Sleep(ctx, f.Hold)
 			if err := r.cluster.Start(i); err != nil {
 				return hit, err
 			}
@@ -365,7 +365,7 @@ func (r *run) inject(ctx context.Context, f Fault, rd *workload.Round) ([]int, e
 	case Transfer:
 		// The answer is ignored: the server may refuse the transfer.
 		_, _ = r.cluster.Ask(ctx, hit[0], http.MethodPut, "/v1/operator/raft/transfer-leader", "")
-		backoff.Pause(ctx, f.Hold)
+		backoff.Sleep(ctx, f.Hold)
 		return hit, nil
 	}
 	return nil, fmt.Errorf("unknown act %q", f.Act)
@@ -379,7 +379,7 @@ func (r *run) around(ctx context.Context, f Fault, hit []int, begin, end func(in
 		}
 		defer func() { _ = end(i) }() // also ends the fault after an error; a second call is harmless
 	}
-	backoff.Pause(ctx, f.Hold)
+	backoff.Sleep(ctx, f.Hold)
 	for _, i := range hit {
 		if err := end(i); err != nil {
 			return err
@@ -408,7 +408,7 @@ func (r *run) targets(ctx context.Context, f Fault) ([]int, error) {
 		case err != nil && ctx.Err() != nil:
 			return nil, err
 		case err != nil:
-			backoff.Pause(ctx, 20*time.Millisecond)
+			backoff.Sleep(ctx, 20*time.Millisecond)
 		case f.Target == Leader:
 			return []int{leader}, nil
 		case f.Target == Follower:
@@ -442,7 +442,7 @@ func (r *run) recover(ctx context.Context) (time.Duration, error) {
 			if ctx.Err() != nil || time.Now().After(deadline) {
 				return 0, fmt.Errorf("server %d accepts no write within %v\n%s", i, r.RecoverBound, r.cluster.Process(i).LogTail(3000))
 			}
-			backoff.Pause(ctx, 10*time.Millisecond)
+			backoff.Sleep(ctx, 10*time.Millisecond)
 		}
 	}
 	took := time.Since(began)

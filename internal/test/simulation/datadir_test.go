@@ -104,13 +104,13 @@ func addData(t *testing.T) {
 		if err := storeAll(ctx, c, "snapshot", `{"LeafCertTTL": "100h"}`); err != nil {
 			return err
 		}
-		backoff.Pause(ctx, time.Hour) // the leader deletes expired data
+		backoff.Sleep(ctx, time.Hour) // the leader deletes expired data
 		for i := range 250 {
 			if _, err := ask(ctx, c, http.MethodPut, "/v1/kv/count", fmt.Sprint(i)); err != nil {
 				return err
 			}
 		}
-		backoff.Pause(ctx, time.Minute)
+		backoff.Sleep(ctx, time.Minute)
 		if taken, err := filepath.Glob(filepath.Join(c.Disk(keeper), "raft", "snapshots", "*", "state.bin")); len(taken) == 0 {
 			return fmt.Errorf("the server has taken no snapshot: %w", err)
 		}
@@ -118,7 +118,7 @@ func addData(t *testing.T) {
 		if err := storeAll(ctx, c, "log", `{"LeafCertTTL": "100h", "PrivateKeyBits": 384}`); err != nil {
 			return err
 		}
-		backoff.Pause(ctx, time.Minute) // the agent writes its services to the catalog
+		backoff.Sleep(ctx, time.Minute) // the agent writes its services to the catalog
 		for _, path := range kept {
 			a, err := answer(ctx, c, path)
 			if err != nil {
@@ -207,7 +207,7 @@ func storeAll(ctx context.Context, c *Cluster, where, authority string) error {
 func runKeeper(t *testing.T, c *Cluster, at time.Duration, f func(context.Context) error) (err error) {
 	t.Helper()
 	bubble(t, func(ctx context.Context) {
-		backoff.Pause(ctx, at)
+		backoff.Sleep(ctx, at)
 		if err = c.Start(keeper); err == nil {
 			if err = awaitWrite(ctx, c); err == nil {
 				err = f(ctx)
@@ -226,7 +226,7 @@ func awaitWrite(ctx context.Context, c *Cluster) error {
 		if _, err = ask(ctx, c, http.MethodPut, "/v1/kv/started", ""); err == nil {
 			return nil
 		}
-		backoff.Pause(ctx, time.Second)
+		backoff.Sleep(ctx, time.Second)
 	}
 	return fmt.Errorf("the server accepts no writes: %w", errors.Join(err, c.Ended(keeper)))
 }

@@ -156,7 +156,7 @@ func (r *limitsRun) restartAfter(down time.Duration) error {
 	if err := r.Stop(r.servers...); err != nil {
 		return err
 	}
-	backoff.Pause(r.ctx, down)
+	backoff.Sleep(r.ctx, down)
 	if err := r.Start(r.servers[0]); err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (r *limitsRun) awaitCount(path, text string, n int) error {
 		if got = strings.Count(string(a.Body), text); err == nil && a.Status < http.StatusInternalServerError && got == n {
 			return nil
 		}
-		backoff.Pause(r.ctx, 2*time.Second)
+		backoff.Sleep(r.ctx, 2*time.Second)
 	}
 	return fmt.Errorf("GET %.50s: got %s %d times, want %d", path, text, got, n)
 }
@@ -222,7 +222,7 @@ func (r *limitsRun) endLockDelays() error {
 			r.put("/v1/kv/"+key+"?acquire="+id, "x")
 		}
 		r.put("/v1/session/destroy/"+id, "")
-		backoff.Pause(r.ctx, 6*time.Second)
+		backoff.Sleep(r.ctx, 6*time.Second)
 	}
 	return nil
 }
@@ -232,7 +232,7 @@ func (r *limitsRun) expireSessions() error {
 		r.createSession(`{"NodeChecks":[],"TTL":"30s"}`)
 	}
 	err := r.restartAfter(0) // gives all sessions the same deadline
-	backoff.Pause(r.ctx, time.Minute)
+	backoff.Sleep(r.ctx, time.Minute)
 	return errors.Join(err, r.awaitCount("/v1/session/list", `"ID"`, 0))
 }
 
@@ -241,7 +241,7 @@ func (r *limitsRun) expireTokens() error {
 		r.put("/v1/acl/token", `{"Description":"temporary","ExpirationTTL":"1m"}`)
 	}
 	err := r.restartAfter(time.Minute)
-	backoff.Pause(r.ctx, 2*time.Minute)
+	backoff.Sleep(r.ctx, 2*time.Minute)
 	return errors.Join(err, r.awaitCount("/v1/acl/tokens", "temporary", 0))
 }
 
@@ -268,7 +268,7 @@ func (r *limitsRun) assignVirtualIPs() error {
 		r.put("/v1/config", fmt.Sprintf(`{"Kind":"terminating-gateway","Name":"g%d","Services":[%s,{"Name":%q}]}`,
 			gateway, strings.Join(services, ","), strings.Repeat("x", maxKeyBytes+1)))
 	}
-	backoff.Pause(r.ctx, time.Second)
+	backoff.Sleep(r.ctx, time.Second)
 	r.put("/v1/catalog/register", `{"Node":"n","Address":"192.0.2.1",
 		"Service":{"Kind":"connect-proxy","Service":"p","Port":1,"Proxy":{"DestinationServiceName":"last"}}}`)
 	return r.awaitCount("/v1/catalog/service/p", `"240.0.0.73"`, 1) // addresses are assigned in order

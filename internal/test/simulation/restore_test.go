@@ -76,7 +76,7 @@ func (c *restoring) play(ctx context.Context, r *rand.Rand) (outcome string, err
 		answered <- fmt.Sprint(a.Status, " ", string(a.Body), err)
 	}()
 	delay := time.Duration(r.Int64N(int64(12 * time.Millisecond)))
-	backoff.Pause(ctx, delay)
+	backoff.Sleep(ctx, delay)
 	if err := c.Kill(c.servers[leader]); err != nil {
 		return "", err
 	}
@@ -148,7 +148,7 @@ func (c *restoring) write(ctx context.Context) (stop func()) {
 		writers.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				if _, err := c.Ask(ctx, i%len(c.servers), http.MethodPut, fmt.Sprint("/v1/kv/busy/", i), strconv.Itoa(n)); err != nil {
-					backoff.Pause(ctx, 100*time.Millisecond)
+					backoff.Sleep(ctx, 100*time.Millisecond)
 				}
 			}
 		})
@@ -196,7 +196,7 @@ func (c *restoring) follow(ctx context.Context, server int) error {
 	for ctx.Err() == nil {
 		a, err := c.Ask(ctx, server, http.MethodGet, fmt.Sprint("/v1/kv/watched?raw&wait=10m&index=", index), "")
 		if err != nil || a.Status != http.StatusOK {
-			backoff.Pause(ctx, time.Second)
+			backoff.Sleep(ctx, time.Second)
 			continue
 		}
 		if string(a.Body) == "end" {

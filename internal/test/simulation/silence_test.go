@@ -67,7 +67,7 @@ func (c *three) silence(ctx context.Context, t *testing.T, links schedule.Condit
 		if err != nil {
 			return err
 		}
-		backoff.Pause(ctx, 10*time.Second+time.Duration(r.Int64N(int64(time.Second))))
+		backoff.Sleep(ctx, 10*time.Second+time.Duration(r.Int64N(int64(time.Second))))
 		if now, err := c.term(ctx); err != nil || now != term {
 			return fmt.Errorf("silence %d: the servers were in term %s and are in term %s, without a fault: %v", n, term, now, err)
 		}

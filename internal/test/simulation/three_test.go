@@ -44,7 +44,7 @@ func (c *three) await(ctx context.Context, server int, method, path, body string
 			return string(a.Body), nil
 		}
 		last = fmt.Errorf("%s %s: status %d: %.300s: %v", method, path, a.Status, a.Body, err)
-		backoff.Pause(ctx, time.Second)
+		backoff.Sleep(ctx, time.Second)
 	}
 	return "", last
 }

@@ -83,7 +83,7 @@ type lockClient struct {
 // pause waits for a third of the TTL, and reports whether the client continues.
 func (c *lockClient) pause(ctx context.Context) bool {
 	third := c.locks.TTL / 3
-	return !backoff.PauseUntil(ctx, c.stop, third/2+time.Duration(c.rand.Int64N(int64(third)))) && ctx.Err() == nil
+	return !backoff.SleepUntilSignal(ctx, c.stop, third/2+time.Duration(c.rand.Int64N(int64(third)))) && ctx.Err() == nil
 }
 
 func (c *lockClient) run(ctx context.Context) {
@@ -220,7 +220,7 @@ func (l *Locks) AwaitEnd(ctx context.Context, server int, slack time.Duration) [
 		return err
 	}
 	await := func(bound time.Duration, promise string, condition func() error) []Violation {
-		for end := l.Clock() + bound; ; backoff.Pause(ctx, l.TTL/10) {
+		for end := l.Clock() + bound; ; backoff.Sleep(ctx, l.TTL/10) {
 			err := condition()
 			if err == nil {
 				return nil

@@ -55,7 +55,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			continue
 		}
 		if err != nil {
-			backoff.Pause(ctx, 30*time.Millisecond)
+			backoff.Sleep(ctx, 30*time.Millisecond)
 			continue
 		}
 		if next < index {

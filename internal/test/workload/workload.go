@@ -116,7 +116,7 @@ func (w *worker) run(ctx context.Context, stop <-chan struct{}) {
 		}
 		w.one(ctx)
 		w.round.quiet.Release(1)
-		if backoff.PauseUntil(ctx, stop, time.Duration(w.rand.Int64N(int64(2*w.load.Pace)+1))) || ctx.Err() != nil {
+		if backoff.SleepUntilSignal(ctx, stop, time.Duration(w.rand.Int64N(int64(2*w.load.Pace)+1))) || ctx.Err() != nil {
 			return
 		}
 	}

@@ -124,7 +124,7 @@ func (c *Client) problem(resp *http.Response, text string) *source.Problem {
 	if text == "" {
 		p.Text = resp.Status
 	}
-	switch kind := failure.KindOfAnswer(resp.StatusCode, resp.Header.Get, text); kind {
+	switch kind := failure.KindOfResponse(resp.StatusCode, resp.Header.Get, text); kind {
 	case failure.OutcomeUnknown:
 		p.Kind, p.Hint = source.Unknown, "check whether it was applied before repeating it"
 	case failure.PermissionDenied:

@@ -133,7 +133,7 @@ func (s *Search) Follow(open ui.Dialog, feed source.Feed) tea.Cmd {
 	of := s.picker
 	return func() tea.Msg {
 		defer stop()
-		if !backoff.Pause(ctx, askDelay) {
+		if !backoff.Sleep(ctx, askDelay) {
 			return nil
 		}
 		found, err := search.Ask(ctx, feed, text)

@@ -81,7 +81,7 @@ func (a *Agent) AfterRows(ctx context.Context) bool {
 }
 
 // Sleep waits for d. It returns false if ctx ended before.
-func Sleep(ctx context.Context, d time.Duration) bool { return backoff.Pause(ctx, d) }
+func Sleep(ctx context.Context, d time.Duration) bool { return backoff.Sleep(ctx, d) }
 
 // ErrorPause is the pause after an error.
 const ErrorPause = time.Second

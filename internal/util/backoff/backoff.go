@@ -1,8 +1,7 @@
-// Package backoff delays attempts that fail repeatedly.
+// Package backoff implements exponential backoff with jitter.
 //
-// The wait before attempt n is random between zero and min(limit, base·2ⁿ) ("full jitter"), so that
-// agents that lost the same server do not return at the same moments. The caller decides whether to
-// try again.
+// The delay before attempt n is random between zero and min(limit, base·2ⁿ) ("full jitter"), so that agents that lost
+// the same server do not retry in lockstep. The caller decides whether to retry.
 package backoff
 
 import (
@@ -11,21 +10,20 @@ import (
 	"time"
 )
 
-// A Backoff counts the failures of one activity. It is created by New and is not safe for
-// concurrent use.
+// A Backoff tracks the consecutive failures of one operation. Create it with New. It is not safe for concurrent use.
 type Backoff struct {
 	base, ceiling, limit time.Duration
 	random               func(n int64) int64 // in [0, n)
 }
 
-// New returns a Backoff whose first wait is at most base and whose later waits are at most limit.
-// The least base is one nanosecond, the least limit is base.
+// New returns a Backoff whose first delay is at most base and whose later delays are at most limit. base is raised to
+// at least one nanosecond, and limit to at least base.
 func New(base, limit time.Duration) *Backoff {
 	base = max(base, 1)
 	return &Backoff{base: base, ceiling: base, limit: max(limit, base), random: rand.Int64N}
 }
 
-// Next counts a failure and returns the time to wait: more than zero, at most the current ceiling.
+// Next records a failure and returns the delay: more than zero, at most the current ceiling.
 func (b *Backoff) Next() time.Duration {
 	d := time.Duration(b.random(int64(b.ceiling)) + 1)
 	if b.ceiling > b.limit/2 {
@@ -36,10 +34,10 @@ func (b *Backoff) Next() time.Duration {
 	return d
 }
 
-// Wait counts a failure and blocks for the time that Next returns, or until the [RetrySignal] of
-// ctx. If ctx ends first, it returns the cause.
+// Wait records a failure and blocks for the delay that Next returns, or until the [RetrySignal] of ctx fires. If ctx is
+// done first, it returns the cause.
 func (b *Backoff) Wait(ctx context.Context) error {
-	if PauseUntil(ctx, RetrySignal(ctx), b.Next()) {
+	if SleepUntilSignal(ctx, RetrySignal(ctx), b.Next()) {
 		b.Reset()
 	}
 	return context.Cause(ctx)
@@ -47,9 +45,8 @@ func (b *Backoff) Wait(ctx context.Context) error {
 
 type retryKey struct{}
 
-// WithRetrySignal returns a context that can end the backoff of all activities that use it. next
-// returns a channel that is closed by the next event after which their attempts may succeed. It
-// must be safe for concurrent use.
+// WithRetrySignal returns a context that can interrupt the backoff of all operations that use it. next returns a
+// channel that is closed on the next event after which a retry may succeed. It must be safe for concurrent use.
 func WithRetrySignal(ctx context.Context, next func() <-chan struct{}) context.Context {
 	return context.WithValue(ctx, retryKey{}, next)
 }
@@ -62,8 +59,8 @@ func RetrySignal(ctx context.Context) <-chan struct{} {
 	return nil
 }
 
-// Pause blocks for d or until ctx ends, and reports whether d has passed.
-func Pause(ctx context.Context, d time.Duration) bool {
+// Sleep blocks for d or until ctx is done, and reports whether d elapsed.
+func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -74,9 +71,9 @@ func Pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// PauseUntil blocks until it receives from changed, d has passed or ctx ends. It reports whether it
-// received from changed and ctx has not ended.
-func PauseUntil(ctx context.Context, changed <-chan struct{}, d time.Duration) bool {
+// SleepUntilSignal blocks until it receives from changed, d elapses or ctx is done. It reports whether it received from
+// changed while ctx was not done.
+func SleepUntilSignal(ctx context.Context, changed <-chan struct{}, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -88,5 +85,5 @@ func PauseUntil(ctx context.Context, changed <-chan struct{}, d time.Duration) b
 	return false
 }
 
-// Reset sets the failures to zero, after a success.
+// Reset restores the initial delay. Call it after a success.
 func (b *Backoff) Reset() { b.ceiling = b.base }

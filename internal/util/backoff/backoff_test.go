@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// longest makes every wait of b as long as its ceiling.
-func longest(b *Backoff) *Backoff {
+// withoutJitter makes every delay of b equal to its ceiling.
+func withoutJitter(b *Backoff) *Backoff {
 	b.random = func(n int64) int64 { return n - 1 }
 	return b
 }
@@ -30,7 +30,7 @@ func TestCeilings(t *testing.T) {
 		{"no overflow", math.MaxInt64/2 + 1, math.MaxInt64, []time.Duration{math.MaxInt64/2 + 1, math.MaxInt64, math.MaxInt64}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			b := longest(New(c.base, c.max))
+			b := withoutJitter(New(c.base, c.max))
 			for round := range 2 {
 				var got []time.Duration
 				for range c.want {
@@ -62,7 +62,7 @@ func TestJitterCoversTheWholeRange(t *testing.T) {
 
 func TestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, began := longest(New(time.Second, time.Minute)), time.Now()
+		b, began := withoutJitter(New(time.Second, time.Minute)), time.Now()
 		for range 3 {
 			if err := b.Wait(t.Context()); err != nil {
 				t.Fatal(err)
@@ -71,12 +71,12 @@ func TestWait(t *testing.T) {
 		if got := time.Since(began); got != 7*time.Second {
 			t.Errorf("three waits took %v, want 1+2+4s", got)
 		}
-		gone := errors.New("server left")
+		errLeft := errors.New("server left")
 		ctx, cancel := context.WithCancelCause(t.Context())
-		time.AfterFunc(time.Second, func() { cancel(gone) })
+		time.AfterFunc(time.Second, func() { cancel(errLeft) })
 		began = time.Now()
-		if err := b.Wait(ctx); !errors.Is(err, gone) {
-			t.Errorf("error %v, want %v", err, gone)
+		if err := b.Wait(ctx); !errors.Is(err, errLeft) {
+			t.Errorf("error %v, want %v", err, errLeft)
 		}
 		if got := time.Since(began); got != time.Second {
 			t.Errorf("a cancelled wait took %v, want 1s", got)
@@ -84,21 +84,21 @@ func TestWait(t *testing.T) {
 	})
 }
 
-func TestPauses(t *testing.T) {
+func TestSleep(t *testing.T) {
 	t.Parallel()
-	const d, sooner = time.Minute, time.Second
+	const d, early = time.Minute, time.Second
 	tests := []struct {
 		name           string
 		change, cancel time.Duration // times of the events; 0 is never
 		took           time.Duration
-		changed        bool // result of PauseUntil
-		passed         bool // result of Pause, which does not watch for a change
+		changed        bool // result of SleepUntilSignal
+		passed         bool // result of Sleep, which ignores changes
 	}{
 		{"nothing happens", 0, 0, d, false, true},
-		{"it changes", sooner, 0, sooner, true, true},
-		{"the context ends", 0, sooner, sooner, false, false},
-		{"it changes and then the context ends", sooner, 2 * sooner, sooner, true, false},
-		{"both at once: the end counts", sooner, sooner, sooner, false, false},
+		{"it changes", early, 0, early, true, true},
+		{"the context ends", 0, early, early, false, false},
+		{"it changes and then the context ends", early, 2 * early, early, true, false},
+		{"both at once: the end counts", early, early, early, false, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -119,13 +119,13 @@ func TestPauses(t *testing.T) {
 					})
 				}
 				began := time.Now()
-				if got := PauseUntil(ctx, changed, d); got != tt.changed {
+				if got := SleepUntilSignal(ctx, changed, d); got != tt.changed {
 					t.Errorf("PauseUntil says %v, want %v", got, tt.changed)
 				}
 				if took := time.Since(began); took != tt.took {
 					t.Errorf("PauseUntil took %v, want %v", took, tt.took)
 				}
-				if got := Pause(ctx, d); got != tt.passed {
+				if got := Sleep(ctx, d); got != tt.passed {
 					t.Errorf("Pause says %v, want %v", got, tt.passed)
 				}
 			})

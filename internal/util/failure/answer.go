@@ -2,7 +2,7 @@ package failure
 
 import "strings"
 
-// Response headers with which an agent reports the kind of a failure.
+// Response headers in which an agent reports the kind of a failure.
 const (
 	// KindHeader contains the name of the kind if the status does not determine it.
 	KindHeader = "X-Ctl-Kind"
@@ -10,17 +10,16 @@ const (
 	OutcomeHeader = "X-Ctl-Outcome"
 )
 
-// KindOfAnswer returns the kind of a failed HTTP response. header returns the value of a header, and
-// text is the body.
+// KindOfResponse returns the kind of a failed HTTP response. header returns the value of a header, and text is the
+// body.
 //
-// An agent of this program reports the kind in the headers or by the status. Consul's agents answer
-// 500 for several kinds and name them only by the texts of their API, which are used if there is no
-// header.
-func KindOfAnswer(status int, header func(name string) string, text string) Kind {
+// A ctl agent reports the kind in the headers or through the status. Consul agents return 500 for several kinds and
+// distinguish them only by the error message, which is used if there is no header.
+func KindOfResponse(status int, header func(name string) string, text string) Kind {
 	if header(OutcomeHeader) == "unknown" {
 		return OutcomeUnknown
 	}
-	if k, ok := KindNamed(header(KindHeader)); ok {
+	if k, ok := ParseKind(header(KindHeader)); ok {
 		return k
 	}
 	if status == Internal.HTTPStatus() {

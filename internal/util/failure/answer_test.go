@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestKindOfAnswer(t *testing.T) {
+func TestKindOfResponse(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
@@ -26,7 +26,7 @@ func TestKindOfAnswer(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			if got := KindOfAnswer(c.status, c.header.Get, c.text); got != c.want {
+			if got := KindOfResponse(c.status, c.header.Get, c.text); got != c.want {
 				t.Errorf("KindOfAnswer(%d, %v, %q) = %v, want %v", c.status, c.header, c.text, got, c.want)
 			}
 		})

@@ -1,9 +1,7 @@
-// Package failure defines the kinds of errors, and the HTTP status and the exit code
-// of each kind.
+// Package failure defines error kinds and the HTTP status and exit code of each.
 //
-// Behaviour depends on the kind of an error, never on its text. RPC answers carry the
-// kind. Texts that clients of the HTTP API compare are constants in texts.go and
-// stand nowhere else.
+// Behavior depends on an error's kind, never on its text. RPC responses carry the kind. Messages that HTTP API clients
+// match on are constants in texts.go and appear nowhere else.
 package failure
 
 import (
@@ -12,8 +10,7 @@ import (
 	"fmt"
 )
 
-// Kind is the kind of an error. Agents send the numbers to each other, so a number
-// is never reused.
+// Kind classifies an error. The numeric values are sent between agents, so they are never reused.
 type Kind uint8
 
 // The kinds of errors.
@@ -22,8 +19,7 @@ const (
 	Internal Kind = iota
 	// BadRequest is input that the HTTP API cannot parse: status 400.
 	BadRequest
-	// Invalid is input that was parsed but breaks a rule: status 500, as Consul
-	// answers. Clients compare the text.
+	// Invalid is input that was parsed but failed validation: status 500, as in Consul. Clients match on the text.
 	Invalid
 	// NotFound is an object that does not exist: status 404.
 	NotFound
@@ -34,22 +30,20 @@ const (
 	Conflict
 	// TooLarge is a body, value or key above a configured limit: status 413.
 	TooLarge
-	// RateLimited is a request refused because there were too many: status 429.
+	// RateLimited is a request rejected because there were too many: status 429.
 	RateLimited
-	// NoLeader means that the cluster has no leader, or that a request for the
-	// leader reached another server. The request was certainly not applied, so it
-	// may be sent again: status 500.
+	// NoLeader means that the cluster has no leader, or that a request for the leader reached another server. The
+	// request was definitely not applied, so it is safe to retry: status 500.
 	NoLeader
 	// NoPath means that the requested datacenter does not exist: status 500.
 	NoPath
 	// Unavailable means that the receiver could not be reached or is shutting
 	// down, and the request was certainly not applied: status 503.
 	Unavailable
-	// OutcomeUnknown is a write whose result was lost. It may have been applied, or
-	// may be applied later, so ctl never repeats it by itself: status 503 with the
-	// header X-Ctl-Outcome: unknown.
+	// OutcomeUnknown is a write whose result was lost. It may have been applied, or may be applied later, so ctl never
+	// retries it automatically: status 503 with the header X-Ctl-Outcome: unknown.
 	OutcomeUnknown
-	// Timeout is a read that did not end before its deadline: status 504.
+	// Timeout is a read that did not complete before its deadline: status 504.
 	Timeout
 	// Unsupported is a feature that this version or configuration lacks: status 501.
 	Unsupported
@@ -57,22 +51,20 @@ const (
 	// full. The write was certainly not applied, and an immediate retry fails again:
 	// status 507.
 	NotStored
-	// NoServer means that no server of the requested datacenter can be reached, and
-	// that this has been so for some time. The request was certainly not applied, and
-	// an immediate retry fails again: status 500.
+	// NoServer means that all servers in the requested datacenter have been unreachable for some time. The request was
+	// definitely not applied, and an immediate retry fails again: status 500.
 	NoServer
 	kindCount
 )
 
-type row struct {
-	name   string
-	status int // HTTP status; a number, because the rules of nouns must not import net/http
-	exit   int
+type kindInfo struct {
+	name     string
+	status   int // HTTP status; a literal, because the state packages must not import net/http
+	exitCode int
 }
 
-// table is indexed by Kind. Exit codes above 2 are used only if the user asked for
-// detailed exit codes.
-var table = [kindCount]row{
+// kindTable is indexed by Kind. Exit codes above 2 are used only if the user requested detailed exit codes.
+var kindTable = [kindCount]kindInfo{
 	Internal:         {"internal", 500, 1},
 	BadRequest:       {"bad-request", 400, 1},
 	Invalid:          {"invalid", 500, 1},
@@ -96,24 +88,24 @@ func (k Kind) String() string {
 	if k >= kindCount {
 		return fmt.Sprintf("kind-%d", uint8(k))
 	}
-	return table[k].name
+	return kindTable[k].name
 }
 
-// KindNamed returns the kind whose String is name. It reports false for a name that this agent does not know.
-func KindNamed(name string) (Kind, bool) {
+// ParseKind returns the kind whose String is name. It reports false for a name that this agent does not know.
+func ParseKind(name string) (Kind, bool) {
 	for k := range kindCount {
-		if table[k].name == name {
+		if kindTable[k].name == name {
 			return k, true
 		}
 	}
 	return Internal, false
 }
 
-// KindOfStatus returns the kind of an HTTP answer that has only a status: the first kind with that
-// status, or Internal if there is none.
+// KindOfStatus returns the kind of an HTTP response that has only a status: the first kind with that status, or
+// Internal if there is none.
 func KindOfStatus(status int) Kind {
 	for k := range kindCount {
-		if table[k].status == status {
+		if kindTable[k].status == status {
 			return k
 		}
 	}
@@ -126,7 +118,7 @@ func (k Kind) HTTPStatus() int {
 	if k >= kindCount {
 		return 500
 	}
-	return table[k].status
+	return kindTable[k].status
 }
 
 // ExitCode returns the exit code of the kind for commands with detailed exit codes.
@@ -135,11 +127,11 @@ func (k Kind) ExitCode() int {
 	if k >= kindCount {
 		return 1
 	}
-	return table[k].exit
+	return kindTable[k].exitCode
 }
 
-// Retryable reports whether a request that failed with this kind was certainly
-// not applied and may be sent again, to another server if there is one.
+// Retryable reports whether a request that failed with this kind was definitely not applied and is safe to retry, on
+// another server if there is one.
 func (k Kind) Retryable() bool { return k == NoLeader || k == Unavailable }
 
 // Error is an error with a kind. Its text is Msg, followed by a colon and the text of
@@ -165,16 +157,15 @@ func (e *Error) Error() string {
 // Unwrap returns the cause, for errors.Is and errors.As.
 func (e *Error) Unwrap() error { return e.Err }
 
-// New returns an error of the kind with the text msg.
+// New returns an error of kind k with the message msg.
 func New(k Kind, msg string) error { return &Error{Kind: k, Msg: msg} }
 
-// Newf returns an error of the kind with a formatted text. errors.Is and errors.As find
-// the operand of a %w verb.
+// Newf returns an error of kind k with a formatted message. errors.Is and errors.As find the operand of a %w verb.
 func Newf(k Kind, format string, args ...any) error {
 	return &Error{Kind: k, Err: fmt.Errorf(format, args...)}
 }
 
-// Wrap gives err the kind without changing its text. It returns nil for nil.
+// Wrap attaches kind k to err without changing its message. It returns nil if err is nil.
 func Wrap(k Kind, err error) error {
 	if err == nil {
 		return nil
@@ -194,5 +185,5 @@ func KindOf(err error) Kind {
 	return Internal
 }
 
-// Is reports whether err is of the kind.
+// Is reports whether err is of kind k.
 func Is(err error, k Kind) bool { return err != nil && KindOf(err) == k }

@@ -11,8 +11,8 @@ import (
 func TestEveryKindHasARow(t *testing.T) {
 	seen := map[string]Kind{}
 	for k := range kindCount {
-		r := table[k]
-		if r.name == "" || r.status < 400 || http.StatusText(r.status) == "" || r.exit == 0 {
+		r := kindTable[k]
+		if r.name == "" || r.status < 400 || http.StatusText(r.status) == "" || r.exitCode == 0 {
 			t.Errorf("kind %d has the row %+v", k, r)
 		}
 		if o, ok := seen[r.name]; ok {
@@ -22,10 +22,10 @@ func TestEveryKindHasARow(t *testing.T) {
 	}
 }
 
-// TestKindsFromHTTP derives kinds from the name and the status in an HTTP answer.
+// TestKindsFromHTTP derives kinds from the name and the status in an HTTP response.
 func TestKindsFromHTTP(t *testing.T) {
 	for k := range kindCount {
-		if got, ok := KindNamed(k.String()); got != k || !ok {
+		if got, ok := ParseKind(k.String()); got != k || !ok {
 			t.Errorf("KindNamed(%q) = %v, %v, want %v, true", k, got, ok, k)
 		}
 		if got := KindOfStatus(k.HTTPStatus()); got.HTTPStatus() != k.HTTPStatus() {
@@ -33,7 +33,7 @@ func TestKindsFromHTTP(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"", Kind(200).String()} {
-		if got, ok := KindNamed(name); ok {
+		if got, ok := ParseKind(name); ok {
 			t.Errorf("KindNamed(%q) = %v, want none", name, got)
 		}
 	}

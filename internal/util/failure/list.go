@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// ListText returns the text of an error with one or more problems, in the format that clients know.
-func ListText(problems ...string) string {
+// FormatErrorList formats one or more problems as a single error message, in the format that clients expect.
+func FormatErrorList(problems ...string) string {
 	text := "1 error occurred:"
 	if len(problems) != 1 {
 		text = fmt.Sprintf("%d errors occurred:", len(problems))

@@ -1,7 +1,6 @@
 package failure
 
-// Texts that clients of the HTTP API compare. They must not change. Source: the public
-// HTTP API.
+// Error messages that HTTP API clients match on. They must not change. Source: the public HTTP API.
 const (
 	TextNoLeader            = "No cluster leader"
 	TextNoServers           = "No known Consul servers"

@@ -1,10 +1,9 @@
-// Package lifecycle starts a list of named parts in order and stops them in reverse order.
+// Package lifecycle starts a list of named components in order and stops them in reverse order.
 //
-// It does not restart failed parts and does not inject dependencies, and it is not for the
-// goroutines that a part starts itself. Rules: a part starts when the previous one is ready; a part
-// is stopped after all parts that were started later have ended, so it may use the earlier ones
-// until it returns; every stop has a timeout; the first failure determines the result, which names
-// the part.
+// It does not restart failed components or inject dependencies, and it does not manage the goroutines that a component
+// starts itself. A component starts when the previous one is ready. It is stopped after all later components have
+// exited, so it may use the earlier ones until it returns. Every stop has a timeout. The first failure determines the
+// result, which names the component.
 package lifecycle
 
 import (
@@ -15,36 +14,35 @@ import (
 	"time"
 )
 
-// DefaultStopTimeout is the timeout for stopping a Part without its own.
+// DefaultStopTimeout is the stop timeout of a Component that does not set its own.
 const DefaultStopTimeout = 10 * time.Second
 
-// A Part is a component of a process that runs until it is stopped.
-type Part struct {
+// A Component is a unit of work in a process that runs until it is stopped.
+type Component struct {
 	// Name appears in errors and events. Use a term that operators know.
 	Name string
 
-	// Run does the part's work until ctx ends, and calls ready, once or more often, as soon as
-	// later parts may use this one. All goroutines that it starts must have ended when it returns.
-	// If it returns nil before ctx ends, its work is complete, which also counts as ready; an error
-	// is a failure that stops the group. After ctx has ended, context.Canceled is not a failure.
+	// Run does the component's work until ctx is canceled, and calls ready, at least once, as soon as later components
+	// may use this one. All goroutines that it starts must have exited when it returns. If it returns nil before ctx is
+	// canceled, its work is complete, which also counts as ready; an error is a failure that stops the group. Once ctx
+	// is canceled, context.Canceled is not a failure.
 	//
-	// ctx has the values of the group's context, but does not end with it: it ends when this part
-	// is to stop.
+	// ctx has the values of the group's context but is not canceled with it: it is canceled when this component should
+	// stop.
 	Run func(ctx context.Context, ready func()) error
 
-	// StopTimeout is the maximum time for which Run may continue after ctx has ended. Zero means
-	// DefaultStopTimeout.
+	// StopTimeout is how long Run may continue after ctx is canceled. Zero means DefaultStopTimeout.
 	StopTimeout time.Duration
 }
 
-// A Step is a change in the state of a part.
+// A Step is a state transition of a component.
 type Step uint8
 
-// The steps, in the order in which a part takes them.
+// The steps, in the order in which a component goes through them.
 const (
 	Starting  Step = iota // Run was called
 	Ready                 // Run called ready
-	Stopping              // the context of Run was cancelled
+	Stopping              // Run's context was canceled
 	Stopped               // Run returned
 	Abandoned             // Run did not return within its StopTimeout
 )
@@ -67,23 +65,23 @@ func (s Step) String() string {
 	}
 }
 
-// An Event reports a step of a part to an observer.
+// An Event reports a component's step to an observer.
 type Event struct {
-	Part string
-	Step Step
-	Err  error         // reason of the end, only with Stopped; nil if the part ended without a failure
-	Took time.Duration // with Ready: since Starting; with Stopped and Abandoned: since Stopping
+	Component string
+	Step      Step
+	Err       error         // set only with Stopped, if the component failed
+	Took      time.Duration // with Ready: since Starting; with Stopped and Abandoned: since Stopping
 }
 
-// A Group runs parts. Create it with New and call Run once.
+// A Group runs components. Create it with New and call Run once.
 type Group struct {
-	parts   []Part
-	observe func(Event)
+	components []Component
+	observe    func(Event)
 }
 
-// New returns a group of the parts, which start in this order.
-func New(parts ...Part) *Group {
-	return &Group{parts: parts, observe: func(Event) {}}
+// New returns a group that starts the components in the given order.
+func New(components ...Component) *Group {
+	return &Group{components: components, observe: func(Event) {}}
 }
 
 // Observe calls fn for every step, in order, from the goroutine that called Run; fn must not block.
@@ -93,75 +91,74 @@ func (g *Group) Observe(fn func(Event)) *Group {
 	return g
 }
 
-// Run starts the parts and blocks until all of them have ended: because ctx ended (Run then returns
-// nil if no part failed to stop), because one of them failed, or because all of them returned on
-// their own.
+// Run starts the components and blocks until all of them have exited: because ctx is done (Run then returns nil if no
+// component failed to stop), because one of them failed, or because all of them returned on their own.
 //
-// The error is that of the first part that failed, as "<part>: <cause>". Parts that exceeded their
-// StopTimeout are listed in an *AbandonedError that is joined to it; only their goroutines may
-// still run when Run returns.
+// The error is that of the first component that failed, as "<component>: <cause>". Components that exceeded their
+// StopTimeout are listed in an *AbandonedError joined to it; only their goroutines may still be running when Run
+// returns.
 func (g *Group) Run(ctx context.Context) error {
-	r := &run{
+	r := &groupRun{
 		values:  context.WithoutCancel(ctx),
 		observe: g.observe,
-		ended:   make(chan *running, len(g.parts)),
+		exited:  make(chan *runningComponent, len(g.components)),
 	}
-	if r.startAll(ctx, g.parts) {
+	if r.startAll(ctx, g.components) {
 		r.wait(ctx)
 	}
 	return r.stopAll()
 }
 
-// An AbandonedError contains the names of the parts that did not return within their StopTimeout.
-type AbandonedError struct{ Parts []string }
+// An AbandonedError lists the components that did not return within their StopTimeout.
+type AbandonedError struct{ Components []string }
 
 // Error implements error.
 func (e *AbandonedError) Error() string {
-	return fmt.Sprintf("still running after the stop timeout: %q", e.Parts)
+	return fmt.Sprintf("still running after the stop timeout: %q", e.Components)
 }
 
-// running is a started part. Its fields err and failed are written before it is sent on run.ended,
-// and read after that.
-type running struct {
-	Part
+// runningComponent is a started component. err and failed are written before it is sent on groupRun.exited, and read
+// after that.
+type runningComponent struct {
+	Component
 	ctx    context.Context
 	cancel context.CancelFunc
 	ready  chan struct{}
-	done   chan struct{} // closed at the end of the goroutine
+	done   chan struct{} // closed when the goroutine exits
 	err    error
 	failed bool
-	seen   bool // received from run.ended; used only by the goroutine of Run
+	seen   bool // received from groupRun.exited; used only by Run's goroutine
 }
 
-// run is one call of Group.Run.
-type run struct {
-	values  context.Context //nolint:containedctx // lives as long as the call
-	observe func(Event)
-	started []*running
-	ended   chan *running // has room for every part, so that sending never blocks
-	first   error
+// groupRun is the state of one Group.Run call.
+type groupRun struct {
+	values   context.Context //nolint:containedctx // lives as long as the call
+	observe  func(Event)
+	started  []*runningComponent
+	exited   chan *runningComponent // buffered for all components, so sending never blocks
+	firstErr error
 }
 
-// startAll starts the parts. It returns false if the group must stop before all of them are ready.
-func (r *run) startAll(ctx context.Context, parts []Part) bool {
-	for _, p := range parts {
-		if ctx.Err() != nil || !r.start(ctx, p) {
+// startAll starts the components. It returns false if the group must stop before all of them are ready.
+func (r *groupRun) startAll(ctx context.Context, components []Component) bool {
+	for _, p := range components {
+		if ctx.Err() != nil || !r.startComponent(ctx, p) {
 			return false
 		}
 	}
 	return true
 }
 
-// start starts p and waits until it is ready or has ended. It returns false if the group must stop.
-func (r *run) start(ctx context.Context, p Part) bool {
+// startComponent starts p and waits until it is ready or has exited. It returns false if the group must stop.
+func (r *groupRun) startComponent(ctx context.Context, p Component) bool {
 	if p.StopTimeout <= 0 {
 		p.StopTimeout = DefaultStopTimeout
 	}
 	began := time.Now()
-	s := &running{Part: p, ready: make(chan struct{}, 1), done: make(chan struct{})}
+	s := &runningComponent{Component: p, ready: make(chan struct{}, 1), done: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(r.values)
 	r.started = append(r.started, s)
-	r.observe(Event{Part: p.Name, Step: Starting})
+	r.observe(Event{Component: p.Name, Step: Starting})
 	go func() {
 		defer close(s.done)
 		s.err = p.Run(s.ctx, func() {
@@ -172,15 +169,15 @@ func (r *run) start(ctx context.Context, p Part) bool {
 		})
 		stopping := s.ctx.Err() != nil
 		s.failed = s.err != nil && (!stopping || !errors.Is(s.err, context.Canceled))
-		r.ended <- s
+		r.exited <- s
 	}()
 	for {
 		select {
 		case <-s.ready:
-			r.observe(Event{Part: p.Name, Step: Ready, Took: time.Since(began)})
+			r.observe(Event{Component: p.Name, Step: Ready, Took: time.Since(began)})
 			return true
-		case e := <-r.ended:
-			if r.record(e); e.failed {
+		case e := <-r.exited:
+			if r.recordExit(e); e.failed {
 				return false
 			}
 			if e == s {
@@ -192,21 +189,21 @@ func (r *run) start(ctx context.Context, p Part) bool {
 	}
 }
 
-// wait blocks until ctx ends, a part fails or all have ended.
-func (r *run) wait(ctx context.Context) {
-	for live := r.live(); live > 0; live = r.live() {
+// wait blocks until ctx is done, a component fails or all have exited.
+func (r *groupRun) wait(ctx context.Context) {
+	for live := r.countRunning(); live > 0; live = r.countRunning() {
 		select {
 		case <-ctx.Done():
 			return
-		case e := <-r.ended:
-			if r.record(e); e.failed {
+		case e := <-r.exited:
+			if r.recordExit(e); e.failed {
 				return
 			}
 		}
 	}
 }
 
-func (r *run) live() int {
+func (r *groupRun) countRunning() int {
 	n := 0
 	for _, s := range r.started {
 		if !s.seen {
@@ -216,14 +213,14 @@ func (r *run) live() int {
 	return n
 }
 
-// record stores that a part has ended, and its failure if it is the first one.
-func (r *run) record(s *running) {
+// recordExit marks a component as exited and keeps its error if it is the first failure.
+func (r *groupRun) recordExit(s *runningComponent) {
 	s.seen = true
-	if s.failed && r.first == nil {
-		r.first = fmt.Errorf("%s: %w", s.Name, s.err)
+	if s.failed && r.firstErr == nil {
+		r.firstErr = fmt.Errorf("%s: %w", s.Name, s.err)
 	}
-	if s.ctx.Err() == nil { // ended on its own: no stop will report the event
-		ev := Event{Part: s.Name, Step: Stopped}
+	if s.ctx.Err() == nil { // exited on its own: stopComponent will not report the event
+		ev := Event{Component: s.Name, Step: Stopped}
 		if s.failed {
 			ev.Err = s.err
 		}
@@ -231,31 +228,31 @@ func (r *run) record(s *running) {
 	}
 }
 
-// stopAll stops the started parts, the last one first, and returns the result of the group.
-func (r *run) stopAll() error {
+// stopAll stops the started components in reverse order and returns the group's result.
+func (r *groupRun) stopAll() error {
 	var abandoned []string
 	for i := range slices.Backward(r.started) {
 		s := r.started[i]
-		r.drain()
-		if !r.stop(s) {
+		r.drainExits()
+		if !r.stopComponent(s) {
 			abandoned = append(abandoned, s.Name)
 		}
 	}
-	r.drain()
+	r.drainExits()
 	if abandoned == nil {
-		return r.first
+		return r.firstErr
 	}
-	return errors.Join(r.first, &AbandonedError{Parts: abandoned})
+	return errors.Join(r.firstErr, &AbandonedError{Components: abandoned})
 }
 
-// stop cancels the context of s and reports whether it returned in time.
-func (r *run) stop(s *running) bool {
+// stopComponent cancels the context of s and reports whether it returned in time.
+func (r *groupRun) stopComponent(s *runningComponent) bool {
 	if s.seen {
 		s.cancel()
 		<-s.done
 		return true
 	}
-	r.observe(Event{Part: s.Name, Step: Stopping})
+	r.observe(Event{Component: s.Name, Step: Stopping})
 	began := time.Now()
 	s.cancel()
 	timer := time.NewTimer(s.StopTimeout)
@@ -266,11 +263,11 @@ func (r *run) stop(s *running) bool {
 		select {
 		case <-s.done: // it returned at the same time
 		default:
-			r.observe(Event{Part: s.Name, Step: Abandoned, Took: time.Since(began)})
+			r.observe(Event{Component: s.Name, Step: Abandoned, Took: time.Since(began)})
 			return false
 		}
 	}
-	ev := Event{Part: s.Name, Step: Stopped, Took: time.Since(began)}
+	ev := Event{Component: s.Name, Step: Stopped, Took: time.Since(began)}
 	if s.failed {
 		ev.Err = s.err
 	}
@@ -278,12 +275,12 @@ func (r *run) stop(s *running) bool {
 	return true
 }
 
-// drain records the parts that have ended in the meantime, in that order.
-func (r *run) drain() {
+// drainExits records all pending exits, in order.
+func (r *groupRun) drainExits() {
 	for {
 		select {
-		case e := <-r.ended:
-			r.record(e)
+		case e := <-r.exited:
+			r.recordExit(e)
 		default:
 			return
 		}

@@ -15,20 +15,20 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// journal records events as lines of the form "step part".
-type journal struct{ lines []string }
+// eventLog records events as lines of the form "step component".
+type eventLog struct{ lines []string }
 
-func (j *journal) note(e Event) {
-	line := e.Step.String() + " " + e.Part
+func (j *eventLog) record(e Event) {
+	line := e.Step.String() + " " + e.Component
 	if e.Err != nil {
 		line += ": " + e.Err.Error()
 	}
 	j.lines = append(j.lines, line)
 }
 
-// steady returns a part that is ready after startup and stops after teardown.
-func steady(name string, startup, teardown time.Duration) Part {
-	return Part{Name: name, Run: func(ctx context.Context, ready func()) error {
+// steadyComponent returns a component that is ready after startup and stops after teardown.
+func steadyComponent(name string, startup, teardown time.Duration) Component {
+	return Component{Name: name, Run: func(ctx context.Context, ready func()) error {
 		<-time.After(startup)
 		ready()
 		ready() // may be called more than once
@@ -38,9 +38,9 @@ func steady(name string, startup, teardown time.Duration) Part {
 	}}
 }
 
-// failing returns a part that is ready immediately and fails after some time.
-func failing(name string, after time.Duration, err error) Part {
-	return Part{Name: name, Run: func(ctx context.Context, ready func()) error {
+// failingComponent returns a component that is ready immediately and fails after a delay.
+func failingComponent(name string, after time.Duration, err error) Component {
+	return Component{Name: name, Run: func(ctx context.Context, ready func()) error {
 		ready()
 		select {
 		case <-time.After(after):
@@ -54,18 +54,18 @@ func failing(name string, after time.Duration, err error) Part {
 func TestGroup(t *testing.T) {
 	boom, late := errors.New("boom"), errors.New("late")
 	for _, c := range []struct {
-		name      string
-		parts     []Part
-		cancel    time.Duration // when ctx is cancelled; 0 is never
-		wantErr   string
-		wantCause error
-		wantSteps []string
-		wantTook  time.Duration
+		name       string
+		components []Component
+		cancel     time.Duration // when ctx is canceled; 0 is never
+		wantErr    string
+		wantCause  error
+		wantSteps  []string
+		wantTook   time.Duration
 	}{
 		{
-			name:   "start in order after ready, stop in reverse",
-			parts:  []Part{steady("store", time.Second, time.Second), steady("rpc", time.Second, 2*time.Second)},
-			cancel: 10 * time.Second,
+			name:       "start in order after ready, stop in reverse",
+			components: []Component{steadyComponent("store", time.Second, time.Second), steadyComponent("rpc", time.Second, 2*time.Second)},
+			cancel:     10 * time.Second,
 			wantSteps: []string{"starting store", "ready store", "starting rpc", "ready rpc",
 				"stopping rpc", "stopped rpc", "stopping store", "stopped store"},
 			wantTook: 13 * time.Second,
@@ -75,8 +75,8 @@ func TestGroup(t *testing.T) {
 			wantSteps: nil,
 		},
 		{
-			name:  "failure while running stops the others and names the part",
-			parts: []Part{steady("store", 0, 0), failing("rpc", time.Second, boom), steady("http", 0, 0)},
+			name:       "failure while running stops the others and names the part",
+			components: []Component{steadyComponent("store", 0, 0), failingComponent("rpc", time.Second, boom), steadyComponent("http", 0, 0)},
 			wantSteps: []string{"starting store", "ready store", "starting rpc", "ready rpc", "starting http", "ready http",
 				"stopped rpc: boom", "stopping http", "stopped http", "stopping store", "stopped store"},
 			wantErr: "rpc: boom", wantCause: boom,
@@ -84,46 +84,46 @@ func TestGroup(t *testing.T) {
 		},
 		{
 			name: "after a failure before ready, no further part starts",
-			parts: []Part{steady("store", 0, 0),
+			components: []Component{steadyComponent("store", 0, 0),
 				{Name: "rpc", Run: func(context.Context, func()) error { return boom }},
-				steady("http", 0, 0)},
+				steadyComponent("http", 0, 0)},
 			wantSteps: []string{"starting store", "ready store", "starting rpc", "stopped rpc: boom", "stopping store", "stopped store"},
 			wantErr:   "rpc: boom", wantCause: boom,
 		},
 		{
-			name:      "failure of an earlier part while a later one starts",
-			parts:     []Part{failing("store", time.Second, boom), steady("rpc", time.Hour, 0)},
-			wantSteps: []string{"starting store", "ready store", "starting rpc", "stopped store: boom", "stopping rpc", "abandoned rpc"},
-			wantErr:   "store: boom\nstill running after the stop timeout: [\"rpc\"]", wantCause: boom,
+			name:       "failure of an earlier part while a later one starts",
+			components: []Component{failingComponent("store", time.Second, boom), steadyComponent("rpc", time.Hour, 0)},
+			wantSteps:  []string{"starting store", "ready store", "starting rpc", "stopped store: boom", "stopping rpc", "abandoned rpc"},
+			wantErr:    "store: boom\nstill running after the stop timeout: [\"rpc\"]", wantCause: boom,
 			wantTook: 11 * time.Second,
 		},
 		{
-			name:      "cancel while a part starts is a graceful stop",
-			parts:     []Part{steady("store", 0, 0), {Name: "join", Run: func(ctx context.Context, _ func()) error { <-ctx.Done(); return ctx.Err() }}, steady("http", 0, 0)},
-			cancel:    time.Second,
-			wantSteps: []string{"starting store", "ready store", "starting join", "stopping join", "stopped join", "stopping store", "stopped store"},
-			wantTook:  time.Second,
+			name:       "cancel while a part starts is a graceful stop",
+			components: []Component{steadyComponent("store", 0, 0), {Name: "join", Run: func(ctx context.Context, _ func()) error { <-ctx.Done(); return ctx.Err() }}, steadyComponent("http", 0, 0)},
+			cancel:     time.Second,
+			wantSteps:  []string{"starting store", "ready store", "starting join", "stopping join", "stopped join", "stopping store", "stopped store"},
+			wantTook:   time.Second,
 		},
 		{
 			name: "the first failure has precedence over a failure to stop",
-			parts: []Part{
+			components: []Component{
 				{Name: "store", Run: func(ctx context.Context, ready func()) error { ready(); <-ctx.Done(); return late }},
-				failing("rpc", time.Second, boom)},
+				failingComponent("rpc", time.Second, boom)},
 			wantSteps: []string{"starting store", "ready store", "starting rpc", "ready rpc", "stopped rpc: boom", "stopping store", "stopped store: late"},
 			wantErr:   "rpc: boom", wantCause: boom,
 			wantTook: time.Second,
 		},
 		{
-			name:      "failure to stop is a failure",
-			parts:     []Part{{Name: "store", Run: func(ctx context.Context, ready func()) error { ready(); <-ctx.Done(); return late }}},
-			cancel:    time.Second,
-			wantSteps: []string{"starting store", "ready store", "stopping store", "stopped store: late"},
-			wantErr:   "store: late", wantCause: late,
+			name:       "failure to stop is a failure",
+			components: []Component{{Name: "store", Run: func(ctx context.Context, ready func()) error { ready(); <-ctx.Done(); return late }}},
+			cancel:     time.Second,
+			wantSteps:  []string{"starting store", "ready store", "stopping store", "stopped store: late"},
+			wantErr:    "store: late", wantCause: late,
 			wantTook: time.Second,
 		},
 		{
 			name: "a cancellation that the group did not request is a failure",
-			parts: []Part{{Name: "store", Run: func(_ context.Context, ready func()) error {
+			components: []Component{{Name: "store", Run: func(_ context.Context, ready func()) error {
 				ready()
 				return fmt.Errorf("dial: %w", context.Canceled)
 			}}},
@@ -132,17 +132,17 @@ func TestGroup(t *testing.T) {
 		},
 		{
 			name: "a part that returns nil counts as ready and complete",
-			parts: []Part{{Name: "migrate", Run: func(context.Context, func()) error { return nil }},
-				steady("http", 0, 0)},
+			components: []Component{{Name: "migrate", Run: func(context.Context, func()) error { return nil }},
+				steadyComponent("http", 0, 0)},
 			cancel:    time.Second,
 			wantSteps: []string{"starting migrate", "stopped migrate", "starting http", "ready http", "stopping http", "stopped http"},
 			wantTook:  time.Second,
 		},
 		{
-			name:      "the group ends when all parts have returned",
-			parts:     []Part{failing("a", time.Second, nil), failing("b", 2*time.Second, nil)},
-			wantSteps: []string{"starting a", "ready a", "starting b", "ready b", "stopped a", "stopped b"},
-			wantTook:  2 * time.Second,
+			name:       "the group ends when all parts have returned",
+			components: []Component{failingComponent("a", time.Second, nil), failingComponent("b", 2*time.Second, nil)},
+			wantSteps:  []string{"starting a", "ready a", "starting b", "ready b", "stopped a", "stopped b"},
+			wantTook:   2 * time.Second,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -152,9 +152,9 @@ func TestGroup(t *testing.T) {
 				if c.cancel > 0 {
 					time.AfterFunc(c.cancel, cancel)
 				}
-				var j journal
+				var j eventLog
 				began := time.Now()
-				err := New(c.parts...).Observe(j.note).Run(ctx)
+				err := New(c.components...).Observe(j.record).Run(ctx)
 				if took := time.Since(began); took != c.wantTook {
 					t.Errorf("took %v, want %v", took, c.wantTook)
 				}
@@ -164,8 +164,8 @@ func TestGroup(t *testing.T) {
 				if c.wantCause != nil && !errors.Is(err, c.wantCause) {
 					t.Errorf("error %v does not wrap %v", err, c.wantCause)
 				}
-				// If a part returns immediately, "ready" and its end happen at the same time and
-				// may be reported in either order.
+				// If a component returns immediately, "ready" and its exit happen at the same time and may be reported
+				// in either order.
 				if errors.Is(c.wantCause, context.Canceled) {
 					j.lines = slices.DeleteFunc(j.lines, func(l string) bool { return l == "ready store" })
 					c.wantSteps = slices.DeleteFunc(c.wantSteps, func(l string) bool { return l == "ready store" })
@@ -173,7 +173,7 @@ func TestGroup(t *testing.T) {
 				if d := cmp.Diff(c.wantSteps, j.lines); d != "" {
 					t.Errorf("steps (-want +got):\n%s", d)
 				}
-				time.Sleep(2 * time.Hour) // let the abandoned part end
+				time.Sleep(2 * time.Hour) // let the abandoned component exit
 			})
 		})
 	}
@@ -182,13 +182,13 @@ func TestGroup(t *testing.T) {
 func TestStopTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		stuck := Part{Name: "rpc", StopTimeout: 3 * time.Second, Run: func(_ context.Context, ready func()) error {
+		stuck := Component{Name: "rpc", StopTimeout: 3 * time.Second, Run: func(_ context.Context, ready func()) error {
 			ready()
 			<-release
 			return nil
 		}}
 		stoppedStore := false
-		store := Part{Name: "store", Run: func(ctx context.Context, ready func()) error {
+		store := Component{Name: "store", Run: func(ctx context.Context, ready func()) error {
 			ready()
 			<-ctx.Done()
 			stoppedStore = true
@@ -199,7 +199,7 @@ func TestStopTimeout(t *testing.T) {
 		began := time.Now()
 		err := New(store, stuck).Run(ctx)
 		var abandoned *AbandonedError
-		if !errors.As(err, &abandoned) || !slices.Equal(abandoned.Parts, []string{"rpc"}) {
+		if !errors.As(err, &abandoned) || !slices.Equal(abandoned.Components, []string{"rpc"}) {
 			t.Errorf("error = %v, want an AbandonedError that names rpc", err)
 		}
 		if took := time.Since(began); took != 4*time.Second {
@@ -212,17 +212,17 @@ func TestStopTimeout(t *testing.T) {
 	})
 }
 
-func TestEarlierPartLivesUntilLaterEnded(t *testing.T) {
+func TestComponentOutlivesLaterComponents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type key struct{}
 		var storeCtx context.Context
-		store := Part{Name: "store", Run: func(ctx context.Context, ready func()) error {
+		store := Component{Name: "store", Run: func(ctx context.Context, ready func()) error {
 			storeCtx = ctx
 			ready()
 			<-ctx.Done()
 			return nil
 		}}
-		rpc := Part{Name: "rpc", Run: func(ctx context.Context, ready func()) error {
+		rpc := Component{Name: "rpc", Run: func(ctx context.Context, ready func()) error {
 			ready()
 			<-ctx.Done()
 			time.Sleep(time.Second)

@@ -82,7 +82,7 @@ type options struct {
 
 // NewCommand returns `ctl debug`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return newCommand(f, &options{now: time.Now, sleep: func(ctx context.Context, d time.Duration) { backoff.Pause(ctx, d) }})
+	return newCommand(f, &options{now: time.Now, sleep: func(ctx context.Context, d time.Duration) { backoff.Sleep(ctx, d) }})
 }
 
 func newCommand(f *cli.Factory, o *options) *cobra.Command {

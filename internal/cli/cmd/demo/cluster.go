@@ -136,7 +136,7 @@ func (c *cluster) keep(ctx context.Context, a *agent, command ...string) {
 			return
 		}
 		fmt.Fprintf(c.report, "%s has ended (%v) and starts again in %v.\n", a.name, err, restartTime)
-		if !backoff.Pause(ctx, restartTime) {
+		if !backoff.Sleep(ctx, restartTime) {
 			return
 		}
 	}
@@ -178,7 +178,7 @@ func await(ctx context.Context, what string, try func() error) error {
 		if err == nil {
 			return nil
 		}
-		if !backoff.Pause(ctx, pollTime) {
+		if !backoff.Sleep(ctx, pollTime) {
 			if cause := context.Cause(ctx); !errors.Is(cause, context.DeadlineExceeded) {
 				return cause
 			}

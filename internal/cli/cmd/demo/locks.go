@@ -37,7 +37,7 @@ func (t task) hold(ctx context.Context, on node) {
 		}
 		lost, failed := lock.Lock(ctx.Done())
 		if failed != nil || lost == nil {
-			backoff.Pause(ctx, lockPause)
+			backoff.Sleep(ctx, lockPause)
 			continue
 		}
 		select {

@@ -82,7 +82,7 @@ func (c contender) acquire(ctx context.Context, try time.Duration) error {
 			if failingSince.IsZero() {
 				failingSince = time.Now()
 			}
-			if permanent(err) || expired || time.Since(failingSince) > outageLimit || !backoff.Pause(ctx, retryInterval) {
+			if permanent(err) || expired || time.Since(failingSince) > outageLimit || !backoff.Sleep(ctx, retryInterval) {
 				return err
 			}
 			index, wait = 0, 0
@@ -125,7 +125,7 @@ func (c contender) watch(ctx context.Context, losses chan<- loss) {
 			}
 		}
 		if err != nil {
-			backoff.Pause(ctx, retryInterval)
+			backoff.Sleep(ctx, retryInterval)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (c contender) release(ctx context.Context) error {
 		if err == nil {
 			done, err = s.release(ctx)
 		}
-		if done || err != nil && (permanent(err) || !backoff.Pause(ctx, retryInterval)) {
+		if done || err != nil && (permanent(err) || !backoff.Sleep(ctx, retryInterval)) {
 			return err
 		}
 	}

@@ -62,7 +62,7 @@ func (d *drain) awaitDNS(ctx context.Context, agent *agentconn.Agent, services [
 	domain := strings.TrimSuffix(cmp.Or(agent.DNSDomain, "consul"), ".")
 	end := time.Now().Add(d.timeout)
 	for _, s := range services {
-		for ; ; backoff.Pause(ctx, pollTime) {
+		for ; ; backoff.Sleep(ctx, pollTime) {
 			_, records, err := resolver.LookupSRV(ctx, "", "", s.name+".service."+s.datacenter+"."+domain+".")
 			if missing, ok := errors.AsType[*net.DNSError](err); ok && missing.IsNotFound {
 				break

@@ -257,7 +257,7 @@ func (d *drain) set(ctx context.Context, client *api.Client, owner *agentconn.Ag
 		}
 		return cli.Failf("Error setting the maintenance of node %s: %w", name, err)
 	}
-	for end := time.Now().Add(d.timeout); ; backoff.Pause(ctx, pollTime) {
+	for end := time.Now().Add(d.timeout); ; backoff.Sleep(ctx, pollTime) {
 		now, err := d.maintenance(ctx, client, name)
 		if err != nil {
 			return cli.Failf("The maintenance of node %s was set, but the catalog cannot be read: %w", name, err)

@@ -118,7 +118,7 @@ const retryTime = time.Second
 
 // follow copies the log of agent until ctx ends or the agent refuses the request, which is an error.
 func (l *logs) follow(ctx context.Context, agent *agentconn.Agent, width int) error {
-	for lost := false; ; backoff.Pause(ctx, retryTime) {
+	for lost := false; ; backoff.Sleep(ctx, retryTime) {
 		resp, err := agent.Monitor(ctx, l.level, l.json)
 		if refused(err) || ctx.Err() != nil {
 			return err

@@ -159,7 +159,7 @@ func (o *options) await(ctx context.Context, client *api.Client, c condition) (s
 			return "", cli.Failf("Error waiting for %s: %w", c, err)
 		case err != nil:
 			state, index = err.Error(), 0
-			if !backoff.Pause(ctx, retry) {
+			if !backoff.Sleep(ctx, retry) {
 				return "", o.gaveUp(c, state)
 			}
 			retry = min(2*retry, max(maxRetryTime, o.retry))
@@ -171,7 +171,7 @@ func (o *options) await(ctx context.Context, client *api.Client, c condition) (s
 		if next < index {
 			next = 0 // the servers' state was reset, as by a restore: start with a new index
 		}
-		if index = next; index == 0 && !backoff.Pause(ctx, o.poll) {
+		if index = next; index == 0 && !backoff.Sleep(ctx, o.poll) {
 			return "", o.gaveUp(c, state)
 		}
 	}

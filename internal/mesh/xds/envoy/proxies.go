@@ -105,7 +105,7 @@ func (p *Proxies) authorize(ctx context.Context, token string, s *proxycfg.Snaps
 	}
 	_, err := p.API.Get(ctx, "/v1/agent/connect/ca/leaf/"+url.PathEscape(service), client.Options{Token: token}, nil)
 	if failure.Is(err, failure.PermissionDenied) {
-		return client.TextOnly(err)
+		return client.StripStatus(err)
 	}
 	return nil // the agent keeps working while it cannot reach a server
 }

@@ -318,7 +318,7 @@ func (a *api) renew(ctx context.Context, c *adoption) error {
 	var signed intermediate
 	o := client.Options{Datacenter: a.Primary, Token: a.Token()}
 	if _, err := a.API.Put(ctx, intermediatePath, o, intermediateRequest{CSR: csr, Datacenter: a.Datacenter}, &signed); err != nil {
-		return fmt.Errorf("request an intermediate certificate: %w", client.TextOnly(err))
+		return fmt.Errorf("request an intermediate certificate: %w", client.StripStatus(err))
 	}
 	if signed.RootID != c.active.ID {
 		return failure.Newf(failure.Conflict, "the root certificate of the datacenter %s was rotated in the meantime: try again", a.Primary)
@@ -388,7 +388,7 @@ func (a *api) changeSecondary(ctx context.Context, authority *ca.Authority, old 
 	}
 	list, _, err := a.primaryRoots(ctx, 0)
 	if err != nil {
-		return fmt.Errorf("the datacenter %s must sign another intermediate certificate: %w", a.Primary, client.TextOnly(err))
+		return fmt.Errorf("the datacenter %s must sign another intermediate certificate: %w", a.Primary, client.StripStatus(err))
 	}
 	return a.adopt(ctx, list, &s)
 }

@@ -131,7 +131,7 @@ func (a *api) read(ctx context.Context, name, token string) Datacenter {
 	o := client.Options{Datacenter: name, Token: token, Stale: true}
 	var checks []struct{}
 	if _, err := a.client.Get(ctx, "/v1/health/state/critical", o, &checks); err != nil {
-		d.Error = client.TextOnly(err).Error()
+		d.Error = client.StripStatus(err).Error()
 	} else {
 		n := len(checks)
 		d.Failing = &n

@@ -231,7 +231,7 @@ func (b *body) check() error {
 	if len(problems) == 0 {
 		return nil
 	}
-	return failure.New(failure.Invalid, failure.ListText(problems...))
+	return failure.New(failure.Invalid, failure.FormatErrorList(problems...))
 }
 
 // source returns the intention in the form of an entry.

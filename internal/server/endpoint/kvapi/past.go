@@ -158,7 +158,7 @@ func (a *api) keep(ctx context.Context) error {
 		}
 		if now != a.Keep && (now.Versions != 0 || a.Keep.Versions != 0) {
 			err := a.writeKeep(ctx, now)
-			if failure.Is(err, failure.Unsupported) && backoff.Pause(ctx, pauses.Next()) {
+			if failure.Is(err, failure.Unsupported) && backoff.Sleep(ctx, pauses.Next()) {
 				continue
 			}
 			if err != nil {

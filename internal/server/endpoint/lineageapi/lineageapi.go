@@ -116,7 +116,7 @@ func (a *api) accept(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	o := client.Options{Datacenter: datacenter, Query: url.Values{httpapi.LineageParam: {""}}}
 	resp, err := a.client.Get(ctx, "/v1/status/leader", o, nil)
 	if err != nil {
-		return nil, fmt.Errorf("read the cluster ID of datacenter %.64s: %w", datacenter, client.TextOnly(err))
+		return nil, fmt.Errorf("read the cluster ID of datacenter %.64s: %w", datacenter, client.StripStatus(err))
 	}
 	pin := reportedPin(datacenter, resp.Header)
 	if err := a.Guard.store(ctx, &lineage.Change{Pin: pin, Accept: true}); err != nil {

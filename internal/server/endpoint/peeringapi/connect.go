@@ -80,7 +80,7 @@ func (a *api) lead(ctx context.Context) error {
 
 // missReturn marks peerings as failing whose clusters do not connect again after a change of leaders.
 func (a *api) missReturn(ctx context.Context) {
-	if !backoff.Pause(ctx, returnTime) {
+	if !backoff.Sleep(ctx, returnTime) {
 		return
 	}
 	tx, _ := a.DB.Read()
@@ -125,7 +125,7 @@ func (a *api) set(ctx context.Context, p *peering.Peering, state string, reason 
 // connect keeps this cluster connected to the one whose token was used, until ctx ends or the other cluster has deleted the
 // peering.
 func (a *api) connect(ctx context.Context, p *peering.Peering) {
-	if p.State == peering.Establishing && !backoff.Pause(ctx, establishingTime) {
+	if p.State == peering.Establishing && !backoff.Sleep(ctx, establishingTime) {
 		return
 	}
 	pauses := backoff.New(minPause, maxPause)
@@ -150,7 +150,7 @@ func (a *api) connect(ctx context.Context, p *peering.Peering) {
 			return
 		}
 		a.set(ctx, p, peering.Failing, err)
-		if !backoff.Pause(ctx, pauses.Next()) {
+		if !backoff.Sleep(ctx, pauses.Next()) {
 			return
 		}
 	}
@@ -376,7 +376,7 @@ func (a *api) remove(ctx context.Context, p *peering.Peering) {
 		}
 		l.stop(errEnded)
 	}
-	for pauses := backoff.New(minPause, maxPause); ctx.Err() == nil; backoff.Pause(ctx, pauses.Next()) {
+	for pauses := backoff.New(minPause, maxPause); ctx.Err() == nil; backoff.Sleep(ctx, pauses.Next()) {
 		err := a.propose(ctx, p.Name, func(old *peering.Peering) (*peering.Change, error) {
 			if old == nil || old.ID != p.ID {
 				return nil, errGone

@@ -39,7 +39,7 @@ func (a *api) exchange(ctx context.Context, p *peering.Peering, l *link) error {
 // live sends signs of life, with the addresses of the servers if they have changed.
 func (a *api) live(ctx context.Context, l *link) error {
 	sent := l.addresses
-	for backoff.Pause(ctx, peerlink.Heartbeat) {
+	for backoff.Sleep(ctx, peerlink.Heartbeat) {
 		m := &peerlink.Message{}
 		if now, _ := a.reachable(); !slices.Equal(now, sent) {
 			m.Addresses, sent = now, now
@@ -107,7 +107,7 @@ func (a *api) export(ctx context.Context, p *peering.Peering, l *link) error {
 		if err := ws.WatchCtx(ctx); err != nil {
 			return err
 		}
-		backoff.Pause(ctx, gatherTime)
+		backoff.Sleep(ctx, gatherTime)
 	}
 }
 

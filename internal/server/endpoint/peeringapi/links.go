@@ -95,7 +95,7 @@ const beginTime = 2 * time.Second
 // await returns when connections are allowed, or after beginTime.
 func (l *links) await(ctx context.Context) {
 	if allowed, changed := l.allowed.Watch(); !allowed {
-		backoff.PauseUntil(ctx, changed, beginTime)
+		backoff.SleepUntilSignal(ctx, changed, beginTime)
 	}
 }
 
@@ -192,7 +192,7 @@ func (a *api) acceptFrom(ctx context.Context, ln net.Listener, greeting chan str
 				return
 			}
 			a.Logger.Warn("accept failed, pausing", "error", err)
-			backoff.Pause(ctx, time.Second) // the process may have no free file descriptors
+			backoff.Sleep(ctx, time.Second) // the process may have no free file descriptors
 			continue
 		}
 		release, ok := from.Acquire(conn.RemoteAddr())

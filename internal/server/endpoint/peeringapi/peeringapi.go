@@ -93,7 +93,7 @@ func New(d endpoint.Deps, c Config) endpoint.Edge {
 		e.Duties = []leader.Duty{{Name: "peerings", Run: a.lead}}
 	}
 	if len(c.Listeners) > 0 {
-		e.Parts = []lifecycle.Part{{Name: "connections from other clusters", Run: a.serve}}
+		e.Parts = []lifecycle.Component{{Name: "connections from other clusters", Run: a.serve}}
 	}
 	return e
 }

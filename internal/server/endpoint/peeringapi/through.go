@@ -106,7 +106,7 @@ func (a *api) introduce(ctx context.Context, p *peering.Peering, h peerlink.Hell
 	}
 	for began := time.Now(); ; {
 		conn, welcome, err := peerlink.Connect(ctx, a.dialer(p), a.identity, a.targetOf(p), h)
-		if !failure.Is(err, failure.Unavailable) || !a.through() || time.Since(began) > gatewayTime || !backoff.Pause(ctx, gatewayPause) {
+		if !failure.Is(err, failure.Unavailable) || !a.through() || time.Since(began) > gatewayTime || !backoff.Sleep(ctx, gatewayPause) {
 			return conn, welcome, err
 		}
 	}

@@ -204,7 +204,7 @@ func (a *api) discard(ctx context.Context) error {
 				return err
 			}
 		}
-		if !backoff.Pause(ctx, discardEvery) {
+		if !backoff.Sleep(ctx, discardEvery) {
 			return nil
 		}
 	}

@@ -79,7 +79,7 @@ func (m *member) exchange(ctx context.Context, addr string) error {
 		if err == nil {
 			return nil
 		}
-		if !backoff.Pause(ctx, pause.Next()) {
+		if !backoff.Sleep(ctx, pause.Next()) {
 			return fmt.Errorf("%s joins %s: %w", m.name, addr, err)
 		}
 	}

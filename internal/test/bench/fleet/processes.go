@@ -37,7 +37,7 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 			if err := f.get(ctx, f.procs[0], "/v1/catalog/nodes", &nodes); err != nil {
 				return err
 			}
-			if !backoff.Pause(ctx, time.Second) {
+			if !backoff.Sleep(ctx, time.Second) {
 				return ctx.Err()
 			}
 		}
@@ -55,7 +55,7 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 	}
 	return f.measure(atRest, func() error {
 		before, _ := used()
-		if !backoff.Pause(ctx, f.Duration) {
+		if !backoff.Sleep(ctx, f.Duration) {
 			return ctx.Err()
 		}
 		after, resident := used()

@@ -130,7 +130,7 @@ func Run(ctx context.Context, c Config) error {
 		if err := f.measure("20 exchanges of all members", func() error { return f.exchange(ctx, 20) }); err != nil {
 			return err
 		}
-		if err := f.measure(atRest, func() error { backoff.Pause(ctx, c.Duration); return ctx.Err() }); err != nil {
+		if err := f.measure(atRest, func() error { backoff.Sleep(ctx, c.Duration); return ctx.Err() }); err != nil {
 			return err
 		}
 	}
@@ -161,7 +161,7 @@ func Run(ctx context.Context, c Config) error {
 				return err
 			}
 		}
-		backoff.Pause(ctx, c.Duration)
+		backoff.Sleep(ctx, c.Duration)
 		return ctx.Err()
 	})
 }
@@ -192,7 +192,7 @@ func (f *fleet) startServers(ctx context.Context) error {
 			break
 		}
 		f.known = nil
-		if !backoff.Pause(ctx, 100*time.Millisecond) {
+		if !backoff.Sleep(ctx, 100*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -236,7 +236,7 @@ func (f *fleet) leader(ctx context.Context) (*agentproc.Process, error) {
 				return p, nil
 			}
 		}
-		if !backoff.Pause(ctx, 50*time.Millisecond) {
+		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			return nil, errors.Join(ctx.Err(), err)
 		}
 	}
@@ -339,7 +339,7 @@ func (f *fleet) await(ctx context.Context, what string, done func(*agent) bool) 
 			fmt.Fprintf(f.Out, "  %s after %s\n", what, strings.Join(times, ", "))
 			return nil
 		}
-		if !backoff.Pause(ctx, 10*time.Millisecond) {
+		if !backoff.Sleep(ctx, 10*time.Millisecond) {
 			return fmt.Errorf("%s: missing for %d agents: %w", what, len(left), ctx.Err())
 		}
 	}
@@ -350,7 +350,7 @@ func (f *fleet) announce(ctx context.Context) error {
 	began := time.Now()
 	index, err := f.change(ctx)
 	for err != nil { // there may be no leader
-		if !backoff.Pause(ctx, 50*time.Millisecond) {
+		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			return err
 		}
 		index, err = f.change(ctx)

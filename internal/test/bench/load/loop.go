@@ -170,7 +170,7 @@ func (l Loop) client(ctx context.Context, id int, begin, end time.Time) tally {
 			t.latencies = append(t.latencies, done.Sub(start))
 		}
 		if problem != "" && done.Sub(start) < time.Millisecond {
-			backoff.Pause(ctx, time.Millisecond) // a refused connection fails at once
+			backoff.Sleep(ctx, time.Millisecond) // a refused connection fails at once
 		}
 	}
 	return t

@@ -127,7 +127,7 @@ func Run(ctx context.Context, c Config) error {
 
 // remember prints the memory of the agent.
 func (m *mesh) remember(ctx context.Context, when string) {
-	backoff.Pause(ctx, m.Rest)
+	backoff.Sleep(ctx, m.Rest)
 	if u, err := m.agent.Usage(); err == nil { // known on Linux only
 		fmt.Fprintf(m.Out, "%s: %d MiB\n", when, u.RSS>>20)
 	}
@@ -251,7 +251,7 @@ func (m *mesh) change(ctx context.Context, name string, rate int) error {
 			return err
 		}
 		if rate > 0 {
-			backoff.Pause(ctx, time.Until(began.Add(time.Duration(n)*time.Second/time.Duration(rate))))
+			backoff.Sleep(ctx, time.Until(began.Add(time.Duration(n)*time.Second/time.Duration(rate))))
 		} else if err := x.await(ctx); err != nil {
 			return err
 		}

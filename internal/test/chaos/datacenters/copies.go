@@ -79,7 +79,7 @@ func (s *sharer) ask(ctx context.Context, agent int, method, path, body string) 
 func (s *sharer) run(ctx context.Context, stop <-chan struct{}) {
 	for {
 		s.change(ctx, s.rand.IntN(s.to.clusters[0].Len()))
-		if backoff.PauseUntil(ctx, stop, 200*time.Millisecond) || ctx.Err() != nil {
+		if backoff.SleepUntilSignal(ctx, stop, 200*time.Millisecond) || ctx.Err() != nil {
 			return
 		}
 	}
@@ -195,7 +195,7 @@ func (r *run) checkCopies(ctx context.Context) {
 			r.violate(workload.Violation{Promise: PromiseCopy, Detail: fmt.Sprintf("after %v: %v", r.RecoverBound, err)})
 			return
 		}
-		backoff.Pause(ctx, 100*time.Millisecond)
+		backoff.Sleep(ctx, 100*time.Millisecond)
 	}
 	primary, err := r.dcs[0].sharer.list(ctx, 0)
 	if err != nil {

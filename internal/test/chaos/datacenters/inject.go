@@ -23,7 +23,7 @@ func (r *run) inject(ctx context.Context, f Fault) error {
 	}
 	began := time.Now()
 	r.checkDuring(ctx, f)
-	backoff.Pause(ctx, f.Hold-time.Since(began))
+	backoff.Sleep(ctx, f.Hold-time.Since(began))
 	return end()
 }
 
@@ -96,7 +96,7 @@ func (r *run) leader(ctx context.Context, c *chaos.Cluster) (int, error) {
 		if err == nil || ctx.Err() != nil {
 			return leader, err
 		}
-		backoff.Pause(ctx, 20*time.Millisecond)
+		backoff.Sleep(ctx, 20*time.Millisecond)
 	}
 }
 
@@ -160,7 +160,7 @@ func (r *run) serves(ctx context.Context, dc *datacenter, from int, bound time.D
 					return fmt.Errorf("%s of %s does not reach %s within %v: %s\n%s",
 						p.Spec.Name, name(from), name(dc.reach.dc), bound.Round(time.Second), reason, p.LogTail(2000))
 				}
-				backoff.Pause(ctx, 20*time.Millisecond)
+				backoff.Sleep(ctx, 20*time.Millisecond)
 			}
 		})
 	}

@@ -253,7 +253,7 @@ func (r *run) round(ctx context.Context, number int) error {
 	for _, dc := range r.dcs {
 		sharers.Go(func() { dc.sharer.run(ctx, sharing) })
 	}
-	backoff.Pause(ctx, fault.Before)
+	backoff.Sleep(ctx, fault.Before)
 	if err := r.inject(ctx, fault); err != nil {
 		return fmt.Errorf("%v: %w", fault, err)
 	}

@@ -141,7 +141,7 @@ func (s *site) must(i int, method, path string, body []byte) []byte {
 		if err == nil {
 			return text
 		}
-		if !backoff.Pause(ctx, 10*time.Millisecond) {
+		if !backoff.Sleep(ctx, 10*time.Millisecond) {
 			s.t.Fatalf("server %s: %v", s.specs[i].Name, err)
 		}
 	}
@@ -166,7 +166,7 @@ func (s *site) awaitVersions() {
 		if len(s.history(0, "settled")) > 1 {
 			return
 		}
-		if !backoff.Pause(ctx, 10*time.Millisecond) {
+		if !backoff.Sleep(ctx, 10*time.Millisecond) {
 			s.t.Fatalf("no versions are kept after %v", patience)
 		}
 	}
@@ -184,7 +184,7 @@ func (s *site) leader() int {
 				return i
 			}
 		}
-		if !backoff.Pause(ctx, 10*time.Millisecond) {
+		if !backoff.Sleep(ctx, 10*time.Millisecond) {
 			s.t.Fatalf("the leader is %s after %v", address, patience)
 		}
 	}
@@ -205,7 +205,7 @@ func (s *site) watch(ctx context.Context, i int, keys ending) (latest time.Durat
 		answered := time.Now()
 		var names []string
 		if err != nil || json.Unmarshal(text, &names) != nil {
-			backoff.Pause(ctx, 10*time.Millisecond)
+			backoff.Sleep(ctx, 10*time.Millisecond)
 			continue
 		}
 		ended := 0
@@ -223,7 +223,7 @@ func (s *site) watch(ctx context.Context, i int, keys ending) (latest time.Durat
 		if ended == len(keys)-1 {
 			return latest
 		}
-		backoff.Pause(ctx, 10*time.Millisecond)
+		backoff.Sleep(ctx, 10*time.Millisecond)
 	}
 	s.t.Errorf("server %s: keys with a TTL still exist after %v", s.specs[i].Name, limit)
 	return latest
@@ -238,7 +238,7 @@ func (s *site) readPages(ctx context.Context, stop <-chan struct{}) (lists int) 
 			text, header, err := s.send(ctx, n%servers, http.MethodGet, "/v1/kv/page/?keys&limit=7&after="+after, nil)
 			var names []string
 			if err != nil || json.Unmarshal(text, &names) != nil {
-				backoff.Pause(ctx, 10*time.Millisecond)
+				backoff.Sleep(ctx, 10*time.Millisecond)
 				continue // the same page from the next server
 			}
 			for _, name := range names {
@@ -274,7 +274,7 @@ func (s *site) change(ctx context.Context) {
 		path := "/v1/kv/" + standingKey(n*7%standing) + "x"
 		method := []string{http.MethodPut, http.MethodDelete}[n/standing%2]
 		_, _, _ = s.send(ctx, n%servers, method, path, nil) // fails during faults
-		backoff.Pause(ctx, 5*time.Millisecond)
+		backoff.Sleep(ctx, 5*time.Millisecond)
 	}
 }
 
@@ -318,7 +318,7 @@ func (s *site) ctl(i int, args ...string) string {
 		if err == nil {
 			return out.String()
 		}
-		if !strings.Contains(text.String(), "No cluster leader") || !backoff.Pause(ctx, 100*time.Millisecond) {
+		if !strings.Contains(text.String(), "No cluster leader") || !backoff.Sleep(ctx, 100*time.Millisecond) {
 			s.t.Fatalf("ctl %s: %v: %s%s", strings.Join(args, " "), err, &out, &text)
 		}
 	}

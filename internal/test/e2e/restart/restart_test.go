@@ -194,10 +194,10 @@ func (s *site) watch(ctx context.Context, i int, q question) {
 		switch {
 		case err != nil:
 			s.failures.Add(1)
-			backoff.Pause(ctx, 5*time.Millisecond) // a closed port answers at once
+			backoff.Sleep(ctx, 5*time.Millisecond) // a closed port answers at once
 		case got == q.want:
 			s.answers.Add(1)
-			backoff.Pause(ctx, 5*time.Millisecond) // leaves processor time to the agents
+			backoff.Sleep(ctx, 5*time.Millisecond) // leaves processor time to the agents
 		default:
 			s.mu.Lock()
 			s.wrong = append(s.wrong, fmt.Sprintf("%s %s %s: got %d (%s), want %d or an error",
@@ -298,7 +298,7 @@ func (s *site) play(r round) {
 	for _, i := range r.first {
 		s.start(i)
 	}
-	backoff.Pause(s.t.Context(), r.alone)
+	backoff.Sleep(s.t.Context(), r.alone)
 	for _, i := range r.kill {
 		if !slices.Contains(r.first, i) {
 			s.start(i)

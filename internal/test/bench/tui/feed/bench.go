@@ -247,7 +247,7 @@ func (b *bench) cost(ctx context.Context, noStream bool) error {
 	if err != nil {
 		return err
 	}
-	backoff.Pause(ctx, b.cfg.Duration)
+	backoff.Sleep(ctx, b.cfg.Duration)
 	idleTo, _, err := read()
 	if err != nil {
 		return err
@@ -256,7 +256,7 @@ func (b *bench) cost(ctx context.Context, noStream bool) error {
 	n := b.cfg.Rate * int(b.cfg.Duration/time.Second)
 	states := []string{"critical", "passing"}
 	err = many(n, func(i int) error {
-		backoff.Pause(ctx, time.Until(began.Add(time.Duration(i)*time.Second/time.Duration(b.cfg.Rate))))
+		backoff.Sleep(ctx, time.Until(began.Add(time.Duration(i)*time.Second/time.Duration(b.cfg.Rate))))
 		return b.register(ctx, i%b.cfg.Services, states[i/b.cfg.Services%2])
 	})
 	if err != nil {
