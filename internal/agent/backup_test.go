@@ -145,7 +145,7 @@ func TestRandomStatesSurviveARestore(t *testing.T) {
 	kept := map[string]bool{}
 	for _, m := range modules() {
 		for _, table := range m.Tables {
-			kept[table.Schema.Name] = table.Kept
+			kept[table.Schema.Name] = table.KeepOnRestore
 		}
 	}
 	covered, all := map[string]bool{}, 0

@@ -93,10 +93,10 @@ func newServerGauges(m *metrics.Metrics, dc string) *serverGauges {
 // gauges implements backend.
 func (r *serverRole) gauges() {
 	g := r.measured
-	reads := r.Reader().Reads()
+	reads := r.Reader().NumReads()
 	g.queries.Add(float64(reads - g.counted))
 	g.counted = reads
-	g.blocking.Set(float64(r.Reader().Blocked()))
+	g.blocking.Set(float64(r.Reader().NumBlocked()))
 	g.applied.Set(float64(r.Applied()))
 	g.last.Set(float64(r.LastIndex()))
 	g.isLeader.Set(truth(r.Leadership().Get().IsLeader))
@@ -131,7 +131,7 @@ func (r *serverRole) gauges() {
 	for table, gauge := range map[string]*metrics.Gauge{
 		catalog.TableNodes: g.nodes, catalog.TableServices: g.instances, kv.TableEntries: g.keys,
 	} {
-		n, err := store.Count(tx, table)
+		n, err := store.CountRows(tx, table)
 		if err != nil {
 			r.log.Warn("could not count the rows of a table", "table", table, logging.KeyError, err)
 			continue

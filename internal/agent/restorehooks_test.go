@@ -64,7 +64,7 @@ func TestRestoreDoesNotRollBackBookkeeping(t *testing.T) {
 	if got := apply(ca.TypeTake, &ca.Take{}).(ca.Taken).Serial; got <= serial {
 		t.Errorf("serial number %d, want one above %d", got, serial)
 	}
-	for since, want := range map[uint64]int{since: 1, store.Restored(tx) - 1: 1, store.Restored(tx): 0} {
+	for since, want := range map[uint64]int{since: 1, store.RestoreIndex(tx) - 1: 1, store.RestoreIndex(tx): 0} {
 		if c, _, err := kv.ChangedSince(context.Background(), nil, tx, "", since, "", 10); err != nil || len(c.Entries) != want {
 			t.Errorf("keys changed since %d: %+v, %v; want %d", since, c, err, want)
 		}

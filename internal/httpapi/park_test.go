@@ -64,7 +64,7 @@ func (p *parkedRoute) route() Route {
 	return Route{Method: "GET", Pattern: "/v1/x", Where: Server, Handle: func(ctx context.Context, r *Request) (*Response, error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		q := query.ParkingOf(ctx)
+		q := query.TakeParking(ctx)
 		before, allowed := q.State, q.Allowed
 		switch {
 		case r.Options.MinIndex == 0, before != nil && before != p.value, before == nil && p.value != "old", ctx.Err() != nil:

@@ -39,7 +39,7 @@ func (s *Server) followCluster(ctx context.Context, ready func()) error {
 		if err := s.cfg.LAN.SetVoters(now.Voters); err != nil {
 			s.log.Debug("could not publish the number of voters yet; will retry", "error", err)
 		}
-		if err := s.cfg.LAN.SetRestored(store.Restored(tx)); err != nil {
+		if err := s.cfg.LAN.SetRestored(store.RestoreIndex(tx)); err != nil {
 			s.log.Debug("could not publish the last restore yet; will retry", "error", err)
 		}
 		if s.cfg.WAN != nil {

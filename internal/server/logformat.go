@@ -55,7 +55,7 @@ func (f *logFormat) firstCommand() []byte {
 // checkSupported fails as Unsupported if some server of the cluster may not support the command yet. A new
 // leader needs a moment to find out, above all in a new cluster; checkSupported waits for it.
 func (f *logFormat) checkSupported(ctx context.Context, typ uint8) error {
-	need, ok := f.db.Format(typ)
+	need, ok := f.db.CommandFormat(typ)
 	if !ok {
 		return failure.Newf(failure.Internal, "no module declares command type %d", typ)
 	}

@@ -157,7 +157,7 @@ func (s *Store) await(ctx context.Context, r *httpapi.Request, q selection, e *e
 	if o.Cached {
 		mode = query.Stale
 	}
-	p := query.ParkingOf(ctx)
+	p := query.TakeParking(ctx)
 	w, repeated := p.State.(waiting)
 	if !repeated || w.view != e {
 		w = waiting{view: e, until: time.Now().Add(s.wait(o.MaxWait)), least: o.MinIndex}

@@ -251,7 +251,7 @@ func TestUnwound(t *testing.T) {
 	close(changed)
 	reads, ended := 0, 0
 	c := newClient(t, 0, func(ctx context.Context, _ *httpapi.Request) (*httpapi.Response, error) {
-		state := query.ParkingOf(ctx).State
+		state := query.TakeParking(ctx).State
 		if reads++; reads == 1 {
 			return nil, &query.Parked{
 				Changes: map[<-chan struct{}]struct{}{changed: {}}, Until: time.Now().Add(time.Hour), End: func() { ended++ }, State: "waits",

@@ -21,7 +21,7 @@ import (
 
 // State is the replicated state of this server.
 type State interface {
-	Follow(f func(store.Commit)) (tx *store.Txn, stop func())
+	Subscribe(f func(store.Commit)) (tx *store.Txn, stop func())
 }
 
 // Raft is the consensus node of this server.
@@ -115,7 +115,7 @@ func (r *Recorder) followState(ctx context.Context) {
 		}
 	}
 	r.applied = time.Now()
-	_, stop := r.cfg.State.Follow(r.committed)
+	_, stop := r.cfg.State.Subscribe(r.committed)
 	defer stop()
 	r.missed.add(r.started, time.Now())
 	r.followConfiguration(ctx)

@@ -76,7 +76,7 @@ type settings struct {
 }
 
 func (d *datacenter) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
-	if format, _ := d.db.Format(typ); d.olderServers && format >= lineage.Format {
+	if format, _ := d.db.CommandFormat(typ); d.olderServers && format >= lineage.Format {
 		return nil, failure.New(failure.Unsupported, "upgrade the older servers")
 	}
 	d.mu.Lock()

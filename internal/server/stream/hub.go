@@ -15,7 +15,7 @@ import (
 
 // DB is the part of the state's database that a Hub needs.
 type DB interface {
-	Follow(f func(store.Commit)) (tx *store.Txn, stop func())
+	Subscribe(f func(store.Commit)) (tx *store.Txn, stop func())
 }
 
 // Config contains the dependencies and limits of a Hub. DB is required; zero limits use the
@@ -160,7 +160,7 @@ func (h *Hub) drain() {
 		index = max(index, c.Index)
 		if c.Restored {
 			reason = ReasonRestore
-			index = store.Newest(c.Tx)
+			index = store.LatestIndex(c.Tx)
 		}
 	}
 	if overflow {
@@ -336,9 +336,9 @@ func (h *Hub) join(r *reader, want []Want) []*topic {
 	h.working.Lock()
 	defer h.working.Unlock()
 	if h.tx == nil {
-		tx, stop := h.cfg.DB.Follow(h.committed)
+		tx, stop := h.cfg.DB.Subscribe(h.committed)
 		h.mu.Lock()
-		h.tx, h.index, h.unfollow = tx, store.Newest(tx), stop
+		h.tx, h.index, h.unfollow = tx, store.LatestIndex(tx), stop
 		h.mu.Unlock()
 	}
 	// Earlier commits do not affect a new topic. Process them first, so that the topic's log starts

@@ -66,18 +66,18 @@ func Module() store.Module {
 			kept(table(TableIntroduction, func(*Introduction) string { return stateKey })),
 		},
 		Commands: []store.Command{
-			store.NewCommand(TypeStart, "acl.start", applyStart).Since(2),
-			store.NewCommand(TypePhase, "acl.phase", applyPhase).Since(2),
-			store.NewCommand(TypeBootstrap, "acl.bootstrap", applyBootstrap).Since(2),
-			store.NewCommand(TypePolicy, "acl.policy", applyPolicy).Since(2),
-			store.NewCommand(TypeRole, "acl.role", applyRole).Since(2),
-			store.NewCommand(TypeToken, "acl.token", applyToken).Since(2),
-			store.NewCommand(TypeTokenEnd, "acl.token-end", applyTokenEnd).Since(2),
-			store.NewCommand(TypeAuthMethod, "acl.auth-method", applyAuthMethod).Since(2),
-			store.NewCommand(TypeBindingRule, "acl.binding-rule", applyBindingRule).Since(2),
-			store.NewCommand(TypeCopy, "acl.copy", applyCopy).Since(4),
-			store.NewCommand(TypeReplicate, "acl.replicate", applyReplicate).Since(6),
-			store.NewCommand(TypeChecked, "acl.checked", applyChecked).Since(4),
+			store.NewCommand(TypeStart, "acl.start", applyStart).WithFormat(2),
+			store.NewCommand(TypePhase, "acl.phase", applyPhase).WithFormat(2),
+			store.NewCommand(TypeBootstrap, "acl.bootstrap", applyBootstrap).WithFormat(2),
+			store.NewCommand(TypePolicy, "acl.policy", applyPolicy).WithFormat(2),
+			store.NewCommand(TypeRole, "acl.role", applyRole).WithFormat(2),
+			store.NewCommand(TypeToken, "acl.token", applyToken).WithFormat(2),
+			store.NewCommand(TypeTokenEnd, "acl.token-end", applyTokenEnd).WithFormat(2),
+			store.NewCommand(TypeAuthMethod, "acl.auth-method", applyAuthMethod).WithFormat(2),
+			store.NewCommand(TypeBindingRule, "acl.binding-rule", applyBindingRule).WithFormat(2),
+			store.NewCommand(TypeCopy, "acl.copy", applyCopy).WithFormat(4),
+			store.NewCommand(TypeReplicate, "acl.replicate", applyReplicate).WithFormat(6),
+			store.NewCommand(TypeChecked, "acl.checked", applyChecked).WithFormat(4),
 		},
 	}
 }
@@ -98,7 +98,7 @@ func table[Row any, Encoded interface {
 
 // kept returns the table with rows that a restored snapshot does not replace.
 func kept(t store.Table) store.Table {
-	t.Kept = true
+	t.KeepOnRestore = true
 	return t
 }
 

@@ -43,7 +43,7 @@ func Module() store.Module {
 			store.NewCommand(TypeChange, "ca.change", applyChange),
 			store.NewCommand(TypeTake, "ca.take", applyTake),
 			store.NewCommand(TypePrune, "ca.prune", applyPrune),
-			store.NewCommand(TypeAdopt, "ca.adopt", applyAdopt).Since(3),
+			store.NewCommand(TypeAdopt, "ca.adopt", applyAdopt).WithFormat(3),
 		},
 		// Certificates that were signed after the backup are still in use. Each serial number took a log entry, so the
 		// index is above all of them.

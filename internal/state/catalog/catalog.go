@@ -60,9 +60,9 @@ func Module() store.Module {
 			store.NewCommand(TypeRegister, "catalog.register", applyRegister),
 			store.NewCommand(TypeDeregister, "catalog.deregister", applyDeregister),
 			store.NewCommand(TypeForget, "catalog.forget", applyForget),
-			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).Since(5),
-			store.NewCommand(TypeScopedDeregister, "catalog.deregister-scoped", applyScopedDeregister).Since(5),
-			store.NewCommand(TypeDegradeCheck, "catalog.degrade-check", applyDegradeCheck).Since(6),
+			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).WithFormat(5),
+			store.NewCommand(TypeScopedDeregister, "catalog.deregister-scoped", applyScopedDeregister).WithFormat(5),
+			store.NewCommand(TypeDegradeCheck, "catalog.degrade-check", applyDegradeCheck).WithFormat(6),
 		},
 		// Removals are instructions to running agents. An old one would delete a service that was registered again.
 		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error { return from.KeepTable(tx, TableRemoved) },

@@ -37,12 +37,12 @@ func Module() store.Module {
 			Schema: &store.TableSchema{Name: Table, Indexes: map[string]*store.IndexSchema{
 				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(*Info) string { return Table })},
 			}},
-			New:  func() codec.Message { return new(Info) },
-			Kept: true,
+			New:           func() codec.Message { return new(Info) },
+			KeepOnRestore: true,
 		}},
 		Commands: []store.Command{
-			store.NewCommand(TypeChange, "cluster.change", applyChange).Since(1),
-			store.NewCommand(TypeResize, "cluster.resize", applyResize).Since(2),
+			store.NewCommand(TypeChange, "cluster.change", applyChange).WithFormat(1),
+			store.NewCommand(TypeResize, "cluster.resize", applyResize).WithFormat(2),
 		},
 		OnRestore: recordAncestors,
 	}

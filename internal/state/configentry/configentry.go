@@ -42,7 +42,7 @@ func Module() store.Module {
 			}},
 			New: func() codec.Message { return new(Row) },
 		}},
-		Commands: []store.Command{store.NewCommand(TypeChange, "configentry.change", apply).Since(3)},
+		Commands: []store.Command{store.NewCommand(TypeChange, "configentry.change", apply).WithFormat(3)},
 	}
 }
 

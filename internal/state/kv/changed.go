@@ -21,7 +21,7 @@ type Changed struct {
 // most limit. It returns fewer if their values are large. A restore counts as a write of every entry. The index and the
 // effect of ctx are those of List.
 func ChangedSince(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string, since uint64, after string, limit int) (*Changed, query.Result, error) {
-	if since < store.Restored(tx) {
+	if since < store.RestoreIndex(tx) {
 		since = 0
 	}
 	c, size := &Changed{}, 0

@@ -88,12 +88,12 @@ func Module() store.Module {
 		Commands: []store.Command{
 			store.NewCommand(TypeChange, "kv.change", applyChange),
 			store.NewCommand(TypeReap, "kv.reap", applyReap),
-			store.NewCommand(TypeEndDelays, "kv.end-delays", applyEndDelays).Since(2),
-			store.NewCommand(TypeExpiring, "kv.change-expiring", applyChange).Since(2),
-			store.NewCommand(TypeExpiry, "kv.expire", applyExpiry).Since(2),
-			store.NewCommand(TypeKeep, "kv.keep", applyKeep).Since(2),
-			store.NewCommand(TypePurge, "kv.purge", applyPurge).Since(5),
-			store.NewCommand(TypeKeepBounded, "kv.keep-bounded", applyKeep).Since(6),
+			store.NewCommand(TypeEndDelays, "kv.end-delays", applyEndDelays).WithFormat(2),
+			store.NewCommand(TypeExpiring, "kv.change-expiring", applyChange).WithFormat(2),
+			store.NewCommand(TypeExpiry, "kv.expire", applyExpiry).WithFormat(2),
+			store.NewCommand(TypeKeep, "kv.keep", applyKeep).WithFormat(2),
+			store.NewCommand(TypePurge, "kv.purge", applyPurge).WithFormat(5),
+			store.NewCommand(TypeKeepBounded, "kv.keep-bounded", applyKeep).WithFormat(6),
 		},
 	}
 }

@@ -130,9 +130,9 @@ func replace(tx *store.WriteTxn, old, e *Entry, now int64) error {
 		}
 	}
 	e.Time = now
-	total := tx.Count(pastSize, grown)
+	total := tx.AddToCounter(pastSize, grown)
 	if total > k.Keep.Bytes {
-		total = tx.Count(pastSize, -sizeOf(e.Past...))
+		total = tx.AddToCounter(pastSize, -sizeOf(e.Past...))
 		e.Past = nil
 	}
 	if err := tx.Put(TableEntries, e); err != nil {
@@ -151,9 +151,9 @@ func keepDeleted(tx *store.WriteTxn, old *Entry, now int64) error {
 		return err
 	}
 	p := &Past{Key: old.Key, Versions: k.after(old.Past, old.version(), &Version{ModifyIndex: tx.Index, Deleted: true, Time: now})}
-	total := tx.Count(pastSize, sizeOf(p.Versions...)-sizeOf(old.Past...))
+	total := tx.AddToCounter(pastSize, sizeOf(p.Versions...)-sizeOf(old.Past...))
 	if total > k.Keep.Bytes {
-		tx.Count(pastSize, -sizeOf(p.Versions...))
+		tx.AddToCounter(pastSize, -sizeOf(p.Versions...))
 		return k.shrink(tx)
 	}
 	return tx.Put(TablePast, p)
@@ -188,7 +188,7 @@ func (k *kept) shrink(tx *store.WriteTxn) error {
 		}
 		without := *e
 		without.Past = nil
-		tx.Count(pastSize, -sizeOf(e.Past...))
+		tx.AddToCounter(pastSize, -sizeOf(e.Past...))
 		if err := tx.Insert(TableEntries, &without); err != nil { // no change for readers
 			return fmt.Errorf("delete earlier versions of %q: %w", e.Key, err)
 		}
@@ -202,7 +202,7 @@ func (k *kept) shrink(tx *store.WriteTxn) error {
 		}
 	}
 	for _, p := range gone {
-		tx.Count(pastSize, -sizeOf(p.Versions...))
+		tx.AddToCounter(pastSize, -sizeOf(p.Versions...))
 		if err := tx.Remove(TablePast, p); err != nil {
 			return err
 		}
@@ -213,7 +213,7 @@ func (k *kept) shrink(tx *store.WriteTxn) error {
 // applyKeep sets how many versions are kept, and deletes those above. It has no result.
 func applyKeep(tx *store.WriteTxn, c *Keep) (any, error) {
 	k := &kept{Keep: *c}
-	tx.Count(pastSize, -tx.Count(pastSize, 0))
+	tx.AddToCounter(pastSize, -tx.AddToCounter(pastSize, 0))
 	it, err := tx.Get(TableEntries, store.IndexID)
 	if err != nil {
 		return nil, fmt.Errorf("list keys: %w", err)
@@ -227,7 +227,7 @@ func applyKeep(tx *store.WriteTxn, c *Keep) (any, error) {
 			}
 			e = &shorter
 		}
-		tx.Count(pastSize, sizeOf(e.Past...))
+		tx.AddToCounter(pastSize, sizeOf(e.Past...))
 	}
 	if it, err = tx.Get(TablePast, store.IndexID); err != nil {
 		return nil, fmt.Errorf("list deleted keys: %w", err)
@@ -242,7 +242,7 @@ func applyKeep(tx *store.WriteTxn, c *Keep) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		tx.Count(pastSize, sizeOf(shorter.Versions...))
+		tx.AddToCounter(pastSize, sizeOf(shorter.Versions...))
 	}
 	return nil, tx.Put(TableSettings, k)
 }
@@ -256,14 +256,14 @@ func applyPurge(tx *store.WriteTxn, c *Purge) (any, error) {
 	if e != nil {
 		without := *e
 		without.Past = nil
-		tx.Count(pastSize, -sizeOf(e.Past...))
+		tx.AddToCounter(pastSize, -sizeOf(e.Past...))
 		return len(e.Past), tx.Insert(TableEntries, &without) // no change for readers
 	}
 	p, err := pastOf(tx.Txn, c.Key)
 	if err != nil || p == nil {
 		return 0, err
 	}
-	tx.Count(pastSize, -sizeOf(p.Versions...))
+	tx.AddToCounter(pastSize, -sizeOf(p.Versions...))
 	return len(p.Versions), tx.Remove(TablePast, p)
 }
 

@@ -36,7 +36,7 @@ func Module() store.Module {
 			}},
 			New: func() codec.Message { return new(Pin) },
 		}},
-		Commands: []store.Command{store.NewCommand(TypeChange, "lineage.change", applyChange).Since(Format)},
+		Commands: []store.Command{store.NewCommand(TypeChange, "lineage.change", applyChange).WithFormat(Format)},
 	}
 }
 

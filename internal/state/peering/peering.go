@@ -54,8 +54,8 @@ func Module() store.Module {
 			},
 		},
 		Commands: []store.Command{
-			store.NewCommand(TypeChange, "peering.change", applyChange).Since(4),
-			store.NewCommand(TypeImport, "peering.import", applyImport).Since(4),
+			store.NewCommand(TypeChange, "peering.change", applyChange).WithFormat(4),
+			store.NewCommand(TypeImport, "peering.import", applyImport).WithFormat(4),
 		},
 	}
 }

@@ -61,8 +61,8 @@ func Module() store.Module {
 			New: func() codec.Message { return new(Query) },
 		}},
 		Commands: []store.Command{
-			store.NewCommand(TypeChange, "prepared-query.change", applyChange).Since(2),
-			store.NewCommand(TypeChecked, "prepared-query.checked", applyChecked).Since(4),
+			store.NewCommand(TypeChange, "prepared-query.change", applyChange).WithFormat(2),
+			store.NewCommand(TypeChecked, "prepared-query.checked", applyChecked).WithFormat(4),
 		},
 		Triggers: []store.Trigger{{Name: "prepared-query.queries-of-session", Table: session.Table, OnDelete: func(tx *store.WriteTxn, row any) error {
 			return removeAll(tx, row.(*session.Session).ID)

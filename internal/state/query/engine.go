@@ -14,9 +14,8 @@ import (
 
 // Freshness is the part of consensus that the engine needs.
 type Freshness interface {
-	// ReadBarrier returns when this server's state includes every write acknowledged anywhere
-	// before the call. It ends with ctx, and fails with failure.NoLeader if this cannot be
-	// confirmed.
+	// ReadBarrier returns when this server's state includes every write acknowledged anywhere before the call, or when
+	// ctx is done. It fails with failure.NoLeader if this cannot be confirmed.
 	ReadBarrier(ctx context.Context) error
 	// Contact reports whether a leader is known, and the time since this server's last contact with
 	// it; zero on the leader.
@@ -28,10 +27,10 @@ type Freshness interface {
 
 // Result is the result of one evaluation of a read.
 type Result struct {
-	// Index is the index of the last change of the requested data.
+	// Index is the index at which the requested data last changed.
 	Index store.Index
-	// Found is false if the requested object does not exist. A blocking read that still finds
-	// nothing is not answered because of writes to other objects.
+	// Found is false if the requested object does not exist. Writes to other objects do not unblock a read that still
+	// finds nothing.
 	Found bool
 }
 
@@ -44,18 +43,18 @@ type ReadFunc func(ws store.WatchSet, tx *store.Txn) (Result, error)
 type Config struct {
 	DB        *store.DB
 	Freshness Freshness
-	// DefaultWait is the duration of a blocking read that sets none; MaxWait is the upper limit.
-	// Zero means 300 s and 600 s.
+	// DefaultWait is the wait time of a blocking read that sets none; MaxWait is the upper limit. Zero means 300 s and
+	// 600 s.
 	DefaultWait, MaxWait time.Duration
 }
 
-// Engine performs reads. It may be used concurrently.
+// Engine executes reads. It is safe for concurrent use.
 type Engine struct {
 	cfg     Config
 	blocked atomic.Int64
 	reads   atomic.Uint64
 
-	leaderless watchable.Value[struct{}] // set by WatchLeader
+	leaderLost watchable.Value[struct{}] // set by WatchLeader
 }
 
 // New returns an engine.
@@ -69,46 +68,45 @@ func New(cfg Config) *Engine {
 	return &Engine{cfg: cfg}
 }
 
-// Blocked returns the number of reads that are waiting for a change.
-func (e *Engine) Blocked() int64 { return e.blocked.Load() }
+// NumBlocked returns the number of reads that are waiting for a change.
+func (e *Engine) NumBlocked() int64 { return e.blocked.Load() }
 
-// Reads returns the number of reads since the start.
-func (e *Engine) Reads() uint64 { return e.reads.Load() }
+// NumReads returns the total number of reads since startup.
+func (e *Engine) NumReads() uint64 { return e.reads.Load() }
 
-// Read makes the state as fresh as o requires and evaluates read. If o blocks, it waits until the
-// index is above o.MinIndex, the wait is over, or a restore has replaced the state. The end of the
-// wait is not an error: the last evaluation is the result. It fails with failure.NoLeader if
-// freshness cannot be confirmed or the leader is lost (see [Engine.WatchLeader]),
-// with failure.Unavailable while this server's state is incomplete, with the error of ctx if the
-// caller has disconnected, with *Parked if ctx allows it, and with errors of read. In each case
-// the Meta contains what is known.
+// Read makes the state as fresh as o requires and evaluates read. If o blocks, it waits until the index is above
+// o.MinIndex, the wait times out, or a restore replaces the state. A timeout is not an error: the last evaluation is
+// the result. Read fails with failure.NoLeader if freshness cannot be confirmed or the leader is lost (see
+// [Engine.WatchLeader]), with failure.Unavailable while this server's state is incomplete, with ctx's error if the
+// caller has disconnected, with *Parked if ctx allows it, and with any error from read. In each case the Meta contains
+// what is known.
 func (e *Engine) Read(ctx context.Context, o Options, read ReadFunc) (Meta, error) {
 	meta := Meta{Index: 1, Mode: o.Mode}
 	var p Parking
 	if o.MinIndex > 0 {
-		p = ParkingOf(ctx)
+		p = TakeParking(ctx)
 	}
-	w, repeated := p.State.(waiting)
-	if !repeated {
+	w, resumed := p.State.(blockingState)
+	if !resumed {
 		e.reads.Add(1)
-		if err := e.freshen(ctx, o); err != nil {
+		if err := e.ensureFreshness(ctx, o); err != nil {
 			return meta, err
 		}
-		w = waiting{until: time.Now().Add(e.wait(o.MaxWait)), least: o.MinIndex}
-		w.stale, w.leaderless = o.Mode == Stale, e.leaderlessFor(ctx, o)
+		w = blockingState{deadline: time.Now().Add(e.jitteredWait(o.MaxWait)), minIndex: o.MinIndex}
+		w.stale, w.leaderLost = o.Mode == Stale, e.leaderLostChan(ctx, o)
 	}
 	// Restored rows keep their low indexes, so a read reports at least the index of the restore.
 	evaluate := func(ws store.WatchSet, tx *store.Txn) (Result, error) {
 		res, err := read(ws, tx)
-		meta.Restored = store.Restored(tx)
+		meta.Restored = store.RestoreIndex(tx)
 		res.Index = max(res.Index, meta.Restored, 1)
 		return res, err
 	}
 	var err error
 	if o.MinIndex == 0 {
-		meta.Index, err = e.once(evaluate)
+		meta.Index, err = e.evaluateOnce(evaluate)
 	} else {
-		meta.Index, err = e.block(ctx, w, evaluate, p)
+		meta.Index, err = e.blockUntilChanged(ctx, w, evaluate, p)
 	}
 	meta.KnownLeader, meta.LastContact = e.cfg.Freshness.Contact()
 	return meta, err
@@ -128,8 +126,8 @@ func (e *Engine) AwaitComplete(ctx context.Context) error {
 	return err
 }
 
-// freshen waits until a read of o's mode may use the local state.
-func (e *Engine) freshen(ctx context.Context, o Options) error {
+// ensureFreshness waits until a read of o's mode may use the local state.
+func (e *Engine) ensureFreshness(ctx context.Context, o Options) error {
 	if o.Mode == Stale {
 		complete := e.cfg.Freshness.Complete()
 		if o.MaxStale == 0 {
@@ -149,24 +147,24 @@ func (e *Engine) freshen(ctx context.Context, o Options) error {
 	return e.cfg.Freshness.ReadBarrier(ctx)
 }
 
-func (e *Engine) once(read ReadFunc) (store.Index, error) {
+func (e *Engine) evaluateOnce(read ReadFunc) (store.Index, error) {
 	tx, _ := e.cfg.DB.Read()
 	res, err := read(nil, tx)
 	return res.Index, err
 }
 
-// waiting is the state of a blocking read between two evaluations.
-type waiting struct {
-	until        time.Time
-	least        store.Index     // the read ends when its index is above
-	foundNothing bool            // by the last evaluation
-	abandoned    <-chan struct{} // closed if a restore has replaced the evaluated state; nil before the first evaluation
-	leaderless   <-chan struct{} // see leaderlessFor
-	stale        bool
+// blockingState is the state of a blocking read between two evaluations.
+type blockingState struct {
+	deadline   time.Time
+	minIndex   store.Index     // the read returns when its index exceeds this
+	notFound   bool            // by the last evaluation
+	abandoned  <-chan struct{} // closed if a restore has replaced the evaluated state; nil before the first evaluation
+	leaderLost <-chan struct{} // see leaderLostChan
+	stale      bool
 }
 
-// block evaluates read until its index is above w.least.
-func (e *Engine) block(ctx context.Context, w waiting, read ReadFunc, p Parking) (store.Index, error) {
+// blockUntilChanged evaluates read until its index is above w.minIndex.
+func (e *Engine) blockUntilChanged(ctx context.Context, w blockingState, read ReadFunc, p Parking) (store.Index, error) {
 	e.blocked.Add(1)
 	blocked := true
 	defer func() {
@@ -174,23 +172,23 @@ func (e *Engine) block(ctx context.Context, w waiting, read ReadFunc, p Parking)
 			e.blocked.Add(-1)
 		}
 	}()
-	end := w.until
+	deadline := w.deadline
 	if p.Allowed {
-		if soon := time.Now().Add(p.After); soon.Before(end) {
-			end = soon
+		if parkAt := time.Now().Add(p.After); parkAt.Before(deadline) {
+			deadline = parkAt
 		}
 	}
-	pause, cancel := context.WithDeadline(ctx, end)
+	waitCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	for {
 		select {
 		case <-w.abandoned:
-			return e.once(read)
-		case <-w.leaderless:
+			return e.evaluateOnce(read)
+		case <-w.leaderLost:
 			if !w.stale {
-				return w.least, ErrLeaderLost
+				return w.minIndex, ErrLeaderLost
 			}
-			return e.once(read)
+			return e.evaluateOnce(read)
 		default:
 		}
 		tx, abandoned := e.cfg.DB.Read()
@@ -201,35 +199,35 @@ func (e *Engine) block(ctx context.Context, w waiting, read ReadFunc, p Parking)
 		if err != nil {
 			return res.Index, err
 		}
-		if !res.Found && w.foundNothing {
+		if !res.Found && w.notFound {
 			// The object still does not exist: the index only increased because of writes to other
 			// objects, which does not concern this read.
-			w.least = max(w.least, res.Index)
+			w.minIndex = max(w.minIndex, res.Index)
 		}
-		if res.Index > w.least {
+		if res.Index > w.minIndex {
 			return res.Index, nil
 		}
-		w.foundNothing = !res.Found
+		w.notFound = !res.Found
 		if failpoint.On(failpoint.LostWakeup) && rand.N(4) == 0 {
 			ws = store.WatchSet{}
 			ws.Add(abandoned)
 		}
-		if w.leaderless != nil {
-			ws.Add(w.leaderless)
+		if w.leaderLost != nil {
+			ws.Add(w.leaderLost)
 		}
-		if ws.WatchCtx(pause) != nil {
-			if ctx.Err() != nil || !end.Before(w.until) {
-				return res.Index, ctx.Err() // nil if only the wait is over
+		if ws.WatchCtx(waitCtx) != nil {
+			if ctx.Err() != nil || !deadline.Before(w.deadline) {
+				return res.Index, ctx.Err() // nil if the wait merely timed out
 			}
 			blocked = false
-			return res.Index, &Parked{Changes: ws, Until: w.until, State: w, End: func() { e.blocked.Add(-1) }}
+			return res.Index, &Parked{Changes: ws, Until: w.deadline, State: w, End: func() { e.blocked.Add(-1) }}
 		}
 	}
 }
 
-// wait returns the duration of a blocking read that requested d: limited, plus up to a sixteenth at
-// random, so that reads that began together do not end together.
-func (e *Engine) wait(d time.Duration) time.Duration {
+// jitteredWait caps the requested wait time d and adds up to 1/16 of jitter, so that reads that started together do not
+// time out together.
+func (e *Engine) jitteredWait(d time.Duration) time.Duration {
 	if d <= 0 {
 		d = e.cfg.DefaultWait
 	}

@@ -15,32 +15,32 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// freshness counts the calls of the barrier.
-type freshness struct {
-	barriers int
-	err      error
-	known    bool
-	last     time.Duration
-	behind   bool // the state is incomplete
+// fakeFreshness counts ReadBarrier calls.
+type fakeFreshness struct {
+	barriers   int
+	err        error
+	known      bool
+	last       time.Duration
+	incomplete bool // the state is incomplete
 }
 
-func (f *freshness) ReadBarrier(context.Context) error { f.barriers++; return f.err }
-func (f *freshness) Contact() (bool, time.Duration)    { return f.known, f.last }
-func (f *freshness) Complete() bool                    { return !f.behind }
+func (f *fakeFreshness) ReadBarrier(context.Context) error { f.barriers++; return f.err }
+func (f *fakeFreshness) Contact() (bool, time.Duration)    { return f.known, f.last }
+func (f *fakeFreshness) Complete() bool                    { return !f.incomplete }
 
-func set(t *testing.T, db *store.DB, index uint64, key string) {
+func setKey(t *testing.T, db *store.DB, index uint64, key string) {
 	t.Helper()
 	storetest.Apply(t, db, index, kv.TypeChange, &kv.Change{Op: kv.Set, Key: key, Flags: index})
 }
 
-func read(key string) query.ReadFunc {
+func readKey(key string) query.ReadFunc {
 	return func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		_, res, err := kv.Get(ws, tx, key)
 		return res, err
 	}
 }
 
-func TestModesAskForFreshness(t *testing.T) {
+func TestReadBarrierPerMode(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		options  query.Options
@@ -56,9 +56,9 @@ func TestModesAskForFreshness(t *testing.T) {
 		{"bounded stale without a leader", query.Options{Mode: query.Stale, MaxStale: time.Second}, false, 0, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := &freshness{known: c.known, last: c.last}
+			f := &fakeFreshness{known: c.known, last: c.last}
 			e := query.New(query.Config{DB: storetest.Open(t, kv.Module()), Freshness: f})
-			meta, err := e.Read(t.Context(), c.options, read("a"))
+			meta, err := e.Read(t.Context(), c.options, readKey("a"))
 			if err != nil || f.barriers != c.barriers {
 				t.Errorf("asked %d times, want %d; error %v", f.barriers, c.barriers, err)
 			}
@@ -69,9 +69,9 @@ func TestModesAskForFreshness(t *testing.T) {
 		})
 	}
 	t.Run("no leader", func(t *testing.T) {
-		f := &freshness{err: failure.New(failure.NoLeader, failure.TextNoLeader)}
+		f := &fakeFreshness{err: failure.New(failure.NoLeader, failure.TextNoLeader)}
 		e := query.New(query.Config{DB: storetest.Open(t, kv.Module()), Freshness: f})
-		meta, err := e.Read(t.Context(), query.Options{}, read("a"))
+		meta, err := e.Read(t.Context(), query.Options{}, readKey("a"))
 		if !failure.Is(err, failure.NoLeader) || meta.Index != 1 || meta.KnownLeader {
 			t.Errorf("meta %+v, error %v", meta, err)
 		}
@@ -96,9 +96,9 @@ func TestAnIncompleteStateIsNotRead(t *testing.T) {
 		{"default", query.Options{}, nil, 1, failure.Internal},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := &freshness{known: true, behind: true, err: c.barrier}
+			f := &fakeFreshness{known: true, incomplete: true, err: c.barrier}
 			e := query.New(query.Config{DB: storetest.Open(t, kv.Module()), Freshness: f})
-			_, err := e.Read(t.Context(), c.options, read("a"))
+			_, err := e.Read(t.Context(), c.options, readKey("a"))
 			if failure.KindOf(err) != c.want || f.barriers != c.barriers {
 				t.Errorf("asked %d times, want %d; error %v, want %v", f.barriers, c.barriers, err, c.want)
 			}
@@ -107,19 +107,19 @@ func TestAnIncompleteStateIsNotRead(t *testing.T) {
 }
 
 func TestAwaitComplete(t *testing.T) {
-	f := &freshness{}
+	f := &fakeFreshness{}
 	e := query.New(query.Config{DB: storetest.Open(t, kv.Module()), Freshness: f})
 	if err := e.AwaitComplete(t.Context()); err != nil || f.barriers != 0 {
 		t.Errorf("a complete state: asked %d times, %v", f.barriers, err)
 	}
-	f.behind, f.err = true, failure.New(failure.NoLeader, failure.TextNoLeader)
+	f.incomplete, f.err = true, failure.New(failure.NoLeader, failure.TextNoLeader)
 	if err := e.AwaitComplete(t.Context()); !failure.Is(err, failure.Unavailable) || f.barriers != 1 {
 		t.Errorf("one that is not: asked %d times, %v", f.barriers, err)
 	}
 }
 
-// blocked is a waiting read in a bubble of fake time.
-type blocked struct {
+// pendingRead is a blocking read in a synctest bubble.
+type pendingRead struct {
 	done chan struct{}
 	meta query.Meta
 	err  error
@@ -128,15 +128,16 @@ type blocked struct {
 
 const parkAfter = 200 * time.Millisecond
 
-// inBothWays runs a test in a bubble, with reads that wait on their goroutine and with parked ones.
-func inBothWays(t *testing.T, test func(*testing.T, startFunc)) {
+// runParkedAndUnparked runs a test in a synctest bubble, once with reads that wait on their goroutine and once with
+// parked reads.
+func runParkedAndUnparked(t *testing.T, test func(*testing.T, startFunc)) {
 	t.Run("waiting", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { test(t, start((*query.Engine).Read)) })
+		synctest.Test(t, func(t *testing.T) { test(t, newStartFunc((*query.Engine).Read)) })
 	})
 	t.Run("parked", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			begin := start(parked)
-			test(t, func(ctx context.Context, e *query.Engine, o query.Options, f query.ReadFunc) *blocked {
+			begin := newStartFunc(readWithParking)
+			test(t, func(ctx context.Context, e *query.Engine, o query.Options, f query.ReadFunc) *pendingRead {
 				b := begin(ctx, e, o, f)
 				time.Sleep(parkAfter)
 				synctest.Wait()
@@ -146,8 +147,8 @@ func inBothWays(t *testing.T, test func(*testing.T, startFunc)) {
 	})
 }
 
-// parked reads like the HTTP server: while there is no change, the read has no goroutine.
-func parked(e *query.Engine, ctx context.Context, o query.Options, f query.ReadFunc) (query.Meta, error) {
+// readWithParking reads like the HTTP server: while there is no change, the read has no goroutine.
+func readWithParking(e *query.Engine, ctx context.Context, o query.Options, f query.ReadFunc) (query.Meta, error) {
 	var state any
 	for {
 		meta, err := e.Read(query.WithParking(ctx, query.Parking{Allowed: true, After: parkAfter, State: state}), o, f)
@@ -156,18 +157,18 @@ func parked(e *query.Engine, ctx context.Context, o query.Options, f query.ReadF
 			return meta, err
 		}
 		state = p.State
-		pause, cancel := context.WithDeadline(ctx, p.Until)
-		_ = p.Changes.WatchCtx(pause) // the read determines what has happened
+		waitCtx, cancel := context.WithDeadline(ctx, p.Until)
+		_ = p.Changes.WatchCtx(waitCtx) // the read determines what has happened
 		cancel()
 		p.End()
 	}
 }
 
-type startFunc = func(context.Context, *query.Engine, query.Options, query.ReadFunc) *blocked
+type startFunc = func(context.Context, *query.Engine, query.Options, query.ReadFunc) *pendingRead
 
-func start(read func(*query.Engine, context.Context, query.Options, query.ReadFunc) (query.Meta, error)) startFunc {
-	return func(ctx context.Context, e *query.Engine, o query.Options, f query.ReadFunc) *blocked {
-		b := &blocked{done: make(chan struct{})}
+func newStartFunc(read func(*query.Engine, context.Context, query.Options, query.ReadFunc) (query.Meta, error)) startFunc {
+	return func(ctx context.Context, e *query.Engine, o query.Options, f query.ReadFunc) *pendingRead {
+		b := &pendingRead{done: make(chan struct{})}
 		began := time.Now()
 		go func() {
 			defer close(b.done)
@@ -179,7 +180,7 @@ func start(read func(*query.Engine, context.Context, query.Options, query.ReadFu
 	}
 }
 
-func (b *blocked) waiting() bool {
+func (b *pendingRead) isWaiting() bool {
 	synctest.Wait()
 	select {
 	case <-b.done:
@@ -201,27 +202,27 @@ func TestBlocking(t *testing.T) {
 	}{
 		{"index already above", query.Options{MinIndex: 4}, "a", func(*testing.T, *store.DB) {}, false, 5},
 		{"nothing happens", wait, "a", func(*testing.T, *store.DB) {}, true, 0},
-		{"the key changes", wait, "a", func(t *testing.T, db *store.DB) { set(t, db, 9, "a") }, false, 9},
-		{"another key changes", wait, "a", func(t *testing.T, db *store.DB) { set(t, db, 9, "ab") }, true, 0},
+		{"the key changes", wait, "a", func(t *testing.T, db *store.DB) { setKey(t, db, 9, "a") }, false, 9},
+		{"another key changes", wait, "a", func(t *testing.T, db *store.DB) { setKey(t, db, 9, "ab") }, true, 0},
 		{"the key goes", wait, "a", func(t *testing.T, db *store.DB) {
 			storetest.Apply(t, db, 9, kv.TypeChange, &kv.Change{Op: kv.Delete, Key: "a"})
 		}, false, 9},
 		{"its tree goes", wait, "a", func(t *testing.T, db *store.DB) {
 			storetest.Apply(t, db, 9, kv.TypeChange, &kv.Change{Op: kv.DeleteTree})
 		}, false, 9},
-		{"an absent key, others change", wait, "b", func(t *testing.T, db *store.DB) { set(t, db, 9, "a"); set(t, db, 10, "c") }, true, 0},
-		{"an absent key appears", wait, "b", func(t *testing.T, db *store.DB) { set(t, db, 9, "c"); set(t, db, 10, "b") }, false, 10},
-		{"an index ahead of the state", query.Options{MinIndex: 99}, "a", func(t *testing.T, db *store.DB) { set(t, db, 9, "a") }, true, 0},
+		{"an absent key, others change", wait, "b", func(t *testing.T, db *store.DB) { setKey(t, db, 9, "a"); setKey(t, db, 10, "c") }, true, 0},
+		{"an absent key appears", wait, "b", func(t *testing.T, db *store.DB) { setKey(t, db, 9, "c"); setKey(t, db, 10, "b") }, false, 10},
+		{"an index ahead of the state", query.Options{MinIndex: 99}, "a", func(t *testing.T, db *store.DB) { setKey(t, db, 9, "a") }, true, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBothWays(t, func(t *testing.T, start startFunc) {
+			runParkedAndUnparked(t, func(t *testing.T, start startFunc) {
 				db := storetest.Open(t, kv.Module())
-				set(t, db, 5, "a")
-				e := query.New(query.Config{DB: db, Freshness: &freshness{known: true}})
+				setKey(t, db, 5, "a")
+				e := query.New(query.Config{DB: db, Freshness: &fakeFreshness{known: true}})
 				ctx, cancel := context.WithCancel(t.Context())
-				b := start(ctx, e, c.options, read(c.key))
+				b := start(ctx, e, c.options, readKey(c.key))
 				c.do(t, db)
-				if got := b.waiting(); got != c.waiting {
+				if got := b.isWaiting(); got != c.waiting {
 					t.Fatalf("waiting is %v, want %v", got, c.waiting)
 				}
 				if !c.waiting && (b.err != nil || b.meta.Index != c.index) {
@@ -232,8 +233,8 @@ func TestBlocking(t *testing.T) {
 				if c.waiting && !errors.Is(b.err, context.Canceled) {
 					t.Errorf("a caller that left got %v", b.err)
 				}
-				if e.Blocked() != 0 {
-					t.Errorf("%d reads still count as blocked", e.Blocked())
+				if e.NumBlocked() != 0 {
+					t.Errorf("%d reads still count as blocked", e.NumBlocked())
 				}
 			})
 		})
@@ -252,11 +253,11 @@ func TestWaitIsBounded(t *testing.T) {
 		{"a fraction of a second", 10 * time.Millisecond, 10 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBothWays(t, func(t *testing.T, start startFunc) {
+			runParkedAndUnparked(t, func(t *testing.T, start startFunc) {
 				db := storetest.Open(t, kv.Module())
-				set(t, db, 5, "a")
-				e := query.New(query.Config{DB: db, Freshness: &freshness{}})
-				b := start(t.Context(), e, query.Options{MinIndex: 5, MaxWait: c.wait}, read("a"))
+				setKey(t, db, 5, "a")
+				e := query.New(query.Config{DB: db, Freshness: &fakeFreshness{}})
+				b := start(t.Context(), e, query.Options{MinIndex: 5, MaxWait: c.wait}, readKey("a"))
 				<-b.done
 				if b.err != nil || b.meta.Index != 5 {
 					t.Errorf("meta %+v, error %v", b.meta, b.err)
@@ -270,16 +271,16 @@ func TestWaitIsBounded(t *testing.T) {
 }
 
 func TestRestoreWakesReaders(t *testing.T) {
-	inBothWays(t, func(t *testing.T, start startFunc) {
+	runParkedAndUnparked(t, func(t *testing.T, start startFunc) {
 		db, other := storetest.Open(t, kv.Module()), storetest.Open(t, kv.Module())
-		set(t, db, 5, "a")
-		set(t, other, 3, "a")
-		e := query.New(query.Config{DB: db, Freshness: &freshness{}})
-		b := start(t.Context(), e, query.Options{MinIndex: 5}, read("a"))
+		setKey(t, db, 5, "a")
+		setKey(t, other, 3, "a")
+		e := query.New(query.Config{DB: db, Freshness: &fakeFreshness{}})
+		b := start(t.Context(), e, query.Options{MinIndex: 5}, readKey("a"))
 		if err := db.Load(bytes.NewReader(storetest.Dump(t, other))); err != nil {
 			t.Fatal(err)
 		}
-		if b.waiting() || b.err != nil || b.meta.Index != 3 {
+		if b.isWaiting() || b.err != nil || b.meta.Index != 3 {
 			t.Errorf("meta %+v, error %v", b.meta, b.err)
 		}
 	})

@@ -7,9 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// ErrLeaderLost ends a blocking read that is not stale on a server that has been without a leader for
-// the hold time: the read would miss the changes that the other servers commit. Its kind is
-// failure.NoLeader.
+// ErrLeaderLost is returned by a non-stale blocking read on a server that has been without a leader for the hold time:
+// the read would miss the changes that the other servers commit. Its kind is failure.NoLeader.
 var ErrLeaderLost = failure.New(failure.NoLeader, failure.TextNoLeader)
 
 type forwardedKey struct{}
@@ -20,29 +19,29 @@ func WithForwarded(ctx context.Context) context.Context {
 	return context.WithValue(ctx, forwardedKey{}, true)
 }
 
-// WatchLeader ends blocking reads, parked ones included, when this server has been without a leader
-// for hold, and again after each further hold. A shorter election ends none.
+// WatchLeader interrupts blocking reads, including parked ones, when this server has been without a leader for
+// holdTime, and again after each further holdTime. A shorter election interrupts none.
 //
 //   - Reads that are not stale fail with [ErrLeaderLost].
 //   - Stale reads with [WithForwarded] return their current result. It reports that no leader is
 //     known, so the forwarding agent can move to another server.
 //   - Other stale reads keep waiting.
 //
-// leader reports whether a leader is known, and returns a channel that is closed when that may have
-// changed. hold must be positive. WatchLeader returns when ctx ends.
-func (e *Engine) WatchLeader(ctx context.Context, hold time.Duration, leader func() (known bool, changed <-chan struct{})) {
+// leader reports whether a leader is known, and returns a channel that is closed when that may have changed. holdTime
+// must be positive. WatchLeader returns when ctx is done.
+func (e *Engine) WatchLeader(ctx context.Context, holdTime time.Duration, leader func() (known bool, changed <-chan struct{})) {
 	var expired <-chan time.Time // nil while a leader is known
 	for {
 		known, changed := leader()
 		if known {
 			expired = nil
 		} else if expired == nil {
-			expired = time.After(hold)
+			expired = time.After(holdTime)
 		}
 		select {
 		case <-changed:
 		case <-expired:
-			e.leaderless.Set(struct{}{})
+			e.leaderLost.Set(struct{}{})
 			expired = nil
 		case <-ctx.Done():
 			return
@@ -50,11 +49,12 @@ func (e *Engine) WatchLeader(ctx context.Context, hold time.Duration, leader fun
 	}
 }
 
-// leaderlessFor returns the channel whose closing ends a read with o, or nil if there is none.
-func (e *Engine) leaderlessFor(ctx context.Context, o Options) <-chan struct{} {
+// leaderLostChan returns the channel that is closed to interrupt a read with o, or nil if leader loss does not affect
+// the read.
+func (e *Engine) leaderLostChan(ctx context.Context, o Options) <-chan struct{} {
 	if o.MinIndex == 0 || o.Mode == Stale && ctx.Value(forwardedKey{}) == nil {
 		return nil
 	}
-	_, leaderless := e.leaderless.Watch()
+	_, leaderless := e.leaderLost.Watch()
 	return leaderless
 }

@@ -13,9 +13,9 @@ import (
 
 func TestBlockingReadWithoutLeader(t *testing.T) {
 	const (
-		hold  = 7 * time.Second
-		wait  = time.Minute
-		never = time.Hour
+		holdTime = 7 * time.Second
+		wait     = time.Minute
+		never    = time.Hour
 	)
 	type changes = map[time.Duration]bool // whether a leader is known, by the time since the start of the read
 	type request struct {
@@ -25,35 +25,35 @@ func TestBlockingReadWithoutLeader(t *testing.T) {
 	forwarded := request{query.Stale, true}
 	lost := changes{10 * time.Second: false}
 	for _, c := range []struct {
-		name    string
-		request request
-		lostFor time.Duration // before the read starts
-		changes changes
-		ends    time.Duration
-		err     error
+		name         string
+		request      request
+		lostFor      time.Duration // before the read starts
+		changes      changes
+		returnsAfter time.Duration
+		err          error
 	}{
-		{"a default read fails", request{}, 0, lost, 10*time.Second + hold, query.ErrLeaderLost},
-		{"a consistent read fails", request{mode: query.Consistent}, 0, lost, 10*time.Second + hold, query.ErrLeaderLost},
+		{"a default read fails", request{}, 0, lost, 10*time.Second + holdTime, query.ErrLeaderLost},
+		{"a consistent read fails", request{mode: query.Consistent}, 0, lost, 10*time.Second + holdTime, query.ErrLeaderLost},
 		{"a stale read keeps waiting", request{mode: query.Stale}, 0, lost, never, nil},
-		{"a forwarded stale read returns", forwarded, 0, lost, 10*time.Second + hold, nil},
-		{"a forwarded stale read that starts later returns", forwarded, 2*hold + time.Second, nil, hold - time.Second, nil},
+		{"a forwarded stale read returns", forwarded, 0, lost, 10*time.Second + holdTime, nil},
+		{"a forwarded stale read that starts later returns", forwarded, 2*holdTime + time.Second, nil, holdTime - time.Second, nil},
 		{
 			"elections end no read", request{}, 0,
 			changes{time.Second: false, 7 * time.Second: true, 9 * time.Second: false, 15 * time.Second: true}, never, nil,
 		},
 		{
 			"a new term without a leader does not restart the timer", request{}, 0,
-			changes{time.Second: false, 5 * time.Second: false}, time.Second + hold, query.ErrLeaderLost,
+			changes{time.Second: false, 5 * time.Second: false}, time.Second + holdTime, query.ErrLeaderLost,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBothWays(t, func(t *testing.T, start startFunc) {
+			runParkedAndUnparked(t, func(t *testing.T, start startFunc) {
 				db := storetest.Open(t, kv.Module())
-				set(t, db, 5, "a")
-				e := query.New(query.Config{DB: db, Freshness: &freshness{}})
+				setKey(t, db, 5, "a")
+				e := query.New(query.Config{DB: db, Freshness: &fakeFreshness{}})
 				var known watchable.Value[bool]
 				known.Set(c.lostFor == 0)
-				go e.WatchLeader(t.Context(), hold, known.Watch)
+				go e.WatchLeader(t.Context(), holdTime, known.Watch)
 				time.Sleep(c.lostFor)
 				for after, value := range c.changes {
 					time.AfterFunc(after, func() { known.Set(value) })
@@ -62,16 +62,16 @@ func TestBlockingReadWithoutLeader(t *testing.T) {
 				if c.request.forwarded {
 					ctx = query.WithForwarded(ctx)
 				}
-				b := start(ctx, e, query.Options{Mode: c.request.mode, MinIndex: 5, MaxWait: wait}, read("a"))
+				b := start(ctx, e, query.Options{Mode: c.request.mode, MinIndex: 5, MaxWait: wait}, readKey("a"))
 				<-b.done
 				if b.took >= wait {
 					b.took = never
 				}
-				if b.took != c.ends || !errors.Is(b.err, c.err) || b.err == nil && b.meta.Index != 5 {
-					t.Errorf("ended after %v with %+v, %v; want %v and %v", b.took, b.meta, b.err, c.ends, c.err)
+				if b.took != c.returnsAfter || !errors.Is(b.err, c.err) || b.err == nil && b.meta.Index != 5 {
+					t.Errorf("ended after %v with %+v, %v; want %v and %v", b.took, b.meta, b.err, c.returnsAfter, c.err)
 				}
-				if e.Blocked() != 0 {
-					t.Errorf("%d reads still count as blocked", e.Blocked())
+				if e.NumBlocked() != 0 {
+					t.Errorf("%d reads still count as blocked", e.NumBlocked())
 				}
 			})
 		})

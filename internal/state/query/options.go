@@ -9,7 +9,7 @@ const (
 	// Default reads are linearizable: the result includes every write acknowledged before the read
 	// began.
 	Default Mode = iota
-	// Stale reads are answered by this server immediately, however old its data is.
+	// Stale reads are served by this server immediately, however old its data is.
 	Stale
 	// Consistent is the same as Default; clients of Consul request it by name.
 	Consistent
@@ -27,14 +27,13 @@ func (m Mode) String() string {
 	}
 }
 
-// Options are the parameters of a read that are common to all nouns. The zero value is a default
-// read that does not block.
+// Options are the read parameters common to all resources. The zero value is a non-blocking read in the default mode.
 type Options struct {
-	Datacenter string // "" is the agent's own
-	Token      string // secret of the caller; "" is anonymous
+	Datacenter string // "" is the local datacenter
+	Token      string // the caller's secret ID; "" is anonymous
 	Mode       Mode
-	// MaxStale is the maximum time since the answering server's last contact with the leader, for
-	// Stale reads; zero means no limit. If it is exceeded, the read becomes a default read.
+	// MaxStale is the maximum time since the responding server's last contact with the leader, for Stale reads; zero
+	// means no limit. If it is exceeded, the read becomes a default read.
 	MaxStale time.Duration
 	// MinIndex makes the read block until its index is above it; zero does
 	// not block.
@@ -58,12 +57,11 @@ type Meta struct {
 	// Index is the value that a client passes as MinIndex to wait for a change. It is never zero in
 	// a response.
 	Index uint64
-	// Restored is the index of the last restore of a snapshot, or 0.
+	// Restored is the index of the last snapshot restore, or 0.
 	Restored uint64
-	// KnownLeader reports whether the answering server knew a leader.
+	// KnownLeader reports whether the responding server knew a leader.
 	KnownLeader bool
-	// LastContact is the time since the answering server's last contact with the leader; zero on
-	// the leader itself.
+	// LastContact is the time since the responding server's last contact with the leader; zero on the leader itself.
 	LastContact time.Duration
 	// Mode is the mode that was used.
 	Mode Mode

@@ -8,26 +8,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Parked is the error of a blocking read that has found no change yet, and no longer needs a goroutine. The caller repeats the
-// whole request, with State in its [Parking], when a channel is closed or the time is over.
+// Parked is the error returned by a blocking read that has seen no change yet and gives up its goroutine. The caller
+// retries the whole request, with State in its [Parking], when a channel in Changes is closed or Until has passed.
 type Parked struct {
 	Changes store.WatchSet
 	Until   time.Time
 	// End must be called once, when the read no longer waits.
 	End func()
-	// State is what the read needs to continue. Only the code that has returned the error knows its type.
+	// State is what the read needs to resume. It is opaque to all but the code that returned the error.
 	State any
 }
 
 // Error implements error.
 func (*Parked) Error() string { return "the read waits for a change" }
 
-// Parking describes whether the blocking read of a request may be parked.
+// Parking controls whether a request's blocking read can be parked.
 type Parking struct {
-	// Allowed is true if the read may fail with [Parked], after it has waited for the time After.
+	// Allowed lets the read return [Parked] once it has waited for After.
 	Allowed bool
 	After   time.Duration
-	// State is that of the [Parked] error because of which the request is repeated, or nil.
+	// State comes from the [Parked] error that caused this retry; it is nil on the first attempt.
 	State any
 }
 
@@ -40,8 +40,8 @@ func WithParking(ctx context.Context, p Parking) context.Context {
 	return context.WithValue(ctx, parkKey{}, value)
 }
 
-// ParkingOf returns the Parking for the first blocking read with ctx. Further ones, and those of other callers, may not be parked.
-func ParkingOf(ctx context.Context) Parking {
+// TakeParking returns the Parking in ctx to the first caller only. Later blocking reads with ctx cannot be parked.
+func TakeParking(ctx context.Context) Parking {
 	if value, ok := ctx.Value(parkKey{}).(*atomic.Pointer[Parking]); ok {
 		if p := value.Swap(nil); p != nil {
 			return *p

@@ -6,12 +6,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/cpulimit"
 )
 
-// numbers yields pointers to 1, 2, 3 up to last.
-type numbers struct{ n, last int }
+// intIterator yields pointers to 1, 2, 3 up to last.
+type intIterator struct{ n, last int }
 
-func (*numbers) WatchCh() <-chan struct{} { return nil }
+func (*intIterator) WatchCh() <-chan struct{} { return nil }
 
-func (i *numbers) Next() any {
+func (i *intIterator) Next() any {
 	if i.n == i.last {
 		return nil
 	}
@@ -20,18 +20,18 @@ func (i *numbers) Next() any {
 	return &n
 }
 
-func TestRowsOfLongReadsTakeTurns(t *testing.T) {
-	for _, c := range []struct{ rows, stop int }{{0, 0}, {manyRows - 1, 0}, {3*manyRows + 1, 0}, {3 * manyRows, manyRows + 5}} {
-		var turns []cpulimit.Turn
-		for c.rows < manyRows { // a short read needs no turn
-			turn, ok := cpulimit.TryBegin()
+func TestLongReadsAreCPULimited(t *testing.T) {
+	for _, c := range []struct{ rows, stop int }{{0, 0}, {longReadRows - 1, 0}, {3*longReadRows + 1, 0}, {3 * longReadRows, longReadRows + 5}} {
+		var slots []cpulimit.Turn
+		for c.rows < longReadRows { // a short read needs no slot
+			slot, ok := cpulimit.TryBegin()
 			if !ok {
 				break
 			}
-			turns = append(turns, turn)
+			slots = append(slots, slot)
 		}
 		next := 1
-		for n := range Rows[int](t.Context(), &numbers{last: c.rows}) {
+		for n := range Rows[int](t.Context(), &intIterator{last: c.rows}) {
 			if *n != next {
 				t.Fatalf("row %d is %d", next, *n)
 			}
@@ -43,13 +43,13 @@ func TestRowsOfLongReadsTakeTurns(t *testing.T) {
 		if next <= c.rows && c.stop == 0 {
 			t.Errorf("%d rows of %d", next-1, c.rows)
 		}
-		for _, turn := range turns {
-			turn.End()
+		for _, slot := range slots {
+			slot.End()
 		}
-		turn, err := cpulimit.Begin(t.Context()) // would block if the read had kept its turn
+		slot, err := cpulimit.Begin(t.Context()) // would block if the read had kept its slot
 		if err != nil {
 			t.Fatal(err)
 		}
-		turn.End()
+		slot.End()
 	}
 }

@@ -58,9 +58,9 @@ func Module() store.Module {
 			New: func() codec.Message { return new(Session) },
 		}},
 		Commands: []store.Command{
-			store.NewCommand(TypeCreate, "session.create", applyCreate).Since(2),
-			store.NewCommand(TypeEnd, "session.end", applyEnd).Since(2),
-			store.NewCommand(TypeLock, "session.lock", applyLock).Since(2),
+			store.NewCommand(TypeCreate, "session.create", applyCreate).WithFormat(2),
+			store.NewCommand(TypeEnd, "session.end", applyEnd).WithFormat(2),
+			store.NewCommand(TypeLock, "session.lock", applyLock).WithFormat(2),
 		},
 		Triggers: []store.Trigger{
 			{Name: "session.sessions-of-node", Table: catalog.TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {

@@ -12,21 +12,21 @@ import (
 // DB is the state of one server. Reads are safe for concurrent use; only the goroutine that applies the log may
 // call Apply and Load.
 type DB struct {
-	schema *schema
-	now    atomic.Pointer[generation]
-	staged atomic.Pointer[staged] // nil without a restore
+	schema  *schema
+	current atomic.Pointer[generation]
+	staged  atomic.Pointer[stagedRestore] // nil without a restore
 
-	// following is held during a commit and the calls of followers, so that a new follower receives each
-	// commit exactly once.
-	following sync.Mutex
-	followers []*follower
+	// commitMu is held during a commit and the subscriber callbacks, so that a new subscriber receives each commit
+	// exactly once.
+	commitMu    sync.Mutex
+	subscribers []*subscriber
 }
 
 // generation is the state until the next restore.
 type generation struct {
 	data      *tables.DB
 	abandoned chan struct{} // closed when a restore replaces the state
-	offset    Index         // is added to the position of an entry in the log to get its index
+	offset    Index         // added to an entry's log position to get its index
 }
 
 func newGeneration(data *tables.DB) *generation {
@@ -36,24 +36,24 @@ func newGeneration(data *tables.DB) *generation {
 // Open creates an empty state with the tables of the modules. It fails if two modules declare the same table or
 // command type, or if a trigger refers to an unknown table.
 func Open(modules ...Module) (*DB, error) {
-	s, err := compile(modules)
+	s, err := compileSchema(modules)
 	if err != nil {
 		return nil, err
 	}
 	d := &DB{schema: s}
-	d.now.Store(newGeneration(tables.New(s.compiled)))
+	d.current.Store(newGeneration(tables.New(s.compiled)))
 	return d, nil
 }
 
 // Read returns the newest state and a channel that is closed when a restore replaces it; blocking queries must
 // watch this channel too. Read never blocks.
 func (d *DB) Read() (tx *Txn, abandoned <-chan struct{}) {
-	g := d.now.Load()
+	g := d.current.Load()
 	return g.data.Read(), g.abandoned
 }
 
-// Format returns the log format that introduced a command type; ok is false if no module declares the type.
-func (d *DB) Format(typ uint8) (format uint64, ok bool) {
+// CommandFormat returns the log format that introduced a command type; ok is false if no module declares the type.
+func (d *DB) CommandFormat(typ uint8) (format uint64, ok bool) {
 	c := d.schema.commands[typ]
 	if c == nil {
 		return 0, false
@@ -79,15 +79,15 @@ type Entry struct {
 	Body  []byte
 }
 
-// Result is the result of applying an entry: the command's value, or the error that refused it.
+// Result is the result of applying an entry: the command's value, or the error that rejected it.
 type Result struct {
 	Value any
 	Err   error
 }
 
 // Apply applies entries in order and returns a result for each. All entries share one transaction, so they become
-// visible together; nevertheless each has its own index and is applied completely or not at all. Apply does no
-// I/O. It refuses an unknown command type with failure.Unsupported.
+// visible together; nevertheless each has its own index and is applied atomically. Apply does no I/O. It rejects an
+// unknown command type with failure.Unsupported.
 func (d *DB) Apply(entries []Entry) []Result {
 	results := make([]Result, len(entries))
 	begin := 0
@@ -104,46 +104,45 @@ func (d *DB) Apply(entries []Entry) []Result {
 
 // applyRows applies entries that change rows.
 func (d *DB) applyRows(entries []Entry, results []Result) {
-	if len(entries) == 0 || d.applyTogether(entries, results) {
+	if len(entries) == 0 || d.applyBatch(entries, results) {
 		return
 	}
-	// An entry failed after its first write. A part of a transaction cannot be undone, so each entry
-	// gets its own.
+	// An entry failed after its first write. A transaction cannot be partially rolled back, so each entry gets its own.
 	for i := range entries {
-		d.applyTogether(entries[i:i+1], results[i:i+1])
+		d.applyBatch(entries[i:i+1], results[i:i+1])
 	}
 }
 
-// applyTogether applies entries in one transaction. If one of several entries fails after its first write, it
+// applyBatch applies entries in one transaction. If one of several entries fails after its first write, it
 // changes nothing and returns false.
-func (d *DB) applyTogether(entries []Entry, results []Result) bool {
-	d.following.Lock()
-	defer d.following.Unlock()
-	g := d.now.Load()
+func (d *DB) applyBatch(entries []Entry, results []Result) bool {
+	d.commitMu.Lock()
+	defer d.commitMu.Unlock()
+	g := d.current.Load()
 	tx := &WriteTxn{Txn: g.data.Write(), schema: d.schema}
 	defer tx.Abort()
-	if len(d.followers) > 0 {
+	if len(d.subscribers) > 0 {
 		tx.TrackChanges()
 	}
 	for i, e := range entries {
 		tx.Index, tx.dirty = e.Index+g.offset, false
-		results[i] = d.applyOne(tx, e)
+		results[i] = d.applyEntry(tx, e)
 		if results[i].Err != nil && tx.dirty {
 			return len(entries) == 1
 		}
 	}
-	tx.flush()
-	if len(d.followers) == 0 {
+	tx.flushIndexesAndCounters()
+	if len(d.subscribers) == 0 {
 		tx.Commit()
 		return true
 	}
 	changes := tx.Changes()
 	tx.Commit()
-	d.notify(Commit{Index: tx.Index, Changes: changes, Tx: g.data.Read()})
+	d.notifySubscribers(Commit{Index: tx.Index, Changes: changes, Tx: g.data.Read()})
 	return true
 }
 
-func (d *DB) applyOne(tx *WriteTxn, e Entry) Result {
+func (d *DB) applyEntry(tx *WriteTxn, e Entry) Result {
 	c := d.schema.commands[e.Type]
 	if c == nil {
 		return Result{Err: failure.Newf(failure.Unsupported, "log entry %d has the unknown command type %d: a newer server wrote it", e.Index, e.Type)}
@@ -155,8 +154,8 @@ func (d *DB) applyOne(tx *WriteTxn, e Entry) Result {
 	return Result{Value: v}
 }
 
-// WriteTxn is the transaction in which an entry reads and changes the state. It is valid only during
-// Command.Apply and the functions of triggers.
+// WriteTxn is the transaction in which an entry reads and changes the state. It is valid only during Command.Apply and
+// trigger callbacks.
 type WriteTxn struct {
 	*Txn
 	// Index is the entry's index: its position in the log, plus the offset that the last restore has set. Changed
@@ -166,31 +165,30 @@ type WriteTxn struct {
 	schema  *schema
 	dirty   bool // true after the first write of the current entry
 	depth   int
-	touched []touch
-	// counters are the totals that the transaction has changed.
+	touched []indexUpdate
+	// counters are the counters that the transaction has changed.
 	counters []CounterRow
 }
 
-type touch struct {
+type indexUpdate struct {
 	table string
 	index Index
 }
 
-// flush writes the indexes and totals that the transaction has changed.
-func (tx *WriteTxn) flush() {
+func (tx *WriteTxn) flushIndexesAndCounters() {
 	for _, t := range tx.touched {
 		tx.setIndex(t.table, t.index)
 	}
 	for _, c := range tx.counters {
 		if err := tx.Insert(tableCounters, &c); err != nil {
-			panic(fmt.Sprintf("store: set counter %q: %v", c.Name, err)) // the schema is ours: cannot happen
+			panic(fmt.Sprintf("store: set counter %q: %v", c.Name, err)) // unreachable: the schema is static
 		}
 	}
 }
 
 func (tx *WriteTxn) setIndex(name string, index Index) {
 	if err := tx.Insert(tableIndexes, &IndexRow{Name: name, Value: index}); err != nil {
-		panic(fmt.Sprintf("store: move index of %q: %v", name, err)) // the schema is ours: cannot happen
+		panic(fmt.Sprintf("store: move index of %q: %v", name, err)) // unreachable: the schema is static
 	}
 }
 
@@ -205,7 +203,7 @@ func (tx *WriteTxn) Put(table string, row any) error {
 	if err := tx.Insert(table, row); err != nil {
 		return fmt.Errorf("put into %s: %w", table, err)
 	}
-	return tx.trigger(tx.schema.triggers[table].onPut, row)
+	return tx.runTriggers(tx.schema.triggers[table].onPut, row)
 }
 
 // Remove deletes a row and runs the triggers of its table. It fails if the row does not exist.
@@ -214,11 +212,10 @@ func (tx *WriteTxn) Remove(table string, row any) error {
 	if err := tx.Delete(table, row); err != nil {
 		return fmt.Errorf("remove from %s: %w", table, err)
 	}
-	return tx.trigger(tx.schema.triggers[table].onDelete, row)
+	return tx.runTriggers(tx.schema.triggers[table].onDelete, row)
 }
 
-// trigger runs triggers for a row.
-func (tx *WriteTxn) trigger(triggers []trigger, row any) error {
+func (tx *WriteTxn) runTriggers(triggers []trigger, row any) error {
 	if len(triggers) == 0 {
 		return nil
 	}
@@ -235,8 +232,8 @@ func (tx *WriteTxn) trigger(triggers []trigger, row any) error {
 	return nil
 }
 
-// Touch sets the index of a table, or of a part of a table that the noun has named, to the entry's index. Put and
-// Remove do this for their table.
+// Touch sets the named index to the entry's index. The name is that of a table, or one that a module uses for a subset
+// of a table. Put and Remove touch their table.
 func (tx *WriteTxn) Touch(name string) { tx.TouchAt(name, tx.Index) }
 
 // TouchAt sets the named index to an index before the entry's. It ignores an index lower than the current one.
@@ -248,10 +245,10 @@ func (tx *WriteTxn) TouchAt(name string, index Index) {
 			return
 		}
 	}
-	tx.touched = append(tx.touched, touch{name, max(index, MaxIndex(tx.Txn, name))})
+	tx.touched = append(tx.touched, indexUpdate{name, max(index, MaxIndex(tx.Txn, name))})
 }
 
-// LastIndex returns the index of the last change of a table. Unlike MaxIndex, it includes earlier entries of the same
+// LastIndex returns the index at which a table last changed. Unlike MaxIndex, it includes preceding entries of the same
 // transaction.
 func (tx *WriteTxn) LastIndex(table string) Index {
 	for _, t := range tx.touched {
@@ -262,9 +259,9 @@ func (tx *WriteTxn) LastIndex(table string) Index {
 	return MaxIndex(tx.Txn, table)
 }
 
-// Count adds to a total that the noun has named, and returns it. A total is 0 at first. It is written once for all
-// entries of a transaction, and is therefore cheaper than a row.
-func (tx *WriteTxn) Count(name string, add int64) (total int64) {
+// AddToCounter adds to the named counter, which starts at 0, and returns the new value. A counter is written once per
+// transaction rather than per entry, so it is cheaper than a row.
+func (tx *WriteTxn) AddToCounter(name string, add int64) (total int64) {
 	for i := range tx.counters {
 		if c := &tx.counters[i]; c.Name == name {
 			tx.dirty = tx.dirty || add != 0
@@ -272,7 +269,7 @@ func (tx *WriteTxn) Count(name string, add int64) (total int64) {
 			return c.Value
 		}
 	}
-	total = storedCount(tx.Txn, name) + add
+	total = storedCounter(tx.Txn, name) + add
 	if add != 0 {
 		tx.dirty = true
 		tx.counters = append(tx.counters, CounterRow{Name: name, Value: total})
@@ -280,10 +277,10 @@ func (tx *WriteTxn) Count(name string, add int64) (total int64) {
 	return total
 }
 
-func storedCount(tx *Txn, name string) int64 {
+func storedCounter(tx *Txn, name string) int64 {
 	row, err := tx.First(tableCounters, IndexID, name)
 	if err != nil {
-		panic(fmt.Sprintf("store: counter %q: %v", name, err)) // the schema is ours: cannot happen
+		panic(fmt.Sprintf("store: counter %q: %v", name, err)) // unreachable: the schema is static
 	}
 	if row == nil {
 		return 0

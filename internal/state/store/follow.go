@@ -13,8 +13,8 @@ type Change = tables.Change
 type Commit struct {
 	// Index is the index of the last entry in the transaction, and 0 for a restore.
 	Index Index
-	// Changes contains each changed row once, in no defined order. Changed indexes are included, as rows
-	// of the table of indexes.
+	// Changes contains each changed row once, in no defined order. Changed indexes are included, as rows of the indexes
+	// table.
 	Changes []Change
 	// Restored is true if a snapshot replaced the whole state; Changes is then empty.
 	Restored bool
@@ -22,39 +22,39 @@ type Commit struct {
 	Tx *Txn
 }
 
-// follower receives commits. It is a pointer so that stop finds it again.
-type follower struct{ receive func(Commit) }
+// subscriber receives commits. It is held by pointer so that stop can identify it.
+type subscriber struct{ receive func(Commit) }
 
-// Follow calls f with every following commit, in order, until stop is called, and returns the state before the
-// first of them. There may be several followers, which share the commits and must not modify them. f runs on the
-// goroutine that applies the log, so it must return quickly and must not call d or stop.
+// Subscribe calls f with every subsequent commit, in order, until stop is called, and returns the state before the
+// first of them. Subscribers share the commits and must not modify them. f runs on the goroutine that applies the log,
+// so it must return quickly and must not call d or stop.
 //
-// Recording the changes costs time for each commit, so the store records them only while it has a follower.
-func (d *DB) Follow(f func(Commit)) (tx *Txn, stop func()) {
-	d.following.Lock()
-	defer d.following.Unlock()
-	own := &follower{f}
-	d.followers = append(d.followers, own)
-	return d.now.Load().data.Read(), func() {
-		d.following.Lock()
-		defer d.following.Unlock()
-		d.followers = slices.DeleteFunc(d.followers, func(o *follower) bool { return o == own })
+// Tracking changes slows down every commit, so the store tracks them only while it has a subscriber.
+func (d *DB) Subscribe(f func(Commit)) (tx *Txn, stop func()) {
+	d.commitMu.Lock()
+	defer d.commitMu.Unlock()
+	sub := &subscriber{f}
+	d.subscribers = append(d.subscribers, sub)
+	return d.current.Load().data.Read(), func() {
+		d.commitMu.Lock()
+		defer d.commitMu.Unlock()
+		d.subscribers = slices.DeleteFunc(d.subscribers, func(o *subscriber) bool { return o == sub })
 	}
 }
 
-// notify calls all followers. The lock following must be held.
-func (d *DB) notify(c Commit) {
-	for _, f := range d.followers {
+// notifySubscribers passes c to all subscribers. commitMu must be held.
+func (d *DB) notifySubscribers(c Commit) {
+	for _, f := range d.subscribers {
 		f.receive(c)
 	}
 }
 
-// Newest returns the highest index in the state that tx reads. It can be lower than the last index of the log,
+// LatestIndex returns the highest index in the state that tx reads. It can be lower than the last index of the log,
 // because some entries change nothing.
-func Newest(tx *Txn) Index {
+func LatestIndex(tx *Txn) Index {
 	it, err := tx.Get(tableIndexes, IndexID)
 	if err != nil {
-		panic("store: walk the indexes: " + err.Error()) // the schema is ours: cannot happen
+		panic("store: walk the indexes: " + err.Error()) // unreachable: the schema is static
 	}
 	var newest Index
 	for row := it.Next(); row != nil; row = it.Next() {

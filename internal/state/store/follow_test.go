@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-func TestFollow(t *testing.T) {
+func TestSubscribe(t *testing.T) {
 	db := storetest.Open(t, recordModule())
 	apply := func(entries ...store.Entry) {
 		t.Helper()
@@ -24,7 +24,7 @@ func TestFollow(t *testing.T) {
 	}
 	apply(entry(1, 1, "before"))
 	var got []string
-	tx, stop := db.Follow(func(c store.Commit) {
+	tx, stop := db.Subscribe(func(c store.Commit) {
 		what := fmt.Sprintf("%d", c.Index)
 		if c.Restored {
 			what += " restored"
@@ -51,12 +51,12 @@ func TestFollow(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s, then %d", what, len(store.Collect[record](it))))
 	})
 	var others []store.Index
-	_, stopOther := db.Follow(func(c store.Commit) { others = append(others, c.Index) })
+	_, stopOther := db.Subscribe(func(c store.Commit) { others = append(others, c.Index) })
 	it, err := tx.Get(table, store.IndexID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n, newest := len(store.Collect[record](it)), store.Newest(tx); n != 1 || newest != 1 {
+	if n, newest := len(store.Collect[record](it)), store.LatestIndex(tx); n != 1 || newest != 1 {
 		t.Errorf("the first state has %d rows and index %d, want 1 and 1", n, newest)
 	}
 	var snapshot bytes.Buffer
@@ -65,7 +65,7 @@ func TestFollow(t *testing.T) {
 	}
 	apply(entry(2, 1, "a"))
 	apply(entry(3, 1, "b"), entry(4, 4, "a"))            // one transaction
-	apply(entry(5, 3, ""))                               // refused: changes nothing
+	apply(entry(5, 3, ""))                               // rejected: changes nothing
 	apply(entry(6, 1, "c"), entry(7, 2, "half-written")) // two transactions, because the second entry fails
 	if err := db.Load(&snapshot); err != nil {
 		t.Fatal(err)

@@ -11,17 +11,17 @@ import (
 // tableIndexes contains a row for each table that has ever changed.
 const tableIndexes = "indexes"
 
-// IndexRow stores the index of the last change of a table, or of a part of a table that the noun has named.
-// Snapshots contain these rows, so that indexes do not decrease after a restore.
+// IndexRow stores the index at which a table, or a named subset of a table, last changed. Snapshots contain these rows,
+// so that indexes do not decrease after a restore.
 type IndexRow struct {
 	Name  string `msg:"n"`
 	Value uint64 `msg:"v"`
 }
 
-// tableCounters contains the totals that nouns keep with WriteTxn.Count.
+// tableCounters contains the counters that modules maintain with WriteTxn.AddToCounter.
 const tableCounters = "counters"
 
-// CounterRow stores a total.
+// CounterRow stores a counter.
 type CounterRow struct {
 	Name  string `msg:"n"`
 	Value int64  `msg:"v"`
@@ -47,7 +47,7 @@ func MaxIndex(tx *Txn, names ...string) Index {
 	for _, name := range names {
 		row, err := tx.First(tableIndexes, IndexID, name)
 		if err != nil {
-			panic(fmt.Sprintf("store: index of %q: %v", name, err)) // the schema is ours: cannot happen
+			panic(fmt.Sprintf("store: index of %q: %v", name, err)) // unreachable: the schema is static
 		}
 		if row != nil {
 			highest = max(highest, row.(*IndexRow).Value)
@@ -56,8 +56,8 @@ func MaxIndex(tx *Txn, names ...string) Index {
 	return highest
 }
 
-// Count returns the number of rows in a table. It iterates over the table.
-func Count(tx *Txn, table string) (int, error) {
+// CountRows returns the number of rows in a table. It iterates over the table.
+func CountRows(tx *Txn, table string) (int, error) {
 	it, err := tx.Get(table, IndexID)
 	if err != nil {
 		return 0, fmt.Errorf("count %s: %w", table, err)

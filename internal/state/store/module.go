@@ -13,7 +13,7 @@ import (
 // higher from then on. CreateIndex and ModifyIndex of a row are the indexes of the entries that created it and changed it last.
 type Index = uint64
 
-// Names of other packages for nouns, which therefore need not import them.
+// Aliases, so that resource packages need not import the underlying packages.
 type (
 	// Txn reads tables; all reads in one Txn see the same state.
 	Txn = tables.Txn
@@ -39,15 +39,15 @@ type Table struct {
 	// New returns an empty row, into which a snapshot is decoded. All rows of the table have the type of
 	// its result, a pointer.
 	New func() codec.Message
-	// Kept means that the restore of a backup does not replace the table, because it describes this cluster.
-	Kept bool
+	// KeepOnRestore means that restoring a backup does not replace the table, because it describes this cluster.
+	KeepOnRestore bool
 }
 
-// Command changes tables when a log entry of its type is applied. Nouns create commands with NewCommand.
+// Command changes tables when a log entry of its type is applied. Create commands with NewCommand.
 type Command struct {
 	// Type is the first byte of the log entry. A released type is never reused for another command.
 	Type uint8
-	Name string // noun.verb, for logs and metrics
+	Name string // resource.verb, for logs and metrics
 	// New returns an empty body, into which an entry is decoded.
 	New func() codec.Message
 	// Apply executes the command. It must be deterministic: it may use only tx and body, no clock, no random
@@ -55,13 +55,13 @@ type Command struct {
 	// written it. If Apply fails, its changes are undone and the caller that proposed the entry receives the
 	// error.
 	Apply func(tx *WriteTxn, body []byte) (any, error)
-	// Format is the log format that introduced the command; 0 is the first. The command is written to the
-	// log only if every server supports this format (see package cluster).
+	// Format is the log format that introduced the command; 0 is the first. The command is written to the log only if
+	// every server supports this format (see package clusterinfo).
 	Format uint64
 }
 
-// NewCommand returns a command whose entries contain an encoded Body. Entries that cannot be decoded are refused.
-// apply receives the decoded body, may keep it, and otherwise follows the contract of Command.Apply.
+// NewCommand returns a command whose entries contain an encoded Body. Entries that cannot be decoded are rejected.
+// apply receives the decoded body, may retain it, and otherwise has the contract of Command.Apply.
 func NewCommand[Body any, Encoded interface {
 	*Body
 	codec.Message
@@ -80,23 +80,23 @@ func NewCommand[Body any, Encoded interface {
 	}
 }
 
-// Since returns a copy of the command with another Format.
-func (c Command) Since(format uint64) Command {
+// WithFormat returns a copy of the command with another Format.
+func (c Command) WithFormat(format uint64) Command {
 	c.Format = format
 	return c
 }
 
-// Trigger runs in the same transaction when a row of Table is deleted or put, like a trigger in SQL. The noun
-// whose rows depend on those of the table declares it.
+// Trigger runs in the same transaction when a row of Table is deleted or put, like a trigger in SQL. It is declared by
+// the module whose rows depend on Table.
 type Trigger struct {
 	Name  string
 	Table string
-	// OnDelete receives the deleted row, and OnPut a new or changed one; each may be nil. Like Command.Apply,
-	// they must be deterministic. An error refuses the whole entry.
+	// OnDelete receives the deleted row, and OnPut a new or changed one; each may be nil. Like Command.Apply, they must
+	// be deterministic. An error rejects the whole entry.
 	OnDelete, OnPut func(tx *WriteTxn, row any) error
 }
 
-// Module contains everything that a noun adds to the state.
+// Module contains everything that a resource adds to the state.
 type Module struct {
 	Name     string
 	Tables   []Table
@@ -107,18 +107,18 @@ type Module struct {
 	OnRestore func(tx *WriteTxn, from RestoreSources) error
 }
 
-// schema contains the declarations of all modules, after they were checked.
+// schema contains the validated declarations of all modules.
 type schema struct {
 	compiled *tables.Schema
 	tables   map[string]Table
-	order    []string // names of the tables in the order of a snapshot
+	order    []string // table names in snapshot order
 	commands [256]*Command
 	triggers map[string]tableTriggers
-	// onRestore has the hooks of the modules, in their order.
+	// onRestore holds the OnRestore hooks, in module order.
 	onRestore []func(*WriteTxn, RestoreSources) error
 }
 
-// tableTriggers are the triggers of a table, in the order of the modules.
+// tableTriggers are a table's triggers, in module order.
 type tableTriggers struct{ onDelete, onPut []trigger }
 
 type trigger struct {
@@ -126,7 +126,7 @@ type trigger struct {
 	run  func(tx *WriteTxn, row any) error
 }
 
-func compile(modules []Module) (*schema, error) {
+func compileSchema(modules []Module) (*schema, error) {
 	s := &schema{
 		tables:   map[string]Table{},
 		triggers: map[string]tableTriggers{},
@@ -152,14 +152,14 @@ func compile(modules []Module) (*schema, error) {
 			s.onRestore = append(s.onRestore, m.OnRestore)
 		}
 		for _, t := range m.Triggers {
-			of := s.triggers[t.Table]
+			triggers := s.triggers[t.Table]
 			if t.OnDelete != nil {
-				of.onDelete = append(of.onDelete, trigger{t.Name, t.OnDelete})
+				triggers.onDelete = append(triggers.onDelete, trigger{t.Name, t.OnDelete})
 			}
 			if t.OnPut != nil {
-				of.onPut = append(of.onPut, trigger{t.Name, t.OnPut})
+				triggers.onPut = append(triggers.onPut, trigger{t.Name, t.OnPut})
 			}
-			s.triggers[t.Table] = of
+			s.triggers[t.Table] = triggers
 		}
 	}
 	for table := range s.triggers {

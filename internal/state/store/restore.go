@@ -13,9 +13,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// A backup is restored through the log, as any other write: Stage entries carry its rows to all servers, which
-// prepare a second state, and a Replace entry makes it the current one. Until then, reads and writes use the old
-// state. Snapshots contain the prepared rows, because the log before a snapshot is deleted.
+// A backup is restored through the log, like any other write: Stage entries carry its rows to all servers, which build
+// a staged state, and a Replace entry makes it the current one. Until then, reads and writes use the old state.
+// Snapshots contain the staged rows, because the log before a snapshot is deleted.
 
 // Command types of a restore in the log. Numbers are never reused.
 const (
@@ -23,8 +23,8 @@ const (
 	TypeReplace uint8 = 111
 )
 
-// Names in the table of indexes. indexRestored is the index of the last restore. indexRestoredLog is the position of its
-// Replace entry in the log; later entries keep the same distance between their position and their index.
+// Names in the indexes table. indexRestored is the index of the last restore. indexRestoredLog is the log position of
+// its Replace entry; later entries keep the same offset between their position and their index.
 const (
 	indexRestored    = "restored"
 	indexRestoredLog = "restored.log"
@@ -34,9 +34,9 @@ const (
 // clients that parse numbers as floats would round indexes.
 const maxRestoreIndex Index = 3 << 51
 
-// Restored returns the index of the last restore of a backup, or 0. Restored rows keep their lower indexes, so reads must
+// RestoreIndex returns the index of the last restore of a backup, or 0. Restored rows keep their lower indexes, so reads must
 // report at least this one.
-func Restored(tx *Txn) Index { return MaxIndex(tx, indexRestored) }
+func RestoreIndex(tx *Txn) Index { return MaxIndex(tx, indexRestored) }
 
 // indexOffset returns the difference between the index of an entry and its position in the log.
 func indexOffset(tx *Txn) Index {
@@ -44,15 +44,15 @@ func indexOffset(tx *Txn) Index {
 	if position == 0 {
 		return 0
 	}
-	return Restored(tx) - position
+	return RestoreIndex(tx) - position
 }
 
-// stagedPrefix precedes the names of the tables of a prepared state in snapshots. The table without a name after it
-// has one row, a Stage with the identity and the number of entries.
+// stagedPrefix precedes the names of staged tables in snapshots. The table named by the bare prefix has one row: a
+// Stage with the restore ID and the number of entries.
 const stagedPrefix = "staged/"
 
-// Row is an encoded row. Unlike other messages, a decoded one is a part of the input: copies of all rows of a restore
-// would double its garbage.
+// Row is an encoded row. Unlike other messages, a decoded Row aliases the input: copying every row would double the
+// garbage that a restore produces.
 type Row []byte
 
 // MarshalMsg implements codec.Message.
@@ -67,26 +67,26 @@ func (r *Row) UnmarshalMsg(b []byte) (rest []byte, err error) {
 // Msgsize implements codec.Message.
 func (r Row) Msgsize() int { return msgp.BytesPrefixSize + len(r) }
 
-// staged is the state that is being prepared for a restore.
-type staged struct {
-	restore string
-	next    uint64   // the lowest number of a Stage entry that is missing
-	early   []uint64 // higher numbers of entries that were applied, sorted
-	data    *tables.DB
+// stagedRestore is the state that is being built for a restore.
+type stagedRestore struct {
+	restoreID  string
+	nextSeq    uint64   // the lowest Stage sequence number not yet applied
+	outOfOrder []uint64 // higher sequence numbers already applied, sorted
+	data       *tables.DB
 }
 
-// add returns s after the entry with this number, and false if the entry was applied before.
-func (s *staged) add(seq uint64) (*staged, bool) {
-	at, found := slices.BinarySearch(s.early, seq)
-	if seq < s.next || found {
+// withSeqApplied returns a copy of s with seq marked as applied, or false if it already was.
+func (s *stagedRestore) withSeqApplied(seq uint64) (*stagedRestore, bool) {
+	at, found := slices.BinarySearch(s.outOfOrder, seq)
+	if seq < s.nextSeq || found {
 		return nil, false
 	}
-	all := slices.Insert(slices.Clone(s.early), at, seq)
-	next := s.next
+	all := slices.Insert(slices.Clone(s.outOfOrder), at, seq)
+	next := s.nextSeq
 	for len(all) > 0 && all[0] == next {
 		all, next = all[1:], next+1
 	}
-	return &staged{restore: s.restore, next: next, early: all, data: s.data}, true
+	return &stagedRestore{restoreID: s.restoreID, nextSeq: next, outOfOrder: all, data: s.data}, true
 }
 
 // restoreCommands declares the two commands. DB.Apply performs them itself, because they replace tables instead of
@@ -99,10 +99,10 @@ func restoreCommands() []Command {
 	}
 }
 
-// Restoring returns the identity of the restore for which a state is being prepared, or "".
-func (d *DB) Restoring() string {
-	if now := d.staged.Load(); now != nil {
-		return now.restore
+// PendingRestoreID returns the ID of the restore that is being staged, or "".
+func (d *DB) PendingRestoreID() string {
+	if cur := d.staged.Load(); cur != nil {
+		return cur.restoreID
 	}
 	return ""
 }
@@ -116,50 +116,49 @@ func (d *DB) applyRestore(e Entry) Result {
 		if err := codec.Decode(e.Body, &s); err != nil {
 			return Result{Err: err}
 		}
-		return Result{Err: d.stage(&s)}
+		return Result{Err: d.applyStage(&s)}
 	}
 	var r Replace
 	if err := codec.Decode(e.Body, &r); err != nil {
 		return Result{Err: err}
 	}
-	return Result{Err: d.replace(e.Index, &r)}
+	return Result{Err: d.applyReplace(e.Index, &r)}
 }
 
 var errOtherRestore = failure.New(failure.Conflict, "another restore has begun, or an entry is missing")
 
-// stage adds rows to the prepared state. If it fails, it discards the prepared state.
-func (d *DB) stage(s *Stage) error {
-	now := d.staged.Load()
+// applyStage adds rows to the staged state. If it fails, it discards the staged state.
+func (d *DB) applyStage(s *Stage) error {
+	cur := d.staged.Load()
 	if s.Seq == 0 {
-		now = nil
+		cur = nil
 		d.staged.Store(nil)
 		if s.Restore == "" {
 			return nil
 		}
-		now = &staged{restore: s.Restore, data: tables.New(d.schema.compiled)}
+		cur = &stagedRestore{restoreID: s.Restore, data: tables.New(d.schema.compiled)}
 	}
-	if now == nil || now.restore != s.Restore {
+	if cur == nil || cur.restoreID != s.Restore {
 		return errOtherRestore
 	}
-	then, ok := now.add(s.Seq)
+	updated, ok := cur.withSeqApplied(s.Seq)
 	if !ok {
 		return failure.Newf(failure.Conflict, "entry %d of the restore is in the log twice", s.Seq)
 	}
-	tx := now.data.Write()
+	tx := cur.data.Write()
 	defer tx.Abort()
 	for _, b := range s.Rows {
-		if err := d.insert(tx, s.Table, b); err != nil {
+		if err := d.decodeAndInsert(tx, s.Table, b); err != nil {
 			d.staged.Store(nil)
 			return failure.Wrap(failure.Invalid, err)
 		}
 	}
 	tx.Commit()
-	d.staged.Store(then)
+	d.staged.Store(updated)
 	return nil
 }
 
-// insert decodes a row and inserts it.
-func (d *DB) insert(tx *Txn, table string, b []byte) error {
+func (d *DB) decodeAndInsert(tx *Txn, table string, b []byte) error {
 	t, ok := d.schema.tables[table]
 	if !ok {
 		return fmt.Errorf("table %q is unknown: a newer server wrote it", table)
@@ -174,24 +173,24 @@ func (d *DB) insert(tx *Txn, table string, b []byte) error {
 	return nil
 }
 
-// replace makes the prepared state the current one. position is that of the entry in the log. Rows keep their indexes;
-// those of tables become the index of the restore.
-func (d *DB) replace(position uint64, r *Replace) error {
-	now := d.now.Load()
-	data := now.data
+// applyReplace makes the staged state the current one. position is the entry's log position. Rows keep their indexes;
+// table indexes are set to the restore index.
+func (d *DB) applyReplace(position uint64, r *Replace) error {
+	cur := d.current.Load()
+	data := cur.data
 	if !r.InPlace {
 		next := d.staged.Load()
-		if next == nil || next.restore != r.Restore || next.next != r.Entries {
+		if next == nil || next.restoreID != r.Restore || next.nextSeq != r.Entries {
 			return errOtherRestore
 		}
 		d.staged.Store(nil)
 		data = next.data
 	}
-	from := RestoreSources{Current: now.data.Read(), Backup: data.Read()}
-	tx := &WriteTxn{Txn: data.Write(), Index: position + now.offset, schema: d.schema}
+	from := RestoreSources{Current: cur.data.Read(), Backup: data.Read()}
+	tx := &WriteTxn{Txn: data.Write(), Index: position + cur.offset, schema: d.schema}
 	defer tx.Abort()
 	for name, t := range d.schema.tables {
-		if t.Kept {
+		if t.KeepOnRestore {
 			if err := from.KeepTable(tx, name); err != nil {
 				return err
 			}
@@ -199,7 +198,7 @@ func (d *DB) replace(position uint64, r *Replace) error {
 	}
 	// Entries of earlier versions have no jump, and must have the same effect as when they were written.
 	if r.Jump > 0 {
-		highest := max(tx.Index, Newest(from.Backup))
+		highest := max(tx.Index, LatestIndex(from.Backup))
 		if tx.Index = max(highest+r.Jump, r.MinIndex); max(highest, r.Jump, tx.Index) > maxRestoreIndex {
 			return failure.Newf(failure.Invalid, "the index %d is too high to restore: indexes must stay below 2^53; nothing was changed", highest)
 		}
@@ -208,7 +207,7 @@ func (d *DB) replace(position uint64, r *Replace) error {
 				return err
 			}
 		}
-		tx.flush()
+		tx.flushIndexesAndCounters()
 	}
 	it, err := tx.Get(tableIndexes, IndexID)
 	if err != nil {
@@ -221,7 +220,7 @@ func (d *DB) replace(position uint64, r *Replace) error {
 		tx.setIndex(indexRestoredLog, position)
 	}
 	tx.Commit()
-	d.swap(newGeneration(data))
+	d.swapGeneration(newGeneration(data))
 	return nil
 }
 
@@ -254,58 +253,58 @@ func (s RestoreSources) KeepTable(tx *WriteTxn, table string) error {
 	return nil
 }
 
-// KeepHigherCount raises a total of WriteTxn.Count in tx to the current one, if that is higher.
-func (s RestoreSources) KeepHigherCount(tx *WriteTxn, name string) {
-	tx.Count(name, max(0, storedCount(s.Current, name)-storedCount(s.Backup, name)))
+// KeepHigherCounter raises the named counter in tx to its pre-restore value, if that is higher.
+func (s RestoreSources) KeepHigherCounter(tx *WriteTxn, name string) {
+	tx.AddToCounter(name, max(0, storedCounter(s.Current, name)-storedCounter(s.Backup, name)))
 }
 
-// Snapshot is the whole content of a DB at one moment: the state and, during a restore, the prepared one.
+// Snapshot is a point-in-time view of a DB: the current state and, during a restore, the staged one.
 type Snapshot struct {
-	db     *DB
-	tx     *Txn
-	staged *Txn // nil without a restore
-	of     Stage
+	db          *DB
+	tx          *Txn
+	staged      *Txn // nil without a restore
+	stageHeader Stage
 }
 
 // Snapshot returns the current content. Only the goroutine that applies the log may call it.
 func (d *DB) Snapshot() *Snapshot {
 	s := &Snapshot{db: d}
 	s.tx, _ = d.Read()
-	if now := d.staged.Load(); now != nil {
-		s.staged, s.of = now.data.Read(), Stage{Restore: now.restore, Seq: now.next, Early: now.early}
+	if cur := d.staged.Load(); cur != nil {
+		s.staged, s.stageHeader = cur.data.Read(), Stage{Restore: cur.restoreID, Seq: cur.nextSeq, Early: cur.outOfOrder}
 	}
 	return s
 }
 
 // Persist writes the content for Load. It can run concurrently with Apply.
 func (s *Snapshot) Persist(w io.Writer) error {
-	out := newPieces(w)
-	if err := s.db.persist(s.tx, "", out); err != nil {
+	out := newFrameWriter(w)
+	if err := s.db.writeTables(s.tx, "", out); err != nil {
 		return err
 	}
 	if s.staged != nil {
-		if err := out.table(stagedPrefix); err != nil {
+		if err := out.writeTableName(stagedPrefix); err != nil {
 			return err
 		}
-		if err := out.row(&s.of); err != nil {
+		if err := out.writeRow(&s.stageHeader); err != nil {
 			return err
 		}
-		if err := s.db.persist(s.staged, stagedPrefix, out); err != nil {
+		if err := s.db.writeTables(s.staged, stagedPrefix, out); err != nil {
 			return err
 		}
 	}
-	return out.end()
+	return out.writeTrailer()
 }
 
 // stageBytes is the approximate size of the rows in one Stage entry.
 const stageBytes = 1 << 20
 
-// CheckBackup reads a state that Persist wrote, of this or another cluster, and checks each row. It fails with
-// failure.Invalid if the state is truncated or damaged, and with failure.Unsupported if a newer version has written it.
+// CheckBackup reads a state that Persist wrote, on this or another cluster, and validates each row. It fails with
+// failure.Invalid if the state is truncated or corrupt, and with failure.Unsupported if a newer version wrote it.
 func (d *DB) CheckBackup(r io.Reader) error {
 	var table Table
-	return readPieces(r, func(kind byte, b []byte) error {
-		if kind == pieceTable {
+	return readFrames(r, func(kind byte, b []byte) error {
+		if kind == frameTable {
 			t, ok := d.schema.tables[string(b)]
 			if !ok {
 				return failure.Newf(failure.Unsupported, "table %q is unknown: a newer version wrote the state", b)
@@ -332,31 +331,31 @@ func (d *DB) CheckBackup(r io.Reader) error {
 func StageRows(r io.Reader, keep int, visit func(table string, rows []Row) error) error {
 	type group struct {
 		rows  []Row
-		bytes []byte // the memory of the rows
+		bytes []byte // backing array of rows
 	}
 	groups := make([]group, keep+1)
-	now, calls := &groups[0], 0
+	cur, calls := &groups[0], 0
 	table := ""
 	flush := func() error {
-		if len(now.rows) == 0 {
+		if len(cur.rows) == 0 {
 			return nil
 		}
-		err := visit(table, now.rows)
+		err := visit(table, cur.rows)
 		calls++
-		now = &groups[calls%len(groups)]
-		now.rows, now.bytes = now.rows[:0], now.bytes[:0]
+		cur = &groups[calls%len(groups)]
+		cur.rows, cur.bytes = cur.rows[:0], cur.bytes[:0]
 		return err
 	}
 	err := EachRow(r, func(name string, b []byte) error {
-		if name != table || len(now.bytes)+len(b) > stageBytes {
+		if name != table || len(cur.bytes)+len(b) > stageBytes {
 			if err := flush(); err != nil {
 				return err
 			}
 		}
 		table = name
-		begin := len(now.bytes)
-		now.bytes = append(now.bytes, b...) // if it moves, the rows before keep the earlier memory
-		now.rows = append(now.rows, now.bytes[begin:len(now.bytes):len(now.bytes)])
+		begin := len(cur.bytes)
+		cur.bytes = append(cur.bytes, b...) // on reallocation, existing rows keep the old array
+		cur.rows = append(cur.rows, cur.bytes[begin:len(cur.bytes):len(cur.bytes)])
 		return nil
 	})
 	if err != nil {
@@ -367,11 +366,11 @@ func StageRows(r io.Reader, keep int, visit func(table string, rows []Row) error
 
 // EachRow calls visit with each encoded row of a state that Persist wrote. It needs no schema, and so also reads the
 // state of a newer version. row is valid only during the call. It fails with failure.Invalid if the state is truncated
-// or damaged.
+// or corrupt.
 func EachRow(r io.Reader, visit func(table string, row []byte) error) error {
 	table := ""
-	return readPieces(r, func(kind byte, b []byte) error {
-		if kind == pieceTable {
+	return readFrames(r, func(kind byte, b []byte) error {
+		if kind == frameTable {
 			table = string(b)
 			return nil
 		}

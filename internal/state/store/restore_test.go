@@ -14,8 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// entry returns a log entry with an encoded body.
-func entry(t testing.TB, index store.Index, typ uint8, body codec.Message) store.Entry {
+// encodeEntry returns a log entry with an encoded body.
+func encodeEntry(t testing.TB, index store.Index, typ uint8, body codec.Message) store.Entry {
 	t.Helper()
 	b, err := codec.Encode(body)
 	if err != nil {
@@ -24,8 +24,8 @@ func entry(t testing.TB, index store.Index, typ uint8, body codec.Message) store
 	return store.Entry{Index: index, Type: typ, Body: b}
 }
 
-// backup returns a state with the records, written at the indexes from 1.
-func backup(t testing.TB, names ...string) []byte {
+// buildBackup returns a state with the records, written at the indexes from 1.
+func buildBackup(t testing.TB, names ...string) []byte {
 	t.Helper()
 	db := storetest.Open(t, recordModule())
 	for i, n := range names {
@@ -36,18 +36,18 @@ func backup(t testing.TB, names ...string) []byte {
 	return storetest.Dump(t, db)
 }
 
-// restoring returns the entries that restore a backup, at the indexes from first.
-func restoring(t testing.TB, backup []byte, first store.Index) (entries []store.Entry) {
+// restoreEntries returns the entries that restore a backup, at the indexes from first.
+func restoreEntries(t testing.TB, backup []byte, first store.Index) (entries []store.Entry) {
 	t.Helper()
 	seq := uint64(0)
 	if err := store.StageRows(bytes.NewReader(backup), 100, func(table string, rows []store.Row) error {
-		entries = append(entries, entry(t, first+seq, store.TypeStage, &store.Stage{Restore: "r", Seq: seq, Table: table, Rows: rows}))
+		entries = append(entries, encodeEntry(t, first+seq, store.TypeStage, &store.Stage{Restore: "r", Seq: seq, Table: table, Rows: rows}))
 		seq++
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	return append(entries, entry(t, first+seq, store.TypeReplace, &store.Replace{Restore: "r", Entries: seq}))
+	return append(entries, encodeEntry(t, first+seq, store.TypeReplace, &store.Replace{Restore: "r", Entries: seq}))
 }
 
 func TestRestore(t *testing.T) {
@@ -57,11 +57,11 @@ func TestRestore(t *testing.T) {
 	}
 	db.Apply([]store.Entry{write(10, "old")})
 	_, abandoned := db.Read()
-	entries := restoring(t, backup(t, "a", "b"), 20)
+	entries := restoreEntries(t, buildBackup(t, "a", "b"), 20)
 	// Until the last entry, the old state is in use, and also after a restart from a snapshot.
 	db.Apply(append(entries[:1:1], write(21, "new")))
-	if got := names(t, db); got != "newold" || db.Restoring() != "r" {
-		t.Fatalf("%q during the restore %q", got, db.Restoring())
+	if got := recordNames(t, db); got != "newold" || db.PendingRestoreID() != "r" {
+		t.Fatalf("%q during the restore %q", got, db.PendingRestoreID())
 	}
 	var snapshot bytes.Buffer
 	if err := db.Snapshot().Persist(&snapshot); err != nil {
@@ -81,8 +81,8 @@ func TestRestore(t *testing.T) {
 			}
 		}
 		tx, _ := d.Read()
-		if got := names(t, d); got != "abc" || store.Restored(tx) != 30 || d.Restoring() != "" {
-			t.Errorf("%s: %q, restored at %d", name, got, store.Restored(tx))
+		if got := recordNames(t, d); got != "abc" || store.RestoreIndex(tx) != 30 || d.PendingRestoreID() != "" {
+			t.Errorf("%s: %q, restored at %d", name, got, store.RestoreIndex(tx))
 		}
 		if got := store.MaxIndex(tx, table); got != 31 {
 			t.Errorf("%s: index %d", name, got)
@@ -106,29 +106,29 @@ func TestARestoreIsCompleteOrHasNoEffect(t *testing.T) {
 		{"without the first entry", func(e []store.Entry) []store.Entry { return e[1:] }},
 		{"without an entry", func(e []store.Entry) []store.Entry { return append(e[:1:1], e[2:]...) }},
 		{"discarded", func(e []store.Entry) []store.Entry {
-			return append(e[:2:2], entry(t, 22, store.TypeStage, &store.Stage{}), e[2])
+			return append(e[:2:2], encodeEntry(t, 22, store.TypeStage, &store.Stage{}), e[2])
 		}},
 		{"after another one has begun", func(e []store.Entry) []store.Entry {
-			return append(e[:2:2], entry(t, 22, store.TypeStage, &store.Stage{Restore: "other"}), e[2])
+			return append(e[:2:2], encodeEntry(t, 22, store.TypeStage, &store.Stage{Restore: "other"}), e[2])
 		}},
 		{"with a damaged row", func(e []store.Entry) []store.Entry {
-			return append(e[:1:1], entry(t, 21, store.TypeStage, &store.Stage{Restore: "r", Seq: 1, Table: table, Rows: []store.Row{{0xff}}}), e[2])
+			return append(e[:1:1], encodeEntry(t, 21, store.TypeStage, &store.Stage{Restore: "r", Seq: 1, Table: table, Rows: []store.Row{{0xff}}}), e[2])
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := storetest.Open(t, recordModule())
 			db.Apply([]store.Entry{{Index: 1, Type: 1, Body: []byte("old")}})
-			results := db.Apply(c.change(restoring(t, backup(t, "a"), 20)))
-			if err := results[len(results)-1].Err; err == nil || names(t, db) != "old" {
-				t.Errorf("%v, state %q", err, names(t, db))
+			results := db.Apply(c.change(restoreEntries(t, buildBackup(t, "a"), 20)))
+			if err := results[len(results)-1].Err; err == nil || recordNames(t, db) != "old" {
+				t.Errorf("%v, state %q", err, recordNames(t, db))
 			}
 		})
 	}
 }
 
-func TestDamagedBackups(t *testing.T) {
+func TestCorruptBackups(t *testing.T) {
 	db := storetest.Open(t, recordModule())
-	good := backup(t, "a", "b", "c")
+	good := buildBackup(t, "a", "b", "c")
 	if err := db.CheckBackup(bytes.NewReader(good)); err != nil {
 		t.Fatal(err)
 	}
@@ -147,11 +147,11 @@ func TestDamagedBackups(t *testing.T) {
 	}
 }
 
-// TestEntriesOfARestoreInAnyOrder applies the entries after the first in another order, on a server that runs and on one
+// TestRestoreEntriesInAnyOrder applies the entries after the first in another order, on a server that runs and on one
 // that restarts from a snapshot between any two of them.
-func TestEntriesOfARestoreInAnyOrder(t *testing.T) {
+func TestRestoreEntriesInAnyOrder(t *testing.T) {
 	stages := []*store.Stage{{Restore: "r"}}
-	if err := store.StageRows(bytes.NewReader(backup(t, "a", "b", "c", "d")), 100, func(table string, rows []store.Row) error {
+	if err := store.StageRows(bytes.NewReader(buildBackup(t, "a", "b", "c", "d")), 100, func(table string, rows []store.Row) error {
 		for _, row := range rows {
 			stages = append(stages, &store.Stage{Restore: "r", Seq: uint64(len(stages)), Table: table, Rows: []store.Row{row}})
 		}
@@ -175,25 +175,25 @@ func TestEntriesOfARestoreInAnyOrder(t *testing.T) {
 		}
 		return one
 	}
-	end := entry(t, 30, store.TypeReplace, &store.Replace{Restore: "r", Entries: uint64(len(stages))})
+	end := encodeEntry(t, 30, store.TypeReplace, &store.Replace{Restore: "r", Entries: uint64(len(stages))})
 	for i, seq := range []int{0, 4, 2, 5, 1} {
-		if err := both(entry(t, uint64(10+i), store.TypeStage, stages[seq])); err != nil {
+		if err := both(encodeEntry(t, uint64(10+i), store.TypeStage, stages[seq])); err != nil {
 			t.Fatalf("entry %d: %v", seq, err)
 		}
 	}
 	for _, seq := range []int{1, 4} {
-		if both(entry(t, 20, store.TypeStage, stages[seq])) == nil {
+		if both(encodeEntry(t, 20, store.TypeStage, stages[seq])) == nil {
 			t.Errorf("entry %d is accepted twice", seq)
 		}
 	}
 	if both(end) == nil {
 		t.Error("a restore without an entry succeeds")
 	}
-	if err := both(entry(t, 21, store.TypeStage, stages[3])); err != nil {
+	if err := both(encodeEntry(t, 21, store.TypeStage, stages[3])); err != nil {
 		t.Fatal(err)
 	}
-	if err := both(end); err != nil || names(t, running) != "abcd" || names(t, restarting) != "abcd" {
-		t.Errorf("%v, states %q and %q", err, names(t, running), names(t, restarting))
+	if err := both(end); err != nil || recordNames(t, running) != "abcd" || recordNames(t, restarting) != "abcd" {
+		t.Errorf("%v, states %q and %q", err, recordNames(t, running), recordNames(t, restarting))
 	}
 }
 
@@ -210,12 +210,12 @@ func TestIndexesIncreaseAcrossRestores(t *testing.T) {
 	}
 	newest := func(c *cluster) store.Index {
 		tx, _ := c.db.Read()
-		return store.Newest(tx)
+		return store.LatestIndex(tx)
 	}
 	for seed := range uint64(50) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		clusters := []*cluster{{db: storetest.Open(t, recordModule())}, {db: storetest.Open(t, recordModule())}}
-		backups := []saved{{state: backup(t)}}
+		backups := []saved{{state: buildBackup(t)}}
 		for step := range 100 {
 			c := clusters[r.IntN(len(clusters))]
 			c.position += 1 + r.Uint64N(5000)
@@ -239,8 +239,8 @@ func TestIndexesIncreaseAcrossRestores(t *testing.T) {
 				if err := storetest.Restore(t, c.db, c.position, b.state, replace); err != nil {
 					t.Fatal(err)
 				}
-				if tx, _ := c.db.Read(); store.Restored(tx) != newest(c) {
-					t.Fatalf("seed %d, step %d: restored at %d, want the newest index %d", seed, step, store.Restored(tx), newest(c))
+				if tx, _ := c.db.Read(); store.RestoreIndex(tx) != newest(c) {
+					t.Fatalf("seed %d, step %d: restored at %d, want the newest index %d", seed, step, store.RestoreIndex(tx), newest(c))
 				}
 			}
 			if got := newest(c); got < want {
@@ -257,7 +257,7 @@ func TestRestoreKeepsIndexesBelow2To53(t *testing.T) {
 		db := storetest.Open(t, recordModule())
 		db.Apply([]store.Entry{{Index: 1, Type: 1, Body: []byte("old")}})
 		err := storetest.Restore(t, db, 2, storetest.Dump(t, source), store.Replace{Jump: 1000})
-		if got := names(t, db); !failure.Is(err, failure.Invalid) || got != "old" {
+		if got := recordNames(t, db); !failure.Is(err, failure.Invalid) || got != "old" {
 			t.Errorf("restore of a backup at index %d: state %q, error %v; want the old state and an error", index, got, err)
 		}
 	}
@@ -266,7 +266,7 @@ func TestRestoreKeepsIndexesBelow2To53(t *testing.T) {
 // An earlier version can restore a backup of this one. All servers must then agree that there is no offset.
 func TestRestoreWithoutJumpIgnoresTheOffsetOfTheBackup(t *testing.T) {
 	source := storetest.Open(t, recordModule())
-	if err := storetest.Restore(t, source, 5, backup(t, "a"), store.Replace{Jump: 1000}); err != nil {
+	if err := storetest.Restore(t, source, 5, buildBackup(t, "a"), store.Replace{Jump: 1000}); err != nil {
 		t.Fatal(err)
 	}
 	db := storetest.Open(t, recordModule())
@@ -274,8 +274,8 @@ func TestRestoreWithoutJumpIgnoresTheOffsetOfTheBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.Apply([]store.Entry{{Index: 21, Type: 1, Body: []byte("b")}})
-	if tx, _ := db.Read(); store.Newest(tx) != 21 {
-		t.Errorf("the write at position 21 has the index %d", store.Newest(tx))
+	if tx, _ := db.Read(); store.LatestIndex(tx) != 21 {
+		t.Errorf("the write at position 21 has the index %d", store.LatestIndex(tx))
 	}
 }
 
@@ -286,8 +286,8 @@ func TestRestoreInPlaceKeepsTheState(t *testing.T) {
 	storetest.Apply(t, db, 6, store.TypeReplace, &store.Replace{InPlace: true, Jump: 1000})
 	db.Apply([]store.Entry{{Index: 7, Type: 1, Body: []byte("b")}})
 	tx, _ := db.Read()
-	if got := names(t, db); got != "ab" || store.Restored(tx) != 1006 || store.Newest(tx) != 1007 {
-		t.Errorf("state %q, restored at %d, newest index %d; want \"ab\", 1006, 1007", got, store.Restored(tx), store.Newest(tx))
+	if got := recordNames(t, db); got != "ab" || store.RestoreIndex(tx) != 1006 || store.LatestIndex(tx) != 1007 {
+		t.Errorf("state %q, restored at %d, newest index %d; want \"ab\", 1006, 1007", got, store.RestoreIndex(tx), store.LatestIndex(tx))
 	}
 	select {
 	case <-abandoned:

@@ -13,34 +13,34 @@ import (
 )
 
 // A snapshot contains, for each table with rows, the table's name and its rows, and at the end the total number of
-// rows. Empty tables are left out, so that an older server can load the snapshot of a newer one if the tables that
-// it does not know are empty. Each piece has the form
+// rows. Empty tables are omitted, so that an older server can load a newer server's snapshot if the tables that it does
+// not know are empty. Each frame has the form
 //
-//	kind (1 byte)  length (uvarint)  bytes
+//	kind (1 byte) length (uvarint) bytes
 //
 // There is no checksum, because the file or connection that contains the snapshot has one.
 const (
-	pieceTable byte = 'T' // the name of the table to which the following rows belong
-	pieceRow   byte = 'R' // one row, as encoded by its type
-	pieceEnd   byte = 'E' // the number of rows, as a uvarint
+	frameTable byte = 'T' // the name of the table to which the following rows belong
+	frameRow   byte = 'R' // one row, as encoded by its type
+	frameEnd   byte = 'E' // the number of rows, as a uvarint
 )
 
-// maxPieceBytes limits the memory that a reader allocates for one row. Persist fails for a larger row, because Raft would
+// maxFrameBytes limits the memory that a reader allocates for one row. Persist fails for a larger row, because Raft would
 // replace its log by a snapshot that no server can load.
-const maxPieceBytes = 256 << 20
+const maxFrameBytes = 256 << 20
 
 // Persist writes the state that tx reads. The same state gives the same bytes on every server. It can run
 // concurrently with Apply and blocks only on w.
 func (d *DB) Persist(tx *Txn, w io.Writer) error {
-	out := newPieces(w)
-	if err := d.persist(tx, "", out); err != nil {
+	out := newFrameWriter(w)
+	if err := d.writeTables(tx, "", out); err != nil {
 		return err
 	}
-	return out.end()
+	return out.writeTrailer()
 }
 
-// persist writes all tables, with a prefix before their names.
-func (d *DB) persist(tx *Txn, prefix string, out *pieces) error {
+// writeTables writes all tables, with a prefix before their names.
+func (d *DB) writeTables(tx *Txn, prefix string, out *frameWriter) error {
 	for _, name := range d.schema.order {
 		it, err := tx.Get(name, IndexID)
 		if err != nil {
@@ -50,11 +50,11 @@ func (d *DB) persist(tx *Txn, prefix string, out *pieces) error {
 		if first == nil {
 			continue
 		}
-		if err := out.table(prefix + name); err != nil {
+		if err := out.writeTableName(prefix + name); err != nil {
 			return fmt.Errorf("write table %s: %w", name, err)
 		}
 		for r := first; r != nil; r = it.Next() {
-			if err := out.row(r.(marshaler)); err != nil {
+			if err := out.writeRow(r.(marshaler)); err != nil {
 				return fmt.Errorf("write row of %s: %w", name, err)
 			}
 		}
@@ -66,37 +66,41 @@ type marshaler interface {
 	MarshalMsg([]byte) ([]byte, error)
 }
 
-// pieces writes the pieces of a snapshot.
-type pieces struct {
+// frameWriter writes the frames of a snapshot.
+type frameWriter struct {
 	out  *bufio.Writer
 	rows uint64
 	buf  []byte
 }
 
-func newPieces(w io.Writer) *pieces { return &pieces{out: bufio.NewWriterSize(w, 256<<10)} }
+func newFrameWriter(w io.Writer) *frameWriter {
+	return &frameWriter{out: bufio.NewWriterSize(w, 256<<10)}
+}
 
-func (p *pieces) table(name string) error { return p.write(pieceTable, []byte(name)) }
+func (p *frameWriter) writeTableName(name string) error {
+	return p.writeFrame(frameTable, []byte(name))
+}
 
-func (p *pieces) row(r marshaler) (err error) {
+func (p *frameWriter) writeRow(r marshaler) (err error) {
 	if p.buf, err = r.MarshalMsg(p.buf[:0]); err != nil {
 		return err
 	}
-	if len(p.buf) > maxPieceBytes {
-		return failure.Newf(failure.TooLarge, "a row of %d bytes is above the limit of %d", len(p.buf), maxPieceBytes)
+	if len(p.buf) > maxFrameBytes {
+		return failure.Newf(failure.TooLarge, "a row of %d bytes is above the limit of %d", len(p.buf), maxFrameBytes)
 	}
 	p.rows++
-	return p.write(pieceRow, p.buf)
+	return p.writeFrame(frameRow, p.buf)
 }
 
-// end writes the number of rows.
-func (p *pieces) end() error {
-	if err := p.write(pieceEnd, binary.AppendUvarint(nil, p.rows)); err != nil {
+// writeTrailer writes the number of rows.
+func (p *frameWriter) writeTrailer() error {
+	if err := p.writeFrame(frameEnd, binary.AppendUvarint(nil, p.rows)); err != nil {
 		return fmt.Errorf("write end: %w", err)
 	}
 	return p.out.Flush()
 }
 
-func (p *pieces) write(kind byte, b []byte) error {
+func (p *frameWriter) writeFrame(kind byte, b []byte) error {
 	var head [1 + binary.MaxVarintLen64]byte
 	head[0] = kind
 	n := binary.PutUvarint(head[1:], uint64(len(b)))
@@ -111,14 +115,14 @@ func (p *pieces) write(kind byte, b []byte) error {
 // nothing if it is invalid: truncated, with an unknown table, a row that cannot be decoded, or a wrong number of
 // rows. Blocking queries on the old state return.
 func (d *DB) Load(r io.Reader) error {
-	fresh, prepared := tables.New(d.schema.compiled), tables.New(d.schema.compiled)
-	tx, staging := fresh.Write(), prepared.Write()
+	next, stagedData := tables.New(d.schema.compiled), tables.New(d.schema.compiled)
+	tx, staging := next.Write(), stagedData.Write()
 	defer tx.Abort()
 	defer staging.Abort()
-	var restore *staged
+	var restore *stagedRestore
 	table, into := "", tx
-	err := readPieces(r, func(kind byte, b []byte) error {
-		if kind == pieceTable {
+	err := readFrames(r, func(kind byte, b []byte) error {
+		if kind == frameTable {
 			name, isStaged := strings.CutPrefix(string(b), stagedPrefix)
 			if table, into = name, tx; isStaged {
 				into = staging
@@ -128,10 +132,10 @@ func (d *DB) Load(r io.Reader) error {
 		if table == "" && into == staging {
 			var s Stage
 			_, err := s.UnmarshalMsg(b)
-			restore = &staged{restore: s.Restore, next: s.Seq, early: s.Early, data: prepared}
+			restore = &stagedRestore{restoreID: s.Restore, nextSeq: s.Seq, outOfOrder: s.Early, data: stagedData}
 			return err
 		}
-		return d.insert(into, table, b)
+		return d.decodeAndInsert(into, table, b)
 	})
 	if err != nil {
 		return fmt.Errorf("load snapshot: %w", err)
@@ -139,28 +143,28 @@ func (d *DB) Load(r io.Reader) error {
 	tx.Commit()
 	staging.Commit()
 	d.staged.Store(restore)
-	d.swap(newGeneration(fresh))
+	d.swapGeneration(newGeneration(next))
 	return nil
 }
 
-// swap makes fresh the current state.
-func (d *DB) swap(fresh *generation) {
-	d.following.Lock()
-	defer d.following.Unlock()
-	old := d.now.Swap(fresh)
+// swapGeneration makes fresh the current state.
+func (d *DB) swapGeneration(next *generation) {
+	d.commitMu.Lock()
+	defer d.commitMu.Unlock()
+	old := d.current.Swap(next)
 	close(old.abandoned)
-	d.notify(Commit{Restored: true, Tx: fresh.data.Read()})
+	d.notifySubscribers(Commit{Restored: true, Tx: next.data.Read()})
 }
 
-// readPieces calls visit with each table and row of a snapshot. It fails as Invalid if the snapshot is truncated or
+// readFrames calls visit with each table and row of a snapshot. It fails as Invalid if the snapshot is truncated or
 // has another number of rows.
-func readPieces(r io.Reader, visit func(kind byte, b []byte) error) error {
+func readFrames(r io.Reader, visit func(kind byte, b []byte) error) error {
 	in := bufio.NewReaderSize(r, 256<<10)
 	var rows uint64
 	var buf []byte
 	for {
-		kind, b, err := readPiece(in, buf)
-		if failure.Is(err, failure.Internal) { // not if the reader has given its error a kind
+		kind, b, err := readFrame(in, buf)
+		if failure.Is(err, failure.Internal) { // the error has no kind of its own
 			return failure.Wrap(failure.Invalid, err)
 		}
 		if err != nil {
@@ -168,15 +172,15 @@ func readPieces(r io.Reader, visit func(kind byte, b []byte) error) error {
 		}
 		buf = b
 		switch kind {
-		case pieceTable:
-		case pieceRow:
+		case frameTable:
+		case frameRow:
 			rows++
-		case pieceEnd:
+		case frameEnd:
 			want, n := binary.Uvarint(b)
 			if n <= 0 || want != rows {
 				return failure.Newf(failure.Invalid, "it contains %d rows instead of %d", rows, want)
 			}
-			return atEnd(in)
+			return expectEOF(in)
 		default:
 			return failure.Newf(failure.Invalid, "piece of unknown kind %q", kind)
 		}
@@ -186,8 +190,8 @@ func readPieces(r io.Reader, visit func(kind byte, b []byte) error) error {
 	}
 }
 
-// atEnd fails unless in has no more data. A reader that verifies a checksum reports a mismatch here.
-func atEnd(in io.ByteReader) error {
+// expectEOF fails unless in has no more data. A reader that verifies a checksum reports a mismatch here.
+func expectEOF(in io.ByteReader) error {
 	switch _, err := in.ReadByte(); {
 	case err == nil:
 		return failure.New(failure.Invalid, "there is data after its end")
@@ -198,30 +202,30 @@ func atEnd(in io.ByteReader) error {
 	}
 }
 
-// readPiece reads the next piece. It reuses the memory of buf if it is large enough.
-func readPiece(in *bufio.Reader, buf []byte) (byte, []byte, error) {
+// readFrame reads the next frame. It reuses buf if it is large enough.
+func readFrame(in *bufio.Reader, buf []byte) (byte, []byte, error) {
 	kind, err := in.ReadByte()
 	if err != nil {
-		return 0, nil, cutShort(err)
+		return 0, nil, mapTruncationError(err)
 	}
 	n, err := binary.ReadUvarint(in)
 	if err != nil {
-		return 0, nil, cutShort(err)
+		return 0, nil, mapTruncationError(err)
 	}
-	if n > maxPieceBytes {
-		return 0, nil, fmt.Errorf("a piece of %d bytes is above the limit of %d", n, maxPieceBytes)
+	if n > maxFrameBytes {
+		return 0, nil, fmt.Errorf("a piece of %d bytes is above the limit of %d", n, maxFrameBytes)
 	}
 	if uint64(cap(buf)) < n {
 		buf = make([]byte, n)
 	}
 	buf = buf[:n]
 	if _, err := io.ReadFull(in, buf); err != nil {
-		return 0, nil, cutShort(err)
+		return 0, nil, mapTruncationError(err)
 	}
 	return kind, buf, nil
 }
 
-func cutShort(err error) error {
+func mapTruncationError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errors.New("it is truncated")
 	}

@@ -19,7 +19,7 @@ const table = "records"
 // record is the row type of the tests. It reuses IndexRow, the only encoded type of this package.
 type record = store.IndexRow
 
-var errRefused = errors.New("refused")
+var errRejected = errors.New("refused")
 
 // recordModule returns a module whose commands put a row, put a row and then fail, fail immediately, and remove a
 // row.
@@ -41,9 +41,9 @@ func recordModule(triggers ...store.Trigger) store.Module {
 				if err := put(tx, b); err != nil {
 					return nil, err
 				}
-				return nil, errRefused
+				return nil, errRejected
 			}},
-			{Type: 3, Name: "refuse", Apply: func(*store.WriteTxn, []byte) (any, error) { return nil, errRefused }},
+			{Type: 3, Name: "refuse", Apply: func(*store.WriteTxn, []byte) (any, error) { return nil, errRejected }},
 			{Type: 4, Name: "remove", Apply: func(tx *store.WriteTxn, b []byte) (any, error) {
 				row, err := tx.First(table, store.IndexID, string(b))
 				if err != nil || row == nil {
@@ -56,7 +56,7 @@ func recordModule(triggers ...store.Trigger) store.Module {
 	}
 }
 
-func names(t *testing.T, db *store.DB) string {
+func recordNames(t *testing.T, db *store.DB) string {
 	t.Helper()
 	tx, _ := db.Read()
 	it, err := tx.Get(table, store.IndexID)
@@ -70,7 +70,7 @@ func names(t *testing.T, db *store.DB) string {
 	return out
 }
 
-func TestRefusedCommandChangesNothing(t *testing.T) {
+func TestRejectedCommandChangesNothing(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		types []uint8
@@ -92,14 +92,14 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 			}
 			results := db.Apply(log)
 			for i, typ := range c.types {
-				if refused := typ != 1; refused != (results[i].Err != nil) {
+				if rejected := typ != 1; rejected != (results[i].Err != nil) {
 					t.Errorf("entry %d of type %d gave %+v", i, typ, results[i])
 				}
 				if typ == 99 && !failure.Is(results[i].Err, failure.Unsupported) {
 					t.Errorf("unknown type gave %v", results[i].Err)
 				}
 			}
-			if got := names(t, db); got != c.want {
+			if got := recordNames(t, db); got != c.want {
 				t.Errorf("rows %q, want %q", got, c.want)
 			}
 			tx, _ := db.Read()
@@ -137,7 +137,7 @@ func TestTriggersRunInTheSameTransaction(t *testing.T) {
 		if err := apply(db, 9, 4, "a"); err != nil {
 			t.Fatal(err)
 		}
-		if got := names(t, db); got != "e" {
+		if got := recordNames(t, db); got != "e" {
 			t.Errorf("left %q, want %q", got, "e")
 		}
 	})
@@ -151,13 +151,13 @@ func TestTriggersRunInTheSameTransaction(t *testing.T) {
 		if err := apply(db, 30, 4, "a"); err == nil {
 			t.Error("no error")
 		}
-		if got := len(names(t, db)); got != 20 {
+		if got := len(recordNames(t, db)); got != 20 {
 			t.Errorf("%d rows left, want all 20", got)
 		}
 	})
 }
 
-func TestOpenRefusesContradictions(t *testing.T) {
+func TestOpenRejectsConflictingModules(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		modules []store.Module
@@ -174,7 +174,7 @@ func TestOpenRefusesContradictions(t *testing.T) {
 	}
 }
 
-func TestLoadRefusesDamagedSnapshots(t *testing.T) {
+func TestLoadRejectsCorruptSnapshots(t *testing.T) {
 	db := storetest.Open(t, recordModule())
 	db.Apply([]store.Entry{{Index: 5, Type: 1, Body: []byte("a")}, {Index: 6, Type: 1, Body: []byte("b")}})
 	good := storetest.Dump(t, db)
@@ -196,7 +196,7 @@ func TestLoadRefusesDamagedSnapshots(t *testing.T) {
 	if err := other.Load(bytes.NewReader(good)); err == nil {
 		t.Error("unknown table: no error")
 	}
-	if got := names(t, into); got != "z" {
+	if got := recordNames(t, into); got != "z" {
 		t.Errorf("a refused snapshot changed the state to %q", got)
 	}
 	_, abandoned := into.Read()
@@ -208,7 +208,7 @@ func TestLoadRefusesDamagedSnapshots(t *testing.T) {
 	default:
 		t.Error("the channel of the old state was not closed")
 	}
-	if got := names(t, into); got != "ab" {
+	if got := recordNames(t, into); got != "ab" {
 		t.Errorf("loaded %q, want %q", got, "ab")
 	}
 }
@@ -234,7 +234,7 @@ func TestEmptyKeyFindsNothing(t *testing.T) {
 	if row, err := tx.First(table, store.IndexID, ""); row != nil || err != nil {
 		t.Errorf("%v, %v", row, err)
 	}
-	if names(t, db) != "a" {
+	if recordNames(t, db) != "a" {
 		t.Error("the row is missing")
 	}
 }

@@ -31,9 +31,9 @@ const (
 // Module returns the commands. They use the tables of packages catalog, kv and session.
 func Module() store.Module {
 	return store.Module{Name: "txn", Commands: []store.Command{
-		store.NewCommand(TypeApply, "txn.apply", apply).Since(2),
-		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScoped).Since(5),
-		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrict).Since(6),
+		store.NewCommand(TypeApply, "txn.apply", apply).WithFormat(2),
+		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScoped).WithFormat(5),
+		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrict).WithFormat(6),
 	}}
 }
 

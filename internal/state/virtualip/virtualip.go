@@ -50,12 +50,12 @@ func Module() store.Module {
 			New: func() codec.Message { return new(Row) },
 		}},
 		Commands: []store.Command{
-			store.NewCommand(TypeAssign, "virtualip.assign", applyAssignment).Since(3),
-			store.NewCommand(TypeReplace, "virtualip.replace", applyReplacement).Since(3),
+			store.NewCommand(TypeAssign, "virtualip.assign", applyAssignment).WithFormat(3),
+			store.NewCommand(TypeReplace, "virtualip.replace", applyReplacement).WithFormat(3),
 		},
 		// Clients may still know an address that was assigned after the backup, so no other service may get it.
 		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error {
-			from.KeepHigherCount(tx, assigned)
+			from.KeepHigherCounter(tx, assigned)
 			return nil
 		},
 	}
@@ -110,7 +110,7 @@ func assign(tx *store.WriteTxn, service string) (*Row, error) {
 	if err != nil || row != nil {
 		return row, err
 	}
-	number := tx.Count(assigned, 1)
+	number := tx.AddToCounter(assigned, 1)
 	if number > maxNumber {
 		return nil, failure.New(failure.Invalid, "all virtual addresses are assigned")
 	}

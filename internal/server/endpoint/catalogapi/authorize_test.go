@@ -200,7 +200,7 @@ func TestWritesWorkWithOlderServers(t *testing.T) {
 	t.Parallel()
 	a, db := tenants(t, tenant)
 	a.Applier = interceptor{a.Applier, func(typ uint8) error {
-		if format, _ := db.Format(typ); format > 4 {
+		if format, _ := db.CommandFormat(typ); format > 4 {
 			return failure.New(failure.Unsupported, "upgrade the servers")
 		}
 		return nil

@@ -145,7 +145,7 @@ func (x *expiring) done(keys []kv.Expired) {
 // expire is the leader's duty to delete keys that have expired.
 func (a *api) expire(ctx context.Context) error {
 	x := &expiring{wake: make(chan struct{}, 1)}
-	tx, stop := a.DB.Follow(x.commit)
+	tx, stop := a.DB.Subscribe(x.commit)
 	defer stop()
 	if err := x.read(ctx, tx); err != nil {
 		return nil //nolint:nilerr // ctx has ended

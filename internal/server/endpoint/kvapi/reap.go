@@ -25,7 +25,7 @@ func (a *api) reap(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		tx, _ := a.DB.Read()
-		notes = append(notes, store.Newest(tx))
+		notes = append(notes, store.LatestIndex(tx))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

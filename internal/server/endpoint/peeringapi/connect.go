@@ -313,7 +313,7 @@ func (a *api) admit(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello)
 		}
 	}
 	switch {
-	case p == nil && (table.Index == 0 || store.Restored(tx) > 0):
+	case p == nil && (table.Index == 0 || store.RestoreIndex(tx) > 0):
 		return nil, errUnknownPeering
 	case p == nil || p.State == peering.Deleting || p.State == peering.Terminated:
 		return nil, &peerlink.RefusedError{Reason: "the peering was deleted", Ended: true}

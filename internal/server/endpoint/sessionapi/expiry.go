@@ -41,7 +41,7 @@ type expiry struct {
 func (e *expiry) begin(db *store.DB) (stop func(), err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	tx, unfollow := db.Follow(e.commit)
+	tx, unfollow := db.Subscribe(e.commit)
 	e.ending, e.wake = map[string]bool{}, make(chan struct{}, 1)
 	now := time.Now()
 	if failpoint.On(failpoint.InheritedDeadline) {

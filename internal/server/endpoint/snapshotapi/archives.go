@@ -123,7 +123,7 @@ func (a *api) mayAll(ctx context.Context, r *httpapi.Request) error {
 func (a *api) state(ctx context.Context, o query.Options) (state *store.Txn, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		state = tx
-		return query.Result{Index: store.Newest(tx)}, nil
+		return query.Result{Index: store.LatestIndex(tx)}, nil
 	})
 	return state, meta, err
 }

@@ -197,7 +197,7 @@ const discardEvery = time.Minute
 // discard is the leader's duty to release the memory of a restore that has failed, here or at an earlier leader.
 func (a *api) discard(ctx context.Context) error {
 	for {
-		if a.DB.Restoring() != "" && a.begin() == nil {
+		if a.DB.PendingRestoreID() != "" && a.begin() == nil {
 			err := a.stage(ctx, &store.Stage{})
 			a.end()
 			if err != nil && !failure.Is(err, failure.Unsupported) { // it is repeated after the upgrade

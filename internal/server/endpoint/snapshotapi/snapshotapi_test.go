@@ -153,7 +153,7 @@ func TestSaveAndRestore(t *testing.T) {
 		t.Fatalf("restore: %d %s", status, answer)
 	}
 	tx, _ := s.db.Read()
-	restored := store.Restored(tx)
+	restored := store.RestoreIndex(tx)
 	if restored < 1_000_000_000 {
 		t.Errorf("restored at index %d, want a jump of at least 1,000,000,000", restored)
 	}
@@ -278,8 +278,8 @@ func TestInterruptedRestore(t *testing.T) {
 	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 500 || !strings.Contains(answer, "nothing was changed") {
 		t.Errorf("%d %s", status, answer)
 	}
-	if _, answer, _ := s.do("GET", "kv/a?raw", nil); answer != "2" || s.db.Restoring() != "" {
-		t.Errorf("value %q, restoring %q", answer, s.db.Restoring())
+	if _, answer, _ := s.do("GET", "kv/a?raw", nil); answer != "2" || s.db.PendingRestoreID() != "" {
+		t.Errorf("value %q, restoring %q", answer, s.db.PendingRestoreID())
 	}
 	s.refuse = nil
 	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 200 {
