@@ -55,7 +55,7 @@ func (a *Agent) newAccess(rt *config.Runtime) (*access, error) {
 		Allow:           rt.AllowsRequests(),
 		ReplicateTokens: rt.ACL.EnableTokenReplication,
 		Tokens:          tokens,
-		API:             client.New(a.guard.Check(a.clientAPI())),
+		API:             client.New(a.guard.CheckingTransport(a.clientAPI())),
 		TTL:             rt.ACL.TokenTTL,
 		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, auth.DownExtend),
 		Invalidate:      func(changed func(string) bool) { a.views.Forget(changed) },

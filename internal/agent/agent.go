@@ -187,7 +187,7 @@ func New(cfg Config) (_ *Agent, err error) {
 	})
 	a.leading.snapshots = backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, Scratch: rt.DataDir, Logger: a.log})
 	a.leading.snapshots.Set(snapshotSettings(rt))
-	a.leading.mirrors = mirror.NewMirrors(a.guard.Replicate(a.ownAPI()), a.log)
+	a.leading.mirrors = mirror.NewMirrors(a.guard.PinningTransport(a.ownAPI()), a.log)
 	a.leading.mirrors.Set(mirrorSpecs(rt))
 	entries, err := definitions.Entries(rt.Config)
 	if err != nil {

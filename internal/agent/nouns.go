@@ -55,7 +55,7 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 		}
 	}
 	far := wide{datacenter: rt.Datacenter, pool: a.wan}
-	mesh := meshapi.Joins{Deps: d}
+	mesh := meshapi.CatalogMesh{Deps: d}
 	entries := configentryapi.NewWriter(d)
 	return nouns{
 		catalogapi.New(d, catalogapi.Config{
@@ -84,11 +84,11 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 			Schedule: a.leading.snapshots,
 		}),
 		mirrorapi.New(d, a.leading.mirrors),
-		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), AsksPrimary: a.access.AsksPrimary}),
+		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), ResolvesInPrimary: a.access.AsksPrimary}),
 		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: far.names, Ask: a.runQueryIn, Imported: peering.Lookup}),
 		caapi.New(d, caapi.Config{
 			Disabled: !rt.Connect.Enabled, Initial: authoritySettings(rt),
-			API: client.New(a.guard.Replicate(a.clientAPI())), Token: func() string { return a.access.tokens.ReplicationToken() },
+			API: client.New(a.guard.PinningTransport(a.clientAPI())), Token: func() string { return a.access.tokens.ReplicationToken() },
 		}),
 		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leading.entries, Writer: entries}),
 		intentionapi.New(d, intentionapi.Config{

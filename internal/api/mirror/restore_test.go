@@ -34,7 +34,7 @@ func (p *pair) newMirror() *mirror.Mirror {
 	log := slog.New(slog.DiscardHandler)
 	state := func() (*store.DB, endpoint.Applier) { return p.here.db, p.here }
 	guard := lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: "here", State: state, Logger: log})
-	return mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(guard.Replicate(p)), false, log)
+	return mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(guard.PinningTransport(p)), false, log)
 }
 
 // wantSoon checks the keys of the target after two seconds.

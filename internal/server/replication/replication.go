@@ -45,7 +45,7 @@ type Replication struct {
 
 // New returns a Replication.
 func New(cfg Config) *Replication {
-	return &Replication{cfg, client.New(cfg.Guard.Replicate(inprocess.Transport(cfg.Do)))}
+	return &Replication{cfg, client.New(cfg.Guard.PinningTransport(inprocess.Transport(cfg.Do)))}
 }
 
 // Paths of the internal routes.

@@ -146,7 +146,7 @@ func (d *datacenter) assemble() {
 	reader := query.New(query.Config{DB: d.db, Freshness: d})
 	resolver, err := auth.NewResolver(auth.Config{
 		Enabled: true, Datacenter: name, Primary: "dc1", ReplicateTokens: !d.noTokens,
-		API: client.New(d.guard.Check(inprocess.Transport(do))), TTL: 30 * time.Second, DownPolicy: auth.DownExtend,
+		API: client.New(d.guard.CheckingTransport(inprocess.Transport(do))), TTL: 30 * time.Second, DownPolicy: auth.DownExtend,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func (d *datacenter) assemble() {
 		configentryapi.New(deps, configentryapi.Config{Writer: configentryapi.NewWriter(deps), Bootstrap: new(watchable.Value[[]entry.Entry])}),
 	}
 	leader := func(context.Context, *httpapi.Request) (*httpapi.Response, error) { return nil, nil }
-	routes := lineageapi.New(deps, lineageapi.Config{Guard: d.guard, API: inprocess.Transport(do), AsksPrimary: resolver.AsksPrimary}).Routes
+	routes := lineageapi.New(deps, lineageapi.Config{Guard: d.guard, API: inprocess.Transport(do), ResolvesInPrimary: resolver.AsksPrimary}).Routes
 	routes = append(routes, httpapi.Route{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: leader})
 	var shared []endpoint.Shared
 	for _, e := range d.edges {

@@ -121,7 +121,7 @@ func (o *mirrorOptions) run(ctx context.Context, spec kvmirror.Spec) error {
 		return err
 	}
 	log := slog.New(slog.DiscardHandler)
-	client := client.New(lineageapi.NewGuard(lineageapi.GuardConfig{Logger: log}).Replicate(cli.Transport{Conn: o.conn}))
+	client := client.New(lineageapi.NewGuard(lineageapi.GuardConfig{Logger: log}).PinningTransport(cli.Transport{Conn: o.conn}))
 	plan := kvmirror.New(spec, client, true, log)
 	if err := plan.Sync(ctx); err != nil {
 		return failed(spec, err)

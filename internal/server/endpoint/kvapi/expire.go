@@ -14,15 +14,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// The range of the parameter ttl.
+// minTTL and maxTTL bound the ttl parameter.
 const (
 	minTTL = 100 * time.Millisecond
 	maxTTL = 10 * 365 * 24 * time.Hour
 )
 
-// expires returns the time at which a written key expires: now and the parameter ttl, rounded up, because a key
-// must not end early; or 0 without the parameter.
-func expires(r *httpapi.Request) (int64, error) {
+// parseExpiry returns the time at which a written key expires: now plus the ttl parameter, rounded up so that the key
+// never expires early. It returns 0 without the parameter.
+func parseExpiry(r *httpapi.Request) (int64, error) {
 	if !r.Has("ttl") {
 		return 0, nil
 	}
@@ -38,15 +38,15 @@ func expires(r *httpapi.Request) (int64, error) {
 }
 
 const (
-	// expireAgain is the pause before a deletion is written again after a failure.
-	expireAgain = 500 * time.Millisecond
-	// expireCheck is the longest sleep while there are keys that expire. Timers do not notice that the clock
-	// was set, or that the machine was suspended.
-	expireCheck = time.Second
+	// expiryRetryDelay is the delay before a failed deletion is retried.
+	expiryRetryDelay = 500 * time.Millisecond
+	// expiryCheckInterval is the longest sleep while any key has a TTL. Timers do not notice that the clock was set or
+	// that the host was suspended.
+	expiryCheckInterval = time.Second
 )
 
-// expiring contains the keys that expire, on the leader.
-type expiring struct {
+// expiryQueue is the leader's queue of keys with a TTL.
+type expiryQueue struct {
 	mu   sync.Mutex
 	keys deadline.Queue[string, uint64] // with their ModifyIndex
 	// stale is true if a restore has replaced the state, until all keys are read again.
@@ -54,8 +54,8 @@ type expiring struct {
 	wake  chan struct{}
 }
 
-// commit follows the state. It runs on the goroutine that applies the log.
-func (x *expiring) commit(c store.Commit) {
+// onCommit updates the queue from a commit. It runs on the goroutine that applies the log.
+func (x *expiryQueue) onCommit(c store.Commit) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	changed := c.Restored
@@ -68,7 +68,7 @@ func (x *expiring) commit(c store.Commit) {
 			continue
 		}
 		if e, _ := change.After.(*kv.Entry); e != nil && e.Expires != 0 {
-			x.set(e)
+			x.setDeadlineLocked(e)
 			changed = true
 		} else if e, _ := change.Before.(*kv.Entry); e != nil && e.Expires != 0 {
 			x.keys.Remove(e.Key)
@@ -82,12 +82,14 @@ func (x *expiring) commit(c store.Commit) {
 	}
 }
 
-// set sets the deadline of a key. mu must be held.
-func (x *expiring) set(e *kv.Entry) { x.keys.Set(e.Key, time.UnixMilli(e.Expires), e.ModifyIndex) }
+// setDeadlineLocked sets the deadline of a key. mu must be held.
+func (x *expiryQueue) setDeadlineLocked(e *kv.Entry) {
+	x.keys.Set(e.Key, time.UnixMilli(e.Expires), e.ModifyIndex)
+}
 
-// read reads all keys that expire. It may take long, and must not delay commits. Keys that have changed or
-// were deleted meanwhile may stay in the queue; their deletion has no effect then.
-func (x *expiring) read(ctx context.Context, tx *store.Txn) error {
+// loadKeys adds all keys with a TTL to the queue. It can be slow and must not delay commits. Keys that were changed or
+// deleted in the meantime may stay in the queue; deleting them is then a no-op.
+func (x *expiryQueue) loadKeys(ctx context.Context, tx *store.Txn) error {
 	all, err := kv.Expiring(ctx, tx)
 	if err != nil {
 		return err
@@ -96,14 +98,14 @@ func (x *expiring) read(ctx context.Context, tx *store.Txn) error {
 	defer x.mu.Unlock()
 	for _, e := range all {
 		if _, newer := x.keys.Get(e.Key); !newer {
-			x.set(e)
+			x.setDeadlineLocked(e)
 		}
 	}
 	return nil
 }
 
-// replaced reports, once, whether a restore has replaced the state.
-func (x *expiring) replaced() bool {
+// takeStaleFlag reports whether a restore has replaced the state, and clears the flag.
+func (x *expiryQueue) takeStaleFlag() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	was := x.stale
@@ -111,8 +113,8 @@ func (x *expiring) replaced() bool {
 	return was
 }
 
-// due returns keys whose time has come, as many as fit into one log entry, and the time until the next one.
-func (x *expiring) due(now time.Time) (keys []kv.Expired, next time.Duration) {
+// nextExpiredBatch returns as many expired keys as fit into one log entry, and the time until the next expiry.
+func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.Expired, next time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for bytes := 0; !batch.LogEntry().Reached(len(keys), bytes); {
@@ -120,19 +122,19 @@ func (x *expiring) due(now time.Time) (keys []kv.Expired, next time.Duration) {
 		if !ok {
 			break
 		}
-		x.keys.Set(key, now.Add(expireAgain), index) // in case that writing fails
+		x.keys.Set(key, now.Add(expiryRetryDelay), index) // retry if the write fails
 		keys = append(keys, kv.Expired{Key: key, Index: index})
 		bytes += len(key)
 	}
 	next = time.Hour
 	if at, ok := x.keys.Next(); ok {
-		next = min(expireCheck, at.Sub(now))
+		next = min(expiryCheckInterval, at.Sub(now))
 	}
 	return keys, next
 }
 
-// done removes keys that were deleted, also those that were deleted before they were added.
-func (x *expiring) done(keys []kv.Expired) {
+// removeDeleted removes deleted keys from the queue, including those that were deleted before they were added.
+func (x *expiryQueue) removeDeleted(keys []kv.Expired) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, k := range keys {
@@ -142,12 +144,12 @@ func (x *expiring) done(keys []kv.Expired) {
 	}
 }
 
-// expire is the leader's duty to delete keys that have expired.
-func (a *api) expire(ctx context.Context) error {
-	x := &expiring{wake: make(chan struct{}, 1)}
-	tx, stop := a.DB.Subscribe(x.commit)
+// runKeyExpiry is the leader task that deletes expired keys.
+func (a *api) runKeyExpiry(ctx context.Context) error {
+	x := &expiryQueue{wake: make(chan struct{}, 1)}
+	tx, stop := a.DB.Subscribe(x.onCommit)
 	defer stop()
-	if err := x.read(ctx, tx); err != nil {
+	if err := x.loadKeys(ctx, tx); err != nil {
 		return nil //nolint:nilerr // ctx has ended
 	}
 	timer := time.NewTimer(0)
@@ -159,19 +161,19 @@ func (a *api) expire(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if x.replaced() {
+		if x.takeStaleFlag() {
 			tx, _ := a.DB.Read()
-			if err := x.read(ctx, tx); err != nil {
+			if err := x.loadKeys(ctx, tx); err != nil {
 				return nil //nolint:nilerr // ctx has ended
 			}
 		}
 		now := time.Now()
-		keys, next := x.due(now)
+		keys, next := x.nextExpiredBatch(now)
 		if len(keys) > 0 {
 			deleted, err := a.Applier.Apply(ctx, kv.TypeExpiry, &kv.Expiry{Now: now.UnixMilli(), Keys: keys})
 			switch {
 			case err == nil:
-				x.done(keys)
+				x.removeDeleted(keys)
 				a.CountExpired(deleted.(int))
 			case ctx.Err() == nil && !failure.Is(err, failure.NoLeader):
 				a.Logger.Warn("expired keys could not be deleted; trying again", "count", len(keys), logging.KeyError, err)

@@ -22,20 +22,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// locked is a single that several goroutines may use.
-type locked struct {
-	*single
+// lockedNode is a singleNode that is safe for concurrent use.
+type lockedNode struct {
+	*singleNode
 	mu sync.Mutex
 }
 
-func (l *locked) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
+func (l *lockedNode) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.single.Apply(ctx, typ, body)
+	return l.singleNode.Apply(ctx, typ, body)
 }
 
-// written returns the number of log entries.
-func (l *locked) written() int {
+// writeCount returns the number of log entries.
+func (l *lockedNode) writeCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.writes
@@ -43,8 +43,8 @@ func (l *locked) written() int {
 
 func TestKeysExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := serve(t, authz.Open{})
-		l := &locked{single: s}
+		s, _ := newTestServer(t, authz.Open{})
+		l := &lockedNode{singleNode: s}
 		var counted atomic.Int64
 		e := kvapi.New(endpoint.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: l, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler)},
 			kvapi.Config{MaxValueBytes: 32, CountExpired: func(n int) { counted.Add(int64(n)) }})
@@ -93,7 +93,7 @@ func TestKeysExpire(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		keys(`["b","changed","forever","longer"]`)
 
-		// Another leader continues where the last one has ended.
+		// A new leader continues where the previous one stopped.
 		stop()
 		time.Sleep(9 * time.Second)
 		keys(`["b","changed","forever","longer"]`)
@@ -104,18 +104,18 @@ func TestKeysExpire(t *testing.T) {
 		for i := range 3000 {
 			put(fmt.Sprint("many/", i, "?ttl=1s"))
 		}
-		before := l.written()
+		before := l.writeCount()
 		time.Sleep(time.Second)
 		keys(`["changed","forever"]`)
-		if n := l.written() - before; n > 4 {
+		if n := l.writeCount() - before; n > 4 {
 			t.Errorf("%d log entries", n)
 		}
 		if n := counted.Load(); n != 3003 {
 			t.Errorf("%d keys were counted, want 3003", n)
 		}
 
-		// A restore of a backup changes when keys end. One was deleted since, one has got another time, one
-		// none, and one has expired already.
+		// Restoring a backup changes when keys expire. Since the backup, one key was deleted, one got a different TTL,
+		// one lost its TTL, and one has expired.
 		put("deleted?ttl=10s")
 		put("later?ttl=10s")
 		put("kept?ttl=10s")

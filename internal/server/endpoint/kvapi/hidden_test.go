@@ -12,7 +12,7 @@ import (
 
 func TestListDoesNotRevealHiddenKeys(t *testing.T) {
 	t.Parallel()
-	s, mux := serve(t, &rulestest.Policy{Rules: `key_prefix "mine/" { policy = "read" }`})
+	s, mux := newTestServer(t, &rulestest.Policy{Rules: `key_prefix "mine/" { policy = "read" }`})
 	for _, key := range []string{"secret", "mine/a"} {
 		if _, err := s.Apply(t.Context(), kv.TypeChange, &kv.Change{Op: kv.Set, Key: key}); err != nil {
 			t.Fatal(err)

@@ -23,7 +23,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func TestRoutesOfHistory(t *testing.T) {
+func TestHistoryRoutes(t *testing.T) {
 	// State before each case, with two earlier versions of each key: a=1 at 12, a=2 (flags 7) at 13, a deleted
 	// at 14, a=3 at 15, old=x at 16, old deleted at 17.
 	const a2, a3 = `{"ModifyIndex":13,"Time":"2026-01-02T03:04:05Z","Flags":7,"Value":"Mg=="}`, `{"ModifyIndex":15,"Flags":0,"Value":"Mw=="}`
@@ -51,12 +51,12 @@ func TestRoutesOfHistory(t *testing.T) {
 		{"a?at=", 500, `strconv.ParseUint: parsing "": invalid syntax`},
 		{"?at=5", 400, "Missing key name"},
 		{"secret?at=5", 403, "Permission denied"},
-		// Clients that do not know of earlier versions see none.
+		// Clients that do not know about history see none.
 		{"a", 200, `[{"LockIndex":0,"Key":"a","Flags":0,"Value":"Mw==","CreateIndex":15,"ModifyIndex":15}]`},
 		{"old", 404, ""},
 		{"?keys", 200, `["a"]`},
 	} {
-		s, h := serve(t, deny{})
+		s, h := newTestServer(t, denySecret{})
 		storetest.Apply(t, s.db, 11, kv.TypeKeep, &kv.Keep{Versions: 2, Bytes: 10_000})
 		for i, change := range []kv.Change{
 			{Op: kv.Set, Key: "a", Value: []byte("1")},
@@ -81,7 +81,7 @@ func TestRoutesOfHistory(t *testing.T) {
 // TestVersionsSurviveSnapshots writes a key eleven times, restores the state from a snapshot after each write,
 // and reads all versions that are kept.
 func TestVersionsSurviveSnapshots(t *testing.T) {
-	s, h := serve(t, authz.Open{})
+	s, h := newTestServer(t, authz.Open{})
 	storetest.Apply(t, s.db, 1, kv.TypeKeep, &kv.Keep{Versions: 10, Bytes: 1 << 20})
 	for n := range uint64(15) {
 		storetest.Apply(t, s.db, n+2, kv.TypeChange, &kv.Change{Op: kv.Set, Key: "a", Value: fmt.Append(nil, "value ", n), Flags: n})
@@ -98,10 +98,10 @@ func TestVersionsSurviveSnapshots(t *testing.T) {
 	}
 }
 
-// TestARestoreKeepsTheSetting restores a backup of a cluster that kept no versions.
-func TestARestoreKeepsTheSetting(t *testing.T) {
+// TestRestoreKeepsHistoryLimits restores a backup of a cluster that kept no history.
+func TestRestoreKeepsHistoryLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := serve(t, authz.Open{})
+		s, _ := newTestServer(t, authz.Open{})
 		backup := storetest.Dump(t, s.db)
 		want := kv.Keep{Versions: 3, Bytes: 1000}
 		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: want})
@@ -138,14 +138,15 @@ func (o *olderServers) Apply(ctx context.Context, typ uint8, body codec.Message)
 	return o.Applier.Apply(ctx, typ, body)
 }
 
-// TestLimitOfOneKeyWaitsForOlderServers matters because they would ignore the limit, and keep other versions than the leader.
-func TestLimitOfOneKeyWaitsForOlderServers(t *testing.T) {
+// TestPerKeyLimitWaitsForOlderServers matters because older servers would ignore the limit and keep different versions
+// than the leader.
+func TestPerKeyLimitWaitsForOlderServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := serve(t, authz.Open{})
+		s, _ := newTestServer(t, authz.Open{})
 		servers := &olderServers{Applier: s}
 		bounded := kv.Keep{Versions: 3, Bytes: 1000, KeyBytes: 500}
 		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: servers, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: bounded})
-		go func() { _ = e.Duties[2].Run(t.Context()) }() // ends with the test
+		go func() { _ = e.Duties[2].Run(t.Context()) }() // exits with the test
 		for _, want := range []kv.Keep{{Versions: 3, Bytes: 1000}, bounded} {
 			time.Sleep(time.Minute)
 			tx, _ := s.db.Read()
@@ -157,9 +158,9 @@ func TestLimitOfOneKeyWaitsForOlderServers(t *testing.T) {
 	})
 }
 
-// TestPagesHideKeys reads pages with a token that may not read all keys.
+// TestPagesHideKeys reads pages with a token that is not allowed to read all keys.
 func TestPagesHideKeys(t *testing.T) {
-	s, h := serve(t, deny{})
+	s, h := newTestServer(t, denySecret{})
 	for _, key := range []string{"a", "secret/1", "secret/2", "secret/3", "z"} {
 		if _, err := s.Apply(t.Context(), kv.TypeChange, &kv.Change{Op: kv.Set, Key: key}); err != nil {
 			t.Fatal(err)
@@ -183,9 +184,9 @@ func TestPagesHideKeys(t *testing.T) {
 	}
 }
 
-// TestPagesOfLargeValues reads values of 1 MiB. A page ends before it needs much memory.
+// TestPagesOfLargeValues reads values of 1 MiB. A page is cut off before it needs much memory.
 func TestPagesOfLargeValues(t *testing.T) {
-	s, h := serve(t, authz.Open{})
+	s, h := newTestServer(t, authz.Open{})
 	for i := range 12 {
 		if _, err := s.Apply(t.Context(), kv.TypeChange, &kv.Change{Op: kv.Set, Key: fmt.Sprint("k", i+10), Value: make([]byte, 1<<20)}); err != nil {
 			t.Fatal(err)

@@ -13,15 +13,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// invitations is the prefix of the keys with the encrypted files of machines that `ctl init -add` has invited. The name of the
-// machine, a dot and a UUID follow.
-const invitations = "ctl/invitations/"
+// invitationPrefix is the prefix of the keys that hold the encrypted files for hosts invited by `ctl init -add`. It is
+// followed by the host name, a dot and a UUID.
+const invitationPrefix = "ctl/invitations/"
 
-// acceptInvitation returns the value of an invitation's key, and empties the key until it expires. Only one request gets the
-// value: if another client has used the invitation, the machine cannot join, and the operator notices. The request needs no
-// token, because only the invitation contains the UUID.
-func (a *api) acceptInvitation(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	key := invitations + r.PathValue("id")
+// handleAcceptInvitation returns the value of an invitation's key, and empties the key until it expires. Only one
+// request gets the value: if another client has used the invitation, the host cannot join, and the operator notices.
+// The request needs no token, because only the invitation contains the UUID.
+func (a *api) handleAcceptInvitation(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	key := invitationPrefix + r.PathValue("id")
 	var e *kv.Entry
 	if _, id, _ := strings.Cut(key, "."); uuid.Validate(id) == nil { // other keys have names that can be guessed
 		_, err := a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
@@ -34,7 +34,7 @@ func (a *api) acceptInvitation(ctx context.Context, r *httpapi.Request) (*httpap
 	}
 	if e != nil && len(e.Value) > 0 {
 		// Not DeleteCAS, which also succeeds if another client has deleted the key.
-		first, err := a.change(ctx, &kv.Change{Op: kv.SetCAS, Key: key, Index: e.ModifyIndex, Expires: e.Expires})
+		first, err := a.applyChange(ctx, &kv.Change{Op: kv.SetCAS, Key: key, Index: e.ModifyIndex, Expires: e.Expires})
 		if err != nil {
 			return nil, err
 		}

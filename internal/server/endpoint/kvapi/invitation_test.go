@@ -16,14 +16,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// overtaken applies each command after another client has made the same one.
-type overtaken struct{ *single }
+// racingApplier applies each command right after another client has applied the same one.
+type racingApplier struct{ *singleNode }
 
-func (o overtaken) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
-	if _, err := o.single.Apply(ctx, typ, body); err != nil {
+func (o racingApplier) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
+	if _, err := o.singleNode.Apply(ctx, typ, body); err != nil {
 		return nil, err
 	}
-	return o.single.Apply(ctx, typ, body)
+	return o.singleNode.Apply(ctx, typ, body)
 }
 
 func TestInvitationIsAcceptedOnce(t *testing.T) {
@@ -44,16 +44,16 @@ func TestInvitationIsAcceptedOnce(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := &single{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
+			s := &singleNode{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
 			for _, key := range []string{"web." + id, "web.notes"} {
 				if _, err := s.Apply(t.Context(), kv.TypeChange, &kv.Change{Op: kv.Set, Key: "ctl/invitations/" + key, Value: []byte("files")}); err != nil {
 					t.Fatal(err)
 				}
 			}
 			// The requests have no token, and nothing is allowed without one.
-			deps := endpoint.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: deny{}}
+			deps := endpoint.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: denySecret{}}
 			if c.overtaken {
-				deps.Applier = overtaken{s}
+				deps.Applier = racingApplier{s}
 			}
 			mux, err := httpapi.NewMux(httpapi.Config{Routes: kvapi.New(deps, kvapi.Config{}).Routes, Dispatcher: s})
 			if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
-// Entries encode themselves, as package appendjson explains. The output equals that of encoding/json;
-// a fuzz test compares them.
+// Entries are encoded by hand, for the reasons given in package jsonutil. The output equals that of encoding/json; a
+// fuzz test compares them.
 
 // appendEntries appends entries as a JSON array; nil is [].
 func appendEntries(dst []byte, entries []*kv.Entry) []byte {
@@ -24,24 +24,24 @@ func appendEntries(dst []byte, entries []*kv.Entry) []byte {
 	return append(dst, ']')
 }
 
-// entriesSize estimates the length of appendEntries' output. The estimate is not too low unless
+// estimateEntriesSize estimates the length of appendEntries' output. The estimate is not too low unless
 // keys need escapes.
-func entriesSize(entries []*kv.Entry) int {
+func estimateEntriesSize(entries []*kv.Entry) int {
 	size := 2
 	for _, e := range entries {
-		size += 1 + entrySize(e)
+		size += 1 + estimateEntrySize(e)
 	}
 	return size
 }
 
-func entrySize(e *kv.Entry) int {
+func estimateEntrySize(e *kv.Entry) int {
 	const members = len(`{"LockIndex":,"Key":"","Flags":,"Value":null,"Session":"","CreateIndex":,"ModifyIndex":}`)
 	return members + len(e.Key) + base64.StdEncoding.EncodedLen(len(e.Value)) + len(e.Session) +
-		len(`"Expires":1234567890123,`) + digits(e.LockIndex) + digits(e.Flags) + digits(e.CreateIndex) + digits(e.ModifyIndex)
+		len(`"Expires":1234567890123,`) + estimateDigits(e.LockIndex) + estimateDigits(e.Flags) + estimateDigits(e.CreateIndex) + estimateDigits(e.ModifyIndex)
 }
 
-// digits returns the number of decimal digits of n, or one more.
-func digits(n uint64) int { return bits.Len64(n)*1233>>12 + 1 }
+// estimateDigits returns the number of decimal digits of n, or one more.
+func estimateDigits(n uint64) int { return bits.Len64(n)*1233>>12 + 1 }
 
 func appendEntry(dst []byte, e *kv.Entry) []byte {
 	dst = append(dst, `{"LockIndex":`...)
@@ -73,8 +73,8 @@ func appendEntry(dst []byte, e *kv.Entry) []byte {
 	return append(dst, '}')
 }
 
-// stringsSize is entriesSize for a list of strings.
-func stringsSize(list []string) int {
+// estimateStringsSize is estimateEntriesSize for a list of strings.
+func estimateStringsSize(list []string) int {
 	size := 2
 	for _, s := range list {
 		size += len(`"",`) + len(s)

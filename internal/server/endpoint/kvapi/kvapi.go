@@ -1,9 +1,8 @@
-// Package kvapi is the edge of the key/value store: its HTTP routes and the leader's duty to delete
-// old tombstones.
+// Package kvapi serves /v1/kv and runs the leader task that reaps tombstones.
 //
-// It parses requests, checks permissions, and converts requests to commands; the rules of keys are
-// in package kv. Statuses, texts and fields of responses are those of the public API, including
-// unusual ones: an invalid number is a 500, a missing key an empty 404.
+// It parses requests, checks permissions, and converts requests to commands; the state, tables and commands are in
+// package kv. Response statuses, texts and fields match the public API, including its quirks: an invalid number is a
+// 500, a missing key an empty 404.
 //
 // Source: the public documentation of the KV store's HTTP API.
 package kvapi
@@ -29,13 +28,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
-// Config contains the settings of the edge.
+// Config configures the endpoint.
 type Config struct {
 	// MaxValueBytes is the maximum size of a value.
 	MaxValueBytes int64
-	// ListPolicy requires the right to list a prefix for lists of the keys below it.
+	// ListPolicy requires list permission on a prefix to list the keys below it.
 	ListPolicy bool
-	// Keep is how many earlier versions of keys are kept.
+	// Keep limits the history that is kept for keys.
 	Keep kv.Keep
 	// CountExpired is called with the number of keys that have expired and were deleted.
 	CountExpired func(n int)
@@ -44,50 +43,50 @@ type Config struct {
 type api struct {
 	endpoint.Deps
 	Config
-	lists bodycache.Cache[question, kv.Content]
+	listCache bodycache.Cache[listQuery, kv.Content]
 }
 
-// New returns the edge.
+// New returns the KV endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{Deps: d, Config: c}
-	return endpoint.Edge{Module: kv.Module(), Routes: a.routes(), Topics: topics(c.ListPolicy), Duties: []leader.Duty{
-		{Name: "kv tombstones", Run: a.reap}, {Name: "kv expiry", Run: a.expire}, {Name: "kv history", Run: a.keep},
+	return endpoint.Edge{Module: kv.Module(), Routes: a.routes(), Topics: streamTopics(c.ListPolicy), Duties: []leader.Duty{
+		{Name: "kv tombstones", Run: a.reapTombstones}, {Name: "kv expiry", Run: a.runKeyExpiry}, {Name: "kv history", Run: a.syncHistoryLimits},
 	}}
 }
 
 func (a *api) routes() []httpapi.Route {
 	const pattern = "/v1/kv/{key...}"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.get},
+		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetKey},
 		{
-			Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.put, Permissions: authz.Permissions(authz.Write, authz.Key),
+			Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.handlePutKey, Permissions: authz.Permissions(authz.Write, authz.Key),
 			RawBody: true, MaxBody: a.MaxValueBytes, MaxBodyKey: "limits.kv_max_value_size",
 		},
-		{Method: http.MethodDelete, Pattern: pattern, Where: httpapi.Leader, Handle: a.delete},
-		{Method: http.MethodPost, Pattern: "/v1/ctl/kv-purge/{key...}", Where: httpapi.Leader, Handle: a.purge},
-		{Method: http.MethodPost, Pattern: "/v1/ctl/invitation/{id}", Where: httpapi.Leader, Handle: a.acceptInvitation, Public: true},
+		{Method: http.MethodDelete, Pattern: pattern, Where: httpapi.Leader, Handle: a.handleDeleteKey},
+		{Method: http.MethodPost, Pattern: "/v1/ctl/kv-purge/{key...}", Where: httpapi.Leader, Handle: a.handlePurgeHistory},
+		{Method: http.MethodPost, Pattern: "/v1/ctl/invitation/{id}", Where: httpapi.Leader, Handle: a.handleAcceptInvitation, Public: true},
 	}
 }
 
 var errMissingKey = failure.New(failure.BadRequest, failure.TextMissingKey)
 
-func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	key := r.PathValue("key")
 	switch {
 	case r.Has("history"):
-		return a.history(ctx, r, key)
+		return a.handleGetHistory(ctx, r, key)
 	case r.Has("deleted"):
-		return a.deleted(ctx, r, key)
+		return a.handleListDeletedKeys(ctx, r, key)
 	case r.Has("at"):
-		return a.at(ctx, r, key)
+		return a.handleGetKeyAtIndex(ctx, r, key)
 	case r.Has("since") && (r.Has("keys") || r.Has("recurse")):
-		return a.changed(ctx, r, key)
+		return a.handleListChangedSince(ctx, r, key)
 	case r.Has("limit") && (r.Has("keys") || r.Has("recurse")):
-		return a.page(ctx, r, key)
+		return a.handleListPage(ctx, r, key)
 	case r.Has("keys"):
-		return a.keys(ctx, r, key)
+		return a.handleListKeys(ctx, r, key)
 	case r.Has("recurse"):
-		return a.list(ctx, r, key)
+		return a.handleListEntries(ctx, r, key)
 	case key == "":
 		return nil, errMissingKey
 	}
@@ -108,7 +107,7 @@ func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 	case r.Has("raw"):
 		resp.ContentType, resp.Header, resp.Raw = "text/plain", rawHeader, e.Value
 	default:
-		resp.Size, resp.Same = len("[]")+entrySize(e), e
+		resp.Size, resp.Same = len("[]")+estimateEntrySize(e), e
 		resp.Append = func(dst []byte) []byte { return append(appendEntry(append(dst, '['), e), ']') }
 	}
 	return resp, nil
@@ -121,17 +120,17 @@ var rawHeader = http.Header{
 	"Content-Security-Policy": {"sandbox"},
 }
 
-func (a *api) list(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+func (a *api) handleListEntries(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	prefix, visible, err := a.visible(r, auth, prefix)
+	prefix, visible, err := a.authorizeList(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
 	var entries []*kv.Entry
-	return a.listing(ctx, r, question{prefix: prefix}, visible == nil, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+	return a.serveCachedList(ctx, r, listQuery{prefix: prefix}, visible == nil, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		entries, res, err = kv.List(ctx, ws, tx, prefix)
 		return res, err
 	}, func() (int, func([]byte) []byte) {
@@ -141,23 +140,23 @@ func (a *api) list(ctx context.Context, r *httpapi.Request, prefix string) (*htt
 		if len(entries) == 0 {
 			return 0, nil
 		}
-		return entriesSize(entries), func(dst []byte) []byte { return appendEntries(dst, entries) }
+		return estimateEntriesSize(entries), func(dst []byte) []byte { return appendEntries(dst, entries) }
 	})
 }
 
-func (a *api) keys(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+func (a *api) handleListKeys(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	prefix, visible, err := a.visible(r, auth, prefix)
+	prefix, visible, err := a.authorizeList(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
-	separator := separatorOf(r)
+	separator := separatorParam(r)
 	var keys []string
-	q := question{prefix: prefix, keys: true, separator: separator}
-	return a.listing(ctx, r, q, visible == nil, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+	q := listQuery{prefix: prefix, keys: true, separator: separator}
+	return a.serveCachedList(ctx, r, q, visible == nil, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		keys, res, err = kv.Keys(ctx, ws, tx, prefix, separator, visible)
 		return res, err
 	}, func() (int, func([]byte) []byte) {
@@ -167,23 +166,23 @@ func (a *api) keys(ctx context.Context, r *httpapi.Request, prefix string) (*htt
 		if keys == nil {
 			keys = []string{} // an empty store is [], not null
 		}
-		return stringsSize(keys), func(dst []byte) []byte { return jsonutil.AppendStrings(dst, keys) }
+		return estimateStringsSize(keys), func(dst []byte) []byte { return jsonutil.AppendStrings(dst, keys) }
 	})
 }
 
-func separatorOf(r *httpapi.Request) string {
+func separatorParam(r *httpapi.Request) string {
 	if separator := r.Query.Get("separator"); separator != "" {
 		return separator
 	}
 	return r.Query.Get("seperator") // the misspelling is part of the API
 }
 
-func (a *api) put(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handlePutKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	key := r.PathValue("key")
 	if key == "" {
 		return nil, errMissingKey
 	}
-	if err := cmp.Or(conflicting(r, "cas", "acquire", "release"), conflicting(r, "ttl", "acquire", "release")); err != nil {
+	if err := cmp.Or(rejectConflictingParams(r, "cas", "acquire", "release"), rejectConflictingParams(r, "ttl", "acquire", "release")); err != nil {
 		return nil, err
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Key, key, authz.Write); err != nil {
@@ -194,27 +193,27 @@ func (a *api) put(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 		c.Value = r.Body
 	}
 	var err error
-	if c.Flags, err = number(r, "flags"); err != nil {
+	if c.Flags, err = parseUintParam(r, "flags"); err != nil {
 		return nil, err
 	}
-	if c.Expires, err = expires(r); err != nil {
+	if c.Expires, err = parseExpiry(r); err != nil {
 		return nil, err
 	}
 	switch {
 	case r.Has("cas"):
 		c.Op = kv.SetCAS
-		if c.Index, err = number(r, "cas"); err != nil {
+		if c.Index, err = parseUintParam(r, "cas"); err != nil {
 			return nil, err
 		}
 	case r.Has("acquire"):
-		return a.lock(ctx, &session.Lock{Op: session.Acquire, Session: r.Query.Get("acquire"), Key: key, Value: c.Value, Flags: c.Flags})
+		return a.applyLock(ctx, &session.Lock{Op: session.Acquire, Session: r.Query.Get("acquire"), Key: key, Value: c.Value, Flags: c.Flags})
 	case r.Has("release"):
-		return a.lock(ctx, &session.Lock{Op: session.Unlock, Session: r.Query.Get("release"), Key: key, Value: c.Value, Flags: c.Flags})
+		return a.applyLock(ctx, &session.Lock{Op: session.Unlock, Session: r.Query.Get("release"), Key: key, Value: c.Value, Flags: c.Flags})
 	}
-	return a.change(ctx, &c)
+	return a.applyChange(ctx, &c)
 }
 
-func (a *api) lock(ctx context.Context, l *session.Lock) (*httpapi.Response, error) {
+func (a *api) applyLock(ctx context.Context, l *session.Lock) (*httpapi.Response, error) {
 	l.Time = time.Now().Unix()
 	v, err := a.Applier.Apply(ctx, session.TypeLock, l)
 	switch {
@@ -226,9 +225,9 @@ func (a *api) lock(ctx context.Context, l *session.Lock) (*httpapi.Response, err
 	return &httpapi.Response{Body: v}, nil
 }
 
-func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleDeleteKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	c := kv.Change{Op: kv.Delete, Key: r.PathValue("key")}
-	if err := conflicting(r, "recurse", "cas"); err != nil {
+	if err := rejectConflictingParams(r, "recurse", "cas"); err != nil {
 		return nil, err
 	}
 	require := authz.Require
@@ -240,19 +239,19 @@ func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	case r.Has("cas"):
 		c.Op = kv.DeleteCAS
 		var err error
-		if c.Index, err = number(r, "cas"); err != nil {
+		if c.Index, err = parseUintParam(r, "cas"); err != nil {
 			return nil, err
 		}
 	}
 	if err := require(ctx, a.Authz, r.Options.Token, authz.Key, c.Key, authz.Write); err != nil {
 		return nil, err
 	}
-	return a.change(ctx, &c)
+	return a.applyChange(ctx, &c)
 }
 
-// purge deletes the earlier versions of a key, and returns their number. It is not a parameter of delete, because an agent
-// that does not know a parameter ignores it and reports success.
-func (a *api) purge(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handlePurgeHistory deletes a key's history and returns the number of deleted versions. It is a separate route, not a
+// parameter of DELETE, because an agent ignores unknown parameters and would report success.
+func (a *api) handlePurgeHistory(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	key := r.PathValue("key")
 	if key == "" {
 		return nil, errMissingKey
@@ -264,7 +263,7 @@ func (a *api) purge(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	return &httpapi.Response{Body: n}, err
 }
 
-func (a *api) change(ctx context.Context, c *kv.Change) (*httpapi.Response, error) {
+func (a *api) applyChange(ctx context.Context, c *kv.Change) (*httpapi.Response, error) {
 	c.Time = time.Now().Unix()
 	typ := kv.TypeChange
 	if c.Expires != 0 {
@@ -277,8 +276,8 @@ func (a *api) change(ctx context.Context, c *kv.Change) (*httpapi.Response, erro
 	return &httpapi.Response{Body: v}, nil
 }
 
-// conflicting fails if more than one of the parameters is present.
-func conflicting(r *httpapi.Request, params ...string) error {
+// rejectConflictingParams fails if more than one of params is present.
+func rejectConflictingParams(r *httpapi.Request, params ...string) error {
 	n := 0
 	for _, p := range params {
 		if r.Has(p) {
@@ -291,8 +290,8 @@ func conflicting(r *httpapi.Request, params ...string) error {
 	return nil
 }
 
-// number parses a parameter that is an unsigned number; a missing one is zero.
-func number(r *httpapi.Request, param string) (uint64, error) {
+// parseUintParam parses an unsigned integer parameter; a missing one is zero.
+func parseUintParam(r *httpapi.Request, param string) (uint64, error) {
 	if !r.Has(param) {
 		return 0, nil
 	}

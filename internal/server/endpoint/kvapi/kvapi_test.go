@@ -28,8 +28,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// single is a single-node cluster without a log: proposals are applied immediately.
-type single struct {
+// singleNode is a single-node cluster without a log: proposals are applied immediately.
+type singleNode struct {
 	t      testing.TB
 	db     *store.DB
 	index  uint64
@@ -37,15 +37,15 @@ type single struct {
 	err    error
 }
 
-func (s *single) ReadBarrier(context.Context) error { return nil }
-func (s *single) Contact() (bool, time.Duration)    { return true, 0 }
-func (*single) Complete() bool                      { return true }
-func (s *single) Here(httpapi.Where, string) bool   { return true }
-func (s *single) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (s *singleNode) ReadBarrier(context.Context) error { return nil }
+func (s *singleNode) Contact() (bool, time.Duration)    { return true, 0 }
+func (*singleNode) Complete() bool                      { return true }
+func (s *singleNode) Here(httpapi.Where, string) bool   { return true }
+func (s *singleNode) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return nil, failure.New(failure.NoLeader, failure.TextNoLeader)
 }
 
-func (s *single) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *singleNode) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	if s.err != nil {
 		return nil, s.err
 	}
@@ -54,25 +54,27 @@ func (s *single) Apply(_ context.Context, typ uint8, body codec.Message) (any, e
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-// deny refuses all access to keys below "secret".
-type deny struct{}
+// denySecret denies all access to keys below "secret".
+type denySecret struct{}
 
-func (deny) Resolve(context.Context, string) (authz.Authorizer, error) { return deny{}, nil }
-func (deny) Allow(_ authz.Resource, name string, _ authz.Access) bool {
+func (denySecret) Resolve(context.Context, string) (authz.Authorizer, error) {
+	return denySecret{}, nil
+}
+func (denySecret) Allow(_ authz.Resource, name string, _ authz.Access) bool {
 	return !strings.HasPrefix(name, "secret")
 }
-func (deny) AllowPrefix(_ authz.Resource, prefix string, _ authz.Access) bool {
+func (denySecret) AllowPrefix(_ authz.Resource, prefix string, _ authz.Access) bool {
 	return prefix != "" && !strings.HasPrefix(prefix, "secret")
 }
 
-func serve(t testing.TB, auth authz.Resolver) (*single, http.Handler) {
+func newTestServer(t testing.TB, auth authz.Resolver) (*singleNode, http.Handler) {
 	t.Helper()
-	s := &single{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
-	return s, s.routes(auth)
+	s := &singleNode{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
+	return s, s.newHandler(auth)
 }
 
-// routes returns the routes for other clients of s.
-func (s *single) routes(auth authz.Resolver) http.Handler {
+// newHandler returns another HTTP handler for s that resolves tokens with auth.
+func (s *singleNode) newHandler(auth authz.Resolver) http.Handler {
 	s.t.Helper()
 	a := kvapi.New(endpoint.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth}, kvapi.Config{MaxValueBytes: 32})
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes, Dispatcher: s})
@@ -138,7 +140,7 @@ func TestRoutes(t *testing.T) {
 		{"delete cas and recurse", "DELETE", "a/1?cas=9&recurse", "", 400, "Conflicting flags: cas=9&recurse=\n", "", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, h := serve(t, authz.Open{})
+			s, h := newTestServer(t, authz.Open{})
 			for _, seed := range []kv.Change{
 				{Op: kv.Set, Key: "a/1", Value: []byte("one"), Flags: 7}, {Op: kv.Set, Key: "a/2"}, {Op: kv.Set, Key: "b"},
 			} {
@@ -163,7 +165,7 @@ func TestRoutes(t *testing.T) {
 }
 
 func TestValueAboveTheLimit(t *testing.T) {
-	s, h := serve(t, authz.Open{})
+	s, h := newTestServer(t, authz.Open{})
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("PUT", "/v1/kv/a", strings.NewReader(strings.Repeat("x", 33))))
 	if w.Code != 413 || !strings.Contains(w.Body.String(), "33 bytes") || !strings.Contains(w.Body.String(), "32 bytes") || !strings.Contains(w.Body.String(), "kv_max_value_size") {
@@ -174,8 +176,8 @@ func TestValueAboveTheLimit(t *testing.T) {
 	}
 }
 
-func TestRawAnswersAreNoPages(t *testing.T) {
-	s, h := serve(t, authz.Open{})
+func TestRawResponsesAreSandboxed(t *testing.T) {
+	s, h := newTestServer(t, authz.Open{})
 	if _, err := s.Apply(t.Context(), kv.TypeChange, &kv.Change{Op: kv.Set, Key: "a", Value: []byte("<script>")}); err != nil {
 		t.Fatal(err)
 	}
@@ -208,7 +210,7 @@ func TestAuthorization(t *testing.T) {
 		{"DELETE", "open", 200, "true"},
 	} {
 		t.Run(c.method+" "+c.path, func(t *testing.T) {
-			s, h := serve(t, deny{})
+			s, h := newTestServer(t, denySecret{})
 			for _, key := range []string{"secret/a", "open"} {
 				if _, err := s.Apply(t.Context(), kv.TypeChange, &kv.Change{Op: kv.Set, Key: key, Value: []byte("v")}); err != nil {
 					t.Fatal(err)
@@ -223,8 +225,8 @@ func TestAuthorization(t *testing.T) {
 	}
 }
 
-func TestAnUnknownOutcomeIsMarked(t *testing.T) {
-	s, h := serve(t, authz.Open{})
+func TestUnknownOutcomeIsMarked(t *testing.T) {
+	s, h := newTestServer(t, authz.Open{})
 	s.err = failure.New(failure.OutcomeUnknown, "leadership was lost")
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("PUT", "/v1/kv/a", strings.NewReader("v")))
@@ -235,7 +237,7 @@ func TestAnUnknownOutcomeIsMarked(t *testing.T) {
 
 // TestOfficialClient uses every method of the official client's KV API.
 func TestOfficialClient(t *testing.T) {
-	_, h := serve(t, authz.Open{})
+	_, h := newTestServer(t, authz.Open{})
 	srv := httptest.NewServer(h)
 	defer srv.Close()
 	client, err := api.NewClient(&api.Config{Address: srv.URL})
@@ -270,9 +272,9 @@ func TestOfficialClient(t *testing.T) {
 	must(p == nil && meta.LastIndex > 0, err)
 }
 
-func TestReaperForgetsOldDeletions(t *testing.T) {
+func TestReaperDeletesOldTombstones(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &single{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
+		s := &singleNode{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
 		a := kvapi.New(endpoint.Deps{DB: s.db, Applier: s}, kvapi.Config{})
 		apply := func(c kv.Change) {
 			if _, err := s.Apply(t.Context(), kv.TypeChange, &c); err != nil {
@@ -284,17 +286,17 @@ func TestReaperForgetsOldDeletions(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- a.Duties[0].Run(ctx) }()
-		remembered := func() bool {
+		hasTombstones := func() bool {
 			synctest.Wait()
 			tx, _ := s.db.Read()
 			return kv.HasTombstones(tx, 1<<62)
 		}
 		time.Sleep(14 * time.Minute)
-		if !remembered() {
+		if !hasTombstones() {
 			t.Error("forgotten before its time")
 		}
 		time.Sleep(2 * time.Minute)
-		if remembered() {
+		if hasTombstones() {
 			t.Error("still remembered after its time")
 		}
 		writes := s.writes
@@ -311,7 +313,7 @@ func TestReaperForgetsOldDeletions(t *testing.T) {
 }
 
 func TestKeysOfEmptyStore(t *testing.T) {
-	_, h := serve(t, authz.Open{})
+	_, h := newTestServer(t, authz.Open{})
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/kv/?keys", nil))
 	if got := w.Body.String(); w.Code != http.StatusOK || got != "[]" {
@@ -320,12 +322,12 @@ func TestKeysOfEmptyStore(t *testing.T) {
 }
 
 func BenchmarkGet(b *testing.B) {
-	s, h := serve(b, authz.Open{})
+	s, h := newTestServer(b, authz.Open{})
 	if _, err := s.Apply(b.Context(), kv.TypeChange, &kv.Change{Op: kv.Set, Key: "key", Value: make([]byte, 128)}); err != nil {
 		b.Fatal(err)
 	}
 	req := httptest.NewRequest("GET", "/v1/kv/key", nil)
-	w := &discard{header: http.Header{}}
+	w := &discardWriter{header: http.Header{}}
 	b.ReportAllocs()
 	for b.Loop() {
 		clear(w.header)
@@ -333,11 +335,11 @@ func BenchmarkGet(b *testing.B) {
 	}
 }
 
-type discard struct{ header http.Header }
+type discardWriter struct{ header http.Header }
 
-func (d *discard) Header() http.Header         { return d.header }
-func (d *discard) Write(p []byte) (int, error) { return io.Discard.Write(p) }
-func (d *discard) WriteHeader(int)             {}
+func (d *discardWriter) Header() http.Header         { return d.header }
+func (d *discardWriter) Write(p []byte) (int, error) { return io.Discard.Write(p) }
+func (d *discardWriter) WriteHeader(int)             {}
 
 // BenchmarkList reads 10,000 keys, a response of several megabytes: unchanged, and after a change each time.
 func BenchmarkList(b *testing.B) {
@@ -347,14 +349,14 @@ func BenchmarkList(b *testing.B) {
 }
 
 func benchmarkList(b *testing.B, changes bool) {
-	s, h := serve(b, authz.Open{})
+	s, h := newTestServer(b, authz.Open{})
 	for i := range 10_000 {
 		if _, err := s.Apply(b.Context(), kv.TypeChange, &kv.Change{Op: kv.Set, Key: fmt.Sprintf("key/%05d", i), Value: make([]byte, 128)}); err != nil {
 			b.Fatal(err)
 		}
 	}
 	req := httptest.NewRequest("GET", "/v1/kv/key/?recurse", nil)
-	w := &discard{header: http.Header{}}
+	w := &discardWriter{header: http.Header{}}
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
 		if changes {

@@ -13,17 +13,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/kv"
 )
 
-// keyByKey allows everything, but only key by key, so that no list is kept.
-type keyByKey struct{}
+// perKeyAuthorizer allows everything, but only key by key, so that no list is cached.
+type perKeyAuthorizer struct{}
 
-func (keyByKey) Resolve(context.Context, string) (authz.Authorizer, error)   { return keyByKey{}, nil }
-func (keyByKey) Allow(authz.Resource, string, authz.Access) bool             { return true }
-func (keyByKey) AllowPrefix(_ authz.Resource, _ string, a authz.Access) bool { return a == authz.List }
+func (perKeyAuthorizer) Resolve(context.Context, string) (authz.Authorizer, error) {
+	return perKeyAuthorizer{}, nil
+}
+func (perKeyAuthorizer) Allow(authz.Resource, string, authz.Access) bool { return true }
+func (perKeyAuthorizer) AllowPrefix(_ authz.Resource, _ string, a authz.Access) bool {
+	return a == authz.List
+}
 
-// TestKeptListsAreCurrent compares lists that may be kept with those that are read each time, after random writes.
-func TestKeptListsAreCurrent(t *testing.T) {
-	s, kept := serve(t, authz.Open{})
-	read := s.routes(keyByKey{})
+// TestCachedListsAreCurrent compares cacheable lists with uncached ones after random writes.
+func TestCachedListsAreCurrent(t *testing.T) {
+	s, cached := newTestServer(t, authz.Open{})
+	uncached := s.newHandler(perKeyAuthorizer{})
 	rng := rand.New(rand.NewPCG(1, 2))
 	fill := strings.Repeat("x", 700) // so that even lists of keys are large enough
 	key := func() string { return fmt.Sprintf("%c/%s/%d", 'a'+rng.IntN(2), fill, rng.IntN(60)) }
@@ -56,9 +60,9 @@ func TestKeptListsAreCurrent(t *testing.T) {
 		default: // no change
 		}
 		path := fmt.Sprintf("/v1/kv/%s?%s", []string{"", "a", "a/", "b/" + fill + "/1", "c"}[rng.IntN(5)], []string{"recurse", "keys", "keys&separator=/"}[rng.IntN(3)])
-		want := get(read, path)
+		want := get(uncached, path)
 		for range 1 + rng.IntN(3) {
-			if got := get(kept, path); got != want {
+			if got := get(cached, path); got != want {
 				t.Fatalf("step %d, %.20s…: got %.200s…, want %.200s…", n, path, got, want)
 			}
 		}

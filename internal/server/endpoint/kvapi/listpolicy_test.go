@@ -17,17 +17,23 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-// reader may read all keys and list none.
-type reader struct{}
+// readOnlyAuthorizer allows reading all keys but listing none.
+type readOnlyAuthorizer struct{}
 
-func (reader) Resolve(context.Context, string) (authz.Authorizer, error)   { return reader{}, nil }
-func (reader) Allow(_ authz.Resource, _ string, a authz.Access) bool       { return a == authz.Read }
-func (reader) AllowPrefix(_ authz.Resource, _ string, a authz.Access) bool { return a == authz.Read }
+func (readOnlyAuthorizer) Resolve(context.Context, string) (authz.Authorizer, error) {
+	return readOnlyAuthorizer{}, nil
+}
+func (readOnlyAuthorizer) Allow(_ authz.Resource, _ string, a authz.Access) bool {
+	return a == authz.Read
+}
+func (readOnlyAuthorizer) AllowPrefix(_ authz.Resource, _ string, a authz.Access) bool {
+	return a == authz.Read
+}
 
 func TestListPolicy(t *testing.T) {
 	for _, policy := range []bool{false, true} {
-		s := &single{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
-		a := kvapi.New(endpoint.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: reader{}}, kvapi.Config{ListPolicy: policy})
+		s := &singleNode{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module()), index: 10}
+		a := kvapi.New(endpoint.Deps{Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: readOnlyAuthorizer{}}, kvapi.Config{ListPolicy: policy})
 		mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes, Dispatcher: s})
 		if err != nil {
 			t.Fatal(err)
@@ -35,7 +41,7 @@ func TestListPolicy(t *testing.T) {
 		for _, list := range []string{"a?keys", "a?recurse", "a?keys&limit=1", "a?recurse&limit=1"} {
 			w := httptest.NewRecorder()
 			mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/kv/"+list, http.NoBody))
-			if refused := w.Code == http.StatusForbidden; refused != policy {
+			if denied := w.Code == http.StatusForbidden; denied != policy {
 				t.Errorf("%s with the list policy %t: %d %s", list, policy, w.Code, w.Body)
 			}
 		}

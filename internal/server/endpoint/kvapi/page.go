@@ -18,24 +18,24 @@ import (
 // nextHeader contains the value of "after" for the next page, percent-encoded. The last page has none.
 const nextHeader = "X-Ctl-Next"
 
-// maxPage is the highest value of "limit".
-const maxPage = 10_000
+// maxPageSize is the highest value of "limit".
+const maxPageSize = 10_000
 
-// page answers a listing with "limit": at most so many keys, those that follow the key "after".
-func (a *api) page(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+// handleListPage serves a list request with "limit": at most that many keys, starting after the key "after".
+func (a *api) handleListPage(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	limit, err := limitOf(r)
+	limit, err := parseLimitParam(r)
 	if err != nil {
 		return nil, err
 	}
-	names, separator := r.Has("keys"), ""
-	if names {
-		separator = separatorOf(r)
+	keysOnly, separator := r.Has("keys"), ""
+	if keysOnly {
+		separator = separatorParam(r)
 	}
-	prefix, visible, err := a.visible(r, auth, prefix)
+	prefix, visible, err := a.authorizeList(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -49,25 +49,25 @@ func (a *api) page(ctx context.Context, r *httpapi.Request, prefix string) (*htt
 	if err != nil {
 		return resp, err
 	}
-	writePage(resp, page, more, names)
+	writePage(resp, page, more, keysOnly)
 	return resp, nil
 }
 
-func limitOf(r *httpapi.Request) (int, error) {
+func parseLimitParam(r *httpapi.Request) (int, error) {
 	limit, err := strconv.Atoi(r.Query.Get("limit"))
-	if err != nil || limit < 1 || limit > maxPage {
-		return 0, failure.Newf(failure.BadRequest, "Invalid limit %q: it must be a number from 1 to %d", r.Query.Get("limit"), maxPage)
+	if err != nil || limit < 1 || limit > maxPageSize {
+		return 0, failure.Newf(failure.BadRequest, "Invalid limit %q: it must be a number from 1 to %d", r.Query.Get("limit"), maxPageSize)
 	}
 	return limit, nil
 }
 
 // writePage sets the body to the entries of a page, or to their names, and the header for the next page.
-func writePage(resp *httpapi.Response, page []*kv.Entry, more, names bool) {
+func writePage(resp *httpapi.Response, page []*kv.Entry, more, keysOnly bool) {
 	if more {
 		resp.Header = http.Header{nextHeader: {url.QueryEscape(page[len(page)-1].Key)}}
 	}
-	if !names {
-		resp.Size = entriesSize(page)
+	if !keysOnly {
+		resp.Size = estimateEntriesSize(page)
 		resp.Append = func(dst []byte) []byte { return appendEntries(dst, page) }
 		return
 	}
@@ -75,23 +75,24 @@ func writePage(resp *httpapi.Response, page []*kv.Entry, more, names bool) {
 	for i, e := range page {
 		keys[i] = e.Key
 	}
-	resp.Size = stringsSize(keys)
+	resp.Size = estimateStringsSize(keys)
 	resp.Append = func(dst []byte) []byte { return jsonutil.AppendStrings(dst, keys) }
 }
 
 // totalHeader contains the number of all keys below the prefix, whether they have changed or not.
 const totalHeader = "X-Ctl-Total"
 
-// changed answers a listing with "since": the keys that were written after that index, for a client that has a copy of
-// the others. Such a client deletes keys that are missing, so a token that may not read all keys is refused.
-func (a *api) changed(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
-	since, err := number(r, "since")
+// handleListChangedSince serves a list request with "since": the keys written after that index, for a client that
+// already has the others. Such a client deletes the keys that are missing, so a token that cannot read all keys is
+// denied.
+func (a *api) handleListChangedSince(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+	since, err := parseUintParam(r, "since")
 	if err != nil {
 		return nil, err
 	}
-	limit := maxPage
+	limit := maxPageSize
 	if r.Has("limit") {
-		if limit, err = limitOf(r); err != nil {
+		if limit, err = parseLimitParam(r); err != nil {
 			return nil, err
 		}
 	}
@@ -115,21 +116,21 @@ func (a *api) changed(ctx context.Context, r *httpapi.Request, prefix string) (*
 	return resp, nil
 }
 
-// hiddenPrefix is listed instead of a prefix below which the token may read nothing. Its value does not matter, because
+// hiddenPrefix is listed instead of a prefix below which the token can read nothing. Its value does not matter, because
 // no key is shown.
 const hiddenPrefix = "\x00"
 
-// visible returns the prefix to list, and the function that selects the keys that the token may read, or nil if it may
-// read all of them. It fails if the list itself is denied.
-func (a *api) visible(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
+// authorizeList returns the prefix to list and a filter for the keys that the token is allowed to read; the filter is
+// nil if it can read all of them. It fails if listing itself is denied.
+func (a *api) authorizeList(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
 	switch {
 	case a.ListPolicy && !auth.Allow(authz.Key, prefix, authz.List):
 		return "", nil, authz.Denied(auth, authz.Key, prefix, authz.List)
 	case auth.AllowPrefix(authz.Key, prefix, authz.Read):
 		return prefix, nil, nil
 	case prefix != "" && !authz.AllowAnyBelow(auth, authz.Key, prefix, authz.Read):
-		// The index of the list and the header for filtered results would reveal whether keys with this prefix exist,
-		// and thereby their names, letter by letter.
+		// The list's index and the filtered-results header would reveal whether keys with this prefix exist, and
+		// thereby their names, letter by letter.
 		r.Visible(false)
 		return hiddenPrefix, func(string) bool { return false }, nil
 	default:

@@ -14,12 +14,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/kv"
 )
 
-// TestPagesUnderWrites reads pages while other keys are written and deleted. Each standing key must be
-// in exactly one page.
+// TestPagesUnderWrites reads pages while other keys are written and deleted. Each unchanged key must be in exactly one
+// page.
 func TestPagesUnderWrites(t *testing.T) {
 	r := rand.New(rand.NewPCG(7, 8))
 	for _, list := range []string{"keys", "recurse", "keys&separator=/"} {
-		s, h := serve(t, authz.Open{})
+		s, h := newTestServer(t, authz.Open{})
 		write := func(c kv.Change) {
 			if _, err := s.Apply(t.Context(), kv.TypeChange, &c); err != nil {
 				t.Fatal(err)
@@ -76,7 +76,7 @@ func TestPagesUnderWrites(t *testing.T) {
 }
 
 func TestInvalidPages(t *testing.T) {
-	_, h := serve(t, authz.Open{})
+	_, h := newTestServer(t, authz.Open{})
 	for _, limit := range []string{"", "0", "-1", "x", "10001"} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/kv/?keys&limit="+limit, nil))

@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// version is a version of a key in a response.
-type version struct {
+// keyVersion is a version of a key in a response.
+type keyVersion struct {
 	ModifyIndex uint64
 	// Time is the time of the write in RFC 3339, or missing.
 	Time  string `json:",omitempty"`
@@ -27,18 +27,18 @@ type version struct {
 	Deleted bool `json:",omitempty"`
 }
 
-func newVersion(v *kv.Version) version {
-	out := version{ModifyIndex: v.ModifyIndex, Flags: v.Flags, Value: v.Value, Deleted: v.Deleted}
+func newKeyVersion(v *kv.Version) keyVersion {
+	out := keyVersion{ModifyIndex: v.ModifyIndex, Flags: v.Flags, Value: v.Value, Deleted: v.Deleted}
 	if v.Time > 0 {
 		out.Time = time.Unix(v.Time, 0).UTC().Format(time.RFC3339)
 	}
 	return out
 }
 
-// history returns the versions of a key that are kept, the newest first.
-func (a *api) history(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
+// handleGetHistory returns the retained versions of a key, newest first.
+func (a *api) handleGetHistory(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
 	var all []*kv.Version
-	resp, err := a.past(ctx, r, key, func(tx *store.Txn) (err error) {
+	resp, err := a.readKeyHistory(ctx, r, key, func(tx *store.Txn) (err error) {
 		all, err = kv.History(tx, key)
 		return err
 	})
@@ -49,34 +49,34 @@ func (a *api) history(ctx context.Context, r *httpapi.Request, key string) (*htt
 		resp.Status = http.StatusNotFound
 		return resp, nil
 	}
-	versions := make([]version, len(all))
+	versions := make([]keyVersion, len(all))
 	for i := range all {
-		versions[i] = newVersion(all[i])
+		versions[i] = newKeyVersion(all[i])
 	}
 	resp.Body = versions
 	return resp, nil
 }
 
-// mostDeleted is the largest number of keys in a response about deleted ones.
-const mostDeleted = 1000
+// maxDeletedKeys is the maximum number of deleted keys in a response.
+const maxDeletedKeys = 1000
 
-// deletion is a deleted key in a response.
-type deletion struct {
+// deletedKey is a deleted key in a response.
+type deletedKey struct {
 	Key string
-	version
+	keyVersion
 }
 
-// deleted returns the keys below a prefix that were deleted and can be restored, the latest deletion first.
-func (a *api) deleted(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+// handleListDeletedKeys returns the keys below a prefix that were deleted and can be restored, the latest deletion first.
+func (a *api) handleListDeletedKeys(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	prefix, visible, err := a.visible(r, auth, prefix)
+	prefix, visible, err := a.authorizeList(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
-	all := []deletion{}
+	all := []deletedKey{}
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		all = all[:0]
 		_, res, err := kv.Keys(ctx, ws, tx, prefix, "", func(string) bool { return false }) // only the index is needed
@@ -86,23 +86,23 @@ func (a *api) deleted(ctx context.Context, r *httpapi.Request, prefix string) (*
 		keys, err := kv.Deleted(ctx, tx, prefix)
 		for _, p := range keys {
 			if visible == nil || visible(p.Key) {
-				all = append(all, deletion{p.Key, newVersion(p.Versions[len(p.Versions)-1])})
+				all = append(all, deletedKey{p.Key, newKeyVersion(p.Versions[len(p.Versions)-1])})
 			}
 		}
 		return res, err
 	})
-	slices.SortStableFunc(all, func(x, y deletion) int { return cmp.Compare(y.ModifyIndex, x.ModifyIndex) })
-	return &httpapi.Response{Meta: &meta, Body: all[:min(len(all), mostDeleted)]}, err
+	slices.SortStableFunc(all, func(x, y deletedKey) int { return cmp.Compare(y.ModifyIndex, x.ModifyIndex) })
+	return &httpapi.Response{Meta: &meta, Body: all[:min(len(all), maxDeletedKeys)]}, err
 }
 
-// at returns the version that a key had at an index.
-func (a *api) at(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
-	index, err := number(r, "at")
+// handleGetKeyAtIndex returns the version that a key had at an index.
+func (a *api) handleGetKeyAtIndex(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
+	index, err := parseUintParam(r, "at")
 	if err != nil {
 		return nil, err
 	}
 	var v *kv.Version
-	resp, err := a.past(ctx, r, key, func(tx *store.Txn) (err error) {
+	resp, err := a.readKeyHistory(ctx, r, key, func(tx *store.Txn) (err error) {
 		v, err = kv.At(tx, key, index)
 		return err
 	})
@@ -116,13 +116,13 @@ func (a *api) at(ctx context.Context, r *httpapi.Request, key string) (*httpapi.
 	case r.Has("raw"):
 		resp.ContentType, resp.Header, resp.Raw = "text/plain", rawHeader, v.Value
 	default:
-		resp.Body = []version{newVersion(v)}
+		resp.Body = []keyVersion{newKeyVersion(v)}
 	}
 	return resp, nil
 }
 
-// past reads earlier versions of a key.
-func (a *api) past(ctx context.Context, r *httpapi.Request, key string, read func(*store.Txn) error) (*httpapi.Response, error) {
+// readKeyHistory checks the permission to read key and calls read in a blocking query on that key.
+func (a *api) readKeyHistory(ctx context.Context, r *httpapi.Request, key string, read func(*store.Txn) error) (*httpapi.Response, error) {
 	if key == "" {
 		return nil, errMissingKey
 	}
@@ -139,26 +139,26 @@ func (a *api) past(ctx context.Context, r *httpapi.Request, key string, read fun
 	return &httpapi.Response{Meta: &meta}, err
 }
 
-// The pauses before the leader tries again to set the number of versions, while a server of the cluster is too
-// old for it, or the leader has just begun to find out.
+// Backoff bounds for setting the history limits, while a server is too old to support them or the leader does not know
+// yet.
 const (
-	keepSoon  = 50 * time.Millisecond
-	keepAgain = 30 * time.Second
+	historyLimitsMinBackoff = 50 * time.Millisecond
+	historyLimitsMaxBackoff = 30 * time.Second
 )
 
-// keep is the leader's duty to set how many versions of keys are kept. It is part of the state, because all
-// servers must keep the same. A restore replaces it by that of the backup, so it is set again.
-func (a *api) keep(ctx context.Context) error {
-	pauses := backoff.New(keepSoon, keepAgain)
+// syncHistoryLimits is the leader task that stores the configured history limits. They are part of the state, because
+// all servers must keep the same versions. A restore replaces them with the backup's limits, so they are set again.
+func (a *api) syncHistoryLimits(ctx context.Context) error {
+	delays := backoff.New(historyLimitsMinBackoff, historyLimitsMaxBackoff)
 	for {
 		tx, replaced := a.DB.Read()
-		now, err := kv.Kept(tx)
+		stored, err := kv.Kept(tx)
 		if err != nil {
 			return err
 		}
-		if now != a.Keep && (now.Versions != 0 || a.Keep.Versions != 0) {
-			err := a.writeKeep(ctx, now)
-			if failure.Is(err, failure.Unsupported) && backoff.Sleep(ctx, pauses.Next()) {
+		if stored != a.Keep && (stored.Versions != 0 || a.Keep.Versions != 0) {
+			err := a.writeHistoryLimits(ctx, stored)
+			if failure.Is(err, failure.Unsupported) && backoff.Sleep(ctx, delays.Next()) {
 				continue
 			}
 			if err != nil {
@@ -173,12 +173,12 @@ func (a *api) keep(ctx context.Context) error {
 	}
 }
 
-// writeKeep replaces the stored setting now by the configured one. While a server does not support the limit for one key, it
-// stores the rest of the setting and fails with failure.Unsupported.
-func (a *api) writeKeep(ctx context.Context, now kv.Keep) error {
+// writeHistoryLimits replaces the stored limits with the configured ones. While a server does not support the per-key
+// limit, it stores the other limits and fails with failure.Unsupported.
+func (a *api) writeHistoryLimits(ctx context.Context, stored kv.Keep) error {
 	_, err := a.Applier.Apply(ctx, kv.TypeKeepBounded, &a.Keep)
 	unbounded := kv.Keep{Versions: a.Keep.Versions, Bytes: a.Keep.Bytes}
-	if failure.Is(err, failure.Unsupported) && now != unbounded {
+	if failure.Is(err, failure.Unsupported) && stored != unbounded {
 		if _, err := a.Applier.Apply(ctx, kv.TypeKeep, &unbounded); err != nil {
 			return err
 		}

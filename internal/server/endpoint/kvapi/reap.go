@@ -8,34 +8,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Time for which the deletion of a key is remembered, in steps of reapStep. A watcher that repeats
-// its query within that time gets the exact index of the deletion; later it only knows that keys
-// may have been deleted.
+// Tombstones are kept for tombstoneTTL, with a granularity of reapInterval. A watcher that repeats its query within
+// that time gets the exact index of the deletion; later it only knows that keys may have been deleted.
 const (
-	tombstoneTime = 15 * time.Minute
-	reapStep      = 30 * time.Second
+	tombstoneTTL = 15 * time.Minute
+	reapInterval = 30 * time.Second
 )
 
-// reap is the leader's duty to delete tombstones. It records the newest index at every step, and
-// deletes tombstones up to the index recorded one lifetime ago. A new leader starts without
-// records, so tombstones may live longer but never shorter.
-func (a *api) reap(ctx context.Context) error {
-	notes := make([]uint64, 0, tombstoneTime/reapStep)
-	tick := time.NewTicker(reapStep)
+// reapTombstones is the leader task that deletes tombstones. It records the latest index at every tick, and deletes
+// tombstones up to the index recorded one TTL ago. A new leader starts without records, so tombstones may live longer
+// but never shorter.
+func (a *api) reapTombstones(ctx context.Context) error {
+	indexes := make([]uint64, 0, tombstoneTTL/reapInterval)
+	tick := time.NewTicker(reapInterval)
 	defer tick.Stop()
 	for {
 		tx, _ := a.DB.Read()
-		notes = append(notes, store.LatestIndex(tx))
+		indexes = append(indexes, store.LatestIndex(tx))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
-		if len(notes) < cap(notes) {
+		if len(indexes) < cap(indexes) {
 			continue
 		}
-		index := notes[0]
-		notes = append(notes[:0], notes[1:]...)
+		index := indexes[0]
+		indexes = append(indexes[:0], indexes[1:]...)
 		if tx, _ := a.DB.Read(); !kv.HasTombstones(tx, index) {
 			continue
 		}

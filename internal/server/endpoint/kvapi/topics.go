@@ -15,58 +15,58 @@ import (
 // separator separates levels of keys.
 const separator = "/"
 
-// topics returns the topics. listPolicy requires the right to list keys for all but the topic of one key.
-func topics(listPolicy bool) endpoint.Topics {
+// streamTopics returns the KV topics. With listPolicy, all but the single-key topic require list permission.
+func streamTopics(listPolicy bool) endpoint.Topics {
 	access := authz.Read
 	if listPolicy {
 		access = authz.List
 	}
-	return endpoint.Topics{Names: []string{"kv:PREFIX", "level:PREFIX", "key:KEY"}, Of: func(name string) (stream.Topic, bool, error) { return topicOf(name, access) }}
+	return endpoint.Topics{Names: []string{"kv:PREFIX", "level:PREFIX", "key:KEY"}, Of: func(name string) (stream.Topic, bool, error) { return parseTopic(name, access) }}
 }
 
-func topicOf(name string, access authz.Access) (stream.Topic, bool, error) {
+func parseTopic(name string, access authz.Access) (stream.Topic, bool, error) {
 	kind, arg, has := strings.Cut(name, ":")
 	switch {
 	case !has:
 		return stream.Topic{}, false, nil
 	case kind == "kv":
-		return keysBelow(name, arg, access), true, nil
+		return newPrefixTopic(name, arg, access), true, nil
 	case kind == "level":
-		return level(name, arg, access), true, nil
+		return newLevelTopic(name, arg, access), true, nil
 	case kind == "key" && arg == "":
 		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
 	case kind == "key":
-		return oneKey(name, arg), true, nil
+		return newKeyTopic(name, arg), true, nil
 	}
 	return stream.Topic{}, false, nil
 }
 
-// guard shows a row only to clients with this access to its key.
-type guard struct {
+// keyGuard shows a row only to clients with this access to its key.
+type keyGuard struct {
 	key    string
 	access authz.Access
 }
 
-// Visible implements endpoint.Guard.
-func (g guard) Visible(auth authz.Authorizer) bool { return auth.Allow(authz.Key, g.key, g.access) }
+// Visible implements stream.Guard.
+func (g keyGuard) Visible(auth authz.Authorizer) bool { return auth.Allow(authz.Key, g.key, g.access) }
 
-// belowGuard shows a row to clients with this access to any key below a prefix.
-type belowGuard guard
+// prefixGuard shows a row to clients with this access to any key below a prefix.
+type prefixGuard keyGuard
 
-// Visible implements endpoint.Guard.
-func (g belowGuard) Visible(auth authz.Authorizer) bool {
+// Visible implements stream.Guard.
+func (g prefixGuard) Visible(auth authz.Authorizer) bool {
 	if b, ok := auth.(authz.Below); ok {
 		return b.AllowBelow(authz.Key, g.key, g.access)
 	}
-	return guard(g).Visible(auth)
+	return keyGuard(g).Visible(auth)
 }
 
-func entryRow(e *kv.Entry, access authz.Access) stream.Row {
-	return stream.Row{Key: e.Key, Value: e, Same: e, Guard: guard{e.Key, access}}
+func newEntryRow(e *kv.Entry, access authz.Access) stream.Row {
+	return stream.Row{Key: e.Key, Value: e, Same: e, Guard: keyGuard{e.Key, access}}
 }
 
-// entries calls visit with the entries that a change affects.
-func entries(c store.Change, visit func(*kv.Entry)) {
+// forEachChangedEntry calls visit with the entries that a change affects.
+func forEachChangedEntry(c store.Change, visit func(*kv.Entry)) {
 	for _, row := range []any{c.Before, c.After} {
 		if e, ok := row.(*kv.Entry); ok {
 			visit(e)
@@ -74,33 +74,33 @@ func entries(c store.Change, visit func(*kv.Entry)) {
 	}
 }
 
-func rowOfKey(tx *store.Txn, key string, access authz.Access) (stream.Row, bool, error) {
+func readKeyRow(tx *store.Txn, key string, access authz.Access) (stream.Row, bool, error) {
 	e, _, err := kv.Get(nil, tx, key)
 	if err != nil || e == nil {
 		return stream.Row{}, false, err
 	}
-	return entryRow(e, access), true, nil
+	return newEntryRow(e, access), true, nil
 }
 
-func keysBelow(topic, prefix string, access authz.Access) stream.Topic {
+func newPrefixTopic(topic, prefix string, access authz.Access) stream.Topic {
 	return stream.Topic{
 		Name: topic,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
-			entries(c, func(e *kv.Entry) {
+			forEachChangedEntry(c, func(e *kv.Entry) {
 				if strings.HasPrefix(e.Key, prefix) {
 					add(e.Key)
 				}
 			})
 			return nil
 		},
-		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return rowOfKey(tx, key, access) },
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return readKeyRow(tx, key, access) },
 		Each: func(ctx context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := kv.List(ctx, nil, tx, prefix)
 			if err != nil {
 				return err
 			}
 			for _, e := range all {
-				if err := visit(entryRow(e, access)); err != nil {
+				if err := visit(newEntryRow(e, access)); err != nil {
 					return err
 				}
 			}
@@ -109,20 +109,20 @@ func keysBelow(topic, prefix string, access authz.Access) stream.Topic {
 	}
 }
 
-func oneKey(topic, name string) stream.Topic {
+func newKeyTopic(topic, name string) stream.Topic {
 	return stream.Topic{
 		Name: topic,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
-			entries(c, func(e *kv.Entry) {
+			forEachChangedEntry(c, func(e *kv.Entry) {
 				if e.Key == name {
 					add(name)
 				}
 			})
 			return nil
 		},
-		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return rowOfKey(tx, key, authz.Read) },
+		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return readKeyRow(tx, key, authz.Read) },
 		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			row, ok, err := rowOfKey(tx, name, authz.Read)
+			row, ok, err := readKeyRow(tx, name, authz.Read)
 			if err != nil || !ok {
 				return err
 			}
@@ -138,13 +138,13 @@ type levelRow struct {
 	Dir bool
 }
 
-// level is the source of the names directly below a prefix.
-func level(topic, prefix string, access authz.Access) stream.Topic {
+// newLevelTopic returns the topic of the names directly below a prefix.
+func newLevelTopic(topic, prefix string, access authz.Access) stream.Topic {
 	rowOf := func(child string) stream.Row {
 		r := levelRow{Key: child, Dir: strings.HasSuffix(child, separator)}
-		row := stream.Row{Key: child, Value: r, Same: r, Guard: guard{child, access}}
+		row := stream.Row{Key: child, Value: r, Same: r, Guard: keyGuard{child, access}}
 		if r.Dir {
-			row.Guard = belowGuard{child, access}
+			row.Guard = prefixGuard{child, access}
 		}
 		return row
 	}
@@ -154,7 +154,7 @@ func level(topic, prefix string, access authz.Access) stream.Topic {
 			if c.Before != nil && c.After != nil {
 				return nil // a changed value does not change the list of names
 			}
-			entries(c, func(e *kv.Entry) {
+			forEachChangedEntry(c, func(e *kv.Entry) {
 				if child, ok := kv.Child(prefix, e.Key, separator); ok {
 					add(child)
 				}

@@ -23,7 +23,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// ForeignError reports that a datacenter is another cluster than the one that its data was replicated from. It is always
+// ForeignError reports that a datacenter is a different cluster from the one its data was replicated from. It is always
 // wrapped with the kind failure.Conflict.
 type ForeignError struct {
 	// Datacenter is the name of the source.
@@ -50,8 +50,8 @@ func (e *ForeignError) Error() string {
 		e.Datacenter, found, e.Pinned, accept)
 }
 
-// RetryDelay returns the time to wait before a request that failed with err is repeated: delay, but at most a second for a
-// ForeignError. Such requests cost little, and replication is to resume right after a restore.
+// RetryDelay returns how long to wait before retrying a request that failed with err: delay, but at most a second for a
+// ForeignError. Such requests are cheap, and replication should resume right after a restore.
 func RetryDelay(err error, delay time.Duration) time.Duration {
 	if _, foreign := errors.AsType[*ForeignError](err); foreign {
 		return min(delay, time.Second)
@@ -69,7 +69,7 @@ type GuardConfig struct {
 	Logger *slog.Logger
 }
 
-// Guard checks that requests to other datacenters are served by the pinned clusters. It may be used concurrently.
+// Guard checks that requests to other datacenters are served by the pinned clusters. It is safe for concurrent use.
 type Guard struct {
 	cfg GuardConfig
 
@@ -77,40 +77,44 @@ type Guard struct {
 	// unstored contains the pins that cannot be stored yet, because a local server has an older version.
 	unstored map[string]lineage.Pin
 	// foreign contains the datacenters whose last response came from a foreign cluster.
-	foreign map[string]sighting
+	foreign map[string]foreignResponse
 }
 
-// sighting is a response of a foreign cluster.
-type sighting struct {
+// foreignResponse records a response from a foreign cluster.
+type foreignResponse struct {
 	ForeignError
 	at time.Time
 }
 
-// sightingTTL is the time for which a foreign cluster is reported after its last response. It must exceed the retry delays
-// of all users. A longer time keeps reporting the source of a mirror that was removed.
-const sightingTTL = time.Minute
+// foreignResponseTTL is how long a foreign cluster is reported after its last response. It must exceed the retry delays
+// of all users. A longer TTL keeps reporting the source of a mirror that was removed.
+const foreignResponseTTL = time.Minute
 
 // NewGuard returns a Guard.
 func NewGuard(cfg GuardConfig) *Guard {
-	return &Guard{cfg: cfg, unstored: map[string]lineage.Pin{}, foreign: map[string]sighting{}}
+	return &Guard{cfg: cfg, unstored: map[string]lineage.Pin{}, foreign: map[string]foreignResponse{}}
 }
 
-// Replicate returns a transport for leader tasks that store what they read. A request with the parameter dc fails with a
+// PinningTransport returns a transport for leader tasks that store what they read. A request with the parameter dc fails with a
 // ForeignError unless the pinned cluster serves it. The transport stores the source's lineage before it returns a response,
 // so no replica exists without its pin. Requests without dc pass through.
-func (g *Guard) Replicate(next client.Transport) client.Transport { return &transport{g, next, true} }
+func (g *Guard) PinningTransport(next client.Transport) client.Transport {
+	return &guardedTransport{g, next, true}
+}
 
-// Check is like Replicate, but never writes a pin, so any server may use it.
-func (g *Guard) Check(next client.Transport) client.Transport { return &transport{g, next, false} }
+// CheckingTransport is like PinningTransport, but never writes a pin, so any server can use it.
+func (g *Guard) CheckingTransport(next client.Transport) client.Transport {
+	return &guardedTransport{g, next, false}
+}
 
-type transport struct {
-	guard   *Guard
-	next    client.Transport
-	updates bool
+type guardedTransport struct {
+	guard      *Guard
+	next       client.Transport
+	storesPins bool
 }
 
 // Do implements client.Transport.
-func (t *transport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+func (t *guardedTransport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	datacenter := strings.ToLower(query.Get("dc"))
 	if datacenter == "" {
 		return t.next.Do(ctx, method, path, query, body)
@@ -123,9 +127,9 @@ func (t *transport) Do(ctx context.Context, method, path string, query url.Value
 	if err != nil {
 		return 0, nil, nil, err
 	}
-	newer, err := t.guard.verify(datacenter, status, header)
-	if err == nil && newer != nil && t.updates {
-		err = t.guard.store(ctx, &lineage.Change{Pin: *newer})
+	newer, err := t.guard.verifyResponse(datacenter, status, header)
+	if err == nil && newer != nil && t.storesPins {
+		err = t.guard.storePin(ctx, &lineage.Change{Pin: *newer})
 	}
 	if err != nil {
 		return 0, nil, nil, err
@@ -133,8 +137,8 @@ func (t *transport) Do(ctx context.Context, method, path string, query url.Value
 	return status, header, response, nil
 }
 
-// Forward is like Check for a client's request: it calls do with req, addressed to a datacenter. A foreign cluster does not
-// execute the request.
+// Forward is like CheckingTransport for a client's request: it calls do with req, addressed to a datacenter. A foreign
+// cluster does not execute the request.
 func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.WireRequest, do inprocess.Transport) (*httpapi.WireResponse, error) {
 	datacenter = strings.ToLower(datacenter)
 	query, err := url.ParseQuery(req.RawQuery)
@@ -147,7 +151,7 @@ func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.Wire
 	}
 	req.RawQuery = query.Encode()
 	resp := do(ctx, &req)
-	if _, err := g.verify(datacenter, resp.Status, resp.ParseHeader()); err != nil {
+	if _, err := g.verifyResponse(datacenter, resp.Status, resp.ParseHeader()); err != nil {
 		return nil, err
 	}
 	return resp, nil
@@ -156,12 +160,12 @@ func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.Wire
 // withPrecondition returns a copy of query that only the pinned cluster serves. Older versions ignore the precondition, so
 // it fails for a write to a datacenter that is known to be a foreign cluster of such a version.
 func (g *Guard) withPrecondition(datacenter, method string, query url.Values) (url.Values, error) {
-	for _, f := range g.Foreign() {
+	for _, f := range g.ForeignClusters() {
 		if f.Datacenter == datacenter && f.Found == "" && method != http.MethodGet {
 			return nil, failure.Wrap(failure.Conflict, &f)
 		}
 	}
-	pin, _, err := g.pin(datacenter)
+	pin, _, err := g.lookupPin(datacenter)
 	if err != nil {
 		return nil, err
 	}
@@ -170,14 +174,14 @@ func (g *Guard) withPrecondition(datacenter, method string, query url.Values) (u
 	return query, nil
 }
 
-// verify fails if a response comes from a foreign cluster. Otherwise it returns the pin to store, or nil if there is nothing
+// verifyResponse fails if a response comes from a foreign cluster. Otherwise it returns the pin to store, or nil if there is nothing
 // to store. It reads the pin again, because that may have changed during a blocking query.
-func (g *Guard) verify(datacenter string, status int, header http.Header) (*lineage.Pin, error) {
-	pin, stored, err := g.pin(datacenter)
+func (g *Guard) verifyResponse(datacenter string, status int, header http.Header) (*lineage.Pin, error) {
+	pin, stored, err := g.lookupPin(datacenter)
 	if err != nil {
 		return nil, err
 	}
-	got := reportedPin(datacenter, header)
+	got := pinFromHeader(datacenter, header)
 	anonymous := len(got.Lineage) == 0
 	switch {
 	case anonymous && status != http.StatusOK && status != http.StatusForbidden && status != http.StatusNotFound:
@@ -194,15 +198,15 @@ func (g *Guard) verify(datacenter string, status int, header http.Header) (*line
 	return &got, nil
 }
 
-// reportedPin returns the pin for the cluster that sent a response. Its lineage is empty if the response has none.
-func reportedPin(datacenter string, header http.Header) lineage.Pin {
+// pinFromHeader returns the pin for the cluster that sent a response. Its lineage is empty if the response has none.
+func pinFromHeader(datacenter string, header http.Header) lineage.Pin {
 	ids := splitLineage(header.Get(Header))
 	format, _ := strconv.ParseUint(header.Get(formatHeader), 10, 64)
 	return lineage.Pin{Datacenter: datacenter, Lineage: ids, Strict: len(ids) > 0 && format >= lineage.Format}
 }
 
-// pin returns the pin of a datacenter, whose lineage is empty if there is none, and whether it is in the replicated state.
-func (g *Guard) pin(datacenter string) (pin lineage.Pin, stored bool, err error) {
+// lookupPin returns the pin of a datacenter, whose lineage is empty if there is none, and whether it is in the replicated state.
+func (g *Guard) lookupPin(datacenter string) (pin lineage.Pin, stored bool, err error) {
 	if g.cfg.State != nil {
 		db, _ := g.cfg.State()
 		tx, _ := db.Read()
@@ -219,8 +223,8 @@ func (g *Guard) pin(datacenter string) (pin lineage.Pin, stored bool, err error)
 	return g.unstored[datacenter], false, nil
 }
 
-// store writes a pin to the log, or keeps it in memory while the log format does not allow that.
-func (g *Guard) store(ctx context.Context, c *lineage.Change) error {
+// storePin writes a pin to the log, or keeps it in memory while the log format does not allow that.
+func (g *Guard) storePin(ctx context.Context, c *lineage.Change) error {
 	stored := false
 	if g.cfg.State != nil {
 		_, log := g.cfg.State()
@@ -247,7 +251,7 @@ func (g *Guard) recordForeign(pin, got lineage.Pin) error {
 	}
 	g.mu.Lock()
 	known := g.foreign[e.Datacenter].ForeignError == e
-	g.foreign[e.Datacenter] = sighting{e, time.Now()}
+	g.foreign[e.Datacenter] = foreignResponse{e, time.Now()}
 	g.mu.Unlock()
 	if !known {
 		g.cfg.Logger.Error("replication is suspended: the source datacenter has another cluster ID", "source", e.Datacenter, "error", &e)
@@ -265,13 +269,13 @@ func (g *Guard) clearForeign(datacenter string) {
 	}
 }
 
-// Foreign returns the datacenters that have recently responded as a foreign cluster, sorted by name.
-func (g *Guard) Foreign() []ForeignError {
+// ForeignClusters returns the datacenters that have recently responded as a foreign cluster, sorted by name.
+func (g *Guard) ForeignClusters() []ForeignError {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	list := []ForeignError{}
 	for _, s := range g.foreign {
-		if time.Since(s.at) < sightingTTL {
+		if time.Since(s.at) < foreignResponseTTL {
 			list = append(list, s.ForeignError)
 		}
 	}

@@ -40,8 +40,8 @@ func splitLineage(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
 }
 
-// Precondition returns the function for Lineage of httpapi.Config. It fails as Conflict if the lineage of the cluster in db
-// does not match the pinned one. barrier must return once db contains all acknowledged writes.
+// Precondition returns the function for httpapi.Config.Lineage. It fails with Conflict if the lineage of the cluster in
+// db does not match the pinned one. barrier must return once db contains all acknowledged writes.
 func Precondition(db *store.DB, barrier func(context.Context) error) func(ctx context.Context, pinned string) (http.Header, error) {
 	current := func() (clusterinfo.Info, error) {
 		tx, _ := db.Read()
@@ -72,8 +72,8 @@ type Config struct {
 	Guard *Guard
 	// API is the HTTP API of the agent, without a Guard or a default token.
 	API client.Transport
-	// AsksPrimary reports whether this server resolves a token in the primary datacenter, because it has no replica of it.
-	AsksPrimary func(token string) bool
+	// ResolvesInPrimary reports whether this server resolves a token in the primary datacenter, because it has no replica of it.
+	ResolvesInPrimary func(token string) bool
 }
 
 type api struct {
@@ -82,29 +82,29 @@ type api struct {
 	client *client.Client
 }
 
-// New returns the table of pins and its routes.
+// New returns the endpoint with the pin table and its routes.
 func New(d endpoint.Deps, c Config) endpoint.Edge {
 	a := &api{d, c, client.New(c.API)}
 	return endpoint.Edge{Module: lineage.Module(), Routes: []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/ctl/replication/suspended", Where: httpapi.Leader, Handle: a.suspended, Public: true},
-		{Method: http.MethodPut, Pattern: "/v1/ctl/replication/accept/{name}", Where: httpapi.Leader, Handle: a.accept},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/replication/suspended", Where: httpapi.Leader, Handle: a.handleListSuspended, Public: true},
+		{Method: http.MethodPut, Pattern: "/v1/ctl/replication/accept/{name}", Where: httpapi.Leader, Handle: a.handleAcceptCluster},
 	}}
 }
 
-// suspended lists the sources that are foreign clusters. Like /v1/acl/replication, it needs no token: in this situation there
+// handleListSuspended lists the sources that are foreign clusters. Like /v1/acl/replication, it needs no token: in this situation there
 // may be no token that can be resolved.
-func (a *api) suspended(context.Context, *httpapi.Request) (*httpapi.Response, error) {
-	return &httpapi.Response{Body: a.Guard.Foreign()}, nil
+func (a *api) handleListSuspended(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+	return &httpapi.Response{Body: a.Guard.ForeignClusters()}, nil
 }
 
-// accepted is the response of accept.
-type accepted struct {
+// acceptResponse is the response of handleAcceptCluster.
+type acceptResponse struct {
 	// Cluster is the ID of the cluster that is replicated from now on; empty if its version does not report it.
 	Cluster string
 }
 
-// accept pins the cluster that is now the datacenter in the path.
-func (a *api) accept(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleAcceptCluster pins the cluster that currently serves the datacenter in the path.
+func (a *api) handleAcceptCluster(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	datacenter := strings.ToLower(r.PathValue("name"))
 	if err := a.authorizeAccept(ctx, r.Options.Token, datacenter); err != nil {
 		return nil, err
@@ -118,13 +118,13 @@ func (a *api) accept(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster ID of datacenter %.64s: %w", datacenter, client.StripStatus(err))
 	}
-	pin := reportedPin(datacenter, resp.Header)
-	if err := a.Guard.store(ctx, &lineage.Change{Pin: pin, Accept: true}); err != nil {
+	pin := pinFromHeader(datacenter, resp.Header)
+	if err := a.Guard.storePin(ctx, &lineage.Change{Pin: pin, Accept: true}); err != nil {
 		return nil, err
 	}
 	a.Logger.Warn("an operator has accepted a cluster as the source of replication", "source", datacenter, "cluster", clusterID(pin))
 	a.Guard.clearForeign(datacenter)
-	return &httpapi.Response{Body: accepted{clusterID(pin)}}, nil
+	return &httpapi.Response{Body: acceptResponse{clusterID(pin)}}, nil
 }
 
 // permission is an element of the request and the response of /v1/internal/acl/authorize.
@@ -134,16 +134,17 @@ type permission struct {
 	Allow    bool
 }
 
-// authorizeAccept requires acl:write and operator:write, because an accepted primary datacenter replaces all ACLs and the CA.
+// authorizeAccept requires acl:write and operator:write, because an accepted primary datacenter replaces all ACLs and
+// the CA.
 //
-// A datacenter without token replication cannot resolve any token while its primary is foreign. It has no authority but the
-// primary, so the cluster that is being accepted decides.
+// A datacenter without token replication cannot resolve any token while its primary is foreign. Only the primary can
+// resolve its tokens, so the cluster that is being accepted decides.
 func (a *api) authorizeAccept(ctx context.Context, token, datacenter string) error {
 	denied := authz.Require(ctx, a.Authz, token, authz.ACL, "", authz.Write)
 	if denied == nil {
 		denied = authz.Require(ctx, a.Authz, token, authz.Operator, "", authz.Write)
 	}
-	if denied == nil || !strings.EqualFold(datacenter, a.Primary) || !a.AsksPrimary(token) {
+	if denied == nil || !strings.EqualFold(datacenter, a.Primary) || !a.ResolvesInPrimary(token) {
 		return denied
 	}
 	needed := []permission{{Resource: authz.ACL, Access: authz.Write}, {Resource: authz.Operator, Access: authz.Write}}

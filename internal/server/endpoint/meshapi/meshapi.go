@@ -1,7 +1,7 @@
-// Package meshapi is the edge for what joins the catalog with the configuration entries of the service mesh: the services
-// behind gateways, the effective settings of proxies, and virtual addresses.
+// Package meshapi serves the routes that combine the catalog with the service mesh's configuration entries: gateway
+// services, effective proxy settings, and virtual IPs.
 //
-// The rules are in packages gateway, proxyconf and virtualip.
+// The logic is in packages gateway, proxydefaults and virtualip.
 //
 // Source: the public documentation of the catalog's HTTP API and of transparent proxies.
 package meshapi
@@ -29,7 +29,7 @@ import (
 
 type api struct{ endpoint.Deps }
 
-// New returns the edge.
+// New returns the mesh endpoint.
 func New(d endpoint.Deps) endpoint.Edge {
 	a := &api{Deps: d}
 	return endpoint.Edge{
@@ -37,23 +37,23 @@ func New(d endpoint.Deps) endpoint.Edge {
 		Routes: []httpapi.Route{
 			{
 				Method: http.MethodGet, Pattern: "/v1/catalog/gateway-services/{gateway}", Where: httpapi.Server,
-				Consistency: true, Discovery: true, Kept: true, Handle: a.gatewayServices,
+				Consistency: true, Discovery: true, Kept: true, Handle: a.handleListGatewayServices,
 			},
-			{Method: http.MethodGet, Pattern: "/v1/ctl/proxy-defaults", Where: httpapi.Server, Handle: a.proxyDefaults},
-			{Method: http.MethodGet, Pattern: "/v1/ctl/virtual-ip/{service}", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.virtual},
-			{Method: http.MethodPut, Pattern: "/v1/internal/service-virtual-ip", Where: httpapi.Leader, Handle: a.replaceVirtual},
+			{Method: http.MethodGet, Pattern: "/v1/ctl/proxy-defaults", Where: httpapi.Server, Handle: a.handleGetProxyDefaults},
+			{Method: http.MethodGet, Pattern: "/v1/ctl/virtual-ip/{service}", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetVirtualIPs},
+			{Method: http.MethodPut, Pattern: "/v1/internal/service-virtual-ip", Where: httpapi.Leader, Handle: a.handleReplaceManualVIPs},
 		},
-		Duties: []leader.Duty{{Name: "virtual addresses", Run: a.assignMissing}},
+		Duties: []leader.Duty{{Name: "virtual addresses", Run: a.assignMissingVIPs}},
 	}
 }
 
-// named is the name of a service in a response.
-type named struct{ Name string }
+// serviceName is the name of a service in a response.
+type serviceName struct{ Name string }
 
 // gatewayService is a service behind a gateway in the format of the public API.
 type gatewayService struct {
-	Gateway      named
-	Service      named
+	Gateway      serviceName
+	Service      serviceName
 	GatewayKind  string
 	Port         int      `json:",omitempty"`
 	Protocol     string   `json:",omitempty"`
@@ -67,7 +67,7 @@ type gatewayService struct {
 	ModifyIndex  uint64
 }
 
-func (a *api) gatewayServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListGatewayServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("gateway")
 	if name == "" {
 		return nil, failure.New(failure.BadRequest, "Missing gateway name")
@@ -88,7 +88,7 @@ func (a *api) gatewayServices(ctx context.Context, r *httpapi.Request) (*httpapi
 	for _, l := range links {
 		if r.Visible(auth.Allow(authz.Service, l.Service, authz.Read)) {
 			body = append(body, gatewayService{
-				Gateway: named{l.Gateway}, Service: named{l.Service}, GatewayKind: l.Kind, Port: l.Port, Protocol: l.Protocol, Hosts: l.Hosts,
+				Gateway: serviceName{l.Gateway}, Service: serviceName{l.Service}, GatewayKind: l.Kind, Port: l.Port, Protocol: l.Protocol, Hosts: l.Hosts,
 				CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, SNI: l.SNI, FromWildcard: l.FromWildcard,
 				CreateIndex: l.CreateIndex, ModifyIndex: l.ModifyIndex,
 			})
@@ -97,9 +97,9 @@ func (a *api) gatewayServices(ctx context.Context, r *httpapi.Request) (*httpapi
 	return &httpapi.Response{Meta: &meta, Body: body}, err
 }
 
-// proxyDefaults returns the entries that complete the settings of an agent's proxies. The parameters "service" are the
-// services that the proxies represent or call.
-func (a *api) proxyDefaults(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetProxyDefaults returns the configuration entries with the defaults for an agent's proxies. The "service"
+// parameters name the proxies' destination services and upstreams.
+func (a *api) handleGetProxyDefaults(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -115,19 +115,20 @@ func (a *api) proxyDefaults(ctx context.Context, r *httpapi.Request) (*httpapi.R
 	return &httpapi.Response{Meta: &meta, Body: found}, err
 }
 
-// defaultsIndex returns the index of the last change of the entries that complete the settings of proxies.
+// defaultsIndex returns the index of the last change to a proxy-defaults or service-defaults entry.
 func defaultsIndex(tx *store.Txn) uint64 {
 	return max(configentry.KindIndex(tx, entry.KindProxyDefaults), configentry.KindIndex(tx, entry.KindServiceDefaults))
 }
 
-// addresses contains the virtual addresses of a service.
-type addresses struct {
+// virtualIPs contains the virtual IPs of a service.
+type virtualIPs struct {
 	Automatic string
 	Manual    []string
 }
 
-// virtual returns the virtual addresses of a service, or null if it has none or the token may not read the service.
-func (a *api) virtual(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetVirtualIPs returns the virtual IPs of a service, or null if it has none or the token cannot read the
+// service.
+func (a *api) handleGetVirtualIPs(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	service := r.PathValue("service")
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
@@ -138,21 +139,21 @@ func (a *api) virtual(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 		row, res, err = virtualip.Of(ws, tx, service)
 		return res, err
 	})
-	var body *addresses
+	var body *virtualIPs
 	if row != nil && r.Visible(auth.Allow(authz.Service, service, authz.Read)) {
-		body = &addresses{Automatic: row.Automatic(), Manual: row.Manual}
+		body = &virtualIPs{Automatic: row.Automatic(), Manual: row.Manual}
 	}
 	return &httpapi.Response{Meta: &meta, Body: body}, err
 }
 
-// unassigned is a service that lost an address.
-type unassigned struct {
-	ServiceName named
+// unassignedService is a service that lost a virtual IP.
+type unassignedService struct {
+	ServiceName serviceName
 	Peer        string
 }
 
-// replaceVirtual replaces the manual virtual addresses of a service.
-func (a *api) replaceVirtual(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleReplaceManualVIPs replaces the manual virtual IPs of a service.
+func (a *api) handleReplaceManualVIPs(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Mesh, "", authz.Write); err != nil {
 		return nil, err
 	}
@@ -168,33 +169,33 @@ func (a *api) replaceVirtual(ctx context.Context, r *httpapi.Request) (*httpapi.
 			return nil, failure.Newf(failure.Invalid, "%q is not a valid IPv4 address", ip)
 		}
 	}
-	var answer struct {
+	var resp struct {
 		Found          bool
-		UnassignedFrom []unassigned
+		UnassignedFrom []unassignedService
 	}
 	var err error
-	if answer.Found, err = a.inMesh(ctx, body.Service); err != nil || !answer.Found {
-		return &httpapi.Response{Body: answer}, err
+	if resp.Found, err = a.isMeshService(ctx, body.Service); err != nil || !resp.Found {
+		return &httpapi.Response{Body: resp}, err
 	}
 	result, err := a.Applier.Apply(ctx, virtualip.TypeReplace, &virtualip.Replacement{Service: body.Service, Manual: body.ManualVIPs})
 	if err != nil {
 		return nil, err
 	}
-	losers, _ := result.([]string)
-	for _, name := range losers {
-		answer.UnassignedFrom = append(answer.UnassignedFrom, unassigned{ServiceName: named{name}})
+	previousOwners, _ := result.([]string)
+	for _, name := range previousOwners {
+		resp.UnassignedFrom = append(resp.UnassignedFrom, unassignedService{ServiceName: serviceName{name}})
 	}
-	return &httpapi.Response{Body: answer}, nil
+	return &httpapi.Response{Body: resp}, nil
 }
 
-// inMesh reports whether a service has a virtual address or should have one.
-func (a *api) inMesh(ctx context.Context, service string) (found bool, err error) {
+// isMeshService reports whether a service has a virtual IP or should have one.
+func (a *api) isMeshService(ctx context.Context, service string) (found bool, err error) {
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		row, res, err := virtualip.Of(ws, tx, service)
 		if found = row != nil; found || err != nil {
 			return res, err
 		}
-		names, err := configured(nil, tx)
+		names, err := configEntryServiceNames(nil, tx)
 		found = slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, service) })
 		return res, err
 	})

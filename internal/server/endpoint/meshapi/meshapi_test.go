@@ -24,12 +24,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// server is a cluster of one server, with the routes of the catalog and of the mesh.
+// server is a single-server cluster with the catalog and mesh routes.
 type server struct {
-	t    *testing.T
-	db   *store.DB
-	mux  http.Handler
-	edge endpoint.Edge
+	t        *testing.T
+	db       *store.DB
+	mux      http.Handler
+	endpoint endpoint.Edge
 
 	mu    sync.Mutex
 	index uint64
@@ -49,10 +49,10 @@ func (s *server) Read(_ context.Context, _ query.Options, read query.ReadFunc) (
 	return query.Meta{Index: res.Index}, err
 }
 
-type here struct{}
+type localDispatcher struct{}
 
-func (here) Here(httpapi.Where, string) bool { return true }
-func (here) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (localDispatcher) Here(httpapi.Where, string) bool { return true }
+func (localDispatcher) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("forwarded")
 }
 
@@ -60,9 +60,9 @@ func newServer(t *testing.T) *server {
 	t.Helper()
 	s := &server{t: t, db: storetest.Open(t, catalog.Module(), configentry.Module(), virtualip.Module()), index: 10}
 	d := endpoint.Deps{Datacenter: "dc1", Authz: authz.Open{}, DB: s.db, Reader: s, Applier: s}
-	s.edge = meshapi.New(d)
-	routes := append(catalogapi.New(d, catalogapi.Config{Mesh: meshapi.Joins{Deps: d}}).Routes, s.edge.Routes...)
-	mux, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: here{}})
+	s.endpoint = meshapi.New(d)
+	routes := append(catalogapi.New(d, catalogapi.Config{Mesh: meshapi.CatalogMesh{Deps: d}}).Routes, s.endpoint.Routes...)
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: localDispatcher{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,8 +81,8 @@ func (s *server) do(method, path, body string) string {
 	return strings.TrimSpace(w.Body.String())
 }
 
-// configure writes configuration entries.
-func (s *server) configure(texts ...string) {
+// writeConfigEntries writes configuration entries.
+func (s *server) writeConfigEntries(texts ...string) {
 	s.t.Helper()
 	for _, text := range texts {
 		e, err := entry.Parse([]byte(text))
@@ -104,44 +104,44 @@ func (s *server) configure(texts ...string) {
 	}
 }
 
-// register registers services on the node n1.
-func (s *server) register(services ...string) {
+// registerServices registers services on the node n1.
+func (s *server) registerServices(services ...string) {
 	s.t.Helper()
 	for _, service := range services {
 		s.do("PUT", "/v1/catalog/register", `{"Node":"n1","Address":"192.0.2.1","Service":`+service+`}`)
 	}
 }
 
-// names returns the values of a member in JSON, in their order.
-func names(body, member string) string {
+// jsonFieldValues returns the values of a JSON field, in order.
+func jsonFieldValues(body, member string) string {
 	var list []string
-	for _, part := range strings.Split(body, `"`+member+`":"`)[1:] {
-		name, _, _ := strings.Cut(part, `"`)
+	for _, fragment := range strings.Split(body, `"`+member+`":"`)[1:] {
+		name, _, _ := strings.Cut(fragment, `"`)
 		list = append(list, name)
 	}
 	return strings.Join(list, " ")
 }
 
 const (
-	proxyOf = `{"Kind":"connect-proxy","Port":1,"Service":"NAME-proxy","Proxy":{"DestinationServiceName":"NAME"}}`
-	egress  = `{"Kind":"terminating-gateway","Name":"egress","Services":[{"Name":"legacy","SNI":"s"},{"Name":"*","CAFile":"ca"}]}`
-	ingress = `{"Kind":"ingress-gateway","Name":"door","Listeners":[{"Port":1,"Protocol":"http","Services":[{"Name":"*"},{"Name":"web","Hosts":["a.example"]}]},{"Port":2,"Services":[{"Name":"db"}]}]}`
+	proxyTemplate = `{"Kind":"connect-proxy","Port":1,"Service":"NAME-proxy","Proxy":{"DestinationServiceName":"NAME"}}`
+	egress        = `{"Kind":"terminating-gateway","Name":"egress","Services":[{"Name":"legacy","SNI":"s"},{"Name":"*","CAFile":"ca"}]}`
+	ingress       = `{"Kind":"ingress-gateway","Name":"door","Listeners":[{"Port":1,"Protocol":"http","Services":[{"Name":"*"},{"Name":"web","Hosts":["a.example"]}]},{"Port":2,"Services":[{"Name":"db"}]}]}`
 )
 
-// TestGateways reads the services behind gateways, and the gateways before services. The results are those of Consul.
+// TestGateways reads the services behind gateways, and the gateways in front of services. The results match Consul's.
 func TestGateways(t *testing.T) {
 	s := newServer(t)
 	if got := s.do("GET", "/v1/catalog/gateway-services/door", ""); got != "[]" {
 		t.Errorf("without a gateway: %s", got)
 	}
-	s.register(`{"Service":"web"}`, `{"Service":"db"}`, `{"Service":"plain"}`, `{"Service":"native","Connect":{"Native":true}}`,
+	s.registerServices(`{"Service":"web"}`, `{"Service":"db"}`, `{"Service":"plain"}`, `{"Service":"native","Connect":{"Native":true}}`,
 		`{"Kind":"terminating-gateway","Service":"egress"}`, `{"Kind":"ingress-gateway","Service":"door"}`)
 	for _, name := range []string{"web", "db", "api"} {
-		s.register(strings.ReplaceAll(proxyOf, "NAME", name))
+		s.registerServices(strings.ReplaceAll(proxyTemplate, "NAME", name))
 	}
-	s.configure(egress, ingress)
+	s.writeConfigEntries(egress, ingress)
 	for _, name := range []string{"web", "api", "plain", "native"} {
-		s.configure(`{"Kind":"service-defaults","Name":"` + name + `","Protocol":"http"}`)
+		s.writeConfigEntries(`{"Kind":"service-defaults","Name":"` + name + `","Protocol":"http"}`)
 	}
 	const wildcard = `"GatewayKind":"terminating-gateway","CAFile":"ca","FromWildcard":true`
 	for _, test := range []struct{ name, path, member, want string }{
@@ -154,7 +154,7 @@ func TestGateways(t *testing.T) {
 		{"a gateway to a plain service", "/v1/catalog/connect/plain", "ServiceName", "egress"},
 		{"the name of the service in another letter case", "/v1/health/connect/WEB", "Service", "web-proxy egress"},
 	} {
-		if got := names(s.do("GET", test.path, ""), test.member); got != test.want {
+		if got := jsonFieldValues(s.do("GET", test.path, ""), test.member); got != test.want {
 			t.Errorf("%s: %s has %q, want %q", test.name, test.path, got, test.want)
 		}
 	}
@@ -166,22 +166,22 @@ func TestGateways(t *testing.T) {
 	}
 }
 
-// TestProtocolsBehindGateways reads the services for which a wildcard stands. Only the protocol in the defaults of a service
-// counts, if it has any. The results are those of Consul.
+// TestProtocolsBehindGateways reads the services that a wildcard matches. If a service has service-defaults, only the
+// protocol in them counts. The results match Consul's.
 func TestProtocolsBehindGateways(t *testing.T) {
 	s := newServer(t)
 	for _, name := range []string{"without", "silent", "tcp"} {
-		s.register(strings.ReplaceAll(proxyOf, "NAME", name))
+		s.registerServices(strings.ReplaceAll(proxyTemplate, "NAME", name))
 	}
-	s.register(`{"Kind":"ingress-gateway","Service":"http"}`)
-	s.configure(`{"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"http"}}`, `{"Kind":"service-defaults","Name":"silent"}`,
+	s.registerServices(`{"Kind":"ingress-gateway","Service":"http"}`)
+	s.writeConfigEntries(`{"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"http"}}`, `{"Kind":"service-defaults","Name":"silent"}`,
 		`{"Kind":"service-defaults","Name":"tcp","Protocol":"tcp"}`,
 		`{"Kind":"ingress-gateway","Name":"http","Listeners":[{"Port":1,"Protocol":"http","Services":[{"Name":"*"}]}]}`)
-	if got, want := names(s.do("GET", "/v1/catalog/gateway-services/http", ""), `Service":{"Name`), "without"; got != want {
+	if got, want := jsonFieldValues(s.do("GET", "/v1/catalog/gateway-services/http", ""), `Service":{"Name`), "without"; got != want {
 		t.Errorf("services of the protocol http: %q, want %q", got, want)
 	}
 	for service, want := range map[string]string{"without": "http", "silent": "", "tcp": ""} {
-		if got := names(s.do("GET", "/v1/health/ingress/"+service, ""), "Service"); got != want {
+		if got := jsonFieldValues(s.do("GET", "/v1/health/ingress/"+service, ""), "Service"); got != want {
 			t.Errorf("gateways to %s: %q, want %q", service, got, want)
 		}
 	}
@@ -190,8 +190,8 @@ func TestProtocolsBehindGateways(t *testing.T) {
 // TestMergedDefaults reads a proxy with the settings of configuration entries.
 func TestMergedDefaults(t *testing.T) {
 	s := newServer(t)
-	s.register(strings.ReplaceAll(proxyOf, "NAME", "web"))
-	s.configure(`{"Kind":"service-defaults","Name":"web","Protocol":"http"}`)
+	s.registerServices(strings.ReplaceAll(proxyTemplate, "NAME", "web"))
+	s.writeConfigEntries(`{"Kind":"service-defaults","Name":"web","Protocol":"http"}`)
 	const merged = `"Config":{"protocol":"http"}`
 	for _, path := range []string{"/v1/catalog/service/web-proxy", "/v1/catalog/connect/web", "/v1/health/service/web-proxy", "/v1/health/connect/web", "/v1/catalog/node-services/n1"} {
 		if got := s.do("GET", path+"?merge-central-config", ""); !strings.Contains(got, merged) {
@@ -209,7 +209,7 @@ func TestMergedDefaults(t *testing.T) {
 // TestVirtualAddresses assigns automatic and manual addresses.
 func TestVirtualAddresses(t *testing.T) {
 	s := newServer(t)
-	s.register(`{"Service":"web"}`, strings.ReplaceAll(proxyOf, "NAME", "web"), `{"Service":"native","Port":9,"Connect":{"Native":true}}`)
+	s.registerServices(`{"Service":"web"}`, strings.ReplaceAll(proxyTemplate, "NAME", "web"), `{"Service":"native","Port":9,"Connect":{"Native":true}}`)
 	for path, want := range map[string]string{
 		"/v1/catalog/service/web":       `"ServiceTaggedAddresses"`,
 		"/v1/catalog/service/web-proxy": `"ServiceTaggedAddresses":{"consul-virtual":{"Address":"240.0.0.1","Port":1}}`,
@@ -219,14 +219,14 @@ func TestVirtualAddresses(t *testing.T) {
 			t.Errorf("%s: got %s", path, got)
 		}
 	}
-	s.register(strings.ReplaceAll(proxyOf, "NAME", "web"))
+	s.registerServices(strings.ReplaceAll(proxyTemplate, "NAME", "web"))
 	replace := func(body, want string) {
 		t.Helper()
 		if got := s.do("PUT", "/v1/internal/service-virtual-ip", body); got != want {
 			t.Errorf("%s: got %s, want %s", body, got, want)
 		}
 	}
-	s.configure(`{"Kind":"service-resolver","Name":"one"}`, `{"Kind":"service-resolver","Name":"two"}`)
+	s.writeConfigEntries(`{"Kind":"service-resolver","Name":"one"}`, `{"Kind":"service-resolver","Name":"two"}`)
 	replace(`{"Service":"none","ManualVIPs":["1.1.1.1"]}`, `{"Found":false,"UnassignedFrom":null}`)
 	replace(`{"Service":"one","ManualVIPs":["1.1.1.1","1.1.1.2","1.1.1.3"]}`, `{"Found":true,"UnassignedFrom":null}`)
 	replace(`{"Service":"two","ManualVIPs":["1.1.1.2"]}`, `{"Found":true,"UnassignedFrom":[{"ServiceName":{"Name":"one"},"Peer":""}]}`)
@@ -235,19 +235,19 @@ func TestVirtualAddresses(t *testing.T) {
 	replace(`{"Service":"two","ManualVIPs":null}`, `{"Found":true,"UnassignedFrom":null}`)
 }
 
-// TestAddressesOfEntries lets the leader assign addresses to services that only have configuration entries, and to those
-// with a proxy that an earlier version has registered.
-func TestAddressesOfEntries(t *testing.T) {
+// TestVirtualIPsForConfigEntries checks that the leader assigns virtual IPs to services that only have configuration
+// entries, and to those whose proxy was registered by an earlier version.
+func TestVirtualIPsForConfigEntries(t *testing.T) {
 	s := newServer(t)
-	s.configure(`{"Kind":"service-resolver","Name":"early"}`)
+	s.writeConfigEntries(`{"Kind":"service-resolver","Name":"early"}`)
 	old := &catalog.Service{Kind: catalog.KindConnectProxy, Service: "old-proxy", Port: 1, Destination: "old"}
 	if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "n1", Address: "192.0.2.1"}, Service: old}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() { ended <- s.edge.Duties[0].Run(ctx) }()
-	s.configure(`{"Kind":"service-intentions","Name":"late","Sources":[{"Name":"*","Action":"deny"}]}`, egress)
+	done := make(chan error)
+	go func() { done <- s.endpoint.Duties[0].Run(ctx) }()
+	s.writeConfigEntries(`{"Kind":"service-intentions","Name":"late","Sources":[{"Name":"*","Action":"deny"}]}`, egress)
 	for _, name := range []string{"early", "old", "late", "legacy"} {
 		for deadline := time.Now().Add(time.Minute); ; {
 			tx, _ := s.db.Read()
@@ -261,7 +261,7 @@ func TestAddressesOfEntries(t *testing.T) {
 		}
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }

@@ -17,21 +17,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Joins implements catalogapi.Mesh. Deps are those of the edges.
-type Joins struct{ endpoint.Deps }
+// CatalogMesh implements catalogapi.Mesh. Deps are the same as for the endpoints.
+type CatalogMesh struct{ endpoint.Deps }
 
 // IngressGateways implements catalogapi.Mesh.
-func (j Joins) IngressGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
+func (j CatalogMesh) IngressGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
 	return gateway.To(ws, tx, entry.KindIngressGateway, service)
 }
 
 // TerminatingGateways implements catalogapi.Mesh.
-func (j Joins) TerminatingGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
+func (j CatalogMesh) TerminatingGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
 	return gateway.To(ws, tx, entry.KindTerminatingGateway, service)
 }
 
 // Complete implements catalogapi.Mesh.
-func (j Joins) Complete(ws store.WatchSet, tx *store.Txn, s *catalog.Service) ([]byte, uint64, error) {
+func (j CatalogMesh) Complete(ws store.WatchSet, tx *store.Txn, s *catalog.Service) ([]byte, uint64, error) {
 	service := s.Destination
 	if service == "" {
 		service = s.Service
@@ -41,22 +41,22 @@ func (j Joins) Complete(ws store.WatchSet, tx *store.Txn, s *catalog.Service) ([
 }
 
 // VirtualAddress implements catalogapi.Mesh.
-func (j Joins) VirtualAddress(ctx context.Context, service string) (string, error) {
-	if ip, err := j.assigned(service); err != nil || ip != "" {
+func (j CatalogMesh) VirtualAddress(ctx context.Context, service string) (string, error) {
+	if ip, err := j.lookupVirtualIP(service); err != nil || ip != "" {
 		return ip, err
 	}
 	_, err := j.Applier.Apply(ctx, virtualip.TypeAssign, &virtualip.Assignment{Services: []string{service}})
 	switch {
 	case failure.Is(err, failure.Unsupported):
-		return "", nil // assignMissing follows when all servers have a version with virtual addresses
+		return "", nil // assignMissingVIPs catches up once all servers support virtual IPs
 	case err != nil:
 		return "", err
 	}
-	return j.assigned(service)
+	return j.lookupVirtualIP(service)
 }
 
-// assigned returns the virtual address that a service has, or "".
-func (j Joins) assigned(service string) (string, error) {
+// lookupVirtualIP returns a service's virtual IP, or "".
+func (j CatalogMesh) lookupVirtualIP(service string) (string, error) {
 	tx, _ := j.DB.Read()
 	row, _, err := virtualip.Of(nil, tx, service)
 	if err != nil || row == nil {
@@ -65,21 +65,21 @@ func (j Joins) assigned(service string) (string, error) {
 	return row.Automatic(), nil
 }
 
-// assignPause limits how often the leader looks for services without a virtual address.
-const assignPause = 100 * time.Millisecond
+// assignInterval limits how often the leader looks for services without a virtual IP.
+const assignInterval = 100 * time.Millisecond
 
-// assignMissing assigns virtual addresses to the services that configuration entries name. Those of proxies are assigned
-// when a proxy is registered, so the catalog is read only once, for proxies that an earlier version has registered.
-func (a *api) assignMissing(ctx context.Context) error {
+// assignMissingVIPs assigns virtual IPs to the services named in configuration entries. A proxy's service gets its IP
+// when the proxy is registered, so the catalog is read only once, for proxies registered by an earlier version.
+func (a *api) assignMissingVIPs(ctx context.Context) error {
 	tx, _ := a.DB.Read()
-	registered, err := represented(tx)
+	registered, err := meshServiceNames(tx)
 	if err != nil {
 		return err
 	}
 	for {
 		ws := store.WatchSet{}
 		tx, _ := a.DB.Read()
-		names, err := configured(ws, tx)
+		names, err := configEntryServiceNames(ws, tx)
 		if err != nil {
 			return err
 		}
@@ -103,15 +103,15 @@ func (a *api) assignMissing(ctx context.Context) error {
 			return nil
 		}
 		select {
-		case <-time.After(assignPause):
+		case <-time.After(assignInterval):
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// represented returns the names of the services that proxies and native instances represent.
-func represented(tx *store.Txn) (names []string, err error) {
+// meshServiceNames returns the names of the services that have a proxy or a Connect-native instance.
+func meshServiceNames(tx *store.Txn) (names []string, err error) {
 	services, _, err := catalog.Services(nil, tx)
 	for _, s := range services {
 		if name := s.Represents(); name != "" {
@@ -122,8 +122,8 @@ func represented(tx *store.Txn) (names []string, err error) {
 	return slices.Compact(names), err
 }
 
-// configured returns the names of the services that configuration entries name and that get virtual addresses.
-func configured(ws store.WatchSet, tx *store.Txn) ([]string, error) {
+// configEntryServiceNames returns the services that get a virtual IP because a configuration entry names them.
+func configEntryServiceNames(ws store.WatchSet, tx *store.Txn) ([]string, error) {
 	var names []string
 	for _, kind := range []string{
 		entry.KindServiceDefaults, entry.KindServiceResolver, entry.KindServiceSplitter, entry.KindServiceRouter, entry.KindServiceIntentions,

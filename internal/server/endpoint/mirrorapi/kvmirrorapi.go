@@ -1,5 +1,5 @@
-// Package mirrorapi is the edge of package kvmirror: the leader's duty to run the mirrors of the configuration, and the
-// route that reports their states. Consul has no such route.
+// Package mirrorapi is the endpoint for package mirror: the leader task that runs the configured KV mirrors, and the
+// route that reports their status. Consul has no such route.
 package mirrorapi
 
 import (
@@ -14,18 +14,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
-// Path is the route of the states.
+// Path is the route that lists the mirrors' status.
 const Path = "/v1/ctl/kv-mirrors"
 
-// state is the state of a mirror in the response.
-type state struct {
-	// Datacenter is the source, Prefix the beginning of its keys, and TargetPrefix that of the copies.
+// mirrorStatus is a mirror's status in the response.
+type mirrorStatus struct {
+	// Datacenter is the source, Prefix the prefix of its keys, and TargetPrefix the prefix of the replicas.
 	Datacenter, Prefix, TargetPrefix string
 	Keys                             int
-	// Lag is the time in seconds since which the copies may differ from the source, as measured by the leader; 0 if
-	// they are equal.
+	// Lag is how long, in seconds, the replicas may have differed from the source, as measured by the leader; 0 if they
+	// are in sync.
 	Lag float64
-	// Written and Deleted count the changed copies since the leader began.
+	// Written and Deleted count the keys changed since the leader was elected.
 	Written, Deleted int
 	// Error is the reason why the last attempt failed; empty if it succeeded.
 	Error string
@@ -36,30 +36,30 @@ type api struct {
 	mirrors *mirror.Mirrors
 }
 
-// New returns the edge.
+// New returns the KV mirror endpoint.
 func New(d endpoint.Deps, mirrors *mirror.Mirrors) endpoint.Edge {
 	a := &api{d, mirrors}
 	return endpoint.Edge{
-		Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Leader, Handle: a.states}},
+		Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Leader, Handle: a.handleListMirrors}},
 		Duties: []leader.Duty{{Name: "kv mirrors", Run: mirrors.Run}},
 	}
 }
 
-func (a *api) states(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListMirrors(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
-	list := []state{}
+	list := []mirrorStatus{}
 	now := time.Now()
 	for _, s := range a.mirrors.States() {
-		one := state{
+		status := mirrorStatus{
 			Datacenter: s.Datacenter, Prefix: s.Prefix, TargetPrefix: s.Target,
 			Keys: s.Keys, Lag: s.Lag(now).Seconds(), Written: s.Written, Deleted: s.Deleted,
 		}
 		if s.Err != nil {
-			one.Error = s.Err.Error()
+			status.Error = s.Err.Error()
 		}
-		list = append(list, one)
+		list = append(list, status)
 	}
 	return &httpapi.Response{Body: list}, nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// duration is a time.Duration with a text such as "200ms" as its JSON. It also accepts a number of
+// duration is a time.Duration that is encoded in JSON as a string such as "200ms". It also accepts a number of
 // nanoseconds.
 type duration time.Duration
 
@@ -44,9 +44,9 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// settings is autopilot.Config in the format of the public API. The last three settings belong to
+// autopilotSettings is autopilot.Config in the format of the public API. The last three settings belong to
 // features that ctl does not have.
-type settings struct {
+type autopilotSettings struct {
 	CleanupDeadServers      bool
 	LastContactThreshold    duration
 	MaxTrailingLogs         uint64
@@ -59,8 +59,8 @@ type settings struct {
 	ModifyIndex             uint64
 }
 
-func newSettings(c autopilot.Config) *settings {
-	return &settings{
+func newAutopilotSettings(c autopilot.Config) *autopilotSettings {
+	return &autopilotSettings{
 		CleanupDeadServers:      c.CleanupDeadServers,
 		LastContactThreshold:    duration(c.LastContactThreshold),
 		MaxTrailingLogs:         c.MaxTrailingLogs,
@@ -71,8 +71,8 @@ func newSettings(c autopilot.Config) *settings {
 	}
 }
 
-// config returns the configuration to store, or an error if the settings are invalid.
-func (s *settings) config() (autopilot.Config, error) {
+// toConfig returns the configuration to store, or an error if the settings are invalid.
+func (s *autopilotSettings) toConfig() (autopilot.Config, error) {
 	for _, f := range []struct {
 		name string
 		set  bool
@@ -97,8 +97,8 @@ func (s *settings) config() (autopilot.Config, error) {
 	}, nil
 }
 
-func (a *api) settings(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Read); err != nil {
+func (a *api) handleGetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	var c autopilot.Config
@@ -111,19 +111,19 @@ func (a *api) settings(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Body: newSettings(c)}, nil
+	return &httpapi.Response{Body: newAutopilotSettings(c)}, nil
 }
 
-func (a *api) changeSettings(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Write); err != nil {
+func (a *api) handleSetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperatorAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	// Missing fields take their defaults, not the current values.
-	body := newSettings(autopilot.Default())
+	body := newAutopilotSettings(autopilot.Default())
 	if err := r.DecodeBody(body, false); err != nil {
 		return nil, err
 	}
-	config, err := body.config()
+	config, err := body.toConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (a *api) changeSettings(ctx context.Context, r *httpapi.Request) (*httpapi.
 	return &httpapi.Response{Body: stored}, nil
 }
 
-// serverHealth is a server in the response about health.
+// serverHealth is a server in the health response.
 type serverHealth struct {
 	ID          string
 	Name        string
@@ -157,15 +157,15 @@ type serverHealth struct {
 	StableSince time.Time
 }
 
-// clusterHealth is the response about the health of the servers.
+// clusterHealth is the autopilot health response.
 type clusterHealth struct {
 	Healthy          bool
 	FailureTolerance int
 	Servers          []serverHealth
 }
 
-func (a *api) health(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Read); err != nil {
+func (a *api) handleGetAutopilotHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	h, err := a.Health(ctx)
@@ -173,7 +173,7 @@ func (a *api) health(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 		return nil, err
 	}
 	body := clusterHealth{h.Healthy, h.FailureTolerance, make([]serverHealth, 0, len(h.Servers))}
-	public := h.publicIDs()
+	public := h.publicIDsByRaftID()
 	for _, s := range h.Servers {
 		body.Servers = append(body.Servers, serverHealth{
 			ID: public[s.ID], Name: s.Name, Address: s.Address, SerfStatus: s.NodeStatus, Version: s.Version,
@@ -188,16 +188,16 @@ func (a *api) health(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	return resp, nil
 }
 
-// publicIDs maps the Raft ids of the servers to the ids that clients use.
-func (h Health) publicIDs() map[string]string {
+// publicIDsByRaftID maps the servers' Raft IDs to the IDs that clients use.
+func (h Health) publicIDsByRaftID() map[string]string {
 	ids := make([]string, 0, len(h.Servers))
 	for _, s := range h.Servers {
 		ids = append(ids, s.ID)
 	}
-	return publicIDs(ids)
+	return publicIDsByRaftID(ids)
 }
 
-// serverState is a server in the response about the state.
+// serverState is a server in the state response.
 type serverState struct {
 	ID          string
 	Name        string
@@ -215,7 +215,7 @@ type serverState struct {
 	NodeType    string
 }
 
-// clusterState is the response about the state of the servers.
+// clusterState is the autopilot state response.
 type clusterState struct {
 	Healthy                    bool
 	FailureTolerance           int
@@ -225,8 +225,8 @@ type clusterState struct {
 	Voters                     []string
 }
 
-func (a *api) state(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Read); err != nil {
+func (a *api) handleGetAutopilotState(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	h, err := a.Health(ctx)
@@ -234,7 +234,7 @@ func (a *api) state(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 		return nil, err
 	}
 	body := clusterState{h.Healthy, h.FailureTolerance, h.FailureTolerance, make(map[string]serverState), "", make([]string, 0, len(h.Voters))}
-	known, public := a.known(), h.publicIDs()
+	known, public := a.gossipServersByRaftID(), h.publicIDsByRaftID()
 	body.Leader = public[h.Leader]
 	for _, id := range h.Voters {
 		body.Voters = append(body.Voters, public[id])

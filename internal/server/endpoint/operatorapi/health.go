@@ -8,9 +8,9 @@ type Health struct {
 	Healthy bool
 	// FailureTolerance is the number of voters that can fail without losing the quorum.
 	FailureTolerance int
-	// Leader is the leader's id.
+	// Leader is the leader's ID.
 	Leader string
-	// Voters are the ids of the voting servers.
+	// Voters are the IDs of the voting servers.
 	Voters []string
 	// Servers lists the leader first, then voters, then the others.
 	Servers []ServerHealth
@@ -25,7 +25,7 @@ type ServerHealth struct {
 	Status string
 	// LastContact is the time since the server's last contact with the leader.
 	LastContact time.Duration
-	// LastTerm and LastIndex are those of the server's newest log entry.
+	// LastTerm and LastIndex identify the server's last log entry.
 	LastTerm, LastIndex    uint64
 	Healthy, Voter, Leader bool
 	// StableSince is the time at which Healthy last changed.

@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// KeyPool is the part of a gossip pool that manages keys; gossip.Pool implements it.
+// KeyPool manages the encryption keys of a gossip pool; gossip.Pool implements it.
 type KeyPool interface {
 	// MemberKeys returns the keys of all members except those that left, or the reason why a
 	// member's keys are unknown.
@@ -51,8 +51,8 @@ func (a *api) keyPools() []keyPool {
 	return append(pools, keyPool{a.LANKeys, false, a.Datacenter})
 }
 
-// keyring is the response for one pool.
-type keyring struct {
+// keyringResponse is the response for one pool.
+type keyringResponse struct {
 	WAN         bool
 	Datacenter  string
 	Segment     string
@@ -62,16 +62,16 @@ type keyring struct {
 	NumNodes    int
 }
 
-// keyBody is the body of a change.
-type keyBody struct{ Key string }
+// keyChangeRequest is the request body of a key change.
+type keyChangeRequest struct{ Key string }
 
 func (a *api) keyringRoutes() []httpapi.Route {
 	const pattern = "/v1/operator/keyring"
 	routes := []httpapi.Route{
-		{Method: http.MethodGet, Pattern: pattern, Handle: a.listKeys},
-		{Method: http.MethodPost, Pattern: pattern, Handle: a.changeKeys(installKey)},
-		{Method: http.MethodPut, Pattern: pattern, Handle: a.changeKeys(useKey)},
-		{Method: http.MethodDelete, Pattern: pattern, Handle: a.changeKeys(removeKey), MaxBody: maxKeyBody},
+		{Method: http.MethodGet, Pattern: pattern, Handle: a.handleListGossipKeys},
+		{Method: http.MethodPost, Pattern: pattern, Handle: a.keyChangeHandler(installKey)},
+		{Method: http.MethodPut, Pattern: pattern, Handle: a.keyChangeHandler(useKey)},
+		{Method: http.MethodDelete, Pattern: pattern, Handle: a.keyChangeHandler(removeKey), MaxBody: maxKeyRequestBytes},
 	}
 	for i := range routes {
 		routes[i].Where = httpapi.Server
@@ -79,13 +79,13 @@ func (a *api) keyringRoutes() []httpapi.Route {
 	return routes
 }
 
-// maxKeyBody is the maximum size of a request body, well above that of a key in JSON.
-const maxKeyBody = 4 << 10
+// maxKeyRequestBytes is the maximum size of a request body, well above that of a key in JSON.
+const maxKeyRequestBytes = 4 << 10
 
 // maxRelayFactor is the maximum relay factor of Serf.
 const maxRelayFactor = 5
 
-func relayFactor(r *httpapi.Request) (uint8, error) {
+func parseRelayFactor(r *httpapi.Request) (uint8, error) {
 	text := r.Query.Get("relay-factor")
 	if text == "" {
 		return 0, nil
@@ -97,8 +97,8 @@ func relayFactor(r *httpapi.Request) (uint8, error) {
 	return uint8(n), nil
 }
 
-// localOnly parses the parameter "local-only", which is true if it has no value.
-func localOnly(r *httpapi.Request) (bool, error) {
+// parseLocalOnly parses the parameter "local-only", which is true if it has no value.
+func parseLocalOnly(r *httpapi.Request) (bool, error) {
 	text := r.Query.Get("local-only")
 	if text == "" {
 		return r.Has("local-only"), nil
@@ -110,45 +110,45 @@ func localOnly(r *httpapi.Request) (bool, error) {
 	return only, nil
 }
 
-func (a *api) listKeys(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	relay, err := relayFactor(r)
+func (a *api) handleListGossipKeys(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	relay, err := parseRelayFactor(r)
 	if err != nil {
 		return nil, err
 	}
-	local, err := localOnly(r)
+	local, err := parseLocalOnly(r)
 	if err != nil {
 		return nil, err
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Keyring, "", authz.Read); err != nil {
 		return nil, err
 	}
-	rows, problems := []keyring{}, problems{}
+	rows, errs := []keyringResponse{}, poolErrors{}
 	for _, p := range a.keyPools() {
 		if p.wan && local {
 			continue
 		}
 		members, err := p.MemberKeys(ctx, relay)
 		if err != nil {
-			problems.add(p, err.Error())
+			errs.add(p, err.Error())
 			continue
 		}
-		row := keyring{WAN: p.wan, Datacenter: p.dc, Keys: map[string]int{}, PrimaryKeys: map[string]int{}}
+		row := keyringResponse{WAN: p.wan, Datacenter: p.dc, Keys: map[string]int{}, PrimaryKeys: map[string]int{}}
 		for _, m := range members {
-			row.add(m)
+			row.addMemberKeys(m)
 		}
-		if silent := named(members, func(m gossip.MemberKeys) bool { return m.Problem != "" && m.Status != gossip.StatusFailed }); len(silent) > 0 {
-			problems.add(p, fmt.Sprintf("the keys of %d of %d members are unknown: %s", len(silent), row.NumNodes, strings.Join(silent, ", ")))
+		if unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" && m.Status != gossip.StatusFailed }); len(unresponsive) > 0 {
+			errs.add(p, fmt.Sprintf("the keys of %d of %d members are unknown: %s", len(unresponsive), row.NumNodes, strings.Join(unresponsive, ", ")))
 		}
 		rows = append(rows, row)
 	}
-	if err := problems.err(); err != nil {
+	if err := errs.combinedError(); err != nil {
 		return nil, err
 	}
 	return &httpapi.Response{Body: rows}, nil
 }
 
-// add adds the keys of a member to the counts. Failed members were not queried and do not count.
-func (k *keyring) add(m gossip.MemberKeys) {
+// addMemberKeys adds the keys of a member to the counts. Failed members were not queried and do not count.
+func (k *keyringResponse) addMemberKeys(m gossip.MemberKeys) {
 	if m.Problem != "" {
 		if k.Messages == nil {
 			k.Messages = map[string]string{}
@@ -167,12 +167,12 @@ func (k *keyring) add(m gossip.MemberKeys) {
 	}
 }
 
-// named returns the names of the members for which which returns true, with their errors.
-func named(members []gossip.MemberKeys, which func(gossip.MemberKeys) bool) []string {
+// describeMatchingMembers returns the names of the members that match, with their errors.
+func describeMatchingMembers(members []gossip.MemberKeys, match func(gossip.MemberKeys) bool) []string {
 	var names []string
 	for _, m := range members {
 		switch {
-		case !which(m):
+		case !match(m):
 		case m.Problem != "":
 			names = append(names, m.Name+" ("+m.Problem+")")
 		default:
@@ -184,47 +184,46 @@ func named(members []gossip.MemberKeys, which func(gossip.MemberKeys) bool) []st
 
 // keyChange is an operation that changes keys.
 type keyChange struct {
-	// check returns the reason against the change, or "", given the keys of a pool's members; if it
-	// is nil, the members are not queried.
+	// check returns the reason to reject the change, or "", given the keys of a pool's members. If check is nil, the
+	// members are not queried.
 	check func(key string, members []gossip.MemberKeys) string
-	do    func(p KeyPool, key string, relay uint8) (gossip.KeyReport, error)
+	apply func(p KeyPool, key string, relay uint8) (gossip.KeyReport, error)
 }
 
 var (
-	installKey = keyChange{do: KeyPool.InstallKey}
-	useKey     = keyChange{check: mayUse, do: KeyPool.UseKey}
-	removeKey  = keyChange{check: mayRemove, do: KeyPool.RemoveKey}
+	installKey = keyChange{apply: KeyPool.InstallKey}
+	useKey     = keyChange{check: reasonNotToUseKey, apply: KeyPool.UseKey}
+	removeKey  = keyChange{check: reasonNotToRemoveKey, apply: KeyPool.RemoveKey}
 )
 
-// mayUse checks that all members that receive messages encrypted with the key can decrypt them. A
+// reasonNotToUseKey returns "" if all members that would receive messages encrypted with the key can decrypt them. A
 // failed member receives none, so it does not prevent the change.
-func mayUse(key string, members []gossip.MemberKeys) string {
+func reasonNotToUseKey(key string, members []gossip.MemberKeys) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m gossip.MemberKeys) bool { return m.Status == gossip.StatusFailed })
-	if lack := named(members, func(m gossip.MemberKeys) bool { return m.Problem == "" && !slices.Contains(m.Keys, key) }); len(lack) > 0 {
-		return "the key is not used, because these members do not have it and would be lost: " + strings.Join(lack, ", ") + "; install it first"
+	if missing := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem == "" && !slices.Contains(m.Keys, key) }); len(missing) > 0 {
+		return "the key is not used, because these members do not have it and would be lost: " + strings.Join(missing, ", ") + "; install it first"
 	}
-	if silent := named(members, func(m gossip.MemberKeys) bool { return m.Problem != "" }); len(silent) > 0 {
-		return "the key is not used, because it is unknown whether these members have it: " + strings.Join(silent, ", ") + "; try again once they answer, or make them leave"
+	if unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" }); len(unresponsive) > 0 {
+		return "the key is not used, because it is unknown whether these members have it: " + strings.Join(unresponsive, ", ") + "; try again once they answer, or make them leave"
 	}
 	return ""
 }
 
-// mayRemove checks that no member encrypts with the key, not even one that is not running, because
-// it would still use the key after its return.
-func mayRemove(key string, members []gossip.MemberKeys) string {
-	if users := named(members, func(m gossip.MemberKeys) bool { return m.Problem == "" && m.Primary == key }); len(users) > 0 {
+// reasonNotToRemoveKey returns "" if no member encrypts with the key, not even one that is down, because it would still
+// use the key when it comes back.
+func reasonNotToRemoveKey(key string, members []gossip.MemberKeys) string {
+	if users := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem == "" && m.Primary == key }); len(users) > 0 {
 		return "the key is not removed, because these members encrypt with it: " + strings.Join(users, ", ") + "; use another key first"
 	}
-	if silent := named(members, func(m gossip.MemberKeys) bool { return m.Problem != "" }); len(silent) > 0 {
-		return "the key is not removed, because it is unknown whether these members still need it: " + strings.Join(silent, ", ") +
+	if unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" }); len(unresponsive) > 0 {
+		return "the key is not removed, because it is unknown whether these members still need it: " + strings.Join(unresponsive, ", ") +
 			"; restart them, or remove them with force-leave"
 	}
 	return ""
 }
 
-// changeKeys returns the handler of a change. It checks all pools first, then changes one after the
-// other.
-func (a *api) changeKeys(c keyChange) httpapi.Handler {
+// keyChangeHandler returns the handler for a key change. It checks all pools first, then changes them one by one.
+func (a *api) keyChangeHandler(c keyChange) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Keyring, "", authz.Write); err != nil {
 			return nil, err
@@ -233,39 +232,39 @@ func (a *api) changeKeys(c keyChange) httpapi.Handler {
 		if err != nil {
 			return nil, err
 		}
-		a.keys.Lock()
-		defer a.keys.Unlock()
+		a.keyringMu.Lock()
+		defer a.keyringMu.Unlock()
 		pools := a.keyPools()
 		if c.check != nil {
-			if err := checkPools(ctx, c, pools, key, relay); err != nil {
+			if err := checkKeyChange(ctx, c, pools, key, relay); err != nil {
 				return nil, err
 			}
 		}
-		problems := problems{}
+		errs := poolErrors{}
 		for _, p := range pools {
-			if report, err := c.do(p.KeyPool, key, relay); err != nil {
-				problems.add(p, withMemberErrors(err, report)+unreached(ctx, p, relay, report))
+			if report, err := c.apply(p.KeyPool, key, relay); err != nil {
+				errs.add(p, formatWithMemberErrors(err, report)+describeUnreachedMembers(ctx, p, relay, report))
 			}
 		}
-		return nil, problems.err()
+		return nil, errs.combinedError()
 	}
 }
 
-func checkPools(ctx context.Context, c keyChange, pools []keyPool, key string, relay uint8) error {
-	problems := problems{}
+func checkKeyChange(ctx context.Context, c keyChange, pools []keyPool, key string, relay uint8) error {
+	errs := poolErrors{}
 	for _, p := range pools {
 		members, err := p.MemberKeys(ctx, relay)
 		if err != nil {
-			problems.add(p, err.Error())
-		} else if against := c.check(key, members); against != "" {
-			problems.add(p, against)
+			errs.add(p, err.Error())
+		} else if reason := c.check(key, members); reason != "" {
+			errs.add(p, reason)
 		}
 	}
-	return problems.err()
+	return errs.combinedError()
 }
 
-// withMemberErrors adds the errors of the members to an error.
-func withMemberErrors(err error, report gossip.KeyReport) string {
+// formatWithMemberErrors returns the text of err followed by the members' errors.
+func formatWithMemberErrors(err error, report gossip.KeyReport) string {
 	text := err.Error()
 	for _, name := range slices.Sorted(maps.Keys(report.Messages)) {
 		text += "; " + name + ": " + report.Messages[name]
@@ -273,9 +272,9 @@ func withMemberErrors(err error, report gossip.KeyReport) string {
 	return text
 }
 
-// unreached returns the names of the alive members that a change did not reach, because the report
-// only contains their number: those that still do not answer.
-func unreached(ctx context.Context, p KeyPool, relay uint8, report gossip.KeyReport) string {
+// describeUnreachedMembers names the alive members that a change did not reach. The report only contains their number,
+// so it lists those that still do not respond.
+func describeUnreachedMembers(ctx context.Context, p KeyPool, relay uint8, report gossip.KeyReport) string {
 	if report.NumResp >= report.NumNodes {
 		return ""
 	}
@@ -283,22 +282,22 @@ func unreached(ctx context.Context, p KeyPool, relay uint8, report gossip.KeyRep
 	if err != nil {
 		return ""
 	}
-	silent := named(members, func(m gossip.MemberKeys) bool { return m.Problem != "" })
-	if len(silent) == 0 {
+	unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" })
+	if len(unresponsive) == 0 {
 		return "; all members answer now: repeat the command"
 	}
-	return "; not reached: " + strings.Join(silent, ", ") + "; repeat the command when they answer, or make them leave"
+	return "; not reached: " + strings.Join(unresponsive, ", ") + "; repeat the command when they answer, or make them leave"
 }
 
 func parseKeyChange(r *httpapi.Request) (key string, relay uint8, err error) {
-	var body keyBody
+	var body keyChangeRequest
 	if err := r.DecodeBody(&body, false); err != nil {
 		return "", 0, err
 	}
-	if relay, err = relayFactor(r); err != nil {
+	if relay, err = parseRelayFactor(r); err != nil {
 		return "", 0, err
 	}
-	local, err := localOnly(r)
+	local, err := parseLocalOnly(r)
 	if err != nil {
 		return "", 0, err
 	}
@@ -312,13 +311,13 @@ func parseKeyChange(r *httpapi.Request) (key string, relay uint8, err error) {
 	return key, relay, err
 }
 
-// problems collects errors by pool.
-type problems struct{ list []string }
+// poolErrors collects errors by pool.
+type poolErrors struct{ list []string }
 
-func (l *problems) add(p keyPool, text string) { l.list = append(l.list, p.String()+": "+text) }
+func (l *poolErrors) add(p keyPool, text string) { l.list = append(l.list, p.String()+": "+text) }
 
-// err returns the errors as one, or nil if there are none.
-func (l *problems) err() error {
+// combinedError returns the errors as one, or nil if there are none.
+func (l *poolErrors) combinedError() error {
 	switch len(l.list) {
 	case 0:
 		return nil

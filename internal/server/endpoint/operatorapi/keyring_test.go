@@ -20,24 +20,24 @@ var (
 	newKey = base64.StdEncoding.EncodeToString([]byte("fedcba9876543210"))
 )
 
-// keys is a pool whose members return the keys that the test sets.
-type keys struct {
-	members []gossip.MemberKeys
-	err     error            // returned by MemberKeys
-	refuse  gossip.KeyReport // result of a change, if it has messages
-	report  gossip.KeyReport // result of a change that does not reach all members
-	asked   []string
+// fakeKeyPool is a pool whose members return the keys that the test sets.
+type fakeKeyPool struct {
+	members   []gossip.MemberKeys
+	err       error            // returned by MemberKeys
+	rejection gossip.KeyReport // result of a change, if it has messages
+	report    gossip.KeyReport // result of a change that does not reach all members
+	calls     []string
 }
 
-func (k *keys) MemberKeys(_ context.Context, relay uint8) ([]gossip.MemberKeys, error) {
-	k.asked = append(k.asked, fmt.Sprint("list ", relay))
+func (k *fakeKeyPool) MemberKeys(_ context.Context, relay uint8) ([]gossip.MemberKeys, error) {
+	k.calls = append(k.calls, fmt.Sprint("list ", relay))
 	return k.members, k.err
 }
 
-func (k *keys) change(what, key string, relay uint8) (gossip.KeyReport, error) {
-	k.asked = append(k.asked, fmt.Sprint(what, " ", key, " ", relay))
-	if k.refuse.Messages != nil {
-		return k.refuse, errors.New("1/2 nodes reported failure")
+func (k *fakeKeyPool) recordChange(what, key string, relay uint8) (gossip.KeyReport, error) {
+	k.calls = append(k.calls, fmt.Sprint(what, " ", key, " ", relay))
+	if k.rejection.Messages != nil {
+		return k.rejection, errors.New("1/2 nodes reported failure")
 	}
 	if k.report.NumResp < k.report.NumNodes {
 		return k.report, fmt.Errorf("%d/%d nodes reported success", k.report.NumResp, k.report.NumNodes)
@@ -45,20 +45,20 @@ func (k *keys) change(what, key string, relay uint8) (gossip.KeyReport, error) {
 	return gossip.KeyReport{}, nil
 }
 
-func (k *keys) InstallKey(key string, relay uint8) (gossip.KeyReport, error) {
-	return k.change("install", key, relay)
+func (k *fakeKeyPool) InstallKey(key string, relay uint8) (gossip.KeyReport, error) {
+	return k.recordChange("install", key, relay)
 }
-func (k *keys) UseKey(key string, relay uint8) (gossip.KeyReport, error) {
-	return k.change("use", key, relay)
+func (k *fakeKeyPool) UseKey(key string, relay uint8) (gossip.KeyReport, error) {
+	return k.recordChange("use", key, relay)
 }
-func (k *keys) RemoveKey(key string, relay uint8) (gossip.KeyReport, error) {
-	return k.change("remove", key, relay)
+func (k *fakeKeyPool) RemoveKey(key string, relay uint8) (gossip.KeyReport, error) {
+	return k.recordChange("remove", key, relay)
 }
 
-// writes returns the changes made to the pool.
-func (k *keys) writes() string {
+// changeCalls returns the changes made to the pool.
+func (k *fakeKeyPool) changeCalls() string {
 	var out []string
-	for _, a := range k.asked {
+	for _, a := range k.calls {
 		if !strings.HasPrefix(a, "list") {
 			out = append(out, a)
 		}
@@ -66,11 +66,11 @@ func (k *keys) writes() string {
 	return strings.Join(out, ", ")
 }
 
-func member(name string, primary string, keys ...string) gossip.MemberKeys {
+func aliveMember(name string, primary string, keys ...string) gossip.MemberKeys {
 	return gossip.MemberKeys{Name: name, Status: gossip.StatusAlive, Primary: primary, Keys: keys}
 }
 
-func unreachable(name string, status gossip.Status) gossip.MemberKeys {
+func unreachableMember(name string, status gossip.Status) gossip.MemberKeys {
 	m := gossip.MemberKeys{Name: name, Status: status, Problem: "it did not answer"}
 	if status == gossip.StatusFailed {
 		m.Problem = "it is failed"
@@ -78,7 +78,7 @@ func unreachable(name string, status gossip.Status) gossip.MemberKeys {
 	return m
 }
 
-func keyringOf(t *testing.T, lan, wan *keys) http.Handler {
+func newKeyringHandler(t *testing.T, lan, wan *fakeKeyPool) http.Handler {
 	t.Helper()
 	f := newFixture(t)
 	f.config.LANKeys, f.deps.Datacenter = lan, "dc1"
@@ -88,7 +88,7 @@ func keyringOf(t *testing.T, lan, wan *keys) http.Handler {
 	return f.mux(t)
 }
 
-func request(h http.Handler, method, query, body string) *httptest.ResponseRecorder {
+func doKeyringRequest(h http.Handler, method, query, body string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(method, "/v1/operator/keyring"+query, strings.NewReader(body)))
 	return w
@@ -101,36 +101,36 @@ func TestListKeys(t *testing.T) {
 	both := fmt.Sprintf(`"%s":2,"%s":1`, oldKey, newKey)
 	primary := fmt.Sprintf(`"%s":2`, oldKey)
 	one := fmt.Sprintf(`"%s":1`, oldKey)
-	lan := []gossip.MemberKeys{member("a", oldKey, oldKey, newKey), member("b", oldKey, oldKey)}
-	wan := []gossip.MemberKeys{member("a.dc1", oldKey, oldKey)}
+	lan := []gossip.MemberKeys{aliveMember("a", oldKey, oldKey, newKey), aliveMember("b", oldKey, oldKey)}
+	wan := []gossip.MemberKeys{aliveMember("a.dc1", oldKey, oldKey)}
 	for _, c := range []struct {
 		name, query string
-		lan         keys
-		wan         *keys
+		lan         fakeKeyPool
+		wan         *fakeKeyPool
 		status      int
 		body        string
 	}{
-		{"both pools, that of the WAN first", "", keys{members: lan}, &keys{members: wan}, 200,
+		{"both pools, that of the WAN first", "", fakeKeyPool{members: lan}, &fakeKeyPool{members: wan}, 200,
 			"[" + row(true, 1, one, one, "") + "," + row(false, 2, both, primary, "") + "]"},
-		{"without a WAN pool", "", keys{members: lan}, nil, 200, "[" + row(false, 2, both, primary, "") + "]"},
-		{"local only", "?local-only=true&relay-factor=3", keys{members: lan}, &keys{members: wan}, 200, "[" + row(false, 2, both, primary, "") + "]"},
-		{"a failed member is not counted", "", keys{members: append(lan, unreachable("c", gossip.StatusFailed))}, nil, 200,
+		{"without a WAN pool", "", fakeKeyPool{members: lan}, nil, 200, "[" + row(false, 2, both, primary, "") + "]"},
+		{"local only", "?local-only=true&relay-factor=3", fakeKeyPool{members: lan}, &fakeKeyPool{members: wan}, 200, "[" + row(false, 2, both, primary, "") + "]"},
+		{"a failed member is not counted", "", fakeKeyPool{members: append(lan, unreachableMember("c", gossip.StatusFailed))}, nil, 200,
 			"[" + row(false, 2, both, primary, `"Messages":{"c":"its keys are unknown: it is failed"},`) + "]"},
-		{"an alive member does not answer", "", keys{members: append(lan, unreachable("c", gossip.StatusAlive))}, &keys{members: wan}, 500,
+		{"an alive member does not answer", "", fakeKeyPool{members: append(lan, unreachableMember("c", gossip.StatusAlive))}, &fakeKeyPool{members: wan}, 500,
 			"1 error occurred:\n\t* dc1 (LAN): the keys of 1 of 3 members are unknown: c (it did not answer)\n"},
-		{"no encryption", "", keys{err: failure.New(failure.Invalid, "Keyring is empty (encryption not enabled)")}, &keys{err: failure.New(failure.Invalid, "Keyring is empty (encryption not enabled)")}, 500,
+		{"no encryption", "", fakeKeyPool{err: failure.New(failure.Invalid, "Keyring is empty (encryption not enabled)")}, &fakeKeyPool{err: failure.New(failure.Invalid, "Keyring is empty (encryption not enabled)")}, 500,
 			"2 errors occurred:\n\t* WAN: Keyring is empty (encryption not enabled)\n\t* dc1 (LAN): Keyring is empty (encryption not enabled)\n"},
-		{"a relay factor that is not a number", "?relay-factor=x", keys{members: lan}, nil, 400, `Invalid relay-factor "x": must be a number from 0 to 5`},
-		{"a relay factor that is too large", "?relay-factor=6", keys{members: lan}, nil, 400, `Invalid relay-factor "6": must be a number from 0 to 5`},
-		{"local only with an invalid value", "?local-only=x", keys{members: lan}, nil, 400, `Invalid local-only "x": must be true or false`},
+		{"a relay factor that is not a number", "?relay-factor=x", fakeKeyPool{members: lan}, nil, 400, `Invalid relay-factor "x": must be a number from 0 to 5`},
+		{"a relay factor that is too large", "?relay-factor=6", fakeKeyPool{members: lan}, nil, 400, `Invalid relay-factor "6": must be a number from 0 to 5`},
+		{"local only with an invalid value", "?local-only=x", fakeKeyPool{members: lan}, nil, 400, `Invalid local-only "x": must be true or false`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := request(keyringOf(t, &c.lan, c.wan), "GET", c.query, "")
+			w := doKeyringRequest(newKeyringHandler(t, &c.lan, c.wan), "GET", c.query, "")
 			if w.Code != c.status || w.Body.String() != c.body {
 				t.Errorf("got %d %s\nwant %d %s", w.Code, w.Body, c.status, c.body)
 			}
-			if strings.Contains(c.query, "relay-factor=3") && c.lan.asked[0] != "list 3" {
-				t.Errorf("asked %q", c.lan.asked)
+			if strings.Contains(c.query, "relay-factor=3") && c.lan.calls[0] != "list 3" {
+				t.Errorf("asked %q", c.lan.calls)
 			}
 		})
 	}
@@ -138,8 +138,8 @@ func TestListKeys(t *testing.T) {
 
 func TestChangeKeys(t *testing.T) {
 	body := fmt.Sprintf(`{"Key":%q}`, newKey)
-	ready := []gossip.MemberKeys{member("a", oldKey, oldKey, newKey), member("b", oldKey, oldKey, newKey)}
-	moved := []gossip.MemberKeys{member("a", newKey, oldKey, newKey), member("b", newKey, oldKey, newKey)}
+	ready := []gossip.MemberKeys{aliveMember("a", oldKey, oldKey, newKey), aliveMember("b", oldKey, oldKey, newKey)}
+	moved := []gossip.MemberKeys{aliveMember("a", newKey, oldKey, newKey), aliveMember("b", newKey, oldKey, newKey)}
 	with := func(list []gossip.MemberKeys, m ...gossip.MemberKeys) []gossip.MemberKeys {
 		return append(append([]gossip.MemberKeys{}, list...), m...)
 	}
@@ -148,24 +148,24 @@ func TestChangeKeys(t *testing.T) {
 		lan, wan                  []gossip.MemberKeys
 		status                    int
 		want                      string // expected text of the response
-		asked                     string // expected queries to each pool
+		calls                     string // expected queries to each pool
 	}{
 		{"install", "POST", "", body, ready, ready, 200, "", "install " + newKey + " 0"},
 		{"install with relays", "POST", "?relay-factor=5", body, ready, ready, 200, "", "install " + newKey + " 5"},
-		{"install while a member does not answer", "POST", "", body, with(ready, unreachable("c", gossip.StatusFailed)), ready, 200, "", "install " + newKey + " 0"},
+		{"install while a member does not answer", "POST", "", body, with(ready, unreachableMember("c", gossip.StatusFailed)), ready, 200, "", "install " + newKey + " 0"},
 		{"use", "PUT", "", body, ready, ready, 200, "", "use " + newKey + " 0"},
-		{"use a key that a member does not have", "PUT", "", body, with(ready, member("c", oldKey, oldKey)), ready, 500,
+		{"use a key that a member does not have", "PUT", "", body, with(ready, aliveMember("c", oldKey, oldKey)), ready, 500,
 			"1 error occurred:\n\t* dc1 (LAN): the key is not used, because these members do not have it and would be lost: c; install it first\n", ""},
-		{"use while an alive member does not answer", "PUT", "", body, ready, with(ready, unreachable("c.dc1", gossip.StatusAlive)), 500,
+		{"use while an alive member does not answer", "PUT", "", body, ready, with(ready, unreachableMember("c.dc1", gossip.StatusAlive)), 500,
 			"1 error occurred:\n\t* WAN: the key is not used, because it is unknown whether these members have it: c.dc1 (it did not answer); try again once they answer, or make them leave\n", ""},
-		{"use while a member is failed", "PUT", "", body, with(ready, unreachable("c", gossip.StatusFailed)), ready, 200, "", "use " + newKey + " 0"},
+		{"use while a member is failed", "PUT", "", body, with(ready, unreachableMember("c", gossip.StatusFailed)), ready, 200, "", "use " + newKey + " 0"},
 		{"remove", "DELETE", "", `{"Key":"` + oldKey + `"}`, moved, moved, 200, "", "remove " + oldKey + " 0"},
-		{"remove a key that members use", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, member("c", oldKey, oldKey, newKey)), ready, 500,
+		{"remove a key that members use", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, aliveMember("c", oldKey, oldKey, newKey)), ready, 500,
 			"2 errors occurred:\n\t* WAN: the key is not removed, because these members encrypt with it: a, b; use another key first\n" +
 				"\t* dc1 (LAN): the key is not removed, because these members encrypt with it: c; use another key first\n", ""},
-		{"remove while a member is failed", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, unreachable("c", gossip.StatusFailed)), moved, 500,
+		{"remove while a member is failed", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, unreachableMember("c", gossip.StatusFailed)), moved, 500,
 			"1 error occurred:\n\t* dc1 (LAN): the key is not removed, because it is unknown whether these members still need it: c (it is failed); restart them, or remove them with force-leave\n", ""},
-		{"remove while an alive member does not answer", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, unreachable("c", gossip.StatusAlive), unreachable("d", gossip.StatusAlive)), moved, 500,
+		{"remove while an alive member does not answer", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, unreachableMember("c", gossip.StatusAlive), unreachableMember("d", gossip.StatusAlive)), moved, 500,
 			"1 error occurred:\n\t* dc1 (LAN): the key is not removed, because it is unknown whether these members still need it: c (it did not answer), d (it did not answer); restart them, or remove them with force-leave\n", ""},
 		{"a key of a wrong length", "POST", "", `{"Key":"YWJj"}`, ready, ready, 500, "Invalid key: key size must be 16, 24 or 32 bytes", ""},
 		{"a key that is not base64", "PUT", "", `{"Key":"?"}`, ready, ready, 500, "the gossip key is not base64 (generate one with `ctl keygen`)", ""},
@@ -176,44 +176,44 @@ func TestChangeKeys(t *testing.T) {
 		{"a relay factor that is too large", "PUT", "?relay-factor=9", body, ready, ready, 400, `Invalid relay-factor "9": must be a number from 0 to 5`, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			lan, wan := &keys{members: c.lan}, &keys{members: c.wan}
-			w := request(keyringOf(t, lan, wan), c.method, c.query, c.body)
+			lan, wan := &fakeKeyPool{members: c.lan}, &fakeKeyPool{members: c.wan}
+			w := doKeyringRequest(newKeyringHandler(t, lan, wan), c.method, c.query, c.body)
 			if w.Code != c.status || w.Body.String() != c.want {
 				t.Errorf("got %d %s\nwant %d %s", w.Code, w.Body, c.status, c.want)
 			}
-			if lan.writes() != c.asked || wan.writes() != c.asked {
-				t.Errorf("asked the LAN %q and the WAN %q, want %q of both", lan.writes(), wan.writes(), c.asked)
+			if lan.changeCalls() != c.calls || wan.changeCalls() != c.calls {
+				t.Errorf("asked the LAN %q and the WAN %q, want %q of both", lan.changeCalls(), wan.changeCalls(), c.calls)
 			}
 		})
 	}
 }
 
-func TestErrorsOfMembersAreReturned(t *testing.T) {
-	lan := &keys{refuse: gossip.KeyReport{Messages: map[string]string{"b": "disk full", "a": "read-only"}}}
-	w := request(keyringOf(t, lan, &keys{}), "POST", "", fmt.Sprintf(`{"Key":%q}`, newKey))
+func TestMemberErrorsAreReturned(t *testing.T) {
+	lan := &fakeKeyPool{rejection: gossip.KeyReport{Messages: map[string]string{"b": "disk full", "a": "read-only"}}}
+	w := doKeyringRequest(newKeyringHandler(t, lan, &fakeKeyPool{}), "POST", "", fmt.Sprintf(`{"Key":%q}`, newKey))
 	const want = "1 error occurred:\n\t* dc1 (LAN): 1/2 nodes reported failure; a: read-only; b: disk full\n"
 	if w.Code != 500 || w.Body.String() != want {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }
 
-func TestErrorNamesMembersThatDoNotAnswer(t *testing.T) {
+func TestErrorNamesUnresponsiveMembers(t *testing.T) {
 	lost := gossip.KeyReport{NumNodes: 2, NumResp: 1}
 	for _, c := range []struct {
 		name    string
 		members []gossip.MemberKeys
 		want    string
 	}{
-		{"a member that does not answer", []gossip.MemberKeys{member("a", oldKey, oldKey), unreachable("b", gossip.StatusAlive)},
+		{"a member that does not answer", []gossip.MemberKeys{aliveMember("a", oldKey, oldKey), unreachableMember("b", gossip.StatusAlive)},
 			"not reached: b (it did not answer); repeat the command when they answer, or make them leave"},
-		{"a member that failed in the meantime", []gossip.MemberKeys{member("a", oldKey, oldKey), unreachable("b", gossip.StatusFailed)},
+		{"a member that failed in the meantime", []gossip.MemberKeys{aliveMember("a", oldKey, oldKey), unreachableMember("b", gossip.StatusFailed)},
 			"not reached: b (it is failed); repeat the command when they answer, or make them leave"},
-		{"a member that answered too late", []gossip.MemberKeys{member("a", oldKey, oldKey), member("b", oldKey, oldKey)},
+		{"a member that answered too late", []gossip.MemberKeys{aliveMember("a", oldKey, oldKey), aliveMember("b", oldKey, oldKey)},
 			"all members answer now: repeat the command"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			lan := &keys{members: c.members, report: lost}
-			w := request(keyringOf(t, lan, &keys{}), "POST", "", fmt.Sprintf(`{"Key":%q}`, newKey))
+			lan := &fakeKeyPool{members: c.members, report: lost}
+			w := doKeyringRequest(newKeyringHandler(t, lan, &fakeKeyPool{}), "POST", "", fmt.Sprintf(`{"Key":%q}`, newKey))
 			if want := "1 error occurred:\n\t* dc1 (LAN): 1/2 nodes reported success; " + c.want + "\n"; w.Code != 500 || w.Body.String() != want {
 				t.Errorf("got %d %s\nwant %s", w.Code, w.Body, want)
 			}
@@ -221,38 +221,38 @@ func TestErrorNamesMembersThatDoNotAnswer(t *testing.T) {
 	}
 }
 
-// only allows one kind of access to one resource.
-type only struct {
+// singlePermission allows one kind of access to one resource.
+type singlePermission struct {
 	resource authz.Resource
 	access   authz.Access
 }
 
-func (o only) Resolve(context.Context, string) (authz.Authorizer, error) { return o, nil }
-func (o only) Allow(r authz.Resource, _ string, a authz.Access) bool {
+func (o singlePermission) Resolve(context.Context, string) (authz.Authorizer, error) { return o, nil }
+func (o singlePermission) Allow(r authz.Resource, _ string, a authz.Access) bool {
 	return r == o.resource && a == o.access
 }
-func (o only) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (o singlePermission) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
 func TestKeysNeedKeyringPermission(t *testing.T) {
 	f := newFixture(t)
-	lan := &keys{}
+	lan := &fakeKeyPool{}
 	f.config.LANKeys = lan
 	body := fmt.Sprintf(`{"Key":%q}`, newKey)
 	for _, c := range []struct {
-		rights only
-		method string
-		status int
+		permission singlePermission
+		method     string
+		status     int
 	}{
-		{only{authz.Keyring, authz.Read}, "GET", 200},
-		{only{authz.Operator, authz.Read}, "GET", 403},
-		{only{authz.Keyring, authz.Read}, "POST", 403},
-		{only{authz.Keyring, authz.Write}, "POST", 200},
-		{only{authz.Operator, authz.Write}, "PUT", 403},
-		{only{authz.Keyring, authz.Write}, "DELETE", 200},
+		{singlePermission{authz.Keyring, authz.Read}, "GET", 200},
+		{singlePermission{authz.Operator, authz.Read}, "GET", 403},
+		{singlePermission{authz.Keyring, authz.Read}, "POST", 403},
+		{singlePermission{authz.Keyring, authz.Write}, "POST", 200},
+		{singlePermission{authz.Operator, authz.Write}, "PUT", 403},
+		{singlePermission{authz.Keyring, authz.Write}, "DELETE", 200},
 	} {
-		f.deps.Authz = c.rights
-		if w := request(f.mux(t), c.method, "", body); w.Code != c.status {
-			t.Errorf("%s with %v: %d %s", c.method, c.rights, w.Code, w.Body)
+		f.deps.Authz = c.permission
+		if w := doKeyringRequest(f.mux(t), c.method, "", body); w.Code != c.status {
+			t.Errorf("%s with %v: %d %s", c.method, c.permission, w.Code, w.Body)
 		}
 	}
 }

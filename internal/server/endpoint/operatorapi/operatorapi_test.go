@@ -29,49 +29,51 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// server is the Dispatcher of a single server.
-type server struct{}
+// localDispatcher is the Dispatcher of a single server.
+type localDispatcher struct{}
 
-func (server) Here(httpapi.Where, string) bool { return true }
-func (server) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (localDispatcher) Here(httpapi.Where, string) bool { return true }
+func (localDispatcher) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("a single server does not forward")
 }
 
-// raft returns a configuration and records its calls.
-type raft struct {
+// fakeRaft returns a configuration and records its calls.
+type fakeRaft struct {
 	servers    []consensus.Server
 	leadership watchable.Value[consensus.Leadership]
-	asked      []string
+	calls      []string
 }
 
-func (r *raft) Configuration() ([]consensus.Server, uint64, error) { return r.servers, 12, nil }
-func (r *raft) Leadership() *watchable.Value[consensus.Leadership] { return &r.leadership }
-func (r *raft) TransferLeadership(_ context.Context, id string) error {
-	return r.ask("transfer to " + id)
+func (r *fakeRaft) Configuration() ([]consensus.Server, uint64, error) { return r.servers, 12, nil }
+func (r *fakeRaft) Leadership() *watchable.Value[consensus.Leadership] { return &r.leadership }
+func (r *fakeRaft) TransferLeadership(_ context.Context, id string) error {
+	return r.recordCall("transfer to " + id)
 }
-func (r *raft) RemoveServer(_ context.Context, id string) error { return r.ask("remove " + id) }
-func (r *raft) ask(what string) error                           { r.asked = append(r.asked, what); return nil }
+func (r *fakeRaft) RemoveServer(_ context.Context, id string) error {
+	return r.recordCall("remove " + id)
+}
+func (r *fakeRaft) recordCall(what string) error { r.calls = append(r.calls, what); return nil }
 
-// state is a database that also implements the applier and the freshness of reads.
-type state struct {
+// fakeState is a database that also implements the applier and the freshness of reads.
+type fakeState struct {
 	t       *testing.T
 	db      *store.DB
 	index   store.Index
 	barrier error
 }
 
-func (s *state) ReadBarrier(context.Context) error { return s.barrier }
-func (s *state) Contact() (bool, time.Duration)    { return true, 0 }
-func (*state) Complete() bool                      { return true }
-func (s *state) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *fakeState) ReadBarrier(context.Context) error { return s.barrier }
+func (s *fakeState) Contact() (bool, time.Duration)    { return true, 0 }
+func (*fakeState) Complete() bool                      { return true }
+func (s *fakeState) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	s.index++
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
 // fixture is a cluster of the leader n1, the voter n2 and a server that gossip does not know.
 type fixture struct {
-	raft   *raft
-	state  *state
+	raft   *fakeRaft
+	state  *fakeState
 	health operatorapi.Health
 	deps   endpoint.Deps
 	config operatorapi.Config
@@ -81,12 +83,12 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	since := time.Date(2026, 11, 23, 8, 0, 0, 0, time.UTC)
 	f := &fixture{
-		raft: &raft{servers: []consensus.Server{
+		raft: &fakeRaft{servers: []consensus.Server{
 			{ID: "id-1", Address: "10.0.0.1:8300", Voter: true},
 			{ID: "id-2", Address: "10.0.0.2:8300", Voter: true},
 			{ID: "id-3", Address: "10.0.0.3:8300"},
 		}},
-		state: &state{t: t, db: storetest.Open(t, autopilot.Module(), catalog.Module(), clusterinfo.Module()), index: 20},
+		state: &fakeState{t: t, db: storetest.Open(t, autopilot.Module(), catalog.Module(), clusterinfo.Module()), index: 20},
 		health: operatorapi.Health{
 			Healthy: true, FailureTolerance: 1, Leader: "id-1", Voters: []string{"id-1", "id-2"},
 			Servers: []operatorapi.ServerHealth{
@@ -99,7 +101,7 @@ func newFixture(t *testing.T) *fixture {
 	f.deps = endpoint.Deps{DB: f.state.db, Reader: query.New(query.Config{DB: f.state.db, Freshness: f.state}), Applier: f.state, Authz: authz.Open{}}
 	f.config = operatorapi.Config{
 		Raft:    f.raft,
-		LANKeys: &keys{},
+		LANKeys: &fakeKeyPool{},
 		Servers: func() []gossip.Server {
 			return []gossip.Server{{ID: "id-1", RaftID: "id-1", Name: "n1", RaftVersion: 3}, {ID: "new-node-id", RaftID: "id-2", Name: "n2", NonVoter: true}}
 		},
@@ -119,7 +121,7 @@ func (f *fixture) routes() []httpapi.Route { return operatorapi.New(f.deps, f.co
 
 func (f *fixture) mux(t *testing.T) *httpapi.Mux {
 	t.Helper()
-	m, err := httpapi.NewMux(httpapi.Config{Routes: f.routes(), Dispatcher: server{}})
+	m, err := httpapi.NewMux(httpapi.Config{Routes: f.routes(), Dispatcher: localDispatcher{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +160,7 @@ func TestRoutes(t *testing.T) {
 	for _, c := range []struct {
 		name, method, target, send string
 		status                     int
-		body, asked                string
+		body, calls                string
 	}{
 		{"raft configuration", "GET", "/v1/operator/raft/configuration", "", 200, raftBody, ""},
 		{"transfer", "POST", transfer, "", 200, `{"Success":true}`, "transfer to "},
@@ -194,8 +196,8 @@ func TestRoutes(t *testing.T) {
 			if diff := cmp.Diff(w.Body.String(), c.body); diff != "" {
 				t.Errorf("body (-got +want):\n%s", diff)
 			}
-			if got := strings.Join(f.raft.asked, ", "); got != c.asked {
-				t.Errorf("asked raft to %q, want %q", got, c.asked)
+			if got := strings.Join(f.raft.calls, ", "); got != c.calls {
+				t.Errorf("asked raft to %q, want %q", got, c.calls)
 			}
 			if w.Header()["X-Consul-Index"] != nil {
 				t.Errorf("headers %v", w.Header())
@@ -233,12 +235,12 @@ func TestUnhealthyClusterReturns429(t *testing.T) {
 	}
 }
 
-func TestTransferOfTheOnlyServer(t *testing.T) {
+func TestTransferFailsWithSingleServer(t *testing.T) {
 	f := newFixture(t)
 	f.raft.servers = f.raft.servers[:1]
 	w := f.do(t, "POST", "/v1/operator/raft/transfer-leader", "")
-	if w.Code != http.StatusInternalServerError || w.Body.String() != "cannot find peer" || f.raft.asked != nil {
-		t.Errorf("got %d %s, asked %v", w.Code, w.Body, f.raft.asked)
+	if w.Code != http.StatusInternalServerError || w.Body.String() != "cannot find peer" || f.raft.calls != nil {
+		t.Errorf("got %d %s, asked %v", w.Code, w.Body, f.raft.calls)
 	}
 }
 
@@ -291,8 +293,8 @@ func TestChangesNeedWriteAccess(t *testing.T) {
 			if w := f.do(t, r.Method, r.Pattern+"?id=id-2", "{}"); w.Code != want {
 				t.Errorf("got %d %s, want %d", w.Code, w.Body, want)
 			}
-			if f.raft.asked != nil || f.state.index != 20 {
-				t.Errorf("changed something: %v", f.raft.asked)
+			if f.raft.calls != nil || f.state.index != 20 {
+				t.Errorf("changed something: %v", f.raft.calls)
 			}
 		})
 	}
@@ -320,7 +322,7 @@ func TestOfficialClient(t *testing.T) {
 	if err := op.RaftRemovePeerByAddress("10.0.0.2:8300", nil); err != nil {
 		t.Error(err)
 	}
-	if diff := cmp.Diff(f.raft.asked, []string{"transfer to id-2", "remove id-3", "remove id-2"}); diff != "" {
+	if diff := cmp.Diff(f.raft.calls, []string{"transfer to id-2", "remove id-3", "remove id-2"}); diff != "" {
 		t.Error(diff)
 	}
 	checkSettings(t, op)
@@ -355,9 +357,9 @@ func checkSettings(t *testing.T, op *api.Operator) {
 	}
 }
 
-// TestRemovalReducesTheNumberOfVoters removes a server of a cluster that had five voters. From then on it is
-// meant to have as many as remain.
-func TestRemovalReducesTheNumberOfVoters(t *testing.T) {
+// TestRemovalReducesExpectedVoters removes a server from a cluster that had five voters. From then on it is expected to
+// have as many as remain.
+func TestRemovalReducesExpectedVoters(t *testing.T) {
 	f := newFixture(t)
 	storetest.Apply(t, f.state.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 2})
 	storetest.Apply(t, f.state.db, 2, clusterinfo.TypeResize, &clusterinfo.Resize{Voters: 5})

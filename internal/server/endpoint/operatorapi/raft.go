@@ -26,7 +26,7 @@ type raftServer struct {
 	LastIndex       uint64
 }
 
-// raftConfiguration is the response about the Raft configuration.
+// raftConfiguration is the Raft configuration response.
 type raftConfiguration struct {
 	Servers []raftServer
 	Index   uint64
@@ -39,18 +39,18 @@ const (
 	raftProtocol = 3
 )
 
-func (a *api) configuration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Read); err != nil {
+func (a *api) handleGetRaftConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
-	if err := a.freshen(ctx, r.Options); err != nil {
+	if err := a.waitForConsistentRead(ctx, r.Options); err != nil {
 		return nil, err
 	}
 	servers, index, err := a.Raft.Configuration()
 	if err != nil {
 		return nil, err
 	}
-	known, last, public := a.known(), a.LastIndexes(ctx), publicIDs(raftIDs(servers))
+	known, last, public := a.gossipServersByRaftID(), a.LastIndexes(ctx), publicIDsByRaftID(raftIDs(servers))
 	leader := a.Raft.Leadership().Get().LeaderID
 	body := raftConfiguration{Servers: make([]raftServer, 0, len(servers)), Index: index}
 	for _, s := range servers {
@@ -69,10 +69,10 @@ func (a *api) configuration(ctx context.Context, r *httpapi.Request) (*httpapi.R
 	return &httpapi.Response{Body: body}, nil
 }
 
-// freshen waits until this server has applied everything committed before the request, including
-// configurations, unless a stale response is accepted, which is needed if there is no leader. It
-// does not wait for a later change.
-func (a *api) freshen(ctx context.Context, o query.Options) error {
+// waitForConsistentRead waits until this server has applied everything committed before the request, including
+// configurations, unless the request accepts a stale response, which is needed if there is no leader. It does not block
+// for a later change.
+func (a *api) waitForConsistentRead(ctx context.Context, o query.Options) error {
 	o.MinIndex = 0
 	_, err := a.Reader.Read(ctx, o, func(store.WatchSet, *store.Txn) (query.Result, error) {
 		return query.Result{Found: true}, nil
@@ -80,8 +80,8 @@ func (a *api) freshen(ctx context.Context, o query.Options) error {
 	return err
 }
 
-func (a *api) transferLeader(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Write); err != nil {
+func (a *api) handleTransferLeader(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperatorAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	servers, _, err := a.Raft.Configuration()
@@ -90,7 +90,7 @@ func (a *api) transferLeader(ctx context.Context, r *httpapi.Request) (*httpapi.
 	}
 	id := r.Query.Get("id")
 	if id != "" {
-		s, err := find(servers, "id", id)
+		s, err := findRaftServer(servers, "id", id)
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +106,7 @@ func (a *api) transferLeader(ctx context.Context, r *httpapi.Request) (*httpapi.
 	return &httpapi.Response{Body: struct{ Success bool }{true}}, nil
 }
 
-func (a *api) removePeer(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleRemovePeer(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	by, value := "id", r.Query.Get("id")
 	switch address := r.Query.Get("address"); {
 	case value == "" && address == "":
@@ -116,28 +116,27 @@ func (a *api) removePeer(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 	case address != "":
 		by, value = "address", address
 	}
-	if err := a.require(ctx, r, authz.Write); err != nil {
+	if err := a.requireOperatorAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	servers, _, err := a.Raft.Configuration()
 	if err != nil {
 		return nil, err
 	}
-	s, err := find(servers, by, value)
+	s, err := findRaftServer(servers, by, value)
 	if err != nil {
 		return nil, err
 	}
 	if err := a.Raft.RemoveServer(ctx, s.ID); err != nil {
 		return nil, err
 	}
-	return nil, a.reduceVoters(ctx)
+	return nil, a.reduceExpectedVoters(ctx)
 }
 
-// reduceVoters records that the cluster is meant to have as many voters as it has now, because an operator
-// has removed one.
-func (a *api) reduceVoters(ctx context.Context) error {
+// reduceExpectedVoters lowers the expected number of voters to the current number, after an operator has removed one.
+func (a *api) reduceExpectedVoters(ctx context.Context) error {
 	tx, _ := a.DB.Read()
-	now, err := clusterinfo.Get(nil, tx)
+	info, err := clusterinfo.Get(nil, tx)
 	if err != nil {
 		return err
 	}
@@ -151,7 +150,7 @@ func (a *api) reduceVoters(ctx context.Context) error {
 			n++
 		}
 	}
-	if n >= now.Voters {
+	if n >= info.Voters {
 		return nil
 	}
 	if _, err := a.Applier.Apply(ctx, clusterinfo.TypeResize, &clusterinfo.Resize{Voters: n, Reduce: true}); err != nil && !failure.Is(err, failure.NoLeader) {
@@ -160,9 +159,9 @@ func (a *api) reduceVoters(ctx context.Context) error {
 	return nil // a leader that removed itself leaves the number as it is
 }
 
-// publicIDs returns the ids that clients use for the servers with these Raft ids: the node id or,
-// while two logs of one node are in the configuration, the Raft id.
-func publicIDs(ids []string) map[string]string {
+// publicIDsByRaftID maps Raft IDs to the IDs that clients use: the node ID or, while two logs of one node are in the
+// configuration, the Raft ID.
+func publicIDsByRaftID(ids []string) map[string]string {
 	logs := map[string]int{}
 	for _, id := range ids {
 		logs[identity.NodeOf(id)]++
@@ -185,9 +184,9 @@ func raftIDs(servers []consensus.Server) []string {
 	return ids
 }
 
-// find returns the server with the given id or address.
-func find(servers []consensus.Server, by, value string) (consensus.Server, error) {
-	public := publicIDs(raftIDs(servers))
+// findRaftServer returns the server with the given ID or address.
+func findRaftServer(servers []consensus.Server, by, value string) (consensus.Server, error) {
+	public := publicIDsByRaftID(raftIDs(servers))
 	for _, s := range servers {
 		if by == "id" && (s.ID == value || public[s.ID] == value) || by == "address" && s.Address == value {
 			return s, nil

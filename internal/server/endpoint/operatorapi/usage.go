@@ -12,12 +12,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// usage contains the numbers of registered objects in a datacenter.
+// usage counts the registered objects in a datacenter.
 type usage struct {
 	Services         int
 	ServiceInstances int
-	// ConnectServiceInstances are the numbers of mesh instances by kind, including kinds without
-	// instances.
+	// ConnectServiceInstances counts mesh instances by kind, including kinds without instances.
 	ConnectServiceInstances map[string]int
 	// BillableServiceInstances is the number of instances without proxies, gateways and the servers
 	// themselves.
@@ -25,9 +24,9 @@ type usage struct {
 	Nodes                    int
 }
 
-// usageAnswer is the response body. Unlike most responses, it repeats the content of the headers,
+// usageResponse is the response body. Unlike most responses, it repeats the content of the headers,
 // as in the public API.
-type usageAnswer struct {
+type usageResponse struct {
 	Usage                 map[string]*usage // by datacenter
 	Index                 uint64
 	LastContact           time.Duration // in nanoseconds
@@ -38,12 +37,11 @@ type usageAnswer struct {
 	ResultsFilteredByACLs bool // always false: clients with access may count all objects
 }
 
-// connectNative is the kind, in the public API's response, of instances that implement the mesh's
-// protocol themselves.
+// connectNative is the kind that the public API reports for instances that implement the mesh protocol themselves.
 const connectNative = "connect-native"
 
-// serversName is the service of the servers themselves.
-const serversName = "consul"
+// serverServiceName is the service under which the servers are registered.
+const serverServiceName = "consul"
 
 func newUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
 	u := &usage{
@@ -63,7 +61,7 @@ func newUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
 		if s.ConnectNative {
 			u.ConnectServiceInstances[connectNative]++
 		}
-		if name != serversName {
+		if name != serverServiceName {
 			u.BillableServiceInstances++
 		}
 	}
@@ -71,26 +69,26 @@ func newUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
 	return u
 }
 
-func (a *api) usage(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Read); err != nil {
+func (a *api) handleGetUsage(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	var nodes []*catalog.Node
 	var services []*catalog.Service
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		var ofNodes, ofServices query.Result
+		var nodesResult, servicesResult query.Result
 		var err error
-		if nodes, ofNodes, err = catalog.Nodes(ws, tx); err != nil {
-			return ofNodes, err
+		if nodes, nodesResult, err = catalog.Nodes(ws, tx); err != nil {
+			return nodesResult, err
 		}
-		services, ofServices, err = catalog.Services(ws, tx)
-		return query.Result{Index: max(ofNodes.Index, ofServices.Index), Found: true}, err
+		services, servicesResult, err = catalog.Services(ws, tx)
+		return query.Result{Index: max(nodesResult.Index, servicesResult.Index), Found: true}, err
 	})
 	resp := &httpapi.Response{Meta: &meta}
 	if err != nil {
 		return resp, err
 	}
-	resp.Body = usageAnswer{
+	resp.Body = usageResponse{
 		Usage:            map[string]*usage{a.Datacenter: newUsage(nodes, services)},
 		Index:            meta.Index,
 		LastContact:      meta.LastContact,
