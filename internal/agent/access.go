@@ -23,22 +23,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// access is the ACL state of this agent: the resolver for the tokens of requests, its own tokens, and the audit log.
-type access struct {
+// aclState is the ACL state of this agent: the resolver for request tokens, the agent's own tokens, and the audit log.
+type aclState struct {
 	*auth.Resolver
 	tokens *auth.Store
 	audit  *audit.Log // nil if it is disabled
-	// configured is whether the configuration enables access control. Then there are no phases.
-	configured bool
+	// enabledInConfig is whether the configuration enables ACLs. In that case there are no phases.
+	enabledInConfig bool
 }
 
-// newAccess reads the tokens of the agent and the phase of its cluster.
-func (a *Agent) newAccess(rt *config.Runtime) (*access, error) {
+// newACLState loads the agent's tokens and the cluster's last known ACL phase.
+func (a *Agent) newACLState(rt *config.Runtime) (*aclState, error) {
 	dir, tokensDir := rt.DataDir, ""
 	if rt.DevMode {
 		dir = ""
 	}
-	// Without acl.enabled, the tokens come from ctl acl init, and are necessary after a restart.
+	// Without acl.enabled, the tokens come from ctl acl init and must survive a restart.
 	if rt.ACL.EnableTokenPersistence || !rt.ACL.Enabled {
 		tokensDir = dir
 	}
@@ -58,9 +58,9 @@ func (a *Agent) newAccess(rt *config.Runtime) (*access, error) {
 		API:             client.New(a.guard.CheckingTransport(a.clientAPI())),
 		TTL:             rt.ACL.TokenTTL,
 		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, auth.DownExtend),
-		Invalidate:      func(changed func(string) bool) { a.views.Forget(changed) },
+		Invalidate:      func(changed func(string) bool) { a.cache.Forget(changed) },
 	})
-	return &access{Resolver: resolver, tokens: tokens, configured: rt.ACL.Enabled}, err
+	return &aclState{Resolver: resolver, tokens: tokens, enabledInConfig: rt.ACL.Enabled}, err
 }
 
 func configuredTokens(rt *config.Runtime) auth.Tokens {
@@ -71,27 +71,27 @@ func configuredTokens(rt *config.Runtime) auth.Tokens {
 	}
 }
 
-// ofServer makes a server decide from its state.
-func (a *access) ofServer(s *server.Server, lan *gossip.Pool, log *slog.Logger) {
+// useServerState makes a server resolve tokens from its state store.
+func (a *aclState) useServerState(s *server.Server, lan *gossip.Pool, log *slog.Logger) {
 	a.UseState(s.DB(), s.Reader())
-	if p := a.Phase(); !a.configured && p != acl.Off { // client agents need it before this server has read its state
+	if p := a.Phase(); !a.enabledInConfig && p != acl.Off { // client agents need it before this server has read its state
 		if err := lan.SetACLPhase(p.String()); err != nil {
 			log.Warn("could not publish the phase of access control", logging.KeyError, err)
 		}
 	}
 }
 
-// clientAPI is like ownAPI, for requests on behalf of clients: those without a token have the rights of the anonymous
-// token, not of this agent.
+// clientAPI is like agentAPI, but for requests on behalf of clients: those without a token get the permissions of the
+// anonymous token, not the agent's.
 func (a *Agent) clientAPI() client.Transport {
 	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, r) })
 }
 
-// phasePart returns the part of a server that follows the phase of access control in the state and publishes it.
-func (a *access) phasePart(s *server.Server, lan *gossip.Pool, log *slog.Logger) lifecycle.Component {
+// phasePublisherComponent returns the server component that watches the ACL phase in the state and publishes it.
+func (a *aclState) phasePublisherComponent(s *server.Server, lan *gossip.Pool, log *slog.Logger) lifecycle.Component {
 	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
 		ready()
-		for s.Reader().AwaitComplete(ctx) != nil { // there may be no leader yet, and an old state could open the server
+		for s.Reader().AwaitComplete(ctx) != nil { // there may be no leader yet, and stale state could turn off enforcement
 			if !backoff.Sleep(ctx, time.Second) {
 				return ctx.Err()
 			}
@@ -117,9 +117,9 @@ func (a *access) phasePart(s *server.Server, lan *gossip.Pool, log *slog.Logger)
 	}}
 }
 
-// followServers returns the part of a client agent that follows the ACL phase that the servers report over RPC. If they
-// differ, the strictest applies, so that a lagging server cannot open this agent.
-func (a *access) followServers(servers *roster.Roster, log *slog.Logger) lifecycle.Component {
+// phaseWatcherComponent returns the client agent component that watches the ACL phase that the servers report over RPC.
+// If they differ, the strictest applies, so that a lagging server cannot turn off enforcement on this agent.
+func (a *aclState) phaseWatcherComponent(servers *roster.Roster, log *slog.Logger) lifecycle.Component {
 	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		for {
@@ -134,7 +134,7 @@ func (a *access) followServers(servers *roster.Roster, log *slog.Logger) lifecyc
 					strictest = max(strictest, p)
 				}
 			}
-			if strictest != acl.Off { // there is no way back: servers that have just started do not know the phase yet
+			if strictest != acl.Off { // never go back to Off: servers that have just started do not know the phase yet
 				a.setPhase(strictest, log)
 			}
 			select {
@@ -146,16 +146,17 @@ func (a *access) followServers(servers *roster.Roster, log *slog.Logger) lifecyc
 	}}
 }
 
-// dnsPart returns the part that notices changes of the rights of DNS: its answers come from memory, without a decision.
-func (a *access) dnsPart(every time.Duration) lifecycle.Component {
+// dnsTokenCheckComponent returns the component that detects changes to the DNS token's permissions. DNS answers come
+// from the cache without an ACL check.
+func (a *aclState) dnsTokenCheckComponent(interval time.Duration) lifecycle.Component {
 	return lifecycle.Component{Name: "rights of DNS", Run: func(ctx context.Context, ready func()) error {
 		ready()
-		tick := time.NewTicker(max(every, time.Second))
+		tick := time.NewTicker(max(interval, time.Second))
 		defer tick.Stop()
 		for {
 			select {
 			case <-tick.C:
-				_, _ = a.Rights(ctx, a.tokens.DNS(), false) // the views of an unknown token are deleted, too
+				_, _ = a.Rights(ctx, a.tokens.DNS(), false) // also evicts the cache entries of an unknown token
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -163,8 +164,8 @@ func (a *access) dnsPart(every time.Duration) lifecycle.Component {
 	}}
 }
 
-func (a *access) setPhase(p acl.Phase, log *slog.Logger) {
-	if a.configured || a.Phase() == p {
+func (a *aclState) setPhase(p acl.Phase, log *slog.Logger) {
+	if a.enabledInConfig || a.Phase() == p {
 		return
 	}
 	log.Info("access control has a new phase", "phase", p.String())

@@ -61,7 +61,7 @@ type Config struct {
 	Join []string
 	// Notify, if set, is called with the agent's state in the format of systemd.
 	Notify func(state string)
-	// Network replaces the machine's network in tests; nil uses the machine's.
+	// Network replaces the host's network in tests; nil uses the host's.
 	Network Network
 }
 
@@ -74,71 +74,73 @@ type Agent struct {
 	log      *slog.Logger
 	lock     *dirlock.Lock // nil in dev mode
 	metrics  *metrics.Metrics
-	access   *access
-	// guard checks the cluster behind each request to a datacenter that this one replicates from.
-	guard    *lineageapi.Guard
-	tls      *tlsconf.Store
-	lan      *gossip.Pool
-	wan      *gossip.Pool // nil on clients and if it is disabled
-	retry    []*gossip.RetryJoin
-	sources  []gossip.Source // providers of addresses to join in this datacenter
-	pool     *rpc.Pool
-	back     backend
-	mux      *httpapi.Mux
-	limits   *requestLimits
-	http     *httpserver.Server
-	services *services
-	leaves   *leafcert.Store // certificates of local services
-	leading  leading
-	watches  watches
-	views    *cache.Store            // data from which DNS and the HTTP API answer
-	dns      *dnsserver.Server       // nil if it is disabled
-	restored watchable.Value[uint64] // index of the last snapshot restore; see followRestores
+	acls     *aclState
+	// guard verifies the cluster identity on each request to a datacenter that this one replicates from.
+	guard        *lineageapi.Guard
+	tls          *tlsconf.Store
+	lan          *gossip.Pool
+	wan          *gossip.Pool // nil on clients and if it is disabled
+	retryJoins   []*gossip.RetryJoin
+	joinSources  []gossip.Source // providers of addresses to join in this datacenter
+	pool         *rpc.Pool
+	backend      backend
+	mux          *httpapi.Mux
+	limits       *requestLimits
+	http         *httpserver.Server
+	services     *services
+	leafCerts    *leafcert.Store // certificates of local services
+	leaderConfig leaderTaskConfig
+	watches      watchRunner
+	cache        *cache.Store            // serves DNS and the HTTP API
+	dns          *dnsserver.Server       // nil if it is disabled
+	restored     watchable.Value[uint64] // index of the last snapshot restore; see watchRestores
 
-	reloading sync.Mutex
-	leaving   sync.Mutex
-	left      bool
-	stop      context.CancelFunc // ends Run, which sets it
-	stopped   bool               // Stop was called
-	stopMu    sync.Mutex
+	reloadMu sync.Mutex
+	leaveMu  sync.Mutex
+	left     bool
+	stop     context.CancelFunc // cancels Run, which sets it
+	stopped  bool               // Stop was called
+	stopMu   sync.Mutex
 }
 
-// leading contains the settings of work that a server does while it leads. Clients do not use it.
-type leading struct {
+// leaderTaskConfig contains the settings of a server's leader tasks. Clients do not use it.
+type leaderTaskConfig struct {
 	// snapshots saves the state on a schedule.
 	snapshots *backup.Scheduler
-	// copies contains the state of the copies of the primary datacenter's state.
-	copies replication.Progress
-	// entries contains the configuration entries of the files, which are created if they do not exist.
-	entries watchable.Value[[]entry.Entry]
-	// peers accept connections from other clusters. Servers that do not lead name the leader.
-	peers []net.Listener
-	// mirrors copies keys of other datacenters.
+	// replication tracks the progress of replication from the primary datacenter.
+	replication replication.Progress
+	// bootstrapEntries are the config entries from the configuration files. They are created if they do not exist.
+	bootstrapEntries watchable.Value[[]entry.Entry]
+	// peerListeners accept connections from other clusters. Followers redirect them to the leader.
+	peerListeners []net.Listener
+	// mirrors replicates KV keys from other datacenters.
 	mirrors *mirror.Mirrors
 }
 
 // backend contains what differs between servers and clients.
 type backend interface {
 	httpapi.Dispatcher
-	// parts returns the parts that start before gossip, and those that start after it.
-	parts() (port, cluster []lifecycle.Component)
+	// components returns the components that start before gossip, and those that start after it.
+	components() (port, cluster []lifecycle.Component)
 	// Roster returns the servers of this datacenter as they describe themselves.
 	Roster() *roster.Roster
 	// leave removes this agent permanently from the cluster.
 	leave(ctx context.Context) error
 	// stats returns the role's groups of /v1/agent/self.
 	stats() map[string]map[string]string
-	// next returns the addresses to join after Run has failed with StartAgain.
-	next() []string
+	// rejoinAddresses returns the addresses to join after Run has failed with RestartError.
+	rejoinAddresses() []string
 	// reload applies the changed settings.
 	reload(rt *config.Runtime) error
-	// gauges updates the gauges of the role.
-	gauges()
-	// primary sends requests about shared state to the primary datacenter. It is nil in that datacenter and on clients.
-	primary() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error)
-	// lineage checks which cluster another datacenter expects to serve its request. It is nil on clients.
-	lineage() func(context.Context, string) (http.Header, error)
-	// routes returns the routes of all nouns; on a client their handlers never run.
+	// updateGauges updates the role's gauges.
+	updateGauges()
+	// primaryForwarder returns a function that sends requests about replicated state to the primary datacenter. It is
+	// nil in that datacenter and on clients.
+	primaryForwarder() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error)
+	// lineageChecker returns a function that checks which cluster another datacenter expects to serve its request. It
+	// is nil on clients.
+	lineageChecker() func(context.Context, string) (http.Header, error)
+	// routes returns the routes of all resources. On a client their handlers never run.
 	routes() []httpapi.Route
 }
 
@@ -150,16 +152,16 @@ func New(cfg Config) (_ *Agent, err error) {
 	var opened []net.Listener
 	defer func() {
 		if err != nil {
-			closeAll(opened)
-			err = errors.Join(err, a.release())
+			closeListeners(opened)
+			err = errors.Join(err, a.releaseResources())
 		}
 	}()
 	rt := cfg.Runtime
-	if err := a.own(rt); err != nil {
+	if err := a.lockDataDirAndLoadID(rt); err != nil {
 		return nil, err
 	}
-	a.guard = a.newGuard(rt)
-	if a.access, err = a.newAccess(rt); err != nil {
+	a.guard = a.newLineageGuard(rt)
+	if a.acls, err = a.newACLState(rt); err != nil {
 		return nil, err
 	}
 	a.metrics = newMetrics(rt, a.log.With(logging.KeyComponent, "agent.metrics"))
@@ -169,75 +171,77 @@ func New(cfg Config) (_ *Agent, err error) {
 	if a.tls, err = tlsconf.New(rt.TLSConfig(a.log.With(logging.KeyComponent, "agent.tls"))); err != nil {
 		return nil, err
 	}
-	if a.lan, err = a.lanPool(rt); err != nil {
+	if a.lan, err = a.newLANPool(rt); err != nil {
 		return nil, err
 	}
-	if a.wan, err = a.wanPool(rt); err != nil {
+	if a.wan, err = a.newWANPool(rt); err != nil {
 		return nil, err
 	}
-	if err := a.joins(rt); err != nil {
+	if err := a.initRetryJoins(rt); err != nil {
 		return nil, err
 	}
 	a.pool = rpc.NewPool(rpc.PoolConfig{
-		Dial: a.tls.Dialer(tlsconf.ProtocolRPC, a.dialer(rt)), Identity: a.caller(), MaxRequestBytes: maxRequestBytes(rt),
-		DialDatacenter:    func(dc string) rpc.Dialer { return rpc.Dialer(a.tls.DialerTo(dc, tlsconf.ProtocolRPC, a.dialer(rt))) },
+		Dial: a.tls.Dialer(tlsconf.ProtocolRPC, a.rpcDialer(rt)), Identity: a.rpcIdentity(), MaxRequestBytes: maxRequestBytes(rt),
+		DialDatacenter: func(dc string) rpc.Dialer {
+			return rpc.Dialer(a.tls.DialerTo(dc, tlsconf.ProtocolRPC, a.rpcDialer(rt)))
+		},
 		OtherCluster:      a.lan.ServerReplaced,
 		KeepaliveInterval: rt.Performance.GRPCKeepaliveInterval, KeepaliveTimeout: rt.Performance.GRPCKeepaliveTimeout,
 		Metrics: rpc.PoolMetrics{Calls: a.metrics.Counter("client.rpc"), Failed: a.metrics.Counter("client.rpc.failed")},
 	})
-	a.leading.snapshots = backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, Scratch: rt.DataDir, Logger: a.log})
-	a.leading.snapshots.Set(snapshotSettings(rt))
-	a.leading.mirrors = mirror.NewMirrors(a.guard.PinningTransport(a.ownAPI()), a.log)
-	a.leading.mirrors.Set(mirrorSpecs(rt))
+	a.leaderConfig.snapshots = backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, Scratch: rt.DataDir, Logger: a.log})
+	a.leaderConfig.snapshots.Set(snapshotSettings(rt))
+	a.leaderConfig.mirrors = mirror.NewMirrors(a.guard.PinningTransport(a.agentAPI()), a.log)
+	a.leaderConfig.mirrors.Set(mirrorSpecs(rt))
 	entries, err := definitions.Entries(rt.Config)
 	if err != nil {
 		return nil, err
 	}
-	a.leading.entries.Set(entries)
-	plain, err := a.listenHTTP(rt.GRPC, "ports.grpc", rt.Sockets)
+	a.leaderConfig.bootstrapEntries.Set(entries)
+	grpcListeners, err := a.listenAll(rt.GRPC, "ports.grpc", rt.Sockets)
 	if err != nil {
 		return nil, err
 	}
-	opened = append(opened, plain...)
-	shared, err := a.listenHTTP(rt.GRPCTLS, "ports.grpc_tls", rt.Sockets)
+	opened = append(opened, grpcListeners...)
+	grpcTLSListeners, err := a.listenAll(rt.GRPCTLS, "ports.grpc_tls", rt.Sockets)
 	if err != nil {
 		return nil, err
 	}
-	opened = append(opened, shared...)
+	opened = append(opened, grpcTLSListeners...)
 	var proxies *proxyPorts
-	proxies, a.leading.peers = newProxyPorts(rt, plain, shared)
+	proxies, a.leaderConfig.peerListeners = newProxyPorts(rt, grpcListeners, grpcTLSListeners)
 	if rt.Server {
 		ln, err := a.listen(config.Listener{Network: "tcp", Address: rt.RPC.Bind.String()}, "ports.server")
 		if err != nil {
 			return nil, err
 		}
 		opened = append(opened, ln)
-		if a.back, err = a.newServer(rt, ln); err != nil {
+		if a.backend, err = a.newServer(rt, ln); err != nil {
 			return nil, err
 		}
 	} else {
-		a.back = a.newClient(rt)
+		a.backend = a.newClient(rt)
 	}
-	listeners, err := a.listenHTTP(rt.HTTP, "ports.http", rt.Sockets)
+	listeners, err := a.listenAll(rt.HTTP, "ports.http", rt.Sockets)
 	if err != nil {
 		return nil, err
 	}
 	opened = append(opened, listeners...)
-	secure, err := a.listenHTTP(rt.HTTPS, "ports.https", rt.Sockets)
+	secure, err := a.listenAll(rt.HTTPS, "ports.https", rt.Sockets)
 	if err != nil {
 		return nil, err
 	}
 	opened = append(opened, secure...)
-	a.views = cache.New(cache.Config{
-		Token: a.access.tokens.DNS, API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Logger: a.log.With(logging.KeyComponent, "agent.views"),
+	a.cache = cache.New(cache.Config{
+		Token: a.acls.tokens.DNS, API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Logger: a.log.With(logging.KeyComponent, "agent.views"),
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
 	})
 	if len(rt.DNS) > 0 {
-		if err := a.newDNS(rt); err != nil {
+		if err := a.initDNSServer(rt); err != nil {
 			return nil, err
 		}
 	}
-	a.leaves = leafcert.New(leafcert.Config{
+	a.leafCerts = leafcert.New(leafcert.Config{
 		API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Nodes: a.lan.Size,
 		Logger: a.log.With(logging.KeyComponent, "agent.certificates"),
 	})
@@ -245,17 +249,17 @@ func New(cfg Config) (_ *Agent, err error) {
 		return nil, err
 	}
 	a.services.proxies = proxies
-	a.watches.log, a.watches.api = a.log.With(logging.KeyComponent, "agent.watches"), a.ownAPI()
-	watched, err := a.watches.defined(rt)
+	a.watches.log, a.watches.api = a.log.With(logging.KeyComponent, "agent.watches"), a.agentAPI()
+	specs, err := a.watches.parseWatches(rt)
 	if err != nil {
 		return nil, err
 	}
-	a.watches.wanted.Set(watched)
-	return a, a.serve(rt, listeners, secure)
+	a.watches.desired.Set(specs)
+	return a, a.initHTTPServer(rt, listeners, secure)
 }
 
-// own locks the data directory and determines the node id.
-func (a *Agent) own(rt *config.Runtime) (err error) {
+// lockDataDirAndLoadID locks the data directory and determines the node ID.
+func (a *Agent) lockDataDirAndLoadID(rt *config.Runtime) (err error) {
 	dir := rt.DataDir
 	if rt.DevMode {
 		dir = ""
@@ -289,20 +293,20 @@ func (a *Agent) own(rt *config.Runtime) (err error) {
 	return nil
 }
 
-// joins prepares joining for both pools.
-func (a *Agent) joins(rt *config.Runtime) error {
+// initRetryJoins sets up retry join for the LAN and WAN pools.
+func (a *Agent) initRetryJoins(rt *config.Runtime) error {
 	add := func(p *gossip.Pool, c gossip.RetryJoinConfig) error {
 		r, err := gossip.NewRetryJoin(p, c)
 		if err != nil {
 			return err
 		}
-		a.retry = append(a.retry, r)
+		a.retryJoins = append(a.retryJoins, r)
 		return nil
 	}
-	a.sources = sources(rt.Discover)
+	a.joinSources = newJoinSources(rt.Discover)
 	err := add(a.lan, gossip.RetryJoinConfig{
 		Addresses:   slices.Concat(rt.RetryJoin, a.cfg.Join),
-		Sources:     a.sources,
+		Sources:     a.joinSources,
 		Interval:    rt.RetryInterval,
 		MaxAttempts: rt.RetryMax,
 	})
@@ -314,7 +318,7 @@ func (a *Agent) joins(rt *config.Runtime) error {
 	}
 	err = add(a.wan, gossip.RetryJoinConfig{
 		Addresses:   rt.RetryJoinWAN,
-		Sources:     sources(rt.DiscoverWAN),
+		Sources:     newJoinSources(rt.DiscoverWAN),
 		Interval:    rt.RetryIntervalWAN,
 		MaxAttempts: rt.RetryMaxWAN,
 	})
@@ -324,8 +328,8 @@ func (a *Agent) joins(rt *config.Runtime) error {
 	return nil
 }
 
-// sources returns a source for each entry of retry_join that names a provider.
-func sources(entries []joinspec.Entry) []gossip.Source {
+// newJoinSources returns a source for each retry_join entry that names a provider.
+func newJoinSources(entries []joinspec.Entry) []gossip.Source {
 	list := make([]gossip.Source, len(entries))
 	for i, e := range entries {
 		list[i] = gossip.Source{Name: e.String(), Addresses: autojoin.New(e).Addresses}
@@ -333,9 +337,9 @@ func sources(entries []joinspec.Entry) []gossip.Source {
 	return list
 }
 
-// dialer opens connections to other agents from this agent's advertised address, so that they
-// recognise it.
-func dialer(rt *config.Runtime) rpc.Dialer {
+// newTCPDialer returns a dialer that connects to other agents from this agent's advertised address, so that they
+// recognize it.
+func newTCPDialer(rt *config.Runtime) rpc.Dialer {
 	d := net.Dialer{Timeout: rt.Limits.RPCHandshakeTimeout}
 	if bind := rt.SerfLAN.Bind.Addr(); bind.IsValid() && !bind.IsUnspecified() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(bind, 0))
@@ -349,28 +353,28 @@ func maxRequestBytes(rt *config.Runtime) int {
 	return max(rt.Limits.KVMaxValueSize, rt.Limits.TxnMaxReqLen, 1<<20) + 128<<10
 }
 
-// serve prepares the HTTP API.
-func (a *Agent) serve(rt *config.Runtime, listeners, secure []net.Listener) (err error) {
-	allow, err := prefixes("http_config.allow_write_http_from", rt.Config.HTTP.AllowWriteHTTPFrom)
+// initHTTPServer builds the HTTP API's mux and server.
+func (a *Agent) initHTTPServer(rt *config.Runtime, listeners, secure []net.Listener) (err error) {
+	allow, err := parseCIDRs("http_config.allow_write_http_from", rt.Config.HTTP.AllowWriteHTTPFrom)
 	if err != nil {
 		return err
 	}
-	recorded, err := a.access.openAudit(rt, a.metrics.Counter("audit.lost"), a.log)
+	auditLog, err := a.acls.openAuditLog(rt, a.metrics.Counter("audit.lost"), a.log)
 	if err != nil {
 		return err
 	}
-	mounts, home := webUI(rt)
+	mounts, home := webUIMounts(rt)
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, a.log.With(logging.KeyComponent, "agent.http"))
 	a.mux, err = httpapi.NewMux(httpapi.Config{
-		Routes: slices.Concat(a.routes(), a.services.api(rt, a.cfg.Logs).Routes(), a.back.routes()), Dispatcher: a.back, Logger: a.log.With(logging.KeyComponent, "agent.http"),
-		NodeName: rt.NodeName, Admit: a.limits.admit, Primary: a.back.primary(), Lineage: a.back.lineage(), Audit: recorded, Describe: audit.Describe, DefaultToken: a.access.tokens.Default, Context: a.access.WithClient, Rights: a.access.Rights, ACLs: a.access, DefaultACLPolicy: rt.ACL.DefaultPolicy,
+		Routes: slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.backend.routes()), Dispatcher: a.backend, Logger: a.log.With(logging.KeyComponent, "agent.http"),
+		NodeName: rt.NodeName, Admit: a.limits.admitRequest, Primary: a.backend.primaryForwarder(), Lineage: a.backend.lineageChecker(), Audit: auditLog, Describe: audit.Describe, DefaultToken: a.acls.tokens.Default, Context: a.acls.WithClient, Rights: a.acls.Rights, ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy,
 		Metrics: routeMetrics{a.metrics}, ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
-		TranslateOutside: outside(rt),
+		TranslateOutside: addressTranslationDatacenter(rt),
 		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,
 		AllowedHosts:     allowedHosts(rt),
 		MaxUnreadBytes:   int64(rt.Limits.HTTPMaxUnreadBytes),
 		AllowUnprintable: rt.DisableHTTPUnprintableCharFilter,
-		Memory:           a.views, NoCache: !rt.Config.HTTP.UseCache, DiscoveryMaxStale: rt.DiscoveryMaxStale,
+		Memory:           a.cache, NoCache: !rt.Config.HTTP.UseCache, DiscoveryMaxStale: rt.DiscoveryMaxStale,
 		Mounts: mounts, Home: home,
 		ClusterID: a.clusterID,
 		Hold:      rt.Performance.RPCHoldTimeout, ForwardTimeout: rt.Limits.RPCClientTimeout,
@@ -384,14 +388,14 @@ func (a *Agent) serve(rt *config.Runtime, listeners, secure []net.Listener) (err
 		Refused: func(peer string, err error) {
 			a.tls.Journal().RefusedBy("a connection to the HTTP API was refused", peer, err)
 		},
-		Handler: a.credentials(rt).Handler(a.mux), Logger: a.log.With(logging.KeyComponent, "agent.http"),
+		Handler: a.newDelegationAgent(rt).Handler(a.mux), Logger: a.log.With(logging.KeyComponent, "agent.http"),
 		MaxConnsPerClient: rt.Limits.HTTPMaxConnsPerClient, MaxHeaderBytes: rt.Config.HTTP.MaxHeaderBytes,
 	})
 	return nil
 }
 
-// outside returns the datacenter of an agent that translates addresses, or "".
-func outside(rt *config.Runtime) string {
+// addressTranslationDatacenter returns the agent's datacenter if it translates WAN addresses, or "".
+func addressTranslationDatacenter(rt *config.Runtime) string {
 	if rt.TranslateWANAddrs {
 		return rt.Datacenter
 	}
@@ -410,7 +414,7 @@ func allowedHosts(rt *config.Runtime) []string {
 	return hosts
 }
 
-func prefixes(key string, cidrs []string) ([]netip.Prefix, error) {
+func parseCIDRs(key string, cidrs []string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, c := range cidrs {
 		p, err := netip.ParsePrefix(c)
@@ -422,10 +426,10 @@ func prefixes(key string, cidrs []string) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-// Run runs the agent until ctx ends, the agent has left, or a part fails; afterwards the data
-// directory is free. It fails with [StartAgain] if the agent must be restarted as a new server.
+// Run runs the agent until ctx is canceled, the agent has left, or a component fails; it then unlocks the data
+// directory. It fails with [RestartError] if the agent must be restarted as a new server.
 func (a *Agent) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(backoff.WithRetrySignal(ctx, a.nextRestore))
+	ctx, cancel := context.WithCancel(backoff.WithRetrySignal(ctx, a.nextRestoreSignal))
 	defer cancel()
 	a.stopMu.Lock()
 	a.stop = cancel
@@ -433,83 +437,83 @@ func (a *Agent) Run(ctx context.Context) error {
 		cancel() // Stop was called before
 	}
 	a.stopMu.Unlock()
-	group := lifecycle.New(a.parts()...).Observe(func(e lifecycle.Event) {
+	group := lifecycle.New(a.components()...).Observe(func(e lifecycle.Event) {
 		a.log.Debug("agent part", logging.KeyPart, e.Component, "step", e.Step, logging.KeyDuration, e.Took, logging.KeyError, e.Err)
 	})
 	err := group.Run(ctx)
-	again := errors.Is(err, consensus.ErrAbandoned)
-	if again {
+	restart := errors.Is(err, consensus.ErrAbandoned)
+	if restart {
 		err = nil
 	}
-	if err = errors.Join(err, a.pool.Close(), a.release()); err == nil && again {
-		return &StartAgain{Join: a.back.next()}
+	if err = errors.Join(err, a.pool.Close(), a.releaseResources()); err == nil && restart {
+		return &RestartError{Join: a.backend.rejoinAddresses()}
 	}
 	return err
 }
 
-// StartAgain is returned by Run after the agent has moved its log away: create a new Agent with the
+// RestartError is returned by Run after the agent has moved its Raft log aside. The caller creates a new Agent with the
 // same configuration, which continues as a new server.
-type StartAgain struct {
+type RestartError struct {
 	// Join are addresses to join, in addition to those in the configuration.
 	Join []string
 }
 
 // Error implements error.
-func (*StartAgain) Error() string { return "the agent must be restarted as a new server" }
+func (*RestartError) Error() string { return "the agent must be restarted as a new server" }
 
-// poolStop is the timeout for stopping a gossip pool, which waits for a leave in progress.
-const poolStop = 20 * time.Second
+// poolStopTimeout is the timeout for stopping a gossip pool, which waits for a leave in progress.
+const poolStopTimeout = 20 * time.Second
 
-// parts returns all parts of the agent in the order in which they start.
-func (a *Agent) parts() []lifecycle.Component {
+// components returns all of the agent's components in start order.
+func (a *Agent) components() []lifecycle.Component {
 	rt := a.rt.Load()
-	port, cluster := a.back.parts()
-	var parts []lifecycle.Component
+	beforeGossip, afterGossip := a.backend.components()
+	var components []lifecycle.Component
 	if rt.PidFile != "" {
-		parts = append(parts, lifecycle.Component{Name: "pid file", Run: pidFile(rt.PidFile)})
+		components = append(components, lifecycle.Component{Name: "pid file", Run: pidFileRunner(rt.PidFile)})
 	}
-	parts = append(parts, lifecycle.Component{Name: "memory", Run: tuneMemory}, lifecycle.Component{Name: "metrics", Run: a.metrics.Run},
+	components = append(components, lifecycle.Component{Name: "memory", Run: tuneMemory}, lifecycle.Component{Name: "metrics", Run: a.metrics.Run},
 		lifecycle.Component{Name: "certificate files", Run: a.tls.Run})
-	parts = append(parts, a.services.proxies.parts()...)
-	parts = append(parts, port...)
-	parts = append(parts, lifecycle.Component{Name: "gossip", Run: a.lan.Run, StopTimeout: poolStop})
+	components = append(components, a.services.proxies.listenerComponents()...)
+	components = append(components, beforeGossip...)
+	components = append(components, lifecycle.Component{Name: "gossip", Run: a.lan.Run, StopTimeout: poolStopTimeout})
 	if a.wan != nil {
-		parts = append(parts, lifecycle.Component{Name: "gossip over the WAN", Run: a.wan.Run, StopTimeout: poolStop})
+		components = append(components, lifecycle.Component{Name: "gossip over the WAN", Run: a.wan.Run, StopTimeout: poolStopTimeout})
 	}
-	// Views must stop after the parts that read them.
-	parts = append(parts, cluster...)
-	parts = append(parts, lifecycle.Component{Name: "certificates of services", Run: a.leaves.Run}, lifecycle.Component{Name: "views", Run: a.views.Run})
+	// The cache must stop after the components that read it.
+	components = append(components, afterGossip...)
+	components = append(components, lifecycle.Component{Name: "certificates of services", Run: a.leafCerts.Run}, lifecycle.Component{Name: "views", Run: a.cache.Run})
 	if len(rt.HTTP)+len(rt.HTTPS) > 0 {
-		parts = append(parts, lifecycle.Component{Name: "HTTP API", Run: a.http.Run})
+		components = append(components, lifecycle.Component{Name: "HTTP API", Run: a.http.Run})
 	}
-	parts = append(parts, a.autoEncrypt(rt)...)
-	parts = append(parts, a.services.parts()...)
-	parts = append(parts, lifecycle.Component{Name: "restores", Run: a.followRestores})
-	parts = append(parts, a.services.proxies.configure(rt, a.clientAPI(), a.tls, a.access, a.log.With(logging.KeyComponent, "agent.proxies"))...)
-	parts = append(parts, lifecycle.Component{Name: "watches", Run: a.watches.Run})
+	components = append(components, a.autoEncryptComponents(rt)...)
+	components = append(components, a.services.components()...)
+	components = append(components, lifecycle.Component{Name: "restores", Run: a.watchRestores})
+	components = append(components, a.services.proxies.xdsComponents(rt, a.clientAPI(), a.tls, a.acls, a.log.With(logging.KeyComponent, "agent.proxies"))...)
+	components = append(components, lifecycle.Component{Name: "watches", Run: a.watches.Run})
 	if !rt.DisableCoordinates {
-		parts = append(parts, a.coordinatesPart(rt))
+		components = append(components, a.coordinateSyncComponent(rt))
 	}
 	if a.dns != nil {
-		parts = append(parts, a.access.dnsPart(rt.ACL.TokenTTL), lifecycle.Component{Name: "DNS", Run: a.dns.Run})
+		components = append(components, a.acls.dnsTokenCheckComponent(rt.ACL.TokenTTL), lifecycle.Component{Name: "DNS", Run: a.dns.Run})
 	}
 	if rt.Server && !rt.DevMode {
-		parts = append(parts, lifecycle.Component{Name: "server metadata", Run: a.keepSeen})
+		components = append(components, lifecycle.Component{Name: "server metadata", Run: a.runLastSeenUpdater})
 	}
-	for _, r := range a.retry {
-		parts = append(parts, lifecycle.Component{Name: "retry join", Run: r.Run})
+	for _, r := range a.retryJoins {
+		components = append(components, lifecycle.Component{Name: "retry join", Run: r.Run})
 	}
-	return append(parts,
-		lifecycle.Component{Name: "gauges", Run: a.keepGauges},
-		lifecycle.Component{Name: "readiness", Run: a.notify})
+	return append(components,
+		lifecycle.Component{Name: "gauges", Run: a.runGaugeUpdater},
+		lifecycle.Component{Name: "readiness", Run: a.notifyServiceManager})
 }
 
-// seenEvery is the interval at which a server records that it is running.
-const seenEvery = time.Hour
+// lastSeenInterval is the interval at which a server records that it is running.
+const lastSeenInterval = time.Hour
 
-func (a *Agent) keepSeen(ctx context.Context, ready func()) error {
+func (a *Agent) runLastSeenUpdater(ctx context.Context, ready func()) error {
 	ready()
-	tick := time.NewTicker(seenEvery)
+	tick := time.NewTicker(lastSeenInterval)
 	defer tick.Stop()
 	dir := a.rt.Load().DataDir
 	for {
@@ -524,28 +528,28 @@ func (a *Agent) keepSeen(ctx context.Context, ready func()) error {
 	}
 }
 
-// notify reports to the service manager that the agent is ready, and the progress of joining.
-func (a *Agent) notify(ctx context.Context, ready func()) error {
-	tell := a.cfg.Notify
-	if tell == nil {
-		tell = func(string) {}
+// notifyServiceManager reports the agent's readiness and join progress to the service manager.
+func (a *Agent) notifyServiceManager(ctx context.Context, ready func()) error {
+	notify := a.cfg.Notify
+	if notify == nil {
+		notify = func(string) {}
 	}
-	tell("READY=1")
+	notify("READY=1")
 	a.log.Info("the agent is running", logging.KeyNode, a.rt.Load().NodeName, logging.KeyNodeID, a.id)
 	ready()
 	for {
-		p, changed := a.retry[0].Progress().Watch()
-		tell("STATUS=" + p.String())
+		p, changed := a.retryJoins[0].Progress().Watch()
+		notify("STATUS=" + p.String())
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			tell("STOPPING=1")
+			notify("STOPPING=1")
 			return nil
 		}
 	}
 }
 
-func pidFile(path string) func(context.Context, func()) error {
+func pidFileRunner(path string) func(context.Context, func()) error {
 	return func(ctx context.Context, ready func()) error {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			return fmt.Errorf("create the directory of pid_file: %w", err)
@@ -559,10 +563,10 @@ func pidFile(path string) func(context.Context, func()) error {
 	}
 }
 
-// release closes the files of this agent and unlocks the data directory.
-func (a *Agent) release() (err error) {
-	if a.access != nil && a.access.audit != nil {
-		err = a.access.audit.Close()
+// releaseResources closes the agent's files and unlocks the data directory.
+func (a *Agent) releaseResources() (err error) {
+	if a.acls != nil && a.acls.audit != nil {
+		err = a.acls.audit.Close()
 	}
 	if a.services != nil {
 		err = errors.Join(err, a.services.state.Close())
@@ -578,14 +582,14 @@ func (a *Agent) release() (err error) {
 // first. It fails with failure.Conflict if the cluster needs this agent; it then continues to run,
 // and Leave may be called again.
 func (a *Agent) Leave(ctx context.Context) error {
-	a.leaving.Lock()
-	defer a.leaving.Unlock()
+	a.leaveMu.Lock()
+	defer a.leaveMu.Unlock()
 	if a.left {
 		return nil
 	}
 	a.log.Info("leaving the cluster")
 	a.services.left.Store(true)
-	err := a.back.leave(ctx)
+	err := a.backend.leave(ctx)
 	if failure.Is(err, failure.Conflict) {
 		a.services.left.Store(false)
 		return err
@@ -597,7 +601,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 	return err
 }
 
-// Stop ends Run, even if it has not been called yet.
+// Stop makes Run return, even if Run has not been called yet.
 func (a *Agent) Stop() {
 	a.stopMu.Lock()
 	defer a.stopMu.Unlock()
@@ -611,12 +615,12 @@ func (a *Agent) Stop() {
 // runs. It returns the names of the changed settings that take effect only after a restart. An invalid
 // configuration changes nothing.
 func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
-	a.reloading.Lock()
-	defer a.reloading.Unlock()
+	a.reloadMu.Lock()
+	defer a.reloadMu.Unlock()
 	if a.cfg.Load == nil {
 		return nil, errors.New("this agent cannot reload its configuration")
 	}
-	fresh, warnings, err := a.cfg.Load()
+	next, warnings, err := a.cfg.Load()
 	if err != nil {
 		return nil, err
 	}
@@ -624,51 +628,51 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 		a.log.Warn("configuration", "warning", w.String())
 	}
 	// Steps that can fail come first, so that a failure changes nothing.
-	defined, err := a.services.defined(fresh)
+	defs, err := a.services.parseDefinitions(next)
 	if err != nil {
 		return nil, err
 	}
-	files := fresh.TLSConfig(nil)
-	takeFiles, err := a.tls.Prepare(files.InternalRPC, files.HTTPS, files.GRPC)
+	files := next.TLSConfig(nil)
+	applyTLSFiles, err := a.tls.Prepare(files.InternalRPC, files.HTTPS, files.GRPC)
 	if err != nil {
 		return nil, err
 	}
-	watched, err := a.watches.defined(fresh)
+	specs, err := a.watches.parseWatches(next)
 	if err != nil {
 		return nil, err
 	}
-	entries, err := definitions.Entries(fresh.Config)
+	entries, err := definitions.Entries(next.Config)
 	if err != nil {
 		return nil, err
 	}
-	changed, ignored := config.Diff(a.rt.Load().Config, fresh.Config)
-	if err := a.back.reload(fresh); err != nil {
+	changed, ignored := config.Diff(a.rt.Load().Config, next.Config)
+	if err := a.backend.reload(next); err != nil {
 		return nil, err
 	}
-	if err := a.cfg.Logs.SetLevel(fresh.LogLevel); err != nil {
+	if err := a.cfg.Logs.SetLevel(next.LogLevel); err != nil {
 		return nil, err
 	}
-	if err := a.services.reload(fresh, defined); err != nil {
+	if err := a.services.reload(next, defs); err != nil {
 		return nil, err
 	}
-	a.watches.wanted.Set(watched)
-	a.access.tokens.Configure(configuredTokens(fresh))
-	takeFiles()
-	filter, _ := metrics.ParseFilter(fresh.Telemetry.PrefixFilter, fresh.Telemetry.FilterDefault)
+	a.watches.desired.Set(specs)
+	a.acls.tokens.Configure(configuredTokens(next))
+	applyTLSFiles()
+	filter, _ := metrics.ParseFilter(next.Telemetry.PrefixFilter, next.Telemetry.FilterDefault)
 	a.metrics.SetFilter(filter)
 	if a.dns != nil {
-		a.dns.SetSettings(dnsSettings(fresh))
+		a.dns.SetSettings(dnsSettings(next))
 	}
-	if err := a.mux.SetAllowedHosts(allowedHosts(fresh)); err != nil {
+	if err := a.mux.SetAllowedHosts(allowedHosts(next)); err != nil {
 		return nil, err // cannot fail: the configuration has been validated
 	}
-	a.limits.set(fresh.Limits.RequestLimits)
-	a.mux.SetMaxUnreadBytes(int64(fresh.Limits.HTTPMaxUnreadBytes))
-	a.http.SetMaxConnsPerClient(fresh.Limits.HTTPMaxConnsPerClient)
-	a.rt.Store(a.rt.Load().Reloaded(fresh))
-	a.leading.snapshots.Set(snapshotSettings(fresh))
-	a.leading.mirrors.Set(mirrorSpecs(fresh))
-	a.leading.entries.Set(entries)
+	a.limits.configure(next.Limits.RequestLimits)
+	a.mux.SetMaxUnreadBytes(int64(next.Limits.HTTPMaxUnreadBytes))
+	a.http.SetMaxConnsPerClient(next.Limits.HTTPMaxConnsPerClient)
+	a.rt.Store(a.rt.Load().Reloaded(next))
+	a.leaderConfig.snapshots.Set(snapshotSettings(next))
+	a.leaderConfig.mirrors.Set(mirrorSpecs(next))
+	a.leaderConfig.bootstrapEntries.Set(entries)
 	a.log.Info("configuration reloaded", "changed", changed)
 	if len(ignored) > 0 {
 		a.log.Warn("changed settings take effect only after a restart", "keys", ignored)

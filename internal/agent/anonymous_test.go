@@ -27,8 +27,8 @@ import (
 
 const managementToken = "00000000-0000-0000-0000-00000000aaaa"
 
-// startDenying runs an agent in this process, under default deny, and returns the address of its HTTP API.
-func startDenying(t *testing.T, name, ip, settings string) string {
+// startDefaultDenyAgent runs an agent with a default-deny policy in this process and returns its HTTP address.
+func startDefaultDenyAgent(t *testing.T, name, ip, settings string) string {
 	t.Helper()
 	text := fmt.Appendf(nil, `{"node_name": %q, "bind_addr": %q, "client_addr": %[2]q, "data_dir": %q, "ports": {"dns": -1},
 		"acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": %[4]q, "agent": %[4]q}}, %s}`,
@@ -58,7 +58,7 @@ func startDenying(t *testing.T, name, ip, settings string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	addr := net.JoinHostPort(ip, "8500")
-	for exchange(addr, rawRequest("PUT", "/v1/kv/ready", "X-Consul-Token: "+managementToken+"\r\n", "")) != http.StatusOK {
+	for sendRawRequest(addr, rawRequest("PUT", "/v1/kv/ready", "X-Consul-Token: "+managementToken+"\r\n", "")) != http.StatusOK {
 		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			t.Fatalf("%s accepts no write", name)
 		}
@@ -70,8 +70,8 @@ func rawRequest(method, target, header, body string) []byte {
 	return fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: %d\r\n%s\r\n%s", method, target, len(body), header, body)
 }
 
-// exchange sends a request and returns the status, or 0. It allocates little, because it shares the heap with the agents.
-func exchange(addr string, request []byte) int {
+// sendRawRequest sends a request and returns the status, or 0. It allocates little, because it shares the heap with the agents.
+func sendRawRequest(addr string, request []byte) int {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		return 0
@@ -87,8 +87,8 @@ func exchange(addr string, request []byte) int {
 	return resp.StatusCode
 }
 
-// allocated returns the bytes that this process allocates during f.
-func allocated(f func()) int {
+// measureAllocatedBytes returns the bytes that this process allocates during f.
+func measureAllocatedBytes(f func()) int {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	f()
@@ -96,8 +96,8 @@ func allocated(f func()) int {
 	return int(after.TotalAlloc - before.TotalAlloc)
 }
 
-// repeatTo repeats a text until it has about size bytes. A verb in it is replaced by a number that is different each time.
-func repeatTo(size int, text string) string {
+// repeatToSize repeats text until the result has about size bytes. A %x in text is replaced by a counter.
+func repeatToSize(size int, text string) string {
 	var b strings.Builder
 	for i := 0; b.Len() < size; i++ {
 		b.WriteString(strings.Replace(text, "%x", fmt.Sprintf("%x", i), 1))
@@ -122,37 +122,37 @@ func hostileRequests(route httpapi.Route) map[string][]byte {
 	add("plain", path, "recurse&pretty", "", "")
 	add("compressed", path, "keys&cached", "Accept-Encoding: gzip\r\n", "")
 	add("topics", path, "topics=checks,nodes,services,service:x,kv:", "", "")
-	add("empty topics", path, "topics="+repeatTo(50_000, ","), "", "")
-	add("long name", wildcard.ReplaceAllLiteralString(route.Pattern, repeatTo(60_000, `%22`)), "", "", "")
-	add("many parameters", path, repeatTo(4_000, "tag=%x&"), "", "")
+	add("empty topics", path, "topics="+repeatToSize(50_000, ","), "", "")
+	add("long name", wildcard.ReplaceAllLiteralString(route.Pattern, repeatToSize(60_000, `%22`)), "", "", "")
+	add("many parameters", path, repeatToSize(4_000, "tag=%x&"), "", "")
 	const nested, repeats = `((((((((((((a == b))))))))))))`, `Node matches "(aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa){1000}"`
 	if route.Method == http.MethodGet {
 		for name, filter := range map[string]string{
-			"nested": nested, "repeating": repeats, "flat": repeatTo(90, "a==b or ") + "a==b", "negated": repeatTo(90, "not ") + "a==b",
-			"Unicode": `Node matches "` + repeatTo(80, `\\pL`) + `"`,
+			"nested": nested, "repeating": repeats, "flat": repeatToSize(90, "a==b or ") + "a==b", "negated": repeatToSize(90, "not ") + "a==b",
+			"Unicode": `Node matches "` + repeatToSize(80, `\\pL`) + `"`,
 		} {
 			add(name+" filter", path, "filter="+url.QueryEscape(filter), "", "")
 		}
 		return all
 	}
 	for _, size := range []int{80, 4_000, 60_000} {
-		objects := "[" + repeatTo(size, "{},") + "{}]"
+		objects := "[" + repeatToSize(size, "{},") + "{}]"
 		for name, body := range map[string]string{
 			"list":    objects,
 			"checks":  `{"Name": "x", "Node": "x", "Address": "x", "Checks": ` + objects + `}`,
 			"routes":  `{"Kind": "service-router", "Name": "x", "Routes": ` + objects + `}`,
-			"map":     `{"Name": "x", "Kind": "service-defaults", "Meta": {` + repeatTo(size, `"%x":"",`) + `"":""}}`,
-			"name":    `{"Name": "` + repeatTo(size, "\x7f") + `", "AuthMethod": "x"}`,
-			"unknown": `{"Name": "x", "Kind": "service-defaults", ` + repeatTo(size-60, `"%x":0,`) + `"":0}`,
-			"nesting": repeatTo(size, `[`),
+			"map":     `{"Name": "x", "Kind": "service-defaults", "Meta": {` + repeatToSize(size, `"%x":"",`) + `"":""}}`,
+			"name":    `{"Name": "` + repeatToSize(size, "\x7f") + `", "AuthMethod": "x"}`,
+			"unknown": `{"Name": "x", "Kind": "service-defaults", ` + repeatToSize(size-60, `"%x":0,`) + `"":0}`,
+			"nesting": repeatToSize(size, `[`),
 		} {
 			add(fmt.Sprint(name, " of ", size, " bytes"), path, "", "", body)
 		}
 	}
-	add("long datacenter", path, "dc=dc1", "", `{"Datacenter": "`+repeatTo(60_000, "\x7f")+`"}`)
+	add("long datacenter", path, "dc=dc1", "", `{"Datacenter": "`+repeatToSize(60_000, "\x7f")+`"}`)
 	add("subset filter", path, "", "", `{"Kind": "service-resolver", "Name": "x", "Subsets": {"a": {"Filter": "`+nested+`"}}}`)
-	add("template", path, "", "", `{"Name": "x", "Service": {"Service": "x"}, "Template": {"Type": "name_prefix_match", "Regexp": "(`+repeatTo(50, "a")+`){1000}"}}`)
-	add("route regexp", path, "", "", `{"Kind": "service-router", "Name": "x", "Routes": [{"Match": {"HTTP": {"PathRegex": "(`+repeatTo(50, "a")+`){1000}"}}}]}`)
+	add("template", path, "", "", `{"Name": "x", "Service": {"Service": "x"}, "Template": {"Type": "name_prefix_match", "Regexp": "(`+repeatToSize(50, "a")+`){1000}"}}`)
+	add("route regexp", path, "", "", `{"Kind": "service-router", "Name": "x", "Routes": [{"Match": {"HTTP": {"PathRegex": "(`+repeatToSize(50, "a")+`){1000}"}}}]}`)
 	return all
 }
 
@@ -160,8 +160,8 @@ func hostileRequests(route httpapi.Route) map[string][]byte {
 // It must not run in parallel with other tests.
 func TestAnonymousRequestsAllocateLittle(t *testing.T) {
 	ips := new(agentproc.Allocator).Loopback(2)
-	server := startDenying(t, "server", ips[0], `"server": true, "bootstrap_expect": 1`)
-	client := startDenying(t, "client", ips[1], `"retry_join": ["`+ips[0]+`"]`)
+	server := startDefaultDenyAgent(t, "server", ips[0], `"server": true, "bootstrap_expect": 1`)
+	client := startDefaultDenyAgent(t, "client", ips[1], `"retry_join": ["`+ips[0]+`"]`)
 	// The cost must not depend on the size of the state either.
 	for batch := range 100 {
 		var ops []string
@@ -173,31 +173,31 @@ func TestAnonymousRequestsAllocateLittle(t *testing.T) {
 				{"KV": {"Verb": "set", "Key": "k%[1]d"}}`, id, []string{"x", fmt.Sprint("s", id)}[id%2]))
 		}
 		request := rawRequest("PUT", "/v1/txn", "X-Consul-Token: "+managementToken+"\r\n", "["+strings.Join(ops, ",")+"]")
-		if status := exchange(server, request); status != http.StatusOK {
+		if status := sendRawRequest(server, request); status != http.StatusOK {
 			t.Fatalf("fill the state: status %d", status)
 		}
 	}
 	for path, body := range map[string]string{
-		"PUT /v1/config": `{"Kind": "service-intentions", "Name": "x", "Sources": [` + repeatTo(60_000, `{"Name": "s%x", "Action": "deny"},`) + `{"Name": "x", "Action": "deny"}]}`,
+		"PUT /v1/config": `{"Kind": "service-intentions", "Name": "x", "Sources": [` + repeatToSize(60_000, `{"Name": "s%x", "Action": "deny"},`) + `{"Name": "x", "Action": "deny"}]}`,
 		"POST /v1/query": `{"Name": "x", "Service": {"Service": "x"}}`,
 	} {
 		method, path, _ := strings.Cut(path, " ")
-		if status := exchange(server, rawRequest(method, path, "X-Consul-Token: "+managementToken+"\r\n", body)); status != http.StatusOK {
+		if status := sendRawRequest(server, rawRequest(method, path, "X-Consul-Token: "+managementToken+"\r\n", body)); status != http.StatusOK {
 			t.Fatalf("%s %s: status %d", method, path, status)
 		}
 	}
-	// The heap is that of both agents, so the limit of one applies to their sum.
+	// Both agents share the heap, so the limit for one applies to their sum.
 	check := func(name string, request []byte) {
-		limit, least, status := 20*len(request)+256<<10, 0, 0
+		limit, lowest, status := 20*len(request)+256<<10, 0, 0
 		for try := range 4 { // the agents also work in the background
-			if n := allocated(func() { status = exchange(client, request) }); try == 0 || n < least {
-				least = n
+			if n := measureAllocatedBytes(func() { status = sendRawRequest(client, request) }); try == 0 || n < lowest {
+				lowest = n
 			}
-			if least <= limit && status != 0 {
+			if lowest <= limit && status != 0 {
 				return
 			}
 		}
-		t.Errorf("%s (%d bytes, status %d): %d KiB were allocated, want at most %d KiB", name, len(request), status, least>>10, limit>>10)
+		t.Errorf("%s (%d bytes, status %d): %d KiB were allocated, want at most %d KiB", name, len(request), status, lowest>>10, limit>>10)
 	}
 	for _, route := range Routes() {
 		if route.Internal {
@@ -209,19 +209,19 @@ func TestAnonymousRequestsAllocateLittle(t *testing.T) {
 		}
 	}
 	for _, size := range []int{10_000, 200_000, 1_000_000} {
-		check(fmt.Sprint("headers of ", size, " bytes"), rawRequest("GET", "/v1/kv/x", repeatTo(size, "%x:\n"), ""))
+		check(fmt.Sprint("headers of ", size, " bytes"), rawRequest("GET", "/v1/kv/x", repeatToSize(size, "%x:\n"), ""))
 	}
 
 	// Allocated bytes are an upper bound for the growth of the heap.
-	body := `{"Name": "x", "Checks": [` + repeatTo(1_000_000, "{},") + `{}]}`
+	body := `{"Name": "x", "Checks": [` + repeatToSize(1_000_000, "{},") + `{}]}`
 	for _, addr := range []string{server, client} {
 		for _, path := range []string{"/v1/agent/service/register", "/v1/catalog/register"} {
 			request := rawRequest("PUT", path, "", body)
-			n := allocated(func() {
+			n := measureAllocatedBytes(func() {
 				var senders sync.WaitGroup
 				for range 64 {
 					senders.Go(func() {
-						if status := exchange(addr, request); status != http.StatusForbidden {
+						if status := sendRawRequest(addr, request); status != http.StatusForbidden {
 							t.Errorf("PUT %s: got status %d, want 403", path, status)
 						}
 					})

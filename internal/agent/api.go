@@ -18,20 +18,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// routes returns the routes for the agent itself.
-func (a *Agent) routes() []httpapi.Route {
+// agentRoutes returns the routes that concern the agent itself.
+func (a *Agent) agentRoutes() []httpapi.Route {
 	rt := a.rt.Load()
 	api := &agentapi.API{
-		Agent: apiView{a}, Gossip: a.lan, Joins: a.joining, Logs: a.cfg.Logs, Metrics: a.metrics, Authz: a.access,
+		Agent: apiAdapter{a}, Gossip: a.lan, Joins: a.joinProgress, Logs: a.cfg.Logs, Metrics: a.metrics, Authz: a.acls,
 		NodeName: rt.NodeName, DataDir: rt.DataDir, EnableDebug: func() bool { return a.rt.Load().EnableDebug },
 	}
 	certificates := &connectapi.API{
-		Certificates: a.leaves, Authz: a.access, Datacenter: rt.Datacenter,
+		Certificates: a.leafCerts, Authz: a.acls, Datacenter: rt.Datacenter,
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
 	}
 	names := &dnsapi.API{
-		Authz:    a.access,
-		DNSToken: a.access.tokens.DNS,
+		Authz:    a.acls,
+		DNSToken: a.acls.tokens.DNS,
 		NodeName: rt.NodeName,
 		Domains:  []string{strings.TrimSuffix(rt.Domain, ".")},
 	}
@@ -41,25 +41,24 @@ func (a *Agent) routes() []httpapi.Route {
 	if rt.AltDomain != "" {
 		names.Domains = append(names.Domains, strings.TrimSuffix(rt.AltDomain, "."))
 	}
-	verdicts := &verdictapi.API{Authz: a.access, Self: a.clientAPI(), Datacenter: rt.Datacenter}
-	tokens := a.access.tokens.Routes(a.access.Resolver)
-	return slices.Concat(api.Routes(), verdicts.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.access.Routes(), tokens, openapi.Routes())
+	verdicts := &verdictapi.API{Authz: a.acls, Self: a.clientAPI(), Datacenter: rt.Datacenter}
+	tokens := a.acls.tokens.Routes(a.acls.Resolver)
+	return slices.Concat(api.Routes(), verdicts.Routes(), certificates.Routes(), names.Routes(), a.services.events.Routes(), a.acls.Routes(), tokens, openapi.Routes())
 }
 
-// joining returns the progress of the joins.
-func (a *Agent) joining() []gossip.JoinProgress {
+func (a *Agent) joinProgress() []gossip.JoinProgress {
 	var list []gossip.JoinProgress
-	for _, r := range a.retry {
+	for _, r := range a.retryJoins {
 		list = append(list, r.Progress().Get())
 	}
 	return list
 }
 
-// apiView is the agent as its HTTP routes see it. It implements agentapi.Agent.
-type apiView struct{ a *Agent }
+// apiAdapter exposes the agent to its HTTP routes. It implements agentapi.Agent.
+type apiAdapter struct{ a *Agent }
 
 // Self implements agentapi.Agent.
-func (l apiView) Self() agentapi.Self {
+func (l apiAdapter) Self() agentapi.Self {
 	a, rt := l.a, l.a.rt.Load()
 	s := agentapi.Self{
 		Config: agentapi.Config{
@@ -70,8 +69,8 @@ func (l apiView) Self() agentapi.Self {
 		DebugConfig: rt.Redacted(),
 		Member:      a.lan.LocalMember(),
 		Meta:        catalogMeta(rt),
-		Stats:       a.back.stats(),
-		XDS:         aboutXDS(rt),
+		Stats:       a.backend.stats(),
+		XDS:         describeXDSPorts(rt),
 	}
 	s.DebugConfig["NodeID"] = a.id
 	if !rt.DisableCoordinates {
@@ -88,13 +87,13 @@ func (l apiView) Self() agentapi.Self {
 		"checks": strconv.Itoa(len(a.services.state.Checks())), "services": strconv.Itoa(len(a.services.state.Services())),
 	}
 	s.Stats["consul"]["blocking_queries"] = strconv.FormatInt(a.mux.Blocking(), 10)
-	s.Stats["consul"]["acl"] = aclState(a.access.Phase())
+	s.Stats["consul"]["acl"] = aclStatsValue(a.acls.Phase())
 	return s
 }
 
-// aclState returns the value of Stats.consul.acl. Scripts that audit an agent compare it with "enabled", so the
-// permissive phase, which denies almost nothing, has a value of its own.
-func aclState(p acl.Phase) string {
+// aclStatsValue returns the value of Stats.consul.acl. Scripts that audit an agent compare it with "enabled", so the
+// permissive phase, which denies almost nothing, has its own value.
+func aclStatsValue(p acl.Phase) string {
 	switch p {
 	case acl.Enforcing:
 		return "enabled"
@@ -106,14 +105,14 @@ func aclState(p acl.Phase) string {
 }
 
 // Members implements agentapi.Agent.
-func (l apiView) Members(wan bool) []gossip.Member {
-	if p := l.pool(wan); p != nil {
+func (l apiAdapter) Members(wan bool) []gossip.Member {
+	if p := l.gossipPool(wan); p != nil {
 		return p.Members()
 	}
 	return nil
 }
 
-func (l apiView) pool(wan bool) *gossip.Pool {
+func (l apiAdapter) gossipPool(wan bool) *gossip.Pool {
 	if wan {
 		return l.a.wan
 	}
@@ -124,8 +123,8 @@ func (l apiView) pool(wan bool) *gossip.Pool {
 var errNoWAN = failure.New(failure.Invalid, "this agent is not in the WAN pool: only servers with ports.serf_wan enabled are")
 
 // Join implements agentapi.Agent.
-func (l apiView) Join(ctx context.Context, addrs []string, wan bool) (int, error) {
-	p := l.pool(wan)
+func (l apiAdapter) Join(ctx context.Context, addrs []string, wan bool) (int, error) {
+	p := l.gossipPool(wan)
 	if p == nil {
 		return 0, errNoWAN
 	}
@@ -138,7 +137,7 @@ func (l apiView) Join(ctx context.Context, addrs []string, wan bool) (int, error
 }
 
 // ForceLeave implements agentapi.Agent.
-func (l apiView) ForceLeave(ctx context.Context, node string, prune, wan bool) error {
+func (l apiAdapter) ForceLeave(ctx context.Context, node string, prune, wan bool) error {
 	if wan {
 		if l.a.wan == nil {
 			return errNoWAN
@@ -149,7 +148,7 @@ func (l apiView) ForceLeave(ctx context.Context, node string, prune, wan bool) e
 	if err != nil || l.a.wan == nil {
 		return err
 	}
-	// A server is also in the WAN pool, with another name; a client is not.
+	// A server is also in the WAN pool, under another name; a client is not.
 	wanName := gossip.WANName(node, l.a.rt.Load().Datacenter)
 	for _, m := range l.a.wan.Members() {
 		if m.Name == wanName {
@@ -160,7 +159,7 @@ func (l apiView) ForceLeave(ctx context.Context, node string, prune, wan bool) e
 }
 
 // Leave implements agentapi.Agent.
-func (l apiView) Leave(ctx context.Context) error {
+func (l apiAdapter) Leave(ctx context.Context) error {
 	err := l.a.Leave(context.WithoutCancel(ctx))
 	if !failure.Is(err, failure.Conflict) {
 		l.a.Stop()
@@ -169,4 +168,4 @@ func (l apiView) Leave(ctx context.Context) error {
 }
 
 // Reload implements agentapi.Agent.
-func (l apiView) Reload(ctx context.Context) ([]string, error) { return l.a.Reload(ctx) }
+func (l apiAdapter) Reload(ctx context.Context) ([]string, error) { return l.a.Reload(ctx) }

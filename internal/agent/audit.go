@@ -14,8 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// openAudit opens the audit log. It returns nil if it is disabled.
-func (a *access) openAudit(rt *config.Runtime, lost *metrics.Counter, log *slog.Logger) (*httpapi.Audit, error) {
+// openAuditLog opens the audit log. It returns nil if auditing is disabled.
+func (a *aclState) openAuditLog(rt *config.Runtime, lost *metrics.Counter, log *slog.Logger) (*httpapi.Audit, error) {
 	if !rt.Audit.Enabled {
 		return nil, nil
 	}

@@ -13,16 +13,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// autoEncrypt returns the part that renews this agent's automatic certificate or, on a server,
-// updates the authorities of such certificates.
-func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Component {
+// autoEncryptComponents returns the component that renews this agent's auto-encrypt certificate or, on a server,
+// updates the CAs trusted for such certificates.
+func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component {
 	switch {
 	case rt.AutoEncrypt.TLS:
 		client := &autoencrypt.Client{
-			TLS: a.tls, Dial: dialer(rt), Roots: a.leaves, Node: rt.NodeName, Token: a.access.tokens.Own, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
+			TLS: a.tls, Dial: newTCPDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.acls.tokens.Own, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
 			Request: func(trustDomain string) signer.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
-				servers := a.back.Roster().Responding()
+				servers := a.backend.Roster().Responding()
 				if len(servers) == 0 {
 					servers = a.lan.Servers() // confirming a server needs a certificate
 				}
@@ -38,7 +38,7 @@ func (a *Agent) autoEncrypt(rt *config.Runtime) []lifecycle.Component {
 	case rt.AutoEncrypt.AllowTLS:
 		return []lifecycle.Component{{Name: "authorities of automatic certificates", Run: func(ctx context.Context, ready func()) error {
 			ready()
-			return autoencrypt.FollowRoots(ctx, a.tls, a.leaves)
+			return autoencrypt.FollowRoots(ctx, a.tls, a.leafCerts)
 		}}}
 	}
 	return nil
@@ -51,7 +51,7 @@ func certificateRequest(rt *config.Runtime, id, trustDomain string) signer.Reque
 		DNSNames: append([]string{"localhost"}, rt.AutoEncrypt.DNSSAN...), Addresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
 	}
 	for _, text := range rt.AutoEncrypt.IPSAN {
-		r.Addresses = append(r.Addresses, net.ParseIP(text)) // others were refused when the configuration was loaded
+		r.Addresses = append(r.Addresses, net.ParseIP(text)) // invalid addresses were rejected when the configuration was loaded
 	}
 	return r
 }

@@ -21,29 +21,29 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// replica is a server without a network: a state to which log entries are applied.
+// replica is a server without a network: a state store to which log entries are applied.
 type replica struct {
-	t       *testing.T
-	db      *store.DB
-	machine *fsm.Machine
-	index   uint64
+	t     *testing.T
+	db    *store.DB
+	fsm   *fsm.Machine
+	index uint64
 }
 
-// typeRow is the number of the test's own command, which puts or deletes a row. Its body is the seed of the row.
+// typeRow is the type of the test's own command, which puts or deletes a row. Its body is the row's random seed.
 const typeRow = 255
 
-// newReplica returns an empty state with the tables of all nouns.
+// newReplica returns an empty state store with the tables of all resources.
 func newReplica(t *testing.T) *replica {
 	var tables []store.Table
-	for _, m := range modules() {
+	for _, m := range allModules() {
 		tables = append(tables, m.Tables...)
 	}
 	change := func(tx *store.WriteTxn, body []byte) (any, error) {
 		r := rand.New(rand.NewChaCha8([32]byte(body)))
 		table := tables[r.IntN(len(tables))]
 		name, row, sample := table.Schema.Name, table.New(), table.New()
-		randomize(reflect.ValueOf(sample).Elem(), r)
-		// Rows come from decoded entries, which have nil for an empty slice of bytes.
+		randomizeFields(reflect.ValueOf(sample).Elem(), r)
+		// Rows come from decoded entries, in which an empty byte slice is nil.
 		encoded, err := codec.Encode(sample)
 		if err == nil {
 			err = codec.Decode(encoded, row)
@@ -55,21 +55,21 @@ func newReplica(t *testing.T) *replica {
 		if r.IntN(8) == 0 {
 			return nil, tx.Delete(name, row)
 		}
-		return nil, tx.Insert(name, row) // without triggers, which expect that rows fit together
+		return nil, tx.Insert(name, row) // bypasses triggers, which expect consistent rows
 	}
-	db := storetest.Open(t, append(modules(), store.Module{Name: "test", Commands: []store.Command{{Type: typeRow, Name: "test.row", Apply: change}}})...)
-	return &replica{t: t, db: db, machine: fsm.New(db)}
+	db := storetest.Open(t, append(allModules(), store.Module{Name: "test", Commands: []store.Command{{Type: typeRow, Name: "test.row", Apply: change}}})...)
+	return &replica{t: t, db: db, fsm: fsm.New(db)}
 }
 
 // apply applies a log entry and returns its error.
 func (s *replica) apply(entry []byte) error {
 	s.index++
-	err, _ := s.machine.Apply(&raft.Log{Index: s.index, Type: raft.LogCommand, Data: entry}).(error)
+	err, _ := s.fsm.Apply(&raft.Log{Index: s.index, Type: raft.LogCommand, Data: entry}).(error)
 	return err
 }
 
-// change applies random changes. Rows without a name are refused.
-func (s *replica) change(r *rand.Rand) {
+// applyRandomChanges applies random changes. Rows without a name are rejected.
+func (s *replica) applyRandomChanges(r *rand.Rand) {
 	s.index += r.Uint64N(1000)
 	for range r.IntN(60) {
 		var seed [32]byte
@@ -80,8 +80,8 @@ func (s *replica) change(r *rand.Rand) {
 	}
 }
 
-// save returns an archive of the state.
-func (s *replica) save() []byte {
+// saveSnapshot returns a snapshot archive of the state.
+func (s *replica) saveSnapshot() []byte {
 	s.t.Helper()
 	tx, _ := s.db.Read()
 	var out bytes.Buffer
@@ -91,8 +91,8 @@ func (s *replica) save() []byte {
 	return out.Bytes()
 }
 
-// restore replaces the state by that in an archive.
-func (s *replica) restore(saved []byte) error {
+// restoreSnapshot replaces the state with the one in a snapshot archive.
+func (s *replica) restoreSnapshot(saved []byte) error {
 	var state bytes.Buffer
 	if _, err := snapshot.Read(bytes.NewReader(saved), func(r io.Reader) error { return s.db.CheckBackup(io.TeeReader(r, &state)) }); err != nil {
 		return err
@@ -118,8 +118,8 @@ func (s *replica) restore(saved []byte) error {
 	return do(store.TypeReplace, &store.Replace{Restore: "r", Entries: seq})
 }
 
-// rows returns the encoded rows in an archive, by table, and the number of rows.
-func rows(t *testing.T, saved []byte) (tables map[string][]string, count int) {
+// snapshotRows returns the encoded rows in a snapshot archive, by table, and the number of rows.
+func snapshotRows(t *testing.T, saved []byte) (tables map[string][]string, count int) {
 	t.Helper()
 	tables = map[string][]string{}
 	if _, err := snapshot.Read(bytes.NewReader(saved), func(r io.Reader) error {
@@ -136,14 +136,14 @@ func rows(t *testing.T, saved []byte) (tables map[string][]string, count int) {
 
 var states = flag.Int("states", 100, "number of random states to save and restore")
 
-// TestRandomStatesSurviveARestore saves random states with rows in the tables of all nouns, restores each in a
-// cluster with another random state, and saves it again. Each row must have the same bytes, except for the indexes of
-// tables.
+// TestRandomStatesSurviveARestore saves random states with rows in the tables of all resources, restores each in a
+// cluster with another random state, and saves it again. Each row must have the same bytes, except for the table
+// indexes.
 func TestRandomStatesSurviveARestore(t *testing.T) {
 	t.Parallel()
 	const indexes = "indexes"
 	kept := map[string]bool{}
-	for _, m := range modules() {
+	for _, m := range allModules() {
 		for _, table := range m.Tables {
 			kept[table.Schema.Name] = table.KeepOnRestore
 		}
@@ -152,15 +152,15 @@ func TestRandomStatesSurviveARestore(t *testing.T) {
 	for seed := range uint64(*states) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		from, to := newReplica(t), newReplica(t)
-		from.change(r)
-		to.change(r)
-		first, before := from.save(), to.save()
-		if err := to.restore(first); err != nil {
+		from.applyRandomChanges(r)
+		to.applyRandomChanges(r)
+		first, before := from.saveSnapshot(), to.saveSnapshot()
+		if err := to.restoreSnapshot(first); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		want, n := rows(t, first)
-		old, _ := rows(t, before)
-		got, _ := rows(t, to.save())
+		want, n := snapshotRows(t, first)
+		old, _ := snapshotRows(t, before)
+		got, _ := snapshotRows(t, to.saveSnapshot())
 		for table := range kept {
 			if kept[table] {
 				want[table] = old[table]
@@ -193,18 +193,18 @@ func TestRandomStatesSurviveARestore(t *testing.T) {
 	t.Logf("%d rows in %d tables", all, len(kept))
 }
 
-// randomize sets the fields below v to random values. Short names make rows with the same id likely.
-func randomize(v reflect.Value, r *rand.Rand) {
+// randomizeFields recursively sets the fields of v to random values. Short names make ID collisions likely.
+func randomizeFields(v reflect.Value, r *rand.Rand) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if r.IntN(2) == 0 {
 			v.Set(reflect.New(v.Type().Elem()))
-			randomize(v.Elem(), r)
+			randomizeFields(v.Elem(), r)
 		}
 	case reflect.Struct:
 		for _, f := range v.Fields() {
 			if f.CanSet() { // others are not stored
-				randomize(f, r)
+				randomizeFields(f, r)
 			}
 		}
 	case reflect.Map:
@@ -212,8 +212,8 @@ func randomize(v reflect.Value, r *rand.Rand) {
 			v.Set(reflect.MakeMap(v.Type()))
 			for range n - 1 {
 				key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-				randomize(key, r)
-				randomize(value, r)
+				randomizeFields(key, r)
+				randomizeFields(value, r)
 				v.SetMapIndex(key, value)
 			}
 		}
@@ -221,7 +221,7 @@ func randomize(v reflect.Value, r *rand.Rand) {
 		if n := r.IntN(4); n > 0 {
 			v.Set(reflect.MakeSlice(v.Type(), n-1, n))
 			for i := range v.Len() {
-				randomize(v.Index(i), r)
+				randomizeFields(v.Index(i), r)
 			}
 		}
 	case reflect.String:

@@ -28,17 +28,17 @@ import (
 // clientRole is the backend of a client agent.
 type clientRole struct {
 	*forward.Forwarder
-	nouns  nouns
-	lan    *gossip.Pool
-	roster *roster.Roster
-	stream *streamapi.API
-	acts   *remoteops.API
-	access lifecycle.Component
-	limit  *rate.Limiter // for requests to servers
+	endpoints endpointList
+	lan       *gossip.Pool
+	roster    *roster.Roster
+	stream    *streamapi.API
+	remoteOps *remoteops.API
+	aclPhase  lifecycle.Component
+	limiter   *rate.Limiter // for requests to servers
 }
 
 func (a *Agent) newClient(rt *config.Runtime) backend {
-	r := &clientRole{nouns: a.nouns(rt, nil), lan: a.lan, limit: rate.NewLimiter(requestRate(rt))}
+	r := &clientRole{endpoints: a.newEndpoints(rt, nil), lan: a.lan, limiter: rate.NewLimiter(requestRate(rt))}
 	r.roster = roster.New(roster.Config{
 		Datacenter: rt.Datacenter,
 		Gossip:     a.lan,
@@ -48,41 +48,41 @@ func (a *Agent) newClient(rt *config.Runtime) backend {
 	})
 	exceeded := a.metrics.Counter("client.rpc.exceeded")
 	r.Forwarder = forward.New(forward.Config{
-		Datacenter: rt.Datacenter, Sources: a.pools(r.roster), Pool: a.pool, Logger: a.log.With(logging.KeyComponent, "agent.client"),
+		Datacenter: rt.Datacenter, Sources: a.routingSources(r.roster), Pool: a.pool, Logger: a.log.With(logging.KeyComponent, "agent.client"),
 		Allow: func() error {
-			if r.limit.Allow() {
+			if r.limiter.Allow() {
 				return nil
 			}
 			exceeded.Inc()
-			return errRate
+			return errRPCRateExceeded
 		},
 	})
 	r.stream = &streamapi.API{
-		NodeName: rt.NodeName, Authz: a.access, Local: streamView{a}, State: r.nouns.topics(), Reach: reachDatacenter(a.clientAPI()),
+		NodeName: rt.NodeName, Authz: a.acls, Local: streamAdapter{a}, State: r.endpoints.streamTopics(), Reach: newDatacenterProbe(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			return r.Stream(ctx, func(ctx context.Context, addr string) error {
 				return rpc.Open(ctx, a.pool, addr, streamapi.Stream, req, func(c *streamapi.Chunk) error { return receive(c.Lines) })
 			})
 		},
 	}
-	acts := a.remoteActs(rt)
-	acts.ToServer = r.Stream
-	r.acts = remoteops.New(acts)
-	r.access = a.access.followServers(r.roster, a.log)
+	opsConfig := a.remoteOpsConfig(rt)
+	opsConfig.ToServer = r.Stream
+	r.remoteOps = remoteops.New(opsConfig)
+	r.aclPhase = a.acls.phaseWatcherComponent(r.roster, a.log)
 	return r
 }
 
-// remoteActs returns the settings of remoteacts that servers and clients have in common.
-func (a *Agent) remoteActs(rt *config.Runtime) remoteops.Config {
+// remoteOpsConfig returns the remoteops settings that servers and clients have in common.
+func (a *Agent) remoteOpsConfig(rt *config.Runtime) remoteops.Config {
 	return remoteops.Config{
 		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Allowed: rt.RemoteActs, Gossip: a.lan, Own: a.clientAPI(), Logs: a.cfg.Logs,
-		Authz: a.access, Logger: a.log.With(logging.KeyComponent, "agent.remote_acts"), Pool: a.pool,
-		Credentials: a.credentials(rt),
+		Authz: a.acls, Logger: a.log.With(logging.KeyComponent, "agent.remote_acts"), Pool: a.pool,
+		Credentials: a.newDelegationAgent(rt),
 	}
 }
 
-// pools returns the gossip pools of this agent that know servers.
-func (a *Agent) pools(lan *roster.Roster) []routing.Source {
+// routingSources returns this agent's sources of server addresses.
+func (a *Agent) routingSources(lan *roster.Roster) []routing.Source {
 	pools := []routing.Source{lan.Routes()}
 	if a.wan != nil {
 		pools = append(pools, a.wan)
@@ -90,21 +90,21 @@ func (a *Agent) pools(lan *roster.Roster) []routing.Source {
 	return pools
 }
 
-// caller returns the identity that this agent sends at the start of connections to servers.
-func (a *Agent) caller() rpc.Identity {
+// rpcIdentity returns the identity that this agent sends when it connects to a server.
+func (a *Agent) rpcIdentity() rpc.Identity {
 	if a.identity != nil {
 		return a.identity
 	}
 	return clientIdentity{a}
 }
 
-// clientIdentity is the identity of a client agent: it belongs to the cluster of the servers that
-// it knows, so that a server of another cluster at a reused address refuses it.
+// clientIdentity is the identity of a client agent. It belongs to the cluster of the servers that it knows, so that
+// another cluster's server at a reused address rejects it.
 type clientIdentity struct{ a *Agent }
 
 // Hello implements rpc.Identity.
 func (c clientIdentity) Hello() identity.Peer {
-	if cluster := c.a.back.Roster().Cluster(); cluster != "" {
+	if cluster := c.a.backend.Roster().Cluster(); cluster != "" {
 		return identity.Peer{Cluster: cluster}
 	}
 	for _, s := range c.a.lan.Servers() {
@@ -131,15 +131,15 @@ func requestRate(rt *config.Runtime) (rate.Limit, int) {
 	return rate.Limit(rt.Limits.RPCRate), rt.Limits.RPCMaxBurst
 }
 
-var errRate = failure.New(failure.RateLimited, "this agent's rate of requests to servers (limits.rpc_rate) is exceeded; try again later")
+var errRPCRateExceeded = failure.New(failure.RateLimited, "this agent's rate of requests to servers (limits.rpc_rate) is exceeded; try again later")
 
-// parts implements backend.
-func (r *clientRole) parts() (port, cluster []lifecycle.Component) {
+// components implements backend.
+func (r *clientRole) components() (beforeGossip, afterGossip []lifecycle.Component) {
 	return nil, []lifecycle.Component{
 		{Name: "server roster", Run: r.roster.Run},
 		{Name: "routes to servers", Run: r.Run},
-		{Name: "remote acts", Run: r.acts.Run},
-		r.access,
+		{Name: "remote acts", Run: r.remoteOps.Run},
+		r.aclPhase,
 	}
 }
 
@@ -156,29 +156,29 @@ func (r *clientRole) stats() map[string]map[string]string {
 	}}
 }
 
-// next implements backend: a client has no log.
-func (r *clientRole) next() []string { return nil }
+// rejoinAddresses implements backend: a client has no Raft log.
+func (r *clientRole) rejoinAddresses() []string { return nil }
 
 // reload implements backend.
 func (r *clientRole) reload(rt *config.Runtime) error {
 	limit, burst := requestRate(rt)
-	r.limit.SetLimit(limit)
-	r.limit.SetBurst(burst)
+	r.limiter.SetLimit(limit)
+	r.limiter.SetBurst(burst)
 	return nil
 }
 
-// gauges implements backend: a client has no gauges of its own.
-func (r *clientRole) gauges() {}
+// updateGauges implements backend: a client has no gauges of its own.
+func (r *clientRole) updateGauges() {}
 
-// lineage implements backend.
-func (r *clientRole) lineage() func(context.Context, string) (http.Header, error) { return nil }
+// lineageChecker implements backend.
+func (r *clientRole) lineageChecker() func(context.Context, string) (http.Header, error) { return nil }
 
-// primary implements backend.
-func (r *clientRole) primary() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+// primaryForwarder implements backend.
+func (r *clientRole) primaryForwarder() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return nil
 }
 
 // routes implements backend.
 func (r *clientRole) routes() []httpapi.Route {
-	return slices.Concat(r.stream.Routes(), r.acts.Routes(), history.Routes(nil), r.nouns.routes(), (*delegation.Issuer)(nil).Routes())
+	return slices.Concat(r.stream.Routes(), r.remoteOps.Routes(), history.Routes(nil), r.endpoints.routes(), (*delegation.Issuer)(nil).Routes())
 }

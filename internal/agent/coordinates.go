@@ -17,42 +17,42 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// coordinatesPart returns the part that sends this node's network coordinate to the servers.
-func (a *Agent) coordinatesPart(rt *config.Runtime) lifecycle.Component {
+// coordinateSyncComponent returns the component that sends this node's network coordinate to the servers.
+func (a *Agent) coordinateSyncComponent(rt *config.Runtime) lifecycle.Component {
 	s := coordinatesync.New(coordinatesync.Config{
 		Node:       rt.NodeName,
 		Here:       func() coordinate.Coordinate { return coordinate.Coordinate(a.lan.Coordinate()) },
 		Nodes:      a.lan.Size,
 		RateTarget: rt.SyncCoordinateRateTarget, MinInterval: rt.SyncCoordinateIntervalMin,
 		Logger: a.log.With(logging.KeyComponent, "agent.coordinates"),
-	}, client.New(untilLeft{a.ownAPI(), &a.services.left}))
+	}, client.New(leaveAwareTransport{a.agentAPI(), &a.services.left}))
 	return lifecycle.Component{Name: "coordinates", Run: s.Run}
 }
 
-// wide contains the coordinates of the servers of all datacenters, as known by a server.
-type wide struct {
-	datacenter string       // the agent's own
+// wanCoordinates gives a server access to the network coordinates of every datacenter's servers.
+type wanCoordinates struct {
+	datacenter string       // the local datacenter
 	pool       *gossip.Pool // WAN pool; nil if it is disabled
 }
 
-// datacenters returns the servers of each known datacenter, nearest first: the agent's own, then by
-// the median distance of the servers from this one and, if unknown, by name.
-func (w wide) datacenters() []coordinateapi.Datacenter {
+// datacentersByDistance returns the servers of each known datacenter, nearest first: the local datacenter, then the
+// others by their servers' median distance from this one or, if that is unknown, by name.
+func (w wanCoordinates) datacentersByDistance() []coordinateapi.Datacenter {
 	servers := map[string][]coordinateapi.Entry{w.datacenter: {}}
 	if w.pool != nil {
 		for _, s := range w.pool.Servers() {
 			if s.Status == gossip.StatusAlive || s.Status == gossip.StatusFailed {
 				servers[s.Datacenter] = append(servers[s.Datacenter], coordinateapi.Entry{
-					Node: strings.TrimSuffix(s.Name, "."+s.Datacenter), Coord: w.of(s.Name),
+					Node: strings.TrimSuffix(s.Name, "."+s.Datacenter), Coord: w.memberCoordinate(s.Name),
 				})
 			}
 		}
 	}
 	list := make([]coordinateapi.Datacenter, 0, len(servers))
-	far := map[string]float64{w.datacenter: -1}
+	distances := map[string]float64{w.datacenter: -1}
 	for dc, entries := range servers {
 		if dc != w.datacenter {
-			far[dc] = w.median(entries)
+			distances[dc] = w.medianDistance(entries)
 		}
 		list = append(list, coordinateapi.Datacenter{
 			Datacenter: dc, AreaID: "wan",
@@ -60,14 +60,14 @@ func (w wide) datacenters() []coordinateapi.Datacenter {
 		})
 	}
 	slices.SortFunc(list, func(a, b coordinateapi.Datacenter) int {
-		return cmp.Or(cmp.Compare(far[a.Datacenter], far[b.Datacenter]), cmp.Compare(a.Datacenter, b.Datacenter))
+		return cmp.Or(cmp.Compare(distances[a.Datacenter], distances[b.Datacenter]), cmp.Compare(a.Datacenter, b.Datacenter))
 	})
 	return list
 }
 
-// names returns the names of the datacenters in the same order.
-func (w wide) names() []string {
-	list := w.datacenters()
+// datacenterNames returns the names of the datacenters, nearest first.
+func (w wanCoordinates) datacenterNames() []string {
+	list := w.datacentersByDistance()
 	names := make([]string, len(list))
 	for i, d := range list {
 		names[i] = d.Datacenter
@@ -75,42 +75,42 @@ func (w wide) names() []string {
 	return names
 }
 
-// of returns the coordinate of a member of the pool, or nil if unknown.
-func (w wide) of(member string) *coordinate.Coordinate {
+// memberCoordinate returns the coordinate of a pool member, or nil if it is unknown.
+func (w wanCoordinates) memberCoordinate(member string) *coordinate.Coordinate {
 	c, ok := w.pool.CachedCoordinate(member)
 	if !ok {
 		return nil
 	}
-	at := coordinate.Coordinate(c)
-	return &at
+	coord := coordinate.Coordinate(c)
+	return &coord
 }
 
-// distance returns the estimated round-trip time to a server in the WAN pool, or false if it is unknown.
-func (w wide) distance(s gossip.Server) (time.Duration, bool) {
+// estimateRTT returns the estimated round-trip time to a server in the WAN pool, or false if it is unknown.
+func (w wanCoordinates) estimateRTT(s gossip.Server) (time.Duration, bool) {
 	if w.pool == nil {
 		return 0, false
 	}
-	there := w.of(s.Name)
-	if there == nil {
+	remote := w.memberCoordinate(s.Name)
+	if remote == nil {
 		return 0, false
 	}
-	here := coordinate.Coordinate(w.pool.Coordinate())
-	seconds := coordinate.Distance(&here, there)
+	local := coordinate.Coordinate(w.pool.Coordinate())
+	seconds := coordinate.Distance(&local, remote)
 	return time.Duration(seconds * float64(time.Second)), !math.IsInf(seconds, 1)
 }
 
-// median returns the median of the known distances from this server, or +Inf if none is known.
-func (w wide) median(entries []coordinateapi.Entry) float64 {
-	here := coordinate.Coordinate(w.pool.Coordinate())
-	var far []float64
+// medianDistance returns the median of the known distances from this server, or +Inf if none is known.
+func (w wanCoordinates) medianDistance(entries []coordinateapi.Entry) float64 {
+	local := coordinate.Coordinate(w.pool.Coordinate())
+	var distances []float64
 	for _, e := range entries {
 		if e.Coord != nil {
-			far = append(far, coordinate.Distance(&here, e.Coord))
+			distances = append(distances, coordinate.Distance(&local, e.Coord))
 		}
 	}
-	if len(far) == 0 {
+	if len(distances) == 0 {
 		return math.Inf(1)
 	}
-	slices.Sort(far)
-	return far[len(far)/2]
+	slices.Sort(distances)
+	return distances[len(distances)/2]
 }

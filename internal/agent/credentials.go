@@ -6,11 +6,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-// credentials returns the component that requests and accepts credentials for single requests.
-func (a *Agent) credentials(rt *config.Runtime) *delegation.Agent {
+// newDelegationAgent returns the component that requests and accepts single-request credentials.
+func (a *Agent) newDelegationAgent(rt *config.Runtime) *delegation.Agent {
 	return &delegation.Agent{
 		Node:        rt.NodeName,
-		ACLsEnabled: a.access.Enabled,
+		ACLsEnabled: a.acls.Enabled,
 		API:         a.clientAPI(),
 		Pool:        a.pool,
 		ServiceName: func(id string) string {
@@ -22,11 +22,11 @@ func (a *Agent) credentials(rt *config.Runtime) *delegation.Agent {
 	}
 }
 
-// newIssuer returns the component of a server that issues these credentials.
-func (a *Agent) newIssuer(rt *config.Runtime) (*delegation.Issuer, error) {
+// newCredentialIssuer returns the server component that issues single-request credentials.
+func (a *Agent) newCredentialIssuer(rt *config.Runtime) (*delegation.Issuer, error) {
 	return delegation.NewIssuer(delegation.IssuerConfig{
 		Address: rt.RPC.Advertise.String(),
-		ACLs:    a.access,
+		ACLs:    a.acls,
 		API:     a.clientAPI(),
 		Caller:  rpc.CallerOf,
 		Members: func() (names []string) {

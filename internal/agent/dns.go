@@ -13,8 +13,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// newDNS opens the DNS ports, over UDP and TCP, and prepares the DNS server.
-func (a *Agent) newDNS(rt *config.Runtime) (err error) {
+// initDNSServer opens the DNS ports, over UDP and TCP, and prepares the DNS server.
+func (a *Agent) initDNSServer(rt *config.Runtime) (err error) {
 	c := dnsserver.Config{
 		Domain: rt.Domain, AltDomain: rt.AltDomain, Datacenter: rt.Datacenter, TranslateWAN: rt.TranslateWANAddrs,
 		Settings: dnsSettings(rt), Logger: a.log.With(logging.KeyComponent, "agent.dns"),
@@ -29,7 +29,7 @@ func (a *Agent) newDNS(rt *config.Runtime) (err error) {
 		if err == nil {
 			return
 		}
-		closeAll(c.Listeners)
+		closeListeners(c.Listeners)
 		for _, p := range c.Packets {
 			_ = p.Close() // no data was read from it
 		}
@@ -53,7 +53,7 @@ func (a *Agent) newDNS(rt *config.Runtime) (err error) {
 		}
 		c.Packets = append(c.Packets, packets)
 	}
-	c.Lookup = a.views
+	c.Lookup = a.cache
 	a.dns, err = dnsserver.New(c)
 	return err
 }
@@ -68,6 +68,6 @@ func dnsSettings(rt *config.Runtime) dnsserver.Settings {
 		Recursors: rt.Recursors, RandomRecursors: d.RecursorStrategy == "random", RecursorTimeout: d.RecursorTimeout,
 		SOA: dnsserver.SOA{Refresh: uint32(d.SOA.Refresh), Retry: uint32(d.SOA.Retry), Expire: uint32(d.SOA.Expire), MinTTL: uint32(d.SOA.MinTTL)},
 	}
-	s.ServiceTTL, _ = d.TTLs() // invalid ones were refused when the configuration was loaded
+	s.ServiceTTL, _ = d.TTLs() // invalid TTLs were rejected when the configuration was loaded
 	return s
 }

@@ -19,17 +19,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// gaugesEvery is the interval at which gauges are updated that are not set by events.
-const gaugesEvery = 10 * time.Second
+// gaugeInterval is the update interval of gauges that are not set by events.
+const gaugeInterval = 10 * time.Second
 
-// keepGauges updates the gauges of the agent and, on a server, of its state.
-func (a *Agent) keepGauges(ctx context.Context, ready func()) error {
+// runGaugeUpdater periodically updates the agent's gauges and, on a server, those of its state.
+func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 	ready()
 	dc := metrics.Label{Name: "datacenter", Value: a.rt.Load().Datacenter}
 	leaf := a.metrics.Gauge("mesh.leaf.expiry")
 	servers, clients := a.metrics.Gauge("members.servers", dc), a.metrics.Gauge("members.clients", dc)
 	expiry := a.metrics.Gauge("agent.tls.cert.expiry")
-	tick := time.NewTicker(gaugesEvery)
+	tick := time.NewTicker(gaugeInterval)
 	defer tick.Stop()
 	for {
 		if end, ok := a.tls.Expiry(); ok {
@@ -45,10 +45,10 @@ func (a *Agent) keepGauges(ctx context.Context, ready func()) error {
 		servers.Set(n[true])
 		clients.Set(n[false])
 		leaf.Set(math.NaN())
-		if n, left := a.leaves.Leaves(); n > 0 {
-			leaf.Set(left.Seconds())
+		if n, remaining := a.leafCerts.Leaves(); n > 0 {
+			leaf.Set(remaining.Seconds())
 		}
-		a.back.gauges()
+		a.backend.updateGauges()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -63,10 +63,10 @@ type serverGauges struct {
 	isLeader, applied, last, blocking *metrics.Gauge
 	healthy, tolerance                *metrics.Gauge
 	nodes, instances, keys            *metrics.Gauge
-	entries                           map[string]*metrics.Gauge // configuration entries by kind
+	entries                           map[string]*metrics.Gauge // config entries by kind
 	sessions                          *metrics.Gauge
 	root, signing                     *metrics.Gauge
-	saved, failed, size, took         *metrics.Gauge // scheduled snapshots
+	saved, failed, size, duration     *metrics.Gauge // scheduled snapshots
 	queries                           *metrics.Counter
 	counted                           uint64 // reads that were already added to queries
 	objects                           objectGauges
@@ -84,26 +84,26 @@ func newServerGauges(m *metrics.Metrics, dc string) *serverGauges {
 		healthy: m.Gauge("autopilot.healthy"), tolerance: m.Gauge("autopilot.failure_tolerance"),
 		root: m.Gauge("mesh.active-root-ca.expiry"), signing: m.Gauge("mesh.active-signing-ca.expiry"),
 		saved: m.Gauge("snapshot.last_success"), failed: m.Gauge("snapshot.last_failure"),
-		size: m.Gauge("snapshot.size"), took: m.Gauge("snapshot.duration"),
+		size: m.Gauge("snapshot.size"), duration: m.Gauge("snapshot.duration"),
 		nodes: m.Gauge("state.nodes", label), instances: m.Gauge("state.service_instances", label), keys: m.Gauge("state.kv_entries", label),
 		entries: entries, sessions: m.Gauge("session_ttl.active"),
 	}
 }
 
-// gauges implements backend.
-func (r *serverRole) gauges() {
-	g := r.measured
+// updateGauges implements backend.
+func (r *serverRole) updateGauges() {
+	g := r.stateGauges
 	reads := r.Reader().NumReads()
 	g.queries.Add(float64(reads - g.counted))
 	g.counted = reads
 	g.blocking.Set(float64(r.Reader().NumBlocked()))
 	g.applied.Set(float64(r.Applied()))
 	g.last.Set(float64(r.LastIndex()))
-	g.isLeader.Set(truth(r.Leadership().Get().IsLeader))
+	g.isLeader.Set(boolToFloat(r.Leadership().Get().IsLeader))
 	g.healthy.Set(math.NaN())
 	g.tolerance.Set(math.NaN())
 	if h, err := r.Health(context.Background()); err == nil && h.Leader != "" {
-		g.healthy.Set(truth(h.Healthy))
+		g.healthy.Set(boolToFloat(h.Healthy))
 		g.tolerance.Set(float64(h.FailureTolerance))
 	}
 	g.root.Set(math.NaN())
@@ -112,11 +112,11 @@ func (r *serverRole) gauges() {
 		g.root.Set(root.Seconds())
 		g.signing.Set(signing.Seconds())
 	}
-	r.snapshotGauges()
+	r.updateSnapshotGauges()
 	tx, _ := r.DB().Read()
 	objects := objectGauges{}
-	objects.addPeers(g.metrics, tx, r.Leadership().Get().IsLeader)
-	objects.addCopies(g.metrics, r.copies.Copies(), time.Now())
+	objects.addPeerings(g.metrics, tx, r.Leadership().Get().IsLeader)
+	objects.addReplication(g.metrics, r.replication.Copies(), time.Now())
 	objects.addMirrors(g.metrics, r.mirrors.States(), time.Now())
 	g.objects.replace(objects)
 	expiring := 0
@@ -145,9 +145,9 @@ func (r *serverRole) gauges() {
 	}
 }
 
-// snapshotGauges updates the gauges of scheduled snapshots. They are unknown on servers that save none.
-func (r *serverRole) snapshotGauges() {
-	g := r.measured
+// updateSnapshotGauges updates the gauges of scheduled snapshots. They are unknown on servers that save none.
+func (r *serverRole) updateSnapshotGauges() {
+	g := r.stateGauges
 	s, _ := r.snapshots.Status()
 	known := func(gauge *metrics.Gauge, known bool, v float64) {
 		if !known {
@@ -158,18 +158,18 @@ func (r *serverRole) snapshotGauges() {
 	known(g.saved, !s.Last.Time.IsZero(), float64(s.Last.Time.Unix()))
 	known(g.size, !s.Last.Time.IsZero(), float64(s.Last.Size))
 	known(g.failed, !s.Failed.IsZero(), float64(s.Failed.Unix()))
-	known(g.took, s.Took > 0, s.Took.Seconds())
+	known(g.duration, s.Took > 0, s.Took.Seconds())
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// applySamples returns the functions that record the duration of each noun's writes.
-func applySamples(m *metrics.Metrics) func(typ uint8, began time.Time) {
+// newApplyObserver returns a function that records the duration of each resource's writes.
+func newApplyObserver(m *metrics.Metrics) func(typ uint8, start time.Time) {
 	samples := [256]*metrics.Sample{
 		kv.TypeChange:                m.Sample("kvs.apply"),
 		kv.TypeExpiring:              m.Sample("kvs.apply"),
@@ -185,9 +185,9 @@ func applySamples(m *metrics.Metrics) func(typ uint8, began time.Time) {
 		catalog.TypeScopedDeregister: m.Sample("catalog.deregister"),
 		autopilot.TypeChange:         m.Sample("autopilot.apply"),
 	}
-	return func(typ uint8, began time.Time) {
+	return func(typ uint8, start time.Time) {
 		if s := samples[typ]; s != nil {
-			s.Since(began)
+			s.Since(start)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-// mirrorSpecs returns the mirrors of the configuration.
+// mirrorSpecs returns the configured KV mirrors.
 func mirrorSpecs(rt *config.Runtime) []mirror.Spec {
 	var specs []mirror.Spec
 	for _, m := range rt.Mirrors() {

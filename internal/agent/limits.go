@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// requestLimits limits the requests that this agent answers as a server, for all clients together.
-// Create it with newRequestLimits.
+// requestLimits rate-limits the requests that this agent serves as a server, across all clients. Create it with
+// newRequestLimits.
 type requestLimits struct {
 	metrics *metrics.Metrics
 	log     *slog.Logger
@@ -25,12 +25,12 @@ type requestLimits struct {
 }
 
 type requestLimit struct {
-	rate     *rate.Limiter
-	exceeded *metrics.Counter
-	refusal  error // nil if requests are only counted
+	rate      *rate.Limiter
+	exceeded  *metrics.Counter
+	rejectErr error // nil if requests are only counted
 }
 
-// Responses to requests above a limit, with Consul's texts.
+// Errors for requests above a limit, with Consul's messages.
 var (
 	errReadRate  = failure.New(failure.RateLimited, "rate limit exceeded, try again later or against a different server")
 	errWriteRate = &httpapi.StatusError{
@@ -40,21 +40,21 @@ var (
 
 func newRequestLimits(c config.RequestLimits, metrics *metrics.Metrics, log *slog.Logger) *requestLimits {
 	l := &requestLimits{metrics: metrics, log: log, logged: rate.Sometimes{Interval: 10 * time.Second}}
-	l.set(c)
+	l.configure(c)
 	return l
 }
 
-// set changes the limits.
-func (l *requestLimits) set(c config.RequestLimits) {
+// configure changes the limits.
+func (l *requestLimits) configure(c config.RequestLimits) {
 	if c.Mode != "permissive" && c.Mode != "enforcing" {
 		l.limits.Store(nil)
 		return
 	}
-	limit := func(kind string, perSecond float64, refusal error) requestLimit {
+	limit := func(kind string, perSecond float64, rejectErr error) requestLimit {
 		if c.Mode == "permissive" {
-			refusal = nil
+			rejectErr = nil
 		}
-		r := requestLimit{rate: rate.NewLimiter(rate.Inf, 0), refusal: refusal, exceeded: l.metrics.Counter("rpc.rate_limit.exceeded",
+		r := requestLimit{rate: rate.NewLimiter(rate.Inf, 0), rejectErr: rejectErr, exceeded: l.metrics.Counter("rpc.rate_limit.exceeded",
 			metrics.Label{Name: "limit_type", Value: "global/" + kind}, metrics.Label{Name: "mode", Value: c.Mode})}
 		if perSecond > 0 {
 			r.rate = rate.NewLimiter(rate.Limit(perSecond), int(math.Ceil(perSecond)))
@@ -64,8 +64,8 @@ func (l *requestLimits) set(c config.RequestLimits) {
 	l.limits.Store(&[2]requestLimit{limit("read", c.ReadRate, errReadRate), limit("write", c.WriteRate, errWriteRate)})
 }
 
-// admit counts a request and fails if it must be refused.
-func (l *requestLimits) admit(write bool) error {
+// admitRequest counts a request and fails if it must be rejected.
+func (l *requestLimits) admitRequest(write bool) error {
 	limits := l.limits.Load()
 	if limits == nil {
 		return nil
@@ -79,7 +79,7 @@ func (l *requestLimits) admit(write bool) error {
 	}
 	limit.exceeded.Inc()
 	l.logged.Do(func() {
-		l.log.Warn("more requests than limits.request_limits allows", "write", write, "refused", limit.refusal != nil)
+		l.log.Warn("more requests than limits.request_limits allows", "write", write, "refused", limit.rejectErr != nil)
 	})
-	return limit.refusal
+	return limit.rejectErr
 }

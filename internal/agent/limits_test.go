@@ -15,7 +15,7 @@ func TestRequestLimits(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		set           config.RequestLimits
-		reads, writes int // accepted ones of ten at once
+		reads, writes int // accepted out of a burst of ten
 		exceeded      float64
 	}{
 		{"off", config.RequestLimits{Mode: "disabled", ReadRate: 1, WriteRate: 1}, 10, 10, 0},
@@ -27,14 +27,14 @@ func TestRequestLimits(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				counters := metrics.New(metrics.Config{})
 				l := newRequestLimits(config.RequestLimits{}, counters, slog.New(slog.DiscardHandler))
-				l.set(c.set)
+				l.configure(c.set)
 				for range 2 {
 					reads, writes := 0, 0
 					for range 10 {
-						if l.admit(false) == nil {
+						if l.admitRequest(false) == nil {
 							reads++
 						}
-						if l.admit(true) == nil {
+						if l.admitRequest(true) == nil {
 							writes++
 						}
 					}

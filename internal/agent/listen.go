@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// listen opens a port. key is the setting that changes its address, for errors.
-func listen(l config.Listener, key string) (net.Listener, error) {
+// openListener opens a port. key names the setting for its address in error messages.
+func openListener(l config.Listener, key string) (net.Listener, error) {
 	if l.Network == "unix" {
 		if err := os.MkdirAll(filepath.Dir(l.Address), 0o755); err != nil {
 			return nil, fmt.Errorf("create the directory of the unix socket: %w", err)
@@ -37,17 +37,16 @@ func listen(l config.Listener, key string) (net.Listener, error) {
 	return ln, nil
 }
 
-// listenHTTP opens all listeners for clients, or none. key is the setting that changes their port,
-// for errors.
-func (a *Agent) listenHTTP(where []config.Listener, key string, sockets config.SocketOwner) ([]net.Listener, error) {
+// listenAll opens all of the client-facing listeners, or none. key names the setting for their port in error messages.
+func (a *Agent) listenAll(addrs []config.Listener, key string, sockets config.SocketOwner) ([]net.Listener, error) {
 	var all []net.Listener
-	for _, l := range where {
+	for _, l := range addrs {
 		ln, err := a.listen(l, key)
 		if err == nil && l.Network == "unix" {
-			err = ownSocket(l.Address, sockets)
+			err = setSocketOwnership(l.Address, sockets)
 		}
 		if err != nil {
-			closeAll(all)
+			closeListeners(all)
 			return nil, err
 		}
 		all = append(all, ln)
@@ -55,14 +54,14 @@ func (a *Agent) listenHTTP(where []config.Listener, key string, sockets config.S
 	return all, nil
 }
 
-func closeAll(all []net.Listener) {
+func closeListeners(all []net.Listener) {
 	for _, l := range all {
 		_ = l.Close() // no request was served on it
 	}
 }
 
-// ownSocket sets the configured owner and mode of a unix socket.
-func ownSocket(path string, s config.SocketOwner) error {
+// setSocketOwnership sets the configured owner and mode of a unix socket.
+func setSocketOwnership(path string, s config.SocketOwner) error {
 	if s.Mode != 0 {
 		if err := os.Chmod(path, s.Mode); err != nil {
 			return fmt.Errorf("set unix_sockets.mode: %w", err)

@@ -28,13 +28,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// A server reads the log and the snapshots that every earlier version wrote. Each noun has samples in
-// its directory testdata/format: a file for each command, by number and name, and for each table of a
-// snapshot. A sample has three parts:
+// A server reads the log and the snapshots that every earlier version wrote. Each resource has samples in its directory
+// testdata/format: a file for each command, by number and name, and for each table of a snapshot. A sample has three
+// parts:
 //
-//	command 10 kv.change       what it is
-//	Key = "Key"                what its fields were, by their names in Go
-//	data hqFv…                 the bytes
+//	command 10 kv.change     what it is
+//	Key = "Key"              what its fields were, by their names in Go
+//	data hqFv…               the bytes
 //
 // Goldens are added and never changed. Those for new commands, tables and fields are written by
 //
@@ -44,17 +44,17 @@ var write = flag.Bool("write", false, "add goldens for commands, tables and fiel
 // formatDir returns the directory with the samples of a module, which has the name of its package.
 func formatDir(module string) string { return filepath.Join("../state/testdata/format", module) }
 
-// modules returns the tables and commands of all nouns, and those of the server itself.
-func modules() []store.Module {
-	a := &Agent{access: &access{}, log: slog.New(slog.DiscardHandler)}
-	return append(a.nouns(&config.Runtime{Config: &config.Config{}}, nil).modules(), autopilot.Module(), clusterinfo.Module())
+// allModules returns the tables and commands of all resources, and those of the server itself.
+func allModules() []store.Module {
+	a := &Agent{acls: &aclState{}, log: slog.New(slog.DiscardHandler)}
+	return append(a.newEndpoints(&config.Runtime{Config: &config.Config{}}, nil).storeModules(), autopilot.Module(), clusterinfo.Module())
 }
 
-// record is a command or a table, as today's code writes and reads it.
+// record is a command or a table, as the current code writes and reads it.
 type record struct {
-	head   string
+	header string
 	module string
-	// sample returns the bytes of one with every field set.
+	// sample returns the encoding of an instance with every field set.
 	sample func(t *testing.T) []byte
 	// read returns the fields that the bytes hold.
 	read func(t *testing.T, data []byte) ([]string, error)
@@ -63,27 +63,27 @@ type record struct {
 func TestEarlierVersionsAreRead(t *testing.T) {
 	t.Parallel()
 	known := map[string]record{}
-	for _, r := range records() {
-		known[r.head] = r
+	for _, r := range allRecords() {
+		known[r.header] = r
 	}
-	for _, g := range goldens(t) {
+	for _, g := range readGoldens(t) {
 		t.Run(g.name, func(t *testing.T) {
 			t.Parallel()
-			r, ok := known[g.head]
+			r, ok := known[g.header]
 			if !ok {
 				t.Fatalf("there is no %q any more, but existing clusters have it in their logs or snapshots: their servers would lose or misread that data. "+
-					"A command keeps its number and its name, and a table its name; a new command gets a new number and a new golden", g.head)
+					"A command keeps its number and its name, and a table its name; a new command gets a new number and a new golden", g.header)
 			}
 			got, err := r.read(t, g.data)
 			if err != nil {
 				t.Fatalf("%s as an earlier version wrote it does not decode: %v. The servers of existing clusters would not read their data. "+
-					"A field keeps its type and its name in the encoding; a new field gets a new name", g.head, err)
+					"A field keeps its type and its name in the encoding; a new field gets a new name", g.header, err)
 			}
 			for _, want := range g.fields {
 				if !slices.Contains(got, want) {
 					t.Errorf("%s as an earlier version wrote it has %s, and today's code reads\n%s\nThe servers of existing clusters would lose or misread that field. "+
 						"A field keeps its type and its name in the encoding; if only its name in Go has changed, change that in the golden",
-						g.head, want, strings.Join(got, "\n"))
+						g.header, want, strings.Join(got, "\n"))
 				}
 			}
 		})
@@ -92,31 +92,31 @@ func TestEarlierVersionsAreRead(t *testing.T) {
 
 func TestEverythingWrittenHasAGolden(t *testing.T) {
 	t.Parallel()
-	covered := map[string][]string{} // names of fields, by the head of their record
-	for _, g := range goldens(t) {
+	covered := map[string][]string{} // field names by record header
+	for _, g := range readGoldens(t) {
 		for _, f := range g.fields {
-			covered[g.head] = append(covered[g.head], fieldName(f))
+			covered[g.header] = append(covered[g.header], fieldName(f))
 		}
 	}
-	for _, r := range records() {
+	for _, r := range allRecords() {
 		data := r.sample(t)
 		fields, err := r.read(t, data)
 		if err != nil {
-			t.Fatalf("%s does not decode: %v", r.head, err)
+			t.Fatalf("%s does not decode: %v", r.header, err)
 		}
 		var fresh []string
 		for _, f := range fields {
-			if name := fieldName(f); !slices.Contains(covered[r.head], name) {
+			if name := fieldName(f); !slices.Contains(covered[r.header], name) {
 				fresh = append(fresh, name)
 			}
 		}
 		switch {
 		case len(fresh) == 0:
 		case *write:
-			addGolden(t, r.module, golden{head: r.head, fields: fields, data: data})
+			addGolden(t, r.module, golden{header: r.header, fields: fields, data: data})
 		default:
 			t.Errorf("no golden of %s has %s: later versions must read that, so add a golden: go test ./internal/agent -run %s -write",
-				r.head, strings.Join(fresh, ", "), t.Name())
+				r.header, strings.Join(fresh, ", "), t.Name())
 		}
 	}
 }
@@ -127,7 +127,7 @@ func TestNewCommandsWaitForOlderServers(t *testing.T) {
 	t.Parallel()
 	first := strings.Fields(`autopilot.change ca.change ca.install ca.prune ca.take catalog.deregister catalog.forget catalog.register
 		coordinate.update kv.change kv.reap`)
-	for _, m := range modules() {
+	for _, m := range allModules() {
 		for _, c := range m.Commands {
 			if c.Format == 0 && !slices.Contains(first, c.Name) {
 				t.Errorf("servers of earlier versions would receive the command %s, which they do not know: add .Since(N) to it, "+
@@ -137,19 +137,19 @@ func TestNewCommandsWaitForOlderServers(t *testing.T) {
 	}
 }
 
-func records() []record { return append(commands(), tables()...) }
+func allRecords() []record { return append(commandRecords(), tableRecords()...) }
 
-// commands returns the commands of the log; the bytes are the body of an entry.
-func commands() []record {
+// commandRecords returns the commands of the log; the bytes are the body of an entry.
+func commandRecords() []record {
 	var all []record
-	for _, m := range modules() {
+	for _, m := range allModules() {
 		for _, c := range m.Commands {
 			all = append(all, record{
-				head:   fmt.Sprintf("command %d %s", c.Type, c.Name),
+				header: fmt.Sprintf("command %d %s", c.Type, c.Name),
 				module: m.Name,
 				sample: func(t *testing.T) []byte {
 					body := c.New()
-					fill(t, "", reflect.ValueOf(body).Elem(), new(int))
+					fillFields(t, "", reflect.ValueOf(body).Elem(), new(int))
 					data, err := codec.Encode(body)
 					if err != nil {
 						t.Fatal(err)
@@ -159,7 +159,7 @@ func commands() []record {
 				read: func(_ *testing.T, data []byte) ([]string, error) {
 					body := c.New()
 					err := codec.Decode(data, body)
-					return fieldsOf("", reflect.ValueOf(body).Elem()), err
+					return listNonZeroFields("", reflect.ValueOf(body).Elem()), err
 				},
 			})
 		}
@@ -167,15 +167,15 @@ func commands() []record {
 	return all
 }
 
-// tables returns the tables of the state; the bytes are a whole snapshot with one row.
-func tables() []record {
+// tableRecords returns the tables of the state; the bytes are a whole snapshot with one row.
+func tableRecords() []record {
 	var all []record
-	for _, m := range modules() {
+	for _, m := range allModules() {
 		for _, table := range m.Tables {
 			all = append(all, record{
-				head:   "table " + table.Schema.Name,
+				header: "table " + table.Schema.Name,
 				module: m.Name,
-				sample: func(t *testing.T) []byte { return snapshotWith(t, table) },
+				sample: func(t *testing.T) []byte { return snapshotWithOneRow(t, table) },
 				read:   readSnapshot,
 			})
 		}
@@ -183,16 +183,16 @@ func tables() []record {
 	return all
 }
 
-// snapshotWith returns the snapshot of a state that has only one row, with every field set.
-func snapshotWith(t *testing.T, table store.Table) []byte {
+// snapshotWithOneRow returns the snapshot of a state that has only one row, with every field set.
+func snapshotWithOneRow(t *testing.T, table store.Table) []byte {
 	t.Helper()
 	const typePut = 255
 	row := table.New()
-	fill(t, "", reflect.ValueOf(row).Elem(), new(int))
+	fillFields(t, "", reflect.ValueOf(row).Elem(), new(int))
 	put := store.Module{Name: "test", Commands: []store.Command{{Type: typePut, Name: "test.put", Apply: func(tx *store.WriteTxn, _ []byte) (any, error) {
 		return nil, tx.Put(table.Schema.Name, row)
 	}}}}
-	m := fsm.New(storetest.Open(t, append(modules(), put)...))
+	m := fsm.New(storetest.Open(t, append(allModules(), put)...))
 	if err := m.Apply(&raft.Log{Index: 1 << 40, Type: raft.LogCommand, Data: []byte{typePut}}); err != nil {
 		t.Fatal(err)
 	}
@@ -200,30 +200,30 @@ func snapshotWith(t *testing.T, table store.Table) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out sink
+	var out memorySink
 	if err := snapshot.Persist(&out); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes()
 }
 
-// sink is a snapshot sink in memory.
-type sink struct{ bytes.Buffer }
+// memorySink is a snapshot sink in memory.
+type memorySink struct{ bytes.Buffer }
 
-func (*sink) ID() string    { return "test" }
-func (*sink) Close() error  { return nil }
-func (*sink) Cancel() error { return nil }
+func (*memorySink) ID() string    { return "test" }
+func (*memorySink) Close() error  { return nil }
+func (*memorySink) Cancel() error { return nil }
 
 // readSnapshot restores a snapshot and returns the fields of all rows, and the applied index.
 func readSnapshot(t *testing.T, data []byte) ([]string, error) {
-	db := storetest.Open(t, modules()...)
+	db := storetest.Open(t, allModules()...)
 	m := fsm.New(db)
 	if err := m.Restore(io.NopCloser(bytes.NewReader(data))); err != nil {
 		return nil, err
 	}
 	fields := []string{fmt.Sprint("applied = ", m.Applied())}
 	names := []string{"indexes"} // the store's own table
-	for _, module := range modules() {
+	for _, module := range allModules() {
 		for _, table := range module.Tables {
 			names = append(names, table.Schema.Name)
 		}
@@ -235,32 +235,32 @@ func readSnapshot(t *testing.T, data []byte) ([]string, error) {
 			return nil, err
 		}
 		for row := rows.Next(); row != nil; row = rows.Next() {
-			fields = append(fields, fieldsOf(name, reflect.ValueOf(row).Elem())...)
+			fields = append(fields, listNonZeroFields(name, reflect.ValueOf(row).Elem())...)
 		}
 	}
 	return fields, nil
 }
 
-// fill gives every field below v a value of its own. Numbers are at the end of their range, so
-// that a narrower type, or one with another sign, cannot hold them.
-func fill(t *testing.T, path string, v reflect.Value, n *int) {
+// fillFields recursively gives every field of v a distinct value. Numbers are at the limit of their range, so that a
+// narrower type, or one with different signedness, cannot hold them.
+func fillFields(t *testing.T, path string, v reflect.Value, n *int) {
 	t.Helper()
 	*n++
 	switch v.Kind() {
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(t, path, v.Elem(), n)
+		fillFields(t, path, v.Elem(), n)
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).Tag.Get("msg") == "-" {
 				continue // not encoded
 			}
-			fill(t, join(path, v.Type().Field(i).Name), v.Field(i), n)
+			fillFields(t, joinFieldPath(path, v.Type().Field(i).Name), v.Field(i), n)
 		}
 	case reflect.Map:
 		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-		fill(t, "key", key, n)
-		fill(t, path, value, n)
+		fillFields(t, "key", key, n)
+		fillFields(t, path, value, n)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	case reflect.Slice:
@@ -269,7 +269,7 @@ func fill(t *testing.T, path string, v reflect.Value, n *int) {
 			return
 		}
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(t, path, v.Index(0), n)
+		fillFields(t, path, v.Index(0), n)
 	case reflect.String:
 		v.SetString(path)
 	case reflect.Bool:
@@ -285,25 +285,25 @@ func fill(t *testing.T, path string, v reflect.Value, n *int) {
 	}
 }
 
-// fieldsOf lists the fields below v that are not zero, as "name = value".
-func fieldsOf(path string, v reflect.Value) []string {
+// listNonZeroFields recursively lists the nonzero fields of v, as "name = value".
+func listNonZeroFields(path string, v reflect.Value) []string {
 	if v.IsZero() {
 		return nil
 	}
 	var fields []string
 	switch v.Kind() {
 	case reflect.Pointer:
-		return fieldsOf(path, v.Elem())
+		return listNonZeroFields(path, v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).Tag.Get("msg") == "-" {
 				continue
 			}
-			fields = append(fields, fieldsOf(join(path, v.Type().Field(i).Name), v.Field(i))...)
+			fields = append(fields, listNonZeroFields(joinFieldPath(path, v.Type().Field(i).Name), v.Field(i))...)
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
-			fields = append(fields, fieldsOf(fmt.Sprintf("%s[%v]", path, key), v.MapIndex(key))...)
+			fields = append(fields, listNonZeroFields(fmt.Sprintf("%s[%v]", path, key), v.MapIndex(key))...)
 		}
 		slices.Sort(fields)
 	case reflect.Slice:
@@ -311,7 +311,7 @@ func fieldsOf(path string, v reflect.Value) []string {
 			return []string{fmt.Sprintf("%s = %q", path, v.Bytes())}
 		}
 		for i := range v.Len() {
-			fields = append(fields, fieldsOf(fmt.Sprintf("%s[%d]", path, i), v.Index(i))...)
+			fields = append(fields, listNonZeroFields(fmt.Sprintf("%s[%d]", path, i), v.Index(i))...)
 		}
 	case reflect.String:
 		return []string{fmt.Sprintf("%s = %q", path, v.String())}
@@ -323,7 +323,7 @@ func fieldsOf(path string, v reflect.Value) []string {
 	return fields
 }
 
-func join(path, name string) string { return strings.TrimPrefix(path+"."+name, ".") }
+func joinFieldPath(path, name string) string { return strings.TrimPrefix(path+"."+name, ".") }
 
 func fieldName(field string) string {
 	name, _, _ := strings.Cut(field, " = ")
@@ -333,12 +333,12 @@ func fieldName(field string) string {
 // golden is a file of testdata/format.
 type golden struct {
 	name   string
-	head   string
+	header string
 	fields []string
 	data   []byte
 }
 
-func goldens(t *testing.T) []golden {
+func readGoldens(t *testing.T) []golden {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(formatDir("*"), "*.txt"))
 	if err != nil {
@@ -364,8 +364,8 @@ func goldens(t *testing.T) []golden {
 // addGolden writes a golden into a file that does not exist yet.
 func addGolden(t *testing.T, module string, g golden) {
 	t.Helper()
-	words := strings.Fields(g.head)
-	text := strings.Join(slices.Concat([]string{g.head}, g.fields, []string{"data " + base64.StdEncoding.EncodeToString(g.data)}), "\n") + "\n"
+	words := strings.Fields(g.header)
+	text := strings.Join(slices.Concat([]string{g.header}, g.fields, []string{"data " + base64.StdEncoding.EncodeToString(g.data)}), "\n") + "\n"
 	if err := os.MkdirAll(formatDir(module), 0o755); err != nil {
 		t.Fatal(err)
 	}

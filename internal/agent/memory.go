@@ -16,29 +16,29 @@ import (
 // costly, a heap below half a GiB may grow by that fixed size, too, but at most double. Go adds the same
 // percentage of the stacks. After a period of load, unused memory is returned to the system.
 const (
-	roomBytes  = 24 << 20
-	midPercent = 25
-	largeBytes = 128 << 20
-	minPercent = 8 // less would collect a heap of several GiB too often
-	maxPercent = 200
-	tuneEvery  = 500 * time.Millisecond
-	// Collections are costly if they have taken more than costlyTime of processor time for each check since
-	// the one before, and for costlyTicks checks after that. Lower uses memory sooner; higher uses processor time.
-	costlyTime    = tuneEvery / 10
+	minHeadroomBytes   = 24 << 20
+	midPercent         = 25
+	largeHeadroomBytes = 128 << 20
+	minPercent         = 8 // less would collect a heap of several GiB too often
+	maxPercent         = 200
+	tuneInterval       = 500 * time.Millisecond
+	// Collections count as costly if they have used more than costlyTime of CPU time per check since the previous one,
+	// and for costlyTicks checks after that. A lower value uses memory sooner; a higher one uses more CPU.
+	costlyTime    = tuneInterval / 10
 	costlyTicks   = 10
 	costlyPercent = 100
 	// quietTicks is the number of idle checks after which memory is returned, and idleBytes the
 	// minimum amount.
 	quietTicks = 2
 	idleBytes  = 8 << 20
-	// busyBytes is the allocation between two checks above which the agent is not idle. The end of
-	// many goroutines that held idleBytes also counts as activity, each with about goroutineBytes
-	// including its connection's buffers, because no collection has freed this memory yet.
+	// busyBytes is the allocation between two checks above which the agent is not idle. The exit of enough goroutines
+	// to hold idleBytes also counts as activity, because no collection has freed their memory yet. Each holds about
+	// goroutineBytes, including its connection's buffers.
 	busyBytes      = 1 << 20
 	goroutineBytes = 8 << 10
-	// startTime is the time after the start during which collections are reduced, because the agent
-	// may replay a large log.
-	startTime = 3 * time.Second
+	// startupPeriod is the time after startup during which GC runs less often, because the agent may replay a large
+	// log.
+	startupPeriod = 3 * time.Second
 )
 
 // gcPercent returns the GC percentage for a live heap of this size.
@@ -46,7 +46,7 @@ func gcPercent(live uint64, costly bool) int {
 	if live == 0 {
 		return maxPercent
 	}
-	small, large := int(roomBytes*100/live), int(largeBytes*100/live)
+	small, large := int(minHeadroomBytes*100/live), int(largeHeadroomBytes*100/live)
 	mid := midPercent
 	if costly {
 		mid = costlyPercent
@@ -56,52 +56,51 @@ func gcPercent(live uint64, costly bool) int {
 
 // memoryTuner compares the heap with the previous check.
 type memoryTuner struct {
-	percent int
-	cycles  uint64 // number of collections so far
-	objects uint64 // bytes of objects at the last check
-	last    uint64 // goroutines at the last check
-	most    uint64 // maximum since memory was last returned
-	quiet   int    // number of idle checks in a row
-	costly  int    // number of further checks at which collections count as costly
-	marking time.Duration
-	ticks   int // since marking has changed, which happens at the end of a collection
+	percent        int
+	cycles         uint64 // number of collections so far
+	objects        uint64 // bytes of objects at the last check
+	lastGoroutines uint64 // goroutines at the last check
+	maxGoroutines  uint64 // maximum since memory was last returned
+	quiet          int    // number of consecutive idle checks
+	costly         int    // number of further checks at which collections count as costly
+	markTime       time.Duration
+	ticks          int // checks since markTime last changed, which happens at the end of a collection
 }
 
-// heap is the state of the heap at a check; sizes are in bytes.
-type heap struct {
+// heapStats is the state of the heap at a check; sizes are in bytes.
+type heapStats struct {
 	live, objects, free, unused, cycles, goroutines uint64
-	// marking is the time of all collections so far, without that on processors that had nothing else to do.
-	marking time.Duration
+	// markTime is the CPU time of all collections so far, excluding idle-priority marking.
+	markTime time.Duration
 }
 
-// step processes a check and returns the GC percentage to set, and whether to return memory to the
+// observeHeap processes a check and returns the GC percentage to set, and whether to return memory to the
 // system.
-func (t *memoryTuner) step(h heap) (percent int, release bool) {
+func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 	t.quiet++
-	if h.cycles != t.cycles || h.objects > t.objects+busyBytes || h.goroutines*goroutineBytes+idleBytes < t.last*goroutineBytes {
+	if h.cycles != t.cycles || h.objects > t.objects+busyBytes || h.goroutines*goroutineBytes+idleBytes < t.lastGoroutines*goroutineBytes {
 		t.quiet = 0
 	}
 	t.costly = max(0, t.costly-1)
 	t.ticks++
-	if h.marking-t.marking > time.Duration(t.ticks)*costlyTime {
+	if h.markTime-t.markTime > time.Duration(t.ticks)*costlyTime {
 		t.costly = costlyTicks
 	}
-	if h.marking != t.marking {
+	if h.markTime != t.markTime {
 		t.ticks = 0
 	}
-	t.cycles, t.objects, t.last, t.marking = h.cycles, h.objects, h.goroutines, h.marking
-	t.most = max(t.most, h.goroutines)
+	t.cycles, t.objects, t.lastGoroutines, t.markTime = h.cycles, h.objects, h.goroutines, h.markTime
+	t.maxGoroutines = max(t.maxGoroutines, h.goroutines)
 	garbage := h.objects - min(h.live, h.objects)
-	ended := (t.most - h.goroutines) * goroutineBytes
-	release = t.quiet == quietTicks && garbage+h.free+h.unused+ended > idleBytes
+	exitedBytes := (t.maxGoroutines - h.goroutines) * goroutineBytes
+	release = t.quiet == quietTicks && garbage+h.free+h.unused+exitedBytes > idleBytes
 	if release {
-		t.most = h.goroutines
+		t.maxGoroutines = h.goroutines
 	}
 	return gcPercent(h.live, t.costly > 0), release
 }
 
-// tuneMemory checks the heap periodically until ctx ends. It does nothing if the operator has set
-// GOGC.
+// tuneMemory checks the heap periodically until ctx is canceled. It does nothing if the operator has set GOGC.
 func tuneMemory(ctx context.Context, ready func()) error {
 	ready()
 	if os.Getenv("GOGC") != "" {
@@ -111,23 +110,23 @@ func tuneMemory(ctx context.Context, ready func()) error {
 	var t memoryTuner
 	debug.SetGCPercent(maxPercent)
 	t.percent = maxPercent
-	tick := time.NewTicker(tuneEvery)
+	tick := time.NewTicker(tuneInterval)
 	defer tick.Stop()
 	select {
-	case <-time.After(startTime):
+	case <-time.After(startupPeriod):
 	case <-ctx.Done():
 		return nil
 	}
 	for {
-		percent, release := t.step(readHeap())
+		percent, release := t.observeHeap(readHeapStats())
 		if percent != t.percent {
 			debug.SetGCPercent(percent)
 			t.percent = percent
 		}
 		if release {
-			giveBack()
-			after := readHeap()
-			t.cycles, t.marking = after.cycles, after.marking // the collections by giveBack are not activity
+			releaseMemoryToOS()
+			after := readHeapStats()
+			t.cycles, t.markTime = after.cycles, after.markTime // the collections by releaseMemoryToOS are not activity
 		}
 		select {
 		case <-tick.C:
@@ -137,14 +136,14 @@ func tuneMemory(ctx context.Context, ready func()) error {
 	}
 }
 
-// giveBack returns unused memory to the system. It runs two collections: the first releases the
-// content of pools, such as the buffers of closed connections.
-func giveBack() {
+// releaseMemoryToOS returns unused memory to the OS. It runs two collections: the first empties the sync.Pools, which
+// hold the buffers of closed connections, for example.
+func releaseMemoryToOS() {
 	runtime.GC()
 	debug.FreeOSMemory()
 }
 
-func readHeap() heap {
+func readHeapStats() heapStats {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"},
@@ -157,6 +156,6 @@ func readHeap() heap {
 	}
 	metrics.Read(samples)
 	v := func(i int) uint64 { return samples[i].Value.Uint64() }
-	marking := time.Duration((samples[6].Value.Float64() + samples[7].Value.Float64()) * float64(time.Second))
-	return heap{live: v(0), objects: v(1), free: v(2), unused: v(3), cycles: v(4), goroutines: v(5), marking: marking}
+	markTime := time.Duration((samples[6].Value.Float64() + samples[7].Value.Float64()) * float64(time.Second))
+	return heapStats{live: v(0), objects: v(1), free: v(2), unused: v(3), cycles: v(4), goroutines: v(5), markTime: markTime}
 }

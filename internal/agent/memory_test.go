@@ -35,12 +35,12 @@ func TestGCPercent(t *testing.T) {
 
 func TestHeapGrowsMoreWhileCollectionsAreCostly(t *testing.T) {
 	var m memoryTuner
-	h := heap{live: 100 << 20}
-	check := func(marking time.Duration, want int) {
+	h := heapStats{live: 100 << 20}
+	check := func(markTime time.Duration, want int) {
 		t.Helper()
-		h.marking += marking
-		if got, _ := m.step(h); got != want {
-			t.Fatalf("percent after %s of marking in all = %d, want %d", h.marking, got, want)
+		h.markTime += markTime
+		if got, _ := m.observeHeap(h); got != want {
+			t.Fatalf("percent after %s of marking in all = %d, want %d", h.markTime, got, want)
 		}
 	}
 	for range 20 {
@@ -51,26 +51,26 @@ func TestHeapGrowsMoreWhileCollectionsAreCostly(t *testing.T) {
 		check(0, 100)
 	}
 	check(0, 25)
-	check(5*costlyTime, 25) // a long collection after a longer pause
+	check(5*costlyTime, 25) // a long collection after a longer interval
 }
 
-func TestMemoryGoesBackOnceAfterALoad(t *testing.T) {
+func TestMemoryIsReleasedOnceAfterLoad(t *testing.T) {
 	var m memoryTuner
 	for i, c := range []struct {
 		name string
-		h    heap
+		h    heapStats
 		want bool
 	}{
-		{"under load", heap{live: 60 << 20, objects: 70 << 20, free: 10 << 20, cycles: 3}, false},
-		{"still", heap{live: 60 << 20, objects: 70 << 20, free: 10 << 20, cycles: 4}, false},
-		{"quiet", heap{live: 60 << 20, objects: 71 << 20, free: 10 << 20, cycles: 4}, false},
-		{"quiet for long enough", heap{live: 60 << 20, objects: 71 << 20, free: 10 << 20, cycles: 4}, true},
-		{"quiet on", heap{live: 60 << 20, objects: 61 << 20, cycles: 4}, false},
-		{"load again", heap{live: 60 << 20, objects: 61 << 20, cycles: 5}, false},
-		{"quiet again", heap{live: 60 << 20, objects: 61 << 20, cycles: 5}, false},
-		{"nothing worth giving back", heap{live: 60 << 20, objects: 61 << 20, cycles: 5}, false},
+		{"under load", heapStats{live: 60 << 20, objects: 70 << 20, free: 10 << 20, cycles: 3}, false},
+		{"still", heapStats{live: 60 << 20, objects: 70 << 20, free: 10 << 20, cycles: 4}, false},
+		{"quiet", heapStats{live: 60 << 20, objects: 71 << 20, free: 10 << 20, cycles: 4}, false},
+		{"quiet for long enough", heapStats{live: 60 << 20, objects: 71 << 20, free: 10 << 20, cycles: 4}, true},
+		{"quiet on", heapStats{live: 60 << 20, objects: 61 << 20, cycles: 4}, false},
+		{"load again", heapStats{live: 60 << 20, objects: 61 << 20, cycles: 5}, false},
+		{"quiet again", heapStats{live: 60 << 20, objects: 61 << 20, cycles: 5}, false},
+		{"nothing worth giving back", heapStats{live: 60 << 20, objects: 61 << 20, cycles: 5}, false},
 	} {
-		if _, got := m.step(c.h); got != c.want {
+		if _, got := m.observeHeap(c.h); got != c.want {
 			t.Errorf("look %d, %s: gives back %v, want %v", i, c.name, got, c.want)
 		}
 	}
@@ -78,16 +78,16 @@ func TestMemoryGoesBackOnceAfterALoad(t *testing.T) {
 
 // Closed connections leave garbage that is only counted at the next collection, which may be two
 // minutes later on an idle agent.
-func TestMemoryGoesBackAfterConnectionsEnd(t *testing.T) {
+func TestMemoryIsReleasedAfterConnectionsClose(t *testing.T) {
 	var m memoryTuner
-	parked := heap{live: 200 << 20, objects: 201 << 20, cycles: 9, goroutines: 20_000}
-	burst := heap{live: 200 << 20, objects: 220 << 20, cycles: 9, goroutines: 20_000}
-	closing := heap{live: 200 << 20, objects: 201 << 20, cycles: 9, goroutines: 9_000}
-	closed := heap{live: 200 << 20, objects: 201 << 20, cycles: 9, goroutines: 80}
-	freed := heap{live: 20 << 20, objects: 21 << 20, free: 1 << 20, cycles: 9, goroutines: 80}
+	parked := heapStats{live: 200 << 20, objects: 201 << 20, cycles: 9, goroutines: 20_000}
+	burst := heapStats{live: 200 << 20, objects: 220 << 20, cycles: 9, goroutines: 20_000}
+	closing := heapStats{live: 200 << 20, objects: 201 << 20, cycles: 9, goroutines: 9_000}
+	closed := heapStats{live: 200 << 20, objects: 201 << 20, cycles: 9, goroutines: 80}
+	freed := heapStats{live: 20 << 20, objects: 21 << 20, free: 1 << 20, cycles: 9, goroutines: 80}
 	for i, c := range []struct {
 		name string
-		h    heap
+		h    heapStats
 		want bool
 	}{
 		{"parked", parked, false}, {"parked", parked, false}, {"parked", parked, false},
@@ -97,20 +97,20 @@ func TestMemoryGoesBackAfterConnectionsEnd(t *testing.T) {
 		{"quiet", closed, false}, {"quiet for long enough", closed, true},
 		{"given back", freed, false}, {"quiet on", freed, false}, {"quiet on", freed, false},
 	} {
-		if _, got := m.step(c.h); got != c.want {
+		if _, got := m.observeHeap(c.h); got != c.want {
 			t.Errorf("look %d, %s: gives back %v, want %v", i, c.name, got, c.want)
 		}
 	}
 }
 
-func TestGiveBackEmptiesPools(t *testing.T) {
+func TestReleaseMemoryEmptiesPools(t *testing.T) {
 	var pool sync.Pool
 	freed := make(chan struct{})
 	buffer := new([1 << 20]byte)
 	runtime.AddCleanup(buffer, func(c chan struct{}) { close(c) }, freed)
 	pool.Put(buffer)
 	buffer = nil //nolint:ineffassign // the collector must not find a reference
-	giveBack()
+	releaseMemoryToOS()
 	select {
 	case <-freed:
 	case <-time.After(time.Minute):

@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-// TestMetricSettings checks that the names of gauges contain the host name unless it is disabled.
-// Consul before 1.18 only added it if a metrics server was set.
+// TestMetricSettings checks that gauge names contain the hostname unless that is disabled. Consul before 1.18 only
+// added it if a metrics server was set.
 func TestMetricSettings(t *testing.T) {
 	t.Parallel()
 	statsd := []metrics.Sink{{Protocol: metrics.Statsd, Address: "s:8125"}}

@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-// Network opens the ports of an agent and its connections to other agents. It replaces the
-// machine's network in tests that run several complete agents in one process.
+// Network opens an agent's ports and its connections to other agents. It replaces the host's network in tests that run
+// several complete agents in one process.
 type Network interface {
 	// Listen opens a port, as net.Listen does.
 	Listen(network, address string) (net.Listener, error)
@@ -24,17 +24,17 @@ func (a *Agent) listen(l config.Listener, key string) (net.Listener, error) {
 	if a.cfg.Network != nil {
 		return a.cfg.Network.Listen(l.Network, l.Address)
 	}
-	return listen(l, key)
+	return openListener(l, key)
 }
 
-func (a *Agent) dialer(rt *config.Runtime) rpc.Dialer {
+func (a *Agent) rpcDialer(rt *config.Runtime) rpc.Dialer {
 	if a.cfg.Network != nil {
 		return a.cfg.Network.Dial
 	}
-	return dialer(rt)
+	return newTCPDialer(rt)
 }
 
-func (a *Agent) newPool(c gossip.Config) (*gossip.Pool, error) {
+func (a *Agent) newGossipPool(c gossip.Config) (*gossip.Pool, error) {
 	if a.cfg.Network != nil {
 		if err := a.cfg.Network.Gossip(&c); err != nil {
 			return nil, err

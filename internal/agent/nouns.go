@@ -42,27 +42,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 )
 
-// nouns returns the edges of all nouns, one line each. On a client agent s is nil, and also before a
+// newEndpoints returns the endpoints of all resources, one entry each. s is nil on a client agent, and also before the
 // server is created, which needs the modules.
-func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
-	d := endpoint.Deps{Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Authz: a.access, Logger: a.log}
+func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList {
+	d := endpoint.Deps{Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Authz: a.acls, Logger: a.log}
 	var operator operatorapi.Config
 	if s != nil {
 		d.DB, d.Reader, d.Applier = s.DB(), s.Reader(), endpoint.RequireGrant(s)
 		operator = operatorapi.Config{
 			Raft: s.Raft(), Servers: s.Servers, Health: s.Health, LastIndexes: s.LastIndexes,
-			LANKeys: a.lan, WANKeys: keysOf(a.wan),
+			LANKeys: a.lan, WANKeys: keyPoolOrNil(a.wan),
 		}
 	}
-	far := wide{datacenter: rt.Datacenter, pool: a.wan}
+	wan := wanCoordinates{datacenter: rt.Datacenter, pool: a.wan}
 	mesh := meshapi.CatalogMesh{Deps: d}
 	entries := configentryapi.NewWriter(d)
-	return nouns{
+	return endpointList{
 		catalogapi.New(d, catalogapi.Config{
-			Datacenters: far.names, Member: apiView{a}.Holder, Hint: a.hintRemoved, Mesh: mesh,
+			Datacenters: wan.datacenterNames, Member: apiAdapter{a}.Holder, Hint: a.notifyRemoval, Mesh: mesh,
 			Imported: peering.Lookup, ImportedMesh: peering.LookupMesh, ImportedNode: peering.LookupNode,
 		}),
-		peeringapi.New(d, peerings(a, rt, s)),
+		peeringapi.New(d, peeringConfig(a, rt, s)),
 		meshapi.New(d),
 		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, Allow: rt.AllowsCalls()}),
 		kvapi.New(d, kvapi.Config{
@@ -73,55 +73,55 @@ func (a *Agent) nouns(rt *config.Runtime, s *server.Server) nouns {
 		sessionapi.New(d, sessionapi.Config{MinTTL: rt.SessionTTLMin}),
 		txnapi.New(d, txnapi.Config{
 			MaxOps: rt.Limits.TxnMaxOps, MaxBytes: rt.Limits.TxnMaxReqLen, MaxValueBytes: rt.Limits.KVMaxValueSize,
-			Member: apiView{a}.Holder, Hint: a.hintRemoved,
+			Member: apiAdapter{a}.Holder, Hint: a.notifyRemoval,
 			Complete: func(ctx context.Context, s *catalog.Service) error { return catalogapi.SetVirtualAddress(ctx, mesh, s) },
 		}),
 		snapshotapi.New(d, snapshotapi.Config{
 			Own:      a.clientAPI(),
 			Dir:      rt.DataDir,
-			Describe: describe(s),
+			Describe: newSnapshotDescriber(s),
 			Recovery: func() uint64 { return a.identity.Get().Recovery.Generation },
-			Schedule: a.leading.snapshots,
+			Schedule: a.leaderConfig.snapshots,
 		}),
-		mirrorapi.New(d, a.leading.mirrors),
-		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), ResolvesInPrimary: a.access.AsksPrimary}),
-		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: far.names, Ask: a.runQueryIn, Imported: peering.Lookup}),
+		mirrorapi.New(d, a.leaderConfig.mirrors),
+		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), ResolvesInPrimary: a.acls.AsksPrimary}),
+		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: wan.datacenterNames, Ask: a.runQueryInDatacenter, Imported: peering.Lookup}),
 		caapi.New(d, caapi.Config{
-			Disabled: !rt.Connect.Enabled, Initial: authoritySettings(rt),
-			API: client.New(a.guard.PinningTransport(a.clientAPI())), Token: func() string { return a.access.tokens.ReplicationToken() },
+			Disabled: !rt.Connect.Enabled, Initial: initialCASettings(rt),
+			API: client.New(a.guard.PinningTransport(a.clientAPI())), Token: func() string { return a.acls.tokens.ReplicationToken() },
 		}),
-		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leading.entries, Writer: entries}),
+		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leaderConfig.bootstrapEntries, Writer: entries}),
 		intentionapi.New(d, intentionapi.Config{
 			Writer:   entries,
 			Disabled: !rt.Connect.Enabled, Allow: rt.AllowsCalls(), Own: rt.DefaultIntentionPolicy != "",
 			Rules: func(ctx context.Context, token, service string) (*intention.Rules, error) {
-				return a.views.Rules(ctx, token, service)
+				return a.cache.Rules(ctx, token, service)
 			},
 		}),
-		federationapi.New(d, federationapi.Config{Names: far.names, API: a.clientAPI(), Reach: func(ctx context.Context, dc string) []forward.Reached {
-			return a.back.(*serverRole).Reach(ctx, dc)
+		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), Reach: func(ctx context.Context, dc string) []forward.Reached {
+			return a.backend.(*serverRole).Reach(ctx, dc)
 		}}),
-		coordinateapi.New(d, coordinateapi.Config{Datacenters: far.datacenters, Disabled: rt.DisableCoordinates}),
+		coordinateapi.New(d, coordinateapi.Config{Datacenters: wan.datacentersByDistance, Disabled: rt.DisableCoordinates}),
 		operatorapi.New(d, operator),
 		statusapi.New(s),
 		aclapi.New(d, aclapi.Config{
 			Enabled: rt.ACL.Enabled, Allow: rt.AllowsRequests(), DownPolicy: rt.ACL.DownPolicy, InitialManagement: rt.ACL.Tokens.InitialManagement,
 			InitialAgents: rt.ACL.Tokens.InitialAgents,
 			NodeName:      rt.NodeName, DataDir: rt.DataDir, CopyTokens: rt.ACL.EnableTokenReplication,
-			Copies: a.leading.copies.Copies, RulesFor: a.access.RulesFor,
+			Copies: a.leaderConfig.replication.Copies, RulesFor: a.acls.RulesFor,
 		}),
 	}
 }
 
-// describe returns a function that adds the state of Raft to the description of a snapshot.
-func describe(s *server.Server) func(*snapshot.Meta) {
+// newSnapshotDescriber returns a function that adds the Raft state to a snapshot's metadata.
+func newSnapshotDescriber(s *server.Server) func(*snapshot.Meta) {
 	return func(m *snapshot.Meta) {
 		m.Program = "ctl " + buildinfo.Get().Version
 		m.Term = s.Raft().Leadership().Get().Term
 		m.ID = fmt.Sprintf("%d-%d-%d", m.Term, m.Index, time.Now().UnixMilli())
 		servers, index, err := s.Raft().Configuration()
 		if err != nil {
-			return // only information
+			return // the configuration is only informational
 		}
 		m.ConfigurationIndex = index
 		for _, x := range servers {
@@ -134,17 +134,17 @@ func describe(s *server.Server) func(*snapshot.Meta) {
 	}
 }
 
-// keysOf returns the pool, or nil if it is disabled.
-func keysOf(p *gossip.Pool) operatorapi.KeyPool {
+// keyPoolOrNil returns the pool, or nil if it is disabled.
+func keyPoolOrNil(p *gossip.Pool) operatorapi.KeyPool {
 	if p == nil {
 		return nil
 	}
 	return p
 }
 
-type nouns []endpoint.Edge
+type endpointList []endpoint.Edge
 
-func (n nouns) modules() (all []store.Module) {
+func (n endpointList) storeModules() (all []store.Module) {
 	for _, e := range n {
 		if e.Module.Name != "" {
 			all = append(all, e.Module)
@@ -153,28 +153,28 @@ func (n nouns) modules() (all []store.Module) {
 	return all
 }
 
-func (n nouns) routes() (all []httpapi.Route) {
+func (n endpointList) routes() (all []httpapi.Route) {
 	for _, e := range n {
 		all = append(all, e.Routes...)
 	}
 	return all
 }
 
-func (n nouns) duties() (all []leader.Duty) {
+func (n endpointList) leaderTasks() (all []leader.Duty) {
 	for _, e := range n {
 		all = append(all, e.Duties...)
 	}
 	return all
 }
 
-func (n nouns) parts() (all []lifecycle.Component) {
+func (n endpointList) components() (all []lifecycle.Component) {
 	for _, e := range n {
 		all = append(all, e.Parts...)
 	}
 	return all
 }
 
-func (n nouns) shared() (all []endpoint.Shared) {
+func (n endpointList) replicatedState() (all []endpoint.Shared) {
 	for _, e := range n {
 		if e.Shared.Name != "" {
 			all = append(all, e.Shared)
@@ -183,7 +183,7 @@ func (n nouns) shared() (all []endpoint.Shared) {
 	return all
 }
 
-func (n nouns) topics() (all []endpoint.Topics) {
+func (n endpointList) streamTopics() (all []endpoint.Topics) {
 	for _, e := range n {
 		all = append(all, e.Topics)
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// objectGauges contains the values of gauges of objects that come and go, such as peerings.
+// objectGauges contains the gauge values of objects that come and go, such as peerings.
 type objectGauges map[*metrics.Gauge]float64
 
-// replace sets the gauges to new values. Those that have none any more become unknown.
+// replace sets the gauges to new values. Those that no longer have a value become NaN.
 func (o *objectGauges) replace(values objectGauges) {
 	for gauge := range *o {
 		if _, ok := values[gauge]; !ok {
@@ -27,10 +27,10 @@ func (o *objectGauges) replace(values objectGauges) {
 	*o = values
 }
 
-// addPeers adds the connections to other clusters. Only the leader has values for them.
-func (o objectGauges) addPeers(m *metrics.Metrics, tx *store.Txn, leads bool) {
+// addPeerings adds the gauges of peerings. Only the leader has values for them.
+func (o objectGauges) addPeerings(m *metrics.Metrics, tx *store.Txn, isLeader bool) {
 	all, _, err := peering.List(nil, tx)
-	if err != nil || !leads {
+	if err != nil || !isLeader {
 		return
 	}
 	exports, _, err := peering.Exported(nil, tx)
@@ -39,34 +39,34 @@ func (o objectGauges) addPeers(m *metrics.Metrics, tx *store.Txn, leads bool) {
 	}
 	for _, p := range all {
 		label := metrics.Label{Name: "peer_name", Value: p.Name}
-		o[m.Gauge("peering.healthy", label)] = truth(p.State == peering.Active)
+		o[m.Gauge("peering.healthy", label)] = boolToFloat(p.State == peering.Active)
 		o[m.Gauge("peering.exported_services", label)] = float64(len(exports.To(p.Name)))
 	}
 }
 
-// addCopies adds the copies of the primary datacenter's tables, which the leader makes.
-func (o objectGauges) addCopies(m *metrics.Metrics, copies map[string]endpoint.Copy, now time.Time) {
-	for _, c := range copies {
+// addReplication adds the gauges of table replication from the primary datacenter, which the leader runs.
+func (o objectGauges) addReplication(m *metrics.Metrics, replicas map[string]endpoint.Copy, now time.Time) {
+	for _, c := range replicas {
 		lag := 0.0
 		if c.Failing() {
 			lag = now.Sub(c.Succeeded).Seconds()
 		}
 		for table, index := range c.Tables {
 			name := "leader.replication." + table
-			o[m.Gauge(name+".status")] = truth(!c.Failing())
+			o[m.Gauge(name+".status")] = boolToFloat(!c.Failing())
 			o[m.Gauge(name+".index")] = float64(index)
 			o[m.Gauge(name+".lag")] = lag
 		}
 	}
 }
 
-// addMirrors adds the mirrors of keys that this server runs, by the prefix of the copies.
+// addMirrors adds the gauges of the KV mirrors that this server runs, by target prefix.
 func (o objectGauges) addMirrors(m *metrics.Metrics, states []mirror.State, now time.Time) {
 	for i := range states {
 		s := &states[i]
 		label := metrics.Label{Name: "prefix", Value: s.Target}
 		o[m.Gauge("kv_mirror.lag", label)] = s.Lag(now).Seconds()
 		o[m.Gauge("kv_mirror.keys", label)] = float64(s.Keys)
-		o[m.Gauge("kv_mirror.failing", label)] = truth(s.Err != nil)
+		o[m.Gauge("kv_mirror.failing", label)] = boolToFloat(s.Err != nil)
 	}
 }

@@ -12,25 +12,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
 )
 
-// peerings returns the settings of connections to other clusters. On a client agent s is nil.
-func peerings(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config {
+// peeringConfig returns the cluster peering settings. On a client agent s is nil.
+func peeringConfig(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config {
 	c := peeringapi.Config{Disabled: !rt.Peering.Enabled}
 	if s == nil {
 		return c
 	}
-	c.Listeners, c.Dial = a.leading.peers, peerlink.Dialer(a.dialer(rt))
+	c.Listeners, c.Dial = a.leaderConfig.peerListeners, peerlink.Dialer(a.rpcDialer(rt))
 	c.Host = rt.RPC.Advertise.Addr().String()
 	c.Domains = []string{rt.Domain, rt.AltDomain}
 	c.Leads = func() bool { return s.Raft().Leadership().Get().IsLeader }
 	c.Servers = func() (addresses []string, leader string) {
-		leads := s.Raft().Leadership().Get().LeaderAddr
+		leaderAddr := s.Raft().Leadership().Get().LeaderAddr
 		for _, member := range s.Servers() {
 			removed := member.Status == gossip.StatusFailed && !slices.Contains(s.Peers(), member.Addr)
 			if member.GRPCTLSPort == 0 || member.Status == gossip.StatusLeft || removed {
 				continue
 			}
 			address := net.JoinHostPort(publicHost(a.wan, member, rt.Datacenter), strconv.Itoa(member.GRPCTLSPort))
-			if member.Addr == leads {
+			if member.Addr == leaderAddr {
 				leader = address
 			}
 			addresses = append(addresses, address)
@@ -49,7 +49,7 @@ func peerings(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Config 
 	return c
 }
 
-// publicHost returns the address of a server for other clusters: that of the WAN pool, if it is in it.
+// publicHost returns a server's address for other clusters: its WAN address, if it is in the WAN pool.
 func publicHost(wan *gossip.Pool, s gossip.Server, datacenter string) string {
 	if wan != nil {
 		name := gossip.WANName(s.Name, datacenter)

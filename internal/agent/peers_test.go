@@ -18,10 +18,10 @@ func TestGaugesOfPeers(t *testing.T) {
 	gauge := m.Gauge("peering.healthy", metrics.Label{Name: "peer_name", Value: "a"})
 	was := uint64(0)
 	for i, c := range []struct {
-		name  string
-		row   *peering.Peering // nil deletes it
-		leads bool
-		want  float64
+		name     string
+		row      *peering.Peering // nil deletes it
+		isLeader bool
+		want     float64
 	}{
 		{"connected", &peering.Peering{ID: "1", State: peering.Active}, true, 1},
 		{"on another server", &peering.Peering{ID: "1", State: peering.Active}, false, math.NaN()},
@@ -33,7 +33,7 @@ func TestGaugesOfPeers(t *testing.T) {
 		was = index
 		tx, _ := db.Read()
 		values := objectGauges{}
-		values.addPeers(m, tx, c.leads)
+		values.addPeerings(m, tx, c.isLeader)
 		g.replace(values)
 		if got := gauge.Value(); got != c.want && !(math.IsNaN(got) && math.IsNaN(c.want)) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)

@@ -14,28 +14,28 @@ import (
 // registrationTokens selects the tokens for the work that the agent does for registered services and checks:
 // anti-entropy, alias checks, proxy defaults and built-in proxies. A registration without a stored token is the agent's
 // own, and gets its token. A client's registration always has one.
-type registrationTokens struct{ access *access }
+type registrationTokens struct{ acls *aclState }
 
-// anonymous returns the token to store with the registration of a client that sent none.
+// anonymousToken returns the token to store with the registration of a client that sent none.
 //
 // While the cluster has no ACLs and the agent has no token, there are no permissions to borrow, and the registration
 // becomes the agent's own: `ctl acl init` grants the agent the services of its node, so that they keep working.
-func (t registrationTokens) anonymous() string {
-	tokens := t.access.tokens
-	if !t.access.Enabled() && tokens.Own() == "" && tokens.ConfigFile() == "" {
+func (t registrationTokens) anonymousToken() string {
+	tokens := t.acls.tokens
+	if !t.acls.Enabled() && tokens.Own() == "" && tokens.ConfigFile() == "" {
 		return ""
 	}
 	return acl.AnonymousSecret
 }
 
-// effective returns the token to use for a stored one. An anonymous registration has the permissions that its client
+// effectiveToken returns the token to use for a stored one. An anonymous registration has the permissions that its client
 // would have now, which are those of acl.tokens.default if that is set.
-func (t registrationTokens) effective(stored string) string {
+func (t registrationTokens) effectiveToken(stored string) string {
 	switch stored {
 	case "":
-		return t.access.tokens.Own()
+		return t.acls.tokens.Own()
 	case acl.AnonymousSecret:
-		return cmp.Or(t.access.tokens.Default(), stored)
+		return cmp.Or(t.acls.tokens.Default(), stored)
 	default:
 		return stored
 	}
@@ -43,13 +43,13 @@ func (t registrationTokens) effective(stored string) string {
 
 // Resolve implements authz.Resolver for stored tokens.
 func (t registrationTokens) Resolve(ctx context.Context, stored string) (authz.Authorizer, error) {
-	return t.access.Resolve(ctx, t.effective(stored))
+	return t.acls.Resolve(ctx, t.effectiveToken(stored))
 }
 
-// registrationAPI is like Agent.ownAPI, for requests with the stored token of a registration.
+// registrationAPI is like Agent.agentAPI, but for requests with a registration's stored token.
 func registrationAPI(a *Agent) client.Transport {
 	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
-		r.Token = registrationTokens{a.access}.effective(r.Token)
+		r.Token = registrationTokens{a.acls}.effectiveToken(r.Token)
 		return a.mux.Do(ctx, r)
 	})
 }

@@ -21,16 +21,16 @@ func TestAnonymousRegistrationDoesNotGetAgentToken(t *testing.T) {
 	} {
 		rt := &config.Runtime{Config: &config.Config{}}
 		rt.ACL.Enabled, rt.ACL.Tokens.Agent, rt.ACL.Tokens.Default = c.enabled, c.agent, c.defaultToken
-		access, err := new(Agent).newAccess(rt)
+		access, err := new(Agent).newACLState(rt)
 		if err != nil {
 			t.Fatal(err)
 		}
 		tokens := registrationTokens{access}
-		stored := tokens.anonymous()
+		stored := tokens.anonymousToken()
 		if err := access.tokens.Set("agent", "later"); err != nil {
 			t.Fatal(err)
 		}
-		if got := tokens.effective(stored); got != c.want {
+		if got := tokens.effectiveToken(stored); got != c.want {
 			t.Errorf("%s: got token %q, want %q", c.name, got, c.want)
 		}
 	}

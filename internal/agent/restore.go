@@ -7,21 +7,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 )
 
-// followRestores resynchronizes this agent after each snapshot restore that a server reports, until ctx ends. Gossip spreads
-// the report and the roster confirms it over RPC, so it can be neither forged nor missed. A client agent does the same
-// when it moves to a rebuilt cluster.
+// watchRestores resynchronizes this agent after each snapshot restore that a server reports, until ctx is canceled.
+// Gossip spreads the report and the roster confirms it over RPC, so it can be neither forged nor missed. A client agent
+// does the same when it moves to a rebuilt cluster.
 //
-// Blocking queries need no help: the restore ends them. Those that wait to retry an error, such as a token that the cluster
-// did not know before the restore, are woken by nextRestore.
-func (a *Agent) followRestores(ctx context.Context, ready func()) error {
+// Blocking queries need no help: the restore wakes them. Those that wait to retry after an error, such as a token that
+// the cluster did not know before the restore, are woken by nextRestoreSignal.
+func (a *Agent) watchRestores(ctx context.Context, ready func()) error {
 	ready()
-	servers := a.back.Roster()
+	servers := a.backend.Roster()
 	for cluster := ""; ; {
 		_, changed := servers.Changes().Watch()
-		current, index := cmp.Or(servers.Cluster(), cluster), lastRestore(servers.Responding())
+		current, index := cmp.Or(servers.Cluster(), cluster), lastRestoreIndex(servers.Responding())
 		if rebuilt := cluster != "" && current != cluster; rebuilt || index != 0 && index != a.restored.Get() {
 			a.log.Debug("resynchronizing with a restored snapshot or a rebuilt cluster", "cluster", current, "index", index)
-			a.access.ExpireCache()
+			a.acls.ExpireCache()
 			a.restored.Set(index)
 			a.services.sync.Resync()
 		}
@@ -35,17 +35,17 @@ func (a *Agent) followRestores(ctx context.Context, ready func()) error {
 }
 
 // clusterID returns the ID of the cluster to which this agent belongs, or "" while it knows none.
-func (a *Agent) clusterID() string { return a.caller().Hello().Cluster }
+func (a *Agent) clusterID() string { return a.rpcIdentity().Hello().Cluster }
 
-func lastRestore(servers []gossip.Server) (index uint64) {
+func lastRestoreIndex(servers []gossip.Server) (index uint64) {
 	for _, s := range servers {
 		index = max(index, s.Restored)
 	}
 	return index
 }
 
-// nextRestore returns a channel that is closed when this agent learns of another restore.
-func (a *Agent) nextRestore() <-chan struct{} {
+// nextRestoreSignal returns a channel that is closed when this agent learns of another restore.
+func (a *Agent) nextRestoreSignal() <-chan struct{} {
 	_, changed := a.restored.Watch()
 	return changed
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestRestoreDoesNotRollBackBookkeeping(t *testing.T) {
-	db, position := storetest.Open(t, modules()...), uint64(0)
+	db, position := storetest.Open(t, allModules()...), uint64(0)
 	apply := func(typ uint8, body codec.Message) any {
 		position++
 		return storetest.Apply(t, db, position, typ, body)

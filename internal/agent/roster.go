@@ -40,8 +40,8 @@ func requestACLPhase(ctx context.Context, pool *rpc.Pool, addr string) (roster.P
 }
 
 // Holder is gossip.Pool.Holder, except that a server that responds keeps its name whatever gossip reports.
-func (l apiView) Holder(name string) (id, address string, alive bool) {
-	for _, s := range l.a.back.Roster().Responding() {
+func (l apiAdapter) Holder(name string) (id, address string, alive bool) {
+	for _, s := range l.a.backend.Roster().Responding() {
 		if host, _, err := net.SplitHostPort(s.Addr); err == nil && strings.EqualFold(s.Name, name) {
 			return s.ID, host, true
 		}

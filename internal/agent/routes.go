@@ -21,12 +21,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/replication"
 )
 
-// Routes returns the route table of an agent, for those who describe it. The handlers have no dependencies and must not be
-// called.
+// Routes returns an agent's route table, for code that documents or inspects it. The handlers have no dependencies and
+// must not be called.
 func Routes() []httpapi.Route {
-	a := &Agent{log: slog.New(slog.DiscardHandler), access: &access{}}
+	a := &Agent{log: slog.New(slog.DiscardHandler), acls: &aclState{}}
 	return slices.Concat(
-		a.nouns(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteops.New(remoteops.Config{}).Routes(), history.Routes(nil),
+		a.newEndpoints(&config.Runtime{Config: &config.Config{}}, nil).routes(), remoteops.New(remoteops.Config{}).Routes(), history.Routes(nil),
 		(&agentapi.API{}).Routes(), (&connectapi.API{}).Routes(), (&dnsapi.API{}).Routes(), (&serviceapi.API{}).Routes(), (&eventapi.API{}).Routes(),
 		(&streamapi.API{}).Routes(), (&auth.Store{}).Routes(nil), (&auth.Resolver{}).Routes(), openapi.Routes(),
 		(*delegation.Issuer)(nil).Routes(), (&verdictapi.API{}).Routes(),

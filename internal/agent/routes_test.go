@@ -14,15 +14,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 )
 
-// TestRoutesFitTogether builds the route table of an agent: no two edges may declare the same path.
-func TestRoutesFitTogether(t *testing.T) {
+// TestRoutesDoNotConflict builds an agent's route table: no two endpoints may declare the same path.
+func TestRoutesDoNotConflict(t *testing.T) {
 	if _, err := httpapi.NewMux(httpapi.Config{Routes: Routes()}); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestRoutesHaveRights searches every route in the table of rights, whose test sends a request to each.
-func TestRoutesHaveRights(t *testing.T) {
+// TestRoutesAreInPermissionsTable looks up every route in the permissions table, whose test sends a request to each.
+func TestRoutesAreInPermissionsTable(t *testing.T) {
 	text, err := os.ReadFile("../test/compat/rights/rights.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -42,13 +42,13 @@ func TestRoutesHaveRights(t *testing.T) {
 	}
 }
 
-// alone is a Dispatcher of an agent that answers all requests itself.
-type alone struct{ httpapi.Dispatcher }
+// localDispatcher is the Dispatcher of an agent that serves all requests itself.
+type localDispatcher struct{ httpapi.Dispatcher }
 
-func (alone) Here(httpapi.Where, string) bool { return true }
+func (localDispatcher) Here(httpapi.Where, string) bool { return true }
 
-// TestNoRouteIsOpenToPagesOfStrangers sends requests of other web pages to every route.
-func TestNoRouteIsOpenToPagesOfStrangers(t *testing.T) {
+// TestRoutesRejectCrossOriginRequests sends requests from foreign web pages to every route.
+func TestRoutesRejectCrossOriginRequests(t *testing.T) {
 	reached := false
 	routes := slices.DeleteFunc(Routes(), func(r httpapi.Route) bool { return r.Internal })
 	for i := range routes {
@@ -57,7 +57,7 @@ func TestNoRouteIsOpenToPagesOfStrangers(t *testing.T) {
 			return nil, nil
 		}
 	}
-	m, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: alone{}})
+	m, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: localDispatcher{}})
 	if err != nil {
 		t.Fatal(err)
 	}

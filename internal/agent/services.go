@@ -30,19 +30,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// services contains this agent's services and checks, the runner of the checks, and anti-entropy
-// with the catalog.
+// services contains this agent's services and checks, the check runner, and anti-entropy with the catalog.
 type services struct {
 	state  *local.State
 	runner *checks.Runner
 	sync   *antientropy.Syncer
-	// defaults is nil if configuration entries do not complete the settings of proxies.
+	// defaults is nil if proxy settings are not merged with config entries.
 	defaults *sidecar.DefaultsWatcher
 	proxies  *proxyPorts
 	sidecars *sidecar.Runner
 	events   *eventapi.API
 	lan      *gossip.Pool
-	access   *access
+	acls     *aclState
 	left     atomic.Bool // the node must be removed from the catalog
 	log      *slog.Logger
 }
@@ -51,12 +50,12 @@ type services struct {
 // configuration.
 func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	log := a.log.With(logging.KeyComponent, "agent.services")
-	s := &services{lan: a.lan, access: a.access, log: log}
+	s := &services{lan: a.lan, acls: a.acls, log: log}
 	var agentTLS func() *tls.Config
 	if rt.EnableAgentTLSForChecks {
 		agentTLS = a.tls.Client
 	}
-	allowed, err := prefixes("check_allowed_cidrs", rt.CheckAllowedCIDRs)
+	allowed, err := parseCIDRs("check_allowed_cidrs", rt.CheckAllowedCIDRs)
 	if err != nil {
 		return nil, err
 	}
@@ -71,33 +70,33 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	}
 	s.state = local.New(local.Config{
 		Node: a.catalogNode(rt), Server: rt.Server, Dir: dir, CheckUpdateInterval: rt.CheckUpdateInterval,
-		AllowScripts: rt.EnableScriptChecks, Authz: registrationTokens{a.access}, Logger: log,
+		AllowScripts: rt.EnableScriptChecks, Authz: registrationTokens{a.acls}, Logger: log,
 		ProxyDefaults: rt.EnableCentralServiceConfig,
 		SidecarPorts:  local.PortRange{Min: rt.Ports.SidecarMin, Max: rt.Ports.SidecarMax},
 		ExposedPorts:  local.PortRange{Min: rt.Ports.ExposeMin, Max: rt.Ports.ExposeMax},
 	}, s.runner)
 	s.sync = antientropy.New(antientropy.Config{
-		Nodes: a.lan.Size, NameTaken: a.lan.Yield, ServiceToken: a.access.tokens.ConfigFile, Logger: log,
-	}, s.state, client.New(untilLeft{registrationAPI(a), &s.left}))
-	a.access.tokens.OnChange(s.sync.Recheck) // to repeat rejected writes
+		Nodes: a.lan.Size, NameTaken: a.lan.Yield, ServiceToken: a.acls.tokens.ConfigFile, Logger: log,
+	}, s.state, client.New(leaveAwareTransport{registrationAPI(a), &s.left}))
+	a.acls.tokens.OnChange(s.sync.Recheck) // to repeat rejected writes
 	if rt.EnableCentralServiceConfig {
 		s.defaults = sidecar.NewDefaultsWatcher(s.state, client.New(registrationAPI(a)), log)
 	}
 	s.sidecars = sidecar.NewRunner(rt.Connect.RunProxies, s.state.Proxies(), client.New(registrationAPI(a)), a.log.With(logging.KeyComponent, "agent.proxy"))
-	s.events = s.newEvents(rt)
+	s.events = s.newEventAPI(rt)
 	if err := s.state.Load(); err != nil {
 		return nil, fmt.Errorf("load the services stored in data_dir: %w", err)
 	}
-	d, err := s.defined(rt)
+	d, err := s.parseDefinitions(rt)
 	if err != nil {
 		return nil, err
 	}
 	return s, s.state.Reload(d.Services, d.Checks)
 }
 
-// untilLeft sends the requests of anti-entropy until the agent leaves. The leader deregisters a
-// node that has left; the node must not register itself again while it still serves requests.
-type untilLeft struct {
+// leaveAwareTransport sends anti-entropy requests until the agent leaves. The leader deregisters a node that has left;
+// the node must not register itself again while it still serves requests.
+type leaveAwareTransport struct {
 	client.Transport
 	left *atomic.Bool
 }
@@ -105,14 +104,14 @@ type untilLeft struct {
 var errLeft = errors.New("this agent has left its cluster")
 
 // Do implements client.Transport.
-func (u untilLeft) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+func (u leaveAwareTransport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	if u.left.Load() {
 		return 0, nil, nil, errLeft
 	}
 	return u.Transport.Do(ctx, method, path, query, body)
 }
 
-// catalogNode returns the entry of this node for the catalog.
+// catalogNode returns this node's catalog entry.
 func (a *Agent) catalogNode(rt *config.Runtime) local.Node {
 	return local.Node{
 		ID: a.id, Name: rt.NodeName, Address: rt.SerfLAN.Advertise.Addr().String(), Datacenter: rt.Datacenter,
@@ -128,8 +127,8 @@ func catalogMeta(rt *config.Runtime) map[string]string {
 	return meta
 }
 
-// defined parses the definitions in the configuration and logs invalid ones.
-func (s *services) defined(rt *config.Runtime) (definitions.Definitions, error) {
+// parseDefinitions parses the definitions in the configuration and logs invalid ones.
+func (s *services) parseDefinitions(rt *config.Runtime) (definitions.Definitions, error) {
 	d, err := definitions.Read(rt.Config)
 	for _, w := range d.Warnings {
 		s.log.Warn(w.String())
@@ -143,33 +142,33 @@ func (s *services) defined(rt *config.Runtime) (definitions.Definitions, error) 
 	return d, nil
 }
 
-// reload applies the changes of the configuration; d is the result of defined.
+// reload applies configuration changes; d is the result of parseDefinitions.
 func (s *services) reload(rt *config.Runtime, d definitions.Definitions) error {
 	s.runner.SetDiscardOutput(rt.DiscardCheckOutput)
 	s.state.SetNodeMeta(catalogMeta(rt))
-	s.proxies.limit(rt)
+	s.proxies.applyRateLimit(rt)
 	return s.state.Reload(d.Services, d.Checks)
 }
 
-// api returns the edge for the agent's services.
-func (s *services) api(rt *config.Runtime, log *logging.Logs) *serviceapi.API {
+// newServiceAPI returns the endpoint for the agent's services.
+func (s *services) newServiceAPI(rt *config.Runtime, log *logging.Logs) *serviceapi.API {
 	return &serviceapi.API{
-		State: s.state, Push: soon{s}, Authz: s.access, Logger: log.Logger(),
+		State: s.state, Push: catalogPusher{s}, Authz: s.acls, Logger: log.Logger(),
 		NodeName: rt.NodeName, Datacenter: rt.Datacenter, AllowScripts: rt.EnableScriptChecks,
-		AnonymousToken: registrationTokens{s.access}.anonymous,
+		AnonymousToken: registrationTokens{s.acls}.anonymousToken,
 	}
 }
 
-// pushTime is the maximum time that a registration waits for the update of the catalog. The agent
-// has stored it in any case, and anti-entropy updates the catalog later.
-const pushTime = 3 * time.Second
+// pushTimeout is the maximum time that a registration waits for the catalog update. The agent has stored it in any
+// case, and anti-entropy updates the catalog later.
+const pushTimeout = 3 * time.Second
 
-// soon sends changes to the catalog, with a short timeout.
-type soon struct{ *services }
+// catalogPusher sends changes to the catalog, with a short timeout.
+type catalogPusher struct{ *services }
 
 // Push implements serviceapi.Pusher.
-func (s soon) Push(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, pushTime)
+func (s catalogPusher) Push(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
 	if s.defaults != nil {
 		s.defaults.Refresh(ctx)
@@ -177,9 +176,9 @@ func (s soon) Push(ctx context.Context) error {
 	return s.sync.Push(ctx)
 }
 
-// parts returns the parts for services.
-func (s *services) parts() []lifecycle.Component {
-	parts := []lifecycle.Component{
+// components returns the components for services and checks.
+func (s *services) components() []lifecycle.Component {
+	components := []lifecycle.Component{
 		{Name: "checks", Run: s.runner.Run},
 		{Name: "services", Run: s.state.Run},
 		{Name: "permissions of alias checks", Run: s.state.AuthorizeAliases},
@@ -188,13 +187,13 @@ func (s *services) parts() []lifecycle.Component {
 		{Name: "proxies of services", Run: s.sidecars.Run},
 	}
 	if s.defaults != nil {
-		parts = append(parts, lifecycle.Component{Name: "settings of proxies", Run: s.defaults.Run})
+		components = append(components, lifecycle.Component{Name: "settings of proxies", Run: s.defaults.Run})
 	}
-	return parts
+	return components
 }
 
-// watchServers starts a full comparison with the catalog when a server appears, because it may be
-// the first one that is reachable.
+// watchServers triggers a full sync with the catalog when a server appears, because it may be the first one that is
+// reachable.
 func (s *services) watchServers(ctx context.Context, ready func()) error {
 	ready()
 	for known := 0; ; {
@@ -217,28 +216,28 @@ func (s *services) watchServers(ctx context.Context, ready func()) error {
 	}
 }
 
-// eventRemoved is the gossip event that notifies an agent that a service or check of its node was
-// removed from the catalog. The payload is the node's name. It is a hint: an agent that misses it
-// detects the removal at its next comparison.
+// eventRemoved is the gossip event that notifies an agent that a service or check of its node was removed from the
+// catalog. The payload is the node's name. It is a hint: an agent that misses it detects the removal at its next full
+// sync.
 const eventRemoved = "ctl:removed"
 
-// hintRemoved notifies the agent of a node.
-func (a *Agent) hintRemoved(node string) {
+// notifyRemoval sends eventRemoved to a node's agent.
+func (a *Agent) notifyRemoval(node string) {
 	if err := a.lan.FireUserEvent(eventRemoved, []byte(node), false); err != nil {
 		a.log.Debug("could not notify an agent of a removed service; it will detect the removal at its next comparison", logging.KeyNode, node, logging.KeyError, err)
 	}
 }
 
-// heard handles the events of gossip.
-func (a *Agent) heard(e gossip.UserEvent) {
+// handleUserEvent handles a gossip user event.
+func (a *Agent) handleUserEvent(e gossip.UserEvent) {
 	if e.Name == eventRemoved && strings.EqualFold(string(e.Payload), a.rt.Load().NodeName) {
 		a.services.sync.Recheck()
 	}
 	a.services.events.Receive(e.Name, e.Payload, e.LTime)
 }
 
-// newEvents returns the edge for events, whose filters select agents by their services.
-func (s *services) newEvents(rt *config.Runtime) *eventapi.API {
+// newEventAPI returns the endpoint for events, whose filters select agents by their services.
+func (s *services) newEventAPI(rt *config.Runtime) *eventapi.API {
 	return &eventapi.API{
 		Fire: func(name string, payload []byte) error { return s.lan.FireUserEvent(name, payload, false) },
 		Services: func() (all []eventapi.Service) {
@@ -247,7 +246,7 @@ func (s *services) newEvents(rt *config.Runtime) *eventapi.API {
 			}
 			return all
 		},
-		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Authz: s.access, Logger: s.log,
+		NodeName: rt.NodeName, Datacenter: rt.Datacenter, Authz: s.acls, Logger: s.log,
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
 	}
 }

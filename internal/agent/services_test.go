@@ -12,14 +12,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
-// noServices returns the services of an agent without any.
-func noServices() *services {
+func newEmptyServices() *services {
 	log := slog.New(slog.DiscardHandler)
 	return &services{state: local.New(local.Config{Node: local.Node{Name: "n"}, Logger: log}, checks.New(checks.Config{}))}
 }
 
-// TestDefinitionsThatCannotBeUsed loads files with an invalid definition beside a valid one.
-func TestDefinitionsThatCannotBeUsed(t *testing.T) {
+// TestInvalidDefinitionsAreRejected loads files with an invalid definition beside a valid one.
+func TestInvalidDefinitionsAreRejected(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{`{"check": {"name": "x"}}`, `{"check": {"name": "x", "service_id": "nope", "ttl": "1s"}}`} {
 		c, _, err := config.Load(config.Input{Sources: []hclfile.File{
@@ -29,8 +28,8 @@ func TestDefinitionsThatCannotBeUsed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := noServices()
-		_, err = s.defined(&config.Runtime{Config: c})
+		s := newEmptyServices()
+		_, err = s.parseDefinitions(&config.Runtime{Config: c})
 		if err == nil {
 			t.Fatalf("%s was taken", text)
 		}
@@ -43,8 +42,8 @@ func TestDefinitionsThatCannotBeUsed(t *testing.T) {
 	}
 }
 
-// TestSidecarsOfFiles loads the definition of a service with a sidecar.
-func TestSidecarsOfFiles(t *testing.T) {
+// TestSidecarsInConfigFiles loads the definition of a service with a sidecar.
+func TestSidecarsInConfigFiles(t *testing.T) {
 	t.Parallel()
 	c, _, err := config.Load(config.Input{Sources: []hclfile.File{
 		{Name: "a.json", Format: "json", Data: []byte(`{"service": {"name": "x", "connect": {"sidecar_service": {"port": 20000}}}}`)},
@@ -52,8 +51,8 @@ func TestSidecarsOfFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := noServices()
-	d, err := s.defined(&config.Runtime{Config: c})
+	s := newEmptyServices()
+	d, err := s.parseDefinitions(&config.Runtime{Config: c})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,8 +21,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 
-// The functions in this file convert the configuration to the settings of each part; no other code
-// reads it.
+// The functions in this file convert the configuration to each component's settings; no other code reads it.
 
 // gossipIdentity returns the tags that this agent publishes in a pool from its first message on;
 // server is the zero Identity on clients.
@@ -54,30 +53,29 @@ func gossipIdentity(rt *config.Runtime, kind gossip.Kind, id string, server iden
 	return ident
 }
 
-// ownIdentity returns this server's identity, or the zero Identity on clients.
-func (a *Agent) ownIdentity() identity.Identity {
+// serverIdentity returns this server's identity, or the zero Identity on clients.
+func (a *Agent) serverIdentity() identity.Identity {
 	if a.identity == nil {
 		return identity.Identity{}
 	}
 	return a.identity.Get()
 }
 
-// lanPool returns the settings of the pool of this datacenter.
-func (a *Agent) lanPool(rt *config.Runtime) (*gossip.Pool, error) {
+// newLANPool creates this datacenter's gossip pool.
+func (a *Agent) newLANPool(rt *config.Runtime) (*gossip.Pool, error) {
 	c := gossip.DefaultConfig(gossip.LAN)
 	g := rt.GossipLAN
 	c.Timing = gossip.Timing{
 		GossipNodes: g.Nodes, GossipInterval: g.Interval, ProbeInterval: g.ProbeInterval, ProbeTimeout: g.ProbeTimeout,
 		SuspicionMult: g.SuspicionMult, RetransmitMult: g.RetransmitMult,
 	}
-	c.ReconnectTimeout, c.OnUserEvent = rt.ReconnectTimeout, a.heard
+	c.ReconnectTimeout, c.OnUserEvent = rt.ReconnectTimeout, a.handleUserEvent
 	c.Joins = len(rt.RetryJoin)+len(rt.Discover)+len(a.cfg.Join) > 0
-	return a.gossipPool(c, rt, rt.SerfLAN, rt.SerfLANAllowedCIDRs)
+	return a.configureGossipPool(c, rt, rt.SerfLAN, rt.SerfLANAllowedCIDRs)
 }
 
-// wanPool returns the settings of the pool of all datacenters' servers, or nil if its port is
-// disabled.
-func (a *Agent) wanPool(rt *config.Runtime) (*gossip.Pool, error) {
+// newWANPool creates the gossip pool of all datacenters' servers. It returns nil if the WAN port is disabled.
+func (a *Agent) newWANPool(rt *config.Runtime) (*gossip.Pool, error) {
 	if !rt.Server || !rt.SerfWAN.IsValid() {
 		return nil, nil
 	}
@@ -88,13 +86,13 @@ func (a *Agent) wanPool(rt *config.Runtime) (*gossip.Pool, error) {
 		SuspicionMult: g.SuspicionMult, RetransmitMult: g.RetransmitMult,
 	}
 	c.ReconnectTimeout = rt.ReconnectTimeoutWAN
-	return a.gossipPool(c, rt, rt.SerfWAN, rt.SerfWANAllowedCIDRs)
+	return a.configureGossipPool(c, rt, rt.SerfWAN, rt.SerfWANAllowedCIDRs)
 }
 
-func (a *Agent) gossipPool(c gossip.Config, rt *config.Runtime, at config.Endpoint, cidrs []string) (*gossip.Pool, error) {
-	c.NodeName, c.Identity = rt.NodeName, gossipIdentity(rt, c.Kind, a.id, a.ownIdentity())
-	c.BindAddr, c.BindPort = at.Bind.Addr().String(), int(at.Bind.Port())
-	c.AdvertiseAddr, c.AdvertisePort = at.Advertise.Addr().String(), int(at.Advertise.Port())
+func (a *Agent) configureGossipPool(c gossip.Config, rt *config.Runtime, addrs config.Endpoint, cidrs []string) (*gossip.Pool, error) {
+	c.NodeName, c.Identity = rt.NodeName, gossipIdentity(rt, c.Kind, a.id, a.serverIdentity())
+	c.BindAddr, c.BindPort = addrs.Bind.Addr().String(), int(addrs.Bind.Port())
+	c.AdvertiseAddr, c.AdvertisePort = addrs.Advertise.Addr().String(), int(addrs.Advertise.Port())
 	for _, cidr := range cidrs {
 		p, err := netip.ParsePrefix(cidr)
 		if err != nil {
@@ -102,16 +100,16 @@ func (a *Agent) gossipPool(c gossip.Config, rt *config.Runtime, at config.Endpoi
 		}
 		c.AllowedCIDRs = append(c.AllowedCIDRs, p)
 	}
-	keyringSettings(&c, rt)
+	applyKeyringSettings(&c, rt)
 	c.RejoinAfterLeave = rt.RejoinAfterLeave
 	c.DisableCoordinates = rt.DisableCoordinates
 	c.VerifyIncoming, c.VerifyOutgoing = rt.EncryptVerifyIncoming, rt.EncryptVerifyOutgoing
 	c.Logger = a.log
-	return a.newPool(c)
+	return a.newGossipPool(c)
 }
 
-// keyringSettings returns the keys of a gossip pool and the path of its keyring file.
-func keyringSettings(c *gossip.Config, rt *config.Runtime) {
+// applyKeyringSettings sets a gossip pool's encryption key and the location of its keyring file.
+func applyKeyringSettings(c *gossip.Config, rt *config.Runtime) {
 	if !rt.DevMode {
 		c.Dir = rt.DataDir
 	}
@@ -121,7 +119,7 @@ func keyringSettings(c *gossip.Config, rt *config.Runtime) {
 // EncryptsGossip reports whether an agent with this configuration encrypts its gossip.
 func EncryptsGossip(rt *config.Runtime) bool {
 	c := gossip.DefaultConfig(gossip.LAN)
-	keyringSettings(&c, rt)
+	applyKeyringSettings(&c, rt)
 	return c.Encrypted()
 }
 
@@ -133,33 +131,33 @@ func raftSettings(rt *config.Runtime) consensus.Config {
 	c.PreVoteDisabled = rt.RaftPrevoteDisabled
 	c.SegmentBytes = rt.RaftLogStore.WAL.SegmentSizeMB << 20
 	// The agent that received the request waits for a leader.
-	c.HoldTimeout = holdStep
+	c.HoldTimeout = leaderWaitPerAttempt
 	if !rt.DevMode {
 		c.Dir = filepath.Join(rt.DataDir, datadir.Raft)
 	}
-	if rt.Expect == 1 && len(rt.Discover) == 0 && !namesOthers(rt.RetryJoin, rt.SerfLAN) {
-		// A single server has no other server to restore damaged data from.
+	if rt.Expect == 1 && len(rt.Discover) == 0 && !mayJoinOtherAgents(rt.RetryJoin, rt.SerfLAN) {
+		// A single server has no peer to restore corrupt data from.
 		c.OnDamage = consensus.Refuse
 	}
 	return c
 }
 
-// namesOthers reports whether an address to join may belong to another agent than the one at own.
-// The same list is often used on all servers, so it may contain this one.
-func namesOthers(join []string, own config.Endpoint) bool {
+// mayJoinOtherAgents reports whether a join address may belong to an agent other than the one at self. The same list is
+// often used on all servers, so it may contain this one.
+func mayJoinOtherAgents(join []string, self config.Endpoint) bool {
 	return slices.ContainsFunc(join, func(address string) bool {
 		host := address
 		if h, _, err := net.SplitHostPort(address); err == nil {
 			host = h
 		}
 		ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
-		return err != nil || ip != own.Advertise.Addr() && ip != own.Bind.Addr()
+		return err != nil || ip != self.Advertise.Addr() && ip != self.Bind.Addr()
 	})
 }
 
-// holdStep is the time that one attempt at a linearizable read waits for a leader; requests are
-// repeated until performance.rpc_hold_timeout.
-const holdStep = 250 * time.Millisecond
+// leaderWaitPerAttempt is the time that one attempt at a linearizable read waits for a leader; requests are retried
+// until performance.rpc_hold_timeout.
+const leaderWaitPerAttempt = 250 * time.Millisecond
 
 // raftReloadable returns Raft's timeouts, scaled by the multiplier.
 func raftReloadable(rt *config.Runtime) consensus.Reloadable {
@@ -183,8 +181,8 @@ func autopilotSettings(rt *config.Runtime) autopilot.Config {
 	}
 }
 
-// authoritySettings returns the initial settings of a new cluster's certificate authority.
-func authoritySettings(rt *config.Runtime) ca.Given {
+// initialCASettings returns the initial CA settings of a new cluster.
+func initialCASettings(rt *config.Runtime) ca.Given {
 	c := rt.Connect.CAConfig
 	given := ca.Given{
 		Settings: ca.Settings{

@@ -10,25 +10,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-func TestDamageIsRefusedByAServerAlone(t *testing.T) {
+func TestSingleServerRejectsCorruptData(t *testing.T) {
 	t.Parallel()
-	own := config.Endpoint{Bind: netip.MustParseAddrPort("0.0.0.0:8301"), Advertise: netip.MustParseAddrPort("10.0.0.1:8301")}
+	self := config.Endpoint{Bind: netip.MustParseAddrPort("0.0.0.0:8301"), Advertise: netip.MustParseAddrPort("10.0.0.1:8301")}
 	v6 := config.Endpoint{Bind: netip.MustParseAddrPort("[::1]:8301"), Advertise: netip.MustParseAddrPort("[::1]:8301")}
 	tests := []struct {
 		name   string
 		expect int
 		at     config.Endpoint
 		join   []string
-		refuse bool
+		reject bool
 	}{
-		{"nobody to join", 1, own, nil, true},
-		{"itself to join", 1, own, []string{"10.0.0.1"}, true},
-		{"itself to join, with a port", 1, own, []string{"10.0.0.1:8301", "0.0.0.0"}, true},
+		{"nobody to join", 1, self, nil, true},
+		{"itself to join", 1, self, []string{"10.0.0.1"}, true},
+		{"itself to join, with a port", 1, self, []string{"10.0.0.1:8301", "0.0.0.0"}, true},
 		{"itself to join, over IPv6", 1, v6, []string{"::1", "[::1]", "[::1]:8301"}, true},
-		{"another to join", 1, own, []string{"10.0.0.1", "10.0.0.2"}, false},
-		{"a name to join", 1, own, []string{"consul.example"}, false},
-		{"one of three", 3, own, []string{"10.0.0.1"}, false},
-		{"added to a cluster", 0, own, nil, false},
+		{"another to join", 1, self, []string{"10.0.0.1", "10.0.0.2"}, false},
+		{"a name to join", 1, self, []string{"consul.example"}, false},
+		{"one of three", 3, self, []string{"10.0.0.1"}, false},
+		{"added to a cluster", 0, self, nil, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -36,16 +36,16 @@ func TestDamageIsRefusedByAServerAlone(t *testing.T) {
 			rt := &config.Runtime{Config: &config.Config{}, SerfLAN: tt.at}
 			rt.Expect, rt.RetryJoin = tt.expect, tt.join
 			rt.Performance.RaftMultiplier = 1
-			if got := raftSettings(rt).OnDamage == consensus.Refuse; got != tt.refuse {
-				t.Errorf("refuses a damaged disk: %t, want %t", got, tt.refuse)
+			if got := raftSettings(rt).OnDamage == consensus.Refuse; got != tt.reject {
+				t.Errorf("refuses a damaged disk: %t, want %t", got, tt.reject)
 			}
 		})
 	}
 }
 
-func TestServersNameTheirClusterFromTheStart(t *testing.T) {
+func TestServersPublishClusterIDFromTheStart(t *testing.T) {
 	t.Parallel()
-	own := identity.Identity{Server: "id", Cluster: "cluster"}
+	self := identity.Identity{Server: "id", Cluster: "cluster"}
 	tests := []struct {
 		name   string
 		server bool
@@ -53,8 +53,8 @@ func TestServersNameTheirClusterFromTheStart(t *testing.T) {
 		own    identity.Identity
 		want   string
 	}{
-		{"a server that belongs to a cluster", true, gossip.LAN, own, "cluster"},
-		{"among the servers of all datacenters", true, gossip.WAN, own, "cluster"},
+		{"a server that belongs to a cluster", true, gossip.LAN, self, "cluster"},
+		{"among the servers of all datacenters", true, gossip.WAN, self, "cluster"},
 		{"an empty server", true, gossip.LAN, identity.Identity{Server: "id"}, ""},
 		{"a client", false, gossip.LAN, identity.Identity{}, ""},
 	}

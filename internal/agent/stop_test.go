@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// TestAStopBeforeTheStartCounts calls Stop right before Run.
-func TestAStopBeforeTheStartCounts(t *testing.T) {
+// TestStopBeforeRun calls Stop right before Run.
+func TestStopBeforeRun(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -16,55 +16,55 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// watches runs the watches of the configuration files. A watch that a reload does not change keeps
+// watchRunner runs the watches of the configuration files. A watch that a reload does not change keeps
 // running, so that its handler is not called again with the same result.
-type watches struct {
-	log    *slog.Logger
-	api    client.Transport
-	wanted watchable.Value[[]watched]
+type watchRunner struct {
+	log     *slog.Logger
+	api     client.Transport
+	desired watchable.Value[[]watchSpec]
 }
 
-// watched is one watch; equal keys mean the same watch.
-type watched struct {
+// watchSpec is one watch; equal keys mean the same watch.
+type watchSpec struct {
 	key string
 	def *watch.Definition
 }
 
-// defined parses the watches in the configuration and logs invalid ones.
-func (w *watches) defined(rt *config.Runtime) ([]watched, error) {
-	var list []watched
+// parseWatches parses the watches in the configuration and logs invalid ones.
+func (w *watchRunner) parseWatches(rt *config.Runtime) ([]watchSpec, error) {
+	var list []watchSpec
 	seen := map[string]int{}
 	for _, d := range rt.Watches {
 		log := w.log.With("watch", d.At.String())
-		def, err := watch.Parse([]byte(d.JSON), os.Getenv("SHELL"), func(said string) {
-			if said != "" {
-				log.Debug("output of a watch's handler", "output", said)
+		def, err := watch.Parse([]byte(d.JSON), os.Getenv("SHELL"), func(output string) {
+			if output != "" {
+				log.Debug("output of a watch's handler", "output", output)
 			}
 		})
 		if err != nil {
 			return nil, failure.Newf(failure.Invalid, "%s: watch: %w", d.At, err)
 		}
 		seen[d.JSON]++
-		list = append(list, watched{fmt.Sprintf("%d %s", seen[d.JSON], d.JSON), def})
+		list = append(list, watchSpec{fmt.Sprintf("%d %s", seen[d.JSON], d.JSON), def})
 	}
 	return list, nil
 }
 
-// Run runs the configured watches until ctx ends.
-func (w *watches) Run(ctx context.Context, ready func()) error {
+// Run runs the configured watches until ctx is canceled.
+func (w *watchRunner) Run(ctx context.Context, ready func()) error {
 	ready()
 	var all sync.WaitGroup
 	defer all.Wait()
 	running := map[string]context.CancelFunc{}
 	for {
-		list, changed := w.wanted.Watch()
+		list, changed := w.desired.Watch()
 		keep := map[string]bool{}
-		for _, one := range list {
-			keep[one.key] = true
-			if running[one.key] == nil {
-				own, cancel := context.WithCancel(ctx)
-				running[one.key] = cancel
-				all.Go(func() { w.follow(own, one.def) })
+		for _, spec := range list {
+			keep[spec.key] = true
+			if running[spec.key] == nil {
+				watchCtx, cancel := context.WithCancel(ctx)
+				running[spec.key] = cancel
+				all.Go(func() { w.runWatch(watchCtx, spec.def) })
 			}
 		}
 		for key, cancel := range running {
@@ -84,17 +84,17 @@ func (w *watches) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// follow calls the watch's handler after changes until ctx ends.
-func (w *watches) follow(ctx context.Context, d *watch.Definition) {
+// runWatch calls the watch's handler after each change until ctx is canceled.
+func (w *watchRunner) runWatch(ctx context.Context, d *watch.Definition) {
 	log := w.log.With("type", d.Plan.Type)
-	// It only returns the error of ctx, because neither function fails.
+	// The only possible error is that of ctx, because neither callback fails.
 	_ = d.Plan.Follow(ctx, w.api, func(ctx context.Context, c watch.Change) error {
 		if err := d.Handler.Handle(ctx, c); err != nil && ctx.Err() == nil {
 			log.Warn("the handler of a watch failed", logging.KeyError, err)
 		}
 		return nil
-	}, func(err error, pause time.Duration) error {
-		log.Warn("the query of a watch failed", logging.KeyError, err, "pause", pause)
+	}, func(err error, delay time.Duration) error {
+		log.Warn("the query of a watch failed", logging.KeyError, err, "pause", delay)
 		return nil
 	})
 }

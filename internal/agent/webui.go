@@ -7,8 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/webui"
 )
 
-// webUI returns the handlers of the web UI, and the address to which "/" redirects; none if it is disabled.
-func webUI(rt *config.Runtime) (map[string]http.Handler, string) {
+// webUIMounts returns the handlers of the web UI, and the address to which "/" redirects; none if it is disabled.
+func webUIMounts(rt *config.Runtime) (map[string]http.Handler, string) {
 	c := rt.Config.UI
 	if !c.Enabled && c.Dir == "" {
 		return nil, ""

@@ -29,46 +29,46 @@ type proxyPorts struct {
 	updates *rate.Limiter
 }
 
-// newProxyPorts divides the listeners of ports.grpc_tls. peers accept connections from other clusters.
+// newProxyPorts multiplexes the listeners of ports.grpc_tls. peers accept connections from other clusters.
 func newProxyPorts(rt *config.Runtime, plain, secure []net.Listener) (p *proxyPorts, peers []net.Listener) {
 	p = &proxyPorts{plain: plain, updates: rate.NewLimiter(0, 0)}
-	p.limit(rt)
+	p.applyRateLimit(rt)
 	for _, ln := range secure {
 		port := netutil.NewALPNMux(ln, peerlink.Protocol)
 		p.shared = append(p.shared, port)
 		if rt.Server && rt.Peering.Enabled {
 			peers = append(peers, port.Matched())
 		} else {
-			_ = port.Matched().Close() // refuses them
+			_ = port.Matched().Close() // refuses these connections
 		}
 	}
 	return p, peers
 }
 
-// limit applies xds.update_max_per_second. The configurations of a second may be prepared at once, so that a change which
-// concerns many proxies reaches all of them without a delay.
-func (p *proxyPorts) limit(rt *config.Runtime) {
+// applyRateLimit applies xds.update_max_per_second. The burst is one second's worth of configurations, so that a change
+// that affects many proxies reaches all of them without delay.
+func (p *proxyPorts) applyRateLimit(rt *config.Runtime) {
 	perSecond := rt.XDS.UpdateMaxPerSecond
 	p.updates.SetLimit(rate.Limit(perSecond))
 	p.updates.SetBurst(int(min(math.Ceil(perSecond), math.MaxInt32)))
 }
 
-// parts returns the parts that accept connections.
-func (p *proxyPorts) parts() (all []lifecycle.Component) {
-	for _, port := range p.shared {
-		all = append(all, lifecycle.Component{Name: "ports.grpc_tls", Run: port.Run})
+// listenerComponents returns the components that accept connections.
+func (p *proxyPorts) listenerComponents() (all []lifecycle.Component) {
+	for _, beforeGossip := range p.shared {
+		all = append(all, lifecycle.Component{Name: "ports.grpc_tls", Run: beforeGossip.Run})
 	}
 	return all
 }
 
-// configure returns the part that configures proxies, or none without a port for them.
-func (p *proxyPorts) configure(rt *config.Runtime, api client.Transport, certificates *tlsconf.Store, tokens *access, log *slog.Logger) []lifecycle.Component {
+// xdsComponents returns the xDS server component, or none if there is no port for it.
+func (p *proxyPorts) xdsComponents(rt *config.Runtime, api client.Transport, certificates *tlsconf.Store, tokens *aclState, log *slog.Logger) []lifecycle.Component {
 	var secure []net.Listener
 	for _, port := range p.shared {
 		if rt.HasGRPCCertificate() {
 			secure = append(secure, port.Unmatched())
 		} else {
-			_ = port.Unmatched().Close() // refuses them
+			_ = port.Unmatched().Close() // refuses these connections
 		}
 	}
 	if len(p.plain)+len(secure) == 0 {
@@ -76,7 +76,7 @@ func (p *proxyPorts) configure(rt *config.Runtime, api client.Transport, certifi
 	}
 	server := xds.New(xds.Config{
 		Source: &envoy.Proxies{API: client.New(api), Updates: p.updates, Logger: log},
-		Admit:  tokens.admitProxy,
+		Admit:  tokens.authorizeProxy,
 		Plain:  p.plain,
 		Secure: secure,
 		TLS:    certificates.GRPC(),
@@ -85,13 +85,13 @@ func (p *proxyPorts) configure(rt *config.Runtime, api client.Transport, certifi
 	return []lifecycle.Component{{Name: "configuration of proxies", Run: server.Run}}
 }
 
-// admitProxy fails unless a token has service:write on some service, which every proxy needs.
-func (a *access) admitProxy(ctx context.Context, token string) error {
+// authorizeProxy fails unless a token has service:write on some service, which every proxy needs.
+func (a *aclState) authorizeProxy(ctx context.Context, token string) error {
 	return a.RequireAny(ctx, cmp.Or(token, a.tokens.Default()), authz.Permissions(authz.Write, authz.Service))
 }
 
-// aboutXDS describes the ports to clients, or returns nil.
-func aboutXDS(rt *config.Runtime) *agentapi.XDS {
+// describeXDSPorts describes the ports to clients, or returns nil.
+func describeXDSPorts(rt *config.Runtime) *agentapi.XDS {
 	x := &agentapi.XDS{
 		SupportedProxies: map[string][]string{"envoy": envoy.Versions()},
 		Ports:            agentapi.XDSPorts{Plaintext: -1, TLS: -1},

@@ -203,7 +203,7 @@ func (c *Cluster) Start(s *schedule.Server) error {
 func runAgent(ctx context.Context, a *agent.Agent, conf agent.Config) error {
 	for {
 		err := a.Run(ctx)
-		again, ok := errors.AsType[*agent.StartAgain](err)
+		again, ok := errors.AsType[*agent.RestartError](err)
 		if !ok {
 			return err
 		}

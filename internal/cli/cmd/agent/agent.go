@@ -104,7 +104,7 @@ func (o *options) run(ctx context.Context) (err error) {
 			return err
 		}
 		err = o.live(ctx, a, rt, logs, signals)
-		again, ok := errors.AsType[*agent.StartAgain](err)
+		again, ok := errors.AsType[*agent.RestartError](err)
 		if !ok {
 			return err
 		}
@@ -152,7 +152,7 @@ func (o *options) live(ctx context.Context, a *agent.Agent, rt *config.Runtime, 
 				reload()
 			}
 		case err := <-ended:
-			if _, again := errors.AsType[*agent.StartAgain](err); err != nil && !again {
+			if _, again := errors.AsType[*agent.RestartError](err); err != nil && !again {
 				log.Error("the agent failed", logging.KeyError, err)
 			}
 			return err
