@@ -142,7 +142,7 @@ func keyPoolOrNil(p *gossip.Pool) operatorapi.KeyPool {
 	return p
 }
 
-type endpointList []endpoint.Edge
+type endpointList []endpoint.Endpoint
 
 func (n endpointList) storeModules() (all []store.Module) {
 	for _, e := range n {
@@ -160,16 +160,16 @@ func (n endpointList) routes() (all []httpapi.Route) {
 	return all
 }
 
-func (n endpointList) leaderTasks() (all []leader.Duty) {
+func (n endpointList) leaderTasks() (all []leader.Task) {
 	for _, e := range n {
-		all = append(all, e.Duties...)
+		all = append(all, e.Tasks...)
 	}
 	return all
 }
 
 func (n endpointList) components() (all []lifecycle.Component) {
 	for _, e := range n {
-		all = append(all, e.Parts...)
+		all = append(all, e.Components...)
 	}
 	return all
 }

@@ -45,15 +45,15 @@ func (o objectGauges) addPeerings(m *metrics.Metrics, tx *store.Txn, isLeader bo
 }
 
 // addReplication adds the gauges of table replication from the primary datacenter, which the leader runs.
-func (o objectGauges) addReplication(m *metrics.Metrics, replicas map[string]endpoint.Copy, now time.Time) {
+func (o objectGauges) addReplication(m *metrics.Metrics, replicas map[string]endpoint.ReplicationStatus, now time.Time) {
 	for _, c := range replicas {
 		lag := 0.0
-		if c.Failing() {
+		if c.IsFailing() {
 			lag = now.Sub(c.Succeeded).Seconds()
 		}
 		for table, index := range c.Tables {
 			name := "leader.replication." + table
-			o[m.Gauge(name+".status")] = boolToFloat(!c.Failing())
+			o[m.Gauge(name+".status")] = boolToFloat(!c.IsFailing())
 			o[m.Gauge(name+".index")] = float64(index)
 			o[m.Gauge(name+".lag")] = lag
 		}

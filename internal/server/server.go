@@ -313,7 +313,7 @@ func (s *Server) registrations() []rpc.Registration {
 
 // Parts returns the parts of the server to run, in order: port before the LAN pool, cluster after it. duties are
 // the leader duties of the nouns.
-func (s *Server) Parts(duties ...leader.Duty) (port, cluster []lifecycle.Component) {
+func (s *Server) Parts(duties ...leader.Task) (port, cluster []lifecycle.Component) {
 	port = []lifecycle.Component{
 		{Name: "cluster port", Run: s.cfg.Mux.Run},
 		{Name: "calls", Run: s.rpc.Run},
@@ -371,8 +371,8 @@ func (s *Server) runBootstrap(ctx context.Context, ready func()) error {
 
 // lead runs the leader duties whenever this server is the leader, until ctx ends. A restore restarts them like a new
 // term, because all that they have derived from the state is wrong then.
-func (s *Server) lead(ctx context.Context, nouns []leader.Duty) {
-	duties := []leader.Duty{
+func (s *Server) lead(ctx context.Context, nouns []leader.Task) {
+	duties := []leader.Task{
 		{Name: "log format", Run: s.format.raise},
 		{Name: "number of voters", Run: s.recordVoters},
 		{Name: "state comparison", Run: s.comparison.mark},
@@ -380,8 +380,8 @@ func (s *Server) lead(ctx context.Context, nouns []leader.Duty) {
 		{Name: "members", Run: s.reconciler.run},
 	}
 	duties = append(duties, nouns...)
-	state := leader.Of(s.node.Leadership(), func(l consensus.Leadership) leader.State {
-		return leader.State{Leads: l.IsLeader && l.Ready, Term: l.Term}
+	state := leader.StateWatcher(s.node.Leadership(), func(l consensus.Leadership) leader.State {
+		return leader.State{IsLeader: l.IsLeader && l.Ready, Term: l.Term}
 	})
 	restored := func() <-chan struct{} {
 		_, abandoned := s.db.Read()

@@ -39,7 +39,7 @@ import (
 type catalogFixture struct {
 	t     *testing.T
 	db    *store.DB
-	edge  endpoint.Edge
+	edge  endpoint.Endpoint
 	deaf  bool           // whether the agent receives no notification about removals
 	authz authz.Resolver // nil allows everything
 	mux   *httpapi.Mux
@@ -289,7 +289,7 @@ func TestRemovedWhileTheAgentIsDown(t *testing.T) {
 			inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
 				duties, cancel := context.WithCancel(t.Context())
 				done := make(chan error, 1)
-				go func() { done <- w.edge.Duties[0].Run(duties) }()
+				go func() { done <- w.edge.Tasks[0].Run(duties) }()
 				w.register(webText)
 				w.want("registered", "alive", "ready", "web")
 				w.stop()

@@ -39,7 +39,7 @@ type fixture struct {
 	t     *testing.T
 	db    *store.DB
 	ca    caapi.Config
-	edge  endpoint.Edge
+	edge  endpoint.Endpoint
 	mux   *httpapi.Mux
 	store *leafcert.Store
 	log   *buffer
@@ -159,7 +159,7 @@ func inBubble(t *testing.T, change func(*fixture, *leafcert.Config), test func(t
 		ctx, cancel := context.WithCancel(context.Background())
 		var running sync.WaitGroup
 		running.Go(func() {
-			if err := w.edge.Duties[0].Run(ctx); err != nil {
+			if err := w.edge.Tasks[0].Run(ctx); err != nil {
 				t.Error(err)
 			}
 		})

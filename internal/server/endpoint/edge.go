@@ -1,9 +1,9 @@
-// Package endpoint defines the common interface of the HTTP edges of all nouns: their dependencies, and
-// what they provide to an agent.
+// Package endpoint defines the common interface of the HTTP endpoints of all resources: their dependencies, and what
+// they provide to an agent.
 //
-// The edge of a noun, such as kvapi, has a function New, which takes Deps and its own Config and
-// returns a complete Edge; no field is set later. Agents list the nouns in one place, one line
-// each, and need no other knowledge of them.
+// A resource's endpoint package, such as kvapi, has a function New, which takes Deps and its own Config and returns a
+// complete Endpoint; no field is set later. Agents list the resources in one place, one line each, and need no other
+// knowledge of them.
 package endpoint
 
 import (
@@ -34,27 +34,27 @@ type Applier interface {
 	Apply(ctx context.Context, typ uint8, body codec.Message) (any, error)
 }
 
-// RequireGrant returns an Applier that rejects the write of a request to which no permission was granted. See authz.Trace.
-func RequireGrant(next Applier) Applier { return grantedApplier{next} }
+// RequireGrant returns an Applier that rejects writes of requests that were granted no permission. See authz.Trace.
+func RequireGrant(next Applier) Applier { return grantCheckingApplier{next} }
 
-type grantedApplier struct{ next Applier }
+type grantCheckingApplier struct{ next Applier }
 
 // Apply implements Applier.
-func (g grantedApplier) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
+func (g grantCheckingApplier) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
 	if err := authz.TraceOf(ctx).RequireGrant(); err != nil {
 		return nil, err
 	}
 	return g.next.Apply(ctx, typ, body)
 }
 
-// Deps contains the dependencies of every edge. All of them may be used concurrently.
+// Deps contains the dependencies of every endpoint. All of them are safe for concurrent use.
 //
-// A client agent has no state: DB, Reader and Applier are nil. It uses the routes only to
-// determine where a request must be handled, and performs no duties.
+// A client agent has no state: DB, Reader and Applier are nil. It uses the routes only to determine where a request
+// must be handled, and runs no leader tasks.
 type Deps struct {
-	// Datacenter is that of the agent.
+	// Datacenter is the local agent's datacenter.
 	Datacenter string
-	// Primary is the datacenter to which the shared state belongs.
+	// Primary is the datacenter that owns the shared state.
 	Primary string
 	Authz   authz.Resolver
 	Logger  *slog.Logger
@@ -65,30 +65,29 @@ type Deps struct {
 	Applier Applier
 }
 
-// Secondary reports whether the shared state belongs to another datacenter.
-func (d *Deps) Secondary() bool { return d.Primary != "" && d.Primary != d.Datacenter }
+// IsSecondary reports whether another datacenter owns the shared state.
+func (d *Deps) IsSecondary() bool { return d.Primary != "" && d.Primary != d.Datacenter }
 
-// Edge is what a noun provides to an agent.
-type Edge struct {
-	// Module contains the noun's tables and commands. The zero value has none. It does not depend
-	// on Deps.
+// Endpoint is what a resource provides to an agent.
+type Endpoint struct {
+	// Module contains the resource's tables and commands. The zero value has none. It does not depend on Deps.
 	Module store.Module
 	Routes []httpapi.Route
-	// Duties are performed by the leader.
-	Duties []leader.Duty
-	// Parts run on every server, whether it leads or not.
-	Parts  []lifecycle.Component
-	Topics Topics
-	Shared Shared
+	// Tasks run on the leader.
+	Tasks []leader.Task
+	// Components run on every server, leader or not.
+	Components []lifecycle.Component
+	Topics     Topics
+	Shared     Shared
 }
 
-// Topics are the noun's topics of the change stream. The zero value has none.
+// Topics are a resource's change stream topics. The zero value has none.
 type Topics struct {
 	// Names lists the valid names, for messages: "services", "service:NAME".
 	Names []string
-	// Of returns the topic for a name such as "service:web", or false if the name belongs to
-	// another noun. It fails as BadRequest if the name belongs to this noun but is invalid.
-	Of func(name string) (stream.Topic, bool, error)
+	// Parse returns the topic for a name such as "service:web", or false if the name belongs to another resource. It
+	// fails with BadRequest if the name belongs to this resource but is invalid.
+	Parse func(name string) (stream.Topic, bool, error)
 }
 
 // Guard is the type of Guard in a [stream.Row]: it determines who may see the row.

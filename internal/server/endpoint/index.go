@@ -7,9 +7,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// RequiredIndex returns the parameter cas of a change: the ModifyIndex that the object must have. It is nil if the request has no
-// such parameter.
-func RequiredIndex(r *httpapi.Request) (*uint64, error) {
+// CASIndex returns the cas query parameter of a write: the ModifyIndex that the object must have. It returns nil if the
+// parameter is absent.
+func CASIndex(r *httpapi.Request) (*uint64, error) {
 	if !r.Has("cas") {
 		return nil, nil
 	}

@@ -1,10 +1,8 @@
-// Package leader runs the duties of the server that leads: work that exactly
-// one server does, for as long as it leads.
+// Package leader runs leader tasks: work that exactly one server does, for as long as it is the leader.
 //
-// A Duty is begun once the server leads and has applied all that came before,
-// and is cancelled when it no longer leads. All duties have ended before any
-// of them may begin again, so a duty never runs beside its own past. It knows
-// no noun; duties belong to nouns and assembly lists them.
+// A Task starts once the server is the leader and has applied all previous log entries, and is canceled when it loses
+// leadership. All tasks have returned before any of them starts again, so two runs of a task never overlap. The package
+// knows no resource: resources define the tasks, and the server lists them.
 package leader
 
 import (
@@ -18,37 +16,34 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Duty is work of the leader.
-type Duty struct {
+// Task is work that only the leader does.
+type Task struct {
 	Name string
-	// Run works until ctx ends, which is when the server stops leading. A
-	// nil error means there is nothing more to do in this term; any other
-	// is logged and Run is called again after a pause.
+	// Run works until ctx is canceled, which happens when the server loses leadership. A nil error means there is
+	// nothing more to do in this term; any other is logged and Run is retried with backoff.
 	Run func(ctx context.Context) error
 }
 
-// State is what the duties need to know of leadership.
+// State is this server's leadership state.
 type State struct {
-	// Leads is true while this server leads and has applied an entry of
-	// its own term.
-	Leads bool
-	// Term identifies a leadership; each has a higher one.
+	// IsLeader is true while this server is the leader and has applied an entry of its own term.
+	IsLeader bool
+	// Term is the Raft term; it increases with each new leadership.
 	Term uint64
 }
 
-// Pauses before a failed duty runs again.
+// Backoff bounds for retrying a failed task.
 const (
-	minPause = time.Second
-	maxPause = 30 * time.Second
+	minBackoff = time.Second
+	maxBackoff = 30 * time.Second
 )
 
-// Run starts duties whenever state reports that this server leads, until ctx
-// ends. It restarts them when the channel that restored returns is closed. It
-// returns when every duty has ended.
-func Run(ctx context.Context, state func() (State, <-chan struct{}), restored func() <-chan struct{}, log *slog.Logger, duties ...Duty) {
+// Run starts tasks whenever state reports that this server is the leader, until ctx is canceled. It restarts them when
+// the channel that restored returns is closed. It returns after every task has returned.
+func Run(ctx context.Context, state func() (State, <-chan struct{}), restored func() <-chan struct{}, log *slog.Logger, tasks ...Task) {
 	for {
 		s, changed := state()
-		if !s.Leads {
+		if !s.IsLeader {
 			select {
 			case <-changed:
 				continue
@@ -56,25 +51,25 @@ func Run(ctx context.Context, state func() (State, <-chan struct{}), restored fu
 				return
 			}
 		}
-		serve(ctx, s.Term, state, restored(), log, duties)
+		runForTerm(ctx, s.Term, state, restored(), log, tasks)
 		if ctx.Err() != nil {
 			return
 		}
 	}
 }
 
-// serve runs duties until this server no longer leads in term, or restored is closed.
-func serve(ctx context.Context, term uint64, state func() (State, <-chan struct{}), restored <-chan struct{}, log *slog.Logger, duties []Duty) {
+// runForTerm runs tasks until this server is no longer the leader in term, or restored is closed.
+func runForTerm(ctx context.Context, term uint64, state func() (State, <-chan struct{}), restored <-chan struct{}, log *slog.Logger, tasks []Task) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	for _, d := range duties {
-		running.Go(func() { keep(ctx, d, log) })
+	for _, task := range tasks {
+		running.Go(func() { runWithRetry(ctx, task, log) })
 	}
 	for {
 		s, changed := state()
-		if !s.Leads || s.Term != term {
+		if !s.IsLeader || s.Term != term {
 			return
 		}
 		select {
@@ -87,33 +82,31 @@ func serve(ctx context.Context, term uint64, state func() (State, <-chan struct{
 	}
 }
 
-// keep runs one duty, again after each failure.
-func keep(ctx context.Context, d Duty, log *slog.Logger) {
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
-		err := attempt(ctx, d)
+func runWithRetry(ctx context.Context, task Task, log *slog.Logger) {
+	for delay := minBackoff; ; delay = min(2*delay, maxBackoff) {
+		err := runAndRecover(ctx, task)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		log.Warn("a duty of the leader failed; will retry", "duty", d.Name, "error", err, "pause", pause)
-		if !backoff.Sleep(ctx, pause) {
+		log.Warn("a duty of the leader failed; will retry", "duty", task.Name, "error", err, "pause", delay)
+		if !backoff.Sleep(ctx, delay) {
 			return
 		}
 	}
 }
 
-// attempt runs the duty once; a panic in it must not take the server's data
-// plane along and counts as a failure.
-func attempt(ctx context.Context, d Duty) (err error) {
+// runAndRecover runs the task once. A panic is returned as an error so that it cannot crash the server.
+func runAndRecover(ctx context.Context, task Task) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
-	return d.Run(ctx)
+	return task.Run(ctx)
 }
 
-// Of adapts a signal to what Run watches.
-func Of[T any](s *watchable.Value[T], state func(T) State) func() (State, <-chan struct{}) {
+// StateWatcher adapts a watchable value to the state argument of Run.
+func StateWatcher[T any](s *watchable.Value[T], state func(T) State) func() (State, <-chan struct{}) {
 	return func() (State, <-chan struct{}) {
 		v, changed := s.Watch()
 		return state(v), changed

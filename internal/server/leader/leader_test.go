@@ -13,22 +13,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-func run(ctx context.Context, s *watchable.Value[leader.State], duties ...leader.Duty) <-chan struct{} {
+func startRunner(ctx context.Context, s *watchable.Value[leader.State], tasks ...leader.Task) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		neverRestored := func() <-chan struct{} { return nil }
-		leader.Run(ctx, s.Watch, neverRestored, slog.New(slog.DiscardHandler), duties...)
+		leader.Run(ctx, s.Watch, neverRestored, slog.New(slog.DiscardHandler), tasks...)
 	}()
 	return done
 }
 
-func TestADutyRunsWhileThisServerLeads(t *testing.T) {
+func TestTaskRunsWhileLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s watchable.Value[leader.State]
-		var began, running atomic.Int32
-		slow := leader.Duty{Name: "slow to stop", Run: func(ctx context.Context) error {
-			began.Add(1)
+		var started, running atomic.Int32
+		slow := leader.Task{Name: "slow to stop", Run: func(ctx context.Context) error {
+			started.Add(1)
 			if running.Add(1) > 1 {
 				t.Error("the duty runs beside its own past")
 			}
@@ -38,7 +38,7 @@ func TestADutyRunsWhileThisServerLeads(t *testing.T) {
 			return nil
 		}}
 		ctx, cancel := context.WithCancel(t.Context())
-		done := run(ctx, &s, slow)
+		done := startRunner(ctx, &s, slow)
 		for _, step := range []struct {
 			name           string
 			state          leader.State
@@ -46,18 +46,18 @@ func TestADutyRunsWhileThisServerLeads(t *testing.T) {
 			began, running int32
 		}{
 			{"a follower", leader.State{Term: 1}, 0, 0, 0},
-			{"leads", leader.State{Leads: true, Term: 2}, 0, 1, 1},
-			{"leads on", leader.State{Leads: true, Term: 2}, 0, 1, 1},
+			{"leads", leader.State{IsLeader: true, Term: 2}, 0, 1, 1},
+			{"leads on", leader.State{IsLeader: true, Term: 2}, 0, 1, 1},
 			{"lost it, the duty still ends", leader.State{Term: 3}, 0, 1, 1},
-			{"leads again before it has ended", leader.State{Leads: true, Term: 4}, 0, 1, 1},
-			{"begins once it has ended", leader.State{Leads: true, Term: 4}, 2 * time.Minute, 2, 1},
-			{"another term without a gap", leader.State{Leads: true, Term: 5}, 2 * time.Minute, 3, 1},
+			{"leads again before it has ended", leader.State{IsLeader: true, Term: 4}, 0, 1, 1},
+			{"begins once it has ended", leader.State{IsLeader: true, Term: 4}, 2 * time.Minute, 2, 1},
+			{"another term without a gap", leader.State{IsLeader: true, Term: 5}, 2 * time.Minute, 3, 1},
 		} {
 			s.Set(step.state)
 			time.Sleep(step.after)
 			synctest.Wait()
-			if began.Load() != step.began || running.Load() != step.running {
-				t.Fatalf("%s: began %d, running %d, want %d and %d", step.name, began.Load(), running.Load(), step.began, step.running)
+			if started.Load() != step.began || running.Load() != step.running {
+				t.Fatalf("%s: began %d, running %d, want %d and %d", step.name, started.Load(), running.Load(), step.began, step.running)
 			}
 		}
 		cancel()
@@ -68,14 +68,14 @@ func TestADutyRunsWhileThisServerLeads(t *testing.T) {
 	})
 }
 
-func TestAFailedDutyRunsAgain(t *testing.T) {
+func TestFailedTaskIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s watchable.Value[leader.State]
-		s.Set(leader.State{Leads: true, Term: 1})
+		s.Set(leader.State{IsLeader: true, Term: 1})
 		var at []time.Duration
 		start := time.Now()
-		done := run(t.Context(), &s,
-			leader.Duty{Name: "fails, panics, ends", Run: func(context.Context) error {
+		done := startRunner(t.Context(), &s,
+			leader.Task{Name: "fails, panics, ends", Run: func(context.Context) error {
 				at = append(at, time.Since(start))
 				switch len(at) {
 				case 1:
@@ -104,10 +104,10 @@ func TestAFailedDutyRunsAgain(t *testing.T) {
 	})
 }
 
-func TestRestoreRestartsDuties(t *testing.T) {
+func TestRestoreRestartsTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var state watchable.Value[leader.State]
-		state.Set(leader.State{Leads: true, Term: 1})
+		state.Set(leader.State{IsLeader: true, Term: 1})
 		var restores watchable.Value[int]
 		restored := func() <-chan struct{} {
 			_, changed := restores.Watch()
@@ -115,12 +115,12 @@ func TestRestoreRestartsDuties(t *testing.T) {
 		}
 		var waiting, finishing atomic.Int32
 		go leader.Run(t.Context(), state.Watch, restored, slog.New(slog.DiscardHandler),
-			leader.Duty{Name: "runs for the whole term", Run: func(ctx context.Context) error {
+			leader.Task{Name: "runs for the whole term", Run: func(ctx context.Context) error {
 				waiting.Add(1)
 				<-ctx.Done()
 				return nil
 			}},
-			leader.Duty{Name: "runs once", Run: func(context.Context) error {
+			leader.Task{Name: "runs once", Run: func(context.Context) error {
 				finishing.Add(1)
 				return nil
 			}})

@@ -38,7 +38,7 @@ func (r *Replication) readable(ctx context.Context, req *httpapi.Request, tables
 		return nil, err
 	}
 	for _, t := range tables {
-		if err := s.Readable(ctx, req.Options.Token, t); err != nil {
+		if err := s.CheckReadable(ctx, req.Options.Token, t); err != nil {
 			return nil, err
 		}
 	}

@@ -13,17 +13,17 @@ import (
 // Progress contains the state of the copies that this server makes while it leads. The zero value is ready to use, and all
 // methods may be called concurrently.
 type Progress struct {
-	copies watchable.Value[map[string]endpoint.Copy] // by name; replaced, never changed
+	copies watchable.Value[map[string]endpoint.ReplicationStatus] // by name; replaced, never changed
 	// reached counts responses of the primary datacenter to requests that were passed on.
 	reached watchable.Value[uint64]
 }
 
 // Copies returns the state of the copies by name. It is empty on servers that do not lead and in the primary datacenter.
-func (p *Progress) Copies() map[string]endpoint.Copy { return p.copies.Get() }
+func (p *Progress) Copies() map[string]endpoint.ReplicationStatus { return p.copies.Get() }
 
-func (p *Progress) change(name string, f func(*endpoint.Copy)) {
-	p.copies.Update(func(old map[string]endpoint.Copy) map[string]endpoint.Copy {
-		copies := make(map[string]endpoint.Copy, len(old)+1)
+func (p *Progress) change(name string, f func(*endpoint.ReplicationStatus)) {
+	p.copies.Update(func(old map[string]endpoint.ReplicationStatus) map[string]endpoint.ReplicationStatus {
+		copies := make(map[string]endpoint.ReplicationStatus, len(old)+1)
 		maps.Copy(copies, old)
 		c := copies[name]
 		f(&c)
@@ -34,7 +34,7 @@ func (p *Progress) change(name string, f func(*endpoint.Copy)) {
 
 // note records the result of an attempt to complete a copy.
 func (p *Progress) note(name string, began time.Time, tables map[string]store.Index, err error) {
-	p.change(name, func(c *endpoint.Copy) {
+	p.change(name, func(c *endpoint.ReplicationStatus) {
 		c.Began = began
 		if err != nil {
 			c.Failed, c.Message = time.Now(), err.Error()
@@ -46,7 +46,7 @@ func (p *Progress) note(name string, began time.Time, tables map[string]store.In
 
 // forget removes a copy that this server no longer makes.
 func (p *Progress) forget(name string) {
-	p.copies.Update(func(old map[string]endpoint.Copy) map[string]endpoint.Copy {
+	p.copies.Update(func(old map[string]endpoint.ReplicationStatus) map[string]endpoint.ReplicationStatus {
 		copies := maps.Clone(old)
 		delete(copies, name)
 		return copies
@@ -68,7 +68,7 @@ func (p *Progress) await(ctx context.Context, tables map[string]store.Index) {
 		copies, changed := p.copies.Watch()
 		behind := len(copies) == 0 // the copies have not begun
 		for _, c := range copies {
-			if c.Failing() && !c.Began.Before(received) {
+			if c.IsFailing() && !c.Began.Before(received) {
 				continue
 			}
 			behind = behind || c.Tables == nil

@@ -68,18 +68,18 @@ func (r *Replication) Routes() []httpapi.Route {
 const maxPassed = 2 << 20
 
 // Duties returns the work of the leader: one copy for each noun.
-func (r *Replication) Duties() (duties []leader.Duty) {
+func (r *Replication) Duties() (duties []leader.Task) {
 	if !r.secondary() {
 		return nil
 	}
 	for _, s := range r.cfg.Shared {
-		duties = append(duties, leader.Duty{Name: "copy of " + s.Name, Run: func(ctx context.Context) error { return r.follow(ctx, s) }})
+		duties = append(duties, leader.Task{Name: "copy of " + s.Name, Run: func(ctx context.Context) error { return r.follow(ctx, s) }})
 	}
 	return duties
 }
 
 // Copies returns the state of the copies that this server makes.
-func (r *Replication) Copies() map[string]endpoint.Copy { return r.cfg.Progress.Copies() }
+func (r *Replication) Copies() map[string]endpoint.ReplicationStatus { return r.cfg.Progress.Copies() }
 
 func (r *Replication) secondary() bool { return r.cfg.Primary != r.cfg.Datacenter }
 

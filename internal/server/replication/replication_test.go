@@ -50,7 +50,7 @@ type datacenter struct {
 	others   *sync.Map // *datacenter by name
 	db       *store.DB
 	mux      *httpapi.Mux
-	edges    []endpoint.Edge
+	edges    []endpoint.Endpoint
 	copies   *replication.Replication
 	progress replication.Progress
 	guard    *lineageapi.Guard
@@ -156,7 +156,7 @@ func (d *datacenter) assemble() {
 		Datacenter: name, Primary: "dc1", DB: d.db, Reader: reader, Applier: d, Logger: log,
 		Authz: resolver,
 	}
-	d.edges = []endpoint.Edge{
+	d.edges = []endpoint.Endpoint{
 		aclapi.New(deps, aclapi.Config{
 			Enabled: true, CopyTokens: !d.noTokens, InitialManagement: cmp.Or(d.management, root), Copies: d.progress.Copies, RulesFor: resolver.RulesFor,
 		}),
@@ -189,7 +189,7 @@ func (d *datacenter) lead() {
 	var ctx context.Context
 	ctx, d.stop = context.WithCancel(d.t.Context())
 	for _, e := range d.edges {
-		for _, duty := range e.Duties {
+		for _, duty := range e.Tasks {
 			go func() { _ = duty.Run(ctx) }()
 		}
 	}
@@ -318,7 +318,7 @@ func TestNothingIsWrittenWhileNothingDiffers(t *testing.T) {
 		if written := dc2.log() - copied; written != 0 {
 			t.Errorf("%d log entries in an hour without changes", written)
 		}
-		if c := dc2.progress.Copies()["acl"]; time.Since(c.Succeeded) > 2*time.Minute || c.Failing() {
+		if c := dc2.progress.Copies()["acl"]; time.Since(c.Succeeded) > 2*time.Minute || c.IsFailing() {
 			t.Errorf("the copy was not compared: %+v", c)
 		}
 	})
@@ -407,13 +407,13 @@ func TestPrimaryIsAway(t *testing.T) {
 		dc2.want(`PUT acl/token {"Local":true}`, "200 {")
 		dc2.want(`PUT acl/token {}`, "500 ")
 		dc2.want("GET acl/replication", `200 {"Enabled":true,"Running":true,"SourceDatacenter":"dc1","ReplicationType":"tokens"`)
-		if c := dc2.progress.Copies()["acl"]; !c.Failing() || c.Message != failure.TextNoRemoteServer {
+		if c := dc2.progress.Copies()["acl"]; !c.IsFailing() || c.Message != failure.TextNoRemoteServer {
 			t.Errorf("the failure is not reported: %+v", c)
 		}
 		dc1.away.Store(false)
 		dc2.want(`PUT acl/policy {"Name":"p"}`, "200 {")
 		dc2.want("GET acl/policy/name/p", "200 {")
-		if c := dc2.progress.Copies()["acl"]; c.Failing() {
+		if c := dc2.progress.Copies()["acl"]; c.IsFailing() {
 			t.Errorf("the copy was not tried again: %+v", c)
 		}
 	})

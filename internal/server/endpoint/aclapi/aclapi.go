@@ -41,7 +41,7 @@ type Config struct {
 	// primary datacenter is asked for the rules of each token.
 	CopyTokens bool
 	// Copies returns the state of the copies that this server makes.
-	Copies func() map[string]endpoint.Copy
+	Copies func() map[string]endpoint.ReplicationStatus
 	// RulesFor returns the rules that a token has in a datacenter; "" is this one.
 	RulesFor func(ctx context.Context, token, datacenter string) (*Rules, error)
 }
@@ -56,16 +56,16 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
-	e := endpoint.Edge{Module: acl.Module(), Routes: a.routes()}
+	e := endpoint.Endpoint{Module: acl.Module(), Routes: a.routes()}
 	if !c.Enabled {
 		for i := range e.Routes {
 			e.Routes[i].Handle = a.whenOn(e.Routes[i].Handle)
 		}
 	}
 	e.Routes = append(e.Routes, a.phaseRoutes()...)
-	e.Duties = []leader.Duty{{Name: "acl", Run: a.lead}}
+	e.Tasks = []leader.Task{{Name: "acl", Run: a.lead}}
 	if c.Enabled {
 		e.Shared = a.shared()
 	}
@@ -166,7 +166,7 @@ func (a *api) apply(ctx context.Context, typ uint8, body codec.Message) error {
 // applyChecked proposes a change. If the request has the parameter cas, the change requires that the object has this
 // ModifyIndex; checked contains the same change.
 func (a *api) applyChecked(ctx context.Context, r *httpapi.Request, typ uint8, body codec.Message, checked acl.Checked) error {
-	index, err := endpoint.RequiredIndex(r)
+	index, err := endpoint.CASIndex(r)
 	if err != nil {
 		return err
 	}

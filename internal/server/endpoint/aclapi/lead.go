@@ -29,7 +29,7 @@ func managementToken(secret, description string) acl.Token {
 
 // bootstrap creates the first management token. It needs no token.
 func (a *api) bootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if a.Secondary() {
+	if a.IsSecondary() {
 		return nil, failure.Newf(failure.Invalid, "%s: this datacenter has the tokens of the primary one; bootstrap datacenter %s", failure.TextACLDisabled, a.Primary)
 	}
 	var b struct{ BootstrapSecret string }
@@ -116,7 +116,7 @@ const (
 // lead creates the built-in objects, which else the first phase does, and then deletes tokens that have expired.
 func (a *api) lead(ctx context.Context) error {
 	start := acl.Start{Time: time.Now().UnixNano()}
-	if a.InitialManagement != "" && !a.Secondary() {
+	if a.InitialManagement != "" && !a.IsSecondary() {
 		start.Management = managementToken(a.InitialManagement, "Initial Management Token")
 	}
 	if a.Enabled {
@@ -144,7 +144,7 @@ func (a *api) lead(ctx context.Context) error {
 // agentTokens creates the tokens of the first agents. The management token is created after them: once it exists, a token that
 // an operator has deleted does not return with the next leader.
 func (a *api) agentTokens(ctx context.Context) error {
-	if a.InitialManagement == "" || a.Secondary() {
+	if a.InitialManagement == "" || a.IsSecondary() {
 		return nil
 	}
 	tx, _ := a.DB.Read()

@@ -27,7 +27,7 @@ func TestFirstAgentTokens(t *testing.T) {
 		lead := func() {
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error)
-			go func() { done <- e.Duties[0].Run(ctx) }()
+			go func() { done <- e.Tasks[0].Run(ctx) }()
 			synctest.Wait()
 			cancel()
 			if err := <-done; err != nil {

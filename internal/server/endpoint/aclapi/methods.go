@@ -109,7 +109,7 @@ func (a methods) writeAuthMethod(ctx context.Context, r *httpapi.Request, b *met
 	if err := a.requireLocalTokens(); err != nil {
 		return nil, err
 	}
-	if a.Secondary() && b.TokenLocality == "global" {
+	if a.IsSecondary() && b.TokenLocality == "global" {
 		return nil, failure.Newf(failure.Invalid, "Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter (%s)", a.Primary)
 	}
 	if b.TokenLocality != "" && b.TokenLocality != "local" && b.TokenLocality != "global" {

@@ -23,9 +23,9 @@ const sharedName = "acl"
 func (a *api) shared() endpoint.Shared {
 	s := endpoint.Shared{
 		Name: sharedName, Tables: []string{acl.TablePolicies, acl.TableRoles},
-		Rows: a.sharedRows, Index: acl.SharedIndex, Readable: a.sharedReadable, Write: a.writeCopy,
+		Rows: a.sharedRows, Index: acl.SharedIndex, CheckReadable: a.sharedReadable, Write: a.writeCopy,
 	}
-	if !a.Secondary() || a.CopyTokens {
+	if !a.IsSecondary() || a.CopyTokens {
 		s.Tables = append(s.Tables, acl.TableAuthMethods, acl.TableTokens)
 	}
 	s.Tables = append(s.Tables, acl.TableBootstrap)
@@ -238,7 +238,7 @@ var errLocalTokens = failure.New(failure.Invalid, "Local tokens are disabled: th
 
 // requireLocalTokens fails if this datacenter cannot have tokens of its own.
 func (a *api) requireLocalTokens() error {
-	if a.Secondary() && !a.CopyTokens {
+	if a.IsSecondary() && !a.CopyTokens {
 		return errLocalTokens
 	}
 	return nil
@@ -255,7 +255,7 @@ type replicationJSON struct {
 
 // replication reports how far the copy of ACLs is. It needs no token.
 func (a *api) replication(context.Context, *httpapi.Request) (*httpapi.Response, error) {
-	if !a.Secondary() || !a.Enabled {
+	if !a.IsSecondary() || !a.Enabled {
 		return &httpapi.Response{Body: replicationJSON{}}, nil
 	}
 	c, running := a.Copies()[sharedName]

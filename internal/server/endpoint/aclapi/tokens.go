@@ -95,7 +95,7 @@ func (a *api) tokens(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 // watchLinks makes a read of tokens in a secondary datacenter depend on policies and roles: replication deletes and
 // restores those without changing the tokens that link to them.
 func (a *api) watchLinks(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Result, error) {
-	if !a.Secondary() {
+	if !a.IsSecondary() {
 		return res, nil
 	}
 	return acl.WatchLinks(ws, tx, res)

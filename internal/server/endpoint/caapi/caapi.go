@@ -87,10 +87,10 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.ca")
 	a := &api{Deps: d, Config: c}
-	return endpoint.Edge{Module: ca.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "certificate authority", Run: a.keep}}}
+	return endpoint.Endpoint{Module: ca.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.keep}}}
 }
 
 func (a *api) routes() []httpapi.Route {
@@ -108,7 +108,7 @@ var errDisabled = failure.New(failure.Invalid, "Connect must be enabled in order
 
 // noRoot returns the error for requests before there is a root.
 func (a *api) noRoot() error {
-	if a.Secondary() {
+	if a.IsSecondary() {
 		return failure.Newf(failure.Unavailable, "the certificate authority has no root yet: it comes from the primary datacenter %s, as soon as that can be reached", a.Primary)
 	}
 	return failure.New(failure.Unavailable, "the certificate authority has no root yet: a new leader is about to create it")

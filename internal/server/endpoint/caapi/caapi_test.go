@@ -43,7 +43,7 @@ type single struct {
 	t     testing.TB
 	db    *store.DB
 	setup setup
-	edge  endpoint.Edge
+	edge  endpoint.Endpoint
 	mux   *httpapi.Mux
 	log   locked
 	mu    sync.Mutex
@@ -83,7 +83,7 @@ func cluster(t testing.TB, change func(*setup)) *single {
 	ctx, cancel := context.WithCancel(t.Context())
 	var duty sync.WaitGroup
 	duty.Go(func() {
-		if err := s.edge.Duties[0].Run(ctx); err != nil {
+		if err := s.edge.Tasks[0].Run(ctx); err != nil {
 			t.Error(err)
 		}
 	})
@@ -259,7 +259,7 @@ func TestFirstRoot(t *testing.T) {
 	again := s.index
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := s.edge.Duties[0].Run(ctx); err != nil || s.index != again {
+	if err := s.edge.Tasks[0].Run(ctx); err != nil || s.index != again {
 		t.Errorf("the next leader writes %d entries, %v", s.index-again, err)
 	}
 }
@@ -548,7 +548,7 @@ func TestSigningIsLimited(t *testing.T) {
 		s := prepare(t, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		go func() { done <- s.edge.Duties[0].Run(ctx) }()
+		go func() { done <- s.edge.Tasks[0].Run(ctx) }()
 		synctest.Wait()
 		defer func() { cancel(); <-done }()
 		s.put(`{"Provider":"consul","Config":{"CSRMaxPerSecond":2}}`)
@@ -584,7 +584,7 @@ func TestOldRootsGoAndTheEndIsAnnounced(t *testing.T) {
 		s := prepare(t, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		go func() { done <- s.edge.Duties[0].Run(ctx) }()
+		go func() { done <- s.edge.Tasks[0].Run(ctx) }()
 		synctest.Wait()
 		defer func() { cancel(); <-done }()
 		first := s.roots().ActiveRootID

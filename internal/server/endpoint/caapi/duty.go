@@ -24,7 +24,7 @@ func (a *api) keep(ctx context.Context) error {
 	switch {
 	case a.Disabled:
 		return nil
-	case a.Secondary():
+	case a.IsSecondary():
 		return a.follow(ctx)
 	}
 	if err := a.begin(ctx); err != nil {
@@ -172,7 +172,7 @@ func (a *api) change(ctx context.Context, given ca.Given, rotate bool) error {
 		return a.noRoot()
 	}
 	s := given.Settings
-	if a.Secondary() {
+	if a.IsSecondary() {
 		return a.changeSecondary(ctx, authority, old, s, rotate)
 	}
 	switch {

@@ -49,7 +49,7 @@ func (a *api) signIntermediate(ctx context.Context, r *httpapi.Request) (*httpap
 	if err := json.Unmarshal(r.Body, &body); err != nil {
 		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
 	}
-	if a.Secondary() {
+	if a.IsSecondary() {
 		return nil, failure.Newf(failure.Invalid, "%s is not the primary datacenter: its primary_datacenter is %s; all agents of all datacenters need the same value", a.Datacenter, a.Primary)
 	}
 	key, err := signer.ParseIntermediateRequest([]byte(body.CSR))

@@ -56,7 +56,7 @@ func joined(b *border, token string) func(*setup) {
 func (s *single) lead() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan error, 1)
-	go func() { done <- s.edge.Duties[0].Run(ctx) }()
+	go func() { done <- s.edge.Tasks[0].Run(ctx) }()
 	synctest.Wait()
 	return func() {
 		cancel()

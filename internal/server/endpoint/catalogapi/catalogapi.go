@@ -68,9 +68,9 @@ type api struct {
 }
 
 // New returns the edge. Nodes are registered in the datacenter of d.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{Deps: d, Config: c}
-	return endpoint.Edge{Module: catalog.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "removed services", Run: a.forget}}, Topics: topics()}
+	return endpoint.Endpoint{Module: catalog.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "removed services", Run: a.forget}}, Topics: topics()}
 }
 
 func (a *api) routes() []httpapi.Route {

@@ -15,7 +15,7 @@ import (
 )
 
 func topics() endpoint.Topics {
-	return endpoint.Topics{Names: []string{"services", "service:NAME", "nodes", "node:NAME", "checks", "checks:failing"}, Of: topicOf}
+	return endpoint.Topics{Names: []string{"services", "service:NAME", "nodes", "node:NAME", "checks", "checks:failing"}, Parse: topicOf}
 }
 
 func topicOf(name string) (stream.Topic, bool, error) {

@@ -13,7 +13,7 @@ import (
 func (a *api) bootstrap(ctx context.Context) error {
 	for {
 		entries, changed := a.Bootstrap.Watch()
-		if len(entries) > 0 && a.Secondary() {
+		if len(entries) > 0 && a.IsSecondary() {
 			a.Logger.Warn("config_entries.bootstrap has an effect only in the primary datacenter", "primary", a.Primary)
 			entries = nil
 		}

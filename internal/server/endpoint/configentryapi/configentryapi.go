@@ -46,12 +46,12 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
-	return endpoint.Edge{
+	return endpoint.Endpoint{
 		Module: configentry.Module(),
 		Routes: a.routes(),
-		Duties: []leader.Duty{{Name: "configuration entries", Run: a.bootstrap}},
+		Tasks:  []leader.Task{{Name: "configuration entries", Run: a.bootstrap}},
 		Shared: a.shared(),
 	}
 }

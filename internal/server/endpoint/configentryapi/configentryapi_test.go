@@ -32,7 +32,7 @@ import (
 type server struct {
 	t     testing.TB
 	db    *store.DB
-	edge  endpoint.Edge
+	edge  endpoint.Endpoint
 	mux   http.Handler
 	mu    sync.Mutex
 	index uint64
@@ -373,7 +373,7 @@ func TestEntriesOfTheConfigurationAreCreated(t *testing.T) {
 		s.expect([]exchange{{`PUT /v1/config {"Kind":"service-defaults","Name":"old","Protocol":"tcp"}`, 200, `true`}})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
-		go func() { ended <- s.edge.Duties[0].Run(ctx) }()
+		go func() { ended <- s.edge.Tasks[0].Run(ctx) }()
 		synctest.Wait()
 		s.expect([]exchange{
 			{`GET /v1/config/service-router`, 200, `[{"Kind":"service-router","Name":"web","Routes":null,"CreateIndex":3,"ModifyIndex":3}]`},

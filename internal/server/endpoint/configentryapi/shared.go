@@ -20,7 +20,7 @@ func Shared(context.Context, *httpapi.Request) (bool, error) { return true, nil 
 func (a *api) shared() endpoint.Shared {
 	return endpoint.Shared{
 		Name: "configuration entries", Tables: []string{configentry.TableEntries},
-		Rows: sharedRows, Index: sharedIndex, Readable: a.sharedReadable, Write: a.writeCopy,
+		Rows: sharedRows, Index: sharedIndex, CheckReadable: a.sharedReadable, Write: a.writeCopy,
 	}
 }
 

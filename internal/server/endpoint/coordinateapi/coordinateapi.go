@@ -50,10 +50,10 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.coordinates")
 	a := &api{Deps: d, Config: c}
-	return endpoint.Edge{Module: coordinate.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "coordinates", Run: a.write}}}
+	return endpoint.Endpoint{Module: coordinate.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "coordinates", Run: a.write}}}
 }
 
 // place identifies a coordinate: node and segment.

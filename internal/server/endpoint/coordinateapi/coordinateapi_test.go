@@ -35,7 +35,7 @@ type site struct {
 	db     *store.DB
 	deps   endpoint.Deps
 	config coordinateapi.Config
-	edge   endpoint.Edge
+	edge   endpoint.Endpoint
 	mux    http.Handler
 
 	mu      sync.Mutex
@@ -107,7 +107,7 @@ func (s *site) serve() {
 func (s *site) lead() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan error, 1)
-	go func() { done <- s.edge.Duties[0].Run(ctx) }()
+	go func() { done <- s.edge.Tasks[0].Run(ctx) }()
 	synctest.Wait()
 	return func() {
 		cancel()

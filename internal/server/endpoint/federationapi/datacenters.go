@@ -76,9 +76,9 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c, client.New(c.API)}
-	return endpoint.Edge{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.list}}}
+	return endpoint.Endpoint{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.list}}}
 }
 
 // answerTime is the timeout of the requests to a datacenter.

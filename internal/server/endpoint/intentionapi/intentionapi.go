@@ -49,9 +49,9 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
-	return endpoint.Edge{Routes: a.routes()}
+	return endpoint.Endpoint{Routes: a.routes()}
 }
 
 // Path is the beginning of the public routes.

@@ -55,7 +55,7 @@ func TestKeysExpire(t *testing.T) {
 		lead := func() (stop func()) {
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 1)
-			go func() { done <- e.Duties[1].Run(ctx) }()
+			go func() { done <- e.Tasks[1].Run(ctx) }()
 			synctest.Wait()
 			return func() {
 				cancel()

@@ -107,7 +107,7 @@ func TestRestoreKeepsHistoryLimits(t *testing.T) {
 		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: want})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		go func() { done <- e.Duties[2].Run(ctx) }()
+		go func() { done <- e.Tasks[2].Run(ctx) }()
 		for _, when := range []string{"at first", "after a restore"} {
 			synctest.Wait()
 			tx, _ := s.db.Read()
@@ -146,7 +146,7 @@ func TestPerKeyLimitWaitsForOlderServers(t *testing.T) {
 		servers := &olderServers{Applier: s}
 		bounded := kv.Keep{Versions: 3, Bytes: 1000, KeyBytes: 500}
 		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: servers, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: bounded})
-		go func() { _ = e.Duties[2].Run(t.Context()) }() // exits with the test
+		go func() { _ = e.Tasks[2].Run(t.Context()) }() // exits with the test
 		for _, want := range []kv.Keep{{Versions: 3, Bytes: 1000}, bounded} {
 			time.Sleep(time.Minute)
 			tx, _ := s.db.Read()

@@ -47,9 +47,9 @@ type api struct {
 }
 
 // New returns the KV endpoint.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{Deps: d, Config: c}
-	return endpoint.Edge{Module: kv.Module(), Routes: a.routes(), Topics: streamTopics(c.ListPolicy), Duties: []leader.Duty{
+	return endpoint.Endpoint{Module: kv.Module(), Routes: a.routes(), Topics: streamTopics(c.ListPolicy), Tasks: []leader.Task{
 		{Name: "kv tombstones", Run: a.reapTombstones}, {Name: "kv expiry", Run: a.runKeyExpiry}, {Name: "kv history", Run: a.syncHistoryLimits},
 	}}
 }

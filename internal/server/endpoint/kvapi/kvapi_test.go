@@ -285,7 +285,7 @@ func TestReaperDeletesOldTombstones(t *testing.T) {
 		apply(kv.Change{Op: kv.Delete, Key: "a"})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		go func() { done <- a.Duties[0].Run(ctx) }()
+		go func() { done <- a.Tasks[0].Run(ctx) }()
 		hasTombstones := func() bool {
 			synctest.Wait()
 			tx, _ := s.db.Read()

@@ -21,7 +21,7 @@ func streamTopics(listPolicy bool) endpoint.Topics {
 	if listPolicy {
 		access = authz.List
 	}
-	return endpoint.Topics{Names: []string{"kv:PREFIX", "level:PREFIX", "key:KEY"}, Of: func(name string) (stream.Topic, bool, error) { return parseTopic(name, access) }}
+	return endpoint.Topics{Names: []string{"kv:PREFIX", "level:PREFIX", "key:KEY"}, Parse: func(name string) (stream.Topic, bool, error) { return parseTopic(name, access) }}
 }
 
 func parseTopic(name string, access authz.Access) (stream.Topic, bool, error) {

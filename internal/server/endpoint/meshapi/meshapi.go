@@ -30,9 +30,9 @@ import (
 type api struct{ endpoint.Deps }
 
 // New returns the mesh endpoint.
-func New(d endpoint.Deps) endpoint.Edge {
+func New(d endpoint.Deps) endpoint.Endpoint {
 	a := &api{Deps: d}
-	return endpoint.Edge{
+	return endpoint.Endpoint{
 		Module: virtualip.Module(),
 		Routes: []httpapi.Route{
 			{
@@ -43,7 +43,7 @@ func New(d endpoint.Deps) endpoint.Edge {
 			{Method: http.MethodGet, Pattern: "/v1/ctl/virtual-ip/{service}", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetVirtualIPs},
 			{Method: http.MethodPut, Pattern: "/v1/internal/service-virtual-ip", Where: httpapi.Leader, Handle: a.handleReplaceManualVIPs},
 		},
-		Duties: []leader.Duty{{Name: "virtual addresses", Run: a.assignMissingVIPs}},
+		Tasks: []leader.Task{{Name: "virtual addresses", Run: a.assignMissingVIPs}},
 	}
 }
 

@@ -29,7 +29,7 @@ type server struct {
 	t        *testing.T
 	db       *store.DB
 	mux      http.Handler
-	endpoint endpoint.Edge
+	endpoint endpoint.Endpoint
 
 	mu    sync.Mutex
 	index uint64
@@ -246,7 +246,7 @@ func TestVirtualIPsForConfigEntries(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
-	go func() { done <- s.endpoint.Duties[0].Run(ctx) }()
+	go func() { done <- s.endpoint.Tasks[0].Run(ctx) }()
 	s.writeConfigEntries(`{"Kind":"service-intentions","Name":"late","Sources":[{"Name":"*","Action":"deny"}]}`, egress)
 	for _, name := range []string{"early", "old", "late", "legacy"} {
 		for deadline := time.Now().Add(time.Minute); ; {

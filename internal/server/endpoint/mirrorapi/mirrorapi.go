@@ -37,11 +37,11 @@ type api struct {
 }
 
 // New returns the KV mirror endpoint.
-func New(d endpoint.Deps, mirrors *mirror.Mirrors) endpoint.Edge {
+func New(d endpoint.Deps, mirrors *mirror.Mirrors) endpoint.Endpoint {
 	a := &api{d, mirrors}
-	return endpoint.Edge{
+	return endpoint.Endpoint{
 		Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Leader, Handle: a.handleListMirrors}},
-		Duties: []leader.Duty{{Name: "kv mirrors", Run: mirrors.Run}},
+		Tasks:  []leader.Task{{Name: "kv mirrors", Run: mirrors.Run}},
 	}
 }
 

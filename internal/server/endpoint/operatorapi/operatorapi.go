@@ -58,9 +58,9 @@ type api struct {
 }
 
 // New returns the operator endpoint.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{Deps: d, Config: c}
-	return endpoint.Edge{Routes: a.routes()}
+	return endpoint.Endpoint{Routes: a.routes()}
 }
 
 func (a *api) routes() []httpapi.Route {

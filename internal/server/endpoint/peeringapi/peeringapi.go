@@ -78,7 +78,7 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	if d.Logger == nil {
 		d.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -88,12 +88,12 @@ func New(d endpoint.Deps, c Config) endpoint.Edge {
 	}
 	a := &api{Deps: d, Config: c, identity: &peerlink.Identity{DB: d.DB, Datacenter: d.Datacenter}}
 	a.Logger = d.Logger.With(logging.KeyComponent, "agent.peering")
-	e := endpoint.Edge{Module: peering.Module(), Routes: a.routes()}
+	e := endpoint.Endpoint{Module: peering.Module(), Routes: a.routes()}
 	if !c.Disabled {
-		e.Duties = []leader.Duty{{Name: "peerings", Run: a.lead}}
+		e.Tasks = []leader.Task{{Name: "peerings", Run: a.lead}}
 	}
 	if len(c.Listeners) > 0 {
-		e.Parts = []lifecycle.Component{{Name: "connections from other clusters", Run: a.serve}}
+		e.Components = []lifecycle.Component{{Name: "connections from other clusters", Run: a.serve}}
 	}
 	return e
 }

@@ -136,8 +136,8 @@ func start(t testing.TB, datacenter, id string, auth authz.Resolver) *cluster {
 	if c.mux, err = httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: c, NodeName: datacenter}); err != nil {
 		t.Fatal(err)
 	}
-	c.duty = e.Duties[0].Run
-	run(t, func(ctx context.Context) { _ = e.Parts[0].Run(ctx, func() {}) })
+	c.duty = e.Tasks[0].Run
+	run(t, func(ctx context.Context) { _ = e.Components[0].Run(ctx, func() {}) })
 	return c
 }
 

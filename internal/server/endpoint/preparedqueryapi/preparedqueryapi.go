@@ -41,9 +41,9 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
-	return endpoint.Edge{Module: preparedquery.Module(), Routes: a.routes()}
+	return endpoint.Endpoint{Module: preparedquery.Module(), Routes: a.routes()}
 }
 
 // RunPath is the internal route that runs a query in the datacenter of the receiver only.
@@ -167,7 +167,7 @@ func (a *api) replace(ctx context.Context, r *httpapi.Request, row *preparedquer
 	if err != nil {
 		return err
 	}
-	cas, err := endpoint.RequiredIndex(r)
+	cas, err := endpoint.CASIndex(r)
 	if err != nil {
 		return err
 	}

@@ -37,12 +37,12 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	if d.Logger != nil {
 		d.Logger = d.Logger.With(logging.KeyComponent, "agent.sessions")
 	}
 	a := &api{Deps: d, Config: c}
-	return endpoint.Edge{Module: session.Module(), Routes: a.routes(), Duties: []leader.Duty{{Name: "sessions", Run: a.expire}}}
+	return endpoint.Endpoint{Module: session.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "sessions", Run: a.expire}}}
 }
 
 func (a *api) routes() []httpapi.Route {

@@ -37,7 +37,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type site struct {
 	t    testing.TB
 	db   *store.DB
-	edge endpoint.Edge
+	edge endpoint.Endpoint
 	mux  http.Handler
 
 	mu     sync.Mutex
@@ -102,7 +102,7 @@ func (s *site) restart() {
 func (s *site) lead() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan error, 1)
-	run := s.edge.Duties[0].Run
+	run := s.edge.Tasks[0].Run
 	go func() { done <- run(ctx) }()
 	synctest.Wait()
 	return func() {

@@ -60,12 +60,12 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	if d.Logger != nil {
 		d.Logger = d.Logger.With(logging.KeyComponent, "agent.snapshots")
 	}
 	a := &api{Deps: d, Config: c, own: client.New(c.Own)}
-	return endpoint.Edge{Routes: a.routes(), Duties: []leader.Duty{
+	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{
 		{Name: "abandoned restores", Run: a.discard},
 		{Name: "recovery", Run: a.followRecovery},
 		{Name: "scheduled snapshots", Run: a.saveScheduled},

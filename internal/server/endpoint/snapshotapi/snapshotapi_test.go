@@ -47,7 +47,7 @@ type site struct {
 	dir  string
 
 	schedule *backup.Scheduler
-	duties   []leader.Duty
+	duties   []leader.Task
 
 	mu     sync.Mutex
 	index  uint64
@@ -81,7 +81,7 @@ func newSite(t testing.TB) *site {
 	s.schedule = backup.New(backup.Config{Datacenter: "dc1", Node: "s1", Logger: d.Logger})
 	own := inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return s.mux.Do(ctx, r) })
 	e := snapshotapi.New(d, snapshotapi.Config{Recovery: func() uint64 { return 0 }, Own: own, Dir: s.dir, Describe: func(m *snapshot.Meta) { m.ID, m.Term = "2-9-1", 2 }, Schedule: s.schedule})
-	s.duties = e.Duties
+	s.duties = e.Tasks
 	var err error
 	s.mux, err = httpapi.NewMux(httpapi.Config{Routes: append(e.Routes, kvapi.New(d, kvapi.Config{MaxValueBytes: 8 << 20}).Routes...), Dispatcher: s})
 	if err != nil {

@@ -28,9 +28,9 @@ type Cluster interface {
 type api struct{ cluster Cluster }
 
 // New returns the edge. On a client agent c is nil.
-func New(c Cluster) endpoint.Edge {
+func New(c Cluster) endpoint.Endpoint {
 	a := &api{c}
-	return endpoint.Edge{Routes: a.routes()}
+	return endpoint.Endpoint{Routes: a.routes()}
 }
 
 func (a *api) routes() []httpapi.Route {

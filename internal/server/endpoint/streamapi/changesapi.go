@@ -197,10 +197,10 @@ func (a *API) valid(ctx context.Context, req *Request) error {
 func (a *API) topicOf(name string) (stream.Topic, error) {
 	known := []string{"members", "members:wan", "raft"}
 	for _, noun := range a.State {
-		if noun.Of == nil {
+		if noun.Parse == nil {
 			continue
 		}
-		if t, ok, err := noun.Of(name); ok {
+		if t, ok, err := noun.Parse(name); ok {
 			return t, err
 		}
 		known = append(known, noun.Names...)

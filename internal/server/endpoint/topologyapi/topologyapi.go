@@ -35,9 +35,9 @@ type api struct {
 }
 
 // New returns the edge.
-func New(d endpoint.Deps, c Config) endpoint.Edge {
+func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
-	return endpoint.Edge{Routes: []httpapi.Route{
+	return endpoint.Endpoint{Routes: []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/ctl/topology", Where: httpapi.Server, Consistency: true, Handle: a.topology},
 	}}
 }

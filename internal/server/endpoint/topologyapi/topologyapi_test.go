@@ -61,7 +61,7 @@ func newServer(t *testing.T, auth authz.Resolver, c topologyapi.Config) *server 
 		Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth, Logger: slog.New(slog.DiscardHandler),
 	}
 	var routes []httpapi.Route
-	for _, e := range []endpoint.Edge{
+	for _, e := range []endpoint.Endpoint{
 		catalogapi.New(d, catalogapi.Config{}), configentryapi.New(d, configentryapi.Config{Writer: configentryapi.NewWriter(d)}), topologyapi.New(d, c),
 	} {
 		routes = append(routes, e.Routes...)
