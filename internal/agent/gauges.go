@@ -97,7 +97,7 @@ func (r *serverRole) updateGauges() {
 	g.queries.Add(float64(reads - g.counted))
 	g.counted = reads
 	g.blocking.Set(float64(r.Reader().NumBlocked()))
-	g.applied.Set(float64(r.Applied()))
+	g.applied.Set(float64(r.AppliedIndex()))
 	g.last.Set(float64(r.LastIndex()))
 	g.isLeader.Set(boolToFloat(r.Leadership().Get().IsLeader))
 	g.healthy.Set(math.NaN())

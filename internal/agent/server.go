@@ -95,11 +95,11 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	}
 	r.Server, err = server.New(server.Config{
 		Modules: a.newEndpoints(rt, nil).storeModules(), Identity: a.identity, NodeName: rt.NodeName, Datacenter: rt.Datacenter, Advertise: rt.RPC.Advertise.String(),
-		BootstrapExpect: rt.Expect, Joins: func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.Previous()) },
+		BootstrapExpect: rt.Expect, JoinAddresses: func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.Previous()) },
 		JoinSources: a.joinSources, LAN: a.lan, WAN: a.wan, Mux: port, RPC: rpcConfig, Pool: a.pool,
-		Raft: raft, CompareEvery: stateCompareInterval, Autopilot: autopilotSettings(rt),
+		Raft: raft, CompareInterval: stateCompareInterval, Autopilot: autopilotSettings(rt),
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime, LeaderHold: rt.Performance.RPCHoldTimeout,
-		Calls: []rpc.Registration{
+		RPCHandlers: []rpc.Registration{
 			forward.Handle(serve),
 			r.remoteOps.Handle(),
 			r.issuer.Handle(),
@@ -108,8 +108,8 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 				return r.stream.ServeRPC(ctx, rpc.HostOf(ctx), req, func(lines []byte) error { return send(&streamapi.Chunk{Lines: lines}) })
 			}),
 		},
-		CallsWithoutCertificate: unauthenticatedRPCs,
-		ObserveApply:            newApplyObserver(a.metrics), ObserveBarrier: a.metrics.Sample("rpc.consistentRead").Since,
+		RPCHandlersWithoutCert: unauthenticatedRPCs,
+		ObserveApply:           newApplyObserver(a.metrics), ObserveBarrier: a.metrics.Sample("rpc.consistentRead").Since,
 		ObserveReconcile: a.metrics.Sample("leader.reconcile").Since,
 		Logger:           log,
 	})
@@ -141,7 +141,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Members: func() ([]gossip.Member, <-chan struct{}) { return streamAdapter{a}.Members(false) }, Pool: a.pool,
 	})
 	r.Forwarder = forward.New(forward.Config{
-		Datacenter: rt.Datacenter, Sources: a.routingSources(r.Roster()), Distance: wanCoordinates{pool: a.wan}.estimateRTT, Pool: a.pool, Server: r.Place(), Abroad: a.acls.TokenForRemoteDC, Logger: log,
+		Datacenter: rt.Datacenter, Sources: a.routingSources(r.Roster()), Distance: wanCoordinates{pool: a.wan}.estimateRTT, Pool: a.pool, Server: r.ForwardingInfo(), Abroad: a.acls.TokenForRemoteDC, Logger: log,
 		ConfirmRemote: true,
 	})
 	r.aclPhase = a.acls.phasePublisherComponent(r.Server, a.lan, a.log)
@@ -158,7 +158,7 @@ func (r *serverRole) serverAddresses() (addrs []string) {
 
 // components implements backend.
 func (r *serverRole) components() (beforeGossip, afterGossip []lifecycle.Component) {
-	beforeGossip, afterGossip = r.Parts(append(r.endpoints.leaderTasks(), r.replication.Duties()...)...)
+	beforeGossip, afterGossip = r.Components(append(r.endpoints.leaderTasks(), r.replication.Duties()...)...)
 	return beforeGossip, append(append(afterGossip, r.endpoints.components()...),
 		lifecycle.Component{Name: "routes to servers", Run: r.Forwarder.Run},
 		lifecycle.Component{Name: "remote acts", Run: r.remoteOps.Run},
@@ -173,7 +173,7 @@ func (r *serverRole) leave(ctx context.Context) error { return r.Leave(ctx) }
 func (r *serverRole) stats() map[string]map[string]string { return r.Stats() }
 
 // rejoinAddresses implements backend.
-func (r *serverRole) rejoinAddresses() []string { return r.Next() }
+func (r *serverRole) rejoinAddresses() []string { return r.NextJoinAddresses() }
 
 // reload implements backend.
 func (r *serverRole) reload(rt *config.Runtime) error {

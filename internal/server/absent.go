@@ -16,22 +16,23 @@ import (
 // Gossip never reports the failure of a node that died while all servers were down, or that exists only in a restored
 // snapshot. Such a node looks like a running one that has not rejoined yet, so the leader probes them itself.
 const (
-	// A node fails after maxMisses probes in a row, probeInterval apart, got no response. That takes about as long as
-	// the failure detection of gossip in a small cluster. Less would end the sessions of nodes after a short packet loss.
+	// A node fails after maxMisses consecutive probes, probeInterval apart, got no response. That takes about as long
+	// as gossip's failure detection in a small cluster. Less would invalidate the sessions of nodes after a short
+	// packet loss.
 	maxMisses     = 3
 	probeInterval = 2 * time.Second
 	// maxProbes limits the concurrent probes, each of which opens a connection.
 	maxProbes = 1024
 )
 
-// absentNode is a node that was healthy in the catalog when the reconciler started, and has had no member since.
+// absentNode is a node that was healthy in the catalog when the reconciler started, and has had no gossip member since.
 type absentNode struct {
-	node   *catalog.Node
-	misses int
-	next   time.Time // of the next probe
+	node      *catalog.Node
+	misses    int
+	nextProbe time.Time
 }
 
-// healthyNodes returns the nodes whose serfHealth check is not critical, by name in lower case.
+// healthyNodes returns the nodes whose serfHealth check is not critical, by lowercase name.
 func (r *reconciler) healthyNodes() (map[string]*absentNode, error) {
 	tx, _ := r.db.Read()
 	checks, _, err := catalog.ChecksInState(nil, tx, "any")
@@ -52,11 +53,11 @@ func (r *reconciler) healthyNodes() (map[string]*absentNode, error) {
 	return nodes, nil
 }
 
-// failAbsentNodes probes the absent nodes that are due, and makes serfHealth critical for those that keep silent. It returns
-// the time until the next pass is needed. It blocks for the probes, at most a second.
+// failAbsentNodes probes the absent nodes that are due, and marks serfHealth critical for those that keep missing
+// probes. It returns the time until the next pass is needed. It blocks for the probes, at most a second.
 func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Member) (wait time.Duration, err error) {
 	for _, m := range members {
-		// A member with another ID at another address only has the node's name.
+		// A member with another ID at another address merely shares the node's name.
 		name := strings.ToLower(m.Name)
 		if a := r.absent[name]; a != nil && m.Tags["dc"] == r.dc && (a.node.Address == m.Addr || !hasOtherID(a.node, &m)) {
 			delete(r.absent, name)
@@ -72,13 +73,13 @@ func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Membe
 			return 0, err
 		case node == nil || node.ID != a.node.ID || node.Address != a.node.Address: // deregistered or replaced
 		case a.misses < maxMisses:
-			wait = min(wait, max(0, time.Until(a.next)))
+			wait = min(wait, max(0, time.Until(a.nextProbe)))
 			continue
 		default:
 			if _, err := r.apply(ctx, catalog.TypeRegister, &catalog.Registration{
 				Node:           *node,
 				SkipNodeUpdate: true,
-				Checks:         []*catalog.Check{serfCheck(catalog.Critical, outputFailed)},
+				Checks:         []*catalog.Check{newSerfCheck(catalog.Critical, outputFailed)},
 				At:             time.Now().Unix(),
 			}); err != nil {
 				return 0, err
@@ -86,8 +87,8 @@ func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Membe
 			r.log.Info("marked a node as failed: it is not a member and does not respond",
 				logging.KeyNode, node.Node, logging.KeyAddress, node.Address)
 			for member, f := range r.failures {
-				if strings.EqualFold(member, name) { // it has waited for the name
-					f.next, wait = time.Now(), 0
+				if strings.EqualFold(member, name) { // it was waiting for the name
+					f.nextRetry, wait = time.Now(), 0
 				}
 			}
 		}
@@ -96,15 +97,15 @@ func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Membe
 	return wait, nil
 }
 
-// probeAbsentNodes probes the nodes that have been due the longest, at the same time.
+// probeAbsentNodes concurrently probes the nodes that have been due the longest.
 func (r *reconciler) probeAbsentNodes(ctx context.Context) {
 	now := time.Now()
-	due := slices.DeleteFunc(slices.Collect(maps.Values(r.absent)), func(a *absentNode) bool { return a.next.After(now) })
-	slices.SortFunc(due, func(a, b *absentNode) int { return a.next.Compare(b.next) })
+	due := slices.DeleteFunc(slices.Collect(maps.Values(r.absent)), func(a *absentNode) bool { return a.nextProbe.After(now) })
+	slices.SortFunc(due, func(a, b *absentNode) int { return a.nextProbe.Compare(b.nextProbe) })
 	var probes sync.WaitGroup
 	for _, a := range due[:min(len(due), maxProbes)] {
 		probes.Go(func() {
-			a.misses, a.next = a.misses+1, now.Add(probeInterval)
+			a.misses, a.nextProbe = a.misses+1, now.Add(probeInterval)
 			if r.responds(ctx, a.node.Node, a.node.Address) {
 				a.misses = 0
 			}

@@ -20,24 +20,24 @@ import (
 
 // network connects servers, each of which may know and reach only some of the others.
 type network struct {
-	mu       sync.Mutex
-	all      map[string]*bootstrapper
-	sees     map[string][]string // alive servers that a server's gossip reports
-	cut      map[string]bool     // "a>b": a cannot reach b
-	state    map[string]string   // proposer of the cluster that a server belongs to
-	clusters []string            // proposers of the created clusters
-	missing  map[string][]string // addresses that a server cannot reach
+	mu          sync.Mutex
+	all         map[string]*bootstrapper
+	visible     map[string][]string // alive servers that a server's gossip reports
+	partitioned map[string]bool     // "a>b": a cannot reach b
+	state       map[string]string   // proposer of the cluster that a server belongs to
+	clusters    []string            // proposers of the created clusters
+	unreachable map[string][]string // addresses that a server cannot reach
 }
 
 func newNetwork(ids ...string) *network {
-	w := &network{all: map[string]*bootstrapper{}, sees: map[string][]string{}, cut: map[string]bool{}, state: map[string]string{}, missing: map[string][]string{}}
+	w := &network{all: map[string]*bootstrapper{}, visible: map[string][]string{}, partitioned: map[string]bool{}, state: map[string]string{}, unreachable: map[string][]string{}}
 	for _, id := range ids {
-		w.sees[id] = ids
+		w.visible[id] = ids
 	}
 	return w
 }
 
-func (w *network) server(id string, expect int) *bootstrapper {
+func (w *network) addServer(id string, expect int) *bootstrapper {
 	own, err := identity.Open("", id, false)
 	if err != nil {
 		panic(err) // in memory: cannot happen
@@ -45,9 +45,9 @@ func (w *network) server(id string, expect int) *bootstrapper {
 	b := &bootstrapper{
 		format: 1,
 		id:     id, dc: "dc1", expect: expect, log: slog.New(slog.DiscardHandler), identity: own,
-		running:    func() bool { return true },
-		checkEmpty: func() error { return nil },
-		missing:    func(context.Context) []string { return w.missing[id] },
+		raftRunning:          func() bool { return true },
+		checkClusterEmpty:    func() error { return nil },
+		unreachableAddresses: func(context.Context) []string { return w.unreachable[id] },
 		hasState: func() bool {
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -63,7 +63,7 @@ func (w *network) server(id string, expect int) *bootstrapper {
 				}
 				w.state[s.ID] = id
 				if err := w.all[s.ID].identity.Welcome(own.Hello(), true); err != nil && s.ID != id {
-					return err // the first message of the leader is refused
+					return err // the leader's first message is rejected
 				}
 			}
 			return nil
@@ -72,7 +72,7 @@ func (w *network) server(id string, expect int) *bootstrapper {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			var out []gossip.Server
-			for _, o := range w.sees[id] {
+			for _, o := range w.visible[id] {
 				out = append(out, gossip.Server{
 					ID: o, RaftID: o, Name: o, Datacenter: "dc1", Addr: o, Expect: w.all[o].expect,
 					ClusterID: w.all[o].identity.Get().Cluster, Status: gossip.StatusAlive,
@@ -80,23 +80,23 @@ func (w *network) server(id string, expect int) *bootstrapper {
 			}
 			return out, nil
 		},
-		ask: func(_ context.Context, addr string, req *bootstrapRequest) (*bootstrapResponse, error) {
+		sendRequest: func(_ context.Context, addr string, req *bootstrapRequest) (*bootstrapResponse, error) {
 			time.Sleep(rand.N(5 * time.Millisecond))
 			w.mu.Lock()
-			cut, other := w.cut[id+">"+addr], w.all[addr]
+			cut, other := w.partitioned[id+">"+addr], w.all[addr]
 			w.mu.Unlock()
 			if cut {
 				return nil, errors.New("no route")
 			}
-			return other.promise(req), nil
+			return other.handleProposal(req), nil
 		},
 	}
 	w.all[id] = b
 	return b
 }
 
-// run runs the bootstrapper of every server for a minute of fake time.
-func (w *network) run(t *testing.T) {
+// runBootstrappers runs every server's bootstrapper for a minute of fake time.
+func (w *network) runBootstrappers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var running sync.WaitGroup
@@ -110,7 +110,7 @@ func (w *network) run(t *testing.T) {
 	running.Wait()
 }
 
-func TestBootstrapMakesOneCluster(t *testing.T) {
+func TestBootstrapCreatesOneCluster(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		prepare  func(*network)
@@ -119,14 +119,14 @@ func TestBootstrapMakesOneCluster(t *testing.T) {
 	}{
 		{"all see each other", func(*network) {}, nil, 1},
 		{"one is missing", func(w *network) {
-			for id := range w.sees {
-				w.sees[id] = []string{"a", "b"}
+			for id := range w.visible {
+				w.visible[id] = []string{"a", "b"}
 			}
 		}, nil, 0},
 		{"the numbers differ", func(*network) {}, map[string]int{"c": 2}, 0},
-		{"one cannot be reached", func(w *network) { w.cut["a>c"] = true }, nil, 0},
+		{"one cannot be reached", func(w *network) { w.partitioned["a>c"] = true }, nil, 0},
 		{"one already has state", func(w *network) { w.state["b"] = "old" }, nil, 0},
-		{"an address to join never answers", func(w *network) { w.missing["a"] = []string{"d"} }, nil, 1},
+		{"an address to join never answers", func(w *network) { w.unreachable["a"] = []string{"d"} }, nil, 1},
 		{"each may create one alone", func(*network) {}, map[string]int{"a": 1, "b": 1, "c": 1}, 1},
 		{"one alone, one with state", func(w *network) { w.state["b"] = "old" }, map[string]int{"a": 1, "b": 1, "c": 1}, 0},
 		{"one alone, others wait to be added", func(*network) {}, map[string]int{"a": 0, "b": 1, "c": 0}, 1},
@@ -139,10 +139,10 @@ func TestBootstrapMakesOneCluster(t *testing.T) {
 					if n, ok := c.expect[id]; ok {
 						expect = n
 					}
-					w.server(id, expect)
+					w.addServer(id, expect)
 				}
 				c.prepare(w)
-				w.run(t)
+				w.runBootstrappers(t)
 				if len(w.clusters) != c.clusters {
 					t.Errorf("clusters of %v, want %d", w.clusters, c.clusters)
 				}
@@ -162,25 +162,25 @@ func TestBootstrapNeverCreatesTwoClusters(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 1))
 			w := newNetwork(ids...)
 			for _, id := range ids {
-				w.server(id, 3)
-				w.sees[id] = []string{id}
+				w.addServer(id, 3)
+				w.visible[id] = []string{id}
 				for _, o := range ids {
 					if o != id && rnd.IntN(2) == 0 {
-						w.sees[id] = append(w.sees[id], o)
+						w.visible[id] = append(w.visible[id], o)
 					}
-					w.cut[id+">"+o] = rnd.IntN(3) == 0
+					w.partitioned[id+">"+o] = rnd.IntN(3) == 0
 				}
 			}
 			heal := time.AfterFunc(time.Duration(rnd.IntN(4000))*time.Millisecond, func() {
 				w.mu.Lock()
 				defer w.mu.Unlock()
-				clear(w.cut)
+				clear(w.partitioned)
 				for _, id := range ids {
-					w.sees[id] = ids
+					w.visible[id] = ids
 				}
 			})
 			defer heal.Stop()
-			w.run(t)
+			w.runBootstrappers(t)
 			created += len(w.clusters)
 			if len(w.clusters) > 1 {
 				t.Errorf("seed %d: clusters of %v", seed, w.clusters)
@@ -192,8 +192,8 @@ func TestBootstrapNeverCreatesTwoClusters(t *testing.T) {
 	}
 }
 
-// TestUnreachableAddressesAreNamedOrCounted checks that the reason to wait stays short: cloud providers in
-// retry_join may return any number of machines.
+// TestUnreachableAddressesAreNamedOrCounted checks that the wait reason stays short: cloud providers in retry_join may
+// return any number of hosts.
 func TestUnreachableAddressesAreNamedOrCounted(t *testing.T) {
 	b := &bootstrapper{}
 	for n, want := range map[int]string{2: "10.0.0.1, 10.0.0.1 may belong", 1000: "one of 1000 addresses may belong"} {
@@ -219,16 +219,16 @@ func TestUnconfirmedServersDoNotBootstrap(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newNetwork("a")
-				a := w.server("a", c.expect)
-				w.server("b", 3) // knows no other server
-				w.cut["a>b"] = !c.responds
+				a := w.addServer("a", c.expect)
+				w.addServer("b", 3) // knows no other server
+				w.partitioned["a>b"] = !c.responds
 				hint, confirmed := c.hint, a.servers
 				hint.Name, hint.Addr, hint.Datacenter, hint.Status = "b", "b", "dc1", gossip.StatusAlive
 				a.servers = func() ([]gossip.Server, <-chan struct{}) {
 					known, _ := confirmed()
-					return withUnconfirmed(known, []gossip.Server{hint}), nil
+					return appendUnconfirmedServers(known, []gossip.Server{hint}), nil
 				}
-				w.run(t)
+				w.runBootstrappers(t)
 				if len(w.clusters) != c.clusters {
 					t.Errorf("got clusters of %v, want %d", w.clusters, c.clusters)
 				}

@@ -14,20 +14,20 @@ import (
 // peersInterval is how often a server updates whether its cluster has other servers.
 const peersInterval = 10 * time.Second
 
-// followCluster copies the cluster's id from the log to this server's identity and to gossip, and publishes
-// restores. It retries if the file cannot be written, for example because the disk is full. It fails if the
-// log belongs to another cluster than the server.
-func (s *Server) followCluster(ctx context.Context, ready func()) error {
+// syncClusterInfo propagates the cluster ID from the log to this server's identity and to gossip, and publishes
+// restores. It retries if the identity file cannot be written, for example because the disk is full. It fails if the
+// log belongs to a different cluster than the server.
+func (s *Server) syncClusterInfo(ctx context.Context, ready func()) error {
 	ready()
 	for ctx.Err() == nil {
 		ws := store.WatchSet{}
 		tx, abandoned := s.db.Read()
 		ws.Add(abandoned)
-		now, err := clusterinfo.Get(ws, tx)
+		info, err := clusterinfo.Get(ws, tx)
 		if err != nil {
 			return err
 		}
-		if err := s.identify(now.ID); failure.Is(err, failure.Conflict) {
+		if err := s.updateIdentity(info.ID); failure.Is(err, failure.Conflict) {
 			return fmt.Errorf("the log belongs to another cluster than this server: %w", err)
 		} else if err != nil {
 			s.log.Warn("could not write the identity of this server; will retry", "error", err)
@@ -36,7 +36,7 @@ func (s *Server) followCluster(ctx context.Context, ready func()) error {
 		if err := s.cfg.LAN.SetCluster(id.Cluster); err != nil {
 			s.log.Debug("could not publish the cluster's id yet; will retry", "error", err)
 		}
-		if err := s.cfg.LAN.SetVoters(now.Voters); err != nil {
+		if err := s.cfg.LAN.SetVoters(info.Voters); err != nil {
 			s.log.Debug("could not publish the number of voters yet; will retry", "error", err)
 		}
 		if err := s.cfg.LAN.SetRestored(store.RestoreIndex(tx)); err != nil {
@@ -55,10 +55,10 @@ func (s *Server) followCluster(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// identify stores the cluster's id, unless it is empty, and whether the cluster has other servers.
-func (s *Server) identify(id string) error {
-	if id != "" {
-		if err := s.cfg.Identity.Join(id, true); err != nil {
+// updateIdentity stores the cluster ID, unless it is empty, and whether the cluster has other servers.
+func (s *Server) updateIdentity(clusterID string) error {
+	if clusterID != "" {
+		if err := s.cfg.Identity.Join(clusterID, true); err != nil {
 			return err
 		}
 	}
@@ -72,12 +72,12 @@ func (s *Server) identify(id string) error {
 // votersInterval is how often the leader compares the number of voters with the recorded one.
 const votersInterval = 2 * time.Second
 
-// recordVoters is the leader's duty to record the largest number of voters, so that a cluster that has grown
-// and then lost servers is not taken for a complete one.
-func (s *Server) recordVoters(ctx context.Context) error {
+// recordVoterCount is the leader task that records the largest number of voters, so that a cluster that has grown and
+// then lost servers is not mistaken for a complete one.
+func (s *Server) recordVoterCount(ctx context.Context) error {
 	for {
 		tx, _ := s.db.Read()
-		now, err := clusterinfo.Get(nil, tx)
+		info, err := clusterinfo.Get(nil, tx)
 		if err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (s *Server) recordVoters(ctx context.Context) error {
 				n++
 			}
 		}
-		if n > now.Voters && n > uint64(s.cfg.BootstrapExpect) {
+		if n > info.Voters && n > uint64(s.cfg.BootstrapExpect) {
 			// Older servers do not support the command; then it is sent after their upgrade.
 			if _, err := s.Apply(ctx, clusterinfo.TypeResize, &clusterinfo.Resize{Voters: n}); err != nil && !failure.Is(err, failure.Unsupported) {
 				return err

@@ -1,8 +1,8 @@
-// Package server assembles the server role: the state, the log that replicates it, the cluster port, and
-// the duties of the leader.
+// Package server assembles the server role: the state, the Raft log that replicates it, the cluster port, and the
+// leader tasks.
 //
-// The rules of the nouns are elsewhere. This package decides when a cluster is bootstrapped, how changes of
-// gossip members change the catalog and the Raft peers, and in which order the parts start and stop.
+// The tables and commands of the resources are elsewhere. This package decides when a cluster is bootstrapped, how
+// gossip membership changes update the catalog and the Raft peers, and in which order the components start and stop.
 //
 // Invariants:
 //

@@ -18,12 +18,12 @@ import (
 
 // leaver removes this server from the cluster without interrupting clients.
 type leaver struct {
-	id       string // in Raft
-	log      *slog.Logger
-	node     *consensus.Node
-	lan, wan *gossip.Pool                       // wan may be nil
-	servers  func() ([]consensus.Server, error) // see [Server.raftServers]
-	answers  func(raft.ServerID) bool
+	id           string // Raft ID
+	log          *slog.Logger
+	node         *consensus.Node
+	lan, wan     *gossip.Pool                       // wan may be nil
+	servers      func() ([]consensus.Server, error) // see [Server.raftServers]
+	isResponsive func(raft.ServerID) bool
 }
 
 // transferTimeout bounds how long a stopping leader tries to transfer leadership.
@@ -45,19 +45,18 @@ func (d *leaver) transferLeadership() {
 // removalTimeout bounds how long a leaving server waits for its removal from Raft.
 const removalTimeout = 15 * time.Second
 
-// successorTimeout bounds how long the last voter waits, before it leaves, until another server has a vote:
-// autopilot's stabilization time and some of its rounds.
+// successorTimeout bounds how long the last voter waits for another server to be promoted before it leaves: autopilot's
+// stabilization time plus a few of its rounds.
 const successorTimeout = time.Minute
 
-// awaitSuccessor returns once another server has a vote, or if no other server can get one. After
-// successorTimeout it fails with failure.Conflict: the remaining servers would have the data, but could not
-// elect a leader.
+// awaitSuccessor returns once another server is a voter, or if no other server can become one. After successorTimeout
+// it fails with failure.Conflict: the remaining servers would have the data, but could not elect a leader.
 func (d *leaver) awaitSuccessor(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
 	for {
 		servers, err := d.servers()
-		if err != nil || !lastVoter(servers, d.id, d.answers) {
+		if err != nil || !needsSuccessor(servers, d.id, d.isResponsive) {
 			return err
 		}
 		if !backoff.Sleep(ctx, 200*time.Millisecond) {
@@ -67,17 +66,17 @@ func (d *leaver) awaitSuccessor(ctx context.Context) error {
 	}
 }
 
-// lastVoter reports whether id is the only voter while another server without a vote answers.
-func lastVoter(servers []consensus.Server, id string, answers func(raft.ServerID) bool) bool {
+// needsSuccessor reports whether id is the only voter and there is a responsive non-voter.
+func needsSuccessor(servers []consensus.Server, id string, isResponsive func(raft.ServerID) bool) bool {
 	votes := slices.DeleteFunc(slices.Clone(servers), func(p consensus.Server) bool { return !p.Voter })
 	if len(votes) != 1 || votes[0].ID != id {
 		return false
 	}
-	return slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID != id && answers(raft.ServerID(p.ID)) })
+	return slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID != id && isResponsive(raft.ServerID(p.ID)) })
 }
 
-// leave implements [Server.Leave].
-func (d *leaver) leave(ctx context.Context) error {
+// leaveCluster implements [Server.Leave].
+func (d *leaver) leaveCluster(ctx context.Context) error {
 	if err := d.awaitSuccessor(ctx); err != nil {
 		return err
 	}
@@ -86,7 +85,7 @@ func (d *leaver) leave(ctx context.Context) error {
 	if peers > 1 {
 		d.transferLeadership()
 	}
-	// Each pool waits for seconds until the other members know that this one leaves.
+	// Each pool takes seconds to broadcast the leave.
 	var (
 		leaving sync.WaitGroup
 		wanErr  error

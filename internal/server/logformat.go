@@ -21,25 +21,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// formatInterval is how often the leader asks the servers that support only an older log format.
+// formatInterval is how often the leader polls the servers that support only an older log format.
 const formatInterval = 5 * time.Second
 
-// format manages the log format of the cluster: the newest one that all its servers support. It
-// keeps commands out of the log that an older server could not apply.
-type logFormat struct {
-	db       *store.DB
-	log      *slog.Logger
-	identity *identity.Store
-	node     *consensus.Node
-	servers  func() ([]gossip.Server, <-chan struct{})
-	apply    func(ctx context.Context, typ uint8, body codec.Message) (any, error)
-	progress func(ctx context.Context, s gossip.Server) (*progress, error)
-	outdated watchable.Value[[]string] // names of the servers that support only an older format
+// logFormatManager manages the cluster's log format: the newest one that all its servers support. It keeps commands out
+// of the log that an older server could not apply.
+type logFormatManager struct {
+	db            *store.DB
+	log           *slog.Logger
+	identity      *identity.Store
+	node          *consensus.Node
+	servers       func() ([]gossip.Server, <-chan struct{})
+	apply         func(ctx context.Context, typ uint8, body codec.Message) (any, error)
+	fetchProgress func(ctx context.Context, s gossip.Server) (*logProgress, error)
+	outdated      watchable.Value[[]string] // names of the servers that support only an older format
 }
 
-// firstCommand returns the first command of a term. In a cluster with an id it contains this id, so that
-// every log names its cluster from the beginning.
-func (f *logFormat) firstCommand() []byte {
+// firstCommandOfTerm returns the command with which a leader starts its term. It contains the cluster ID, if there is
+// one, so that every log identifies its cluster from the beginning.
+func (f *logFormatManager) firstCommandOfTerm() []byte {
 	id := f.identity.Get()
 	if !id.Strict {
 		return []byte{fsm.TypeNoop}
@@ -52,9 +52,9 @@ func (f *logFormat) firstCommand() []byte {
 	return entry
 }
 
-// checkSupported fails as Unsupported if some server of the cluster may not support the command yet. A new
-// leader needs a moment to find out, above all in a new cluster; checkSupported waits for it.
-func (f *logFormat) checkSupported(ctx context.Context, typ uint8) error {
+// checkCommandSupported fails with Unsupported if some server in the cluster may not support the command yet. A new
+// leader needs a moment to find out, especially in a new cluster; the check waits for it.
+func (f *logFormatManager) checkCommandSupported(ctx context.Context, typ uint8) error {
 	need, ok := f.db.CommandFormat(typ)
 	if !ok {
 		return failure.Newf(failure.Internal, "no module declares command type %d", typ)
@@ -66,43 +66,43 @@ func (f *logFormat) checkSupported(ctx context.Context, typ uint8) error {
 	for {
 		outdated, changed := f.outdated.Watch()
 		tx, _ := f.db.Read()
-		now, err := clusterinfo.Get(nil, tx)
-		if err != nil || now.Format >= need {
+		info, err := clusterinfo.Get(nil, tx)
+		if err != nil || info.Format >= need {
 			return err
 		}
 		if len(outdated) > 0 {
-			return unsupported(strings.Join(outdated, ", "))
+			return upgradeRequiredError(strings.Join(outdated, ", "))
 		}
 		if limit == nil {
-			limit = time.After(2 * askTimeout)
+			limit = time.After(2 * rpcTimeout)
 		}
 		select {
 		case <-changed:
 		case <-limit:
-			return unsupported("the older servers")
+			return upgradeRequiredError("the older servers")
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-func unsupported(servers string) error {
+func upgradeRequiredError(servers string) error {
 	return failure.Newf(failure.Unsupported, "not all servers of the cluster support this yet: upgrade %s", servers)
 }
 
-// raise is the leader's duty to raise the cluster's log format to the newest one that all servers of the
-// Raft configuration support. This also gives an id to a cluster that older servers created.
-func (f *logFormat) raise(ctx context.Context) error {
+// raiseFormat is the leader task that raises the cluster's log format to the newest one that all servers in the Raft
+// configuration support. This also assigns an ID to a cluster that older servers created.
+func (f *logFormatManager) raiseFormat(ctx context.Context) error {
 	for logged := ""; ; {
 		tx, _ := f.db.Read()
-		now, err := clusterinfo.Get(nil, tx)
-		if err != nil || now.Format >= f.db.NewestFormat() {
+		info, err := clusterinfo.Get(nil, tx)
+		if err != nil || info.Format >= f.db.NewestFormat() {
 			f.outdated.Set(nil)
 			return err
 		}
-		common, outdated := f.common(ctx)
-		if common > now.Format {
-			id := now.ID
+		common, outdated := f.newestCommonFormat(ctx)
+		if common > info.Format {
+			id := info.ID
 			if id == "" {
 				id = identity.NewCluster()
 			}
@@ -129,30 +129,30 @@ func (f *logFormat) raise(ctx context.Context) error {
 	}
 }
 
-// common returns the newest log format that all servers of the Raft configuration support, and the names of
-// the servers that support only an older one or do not answer.
-func (f *logFormat) common(ctx context.Context) (common uint64, outdated []string) {
+// newestCommonFormat returns the newest log format that all servers in the Raft configuration support, and the names of
+// the servers that support only an older one or do not respond.
+func (f *logFormatManager) newestCommonFormat(ctx context.Context) (common uint64, outdated []string) {
 	peers, _, err := f.node.Configuration()
 	if err != nil {
 		return 0, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	known, _ := f.servers()
 	formats := make([]uint64, len(peers))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, p := range peers {
-		asking.Go(func() {
+		wg.Go(func() {
 			server := gossip.Server{RaftID: p.ID, Addr: p.Address}
 			if at := slices.IndexFunc(known, func(g gossip.Server) bool { return g.RaftID == p.ID }); at >= 0 {
 				server = known[at] // it may have moved
 			}
-			if answer, err := f.progress(ctx, server); err == nil {
-				formats[i] = answer.Format
+			if resp, err := f.fetchProgress(ctx, server); err == nil {
+				formats[i] = resp.Format
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	for i, p := range peers {
 		if formats[i] >= f.db.NewestFormat() {
 			continue

@@ -17,31 +17,31 @@ import (
 func TestCommandsOfNewerFormats(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		learn func(t *testing.T, f *logFormat) // what the leader finds out after a second
+		learn func(t *testing.T, f *logFormatManager) // what the leader finds out after a second
 		after time.Duration
-		want  string // part of the error
+		want  string // substring of the error
 	}{
-		{"every server supports it", func(t *testing.T, f *logFormat) {
+		{"every server supports it", func(t *testing.T, f *logFormatManager) {
 			storetest.Apply(t, f.db, 2, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: f.db.NewestFormat()})
 			f.outdated.Set(nil)
 		}, time.Second, ""},
-		{"one server is older", func(_ *testing.T, f *logFormat) { f.outdated.Set([]string{"s3"}) }, time.Second, "upgrade s3"},
-		{"no server can be asked", func(*testing.T, *logFormat) {}, 2 * askTimeout, "upgrade the older servers"},
+		{"one server is older", func(_ *testing.T, f *logFormatManager) { f.outdated.Set([]string{"s3"}) }, time.Second, "upgrade s3"},
+		{"no server can be asked", func(*testing.T, *logFormatManager) {}, 2 * rpcTimeout, "upgrade the older servers"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := &logFormat{db: storetest.Open(t, clusterinfo.Module(), kv.Module())}
+				f := &logFormatManager{db: storetest.Open(t, clusterinfo.Module(), kv.Module())}
 				storetest.Apply(t, f.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 1})
 				time.AfterFunc(time.Second, func() { c.learn(t, f) })
-				began := time.Now()
-				err := f.checkSupported(t.Context(), kv.TypeExpiring)
-				if took := time.Since(began); took != c.after {
+				start := time.Now()
+				err := f.checkCommandSupported(t.Context(), kv.TypeExpiring)
+				if took := time.Since(start); took != c.after {
 					t.Errorf("took %v, want %v", took, c.after)
 				}
 				if c.want == "" && err != nil || c.want != "" && (!failure.Is(err, failure.Unsupported) || !strings.HasSuffix(err.Error(), c.want)) {
 					t.Errorf("error %v, want one with %q", err, c.want)
 				}
-				if err := f.checkSupported(t.Context(), kv.TypeChange); err != nil {
+				if err := f.checkCommandSupported(t.Context(), kv.TypeChange); err != nil {
 					t.Errorf("a command of the first format: %v", err)
 				}
 			})

@@ -8,15 +8,15 @@ import (
 
 //go:generate go tool -modfile=../../scripts/tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false
 
-// none is the body of a call without arguments.
-type none struct{}
+// emptyRequest is the body of an RPC without arguments.
+type emptyRequest struct{}
 
-// bootstrapRequest asks a server to join a new cluster. Without servers it only asks whether the server
+// bootstrapRequest proposes that a server join a new cluster. Without servers it only queries whether the server
 // belongs to a cluster.
 type bootstrapRequest struct {
-	Proposer string   `msg:"p"`            // Raft id
-	Servers  []string `msg:"s"`            // Raft ids of all servers of the new cluster, sorted
-	Cluster  string   `msg:"cl,omitempty"` // id of the new cluster
+	Proposer string   `msg:"p"`            // Raft ID
+	Servers  []string `msg:"s"`            // Raft IDs of all servers in the new cluster, sorted
+	Cluster  string   `msg:"cl,omitempty"` // ID of the new cluster
 }
 
 // bootstrapResponse contains the promise, or the reason why the server gives none.
@@ -30,13 +30,13 @@ type bootstrapResponse struct {
 	Format   uint64 `msg:"f,omitempty"` // the newest log format that it supports; see package cluster
 }
 
-// progress is a server's position in the log.
-type progress struct {
-	LastContact time.Duration `msg:"lc"` // time since the last message of the leader; negative if there was none
+// logProgress is a server's position in the log.
+type logProgress struct {
+	LastContact time.Duration `msg:"lc"` // time since the leader's last message; negative if there was none
 	LastTerm    uint64        `msg:"lt"`
 	LastIndex   uint64        `msg:"li"`
 	Format      uint64        `msg:"f,omitempty"` // the newest log format that it supports
-	// ID is the Raft id of the server that answers. Older versions leave it empty.
+	// ID is the Raft ID of the responding server. Older versions leave it empty.
 	ID string `msg:"id,omitempty"`
 }
 
@@ -50,9 +50,9 @@ type hashResponse struct {
 	Sum []byte `msg:"s"`
 }
 
-// The calls between servers, except those of consensus and httpapi.
+// RPC methods between servers, except those of consensus and httpapi.
 var (
 	methodBootstrap = rpc.Method[bootstrapRequest, bootstrapResponse]{Name: "server.bootstrap"}
 	methodHash      = rpc.Method[hashRequest, hashResponse]{Name: "server.state-hash"}
-	methodProgress  = rpc.Method[none, progress]{Name: "server.progress"}
+	methodProgress  = rpc.Method[emptyRequest, logProgress]{Name: "server.progress"}
 )

@@ -346,7 +346,7 @@ func (z *hashResponse) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z none) MarshalMsg(b []byte) (o []byte, err error) {
+func (z emptyRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 0
 	_ = z
@@ -355,7 +355,7 @@ func (z none) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *none) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *emptyRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -385,13 +385,13 @@ func (z *none) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z none) Msgsize() (s int) {
+func (z emptyRequest) Msgsize() (s int) {
 	s = 1
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *progress) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *logProgress) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(5)
@@ -434,7 +434,7 @@ func (z *progress) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *progress) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *logProgress) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -494,7 +494,7 @@ func (z *progress) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *progress) Msgsize() (s int) {
+func (z *logProgress) Msgsize() (s int) {
 	s = 1 + 3 + msgp.DurationSize + 3 + msgp.Uint64Size + 3 + msgp.Uint64Size + 2 + msgp.Uint64Size + 3 + msgp.StringPrefixSize + len(z.ID)
 	return
 }

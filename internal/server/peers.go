@@ -7,18 +7,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 )
 
-// The calls of consensus.
+// RPC methods of package consensus.
 var (
 	methodReadIndex = rpc.Method[consensus.ReadIndexRequest, consensus.ReadIndexResponse]{Name: "raft.read-index"}
 	methodTerm      = rpc.Method[consensus.TermRequest, consensus.TermReply]{Name: "raft.term"}
 	methodReplace   = rpc.Method[consensus.ReplaceRequest, consensus.ReplaceReply]{Name: "raft.replace-leader"}
 )
 
-// peers implements consensus.Peers over the connections between servers.
-type peers struct{ pool *rpc.Pool }
+// peerClient implements consensus.Peers over the connections between servers.
+type peerClient struct{ pool *rpc.Pool }
 
 // ReadIndex implements consensus.Peers.
-func (p peers) ReadIndex(ctx context.Context, leader string, req consensus.ReadIndexRequest) (consensus.ReadIndexResponse, error) {
+func (p peerClient) ReadIndex(ctx context.Context, leader string, req consensus.ReadIndexRequest) (consensus.ReadIndexResponse, error) {
 	resp, err := rpc.Call(ctx, p.pool, leader, methodReadIndex, &req)
 	if err != nil {
 		return consensus.ReadIndexResponse{}, err
@@ -27,7 +27,7 @@ func (p peers) ReadIndex(ctx context.Context, leader string, req consensus.ReadI
 }
 
 // Term implements consensus.Peers.
-func (p peers) Term(ctx context.Context, addr string, req consensus.TermRequest) (consensus.TermReply, error) {
+func (p peerClient) Term(ctx context.Context, addr string, req consensus.TermRequest) (consensus.TermReply, error) {
 	resp, err := rpc.Call(ctx, p.pool, addr, methodTerm, &req)
 	if err != nil {
 		return consensus.TermReply{}, err
@@ -36,7 +36,7 @@ func (p peers) Term(ctx context.Context, addr string, req consensus.TermRequest)
 }
 
 // Replace implements consensus.Peers.
-func (p peers) Replace(ctx context.Context, addr string, req consensus.ReplaceRequest) (consensus.ReplaceReply, error) {
+func (p peerClient) Replace(ctx context.Context, addr string, req consensus.ReplaceRequest) (consensus.ReplaceReply, error) {
 	resp, err := rpc.Call(ctx, p.pool, addr, methodReplace, &req)
 	if err != nil {
 		return consensus.ReplaceReply{}, err

@@ -25,31 +25,30 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Times of the comparison between gossip and catalog.
+// Reconciliation intervals and timeouts.
 const (
-	// reconcileInterval is the time between two comparisons if no member changes. They also repair
-	// nodes that an operator changed.
+	// reconcileInterval is the time between two passes if no member changes. These passes also repair nodes that an
+	// operator changed.
 	reconcileInterval = 60 * time.Second
-	// settleTime is the delay after a change, so that changes that follow are reconciled with it.
-	settleTime = 50 * time.Millisecond
-	// minRetry and maxRetry bound the time before a failed operation is retried.
-	minRetry = time.Second
-	maxRetry = 30 * time.Second
-	// leaveTime is how long a member may take to leave. A member that is leaving for longer was
-	// removed with force-leave, but was running again before all members had received the message.
-	leaveTime = 30 * time.Second
-	// rejoinTime is how long gossip may still report an agent as left after it has restarted.
-	rejoinTime = 5 * time.Second
-	// nameConflictTime is how long a healthy node keeps its name although gossip reports another
-	// machine under it: two agents that start at the same moment with one name share it until one
-	// of them stops.
-	nameConflictTime = 30 * time.Second
-	// absentTime is how long nodes stay in the catalog that gossip has not reported since this
-	// server became the leader. After a restart, this server first has to find the other members,
-	// which try to reconnect to failed servers every 30 s and may need several attempts. A shorter
-	// time removes the services of running nodes from discovery; a longer one keeps nodes that
-	// stopped while all servers were down. Those fail much earlier: see failAbsentNodes.
-	absentTime = 2 * time.Minute
+	// debounceDelay is the delay after a change, so that subsequent changes are reconciled with it.
+	debounceDelay = 50 * time.Millisecond
+	// minBackoff and maxBackoff bound the delay before a failed operation is retried.
+	minBackoff = time.Second
+	maxBackoff = 30 * time.Second
+	// leaveTimeout is how long a member may take to leave. A member that is leaving for longer was removed with
+	// force-leave, but was running again before all members had received the message.
+	leaveTimeout = 30 * time.Second
+	// rejoinGracePeriod is how long gossip may still report an agent as left after it has restarted.
+	rejoinGracePeriod = 5 * time.Second
+	// nameConflictTimeout is how long a healthy node keeps its name although gossip reports another host under it: two
+	// agents that start at the same moment with one name share it until one of them stops.
+	nameConflictTimeout = 30 * time.Second
+	// absentGracePeriod is how long nodes stay in the catalog that gossip has not reported since this server became the
+	// leader. After a restart, this server first has to find the other members, which try to reconnect to failed
+	// servers every 30 s and may need several attempts. A shorter time removes the services of running nodes from
+	// discovery; a longer one keeps nodes that stopped while all servers were down. Those are marked failed much
+	// sooner: see failAbsentNodes.
+	absentGracePeriod = 2 * time.Minute
 )
 
 // Outputs of the serfHealth check. Clients show and match them.
@@ -58,70 +57,70 @@ const (
 	outputFailed = "Agent not live or unreachable"
 )
 
-// reconciler is the leader's duty to update the nodes of the catalog, their serfHealth checks and the
-// Raft peers from gossip. It writes only differences. Members are independent: an error of one is
-// logged once and retried with its own backoff, without delaying the others.
+// reconciler is the leader task that updates catalog nodes, their serfHealth checks and the Raft peers from gossip. It
+// writes only differences. Members are independent: a member's error is logged once and retried with its own backoff,
+// without delaying the others.
 type reconciler struct {
-	id, dc string // of this server
+	id, dc string // this server's node ID and datacenter
 	db     *store.DB
 	log    *slog.Logger
 	// members returns roster.Roster.Members: an alive server has confirmed everything in its member.
 	members func() ([]gossip.Member, <-chan struct{})
-	// complete is roster.Roster.Complete.
-	complete func() bool
-	apply    func(ctx context.Context, typ uint8, body codec.Message) (any, error)
+	// rosterComplete is roster.Roster.Complete.
+	rosterComplete func() bool
+	apply          func(ctx context.Context, typ uint8, body codec.Message) (any, error)
 	// raftPeers returns the servers in the Raft configuration.
 	raftPeers func() ([]consensus.Server, error)
 	// addPeer and removePeer change the Raft configuration, if it differs.
 	addPeer    func(ctx context.Context, s gossip.Server) error
 	removePeer func(ctx context.Context, s gossip.Server) error
-	// replacePeer removes the server with a node id or an address from Raft after another member
-	// has replaced it, unless gossip still knows the server.
-	replacePeer func(ctx context.Context, nodeID, address string) error
+	// removeReplacedPeer removes the server with the given node ID or address from Raft after another member has
+	// replaced it, unless gossip still knows the server.
+	removeReplacedPeer func(ctx context.Context, nodeID, address string) error
 	// forceLeave changes the status of a failed member to left. It takes seconds.
-	forceLeave func(name string)
-	leaving    sync.WaitGroup // of forceLeave
-	removals   sync.Map       // names of the members for which forceLeave runs
-	observe    func(began time.Time)
+	forceLeave      func(name string)
+	forceLeaves     sync.WaitGroup // pending forceLeave calls
+	removals        sync.Map       // names of the members for which forceLeave runs
+	observeDuration func(start time.Time)
 	// responds is gossip.Pool.Responds.
 	responds func(ctx context.Context, name, host string) bool
 
 	// State since this server became the leader.
-	began          time.Time
-	seen           map[string]bool           // names of all members so far, in lower case
-	aliveIDs       map[string]bool           // node ids of the alive members, in lower case
+	termStart      time.Time
+	seen           map[string]bool           // lowercase names of all members so far
+	aliveIDs       map[string]bool           // lowercase node IDs of the alive members
 	aliveAddresses map[string]bool           // gossip addresses of the alive members
-	peerIDs        map[string]bool           // node ids of the Raft peers, in lower case
-	failures       map[string]*memberFailure // by name of the member
-	leaves         map[string]time.Time      // when a member was first seen leaving, by name
-	absent         map[string]*absentNode    // by name in lower case; nil before the first pass
+	peerIDs        map[string]bool           // lowercase node IDs of the Raft peers
+	failures       map[string]*memberFailure // by member name
+	leavingSince   map[string]time.Time      // when a member was first seen leaving, by name
+	absent         map[string]*absentNode    // by lowercase name; nil before the first pass
 }
 
 // memberFailure is a member that could not be reconciled.
 type memberFailure struct {
-	member gossip.Member
-	reason string
-	since  time.Time
-	pause  time.Duration
-	next   time.Time
+	member    gossip.Member
+	reason    string
+	since     time.Time
+	delay     time.Duration
+	nextRetry time.Time
 }
 
-// run reconciles immediately, after each change of the members and every reconcileInterval.
+// run reconciles immediately, after each membership change and every reconcileInterval.
 func (r *reconciler) run(ctx context.Context) error {
-	r.begin()
-	defer r.leaving.Wait()
-	retry := backoff.New(minRetry, maxRetry)
+	r.resetForTerm()
+	defer r.forceLeaves.Wait()
+	retry := backoff.New(minBackoff, maxBackoff)
 	for reason := ""; ; {
-		complete := r.complete() // before members, which must not be older
+		complete := r.rosterComplete() // before members, which must not be older
 		members, changed := r.members()
 		if !complete {
-			if backoff.SleepUntilSignal(ctx, changed, settleTime); ctx.Err() != nil {
+			if backoff.SleepUntilSignal(ctx, changed, debounceDelay); ctx.Err() != nil {
 				return nil
 			}
 			continue
 		}
-		began := time.Now()
-		wait, err := r.reconcile(ctx, members)
+		start := time.Now()
+		wait, err := r.reconcileMembers(ctx, members)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -134,10 +133,10 @@ func (r *reconciler) run(ctx context.Context) error {
 		default:
 			retry.Reset()
 			reason = ""
-			r.observe(began)
+			r.observeDuration(start)
 		}
 		if backoff.SleepUntilSignal(ctx, changed, wait) {
-			backoff.Sleep(ctx, settleTime)
+			backoff.Sleep(ctx, debounceDelay)
 		}
 		if ctx.Err() != nil {
 			return nil
@@ -145,15 +144,15 @@ func (r *reconciler) run(ctx context.Context) error {
 	}
 }
 
-// begin resets the state at the start of a term as leader.
-func (r *reconciler) begin() {
-	r.began, r.seen, r.failures = time.Now(), map[string]bool{}, map[string]*memberFailure{}
-	r.leaves, r.absent = map[string]time.Time{}, nil
+// resetForTerm resets the state at the start of a term as leader.
+func (r *reconciler) resetForTerm() {
+	r.termStart, r.seen, r.failures = time.Now(), map[string]bool{}, map[string]*memberFailure{}
+	r.leavingSince, r.absent = map[string]time.Time{}, nil
 }
 
-// reconcile compares all members with all nodes and returns the time until the next comparison. It
-// fails if the servers accept no writes, or refuse to deregister a node.
-func (r *reconciler) reconcile(ctx context.Context, members []gossip.Member) (wait time.Duration, err error) {
+// reconcileMembers compares all members with all nodes and returns the time until the next pass. It fails if the
+// servers accept no writes, or reject a node's deregistration.
+func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Member) (wait time.Duration, err error) {
 	peers, err := r.raftPeers()
 	if err != nil {
 		return 0, fmt.Errorf("read the Raft configuration: %w", err)
@@ -167,7 +166,7 @@ func (r *reconciler) reconcile(ctx context.Context, members []gossip.Member) (wa
 	for _, p := range peers {
 		r.peerIDs[strings.ToLower(identity.NodeOf(p.ID))] = true
 	}
-	members = clusterMembers(members, r.id)
+	members = filterLocalCluster(members, r.id)
 	known := map[string]bool{}
 	for _, m := range members {
 		if m.Tags["dc"] == r.dc {
@@ -176,7 +175,7 @@ func (r *reconciler) reconcile(ctx context.Context, members []gossip.Member) (wa
 	}
 	maps.Copy(r.seen, known)
 	wait = reconcileInterval
-	current := currentMembers(members)
+	current := dropSupersededMembers(members)
 	r.aliveIDs, r.aliveAddresses = map[string]bool{}, map[string]bool{}
 	for _, m := range current {
 		if isAlive(&m) {
@@ -185,49 +184,49 @@ func (r *reconciler) reconcile(ctx context.Context, members []gossip.Member) (wa
 	}
 	for _, m := range current {
 		if m.Status != gossip.StatusLeaving {
-			delete(r.leaves, m.Name)
+			delete(r.leavingSince, m.Name)
 		}
 		if m.Tags["dc"] != r.dc {
 			continue
 		}
-		if err := r.tryMember(ctx, m); err != nil {
+		if err := r.reconcileWithBackoff(ctx, m); err != nil {
 			return 0, fmt.Errorf("member %s: %w", m.Name, err)
 		}
 		if t := r.failures[m.Name]; t != nil {
-			wait = min(wait, max(0, time.Until(t.next)))
+			wait = min(wait, max(0, time.Until(t.nextRetry)))
 		}
-		if left := time.Until(r.leaves[m.Name].Add(leaveTime)); left > 0 {
+		if left := time.Until(r.leavingSince[m.Name].Add(leaveTimeout)); left > 0 {
 			wait = min(wait, left)
 		}
 	}
 	maps.DeleteFunc(r.failures, func(name string, _ *memberFailure) bool { return !known[strings.ToLower(name)] })
-	maps.DeleteFunc(r.leaves, func(name string, _ time.Time) bool { return !known[strings.ToLower(name)] })
+	maps.DeleteFunc(r.leavingSince, func(name string, _ time.Time) bool { return !known[strings.ToLower(name)] })
 	nextProbe, err := r.failAbsentNodes(ctx, members)
 	if err != nil {
 		return 0, fmt.Errorf("fail the nodes that are not members: %w", err)
 	}
 	wait = min(wait, nextProbe)
-	absent, err := r.reap(ctx, known)
+	absent, err := r.reapUnknownNodes(ctx, known)
 	if absent {
-		wait = min(wait, max(0, time.Until(r.began.Add(absentTime))))
+		wait = min(wait, max(0, time.Until(r.termStart.Add(absentGracePeriod))))
 	}
 	return wait, err
 }
 
-// tryMember reconciles a member, unless the time to retry it has not come. It returns only errors that
-// affect all members.
-func (r *reconciler) tryMember(ctx context.Context, m gossip.Member) error {
+// reconcileWithBackoff reconciles a member, unless its backoff has not expired. It returns only errors that affect all
+// members.
+func (r *reconciler) reconcileWithBackoff(ctx context.Context, m gossip.Member) error {
 	now := time.Now()
-	t := r.failures[m.Name]
-	if t != nil && !sameMember(&t.member, &m) {
-		t = nil // the member has changed: start with a new backoff
+	prev := r.failures[m.Name]
+	if prev != nil && !sameMember(&prev.member, &m) {
+		prev = nil // the member has changed: start with a new backoff
 	}
-	if t != nil && now.Before(t.next) {
+	if prev != nil && now.Before(prev.nextRetry) {
 		return nil
 	}
 	var since time.Time
-	if t != nil {
-		since = t.since
+	if prev != nil {
+		since = prev.since
 	}
 	err := r.reconcileMember(ctx, m, since)
 	switch {
@@ -237,35 +236,35 @@ func (r *reconciler) tryMember(ctx context.Context, m gossip.Member) error {
 		}
 		delete(r.failures, m.Name)
 		return nil
-	case ctx.Err() != nil || cannotWrite(err):
+	case ctx.Err() != nil || isWriteUnavailable(err):
 		return err
-	case t == nil:
-		t = &memberFailure{member: m, since: now, pause: minRetry}
+	case prev == nil:
+		prev = &memberFailure{member: m, since: now, delay: minBackoff}
 	default:
-		t.pause = min(2*t.pause, maxRetry)
+		prev.delay = min(2*prev.delay, maxBackoff)
 	}
-	t.next = now.Add(t.pause)
+	prev.nextRetry = now.Add(prev.delay)
 	if old := r.failures[m.Name]; old == nil || old.reason != err.Error() {
 		r.log.Warn("could not reconcile a member with the catalog; will retry without delaying others",
 			logging.KeyNode, m.Name, logging.KeyAddress, m.Addr, logging.KeyError, err)
 	}
-	t.reason = err.Error()
-	r.failures[m.Name] = t
+	prev.reason = err.Error()
+	r.failures[m.Name] = prev
 	return nil
 }
 
-// leaveExpired reports whether a member has been leaving for longer than leaveTime.
-func (r *reconciler) leaveExpired(m *gossip.Member) bool {
-	since, ok := r.leaves[m.Name]
+// isLeaveOverdue reports whether a member has been leaving for longer than leaveTimeout.
+func (r *reconciler) isLeaveOverdue(m *gossip.Member) bool {
+	since, ok := r.leavingSince[m.Name]
 	if !ok {
 		since = time.Now()
-		r.leaves[m.Name] = since
+		r.leavingSince[m.Name] = since
 	}
-	return time.Since(since) >= leaveTime
+	return time.Since(since) >= leaveTimeout
 }
 
-// cannotWrite reports whether the error means that the servers accept no writes.
-func cannotWrite(err error) bool {
+// isWriteUnavailable reports whether the error means that the servers accept no writes.
+func isWriteUnavailable(err error) bool {
 	kind := failure.KindOf(err)
 	return kind.Retryable() || kind == failure.OutcomeUnknown || kind == failure.Timeout || kind == failure.RateLimited
 }
@@ -287,7 +286,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		return nil // gossip does not know the status yet, or a server has not confirmed it
 	}
 	if confirmed := isServer && isAlive(&m); !confirmed {
-		if err := r.checkUnconfirmed(tx, &m, node); err != nil {
+		if err := r.checkUnconfirmedMember(tx, &m, node); err != nil {
 			return err
 		}
 	}
@@ -296,8 +295,8 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		if err := r.replaceNode(ctx, m, node, since); err != nil {
 			return err
 		}
-		err := r.register(ctx, m, catalog.Passing, outputAlive)
-		if isServer && (m.Status == gossip.StatusAlive || r.leaveExpired(&m)) {
+		err := r.registerMember(ctx, m, catalog.Passing, outputAlive)
+		if isServer && (m.Status == gossip.StatusAlive || r.isLeaveOverdue(&m)) {
 			err = errors.Join(err, r.addPeer(ctx, server))
 		}
 		return err
@@ -307,7 +306,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 				return nil
 			}
 			r.log.Info("removing a failed member: another one has its address", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr)
-			r.leaving.Go(func() {
+			r.forceLeaves.Go(func() {
 				defer r.removals.Delete(m.Name)
 				r.forceLeave(m.Name)
 			})
@@ -315,45 +314,45 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		}
 		// Autopilot removes failed servers from Raft. Their nodes stay, like those of failed clients.
 		if isServer && node == nil {
-			return nil // anybody can invent a failed server
+			return nil // anybody can forge a failed server
 		}
-		if node != nil && hasOtherID(node, &m) && node.Address != m.Addr && r.nameConflict(node, since) {
-			return errNameConflict(node, &m)
+		if node != nil && hasOtherID(node, &m) && node.Address != m.Addr && r.hasNameConflict(node, since) {
+			return nameConflictError(node, &m)
 		}
-		return r.register(ctx, m, catalog.Critical, outputFailed)
+		return r.registerMember(ctx, m, catalog.Critical, outputFailed)
 	case gossip.StatusLeft:
 		if isServer {
 			err = r.removePeer(ctx, server)
 		}
 		if node == nil || hasOtherID(node, &m) && node.Address != m.Addr {
-			return err // the name belongs to another machine now
+			return err // the name belongs to another host now
 		}
-		return errors.Join(err, r.deregisterLeft(ctx, tx, node, since))
+		return errors.Join(err, r.deregisterLeftNode(ctx, tx, node, since))
 	default:
 	}
 	return nil
 }
 
-// deregisterLeft deregisters the node of a member that has left. A node without a serfHealth check was registered by its
-// agent after the leave, so the agent has probably restarted: deregisterLeft then fails until rejoinTime after since.
-// Otherwise the agent's services would be missing until its next full sync.
-func (r *reconciler) deregisterLeft(ctx context.Context, tx *store.Txn, node *catalog.Node, since time.Time) error {
+// deregisterLeftNode deregisters the node of a member that has left. A node without a serfHealth check was registered
+// by its agent after the leave, so the agent has probably restarted: the call then fails until rejoinGracePeriod after
+// since. Otherwise the agent's services would be missing until its next full sync.
+func (r *reconciler) deregisterLeftNode(ctx context.Context, tx *store.Txn, node *catalog.Node, since time.Time) error {
 	health, err := catalog.CheckOn(tx, node.Node, catalog.SerfHealth)
 	if err != nil {
 		return err
 	}
-	if health == nil && (since.IsZero() || time.Since(since) < rejoinTime) {
+	if health == nil && (since.IsZero() || time.Since(since) < rejoinGracePeriod) {
 		return failure.New(failure.Conflict, "it has left, but its agent has registered the node again: waiting for it to rejoin")
 	}
-	return r.deregister(ctx, node.Node)
+	return r.deregisterNode(ctx, node.Node)
 }
 
 // segmentKey is in the node metadata of every agent.
 const segmentKey = "consul-network-segment"
 
-// checkUnconfirmed fails if reconciling m, which only gossip reports, would change or delete a node that gossip does not
+// checkUnconfirmedMember fails if reconciling m, which only gossip reports, would change or delete a node that gossip does not
 // control. named is the node with the name of m, or nil.
-func (r *reconciler) checkUnconfirmed(tx *store.Txn, m *gossip.Member, named *catalog.Node) error {
+func (r *reconciler) checkUnconfirmedMember(tx *store.Txn, m *gossip.Member, named *catalog.Node) error {
 	nodes := []*catalog.Node{named}
 	if id := m.Tags["id"]; id != "" && m.Status != gossip.StatusLeft {
 		renamed, err := catalog.NodeWithID(tx, id) // a registration deletes it
@@ -385,9 +384,10 @@ func (r *reconciler) isRaftPeer(n *catalog.Node) bool {
 	return n != nil && r.peerIDs[strings.ToLower(n.ID)]
 }
 
-// checkNotExternal fails if n is an external node. Such a node was registered with node:write, and gossip needs no token.
+// checkNotExternal fails if n is an external node. Such a node was registered with node:write, and gossip needs no
+// token.
 //
-// A serfHealth check alone does not prove that n belongs to m: it remains from a member that had the name before the
+// A serfHealth check alone does not prove that n belongs to m: it may remain from a member that had the name before the
 // registration. That registration has removed segmentKey, which only a token can restore at the same address.
 func checkNotExternal(tx *store.Txn, m *gossip.Member, n *catalog.Node) error {
 	if registeredByAgent(n, m) {
@@ -397,7 +397,7 @@ func checkNotExternal(tx *store.Txn, m *gossip.Member, n *catalog.Node) error {
 	if err != nil {
 		return err
 	}
-	if _, ofAgent := n.Meta[segmentKey]; health != nil && (ofAgent || hasNameAndAddress(n, m)) {
+	if _, fromAgent := n.Meta[segmentKey]; health != nil && (fromAgent || hasNameAndAddress(n, m)) {
 		return nil
 	}
 	return failure.Newf(failure.Conflict, "its name or node ID belongs to the external node %s at %s, which gossip cannot change: "+
@@ -411,30 +411,29 @@ func hasNameAndAddress(n *catalog.Node, m *gossip.Member) bool {
 // registeredByAgent reports whether the agent of m has registered the node itself, with its token. Its anti-entropy can be
 // faster than the leader, which adds the serfHealth check.
 func registeredByAgent(n *catalog.Node, m *gossip.Member) bool {
-	_, ofAgent := n.Meta[segmentKey]
-	return ofAgent && n.ID != "" && !hasOtherID(n, m) && n.Address == m.Addr
+	_, fromAgent := n.Meta[segmentKey]
+	return fromAgent && n.ID != "" && !hasOtherID(n, m) && n.Address == m.Addr
 }
 
-// hasOtherID reports whether the node in the catalog has a different id than the member with its name.
+// hasOtherID reports whether the catalog node has a different ID than the member with its name.
 func hasOtherID(node *catalog.Node, m *gossip.Member) bool {
 	return node.ID != "" && !strings.EqualFold(node.ID, m.Tags["id"])
 }
 
-// nameConflict reports whether the node may still be running on another machine than the member that
-// now has its name.
-func (r *reconciler) nameConflict(node *catalog.Node, since time.Time) bool {
-	return r.aliveIDs[strings.ToLower(node.ID)] || since.IsZero() || time.Since(since) < nameConflictTime
+// hasNameConflict reports whether the node may still be running on a different host than the member that now has its
+// name.
+func (r *reconciler) hasNameConflict(node *catalog.Node, since time.Time) bool {
+	return r.aliveIDs[strings.ToLower(node.ID)] || since.IsZero() || time.Since(since) < nameConflictTimeout
 }
 
-func errNameConflict(node *catalog.Node, m *gossip.Member) error {
+func nameConflictError(node *catalog.Node, m *gossip.Member) error {
 	return failure.Newf(failure.Conflict, "the name belongs to the healthy node at %s (node id %s); gossip shows it at %s (node id %s): "+
 		"if two machines have this name, set another node_name on one of them and restart it", node.Address, node.ID, m.Addr, m.Tags["id"])
 }
 
-// replaceNode prepares the catalog for an alive member whose name belongs to an older node: one with
-// another node id, at another address, or of a server that is now a client. This is needed because
-// the catalog refuses a new id while the old node is healthy, and a node is still healthy if its
-// agent lost its data directory and restarted quickly.
+// replaceNode prepares the catalog for an alive member whose name belongs to an older node: one with another node ID,
+// at another address, or of a server that is now a client. This is needed because the catalog rejects a new ID while
+// the old node is healthy, and a node is still healthy if its agent lost its data directory and restarted quickly.
 func (r *reconciler) replaceNode(ctx context.Context, m gossip.Member, node *catalog.Node, since time.Time) error {
 	if node == nil {
 		return nil
@@ -444,9 +443,9 @@ func (r *reconciler) replaceNode(ctx context.Context, m gossip.Member, node *cat
 	if err != nil {
 		return err
 	}
-	otherMachine := hasOtherID(node, &m) && node.Address != m.Addr
-	if otherMachine && health != nil && health.Status != catalog.Critical && r.nameConflict(node, since) {
-		return errNameConflict(node, &m)
+	otherHost := hasOtherID(node, &m) && node.Address != m.Addr
+	if otherHost && health != nil && health.Status != catalog.Critical && r.hasNameConflict(node, since) {
+		return nameConflictError(node, &m)
 	}
 	_, isServer := gossip.ServerOf(m)
 	if err := r.removeReplacedServer(ctx, node, m, isServer); err != nil {
@@ -456,7 +455,7 @@ func (r *reconciler) replaceNode(ctx context.Context, m gossip.Member, node *cat
 		return nil
 	}
 	if node.Address == m.Addr {
-		// It is the same machine, so its services stay in the catalog.
+		// It is the same host, so its services stay in the catalog.
 		r.log.Info("a member was replaced: updating the id of its node", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr,
 			logging.KeyNodeID, m.Tags["id"], "old_node_id", node.ID)
 		anonymous := *node
@@ -466,11 +465,11 @@ func (r *reconciler) replaceNode(ctx context.Context, m gossip.Member, node *cat
 	}
 	r.log.Info("a member was replaced at another address: deregistering the old node", logging.KeyNode, m.Name,
 		logging.KeyAddress, m.Addr, "old_address", node.Address)
-	return r.deregister(ctx, node.Node)
+	return r.deregisterNode(ctx, node.Node)
 }
 
-// removeReplacedServer removes a node's server from Raft after a member with another id, at another
-// address or without the server role has replaced it.
+// removeReplacedServer removes a node's server from Raft after a member with another ID, at another address or without
+// the server role has replaced it.
 func (r *reconciler) removeReplacedServer(ctx context.Context, node *catalog.Node, m gossip.Member, isServer bool) error {
 	if isServer && node.Address == m.Addr && !hasOtherID(node, &m) {
 		return nil
@@ -484,15 +483,15 @@ func (r *reconciler) removeReplacedServer(ctx context.Context, node *catalog.Nod
 	if i < 0 {
 		return nil
 	}
-	if err := r.replacePeer(ctx, node.ID, net.JoinHostPort(node.Address, strconv.Itoa(services[i].Port))); err != nil || isServer {
+	if err := r.removeReplacedPeer(ctx, node.ID, net.JoinHostPort(node.Address, strconv.Itoa(services[i].Port))); err != nil || isServer {
 		return err
 	}
 	_, err = r.apply(ctx, catalog.TypeDeregister, &catalog.Removal{Node: node.Node, ServiceID: serverServiceID})
 	return err
 }
 
-func (r *reconciler) register(ctx context.Context, m gossip.Member, status, output string) error {
-	reg := registration(m, r.dc, status, output)
+func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, status, output string) error {
+	reg := memberRegistration(m, r.dc, status, output)
 	if status == catalog.Critical {
 		reg.Service = nil // a failed server has not confirmed its tags
 	}
@@ -520,24 +519,24 @@ func (r *reconciler) register(ctx context.Context, m gossip.Member, status, outp
 	return nil
 }
 
-// clusterMembers leaves out the members of other clusters. self is the node id of this server.
-func clusterMembers(members []gossip.Member, self string) []gossip.Member {
-	i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Tags["id"] == self })
+// filterLocalCluster drops the members of other clusters. localID is this server's node ID.
+func filterLocalCluster(members []gossip.Member, localID string) []gossip.Member {
+	i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Tags["id"] == localID })
 	if i < 0 || members[i].Tags["cluster"] == "" {
 		return members
 	}
-	own := members[i].Tags["cluster"]
+	localCluster := members[i].Tags["cluster"]
 	return slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool {
-		return m.Tags["cluster"] != "" && m.Tags["cluster"] != own
+		return m.Tags["cluster"] != "" && m.Tags["cluster"] != localCluster
 	})
 }
 
-// currentMembers returns the members that determine the catalog. It leaves out:
+// dropSupersededMembers returns the members that determine the catalog. It drops:
 //
-//   - failed and left members whose node id, or name in another letter case, an alive member has:
+//   - failed and left members that share their node ID or name (ignoring case) with an alive member:
 //     a renamed agent would otherwise be registered under both names in turn;
-//   - alive members that share their node id, until gossip reports the older name as failed.
-func currentMembers(members []gossip.Member) []gossip.Member {
+//   - alive members that share their node ID, until gossip reports the older name as failed.
+func dropSupersededMembers(members []gossip.Member) []gossip.Member {
 	ids, names := map[string]int{}, map[string]int{}
 	for _, m := range members {
 		if isAlive(&m) {
@@ -564,9 +563,9 @@ func isAlive(m *gossip.Member) bool {
 	return m.Status == gossip.StatusAlive || m.Status == gossip.StatusLeaving
 }
 
-// registration returns the catalog entries of a member: its node and, for a server, the service
+// memberRegistration returns the catalog entries of a member: its node and, for a server, the service
 // "consul".
-func registration(m gossip.Member, dc, status, output string) *catalog.Registration {
+func memberRegistration(m gossip.Member, dc, status, output string) *catalog.Registration {
 	addresses := catalog.Labels{"lan": m.Addr, "wan": m.Addr}
 	family := "ipv4"
 	if ip, err := netip.ParseAddr(m.Addr); err == nil && ip.Is6() {
@@ -579,22 +578,22 @@ func registration(m gossip.Member, dc, status, output string) *catalog.Registrat
 			ID: m.Tags["id"], Node: m.Name, Address: m.Addr, Datacenter: dc, TaggedAddresses: addresses,
 			Meta: catalog.Labels{segmentKey: m.Tags["segment"], "consul-version": build},
 		},
-		Checks: []*catalog.Check{serfCheck(status, output)},
+		Checks: []*catalog.Check{newSerfCheck(status, output)},
 	}
 	if s, ok := gossip.ServerOf(m); ok {
-		reg.Service = serverService(m, s)
+		reg.Service = newServerService(m, s)
 	}
 	return reg
 }
 
-func serfCheck(status, output string) *catalog.Check {
+func newSerfCheck(status, output string) *catalog.Check {
 	return &catalog.Check{CheckID: catalog.SerfHealth, Name: "Serf Health Status", Status: status, Output: output}
 }
 
-// serverServiceID is the id and the name of the service that represents a server.
+// serverServiceID is the ID and the name of the service that represents a server.
 const serverServiceID = "consul"
 
-func serverService(m gossip.Member, s gossip.Server) *catalog.Service {
+func newServerService(m gossip.Member, s gossip.Server) *catalog.Service {
 	port := 0
 	if ap, err := netip.ParseAddrPort(s.Addr); err == nil {
 		port = int(ap.Port())
@@ -615,7 +614,7 @@ func serverService(m gossip.Member, s gossip.Server) *catalog.Service {
 	}
 }
 
-func (r *reconciler) deregister(ctx context.Context, name string) error {
+func (r *reconciler) deregisterNode(ctx context.Context, name string) error {
 	tx, _ := r.db.Read()
 	n, err := catalog.NodeNamed(tx, name)
 	if err != nil || n == nil {
@@ -628,30 +627,30 @@ func (r *reconciler) deregister(ctx context.Context, name string) error {
 	return nil
 }
 
-// reap deregisters the nodes that gossip no longer knows: those with a serfHealth check, but without a
-// member. Nodes that a client registered have no such check and stay, as do those of Raft peers. It reports
-// whether it kept nodes whose members may still be found.
-func (r *reconciler) reap(ctx context.Context, known map[string]bool) (absent bool, err error) {
+// reapUnknownNodes deregisters the nodes that gossip no longer knows: those with a serfHealth check, but without a
+// member. Nodes that a client registered have no such check and stay, as do those of Raft peers. It reports whether it
+// kept nodes whose members may still be found.
+func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[string]bool) (absent bool, err error) {
 	tx, _ := r.db.Read()
 	checks, _, err := catalog.ChecksInState(nil, tx, "any")
 	if err != nil {
 		return false, err
 	}
-	early := time.Since(r.began) < absentTime
+	early := time.Since(r.termStart) < absentGracePeriod
 	for _, c := range checks {
 		name := strings.ToLower(c.Node)
 		switch {
-		case c.CheckID != catalog.SerfHealth || known[name]:
+		case c.CheckID != catalog.SerfHealth || memberNames[name]:
 		case early && !r.seen[name]:
 			absent = true
 		default:
 			node, failed := catalog.NodeNamed(tx, c.Node)
 			if failed == nil && !r.isRaftPeer(node) {
-				failed = r.deregister(ctx, c.Node)
+				failed = r.deregisterNode(ctx, c.Node)
 			}
 			if failed != nil {
 				err = errors.Join(err, fmt.Errorf("reap node %s: %w", c.Node, failed))
-				if cannotWrite(failed) {
+				if isWriteUnavailable(failed) {
 					return absent, err
 				}
 			}

@@ -16,16 +16,16 @@ func TestRegistrationAfterALeaveWaitsForGossip(t *testing.T) {
 	for status, want := range map[gossip.Status][]string{gossip.StatusAlive: {"c2 passing +web"}, gossip.StatusLeft: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newFixture(t)
-			m := member("c2", gossip.StatusLeft, "node")
-			own := registration(m, "dc1", "", "")
+			m := newMember("c2", gossip.StatusLeft, "node")
+			own := memberRegistration(m, "dc1", "", "")
 			own.Checks, own.Service = nil, &catalog.Service{Service: "web"}
-			w.register(own)
-			time.Sleep(w.reconcile(m))
+			w.registerNode(own)
+			time.Sleep(w.mustReconcile(m))
 			m.Status = status
-			for began := time.Now(); time.Since(began) < 2*rejoinTime; {
-				time.Sleep(w.reconcile(m))
+			for start := time.Now(); time.Since(start) < 2*rejoinGracePeriod; {
+				time.Sleep(w.mustReconcile(m))
 			}
-			if got := w.nodes(); !slices.Equal(got, want) {
+			if got := w.describeNodes(); !slices.Equal(got, want) {
 				t.Errorf("the member becomes %v: got the nodes %q, want %q", status, got, want)
 			}
 		})

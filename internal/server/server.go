@@ -35,24 +35,24 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// ownModules returns the tables and commands that the server itself needs.
-func ownModules() []store.Module { return []store.Module{autopilot.Module(), clusterinfo.Module()} }
+// builtinModules returns the tables and commands that the server itself needs.
+func builtinModules() []store.Module { return []store.Module{autopilot.Module(), clusterinfo.Module()} }
 
-// Config configures a Server. All fields are required except WAN and CallsWithoutCertificate.
+// Config configures a Server. All fields are required except WAN and RPCHandlersWithoutCert.
 type Config struct {
 	NodeName, Datacenter string
-	// Modules are the tables and commands of all nouns.
+	// Modules are the tables and commands of all resources.
 	Modules []store.Module
-	// Identity stores this server's Raft id and its cluster.
+	// Identity stores this server's Raft ID and its cluster.
 	Identity *identity.Store
 	// Advertise is the address, host:port, at which other agents reach the cluster port.
 	Advertise string
 	// BootstrapExpect is the number of servers that create a cluster together, unless one exists
 	// already. With 0 this server creates none.
 	BootstrapExpect int
-	// Joins returns the addresses to join. If a cluster answers at one of them, this server creates no
-	// other.
-	Joins func() []string
+	// JoinAddresses returns the addresses to join. If a cluster responds at one of them, this server does not bootstrap
+	// another.
+	JoinAddresses func() []string
 	// JoinSources find more addresses to join, with the same effect.
 	JoinSources []gossip.Source
 
@@ -60,71 +60,70 @@ type Config struct {
 	WAN *gossip.Pool // nil if the WAN port is disabled
 	// Mux is the cluster port. It must not be running yet.
 	Mux *rpc.Mux
-	// RPC configures the calls on the cluster port. New sets the listener.
+	// RPC configures the RPC server on the cluster port. New sets the listener.
 	RPC rpc.ServerConfig
 	// Pool holds the connections to other servers.
 	Pool *rpc.Pool
 	// Raft configures consensus: directory, timers, limits. New sets the fields that depend on this
 	// server.
 	Raft consensus.Config
-	// CompareEvery is the time between two comparisons of the servers' states; 0 disables them. Each
-	// comparison reads all rows once on every server.
-	CompareEvery time.Duration
-	// Autopilot are the initial settings of a new cluster.
+	// CompareInterval is the time between two comparisons of the servers' states; 0 disables them. Each comparison
+	// reads all rows once on every server.
+	CompareInterval time.Duration
+	// Autopilot is the initial autopilot configuration of a new cluster.
 	Autopilot autopilot.Config
-	// DefaultWait and MaxWait are the default and the maximum time of blocking queries.
+	// DefaultWait and MaxWait are the default and the maximum wait time of blocking queries.
 	DefaultWait, MaxWait time.Duration
-	// LeaderHold is the time without a leader after which blocking queries end; at least a second is used.
+	// LeaderHold is the time without a leader after which blocking queries return; at least a second is used.
 	LeaderHold time.Duration
-	// ObserveApply, ObserveBarrier and ObserveReconcile are called after each successful write,
-	// confirmation of a linearizable read, and comparison of gossip and catalog, with the time at
-	// which it began.
-	ObserveApply     func(typ uint8, began time.Time)
-	ObserveBarrier   func(began time.Time)
-	ObserveReconcile func(began time.Time)
-	// Calls are additional calls that this server answers; it answers CallsWithoutCertificate also to
-	// agents without a certificate.
-	Calls, CallsWithoutCertificate []rpc.Registration
+	// ObserveApply, ObserveBarrier and ObserveReconcile are called with the start time after each successful write,
+	// read barrier and reconciliation pass.
+	ObserveApply     func(typ uint8, start time.Time)
+	ObserveBarrier   func(start time.Time)
+	ObserveReconcile func(start time.Time)
+	// RPCHandlers are additional RPCs that this server serves. RPCHandlersWithoutCert are served to agents without a
+	// certificate too.
+	RPCHandlers, RPCHandlersWithoutCert []rpc.Registration
 
 	Logger *slog.Logger
 }
 
-// Server is the server role of an agent. Create it with New and run its Parts. All methods are safe for
-// concurrent use.
+// Server is the server role of an agent. Create it with New and run its Components. All methods are safe for concurrent
+// use.
 type Server struct {
-	cfg        Config
-	id         string // in Raft
-	log        *slog.Logger
-	db         *store.DB
-	machine    *fsm.Machine
-	node       *consensus.Node
-	engine     *query.Engine
-	rpc        *rpc.Server
-	sign       *rpc.Server            // for agents without a certificate; nil if there are no such calls
-	next       atomic.Pointer[string] // see Next
-	roster     *roster.Roster
-	bootstrap  *bootstrapper
-	supervisor *supervisor
-	reconciler *reconciler
-	format     *logFormat
-	comparison *comparison
-	leaver     *leaver
+	cfg             Config
+	id              string // Raft ID
+	log             *slog.Logger
+	db              *store.DB
+	fsm             *fsm.Machine
+	node            *consensus.Node
+	engine          *query.Engine
+	rpc             *rpc.Server
+	signServer      *rpc.Server            // for agents without a certificate; nil if there are no such RPCs
+	nextJoinAddress atomic.Pointer[string] // see NextJoinAddresses
+	roster          *roster.Roster
+	bootstrap       *bootstrapper
+	autopilot       *autopilotDelegate
+	reconciler      *reconciler
+	format          *logFormatManager
+	stateChecker    *stateChecker
+	leaver          *leaver
 }
 
 // New creates a server. It opens and checks the log on disk, but starts nothing.
 func New(cfg Config) (*Server, error) {
-	cfg.Modules = append(ownModules(), cfg.Modules...)
+	cfg.Modules = append(builtinModules(), cfg.Modules...)
 	db, err := store.Open(cfg.Modules...)
 	if err != nil {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
-	s := &Server{cfg: cfg, id: cfg.Identity.Get().Server, log: cfg.Logger.With("component", "server"), db: db, machine: fsm.New(db)}
+	s := &Server{cfg: cfg, id: cfg.Identity.Get().Server, log: cfg.Logger.With("component", "server"), db: db, fsm: fsm.New(db)}
 	s.roster = s.newRoster()
-	s.format = &logFormat{db: db, log: s.log, identity: cfg.Identity, servers: s.watchServers, apply: s.Apply}
-	cfg.Raft.ID, cfg.Raft.Keep, cfg.Raft.Claim = s.id, cfg.Identity.WriteTo, s.format.firstCommand
-	cfg.Raft.Machine = s.machine
+	s.format = &logFormatManager{db: db, log: s.log, identity: cfg.Identity, servers: s.watchServers, apply: s.Apply}
+	cfg.Raft.ID, cfg.Raft.Keep, cfg.Raft.Claim = s.id, cfg.Identity.WriteTo, s.format.firstCommandOfTerm
+	cfg.Raft.Machine = s.fsm
 	cfg.Raft.Stream = rpc.NewRaftLayer[raft.ServerAddress](cfg.Mux)
-	cfg.Raft.Peers = peers{cfg.Pool}
+	cfg.Raft.Peers = peerClient{cfg.Pool}
 	cfg.Raft.Address = s.roster.Address
 	cfg.Raft.Logger = cfg.Logger
 	if s.node, err = consensus.New(cfg.Raft); err != nil {
@@ -132,26 +131,26 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.engine = query.New(query.Config{DB: db, Freshness: s, DefaultWait: cfg.DefaultWait, MaxWait: cfg.MaxWait})
 	s.bootstrap = s.newBootstrapper()
-	s.supervisor = s.newSupervisor()
+	s.autopilot = s.newAutopilotDelegate()
 	s.reconciler = &reconciler{
-		id: identity.NodeOf(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.members, observe: cfg.ObserveReconcile,
-		apply: s.Apply, addPeer: s.supervisor.addPeer, removePeer: s.supervisor.removePeer, replacePeer: s.supervisor.replacePeer,
-		forceLeave: s.forceLeave, complete: s.roster.Complete, raftPeers: s.supervisor.peers, responds: cfg.LAN.Responds,
+		id: identity.NodeOf(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.watchMembers, observeDuration: cfg.ObserveReconcile,
+		apply: s.Apply, addPeer: s.autopilot.addPeer, removePeer: s.autopilot.removePeer, removeReplacedPeer: s.autopilot.removeReplacedPeer,
+		forceLeave: s.forceLeave, rosterComplete: s.roster.Complete, raftPeers: s.autopilot.peers, responds: cfg.LAN.Responds,
 	}
-	s.format.node, s.format.progress = s.node, s.supervisor.progress
-	s.comparison = &comparison{
-		id: s.id, every: cfg.CompareEvery, log: s.log, db: db, machine: s.machine, node: s.node, servers: s.Servers, pool: cfg.Pool,
+	s.format.node, s.format.fetchProgress = s.node, s.autopilot.fetchProgress
+	s.stateChecker = &stateChecker{
+		id: s.id, interval: cfg.CompareInterval, log: s.log, db: db, fsm: s.fsm, node: s.node, servers: s.Servers, pool: cfg.Pool,
 	}
-	s.leaver = &leaver{id: s.id, log: s.log, node: s.node, lan: cfg.LAN, wan: cfg.WAN, servers: s.raftServers, answers: s.answers}
+	s.leaver = &leaver{id: s.id, log: s.log, node: s.node, lan: cfg.LAN, wan: cfg.WAN, servers: s.raftServers, isResponsive: s.isResponsive}
 	cfg.RPC.Listener = cfg.Mux.GRPC()
-	if s.rpc, err = rpc.NewServer(cfg.RPC, s.registrations()...); err != nil {
+	if s.rpc, err = rpc.NewServer(cfg.RPC, s.rpcHandlers()...); err != nil {
 		return nil, fmt.Errorf("prepare calls: %w", err)
 	}
-	if len(cfg.CallsWithoutCertificate) > 0 {
+	if len(cfg.RPCHandlersWithoutCert) > 0 {
 		cfg.RPC.Listener = cfg.Mux.Sign()
-		// Anyone on the network can connect here. An agent makes one small call at a time.
+		// Anyone on the network can connect here. An agent sends one small request at a time.
 		cfg.RPC.MaxRequestBytes, cfg.RPC.MaxConcurrentStreams = 32<<10, 4
-		if s.sign, err = rpc.NewServer(cfg.RPC, cfg.CallsWithoutCertificate...); err != nil {
+		if s.signServer, err = rpc.NewServer(cfg.RPC, cfg.RPCHandlersWithoutCert...); err != nil {
 			return nil, fmt.Errorf("prepare certificate signing: %w", err)
 		}
 	}
@@ -172,7 +171,7 @@ func (s *Server) newRoster() *roster.Roster {
 			return peers
 		},
 		Legacy: func(ctx context.Context, pool *rpc.Pool, addr string) (roster.Proof, error) {
-			p, err := rpc.Call(ctx, pool, addr, methodProgress, &none{})
+			p, err := rpc.Call(ctx, pool, addr, methodProgress, &emptyRequest{})
 			if err != nil {
 				return roster.Proof{}, err
 			}
@@ -185,39 +184,41 @@ func (s *Server) newRoster() *roster.Roster {
 func (s *Server) newBootstrapper() *bootstrapper {
 	return &bootstrapper{
 		id: s.id, dc: s.cfg.Datacenter, expect: s.cfg.BootstrapExpect, format: s.db.NewestFormat(), log: s.log, identity: s.cfg.Identity,
-		running:  func() bool { return s.node.Raft() != nil },
-		hasState: s.node.HasState, bootstrap: s.node.Bootstrap, checkEmpty: s.checkEmpty,
-		missing: func(ctx context.Context) []string { return s.cfg.LAN.Missing(ctx, s.cfg.Joins(), s.cfg.JoinSources) },
+		raftRunning: func() bool { return s.node.Raft() != nil },
+		hasState:    s.node.HasState, bootstrap: s.node.Bootstrap, checkClusterEmpty: s.checkClusterEmpty,
+		unreachableAddresses: func(ctx context.Context) []string {
+			return s.cfg.LAN.Missing(ctx, s.cfg.JoinAddresses(), s.cfg.JoinSources)
+		},
 		servers: func() ([]gossip.Server, <-chan struct{}) {
 			_, changed := s.roster.Changes().Watch()
-			return withUnconfirmed(s.roster.ServersAndUnconfirmed()), changed
+			return appendUnconfirmedServers(s.roster.ServersAndUnconfirmed()), changed
 		},
-		ask: func(ctx context.Context, addr string, req *bootstrapRequest) (*bootstrapResponse, error) {
+		sendRequest: func(ctx context.Context, addr string, req *bootstrapRequest) (*bootstrapResponse, error) {
 			return rpc.Call(ctx, s.cfg.Pool, addr, methodBootstrap, req)
 		},
 	}
 }
 
-func (s *Server) newSupervisor() *supervisor {
-	v := &supervisor{
-		id: s.id, dc: s.cfg.Datacenter, initial: s.cfg.Autopilot, db: s.db,
+func (s *Server) newAutopilotDelegate() *autopilotDelegate {
+	v := &autopilotDelegate{
+		id: s.id, dc: s.cfg.Datacenter, initialConfig: s.cfg.Autopilot, db: s.db,
 		log: s.log, apply: s.Apply,
 		servers: s.Servers,
 		peers: func() ([]consensus.Server, error) {
 			servers, _, err := s.node.Configuration()
 			return servers, err
 		},
-		progress: func(ctx context.Context, server gossip.Server) (*progress, error) {
+		fetchProgress: func(ctx context.Context, server gossip.Server) (*logProgress, error) {
 			if server.RaftID == s.id {
-				return s.progress(), nil
+				return s.localProgress(), nil
 			}
-			p, err := rpc.Call(ctx, s.cfg.Pool, server.Addr, methodProgress, &none{})
-			return p.of(server, err)
+			p, err := rpc.Call(ctx, s.cfg.Pool, server.Addr, methodProgress, &emptyRequest{})
+			return p.checkSender(server, err)
 		},
 	}
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(checkedRaft{s.node.Raft(), s.answers, s.stays}, v, raftautopilot.WithLogger(logging.HCLog(s.log)),
-			raftautopilot.WithPromoter(votePolicy{raftautopilot.DefaultPromoter(), s.answers}))
+		return raftautopilot.New(checkedRaft{s.node.Raft(), s.isResponsive, s.isActiveMember}, v, raftautopilot.WithLogger(logging.HCLog(s.log)),
+			raftautopilot.WithPromoter(promotionPolicy{raftautopilot.DefaultPromoter(), s.isResponsive}))
 	})
 	return v
 }
@@ -237,8 +238,8 @@ func (s *Server) forceLeave(name string) {
 	}
 }
 
-// answers reports whether the server with a Raft id answers a call within a second.
-func (s *Server) answers(id raft.ServerID) bool {
+// isResponsive reports whether the server with the given Raft ID responds to an RPC within a second.
+func (s *Server) isResponsive(id raft.ServerID) bool {
 	if string(id) == s.id {
 		return true
 	}
@@ -250,34 +251,34 @@ func (s *Server) answers(id raft.ServerID) bool {
 	defer cancel()
 	for _, p := range servers {
 		if p.ID == string(id) {
-			reply, err := peers{s.cfg.Pool}.Term(ctx, cmp.Or(s.roster.Address(p.ID), p.Address), consensus.TermRequest{})
+			reply, err := peerClient{s.cfg.Pool}.Term(ctx, cmp.Or(s.roster.Address(p.ID), p.Address), consensus.TermRequest{})
 			return err == nil && reply.ID == p.ID // another server may have the address
 		}
 	}
 	return false
 }
 
-// stays reports whether the server with a Raft ID responds and has not reported that it has left.
-func (s *Server) stays(id raft.ServerID) bool {
+// isActiveMember reports whether the server with the given Raft ID responds and has not reported that it has left.
+func (s *Server) isActiveMember(id raft.ServerID) bool {
 	for _, server := range s.roster.Responding() {
 		if server.RaftID == string(id) {
 			return server.Status != gossip.StatusLeft
 		}
 	}
-	return s.answers(id) // the last probe may have failed a while ago
+	return s.isResponsive(id) // the last probe may have failed a while ago
 }
 
-// raftServers returns the servers of the Raft configuration, and the alive servers that will be added to it.
-// The latter have no vote.
+// raftServers returns the servers in the Raft configuration, and the alive servers that will be added to it. The latter
+// are non-voters.
 func (s *Server) raftServers() ([]consensus.Server, error) {
 	servers, _, err := s.node.Configuration()
 	if err != nil {
 		return nil, err
 	}
-	return withNewcomers(servers, s.Servers()), nil
+	return withPendingServers(servers, s.Servers()), nil
 }
 
-func withNewcomers(servers []consensus.Server, members []gossip.Server) []consensus.Server {
+func withPendingServers(servers []consensus.Server, members []gossip.Server) []consensus.Server {
 	all := slices.Clone(servers)
 	for _, m := range members {
 		if m.Status == gossip.StatusAlive && !slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID == m.RaftID }) {
@@ -287,8 +288,7 @@ func withNewcomers(servers []consensus.Server, members []gossip.Server) []consen
 	return all
 }
 
-// registrations returns the calls that this server answers.
-func (s *Server) registrations() []rpc.Registration {
+func (s *Server) rpcHandlers() []rpc.Registration {
 	return append([]rpc.Registration{
 		rpc.Handle(methodReadIndex, func(ctx context.Context, req *consensus.ReadIndexRequest) (*consensus.ReadIndexResponse, error) {
 			resp, err := s.node.HandleReadIndex(ctx, *req)
@@ -303,23 +303,23 @@ func (s *Server) registrations() []rpc.Registration {
 			return &resp, err
 		}),
 		rpc.Handle(methodBootstrap, func(_ context.Context, req *bootstrapRequest) (*bootstrapResponse, error) {
-			return s.bootstrap.promise(req), nil
+			return s.bootstrap.handleProposal(req), nil
 		}),
 		s.roster.Handle(),
-		rpc.Handle(methodHash, s.comparison.hashAt),
-		rpc.Handle(methodProgress, func(context.Context, *none) (*progress, error) { return s.progress(), nil }),
-	}, s.cfg.Calls...)
+		rpc.Handle(methodHash, s.stateChecker.handleHashRequest),
+		rpc.Handle(methodProgress, func(context.Context, *emptyRequest) (*logProgress, error) { return s.localProgress(), nil }),
+	}, s.cfg.RPCHandlers...)
 }
 
-// Parts returns the parts of the server to run, in order: port before the LAN pool, cluster after it. duties are
-// the leader duties of the nouns.
-func (s *Server) Parts(duties ...leader.Task) (port, cluster []lifecycle.Component) {
+// Components returns the server's components in start order: port before the LAN pool, cluster after it. tasks are the
+// resources' leader tasks.
+func (s *Server) Components(tasks ...leader.Task) (port, cluster []lifecycle.Component) {
 	port = []lifecycle.Component{
 		{Name: "cluster port", Run: s.cfg.Mux.Run},
 		{Name: "calls", Run: s.rpc.Run},
 	}
-	if s.sign != nil {
-		port = append(port, lifecycle.Component{Name: "certificate signing", Run: s.sign.Run})
+	if s.signServer != nil {
+		port = append(port, lifecycle.Component{Name: "certificate signing", Run: s.signServer.Run})
 	}
 	cluster = []lifecycle.Component{
 		{Name: "server roster", Run: s.roster.Run},
@@ -327,14 +327,14 @@ func (s *Server) Parts(duties ...leader.Task) (port, cluster []lifecycle.Compone
 		{Name: "bootstrap", Run: s.runBootstrap},
 		{Name: "leader duties", Run: func(ctx context.Context, ready func()) error {
 			ready()
-			s.lead(ctx, duties)
+			s.runLeaderTasks(ctx, tasks)
 			return nil
 		}},
 		{Name: "leader watch", Run: s.watchLeader},
-		{Name: "identity", Run: s.followCluster},
+		{Name: "identity", Run: s.syncClusterInfo},
 		{Name: "other clusters", Run: s.watchOtherClusters},
 		{Name: "recovery without this server", Run: s.rejoinIfSuperseded},
-		{Name: "state comparison", Run: s.comparison.run},
+		{Name: "state comparison", Run: s.stateChecker.run},
 	}
 	if s.cfg.WAN != nil {
 		cluster = append(cluster, lifecycle.Component{Name: "wan join", Run: func(ctx context.Context, ready func()) error {
@@ -345,7 +345,7 @@ func (s *Server) Parts(duties ...leader.Task) (port, cluster []lifecycle.Compone
 	return port, cluster
 }
 
-// watchLeader ends blocking queries while this server has no leader.
+// watchLeader aborts blocking queries while this server has no leader.
 func (s *Server) watchLeader(ctx context.Context, ready func()) error {
 	ready()
 	s.engine.WatchLeader(ctx, max(s.cfg.LeaderHold, time.Second), func() (bool, <-chan struct{}) {
@@ -369,17 +369,17 @@ func (s *Server) runBootstrap(ctx context.Context, ready func()) error {
 	return s.bootstrap.run(ctx)
 }
 
-// lead runs the leader duties whenever this server is the leader, until ctx ends. A restore restarts them like a new
-// term, because all that they have derived from the state is wrong then.
-func (s *Server) lead(ctx context.Context, nouns []leader.Task) {
-	duties := []leader.Task{
-		{Name: "log format", Run: s.format.raise},
-		{Name: "number of voters", Run: s.recordVoters},
-		{Name: "state comparison", Run: s.comparison.mark},
-		{Name: "autopilot", Run: s.supervisor.run},
+// runLeaderTasks runs the leader tasks whenever this server is the leader, until ctx is canceled. A restore restarts
+// them like a new term, because it invalidates all that they have derived from the state.
+func (s *Server) runLeaderTasks(ctx context.Context, resourceTasks []leader.Task) {
+	tasks := []leader.Task{
+		{Name: "log format", Run: s.format.raiseFormat},
+		{Name: "number of voters", Run: s.recordVoterCount},
+		{Name: "state comparison", Run: s.stateChecker.writeMarks},
+		{Name: "autopilot", Run: s.autopilot.run},
 		{Name: "members", Run: s.reconciler.run},
 	}
-	duties = append(duties, nouns...)
+	tasks = append(tasks, resourceTasks...)
 	state := leader.StateWatcher(s.node.Leadership(), func(l consensus.Leadership) leader.State {
 		return leader.State{IsLeader: l.IsLeader && l.Ready, Term: l.Term}
 	})
@@ -387,7 +387,7 @@ func (s *Server) lead(ctx context.Context, nouns []leader.Task) {
 		_, abandoned := s.db.Read()
 		return abandoned
 	}
-	leader.Run(ctx, state, restored, s.log, duties...)
+	leader.Run(ctx, state, restored, s.log, tasks...)
 }
 
 // maxCommandBytes bounds a command to less than half of what the log can store. A restore writes each row as a whole, and a
@@ -398,7 +398,7 @@ const maxCommandBytes = 31 << 20
 // Apply implements endpoint.Applier: it proposes a command to the log and returns its result once this server has
 // applied it.
 func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
-	if err := s.format.checkSupported(ctx, typ); err != nil {
+	if err := s.format.checkCommandSupported(ctx, typ); err != nil {
 		return nil, err
 	}
 	entry, err := codec.EncodeEntry(typ, body)
@@ -408,20 +408,20 @@ func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any,
 	if len(entry) > maxCommandBytes && typ != store.TypeStage {
 		return nil, failure.Newf(failure.TooLarge, "the write has %d bytes, above the limit of %d: split it", len(entry), maxCommandBytes)
 	}
-	began := time.Now()
+	start := time.Now()
 	v, _, err := s.node.Apply(ctx, entry)
 	if err == nil {
-		s.cfg.ObserveApply(typ, began)
+		s.cfg.ObserveApply(typ, start)
 	}
 	return v, err
 }
 
 // ReadBarrier implements query.Freshness.
 func (s *Server) ReadBarrier(ctx context.Context) error {
-	began := time.Now()
+	start := time.Now()
 	_, err := s.node.ReadBarrier(ctx)
 	if err == nil {
-		s.cfg.ObserveBarrier(began)
+		s.cfg.ObserveBarrier(start)
 	}
 	return err
 }
@@ -438,14 +438,14 @@ func (s *Server) Contact() (known bool, last time.Duration) {
 // Complete implements query.Freshness.
 func (s *Server) Complete() bool { return s.node.Complete() }
 
-// DB returns the state.
+// DB returns the state store.
 func (s *Server) DB() *store.DB { return s.db }
 
 // Reader returns the engine that runs queries.
 func (s *Server) Reader() *query.Engine { return s.engine }
 
-// Place returns this server's position in the cluster, which decides where requests run.
-func (s *Server) Place() *forward.Server {
+// ForwardingInfo returns this server's identity and view of the leader, which determine where requests run.
+func (s *Server) ForwardingInfo() *forward.Server {
 	return &forward.Server{ID: s.id, NodeID: identity.NodeOf(s.id), Lags: s.node.Lags, Leader: func() (id, addr string, ready bool) {
 		l := s.node.Leadership().Get()
 		return l.LeaderID, l.LeaderAddr, !l.IsLeader || l.Ready
@@ -455,11 +455,11 @@ func (s *Server) Place() *forward.Server {
 // Raft returns the consensus node.
 func (s *Server) Raft() *consensus.Node { return s.node }
 
-// Applied returns the index of the newest applied entry.
-func (s *Server) Applied() uint64 { return s.machine.Applied() }
+// AppliedIndex returns the index of the newest applied entry.
+func (s *Server) AppliedIndex() uint64 { return s.fsm.Applied() }
 
 // LastIndex returns the index of this server's newest log entry.
-func (s *Server) LastIndex() uint64 { return s.progress().LastIndex }
+func (s *Server) LastIndex() uint64 { return s.localProgress().LastIndex }
 
 // Leadership returns the current leader, as far as this server knows it.
 func (s *Server) Leadership() *watchable.Value[consensus.Leadership] { return s.node.Leadership() }
@@ -473,29 +473,29 @@ func (s *Server) Health(context.Context) (operatorapi.Health, error) {
 	if l := s.node.Leadership().Get(); !l.IsLeader || s.node.Raft() == nil {
 		return operatorapi.Health{}, failure.New(failure.NoLeader, failure.TextNoLeader)
 	}
-	return s.supervisor.health(), nil
+	return s.autopilot.clusterHealth(), nil
 }
 
-// LastIndexes returns the last log index of each server that reports it within a second, by Raft id.
+// LastIndexes returns the last log index of each server that reports it within a second, by Raft ID.
 func (s *Server) LastIndexes(ctx context.Context) map[string]uint64 {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	var mu sync.Mutex
 	last := map[string]uint64{}
 	for _, server := range s.Servers() {
 		if server.Status != gossip.StatusAlive {
 			continue
 		}
-		asking.Go(func() {
-			if p, err := s.supervisor.progress(ctx, server); err == nil {
+		wg.Go(func() {
+			if p, err := s.autopilot.fetchProgress(ctx, server); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				last[server.RaftID] = p.LastIndex
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return last
 }
 
@@ -514,10 +514,9 @@ func (s *Server) Peers() []string {
 	return addrs
 }
 
-// of returns the response if it comes from server, and an error otherwise: after a server was replaced, gossip
-// may report the old one for a moment at the address where the new one answers. The old server would then count
-// as alive.
-func (p *progress) of(server gossip.Server, err error) (*progress, error) {
+// checkSender returns the response if it comes from server, and an error otherwise: after a server was replaced, gossip
+// may briefly report the old one at the address where the new one responds. The old server would then count as alive.
+func (p *logProgress) checkSender(server gossip.Server, err error) (*logProgress, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -527,10 +526,10 @@ func (p *progress) of(server gossip.Server, err error) (*progress, error) {
 	return p, nil
 }
 
-// progress returns this server's position in the log.
-func (s *Server) progress() *progress {
+// localProgress returns this server's position in the log.
+func (s *Server) localProgress() *logProgress {
 	stats := s.node.Stats()
-	p := &progress{ID: s.id, Format: s.db.NewestFormat()}
+	p := &logProgress{ID: s.id, Format: s.db.NewestFormat()}
 	p.LastTerm, _ = strconv.ParseUint(stats["last_log_term"], 10, 64)
 	p.LastIndex, _ = strconv.ParseUint(stats["last_log_index"], 10, 64)
 	if !s.node.Leadership().Get().IsLeader {
@@ -554,8 +553,8 @@ func (s *Server) Stats() map[string]map[string]string {
 	}
 }
 
-// members returns the LAN members, with the servers as the roster has them, and a channel that is closed when they change.
-func (s *Server) members() ([]gossip.Member, <-chan struct{}) {
+// watchMembers returns the LAN members, with the servers as the roster has them, and a channel that is closed when they change.
+func (s *Server) watchMembers() ([]gossip.Member, <-chan struct{}) {
 	_, changed := s.roster.Changes().Watch()
 	return s.roster.Members(), changed
 }
@@ -572,7 +571,7 @@ func (s *Server) Servers() []gossip.Server { return s.roster.Servers() }
 // Roster returns the servers of this datacenter as they describe themselves.
 func (s *Server) Roster() *roster.Roster { return s.roster }
 
-func serversAmong(members []gossip.Member) []gossip.Server {
+func filterServers(members []gossip.Member) []gossip.Server {
 	var out []gossip.Server
 	for _, m := range members {
 		if server, ok := gossip.ServerOf(m); ok {
@@ -582,7 +581,7 @@ func serversAmong(members []gossip.Member) []gossip.Server {
 	return out
 }
 
-// Leave removes this server from the cluster: a leader transfers leadership, the other members are
-// informed, and the new leader removes it from Raft. The agent stops afterwards. The last server
-// with a vote first waits until another one has a vote.
-func (s *Server) Leave(ctx context.Context) error { return s.leaver.leave(ctx) }
+// Leave removes this server from the cluster: a leader transfers leadership, the other members are notified, and the
+// new leader removes it from Raft. The agent stops afterwards. The last voter first waits until another server is
+// promoted.
+func (s *Server) Leave(ctx context.Context) error { return s.leaver.leaveCluster(ctx) }

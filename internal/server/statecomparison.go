@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	// hashCost limits the cost of comparisons: the time between two is at least this many times the time
+	// hashIntervalFactor limits the cost of comparisons: the interval between two is at least this many times the time
 	// that hashing the state takes.
-	hashCost = 1000
-	// hashWait is how long a server waits for the hashes of the others.
-	hashWait = time.Minute
+	hashIntervalFactor = 1000
+	// hashTimeout is how long a server waits for the hashes of the others.
+	hashTimeout = time.Minute
 )
 
 // stateHash is the hash of this server's state at a mark.
@@ -33,29 +33,28 @@ type stateHash struct {
 	took  time.Duration
 }
 
-// comparison finds a server whose state differs from that of the others. All servers apply the same
-// log, so they must hold the same rows. The leader writes a mark to the log at intervals; every
-// server hashes its state at the mark and requests the hashes of the others. A server that differs
-// from a majority with equal hashes sets its log aside, starts as a new server and receives all data
-// again.
-type comparison struct {
-	id      string        // of this server in Raft
-	every   time.Duration // between two marks; 0 disables them
-	log     *slog.Logger
-	db      *store.DB
-	machine *fsm.Machine
-	node    *consensus.Node
-	servers func() []gossip.Server
-	pool    *rpc.Pool
-	hash    watchable.Value[stateHash]
+// stateChecker detects a server whose state has diverged from that of the others. All servers apply the same log, so
+// they must hold the same rows. The leader periodically writes a mark to the log; every server hashes its state at the
+// mark and requests the hashes of the others. A server that differs from a majority with equal hashes sets its log
+// aside, starts as a new server and receives all data again.
+type stateChecker struct {
+	id       string        // this server's Raft ID
+	interval time.Duration // between two marks; 0 disables them
+	log      *slog.Logger
+	db       *store.DB
+	fsm      *fsm.Machine
+	node     *consensus.Node
+	servers  func() []gossip.Server
+	pool     *rpc.Pool
+	hash     watchable.Value[stateHash]
 }
 
-// mark is the leader's duty to write the marks.
-func (c *comparison) mark(ctx context.Context) error {
-	if c.every == 0 {
+// writeMarks is the leader task that periodically writes a mark to the log.
+func (c *stateChecker) writeMarks(ctx context.Context) error {
+	if c.interval == 0 {
 		return nil
 	}
-	for backoff.Sleep(ctx, max(c.every, hashCost*c.hash.Get().took)) {
+	for backoff.Sleep(ctx, max(c.interval, hashIntervalFactor*c.hash.Get().took)) {
 		if _, _, err := c.node.Apply(ctx, fsm.MarkEntry()); err != nil {
 			return err
 		}
@@ -63,21 +62,21 @@ func (c *comparison) mark(ctx context.Context) error {
 	return nil
 }
 
-// run hashes the state at each mark and compares it with the other servers, until ctx ends.
-func (c *comparison) run(ctx context.Context, ready func()) error {
+// run hashes the state at each mark and compares it with the other servers, until ctx is canceled.
+func (c *stateChecker) run(ctx context.Context, ready func()) error {
 	ready()
 	for {
-		marked, changed := c.machine.Marked().Watch()
+		marked, changed := c.fsm.Marked().Watch()
 		if marked.Tx != nil {
-			began := time.Now()
+			start := time.Now()
 			sum := sha256.New()
 			if err := c.db.Persist(marked.Tx, sum); err != nil {
 				c.log.Error("could not hash the state", "index", marked.Index, "error", err)
 			} else {
-				c.hash.Set(stateHash{index: marked.Index, sum: sum.Sum(nil), took: time.Since(began)})
-				c.compare(ctx)
+				c.hash.Set(stateHash{index: marked.Index, sum: sum.Sum(nil), took: time.Since(start)})
+				c.compareWithPeers(ctx)
 			}
-			c.machine.Drop(marked.Index)
+			c.fsm.Drop(marked.Index)
 		}
 		select {
 		case <-changed:
@@ -87,14 +86,14 @@ func (c *comparison) run(ctx context.Context, ready func()) error {
 	}
 }
 
-// hashAt returns this server's hash at a mark to another server. It waits until the state is hashed.
-func (c *comparison) hashAt(ctx context.Context, req *hashRequest) (*hashResponse, error) {
+// handleHashRequest returns this server's hash at a mark to another server. It waits until the state is hashed.
+func (c *stateChecker) handleHashRequest(ctx context.Context, req *hashRequest) (*hashResponse, error) {
 	for {
-		own, changed := c.hash.Watch()
+		local, changed := c.hash.Watch()
 		switch {
-		case own.index == req.Index:
-			return &hashResponse{Sum: own.sum}, nil
-		case own.index > req.Index:
+		case local.index == req.Index:
+			return &hashResponse{Sum: local.sum}, nil
+		case local.index > req.Index:
 			return &hashResponse{}, nil
 		}
 		select {
@@ -105,18 +104,18 @@ func (c *comparison) hashAt(ctx context.Context, req *hashRequest) (*hashRespons
 	}
 }
 
-// compare requests the other servers' hashes at the mark of this server's newest hash. It ignores servers of
+// compareWithPeers requests the other servers' hashes at the mark of this server's newest hash. It ignores servers of
 // other versions, because they may encode the same rows differently.
-func (c *comparison) compare(ctx context.Context) {
-	own := c.hash.Get()
+func (c *stateChecker) compareWithPeers(ctx context.Context) {
+	local := c.hash.Get()
 	peers, _, err := c.node.Configuration()
 	if err != nil || len(peers) < 2 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, hashWait)
+	ctx, cancel := context.WithTimeout(ctx, hashTimeout)
 	defer cancel()
 	var (
-		asking sync.WaitGroup
+		wg     sync.WaitGroup
 		mu     sync.Mutex
 		others = map[string]int{} // number of servers by their hash, if it differs from this server's
 		build  = gossip.Server{}
@@ -132,23 +131,23 @@ func (c *comparison) compare(ctx context.Context) {
 		if other, ok := known[p.ID]; !ok || p.ID == c.id || other.Build != build.Build {
 			continue
 		}
-		asking.Go(func() {
-			answer, err := rpc.Call(ctx, c.pool, p.Address, methodHash, &hashRequest{Index: own.index})
-			if err != nil || len(answer.Sum) == 0 || bytes.Equal(answer.Sum, own.sum) {
+		wg.Go(func() {
+			resp, err := rpc.Call(ctx, c.pool, p.Address, methodHash, &hashRequest{Index: local.index})
+			if err != nil || len(resp.Sum) == 0 || bytes.Equal(resp.Sum, local.sum) {
 				return
 			}
-			c.log.Error("the state of another server differs from this one's", "server", known[p.ID].Name, "index", own.index)
+			c.log.Error("the state of another server differs from this one's", "server", known[p.ID].Name, "index", local.index)
 			mu.Lock()
 			defer mu.Unlock()
-			others[string(answer.Sum)]++
+			others[string(resp.Sum)]++
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	for _, count := range others {
 		if count <= len(peers)/2 {
 			continue
 		}
-		c.log.Error("this server's state differs from that of the majority: it copies all data again as a new server", "index", own.index)
+		c.log.Error("this server's state differs from that of the majority: it copies all data again as a new server", "index", local.index)
 		if err := c.node.Abandon(ctx, "differs", func() error { return nil }); err != nil && !errors.Is(err, context.Canceled) {
 			c.log.Error("could not discard the differing state", "error", err)
 		}

@@ -21,21 +21,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-type noState struct{}
+type noopFSM struct{}
 
-func (noState) Apply(*raft.Log) any                 { return nil }
-func (noState) Snapshot() (raft.FSMSnapshot, error) { return nil, io.ErrUnexpectedEOF }
-func (noState) Restore(io.ReadCloser) error         { return nil }
+func (noopFSM) Apply(*raft.Log) any                 { return nil }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, io.ErrUnexpectedEOF }
+func (noopFSM) Restore(io.ReadCloser) error         { return nil }
 
-func never(raft.ServerID) bool { return false }
+func alwaysFalse(raft.ServerID) bool { return false }
 
-// leading returns the Raft of server "a", the leader and only server of a cluster.
-func leading(t *testing.T) (*raft.Raft, raft.ServerAddress) {
+// newSingleNodeLeader returns the Raft of server "a", the leader and only server of a cluster.
+func newSingleNodeLeader(t *testing.T) (*raft.Raft, raft.ServerAddress) {
 	t.Helper()
 	address, transport := raft.NewInmemTransport("")
 	logs, c := raft.NewInmemStore(), raft.DefaultConfig()
 	c.LocalID, c.LogOutput = "a", io.Discard
-	r, err := raft.NewRaft(c, noState{}, logs, logs, raft.NewInmemSnapshotStore(), transport)
+	r, err := raft.NewRaft(c, noopFSM{}, logs, logs, raft.NewInmemSnapshotStore(), transport)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,8 +53,8 @@ func leading(t *testing.T) (*raft.Raft, raft.ServerAddress) {
 // decision.
 func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	t.Parallel()
-	r, address := leading(t)
-	dead := checkedRaft{r, func(raft.ServerID) bool { return false }, never}
+	r, address := newSingleNodeLeader(t)
+	dead := checkedRaft{r, func(raft.ServerID) bool { return false }, alwaysFalse}
 	if err := r.AddNonvoter("b", "b:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	if err := r.RemoveServer("b", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := checkedRaft{r, func(raft.ServerID) bool { return true }, never}
+	p := checkedRaft{r, func(raft.ServerID) bool { return true }, alwaysFalse}
 	if err := p.AddVoter("removed", "removed:1", 0, time.Minute).Error(); err == nil {
 		t.Error("a server that was removed got a vote")
 	}
@@ -80,26 +80,26 @@ func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	}
 }
 
-// TestReplacedServerInRaft restarts servers with new logs, ids and addresses.
+// TestReplacedServerInRaft restarts servers with new logs, IDs and addresses.
 func TestReplacedServerInRaft(t *testing.T) {
 	t.Parallel()
-	r, address := leading(t)
+	r, address := newSingleNodeLeader(t)
 	server := func(name, id, addr string) gossip.Server {
 		return gossip.Server{ID: "node-" + name, RaftID: id, Name: name, Datacenter: "dc1", Addr: addr, Status: gossip.StatusAlive}
 	}
 	known := []gossip.Server{server("a", "a", string(address))}
 	db := storetest.Open(t, clusterinfo.Module())
 	storetest.Apply(t, db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "x", Format: 2})
-	s := &supervisor{
+	s := &autopilotDelegate{
 		id: "a", dc: "dc1", log: slog.New(slog.DiscardHandler), db: db,
-		progress: func(_ context.Context, s gossip.Server) (*progress, error) {
+		fetchProgress: func(_ context.Context, s gossip.Server) (*logProgress, error) {
 			if s.Name == "silent" {
 				return nil, failure.New(failure.Unavailable, "connection refused")
 			}
 			if s.Name == "old" {
-				return &progress{Format: 1}, nil
+				return &logProgress{Format: 1}, nil
 			}
-			return &progress{Format: 2}, nil
+			return &logProgress{Format: 2}, nil
 		},
 		servers: func() []gossip.Server { return known },
 		peers: func() (servers []consensus.Server, err error) {
@@ -111,12 +111,12 @@ func TestReplacedServerInRaft(t *testing.T) {
 		},
 	}
 	s.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(checkedRaft{r, func(raft.ServerID) bool { return true }, never}, s)
+		return raftautopilot.New(checkedRaft{r, func(raft.ServerID) bool { return true }, alwaysFalse}, s)
 	})
 	for _, c := range []struct {
 		name  string
 		known []gossip.Server // besides a; the first one is added
-		old   [2]string       // or the node id and address of a replaced server
+		old   [2]string       // or the node ID and address of a replaced server
 		want  string
 		kind  failure.Kind
 	}{
@@ -135,7 +135,7 @@ func TestReplacedServerInRaft(t *testing.T) {
 		known = append(known[:1:1], c.known...)
 		var err error
 		if c.old[0] != "" {
-			err = s.replacePeer(t.Context(), c.old[0], c.old[1])
+			err = s.removeReplacedPeer(t.Context(), c.old[0], c.old[1])
 		} else {
 			err = s.addPeer(t.Context(), c.known[0])
 		}
@@ -158,7 +158,7 @@ func TestReplacedServerInRaft(t *testing.T) {
 	}
 }
 
-func TestVotes(t *testing.T) {
+func TestPromotions(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	state := func(voters int, healthy bool, since time.Duration) *raftautopilot.State {
@@ -181,7 +181,7 @@ func TestVotes(t *testing.T) {
 		{"a fourth voter has to be stable", state(3, true, time.Second), 0},
 		{"a stable server", state(3, true, time.Minute), 1},
 	} {
-		changes := votePolicy{Promoter: raftautopilot.DefaultPromoter()}.CalculatePromotionsAndDemotions(
+		changes := promotionPolicy{Promoter: raftautopilot.DefaultPromoter()}.CalculatePromotionsAndDemotions(
 			&raftautopilot.Config{ServerStabilizationTime: 10 * time.Second}, c.state)
 		if len(changes.Promotions) != c.want {
 			t.Errorf("%s: promotions are %v, want %d", c.name, changes.Promotions, c.want)
@@ -189,11 +189,11 @@ func TestVotes(t *testing.T) {
 	}
 }
 
-// TestServersThatAnswerAreNotRemoved covers a server that has restarted while gossip still reports it as
+// TestResponsiveServersAreNotRemoved covers a server that has restarted while gossip still reports it as
 // failed: its vote is needed if another server is dead.
-func TestServersThatAnswerAreNotRemoved(t *testing.T) {
+func TestResponsiveServersAreNotRemoved(t *testing.T) {
 	t.Parallel()
-	v := votePolicy{raftautopilot.DefaultPromoter(), func(id raft.ServerID) bool { return id == "back" }}
+	v := promotionPolicy{raftautopilot.DefaultPromoter(), func(id raft.ServerID) bool { return id == "back" }}
 	list := func() []*raftautopilot.Server { return []*raftautopilot.Server{{ID: "back"}, {ID: "dead"}} }
 	ids := func() []raft.ServerID { return []raft.ServerID{"back", "dead"} }
 	failed := &raftautopilot.FailedServers{StaleNonVoters: ids(), StaleVoters: ids(), FailedNonVoters: list(), FailedVoters: list()}
@@ -211,20 +211,20 @@ func TestServersThatAnswerAreNotRemoved(t *testing.T) {
 	}
 }
 
-// TestReplacementDoesNotAnswerForTheOldServer requests the log position of a server whose address another
+// TestReplacementDoesNotRespondForTheOldServer requests the log position of a server whose address another
 // server has now.
-func TestReplacementDoesNotAnswerForTheOldServer(t *testing.T) {
+func TestReplacementDoesNotRespondForTheOldServer(t *testing.T) {
 	t.Parallel()
 	old := gossip.Server{RaftID: "old", Addr: "10.0.0.1:8300"}
-	if p, err := (&progress{ID: "new", LastIndex: 7}).of(old, nil); err == nil {
+	if p, err := (&logProgress{ID: "new", LastIndex: 7}).checkSender(old, nil); err == nil {
 		t.Errorf("the new server's response counts for the old one: %+v", p)
 	}
-	for _, id := range []string{"old", ""} { // older versions send no id
-		if p, err := (&progress{ID: id, LastIndex: 7}).of(old, nil); err != nil || p.LastIndex != 7 {
+	for _, id := range []string{"old", ""} { // older versions send no ID
+		if p, err := (&logProgress{ID: id, LastIndex: 7}).checkSender(old, nil); err != nil || p.LastIndex != 7 {
 			t.Errorf("answer of %q: %+v, %v", id, p, err)
 		}
 	}
-	if _, err := (*progress)(nil).of(old, io.EOF); !errors.Is(err, io.EOF) {
+	if _, err := (*logProgress)(nil).checkSender(old, io.EOF); !errors.Is(err, io.EOF) {
 		t.Errorf("no answer: %v", err)
 	}
 }
@@ -235,7 +235,7 @@ func TestLastVoterWaitsForAnother(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		servers []consensus.Server
-		member  string // of gossip, besides a
+		member  string // gossip member besides a
 		waits   bool
 	}{
 		{"alone", []consensus.Server{voter("a")}, "", false},
@@ -249,20 +249,20 @@ func TestLastVoterWaitsForAnother(t *testing.T) {
 		if c.member != "" {
 			members = append(members, gossip.Server{RaftID: c.member, Status: gossip.StatusAlive})
 		}
-		if got := lastVoter(withNewcomers(c.servers, members), "a", func(id raft.ServerID) bool { return id != "dead" }); got != c.waits {
+		if got := needsSuccessor(withPendingServers(c.servers, members), "a", func(id raft.ServerID) bool { return id != "dead" }); got != c.waits {
 			t.Errorf("%s: waits %t, want %t", c.name, got, c.waits)
 		}
 	}
 }
 
-// TestRemovalThatWouldLoseTheQuorumIsRefused removes one of two voters while the other one is dead.
-func TestRemovalThatWouldLoseTheQuorumIsRefused(t *testing.T) {
+// TestRemovalThatWouldLoseQuorumIsRejected removes one of two voters while the other one is dead.
+func TestRemovalThatWouldLoseQuorumIsRejected(t *testing.T) {
 	t.Parallel()
-	r, _ := leading(t)
+	r, _ := newSingleNodeLeader(t)
 	if err := r.AddVoter("dead", "dead:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := checkedRaft{r, func(id raft.ServerID) bool { return id != "dead" }, never}
+	p := checkedRaft{r, func(id raft.ServerID) bool { return id != "dead" }, alwaysFalse}
 	if err := p.RemoveServer("a", 0, time.Minute).Error(); err == nil || !strings.Contains(err.Error(), "0 of 1 voters answer") {
 		t.Errorf("the only living voter was removed: %v", err)
 	}
@@ -271,9 +271,9 @@ func TestRemovalThatWouldLoseTheQuorumIsRefused(t *testing.T) {
 	}
 }
 
-func TestServerThatStaysIsNotRemoved(t *testing.T) {
+func TestActiveServerIsNotRemoved(t *testing.T) {
 	t.Parallel()
-	r, _ := leading(t)
+	r, _ := newSingleNodeLeader(t)
 	for _, id := range []raft.ServerID{"stays", "left"} {
 		if err := r.AddNonvoter(id, raft.ServerAddress(id+":1"), 0, time.Minute).Error(); err != nil {
 			t.Fatal(err)

@@ -21,15 +21,14 @@ import (
 // later, while its own has no other server and no data, it abandons its own cluster and joins the
 // other one as a new server.
 
-// otherClusterRetry is the time between two attempts to reach the servers of another cluster.
-const otherClusterRetry = 5 * time.Second
+// otherClusterRetryInterval is the time between two attempts to reach the servers of another cluster.
+const otherClusterRetryInterval = 5 * time.Second
 
-// watchOtherClusters waits until gossip finds another cluster and switches to it if possible, until ctx
-// ends.
+// watchOtherClusters waits until gossip finds another cluster and switches to it if possible, until ctx is canceled.
 func (s *Server) watchOtherClusters(ctx context.Context, ready func()) error {
 	ready()
 	for logged := ""; ctx.Err() == nil; {
-		others, met := s.cfg.LAN.OtherCluster().Watch()
+		others, changed := s.cfg.LAN.OtherCluster().Watch()
 		retry, err := s.switchCluster(ctx, others)
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
@@ -37,34 +36,34 @@ func (s *Server) watchOtherClusters(ctx context.Context, ready func()) error {
 				"cluster", identity.Short(others[0].ClusterID), "error", err)
 		}
 		if retry {
-			backoff.SleepUntilSignal(ctx, met, otherClusterRetry)
+			backoff.SleepUntilSignal(ctx, changed, otherClusterRetryInterval)
 			continue
 		}
 		select {
-		case <-met:
+		case <-changed:
 		case <-ctx.Done():
 		}
 	}
 	return nil
 }
 
-// switchCluster abandons this server's cluster and joins that of others. It does nothing if there is no
-// other cluster, or if the other server abandons its own instead. It fails if this server's cluster must be
-// kept or the other servers do not answer; retry is true in the second case.
+// switchCluster abandons this server's cluster and joins that of others. It does nothing if there is no other cluster,
+// or if the other server abandons its own instead. It fails if this server's cluster must be kept or the other servers
+// do not respond; retry is true in the second case.
 func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (retry bool, err error) {
-	own := s.cfg.Identity.Get().Cluster
-	if own == "" || len(others) == 0 || others[0].ClusterID == own {
+	localCluster := s.cfg.Identity.Get().Cluster
+	if localCluster == "" || len(others) == 0 || others[0].ClusterID == localCluster {
 		return false, nil
 	}
-	if err := s.checkEmpty(); err != nil {
+	if err := s.checkClusterEmpty(); err != nil {
 		return false, err
 	}
 	for _, other := range others {
-		if other.ClusterID == own {
+		if other.ClusterID == localCluster {
 			continue
 		}
-		call, cancel := context.WithTimeout(ctx, askTimeout)
-		response, callErr := s.queryOtherCluster(call, other)
+		callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
+		response, callErr := s.queryOtherCluster(callCtx, other)
 		cancel()
 		if callErr == nil && response.Starting {
 			callErr = fmt.Errorf("server %s is still starting", other.Name)
@@ -73,13 +72,13 @@ func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (ret
 			err = callErr
 			continue
 		}
-		if !response.HasState || !response.Keep && own > other.ClusterID {
+		if !response.HasState || !response.Keep && localCluster > other.ClusterID {
 			return false, nil // the other server abandons its cluster
 		}
 		s.log.Warn("this server's cluster has no data and no other server: the server abandons it and joins the other cluster",
-			"cluster", identity.Short(own), "other_cluster", identity.Short(other.ClusterID), "address", other.Addr)
-		s.next.Store(&other.GossipAddr)
-		return false, s.node.Abandon(ctx, "abandoned", s.checkEmpty)
+			"cluster", identity.Short(localCluster), "other_cluster", identity.Short(other.ClusterID), "address", other.Addr)
+		s.nextJoinAddress.Store(&other.GossipAddr)
+		return false, s.node.Abandon(ctx, "abandoned", s.checkClusterEmpty)
 	}
 	return true, err
 }
@@ -92,17 +91,17 @@ func (s *Server) queryOtherCluster(ctx context.Context, other gossip.Server) (*b
 	return rpc.Call(ctx, pool, other.Addr, methodBootstrap, &bootstrapRequest{Proposer: s.id})
 }
 
-// Next returns the gossip address to join after this server has abandoned its cluster, and nil if it has
+// NextJoinAddresses returns the gossip address to join after this server has abandoned its cluster, and nil if it has
 // not.
-func (s *Server) Next() []string {
-	if next := s.next.Load(); next != nil {
+func (s *Server) NextJoinAddresses() []string {
+	if next := s.nextJoinAddress.Load(); next != nil {
 		return []string{*next}
 	}
 	return nil
 }
 
-// checkEmpty fails if this server's cluster has other servers or data, and must therefore be kept.
-func (s *Server) checkEmpty() error {
+// checkClusterEmpty fails if this server's cluster has other servers or data, and must therefore be kept.
+func (s *Server) checkClusterEmpty() error {
 	peers, _, err := s.node.Configuration()
 	if err != nil {
 		return err

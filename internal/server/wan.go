@@ -16,8 +16,8 @@ import (
 // wanJoinInterval is how often a server checks that all servers of its datacenter are in the WAN pool.
 const wanJoinInterval = time.Minute
 
-// joinWAN adds all servers of the LAN pool to the WAN pool, so that joining one server of another
-// datacenter is enough. id is the Raft id of this server. It returns nil when ctx ends.
+// joinWAN adds all servers of the LAN pool to the WAN pool, so that joining one server of another datacenter is enough.
+// id is this server's Raft ID. It returns nil when ctx is canceled.
 //
 // Members are compared by name: in the WAN pool they may have other addresses (`advertise_addr_wan`).
 func joinWAN(ctx context.Context, id string, lan *roster.Roster, wan *gossip.Pool, log *slog.Logger) error {
@@ -50,24 +50,24 @@ func joinWAN(ctx context.Context, id string, lan *roster.Roster, wan *gossip.Poo
 	}
 }
 
-// foreignServers contains the servers in the WAN pool that claim to be in this datacenter, but are not in its LAN pool, with
-// the time at which they were first seen. Gossip refuses them if it knows their cluster; it does not while both clusters
-// start for the first time.
+// foreignServers contains the servers in the WAN pool that claim to be in this datacenter, but are not in its LAN pool,
+// with the time at which they were first seen. Gossip rejects them if it knows their cluster; it does not while both
+// clusters start for the first time.
 type foreignServers map[string]time.Time
 
-// update returns the names of those that have been there for longer than wanJoinInterval. A server that starts needs some
-// time to find its neighbours.
+// update records the foreign servers and returns the names of those present for longer than wanJoinInterval. A starting
+// server needs some time to find its LAN peers.
 func (f foreignServers) update(lan, wan []gossip.Member, now time.Time) (names []string) {
 	if len(lan) == 0 {
 		return nil // the pool has not started
 	}
 	datacenter := lan[0].Tags["dc"]
 	present := map[string]bool{}
-	for _, server := range serversAmong(wan) {
-		neighbour := slices.ContainsFunc(lan, func(m gossip.Member) bool {
+	for _, server := range filterServers(wan) {
+		inLAN := slices.ContainsFunc(lan, func(m gossip.Member) bool {
 			return strings.EqualFold(gossip.WANName(m.Name, datacenter), server.Name)
 		})
-		if neighbour || server.Status != gossip.StatusAlive || !strings.EqualFold(server.Datacenter, datacenter) {
+		if inLAN || server.Status != gossip.StatusAlive || !strings.EqualFold(server.Datacenter, datacenter) {
 			continue
 		}
 		present[server.Name] = true
