@@ -77,7 +77,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 			Complete: func(ctx context.Context, s *catalog.Service) error { return catalogapi.SetVirtualAddress(ctx, mesh, s) },
 		}),
 		snapshotapi.New(d, snapshotapi.Config{
-			Own:      a.clientAPI(),
+			LocalAPI: a.clientAPI(),
 			Dir:      rt.DataDir,
 			Describe: newSnapshotDescriber(s),
 			Recovery: func() uint64 { return a.identity.Get().Recovery.Generation },
@@ -85,7 +85,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		}),
 		mirrorapi.New(d, a.leaderConfig.mirrors),
 		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), ResolvesInPrimary: a.acls.AsksPrimary}),
-		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: wan.datacenterNames, Ask: a.runQueryInDatacenter, Imported: peering.Lookup}),
+		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: wan.datacenterNames, ExecuteRemote: a.runQueryInDatacenter, Imported: peering.Lookup}),
 		caapi.New(d, caapi.Config{
 			Disabled: !rt.Connect.Enabled, Initial: initialCASettings(rt),
 			API: client.New(a.guard.PinningTransport(a.clientAPI())), Token: func() string { return a.acls.tokens.ReplicationToken() },

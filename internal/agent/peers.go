@@ -21,7 +21,7 @@ func peeringConfig(a *Agent, rt *config.Runtime, s *server.Server) peeringapi.Co
 	c.Listeners, c.Dial = a.leaderConfig.peerListeners, peerlink.Dialer(a.rpcDialer(rt))
 	c.Host = rt.RPC.Advertise.Addr().String()
 	c.Domains = []string{rt.Domain, rt.AltDomain}
-	c.Leads = func() bool { return s.Raft().Leadership().Get().IsLeader }
+	c.IsLeader = func() bool { return s.Raft().Leadership().Get().IsLeader }
 	c.Servers = func() (addresses []string, leader string) {
 		leaderAddr := s.Raft().Leadership().Get().LeaderAddr
 		for _, member := range s.Servers() {

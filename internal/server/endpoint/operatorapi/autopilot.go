@@ -44,9 +44,9 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// autopilotSettings is autopilot.Config in the format of the public API. The last three settings belong to
+// settings is autopilot.Config in the format of the public API. The last three settings belong to
 // features that ctl does not have.
-type autopilotSettings struct {
+type settings struct {
 	CleanupDeadServers      bool
 	LastContactThreshold    duration
 	MaxTrailingLogs         uint64
@@ -59,8 +59,8 @@ type autopilotSettings struct {
 	ModifyIndex             uint64
 }
 
-func newAutopilotSettings(c autopilot.Config) *autopilotSettings {
-	return &autopilotSettings{
+func newSettingsFromConfig(c autopilot.Config) *settings {
+	return &settings{
 		CleanupDeadServers:      c.CleanupDeadServers,
 		LastContactThreshold:    duration(c.LastContactThreshold),
 		MaxTrailingLogs:         c.MaxTrailingLogs,
@@ -72,7 +72,7 @@ func newAutopilotSettings(c autopilot.Config) *autopilotSettings {
 }
 
 // toConfig returns the configuration to store, or an error if the settings are invalid.
-func (s *autopilotSettings) toConfig() (autopilot.Config, error) {
+func (s *settings) toConfig() (autopilot.Config, error) {
 	for _, f := range []struct {
 		name string
 		set  bool
@@ -111,7 +111,7 @@ func (a *api) handleGetAutopilotConfig(ctx context.Context, r *httpapi.Request) 
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Body: newAutopilotSettings(c)}, nil
+	return &httpapi.Response{Body: newSettingsFromConfig(c)}, nil
 }
 
 func (a *api) handleSetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -119,7 +119,7 @@ func (a *api) handleSetAutopilotConfig(ctx context.Context, r *httpapi.Request) 
 		return nil, err
 	}
 	// Missing fields take their defaults, not the current values.
-	body := newAutopilotSettings(autopilot.Default())
+	body := newSettingsFromConfig(autopilot.Default())
 	if err := r.DecodeBody(body, false); err != nil {
 		return nil, err
 	}

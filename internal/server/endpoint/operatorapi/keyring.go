@@ -62,8 +62,8 @@ type keyringResponse struct {
 	NumNodes    int
 }
 
-// keyChangeRequest is the request body of a key change.
-type keyChangeRequest struct{ Key string }
+// keyBody is the request body of a key change.
+type keyBody struct{ Key string }
 
 func (a *api) keyringRoutes() []httpapi.Route {
 	const pattern = "/v1/operator/keyring"
@@ -290,7 +290,7 @@ func describeUnreachedMembers(ctx context.Context, p KeyPool, relay uint8, repor
 }
 
 func parseKeyChange(r *httpapi.Request) (key string, relay uint8, err error) {
-	var body keyChangeRequest
+	var body keyBody
 	if err := r.DecodeBody(&body, false); err != nil {
 		return "", 0, err
 	}

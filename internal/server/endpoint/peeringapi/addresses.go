@@ -17,16 +17,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// A peer is not trusted, but servers, proxies and applications of this cluster connect to the addresses that it
-// supplies. This file keeps it from pointing them at ports that only this cluster can reach.
+// A peer is not trusted, but this cluster's servers, proxies and applications connect to the addresses it supplies.
+// This file keeps a peer from pointing them at ports that only this cluster can reach.
 
-// Limits of the addresses of a peer.
+// Limits on a peer's addresses.
 const (
 	maxServers   = 64
 	maxHostBytes = 255
-	// lookupTimeout is for all names together. Longer delays the import while a DNS server is down.
+	// lookupTimeout covers all names together. A longer timeout delays the import while a DNS server is down.
 	lookupTimeout = 2 * time.Second
-	// lookupInterval is how often the names of gateways are resolved again.
+	// lookupInterval is how often gateway host names are resolved again.
 	lookupInterval = 30 * time.Second
 )
 
@@ -66,7 +66,7 @@ func isHostLocal(ip netip.Addr) bool {
 		slices.ContainsFunc(hostLocalRanges, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// addressFilter decides which addresses a peer may supply. A nil filter allows all.
+// addressFilter decides which addresses a peer is allowed to supply. A nil filter allows all.
 type addressFilter struct {
 	// ips and names are the addresses of the nodes in the catalog. Names are in lower case, without a final dot.
 	ips      map[netip.Addr]bool
@@ -83,7 +83,7 @@ func newAddressFilter(a *api) (*addressFilter, error) {
 		return err != nil || !isHostLocal(ip)
 	}
 	servers, _ := a.Servers()
-	if !isRemote(a.Host) || len(servers) > 0 && !slices.ContainsFunc(servers, func(s string) bool { return isRemote(hostOf(s)) }) {
+	if !isRemote(a.Host) || len(servers) > 0 && !slices.ContainsFunc(servers, func(s string) bool { return isRemote(hostFromAddress(s)) }) {
 		return nil, nil
 	}
 	tx, _ := a.DB.Read()
@@ -99,17 +99,17 @@ func newAddressFilter(a *api) (*addressFilter, error) {
 	for _, domain := range append([]string{"localhost", "localdomain", "metadata.google.internal"}, a.Domains...) {
 		f.domains = append(f.domains, "."+canonicalName(domain))
 	}
-	f.addOwnHost(a.Host)
+	f.addLocalHost(a.Host)
 	for _, n := range nodes {
-		f.addOwnHost(n.Address)
+		f.addLocalHost(n.Address)
 		for _, address := range n.TaggedAddresses {
-			f.addOwnHost(address)
+			f.addLocalHost(address)
 		}
 	}
 	return f, nil
 }
 
-func (f *addressFilter) addOwnHost(host string) {
+func (f *addressFilter) addLocalHost(host string) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		f.ips[canonicalIP(ip)] = true
 	} else {
@@ -119,7 +119,7 @@ func (f *addressFilter) addOwnHost(host string) {
 
 func canonicalName(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
 
-func hostOf(address string) string {
+func hostFromAddress(address string) string {
 	host, _, _ := net.SplitHostPort(address) // "" if it is invalid
 	return host
 }
@@ -147,8 +147,8 @@ func (f *addressFilter) rejectsUnresolved(host string) bool {
 		slices.ContainsFunc(f.domains, func(domain string) bool { return strings.HasSuffix("."+name, domain) })
 }
 
-// lookup returns the IP addresses of a host, sorted. It fails if there are none.
-func (f *addressFilter) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
+// lookupHost returns the IP addresses of a host, sorted. It fails if there are none.
+func (f *addressFilter) lookupHost(ctx context.Context, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil
 	}
@@ -174,7 +174,7 @@ func (f *addressFilter) resolveHosts(ctx context.Context, hosts []string, last r
 	for i, host := range hosts {
 		lookups.Go(func() {
 			var err error
-			results[i], err = f.lookup(ctx, host)
+			results[i], err = f.lookupHost(ctx, host)
 			if dns, ok := errors.AsType[*net.DNSError](err); err != nil && (!ok || !dns.IsNotFound) {
 				results[i] = last[host]
 			}
@@ -190,8 +190,8 @@ func (f *addressFilter) resolveHosts(ctx context.Context, hosts []string, last r
 	return resolved
 }
 
-// allowedGateways returns the mesh gateways that the peer of a link has announced, with IP addresses instead of names,
-// and the hosts that it has left out.
+// allowedGateways returns the mesh gateways that l's peer has announced, with names resolved to IP addresses, and the
+// hosts that were ignored.
 func (f *addressFilter) allowedGateways(ctx context.Context, l *link) (_ []peering.Gateway, ignored []string) {
 	announced := l.remote.UsableGateways()
 	if f == nil {
@@ -214,7 +214,7 @@ func (f *addressFilter) allowedGateways(ctx context.Context, l *link) (_ []peeri
 	return allowed.UsableGateways(), ignored
 }
 
-// allowedServerAddresses is like allowedGateways, for addresses to which mesh gateways pass connections.
+// allowedServerAddresses is like allowedGateways, for the addresses to which mesh gateways forward connections.
 func (f *addressFilter) allowedServerAddresses(ctx context.Context, addresses []string) []string {
 	if f == nil {
 		return addresses
@@ -222,7 +222,7 @@ func (f *addressFilter) allowedServerAddresses(ctx context.Context, addresses []
 	addresses = addresses[:min(len(addresses), maxServers)]
 	var hosts []string
 	for _, address := range addresses {
-		hosts = append(hosts, hostOf(address))
+		hosts = append(hosts, hostFromAddress(address))
 	}
 	resolved, allowed := f.resolveHosts(ctx, hosts, nil), []string{}
 	for _, address := range addresses {
@@ -234,17 +234,17 @@ func (f *addressFilter) allowedServerAddresses(ctx context.Context, addresses []
 	return allowed
 }
 
-func hasHost(addresses []string, host string) bool {
-	return slices.ContainsFunc(addresses, func(address string) bool { return hostOf(address) == host })
+func containsHost(addresses []string, host string) bool {
+	return slices.ContainsFunc(addresses, func(address string) bool { return hostFromAddress(address) == host })
 }
 
 // allowedServers returns the announced servers of a peer that may replace the known ones. Names are kept, because their
 // addresses can change while there is no connection; dialServer checks them.
 func (f *addressFilter) allowedServers(announced, known []string) (allowed []string) {
 	for _, address := range announced {
-		host := hostOf(address)
+		host := hostFromAddress(address)
 		ip, err := netip.ParseAddr(host)
-		rejected := host == "" || len(address) > maxHostBytes || err == nil && f.rejectsIP(ip) && !hasHost(known, host)
+		rejected := host == "" || len(address) > maxHostBytes || err == nil && f.rejectsIP(ip) && !containsHost(known, host)
 		if !rejected && len(allowed) < maxServers {
 			allowed = append(allowed, address)
 		}
@@ -252,8 +252,8 @@ func (f *addressFilter) allowedServers(announced, known []string) (allowed []str
 	return allowed
 }
 
-// dialServer connects to a server of a peer. Host-local addresses are never dialed. That of a node of this cluster is
-// dialed only if it comes from the token, which an operator has chosen to use: two clusters may share a host.
+// dialServer connects to a peer's server. Host-local addresses are never dialed. The address of a node in this cluster
+// is dialed only if it comes from the token, which an operator chose to use: two clusters may share a host.
 func (f *addressFilter) dialServer(ctx context.Context, dial peerlink.Dialer, p *peering.Peering, address string) (net.Conn, error) {
 	if f == nil {
 		return dial(ctx, address)
@@ -264,28 +264,29 @@ func (f *addressFilter) dialServer(ctx context.Context, dial peerlink.Dialer, p 
 	}
 	_, notIP := netip.ParseAddr(host)
 	rejects := f.rejectsIP
-	if hasHost(p.Addresses, host) && (p.Given || notIP == nil) {
+	if containsHost(p.Addresses, host) && (p.Given || notIP == nil) {
 		rejects = isHostLocal
 	}
-	ips, err := f.lookup(ctx, host)
+	ips, err := f.lookupHost(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	if slices.ContainsFunc(ips, rejects) {
 		return nil, failure.New(failure.Invalid, "the address is that of a node of this cluster, or only valid on one host")
 	}
-	var reasons []error
+	var errs []error
 	for _, ip := range ips {
 		conn, err := dial(ctx, net.JoinHostPort(ip.String(), port))
 		if err == nil {
 			return conn, nil
 		}
-		reasons = append(reasons, err)
+		errs = append(errs, err)
 	}
-	return nil, failure.Newf(failure.Unavailable, "connect: %w", errors.Join(reasons...))
+	return nil, failure.Newf(failure.Unavailable, "connect: %w", errors.Join(errs...))
 }
 
-// rejectedHost replaces the address of a node. It never resolves (RFC 6761), whereas many clients take "" for localhost.
+// rejectedHost replaces a node's rejected address. It never resolves (RFC 6761), whereas many clients treat "" as
+// localhost.
 const rejectedHost = "rejected.invalid"
 
 // clearRejectedAddresses removes addresses from an imported instance, so that DNS and the HTTP API do not send
@@ -298,7 +299,7 @@ func (f *addressFilter) clearRejectedAddresses(in *peering.Instance) {
 		in.Node.Address = rejectedHost
 	}
 	if f.rejectsUnresolved(in.Service.Address) {
-		in.Service.Address = "" // clients use that of the node
+		in.Service.Address = "" // clients fall back to the node's address
 	}
 	in.Service.SocketPath = ""
 	maps.DeleteFunc(in.Node.TaggedAddresses, func(_, host string) bool { return f.rejectsUnresolved(host) })

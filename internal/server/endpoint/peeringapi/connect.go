@@ -16,30 +16,30 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// establishingTime is the time before the first connection of a new peering, so that clients that wait for the state
-// Establishing see it.
-const establishingTime = 300 * time.Millisecond
+// establishDelay delays a new peering's first connection, so that clients waiting for the Establishing state see it.
+const establishDelay = 300 * time.Millisecond
 
-// returnTime is how long a new leader waits for the other clusters to connect to it, before their peerings fail.
-const returnTime = 10 * time.Second
+// reconnectTimeout is how long a new leader waits for peers to reconnect before it marks their peerings as failing.
+const reconnectTimeout = 10 * time.Second
 
-// Pauses between attempts to connect.
+// Backoff bounds for connection attempts.
 const (
-	minPause = 100 * time.Millisecond
-	maxPause = 5 * time.Second
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 5 * time.Second
 )
 
-// endingTime limits how long the deletion of a peering waits for the other cluster to hear of it.
-const endingTime = time.Second
+// terminateTimeout limits how long deleting a peering waits for the peer to be notified.
+const terminateTimeout = time.Second
 
-// lead is the duty of the leader: it connects to the clusters whose tokens were used here, and removes deleted peerings.
-func (a *api) lead(ctx context.Context) error {
+// reconcilePeerings is the leader task that connects to the clusters whose tokens were used here, and removes deleted
+// peerings.
+func (a *api) reconcilePeerings(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer a.links.lead(ctx)()
-	var working sync.WaitGroup
-	defer working.Wait()
+	defer a.links.beginLeadership(ctx)()
+	var workers sync.WaitGroup
+	defer workers.Wait()
 	defer cancel()
-	working.Go(func() { a.missReturn(ctx) })
+	workers.Go(func() { a.markDisconnectedPeerings(ctx) })
 	type work struct{ id, peer, state string }
 	running := map[work]context.CancelFunc{}
 	for {
@@ -51,24 +51,24 @@ func (a *api) lead(ctx context.Context) error {
 		}
 		wanted := map[work]bool{}
 		for _, p := range all {
-			w, do := work{id: p.ID, peer: p.PeerID}, a.connect
+			w, do := work{id: p.ID, peer: p.PeerID}, a.maintainConnection
 			switch {
 			case p.State == peering.Deleting:
-				wanted[w] = true // remove sends its message over the connection
-				w.state, do = p.State, a.remove
+				wanted[w] = true // terminateAndDeletePeering sends its message over the connection
+				w.state, do = p.State, a.terminateAndDeletePeering
 			case p.PeerID == "" || p.State == peering.Terminated:
 				continue
 			}
 			wanted[w] = true
 			if running[w] == nil {
-				own, end := context.WithCancel(ctx)
-				running[w] = end
-				working.Go(func() { do(own, p) })
+				workerCtx, cancelWorker := context.WithCancel(ctx)
+				running[w] = cancelWorker
+				workers.Go(func() { do(workerCtx, p) })
 			}
 		}
-		for w, end := range running {
+		for w, cancelWorker := range running {
 			if !wanted[w] {
-				end()
+				cancelWorker()
 				delete(running, w)
 			}
 		}
@@ -78,9 +78,9 @@ func (a *api) lead(ctx context.Context) error {
 	}
 }
 
-// missReturn marks peerings as failing whose clusters do not connect again after a change of leaders.
-func (a *api) missReturn(ctx context.Context) {
-	if !backoff.Sleep(ctx, returnTime) {
+// markDisconnectedPeerings marks peerings as failing if their clusters do not reconnect after a leader change.
+func (a *api) markDisconnectedPeerings(ctx context.Context) {
+	if !backoff.Sleep(ctx, reconnectTimeout) {
 		return
 	}
 	tx, _ := a.DB.Read()
@@ -90,19 +90,19 @@ func (a *api) missReturn(ctx context.Context) {
 		return
 	}
 	for _, p := range all {
-		if p.State == peering.Active && a.links.of(p.ID) == nil {
-			a.set(ctx, p, peering.Failing, errors.New("the other cluster has not connected to the new leader"))
-			if a.links.of(p.ID) != nil {
-				a.set(ctx, p, peering.Active, nil) // it has connected in the meantime
+		if p.State == peering.Active && a.links.get(p.ID) == nil {
+			a.setPeeringState(ctx, p, peering.Failing, errors.New("the other cluster has not connected to the new leader"))
+			if a.links.get(p.ID) != nil {
+				a.setPeeringState(ctx, p, peering.Active, nil) // it has connected in the meantime
 			}
 		}
 	}
 }
 
-// set changes the state of a peering, and logs the change with its reason.
-func (a *api) set(ctx context.Context, p *peering.Peering, state string, reason error) {
+// setPeeringState changes the state of a peering, and logs the change with its reason.
+func (a *api) setPeeringState(ctx context.Context, p *peering.Peering, state string, reason error) {
 	before := ""
-	err := a.change(ctx, p.Name, p.ID, func(row *peering.Peering) (forget bool) {
+	err := a.updatePeering(ctx, p.Name, p.ID, func(row *peering.Peering) (deleteImported bool) {
 		before = ""
 		if row.State == state || row.State == peering.Deleting || row.State == peering.Terminated || row.PeerID != p.PeerID {
 			return false
@@ -111,7 +111,7 @@ func (a *api) set(ctx context.Context, p *peering.Peering, state string, reason 
 		return state == peering.Terminated
 	})
 	switch {
-	case ctx.Err() != nil || errors.Is(err, errGone):
+	case ctx.Err() != nil || errors.Is(err, errPeeringNotFound):
 	case err != nil:
 		a.Logger.Warn("cannot store the state of a peering", "peer", p.Name, "state", state, "error", err)
 	case before == "":
@@ -122,13 +122,13 @@ func (a *api) set(ctx context.Context, p *peering.Peering, state string, reason 
 	}
 }
 
-// connect keeps this cluster connected to the one whose token was used, until ctx ends or the other cluster has deleted the
-// peering.
-func (a *api) connect(ctx context.Context, p *peering.Peering) {
-	if p.State == peering.Establishing && !backoff.Sleep(ctx, establishingTime) {
+// maintainConnection keeps this cluster connected to the one whose token was used, until ctx is canceled or the peer
+// deletes the peering.
+func (a *api) maintainConnection(ctx context.Context, p *peering.Peering) {
+	if p.State == peering.Establishing && !backoff.Sleep(ctx, establishDelay) {
 		return
 	}
-	pauses := backoff.New(minPause, maxPause)
+	delays := backoff.New(minBackoff, maxBackoff)
 	for ctx.Err() == nil {
 		tx, _ := a.DB.Read()
 		row, _, err := peering.Get(nil, tx, p.Name)
@@ -136,46 +136,47 @@ func (a *api) connect(ctx context.Context, p *peering.Peering) {
 			return
 		}
 		if err == nil {
-			began := time.Now()
+			start := time.Now()
 			err = a.connectOnce(ctx, row)
-			if time.Since(began) > maxPause {
-				pauses.Reset() // it was a working connection
+			if time.Since(start) > maxBackoff {
+				delays.Reset() // it was a working connection
 			}
 		}
-		if refused, ok := errors.AsType[*peerlink.RefusedError](err); errors.Is(err, errEnded) || ok && refused.Ended {
-			a.set(ctx, p, peering.Terminated, nil)
+		if rejected, ok := errors.AsType[*peerlink.RefusedError](err); errors.Is(err, errPeeringDeleted) || ok && rejected.Ended {
+			a.setPeeringState(ctx, p, peering.Terminated, nil)
 			return
 		}
-		if errors.Is(err, errNotLeading) || errors.Is(err, errReplaced) || ctx.Err() != nil {
+		if errors.Is(err, errNotLeader) || errors.Is(err, errReplaced) || ctx.Err() != nil {
 			return
 		}
-		a.set(ctx, p, peering.Failing, err)
-		if !backoff.Sleep(ctx, pauses.Next()) {
+		a.setPeeringState(ctx, p, peering.Failing, err)
+		if !backoff.Sleep(ctx, delays.Next()) {
 			return
 		}
 	}
 }
 
-// connectOnce opens a connection and uses it until it ends. It always returns an error.
+// connectOnce opens a connection and uses it until it is closed. It always returns an error.
 func (a *api) connectOnce(ctx context.Context, p *peering.Peering) error {
-	own, err := a.identity.Cluster(nil)
+	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
 		return err
 	}
-	conn, welcome, err := peerlink.Connect(ctx, a.dialer(p), a.identity, a.targetOf(p), peerlink.Hello{PeerID: p.PeerID, From: own})
+	conn, welcome, err := peerlink.Connect(ctx, a.newPeerDialer(p), a.identity, a.dialTarget(p), peerlink.Hello{PeerID: p.PeerID, From: localCluster})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	l := &link{conn: conn, cluster: own}
-	return a.links.run(ctx, p.ID, l, func(leading context.Context) error {
-		a.learn(leading, p, l, &welcome.From, welcome.Addresses)
-		return a.exchange(leading, p, l)
+	l := &link{conn: conn, cluster: localCluster}
+	return a.links.runLink(ctx, p.ID, l, func(leaderCtx context.Context) error {
+		a.storeRemoteCluster(leaderCtx, p, l, &welcome.From, welcome.Addresses)
+		return a.exchangeServices(leaderCtx, p, l)
 	})
 }
 
-// learn stores the roots and the addresses that the other cluster has sent. If from is nil, it checks the last ones again.
-func (a *api) learn(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
+// storeRemoteCluster stores the CA roots and addresses that the peer has sent. If from is nil, it rechecks the previous
+// ones.
+func (a *api) storeRemoteCluster(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
 	filter, err := newAddressFilter(a)
 	if err != nil {
 		a.Logger.Warn("cannot check the addresses of another cluster", "peer", p.Name, "error", err)
@@ -193,13 +194,13 @@ func (a *api) learn(ctx context.Context, p *peering.Peering, l *link, from *peer
 		remote.Gateways, ignored = filter.allowedGateways(ctx, l)
 	}
 	if len(ignored) > 0 {
-		a.restraintOf(p.ID).ignored.Do(func() {
+		a.limitsForPeering(p.ID).ignoredLog.Do(func() {
 			a.Logger.Warn("ignored mesh gateways of another cluster, because their addresses do not resolve, are those of "+
 				"nodes here, or are only valid on one host; the other cluster must set the tagged address wan of its gateways",
 				"peer", p.Name, "first", ignored[0], "ignored", len(ignored))
 		})
 	}
-	err = a.change(ctx, p.Name, p.ID, func(row *peering.Peering) bool {
+	err = a.updatePeering(ctx, p.Name, p.ID, func(row *peering.Peering) bool {
 		if row.PeerID != p.PeerID {
 			return false
 		}
@@ -211,18 +212,18 @@ func (a *api) learn(ctx context.Context, p *peering.Peering, l *link, from *peer
 		}
 		return false
 	})
-	if err != nil && ctx.Err() == nil && !errors.Is(err, errGone) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, errPeeringNotFound) {
 		a.Logger.Warn("cannot store the servers and certificates of another cluster", "peer", p.Name, "error", err)
 	}
 }
 
-// writesOfConnection is the number of writes for a connection without any change of services: its description of the other cluster, and
-// the state of the peering at its beginning and end.
-const writesOfConnection = 3
+// writesPerConnection is the number of writes for a connection without any service changes: the peer's description, and
+// the peering's state when the connection opens and closes.
+const writesPerConnection = 3
 
-// accept admits a connection of another cluster and uses it until it ends. admitted is called once, when the connection does
-// not count as a new one any more.
-func (a *api) accept(ctx context.Context, raw net.Conn, admitted func()) {
+// handlePeerConn authenticates an inbound connection from another cluster and uses it until it is closed. admitted is
+// called once, when the connection no longer counts as a pending handshake.
+func (a *api) handlePeerConn(ctx context.Context, raw net.Conn, admitted func()) {
 	defer func() { _ = raw.Close() }()
 	admitted = sync.OnceFunc(admitted)
 	defer admitted()
@@ -231,20 +232,20 @@ func (a *api) accept(ctx context.Context, raw net.Conn, admitted func()) {
 		a.Logger.Debug("a connection to ports.grpc_tls was closed", "from", raw.RemoteAddr().String(), "error", err)
 		return
 	}
-	own, err := a.identity.Cluster(nil)
+	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
 		a.Logger.Debug("cannot answer another cluster", "error", err)
 		return
 	}
-	if a.Leads() {
-		a.links.await(ctx)
+	if a.IsLeader() {
+		a.links.waitForLeadership(ctx)
 	}
-	welcome := &peerlink.Welcome{From: own}
+	welcome := &peerlink.Welcome{From: localCluster}
 	var p *peering.Peering
-	if welcome.Addresses, welcome.Leader = a.reachable(); a.links.term() == nil {
+	if welcome.Addresses, welcome.Leader = a.advertisedAddresses(); a.links.leaderContext() == nil {
 		welcome.Follower = true
-	} else if p, err = a.admit(ctx, conn, hello); err != nil {
-		welcome = refusal(err) // without the addresses of servers, because anyone can connect
+	} else if p, err = a.authenticatePeer(ctx, conn, hello); err != nil {
+		welcome = newRejectionWelcome(err) // without server addresses, because anyone can connect
 		level := slog.LevelWarn
 		if welcome.Ended || errors.Is(err, errUnknownPeering) {
 			level = slog.LevelDebug // anyone can name a peering that does not exist, and would fill the log
@@ -255,42 +256,42 @@ func (a *api) accept(ctx context.Context, raw net.Conn, admitted func()) {
 		return
 	}
 	admitted()
-	l := &link{conn: conn, cluster: own, addresses: welcome.Addresses}
-	err = a.links.run(ctx, p.ID, l, func(leading context.Context) error {
-		// Another cluster may have used a token since the first check. From now on, that ends this connection.
-		if _, err := a.admit(leading, conn, hello); err != nil {
+	l := &link{conn: conn, cluster: localCluster, addresses: welcome.Addresses}
+	err = a.links.runLink(ctx, p.ID, l, func(leaderCtx context.Context) error {
+		// Another cluster may have used a token since the first check. From now on, that closes this connection.
+		if _, err := a.authenticatePeer(leaderCtx, conn, hello); err != nil {
 			return err
 		}
-		if err := a.permitWrites(leading, p, writesOfConnection); err != nil {
+		if err := a.waitForWriteQuota(leaderCtx, p, writesPerConnection); err != nil {
 			return err
 		}
-		a.learn(leading, p, l, &hello.From, nil)
-		err := a.exchange(leading, p, l)
-		// Before the next connection of the peering can begin:
-		if term := a.links.term(); term != nil && ctx.Err() == nil {
-			a.ended(term, p, err)
+		a.storeRemoteCluster(leaderCtx, p, l, &hello.From, nil)
+		err := a.exchangeServices(leaderCtx, p, l)
+		// This must happen before the peering's next connection can start.
+		if term := a.links.leaderContext(); term != nil && ctx.Err() == nil {
+			a.recordDisconnect(term, p, err)
 		}
 		return err
 	})
 	a.Logger.Debug("a connection of another cluster has ended", "peer", p.Name, "error", err)
 }
 
-// ended stores the state of a peering after the end of a connection that the other cluster had opened.
-func (a *api) ended(ctx context.Context, p *peering.Peering, err error) {
+// recordDisconnect stores a peering's state after an inbound connection has closed.
+func (a *api) recordDisconnect(ctx context.Context, p *peering.Peering, err error) {
 	switch {
-	case errors.Is(err, errEnded):
-		a.set(ctx, p, peering.Terminated, nil)
-	case errors.Is(err, errReplaced), errors.Is(err, errNotLeading):
+	case errors.Is(err, errPeeringDeleted):
+		a.setPeeringState(ctx, p, peering.Terminated, nil)
+	case errors.Is(err, errReplaced), errors.Is(err, errNotLeader):
 	default:
-		a.set(ctx, p, peering.Failing, err)
+		a.setPeeringState(ctx, p, peering.Failing, err)
 	}
 }
 
-// refusal returns the answer to a connection that is refused because of err.
-func refusal(err error) *peerlink.Welcome {
+// newRejectionWelcome returns the response to a connection that is rejected because of err.
+func newRejectionWelcome(err error) *peerlink.Welcome {
 	w := &peerlink.Welcome{Refused: fmt.Sprintf("%.1000s", err)} // errors may quote certificates of the other cluster
-	if refused, ok := errors.AsType[*peerlink.RefusedError](err); ok {
-		w.Denied, w.Ended = refused.Denied, refused.Ended
+	if rejected, ok := errors.AsType[*peerlink.RefusedError](err); ok {
+		w.Denied, w.Ended = rejected.Denied, rejected.Ended
 	}
 	return w
 }
@@ -299,8 +300,9 @@ func refusal(err error) *peerlink.Welcome {
 // has deleted nothing, and may get the peering back with the next restore.
 var errUnknownPeering = errors.New("the peering is unknown: it was deleted, or the cluster must be restored from a snapshot that has it")
 
-// admit returns the peering that a connection belongs to. If the Hello has the secret of a token, the token is used up.
-func (a *api) admit(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
+// authenticatePeer returns the peering that a connection belongs to. If the Hello has a token's secret, the token is
+// redeemed.
+func (a *api) authenticatePeer(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
 	tx, _ := a.DB.Read()
 	all, table, err := peering.List(nil, tx)
 	if err != nil {
@@ -318,7 +320,7 @@ func (a *api) admit(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello)
 	case p == nil || p.State == peering.Deleting || p.State == peering.Terminated:
 		return nil, &peerlink.RefusedError{Reason: "the peering was deleted", Ended: true}
 	case h.Secret != "":
-		return a.redeem(ctx, conn, p, h)
+		return a.redeemToken(ctx, conn, p, h)
 	case p.Remote.ServerName != h.From.ServerName:
 		return nil, &peerlink.RefusedError{Reason: "another cluster uses the peering now", Ended: true}
 	}
@@ -328,8 +330,8 @@ func (a *api) admit(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello)
 	return p, nil
 }
 
-// redeem uses up the token of a peering. From now on, only the cluster of h is admitted.
-func (a *api) redeem(ctx context.Context, conn *peerlink.Conn, p *peering.Peering, h *peerlink.Hello) (*peering.Peering, error) {
+// redeemToken consumes a peering's token. From then on, only the cluster that sent h is admitted.
+func (a *api) redeemToken(ctx context.Context, conn *peerlink.Conn, p *peering.Peering, h *peerlink.Hello) (*peering.Peering, error) {
 	if err := peerlink.CheckRoots(h.From.Roots, time.Now()); err != nil {
 		return nil, err
 	}
@@ -337,20 +339,20 @@ func (a *api) redeem(ctx context.Context, conn *peerlink.Conn, p *peering.Peerin
 	if err := conn.Verify(h.From); err != nil {
 		return nil, err
 	}
-	accepted, another := false, false
-	err := a.change(ctx, p.Name, p.ID, func(row *peering.Peering) (forget bool) {
-		accepted = len(row.Secret) > 0 && subtle.ConstantTimeCompare(row.Secret, digest(h.Secret)) == 1
+	accepted, isNewCluster := false, false
+	err := a.updatePeering(ctx, p.Name, p.ID, func(row *peering.Peering) (deleteImported bool) {
+		accepted = len(row.Secret) > 0 && subtle.ConstantTimeCompare(row.Secret, hashSecret(h.Secret)) == 1
 		if !accepted {
 			return false
 		}
-		another = row.Remote.ServerName != "" && row.Remote.ServerName != h.From.ServerName
+		isNewCluster = row.Remote.ServerName != "" && row.Remote.ServerName != h.From.ServerName
 		checked := row.Remote.Gateways // the next connection brings new ones
 		row.Secret, row.Remote = nil, h.From
 		row.Remote.Gateways = checked
-		if another {
+		if isNewCluster {
 			row.State, row.Remote.Gateways = peering.Pending, nil
 		}
-		return another
+		return isNewCluster
 	})
 	switch {
 	case err != nil:
@@ -358,37 +360,37 @@ func (a *api) redeem(ctx context.Context, conn *peerlink.Conn, p *peering.Peerin
 	case !accepted:
 		return nil, &peerlink.RefusedError{Reason: "invalid peering establishment secret", Denied: true}
 	}
-	if old := a.links.of(p.ID); old != nil && another {
-		old.stop(errReplaced)
+	if old := a.links.get(p.ID); old != nil && isNewCluster {
+		old.cancelAndWait(errReplaced)
 	}
 	return p, nil
 }
 
-// remove informs the other cluster that a peering is deleted, and deletes it with all imported services.
-func (a *api) remove(ctx context.Context, p *peering.Peering) {
-	if l := a.links.of(p.ID); l != nil {
+// terminateAndDeletePeering notifies the peer that a peering is deleted, and deletes it with all imported services.
+func (a *api) terminateAndDeletePeering(ctx context.Context, p *peering.Peering) {
+	if l := a.links.get(p.ID); l != nil {
 		if l.send(&peerlink.Message{Ended: true}) == nil {
 			select { // the other side closes the connection
 			case <-l.done:
-			case <-time.After(endingTime):
+			case <-time.After(terminateTimeout):
 			case <-ctx.Done():
 			}
 		}
-		l.stop(errEnded)
+		l.cancelAndWait(errPeeringDeleted)
 	}
-	for pauses := backoff.New(minPause, maxPause); ctx.Err() == nil; backoff.Sleep(ctx, pauses.Next()) {
-		err := a.propose(ctx, p.Name, func(old *peering.Peering) (*peering.Change, error) {
+	for delays := backoff.New(minBackoff, maxBackoff); ctx.Err() == nil; backoff.Sleep(ctx, delays.Next()) {
+		err := a.proposeChange(ctx, p.Name, func(old *peering.Peering) (*peering.Change, error) {
 			if old == nil || old.ID != p.ID {
-				return nil, errGone
+				return nil, errPeeringNotFound
 			}
 			return &peering.Change{}, nil
 		})
 		switch {
 		case err == nil:
-			a.restraints.Delete(p.ID)
+			a.limits.Delete(p.ID)
 			a.Logger.Info("deleted a peering", "peer", p.Name)
 			return
-		case errors.Is(err, errGone):
+		case errors.Is(err, errPeeringNotFound):
 			return
 		}
 		a.Logger.Warn("cannot delete a peering; will retry", "peer", p.Name, "error", err)

@@ -28,8 +28,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// call connects to the other cluster of peering a as the server of c would.
-func (c *cluster) call() *peerlink.Conn {
+// dialPeer connects to the remote cluster of peering a, as c's server would.
+func (c *cluster) dialPeer() *peerlink.Conn {
 	c.t.Helper()
 	tx, _ := c.db.Read()
 	p, _, err := peering.Get(nil, tx, "a")
@@ -51,8 +51,7 @@ func (c *cluster) call() *peerlink.Conn {
 	return conn
 }
 
-// instance returns an encoded instance.
-func instance(t *testing.T, service, id, proxy string, tags ...string) msgp.Raw {
+func encodeInstance(t *testing.T, service, id, proxy string, tags ...string) msgp.Raw {
 	t.Helper()
 	b, err := codec.Encode(&peering.Instance{
 		Node: catalog.Node{Node: "n"}, Service: catalog.Service{ID: id, Service: service, Proxy: []byte(proxy), Tags: tags}, Status: catalog.Passing,
@@ -63,23 +62,23 @@ func instance(t *testing.T, service, id, proxy string, tags ...string) msgp.Raw 
 	return b
 }
 
-// TestHostileMessages sends what no server of this version sends. The connection must end, and nothing else.
+// TestHostileMessages sends what no server of this version sends. The connection must be closed, with no other effect.
 func TestHostileMessages(t *testing.T) {
 	t.Parallel()
-	a, b, _, endB := pair(t)
-	endB()
+	a, b, _, stopB := newPeeredClusters(t)
+	stopB()
 	for name, s := range map[string]*peerlink.Service{
 		"no service":                  nil,
 		"an empty service":            {},
 		"an empty instance":           {Name: "web", Put: []msgp.Raw{{0x80}}},
 		"an absent instance":          {Name: "web", Put: []msgp.Raw{{0xc0}}},
 		"an instance of another type": {Name: "web", Put: []msgp.Raw{{0x01}}},
-		"an instance of another name": {Name: "web", Put: []msgp.Raw{instance(t, "db", "x", "")}},
-		"a separator in a name":       {Name: "web\x00", Put: []msgp.Raw{instance(t, "web\x00", "x", "")}},
-		"too much in memory":          {Name: "web", Put: []msgp.Raw{instance(t, "web", "x", "", make([]string, 250_000)...)}},
-		"too much":                    {Name: "web", Put: []msgp.Raw{instance(t, "web", "x", "", strings.Repeat("x", 2<<20))}},
+		"an instance of another name": {Name: "web", Put: []msgp.Raw{encodeInstance(t, "db", "x", "")}},
+		"a separator in a name":       {Name: "web\x00", Put: []msgp.Raw{encodeInstance(t, "web\x00", "x", "")}},
+		"too much in memory":          {Name: "web", Put: []msgp.Raw{encodeInstance(t, "web", "x", "", make([]string, 250_000)...)}},
+		"too much":                    {Name: "web", Put: []msgp.Raw{encodeInstance(t, "web", "x", "", strings.Repeat("x", 2<<20))}},
 	} {
-		conn := b.call()
+		conn := b.dialPeer()
 		err := conn.Send(&peerlink.Message{Services: []*peerlink.Service{s}})
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -96,13 +95,13 @@ func TestHostileMessages(t *testing.T) {
 // TestImportedServicesAreLimited lets a cluster export new services until the limit, over several connections.
 func TestImportedServicesAreLimited(t *testing.T) {
 	t.Parallel()
-	a, b, _, endB := pair(t)
-	endB()
+	a, b, _, stopB := newPeeredClusters(t)
+	stopB()
 	size := 0
 	for i := range 40 {
-		conn := b.call()
+		conn := b.dialPeer()
 		name := "s" + strconv.Itoa(i)
-		m := &peerlink.Message{Services: []*peerlink.Service{{Name: name, Put: []msgp.Raw{instance(t, name, "x", `{"a":1}`, strings.Repeat("x", 64<<10))}}}}
+		m := &peerlink.Message{Services: []*peerlink.Service{{Name: name, Put: []msgp.Raw{encodeInstance(t, name, "x", `{"a":1}`, strings.Repeat("x", 64<<10))}}}}
 		err := conn.Send(m)
 		if err != nil {
 			t.Fatal(err)
@@ -134,13 +133,13 @@ func TestImportedServicesAreLimited(t *testing.T) {
 	t.Error("there was no limit")
 }
 
-// TestStrangersLearnNothing connects to a cluster with a certificate of its own, knowing all that former peers know: the ID of
+// TestUntrustedClientsLearnNothing connects to a cluster with a certificate of its own, knowing all that former peers know: the ID of
 // the peering and the names of the clusters.
-func TestStrangersLearnNothing(t *testing.T) {
+func TestUntrustedClientsLearnNothing(t *testing.T) {
 	t.Parallel()
-	a, b, _, _ := pair(t)
-	a.register("n1", "web", catalog.Passing)
-	a.export("b", "web")
+	a, b, _, _ := newPeeredClusters(t)
+	a.registerInstance("n1", "web", catalog.Passing)
+	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	tx, _ := b.db.Read()
 	p, _, err := peering.Get(nil, tx, "a")
@@ -162,29 +161,29 @@ func TestStrangersLearnNothing(t *testing.T) {
 		"a long Hello":         {PeerID: p.PeerID, From: peering.Cluster{ServerName: "x", Roots: []string{strings.Repeat("x", 200<<10)}}},
 	} {
 		before := a.warned.Load()
-		answer := stranger(t, a.address, h)
+		resp := sendUntrustedHello(t, a.address, h)
 		if h.PeerID == "x" && a.warned.Load() != before {
 			t.Errorf("%s: anyone can fill the log", name)
 		}
-		if len(answer) == 0 && strings.HasPrefix(name, "a long") {
+		if len(resp) == 0 && strings.HasPrefix(name, "a long") {
 			continue
 		}
 		var w peerlink.Welcome
-		size := 4 + int(binary.BigEndian.Uint32(answer))
-		if err := codec.Decode(answer[4:size], &w); err != nil {
+		size := 4 + int(binary.BigEndian.Uint32(resp))
+		if err := codec.Decode(resp[4:size], &w); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		if w.Refused == "" || len(w.Addresses) > 0 || w.Leader != "" {
 			t.Errorf("%s: the answer is %+v", name, w)
 		}
-		if len(answer) > size {
-			t.Errorf("%s: received %d bytes after the refusal", name, len(answer)-size)
+		if len(resp) > size {
+			t.Errorf("%s: received %d bytes after the refusal", name, len(resp)-size)
 		}
 	}
 }
 
-// stranger connects with a certificate that it has signed itself, and returns all that it receives after h.
-func stranger(t *testing.T, address string, h peerlink.Hello) []byte {
+// sendUntrustedHello connects with a self-signed certificate, sends h, and returns everything it receives.
+func sendUntrustedHello(t *testing.T, address string, h peerlink.Hello) []byte {
 	t.Helper()
 	key, _, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
@@ -207,21 +206,21 @@ func stranger(t *testing.T, address string, h peerlink.Hello) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)) // may be refused before the end
-	answer, _ := io.ReadAll(conn)                                                             // the end may be abrupt
-	return answer
+	_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)) // may be rejected before it is fully written
+	resp, _ := io.ReadAll(conn)                                                               // the connection may close abruptly
+	return resp
 }
 
-// TestSilentStrangersKeepNobodyOut opens more connections than can be greeted at once.
-func TestSilentStrangersKeepNobodyOut(t *testing.T) {
+// TestIdleConnectionsDoNotBlockPeers opens more connections than can be in the handshake at once.
+func TestIdleConnectionsDoNotBlockPeers(t *testing.T) {
 	t.Parallel()
-	a, b := start(t, "dc1", idA, authz.Open{}), start(t, "dc1", idB, authz.Open{})
-	a.lead()
-	b.lead()
-	token := a.token("b")
-	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
+	a, b := startCluster(t, "dc1", idA, authz.Open{}), startCluster(t, "dc1", idB, authz.Open{})
+	a.becomeLeader()
+	b.becomeLeader()
+	token := a.generateToken("b")
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
 	for range 100 {
-		conn, err := stranger.DialContext(t.Context(), "tcp", a.address)
+		conn, err := dialer.DialContext(t.Context(), "tcp", a.address)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -232,18 +231,18 @@ func TestSilentStrangersKeepNobodyOut(t *testing.T) {
 	}
 }
 
-// TestQuickChangesAreMerged changes an instance much more often than another cluster may write.
+// TestQuickChangesAreMerged changes an instance much more often than a peer is allowed to write.
 func TestQuickChangesAreMerged(t *testing.T) {
 	t.Parallel()
-	a, b, _, endB := pair(t)
-	endB()
+	a, b, _, stopB := newPeeredClusters(t)
+	stopB()
 	a.awaitState("b", peering.Failing)
-	conn := b.call()
+	conn := b.dialPeer()
 	defer conn.Close()
-	before, began := a.writes.Load(), time.Now()
+	before, start := a.writes.Load(), time.Now()
 	const changes = 3000
 	for i := range changes {
-		m := &peerlink.Message{Services: []*peerlink.Service{{Name: "web", Put: []msgp.Raw{instance(t, "web", "x", "", strconv.Itoa(i))}}}}
+		m := &peerlink.Message{Services: []*peerlink.Service{{Name: "web", Put: []msgp.Raw{encodeInstance(t, "web", "x", "", strconv.Itoa(i))}}}}
 		if err := conn.Send(m); err != nil {
 			t.Fatal(err)
 		}
@@ -252,14 +251,14 @@ func TestQuickChangesAreMerged(t *testing.T) {
 		s, _, err := peering.Find(nil, tx, "b", "web")
 		return err == nil && s != nil && s.Instances[0].Service.Tags[0] == strconv.Itoa(changes-1)
 	})
-	// 100 at once and 10 in a second, and the state of the peering.
-	if n, most := a.writes.Load()-before, int64(110+10*time.Since(began).Seconds()); n > most {
-		t.Errorf("%d changes caused %d writes, want at most %d", changes, n, most)
+	// A burst of 100, 10 per second, and the peering's state.
+	if n, limit := a.writes.Load()-before, int64(110+10*time.Since(start).Seconds()); n > limit {
+		t.Errorf("%d changes caused %d writes, want at most %d", changes, n, limit)
 	}
 }
 
-// innerHosts lead to the host itself, to a metadata service, or to the node n1.
-var innerHosts = []string{
+// internalHosts lead to the host itself, to a metadata service, or to the node n1.
+var internalHosts = []string{
 	"127.0.0.1", "::1", "169.254.169.254", "fe80::1", "0.0.0.0", "0.1.2.3", "::", "10.0.0.1", "::ffff:10.0.0.1", "::127.0.0.1",
 	"64:ff9b::a00:1", "2001:db8::1%lo", "fd00:ec2::254", "100.100.100.200", "240.0.0.1", "127.1", "2130706433", "0x7f.0x1",
 	"0177.0.0.1", "127.0.0.1.", "[::1]", "localhost", "LocalHost.", "a.localhost", "ip6-localhost", "n1.node.consul",
@@ -280,17 +279,17 @@ func lookupIP(_ context.Context, _, host string) (ips []netip.Addr, err error) {
 	return ips, nil
 }
 
-func TestInnerAddressesOfInstancesAreRemoved(t *testing.T) {
+func TestInternalInstanceAddressesAreRemoved(t *testing.T) {
 	t.Parallel()
-	a, b, _, endB := pair(t)
-	endB()
-	a.register("n1", "db", catalog.Passing)
+	a, b, _, stopB := newPeeredClusters(t)
+	stopB()
+	a.registerInstance("n1", "db", catalog.Passing)
 	a.servers.Store(&[]string{"10.0.0.9:8503"})
-	conn := b.call()
+	conn := b.dialPeer()
 	defer conn.Close()
 	outer := []string{"10.0.0.2", "db.example.com"}
 	s := &peerlink.Service{Name: "web"}
-	for _, host := range slices.Concat(innerHosts, outer) {
+	for _, host := range slices.Concat(internalHosts, outer) {
 		encoded, err := codec.Encode(&peering.Instance{
 			Node:    catalog.Node{Node: "n", Address: host, TaggedAddresses: catalog.Labels{"wan": host}},
 			Service: catalog.Service{ID: host, Service: "web", Address: host, TaggedAddresses: catalog.Addresses{"wan": {Address: host}}},
@@ -322,16 +321,16 @@ func TestInnerAddressesOfInstancesAreRemoved(t *testing.T) {
 	})
 }
 
-// TestInnerServersAreNotDialed uses a token whose addresses lead into this cluster.
-func TestInnerServersAreNotDialed(t *testing.T) {
+// TestInternalServersAreNotDialed uses a token whose addresses lead into this cluster.
+func TestInternalServersAreNotDialed(t *testing.T) {
 	t.Parallel()
-	a, b := start(t, "dc1", idA, authz.Open{}), start(t, "dc1", idB, authz.Open{})
-	a.lead()
-	b.lead()
-	b.register("n1", "db", catalog.Passing)
+	a, b := startCluster(t, "dc1", idA, authz.Open{}), startCluster(t, "dc1", idB, authz.Open{})
+	a.becomeLeader()
+	b.becomeLeader()
+	b.registerInstance("n1", "db", catalog.Passing)
 	b.servers.Store(&[]string{"10.0.0.9:8503"})
 	a.servers.Store(&[]string{a.address, "169.254.169.254:80", "ip6-localhost:22", "inner.test:22", "mixed.test:22", ":22"})
-	if status, body := b.establish("a", a.token("b")); status == 200 || !strings.Contains(body, "only valid on one host") {
+	if status, body := b.establish("a", a.generateToken("b")); status == 200 || !strings.Contains(body, "only valid on one host") {
 		t.Errorf("establish: got %d %s, want a rejection of the addresses", status, body)
 	}
 	b.dialed.Range(func(address, _ any) bool {
@@ -340,11 +339,11 @@ func TestInnerServersAreNotDialed(t *testing.T) {
 	})
 }
 
-// TestAnnouncedInnerServersAreIgnored has a peer that moves its servers to addresses of this cluster.
-func TestAnnouncedInnerServersAreIgnored(t *testing.T) {
+// TestAnnouncedInternalServersAreIgnored has a peer that moves its servers to addresses of this cluster.
+func TestAnnouncedInternalServersAreIgnored(t *testing.T) {
 	t.Parallel()
-	a, b, _, _ := pair(t)
-	b.register("n1", "db", catalog.Passing)
+	a, b, _, _ := newPeeredClusters(t)
+	b.registerInstance("n1", "db", catalog.Passing)
 	b.servers.Store(&[]string{"10.0.0.9:8503"})
 	a.servers.Store(&[]string{"10.0.0.1:22", "169.254.169.254:80", "192.0.2.1:8503"})
 	b.await("new servers", func(tx *store.Txn) bool {
@@ -359,20 +358,20 @@ func TestAnnouncedInnerServersAreIgnored(t *testing.T) {
 	})
 }
 
-// TestInnerGatewaysAreIgnored has a cluster that names addresses of the other one as those of its mesh gateways.
-func TestInnerGatewaysAreIgnored(t *testing.T) {
+// TestInternalGatewaysAreIgnored has a cluster that announces its peer's addresses as its own mesh gateways.
+func TestInternalGatewaysAreIgnored(t *testing.T) {
 	t.Parallel()
-	a, b, _, endB := pair(t)
-	endB()
-	a.register("n1", "web", catalog.Passing) // the node has the address 10.0.0.1
+	a, b, _, stopB := newPeeredClusters(t)
+	stopB()
+	a.registerInstance("n1", "web", catalog.Passing) // the node has the address 10.0.0.1
 	a.servers.Store(&[]string{"10.0.0.9:8503"})
-	conn := b.call()
+	conn := b.dialPeer()
 	defer conn.Close()
 	own, err := (&peerlink.Identity{DB: b.db, Datacenter: "dc1"}).Cluster(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, host := range slices.Concat(innerHosts, []string{"inner.test", "mixed.test", "unknown.test", "192.0.2.1", "gateway.west"}) {
+	for _, host := range slices.Concat(internalHosts, []string{"inner.test", "mixed.test", "unknown.test", "192.0.2.1", "gateway.west"}) {
 		own.Gateways = append(own.Gateways, peering.Gateway{Host: host, Port: 8443})
 	}
 	if err := conn.Send(&peerlink.Message{From: &own}); err != nil {

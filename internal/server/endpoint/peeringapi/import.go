@@ -19,77 +19,77 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Another cluster causes at most maxWrites writes to the log in a second, after a burst of maxWritesAtOnce. A higher limit shows its
-// changes earlier, by at most a tenth of a second; with a lower one, a hostile cluster can slow down the other writes less.
+// A peer causes at most maxWritesPerSecond log writes per second, after a burst of maxWriteBurst. A higher limit shows
+// its changes sooner, by at most a tenth of a second; a lower one reduces how much a hostile cluster can slow down
+// other writes.
 const (
-	maxWrites       = 10
-	maxWritesAtOnce = 100
+	maxWritesPerSecond = 10
+	maxWriteBurst      = 100
 )
 
-// maxWaitingBytes is the approximate size of the changes in one write.
-const maxWaitingBytes = 1 << 20
+// maxPendingBytes is the approximate size of the changes in one write.
+const maxPendingBytes = 1 << 20
 
 // maxServiceBytes limits one imported service together with an update of it. A service is one row, which must fit into a log
 // entry when a snapshot is restored, and so must an update that removes all its instances.
 const maxServiceBytes = 30 << 20
 
-// maxUpdates limits the updates of one service in a message, because merging each costs as much as all earlier ones. Senders
+// maxUpdatesPerService limits the updates of one service in a message, because merging each costs as much as all earlier ones. Senders
 // send one for each spelling of the name.
-const maxUpdates = 8
+const maxUpdatesPerService = 8
 
-// restraint limits what one other cluster can cause, also over several connections.
-type restraint struct {
+// peerLimits holds the rate limits for one peer, across connections.
+type peerLimits struct {
 	writes *rate.Limiter
-	// slow and ignored limit log lines.
-	slow, ignored rate.Sometimes
+	// slowLog and ignoredLog rate-limit log lines.
+	slowLog, ignoredLog rate.Sometimes
 }
 
-// restraintOf returns the limits of a peering.
-func (a *api) restraintOf(id string) *restraint {
-	const pause = time.Minute
-	r, _ := a.restraints.LoadOrStore(id, &restraint{
-		writes:  rate.NewLimiter(maxWrites, maxWritesAtOnce),
-		slow:    rate.Sometimes{Interval: pause},
-		ignored: rate.Sometimes{Interval: pause},
+func (a *api) limitsForPeering(id string) *peerLimits {
+	const interval = time.Minute
+	r, _ := a.limits.LoadOrStore(id, &peerLimits{
+		writes:     rate.NewLimiter(maxWritesPerSecond, maxWriteBurst),
+		slowLog:    rate.Sometimes{Interval: interval},
+		ignoredLog: rate.Sometimes{Interval: interval},
 	})
-	return r.(*restraint)
+	return r.(*peerLimits)
 }
 
-// permitWrites waits until the other cluster may cause n further writes.
-func (a *api) permitWrites(ctx context.Context, p *peering.Peering, n int) error {
-	r := a.restraintOf(p.ID)
+// waitForWriteQuota waits until the peer is allowed to cause n more writes.
+func (a *api) waitForWriteQuota(ctx context.Context, p *peering.Peering, n int) error {
+	r := a.limitsForPeering(p.ID)
 	if r.writes.Tokens() < float64(n) {
-		r.slow.Do(func() {
+		r.slowLog.Do(func() {
 			a.Logger.Warn("another cluster changes its services or connects too often; its changes are stored together, and later",
-				"peer", p.Name, "writes_per_second", maxWrites)
+				"peer", p.Name, "writes_per_second", maxWritesPerSecond)
 		})
 	}
 	return r.writes.WaitN(ctx, n)
 }
 
-// importer stores what another cluster sends over a connection. Changes that arrive while it may not write are merged, so that their
-// result is stored and nothing is lost.
+// importer stores what a peer sends over a connection. Changes that arrive while it is rate-limited are merged, so that
+// their result is stored and nothing is lost.
 type importer struct {
 	*api
 	p    *peering.Peering
 	link *link
-	// ready has a value while changes wait, and taken after they were taken.
+	// ready is signaled when changes are pending, and taken after they were taken.
 	ready, taken chan struct{}
 
 	mu      sync.Mutex
-	waiting changes
+	pending pendingChanges
 }
 
-// changes are those that are not stored yet.
-type changes struct {
-	// size is that of the messages.
+// pendingChanges holds the changes that are not stored yet.
+type pendingChanges struct {
+	// size is the total size of the messages.
 	size int
 	// from and addresses describe the other cluster. They are nil if that has not changed.
 	from      *peering.Cluster
 	addresses []string
 	// names contains all exported services in lower case, or is nil if they have not changed.
 	names map[string]bool
-	// services contains updates by the name of the service in lower case.
+	// services contains updates by lowercase service name.
 	services map[string]*peering.Received
 }
 
@@ -97,41 +97,41 @@ func newImporter(a *api, p *peering.Peering, l *link) *importer {
 	return &importer{api: a, p: p, link: l, ready: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
 }
 
-// receive reads messages until the connection fails or the other cluster deletes the peering.
-func (i *importer) receive(ctx context.Context) error {
+// receiveMessages reads messages until the connection fails or the other cluster deletes the peering.
+func (i *importer) receiveMessages(ctx context.Context) error {
 	for {
 		m := &peerlink.Message{}
 		if err := i.link.conn.Receive(m); err != nil {
 			return err
 		}
 		now := time.Now().UnixNano()
-		i.link.received.Store(now)
+		i.link.lastReceive.Store(now)
 		if m.Ended {
-			return errEnded
+			return errPeeringDeleted
 		}
 		if !m.Listed && len(m.Services) == 0 {
-			i.link.alive.Store(now)
+			i.link.lastHeartbeat.Store(now)
 			if m.From == nil && len(m.Addresses) == 0 {
 				continue
 			}
 		}
-		if err := i.add(ctx, m); err != nil {
+		if err := i.enqueueMessage(ctx, m); err != nil {
 			return err
 		}
 	}
 }
 
-// add merges a message with the waiting changes. It blocks while they are too large.
-func (i *importer) add(ctx context.Context, m *peerlink.Message) error {
+// enqueueMessage merges a message into the pending changes. It blocks while they are too large.
+func (i *importer) enqueueMessage(ctx context.Context, m *peerlink.Message) error {
 	services := make([]*peering.Received, len(m.Services))
 	size, updates := m.Msgsize(), map[string]int{}
 	for n, s := range m.Services {
 		var err error
-		if services[n], err = checked(s); err != nil {
+		if services[n], err = decodeServiceUpdate(s); err != nil {
 			return err
 		}
 		name := strings.ToLower(s.Name)
-		if updates[name]++; updates[name] > maxUpdates {
+		if updates[name]++; updates[name] > maxUpdatesPerService {
 			return failure.Newf(failure.Invalid, "the other cluster sent too many updates of service %.100q at once", s.Name)
 		}
 		for k, in := range services[n].Put { // count what is stored, which can be much more than what was sent
@@ -140,7 +140,7 @@ func (i *importer) add(ctx context.Context, m *peerlink.Message) error {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	for i.waiting.size > 0 && i.waiting.size+size > maxWaitingBytes {
+	for i.pending.size > 0 && i.pending.size+size > maxPendingBytes {
 		i.mu.Unlock()
 		select {
 		case <-i.taken:
@@ -151,12 +151,12 @@ func (i *importer) add(ctx context.Context, m *peerlink.Message) error {
 			return err
 		}
 	}
-	i.waiting.add(m, services, size)
-	signalOnce(i.ready)
+	i.pending.merge(m, services, size)
+	notifyNonBlocking(i.ready)
 	return nil
 }
 
-func (c *changes) add(m *peerlink.Message, services []*peering.Received, size int) {
+func (c *pendingChanges) merge(m *peerlink.Message, services []*peering.Received, size int) {
 	c.size += size
 	if m.From != nil {
 		c.from = m.From
@@ -183,15 +183,15 @@ func (c *changes) add(m *peerlink.Message, services []*peering.Received, size in
 	}
 }
 
-// signalOnce adds a value to a channel with room for one.
-func signalOnce(c chan struct{}) {
+// notifyNonBlocking signals a channel of capacity one, unless it is already signaled.
+func notifyNonBlocking(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// run stores the changes until ctx ends or one cannot be stored.
+// run stores the changes until ctx is canceled or a write fails.
 func (i *importer) run(ctx context.Context) error {
 	lookups := time.NewTicker(lookupInterval)
 	defer lookups.Stop()
@@ -199,30 +199,30 @@ func (i *importer) run(ctx context.Context) error {
 		select {
 		case <-i.ready:
 		case <-lookups.C:
-			i.learn(ctx, i.p, i.link, nil, nil)
+			i.storeRemoteCluster(ctx, i.p, i.link, nil, nil)
 			continue
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err := i.permitWrites(ctx, i.p, 1); err != nil {
+		if err := i.waitForWriteQuota(ctx, i.p, 1); err != nil {
 			return err
 		}
 		i.mu.Lock()
-		c := i.waiting
-		i.waiting = changes{}
+		c := i.pending
+		i.pending = pendingChanges{}
 		i.mu.Unlock()
-		signalOnce(i.taken)
+		notifyNonBlocking(i.taken)
 		if c.from != nil || len(c.addresses) > 0 {
-			i.learn(ctx, i.p, i.link, c.from, c.addresses)
+			i.storeRemoteCluster(ctx, i.p, i.link, c.from, c.addresses)
 		}
-		if err := i.store(ctx, &c); err != nil {
+		if err := i.storeChanges(ctx, &c); err != nil {
 			return err
 		}
 	}
 }
 
-// store writes the changes of services to the state, as far as they differ from it.
-func (i *importer) store(ctx context.Context, from *changes) error {
+// storeChanges writes the service changes that differ from the state.
+func (i *importer) storeChanges(ctx context.Context, from *pendingChanges) error {
 	tx, _ := i.DB.Read()
 	var updates []*peering.Update
 	if from.names != nil {
@@ -236,7 +236,7 @@ func (i *importer) store(ctx context.Context, from *changes) error {
 			}
 		}
 	}
-	if err := i.checkSize(tx, from.size); err != nil {
+	if err := i.checkTotalSize(tx, from.size); err != nil {
 		return err
 	}
 	filter, err := newAddressFilter(i.api)
@@ -265,7 +265,7 @@ func (i *importer) store(ctx context.Context, from *changes) error {
 			return err
 		}
 		if v != true {
-			return errEnded // it was deleted here
+			return errPeeringDeleted // it was deleted here
 		}
 	}
 	return nil
@@ -290,28 +290,29 @@ func (i *importer) checkServiceSize(tx *store.Txn, u *peering.Update) error {
 	return nil
 }
 
-// checkSize fails if the imported services would exceed the limit after messages of a size. It measures them only when that is possible.
-func (i *importer) checkSize(tx *store.Txn, size int) error {
+// checkTotalSize fails if the imported services would exceed the limit after size more bytes. It measures them only
+// when the limit could be exceeded.
+func (i *importer) checkTotalSize(tx *store.Txn, size int) error {
 	l := i.link
-	if l.room -= size; l.room >= 0 {
+	if l.remainingBytes -= size; l.remainingBytes >= 0 {
 		return nil
 	}
 	known, err := peering.ImportedFrom(nil, tx, i.p.Name)
 	if err != nil {
 		return err
 	}
-	l.room = i.MaxImported - size
+	l.remainingBytes = i.MaxImported - size
 	for _, s := range known {
-		l.room -= s.Msgsize()
+		l.remainingBytes -= s.Msgsize()
 	}
-	if l.room < 0 {
+	if l.remainingBytes < 0 {
 		return failure.Newf(failure.TooLarge, "the other cluster exports services of more than %d bytes", i.MaxImported)
 	}
 	return nil
 }
 
-// checked returns the update of a service that another cluster has sent. It refuses what no catalog has.
-func checked(s *peerlink.Service) (*peering.Received, error) {
+// decodeServiceUpdate decodes and validates a service update from a peer. It rejects data that no catalog can contain.
+func decodeServiceUpdate(s *peerlink.Service) (*peering.Received, error) {
 	if s == nil {
 		return nil, failure.New(failure.Invalid, "the other cluster sent an empty service")
 	}

@@ -45,22 +45,22 @@ func (l *importLog) Apply(_ context.Context, typ uint8, body codec.Message) (any
 	return storetest.TryApply(l.t, l.DB, l.index, typ, body)
 }
 
-// put stores an instance of a service.
-func (l *importLog) put(service, id string) error {
+// putInstance stores an instance of a service.
+func (l *importLog) putInstance(service, id string) error {
 	in := &peering.Instance{Node: catalog.Node{Node: "n"}, Service: catalog.Service{ID: id, Service: service}}
 	update := &peering.Received{Update: peering.Update{Name: service, Put: []*peering.Instance{in}}}
-	return l.store(l.t.Context(), &changes{services: map[string]*peering.Received{service: update}})
+	return l.storeChanges(l.t.Context(), &pendingChanges{services: map[string]*peering.Received{service: update}})
 }
 
 // TestSmallMessageCausesBoundedEntries lets a peer delete all its services with an empty list.
 func TestSmallMessageCausesBoundedEntries(t *testing.T) {
 	l := newImportLog(t)
 	for i := range 64 {
-		if err := l.put(fmt.Sprint(i, strings.Repeat("x", 65000)), "id"); err != nil {
+		if err := l.putInstance(fmt.Sprint(i, strings.Repeat("x", 65000)), "id"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := l.store(t.Context(), &changes{names: map[string]bool{}}); err != nil {
+	if err := l.storeChanges(t.Context(), &pendingChanges{names: map[string]bool{}}); err != nil {
 		t.Fatal(err)
 	}
 	tx, _ := l.DB.Read()
@@ -74,13 +74,13 @@ func TestImportedServiceFitsIntoALogEntry(t *testing.T) {
 	l := newImportLog(t)
 	var err error
 	for i := 0; err == nil && i < 10; i++ {
-		err = l.put("web", fmt.Sprint(i, strings.Repeat("x", 7<<20)))
+		err = l.putInstance("web", fmt.Sprint(i, strings.Repeat("x", 7<<20)))
 	}
 	if !failure.Is(err, failure.TooLarge) {
 		t.Errorf("got the error %v, want TooLarge", err)
 	}
 	empty := &peering.Received{Update: peering.Update{Name: "web"}, All: map[peering.Key]bool{}}
-	err = l.store(t.Context(), &changes{services: map[string]*peering.Received{"web": empty}})
+	err = l.storeChanges(t.Context(), &pendingChanges{services: map[string]*peering.Received{"web": empty}})
 	if err != nil || l.largest > 31<<20 {
 		t.Errorf("removing all instances: got %v and an entry of %d bytes, want at most 31 MiB", err, l.largest)
 	}

@@ -15,62 +15,62 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// links contains the open connections of this server. There are some only while it leads: the zero value refuses them.
-type links struct {
-	mu      sync.Mutex
-	leading context.Context //nolint:containedctx // the term of the duty, in which connections run
-	open    map[string]*link
-	running sync.WaitGroup
-	allowed watchable.Value[bool] // whether there is a term
+// linkSet contains this server's open peering connections. There are none unless it is the leader: the zero value
+// refuses connections.
+type linkSet struct {
+	mu        sync.Mutex
+	leaderCtx context.Context //nolint:containedctx // the term of the duty, in which connections run
+	open      map[string]*link
+	running   sync.WaitGroup
+	allowed   watchable.Value[bool] // whether this server is the leader
 }
 
 // link is the connection of one peering.
 type link struct {
-	// remote is the last valid description of the peer as it was sent, and resolved has the addresses of its gateways.
-	// Only learn uses them, in one goroutine at a time.
+	// remote is the peer's last valid description, as it was sent, and resolved has the addresses of its gateways. Only
+	// storeRemoteCluster uses them, in one goroutine at a time.
 	remote   *peering.Cluster
 	resolved resolvedHosts
 
 	conn *peerlink.Conn
-	// cluster and addresses describe this cluster as the other one knows it from the beginning of the connection.
+	// cluster and addresses describe this cluster as it was announced to the peer when the connection opened.
 	cluster   peering.Cluster
 	addresses []string
-	end       context.CancelCauseFunc
-	done      chan struct{} // closed after the end
-	// sent, received and alive are the times of the last message in each direction, and of the last sign of life, in
-	// nanoseconds of Unix time; 0 if there was none.
-	sent, received, alive atomic.Int64
-	// room is the number of bytes that the other cluster can send before the size of its services must be checked again.
-	room int
+	cancel    context.CancelCauseFunc
+	done      chan struct{} // closed after the connection has shut down
+	// lastSend, lastReceive and lastHeartbeat are Unix times in nanoseconds; 0 if there was no such message.
+	lastSend, lastReceive, lastHeartbeat atomic.Int64
+	// remainingBytes is how much the peer can send before the size of its services must be checked again.
+	remainingBytes int
 }
 
-// send sends a message and remembers the time.
+// send sends a message and records the time.
 func (l *link) send(m *peerlink.Message) error {
 	err := l.conn.Send(m)
 	if err == nil {
-		l.sent.Store(time.Now().UnixNano())
+		l.lastSend.Store(time.Now().UnixNano())
 	}
 	return err
 }
 
-// stop ends the connection for a reason, and returns after its end.
-func (l *link) stop(reason error) {
-	l.end(reason)
+// cancelAndWait closes the connection with a reason, and waits until it has shut down.
+func (l *link) cancelAndWait(reason error) {
+	l.cancel(reason)
 	<-l.done
 }
 
-// lead allows connections until ctx ends, and returns after all have ended.
-func (l *links) lead(ctx context.Context) (end func()) {
+// beginLeadership allows connections until ctx is canceled. The returned function closes them all and waits for them.
+func (l *linkSet) beginLeadership(ctx context.Context) (cancelWorker func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.leading, l.open = ctx, map[string]*link{}
+	l.leaderCtx, l.open = ctx, map[string]*link{}
 	l.allowed.Set(true)
 	return func() {
 		l.allowed.Set(false)
 		l.mu.Lock()
-		l.leading = nil
+		l.leaderCtx = nil
 		for _, link := range l.open {
-			link.end(errNotLeading)
+			link.cancel(errNotLeader)
 		}
 		l.mu.Unlock()
 		l.running.Wait()
@@ -78,72 +78,72 @@ func (l *links) lead(ctx context.Context) (end func()) {
 }
 
 var (
-	errNotLeading = errors.New("this server does not lead its cluster any more")
-	errReplaced   = errors.New("there is a new connection")
+	errNotLeader = errors.New("this server does not lead its cluster any more")
+	errReplaced  = errors.New("there is a new connection")
 )
 
-// term returns the context of the current term, or nil if this server does not lead.
-func (l *links) term() context.Context {
+// leaderContext returns the context of the current term, or nil if this server is not the leader.
+func (l *linkSet) leaderContext() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.leading
+	return l.leaderCtx
 }
 
-// beginTime is how long connections wait for the duty of a server that has just become the leader.
-const beginTime = 2 * time.Second
+// leadershipWaitTimeout is how long connections wait for the leader task on a newly elected leader.
+const leadershipWaitTimeout = 2 * time.Second
 
-// await returns when connections are allowed, or after beginTime.
-func (l *links) await(ctx context.Context) {
+// waitForLeadership returns when connections are allowed, or after leadershipWaitTimeout.
+func (l *linkSet) waitForLeadership(ctx context.Context) {
 	if allowed, changed := l.allowed.Watch(); !allowed {
-		backoff.SleepUntilSignal(ctx, changed, beginTime)
+		backoff.SleepUntilSignal(ctx, changed, leadershipWaitTimeout)
 	}
 }
 
-// run calls f for the connection of a peering, after it has ended an earlier connection of the same peering. The context of
-// f ends with the connection, with the term of this leader or with ctx. run fails with errNotLeading if this server does not
-// lead.
-func (l *links) run(ctx context.Context, id string, own *link, f func(context.Context) error) error {
-	own.done = make(chan struct{})
-	var leading context.Context
-	for leading == nil {
+// runLink calls f for a peering's connection, after closing any previous connection of the same peering. f's context is
+// canceled when the connection closes, leadership is lost or ctx is canceled. runLink fails with errNotLeader if this
+// server is not the leader.
+func (l *linkSet) runLink(ctx context.Context, id string, newLink *link, f func(context.Context) error) error {
+	newLink.done = make(chan struct{})
+	var leaderCtx context.Context
+	for leaderCtx == nil {
 		l.mu.Lock()
-		if l.leading == nil || l.leading.Err() != nil {
+		if l.leaderCtx == nil || l.leaderCtx.Err() != nil {
 			l.mu.Unlock()
-			return errNotLeading
+			return errNotLeader
 		}
 		old := l.open[id]
 		if old == nil {
-			leading, own.end = context.WithCancelCause(l.leading)
-			l.open[id] = own
+			leaderCtx, newLink.cancel = context.WithCancelCause(l.leaderCtx)
+			l.open[id] = newLink
 			l.running.Add(1)
 		}
 		l.mu.Unlock()
 		if old != nil {
-			old.stop(errReplaced)
+			old.cancelAndWait(errReplaced)
 		}
 	}
 	defer l.running.Done()
-	defer close(own.done)
+	defer close(newLink.done)
 	defer func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		delete(l.open, id)
 	}()
-	defer own.end(nil)
-	defer context.AfterFunc(ctx, func() { own.end(context.Cause(ctx)) })()
-	return f(leading)
+	defer newLink.cancel(nil)
+	defer context.AfterFunc(ctx, func() { newLink.cancel(context.Cause(ctx)) })()
+	return f(leaderCtx)
 }
 
-// of returns the connection of a peering, or nil.
-func (l *links) of(id string) *link {
+// get returns the connection of a peering, or nil.
+func (l *linkSet) get(id string) *link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.open[id]
 }
 
-// status returns the times of the connection of a peering.
-func (l *links) status(id string) (s streamStatus) {
-	link := l.of(id)
+// streamStatus returns the timestamps of a peering's connection.
+func (l *linkSet) streamStatus(id string) (s streamStatus) {
+	link := l.get(id)
 	if link == nil {
 		return s
 	}
@@ -154,29 +154,29 @@ func (l *links) status(id string) (s streamStatus) {
 		}
 		return nil
 	}
-	s.LastSend, s.LastReceive, s.LastHeartbeat = at(&link.sent), at(&link.received), at(&link.alive)
+	s.LastSend, s.LastReceive, s.LastHeartbeat = at(&link.lastSend), at(&link.lastReceive), at(&link.lastHeartbeat)
 	return s
 }
 
-// maxGreeting limits the connections that have not been admitted yet, and maxGreetingFrom those from one address, so that no
-// single stranger can keep other clusters out.
+// maxHandshakes limits the connections that have not been admitted yet, and maxHandshakesPerIP those from one address,
+// so that no single client can lock out other clusters.
 const (
-	maxGreeting     = 64
-	maxGreetingFrom = 16
+	maxHandshakes      = 64
+	maxHandshakesPerIP = 16
 )
 
-// serve accepts connections from other clusters until ctx ends.
-func (a *api) serve(ctx context.Context, ready func()) error {
+// servePeerListeners accepts connections from other clusters until ctx is canceled.
+func (a *api) servePeerListeners(ctx context.Context, ready func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	greeting, from := make(chan struct{}, maxGreeting), connlimit.New(maxGreetingFrom)
+	handshakes, perIP := make(chan struct{}, maxHandshakes), connlimit.New(maxHandshakesPerIP)
 	for _, ln := range a.Listeners {
 		running.Go(func() {
 			stop := context.AfterFunc(ctx, func() { _ = ln.Close() })
 			defer stop()
-			a.acceptFrom(ctx, ln, greeting, from, &running)
+			a.acceptLoop(ctx, ln, handshakes, perIP, &running)
 		})
 	}
 	ready()
@@ -184,7 +184,7 @@ func (a *api) serve(ctx context.Context, ready func()) error {
 	return nil
 }
 
-func (a *api) acceptFrom(ctx context.Context, ln net.Listener, greeting chan struct{}, from *connlimit.Limiter, running *sync.WaitGroup) {
+func (a *api) acceptLoop(ctx context.Context, ln net.Listener, handshakes chan struct{}, perIP *connlimit.Limiter, running *sync.WaitGroup) {
 	for ctx.Err() == nil {
 		conn, err := ln.Accept()
 		if err != nil {
@@ -195,17 +195,17 @@ func (a *api) acceptFrom(ctx context.Context, ln net.Listener, greeting chan str
 			backoff.Sleep(ctx, time.Second) // the process may have no free file descriptors
 			continue
 		}
-		release, ok := from.Acquire(conn.RemoteAddr())
+		release, ok := perIP.Acquire(conn.RemoteAddr())
 		if !ok {
 			_ = conn.Close()
 			continue
 		}
 		select {
-		case greeting <- struct{}{}:
-			running.Go(func() { a.accept(ctx, conn, func() { <-greeting; release() }) })
+		case handshakes <- struct{}{}:
+			running.Go(func() { a.handlePeerConn(ctx, conn, func() { <-handshakes; release() }) })
 		default:
 			release()
-			_ = conn.Close() // its client tries again
+			_ = conn.Close() // the client retries
 		}
 	}
 }

@@ -1,15 +1,15 @@
-// Package peeringapi is the edge of peerings: the HTTP routes that create, show and delete connections to other clusters,
-// and the connections themselves.
+// Package peeringapi serves the HTTP routes that create, read and delete cluster peerings, and runs the peering
+// connections.
 //
-// Only the leaders of two clusters are connected: only a leader can store what the other cluster exports. The cluster that
-// used the peering token opens the connection, and opens it again after a failure or a change of leaders. Every server of
-// the other cluster accepts connections, and names its leader if it is not the leader itself.
+// Only the leaders of two clusters are connected, because only a leader can store what the other cluster exports. The
+// cluster that used the peering token dials, and reconnects after a failure or a leader change. Every server of the
+// other cluster accepts connections, and redirects to its leader if it is a follower.
 //
-// Each side sends the instances of the services that it exports, with their health, and then every change. The receiver
-// compares them with its state and writes only differences to its log.
+// Each side sends the instances of its exported services, with their health, and then every change. The receiver
+// compares them with its state and writes only the differences to its log.
 //
-// Source: the public documentation of the HTTP API for cluster peering. Statuses, texts and fields of responses are those
-// that clients know. The protocol between the clusters is ctl's own.
+// Source: the public documentation of the cluster peering HTTP API. Response statuses, texts and fields match what
+// clients expect. The protocol between clusters is specific to ctl.
 package peeringapi
 
 import (
@@ -39,16 +39,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Config contains what the edge needs to know about its agent. Only servers set more than Disabled.
+// Config contains what the endpoint needs to know about its agent. Only servers set more than Disabled.
 type Config struct {
-	// Disabled refuses all requests and connections.
+	// Disabled rejects all requests and connections.
 	Disabled bool
-	// Listeners accept connections from other clusters. The edge closes them.
+	// Listeners accept connections from other clusters. The endpoint closes them.
 	Listeners []net.Listener
 	// Dial connects to servers of other clusters.
 	Dial peerlink.Dialer
-	// Servers returns the addresses at which other clusters reach the servers of this one, the leader first, and that of the
-	// leader alone, or "" if there is none. It must not block.
+	// Servers returns the addresses at which peers reach this cluster's servers, the leader first, and the leader's
+	// address, or "" if there is no leader. It must not block.
 	Servers func() (addresses []string, leader string)
 	// Host is the IP address of this server for the agents of its cluster. It is known even if no server has a port for other clusters.
 	Host string
@@ -56,28 +56,28 @@ type Config struct {
 	Domains []string
 	// LookupIP resolves the host names that peers supply; nil uses the system's resolver.
 	LookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
-	// Leads reports whether this server is the leader. Its duties may begin a moment later.
-	Leads func() bool
-	// MaxImported limits the size of the services of each other cluster in bytes; 0 is maxImportedBytes.
+	// IsLeader reports whether this server is the leader. Its leader tasks may start a moment later.
+	IsLeader func() bool
+	// MaxImported limits the size in bytes of the services imported from each peer; 0 means maxImportedBytes.
 	MaxImported int
 }
 
-// maxImportedBytes limits the imported services of one cluster, which every server holds in memory. It has room for more than
-// 100,000 instances.
+// maxImportedBytes limits the services imported from one cluster, which every server holds in memory. It is enough for
+// more than 100,000 instances.
 const maxImportedBytes = 128 << 20
 
 type api struct {
 	endpoint.Deps
 	Config
 	identity *peerlink.Identity
-	links    links
-	// introduced contains the addresses, []string, of clusters whose token is being used, by server name.
-	introduced sync.Map
-	// restraints contains a *restraint for each peering by its ID.
-	restraints sync.Map
+	links    linkSet
+	// establishing contains the addresses, []string, of clusters whose token is being redeemed, by server name.
+	establishing sync.Map
+	// limits contains a *peerLimits for each peering ID.
+	limits sync.Map
 }
 
-// New returns the edge.
+// New returns the peering endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	if d.Logger == nil {
 		d.Logger = slog.New(slog.DiscardHandler)
@@ -90,10 +90,10 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a.Logger = d.Logger.With(logging.KeyComponent, "agent.peering")
 	e := endpoint.Endpoint{Module: peering.Module(), Routes: a.routes()}
 	if !c.Disabled {
-		e.Tasks = []leader.Task{{Name: "peerings", Run: a.lead}}
+		e.Tasks = []leader.Task{{Name: "peerings", Run: a.reconcilePeerings}}
 	}
 	if len(c.Listeners) > 0 {
-		e.Components = []lifecycle.Component{{Name: "connections from other clusters", Run: a.serve}}
+		e.Components = []lifecycle.Component{{Name: "connections from other clusters", Run: a.servePeerListeners}}
 	}
 	return e
 }
@@ -102,29 +102,29 @@ func (a *api) routes() []httpapi.Route {
 	const one = "/v1/peering/{name}"
 	// The leader has the connections, and therefore their state.
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/peerings", Where: httpapi.Leader, Handle: a.list, Unscoped: true},
-		{Method: http.MethodGet, Pattern: one, Where: httpapi.Leader, Handle: a.read, Unscoped: true},
-		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.delete, Unscoped: true},
-		{Method: http.MethodPost, Pattern: "/v1/peering/token", Where: httpapi.Leader, Handle: a.generate, Unscoped: true},
-		{Method: http.MethodPost, Pattern: "/v1/peering/establish", Where: httpapi.Leader, Handle: a.establish, Unscoped: true},
-		{Method: http.MethodGet, Pattern: "/v1/exported-services", Where: httpapi.Server, Handle: a.exported, Consistency: true},
-		{Method: http.MethodGet, Pattern: peering.TrustedPath + "{service}", Where: httpapi.Server, Handle: a.trusted, Consistency: true},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/peering-servers", Where: httpapi.Leader, Handle: a.servers, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/peerings", Where: httpapi.Leader, Handle: a.handleListPeerings, Unscoped: true},
+		{Method: http.MethodGet, Pattern: one, Where: httpapi.Leader, Handle: a.handleGetPeering, Unscoped: true},
+		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.handleDeletePeering, Unscoped: true},
+		{Method: http.MethodPost, Pattern: "/v1/peering/token", Where: httpapi.Leader, Handle: a.handleGenerateToken, Unscoped: true},
+		{Method: http.MethodPost, Pattern: "/v1/peering/establish", Where: httpapi.Leader, Handle: a.handleEstablishPeering, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/exported-services", Where: httpapi.Server, Handle: a.handleListExportedServices, Consistency: true},
+		{Method: http.MethodGet, Pattern: peering.TrustedPath + "{service}", Where: httpapi.Server, Handle: a.handleListTrustedPeers, Consistency: true},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/peering-servers", Where: httpapi.Leader, Handle: a.handleListPeeringServers, Unscoped: true},
 	}
 }
 
 var errDisabled = failure.New(failure.Invalid, "peering is disabled on the servers: set peering.enabled to true")
 
-// permit fails unless peerings are enabled and the token may access them.
-func (a *api) permit(ctx context.Context, r *httpapi.Request, access authz.Access) error {
+// requirePeeringAccess fails unless peering is enabled and the token has the given access to it.
+func (a *api) requirePeeringAccess(ctx context.Context, r *httpapi.Request, access authz.Access) error {
 	if a.Disabled {
 		return errDisabled
 	}
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Peering, "", access)
 }
 
-// object is a peering in responses.
-type object struct {
+// peeringResponse is a peering in responses.
+type peeringResponse struct {
 	ID                  string
 	Name                string
 	DeletedAt           *time.Time     `json:",omitempty"`
@@ -137,7 +137,7 @@ type object struct {
 	StreamStatus        streamStatus
 	CreateIndex         uint64
 	ModifyIndex         uint64
-	Remote              remote
+	Remote              remoteInfo
 }
 
 // streamStatus describes the connection of a peering.
@@ -149,18 +149,18 @@ type streamStatus struct {
 	LastSend         *time.Time
 }
 
-// remote is the other cluster in responses and tokens.
-type remote struct {
+// remoteInfo is the other cluster in responses and tokens.
+type remoteInfo struct {
 	Partition  string
 	Datacenter string
 }
 
-// shown returns a peering for a response.
-func (a *api) shown(tx *store.Txn, p *peering.Peering, exports peering.Exports) (*object, error) {
-	o := &object{
+// newPeeringResponse converts a peering to its API representation.
+func (a *api) newPeeringResponse(tx *store.Txn, p *peering.Peering, exports peering.Exports) (*peeringResponse, error) {
+	o := &peeringResponse{
 		ID: p.ID, Name: p.Name, Meta: p.Meta, State: p.State, PeerID: p.PeerID, PeerCAPems: p.Remote.Roots,
-		CreateIndex: p.CreateIndex, ModifyIndex: p.ModifyIndex, Remote: remote{Datacenter: p.Remote.Datacenter},
-		StreamStatus: a.links.status(p.ID),
+		CreateIndex: p.CreateIndex, ModifyIndex: p.ModifyIndex, Remote: remoteInfo{Datacenter: p.Remote.Datacenter},
+		StreamStatus: a.links.streamStatus(p.ID),
 	}
 	if p.DeletedAt != 0 {
 		at := time.Unix(p.DeletedAt, 0).UTC()
@@ -182,13 +182,13 @@ func (a *api) shown(tx *store.Txn, p *peering.Peering, exports peering.Exports) 
 	return o, nil
 }
 
-func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.permit(ctx, r, authz.Read); err != nil {
+func (a *api) handleListPeerings(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requirePeeringAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
-	var all []*object
+	var all []*peeringResponse
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		all = []*object{}
+		all = []*peeringResponse{}
 		rows, res, err := peering.List(ws, tx)
 		if err != nil {
 			return res, err
@@ -198,7 +198,7 @@ func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 			return res, err
 		}
 		for _, p := range rows {
-			o, err := a.shown(tx, p, exports)
+			o, err := a.newPeeringResponse(tx, p, exports)
 			if err != nil {
 				return res, err
 			}
@@ -209,12 +209,12 @@ func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	return &httpapi.Response{Meta: &meta, Body: all}, err
 }
 
-func (a *api) read(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.permit(ctx, r, authz.Read); err != nil {
+func (a *api) handleGetPeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requirePeeringAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	name := r.PathValue("name")
-	var found *object
+	var found *peeringResponse
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		found = nil
 		p, res, err := peering.Get(ws, tx, name)
@@ -223,7 +223,7 @@ func (a *api) read(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 		}
 		exports, _, err := peering.Exported(nil, tx)
 		if err == nil {
-			found, err = a.shown(tx, p, exports)
+			found, err = a.newPeeringResponse(tx, p, exports)
 		}
 		return res, err
 	})
@@ -233,13 +233,13 @@ func (a *api) read(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	return &httpapi.Response{Meta: &meta, Body: found}, err
 }
 
-// delete marks the peering as deleted. The duty of the leader informs the other cluster, and then removes the imported
+// handleDeletePeering marks the peering as deleted. The leader task notifies the peer, and then removes the imported
 // services and the peering.
-func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.permit(ctx, r, authz.Write); err != nil {
+func (a *api) handleDeletePeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
-	err := a.change(ctx, r.PathValue("name"), "", func(p *peering.Peering) (forget bool) {
+	err := a.updatePeering(ctx, r.PathValue("name"), "", func(p *peering.Peering) (deleteImported bool) {
 		p.State, p.Secret = peering.Deleting, nil
 		if p.DeletedAt == 0 {
 			p.DeletedAt = time.Now().Unix()
@@ -252,29 +252,29 @@ func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	return nil, err
 }
 
-// errGone is the error of change if there is no such peering any more.
-var errGone = failure.New(failure.NotFound, "the peering does not exist any more")
+// errPeeringNotFound is returned by updatePeering if the peering no longer exists.
+var errPeeringNotFound = failure.New(failure.NotFound, "the peering does not exist any more")
 
-// change changes a peering: edit receives a copy of the current row, and returns whether the imported services must be deleted.
-// Nothing is written if edit changes nothing. It fails with errGone if the peering does not exist or, unless id is "", has
-// another ID.
-func (a *api) change(ctx context.Context, name, id string, edit func(p *peering.Peering) (forget bool)) error {
-	return a.propose(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
+// updatePeering modifies a peering: edit receives a copy of the current row, and reports whether the imported services
+// must be deleted. Nothing is written if edit changes nothing. It fails with errPeeringNotFound if the peering does not
+// exist or, unless id is "", has a different ID.
+func (a *api) updatePeering(ctx context.Context, name, id string, edit func(p *peering.Peering) (deleteImported bool)) error {
+	return a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		if old == nil || id != "" && old.ID != id {
-			return nil, errGone
+			return nil, errPeeringNotFound
 		}
 		row := *old
-		forget := edit(&row)
-		if !forget && equal(old, &row) {
+		deleteImported := edit(&row)
+		if !deleteImported && peeringsEqual(old, &row) {
 			return nil, nil
 		}
-		return &peering.Change{Peering: &row, Forget: forget}, nil
+		return &peering.Change{Peering: &row, Forget: deleteImported}, nil
 	})
 }
 
-// propose writes the change that decide returns for the current row of a peering, which is nil if there is none. It calls decide
+// proposeChange writes the change that decide returns for the current row of a peering, which is nil if there is none. It calls decide
 // again if the row has changed in the meantime, and writes nothing if decide returns nil. decide does not set Name and Was.
-func (a *api) propose(ctx context.Context, name string, decide func(old *peering.Peering) (*peering.Change, error)) error {
+func (a *api) proposeChange(ctx context.Context, name string, decide func(old *peering.Peering) (*peering.Change, error)) error {
 	for {
 		tx, _ := a.DB.Read()
 		old, _, err := peering.Get(nil, tx, name)
@@ -295,19 +295,18 @@ func (a *api) propose(ctx context.Context, name string, decide func(old *peering
 	}
 }
 
-// equal reports whether two versions of a peering have the same content.
-func equal(a, b *peering.Peering) bool {
+// peeringsEqual reports whether two versions of a peering have the same content.
+func peeringsEqual(a, b *peering.Peering) bool {
 	return a.ID == b.ID && a.State == b.State && a.DeletedAt == b.DeletedAt && string(a.Secret) == string(b.Secret) && a.PeerID == b.PeerID &&
-		a.Given == b.Given && slices.Equal(a.Addresses, b.Addresses) && same(a.Remote, b.Remote) && maps.Equal(a.Meta, b.Meta)
+		a.Given == b.Given && slices.Equal(a.Addresses, b.Addresses) && clustersEqual(a.Remote, b.Remote) && maps.Equal(a.Meta, b.Meta)
 }
 
-// same reports whether two descriptions of a cluster are equal.
-func same(a, b peering.Cluster) bool {
+func clustersEqual(a, b peering.Cluster) bool {
 	return a.Datacenter == b.Datacenter && a.ServerName == b.ServerName && slices.Equal(a.Roots, b.Roots) && slices.Equal(a.Gateways, b.Gateways)
 }
 
-// trusted lists the other clusters with their certificates, for the proxies of a service.
-func (a *api) trusted(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleListTrustedPeers lists the peers with their CA certificates, for a service's proxies.
+func (a *api) handleListTrustedPeers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	service := r.PathValue("service")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Write); err != nil {
 		return nil, err
@@ -320,7 +319,7 @@ func (a *api) trusted(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	return &httpapi.Response{Meta: &meta, Body: all}, err
 }
 
-// exportedService is a service that other clusters may use.
+// exportedService is a service that is exported to peers.
 type exportedService struct {
 	Service   string
 	Consumers struct {
@@ -328,8 +327,8 @@ type exportedService struct {
 	}
 }
 
-// exported lists the services that other clusters may use, by name.
-func (a *api) exported(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleListExportedServices lists the exported services, sorted by name.
+func (a *api) handleListExportedServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Mesh, "", authz.Read); err != nil {
 		return nil, err
 	}

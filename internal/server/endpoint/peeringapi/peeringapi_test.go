@@ -33,30 +33,30 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// cluster is a cluster with one server. Its port for other clusters is a real one.
+// cluster is a single-server cluster with a real peering port.
 type cluster struct {
-	t       testing.TB
-	db      *store.DB
-	mux     http.Handler
-	duty    func(context.Context) error
-	address string
+	t          testing.TB
+	db         *store.DB
+	mux        http.Handler
+	leaderTask func(context.Context) error
+	address    string
 
-	mu     sync.Mutex
-	index  uint64
-	writes atomic.Int64 // of peerings and imported services
-	leads  atomic.Bool
-	warned lines
-	root   *signer.Signer
+	mu       sync.Mutex
+	index    uint64
+	writes   atomic.Int64 // of peerings and imported services
+	isLeader atomic.Bool
+	warned   lineCounter
+	root     *signer.Signer
 	// dialed contains the addresses to which the server has connected.
 	dialed sync.Map
-	// servers replaces the addresses that the server names.
+	// servers overrides the addresses that the server announces.
 	servers atomic.Pointer[[]string]
 }
 
-// lines counts the lines of a log.
-type lines struct{ atomic.Int64 }
+// lineCounter counts log lines.
+type lineCounter struct{ atomic.Int64 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *lineCounter) Write(b []byte) (int, error) {
 	l.Add(1)
 	return len(b), nil
 }
@@ -79,8 +79,8 @@ func (*cluster) ReadBarrier(context.Context) error { return nil }
 func (*cluster) Contact() (bool, time.Duration)    { return true, 0 }
 func (*cluster) Complete() bool                    { return true }
 
-// rotate replaces the root of the cluster by a new one, which the old one has signed.
-func (c *cluster) rotate(id string) {
+// rotateRoot replaces the cluster's root with a new one, cross-signed by the old one.
+func (c *cluster) rotateRoot(id string) {
 	c.t.Helper()
 	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
@@ -107,11 +107,11 @@ func (c *cluster) rotate(id string) {
 	}
 }
 
-// start starts a cluster whose server leads until the returned function is called.
-func start(t testing.TB, datacenter, id string, auth authz.Resolver) *cluster {
+// startCluster starts a cluster whose server is not the leader yet.
+func startCluster(t testing.TB, datacenter, id string, auth authz.Resolver) *cluster {
 	t.Helper()
 	c := &cluster{t: t, db: storetest.Open(t, configentry.Module(), catalog.Module(), ca.Module(), peering.Module())}
-	c.rotate(id)
+	c.rotateRoot(id)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -131,18 +131,18 @@ func start(t testing.TB, datacenter, id string, auth authz.Resolver) *cluster {
 			}
 			return []string{c.address}, ""
 		},
-		Leads: c.leads.Load, MaxImported: 1 << 20, LookupIP: lookupIP, Domains: []string{"consul."},
+		IsLeader: c.isLeader.Load, MaxImported: 1 << 20, LookupIP: lookupIP, Domains: []string{"consul."},
 	})
 	if c.mux, err = httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: c, NodeName: datacenter}); err != nil {
 		t.Fatal(err)
 	}
-	c.duty = e.Tasks[0].Run
-	run(t, func(ctx context.Context) { _ = e.Components[0].Run(ctx, func() {}) })
+	c.leaderTask = e.Tasks[0].Run
+	runInBackground(t, func(ctx context.Context) { _ = e.Components[0].Run(ctx, func() {}) })
 	return c
 }
 
-// run runs f in the background until the returned function is called, or the test ends.
-func run(t testing.TB, f func(context.Context)) (end func()) {
+// runInBackground runs f in the background until the returned function is called, or the test ends.
+func runInBackground(t testing.TB, f func(context.Context)) (end func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); f(ctx) }()
@@ -151,12 +151,12 @@ func run(t testing.TB, f func(context.Context)) (end func()) {
 	return end
 }
 
-// lead makes the server lead until the returned function is called.
-func (c *cluster) lead() (end func()) {
-	c.leads.Store(true)
-	return run(c.t, func(ctx context.Context) {
-		defer c.leads.Store(false)
-		if err := c.duty(ctx); err != nil {
+// becomeLeader makes the server the leader until the returned function is called.
+func (c *cluster) becomeLeader() (cancelWorker func()) {
+	c.isLeader.Store(true)
+	return runInBackground(c.t, func(ctx context.Context) {
+		defer c.isLeader.Store(false)
+		if err := c.leaderTask(ctx); err != nil {
 			c.t.Errorf("the duty failed: %v", err)
 		}
 	})
@@ -165,16 +165,16 @@ func (c *cluster) lead() (end func()) {
 // do sends a request such as `GET /v1/peerings` and returns the status and the body.
 func (c *cluster) do(request string) (int, string) {
 	c.t.Helper()
-	parts := strings.SplitN(request+"  ", " ", 3)
+	fields := strings.SplitN(request+"  ", " ", 3)
 	w := httptest.NewRecorder()
-	r := httptest.NewRequest(parts[0], parts[1], strings.NewReader(strings.TrimSpace(parts[2])))
+	r := httptest.NewRequest(fields[0], fields[1], strings.NewReader(strings.TrimSpace(fields[2])))
 	r.RemoteAddr = "10.0.0.2:5000"
 	c.mux.ServeHTTP(w, r)
 	return w.Code, w.Body.String()
 }
 
-// state returns the state of a peering, or "" if there is none.
-func (c *cluster) state(name string) string {
+// peeringState returns the state of a peering, or "" if there is none.
+func (c *cluster) peeringState(name string) string {
 	tx, _ := c.db.Read()
 	p, _, err := peering.Get(nil, tx, name)
 	if err != nil {
@@ -212,7 +212,7 @@ func (c *cluster) await(what string, ok func(tx *store.Txn) bool) {
 
 func (c *cluster) awaitState(name, state string) {
 	c.t.Helper()
-	c.await(fmt.Sprintf("peering %s in state %q", name, state), func(*store.Txn) bool { return c.state(name) == state })
+	c.await(fmt.Sprintf("peering %s in state %q", name, state), func(*store.Txn) bool { return c.peeringState(name) == state })
 }
 
 // awaitStatus waits until the instances of an imported service have these statuses; "none" if there is no such service.
@@ -234,8 +234,8 @@ func (c *cluster) awaitStatus(peer, service, statuses string) {
 	})
 }
 
-// register registers an instance of a service with a check.
-func (c *cluster) register(node, service, status string) {
+// registerInstance registers an instance of a service with a check.
+func (c *cluster) registerInstance(node, service, status string) {
 	c.t.Helper()
 	r := &catalog.Registration{
 		Node: catalog.Node{Node: node, Address: "10.0.0.1"}, Service: &catalog.Service{ID: service, Service: service, Port: 80},
@@ -246,18 +246,18 @@ func (c *cluster) register(node, service, status string) {
 	}
 }
 
-// export exports services to a peer.
-func (c *cluster) export(peer string, services ...string) {
+// exportServices exports services to a peer.
+func (c *cluster) exportServices(peer string, services ...string) {
 	c.t.Helper()
 	var all []string
 	for _, s := range services {
 		all = append(all, fmt.Sprintf(`{"Name":%q,"Consumers":[{"Peer":%q}]}`, s, peer))
 	}
-	c.configure("exported-services", "default", `{"Kind":"exported-services","Name":"default","Services":[`+strings.Join(all, ",")+`]}`)
+	c.writeConfigEntry("exported-services", "default", `{"Kind":"exported-services","Name":"default","Services":[`+strings.Join(all, ",")+`]}`)
 }
 
-// configure writes a configuration entry.
-func (c *cluster) configure(kind, name, text string) {
+// writeConfigEntry writes a configuration entry.
+func (c *cluster) writeConfigEntry(kind, name, text string) {
 	c.t.Helper()
 	tx, _ := c.db.Read()
 	change := &configentry.Change{State: store.MaxIndex(tx, configentry.TableEntries), Entries: []configentry.Content{{Kind: kind, Name: name, JSON: []byte(text)}}}
@@ -266,15 +266,15 @@ func (c *cluster) configure(kind, name, text string) {
 	}
 }
 
-// token generates a token for a peer.
-func (c *cluster) token(peer string) string {
+// generateToken generates a token for a peer.
+func (c *cluster) generateToken(peer string) string {
 	c.t.Helper()
 	status, body := c.do(`POST /v1/peering/token {"PeerName":"` + peer + `"}`)
-	var answer struct{ PeeringToken string }
-	if err := json.Unmarshal([]byte(body), &answer); err != nil || status != 200 {
+	var resp struct{ PeeringToken string }
+	if err := json.Unmarshal([]byte(body), &resp); err != nil || status != 200 {
 		c.t.Fatalf("generate a token: %d %s", status, body)
 	}
-	return answer.PeeringToken
+	return resp.PeeringToken
 }
 
 func (c *cluster) establish(peer, token string) (int, string) {
@@ -287,49 +287,49 @@ const (
 	idB = "99999999-2222-3333-4444-555555555555"
 )
 
-// pair returns two clusters with a peering: a knows the other one as b and the reverse.
-func pair(t testing.TB) (a, b *cluster, endA, endB func()) {
+// newPeeredClusters returns two clusters with a peering: a knows the other one as b and the reverse.
+func newPeeredClusters(t testing.TB) (a, b *cluster, stopA, stopB func()) {
 	t.Helper()
-	a, b = start(t, "dc1", idA, authz.Open{}), start(t, "dc1", idB, authz.Open{})
-	endA, endB = a.lead(), b.lead()
-	if status, body := b.establish("a", a.token("b")); status != 200 || body != "{}" {
+	a, b = startCluster(t, "dc1", idA, authz.Open{}), startCluster(t, "dc1", idB, authz.Open{})
+	stopA, stopB = a.becomeLeader(), b.becomeLeader()
+	if status, body := b.establish("a", a.generateToken("b")); status != 200 || body != "{}" {
 		t.Fatalf("establish: %d %s", status, body)
 	}
 	a.awaitState("b", peering.Active)
 	b.awaitState("a", peering.Active)
-	return a, b, endA, endB
+	return a, b, stopA, stopB
 }
 
 func TestExportedServicesAreImported(t *testing.T) {
 	t.Parallel()
-	a, b, _, _ := pair(t)
-	a.register("n1", "web", catalog.Passing)
-	a.register("n1", "secret", catalog.Passing)
-	a.export("b", "web")
+	a, b, _, _ := newPeeredClusters(t)
+	a.registerInstance("n1", "web", catalog.Passing)
+	a.registerInstance("n1", "secret", catalog.Passing)
+	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
-	a.register("n1", "web", catalog.Critical)
+	a.registerInstance("n1", "web", catalog.Critical)
 	b.awaitStatus("a", "web", "critical")
-	a.register("n2", "web", catalog.Warning)
+	a.registerInstance("n2", "web", catalog.Warning)
 	b.awaitStatus("a", "web", "critical warning")
 	if _, err := a.Apply(t.Context(), catalog.TypeDeregister, &catalog.Removal{Node: "n1"}); err != nil {
 		t.Fatal(err)
 	}
 	b.awaitStatus("a", "web", "warning")
 	b.awaitStatus("a", "secret", "none")
-	b.register("m1", "db", catalog.Passing)
-	b.export("a", "db")
+	b.registerInstance("m1", "db", catalog.Passing)
+	b.exportServices("a", "db")
 	a.awaitStatus("b", "db", "passing")
 	if _, body := b.do("GET /v1/peering/a"); !strings.Contains(body, `"ImportedServices":["web"],"ExportedServices":["db"]`) {
 		t.Errorf("the peering is %s", body)
 	}
-	a.export("b")
+	a.exportServices("b")
 	b.awaitStatus("a", "web", "none")
 }
 
 // TestMeshReachesExportedServices checks what proxies need to connect to a service of another cluster.
 func TestMeshReachesExportedServices(t *testing.T) {
 	t.Parallel()
-	a, b, _, _ := pair(t)
+	a, b, _, _ := newPeeredClusters(t)
 	add := func(s catalog.Service, status string) {
 		t.Helper()
 		s.ID = s.Service
@@ -360,7 +360,7 @@ func TestMeshReachesExportedServices(t *testing.T) {
 	gateway := catalog.Service{Service: "gw", Kind: catalog.KindMeshGateway, Port: 8443, TaggedAddresses: catalog.Addresses{"wan": {Address: "192.0.2.1", Port: 443}}}
 	add(catalog.Service{Service: "web"}, catalog.Passing)
 	add(gateway, catalog.Passing)
-	a.export("b", "web")
+	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	reached("") // it has no proxy
 	add(proxy, catalog.Passing)
@@ -385,9 +385,9 @@ func TestMeshReachesExportedServices(t *testing.T) {
 	}
 }
 
-func TestSettingsOfProxiesAreNotSent(t *testing.T) {
+func TestProxySettingsAreNotSent(t *testing.T) {
 	t.Parallel()
-	a, b, _, _ := pair(t)
+	a, b, _, _ := newPeeredClusters(t)
 	r := &catalog.Registration{
 		Node:    catalog.Node{Node: "n1", Address: "10.0.0.1"},
 		Service: &catalog.Service{ID: "p", Service: "web-proxy", Kind: catalog.KindConnectProxy, Destination: "web", Proxy: []byte(`{"Config":{"key":"secret"}}`)},
@@ -395,7 +395,7 @@ func TestSettingsOfProxiesAreNotSent(t *testing.T) {
 	if _, err := a.Apply(t.Context(), catalog.TypeRegister, r); err != nil {
 		t.Fatal(err)
 	}
-	a.export("b", "web-proxy")
+	a.exportServices("b", "web-proxy")
 	b.awaitStatus("a", "web-proxy", "passing")
 	if strings.Contains(string(storetest.Dump(t, b.db)), "secret") {
 		t.Error("the settings of the proxy were sent")
@@ -404,9 +404,9 @@ func TestSettingsOfProxiesAreNotSent(t *testing.T) {
 
 func TestDeletedPeeringLeavesNothing(t *testing.T) {
 	t.Parallel()
-	a, b, _, _ := pair(t)
-	a.register("n1", "web", catalog.Passing)
-	a.export("b", "web")
+	a, b, _, _ := newPeeredClusters(t)
+	a.registerInstance("n1", "web", catalog.Passing)
+	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	for range 2 {
 		if status, body := a.do("DELETE /v1/peering/b"); status != 200 || body != "" {
@@ -417,7 +417,7 @@ func TestDeletedPeeringLeavesNothing(t *testing.T) {
 	b.awaitState("a", peering.Terminated)
 	b.awaitStatus("a", "web", "none")
 	// A terminated peering can be established again, and deleted from the other side.
-	if status, body := b.establish("a", a.token("b")); status != 200 {
+	if status, body := b.establish("a", a.generateToken("b")); status != 200 {
 		t.Fatalf("establish again: %d %s", status, body)
 	}
 	b.awaitStatus("a", "web", "passing")
@@ -430,20 +430,20 @@ func TestDeletedPeeringLeavesNothing(t *testing.T) {
 
 func TestRebuiltOrRestoredClusterTerminatesNoPeering(t *testing.T) {
 	t.Parallel()
-	c := start(t, "dc1", idA, authz.Open{})
-	c.lead()
+	c := startCluster(t, "dc1", idA, authz.Open{})
+	c.becomeLeader()
 	for step, want := range []bool{false, true, false} {
 		switch step {
 		case 1:
-			c.token("b")
+			c.generateToken("b")
 		case 2:
 			if _, err := c.Apply(t.Context(), store.TypeReplace, &store.Replace{InPlace: true, Jump: 1}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		var w peerlink.Welcome
-		answer := stranger(t, c.address, peerlink.Hello{PeerID: "x", From: peering.Cluster{ServerName: "server.dc1.peering.else"}})
-		if err := codec.Decode(answer[4:], &w); err != nil {
+		resp := sendUntrustedHello(t, c.address, peerlink.Hello{PeerID: "x", From: peering.Cluster{ServerName: "server.dc1.peering.else"}})
+		if err := codec.Decode(resp[4:], &w); err != nil {
 			t.Fatal(err)
 		}
 		if w.Refused == "" || w.Ended != want || c.warned.Load() != 0 {
@@ -452,23 +452,23 @@ func TestRebuiltOrRestoredClusterTerminatesNoPeering(t *testing.T) {
 	}
 }
 
-func TestConnectionReturnsAfterChangesOfLeaders(t *testing.T) {
+func TestReconnectAfterLeaderChanges(t *testing.T) {
 	t.Parallel()
-	a, b, endA, endB := pair(t)
-	a.register("n1", "web", catalog.Passing)
-	a.export("b", "web")
+	a, b, stopA, stopB := newPeeredClusters(t)
+	a.registerInstance("n1", "web", catalog.Passing)
+	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
-	endA()
+	stopA()
 	b.awaitState("a", peering.Failing)
 	b.awaitStatus("a", "web", "passing") // the last known state stays
-	a.register("n1", "web", catalog.Critical)
-	a.lead()
+	a.registerInstance("n1", "web", catalog.Critical)
+	a.becomeLeader()
 	b.awaitStatus("a", "web", "critical")
 	b.awaitState("a", peering.Active)
-	endB()
+	stopB()
 	a.awaitState("b", peering.Failing)
 	before := b.writes.Load()
-	b.lead()
+	b.becomeLeader()
 	a.awaitState("b", peering.Active)
 	b.awaitState("a", peering.Active)
 	if n := b.writes.Load() - before; n > 2 { // states only
@@ -478,7 +478,7 @@ func TestConnectionReturnsAfterChangesOfLeaders(t *testing.T) {
 
 func TestRotatedRootsAreLearned(t *testing.T) {
 	t.Parallel()
-	a, b, endA, _ := pair(t)
+	a, b, stopA, _ := newPeeredClusters(t)
 	trusts := func(c *cluster, peer, root string) {
 		t.Helper()
 		c.await("new root", func(tx *store.Txn) bool {
@@ -486,16 +486,16 @@ func TestRotatedRootsAreLearned(t *testing.T) {
 			return err == nil && strings.Contains(strings.Join(p.Remote.Roots, ""), root)
 		})
 	}
-	a.rotate(idA)
-	b.rotate(idB)
+	a.rotateRoot(idA)
+	b.rotateRoot(idB)
 	trusts(b, "a", a.root.Root.Cert)
 	trusts(a, "b", b.root.Root.Cert)
-	// While there is no connection, the certificate that the old root has signed for the new one proves the new one.
-	endA()
+	// While there is no connection, the cross-signed certificate proves the new root.
+	stopA()
 	b.awaitState("a", peering.Failing)
-	a.rotate(idA)
-	b.rotate(idB)
-	a.lead()
+	a.rotateRoot(idA)
+	b.rotateRoot(idB)
+	a.becomeLeader()
 	trusts(b, "a", a.root.Root.Cert)
 	trusts(a, "b", b.root.Root.Cert)
 	b.awaitState("a", peering.Active)
@@ -503,12 +503,12 @@ func TestRotatedRootsAreLearned(t *testing.T) {
 
 func TestTokensWorkOnce(t *testing.T) {
 	t.Parallel()
-	a, b, other := start(t, "dc1", idA, authz.Open{}), start(t, "dc2", idA, authz.Open{}), start(t, "dc3", idB, authz.Open{})
-	a.lead()
-	b.lead()
-	other.lead()
+	a, b, other := startCluster(t, "dc1", idA, authz.Open{}), startCluster(t, "dc2", idA, authz.Open{}), startCluster(t, "dc3", idB, authz.Open{})
+	a.becomeLeader()
+	b.becomeLeader()
+	other.becomeLeader()
 	const denied = "a new peering token must be generated: invalid peering establishment secret"
-	replaced, token := a.token("b"), a.token("b")
+	replaced, token := a.generateToken("b"), a.generateToken("b")
 	if status, body := b.establish("a", replaced); status != 403 || body != denied {
 		t.Errorf("with a replaced token: %d %s", status, body)
 	}
@@ -520,10 +520,10 @@ func TestTokensWorkOnce(t *testing.T) {
 		t.Errorf("with a used token: %d %s", status, body)
 	}
 	// A new token may be used by another cluster. The first one is cut off then.
-	a.register("n1", "web", catalog.Passing)
-	a.export("b", "web")
+	a.registerInstance("n1", "web", catalog.Passing)
+	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
-	if status, body := other.establish("a", a.token("b")); status != 200 {
+	if status, body := other.establish("a", a.generateToken("b")); status != 200 {
 		t.Errorf("another cluster with a new token: %d %s", status, body)
 	}
 	other.awaitStatus("a", "web", "passing")
@@ -536,21 +536,21 @@ func TestTokensWorkOnce(t *testing.T) {
 // TestLeaderBehindALoadBalancer connects through an address that leads to another server each time.
 func TestLeaderBehindALoadBalancer(t *testing.T) {
 	t.Parallel()
-	follower, a, b := start(t, "dc1", idA, authz.Open{}), start(t, "dc1", idA, authz.Open{}), start(t, "dc1", idB, authz.Open{})
-	a.lead()
-	b.lead()
-	follower.follow(a)
+	follower, a, b := startCluster(t, "dc1", idA, authz.Open{}), startCluster(t, "dc1", idA, authz.Open{}), startCluster(t, "dc1", idB, authz.Open{})
+	a.becomeLeader()
+	b.becomeLeader()
+	follower.copyStateFrom(a)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(t, func(ctx context.Context) { balance(ctx, ln, follower.address, follower.address, a.address) })
+	runInBackground(t, func(ctx context.Context) { runLoadBalancer(ctx, ln, follower.address, follower.address, a.address) })
 	status, body := a.do(`POST /v1/peering/token {"PeerName":"b","ServerExternalAddresses":["` + ln.Addr().String() + `"]}`)
-	var answer struct{ PeeringToken string }
-	if err := json.Unmarshal([]byte(body), &answer); err != nil || status != 200 {
+	var resp struct{ PeeringToken string }
+	if err := json.Unmarshal([]byte(body), &resp); err != nil || status != 200 {
 		t.Fatalf("generate a token: %d %s", status, body)
 	}
-	if status, body := b.establish("a", answer.PeeringToken); status != 200 {
+	if status, body := b.establish("a", resp.PeeringToken); status != 200 {
 		t.Fatalf("establish: %d %s", status, body)
 	}
 	b.awaitState("a", peering.Active)
@@ -559,8 +559,8 @@ func TestLeaderBehindALoadBalancer(t *testing.T) {
 	}
 }
 
-// follow gives a server the certificate authority of another one, as if they were in one cluster.
-func (c *cluster) follow(leader *cluster) {
+// copyStateFrom gives a server the state, including the CA, of another one, as if they were in one cluster.
+func (c *cluster) copyStateFrom(leader *cluster) {
 	c.t.Helper()
 	var state bytes.Buffer
 	tx, _ := leader.db.Read()
@@ -572,8 +572,8 @@ func (c *cluster) follow(leader *cluster) {
 	}
 }
 
-// balance passes connections to the addresses in turn, until ctx ends.
-func balance(ctx context.Context, ln net.Listener, to ...string) {
+// runLoadBalancer forwards connections to the addresses round-robin, until ctx is canceled.
+func runLoadBalancer(ctx context.Context, ln net.Listener, to ...string) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
@@ -594,11 +594,11 @@ func balance(ctx context.Context, ln net.Listener, to ...string) {
 	}
 }
 
-func TestRefusedRequests(t *testing.T) {
+func TestRejectedRequests(t *testing.T) {
 	t.Parallel()
-	a := start(t, "dc1", idA, authz.Open{})
-	a.lead()
-	own := a.token("b")
+	a := startCluster(t, "dc1", idA, authz.Open{})
+	a.becomeLeader()
+	own := a.generateToken("b")
 	edited := func(edit func(map[string]any)) string {
 		raw, err := base64.StdEncoding.DecodeString(own)
 		if err != nil {
@@ -637,20 +637,19 @@ func TestRefusedRequests(t *testing.T) {
 	}
 }
 
-// nothing permits nothing.
-type nothing struct{}
+type denyAll struct{}
 
-func (nothing) Resolve(context.Context, string) (authz.Authorizer, error) { return nothing{}, nil }
-func (nothing) Allow(authz.Resource, string, authz.Access) bool           { return false }
-func (nothing) AllowPrefix(authz.Resource, string, authz.Access) bool     { return false }
+func (denyAll) Resolve(context.Context, string) (authz.Authorizer, error) { return denyAll{}, nil }
+func (denyAll) Allow(authz.Resource, string, authz.Access) bool           { return false }
+func (denyAll) AllowPrefix(authz.Resource, string, authz.Access) bool     { return false }
 
-func TestRequestsWithoutRights(t *testing.T) {
+func TestRequestsWithoutPermissions(t *testing.T) {
 	t.Parallel()
-	a, b := start(t, "dc1", idA, nothing{}), start(t, "dc1", idB, authz.Open{})
-	b.lead()
+	a, b := startCluster(t, "dc1", idA, denyAll{}), startCluster(t, "dc1", idB, authz.Open{})
+	b.becomeLeader()
 	for _, request := range []string{
 		`GET /v1/peerings`, `GET /v1/peering/x`, `DELETE /v1/peering/x`, `POST /v1/peering/token {"PeerName":"x"}`,
-		`POST /v1/peering/establish {"PeerName":"x","PeeringToken":"` + b.token("x") + `"}`, `GET /v1/exported-services`,
+		`POST /v1/peering/establish {"PeerName":"x","PeeringToken":"` + b.generateToken("x") + `"}`, `GET /v1/exported-services`,
 	} {
 		if status, body := a.do(request); status != 403 || !strings.HasPrefix(body, "Permission denied") {
 			t.Errorf("%.60s: %d %s", request, status, body)

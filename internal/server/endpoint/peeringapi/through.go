@@ -19,16 +19,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// through reports whether mesh gateways pass the connections on.
-func (a *api) through() bool {
+// peersThroughGateways reports whether peering connections go through mesh gateways.
+func (a *api) peersThroughGateways() bool {
 	tx, _ := a.DB.Read()
 	return peering.ThroughGateways(nil, tx)
 }
 
-// reachable returns the addresses at which other clusters reach the servers of this one, the leader first, and that of the leader
-// alone. Behind mesh gateways, the addresses are those of the gateways, which choose the leader.
-func (a *api) reachable() (addresses []string, leader string) {
-	if !a.through() {
+// advertisedAddresses returns the addresses at which peers reach this cluster's servers, the leader first, and the
+// leader's address. Behind mesh gateways, it returns the gateways' addresses; the gateways route to the leader.
+func (a *api) advertisedAddresses() (addresses []string, leader string) {
+	if !a.peersThroughGateways() {
 		return a.Servers()
 	}
 	tx, _ := a.DB.Read()
@@ -36,10 +36,10 @@ func (a *api) reachable() (addresses []string, leader string) {
 	if err != nil {
 		a.Logger.Warn("cannot read the mesh gateways", "error", err)
 	}
-	return hostPorts(all), ""
+	return gatewayAddresses(all), ""
 }
 
-func hostPorts(all []peering.Gateway) (list []string) {
+func gatewayAddresses(all []peering.Gateway) (list []string) {
 	for _, g := range all {
 		list = append(list, net.JoinHostPort(g.Host, strconv.Itoa(g.Port)))
 	}
@@ -48,10 +48,10 @@ func hostPorts(all []peering.Gateway) (list []string) {
 
 var errNoGateway = failure.New(failure.Unavailable, "the configuration entry mesh contains PeerThroughMeshGateways, but no mesh gateway of this datacenter is healthy: run one with `ctl connect proxy -gateway=mesh -register`")
 
-// dialer returns the function that connects to the servers of a peer.
-func (a *api) dialer(p *peering.Peering) peerlink.Dialer {
+// newPeerDialer returns the function that connects to the servers of a peer.
+func (a *api) newPeerDialer(p *peering.Peering) peerlink.Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		if a.through() {
+		if a.peersThroughGateways() {
 			return a.dialGateway(ctx)
 		}
 		filter, err := newAddressFilter(a)
@@ -72,57 +72,57 @@ func (a *api) dialGateway(ctx context.Context) (net.Conn, error) {
 	if len(all) == 0 {
 		return nil, errNoGateway
 	}
-	gateways := hostPorts(all)
+	gateways := gatewayAddresses(all)
 	rand.Shuffle(len(gateways), func(i, j int) { gateways[i], gateways[j] = gateways[j], gateways[i] })
-	var reasons []error
+	var errs []error
 	for _, gateway := range gateways {
 		c, err := a.Dial(ctx, gateway)
 		if err == nil {
 			return c, nil
 		}
-		reasons = append(reasons, err)
+		errs = append(errs, err)
 	}
-	return nil, errors.Join(reasons...)
+	return nil, errors.Join(errs...)
 }
 
-// targetOf returns the cluster that a peering connects to.
-func (a *api) targetOf(p *peering.Peering) peerlink.Target {
+// dialTarget returns the cluster that a peering connects to.
+func (a *api) dialTarget(p *peering.Peering) peerlink.Target {
 	// A gateway selects one of the addresses, as a load balancer does.
-	return peerlink.Target{Cluster: p.Remote, Addresses: p.Addresses, Given: p.Given || a.through()}
+	return peerlink.Target{Cluster: p.Remote, Addresses: p.Addresses, Given: p.Given || a.peersThroughGateways()}
 }
 
-// gatewayTime is how long the first connection to a cluster waits until the mesh gateways know the addresses of its servers, and
-// gatewayPause the time between attempts.
+// gatewayTimeout is how long the first connection to a cluster waits for the mesh gateways to learn its server
+// addresses, and gatewayRetryInterval is the time between attempts.
 const (
-	gatewayTime  = 10 * time.Second
-	gatewayPause = 500 * time.Millisecond
+	gatewayTimeout       = 10 * time.Second
+	gatewayRetryInterval = 500 * time.Millisecond
 )
 
-// introduce sends the first message to the cluster whose token is used.
-func (a *api) introduce(ctx context.Context, p *peering.Peering, h peerlink.Hello) (*peerlink.Conn, *peerlink.Welcome, error) {
-	if a.through() {
-		a.introduced.Store(p.Remote.ServerName, p.Addresses)
-		defer a.introduced.Delete(p.Remote.ServerName)
+// dialWithToken connects to the cluster whose token is being redeemed, and sends h.
+func (a *api) dialWithToken(ctx context.Context, p *peering.Peering, h peerlink.Hello) (*peerlink.Conn, *peerlink.Welcome, error) {
+	if a.peersThroughGateways() {
+		a.establishing.Store(p.Remote.ServerName, p.Addresses)
+		defer a.establishing.Delete(p.Remote.ServerName)
 	}
-	for began := time.Now(); ; {
-		conn, welcome, err := peerlink.Connect(ctx, a.dialer(p), a.identity, a.targetOf(p), h)
-		if !failure.Is(err, failure.Unavailable) || !a.through() || time.Since(began) > gatewayTime || !backoff.Sleep(ctx, gatewayPause) {
+	for start := time.Now(); ; {
+		conn, welcome, err := peerlink.Connect(ctx, a.newPeerDialer(p), a.identity, a.dialTarget(p), h)
+		if !failure.Is(err, failure.Unavailable) || !a.peersThroughGateways() || time.Since(start) > gatewayTimeout || !backoff.Sleep(ctx, gatewayRetryInterval) {
 			return conn, welcome, err
 		}
 	}
 }
 
-// servers returns the addresses to which mesh gateways pass connections between the servers of clusters, by the server name of the
-// TLS handshake. There are none unless the mesh is configured so.
-func (a *api) servers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.permit(ctx, r, authz.Read); err != nil {
+// handleListPeeringServers returns the addresses to which mesh gateways forward peering connections, by TLS server
+// name. There are none unless the mesh is configured to peer through gateways.
+func (a *api) handleListPeeringServers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requirePeeringAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	all := map[string][]string{}
-	if !a.through() {
+	if !a.peersThroughGateways() {
 		return &httpapi.Response{Body: all}, nil
 	}
-	own, err := a.identity.Cluster(nil)
+	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (a *api) servers(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	if leader != "" {
 		addresses = []string{leader}
 	}
-	all[strings.ToLower(own.ServerName)] = addresses
+	all[strings.ToLower(localCluster.ServerName)] = addresses
 	tx, _ := a.DB.Read()
 	filter, err := newAddressFilter(a)
 	if err != nil {
@@ -139,11 +139,11 @@ func (a *api) servers(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	// Other clusters choose their names and addresses, and any client can connect to a gateway. So a name belongs to the first
 	// cluster that has it, in any letter case, and never leads into this one.
 	add := func(name string, addresses []string) {
-		if name = strings.ToLower(name); all[name] == nil && !strings.EqualFold(name, own.ServerName) {
+		if name = strings.ToLower(name); all[name] == nil && !strings.EqualFold(name, localCluster.ServerName) {
 			all[name] = append([]string{}, filter.allowedServerAddresses(ctx, addresses)...)
 		}
 	}
-	a.introduced.Range(func(name, addresses any) bool { // a new token may replace the addresses of a peering
+	a.establishing.Range(func(name, addresses any) bool { // a new token may replace the addresses of a peering
 		add(name.(string), addresses.([]string))
 		return true
 	})

@@ -14,15 +14,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/peering"
 )
 
-// gateway runs a mesh gateway of the cluster for connections to the server with a name, and returns its address. It passes each
-// connection to the first address that the cluster names for the server.
-func (c *cluster) gateway(server string) string {
+// startMeshGateway runs a mesh gateway for connections to the named server, and returns its address. It forwards each
+// connection to the first address that the cluster lists for the server.
+func (c *cluster) startMeshGateway(server string) string {
 	c.t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	run(c.t, func(ctx context.Context) {
+	runInBackground(c.t, func(ctx context.Context) {
 		defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 		for {
 			from, err := ln.Accept()
@@ -61,18 +61,18 @@ func (c *cluster) gateway(server string) string {
 // TestThroughMeshGateways connects two clusters whose servers reach only the mesh gateways.
 func TestThroughMeshGateways(t *testing.T) {
 	t.Parallel()
-	a, b := start(t, "dc1", idA, authz.Open{}), start(t, "dc1", idB, authz.Open{})
-	a.lead()
-	b.lead()
+	a, b := startCluster(t, "dc1", idA, authz.Open{}), startCluster(t, "dc1", idB, authz.Open{})
+	a.becomeLeader()
+	b.becomeLeader()
 	const entry = `{"Kind":"mesh","Peering":{"PeerThroughMeshGateways":true}}`
-	a.configure("mesh", "mesh", entry)
-	b.configure("mesh", "mesh", entry)
+	a.writeConfigEntry("mesh", "mesh", entry)
+	b.writeConfigEntry("mesh", "mesh", entry)
 	if status, body := a.do(`POST /v1/peering/token {"PeerName":"b"}`); status == 200 || !strings.Contains(body, "no mesh gateway of this datacenter is healthy") {
 		t.Errorf("a token without a gateway: %d %s", status, body)
 	}
 	server := "server.dc1.peering." + idA + ".consul"
-	outer, inner := a.gateway(server), b.gateway(server)
-	token := a.token("b")
+	outer, inner := a.startMeshGateway(server), b.startMeshGateway(server)
+	token := a.generateToken("b")
 	if text, err := base64.StdEncoding.DecodeString(token); err != nil || !strings.Contains(string(text), `"ServerAddresses":["`+outer+`"]`) {
 		t.Errorf("the token is %s, %v, want the address of the gateway, %s", text, err, outer)
 	}
@@ -81,8 +81,8 @@ func TestThroughMeshGateways(t *testing.T) {
 	}
 	a.awaitState("b", peering.Active)
 	b.awaitState("a", peering.Active)
-	a.register("n1", "web", catalog.Passing)
-	a.export("b", "web")
+	a.registerInstance("n1", "web", catalog.Passing)
+	a.exportServices("b", "web")
 	b.awaitStatus("a", "web", "passing")
 	b.dialed.Range(func(address, _ any) bool {
 		if address != inner {
@@ -98,9 +98,9 @@ func TestThroughMeshGateways(t *testing.T) {
 // TestServersOfHostileClusters checks where mesh gateways pass connections if other clusters name this one, or each other.
 func TestServersOfHostileClusters(t *testing.T) {
 	t.Parallel()
-	a := start(t, "dc1", idA, authz.Open{})
-	a.configure("mesh", "mesh", `{"Kind":"mesh","Peering":{"PeerThroughMeshGateways":true}}`)
-	a.register("n1", "web", catalog.Passing) // the node has the address 10.0.0.1
+	a := startCluster(t, "dc1", idA, authz.Open{})
+	a.writeConfigEntry("mesh", "mesh", `{"Kind":"mesh","Peering":{"PeerThroughMeshGateways":true}}`)
+	a.registerInstance("n1", "web", catalog.Passing) // the node has the address 10.0.0.1
 	a.servers.Store(&[]string{"10.0.0.9:8503"})
 	const own = "server.dc1.peering." + idA + ".consul"
 	for _, p := range []struct {

@@ -23,7 +23,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// token is the content of a peering token: base64 of this as JSON. The fields are those of Consul's tokens.
+// token is the content of a peering token, which is this struct as base64-encoded JSON. The fields match Consul's
+// tokens.
 type token struct {
 	CA                    []string
 	ManualServerAddresses []string
@@ -32,17 +33,17 @@ type token struct {
 	PeerID                string
 	EstablishmentSecret   string
 	Remote                struct {
-		remote
+		remoteInfo
 		Locality *catalog.Locality
 	}
 	// Program distinguishes the tokens of ctl, because only ctl can be peered with ctl.
 	Program string
 }
 
-// program is the value of token.Program.
-const program = "ctl"
+// tokenIssuer is the value of token.Program.
+const tokenIssuer = "ctl"
 
-// parseToken decodes a token. Texts are those that clients know.
+// parseToken decodes a token. Error texts match what clients expect.
 func parseToken(text string) (*token, error) {
 	raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	if err != nil {
@@ -50,18 +51,18 @@ func parseToken(text string) (*token, error) {
 	}
 	t := &token{}
 	if err := json.Unmarshal(raw, t); err != nil {
-		// The reason could quote a part of the token.
+		// The JSON error could quote part of the token.
 		return nil, failure.New(failure.Invalid, "failed to decode token: it is not the JSON of a peering token")
 	}
 	switch {
-	case len(t.addresses()) == 0:
+	case len(t.serverAddresses()) == 0:
 		return nil, failure.New(failure.Invalid, "peering token server addresses value is empty")
 	case t.ServerName == "" || t.PeerID == "" || t.EstablishmentSecret == "":
 		return nil, failure.New(failure.Invalid, "the peering token is incomplete: copy it again, or generate a new one")
-	case t.Program != program:
+	case t.Program != tokenIssuer:
 		return nil, failure.New(failure.Invalid, "the peering token was made by Consul: ctl can be peered only with clusters of ctl")
 	}
-	for _, address := range t.addresses() {
+	for _, address := range t.serverAddresses() {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			return nil, failure.Newf(failure.Invalid, "the peering token has an invalid server address: %w", err)
 		}
@@ -69,21 +70,21 @@ func parseToken(text string) (*token, error) {
 	return t, peerlink.CheckRoots(t.CA, time.Now())
 }
 
-// addresses returns the servers to connect to.
-func (t *token) addresses() []string {
+// serverAddresses returns the servers to connect to.
+func (t *token) serverAddresses() []string {
 	if len(t.ManualServerAddresses) > 0 {
 		return t.ManualServerAddresses
 	}
 	return t.ServerAddresses
 }
 
-// validName matches the names of peerings, which are labels in DNS.
+// validName matches peering names, which are DNS labels.
 var validName = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-// checkName fails unless name is valid for a peering. Texts are those that clients know.
-func checkName(name, doing string) error {
+// validatePeerName fails unless name is valid for a peering. Error texts match what clients expect.
+func validatePeerName(name, operation string) error {
 	if name == "" {
-		return failure.Newf(failure.BadRequest, "PeerName is required in the payload when %s.", doing)
+		return failure.Newf(failure.BadRequest, "PeerName is required in the payload when %s.", operation)
 	}
 	if !validName().MatchString(name) {
 		return failure.Newf(failure.Invalid, "%.80s is not a valid peer name: a valid peering name must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character", name)
@@ -91,7 +92,7 @@ func checkName(name, doing string) error {
 	return nil
 }
 
-// decodeBody decodes a request, and refuses unknown members.
+// decodeBody decodes a request body and rejects unknown fields.
 func decodeBody(r *httpapi.Request, into any) error {
 	d := json.NewDecoder(bytes.NewReader(r.Body))
 	d.DisallowUnknownFields()
@@ -102,21 +103,21 @@ func decodeBody(r *httpapi.Request, into any) error {
 	return nil
 }
 
-// generate creates a peering, or finds the one with the name, and returns a new token for it.
-func (a *api) generate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGenerateToken creates a peering, or finds the one with the name, and returns a new token for it.
+func (a *api) handleGenerateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body struct {
 		PeerName                string
 		Partition               string
 		Meta                    catalog.Labels
 		ServerExternalAddresses []string
 	}
-	if err := a.permit(ctx, r, authz.Write); err != nil {
+	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	if err := decodeBody(r, &body); err != nil {
 		return nil, err
 	}
-	if err := checkName(body.PeerName, "generating a new peering token"); err != nil {
+	if err := validatePeerName(body.PeerName, "generating a new peering token"); err != nil {
 		return nil, err
 	}
 	for _, address := range body.ServerExternalAddresses {
@@ -124,7 +125,7 @@ func (a *api) generate(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 			return nil, failure.Newf(failure.BadRequest, "ServerExternalAddresses: %w; give HOST:PORT", err)
 		}
 	}
-	own, err := a.identity.Cluster(nil)
+	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -133,23 +134,23 @@ func (a *api) generate(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 		return nil, failure.New(failure.Invalid, "TLS for gRPC must be enabled when generating peering tokens: set ports.grpc_tls on the servers, for example to 8503")
 	}
 	if len(body.ServerExternalAddresses) == 0 {
-		if err := a.checkReachable(addresses); err != nil {
+		if err := a.checkListenersReachable(addresses); err != nil {
 			return nil, err
 		}
 	}
-	if addresses, _ = a.reachable(); len(addresses) == 0 {
+	if addresses, _ = a.advertisedAddresses(); len(addresses) == 0 {
 		return nil, errNoGateway
 	}
 	secret := uuid.NewString()
-	id, err := a.offer(ctx, body.PeerName, body.Meta, secret)
+	id, err := a.storeTokenSecret(ctx, body.PeerName, body.Meta, secret)
 	if err != nil {
 		return nil, err
 	}
 	t := token{
-		CA: own.Roots, ManualServerAddresses: body.ServerExternalAddresses, ServerAddresses: addresses, ServerName: own.ServerName,
-		PeerID: id, EstablishmentSecret: secret, Program: program,
+		CA: localCluster.Roots, ManualServerAddresses: body.ServerExternalAddresses, ServerAddresses: addresses, ServerName: localCluster.ServerName,
+		PeerID: id, EstablishmentSecret: secret, Program: tokenIssuer,
 	}
-	t.Remote.Datacenter = own.Datacenter
+	t.Remote.Datacenter = localCluster.Datacenter
 	text, err := json.Marshal(t)
 	if err != nil {
 		return nil, err
@@ -157,13 +158,13 @@ func (a *api) generate(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	return &httpapi.Response{Body: struct{ PeeringToken string }{base64.StdEncoding.EncodeToString(text)}}, nil
 }
 
-// checkReachable fails if the port accepts only local connections, so that a token would be useless.
-func (a *api) checkReachable(advertised []string) error {
-	if slices.ContainsFunc(advertised, local) {
-		return nil // a cluster on one machine
+// checkListenersReachable fails if the port accepts only local connections, so that a token would be useless.
+func (a *api) checkListenersReachable(advertised []string) error {
+	if slices.ContainsFunc(advertised, isLoopbackAddress) {
+		return nil // a cluster on one host
 	}
 	for _, ln := range a.Listeners {
-		if !local(ln.Addr().String()) {
+		if !isLoopbackAddress(ln.Addr().String()) {
 			return nil
 		}
 	}
@@ -173,20 +174,20 @@ func (a *api) checkReachable(advertised []string) error {
 	return failure.New(failure.Invalid, "other clusters cannot connect: ports.grpc_tls listens only on the loopback address. Set addresses.grpc_tls on the servers to an address that other clusters reach, or give ServerExternalAddresses")
 }
 
-func local(address string) bool {
+func isLoopbackAddress(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsLoopback()
 }
 
-// offer stores the secret of a new token, and returns the ID of its peering.
-func (a *api) offer(ctx context.Context, name string, meta catalog.Labels, secret string) (id string, err error) {
-	err = a.propose(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
+// storeTokenSecret stores the secret of a new token, and returns the ID of its peering.
+func (a *api) storeTokenSecret(ctx context.Context, name string, meta catalog.Labels, secret string) (id string, err error) {
+	err = a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		c := &peering.Change{Peering: &peering.Peering{ID: uuid.NewString(), State: peering.Pending}}
 		switch {
 		case old == nil:
 		case old.State == peering.Deleting:
-			return nil, errDeleting(name)
+			return nil, newDeletingError(name)
 		case old.State == peering.Terminated:
 			c.Forget = true
 		case old.PeerID != "":
@@ -197,26 +198,26 @@ func (a *api) offer(ctx context.Context, name string, meta catalog.Labels, secre
 		if meta != nil {
 			c.Peering.Meta = meta
 		}
-		c.Peering.Secret, id = digest(secret), c.Peering.ID
+		c.Peering.Secret, id = hashSecret(secret), c.Peering.ID
 		return c, nil
 	})
 	return id, err
 }
 
-func errDeleting(name string) error {
+func newDeletingError(name string) error {
 	return failure.Newf(failure.Invalid, "peering %q is being deleted: try again in a moment", name)
 }
 
-// digest returns the form in which a secret is stored.
-func digest(secret string) []byte {
+// hashSecret returns the form in which a secret is stored.
+func hashSecret(secret string) []byte {
 	sum := sha256.Sum256([]byte(secret))
 	return sum[:]
 }
 
-// establish uses a token of another cluster. It returns after the other cluster has accepted the token; the duty of the
-// leader then opens the connection.
-func (a *api) establish(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.permit(ctx, r, authz.Write); err != nil {
+// handleEstablishPeering redeems another cluster's token. It returns after that cluster has accepted the token; the
+// leader task then opens the connection.
+func (a *api) handleEstablishPeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -228,7 +229,7 @@ func (a *api) establish(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 	if err := decodeBody(r, &body); err != nil {
 		return nil, err
 	}
-	if err := checkName(body.PeerName, "establishing a peering"); err != nil {
+	if err := validatePeerName(body.PeerName, "establishing a peering"); err != nil {
 		return nil, err
 	}
 	if body.PeeringToken == "" {
@@ -238,12 +239,12 @@ func (a *api) establish(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 	if err != nil {
 		return nil, err
 	}
-	own, err := a.identity.Cluster(nil)
+	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
 		return nil, err
 	}
-	if own.ServerName == t.ServerName {
-		return nil, failure.Newf(failure.Invalid, "cannot create a peering within the same cluster %q. Refer to the `exported-services` documentation if you want to export between partitions without peering", own.ServerName)
+	if localCluster.ServerName == t.ServerName {
+		return nil, failure.Newf(failure.Invalid, "cannot create a peering within the same cluster %q. Refer to the `exported-services` documentation if you want to export between partitions without peering", localCluster.ServerName)
 	}
 	tx, _ := a.DB.Read()
 	old, _, err := peering.Get(nil, tx, body.PeerName)
@@ -254,26 +255,26 @@ func (a *api) establish(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 		return nil, err
 	}
 	row := &peering.Peering{
-		Meta: body.Meta, State: peering.Establishing, PeerID: t.PeerID, Addresses: t.addresses(), Given: len(t.ManualServerAddresses) > 0,
+		Meta: body.Meta, State: peering.Establishing, PeerID: t.PeerID, Addresses: t.serverAddresses(), Given: len(t.ManualServerAddresses) > 0,
 		Remote: peering.Cluster{Datacenter: t.Remote.Datacenter, ServerName: t.ServerName, Roots: t.CA},
 	}
-	hello := peerlink.Hello{PeerID: t.PeerID, Secret: t.EstablishmentSecret, From: own}
-	conn, welcome, err := a.introduce(ctx, row, hello)
-	if refused, ok := errors.AsType[*peerlink.RefusedError](err); ok {
-		if refused.Denied || refused.Ended {
-			return nil, failure.Newf(failure.PermissionDenied, "a new peering token must be generated: %s", refused.Reason)
+	hello := peerlink.Hello{PeerID: t.PeerID, Secret: t.EstablishmentSecret, From: localCluster}
+	conn, welcome, err := a.dialWithToken(ctx, row, hello)
+	if rejected, ok := errors.AsType[*peerlink.RefusedError](err); ok {
+		if rejected.Denied || rejected.Ended {
+			return nil, failure.Newf(failure.PermissionDenied, "a new peering token must be generated: %s", rejected.Reason)
 		}
-		return nil, failure.Newf(failure.Invalid, "the other cluster refused the token: %s", refused.Reason)
+		return nil, failure.Newf(failure.Invalid, "the other cluster refused the token: %s", rejected.Reason)
 	}
 	if err != nil {
 		return nil, failure.Newf(failure.Invalid, "establish peering %q: %w", body.PeerName, err)
 	}
-	_ = conn.Close() // the duty opens another one
+	_ = conn.Close() // the leader task opens another one
 	if welcome.From.ServerName == row.Remote.ServerName {
 		row.Remote = welcome.From // it may have newer roots than the token
 		row.Remote.Gateways = nil // the connection brings them
 	}
-	return &httpapi.Response{Body: struct{}{}}, a.begin(ctx, body.PeerName, row)
+	return &httpapi.Response{Body: struct{}{}}, a.storeEstablishedPeering(ctx, body.PeerName, row)
 }
 
 // checkReplaceable fails if a token of another cluster must not replace the peering old, which may be nil.
@@ -282,16 +283,16 @@ func checkReplaceable(old *peering.Peering) error {
 	case old == nil:
 		return nil
 	case old.State == peering.Deleting:
-		return errDeleting(old.Name)
+		return newDeletingError(old.Name)
 	case old.PeerID == "" && old.State != peering.Terminated:
 		return failure.Newf(failure.Invalid, "a token was generated here for peering %q: use that token in the other cluster, or delete the peering first", old.Name)
 	}
 	return nil
 }
 
-// begin stores a peering whose token the other cluster has accepted.
-func (a *api) begin(ctx context.Context, name string, accepted *peering.Peering) error {
-	return a.propose(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
+// storeEstablishedPeering stores a peering whose token the other cluster has accepted.
+func (a *api) storeEstablishedPeering(ctx context.Context, name string, accepted *peering.Peering) error {
+	return a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		if err := checkReplaceable(old); err != nil {
 			return nil, err
 		}
@@ -301,7 +302,7 @@ func (a *api) begin(ctx context.Context, name string, accepted *peering.Peering)
 			return &peering.Change{Peering: &row, Forget: true}, nil
 		}
 		row.ID = old.ID
-		if a.links.of(row.ID) != nil {
+		if a.links.get(row.ID) != nil {
 			row.State = old.State // the connection stays
 		}
 		return &peering.Change{Peering: &row}, nil

@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/session"
 )
 
-// definition returns the JSON of a query with the given fields.
-func definition(fields string) string { return `{` + fields + `,"Service":{"Service":"db"}}` }
+// queryJSON returns a query definition with the given fields.
+func queryJSON(fields string) string { return `{` + fields + `,"Service":{"Service":"db"}}` }
 
 func TestQueryPermissions(t *testing.T) {
 	t.Parallel()
@@ -42,14 +42,14 @@ func TestQueryPermissions(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSite(t, "dc1")
-			s.instance("n1", "db", "passing")
+			s := newTestDatacenter(t, "dc1")
+			s.registerInstance("n1", "db", "passing")
 			if _, err := s.Apply(t.Context(), session.TypeCreate, &session.Creation{Session: session.Session{ID: "S", Node: "n1"}}); err != nil {
 				t.Fatal(err)
 			}
-			ids := strings.NewReplacer("NAMELESS", s.create(definition(`"Session":"S"`)), "NAMED", s.create(definition(`"Name":"secret"`)))
+			ids := strings.NewReplacer("NAMELESS", s.createQuery(queryJSON(`"Session":"S"`)), "NAMED", s.createQuery(queryJSON(`"Name":"secret"`)))
 			s.Resolver = &rulestest.Policy{Rules: tt.rules}
-			status, body := s.do(tt.method, ids.Replace(tt.path), definition(tt.fields))
+			status, body := s.do(tt.method, ids.Replace(tt.path), queryJSON(tt.fields))
 			if status != tt.want || strings.Contains(body, "secret") || strings.Contains(body, "n1") {
 				t.Errorf("%s %s %s: got %d %s, want %d without hidden names", tt.method, tt.path, tt.fields, status, body, tt.want)
 			}
@@ -60,16 +60,16 @@ func TestQueryPermissions(t *testing.T) {
 func TestQueryIsRenamedBetweenAuthorizationAndApply(t *testing.T) {
 	t.Parallel()
 	for _, method := range []string{"PUT", "DELETE"} {
-		s := newSite(t, "dc1")
-		id := s.create(definition(`"Name":"web"`))
+		s := newTestDatacenter(t, "dc1")
+		id := s.createQuery(queryJSON(`"Name":"web"`))
 		tenant := &rulestest.Policy{Rules: `query "web" { policy = "write" }`}
 		s.Resolver = tenant
 		s.before = func() {
 			s.Resolver = authz.Open{}
-			s.do("PUT", "/"+id, definition(`"Name":"other"`))
+			s.do("PUT", "/"+id, queryJSON(`"Name":"other"`))
 			s.Resolver = tenant
 		}
-		status, body := s.do(method, "/"+id, definition(`"Name":"web"`))
+		status, body := s.do(method, "/"+id, queryJSON(`"Name":"web"`))
 		tx, _ := s.db.Read()
 		if q, err := preparedquery.Find(tx, "other"); status != 403 || q == nil || err != nil {
 			t.Errorf("%s: got %d %s and the query %v, %v; want 403 and the renamed query", method, status, body, q, err)

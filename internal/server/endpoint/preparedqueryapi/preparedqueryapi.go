@@ -1,8 +1,7 @@
-// Package preparedqueryapi is the edge of prepared queries: the HTTP routes that define, show and run
-// them.
+// Package preparedqueryapi serves /v1/query: the routes that define, read and execute prepared queries.
 //
-// Any server runs a query from its own state. If the datacenter has no matching instance, it asks servers
-// of others, in the order that the query defines.
+// Any server executes a query against its own state. If the datacenter has no matching instance, it fails over to other
+// datacenters, in the order that the query defines.
 //
 // Source: the public documentation of the prepared query HTTP API.
 package preparedqueryapi
@@ -25,12 +24,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Config contains what the edge needs to know about other datacenters.
+// Config contains what the endpoint needs to know about other datacenters.
 type Config struct {
-	// Datacenters returns the known datacenters, nearest first, including the agent's own.
+	// Datacenters returns the known datacenters, nearest first, including the local one.
 	Datacenters func() []string
-	// Ask sends a request to RunPath at a server of another datacenter, and returns the response.
-	Ask func(ctx context.Context, datacenter, token string, body []byte) ([]byte, error)
+	// ExecuteRemote sends a request to RunPath on a server in another datacenter, and returns the response.
+	ExecuteRemote func(ctx context.Context, datacenter, token string, body []byte) ([]byte, error)
 	// Imported returns a service of another cluster, as catalogapi.Config.Imported does.
 	Imported func(ws store.WatchSet, tx *store.Txn, peer, service string) (*catalog.Head, func() []catalog.Health, query.Result, error)
 }
@@ -40,41 +39,41 @@ type api struct {
 	Config
 }
 
-// New returns the edge.
+// New returns the prepared query endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
 	return endpoint.Endpoint{Module: preparedquery.Module(), Routes: a.routes()}
 }
 
-// RunPath is the internal route that runs a query in the datacenter of the receiver only.
+// RunPath is the internal route that executes a query in the receiver's datacenter only.
 const RunPath = "/v1/internal/query/run"
 
 func (a *api) routes() []httpapi.Route {
 	const one = "/v1/query/{id}"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/query", Where: httpapi.Server, Handle: a.list, Consistency: true},
-		{Method: http.MethodPost, Pattern: "/v1/query", Where: httpapi.Leader, Handle: a.create},
-		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.get, Consistency: true},
-		{Method: http.MethodPut, Pattern: one, Where: httpapi.Leader, Handle: a.update},
-		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.delete},
-		{Method: http.MethodGet, Pattern: one + "/execute", Where: httpapi.Server, Handle: a.execute, Consistency: true, Addresses: true},
-		{Method: http.MethodGet, Pattern: one + "/explain", Where: httpapi.Server, Handle: a.explain, Consistency: true},
-		{Method: http.MethodPut, Pattern: RunPath, Where: httpapi.Server, Handle: a.runHere, Reads: true, Internal: true},
+		{Method: http.MethodGet, Pattern: "/v1/query", Where: httpapi.Server, Handle: a.handleListQueries, Consistency: true},
+		{Method: http.MethodPost, Pattern: "/v1/query", Where: httpapi.Leader, Handle: a.handleCreateQuery},
+		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.handleGetQuery, Consistency: true},
+		{Method: http.MethodPut, Pattern: one, Where: httpapi.Leader, Handle: a.handleUpdateQuery},
+		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.handleDeleteQuery},
+		{Method: http.MethodGet, Pattern: one + "/execute", Where: httpapi.Server, Handle: a.handleExecuteQuery, Consistency: true, Addresses: true},
+		{Method: http.MethodGet, Pattern: one + "/explain", Where: httpapi.Server, Handle: a.handleExplainQuery, Consistency: true},
+		{Method: http.MethodPut, Pattern: RunPath, Where: httpapi.Server, Handle: a.handleExecuteLocal, Reads: true, Internal: true},
 	}
 }
 
 var errNotFound = failure.New(failure.NotFound, "Query not found")
 
-func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.read(ctx, r, preparedquery.All)
+func (a *api) handleListQueries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.serveDefinitions(ctx, r, preparedquery.All)
 }
 
-func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
 	if len(id) != 36 {
 		return nil, failure.New(failure.Invalid, "failed prepared query lookup: index error: UUID must be 36 characters")
 	}
-	return a.read(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*preparedquery.Query, query.Result, error) {
+	return a.serveDefinitions(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*preparedquery.Query, query.Result, error) {
 		q, res, err := preparedquery.Get(ws, tx, id)
 		if err == nil && q == nil {
 			err = errNotFound
@@ -83,9 +82,9 @@ func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 	})
 }
 
-// read returns the definitions that the token may read. Queries without a name are shown only to those
-// who know the ID, or may manage tokens.
-func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*preparedquery.Query, query.Result, error)) (*httpapi.Response, error) {
+// serveDefinitions returns the definitions that the token is allowed to read. Unnamed queries are shown only to clients
+// that know the ID or have acl:write.
+func (a *api) serveDefinitions(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*preparedquery.Query, query.Result, error)) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -98,13 +97,13 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.Watc
 	if err != nil {
 		return nil, err
 	}
-	manages := auth.Allow(authz.ACL, "", authz.Write)
+	canManageACLs := auth.Allow(authz.ACL, "", authz.Write)
 	all := make([]*preparedquery.Definition, 0, len(found)) // an empty list is [], not null
 	for _, q := range found {
-		one, named := r.PathValue("id") != "", q.Name != "" || q.Template
-		switch readable := manages || named && auth.Allow(authz.Query, q.Name, authz.Read); {
-		case readable || one && !named:
-		case one:
+		byID, named := r.PathValue("id") != "", q.Name != "" || q.Template
+		switch readable := canManageACLs || named && auth.Allow(authz.Query, q.Name, authz.Read); {
+		case readable || byID && !named:
+		case byID:
 			return nil, authz.Denied(auth, authz.Query, "", authz.Read)
 		default:
 			r.Visible(false)
@@ -114,7 +113,7 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.Watc
 		if err != nil {
 			return nil, err
 		}
-		if !manages {
+		if !canManageACLs {
 			d.Redact()
 		}
 		all = append(all, d)
@@ -122,7 +121,7 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.Watc
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
 }
 
-func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleCreateQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	d, err := preparedquery.Parse(r.Body)
 	if err != nil {
 		return nil, err
@@ -132,37 +131,37 @@ func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 		return nil, failure.New(failure.Invalid, "ID must be empty when creating a new prepared query")
 	}
 	d.ID = uuid.NewString()
-	row, err := a.authorizedRow(ctx, r, d)
+	row, err := a.buildAuthorizedRow(ctx, r, d)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := a.Applier.Apply(ctx, preparedquery.TypeChange, &preparedquery.Change{Query: *row}); err != nil {
-		return nil, applyError(err)
+		return nil, wrapApplyError(err)
 	}
 	return &httpapi.Response{Body: struct{ ID string }{d.ID}}, nil
 }
 
-func (a *api) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleUpdateQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	d, err := preparedquery.Parse(r.Body)
 	if err != nil {
 		return nil, err
 	}
 	d.ID = r.PathValue("id")
-	row, err := a.authorizedRow(ctx, r, d)
+	row, err := a.buildAuthorizedRow(ctx, r, d)
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{}, a.replace(ctx, r, row)
+	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, row)
 }
 
-func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return &httpapi.Response{}, a.replace(ctx, r, &preparedquery.Query{ID: r.PathValue("id")})
+func (a *api) handleDeleteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, &preparedquery.Query{ID: r.PathValue("id")})
 }
 
-// replace overwrites an existing query or, if row has no definition, deletes it. The log entry contains the ModifyIndex
+// replaceOrDeleteQuery overwrites an existing query or, if row has no definition, deletes it. The log entry contains the ModifyIndex
 // of the version that was authorized, so that it does not affect a query that was renamed or deleted meanwhile. If the
 // request has the parameter cas, the query must have this ModifyIndex.
-func (a *api) replace(ctx context.Context, r *httpapi.Request, row *preparedquery.Query) error {
+func (a *api) replaceOrDeleteQuery(ctx context.Context, r *httpapi.Request, row *preparedquery.Query) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err
@@ -173,11 +172,11 @@ func (a *api) replace(ctx context.Context, r *httpapi.Request, row *preparedquer
 	}
 	change := preparedquery.Change{Query: *row}
 	for {
-		old, err := a.existing(ctx, row.ID)
+		old, err := a.getExistingQuery(ctx, row.ID)
 		if err != nil {
 			return err
 		}
-		if err := a.authorizeStored(ctx, auth, old); err != nil {
+		if err := a.authorizeStoredQuery(ctx, auth, old); err != nil {
 			return err
 		}
 		if cas != nil && *cas != old.ModifyIndex {
@@ -191,20 +190,20 @@ func (a *api) replace(ctx context.Context, r *httpapi.Request, row *preparedquer
 		case failure.Is(err, failure.Unsupported): // older servers cannot check the index
 			_, err = a.Applier.Apply(ctx, preparedquery.TypeChange, &change)
 		}
-		return applyError(err)
+		return wrapApplyError(err)
 	}
 }
 
-// applyError gives the error of an invalid change the text that clients know.
-func applyError(err error) error {
+// wrapApplyError gives an invalid change's error the text that clients expect.
+func wrapApplyError(err error) error {
 	if failure.Is(err, failure.Invalid) {
 		return failure.Newf(failure.Invalid, "raft apply failed: %w", err)
 	}
 	return err
 }
 
-// existing returns the query with an ID, or fails if there is none.
-func (a *api) existing(ctx context.Context, id string) (q *preparedquery.Query, err error) {
+// getExistingQuery returns the query with an ID, or fails if there is none.
+func (a *api) getExistingQuery(ctx context.Context, id string) (q *preparedquery.Query, err error) {
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		q, res, err = preparedquery.Get(ws, tx, id)
 		return res, err
@@ -215,9 +214,9 @@ func (a *api) existing(ctx context.Context, id string) (q *preparedquery.Query, 
 	return q, err
 }
 
-// authorizedRow returns the row for a definition. It fails with failure.PermissionDenied unless the token may write all
-// names that the query responds to: a template has every name that begins with its own.
-func (a *api) authorizedRow(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) (*preparedquery.Query, error) {
+// buildAuthorizedRow returns the row for a definition. It fails with failure.PermissionDenied unless the token can
+// write all names that the query matches: a template matches every name that begins with its own.
+func (a *api) buildAuthorizedRow(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) (*preparedquery.Query, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -239,8 +238,8 @@ func (a *api) authorizedRow(ctx context.Context, r *httpapi.Request, d *prepared
 	}
 }
 
-// authorizeStored fails with failure.PermissionDenied unless the token may overwrite or delete a query.
-func (a *api) authorizeStored(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
+// authorizeStoredQuery fails with failure.PermissionDenied unless the token is allowed to overwrite or delete a query.
+func (a *api) authorizeStoredQuery(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
 	switch {
 	case q.Name == "" && !q.Template:
 		return a.authorizeSession(ctx, auth, q.Session)
@@ -251,8 +250,8 @@ func (a *api) authorizeStored(ctx context.Context, auth authz.Authorizer, q *pre
 	}
 }
 
-// authorizeSession fails with failure.PermissionDenied unless the token may write a session, which owns the queries
-// without a name that are bound to it. Their IDs are no proof of ownership: all clients that execute a query know it.
+// authorizeSession fails with failure.PermissionDenied unless the token can write a session, which owns the unnamed
+// queries bound to it. Their IDs are no proof of ownership: every client that executes a query knows its ID.
 func (a *api) authorizeSession(ctx context.Context, auth authz.Authorizer, id string) error {
 	var s *session.Session
 	_, err := a.Reader.Read(ctx, query.Options{}, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {

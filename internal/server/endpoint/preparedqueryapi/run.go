@@ -23,8 +23,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// answer is the response to a query that was run.
-type answer struct {
+// executeResponse is the response to an executed query.
+type executeResponse struct {
 	Service    string
 	Nodes      json.RawMessage
 	DNS        preparedquery.DNS
@@ -34,14 +34,14 @@ type answer struct {
 	httpapi.Metadata
 }
 
-// instance is an instance in a response.
-type instance struct {
+// instanceResponse is an instance in a response.
+type instanceResponse struct {
 	Node    *catalog.Node
 	Service any
 	Checks  []any
 }
 
-// job is a filled query for one datacenter.
+// job is a query for one datacenter, with its template variables replaced.
 type job struct {
 	Service preparedquery.Service
 	Limit   int
@@ -51,8 +51,8 @@ type job struct {
 	From string
 }
 
-// find returns the definition for a requested name with its variables replaced.
-func (a *api) find(ctx context.Context, r *httpapi.Request) (d *preparedquery.Definition, meta query.Meta, err error) {
+// resolveQuery returns the definition for a requested name with its variables replaced.
+func (a *api) resolveQuery(ctx context.Context, r *httpapi.Request) (d *preparedquery.Definition, meta query.Meta, err error) {
 	name := r.PathValue("id")
 	var q *preparedquery.Query
 	o := r.Options
@@ -74,12 +74,12 @@ func (a *api) find(ctx context.Context, r *httpapi.Request) (d *preparedquery.De
 	return d, meta, err
 }
 
-func about(meta query.Meta, filtered bool) httpapi.Metadata {
+func newResponseMetadata(meta query.Meta, filtered bool) httpapi.Metadata {
 	return httpapi.Metadata{Index: 1, LastContact: meta.LastContact, KnownLeader: meta.KnownLeader, ConsistencyLevel: meta.Mode.String(), ResultsFilteredByACLs: filtered}
 }
 
-func (a *api) explain(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d, meta, err := a.find(ctx, r)
+func (a *api) handleExplainQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	d, meta, err := a.resolveQuery(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -97,11 +97,11 @@ func (a *api) explain(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	return &httpapi.Response{Meta: &meta, Body: struct {
 		Query *preparedquery.Definition
 		httpapi.Metadata
-	}{d, about(meta, false)}}, nil
+	}{d, newResponseMetadata(meta, false)}}, nil
 }
 
-func (a *api) execute(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d, meta, err := a.find(ctx, r)
+func (a *api) handleExecuteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	d, meta, err := a.resolveQuery(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -118,39 +118,39 @@ func (a *api) execute(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 		}
 		j.Service.Connect = j.Service.Connect || connect
 	}
-	if j.Near, err = a.near(r, cmp.Or(r.Query.Get("near"), d.Service.Near)); err != nil {
+	if j.Near, err = a.resolveNearNode(r, cmp.Or(r.Query.Get("near"), d.Service.Near)); err != nil {
 		return nil, err
 	}
 	token := cmp.Or(d.Token, r.Options.Token)
-	nodes, found, filtered, err := a.run(ctx, &j, token)
+	nodes, found, filtered, err := a.executeLocal(ctx, &j, token)
 	if err != nil {
 		return nil, err
 	}
-	out := answer{Service: d.Service.Service, Nodes: nodes, DNS: d.DNS, Datacenter: a.Datacenter, Metadata: about(meta, filtered)}
+	out := executeResponse{Service: d.Service.Service, Nodes: nodes, DNS: d.DNS, Datacenter: a.Datacenter, Metadata: newResponseMetadata(meta, filtered)}
 	if out.PeerName = d.Service.Peer; out.PeerName != "" {
 		out.Datacenter = ""
 	}
 	if !found {
-		a.failOver(ctx, &j, token, &out)
+		a.executeFailover(ctx, &j, token, &out)
 	}
 	r.Visible(!filtered)
 	meta.Index = 1
 	return &httpapi.Response{Meta: &meta, Body: &out}, nil
 }
 
-// runHere runs a query for a server of another datacenter.
-func (a *api) runHere(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleExecuteLocal executes a query on behalf of a server in another datacenter.
+func (a *api) handleExecuteLocal(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var j job
 	if err := r.DecodeBody(&j, true); err != nil {
 		return nil, err
 	}
-	nodes, _, _, err := a.run(ctx, &j, r.Options.Token)
+	nodes, _, _, err := a.executeLocal(ctx, &j, r.Options.Token)
 	return &httpapi.Response{Raw: nodes}, err
 }
 
-// near returns the node that a value of "near" describes: the receiving agent, the node with the
+// resolveNearNode returns the node that a value of "near" describes: the receiving agent, the node with the
 // client's address, or the one with this name.
-func (a *api) near(r *httpapi.Request, value string) (node string, err error) {
+func (a *api) resolveNearNode(r *httpapi.Request, value string) (node string, err error) {
 	switch value {
 	case "_agent":
 		return r.Agent, nil
@@ -175,8 +175,8 @@ func (a *api) near(r *httpapi.Request, value string) (node string, err error) {
 	return "", err
 }
 
-// run returns the matching instances of this datacenter as JSON, and whether there are any.
-func (a *api) run(ctx context.Context, j *job, token string) (nodes json.RawMessage, found, filtered bool, err error) {
+// executeLocal returns the matching instances of this datacenter as JSON, and whether there are any.
+func (a *api) executeLocal(ctx context.Context, j *job, token string) (nodes json.RawMessage, found, filtered bool, err error) {
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
 		return nil, false, false, err
@@ -186,14 +186,14 @@ func (a *api) run(ctx context.Context, j *job, token string) (nodes json.RawMess
 	}
 	var matching []catalog.Health
 	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
-		all, err := a.healths(tx, &j.Service)
+		all, err := a.listInstanceHealth(tx, &j.Service)
 		if err != nil {
 			return query.Result{}, err
 		}
 		imported := j.Service.Peer != "" && catalogapi.MayReadImported(auth)
 		for i := range all {
 			switch h := &all[i]; {
-			case !matches(&j.Service, h):
+			case !instanceMatches(&j.Service, h):
 			case imported, j.Service.Peer == "" && auth.Allow(authz.Service, h.Service.Service, authz.Read) && auth.Allow(authz.Node, h.Node.Node, authz.Read):
 				matching = append(matching, *h)
 			default:
@@ -201,11 +201,11 @@ func (a *api) run(ctx context.Context, j *job, token string) (nodes json.RawMess
 			}
 		}
 		rand.Shuffle(len(matching), func(i, k int) { matching[i], matching[k] = matching[k], matching[i] })
-		here, err := coordinate.From(tx, j.Near)
+		origin, err := coordinate.From(tx, j.Near)
 		if err != nil {
 			return query.Result{}, err
 		}
-		return query.Result{}, coordinate.Sort(&here, matching, func(h catalog.Health) string { return h.Node.Node })
+		return query.Result{}, coordinate.Sort(&origin, matching, func(h catalog.Health) string { return h.Node.Node })
 	})
 	if err != nil {
 		return nil, false, false, err
@@ -213,13 +213,13 @@ func (a *api) run(ctx context.Context, j *job, token string) (nodes json.RawMess
 	if j.Limit > 0 && len(matching) > j.Limit {
 		matching = matching[:j.Limit]
 	}
-	rows := make([]instance, len(matching))
+	rows := make([]instanceResponse, len(matching))
 	outside := j.From != "" && j.From != a.Datacenter
 	for i, h := range matching {
 		if outside {
 			h.Instance = catalogapi.Outside(h.Instance)
 		}
-		rows[i] = instance{h.Node, catalogapi.ServiceObject(h.Service), make([]any, len(h.Checks))}
+		rows[i] = instanceResponse{h.Node, catalogapi.ServiceObject(h.Service), make([]any, len(h.Checks))}
 		for k, c := range h.Checks {
 			rows[i].Checks[k] = catalogapi.CheckObject(c)
 		}
@@ -228,8 +228,8 @@ func (a *api) run(ctx context.Context, j *job, token string) (nodes json.RawMess
 	return nodes, len(rows) > 0, filtered, err
 }
 
-// healths returns the instances of the service of a query, in this cluster or exported by a peer.
-func (a *api) healths(tx *store.Txn, s *preparedquery.Service) ([]catalog.Health, error) {
+// listInstanceHealth returns the instances of a query's service, from this cluster or imported from a peer.
+func (a *api) listInstanceHealth(tx *store.Txn, s *preparedquery.Service) ([]catalog.Health, error) {
 	if s.Peer == "" {
 		return catalog.Healths(tx, catalog.Target{Service: s.Service, Connect: s.Connect})
 	}
@@ -243,8 +243,8 @@ func (a *api) healths(tx *store.Txn, s *preparedquery.Service) ([]catalog.Health
 	return read(), nil
 }
 
-// matches reports whether an instance is healthy and has the tags and metadata of a query.
-func matches(s *preparedquery.Service, h *catalog.Health) bool {
+// instanceMatches reports whether an instance is healthy and has the tags and metadata of a query.
+func instanceMatches(s *preparedquery.Service, h *catalog.Health) bool {
 	for _, c := range h.Checks {
 		ignored := slices.Contains(s.IgnoreCheckIDs, c.CheckID)
 		if !ignored && (c.Status == catalog.Critical || s.OnlyPassing && c.Status != catalog.Passing) {
@@ -252,43 +252,43 @@ func matches(s *preparedquery.Service, h *catalog.Health) bool {
 		}
 	}
 	for _, want := range s.Tags {
-		tag, not := strings.CutPrefix(want, "!")
+		tag, negated := strings.CutPrefix(want, "!")
 		has := slices.ContainsFunc(h.Service.Tags, func(t string) bool { return strings.EqualFold(t, tag) })
-		if has == not {
+		if has == negated {
 			return false
 		}
 	}
-	return includes(h.Node.Meta, s.NodeMeta) && includes(h.Service.Meta, s.ServiceMeta)
+	return containsLabels(h.Node.Meta, s.NodeMeta) && containsLabels(h.Service.Meta, s.ServiceMeta)
 }
 
-func includes(has catalog.Labels, wanted map[string]string) bool {
+func containsLabels(labels catalog.Labels, wanted map[string]string) bool {
 	for key, value := range wanted {
-		if v, ok := has[key]; !ok || v != value {
+		if v, ok := labels[key]; !ok || v != value {
 			return false
 		}
 	}
 	return true
 }
 
-// failOver asks other datacenters and peers in order, until one has matching instances.
-func (a *api) failOver(ctx context.Context, j *job, token string, out *answer) {
-	far := *j
-	far.Near, far.Service.Peer = "", "" // each target determines its peer
-	body, err := json.Marshal(&far)
+// executeFailover queries other datacenters and peers in order, until one has matching instances.
+func (a *api) executeFailover(ctx context.Context, j *job, token string, out *executeResponse) {
+	remoteJob := *j
+	remoteJob.Near, remoteJob.Service.Peer = "", "" // each target determines its peer
+	body, err := json.Marshal(&remoteJob)
 	if err != nil {
 		return
 	}
-	for _, t := range a.targets(&j.Service.Failover) {
+	for _, t := range a.failoverTargets(&j.Service.Failover) {
 		out.Failovers++
 		if t.Peer != "" {
-			far.Service.Peer = t.Peer
-			if nodes, found, _, err := a.run(ctx, &far, token); err == nil && found {
+			remoteJob.Service.Peer = t.Peer
+			if nodes, found, _, err := a.executeLocal(ctx, &remoteJob, token); err == nil && found {
 				out.Nodes, out.Datacenter, out.PeerName = nodes, "", t.Peer
 				return
 			}
 			continue
 		}
-		nodes, err := a.Ask(ctx, t.Datacenter, token, body)
+		nodes, err := a.ExecuteRemote(ctx, t.Datacenter, token, body)
 		if err != nil {
 			a.Logger.Warn("a prepared query could not be run in another datacenter", "datacenter", t.Datacenter, "service", j.Service.Service, logging.KeyError, err)
 			continue
@@ -300,13 +300,13 @@ func (a *api) failOver(ctx context.Context, j *job, token string, out *answer) {
 	}
 }
 
-// targets returns the datacenters and peers to ask, in order. Each datacenter is asked once, and those
-// that are unknown or the agent's own are omitted.
-func (a *api) targets(f *preparedquery.Failover) (list []preparedquery.Target) {
+// failoverTargets returns the datacenters and peers to query, in order. Each datacenter appears once; unknown ones and
+// the local one are omitted.
+func (a *api) failoverTargets(f *preparedquery.Failover) (list []preparedquery.Target) {
 	known := a.Datacenters()
 	add := func(t preparedquery.Target) {
-		far := t.Datacenter != "" && t.Datacenter != a.Datacenter && slices.Contains(known, t.Datacenter)
-		if (t.Peer != "" || far) && !slices.Contains(list, t) {
+		isRemote := t.Datacenter != "" && t.Datacenter != a.Datacenter && slices.Contains(known, t.Datacenter)
+		if (t.Peer != "" || isRemote) && !slices.Contains(list, t) {
 			list = append(list, t)
 		}
 	}

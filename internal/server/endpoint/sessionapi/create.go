@@ -27,25 +27,25 @@ const (
 	maxChecks = 1024
 )
 
-// creation is the body of a request to create a session. Members are optional.
+// creation is the body of a request to create a session. All fields are optional.
 type creation struct {
 	Name, Node    string
-	NodeChecks    given[[]string]
-	Checks        given[[]string] // the older field for checks of any kind
+	NodeChecks    optional[[]string]
+	Checks        optional[[]string] // the older field for checks of any kind
 	ServiceChecks []session.ServiceCheck
 	LockDelay     lockDelay
 	Behavior, TTL string
 }
 
-// given is a member that can be missing, which differs from null.
-type given[T any] struct {
-	value T
-	is    bool
+// optional is a JSON field that can be missing, which differs from null.
+type optional[T any] struct {
+	value   T
+	present bool
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (g *given[T]) UnmarshalJSON(b []byte) error {
-	g.is = true
+func (g *optional[T]) UnmarshalJSON(b []byte) error {
+	g.present = true
 	return json.Unmarshal(b, &g.value)
 }
 
@@ -75,8 +75,8 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// parse returns the session that a request describes, without an id.
-func (a *api) parse(r *httpapi.Request) (*session.Session, error) {
+// parseCreateRequest returns the session that a request describes, without an ID.
+func (a *api) parseCreateRequest(r *httpapi.Request) (*session.Session, error) {
 	c := creation{LockDelay: lockDelay(defaultLockDelay)}
 	if len(r.Body) > 0 {
 		if err := r.DecodeBody(&c, true); err != nil {
@@ -88,11 +88,11 @@ func (a *api) parse(r *httpapi.Request) (*session.Session, error) {
 		Behavior: cmp.Or(c.Behavior, session.Release), TTL: c.TTL, ServiceChecks: c.ServiceChecks, NodeChecks: []string{serfHealth},
 	}
 	switch {
-	case c.Checks.is && len(c.Checks.value) == 0:
+	case c.Checks.present && len(c.Checks.value) == 0:
 		// Null or an empty list opts out of serfHealth. Consul also drops the NodeChecks of the request, which leaves a
 		// lock held after one of them fails.
 		s.NodeChecks = append([]string{}, c.NodeChecks.value...)
-	case c.NodeChecks.is:
+	case c.NodeChecks.present:
 		s.NodeChecks = c.NodeChecks.value
 	}
 	if len(s.NodeChecks)+len(c.Checks.value)+len(s.ServiceChecks) > maxChecks {
@@ -106,7 +106,7 @@ func (a *api) parse(r *httpapi.Request) (*session.Session, error) {
 	if s.Behavior != session.Release && s.Behavior != session.Delete {
 		return nil, failure.Newf(failure.Invalid, "Invalid Behavior setting '%s'", s.Behavior)
 	}
-	ttl, err := timeToLive(s)
+	ttl, err := parseSessionTTL(s)
 	if err != nil {
 		return nil, failure.Newf(failure.Invalid, "Session TTL '%s' invalid: %w", s.TTL, err)
 	}
@@ -116,8 +116,8 @@ func (a *api) parse(r *httpapi.Request) (*session.Session, error) {
 	return s, nil
 }
 
-// authorizeCreate fails with failure.PermissionDenied unless the token may create a session and read its checks, whose
-// state the session reveals. serfHealth, the default, needs no permission of its own.
+// authorizeCreate fails with failure.PermissionDenied unless the token is allowed to create a session and read its
+// checks, whose state the session reveals. serfHealth, the default, needs no permission of its own.
 func (a *api) authorizeCreate(ctx context.Context, r *httpapi.Request, s *session.Session) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
@@ -135,8 +135,8 @@ func (a *api) authorizeCreate(ctx context.Context, r *httpapi.Request, s *sessio
 			if err != nil {
 				return query.Result{}, err
 			}
-			if !allowCheck(auth, s.Node, check) {
-				return query.Result{}, deniedCheck(auth, s, id)
+			if !canReadCheck(auth, s.Node, check) {
+				return query.Result{}, newCheckDeniedError(auth, s, id)
 			}
 		}
 		return query.Result{}, nil
@@ -144,8 +144,9 @@ func (a *api) authorizeCreate(ctx context.Context, r *httpapi.Request, s *sessio
 	return err
 }
 
-// allowCheck reports whether the token may read a check of a node or, if check is nil, learn that it does not exist.
-func allowCheck(auth authz.Authorizer, node string, check *catalog.Check) bool {
+// canReadCheck reports whether the token is allowed to read a node's check or, if check is nil, to learn that it does
+// not exist.
+func canReadCheck(auth authz.Authorizer, node string, check *catalog.Check) bool {
 	switch {
 	case check == nil:
 		return auth.Allow(authz.Node, node, authz.Read) && auth.AllowPrefix(authz.Service, "", authz.Read)
@@ -156,8 +157,8 @@ func allowCheck(auth authz.Authorizer, node string, check *catalog.Check) bool {
 	}
 }
 
-// deniedCheck returns the error for a check that is missing or unreadable. It depends only on the request.
-func deniedCheck(auth authz.Authorizer, s *session.Session, id string) error {
+// newCheckDeniedError returns the error for a check that is missing or unreadable. It depends only on the request.
+func newCheckDeniedError(auth authz.Authorizer, s *session.Session, id string) error {
 	resource, name := authz.Service, ""
 	if slices.Contains(s.NodeChecks, id) && !auth.Allow(authz.Node, s.Node, authz.Read) {
 		resource, name = authz.Node, s.Node
@@ -165,8 +166,8 @@ func deniedCheck(auth authz.Authorizer, s *session.Session, id string) error {
 	return fmt.Errorf("%w (for the check %q, if it exists)", authz.Denied(auth, resource, name, authz.Read), id)
 }
 
-// timeToLive returns the TTL of a session; 0 is none.
-func timeToLive(s *session.Session) (time.Duration, error) {
+// parseSessionTTL returns a session's TTL, or 0 if it has none.
+func parseSessionTTL(s *session.Session) (time.Duration, error) {
 	if s.TTL == "" {
 		return 0, nil
 	}

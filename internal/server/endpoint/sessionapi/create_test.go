@@ -37,7 +37,7 @@ func TestSessionPermissions(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSite(t)
+			s := newTestCluster(t)
 			s.auth = &rulestest.Policy{Rules: tt.rules}
 			for _, name := range []string{"s1", "secret-node"} {
 				if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{

@@ -18,57 +18,57 @@ import (
 )
 
 const (
-	// A session ends after so many times its TTL without a renewal. The TTL is the time for which it
-	// lives at least, as its client sees it; the rest is for requests and clocks that are slow.
-	grace = 2
-	// again is the pause before the end of a session or lock-delay is written again after a failure.
-	again = time.Second
+	// A session expires after ttlMultiplier times its TTL without a renewal. The TTL is its minimum lifetime as the
+	// client sees it; the rest allows for slow requests and clocks.
+	ttlMultiplier = 2
+	// expiryRetryDelay is the delay before a failed write that expires sessions or lock-delays is retried.
+	expiryRetryDelay = time.Second
 )
 
-// expiry contains the deadlines of sessions and lock-delays on the leader. They are not stored: each
-// leader counts from the time at which it begins, so that a session never ends early.
-type expiry struct {
+// expiryTracker holds the deadlines of sessions and lock-delays on the leader. They are not stored: each leader counts
+// from the start of its term, so that a session never expires early.
+type expiryTracker struct {
 	mu       sync.Mutex
-	leads    bool
-	sessions deadline.Queue[string, time.Duration] // by id, with the TTL
+	isLeader bool
+	sessions deadline.Queue[string, time.Duration] // by ID, with the TTL
 	delays   deadline.Queue[string, kv.Delay]      // by key
-	// ending contains the sessions whose end is being written. They cannot be renewed.
-	ending map[string]bool
-	wake   chan struct{} // signals that the next deadline may be earlier
+	// expiring contains the sessions whose expiry is being written. They cannot be renewed.
+	expiring map[string]bool
+	wake     chan struct{} // signals that the next deadline may be earlier
 }
 
-// begin reads the deadlines and follows changes until stop is called.
-func (e *expiry) begin(db *store.DB) (stop func(), err error) {
+// start loads the deadlines and watches for changes until stop is called.
+func (e *expiryTracker) start(db *store.DB) (stop func(), err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	tx, unfollow := db.Subscribe(e.commit)
-	e.ending, e.wake = map[string]bool{}, make(chan struct{}, 1)
+	tx, unwatch := db.Subscribe(e.onCommit)
+	e.expiring, e.wake = map[string]bool{}, make(chan struct{}, 1)
 	now := time.Now()
 	if failpoint.On(failpoint.InheritedDeadline) {
 		now = now.Add(-time.Minute)
 	}
-	if err := e.load(tx, now); err != nil {
-		unfollow()
+	if err := e.loadDeadlines(tx, now); err != nil {
+		unwatch()
 		return nil, err
 	}
-	e.leads = true
+	e.isLeader = true
 	return func() {
-		unfollow()
+		unwatch()
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		e.leads = false
+		e.isLeader = false
 	}, nil
 }
 
-// load replaces all deadlines by those of a state. mu must be held.
-func (e *expiry) load(tx *store.Txn, now time.Time) error {
+// loadDeadlines rebuilds all deadlines from tx. mu must be held.
+func (e *expiryTracker) loadDeadlines(tx *store.Txn, now time.Time) error {
 	e.sessions, e.delays = deadline.Queue[string, time.Duration]{}, deadline.Queue[string, kv.Delay]{}
 	sessions, _, err := session.All(nil, tx)
 	if err != nil {
 		return err
 	}
 	for _, s := range sessions {
-		e.add(s, now)
+		e.setSessionDeadline(s, now)
 	}
 	delays, err := kv.Delays(nil, tx)
 	for _, d := range delays {
@@ -77,21 +77,21 @@ func (e *expiry) load(tx *store.Txn, now time.Time) error {
 	return err
 }
 
-// add sets the deadline of a session, if it has a TTL.
-func (e *expiry) add(s *session.Session, now time.Time) {
-	if ttl, err := timeToLive(s); err == nil && ttl > 0 {
-		e.sessions.Set(s.ID, now.Add(grace*ttl), ttl)
+// setSessionDeadline sets the deadline of a session, if it has a TTL.
+func (e *expiryTracker) setSessionDeadline(s *session.Session, now time.Time) {
+	if ttl, err := parseSessionTTL(s); err == nil && ttl > 0 {
+		e.sessions.Set(s.ID, now.Add(ttlMultiplier*ttl), ttl)
 	}
 }
 
-// commit follows the state. It runs on the goroutine that applies the log.
-func (e *expiry) commit(c store.Commit) {
+// onCommit updates the deadlines from a commit. It runs on the goroutine that applies the log.
+func (e *expiryTracker) onCommit(c store.Commit) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := time.Now()
 	if c.Restored {
-		_ = e.load(c.Tx, now) // fails only if the tables do not exist
-		clear(e.ending)
+		_ = e.loadDeadlines(c.Tx, now) // fails only if the tables do not exist
+		clear(e.expiring)
 	}
 	changed := c.Restored
 	for i := range c.Changes {
@@ -101,10 +101,10 @@ func (e *expiry) commit(c store.Commit) {
 			if change.After == nil {
 				id := change.Before.(*session.Session).ID
 				e.sessions.Remove(id)
-				delete(e.ending, id)
+				delete(e.expiring, id)
 				continue
 			}
-			e.add(change.After.(*session.Session), now)
+			e.setSessionDeadline(change.After.(*session.Session), now)
 			changed = true
 		case kv.TableDelays:
 			if change.After == nil {
@@ -124,24 +124,24 @@ func (e *expiry) commit(c store.Commit) {
 	}
 }
 
-// renew counts the TTL of a session from now. found is false if the session is ending. It fails if
-// this server does not lead: only the leader ends sessions.
-func (e *expiry) renew(s *session.Session, now time.Time) (found bool, err error) {
+// renewSession restarts a session's TTL from now. found is false if the session is expiring. It fails if this server is
+// not the leader: only the leader expires sessions.
+func (e *expiryTracker) renewSession(s *session.Session, now time.Time) (found bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if !e.leads {
+	if !e.isLeader {
 		return false, failure.New(failure.NoLeader, failure.TextNoLeader)
 	}
-	if e.ending[s.ID] {
+	if e.expiring[s.ID] {
 		return false, nil
 	}
-	e.add(s, now)
+	e.setSessionDeadline(s, now)
 	return true, nil
 }
 
-// due removes and returns the sessions and lock-delays whose deadline has passed, as many of each as fit
+// nextExpiredBatch removes and returns the sessions and lock-delays whose deadline has passed, as many of each as fit
 // into one log entry, and the time until the next one.
-func (e *expiry) due(now time.Time) (sessions []string, delays []kv.Delay, next time.Duration) {
+func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, delays []kv.Delay, next time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for bytes := 0; !batch.LogEntry().Reached(len(sessions), bytes); {
@@ -149,8 +149,8 @@ func (e *expiry) due(now time.Time) (sessions []string, delays []kv.Delay, next 
 		if !ok {
 			break
 		}
-		e.ending[id] = true
-		e.sessions.Set(id, now.Add(again), ttl) // in case that writing fails
+		e.expiring[id] = true
+		e.sessions.Set(id, now.Add(expiryRetryDelay), ttl) // retry if the write fails
 		sessions = append(sessions, id)
 		bytes += len(id)
 	}
@@ -159,7 +159,7 @@ func (e *expiry) due(now time.Time) (sessions []string, delays []kv.Delay, next 
 		if !ok {
 			break
 		}
-		e.delays.Set(key, now.Add(again), d)
+		e.delays.Set(key, now.Add(expiryRetryDelay), d)
 		delays = append(delays, d)
 		bytes += len(key)
 	}
@@ -173,22 +173,22 @@ func (e *expiry) due(now time.Time) (sessions []string, delays []kv.Delay, next 
 	return sessions, delays, next
 }
 
-// ended removes sessions that have ended. The commit has removed most of them, but not a session that was
-// destroyed just before it was renewed.
-func (e *expiry) ended(sessions []string) {
+// removeExpired forgets expired sessions. The commit has removed most of them, but not a session that was destroyed
+// just before it was renewed.
+func (e *expiryTracker) removeExpired(sessions []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, id := range sessions {
-		if e.ending[id] { // not if a restore has brought it back
+		if e.expiring[id] { // not if a restore has brought it back
 			e.sessions.Remove(id)
-			delete(e.ending, id)
+			delete(e.expiring, id)
 		}
 	}
 }
 
-// expire is the leader's duty to end sessions whose TTL has passed, and lock-delays.
-func (a *api) expire(ctx context.Context) error {
-	stop, err := a.ends.begin(a.DB)
+// runSessionExpiry is the leader task that expires sessions and lock-delays.
+func (a *api) runSessionExpiry(ctx context.Context) error {
+	stop, err := a.expiry.start(a.DB)
 	if err != nil {
 		return err
 	}
@@ -198,41 +198,41 @@ func (a *api) expire(ctx context.Context) error {
 	for {
 		select {
 		case <-timer.C:
-		case <-a.ends.wake:
+		case <-a.expiry.wake:
 		case <-ctx.Done():
 			return nil
 		}
-		sessions, delays, next := a.ends.due(time.Now())
+		sessions, delays, next := a.expiry.nextExpiredBatch(time.Now())
 		if len(sessions) > 0 {
 			a.Logger.Info("sessions end: they were not renewed within their TTL", "count", len(sessions), "first", sessions[0])
 			if failpoint.On(failpoint.SeparateUnlock) {
-				a.unlock(ctx, sessions)
+				a.unlockSessionKeys(ctx, sessions)
 			}
-			if a.write(ctx, session.TypeEnd, &session.End{IDs: sessions}) {
-				a.ends.ended(sessions)
+			if a.tryApplyExpiry(ctx, session.TypeEnd, &session.End{IDs: sessions}) {
+				a.expiry.removeExpired(sessions)
 			}
 		}
 		if len(delays) > 0 {
-			a.write(ctx, kv.TypeEndDelays, &kv.EndDelays{Delays: delays})
+			a.tryApplyExpiry(ctx, kv.TypeEndDelays, &kv.EndDelays{Delays: delays})
 		}
 		timer.Reset(next)
 	}
 }
 
-// unlock unlocks the keys of sessions, for [failpoint.SeparateUnlock].
-func (a *api) unlock(ctx context.Context, sessions []string) {
+// unlockSessionKeys unlocks the keys of sessions, for [failpoint.SeparateUnlock].
+func (a *api) unlockSessionKeys(ctx context.Context, sessions []string) {
 	tx, _ := a.DB.Read()
-	entries, _, _ := kv.List(ctx, nil, tx, "") // fails only if ctx ends
+	entries, _, _ := kv.List(ctx, nil, tx, "") // fails only if ctx is canceled
 	for _, e := range entries {
 		if slices.Contains(sessions, e.Session) {
-			a.write(ctx, session.TypeLock, &session.Lock{Op: session.Unlock, Session: e.Session, Key: e.Key, Value: e.Value})
+			a.tryApplyExpiry(ctx, session.TypeLock, &session.Lock{Op: session.Unlock, Session: e.Session, Key: e.Key, Value: e.Value})
 		}
 	}
 }
 
-// write writes the end of sessions or lock-delays, and reports whether it was applied. After a failure,
-// their deadlines pass again.
-func (a *api) write(ctx context.Context, typ uint8, body codec.Message) bool {
+// tryApplyExpiry applies a command that expires sessions or lock-delays, and reports whether it succeeded. After a
+// failure, their deadlines fire again.
+func (a *api) tryApplyExpiry(ctx context.Context, typ uint8, body codec.Message) bool {
 	_, err := a.Applier.Apply(ctx, typ, body)
 	if err != nil && ctx.Err() == nil && !failure.Is(err, failure.NoLeader) {
 		a.Logger.Warn("the end of sessions or lock-delays could not be written, and is written again", logging.KeyError, err)

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// TestLocksOfSessions checks the times and keys in the response to ?locks, and that it waits for locks.
-func TestLocksOfSessions(t *testing.T) {
+// TestSessionLocks checks the times and keys in the response to ?locks, and that it waits for locks.
+func TestSessionLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		a, b := s.create(`{"Name":"a"}`), s.create(`{"Name":"b"}`)
+		s := newTestCluster(t)
+		a, b := s.createSession(`{"Name":"a"}`), s.createSession(`{"Name":"b"}`)
 		time.Sleep(time.Minute)
 		s.expect("PUT", "kv/x?acquire="+a, 200, "true")
 		time.Sleep(time.Minute)

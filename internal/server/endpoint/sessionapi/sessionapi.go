@@ -1,9 +1,7 @@
-// Package sessionapi is the edge of sessions: their HTTP routes, and the leader's duty to end sessions
-// whose TTL has passed and lock-delays.
+// Package sessionapi serves /v1/session and runs the leader task that expires sessions and lock-delays.
 //
-// Source: the public documentation of the session HTTP API. Statuses, texts and fields of responses are
-// those of the public API, including unusual ones: an unknown session is an empty list, and destroying
-// it succeeds.
+// Source: the public documentation of the session HTTP API. Response statuses, texts and fields match the public API,
+// including its quirks: an unknown session is an empty list, and destroying it succeeds.
 package sessionapi
 
 import (
@@ -24,42 +22,42 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Config contains the settings of the edge.
+// Config configures the endpoint.
 type Config struct {
-	// MinTTL is the shortest TTL that a session may have.
+	// MinTTL is the shortest allowed session TTL.
 	MinTTL time.Duration
 }
 
 type api struct {
 	endpoint.Deps
 	Config
-	ends expiry
+	expiry expiryTracker
 }
 
-// New returns the edge.
+// New returns the session endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	if d.Logger != nil {
 		d.Logger = d.Logger.With(logging.KeyComponent, "agent.sessions")
 	}
 	a := &api{Deps: d, Config: c}
-	return endpoint.Endpoint{Module: session.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "sessions", Run: a.expire}}}
+	return endpoint.Endpoint{Module: session.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "sessions", Run: a.runSessionExpiry}}}
 }
 
 func (a *api) routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: "PUT", Pattern: "/v1/session/create", Where: httpapi.Leader, Handle: a.create, Permissions: authz.Permissions(authz.Write, authz.Session)},
-		{Method: "PUT", Pattern: "/v1/session/destroy/{id}", Where: httpapi.Leader, Handle: a.destroy},
-		{Method: "PUT", Pattern: "/v1/session/renew/{id}", Where: httpapi.Leader, Handle: a.renew},
-		{Method: "GET", Pattern: "/v1/session/info/{id}", Where: httpapi.Server, Handle: a.info},
-		{Method: "GET", Pattern: "/v1/session/node/{node}", Where: httpapi.Server, Handle: a.node},
-		{Method: "GET", Pattern: "/v1/session/list", Where: httpapi.Server, Handle: a.list},
+		{Method: "PUT", Pattern: "/v1/session/create", Where: httpapi.Leader, Handle: a.handleCreateSession, Permissions: authz.Permissions(authz.Write, authz.Session)},
+		{Method: "PUT", Pattern: "/v1/session/destroy/{id}", Where: httpapi.Leader, Handle: a.handleDestroySession},
+		{Method: "PUT", Pattern: "/v1/session/renew/{id}", Where: httpapi.Leader, Handle: a.handleRenewSession},
+		{Method: "GET", Pattern: "/v1/session/info/{id}", Where: httpapi.Server, Handle: a.handleGetSession},
+		{Method: "GET", Pattern: "/v1/session/node/{node}", Where: httpapi.Server, Handle: a.handleListNodeSessions},
+		{Method: "GET", Pattern: "/v1/session/list", Where: httpapi.Server, Handle: a.handleListSessions},
 	}
 }
 
 var errMissingSession = failure.New(failure.BadRequest, failure.TextMissingSession)
 
-func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	s, err := a.parse(r)
+func (a *api) handleCreateSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	s, err := a.parseCreateRequest(r)
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +74,8 @@ func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	return &httpapi.Response{Body: struct{ ID string }{s.ID}}, nil
 }
 
-func (a *api) destroy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	s, err := a.writable(ctx, r)
+func (a *api) handleDestroySession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	s, err := a.getSessionForWrite(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -89,13 +87,13 @@ func (a *api) destroy(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	return &httpapi.Response{Body: true}, nil
 }
 
-func (a *api) renew(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	s, err := a.writable(ctx, r)
+func (a *api) handleRenewSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	s, err := a.getSessionForWrite(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	if s != nil {
-		found, err := a.ends.renew(s, time.Now())
+		found, err := a.expiry.renewSession(s, time.Now())
 		switch {
 		case err != nil:
 			return nil, err
@@ -106,8 +104,8 @@ func (a *api) renew(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	return nil, failure.Newf(failure.NotFound, "Session id '%s' not found", r.PathValue("id"))
 }
 
-// writable returns the session of the path if the token may write it, or nil if it does not exist.
-func (a *api) writable(ctx context.Context, r *httpapi.Request) (s *session.Session, err error) {
+// getSessionForWrite returns the session in the path if the token is allowed to write it, or nil if it does not exist.
+func (a *api) getSessionForWrite(ctx context.Context, r *httpapi.Request) (s *session.Session, err error) {
 	id := r.PathValue("id")
 	if id == "" {
 		return nil, errMissingSession
@@ -132,12 +130,12 @@ func (a *api) writable(ctx context.Context, r *httpapi.Request) (s *session.Sess
 	return s, nil
 }
 
-func (a *api) info(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
 	if id == "" {
 		return nil, errMissingSession
 	}
-	return a.read(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*session.Session, query.Result, error) {
+	return a.serveSessions(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*session.Session, query.Result, error) {
 		s, res, err := session.Get(ws, tx, id)
 		if err != nil || s == nil {
 			return nil, res, err
@@ -146,23 +144,23 @@ func (a *api) info(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	})
 }
 
-func (a *api) node(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListNodeSessions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
 	}
-	return a.read(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*session.Session, query.Result, error) {
+	return a.serveSessions(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*session.Session, query.Result, error) {
 		return session.OfNode(ws, tx, name)
 	})
 }
 
-func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.read(ctx, r, session.All)
+func (a *api) handleListSessions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.serveSessions(ctx, r, session.All)
 }
 
-// read returns the sessions that find returns and the token may read, with their locks if the request has
+// serveSessions returns the sessions that find selects and the token can read, with their locks if the request has
 // ?locks.
-func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*session.Session, query.Result, error)) (*httpapi.Response, error) {
+func (a *api) serveSessions(ctx context.Context, r *httpapi.Request, find func(store.WatchSet, *store.Txn) ([]*session.Session, query.Result, error)) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -173,7 +171,7 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.Watc
 		found, res, err = find(ws, tx)
 		if err == nil && r.Has("locks") {
 			var index uint64
-			locks, index, err = locksOf(ws, tx, found)
+			locks, index, err = listSessionLocks(ws, tx, found)
 			res.Index = max(res.Index, index)
 		}
 		return res, err
@@ -190,7 +188,7 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, find func(store.Watc
 	}
 	resp.Body = rows
 	if r.Has("locks") {
-		resp.Body = holders(r, auth, rows, locks)
+		resp.Body = attachLocks(r, auth, rows, locks)
 	}
 	return resp, nil
 }

@@ -33,23 +33,23 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// site is a single-server cluster with the node s1, whose check serfHealth passes.
-type site struct {
-	t    testing.TB
-	db   *store.DB
-	edge endpoint.Endpoint
-	mux  http.Handler
+// testCluster is a single-server cluster with the node s1, whose check serfHealth passes.
+type testCluster struct {
+	t        testing.TB
+	db       *store.DB
+	endpoint endpoint.Endpoint
+	mux      http.Handler
 
-	mu     sync.Mutex
-	index  uint64
-	refuse error // returned by Apply
+	mu       sync.Mutex
+	index    uint64
+	applyErr error // returned by Apply
 
 	authorizing func() // called before each request is authorized, if it is set
 	auth        authz.Resolver
 }
 
 // Resolve implements authz.Resolver.
-func (s *site) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
+func (s *testCluster) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
 	if f := s.authorizing; f != nil {
 		s.authorizing = nil
 		f()
@@ -58,27 +58,27 @@ func (s *site) Resolve(ctx context.Context, token string) (authz.Authorizer, err
 }
 
 // Apply applies proposals immediately, as the log of a single-server cluster.
-func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *testCluster) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.refuse != nil {
-		return nil, s.refuse
+	if s.applyErr != nil {
+		return nil, s.applyErr
 	}
 	s.index++
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (s *site) Here(httpapi.Where, string) bool { return true }
-func (s *site) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (s *testCluster) Here(httpapi.Where, string) bool { return true }
+func (s *testCluster) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
-func (*site) ReadBarrier(context.Context) error { return nil }
-func (*site) Contact() (bool, time.Duration)    { return true, 0 }
-func (*site) Complete() bool                    { return true }
+func (*testCluster) ReadBarrier(context.Context) error { return nil }
+func (*testCluster) Contact() (bool, time.Duration)    { return true, 0 }
+func (*testCluster) Complete() bool                    { return true }
 
-func newSite(t testing.TB) *site {
+func newTestCluster(t testing.TB) *testCluster {
 	t.Helper()
-	s := &site{t: t, auth: authz.Open{}, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
+	s := &testCluster{t: t, auth: authz.Open{}, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
 	if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"},
 		Checks: []*catalog.Check{{CheckID: "serfHealth", Status: "passing"}}}); err != nil {
 		t.Fatal(err)
@@ -87,22 +87,22 @@ func newSite(t testing.TB) *site {
 	return s
 }
 
-// restart replaces the edge, as when another server becomes the leader.
-func (s *site) restart() {
+// restart replaces the endpoint, as when another server becomes the leader.
+func (s *testCluster) restart() {
 	d := endpoint.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: s, Logger: slog.New(slog.DiscardHandler)}
-	s.edge = sessionapi.New(d, sessionapi.Config{MinTTL: 10 * time.Second})
-	mux, err := httpapi.NewMux(httpapi.Config{Routes: append(s.edge.Routes, kvapi.New(d, kvapi.Config{MaxValueBytes: 100}).Routes...), Dispatcher: s, NodeName: "s1"})
+	s.endpoint = sessionapi.New(d, sessionapi.Config{MinTTL: 10 * time.Second})
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: append(s.endpoint.Routes, kvapi.New(d, kvapi.Config{MaxValueBytes: 100}).Routes...), Dispatcher: s, NodeName: "s1"})
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.mux = mux
 }
 
-// lead performs the duty of the leader until stop is called.
-func (s *site) lead() (stop func()) {
+// becomeLeader runs the leader task until stop is called.
+func (s *testCluster) becomeLeader() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan error, 1)
-	run := s.edge.Tasks[0].Run
+	run := s.endpoint.Tasks[0].Run
 	go func() { done <- run(ctx) }()
 	synctest.Wait()
 	return func() {
@@ -113,32 +113,32 @@ func (s *site) lead() (stop func()) {
 	}
 }
 
-func (s *site) do(method, path, body string) (status int, answer string) {
+func (s *testCluster) do(method, path, body string) (status int, respBody string) {
 	w := httptest.NewRecorder()
 	s.mux.ServeHTTP(w, httptest.NewRequest(method, "/v1/"+path, strings.NewReader(body)))
 	return w.Code, strings.TrimSpace(w.Body.String())
 }
 
-// create creates a session and returns its id.
-func (s *site) create(body string) string {
+// createSession creates a session and returns its ID.
+func (s *testCluster) createSession(body string) string {
 	s.t.Helper()
-	status, answer := s.do("PUT", "session/create", body)
+	status, respBody := s.do("PUT", "session/create", body)
 	var got struct{ ID string }
-	if err := json.Unmarshal([]byte(answer), &got); status != 200 || err != nil || got.ID == "" {
-		s.t.Fatalf("create %s: %d %s", body, status, answer)
+	if err := json.Unmarshal([]byte(respBody), &got); status != 200 || err != nil || got.ID == "" {
+		s.t.Fatalf("create %s: %d %s", body, status, respBody)
 	}
 	return got.ID
 }
 
-func (s *site) expect(method, path string, status int, want string) {
+func (s *testCluster) expect(method, path string, status int, want string) {
 	s.t.Helper()
-	if got, answer := s.do(method, path, ""); got != status || answer != want {
-		s.t.Errorf("%s %s: %d %s, want %d %s", method, path, got, answer, status, want)
+	if got, respBody := s.do(method, path, ""); got != status || respBody != want {
+		s.t.Errorf("%s %s: %d %s, want %d %s", method, path, got, respBody, status, want)
 	}
 }
 
-// TestStoredMembers compares what is stored with what Consul stores, for members of a request.
-func TestStoredMembers(t *testing.T) {
+// TestStoredFields compares the stored request fields with what Consul stores.
+func TestStoredFields(t *testing.T) {
 	for _, c := range []struct {
 		body, want string // NodeChecks, ServiceChecks, LockDelay, TTL
 	}{
@@ -163,12 +163,12 @@ func TestStoredMembers(t *testing.T) {
 		{`{"TTL":"0s"}`, `["serfHealth"] null 15000000000 "0s"`},
 		{`{"ID":"mine","unknown":1}`, `["serfHealth"] null 15000000000 ""`},
 	} {
-		s := newSite(t)
-		id := s.create(c.body)
-		_, answer := s.do("GET", "session/info/"+id, "")
+		s := newTestCluster(t)
+		id := s.createSession(c.body)
+		_, respBody := s.do("GET", "session/info/"+id, "")
 		var got []struct{ NodeChecks, ServiceChecks, LockDelay, TTL json.RawMessage }
-		if err := json.Unmarshal([]byte(answer), &got); err != nil || len(got) != 1 {
-			t.Fatalf("%s: %s %v", c.body, answer, err)
+		if err := json.Unmarshal([]byte(respBody), &got); err != nil || len(got) != 1 {
+			t.Fatalf("%s: %s %v", c.body, respBody, err)
 		}
 		if text := fmt.Sprintf("%s %s %s %s", got[0].NodeChecks, got[0].ServiceChecks, got[0].LockDelay, got[0].TTL); text != c.want {
 			t.Errorf("%s: %s, want %s", c.body, text, c.want)
@@ -176,9 +176,9 @@ func TestStoredMembers(t *testing.T) {
 	}
 }
 
-// TestChecksOfASession combines NodeChecks, Checks and ServiceChecks that are absent, null, empty and set. A session must end
-// with exactly the checks that it names, and with serfHealth unless the request opts out.
-func TestChecksOfASession(t *testing.T) {
+// TestSessionChecks combines NodeChecks, Checks and ServiceChecks that are absent, null, empty and set. A session must
+// be invalidated by exactly the checks that it names, and by serfHealth unless the request opts out.
+func TestSessionChecks(t *testing.T) {
 	const absent = ""
 	for _, c := range []struct{ nodeChecks, checks, want string }{
 		{absent, absent, "serfHealth"},
@@ -208,7 +208,7 @@ func TestChecksOfASession(t *testing.T) {
 				}
 			}
 			body += "}"
-			s := newSite(t)
+			s := newTestCluster(t)
 			setStatus := func(check, status string) {
 				if _, err := s.Apply(t.Context(), catalog.TypeRegister, &catalog.Registration{
 					Node:   catalog.Node{Node: "s1", Address: "10.0.0.1"},
@@ -223,7 +223,7 @@ func TestChecksOfASession(t *testing.T) {
 			}
 			var got []string
 			for _, check := range all {
-				id := s.create(body)
+				id := s.createSession(body)
 				setStatus(check, catalog.Critical)
 				if _, info := s.do("GET", "session/info/"+id, ""); !strings.Contains(info, id) {
 					got = append(got, check)
@@ -237,8 +237,8 @@ func TestChecksOfASession(t *testing.T) {
 	}
 }
 
-func TestRefusedRequests(t *testing.T) {
-	s := newSite(t)
+func TestRejectedRequests(t *testing.T) {
+	s := newTestCluster(t)
 	for _, c := range []struct {
 		body   string
 		status int
@@ -256,8 +256,8 @@ func TestRefusedRequests(t *testing.T) {
 		{`{"LockDelay":true}`, 400, "Request decode failed: LockDelay must be a duration or a number"},
 		{`{`, 400, "Request decode failed: unexpected EOF"},
 	} {
-		if status, answer := s.do("PUT", "session/create", c.body); status != c.status || answer != c.want {
-			t.Errorf("%s: %d %s, want %d %s", c.body, status, answer, c.status, c.want)
+		if status, respBody := s.do("PUT", "session/create", c.body); status != c.status || respBody != c.want {
+			t.Errorf("%s: %d %s, want %d %s", c.body, status, respBody, c.status, c.want)
 		}
 	}
 	s.expect("GET", "session/list", 200, "[]")
@@ -268,24 +268,24 @@ func TestRefusedRequests(t *testing.T) {
 	s.expect("PUT", "session/renew/nope", 404, "Session id 'nope' not found")
 }
 
-func TestSessionsEndWithTheirTTL(t *testing.T) {
+func TestSessionsExpireAfterTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		stop := s.lead()
-		id := s.create(`{"TTL":"10s","LockDelay":"3s"}`)
-		forever := s.create(``)
+		s := newTestCluster(t)
+		stop := s.becomeLeader()
+		id := s.createSession(`{"TTL":"10s","LockDelay":"3s"}`)
+		forever := s.createSession(``)
 		s.expect("PUT", "kv/k?acquire="+id, 200, "true")
 		time.Sleep(15 * time.Second)
-		if status, answer := s.do("PUT", "session/renew/"+id, ""); status != 200 || !strings.Contains(answer, id) {
-			t.Fatalf("renew: %d %s", status, answer)
+		if status, respBody := s.do("PUT", "session/renew/"+id, ""); status != 200 || !strings.Contains(respBody, id) {
+			t.Fatalf("renew: %d %s", status, respBody)
 		}
 		time.Sleep(15 * time.Second)
 
-		// A new leader counts from its own beginning. Until then, nothing can be renewed.
+		// A new leader counts from the start of its term. Until then, nothing can be renewed.
 		stop()
 		s.restart()
 		s.expect("PUT", "session/renew/"+id, 500, "No cluster leader")
-		stop = s.lead()
+		stop = s.becomeLeader()
 		time.Sleep(20*time.Second - time.Nanosecond)
 		synctest.Wait()
 		s.expect("PUT", "kv/k?acquire="+forever, 200, "false")
@@ -306,20 +306,20 @@ func TestSessionsEndWithTheirTTL(t *testing.T) {
 	})
 }
 
-func TestEndsAreWrittenAgain(t *testing.T) {
+func TestFailedExpiryIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		defer s.lead()()
-		id := s.create(`{"TTL":"10s"}`)
+		s := newTestCluster(t)
+		defer s.becomeLeader()()
+		id := s.createSession(`{"TTL":"10s"}`)
 		s.mu.Lock()
-		s.refuse = failure.New(failure.OutcomeUnknown, "no answer")
+		s.applyErr = failure.New(failure.OutcomeUnknown, "no answer")
 		s.mu.Unlock()
 		time.Sleep(25 * time.Second)
 		synctest.Wait()
-		// The end may be applied later, so the session must not be renewed.
+		// The expiry may be applied later, so the session must not be renewed.
 		s.expect("PUT", "session/renew/"+id, 404, "Session id '"+id+"' not found")
 		s.mu.Lock()
-		s.refuse = nil
+		s.applyErr = nil
 		s.mu.Unlock()
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -330,11 +330,11 @@ func TestEndsAreWrittenAgain(t *testing.T) {
 // TestRenewalDuringDestruction renews a session that is destroyed after the renewal has read it.
 func TestRenewalDuringDestruction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		defer s.lead()()
-		id := s.create(`{"TTL":"10s"}`)
+		s := newTestCluster(t)
+		defer s.becomeLeader()()
+		id := s.createSession(`{"TTL":"10s"}`)
 		s.authorizing = func() { s.expect("PUT", "session/destroy/"+id, 200, "true") }
-		s.do("PUT", "session/renew/"+id, "") // either answer is right
+		s.do("PUT", "session/renew/"+id, "") // either response is correct
 		before := s.index
 		time.Sleep(time.Hour)
 		synctest.Wait()
@@ -344,12 +344,12 @@ func TestRenewalDuringDestruction(t *testing.T) {
 	})
 }
 
-func TestManySessionsEndTogether(t *testing.T) {
+func TestManySessionsExpireTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		defer s.lead()()
+		s := newTestCluster(t)
+		defer s.becomeLeader()()
 		for range 3000 {
-			s.create(`{"TTL":"10s"}`)
+			s.createSession(`{"TTL":"10s"}`)
 		}
 		before := s.index
 		time.Sleep(20 * time.Second)

@@ -18,61 +18,62 @@ import (
 )
 
 const (
-	// maxArchives is the maximum number of archives that are transferred at the same time.
-	maxArchives = 8
-	// idle is the time after which an unfinished transfer ends, because the other agent has failed.
-	idle = time.Minute
+	// maxTransfers is the maximum number of archives that are transferred at the same time.
+	maxTransfers = 8
+	// transferIdleTimeout is the time after which an unfinished transfer is aborted, because the other agent has
+	// failed.
+	transferIdleTimeout = time.Minute
 )
 
-// archives contains the transfers of a server.
-type archives struct {
-	mu      sync.Mutex
-	open    map[string]*transfer
-	busy    int  // number of those that are not complete
-	restore bool // a restore is in progress
+// transferSet contains a server's snapshot transfers.
+type transferSet struct {
+	mu        sync.Mutex
+	open      map[string]*transfer
+	active    int  // number of incomplete transfers
+	restoring bool // a restore is in progress
 }
 
 // transfer is an archive that is sent or received.
 type transfer struct {
 	mu     sync.Mutex
-	timer  *time.Timer // ends the transfer
-	done   bool        // it is complete, and only kept to repeat a response that was lost
-	offset int64       // of the next piece
+	timer  *time.Timer // aborts the transfer when idle
+	done   bool        // it is complete, and only kept to resend a lost response
+	offset int64       // of the next chunk
 
 	// To send an archive:
-	pieces *io.PipeReader
-	last   []byte // the last piece, in case that its response was lost
+	chunks    *io.PipeReader
+	lastChunk []byte // kept in case its response was lost
 
 	// To receive one:
-	received *received
-	result   chan error // set while the archive is restored
+	upload *upload
+	result chan error // set while the archive is restored
 }
 
-// end releases what the transfer uses.
-func (t *transfer) end() {
+// close releases the transfer's resources.
+func (t *transfer) close() {
 	t.timer.Stop()
-	if t.pieces != nil {
-		_ = t.pieces.CloseWithError(errors.New("the transfer has ended"))
+	if t.chunks != nil {
+		_ = t.chunks.CloseWithError(errors.New("the transfer has ended"))
 	}
-	if t.received != nil {
+	if t.upload != nil {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if t.result == nil { // otherwise the restore continues, and removes it
-			t.received.remove()
+			t.upload.close()
 		}
 	}
 }
 
-// add starts a transfer and returns its id.
-func (s *archives) add(t *transfer) (string, error) {
+// add starts a transfer and returns its ID.
+func (s *transferSet) add(t *transfer) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.busy >= maxArchives {
-		return "", failure.Newf(failure.RateLimited, "%d snapshots are saved or restored at this server already", s.busy)
+	if s.active >= maxTransfers {
+		return "", failure.Newf(failure.RateLimited, "%d snapshots are saved or restored at this server already", s.active)
 	}
-	s.busy++
+	s.active++
 	id := uuid.NewString()
-	t.timer = time.AfterFunc(idle, func() { s.remove(id) })
+	t.timer = time.AfterFunc(transferIdleTimeout, func() { s.remove(id) })
 	if s.open == nil {
 		s.open = map[string]*transfer{}
 	}
@@ -80,8 +81,8 @@ func (s *archives) add(t *transfer) (string, error) {
 	return id, nil
 }
 
-// get returns a transfer and locks it. It fails if there is none, for example after a change of the leader.
-func (s *archives) get(id string) (*transfer, error) {
+// getAndLock returns a transfer with its mutex held. It fails if there is none, for example after a leader change.
+func (s *transferSet) getAndLock(id string) (*transfer, error) {
 	s.mu.Lock()
 	t := s.open[id]
 	s.mu.Unlock()
@@ -89,38 +90,38 @@ func (s *archives) get(id string) (*transfer, error) {
 		return nil, failure.New(failure.Conflict, "the transfer of the snapshot was interrupted, because another server leads now or the agent paused; repeat it")
 	}
 	t.mu.Lock()
-	t.timer.Reset(idle)
+	t.timer.Reset(transferIdleTimeout)
 	return t, nil
 }
 
-func (s *archives) remove(id string) {
+func (s *transferSet) remove(id string) {
 	s.mu.Lock()
 	t := s.open[id]
 	delete(s.open, id)
 	s.mu.Unlock()
 	if t != nil {
-		s.complete(t)
-		t.end()
+		s.markComplete(t)
+		t.close()
 	}
 }
 
-// complete makes room for another transfer.
-func (s *archives) complete(t *transfer) {
+// markComplete frees t's slot for another transfer.
+func (s *transferSet) markComplete(t *transfer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !t.done {
 		t.done = true
-		s.busy--
+		s.active--
 	}
 }
 
-// mayAll fails unless the token may do everything, because an archive contains all secrets.
-func (a *api) mayAll(ctx context.Context, r *httpapi.Request) error {
+// requireManagementAccess fails unless the token has acl:write, because an archive contains all secrets.
+func (a *api) requireManagementAccess(ctx context.Context, r *httpapi.Request) error {
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.ACL, "", authz.Write)
 }
 
-// state returns the state to save, with its index.
-func (a *api) state(ctx context.Context, o query.Options) (state *store.Txn, meta query.Meta, err error) {
+// readState returns the state to save, with its index.
+func (a *api) readState(ctx context.Context, o query.Options) (state *store.Txn, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		state = tx
 		return query.Result{Index: store.LatestIndex(tx)}, nil
@@ -128,8 +129,8 @@ func (a *api) state(ctx context.Context, o query.Options) (state *store.Txn, met
 	return state, meta, err
 }
 
-// archive returns a function that writes an archive of a state.
-func (a *api) archive(state *store.Txn, index uint64) func(io.Writer) error {
+// newArchiveWriter returns a function that writes an archive of a state.
+func (a *api) newArchiveWriter(state *store.Txn, index uint64) func(io.Writer) error {
 	description := snapshot.Meta{Version: 1, Index: index}
 	a.Describe(&description)
 	return func(w io.Writer) error {
@@ -137,107 +138,107 @@ func (a *api) archive(state *store.Txn, index uint64) func(io.Writer) error {
 	}
 }
 
-func (a *api) beginSave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.mayAll(ctx, r); err != nil {
+func (a *api) handleBeginSave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}
 	o := query.Options{}
 	if r.Has("any") {
 		o.Mode = query.Stale
 	}
-	state, meta, err := a.state(ctx, o)
+	state, meta, err := a.readState(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 	from, to := io.Pipe()
-	t := &transfer{pieces: from}
-	id, err := a.archives.add(t)
+	t := &transfer{chunks: from}
+	id, err := a.transfers.add(t)
 	if err != nil {
 		return nil, err
 	}
-	write := a.archive(state, meta.Index)
-	go func() { // ends when the archive was read, or with the transfer
+	write := a.newArchiveWriter(state, meta.Index)
+	go func() { // exits when the archive was read or the transfer is closed
 		_ = to.CloseWithError(write(to))
 	}()
-	return &httpapi.Response{Body: begun{ID: id, Index: meta.Index, KnownLeader: meta.KnownLeader, LastContact: meta.LastContact}}, nil
+	return &httpapi.Response{Body: beginResponse{ID: id, Index: meta.Index, KnownLeader: meta.KnownLeader, LastContact: meta.LastContact}}, nil
 }
 
-// read returns the next piece of an archive, or the last one again. The piece after the last one is empty.
-func (a *api) read(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	at, err := offset(r)
+// handleReadChunk returns the next chunk of an archive, or the previous one again. An empty chunk marks the end.
+func (a *api) handleReadChunk(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	at, err := parseOffsetParam(r)
 	if err == nil {
-		err = a.mayAll(ctx, r)
+		err = a.requireManagementAccess(ctx, r)
 	}
 	if err != nil {
 		return nil, err
 	}
-	t, err := a.archives.get(r.PathValue("id"))
+	t, err := a.transfers.getAndLock(r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
 	defer t.mu.Unlock()
 	switch at {
-	case t.offset - int64(len(t.last)):
-		if len(t.last) > 0 {
-			return piece(t.last), nil
+	case t.offset - int64(len(t.lastChunk)):
+		if len(t.lastChunk) > 0 {
+			return newChunkResponse(t.lastChunk), nil
 		}
 	case t.offset:
 	default:
 		return nil, failure.Newf(failure.BadRequest, "the next piece of the snapshot begins at %d, not at %d", t.offset, at)
 	}
-	next := make([]byte, pieceBytes)
-	n, err := io.ReadFull(t.pieces, next)
+	next := make([]byte, chunkBytes)
+	n, err := io.ReadFull(t.chunks, next)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, err
 	}
-	t.last = next[:n]
+	t.lastChunk = next[:n]
 	t.offset += int64(n)
 	if n == 0 {
-		a.archives.complete(t)
+		a.transfers.markComplete(t)
 	}
-	return piece(t.last), nil
+	return newChunkResponse(t.lastChunk), nil
 }
 
-func piece(b []byte) *httpapi.Response {
+func newChunkResponse(b []byte) *httpapi.Response {
 	return &httpapi.Response{ContentType: httpapi.GzipType, Raw: b}
 }
 
-func (a *api) beginRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.mayAll(ctx, r); err != nil {
+func (a *api) handleBeginRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}
-	from, err := a.receive()
+	from, err := a.newUpload()
 	if err != nil {
 		return nil, err
 	}
-	t := &transfer{received: from}
-	id, err := a.archives.add(t)
+	t := &transfer{upload: from}
+	id, err := a.transfers.add(t)
 	if err != nil {
-		from.remove()
+		from.close()
 		return nil, err
 	}
-	return &httpapi.Response{Body: begun{ID: id}}, nil
+	return &httpapi.Response{Body: beginResponse{ID: id}}, nil
 }
 
-// write adds a piece to an archive. A piece that was received already is ignored.
-func (a *api) write(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	at, err := offset(r)
+// handleWriteChunk appends a chunk to an archive. A duplicate chunk is ignored.
+func (a *api) handleWriteChunk(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	at, err := parseOffsetParam(r)
 	if err == nil {
-		err = a.mayAll(ctx, r)
+		err = a.requireManagementAccess(ctx, r)
 	}
 	if err != nil {
 		return nil, err
 	}
-	t, err := a.archives.get(r.PathValue("id"))
+	t, err := a.transfers.getAndLock(r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
 	defer t.mu.Unlock()
-	if t.result != nil || at > t.offset || t.received == nil {
+	if t.result != nil || at > t.offset || t.upload == nil {
 		return nil, failure.Newf(failure.BadRequest, "the next piece of the snapshot begins at %d, not at %d", t.offset, at)
 	}
 	if known := t.offset - at; known < int64(len(r.Body)) {
-		t.received.write(r.Body[known:])
+		t.upload.writeChunk(r.Body[known:])
 		t.offset = at + int64(len(r.Body))
 	}
 	return &httpapi.Response{}, nil

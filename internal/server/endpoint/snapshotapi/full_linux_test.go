@@ -14,14 +14,14 @@ func TestRestoreOnAFullDisk(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("mounting a small file system needs root")
 	}
-	s := newSite(t)
+	s := newTestCluster(t)
 	random := make([]byte, 400<<10)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(random) // never fails
 	for _, key := range []string{"a", "b", "c", "d"} {
-		s.put(key, string(random))
+		s.putKey(key, string(random))
 	}
-	saved := s.save()
-	s.put("late", "x")
+	saved := s.saveSnapshot()
+	s.putKey("late", "x")
 	if err := unix.Mount("none", s.dir, "tmpfs", 0, "size=1m"); err != nil {
 		t.Fatal(err)
 	}
@@ -31,11 +31,11 @@ func TestRestoreOnAFullDisk(t *testing.T) {
 		}
 	})
 	before := s.index
-	status, answer, _ := s.do("PUT", "snapshot", saved)
-	if status != 507 || !strings.HasPrefix(answer, "the snapshot could not be stored on the leader; nothing was restored: ") || !strings.Contains(answer, "no space left") {
-		t.Errorf("%d %s", status, answer)
+	status, resp, _ := s.do("PUT", "snapshot", saved)
+	if status != 507 || !strings.HasPrefix(resp, "the snapshot could not be stored on the leader; nothing was restored: ") || !strings.Contains(resp, "no space left") {
+		t.Errorf("%d %s", status, resp)
 	}
-	if s.index != before || s.keys() != `["a","b","c","d","late"]` {
-		t.Errorf("%d log entries, keys %s", s.index-before, s.keys())
+	if s.index != before || s.listKeys() != `["a","b","c","d","late"]` {
+		t.Errorf("%d log entries, keys %s", s.index-before, s.listKeys())
 	}
 }

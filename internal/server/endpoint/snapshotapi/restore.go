@@ -15,39 +15,39 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// finishTime is the maximum duration of a request that waits for the end of a restore.
-const finishTime = 10 * time.Second
+// finishTimeout is the maximum duration of a request that waits for a restore to finish.
+const finishTimeout = 10 * time.Second
 
-// finish restores a received archive. Its response is whether the restore has ended; if not, the request must be
-// repeated.
-func (a *api) finish(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.mayAll(ctx, r); err != nil {
+// handleFinishRestore restores an uploaded archive. It responds with whether the restore has finished; if not, the
+// request must be repeated.
+func (a *api) handleFinishRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}
-	t, err := a.archives.get(r.PathValue("id"))
+	t, err := a.transfers.getAndLock(r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
 	defer t.mu.Unlock()
 	if t.result == nil {
-		if err := a.begin(); err != nil {
+		if err := a.acquireRestoreLock(); err != nil {
 			return nil, err
 		}
 		t.result = make(chan error, 1)
-		// The restore continues if the client disconnects, because it could not know how far it is.
+		// The restore continues if the client disconnects, because the client could not know how far it got.
 		go func() {
-			err := a.load(context.WithoutCancel(ctx), t.received)
-			a.end()
-			t.received.remove()
+			err := a.restoreFromUpload(context.WithoutCancel(ctx), t.upload)
+			a.releaseRestoreLock()
+			t.upload.close()
 			t.result <- err
 		}()
 	}
-	timer := time.NewTimer(finishTime)
+	timer := time.NewTimer(finishTimeout)
 	defer timer.Stop()
 	select {
 	case err := <-t.result:
-		t.result <- err // in case that this response is lost
-		a.archives.complete(t)
+		t.result <- err // in case this response is lost
+		a.transfers.markComplete(t)
 		return &httpapi.Response{Body: true}, err
 	case <-timer.C:
 		return &httpapi.Response{Body: false}, nil
@@ -56,37 +56,37 @@ func (a *api) finish(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	}
 }
 
-func (a *api) begin() error {
-	a.archives.mu.Lock()
-	defer a.archives.mu.Unlock()
-	if a.archives.restore {
+func (a *api) acquireRestoreLock() error {
+	a.transfers.mu.Lock()
+	defer a.transfers.mu.Unlock()
+	if a.transfers.restoring {
 		return failure.New(failure.Conflict, "another snapshot is being restored; nothing was done")
 	}
-	a.archives.restore = true
+	a.transfers.restoring = true
 	return nil
 }
 
-func (a *api) end() {
-	a.archives.mu.Lock()
-	defer a.archives.mu.Unlock()
-	a.archives.restore = false
+func (a *api) releaseRestoreLock() {
+	a.transfers.mu.Lock()
+	defer a.transfers.mu.Unlock()
+	a.transfers.restoring = false
 }
 
-// inFlight is the number of entries that are written to the log at the same time, so that no server waits for another.
-// More take more memory.
-const inFlight = 4
+// maxInFlightEntries is the number of entries that are written to the log concurrently, so that no server waits for
+// another. A higher number takes more memory.
+const maxInFlightEntries = 4
 
-// load checks an archive completely, and then replaces the state of all servers by that in the archive.
-func (a *api) load(ctx context.Context, from *received) error {
-	begun := time.Now()
-	meta, err := from.end()
+// restoreFromUpload validates the whole archive, and then replaces the state of all servers with its content.
+func (a *api) restoreFromUpload(ctx context.Context, from *upload) error {
+	start := time.Now()
+	meta, err := from.finish()
 	if err != nil {
 		return err
 	}
 	restore, entries := uuid.NewString(), uint64(0)
-	var pending [inFlight]chan error
+	var pending [maxInFlightEntries]chan error
 	write := func(table string, rows []store.Row) error {
-		slot := &pending[entries%inFlight]
+		slot := &pending[entries%maxInFlightEntries]
 		if before := *slot; before != nil {
 			*slot = nil
 			if err := <-before; err != nil {
@@ -95,15 +95,15 @@ func (a *api) load(ctx context.Context, from *received) error {
 		}
 		done := make(chan error, 1)
 		s := &store.Stage{Restore: restore, Seq: entries, Table: table, Rows: rows}
-		go func() { done <- a.stage(ctx, s) }() // received by a later call, or below
+		go func() { done <- a.applyStageEntry(ctx, s) }() // received by a later call, or below
 		*slot = done
 		entries++
 		return nil
 	}
-	err = a.stage(ctx, &store.Stage{Restore: restore}) // begins the restore, and must be the first in the log
+	err = a.applyStageEntry(ctx, &store.Stage{Restore: restore}) // begins the restore, and must be the first in the log
 	entries++
 	if err == nil {
-		err = store.StageRows(from.file, inFlight, write)
+		err = store.StageRows(from.file, maxInFlightEntries, write)
 	}
 	for _, done := range pending {
 		if done == nil {
@@ -114,33 +114,33 @@ func (a *api) load(ctx context.Context, from *received) error {
 		}
 	}
 	if err != nil {
-		_ = a.stage(ctx, &store.Stage{}) // see discard
+		_ = a.applyStageEntry(ctx, &store.Stage{}) // see discardAbandonedRestores
 		return err
 	}
-	replace := &store.Replace{Restore: restore, Entries: entries, Jump: indexJump, MinIndex: clockIndex(time.Now())}
-	if err := a.applyPatiently(ctx, store.TypeReplace, replace); err != nil {
+	replace := &store.Replace{Restore: restore, Entries: entries, Jump: indexJump, MinIndex: minIndexFromClock(time.Now())}
+	if err := a.applyWithRetry(ctx, store.TypeReplace, replace); err != nil {
 		return fmt.Errorf("restore the snapshot: %w", err)
 	}
-	a.Logger.Info("a snapshot was restored", "id", meta.ID, "index", meta.Index, "took", time.Since(begun).Round(time.Millisecond))
+	a.Logger.Info("a snapshot was restored", "id", meta.ID, "index", meta.Index, "took", time.Since(start).Round(time.Millisecond))
 	return nil
 }
 
-// indexJump is the least distance between the index of a restore and all indexes of this cluster and the snapshot. It
+// indexJump is the minimum distance between a restore's index and all indexes of this cluster and the snapshot. It
 // covers the writes that a lost cluster accepted after it saved the snapshot.
 const indexJump = 1_000_000_000
 
-// clockIndex returns a lower bound for the index of a restore at the given time: 100,000 for each second since 2026. The
+// minIndexFromClock returns a lower bound for the index of a restore at the given time: 100,000 for each second since 2026. The
 // jump alone is too short if the lost cluster had itself been restored after it saved the snapshot. The limit keeps a wrong
 // clock from using up the indexes.
-func clockIndex(now time.Time) store.Index {
+func minIndexFromClock(now time.Time) store.Index {
 	const perSecond, limit = 100_000, 1 << 52
 	seconds := now.Unix() - time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).Unix()
 	return store.Index(min(max(seconds, 0), limit/perSecond) * perSecond)
 }
 
-// followRecovery is the leader task that treats a recovery from raft/peers.json as a restore. The surviving servers may lack
+// raiseIndexesAfterRecovery is the leader task that treats a recovery from raft/peers.json as a restore. The surviving servers may lack
 // writes that clients have seen, so their indexes must not be used again, and agents must resynchronize.
-func (a *api) followRecovery(ctx context.Context) error {
+func (a *api) raiseIndexesAfterRecovery(ctx context.Context) error {
 	generation := a.Recovery()
 	if generation == 0 {
 		return nil
@@ -151,9 +151,9 @@ func (a *api) followRecovery(ctx context.Context) error {
 		return err
 	}
 	// The first entry restarts all leader tasks, including this one.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
-	replace := &store.Replace{InPlace: true, Jump: indexJump, MinIndex: clockIndex(time.Now())}
+	replace := &store.Replace{InPlace: true, Jump: indexJump, MinIndex: minIndexFromClock(time.Now())}
 	if _, err := a.Applier.Apply(ctx, store.TypeReplace, replace); err != nil {
 		return fmt.Errorf("raise the indexes after the recovery from raft/peers.json: %w", err)
 	}
@@ -164,12 +164,12 @@ func (a *api) followRecovery(ctx context.Context) error {
 	return err
 }
 
-// busyTimeout is how long an entry of a restore waits for room among the writes in flight.
+// busyTimeout is how long a restore entry waits for capacity among the writes in flight.
 const busyTimeout = time.Minute
 
-// applyPatiently applies an entry, and retries while too many bytes are waiting for the log. A few large rows are enough
+// applyWithRetry applies an entry, and retries while too many bytes are waiting for the log. A few large rows are enough
 // for that.
-func (a *api) applyPatiently(ctx context.Context, typ uint8, body codec.Message) error {
+func (a *api) applyWithRetry(ctx context.Context, typ uint8, body codec.Message) error {
 	retry, deadline := backoff.New(10*time.Millisecond, 200*time.Millisecond), time.Now().Add(busyTimeout)
 	for {
 		_, err := a.Applier.Apply(ctx, typ, body)
@@ -179,8 +179,8 @@ func (a *api) applyPatiently(ctx context.Context, typ uint8, body codec.Message)
 	}
 }
 
-func (a *api) stage(ctx context.Context, s *store.Stage) error {
-	err := a.applyPatiently(ctx, store.TypeStage, s)
+func (a *api) applyStageEntry(ctx context.Context, s *store.Stage) error {
+	err := a.applyWithRetry(ctx, store.TypeStage, s)
 	if err == nil {
 		return nil
 	}
@@ -191,20 +191,21 @@ func (a *api) stage(ctx context.Context, s *store.Stage) error {
 	return failure.Newf(kind, "prepare the restore, nothing was changed: %w", err)
 }
 
-// discardEvery is the interval at which the leader discards abandoned restores.
-const discardEvery = time.Minute
+// discardInterval is the interval at which the leader discards abandoned restores.
+const discardInterval = time.Minute
 
-// discard is the leader's duty to release the memory of a restore that has failed, here or at an earlier leader.
-func (a *api) discard(ctx context.Context) error {
+// discardAbandonedRestores is the leader task that frees the memory of a restore that failed here or on a previous
+// leader.
+func (a *api) discardAbandonedRestores(ctx context.Context) error {
 	for {
-		if a.DB.PendingRestoreID() != "" && a.begin() == nil {
-			err := a.stage(ctx, &store.Stage{})
-			a.end()
+		if a.DB.PendingRestoreID() != "" && a.acquireRestoreLock() == nil {
+			err := a.applyStageEntry(ctx, &store.Stage{})
+			a.releaseRestoreLock()
 			if err != nil && !failure.Is(err, failure.Unsupported) { // it is repeated after the upgrade
 				return err
 			}
 		}
-		if !backoff.Sleep(ctx, discardEvery) {
+		if !backoff.Sleep(ctx, discardInterval) {
 			return nil
 		}
 	}

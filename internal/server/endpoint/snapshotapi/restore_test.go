@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestClockIndex(t *testing.T) {
+func TestMinIndexFromClock(t *testing.T) {
 	for _, c := range []struct {
 		year int
 		want uint64
@@ -15,7 +15,7 @@ func TestClockIndex(t *testing.T) {
 		{2027, 365 * 86_400 * 100_000},
 		{9999, 1 << 52 / 100_000 * 100_000},
 	} {
-		if got := clockIndex(time.Date(c.year, time.January, 1, 0, 0, 0, 0, time.UTC)); got != c.want {
+		if got := minIndexFromClock(time.Date(c.year, time.January, 1, 0, 0, 0, 0, time.UTC)); got != c.want {
 			t.Errorf("clockIndex(%d) = %d, want %d", c.year, got, c.want)
 		}
 	}

@@ -15,34 +15,34 @@ import (
 // schedulePath is the route that describes the scheduled snapshots. Consul has no such route.
 const schedulePath = "/v1/ctl/snapshots"
 
-// schedule is the response of schedulePath. Durations are in seconds, as measured by the leader, so that the clock of
+// scheduleStatus is the response of schedulePath. Durations are in seconds, as measured by the leader, so that the clock of
 // the client does not matter.
-type schedule struct {
+type scheduleStatus struct {
 	// Enabled is false if no snapshots are scheduled; then the other fields are empty.
 	Enabled bool
 	// Place is the directory or the URL of the bucket, and Node the leader, which saves the snapshots.
 	Place, Node string
 	Interval    float64
-	// Running is the time since the leader began to be responsible for the snapshots.
+	// Running is the time since the leader took over the snapshots.
 	Running float64
-	// Last is the newest stored snapshot, and Age the time since it was begun; null if there is none.
+	// Last is the newest stored snapshot, and Age the time since it was started; null if there is none.
 	Last *backup.Snapshot
 	Age  *float64
 	// Error is the reason why the last attempt failed; empty if it succeeded.
 	Error string
 }
 
-// scheduled responds with the state of the scheduled snapshots.
-func (a *api) scheduled(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetSchedule returns the status of the scheduled snapshots.
+func (a *api) handleGetSchedule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
 	s, _ := a.Schedule.Status()
 	now := time.Now()
 	if s.Place == "" {
-		return &httpapi.Response{Body: schedule{}}, nil
+		return &httpapi.Response{Body: scheduleStatus{}}, nil
 	}
-	body := schedule{
+	body := scheduleStatus{
 		Enabled: true, Place: s.Place, Node: a.Schedule.Node, Interval: s.Interval.Seconds(), Running: now.Sub(s.Since).Seconds(),
 	}
 	if !s.Last.Time.IsZero() {
@@ -55,18 +55,18 @@ func (a *api) scheduled(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 	return &httpapi.Response{Body: body}, nil
 }
 
-// saveScheduled saves snapshots on the schedule while this server leads.
-func (a *api) saveScheduled(ctx context.Context) error {
-	return a.Schedule.Run(ctx, a.cluster, func(ctx context.Context, w io.Writer) error {
-		state, meta, err := a.state(ctx, query.Options{})
+// runScheduledSnapshots saves snapshots on the schedule while this server is the leader.
+func (a *api) runScheduledSnapshots(ctx context.Context) error {
+	return a.Schedule.Run(ctx, a.describeCluster, func(ctx context.Context, w io.Writer) error {
+		state, meta, err := a.readState(ctx, query.Options{})
 		if err != nil {
 			return err
 		}
-		return a.archive(state, meta.Index)(w)
+		return a.newArchiveWriter(state, meta.Index)(w)
 	})
 }
 
-func (a *api) cluster() backup.Cluster {
+func (a *api) describeCluster() backup.Cluster {
 	tx, _ := a.DB.Read()
 	info, _ := clusterinfo.Get(nil, tx) // without an ID, no snapshot is removed
 	c := backup.Cluster{ID: info.ID}

@@ -16,7 +16,7 @@ import (
 // TestScheduledSnapshots saves a snapshot as the leader does, restores it, and reads the state of the schedule, also
 // after a failure.
 func TestScheduledSnapshots(t *testing.T) {
-	s := newSite(t)
+	s := newTestCluster(t)
 	state := func() (got struct {
 		Enabled           bool
 		Place, Node       string
@@ -26,26 +26,26 @@ func TestScheduledSnapshots(t *testing.T) {
 		Error             string
 	}) {
 		t.Helper()
-		status, answer, _ := s.do("GET", "ctl/snapshots", nil)
-		if err := json.Unmarshal([]byte(answer), &got); err != nil || status != 200 {
-			t.Fatalf("%d %s: %v", status, answer, err)
+		status, resp, _ := s.do("GET", "ctl/snapshots", nil)
+		if err := json.Unmarshal([]byte(resp), &got); err != nil || status != 200 {
+			t.Fatalf("%d %s: %v", status, resp, err)
 		}
 		return got
 	}
 	if got := state(); got.Enabled || got.Last != nil {
 		t.Errorf("without a schedule: %+v", got)
 	}
-	s.put("a", "1")
+	s.putKey("a", "1")
 	dir := filepath.Join(t.TempDir(), "snapshots")
 	s.schedule.Set(backup.Settings{Interval: time.Hour, Retain: 2, Place: backup.Directory(dir)})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	done := make(chan error, len(s.duties))
-	for _, d := range s.duties {
+	done := make(chan error, len(s.tasks))
+	for _, d := range s.tasks {
 		go func() { done <- d.Run(ctx) }()
 	}
 	defer func() {
 		cancel()
-		for range s.duties {
+		for range s.tasks {
 			if err := <-done; err != nil && !errors.Is(err, context.Canceled) {
 				t.Error(err)
 			}
@@ -74,9 +74,9 @@ func TestScheduledSnapshots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.put("b", "2")
-	if status, answer, _ := s.do("PUT", "snapshot", archive); status != 200 || s.keys() != `["a"]` {
-		t.Errorf("restore: %d %s, keys %s", status, answer, s.keys())
+	s.putKey("b", "2")
+	if status, resp, _ := s.do("PUT", "snapshot", archive); status != 200 || s.listKeys() != `["a"]` {
+		t.Errorf("restore: %d %s, keys %s", status, resp, s.listKeys())
 	}
 
 	file := filepath.Join(t.TempDir(), "file")

@@ -38,8 +38,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/session"
 )
 
-// site is a single-server cluster.
-type site struct {
+// testCluster is a single-server cluster.
+type testCluster struct {
 	t    testing.TB
 	db   *store.DB
 	mux  *httpapi.Mux
@@ -47,18 +47,18 @@ type site struct {
 	dir  string
 
 	schedule *backup.Scheduler
-	duties   []leader.Task
+	tasks    []leader.Task
 
-	mu     sync.Mutex
-	index  uint64
-	refuse func(typ uint8) error
+	mu          sync.Mutex
+	index       uint64
+	beforeApply func(typ uint8) error
 }
 
-func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *testCluster) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.refuse != nil {
-		if err := s.refuse(typ); err != nil {
+	if s.beforeApply != nil {
+		if err := s.beforeApply(typ); err != nil {
 			return nil, err
 		}
 	}
@@ -66,22 +66,22 @@ func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, err
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (*site) Here(httpapi.Where, string) bool { return true }
-func (*site) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*testCluster) Here(httpapi.Where, string) bool { return true }
+func (*testCluster) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
-func (*site) ReadBarrier(context.Context) error { return nil }
-func (*site) Contact() (bool, time.Duration)    { return true, 0 }
-func (*site) Complete() bool                    { return true }
+func (*testCluster) ReadBarrier(context.Context) error { return nil }
+func (*testCluster) Contact() (bool, time.Duration)    { return true, 0 }
+func (*testCluster) Complete() bool                    { return true }
 
-func newSite(t testing.TB) *site {
+func newTestCluster(t testing.TB) *testCluster {
 	t.Helper()
-	s := &site{t: t, dir: t.TempDir(), db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
+	s := &testCluster{t: t, dir: t.TempDir(), db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module())}
 	d := endpoint.Deps{DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Logger: slog.New(slog.DiscardHandler)}
 	s.schedule = backup.New(backup.Config{Datacenter: "dc1", Node: "s1", Logger: d.Logger})
 	own := inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse { return s.mux.Do(ctx, r) })
-	e := snapshotapi.New(d, snapshotapi.Config{Recovery: func() uint64 { return 0 }, Own: own, Dir: s.dir, Describe: func(m *snapshot.Meta) { m.ID, m.Term = "2-9-1", 2 }, Schedule: s.schedule})
-	s.duties = e.Tasks
+	e := snapshotapi.New(d, snapshotapi.Config{Recovery: func() uint64 { return 0 }, LocalAPI: own, Dir: s.dir, Describe: func(m *snapshot.Meta) { m.ID, m.Term = "2-9-1", 2 }, Schedule: s.schedule})
+	s.tasks = e.Tasks
 	var err error
 	s.mux, err = httpapi.NewMux(httpapi.Config{Routes: append(e.Routes, kvapi.New(d, kvapi.Config{MaxValueBytes: 8 << 20}).Routes...), Dispatcher: s})
 	if err != nil {
@@ -92,7 +92,7 @@ func newSite(t testing.TB) *site {
 	return s
 }
 
-func (s *site) do(method, path string, body []byte) (status int, answer string, header http.Header) {
+func (s *testCluster) do(method, path string, body []byte) (status int, answer string, header http.Header) {
 	s.t.Helper()
 	req, err := http.NewRequestWithContext(s.t.Context(), method, s.http.URL+"/v1/"+path, bytes.NewReader(body))
 	if err != nil {
@@ -110,47 +110,47 @@ func (s *site) do(method, path string, body []byte) (status int, answer string, 
 	return resp.StatusCode, string(b), resp.Header
 }
 
-func (s *site) put(key, value string) {
+func (s *testCluster) putKey(key, value string) {
 	s.t.Helper()
-	if status, answer, _ := s.do("PUT", "kv/"+key, []byte(value)); status != 200 {
-		s.t.Fatal(status, answer)
+	if status, resp, _ := s.do("PUT", "kv/"+key, []byte(value)); status != 200 {
+		s.t.Fatal(status, resp)
 	}
 }
 
-func (s *site) save() []byte {
+func (s *testCluster) saveSnapshot() []byte {
 	s.t.Helper()
-	status, answer, h := s.do("GET", "snapshot", nil)
+	status, resp, h := s.do("GET", "snapshot", nil)
 	if status != 200 || h.Get("Content-Type") != "application/x-gzip" || h.Get("X-Consul-Index") == "" || h.Get("X-Consul-KnownLeader") != "true" {
-		s.t.Fatalf("save: %d %v %.100s", status, h, answer)
+		s.t.Fatalf("save: %d %v %.100s", status, h, resp)
 	}
-	return []byte(answer)
+	return []byte(resp)
 }
 
-func (s *site) keys() string {
+func (s *testCluster) listKeys() string {
 	s.t.Helper()
-	_, answer, _ := s.do("GET", "kv/?keys", nil)
-	return answer
+	_, resp, _ := s.do("GET", "kv/?keys", nil)
+	return resp
 }
 
 func TestSaveAndRestore(t *testing.T) {
-	s := newSite(t)
-	s.put("a", "1")
-	s.put("big", strings.Repeat("0123456789", 500_000))
-	saved := s.save()
+	s := newTestCluster(t)
+	s.putKey("a", "1")
+	s.putKey("big", strings.Repeat("0123456789", 500_000))
+	saved := s.saveSnapshot()
 	before, _, _ := s.do("GET", "kv/a", nil)
-	s.put("a", "2")
-	s.put("late", "x")
+	s.putKey("a", "2")
+	s.putKey("late", "x")
 	_, _, h := s.do("GET", "kv/a", nil)
 
 	// A reader waits for a change of the key.
 	woken := make(chan string, 1)
 	go func() {
-		_, answer, now := s.do("GET", "kv/a?raw&wait=1m&index="+h.Get("X-Consul-Index"), nil)
-		woken <- answer + " " + now.Get("X-Consul-Index")
+		_, resp, now := s.do("GET", "kv/a?raw&wait=1m&index="+h.Get("X-Consul-Index"), nil)
+		woken <- resp + " " + now.Get("X-Consul-Index")
 	}()
-	// It may also ask after the restore.
-	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 200 || answer != "" || before != 200 {
-		t.Fatalf("restore: %d %s", status, answer)
+	// Its request may also arrive after the restore.
+	if status, resp, _ := s.do("PUT", "snapshot", saved); status != 200 || resp != "" || before != 200 {
+		t.Fatalf("restore: %d %s", status, resp)
 	}
 	tx, _ := s.db.Read()
 	restored := store.RestoreIndex(tx)
@@ -161,13 +161,13 @@ func TestSaveAndRestore(t *testing.T) {
 	if got := <-woken; got != "1 "+index {
 		t.Errorf("the reader got %q, want the restored value at %s", got, index)
 	}
-	if got := s.keys(); got != `["a","big"]` {
+	if got := s.listKeys(); got != `["a","big"]` {
 		t.Errorf("keys %s", got)
 	}
-	if _, answer, now := s.do("GET", "kv/a", nil); now.Get("X-Consul-Index") != index || !strings.Contains(answer, `"ModifyIndex":1}`) {
-		t.Errorf("read at %s: %s", now.Get("X-Consul-Index"), answer)
+	if _, resp, now := s.do("GET", "kv/a", nil); now.Get("X-Consul-Index") != index || !strings.Contains(resp, `"ModifyIndex":1}`) {
+		t.Errorf("read at %s: %s", now.Get("X-Consul-Index"), resp)
 	}
-	s.put("a", "3")
+	s.putKey("a", "3")
 	if _, _, now := s.do("GET", "kv/a", nil); now.Get("X-Consul-Index") != fmt.Sprint(restored+1) || now.Get("X-Ctl-Restore-Index") != index {
 		t.Errorf("the next write has index %s after %s", now.Get("X-Consul-Index"), index)
 	}
@@ -176,36 +176,36 @@ func TestSaveAndRestore(t *testing.T) {
 	}
 }
 
-func TestRefusedArchivesChangeNothing(t *testing.T) {
-	s := newSite(t)
-	s.put("a", "1")
-	saved := s.save()
-	s.put("b", "1")
+func TestRejectedArchivesChangeNothing(t *testing.T) {
+	s := newTestCluster(t)
+	s.putKey("a", "1")
+	saved := s.saveSnapshot()
+	s.putKey("b", "1")
 	before := s.index
 	for n := range saved {
-		if status, answer, _ := s.do("PUT", "snapshot", saved[:n]); status != 500 {
-			t.Fatalf("%d of %d bytes: %d %s", n, len(saved), status, answer)
+		if status, resp, _ := s.do("PUT", "snapshot", saved[:n]); status != 500 {
+			t.Fatalf("%d of %d bytes: %d %s", n, len(saved), status, resp)
 		}
 	}
-	if status, answer, _ := s.do("PUT", "snapshot", nil); status != 500 || answer != "failed to decompress snapshot: EOF" {
-		t.Errorf("no archive: %d %s", status, answer)
+	if status, resp, _ := s.do("PUT", "snapshot", nil); status != 500 || resp != "failed to decompress snapshot: EOF" {
+		t.Errorf("no archive: %d %s", status, resp)
 	}
-	if status, answer, _ := s.do("PUT", "snapshot", pack(t, "\x83\xa9LastIndex")); status != 500 || !strings.Contains(answer, "made by Consul") {
-		t.Errorf("an archive of Consul: %d %s", status, answer)
+	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "\x83\xa9LastIndex")); status != 500 || !strings.Contains(resp, "made by Consul") {
+		t.Errorf("an archive of Consul: %d %s", status, resp)
 	}
-	if status, answer, _ := s.do("PUT", "snapshot", pack(t, "T\x07unknownE\x01\x00")); status != 501 || !strings.Contains(answer, `"unknown"`) || !strings.HasPrefix(answer, "ctl v9 saved the snapshot") {
-		t.Errorf("an archive of a newer version: %d %s", status, answer)
+	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "T\x07unknownE\x01\x00")); status != 501 || !strings.Contains(resp, `"unknown"`) || !strings.HasPrefix(resp, "ctl v9 saved the snapshot") {
+		t.Errorf("an archive of a newer version: %d %s", status, resp)
 	}
-	if s.index != before || s.keys() != `["a","b"]` {
-		t.Errorf("%d log entries, keys %s", s.index-before, s.keys())
+	if s.index != before || s.listKeys() != `["a","b"]` {
+		t.Errorf("%d log entries, keys %s", s.index-before, s.listKeys())
 	}
 }
 
-// TestTextsOfRefusedArchives compares the responses with those of Consul.
-func TestTextsOfRefusedArchives(t *testing.T) {
-	s := newSite(t)
-	s.put("a", "1")
-	good := s.save()
+// TestRejectedArchiveErrorTexts compares the responses with Consul's.
+func TestRejectedArchiveErrorTexts(t *testing.T) {
+	s := newTestCluster(t)
+	s.putKey("a", "1")
+	good := s.saveSnapshot()
 	sum := func(b string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(b))) }
 	const meta, state = `{"Version":1,"Size":5}`, "state"
 	sums := sum(meta) + "  meta.json\n" + sum(state) + "  state.bin\n"
@@ -217,28 +217,28 @@ func TestTextsOfRefusedArchives(t *testing.T) {
 		{"nothing", nil, "failed to decompress snapshot: EOF"},
 		{"text", []byte("text"), "failed to decompress snapshot: unexpected EOF"},
 		{"half an archive", good[:len(good)/2], "failed to read snapshot file: failed to read or write snapshot data: unexpected EOF"},
-		{"meta.json changed", packAll(t, "meta.json", meta+" ", "state.bin", state, "SHA256SUMS", sums),
+		{"meta.json changed", archiveWithFiles(t, "meta.json", meta+" ", "state.bin", state, "SHA256SUMS", sums),
 			`failed to read snapshot file: failed checking integrity of snapshot: hash check failed for "meta.json"`},
-		{"a fourth file", packAll(t, "meta.json", meta, "extra", ""), `failed to read snapshot file: unexpected file "extra" in snapshot`},
+		{"a fourth file", archiveWithFiles(t, "meta.json", meta, "extra", ""), `failed to read snapshot file: unexpected file "extra" in snapshot`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if status, answer, _ := s.do("PUT", "snapshot", c.archive); status != 500 || answer != c.want {
-				t.Errorf("got %d %s, want 500 %s", status, answer, c.want)
+			if status, resp, _ := s.do("PUT", "snapshot", c.archive); status != 500 || resp != c.want {
+				t.Errorf("got %d %s, want 500 %s", status, resp, c.want)
 			}
 		})
 	}
 }
 
-// pack returns an archive with any state.
-func pack(t *testing.T, state string) []byte {
+// archiveWithState returns an archive with any state.
+func archiveWithState(t *testing.T, state string) []byte {
 	t.Helper()
 	meta := fmt.Sprintf(`{"Version":1,"ID":"1-1-1","Index":1,"Size":%d,"Program":"ctl v9"}`, len(state))
 	sums := fmt.Sprintf("%x  meta.json\n%x  state.bin\n", sha256.Sum256([]byte(meta)), sha256.Sum256([]byte(state)))
-	return packAll(t, "meta.json", meta, "state.bin", state, "SHA256SUMS", sums)
+	return archiveWithFiles(t, "meta.json", meta, "state.bin", state, "SHA256SUMS", sums)
 }
 
-// packAll returns an archive with these names and contents of files.
-func packAll(t *testing.T, files ...string) []byte {
+// archiveWithFiles returns an archive with the given pairs of file name and content.
+func archiveWithFiles(t *testing.T, files ...string) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	zip := gzip.NewWriter(&out)
@@ -261,12 +261,12 @@ func packAll(t *testing.T, files ...string) []byte {
 }
 
 func TestInterruptedRestore(t *testing.T) {
-	s := newSite(t)
-	s.put("a", "1")
-	saved := s.save()
-	s.put("a", "2")
+	s := newTestCluster(t)
+	s.putKey("a", "1")
+	saved := s.saveSnapshot()
+	s.putKey("a", "2")
 	staged := 0
-	s.refuse = func(typ uint8) error {
+	s.beforeApply = func(typ uint8) error {
 		if typ == store.TypeStage {
 			staged++
 		}
@@ -275,33 +275,33 @@ func TestInterruptedRestore(t *testing.T) {
 		}
 		return nil
 	}
-	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 500 || !strings.Contains(answer, "nothing was changed") {
-		t.Errorf("%d %s", status, answer)
+	if status, resp, _ := s.do("PUT", "snapshot", saved); status != 500 || !strings.Contains(resp, "nothing was changed") {
+		t.Errorf("%d %s", status, resp)
 	}
-	if _, answer, _ := s.do("GET", "kv/a?raw", nil); answer != "2" || s.db.PendingRestoreID() != "" {
-		t.Errorf("value %q, restoring %q", answer, s.db.PendingRestoreID())
+	if _, resp, _ := s.do("GET", "kv/a?raw", nil); resp != "2" || s.db.PendingRestoreID() != "" {
+		t.Errorf("value %q, restoring %q", resp, s.db.PendingRestoreID())
 	}
-	s.refuse = nil
-	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 200 {
-		t.Errorf("the next restore: %d %s", status, answer)
+	s.beforeApply = nil
+	if status, resp, _ := s.do("PUT", "snapshot", saved); status != 200 {
+		t.Errorf("the next restore: %d %s", status, resp)
 	}
 }
 
 func TestTwoRestoresAtOnce(t *testing.T) {
-	s := newSite(t)
-	s.put("a", "1")
-	saved := s.save()
+	s := newTestCluster(t)
+	s.putKey("a", "1")
+	saved := s.saveSnapshot()
 	begun, goOn := make(chan struct{}), make(chan struct{})
 	var once sync.Once
-	s.refuse = func(typ uint8) error {
+	s.beforeApply = func(typ uint8) error {
 		once.Do(func() { close(begun); <-goOn })
 		return nil
 	}
 	first := make(chan int, 1)
 	go func() { status, _, _ := s.do("PUT", "snapshot", saved); first <- status }()
 	<-begun
-	if status, answer, _ := s.do("PUT", "snapshot", saved); status != 409 || !strings.Contains(answer, "another snapshot is being restored") {
-		t.Errorf("%d %s", status, answer)
+	if status, resp, _ := s.do("PUT", "snapshot", saved); status != 409 || !strings.Contains(resp, "another snapshot is being restored") {
+		t.Errorf("%d %s", status, resp)
 	}
 	close(goOn)
 	if status := <-first; status != 200 {
@@ -311,18 +311,18 @@ func TestTwoRestoresAtOnce(t *testing.T) {
 
 func TestRestoreWaitsForABusyLog(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	s.put("saved", "1")
+	s := newTestCluster(t)
+	s.putKey("saved", "1")
 	_, saved, _ := s.do("GET", "snapshot", nil)
-	s.put("late", "1")
+	s.putKey("late", "1")
 	calls := 0
-	s.refuse = func(uint8) error {
+	s.beforeApply = func(uint8) error {
 		if calls++; calls%2 == 1 {
 			return failure.New(failure.RateLimited, "too many bytes are waiting for the log")
 		}
 		return nil
 	}
-	if status, body, _ := s.do("PUT", "snapshot", []byte(saved)); status != 200 || s.keys() != `["saved"]` {
-		t.Errorf("restore: %d %s, keys %s; want 200 and the saved key", status, body, s.keys())
+	if status, body, _ := s.do("PUT", "snapshot", []byte(saved)); status != 200 || s.listKeys() != `["saved"]` {
+		t.Errorf("restore: %d %s, keys %s; want 200 and the saved key", status, body, s.listKeys())
 	}
 }

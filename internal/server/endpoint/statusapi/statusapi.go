@@ -1,8 +1,7 @@
-// Package statusapi is the edge that returns the leader and the servers: /v1/status/leader and
-// /v1/status/peers.
+// Package statusapi serves /v1/status/leader and /v1/status/peers.
 //
-// Both routes return what this server knows, without a request to others, because operators use
-// them when everything else fails. They need no token and have no index.
+// Both routes return what this server knows, without contacting others, because operators use them when everything else
+// fails. They need no token and have no index.
 //
 // Source: the public documentation of the status HTTP API.
 package statusapi
@@ -27,7 +26,7 @@ type Cluster interface {
 
 type api struct{ cluster Cluster }
 
-// New returns the edge. On a client agent c is nil.
+// New returns the status endpoint. On a client agent c is nil.
 func New(c Cluster) endpoint.Endpoint {
 	a := &api{c}
 	return endpoint.Endpoint{Routes: a.routes()}
@@ -35,16 +34,16 @@ func New(c Cluster) endpoint.Endpoint {
 
 func (a *api) routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: a.leader, Public: true, Unscoped: true},
-		{Method: http.MethodGet, Pattern: "/v1/status/peers", Where: httpapi.Server, Handle: a.peers, Public: true, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: a.handleGetLeader, Public: true, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/status/peers", Where: httpapi.Server, Handle: a.handleListPeers, Public: true, Unscoped: true},
 	}
 }
 
-func (a *api) leader(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetLeader(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: a.cluster.Leader()}, nil
 }
 
-func (a *api) peers(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListPeers(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	peers := a.cluster.Peers()
 	if peers == nil {
 		return nil, failure.New(failure.Unavailable, failure.TextNoLeader)

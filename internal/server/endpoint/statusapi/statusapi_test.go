@@ -14,25 +14,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-type cluster struct {
+type fakeCluster struct {
 	leader string
 	peers  []string
 }
 
-func (c cluster) Leader() string  { return c.leader }
-func (c cluster) Peers() []string { return c.peers }
+func (c fakeCluster) Leader() string  { return c.leader }
+func (c fakeCluster) Peers() []string { return c.peers }
 
-// server is the Dispatcher of a single server.
-type server struct{}
+// localDispatcher is the Dispatcher of a single server.
+type localDispatcher struct{}
 
-func (server) Here(httpapi.Where, string) bool { return true }
-func (server) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (localDispatcher) Here(httpapi.Where, string) bool { return true }
+func (localDispatcher) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("a single server does not forward")
 }
 
 func newMux(t *testing.T, c statusapi.Cluster) *httpapi.Mux {
 	t.Helper()
-	m, err := httpapi.NewMux(httpapi.Config{Routes: statusapi.New(c).Routes, Dispatcher: server{}})
+	m, err := httpapi.NewMux(httpapi.Config{Routes: statusapi.New(c).Routes, Dispatcher: localDispatcher{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,17 +40,17 @@ func newMux(t *testing.T, c statusapi.Cluster) *httpapi.Mux {
 }
 
 func TestRoutes(t *testing.T) {
-	three := cluster{"10.0.0.1:8300", []string{"10.0.0.1:8300", "10.0.0.2:8300", "[::1]:8300"}}
+	three := fakeCluster{"10.0.0.1:8300", []string{"10.0.0.1:8300", "10.0.0.2:8300", "[::1]:8300"}}
 	for _, c := range []struct {
 		name    string
-		cluster cluster
+		cluster fakeCluster
 		path    string
 		body    string
 	}{
 		{"leader", three, "/v1/status/leader", `"10.0.0.1:8300"`},
-		{"no leader", cluster{}, "/v1/status/leader", `""`},
+		{"no leader", fakeCluster{}, "/v1/status/leader", `""`},
 		{"peers", three, "/v1/status/peers", `["10.0.0.1:8300","10.0.0.2:8300","[::1]:8300"]`},
-		{"no peers", cluster{peers: []string{}}, "/v1/status/peers", `[]`},
+		{"no peers", fakeCluster{peers: []string{}}, "/v1/status/peers", `[]`},
 		{"pretty", three, "/v1/status/leader?pretty", "\"10.0.0.1:8300\"\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -68,13 +68,13 @@ func TestRoutes(t *testing.T) {
 
 func TestPeersWhileTheServerStarts(t *testing.T) {
 	w := httptest.NewRecorder()
-	newMux(t, cluster{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/status/peers", nil))
+	newMux(t, fakeCluster{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/status/peers", nil))
 	if w.Code != http.StatusInternalServerError || w.Body.String() != failure.TextNoLeader {
 		t.Errorf("got %d %s, want 500 %s", w.Code, w.Body, failure.TextNoLeader)
 	}
 }
 
-func TestRoutesOfClientAgents(t *testing.T) {
+func TestClientAgentRoutes(t *testing.T) {
 	for _, r := range statusapi.New(nil).Routes {
 		if r.Where != httpapi.Server {
 			t.Errorf("%s runs at the %s", r.Pattern, r.Where)
@@ -83,7 +83,7 @@ func TestRoutesOfClientAgents(t *testing.T) {
 }
 
 func TestOfficialClient(t *testing.T) {
-	want := cluster{"10.0.0.1:8300", []string{"10.0.0.1:8300", "10.0.0.2:8300"}}
+	want := fakeCluster{"10.0.0.1:8300", []string{"10.0.0.1:8300", "10.0.0.2:8300"}}
 	srv := httptest.NewServer(newMux(t, want))
 	defer srv.Close()
 	client, err := api.NewClient(&api.Config{Address: srv.URL})
