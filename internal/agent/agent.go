@@ -114,7 +114,7 @@ type leaderTaskConfig struct {
 	// peerListeners accept connections from other clusters. Followers redirect them to the leader.
 	peerListeners []net.Listener
 	// mirrors replicates KV keys from other datacenters.
-	mirrors *mirror.Mirrors
+	mirrors *mirror.Manager
 }
 
 // backend contains what differs between servers and clients.
@@ -191,8 +191,8 @@ func New(cfg Config) (_ *Agent, err error) {
 	})
 	a.leaderConfig.snapshots = backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, Scratch: rt.DataDir, Logger: a.log})
 	a.leaderConfig.snapshots.Set(snapshotSettings(rt))
-	a.leaderConfig.mirrors = mirror.NewMirrors(a.guard.PinningTransport(a.agentAPI()), a.log)
-	a.leaderConfig.mirrors.Set(mirrorSpecs(rt))
+	a.leaderConfig.mirrors = mirror.NewManager(a.guard.PinningTransport(a.agentAPI()), a.log)
+	a.leaderConfig.mirrors.SetSpecs(mirrorSpecs(rt))
 	entries, err := definitions.Entries(rt.Config)
 	if err != nil {
 		return nil, err
@@ -671,7 +671,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	a.http.SetMaxConnsPerClient(next.Limits.HTTPMaxConnsPerClient)
 	a.rt.Store(a.rt.Load().Reloaded(next))
 	a.leaderConfig.snapshots.Set(snapshotSettings(next))
-	a.leaderConfig.mirrors.Set(mirrorSpecs(next))
+	a.leaderConfig.mirrors.SetSpecs(mirrorSpecs(next))
 	a.leaderConfig.bootstrapEntries.Set(entries)
 	a.log.Info("configuration reloaded", "changed", changed)
 	if len(ignored) > 0 {

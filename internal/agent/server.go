@@ -51,7 +51,7 @@ type serverRole struct {
 	// snapshots saves the state on a schedule while this server is the leader.
 	snapshots *backup.Scheduler
 	// mirrors replicates KV keys from other datacenters while this server is the leader.
-	mirrors *mirror.Mirrors
+	mirrors *mirror.Manager
 }
 
 // stateCompareInterval is the interval at which servers compare their states. Shorter costs more reads of

@@ -88,7 +88,7 @@ func (w *watchRunner) Run(ctx context.Context, ready func()) error {
 func (w *watchRunner) runWatch(ctx context.Context, d *watch.Definition) {
 	log := w.log.With("type", d.Plan.Type)
 	// The only possible error is that of ctx, because neither callback fails.
-	_ = d.Plan.Follow(ctx, w.api, func(ctx context.Context, c watch.Change) error {
+	_ = d.Plan.Run(ctx, w.api, func(ctx context.Context, c watch.Change) error {
 		if err := d.Handler.Handle(ctx, c); err != nil && ctx.Err() == nil {
 			log.Warn("the handler of a watch failed", logging.KeyError, err)
 		}

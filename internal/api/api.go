@@ -2,9 +2,9 @@
 // behavior and does not import net/http, so that the state machine can use it. Package client sends requests.
 package api
 
-// An index is only meaningful in the cluster that returned it. Servers therefore send their cluster ID in ClusterHeader when an
-// agent reads for itself, and the agent repeats it in ClusterParam with the index. Another cluster, such as one that was
-// rebuilt empty, then responds immediately instead of blocking.
+// An index is only meaningful in the cluster that returned it. Servers therefore send their cluster ID in ClusterHeader
+// when an agent reads on its own behalf, and the agent sends it back in ClusterParam along with the index. A different
+// cluster, such as one that was rebuilt empty, then responds immediately instead of blocking.
 const (
 	ClusterHeader = "X-Ctl-Cluster"
 	ClusterParam  = "ctl-cluster"

@@ -29,8 +29,8 @@ func TestTLS(t *testing.T) {
 		}
 		return path
 	}
-	authority := func() *certgen.Authority {
-		ca, err := certgen.NewAuthority(certgen.AuthorityOptions{NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
+	authority := func() *certgen.CA {
+		ca, err := certgen.NewCA(certgen.CAOptions{NotBefore: time.Now().Add(-100 * time.Hour), Validity: 1000 * time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,10 +39,10 @@ func TestTLS(t *testing.T) {
 	ca, other := authority(), authority()
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
-	pair := func(a *certgen.Authority, name string, o certgen.Options) (tls.Certificate, string, string) {
+	pair := func(a *certgen.CA, name string, o certgen.Options) (tls.Certificate, string, string) {
 		o.Datacenter, o.Domain = "dc1", "consul"
-		if o.Life == 0 {
-			o.Life = time.Hour
+		if o.Validity == 0 {
+			o.Validity = time.Hour
 		}
 		c, k, err := a.Issue(o)
 		if err != nil {

@@ -83,7 +83,7 @@ func (v validator) root(s *CAConfig) {
 		v.warn("connect.ca_config.private_key", "%s"+without, err.Error())
 		return
 	}
-	a, err := certgen.LoadAuthority("root_cert", []byte(s.RootCert), "private_key", []byte(s.PrivateKey))
+	a, err := certgen.LoadCA("root_cert", []byte(s.RootCert), "private_key", []byte(s.PrivateKey))
 	switch {
 	case err != nil:
 	case a.Cert.CheckSignatureFrom(a.Cert) != nil:

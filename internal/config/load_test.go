@@ -370,8 +370,8 @@ func TestAuditOfConsul(t *testing.T) {
 // TestRootsToBeginWith loads certificates that the authority would refuse later, and a valid one.
 func TestRootsToBeginWith(t *testing.T) {
 	long := 24 * time.Hour
-	authority := func(from time.Time) *certgen.Authority {
-		a, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "consul", NotBefore: from, Life: long})
+	authority := func(from time.Time) *certgen.CA {
+		a, err := certgen.NewCA(certgen.CAOptions{Domain: "consul", NotBefore: from, Validity: long})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -175,7 +175,7 @@ func (v validator) autoEncrypt() {
 		}
 	}
 	for _, name := range a.DNSSAN {
-		if err := certgen.CheckHost(name); err != nil {
+		if err := certgen.ValidateClientHostname(name); err != nil {
 			v.fail([]string{"auto_encrypt.dns_san"}, "use host names of this client", "%s; the servers would not issue a certificate for it", err.Error())
 		}
 	}

@@ -42,14 +42,14 @@ type record struct {
 // record begins the record of a request. It returns nil if the request is not recorded: it only reads, or there is no such
 // path.
 func (m *Mux) record(r *http.Request, begun time.Time) *record {
-	if m.cfg.Audit == nil || !m.cfg.Audit.Reads && readonly.Request(r.Method, "") {
+	if m.cfg.Audit == nil || !m.cfg.Audit.Reads && readonly.IsSafeRequest(r.Method, "") {
 		return nil // without searching for the route
 	}
 	found := m.table.find(target{decoded: r.URL.Path, raw: r.URL.RawPath})
 	if found.endpoint == nil || found.endpoint.internal {
 		return nil
 	}
-	if !m.cfg.Audit.Reads && readonly.Request(r.Method, found.endpoint.pattern) {
+	if !m.cfg.Audit.Reads && readonly.IsSafeRequest(r.Method, found.endpoint.pattern) {
 		return nil
 	}
 	q := r.URL.Query()

@@ -24,24 +24,24 @@ import (
 type secured struct {
 	plain, secure string
 	refused       chan string
-	ca            *certgen.Authority
+	ca            *certgen.CA
 	roots         *x509.CertPool
 }
 
-func newAuthority(t *testing.T) *certgen.Authority {
+func newAuthority(t *testing.T) *certgen.CA {
 	t.Helper()
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{NotBefore: time.Now().Add(-100 * time.Hour), Validity: 1000 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return ca
 }
 
-func pairOf(t *testing.T, ca *certgen.Authority, o certgen.Options) tls.Certificate {
+func pairOf(t *testing.T, ca *certgen.CA, o certgen.Options) tls.Certificate {
 	t.Helper()
 	o.Datacenter, o.Domain = "dc1", "consul"
-	if o.Life == 0 {
-		o.Life = time.Hour
+	if o.Validity == 0 {
+		o.Validity = time.Hour
 	}
 	c, k, err := ca.Issue(o)
 	if err != nil {
@@ -64,7 +64,7 @@ func startSecuredOn(t *testing.T, plain, secure net.Listener) *secured {
 	s := &secured{refused: make(chan string, 100), ca: newAuthority(t), roots: x509.NewCertPool()}
 	s.roots.AddCert(s.ca.Cert)
 	dir := t.TempDir()
-	cert, key, err := s.ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+	cert, key, err := s.ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

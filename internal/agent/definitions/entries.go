@@ -48,7 +48,7 @@ func parse(text []byte) (entry.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := entry.Check(e); err != nil {
+	if err := entry.NormalizeAndValidate(e); err != nil {
 		return nil, err
 	}
 	return e, entry.CheckEnforced(e)

@@ -57,7 +57,7 @@ type leafState struct {
 // too many requests.
 func (s *Store) Leaf(ctx context.Context, token, service string, index uint64, wait time.Duration) (*Leaf, Freshness, error) {
 	id := spiffe.ID{Kind: spiffe.Service, TrustDomain: "x", Datacenter: s.cfg.Datacenter, Name: service}
-	if err := id.Check(); err != nil {
+	if err := id.Validate(); err != nil {
 		return nil, Freshness{}, failure.Wrap(failure.BadRequest, err)
 	}
 	over := time.NewTimer(wait)

@@ -57,7 +57,7 @@ func (r *registry) setStatus(id, status, output string) bool {
 func (r *registry) logStatus(c *check, status, output string) {
 	args := []any{logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID}
 	if status != checks.Passing {
-		args = append(args, logging.KeyReason, reason.Short(output))
+		args = append(args, logging.KeyReason, reason.Summarize(output))
 	}
 	r.cfg.Logger.Info("check is now "+status, args...)
 }

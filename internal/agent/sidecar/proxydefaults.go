@@ -155,9 +155,9 @@ func decodeEntry[T any](k *DefaultsWatcher, d *json.Decoder, into **T, name stri
 	var e *T
 	var value any
 	err := errors.Join(json.Unmarshal(text, &e), json.Unmarshal(text, &value))
-	if err == nil && entry.Deeper(value, entry.MaxLevels) {
+	if err == nil && entry.ExceedsDepth(value, entry.MaxDepth) {
 		// Older versions stored such entries. Servers could not decode a registration that contains one.
-		err = fmt.Errorf("it has more than %d levels of nested objects and lists", entry.MaxLevels)
+		err = fmt.Errorf("it has more than %d levels of nested objects and lists", entry.MaxDepth)
 	}
 	if err == nil {
 		*into = e

@@ -68,7 +68,7 @@ func (l *log) Write(line []byte) (int, error) {
 func newAgent(t *testing.T, port int) *agent {
 	t.Helper()
 	const domain = "11111111-2222-3333-4444-555555555555.consul"
-	authority, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: domain, Life: time.Hour})
+	authority, err := certgen.NewCA(certgen.CAOptions{Domain: domain, Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

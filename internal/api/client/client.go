@@ -24,7 +24,7 @@ import (
 // Transport sends a request to the HTTP API and returns the response, whatever its status. It fails only if there is no
 // response. path is percent-encoded; the token is passed in query. Do may be called concurrently.
 type Transport interface {
-	Do(ctx context.Context, method, path string, query url.Values, body []byte) (status int, header http.Header, answer []byte, err error)
+	Do(ctx context.Context, method, path string, query url.Values, body []byte) (status int, header http.Header, respBody []byte, err error)
 }
 
 // Client sends requests to the HTTP API. It is safe for concurrent use.

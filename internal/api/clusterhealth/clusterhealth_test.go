@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// agent answers paths with JSON texts; all others with 404.
-type agent map[string]string
+// fakeAgent maps paths to JSON responses; all other paths return 404.
+type fakeAgent map[string]string
 
-func (a agent) get(_ context.Context, path string, out any) error {
+func (a fakeAgent) get(_ context.Context, path string, out any) error {
 	text, ok := a[path]
 	if !ok {
 		return api.StatusError{Code: 404}
@@ -27,17 +27,16 @@ func (a agent) get(_ context.Context, path string, out any) error {
 	return json.Unmarshal([]byte(text), out)
 }
 
-// TestAnEndedLeaderIsNotAwaited has an agent that still reports the leader, while the servers hold
-// consistent reads back.
-func TestAnEndedLeaderIsNotAwaited(t *testing.T) {
+// TestDeadLeaderIsNotAwaited uses an agent that still reports the leader while the servers block consistent reads.
+func TestDeadLeaderIsNotAwaited(t *testing.T) {
 	const path = "/v1/operator/raft/configuration"
 	const raft = `{"Servers":[{"Node":"s1","Voter":true},{"Node":"s2","Voter":true},{"Node":"s3","Voter":true,"LastIndex":9}]}`
 	var members []*api.AgentMember
 	for _, name := range []string{"s1", "s2", "s3"} {
-		members = append(members, &api.AgentMember{Name: name, Status: alive, Tags: map[string]string{"role": "consul"}})
+		members = append(members, &api.AgentMember{Name: name, Status: statusAlive, Tags: map[string]string{"role": "consul"}})
 	}
-	s, err := ReadServers(t.Context(), agent{path: "", path + "?stale": raft}.get, members, false, true)
-	if err != nil || s.Quorum() {
+	s, err := ReadServers(t.Context(), fakeAgent{path: "", path + "?stale": raft}.get, members, false, true)
+	if err != nil || s.HasQuorum() {
 		t.Errorf("got %v, %v", s, err)
 	}
 }
@@ -47,25 +46,25 @@ func TestReadServices(t *testing.T) {
 	const web, db = `{"Node":"n1","CheckID":"web","ServiceID":"web"}`, `{"Node":"n2","CheckID":"db","ServiceID":"db"}`
 	for _, c := range []struct {
 		name        string
-		agent       agent
+		agent       fakeAgent
 		level       health.Level
 		text        string
 		maintenance string
 	}{
-		{"nothing fails", agent{checks: "[]"}, health.OK, "no check fails", ""},
-		{"no instance left", agent{checks: "[" + web + "," + db + "]", services: `[{"Name":"web","Critical":1},{"Name":"db","Critical":1,"Passing":2}]`}, health.Critical, "web has no healthy instance, 2 checks fail", ""},
-		{"others are left", agent{checks: "[" + db + "]", services: `[{"Name":"db","Critical":1,"Warning":1}]`}, health.Warning, "1 check fails", ""},
+		{"nothing fails", fakeAgent{checks: "[]"}, health.OK, "no check fails", ""},
+		{"no instance left", fakeAgent{checks: "[" + web + "," + db + "]", services: `[{"Name":"web","Critical":1},{"Name":"db","Critical":1,"Passing":2}]`}, health.Critical, "web has no healthy instance, 2 checks fail", ""},
+		{"others are left", fakeAgent{checks: "[" + db + "]", services: `[{"Name":"db","Critical":1,"Warning":1}]`}, health.Warning, "1 check fails", ""},
 		{
-			"a node in maintenance with a failing check", agent{checks: `[{"Node":"n1","CheckID":"_node_maintenance"},` + web + "]", services: `[{"Name":"web","Critical":1,"Maintenance":1}]`},
+			"a node in maintenance with a failing check", fakeAgent{checks: `[{"Node":"n1","CheckID":"_node_maintenance"},` + web + "]", services: `[{"Name":"web","Critical":1,"Maintenance":1}]`},
 			health.OK, "no check fails", "n1",
 		},
 		{
 			"a service in maintenance, another one on its node fails",
-			agent{checks: `[{"Node":"n1","CheckID":"_service_maintenance:web","ServiceID":"web"},` + web + `,{"Node":"n1","CheckID":"db","ServiceID":"db"}]`, services: `[{"Name":"db","Critical":1},{"Name":"web","Critical":1,"Maintenance":1}]`},
+			fakeAgent{checks: `[{"Node":"n1","CheckID":"_service_maintenance:web","ServiceID":"web"},` + web + `,{"Node":"n1","CheckID":"db","ServiceID":"db"}]`, services: `[{"Name":"db","Critical":1},{"Name":"web","Critical":1,"Maintenance":1}]`},
 			health.Critical, "db has no healthy instance, 1 check fails", "web on n1",
 		},
-		{"the only node of a service has failed", agent{checks: `[{"Node":"n1","CheckID":"serfHealth"}]`, services: `[{"Name":"a","Critical":1},{"Name":"b","Critical":1}]`}, health.Critical, "2 services have no healthy instance (a, b)", ""},
-		{"an agent that does not count instances", agent{checks: "[" + web + "]"}, health.Warning, "1 check fails", ""},
+		{"the only node of a service has failed", fakeAgent{checks: `[{"Node":"n1","CheckID":"serfHealth"}]`, services: `[{"Name":"a","Critical":1},{"Name":"b","Critical":1}]`}, health.Critical, "2 services have no healthy instance (a, b)", ""},
+		{"an agent that does not count instances", fakeAgent{checks: "[" + web + "]"}, health.Warning, "1 check fails", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -84,11 +83,11 @@ func TestReadServices(t *testing.T) {
 func TestTheNextLeaderIsAwaited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		a := agent{"/v1/operator/raft/configuration?stale": `{"Servers":[{"Node":"s1","Address":"10.0.0.1:8300","Leader":true,"Voter":true},` +
+		a := fakeAgent{"/v1/operator/raft/configuration?stale": `{"Servers":[{"Node":"s1","Address":"10.0.0.1:8300","Leader":true,"Voter":true},` +
 			`{"Node":"s2","Address":"10.0.0.2:8300","Voter":true,"LastIndex":9},{"Node":"s3","Address":"10.0.0.3:8300","Voter":true,"LastIndex":9}]}`}
 		members := []*api.AgentMember{}
 		for _, name := range []string{"s1", "s2", "s3"} {
-			members = append(members, &api.AgentMember{Name: name, Status: alive, Tags: map[string]string{"role": "consul"}})
+			members = append(members, &api.AgentMember{Name: name, Status: statusAlive, Tags: map[string]string{"role": "consul"}})
 		}
 		s, err := ReadServers(t.Context(), func(ctx context.Context, path string, out any) error {
 			if path != "/v1/status/leader?stale" {
@@ -100,13 +99,13 @@ func TestTheNextLeaderIsAwaited(t *testing.T) {
 			}
 			return json.Unmarshal([]byte(leader), out)
 		}, members, false, false)
-		if took := time.Since(began); err != nil || s.Leader == nil || s.Leader.Node != "s3" || took > electionTime {
+		if took := time.Since(began); err != nil || s.Leader == nil || s.Leader.Node != "s3" || took > electionWait {
 			t.Errorf("after %v: leader %+v, %v; want s3", took, s.Leader, err)
 		}
 	})
 }
 
-func TestTimes(t *testing.T) {
+func TestReadDurations(t *testing.T) {
 	const path, at = "/v1/ctl/changes?kind=member,leader", `{"Time":"2026-01-31T08:00:`
 	server := func(name string) *health.Server { return &health.Server{Node: name} }
 	for _, c := range []struct {
@@ -125,9 +124,9 @@ func TestTimes(t *testing.T) {
 			t.Parallel()
 			s := &Servers{Leader: c.leader}
 			s.Missing = []*health.Server{server("s2")}
-			s.ReadTimes(t.Context(), agent{path: `{"Now":"2026-01-31T08:01:00Z","Changes":[` + c.changes + `]}`}.get)
-			if got := strings.Join(s.Lacking(), ", "); For(s.LeaderFor) != c.time || got != c.missing {
-				t.Errorf("leader%s, missing %s; want%s, %s", For(s.LeaderFor), got, c.time, c.missing)
+			s.ReadDurations(t.Context(), fakeAgent{path: `{"Now":"2026-01-31T08:01:00Z","Changes":[` + c.changes + `]}`}.get)
+			if got := strings.Join(s.DescribeMissing(), ", "); DurationSuffix(s.LeaderFor) != c.time || got != c.missing {
+				t.Errorf("leader%s, missing %s; want%s, %s", DurationSuffix(s.LeaderFor), got, c.time, c.missing)
 			}
 		})
 	}
@@ -137,14 +136,14 @@ func TestFailures(t *testing.T) {
 	const checks = `[{"Node":"n1","CheckID":"a","ServiceID":"a","ServiceName":"api","Output":"Timed out (1s) running check"},
 		{"Node":"n3","CheckID":"_node_maintenance"},{"Node":"n3","CheckID":"c","ServiceID":"c","ServiceName":"web"},
 		{"Node":"n2","CheckID":"disk","Name":"Disk"},{"Node":"n1","CheckID":"w","ServiceID":"w","ServiceName":"web","Output":"dial tcp 10.0.0.1:80: connect: connection refused"}]`
-	s, err := ReadServices(t.Context(), agent{
+	s, err := ReadServices(t.Context(), fakeAgent{
 		"/v1/health/state/critical?stale": checks, "/v1/ctl/services?stale": `[{"Name":"web","Critical":1}]`,
 		"/v1/ctl/critical?stale": `[{"Node":"n1","CheckID":"w","Seconds":245}]`,
 	}.get, health.Gaps{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := strings.Join(s.Reasons(), "; "), "web on n1: connection refused for 4 min; api on n1: timed out after 1 s; Disk on n2: critical"; got != want {
+	if got, want := strings.Join(s.FailureSummaries(), "; "), "web on n1: connection refused for 4 min; api on n1: timed out after 1 s; Disk on n2: critical"; got != want {
 		t.Errorf("reasons %q, want %q", got, want)
 	}
 }

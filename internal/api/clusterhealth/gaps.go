@@ -15,18 +15,18 @@ import (
 // Scope selects the data that a verdict is about: one service, one node or, if both are empty, the whole datacenter.
 type Scope struct {
 	Service, Node string
-	// Datacenter is the datacenter to which requests are sent; "" is that of the agent.
+	// Datacenter is the datacenter to query; "" is the agent's own.
 	Datacenter string
 }
 
-// ReadGaps determines why the catalog's data in scope may be incomplete or wrong. hasLeader is false if the cluster
-// has no leader. It needs no permission and no leader. A failed request is a gap itself, see Gaps.Error.
-func ReadGaps(ctx context.Context, send Send, scope Scope, hasLeader bool) health.Gaps {
+// ReadGaps determines why the catalog data in scope may be incomplete or wrong. hasLeader is false if the cluster has
+// no leader. It needs neither permissions nor a leader. A failed request is itself a gap; see Gaps.Error.
+func ReadGaps(ctx context.Context, send SendFunc, scope Scope, hasLeader bool) health.Gaps {
 	visibility, err := readVisibility(ctx, send, scope)
 	unsynced, syncErr := readUnsynced(ctx, send.Get, scope)
 	gaps := health.Gaps{Unsynced: unsynced, NoLeader: !hasLeader}
 	if scope.Service != "" {
-		gaps = gaps.OfService(scope.Service)
+		gaps = gaps.ForService(scope.Service)
 	}
 	gaps.Visibility = visibility
 	if err := cmp.Or(err, syncErr); err != nil {
@@ -36,7 +36,7 @@ func ReadGaps(ctx context.Context, send Send, scope Scope, hasLeader bool) healt
 }
 
 // ReadCurrentGaps is ReadGaps for callers that do not know whether there is a leader.
-func ReadCurrentGaps(ctx context.Context, send Send, scope Scope) health.Gaps {
+func ReadCurrentGaps(ctx context.Context, send SendFunc, scope Scope) health.Gaps {
 	var leader string
 	if err := send.Get(ctx, "/v1/status/leader", &leader); err != nil {
 		return health.Gaps{Error: err.Error()}
@@ -44,12 +44,12 @@ func ReadCurrentGaps(ctx context.Context, send Send, scope Scope) health.Gaps {
 	return ReadGaps(ctx, send, scope, leader != "")
 }
 
-// recheckInterval limits blocking queries while there are gaps, which can end without a change of the catalog.
+// recheckInterval caps the wait of blocking queries while there are gaps, which can close without a catalog change.
 const recheckInterval = 2 * time.Second
 
-// Query calls read, which reads the data in scope with q, and returns the gaps of that data. It changes q to allow a
-// stale read if there is no leader. The error is that of read.
-func Query(send Send, scope Scope, q *api.QueryOptions, read func() error) (health.Gaps, error) {
+// QueryWithGaps calls read, which reads the data in scope with q, and returns the gaps in that data along with read's
+// error. It modifies q to allow a stale read if there is no leader.
+func QueryWithGaps(send SendFunc, scope Scope, q *api.QueryOptions, read func() error) (health.Gaps, error) {
 	scope.Datacenter = q.Datacenter
 	gaps := ReadCurrentGaps(q.Context(), send, scope)
 	q.AllowStale = q.AllowStale || gaps.NoLeader
@@ -65,7 +65,7 @@ func Query(send Send, scope Scope, q *api.QueryOptions, read func() error) (heal
 	return ReadCurrentGaps(q.Context(), send, scope), nil
 }
 
-func readVisibility(ctx context.Context, send Send, scope Scope) (v health.Visibility, err error) {
+func readVisibility(ctx context.Context, send SendFunc, scope Scope) (v health.Visibility, err error) {
 	path := "/v1/ctl/visibility?stale"
 	switch {
 	case scope.Service != "":
@@ -80,8 +80,8 @@ func readVisibility(ctx context.Context, send Send, scope Scope) (v health.Visib
 }
 
 // inferVisibility is readVisibility for Consul agents. They flag filtered results only if the request has a token, so
-// it also tests the rules for the names in scope. The empty name matches only a rule for all names.
-func inferVisibility(ctx context.Context, send Send, scope Scope) (v health.Visibility, err error) {
+// it also tests the ACL rules for the names in scope. The empty name matches only a rule for all names.
+func inferVisibility(ctx context.Context, send SendFunc, scope Scope) (v health.Visibility, err error) {
 	type permission struct {
 		Resource, Segment, Access string
 		Allow                     bool `json:",omitempty"`
@@ -103,7 +103,7 @@ func inferVisibility(ctx context.Context, send Send, scope Scope) (v health.Visi
 		if err == nil && !*hidden {
 			var header http.Header
 			header, err = send(ctx, path+"?stale", nil, new(any))
-			*hidden = Filtered(header)
+			*hidden = IsACLFiltered(header)
 		}
 	}
 	switch {
@@ -119,7 +119,7 @@ func inferVisibility(ctx context.Context, send Send, scope Scope) (v health.Visi
 }
 
 // readUnsynced returns the registrations of the queried agent that the catalog rejects. Consul agents report none.
-func readUnsynced(ctx context.Context, get Get, scope Scope) ([]health.Unsynced, error) {
+func readUnsynced(ctx context.Context, get GetFunc, scope Scope) ([]health.Unsynced, error) {
 	var blocked []struct {
 		Node, ServiceID, ServiceName, CheckID, Reason string
 		OutOfSync                                     bool

@@ -50,7 +50,7 @@ func TestReadGaps(t *testing.T) {
 		{"that of another node", responses{"/v1/ctl/blocked": blocked, "/v1/agent/self": self}, Scope{Node: "c2"}, ""},
 		{"that of another datacenter", responses{"/v1/ctl/blocked": blocked, "/v1/agent/self": self}, Scope{Datacenter: "dc2"}, ""},
 	} {
-		if got := ReadGaps(t.Context(), Over(c.agent.do), c.scope, true).String(); got != c.want {
+		if got := ReadGaps(t.Context(), NewSendFunc(c.agent.do), c.scope, true).String(); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}

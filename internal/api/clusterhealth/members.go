@@ -10,30 +10,30 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// failed is the status of failed members, as numbered by Serf.
-const failed = 4
+// statusFailed is Serf's status code for failed members.
+const statusFailed = 4
 
-// Members returns the members of the datacenter that q selects. From gossip, an agent knows all members of its
-// own datacenter only, whatever q selects, and a server also the servers of the others. The other members are
-// in the catalog of their datacenter.
-func Members(client *api.Client, q *api.QueryOptions) ([]*api.AgentMember, error) {
+// ListMembers returns the members of the datacenter that q selects. Through gossip, an agent knows only the members of
+// its own datacenter, whatever q selects; a server also knows the servers of other datacenters. The remaining members
+// are read from their datacenter's catalog.
+func ListMembers(client *api.Client, q *api.QueryOptions) ([]*api.AgentMember, error) {
 	// The official client accepts no options for members, but a raw query does.
-	var own []*api.AgentMember
-	if _, err := client.Raw().Query("/v1/agent/members", &own, q); err != nil {
+	var local []*api.AgentMember
+	if _, err := client.Raw().Query("/v1/agent/members", &local, q); err != nil {
 		return nil, err
 	}
-	isThere := func(m *api.AgentMember) bool { return strings.EqualFold(m.Tags["dc"], q.Datacenter) }
-	if q.Datacenter == "" || slices.ContainsFunc(own, isThere) {
-		return own, nil
+	inTargetDC := func(m *api.AgentMember) bool { return strings.EqualFold(m.Tags["dc"], q.Datacenter) }
+	if q.Datacenter == "" || slices.ContainsFunc(local, inTargetDC) {
+		return local, nil
 	}
-	there := *q
-	there.WaitIndex = 0
-	servers, _, err := client.Health().Service("consul", "", false, &there)
+	remoteOpts := *q
+	remoteOpts.WaitIndex = 0
+	servers, _, err := client.Health().Service("consul", "", false, &remoteOpts)
 	if err != nil {
 		return nil, err
 	}
-	there.Filter = `CheckID == "` + health.SerfHealth + `"`
-	checks, _, err := client.Health().State(api.HealthAny, &there)
+	remoteOpts.Filter = `CheckID == "` + health.SerfHealth + `"`
+	checks, _, err := client.Health().State(api.HealthAny, &remoteOpts)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func Members(client *api.Client, q *api.QueryOptions) ([]*api.AgentMember, error
 	}
 	members := map[string]*api.AgentMember{}
 	for _, m := range wan {
-		if isThere(m) {
+		if inTargetDC(m) {
 			m.Name = m.Name[:max(0, len(m.Name)-len("."+q.Datacenter))]
 			members[m.Name] = m
 		}
@@ -54,9 +54,9 @@ func Members(client *api.Client, q *api.QueryOptions) ([]*api.AgentMember, error
 			m = &api.AgentMember{Name: c.Node, Tags: map[string]string{"role": "node"}}
 			members[c.Node] = m
 		}
-		m.Status = alive
+		m.Status = statusAlive
 		if c.Status == api.HealthCritical {
-			m.Status = failed
+			m.Status = statusFailed
 		}
 	}
 	for _, s := range servers {

@@ -9,8 +9,7 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// TestMembersOfAnotherDatacenter checks that the members of the agent's own datacenter are never returned for
-// those of another one.
+// TestMembersOfAnotherDatacenter checks that local members are never returned for a remote datacenter.
 func TestMembersOfAnotherDatacenter(t *testing.T) {
 	const own = `[{"Name":"s1","Status":1,"Tags":{"role":"consul","dc":"east"}},{"Name":"c1","Status":1,"Tags":{"role":"node","dc":"east"}}]`
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{
@@ -30,7 +29,7 @@ func TestMembersOfAnotherDatacenter(t *testing.T) {
 		"east": {"c1 node : 1 ", "s1 consul : 1 "},
 		"west": {"c1 node : 1 ", "w1 consul 10.0.0.1:8300 1 3", "w2 consul 10.0.0.2:8300 4 ", "w3 consul : 3 "},
 	} {
-		members, err := Members(client, &api.QueryOptions{Datacenter: dc})
+		members, err := ListMembers(client, &api.QueryOptions{Datacenter: dc})
 		if err != nil {
 			t.Fatal(err)
 		}

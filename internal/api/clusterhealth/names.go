@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// retryTime is a time in which a refused agent tries to join again.
-	retryTime = 2 * 60 // seconds
-	// moveTime is the time in which an agent that has changed its address may look like two.
-	moveTime = 60 // seconds
+	// rejoinWindowSeconds is the time within which a rejected agent retries its join.
+	rejoinWindowSeconds = 2 * 60
+	// addressChangeSeconds is how long an agent that changed its address may look like two agents.
+	addressChangeSeconds = 60
 )
 
-// SharedNames lists the names that two running agents have, such as "c1 (10.0.0.7:8301 is a member,
-// 10.0.0.8:8301 was refused)". The queried agent knows those that it refused itself; one of Consul reports
-// none.
-func SharedNames(ctx context.Context, get Get, members []*api.AgentMember) []string {
+// ReadNameConflicts lists the node names used by two running agents, such as "c1 (10.0.0.7:8301 is a member,
+// 10.0.0.8:8301 was refused)". The queried agent knows only the conflicts that it rejected itself; a Consul agent
+// reports none.
+func ReadNameConflicts(ctx context.Context, get GetFunc, members []*api.AgentMember) []string {
 	var diagnosis struct {
 		Gossip *struct {
 			NameConflicts []struct {
@@ -34,8 +34,8 @@ func SharedNames(ctx context.Context, get Get, members []*api.AgentMember) []str
 	}
 	var list []string
 	for _, c := range diagnosis.Gossip.NameConflicts {
-		runs := slices.ContainsFunc(members, func(m *api.AgentMember) bool { return m.Name == c.Name && m.Status == alive })
-		if runs && c.SecondsAgo < retryTime && (!c.SameNodeID || c.FirstSecondsAgo >= moveTime) {
+		isAlive := slices.ContainsFunc(members, func(m *api.AgentMember) bool { return m.Name == c.Name && m.Status == statusAlive })
+		if isAlive && c.SecondsAgo < rejoinWindowSeconds && (!c.SameNodeID || c.FirstSecondsAgo >= addressChangeSeconds) {
 			list = append(list, fmt.Sprintf("%s (%s is a member, %s was refused)", c.Name, c.Holder, c.Refused))
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// FailingProxies returns a phrase about the sidecar proxies of a service that have a critical check of their own, or "" if
-// it sees none. It only adds to a verdict about the instances, so it ignores proxies that it cannot read.
-func FailingProxies(ctx context.Context, get Get, service string, gaps health.Gaps) string {
+// DescribeFailingProxies summarizes a service's sidecar proxies that have a critical check of their own, or returns ""
+// if it sees none. It only supplements a verdict about the instances, so it ignores proxies that it cannot read.
+func DescribeFailingProxies(ctx context.Context, get GetFunc, service string, gaps health.Gaps) string {
 	path := "/v1/health/connect/" + url.PathEscape(service)
 	if gaps.NoLeader {
 		path += "?stale"

@@ -12,25 +12,25 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// Send sends a request to the agent's HTTP API, decodes the response into out and returns its header. path is
+// SendFunc sends a request to the agent's HTTP API, decodes the response into out and returns its header. path is
 // percent-encoded and may have a query. The method is GET if body is nil, and otherwise POST with body as JSON. It
 // fails with an api.StatusError if the status is not 200.
-type Send func(ctx context.Context, path string, body, out any) (http.Header, error)
+type SendFunc func(ctx context.Context, path string, body, out any) (http.Header, error)
 
-// Get is a Send for GET requests whose response header is not needed.
-type Get func(ctx context.Context, path string, out any) error
+// GetFunc is a SendFunc for GET requests whose response header is not needed.
+type GetFunc func(ctx context.Context, path string, out any) error
 
 // Get sends a GET request.
-func (send Send) Get(ctx context.Context, path string, out any) error {
+func (send SendFunc) Get(ctx context.Context, path string, out any) error {
 	_, err := send(ctx, path, nil, out)
 	return err
 }
 
-// Do sends a request and returns the response, whatever its status, like the method of a client.Transport.
-type Do func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error)
+// DoFunc sends a request and returns the response, whatever its status, like client.Transport.Do.
+type DoFunc func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error)
 
-// Over returns a Send that uses do.
-func Over(do Do) Send {
+// NewSendFunc returns a SendFunc that uses do.
+func NewSendFunc(do DoFunc) SendFunc {
 	return func(ctx context.Context, path string, body, out any) (http.Header, error) {
 		path, rawQuery, _ := strings.Cut(path, "?")
 		query, err := url.ParseQuery(rawQuery)
@@ -55,8 +55,8 @@ func Over(do Do) Send {
 	}
 }
 
-// Filtered reports whether a response header shows that ACLs have hidden results.
-func Filtered(h http.Header) bool {
+// IsACLFiltered reports whether a response header shows that ACLs have hidden results.
+func IsACLFiltered(h http.Header) bool {
 	return h.Get("X-Ctl-Incomplete") != "" || h.Get("X-Consul-Results-Filtered-By-Acls") == "true"
 }
 
@@ -66,9 +66,9 @@ func hasStatus(err error, codes ...int) bool {
 	return ok && slices.Contains(codes, response.Code)
 }
 
-// Cause returns the reason why a request failed. For a denied request it is a phrase such as "the token lacks
+// DescribeError returns the reason why a request failed. For a denied request it is a phrase such as "the token lacks
 // operator:read".
-func Cause(err error) string {
+func DescribeError(err error) string {
 	if response, ok := errors.AsType[api.StatusError](err); ok && response.Code == http.StatusForbidden {
 		if _, rest, found := strings.Cut(response.Body, "lacks permission '"); found { // the wording is part of Consul's API
 			permission, _, _ := strings.Cut(rest, "'")

@@ -1,9 +1,8 @@
-// Package clusterhealth reads the state of a cluster that package clusterstate evaluates, from the
-// HTTP API of a ctl or Consul agent.
+// Package clusterhealth reads the cluster state that package health evaluates, from the HTTP API of a ctl or Consul
+// agent.
 //
-// Gossip needs seconds to notice that a server has ended, and autopilot removes a failed server from
-// Raft soon after that. Therefore the answers of the servers themselves count, and the number of
-// servers that the cluster is meant to have.
+// Gossip takes seconds to detect a failed server, and autopilot removes that server from Raft soon afterward. The
+// package therefore relies on the servers' own responses and on the expected cluster size.
 package clusterhealth
 
 import (
@@ -17,8 +16,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// alive is the status of live members, as numbered by Serf.
-const alive = 1
+// statusAlive is Serf's status code for live members.
+const statusAlive = 1
 
 // Servers is the state of the voting servers.
 type Servers struct {
@@ -28,71 +27,70 @@ type Servers struct {
 	// Leader is the leader; nil if there is none.
 	Leader *health.Server
 
-	// Set by ReadTimes; 0 is unknown.
+	// Set by ReadDurations; 0 means unknown.
 
-	// LeaderFor is how long the leader leads or, without one, how long there has been none.
+	// LeaderFor is how long the leader has been in office or, without one, how long there has been none.
 	LeaderFor time.Duration
-	// MissingFor is how long the servers in Missing and Removed are missing, by name.
+	// MissingFor is how long each server in Missing and Removed has been missing, by name.
 	MissingFor map[string]time.Duration
 }
 
-// Times of a read. Together they leave time for the rest of a command, which must end within 3 seconds.
+// Read timeouts. Together they leave time for the rest of a command, which must finish within 3 seconds.
 const (
-	// patience is how long a consistent read may take. Without a leader, or during an election, the
-	// servers hold it back for seconds.
-	patience = 1500 * time.Millisecond
-	// staleAfter is the time after which the state of any server is requested, too. It is shorter than the
-	// second for which a server waits for another one that does not answer.
-	staleAfter = 200 * time.Millisecond
-	// electionTime is how long a new leader is awaited if enough servers are alive to elect one.
-	electionTime = 1800 * time.Millisecond
-	// electionPause is the interval at which the leader is read in that time.
-	electionPause = 100 * time.Millisecond
+	// consistentReadTimeout limits a consistent read. Without a leader, or during an election, the servers block it for
+	// seconds.
+	consistentReadTimeout = 1500 * time.Millisecond
+	// staleFallbackDelay is the delay after which a stale read is sent as well. It is shorter than the one second that
+	// a server waits for an unresponsive peer.
+	staleFallbackDelay = 200 * time.Millisecond
+	// electionWait is how long to wait for a new leader if enough servers are alive to elect one.
+	electionWait = 1800 * time.Millisecond
+	// leaderPollInterval is how often the leader is polled during electionWait.
+	leaderPollInterval = 100 * time.Millisecond
 )
 
-// ReadServers reads and judges the state of the servers. members are those that the agent reports,
-// filtered is true if ACLs hide some of them, and leader is false if the agent knows no leader. If a
-// leader has just been lost, ReadServers waits up to electionTime for the next one.
-func ReadServers(ctx context.Context, get Get, members []*api.AgentMember, filtered, leader bool) (*Servers, error) {
-	until := time.Now().Add(electionTime)
+// ReadServers reads and evaluates the state of the servers. members are those that the agent reports, filtered is true
+// if ACLs hide some of them, and hasLeader is false if the agent knows no leader. If the leader has just been lost,
+// ReadServers waits up to electionWait for the next one.
+func ReadServers(ctx context.Context, get GetFunc, members []*api.AgentMember, filtered, hasLeader bool) (*Servers, error) {
+	deadline := time.Now().Add(electionWait)
 	var settings struct{ MinQuorum int }
-	// The settings are unknown to a cluster without a leader since its start: then bootstrap_expect
-	// decides.
+	// A cluster that has never had a leader has no autopilot configuration; bootstrap_expect applies then.
 	_ = get(ctx, "/v1/operator/autopilot/configuration?stale", &settings)
 
 	pool := make([]health.Member, len(members))
 	for i, m := range members {
-		pool[i] = health.Member{Name: m.Name, Alive: m.Status == alive, Tags: m.Tags}
+		pool[i] = health.Member{Name: m.Name, Alive: m.Status == statusAlive, Tags: m.Tags}
 	}
 	read := func(ctx context.Context, path string) (*Servers, error) {
 		var raft struct{ Servers []*health.Server }
 		if err := get(ctx, path, &raft); err != nil {
 			return nil, err
 		}
-		return newServers(health.Judge(raft.Servers, pool, settings.MinQuorum, filtered), raft.Servers), nil
+		return newServers(health.EvaluateServers(raft.Servers, pool, settings.MinQuorum, filtered), raft.Servers), nil
 	}
-	s, err := readEither(ctx, read, leader)
+	s, err := readWithStaleFallback(ctx, read, hasLeader)
 	if err != nil {
 		return nil, err
 	}
-	for s.Quorum() && s.Leader == nil && time.Now().Before(until) && ctx.Err() == nil {
+	for s.HasQuorum() && s.Leader == nil && time.Now().Before(deadline) && ctx.Err() == nil {
 		var address string
 		if err := get(ctx, "/v1/status/leader?stale", &address); err != nil {
 			return s, nil // the state is known, except for the leader
 		}
 		s.setLeader(func(p *health.Server) bool { return p.Address == address })
 		if s.Leader == nil {
-			backoff.Sleep(ctx, electionPause)
+			backoff.Sleep(ctx, leaderPollInterval)
 		}
 	}
 	return s, nil
 }
 
-// readEither returns the state that the leader confirms or, if that takes too long, that of any server.
-// The agent may still report a leader that has just ended.
-func readEither(ctx context.Context, read func(context.Context, string) (*Servers, error), leader bool) (*Servers, error) {
+// readWithStaleFallback returns the state from a consistent read or, if that takes too long, from a stale read. The
+// agent may still report a leader that has just failed.
+func readWithStaleFallback(ctx context.Context, read func(context.Context, string) (*Servers, error), hasLeader bool) (*Servers, error) {
 	const path = "/v1/operator/raft/configuration"
-	if !leader {
+	if !hasLeader {
 		return read(ctx, path+"?stale")
 	}
 	type result struct {
@@ -100,53 +98,53 @@ func readEither(ctx context.Context, read func(context.Context, string) (*Server
 		err error
 	}
 	confirmed := make(chan result, 1)
-	quick, cancel := context.WithTimeout(ctx, patience)
+	consistentCtx, cancel := context.WithTimeout(ctx, consistentReadTimeout)
 	defer cancel()
-	go func() { // ends with quick
-		s, err := read(quick, path)
+	go func() { // exits when consistentCtx is done
+		s, err := read(consistentCtx, path)
 		confirmed <- result{s, err}
 	}()
-	timer := time.NewTimer(staleAfter)
+	timer := time.NewTimer(staleFallbackDelay)
 	defer timer.Stop()
 	var first *result
 	select {
 	case r := <-confirmed:
-		if refusal, ok := errors.AsType[api.StatusError](r.err); ok && refusal.Code < 500 {
+		if statusErr, ok := errors.AsType[api.StatusError](r.err); ok && statusErr.Code < 500 {
 			return nil, r.err
 		}
-		if r.err == nil && r.Quorum() {
+		if r.err == nil && r.HasQuorum() {
 			return r.Servers, nil
 		}
 		first = &r
 	case <-timer.C:
 	}
 	stale, err := read(ctx, path+"?stale")
-	if err == nil && stale.Quorum() {
+	if err == nil && stale.HasQuorum() {
 		return stale, nil
 	}
-	// A busy server may answer too late once: two responses must show that there is no quorum.
+	// A busy server may respond too late once: two responses must show that there is no quorum.
 	if first == nil {
 		r := <-confirmed
 		first = &r
 	}
-	if first.err == nil && (err != nil || first.Quorum()) {
+	if first.err == nil && (err != nil || first.HasQuorum()) {
 		return first.Servers, nil
 	}
 	return stale, err
 }
 
 // newServers returns the state with the leader that the servers report.
-func newServers(judged *health.Servers, raft []*health.Server) *Servers {
-	s := &Servers{Servers: *judged, Raft: raft}
+func newServers(evaluated *health.Servers, raft []*health.Server) *Servers {
+	s := &Servers{Servers: *evaluated, Raft: raft}
 	s.setLeader(func(p *health.Server) bool { return p.Leader })
 	return s
 }
 
-// setLeader sets the leader to the server for which is returns true, unless that one does not run: the
-// others report it for a moment after its end.
-func (s *Servers) setLeader(is func(*health.Server) bool) {
+// setLeader sets the leader to the server that satisfies match, unless that server is down: the others briefly keep
+// reporting a failed leader.
+func (s *Servers) setLeader(match func(*health.Server) bool) {
 	for _, p := range s.Raft {
-		if is(p) && !slices.Contains(s.Missing, p) {
+		if match(p) && !slices.Contains(s.Missing, p) {
 			s.Leader = p
 		}
 	}

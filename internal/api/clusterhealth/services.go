@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/reason"
 )
 
-// Services is the state of the services with the reasons of failures.
+// Services is the state of the services, with the reasons for failures.
 type Services struct {
 	health.Services
 	// Failures contains a failing check of each service without a healthy instance, then all others.
@@ -22,21 +22,21 @@ type Services struct {
 // Failure is a critical check.
 type Failure struct {
 	Node, CheckID, ServiceID string
-	// ServiceName is empty for a check of the node.
+	// ServiceName is empty for a node check.
 	ServiceName, Name, Output string
-	// Seconds is the time for which it is critical; 0 is unknown.
+	// Seconds is how long the check has been critical; 0 means unknown.
 	Seconds int64
 }
 
 // String returns the reason in a few words, such as "web on n1: refused for 4 min".
 func (f Failure) String() string {
-	text := cmp.Or(f.ServiceName, f.Name, f.CheckID) + " on " + f.Node + ": " + cmp.Or(reason.Short(f.Output), "critical")
-	return text + For(time.Duration(f.Seconds)*time.Second)
+	text := cmp.Or(f.ServiceName, f.Name, f.CheckID) + " on " + f.Node + ": " + cmp.Or(reason.Summarize(f.Output), "critical")
+	return text + DurationSuffix(time.Duration(f.Seconds)*time.Second)
 }
 
-// ReadServices reads and judges the state of the services. It accepts that of any server, because
-// there may be no leader. gaps are those of the whole datacenter.
-func ReadServices(ctx context.Context, get Get, gaps health.Gaps) (*Services, error) {
+// ReadServices reads and evaluates the state of the services. It uses stale reads, because there may be no leader. gaps
+// are those of the whole datacenter.
+func ReadServices(ctx context.Context, get GetFunc, gaps health.Gaps) (*Services, error) {
 	var failures []Failure
 	if err := get(ctx, "/v1/health/state/critical?stale", &failures); err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func ReadServices(ctx context.Context, get Get, gaps health.Gaps) (*Services, er
 			return nil, err
 		}
 		for _, s := range services {
-			if s.Down() {
+			if s.IsDown() {
 				down = append(down, s.Name)
 			}
 		}
@@ -59,21 +59,21 @@ func ReadServices(ctx context.Context, get Get, gaps health.Gaps) (*Services, er
 	for i, f := range failures {
 		checks[i] = health.Check{Node: f.Node, CheckID: f.CheckID, ServiceID: f.ServiceID}
 	}
-	s := &Services{Services: *health.JudgeServices(slices.Values(checks), gaps.ConfirmDown(down), gaps)}
+	s := &Services{Services: *health.EvaluateServices(slices.Values(checks), gaps.ConfirmDown(down), gaps)}
 	if s.Failing > 0 {
-		s.Failures = s.sorted(failures)
-		readSeconds(ctx, get, s.Failures)
+		s.Failures = s.orderFailures(failures)
+		readFailureDurations(ctx, get, s.Failures)
 	}
 	return s, nil
 }
 
-// sorted returns the failures that count, in the order of the field Failures.
-func (s *Services) sorted(all []Failure) []Failure {
+// orderFailures returns the relevant failures in the order documented for Services.Failures.
+func (s *Services) orderFailures(all []Failure) []Failure {
 	var first, others []Failure
 	shown := map[string]bool{}
 	for _, f := range all {
 		switch {
-		case f.CheckID == health.SerfHealth || s.Expected(f.Node, f.ServiceID):
+		case f.CheckID == health.SerfHealth || s.IsUnderMaintenance(f.Node, f.ServiceID):
 		case slices.Contains(s.Down, f.ServiceName) && !shown[f.ServiceName]:
 			shown[f.ServiceName] = true
 			first = append(first, f)
@@ -84,8 +84,8 @@ func (s *Services) sorted(all []Failure) []Failure {
 	return append(first, others...)
 }
 
-// readSeconds sets the field Seconds, which remains 0 with agents of Consul.
-func readSeconds(ctx context.Context, get Get, failures []Failure) {
+// readFailureDurations sets Failure.Seconds, which remains 0 with Consul agents.
+func readFailureDurations(ctx context.Context, get GetFunc, failures []Failure) {
 	var times []Failure
 	if get(ctx, "/v1/ctl/critical?stale", &times) != nil {
 		return
@@ -99,21 +99,20 @@ func readSeconds(ctx context.Context, get Get, failures []Failure) {
 	}
 }
 
-// Maintained reports whether the node is in maintenance mode. It is false if s is nil.
-func (s *Services) Maintained(node string) bool {
+// InMaintenance reports whether the node is in maintenance mode. It is false if s is nil.
+func (s *Services) InMaintenance(node string) bool {
 	return s != nil && slices.Contains(s.Maintenance, node)
 }
 
-// mostFailures is the number of failures that a text lists.
-const mostFailures = 3
+const maxListedFailures = 3
 
-// Reasons returns the first failures as texts, and how many more there are.
-func (s *Services) Reasons() []string {
+// FailureSummaries formats the first few failures, followed by the number of remaining ones.
+func (s *Services) FailureSummaries() []string {
 	var list []string
-	for _, f := range s.Failures[:min(len(s.Failures), mostFailures)] {
+	for _, f := range s.Failures[:min(len(s.Failures), maxListedFailures)] {
 		list = append(list, f.String())
 	}
-	if more := len(s.Failures) - mostFailures; more > 0 {
+	if more := len(s.Failures) - maxListedFailures; more > 0 {
 		list = append(list, fmt.Sprintf("and %d more", more))
 	}
 	return list

@@ -7,28 +7,27 @@ import (
 	"time"
 )
 
-// change is a change in the history of the cluster.
-type change struct {
+// historyEvent is an entry in the cluster's change history.
+type historyEvent struct {
 	Time                      time.Time
 	Kind, Node, Before, After string
 }
 
-// noticeTime is the time in which gossip notices that a member has ended.
-const noticeTime = 30 * time.Second
+// failureDetectionTime is the time within which gossip detects a failed member.
+const failureDetectionTime = 30 * time.Second
 
-// ReadTimes reads for how long the leader leads and servers are missing. Without a history, as with
-// agents of Consul, the times remain unknown.
-func (s *Servers) ReadTimes(ctx context.Context, get Get) {
+// ReadDurations sets LeaderFor and MissingFor. Without a history, as with Consul agents, they remain unknown.
+func (s *Servers) ReadDurations(ctx context.Context, get GetFunc) {
 	var history struct {
-		// Now is the time at the server: clocks may differ.
+		// Now is the server's time: clocks may differ.
 		Now     time.Time
-		Changes []change // the oldest first
+		Changes []historyEvent // the oldest first
 	}
 	if get(ctx, "/v1/ctl/changes?kind=member,leader", &history) != nil || history.Now.IsZero() {
 		return
 	}
 	s.MissingFor = map[string]time.Duration{}
-	var leader change
+	var leader historyEvent
 	failed, deposed := map[string]time.Time{}, map[string]time.Time{}
 	for _, c := range history.Changes {
 		switch {
@@ -51,13 +50,13 @@ func (s *Servers) ReadTimes(ctx context.Context, get Get) {
 		names = append(slices.Clip(names), p.Node)
 	}
 	for _, name := range names {
-		// Its followers notice the end of a leader before gossip does.
-		noticed, ended := failed[name], deposed[name]
+		// Followers detect a failed leader before gossip does.
+		noticed, deposedAt := failed[name], deposed[name]
 		if noticed.IsZero() {
 			noticed = history.Now
 		}
-		if early := noticed.Sub(ended); early >= 0 && early < noticeTime {
-			noticed = ended
+		if early := noticed.Sub(deposedAt); early >= 0 && early < failureDetectionTime {
+			noticed = deposedAt
 		}
 		if noticed != history.Now {
 			s.MissingFor[name] = history.Now.Sub(noticed)
@@ -65,22 +64,21 @@ func (s *Servers) ReadTimes(ctx context.Context, get Get) {
 	}
 }
 
-// Lacking lists the servers that are missing, with the time for which they are if it is known, such as
-// "s2 for 4 min".
-func (s *Servers) Lacking() []string {
+// DescribeMissing lists the missing servers and, if known, how long they have been missing, such as "s2 for 4 min".
+func (s *Servers) DescribeMissing() []string {
 	var list []string
 	for _, p := range s.Missing {
-		list = append(list, p.Node+For(s.MissingFor[p.Node]))
+		list = append(list, p.Node+DurationSuffix(s.MissingFor[p.Node]))
 	}
 	for _, name := range s.Removed {
-		list = append(list, name+For(s.MissingFor[name]))
+		list = append(list, name+DurationSuffix(s.MissingFor[name]))
 	}
 	return list
 }
 
-// Joining lists the servers that will get a vote once they have been healthy for some time, if there are fewer
-// voters than wanted.
-func (s *Servers) Joining() []string {
+// PendingVoters lists the non-voters that will be promoted once they have been healthy for some time, if there are
+// fewer voters than wanted.
+func (s *Servers) PendingVoters() []string {
 	var list []string
 	for _, p := range s.Raft {
 		if !p.Voter && s.Wanted > s.Voters {
@@ -90,9 +88,9 @@ func (s *Servers) Joining() []string {
 	return list
 }
 
-// For returns the duration as the end of a phrase, such as " for 4 min". It returns "" for less than a
-// second, which also stands for an unknown duration.
-func For(d time.Duration) string {
+// DurationSuffix formats d as a suffix such as " for 4 min". It returns "" for less than a second, which also stands
+// for an unknown duration.
+func DurationSuffix(d time.Duration) string {
 	switch {
 	case d < time.Second:
 		return ""

@@ -7,8 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
-// ReadSnapshots reads the state of the scheduled snapshots from the leader. Agents of Consul schedule none.
-func ReadSnapshots(ctx context.Context, get Get) (*health.Snapshots, error) {
+// ReadSnapshots reads the state of the scheduled snapshots from the leader. Consul agents schedule none.
+func ReadSnapshots(ctx context.Context, get GetFunc) (*health.Snapshots, error) {
 	s := &health.Snapshots{}
 	err := get(ctx, "/v1/ctl/snapshots", s)
 	if hasStatus(err, http.StatusNotFound) {

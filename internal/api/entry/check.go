@@ -10,27 +10,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Check brings an entry from Parse to the form in which it is stored, and checks the rules that it must meet by itself.
-// Checking the result again changes nothing.
+// NormalizeAndValidate converts an entry from Parse to its stored form and validates it in isolation. It is idempotent.
 //
-// It does not check the filters of subsets, nor whether a certificate belongs to its key: package formats does.
+// It does not validate subset filters or whether a certificate matches its key; package formats does.
 //
-// It fails as Invalid, with the texts that clients know, and as PermissionDenied for a BoundAPIGateway.
-func Check(e Entry) error {
+// It fails as Invalid, with the messages that clients expect, and as PermissionDenied for a BoundAPIGateway.
+func NormalizeAndValidate(e Entry) error {
 	if _, ok := e.(*BoundAPIGateway); ok {
 		return failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": only writeable by controller")
 	}
 	c, ok := e.(interface {
-		check() error
-		checkMeta() error
+		validate() error
+		validateMeta() error
 	})
 	if !ok {
 		return failure.Newf(failure.Internal, "no rules for an entry of type %T", e)
 	}
-	if err := c.check(); err != nil {
+	if err := c.validate(); err != nil {
 		return failure.Wrap(failure.Invalid, err)
 	}
-	return failure.Wrap(failure.Invalid, c.checkMeta())
+	return failure.Wrap(failure.Invalid, c.validateMeta())
 }
 
 // Limits of Tail.Meta.
@@ -40,37 +39,37 @@ const (
 	maxMetaValue = 512
 )
 
-func (t *Tail) checkMeta() error {
-	var found problems
+func (t *Tail) validateMeta() error {
+	var errs errorList
 	if len(t.Meta) > maxMeta {
-		found.addf("Meta exceeds maximum element count %d", maxMeta)
+		errs.addf("Meta exceeds maximum element count %d", maxMeta)
 	}
-	for _, key := range sorted(t.Meta) {
+	for _, key := range sortedKeys(t.Meta) {
 		if len(key) > maxMetaKey {
-			found.addf("Meta key %q exceeds maximum length %d", key, maxMetaKey)
+			errs.addf("Meta key %q exceeds maximum length %d", key, maxMetaKey)
 		}
 		if len(t.Meta[key]) > maxMetaValue {
-			found.addf("Meta value for key %q exceeds maximum length %d", key, maxMetaValue)
+			errs.addf("Meta value for key %q exceeds maximum length %d", key, maxMetaValue)
 		}
 	}
-	return found.err()
+	return errs.err()
 }
 
-// problems is a list of errors whose text is that of the public API.
-type problems []error
+// errorList is a list of errors, formatted as in the public API.
+type errorList []error
 
-func (p *problems) add(err error) {
+func (p *errorList) add(err error) {
 	if err != nil {
 		*p = append(*p, err)
 	}
 }
 
-func (p *problems) addf(format string, args ...any) { p.add(fmt.Errorf(format, args...)) }
+func (p *errorList) addf(format string, args ...any) { p.add(fmt.Errorf(format, args...)) }
 
 // Unwrap returns the errors in the list.
-func (p problems) Unwrap() []error { return p }
+func (p errorList) Unwrap() []error { return p }
 
-func (p problems) err() error {
+func (p errorList) err() error {
 	if len(p) == 0 {
 		return nil
 	}
@@ -78,7 +77,7 @@ func (p problems) err() error {
 }
 
 // Error implements error.
-func (p problems) Error() string {
+func (p errorList) Error() string {
 	texts := make([]string, len(p))
 	for i, err := range p {
 		texts[i] = err.Error()
@@ -86,16 +85,16 @@ func (p problems) Error() string {
 	return failure.FormatErrorList(texts...)
 }
 
-// checkName refuses entries without a name.
-func (h *Head) checkName() error {
+// validateName rejects entries without a name.
+func (h *Head) validateName() error {
 	if h.Name == "" {
 		return errors.New("Name is required") //nolint:staticcheck // Consul's text
 	}
 	return nil
 }
 
-// isHost reports whether a text is a host name or an address.
-func isHost(text string) bool {
+// isValidHost reports whether text is a host name or an address.
+func isValidHost(text string) bool {
 	if text == "" || len(text) > 253 {
 		return false
 	}
@@ -107,8 +106,7 @@ func isHost(text string) bool {
 	return true
 }
 
-// count returns how many of the conditions are true.
-func count(conditions ...bool) int {
+func countTrue(conditions ...bool) int {
 	n := 0
 	for _, c := range conditions {
 		if c {
@@ -118,5 +116,4 @@ func count(conditions ...bool) int {
 	return n
 }
 
-// sorted returns the keys of a map in order.
-func sorted[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// tlsVersions contains the versions of TLS in their order.
+// tlsVersions lists the TLS versions in ascending order.
 var tlsVersions = []string{"TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"}
 
 // cipherSuites contains the names of the cipher suites that Envoy supports.
@@ -21,7 +21,7 @@ var cipherSuites = []string{
 	"TLS_RSA_WITH_AES_256_GCM_SHA384", "TLS_RSA_WITH_AES_256_CBC_SHA",
 }
 
-func checkTLS(minVersion, maxVersion string, suites []string) error {
+func validateTLS(minVersion, maxVersion string, suites []string) error {
 	for _, v := range []string{minVersion, maxVersion} {
 		if v != "" && !slices.Contains(tlsVersions, v) {
 			return fmt.Errorf("no matching TLS version found for %s, please specify one of [%s]", v, strings.Join(tlsVersions, ", "))
@@ -42,24 +42,24 @@ func checkTLS(minVersion, maxVersion string, suites []string) error {
 	return nil
 }
 
-func (e *Mesh) check() error {
+func (e *Mesh) validate() error {
 	if e.TLS == nil {
 		return nil
 	}
 	if d := e.TLS.Incoming; d != nil {
-		if err := checkTLS(d.TLSMinVersion, d.TLSMaxVersion, d.CipherSuites); err != nil {
+		if err := validateTLS(d.TLSMinVersion, d.TLSMaxVersion, d.CipherSuites); err != nil {
 			return fmt.Errorf("error in incoming TLS configuration: %w", err)
 		}
 	}
 	if d := e.TLS.Outgoing; d != nil {
-		if err := checkTLS(d.TLSMinVersion, d.TLSMaxVersion, d.CipherSuites); err != nil {
+		if err := validateTLS(d.TLSMinVersion, d.TLSMaxVersion, d.CipherSuites); err != nil {
 			return fmt.Errorf("error in outgoing TLS configuration: %w", err)
 		}
 	}
 	return nil
 }
 
-func (e *ExportedServices) check() error {
+func (e *ExportedServices) validate() error {
 	if e.Name != ExportedServiceName {
 		return fmt.Errorf("exported-services Name must be %q", ExportedServiceName)
 	}
@@ -85,8 +85,8 @@ func (e *ExportedServices) check() error {
 	return nil
 }
 
-func (e *TerminatingGateway) check() error {
-	if err := e.checkName(); err != nil {
+func (e *TerminatingGateway) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	seen := map[string]bool{}
@@ -104,11 +104,11 @@ func (e *TerminatingGateway) check() error {
 	return nil
 }
 
-func (e *IngressGateway) check() error {
-	if err := e.checkName(); err != nil {
+func (e *IngressGateway) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
-	if err := checkTLS(e.TLS.TLSMinVersion, e.TLS.TLSMaxVersion, e.TLS.CipherSuites); err != nil {
+	if err := validateTLS(e.TLS.TLSMinVersion, e.TLS.TLSMaxVersion, e.TLS.CipherSuites); err != nil {
 		return err
 	}
 	ports := map[int]bool{}
@@ -118,14 +118,14 @@ func (e *IngressGateway) check() error {
 			return fmt.Errorf("port %d declared on two listeners", l.Port)
 		}
 		ports[l.Port] = true
-		if err := l.check(&e.TLS); err != nil {
+		if err := l.validate(&e.TLS); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *IngressListener) check(gateway *GatewayTLS) error {
+func (l *IngressListener) validate(gateway *GatewayTLS) error {
 	l.Protocol = strings.ToLower(l.Protocol)
 	if l.Protocol == "" {
 		l.Protocol = "tcp"
@@ -134,12 +134,12 @@ func (l *IngressListener) check(gateway *GatewayTLS) error {
 		return fmt.Errorf("protocol must be 'tcp', 'http', 'http2', or 'grpc'. '%s' is an unsupported protocol", l.Protocol)
 	}
 	if l.TLS != nil {
-		if err := checkTLS(l.TLS.TLSMinVersion, l.TLS.TLSMaxVersion, l.TLS.CipherSuites); err != nil {
+		if err := validateTLS(l.TLS.TLSMinVersion, l.TLS.TLSMaxVersion, l.TLS.CipherSuites); err != nil {
 			return err
 		}
 	}
 	at := fmt.Sprintf("(listener on port %d)", l.Port)
-	cluster, err := l.checkSDS(gateway)
+	cluster, err := l.validateSDS(gateway)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w %s", err, at)
@@ -150,10 +150,10 @@ func (l *IngressListener) check(gateway *GatewayTLS) error {
 	}
 	names, hosts := map[string]bool{}, map[string]bool{}
 	for _, s := range l.Services {
-		if err := s.check(l.Protocol, l.Port); err != nil {
+		if err := s.validate(l.Protocol, l.Port); err != nil {
 			return err
 		}
-		if err := s.checkSDS(cluster); err != nil {
+		if err := s.validateSDS(cluster); err != nil {
 			return fmt.Errorf("%w (service %q on listener on port %d)", err, s.Name, l.Port)
 		}
 		if names[s.Name] {
@@ -161,7 +161,7 @@ func (l *IngressListener) check(gateway *GatewayTLS) error {
 		}
 		names[s.Name] = true
 		for _, h := range s.Hosts {
-			if !isHost(h) {
+			if !isValidHost(h) {
 				return fmt.Errorf("Host %q must be a valid DNS hostname", h) //nolint:staticcheck // Consul's text
 			}
 			if hosts[h] {
@@ -176,29 +176,30 @@ func (l *IngressListener) check(gateway *GatewayTLS) error {
 	return nil
 }
 
-// checkSDS checks the certificate of a listener, and returns the cluster from which Envoy gets those of its services.
-func (l *IngressListener) checkSDS(gateway *GatewayTLS) (cluster string, err error) {
-	own, from := SDS{}, "listener"
+// validateSDS validates a listener's SDS settings and returns the cluster from which Envoy gets its services'
+// certificates.
+func (l *IngressListener) validateSDS(gateway *GatewayTLS) (cluster string, err error) {
+	sds, from := SDS{}, "listener"
 	if l.TLS != nil && l.TLS.SDS != nil {
-		own = *l.TLS.SDS
+		sds = *l.TLS.SDS
 	}
-	if g := gateway.SDS; g != nil && own.ClusterName == "" {
-		own.ClusterName = g.ClusterName
-		if own.CertResource == "" {
-			own.CertResource, from = g.CertResource, "gateway"
+	if g := gateway.SDS; g != nil && sds.ClusterName == "" {
+		sds.ClusterName = g.ClusterName
+		if sds.CertResource == "" {
+			sds.CertResource, from = g.CertResource, "gateway"
 		}
 	}
 	switch {
-	case own.ClusterName != "" && own.CertResource == "":
+	case sds.ClusterName != "" && sds.CertResource == "":
 		return "", fmt.Errorf("TLS.SDS.CertResource is required if ClusterName is set for %s", from)
-	case own.ClusterName == "" && own.CertResource != "":
+	case sds.ClusterName == "" && sds.CertResource != "":
 		return "", errors.New("TLS.SDS.ClusterName is required if CertResource is set")
 	}
-	return own.ClusterName, nil
+	return sds.ClusterName, nil
 }
 
-// checkSDS checks the certificate of a service. cluster is the default of SDS.ClusterName.
-func (s *IngressService) checkSDS(cluster string) error {
+// validateSDS validates a service's SDS settings. cluster is the default for SDS.ClusterName.
+func (s *IngressService) validateSDS(cluster string) error {
 	switch {
 	case s.TLS == nil || s.TLS.SDS == nil || s.TLS.SDS.CertResource == "":
 		return nil
@@ -210,13 +211,13 @@ func (s *IngressService) checkSDS(cluster string) error {
 	return nil
 }
 
-func (s *IngressService) check(protocol string, port int) error {
+func (s *IngressService) validate(protocol string, port int) error {
 	at := fmt.Sprintf("(listener on port %d)", port)
 	tcp := protocol == "tcp"
 	switch {
-	case tcp && !s.RequestHeaders.empty():
+	case tcp && !s.RequestHeaders.isEmpty():
 		return fmt.Errorf("request headers only valid for http, http2 and grpc protocols (service %q on listener on port %d)", s.Name, port)
-	case tcp && !s.ResponseHeaders.empty():
+	case tcp && !s.ResponseHeaders.isEmpty():
 		return fmt.Errorf("response headers only valid for http, http2 and grpc protocols (service %q on listener on port %d)", s.Name, port)
 	case s.Name == Wildcard && tcp:
 		return fmt.Errorf("Wildcard service name is only valid for protocol = 'http' %s", at) //nolint:staticcheck // Consul's text
@@ -235,6 +236,6 @@ func (s *IngressService) check(protocol string, port int) error {
 	return nil
 }
 
-func (c *HeaderChanges) empty() bool {
+func (c *HeaderChanges) isEmpty() bool {
 	return c == nil || len(c.Add) == 0 && len(c.Set) == 0 && len(c.Remove) == 0
 }

@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// maxDescription is the maximum length of the description of a Source in bytes.
+// maxDescription is the maximum length of Source.Description in bytes.
 const maxDescription = 512
 
 // SourceType is the only Type of a Source.
 const SourceType = "consul"
 
-// Precedence returns the precedence of the rule for a source and a destination. The rule with the highest one that matches
-// a call decides.
+// Precedence returns the precedence of the intention for a source and a destination. The matching intention with the
+// highest precedence applies.
 func Precedence(source, destination string) int {
 	switch {
 	case source != Wildcard && destination != Wildcard:
@@ -30,11 +30,11 @@ func Precedence(source, destination string) int {
 	}
 }
 
-func (e *ServiceIntentions) check() error {
-	if err := e.checkName(); err != nil {
+func (e *ServiceIntentions) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
-	if partialWildcard(e.Name) {
+	if isPartialWildcard(e.Name) {
 		return errors.New("Name: wildcard character '*' cannot be used with partial values") //nolint:staticcheck // Consul's text
 	}
 	if len(e.Sources) == 0 {
@@ -42,7 +42,7 @@ func (e *ServiceIntentions) check() error {
 	}
 	seen := map[[2]string]bool{}
 	for i, s := range e.Sources {
-		if err := s.check(e.Name); err != nil {
+		if err := s.validate(e.Name); err != nil {
 			return fmt.Errorf("Sources[%d]%w", i, err)
 		}
 		key := [2]string{s.Name, s.Peer}
@@ -55,43 +55,43 @@ func (e *ServiceIntentions) check() error {
 		}
 		seen[key] = true
 	}
-	if err := e.checkTokens(); err != nil {
+	if err := e.validateJWTProviders(); err != nil {
 		return err
 	}
 	slices.SortStableFunc(e.Sources, func(a, b *Source) int { return cmp.Compare(b.Precedence, a.Precedence) })
 	return nil
 }
 
-// checkTokens checks the names of the providers of tokens.
-func (e *ServiceIntentions) checkTokens() error {
+// validateJWTProviders checks that all JWT providers have a name.
+func (e *ServiceIntentions) validateJWTProviders() error {
 	all := []*IntentionJWT{e.JWT}
 	for _, s := range e.Sources {
 		for _, p := range s.Permissions {
 			all = append(all, p.JWT)
 		}
 	}
-	var found problems
+	var errs errorList
 	for _, j := range all {
 		if j == nil {
 			continue
 		}
 		for _, p := range j.Providers {
 			if p.Name == "" {
-				found.addf("JWT provider name is required")
+				errs.addf("JWT provider name is required")
 			}
 		}
 	}
-	return found.err()
+	return errs.err()
 }
 
-func partialWildcard(name string) bool { return name != Wildcard && strings.Contains(name, Wildcard) }
+func isPartialWildcard(name string) bool { return name != Wildcard && strings.Contains(name, Wildcard) }
 
-// check completes a source of the intentions for a destination. Errors continue the name of the source.
-func (s *Source) check(destination string) error {
+// validate validates s and fills in its computed fields. Error messages are meant to be appended to the source's path.
+func (s *Source) validate(destination string) error {
 	switch {
 	case s.Name == "":
 		return errors.New(".Name is required")
-	case partialWildcard(s.Name):
+	case isPartialWildcard(s.Name):
 		return errors.New(".Name: wildcard character '*' cannot be used with partial values")
 	case strings.Contains(s.Peer, Wildcard):
 		return errors.New(".Peer: cannot use wildcard '*' in peer")
@@ -99,7 +99,7 @@ func (s *Source) check(destination string) error {
 		return errors.New(".Type must be set to 'consul'")
 	case len(s.Description) > maxDescription:
 		return fmt.Errorf(".Description exceeds maximum length %d", maxDescription)
-	case len(s.Permissions) == 0 && !validAction(s.Action):
+	case len(s.Permissions) == 0 && !isValidAction(s.Action):
 		return errors.New(".Action must be set to 'allow' or 'deny'")
 	case len(s.Permissions) > 0 && s.Action != "":
 		return errors.New(".Action must be omitted if Permissions are specified")
@@ -107,7 +107,7 @@ func (s *Source) check(destination string) error {
 		return errors.New(".Permissions cannot be specified on intentions with wildcarded destinations")
 	}
 	for i, p := range s.Permissions {
-		if err := p.check(); err != nil {
+		if err := p.validate(); err != nil {
 			return fmt.Errorf(".Permissions[%d]%w", i, err)
 		}
 	}
@@ -116,18 +116,18 @@ func (s *Source) check(destination string) error {
 	return nil
 }
 
-func validAction(action string) bool { return action == "allow" || action == "deny" }
+func isValidAction(action string) bool { return action == "allow" || action == "deny" }
 
-func (p *Permission) check() error {
+func (p *Permission) validate() error {
 	switch h := p.HTTP; {
-	case !validAction(p.Action):
+	case !isValidAction(p.Action):
 		return errors.New(".Action must be set to 'allow' or 'deny'")
 	case h == nil:
 		return errors.New(".HTTP is required")
 	case h.PathExact == "" && h.PathPrefix == "" && h.PathRegex == "" && len(h.Header) == 0 && len(h.Methods) == 0:
 		return errors.New(".HTTP should not be empty")
 	default:
-		err := request{h.PathExact, h.PathPrefix, h.PathRegex, h.Header, nil, h.Methods, true}.check()
+		err := httpMatchSpec{h.PathExact, h.PathPrefix, h.PathRegex, h.Header, nil, h.Methods, true}.validate()
 		if err != nil {
 			return fmt.Errorf(".HTTP%w", err)
 		}

@@ -12,8 +12,8 @@ import (
 // defaultClockSkew is the default of JWTProvider.ClockSkewSeconds.
 const defaultClockSkew = 30
 
-func (e *JWTProvider) check() error {
-	if err := e.checkName(); err != nil {
+func (e *JWTProvider) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	if e.ClockSkewSeconds == 0 {
@@ -22,15 +22,15 @@ func (e *JWTProvider) check() error {
 	if e.JSONWebKeySet == nil {
 		return errors.New("JSONWebKeySet is required")
 	}
-	if err := e.JSONWebKeySet.check(); err != nil {
+	if err := e.JSONWebKeySet.validate(); err != nil {
 		return err
 	}
-	var found problems
+	var errs errorList
 	for _, l := range e.Locations {
-		found.add(l.check())
+		errs.add(l.validate())
 	}
-	if len(found) > 0 {
-		return found
+	if len(errs) > 0 {
+		return errs
 	}
 	if e.Forwarding != nil && e.Forwarding.HeaderName == "" {
 		return errors.New("Header name required for forwarding config") //nolint:staticcheck // Consul's text
@@ -38,9 +38,9 @@ func (e *JWTProvider) check() error {
 	return nil
 }
 
-func (l *JWTLocation) check() error {
+func (l *JWTLocation) validate() error {
 	switch {
-	case count(l.Header != nil, l.QueryParam != nil, l.Cookie != nil) != 1:
+	case countTrue(l.Header != nil, l.QueryParam != nil, l.Cookie != nil) != 1:
 		return errors.New("must set exactly one of: JWT location header, query param or cookie")
 	case l.Header != nil && l.Header.Name == "":
 		return errors.New("JWT location header name must be specified")
@@ -52,12 +52,12 @@ func (l *JWTLocation) check() error {
 	return nil
 }
 
-func (s *JSONWebKeySet) check() error {
+func (s *JSONWebKeySet) validate() error {
 	switch {
 	case (s.Local == nil) == (s.Remote == nil):
 		return errors.New("must specify exactly one of Local or Remote JSON Web key set")
 	case s.Remote != nil:
-		return s.Remote.check()
+		return s.Remote.validate()
 	case (s.Local.JWKS == "") == (s.Local.Filename == ""):
 		return errors.New("must specify exactly one of String or filename for local keyset")
 	default:
@@ -68,11 +68,11 @@ func (s *JSONWebKeySet) check() error {
 	}
 }
 
-func (r *RemoteJWKS) check() error {
+func (r *RemoteJWKS) validate() error {
 	if r.URI == "" {
 		return errors.New("Remote JWKS URI is required") //nolint:staticcheck // Consul's text
 	}
-	if !isURL(r.URI) {
+	if !isHTTPURL(r.URI) {
 		return fmt.Errorf("Remote JWKS URI is invalid: parse %q: invalid URI for request, uri: %s", r.URI, r.URI) //nolint:staticcheck // Consul's text
 	}
 	if p := r.RetryPolicy; p != nil && p.RetryPolicyBackOff != nil {
@@ -94,14 +94,14 @@ func (r *RemoteJWKS) check() error {
 	if (t.CaCertificateProviderInstance == nil) == (t.TrustedCA == nil) {
 		return errors.New("must specify exactly one of: CaCertificateProviderInstance or TrustedCA for JKWS' TLSCertificates")
 	}
-	if a := t.TrustedCA; a != nil && count(a.Filename != "", a.EnvironmentVariable != "", a.InlineString != "", len(a.InlineBytes) > 0) != 1 {
+	if a := t.TrustedCA; a != nil && countTrue(a.Filename != "", a.EnvironmentVariable != "", a.InlineString != "", len(a.InlineBytes) > 0) != 1 {
 		return errors.New("must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' TrustedCA")
 	}
 	return nil
 }
 
-// isURL reports whether a text is the URL of a file that proxies can request. Package net/url is not for replicated rules.
-func isURL(text string) bool {
+// isHTTPURL reports whether text is a URL that proxies can fetch. The state machine must not use net/url.
+func isHTTPURL(text string) bool {
 	rest, plain := strings.CutPrefix(text, "http://")
 	if !plain {
 		var encrypted bool
@@ -112,8 +112,8 @@ func isURL(text string) bool {
 	return rest != "" && rest[0] != '/' && !strings.ContainsFunc(rest, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }
 
-func (e *InlineCertificate) check() error {
-	if err := e.checkName(); err != nil {
+func (e *InlineCertificate) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	if key, _ := pem.Decode([]byte(e.PrivateKey)); key == nil {
@@ -125,8 +125,8 @@ func (e *InlineCertificate) check() error {
 	return nil
 }
 
-func (e *FileSystemCertificate) check() error {
-	if err := e.checkName(); err != nil {
+func (e *FileSystemCertificate) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	if e.Certificate == "" || e.PrivateKey == "" {

@@ -9,10 +9,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-var listenerName = lazyregexp.New(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$`)
+var listenerNameRegexp = lazyregexp.New(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$`)
 
-func (e *APIGateway) check() error {
-	if err := e.checkName(); err != nil {
+func (e *APIGateway) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	if len(e.Listeners) == 0 {
@@ -22,7 +22,7 @@ func (e *APIGateway) check() error {
 	for i := range e.Listeners {
 		l := &e.Listeners[i]
 		l.Protocol = strings.ToLower(l.Protocol)
-		if !listenerName().MatchString(l.Name) {
+		if !listenerNameRegexp().MatchString(l.Name) {
 			return fmt.Errorf("listener name %q is invalid, must be at least 1 character and contain only letters, numbers, or dashes", l.Name)
 		}
 		if names[l.Name] {
@@ -35,14 +35,14 @@ func (e *APIGateway) check() error {
 		ports[l.Port] = l
 	}
 	for i := range e.Listeners {
-		if err := e.Listeners[i].check(); err != nil {
+		if err := e.Listeners[i].validate(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *APIListener) check() error {
+func (l *APIListener) validate() error {
 	switch {
 	case l.Protocol != "tcp" && l.Protocol != "http":
 		return fmt.Errorf("unsupported listener protocol %q, must be one of 'tcp', or 'http'", l.Protocol)
@@ -65,10 +65,10 @@ func (l *APIListener) check() error {
 			return errors.New("certificate reference must have a name")
 		}
 	}
-	return checkTLS(l.TLS.MinVersion, l.TLS.MaxVersion, l.TLS.CipherSuites)
+	return validateTLS(l.TLS.MinVersion, l.TLS.MaxVersion, l.TLS.CipherSuites)
 }
 
-func checkParents(parents []Reference) error {
+func validateParents(parents []Reference) error {
 	seen := map[Reference]bool{}
 	for i := range parents {
 		p := &parents[i]
@@ -86,19 +86,19 @@ func checkParents(parents []Reference) error {
 	return nil
 }
 
-func (e *HTTPRoute) check() error {
-	if err := e.checkName(); err != nil {
+func (e *HTTPRoute) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	for _, h := range e.Hostnames {
 		if strings.Contains(h, Wildcard) {
 			return fmt.Errorf("host %q must not be a wildcard", h)
 		}
-		if !isHost(h) {
+		if !isValidHost(h) {
 			return fmt.Errorf("host %q must be a valid DNS hostname", h)
 		}
 	}
-	if err := checkParents(e.Parents); err != nil {
+	if err := validateParents(e.Parents); err != nil {
 		return err
 	}
 	for i, r := range e.Rules {
@@ -106,7 +106,7 @@ func (e *HTTPRoute) check() error {
 			r.Services[j].Weight = max(1, r.Services[j].Weight)
 		}
 		for j := range r.Matches {
-			if err := r.Matches[j].check(); err != nil {
+			if err := r.Matches[j].validate(); err != nil {
 				return fmt.Errorf("Rule[%d], Match[%d], %w", i, j, err) //nolint:staticcheck // Consul's text
 			}
 		}
@@ -114,9 +114,9 @@ func (e *HTTPRoute) check() error {
 	return nil
 }
 
-func (m *HTTPRouteMatch) check() error {
+func (m *HTTPRouteMatch) validate() error {
 	m.Method = strings.ToUpper(m.Method)
-	if m.Method != "" && !slices.Contains(methods, m.Method) {
+	if m.Method != "" && !slices.Contains(httpMethods, m.Method) {
 		return fmt.Errorf("Method contains an invalid method %q", m.Method) //nolint:staticcheck // Consul's text
 	}
 	if m.Path.Match == "" {
@@ -134,13 +134,13 @@ func (m *HTTPRouteMatch) check() error {
 	default:
 		return errors.New("Path, match type should be one of exact, prefix, or regex") //nolint:staticcheck // Consul's text
 	}
-	if err := checkMatches("Headers", m.Headers, "present", "exact", "prefix", "suffix", "regex"); err != nil {
+	if err := validateMatches("Headers", m.Headers, "present", "exact", "prefix", "suffix", "regex"); err != nil {
 		return err
 	}
-	return checkMatches("Query", m.Query, "present", "exact", "regex")
+	return validateMatches("Query", m.Query, "present", "exact", "regex")
 }
 
-func checkMatches(field string, matches []ValueMatch, types ...string) error {
+func validateMatches(field string, matches []ValueMatch, types ...string) error {
 	for i, m := range matches {
 		if m.Name == "" {
 			return fmt.Errorf("%s[%d], missing required Name field", field, i)
@@ -153,12 +153,12 @@ func checkMatches(field string, matches []ValueMatch, types ...string) error {
 	return nil
 }
 
-func (e *TCPRoute) check() error {
-	if err := e.checkName(); err != nil {
+func (e *TCPRoute) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	if len(e.Services) > 1 {
 		return errors.New("tcp-route currently only supports one service")
 	}
-	return checkParents(e.Parents)
+	return validateParents(e.Parents)
 }

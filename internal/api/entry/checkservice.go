@@ -8,62 +8,62 @@ import (
 	"strings"
 )
 
-func (e *ServiceDefaults) check() error {
+func (e *ServiceDefaults) validate() error {
 	e.Protocol = strings.ToLower(e.Protocol)
-	if err := e.checkName(); err != nil {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	if e.Name == Wildcard {
 		return errors.New("service-defaults name must be the name of a service, and not a wildcard")
 	}
-	if err := checkMutualTLS(e.MutualTLSMode); err != nil {
+	if err := validateMTLSMode(e.MutualTLSMode); err != nil {
 		return err
 	}
-	var found problems
-	found.add(checkBalance("balance_inbound_connections", e.BalanceInboundConnections))
+	var errs errorList
+	errs.add(validateConnectionBalance("balance_inbound_connections", e.BalanceInboundConnections))
 	if e.UpstreamConfig != nil && e.Destination != nil {
-		found.addf("UpstreamConfig and Destination are mutually exclusive for service defaults")
-		return found
+		errs.addf("UpstreamConfig and Destination are mutually exclusive for service defaults")
+		return errs
 	}
 	if c := e.UpstreamConfig; c != nil {
 		for _, u := range c.Overrides {
-			if err := u.check(true); err != nil {
-				found.addf("error in upstream override for %s:%s: %w", u.Name, u.Peer, err)
+			if err := u.validate(true); err != nil {
+				errs.addf("error in upstream override for %s:%s: %w", u.Name, u.Peer, err)
 			}
 		}
 		if c.Defaults != nil {
-			if err := c.Defaults.check(false); err != nil {
-				found.addf("error in upstream defaults: %w", err)
+			if err := c.Defaults.validate(false); err != nil {
+				errs.addf("error in upstream defaults: %w", err)
 			}
 		}
 	}
 	if e.Destination != nil {
-		found = append(found, e.Destination.check()...)
+		errs = append(errs, e.Destination.validate()...)
 	}
-	found = append(found, checkExtensions(e.EnvoyExtensions)...)
-	return found.err()
+	errs = append(errs, validateExtensions(e.EnvoyExtensions)...)
+	return errs.err()
 }
 
-func (e *ProxyDefaults) check() error {
+func (e *ProxyDefaults) validate() error {
 	if e.Name == "" {
 		e.Name = GlobalName
 	}
 	if e.Name != GlobalName {
 		return fmt.Errorf("invalid name (%q), only %q is supported", e.Name, GlobalName)
 	}
-	if err := checkMutualTLS(e.MutualTLSMode); err != nil {
+	if err := validateMTLSMode(e.MutualTLSMode); err != nil {
 		return err
 	}
-	if err := e.AccessLogs.check(); err != nil {
+	if err := e.AccessLogs.validate(); err != nil {
 		return err
 	}
-	if found := checkExtensions(e.EnvoyExtensions); len(found) > 0 {
-		return found
+	if errs := validateExtensions(e.EnvoyExtensions); len(errs) > 0 {
+		return errs
 	}
-	return e.FailoverPolicy.check()
+	return e.FailoverPolicy.validate()
 }
 
-func checkMutualTLS(mode string) error {
+func validateMTLSMode(mode string) error {
 	switch mode {
 	case "", "strict", "permissive":
 		return nil
@@ -71,15 +71,15 @@ func checkMutualTLS(mode string) error {
 	return fmt.Errorf(`Invalid MutualTLSMode %q. Must be one of "", "strict", or "permissive".`, mode) //nolint:revive,staticcheck // Consul's text
 }
 
-func checkBalance(name, value string) error {
+func validateConnectionBalance(name, value string) error {
 	if value != "" && value != "exact_balance" {
 		return fmt.Errorf("invalid value for %s: %s", name, value)
 	}
 	return nil
 }
 
-// check checks settings for the service of that name, or for all others.
-func (u *Upstream) check(named bool) error {
+// validate validates an override for a named upstream, or the defaults if named is false.
+func (u *Upstream) validate(named bool) error {
 	u.Protocol = strings.ToLower(u.Protocol)
 	u.ConnectTimeoutMs = max(0, u.ConnectTimeoutMs)
 	switch {
@@ -90,92 +90,91 @@ func (u *Upstream) check(named bool) error {
 	case !named && u.Name != "":
 		return errors.New("Name must be empty") //nolint:staticcheck // Consul's text
 	}
-	var found problems
+	var errs errorList
 	if h := u.PassiveHealthCheck; h != nil && h.Interval < 0 {
-		found.addf("passive health check interval cannot be negative")
+		errs.addf("passive health check interval cannot be negative")
 	}
 	if l := u.Limits; l != nil {
 		switch negative := func(limit *int) bool { return limit != nil && *limit < 0 }; {
 		case negative(l.MaxConnections):
-			found.addf("max connections cannot be negative")
+			errs.addf("max connections cannot be negative")
 		case negative(l.MaxPendingRequests):
-			found.addf("max pending requests cannot be negative")
+			errs.addf("max pending requests cannot be negative")
 		case negative(l.MaxConcurrentRequests):
-			found.addf("max concurrent requests cannot be negative")
+			errs.addf("max concurrent requests cannot be negative")
 		}
 	}
-	found.add(checkBalance("balance_outbound_connections", u.BalanceOutboundConnections))
-	return found.err()
+	errs.add(validateConnectionBalance("balance_outbound_connections", u.BalanceOutboundConnections))
+	return errs.err()
 }
 
-func (d *Destination) check() (found problems) {
+func (d *Destination) validate() (errs errorList) {
 	if len(d.Addresses) == 0 {
-		found.addf("Destination must contain at least one valid address")
+		errs.addf("Destination must contain at least one valid address")
 	}
 	seen := map[string]bool{}
 	for _, address := range d.Addresses {
-		if !isHost(address) || strings.Contains(address, Wildcard) {
-			found.addf("Destination address '%s' is invalid Could not validate address %s as an IP or Hostname", address, address)
+		if !isValidHost(address) || strings.Contains(address, Wildcard) {
+			errs.addf("Destination address '%s' is invalid Could not validate address %s as an IP or Hostname", address, address)
 		}
 		if seen[address] {
-			found.addf("Duplicate address '%s' is not allowed", address)
+			errs.addf("Duplicate address '%s' is not allowed", address)
 		}
 		seen[address] = true
 	}
 	if d.Port < 1 || d.Port > 65535 {
-		found.addf("Invalid Port number %d", d.Port)
+		errs.addf("Invalid Port number %d", d.Port)
 	}
-	return found
+	return errs
 }
 
-// extensions contains the names of all extensions.
-var extensions = []string{
+var builtinExtensions = []string{
 	"builtin/aws/lambda", "builtin/ext-authz", "builtin/http/localratelimit", "builtin/lua", "builtin/otel-access-logging",
 	"builtin/property-override", "builtin/wasm",
 }
 
-func checkExtensions(all []EnvoyExtension) (found problems) {
+func validateExtensions(all []EnvoyExtension) (errs errorList) {
 	for i, x := range all {
-		var wrong error
+		var extErr error
 		switch {
 		case x.Name == "":
-			found.addf("invalid EnvoyExtensions[%d]: Name is required", i)
-		case !slices.Contains(extensions, x.Name):
-			wrong = fmt.Errorf("name %q is not a built-in extension", x.Name)
+			errs.addf("invalid EnvoyExtensions[%d]: Name is required", i)
+		case !slices.Contains(builtinExtensions, x.Name):
+			extErr = fmt.Errorf("name %q is not a built-in extension", x.Name)
 		case x.Name == "builtin/lua":
-			wrong = checkLua(x.Arguments)
+			extErr = validateLuaArguments(x.Arguments)
 		}
-		if wrong != nil {
-			found.addf("invalid EnvoyExtensions[%d][%s]: %w", i, x.Name, wrong)
+		if extErr != nil {
+			errs.addf("invalid EnvoyExtensions[%d][%s]: %w", i, x.Name, extErr)
 		}
 	}
-	return found
+	return errs
 }
 
-func checkLua(arguments map[string]any) error {
+func validateLuaArguments(arguments map[string]any) error {
 	text := func(name string) string {
 		for key, value := range arguments {
-			if fold(key) == name {
+			if normalizeKey(key) == name {
 				s, _ := value.(string)
 				return s
 			}
 		}
 		return ""
 	}
-	var found problems
+	var errs errorList
 	if text("script") == "" {
-		found.addf("missing Script value")
+		errs.addf("missing Script value")
 	}
 	if proxy := text("proxytype"); proxy != "" && proxy != "connect-proxy" {
-		found.addf("unexpected ProxyType %q", proxy)
+		errs.addf("unexpected ProxyType %q", proxy)
 	}
 	if listener := text("listener"); listener != "inbound" && listener != "outbound" {
-		found.addf("unexpected Listener %q", listener)
+		errs.addf("unexpected Listener %q", listener)
 	}
-	return found.err()
+	return errs.err()
 }
 
-func (l *AccessLogs) check() error {
+func (l *AccessLogs) validate() error {
 	switch l.Type {
 	case "", "stdout", "stderr":
 		if l.Path != "" {
@@ -201,7 +200,7 @@ func (l *AccessLogs) check() error {
 	return nil
 }
 
-func (p *FailoverPolicy) check() error {
+func (p *FailoverPolicy) validate() error {
 	if p != nil && p.Mode != "" && p.Mode != "sequential" && p.Mode != "order-by-locality" {
 		return errors.New("Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'") //nolint:staticcheck // Consul's text
 	}

@@ -11,20 +11,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-var subsetName = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+var subsetNameRegexp = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-func (e *ServiceResolver) check() error {
-	if err := e.checkName(); err != nil {
+func (e *ServiceResolver) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
-	for _, name := range sorted(e.Subsets) {
+	for _, name := range sortedKeys(e.Subsets) {
 		if name == "" {
 			return errors.New("Subset defined with empty name")
 		}
 		if len(name) > 63 {
 			return fmt.Errorf("Subset %q is invalid: must be non-empty and 63 characters or fewer", name)
 		}
-		if !subsetName().MatchString(name) {
+		if !subsetNameRegexp().MatchString(name) {
 			return fmt.Errorf("Subset %q is invalid: must be 63 characters or fewer, begin or end with lower case alphanumeric characters, and contain lower case alphanumeric characters or '-' in between", name)
 		}
 	}
@@ -32,19 +32,19 @@ func (e *ServiceResolver) check() error {
 		return fmt.Errorf("DefaultSubset %q is not a valid subset", e.DefaultSubset)
 	}
 	if e.Redirect != nil {
-		if err := e.checkRedirect(); err != nil {
+		if err := e.validateRedirect(); err != nil {
 			return err
 		}
 		if len(e.Failover) > 0 {
 			return errors.New("Redirect and Failover cannot both be set")
 		}
 	}
-	for _, subset := range sorted(e.Failover) {
+	for _, subset := range sortedKeys(e.Failover) {
 		if subset != Wildcard && !e.hasSubset(subset) {
 			return fmt.Errorf("Bad Failover[%q]: not a valid subset subset", subset) //nolint:staticcheck // Consul's text
 		}
 		f := e.Failover[subset]
-		if err := e.checkFailover(subset, &f); err != nil {
+		if err := e.validateFailover(subset, &f); err != nil {
 			return err
 		}
 	}
@@ -55,7 +55,7 @@ func (e *ServiceResolver) check() error {
 		return fmt.Errorf("Bad RequestTimeout '%s', must be >= 0", time.Duration(e.RequestTimeout)) //nolint:staticcheck // Consul's text
 	}
 	if e.LoadBalancer != nil {
-		return e.LoadBalancer.check()
+		return e.LoadBalancer.validate()
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (e *ServiceResolver) hasSubset(name string) bool {
 	return ok
 }
 
-func (e *ServiceResolver) checkRedirect() error {
+func (e *ServiceResolver) validateRedirect() error {
 	r := e.Redirect
 	switch {
 	case *r == Redirect{}:
@@ -84,7 +84,7 @@ func (e *ServiceResolver) checkRedirect() error {
 	return nil
 }
 
-func (e *ServiceResolver) checkFailover(subset string, f *Failover) error {
+func (e *ServiceResolver) validateFailover(subset string, f *Failover) error {
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("Bad Failover[%q]%w", subset, fmt.Errorf(format, args...)) //nolint:staticcheck // Consul's text
 	}
@@ -118,7 +118,7 @@ func (e *ServiceResolver) checkFailover(subset string, f *Failover) error {
 	return nil
 }
 
-func (l *LoadBalancer) check() error {
+func (l *LoadBalancer) validate() error {
 	policies := []string{"", "random", "round_robin", "least_request", "ring_hash", "maglev"}
 	hashes := l.Policy == "ring_hash" || l.Policy == "maglev"
 	switch {
@@ -132,14 +132,14 @@ func (l *LoadBalancer) check() error {
 		return fmt.Errorf("Bad LoadBalancer configuration: HashPolicies specified for non-hash-based Policy: %q", l.Policy) //nolint:staticcheck // Consul's text
 	}
 	for i, p := range l.HashPolicies {
-		if err := p.check(); err != nil {
+		if err := p.validate(); err != nil {
 			return fmt.Errorf("Bad LoadBalancer HashPolicy[%d]: %w", i, err) //nolint:staticcheck // Consul's text
 		}
 	}
 	return nil
 }
 
-func (p *HashPolicy) check() error {
+func (p *HashPolicy) validate() error {
 	fields := []string{"", "header", "cookie", "query_parameter"}
 	c := p.CookieConfig
 	switch {
@@ -161,8 +161,8 @@ func (p *HashPolicy) check() error {
 	return nil
 }
 
-func (e *ServiceSplitter) check() error {
-	if err := e.checkName(); err != nil {
+func (e *ServiceSplitter) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	if len(e.Splits) == 0 {
@@ -193,30 +193,30 @@ func (e *ServiceSplitter) check() error {
 	return nil
 }
 
-// retries are the conditions under which Envoy repeats a request.
-var retries = []string{
+// retryConditions are the conditions under which Envoy retries a request.
+var retryConditions = []string{
 	"5xx", "gateway-error", "reset", "connect-failure", "envoy-ratelimited", "retriable-4xx", "refused-stream",
 	"cancelled", "deadline-exceeded", "internal", "resource-exhausted", "unavailable",
 }
 
-func (e *ServiceRouter) check() error {
-	if err := e.checkName(); err != nil {
+func (e *ServiceRouter) validate() error {
+	if err := e.validateName(); err != nil {
 		return err
 	}
 	for i := range e.Routes {
-		if err := e.Routes[i].check(); err != nil {
+		if err := e.Routes[i].validate(); err != nil {
 			return fmt.Errorf("Route[%d]%w", i, err)
 		}
 	}
 	return nil
 }
 
-func (r *Route) check() error {
+func (r *Route) validate() error {
 	hasPath := false
 	if r.Match != nil && r.Match.HTTP != nil {
 		m := r.Match.HTTP
 		hasPath = m.PathExact != "" || m.PathPrefix != ""
-		err := request{m.PathExact, m.PathPrefix, m.PathRegex, m.Header, m.QueryParam, m.Methods, false}.check()
+		err := httpMatchSpec{m.PathExact, m.PathPrefix, m.PathRegex, m.Header, m.QueryParam, m.Methods, false}.validate()
 		if err != nil {
 			return err
 		}
@@ -229,29 +229,30 @@ func (r *Route) check() error {
 		return errors.New(" cannot make use of PrefixRewrite without configuring either PathExact or PathPrefix")
 	}
 	for _, condition := range d.RetryOn {
-		if !slices.Contains(retries, condition) {
+		if !slices.Contains(retryConditions, condition) {
 			return fmt.Errorf(" contains an invalid retry condition: %q", condition)
 		}
 	}
 	return nil
 }
 
-// request contains the conditions of a route or permission.
-type request struct {
+// httpMatchSpec holds the HTTP match conditions of a route or permission.
+type httpMatchSpec struct {
 	exact, prefix, regex string
 	headers              []HeaderMatch
 	parameters           []QueryParamMatch
 	methods              []string
-	permission           bool
+	isPermission         bool
 }
 
-var methods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"}
+var httpMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"}
 
-// check checks the conditions and changes the methods to upper case. Errors continue the name of the route or permission.
-func (r request) check() error {
-	// Texts about a field are like "Route[0] PathExact …" and "Permissions[0].HTTP.PathExact …".
+// validate validates the conditions and converts the methods to upper case. Error messages are meant to be appended to
+// the path of the route or permission.
+func (r httpMatchSpec) validate() error {
+	// Messages about a field look like "Route[0] PathExact …" and "Permissions[0].HTTP.PathExact …".
 	field := func(format string, args ...any) error {
-		if r.permission {
+		if r.isPermission {
 			return fmt.Errorf("."+format, args...)
 		}
 		return fmt.Errorf(" "+format, args...)
@@ -261,11 +262,11 @@ func (r request) check() error {
 		return field("PathExact doesn't start with '/': %q", r.exact)
 	case r.prefix != "" && r.prefix[0] != '/':
 		return field("PathPrefix doesn't start with '/': %q", r.prefix)
-	case count(r.exact != "", r.prefix != "", r.regex != "") > 1:
+	case countTrue(r.exact != "", r.prefix != "", r.regex != "") > 1:
 		return errors.New(" should only contain at most one of PathExact, PathPrefix, or PathRegex")
 	}
 	for i, h := range r.headers {
-		if err := h.check(r.permission); err != nil {
+		if err := h.validate(r.isPermission); err != nil {
 			return field("Header[%d] %w", i, err)
 		}
 	}
@@ -273,7 +274,7 @@ func (r request) check() error {
 		if q.Name == "" {
 			return field("QueryParam[%d] missing required Name field", i)
 		}
-		if count(q.Present, q.Exact != "", q.Regex != "") != 1 {
+		if countTrue(q.Present, q.Exact != "", q.Regex != "") != 1 {
 			return field("QueryParam[%d] should only contain one of Present, Exact, or Regex", i)
 		}
 	}
@@ -281,7 +282,7 @@ func (r request) check() error {
 	for i := range r.methods {
 		m := strings.ToUpper(r.methods[i])
 		r.methods[i] = m
-		if !slices.Contains(methods, m) {
+		if !slices.Contains(httpMethods, m) {
 			return field("Methods contains an invalid method %q", m)
 		}
 		if seen[m] {
@@ -292,8 +293,8 @@ func (r request) check() error {
 	return nil
 }
 
-func (h *HeaderMatch) check(permission bool) error {
-	conditions := count(h.Present, h.Exact != "", h.Prefix != "", h.Suffix != "", h.Contains != "", h.Regex != "")
+func (h *HeaderMatch) validate(permission bool) error {
+	conditions := countTrue(h.Present, h.Exact != "", h.Prefix != "", h.Suffix != "", h.Contains != "", h.Regex != "")
 	switch {
 	case h.Name == "":
 		return errors.New("missing required Name field")

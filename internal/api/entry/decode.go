@@ -18,18 +18,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// MaxLevels is the largest number of objects and lists in an entry that contain each other, the entry included. Readers of
-// JSON have a limit, too, and responses contain entries inside of other values.
-const MaxLevels = 64
+// MaxDepth is the maximum nesting depth of objects and lists in an entry, including the entry itself. JSON parsers have
+// a limit too, and responses embed entries in other values.
+const MaxDepth = 64
 
-// Parse decodes an entry that a client sends as JSON. Its result is complete after Check.
+// Parse decodes an entry that a client sends as JSON. The result is complete after NormalizeAndValidate.
 //
-// Keys match without letter case and underscores. Durations are texts ("5s") or nanoseconds; texts and numbers
-// replace each other where the value permits it, and a single value replaces a list with one element. Unknown keys are
-// refused unless their value is null, because newer clients send them. Lists never contain nil. An entry has at most
-// MaxLevels nested values.
+// Keys are matched ignoring case and underscores. Durations are strings ("5s") or nanoseconds; strings and numbers are
+// interchangeable where the value permits it, and a single value is accepted for a one-element list. Unknown keys are
+// rejected unless their value is null, because newer clients send them. Lists never contain nil. An entry is at most
+// MaxDepth levels deep.
 //
-// It fails as BadRequest, with the texts that clients know.
+// It fails as BadRequest, with the messages that clients expect.
 func Parse(body []byte) (Entry, error) {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.UseNumber()
@@ -55,9 +55,9 @@ func Parse(body []byte) (Entry, error) {
 // Decode is Parse for a decoded value: an object is a map[string]any or a list with one, and a number a json.Number,
 // int, int64, uint64 or float64.
 func Decode(value any) (Entry, error) {
-	members, ok := single(value).(map[string]any)
+	members, ok := unwrapSingleBlock(value).(map[string]any)
 	if !ok && value != nil {
-		return nil, fmt.Errorf("'' expected a map, got '%s'", typeName(value))
+		return nil, fmt.Errorf("'' expected a map, got '%s'", valueTypeName(value))
 	}
 	var kind any
 	for _, key := range []string{"Kind", "kind"} {
@@ -76,8 +76,8 @@ func Decode(value any) (Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := decoder{level: 1}
-	d.members("", members, reflect.ValueOf(e).Elem())
+	d := decoder{depth: 1}
+	d.decodeStruct("", members, reflect.ValueOf(e).Elem())
 	return e, d.err()
 }
 
@@ -85,7 +85,7 @@ func Decode(value any) (Entry, error) {
 type decoder struct {
 	invalid []string // values
 	unknown []error  // keys
-	level   int      // number of decoded objects and lists that contain the current value
+	depth   int      // number of decoded objects and lists that contain the current value
 }
 
 func (d *decoder) err() error {
@@ -93,103 +93,102 @@ func (d *decoder) err() error {
 		slices.Sort(d.invalid)
 		return fmt.Errorf("%d error(s) decoding:\n\n* %s", len(d.invalid), strings.Join(d.invalid, "\n* "))
 	}
-	var all problems
+	var all errorList
 	for _, err := range d.unknown {
 		all.add(err)
 	}
 	return all.err()
 }
 
-func (d *decoder) fail(format string, args ...any) {
+func (d *decoder) addErrorf(format string, args ...any) {
 	d.invalid = append(d.invalid, fmt.Sprintf(format, args...))
 }
 
-// value decodes a value other than nil. path leads to it.
-func (d *decoder) value(path string, from any, into reflect.Value) {
-	switch into.Interface().(type) {
+// decodeValue decodes the non-nil value at path.
+func (d *decoder) decodeValue(path string, src any, dst reflect.Value) {
+	switch dst.Interface().(type) {
 	case Duration, Nanoseconds:
-		d.duration(path, from, into)
+		d.decodeDuration(path, src, dst)
 		return
 	case Time:
-		at, err := time.Parse(time.RFC3339Nano, fmt.Sprint(from))
+		at, err := time.Parse(time.RFC3339Nano, fmt.Sprint(src))
 		if err != nil {
-			d.fail("error decoding '%s': %v", path, err)
+			d.addErrorf("error decoding '%s': %v", path, err)
 		}
-		into.Set(reflect.ValueOf(at))
+		dst.Set(reflect.ValueOf(at))
 		return
 	case []byte:
-		if err := json.Unmarshal(strconv.AppendQuote(nil, fmt.Sprint(from)), into.Addr().Interface()); err != nil {
-			d.fail("error decoding '%s': it is not base64", path)
+		if err := json.Unmarshal(strconv.AppendQuote(nil, fmt.Sprint(src)), dst.Addr().Interface()); err != nil {
+			d.addErrorf("error decoding '%s': it is not base64", path)
 		}
 		return
 	}
-	if into.Kind() == reflect.Pointer {
-		into.Set(reflect.New(into.Type().Elem()))
-		d.value(path, from, into.Elem())
+	if dst.Kind() == reflect.Pointer {
+		dst.Set(reflect.New(dst.Type().Elem()))
+		d.decodeValue(path, src, dst.Elem())
 		return
 	}
-	d.level++
-	defer func() { d.level-- }()
-	switch into.Kind() {
+	d.depth++
+	defer func() { d.depth-- }()
+	switch dst.Kind() {
 	case reflect.Struct:
-		members, ok := single(from).(map[string]any)
+		members, ok := unwrapSingleBlock(src).(map[string]any)
 		if !ok {
-			d.fail("'%s' expected a map, got '%s'", path, typeName(from))
+			d.addErrorf("'%s' expected a map, got '%s'", path, valueTypeName(src))
 			return
 		}
-		d.members(path, members, into)
+		d.decodeStruct(path, members, dst)
 	case reflect.Map:
-		d.mapping(path, from, into)
+		d.decodeMap(path, src, dst)
 	case reflect.Slice:
-		d.list(path, from, into)
+		d.decodeSlice(path, src, dst)
 	case reflect.Interface:
-		if Deeper(from, MaxLevels-d.level+1) {
-			d.fail("error decoding '%s': the entry has more than %d levels of nested objects and lists", path, MaxLevels)
+		if ExceedsDepth(src, MaxDepth-d.depth+1) {
+			d.addErrorf("error decoding '%s': the entry has more than %d levels of nested objects and lists", path, MaxDepth)
 			return
 		}
-		v, err := plain(from)
+		v, err := roundTripJSON(src)
 		if err != nil {
-			d.fail("error decoding '%s': %v", path, err)
+			d.addErrorf("error decoding '%s': %v", path, err)
 			return
 		}
-		into.Set(reflect.ValueOf(v))
+		dst.Set(reflect.ValueOf(v))
 	default:
-		d.scalar(path, from, into)
+		d.decodeScalar(path, src, dst)
 	}
 }
 
-// members decodes the members of an object into a struct.
-func (d *decoder) members(path string, members map[string]any, into reflect.Value) {
-	fields := fieldsOf(into.Type())
+func (d *decoder) decodeStruct(path string, members map[string]any, dst reflect.Value) {
+	fields := cachedStructFields(dst.Type())
 	given := make([]string, len(fields.list)) // the key of each field, or ""
 	var unknown []error
 	for _, key := range slices.Sorted(maps.Keys(members)) {
 		if members[key] == nil {
 			continue
 		}
-		field, ok := fields.byName[fold(key)]
+		field, ok := fields.byName[normalizeKey(key)]
 		switch {
-		case field == ignored:
+		case field == ignoredField:
 		case ok && given[field] == "":
 			given[field] = key
 		case ok:
-			unknown = append(unknown, fmt.Errorf("invalid config key %q: it is also given as %q", join(path, key), given[field]))
-		case path != "" || !computed(fold(key)):
-			unknown = append(unknown, &UnknownKeyError{Path: join(path, key), Known: fields.names()})
+			unknown = append(unknown, fmt.Errorf("invalid config key %q: it is also given as %q", joinPath(path, key), given[field]))
+		case path != "" || !isComputedKey(normalizeKey(key)):
+			unknown = append(unknown, &UnknownKeyError{Path: joinPath(path, key), Known: fields.names()})
 		}
 	}
 	for i, f := range fields.list {
 		if given[i] != "" {
-			d.value(join(path, f.Name), members[given[i]], into.FieldByIndex(f.Index))
+			d.decodeValue(joinPath(path, f.Name), members[given[i]], dst.FieldByIndex(f.Index))
 		}
 	}
 	d.unknown = append(d.unknown, unknown...)
 }
 
-func (d *decoder) mapping(path string, from any, into reflect.Value) {
-	list, ok := from.([]any) // the form of repeated blocks
+func (d *decoder) decodeMap(path string, src any, dst reflect.Value) {
+	list, ok := src.([]any) // the form of repeated blocks
 	if !ok {
-		list = []any{from}
+		list = []any{src}
 	}
 	objects := make([]map[string]any, 0, len(list))
 	for _, one := range list {
@@ -198,76 +197,76 @@ func (d *decoder) mapping(path string, from any, into reflect.Value) {
 		}
 	}
 	if len(objects) < len(list) {
-		d.fail("'%s' expected a map, got '%s'", path, typeName(from))
+		d.addErrorf("'%s' expected a map, got '%s'", path, valueTypeName(src))
 		return
 	}
-	into.Set(reflect.MakeMap(into.Type()))
+	dst.Set(reflect.MakeMap(dst.Type()))
 	for _, object := range objects {
 		for _, key := range slices.Sorted(maps.Keys(object)) {
-			element := reflect.New(into.Type().Elem()).Elem()
+			element := reflect.New(dst.Type().Elem()).Elem()
 			if object[key] != nil {
-				d.value(path+"["+key+"]", object[key], element)
+				d.decodeValue(path+"["+key+"]", object[key], element)
 			}
-			into.SetMapIndex(reflect.ValueOf(key), element)
+			dst.SetMapIndex(reflect.ValueOf(key), element)
 		}
 	}
 }
 
-func (d *decoder) list(path string, from any, into reflect.Value) {
-	elements, ok := from.([]any)
+func (d *decoder) decodeSlice(path string, src any, dst reflect.Value) {
+	elements, ok := src.([]any)
 	if !ok {
-		elements = []any{from}
+		elements = []any{src}
 	}
-	into.Set(reflect.MakeSlice(into.Type(), len(elements), len(elements)))
+	dst.Set(reflect.MakeSlice(dst.Type(), len(elements), len(elements)))
 	for i, element := range elements {
-		switch to := into.Index(i); {
+		switch to := dst.Index(i); {
 		case element != nil:
-			d.value(fmt.Sprintf("%s[%d]", path, i), element, to)
+			d.decodeValue(fmt.Sprintf("%s[%d]", path, i), element, to)
 		case to.Kind() == reflect.Pointer:
 			to.Set(reflect.New(to.Type().Elem()))
 		}
 	}
 }
 
-func (d *decoder) duration(path string, from any, into reflect.Value) {
-	text, ok := from.(string)
+func (d *decoder) decodeDuration(path string, src any, dst reflect.Value) {
+	text, ok := src.(string)
 	if !ok {
-		d.scalar(path, from, into)
+		d.decodeScalar(path, src, dst)
 		return
 	}
 	parsed, err := time.ParseDuration(text)
 	if err != nil {
-		d.fail("error decoding '%s': %v", path, err)
+		d.addErrorf("error decoding '%s': %v", path, err)
 		return
 	}
-	into.SetInt(int64(parsed))
+	dst.SetInt(int64(parsed))
 }
 
-// scalar decodes a text, number or bool.
-func (d *decoder) scalar(path string, from any, into reflect.Value) {
+// decodeScalar decodes a string, number or bool.
+func (d *decoder) decodeScalar(path string, src any, dst reflect.Value) {
 	var text string
 	number := math.NaN()
-	switch from := from.(type) {
+	switch src := src.(type) {
 	case string:
-		text = from
+		text = src
 	case bool:
-		if text, number = "0", 0; from {
+		if text, number = "0", 0; src {
 			text, number = "1", 1
 		}
 	case json.Number, int, int64, uint64, float64:
-		text = fmt.Sprint(from)
+		text = fmt.Sprint(src)
 		number, _ = strconv.ParseFloat(text, 64)
 	default:
-		d.fail("'%s' expected type '%s', got unconvertible type '%T'", path, typeOf(into), from)
+		d.addErrorf("'%s' expected type '%s', got unconvertible type '%T'", path, fieldTypeName(dst), src)
 		return
 	}
 	var err error
-	switch into.Kind() {
+	switch dst.Kind() {
 	case reflect.String:
 		if !math.IsNaN(number) {
 			text = strconv.FormatFloat(number, 'f', -1, 64)
 		}
-		into.SetString(text)
+		dst.SetString(text)
 		return
 	case reflect.Bool:
 		b := number != 0
@@ -277,27 +276,27 @@ func (d *decoder) scalar(path string, from any, into reflect.Value) {
 				b, err = strconv.ParseBool(text)
 			}
 		}
-		into.SetBool(b)
+		dst.SetBool(b)
 	case reflect.Float32:
 		var f float64
 		if f, err = strconv.ParseFloat(text, 32); err == nil && (math.IsNaN(f) || math.IsInf(f, 0)) {
 			err = errors.New("it is not a number")
 		}
-		into.SetFloat(f)
+		dst.SetFloat(f)
 	default:
 		var n int64
-		n, err = integer(text, number)
+		n, err = parseInteger(text, number)
 		if err == nil {
-			err = setInteger(into, n)
+			err = setInteger(dst, n)
 		}
 	}
 	if err != nil {
-		d.fail("cannot parse '%s' as %s: %v", path, typeOf(into), err)
+		d.addErrorf("cannot parse '%s' as %s: %v", path, fieldTypeName(dst), err)
 	}
 }
 
-// typeOf returns the name of a field's type in texts that clients know.
-func typeOf(v reflect.Value) string {
+// fieldTypeName returns the name of a field's type as clients expect it in error messages.
+func fieldTypeName(v reflect.Value) string {
 	switch v.Interface().(type) {
 	case Duration, Nanoseconds:
 		return "time.Duration"
@@ -308,8 +307,8 @@ func typeOf(v reflect.Value) string {
 	}
 }
 
-// integer returns the value of a text or number without its fraction.
-func integer(text string, number float64) (int64, error) {
+// parseInteger converts a string or number to an integer, truncating any fraction.
+func parseInteger(text string, number float64) (int64, error) {
 	if text == "" {
 		return 0, nil
 	}
@@ -321,34 +320,34 @@ func integer(text string, number float64) (int64, error) {
 }
 
 // setInteger sets a signed or unsigned integer.
-func setInteger(into reflect.Value, n int64) error {
-	outside := into.CanInt() && into.OverflowInt(n) || into.CanUint() && (n < 0 || into.OverflowUint(uint64(n)))
+func setInteger(dst reflect.Value, n int64) error {
+	outside := dst.CanInt() && dst.OverflowInt(n) || dst.CanUint() && (n < 0 || dst.OverflowUint(uint64(n)))
 	switch {
 	case outside:
 		return fmt.Errorf("%d is out of range", n)
-	case into.CanInt():
-		into.SetInt(n)
+	case dst.CanInt():
+		dst.SetInt(n)
 	default:
-		into.SetUint(uint64(n))
+		dst.SetUint(uint64(n))
 	}
 	return nil
 }
 
-// Deeper reports whether a decoded JSON value has more than so many levels of nested objects and lists.
-func Deeper(v any, levels int) bool {
-	inside := func(v any) bool { return Deeper(v, levels-1) }
+// ExceedsDepth reports whether a decoded JSON value has more than maxDepth levels of nested objects and lists.
+func ExceedsDepth(v any, maxDepth int) bool {
+	inside := func(v any) bool { return ExceedsDepth(v, maxDepth-1) }
 	switch v := v.(type) {
 	case map[string]any:
-		return levels == 0 || slices.ContainsFunc(slices.Collect(maps.Values(v)), inside)
+		return maxDepth == 0 || slices.ContainsFunc(slices.Collect(maps.Values(v)), inside)
 	case []any:
-		return levels == 0 || slices.ContainsFunc(v, inside)
+		return maxDepth == 0 || slices.ContainsFunc(v, inside)
 	}
 	return false
 }
 
-// plain returns a value of free form as encoding/json decodes it.
-func plain(from any) (any, error) {
-	text, err := json.Marshal(from)
+// roundTripJSON returns a free-form value as encoding/json would decode it.
+func roundTripJSON(src any) (any, error) {
+	text, err := json.Marshal(src)
 	if err != nil {
 		return nil, err
 	}
@@ -356,8 +355,9 @@ func plain(from any) (any, error) {
 	return v, json.Unmarshal(text, &v)
 }
 
-// single returns the object of a list with one object, the form of a block in files, and other values as they are.
-func single(v any) any {
+// unwrapSingleBlock unwraps a list with one object, which is how files represent a block. Other values are returned
+// unchanged.
+func unwrapSingleBlock(v any) any {
 	if list, ok := v.([]any); ok && len(list) == 1 {
 		if _, ok := list[0].(map[string]any); ok {
 			return list[0]
@@ -366,8 +366,8 @@ func single(v any) any {
 	return v
 }
 
-// typeName returns the name of a value's type in texts that clients know.
-func typeName(v any) string {
+// valueTypeName returns the name of a value's type as clients expect it in error messages.
+func valueTypeName(v any) string {
 	switch v.(type) {
 	case nil:
 		return "nil"
@@ -384,16 +384,16 @@ func typeName(v any) string {
 	}
 }
 
-// computed reports whether responses contain a key, in the form of fold, that has no effect in requests.
-func computed(name string) bool {
+// isComputedKey reports whether a normalized key appears in responses but is ignored in requests.
+func isComputedKey(name string) bool {
 	return name == "hash" || name == "createindex" || name == "modifyindex"
 }
 
-// UnknownKeyError is the error of a key that its object cannot have. Its text is the one that clients know.
+// UnknownKeyError reports a key that is not valid in its object. Its message is the one that clients expect.
 type UnknownKeyError struct {
-	// Path leads to the key, for example "Splits[0].Wight".
+	// Path is the key's full path, for example "Splits[0].Wight".
 	Path string
-	// Known contains the keys that the object can have.
+	// Known lists the object's valid keys.
 	Known []string
 }
 
@@ -403,32 +403,32 @@ func (e *UnknownKeyError) Key() string { return e.Path[strings.LastIndex(e.Path,
 // Error implements error.
 func (e *UnknownKeyError) Error() string {
 	text := fmt.Sprintf("invalid config key %q", e.Path)
-	if fold(e.Key()) == "namespace" {
+	if normalizeKey(e.Key()) == "namespace" {
 		text += ", namespaces are a consul enterprise feature"
 	}
 	return text
 }
 
-func join(path, key string) string {
+func joinPath(path, key string) string {
 	if path == "" {
 		return key
 	}
 	return path + "." + key
 }
 
-func fold(key string) string { return strings.ToLower(strings.ReplaceAll(key, "_", "")) }
+func normalizeKey(key string) string { return strings.ToLower(strings.ReplaceAll(key, "_", "")) }
 
-// ignored is the position of a field whose value requests may contain, but do not set.
-const ignored = -1
+// ignoredField is the index of a field that requests may contain but cannot set.
+const ignoredField = -1
 
-// fields contains the fields of a struct that requests can set. The tag "entry" of a field is "-" if its key is unknown
-// in requests, "computed" if its value is ignored, or a second key.
-type fields struct {
+// structFields holds the fields of a struct that requests can set. A field's "entry" tag is "-" if its key is unknown
+// in requests, "computed" if its value is ignored, or an alias.
+type structFields struct {
 	list   []reflect.StructField
-	byName map[string]int // positions in list by the result of fold
+	byName map[string]int // index into list by normalized key
 }
 
-func (f fields) names() []string {
+func (f structFields) names() []string {
 	names := make([]string, len(f.list))
 	for i := range f.list {
 		names[i] = f.list[i].Name
@@ -436,29 +436,28 @@ func (f fields) names() []string {
 	return names
 }
 
-// structs caches the results of fieldsOf.
-var structs sync.Map
+var structFieldsCache sync.Map
 
-func fieldsOf(t reflect.Type) fields {
-	if known, ok := structs.Load(t); ok {
-		return known.(fields)
+func cachedStructFields(t reflect.Type) structFields {
+	if known, ok := structFieldsCache.Load(t); ok {
+		return known.(structFields)
 	}
-	f := fields{byName: map[string]int{}}
+	f := structFields{byName: map[string]int{}}
 	for _, field := range reflect.VisibleFields(t) {
 		alias := field.Tag.Get("entry")
 		if field.Anonymous || alias == "-" {
 			continue
 		}
 		if alias == "computed" {
-			f.byName[fold(field.Name)] = ignored
+			f.byName[normalizeKey(field.Name)] = ignoredField
 			continue
 		}
-		f.byName[fold(field.Name)] = len(f.list)
+		f.byName[normalizeKey(field.Name)] = len(f.list)
 		if alias != "" {
 			f.byName[alias] = len(f.list)
 		}
 		f.list = append(f.list, field)
 	}
-	known, _ := structs.LoadOrStore(t, f)
-	return known.(fields)
+	known, _ := structFieldsCache.LoadOrStore(t, f)
+	return known.(structFields)
 }

@@ -22,7 +22,7 @@ func TestParse(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			got, err := write(c.body)
+			got, err := normalizeEntry(c.body)
 			if err != nil || got != c.want {
 				t.Errorf("write %s: %v\n got %s\nwant %s", c.body, err, got, c.want)
 			}
@@ -44,7 +44,7 @@ func TestParseErrors(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			_, err := write(c.body)
+			_, err := normalizeEntry(c.body)
 			if !failure.Is(err, failure.BadRequest) || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("write %s: error %v, want one with %q", c.body, err, c.want)
 			}
@@ -65,9 +65,9 @@ func TestDurationForms(t *testing.T) {
 	}
 }
 
-// TestLevels writes entries with as many nested values as permitted, and with one more. A single object replaces a list, and
-// counts as what is stored.
-func TestLevels(t *testing.T) {
+// TestMaxDepth writes entries at the maximum depth and one level deeper. A single object in place of a list counts with
+// its stored depth.
+func TestMaxDepth(t *testing.T) {
 	t.Parallel()
 	nested := func(levels int) string { return strings.Repeat(`{"a":`, levels) + "1" + strings.Repeat("}", levels) }
 	lists := func(levels int) string { return strings.Repeat("[", levels) + strings.Repeat("]", levels) }
@@ -80,16 +80,16 @@ func TestLevels(t *testing.T) {
 		{"settings", `{"Kind":"proxy-defaults","Name":"global","Config":{"x":`, `}}`, 2},
 	} {
 		for _, value := range []func(int) string{nested, lists} {
-			most := MaxLevels - c.outside
-			stored, err := write(c.before + value(most) + c.after)
+			maxDepth := MaxDepth - c.outside
+			stored, err := normalizeEntry(c.before + value(maxDepth) + c.after)
 			if err == nil {
-				_, err = write(stored)
+				_, err = normalizeEntry(stored)
 			}
 			if err != nil {
-				t.Errorf("%s with %d levels: %v", c.name, MaxLevels, err)
+				t.Errorf("%s with %d levels: %v", c.name, MaxDepth, err)
 			}
-			for _, levels := range []int{most + 1, 9990} {
-				_, err = write(c.before + value(levels) + c.after)
+			for _, levels := range []int{maxDepth + 1, 9990} {
+				_, err = normalizeEntry(c.before + value(levels) + c.after)
 				if !failure.Is(err, failure.BadRequest) || !strings.Contains(err.Error(), "[x]': the entry has more than 64 levels of nested objects and lists") {
 					t.Errorf("%s with %d levels: error %v, want one that names the limit", c.name, levels+c.outside, err)
 				}

@@ -5,29 +5,29 @@ import (
 	"testing"
 )
 
-// FuzzParse writes any text as an entry. An accepted entry is complete: writing it back changes nothing, and the state can
-// restore it.
+// FuzzParse parses arbitrary input as an entry. An accepted entry is normalized: writing it back changes nothing, and
+// the state store can restore it.
 func FuzzParse(f *testing.F) {
-	for _, line := range recording(f, "entries.txt") {
+	for _, line := range readRecording(f, "entries.txt") {
 		if seed, ok := strings.CutPrefix(line, "> "); ok {
 			f.Add(seed)
 		}
 	}
-	for _, line := range recording(f, "observed.txt") {
+	for _, line := range readRecording(f, "observed.txt") {
 		if seed, ok := strings.CutPrefix(line, "> "); ok {
 			f.Add(seed)
 		}
 	}
-	all, _ := refusals(recording(f, "errors.txt"))
+	all, _ := parseRecordedErrors(readRecording(f, "errors.txt"))
 	for _, r := range all {
-		f.Add(body(r.kind, r.input))
+		f.Add(buildRequestBody(r.kind, r.input))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		stored, err := write(text)
+		stored, err := normalizeEntry(text)
 		if err != nil {
 			return
 		}
-		again, err := write(stored)
+		again, err := normalizeEntry(stored)
 		if err != nil || again != stored {
 			t.Errorf("an entry changes if it is written back: %v\n  from %s\nbefore %s\n after %s", err, text, stored, again)
 		}

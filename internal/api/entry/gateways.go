@@ -2,7 +2,7 @@ package entry
 
 import "time"
 
-// IngressGateway lets clients outside the mesh reach services. Its name is that of the gateway's service.
+// IngressGateway lets clients outside the mesh reach services. Its name is the gateway's service name.
 type IngressGateway struct {
 	Head
 	TLS       GatewayTLS
@@ -20,13 +20,13 @@ type GatewayTLS struct {
 	CipherSuites  []string `json:",omitempty"`
 }
 
-// SDS names a certificate that another service gives to Envoy.
+// SDS names a certificate that Envoy fetches from a secret discovery service.
 type SDS struct {
 	ClusterName  string `json:",omitempty"`
 	CertResource string `json:",omitempty"`
 }
 
-// IngressDefaults contains the limits of all services of a gateway.
+// IngressDefaults contains the default limits for a gateway's services.
 type IngressDefaults struct {
 	MaxConnections        uint32
 	MaxPendingRequests    uint32
@@ -43,11 +43,11 @@ type IngressListener struct {
 	Services []IngressService
 }
 
-// IngressService is a service that clients reach through a port of a gateway.
+// IngressService is a service exposed on a gateway listener.
 type IngressService struct {
-	// Name is a service, or "*" for all services with the protocol of the listener.
+	// Name is a service, or "*" for all services with the listener's protocol.
 	Name string
-	// Hosts selects the service by the host of a request; nil is the default name of the service.
+	// Hosts selects the service by the request's host; nil means the service's default name.
 	Hosts                 []string
 	TLS                   *IngressServiceTLS  `json:",omitempty"`
 	RequestHeaders        *HeaderChanges      `json:",omitempty"`
@@ -63,7 +63,7 @@ type IngressServiceTLS struct {
 	SDS *SDS `json:",omitempty"`
 }
 
-// TerminatingGateway lets services reach others outside the mesh. Its name is that of the gateway's service.
+// TerminatingGateway lets services reach others outside the mesh. Its name is the gateway's service name.
 type TerminatingGateway struct {
 	Head
 	Services []LinkedService
@@ -81,7 +81,7 @@ type LinkedService struct {
 	DisableAutoHostRewrite bool   `json:",omitempty"`
 }
 
-// Mesh contains settings of the whole mesh. It has no name in its JSON.
+// Mesh contains mesh-wide settings. Its JSON has no name.
 type Mesh struct {
 	Kind                             string
 	TransparentProxy                 MeshTransparentProxy
@@ -96,7 +96,7 @@ type Mesh struct {
 // Key implements Entry.
 func (m *Mesh) Key() (kind, name string) { return m.Kind, MeshName }
 
-// PeersThroughGateways reports whether the servers of clusters connect through mesh gateways.
+// PeersThroughGateways reports whether the servers of peered clusters connect through mesh gateways.
 func (m *Mesh) PeersThroughGateways() bool {
 	return m.Peering != nil && m.Peering.PeerThroughMeshGateways
 }
@@ -112,7 +112,7 @@ type MeshTLS struct {
 	Outgoing *MeshTLSDirection `json:",omitempty"`
 }
 
-// MeshTLSDirection contains the versions and cipher suites of connections.
+// MeshTLSDirection contains the TLS versions and cipher suites for one direction.
 type MeshTLSDirection struct {
 	TLSMinVersion string   `json:",omitempty"`
 	TLSMaxVersion string   `json:",omitempty"`
@@ -125,12 +125,12 @@ type MeshHTTP struct {
 	Incoming                     *MeshHTTPIncoming `json:",omitempty"`
 }
 
-// MeshHTTPIncoming configures what proxies do with received requests.
+// MeshHTTPIncoming configures how proxies handle inbound requests.
 type MeshHTTPIncoming struct {
 	RequestNormalization *RequestNormalization `json:",omitempty"`
 }
 
-// RequestNormalization configures how proxies bring paths to their normal form before they compare them.
+// RequestNormalization configures how proxies normalize paths before matching them.
 type RequestNormalization struct {
 	InsecureDisablePathNormalization bool
 	MergeSlashes                     bool
@@ -159,11 +159,11 @@ type ExportedService struct {
 // Consumer is a cluster that may use a service.
 type Consumer struct {
 	Peer string `json:",omitempty" entry:"peername"`
-	// Partition is known to Consul's Enterprise edition only.
+	// Partition is supported only by Consul Enterprise.
 	Partition string `json:",omitempty"`
 }
 
-// APIGateway is a gateway whose routes are entries of their own.
+// APIGateway is a gateway whose routes are separate entries.
 type APIGateway struct {
 	Head
 	Listeners []APIListener
@@ -180,12 +180,12 @@ type APIListener struct {
 	// Protocol is http, http2, grpc or tcp.
 	Protocol string
 	TLS      APIGatewayTLS
-	// Override and Default contain the JSON Web Tokens that requests must have.
+	// Override and Default specify the JWTs that requests must carry.
 	Override *GatewayPolicy `json:",omitempty"`
 	Default  *GatewayPolicy `json:",omitempty"`
 }
 
-// APIGatewayTLS contains the certificates of a port.
+// APIGatewayTLS contains a listener's TLS settings.
 type APIGatewayTLS struct {
 	Certificates []Reference
 	MaxVersion   string
@@ -193,19 +193,19 @@ type APIGatewayTLS struct {
 	CipherSuites []string
 }
 
-// GatewayPolicy contains the JSON Web Tokens that requests must have.
+// GatewayPolicy specifies the JWTs that requests must carry.
 type GatewayPolicy struct {
 	JWT *IntentionJWT `json:",omitempty"`
 }
 
-// Reference names another entry, or a part of it.
+// Reference names another entry, or a section of it.
 type Reference struct {
 	Kind        string
 	Name        string
 	SectionName string
 }
 
-// Status contains what the servers found out about a gateway or route.
+// Status contains the conditions that the servers computed for a gateway or route.
 type Status struct {
 	Conditions []Condition
 }
@@ -229,7 +229,7 @@ type BoundAPIGateway struct {
 	Tail
 }
 
-// BoundListener contains the routes and certificates of a port of an APIGateway.
+// BoundListener contains the routes and certificates bound to an APIGateway listener.
 type BoundListener struct {
 	Name         string
 	Routes       []Reference
@@ -281,7 +281,7 @@ type URLRewrite struct {
 	Path string
 }
 
-// RetryFilter configures which requests are repeated.
+// RetryFilter configures which requests are retried.
 type RetryFilter struct {
 	NumRetries            uint32
 	RetryOn               []string
@@ -289,7 +289,7 @@ type RetryFilter struct {
 	RetryOnConnectFailure bool
 }
 
-// TimeoutFilter contains the maximum times of a request.
+// TimeoutFilter contains request timeouts.
 type TimeoutFilter struct {
 	RequestTimeout Nanoseconds
 	IdleTimeout    Nanoseconds
@@ -342,7 +342,7 @@ type InlineCertificate struct {
 	Tail
 }
 
-// FileSystemCertificate contains the paths of a certificate and its private key on the gateway's machine.
+// FileSystemCertificate contains the paths of a certificate and its private key on the gateway's host.
 type FileSystemCertificate struct {
 	Head
 	Certificate string
@@ -350,7 +350,7 @@ type FileSystemCertificate struct {
 	Tail
 }
 
-// JWTProvider is an issuer of JSON Web Tokens that intentions and gateways can name.
+// JWTProvider is a JWT issuer that intentions and gateways can reference.
 type JWTProvider struct {
 	Head
 	JSONWebKeySet    *JSONWebKeySet  `json:",omitempty"`
@@ -363,13 +363,13 @@ type JWTProvider struct {
 	Tail
 }
 
-// JSONWebKeySet contains the keys of a provider, or where they are. Exactly one field is set.
+// JSONWebKeySet contains a provider's keys or their location. Exactly one field is set.
 type JSONWebKeySet struct {
 	Local  *LocalJWKS  `json:",omitempty"`
 	Remote *RemoteJWKS `json:",omitempty"`
 }
 
-// LocalJWKS contains the keys as base64, or the path of a file on the machine of each proxy.
+// LocalJWKS contains the keys as base64, or the path of a file on each proxy's host.
 type LocalJWKS struct {
 	JWKS     string `json:",omitempty"`
 	Filename string `json:",omitempty"`
@@ -392,19 +392,19 @@ type JWKSCluster struct {
 	TLSCertificates *JWKSTLSCertificates `json:",omitempty"`
 }
 
-// JWKSTLSCertificates contains the authority that a RemoteJWKS must prove.
+// JWKSTLSCertificates contains the CA used to verify a RemoteJWKS.
 type JWKSTLSCertificates struct {
 	CaCertificateProviderInstance *JWKSCAInstance `json:",omitempty"`
 	TrustedCA                     *JWKSTrustedCA  `json:",omitempty"`
 }
 
-// JWKSCAInstance names a provider of certificates in the configuration of Envoy.
+// JWKSCAInstance names a certificate provider in Envoy's configuration.
 type JWKSCAInstance struct {
 	InstanceName    string `json:",omitempty"`
 	CertificateName string `json:",omitempty"`
 }
 
-// JWKSTrustedCA contains the certificate of an authority, or where it is. Exactly one field is set.
+// JWKSTrustedCA contains a CA certificate or its location. Exactly one field is set.
 type JWKSTrustedCA struct {
 	Filename            string `json:",omitempty"`
 	EnvironmentVariable string `json:",omitempty"`
@@ -412,19 +412,19 @@ type JWKSTrustedCA struct {
 	InlineBytes         []byte `json:",omitempty"`
 }
 
-// JWKSRetryPolicy configures how often and when a proxy tries again to read the keys.
+// JWKSRetryPolicy configures how a proxy retries fetching the keys.
 type JWKSRetryPolicy struct {
 	NumRetries         int               `json:",omitempty"`
 	RetryPolicyBackOff *JWKSRetryBackOff `json:",omitempty"`
 }
 
-// JWKSRetryBackOff contains the pauses between attempts.
+// JWKSRetryBackOff contains the backoff intervals between attempts.
 type JWKSRetryBackOff struct {
 	BaseInterval Nanoseconds `json:",omitempty"`
 	MaxInterval  Nanoseconds `json:",omitempty"`
 }
 
-// JWTLocation is a part of a request that contains the token. Exactly one field is set.
+// JWTLocation specifies where a request carries the token. Exactly one field is set.
 type JWTLocation struct {
 	Header     *JWTHeader     `json:",omitempty"`
 	QueryParam *JWTQueryParam `json:",omitempty"`
@@ -438,7 +438,7 @@ type JWTHeader struct {
 	Forward     bool   `json:",omitempty"`
 }
 
-// JWTQueryParam is a parameter in the URL that contains the token.
+// JWTQueryParam is a query parameter that contains the token.
 type JWTQueryParam struct {
 	Name string `json:",omitempty"`
 }
@@ -448,13 +448,13 @@ type JWTCookie struct {
 	Name string `json:",omitempty"`
 }
 
-// JWTForwarding is the header in which the service receives the content of the token.
+// JWTForwarding names the header in which the service receives the token's payload.
 type JWTForwarding struct {
 	HeaderName              string `json:",omitempty"`
 	PadForwardPayloadHeader bool
 }
 
-// JWTCacheConfig contains the number of verified tokens that a proxy remembers.
+// JWTCacheConfig contains the number of verified tokens that a proxy caches.
 type JWTCacheConfig struct {
 	Size int `json:",omitempty"`
 }

@@ -1,6 +1,6 @@
 package entry
 
-// ServiceIntentions contains the rules about who may call a service. Its name is that of the service, or "*" for all
+// ServiceIntentions contains the intentions for a destination service. Its name is the service's name, or "*" for all
 // services.
 type ServiceIntentions struct {
 	Head
@@ -9,21 +9,21 @@ type ServiceIntentions struct {
 	Tail
 }
 
-// Source is a rule for one calling service, or for all that no other rule of the entry names.
+// Source is the intention for one source service, or for all that no other source in the entry names.
 type Source struct {
 	// Name is a service or "*".
 	Name string
 	// Action is allow, deny, or "" if there are Permissions.
 	Action string `json:",omitempty"`
-	// Permissions decide about each request. The first matching one is used.
+	// Permissions are evaluated for each request. The first match applies.
 	Permissions []*Permission `json:",omitempty"`
-	// Precedence and Type are computed. Higher rules come first.
+	// Precedence and Type are computed. Sources are sorted by descending precedence.
 	Precedence int `entry:"computed"`
-	// The fields whose names begin with Legacy are only set for rules that were created with an identifier.
+	// The Legacy fields are set only for intentions that were created with an ID.
 	LegacyID    string `json:",omitempty" entry:"computed"`
 	Type        string
 	Description string `json:",omitempty"`
-	// Peer is the cluster of the calling service, or "" for this one.
+	// Peer is the source service's cluster, or "" for the local one.
 	Peer             string            `json:",omitempty"`
 	LegacyMeta       map[string]string `json:",omitempty" entry:"computed"`
 	LegacyCreateTime *Time             `json:",omitempty" entry:"computed"`
@@ -46,7 +46,7 @@ type PermissionHTTP struct {
 	Methods    []string      `json:",omitempty"`
 }
 
-// IntentionJWT lists the JSON Web Tokens of which a request must have one.
+// IntentionJWT lists JWT providers; a request must carry a token from one of them.
 type IntentionJWT struct {
 	Providers []*IntentionJWTProvider `json:",omitempty"`
 }
@@ -57,7 +57,7 @@ type IntentionJWTProvider struct {
 	VerifyClaims []*VerifyClaim `json:",omitempty"`
 }
 
-// VerifyClaim is a claim that a token must contain. Path leads to it.
+// VerifyClaim is a claim that a token must contain at Path.
 type VerifyClaim struct {
 	Path  []string `json:",omitempty"`
 	Value string   `json:",omitempty"`

@@ -1,8 +1,8 @@
-// Package entry contains the configuration entries of the service mesh: their types, the form in which clients read and
-// write them, and the rules that an entry must meet by itself.
+// Package entry defines the service mesh's config entries: their types, their wire format, and the validation of a
+// single entry.
 //
-// Rules that involve other entries are in package configentry. The JSON of a type is that of the public API; package-level
-// functions decode and complete entries that clients send.
+// Validation that involves other entries is in package configentry. The types' JSON matches the public API;
+// package-level functions decode and normalize entries that clients send.
 //
 // Source: the public documentation of configuration entries.
 package entry
@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// The kinds.
+// Config entry kinds.
 const (
 	KindServiceDefaults       = "service-defaults"
 	KindProxyDefaults         = "proxy-defaults"
@@ -36,7 +36,7 @@ const (
 	KindJWTProvider           = "jwt-provider"
 )
 
-// Kinds returns all kinds, in the order in which their entries depend on each other.
+// Kinds returns all kinds in dependency order.
 func Kinds() []string {
 	return []string{
 		KindMesh, KindProxyDefaults, KindServiceDefaults, KindServiceResolver, KindServiceSplitter, KindServiceRouter,
@@ -45,7 +45,7 @@ func Kinds() []string {
 	}
 }
 
-// The only names that some kinds can have.
+// Fixed names of the singleton kinds.
 const (
 	GlobalName          = "global"  // of ProxyDefaults
 	MeshName            = "mesh"    // of Mesh
@@ -55,13 +55,13 @@ const (
 // Wildcard is the name that stands for all services.
 const Wildcard = "*"
 
-// Entry is a configuration entry: a pointer to one of the types of this package. Entries in the state are never changed.
+// Entry is a config entry: a pointer to one of this package's types. Entries in the state store are immutable.
 type Entry interface {
-	// Key returns the kind and the name, in the spelling of the client. Names are compared without letter case.
+	// Key returns the kind and the name as the client spelled them. Names are compared case-insensitively.
 	Key() (kind, name string)
 }
 
-// Head is the beginning of each entry.
+// Head holds the leading fields common to all entries.
 type Head struct {
 	Kind string
 	Name string
@@ -70,12 +70,12 @@ type Head struct {
 // Key implements Entry.
 func (h *Head) Key() (kind, name string) { return h.Kind, h.Name }
 
-// Tail is the end of each entry. Responses contain the hash and the indexes after it.
+// Tail holds the trailing fields common to all entries. In responses, the hash and the indexes come after it.
 type Tail struct {
 	Meta map[string]string `json:",omitempty"`
 }
 
-// Duration is a duration whose JSON is a text such as "5s".
+// Duration is a duration encoded in JSON as a string such as "5s".
 type Duration time.Duration
 
 // MarshalJSON implements json.Marshaler.
@@ -94,13 +94,13 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// Nanoseconds is a duration whose JSON is a number.
+// Nanoseconds is a duration encoded in JSON as a number.
 type Nanoseconds time.Duration
 
-// Time is a time whose JSON is that of time.Time.
+// Time is a timestamp, encoded in JSON like time.Time.
 type Time = time.Time
 
-// New returns an empty entry of a kind. It fails for an unknown kind, with the text that clients know.
+// New returns an empty entry of the given kind. It fails for an unknown kind, with the message that clients expect.
 func New(kind string) (Entry, error) {
 	head := Head{Kind: kind}
 	switch kind {
@@ -143,10 +143,10 @@ func New(kind string) (Entry, error) {
 	}
 }
 
-// Encode returns the JSON of an entry for the state. It is the same on every server.
+// Encode returns an entry's JSON for the state store. It is the same on every server.
 func Encode(e Entry) ([]byte, error) { return json.Marshal(e) }
 
-// Restore decodes the result of Encode. Members that this version does not know are ignored.
+// Restore decodes the result of Encode. Fields unknown to this version are ignored.
 func Restore(kind string, text []byte) (Entry, error) {
 	e, err := New(kind)
 	if err != nil {

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// CheckEnforced fails if an entry requests a protection that no proxy applies.
+// CheckEnforced fails if an entry requests a protection that no proxy enforces.
 //
-// It is not part of Check, because earlier versions stored such entries: they must still be readable, so that an
-// operator can correct them. Proxies deny the traffic that a stored one should protect.
+// It is separate from NormalizeAndValidate because earlier versions stored such entries: they must remain readable so
+// that an operator can correct them. Proxies deny the traffic that such an entry should protect.
 func CheckEnforced(e Entry) error {
 	switch e := e.(type) {
 	case *ServiceDefaults:
@@ -51,8 +51,8 @@ func CheckExtensionsEnforced(all []EnvoyExtension) error {
 
 // ProxyType returns the kind of the proxies that the extension is for, or "" if its arguments name none.
 func (x *EnvoyExtension) ProxyType() string {
-	for _, key := range sorted(x.Arguments) {
-		if fold(key) == "proxytype" {
+	for _, key := range sortedKeys(x.Arguments) {
+		if normalizeKey(key) == "proxytype" {
 			kind, _ := x.Arguments[key].(string)
 			return kind
 		}
@@ -87,8 +87,8 @@ func (e *IngressGateway) UsesSDS(port int) bool {
 		if l.Port != port {
 			continue
 		}
-		ofService := func(s IngressService) bool { return s.TLS != nil && s.TLS.SDS != nil }
-		if l.TLS != nil && l.TLS.SDS != nil || slices.ContainsFunc(l.Services, ofService) {
+		usesSDS := func(s IngressService) bool { return s.TLS != nil && s.TLS.SDS != nil }
+		if l.TLS != nil && l.TLS.SDS != nil || slices.ContainsFunc(l.Services, usesSDS) {
 			return true
 		}
 	}
@@ -113,7 +113,7 @@ func ineffectiveSettings(e Entry) (list []string) {
 			enabled := e.TLS.Enabled || l.TLS != nil && l.TLS.Enabled
 			if e.UsesSDS(l.Port) {
 				warn("port %d stays closed: certificates from SDS are not supported", l.Port)
-			} else if !enabled && (e.TLS.restricts() || l.TLS.restricts()) {
+			} else if !enabled && (e.TLS.hasConstraints() || l.TLS.hasConstraints()) {
 				warn("port %d does not use TLS, although it has TLS settings: set TLS.Enabled", l.Port)
 			}
 		}
@@ -139,6 +139,6 @@ func ineffectiveSettings(e Entry) (list []string) {
 	return list
 }
 
-func (t *GatewayTLS) restricts() bool {
+func (t *GatewayTLS) hasConstraints() bool {
 	return t != nil && (t.TLSMinVersion != "" || len(t.CipherSuites) > 0)
 }

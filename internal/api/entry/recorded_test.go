@@ -14,9 +14,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// The recordings show the requests and responses of Consul 1.16.
+// readRecording returns the lines of a file with requests and responses recorded from Consul 1.16.
 
-func recording(t testing.TB, name string) []string {
+func readRecording(t testing.TB, name string) []string {
 	t.Helper()
 	text, err := os.ReadFile("testdata/" + name)
 	if err != nil {
@@ -25,11 +25,11 @@ func recording(t testing.TB, name string) []string {
 	return strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
 }
 
-// write decodes and checks an entry, and returns what is stored.
-func write(body string) (string, error) {
+// normalizeEntry decodes and validates an entry, and returns its stored form.
+func normalizeEntry(body string) (string, error) {
 	e, err := Parse([]byte(body))
 	if err == nil {
-		err = Check(e)
+		err = NormalizeAndValidate(e)
 	}
 	if err != nil {
 		return "", err
@@ -38,12 +38,12 @@ func write(body string) (string, error) {
 	return string(stored), err
 }
 
-var status = regexp.MustCompile(`"Status":\{.*\}`)
+var statusRegexp = regexp.MustCompile(`"Status":\{.*\}`)
 
 // TestRecordedEntries writes all entries of the recording, and compares what then reads back.
 func TestRecordedEntries(t *testing.T) {
 	t.Parallel()
-	lines := recording(t, "entries.txt")
+	lines := readRecording(t, "entries.txt")
 	compared := 0
 	for i, line := range lines {
 		body, ok := strings.CutPrefix(line, "> ")
@@ -52,8 +52,8 @@ func TestRecordedEntries(t *testing.T) {
 		}
 		want := strings.TrimPrefix(lines[i+1], "< ")
 		// Servers compute the status from other entries.
-		want = status.ReplaceAllString(want, `"Status":{"Conditions":null}}`)
-		got, err := write(body)
+		want = statusRegexp.ReplaceAllString(want, `"Status":{"Conditions":null}}`)
+		got, err := normalizeEntry(body)
 		if err != nil {
 			t.Errorf("%s: %v", body, err)
 			continue
@@ -61,7 +61,7 @@ func TestRecordedEntries(t *testing.T) {
 		if got != want {
 			t.Errorf("%s\n got %s\nwant %s", body, got, want)
 		}
-		again, err := write(got)
+		again, err := normalizeEntry(got)
 		if err != nil || again != got {
 			t.Errorf("an entry changes if it is written back: %v\nbefore %s\n after %s", err, got, again)
 		}
@@ -72,17 +72,17 @@ func TestRecordedEntries(t *testing.T) {
 	}
 }
 
-// TestObservedAnswers writes further entries, right and wrong ones, and compares all answers.
-func TestObservedAnswers(t *testing.T) {
+// TestObservedResponses writes further entries, valid and invalid, and compares all responses.
+func TestObservedResponses(t *testing.T) {
 	t.Parallel()
-	lines := recording(t, "observed.txt")
+	lines := readRecording(t, "observed.txt")
 	compared := 0
 	for i, line := range lines {
 		body, ok := strings.CutPrefix(line, "> ")
 		if !ok {
 			continue
 		}
-		got, err := write(body)
+		got, err := normalizeEntry(body)
 		if err != nil {
 			text := strings.ReplaceAll(strings.TrimRight(err.Error(), "\n"), "\n", `\n`)
 			got = fmt.Sprint(failure.KindOf(err).HTTPStatus(), " ", text)
@@ -97,14 +97,14 @@ func TestObservedAnswers(t *testing.T) {
 	}
 }
 
-// refusal is a request of the recording whose answer is an error.
-type refusal struct {
+// recordedError is a recorded request whose response is an error.
+type recordedError struct {
 	kind, input, want string
 	status            int
 }
 
-// refusals reads the sections of the recording about single kinds. Its first lines explain the short forms.
-func refusals(lines []string) (all []refusal, passing map[string][]string) {
+// parseRecordedErrors parses the recording's per-kind sections. The recording's first lines explain the short forms.
+func parseRecordedErrors(lines []string) (all []recordedError, passing map[string][]string) {
 	kind, input := "", ""
 	passing = map[string][]string{}
 	for i := 0; i < len(lines); i++ {
@@ -126,14 +126,14 @@ func refusals(lines []string) (all []refusal, passing map[string][]string) {
 				i++
 				text += "\n" + strings.TrimPrefix(lines[i], "  ")
 			}
-			all = append(all, expand(refusal{kind: kind, input: input, want: text}))
+			all = append(all, expandShortForms(recordedError{kind: kind, input: input, want: text}))
 		}
 	}
 	return all, passing
 }
 
-// expand replaces the short forms of a recorded error.
-func expand(r refusal) refusal {
+// expandShortForms replaces the short forms of a recorded error.
+func expandShortForms(r recordedError) recordedError {
 	r.status = 500
 	if text, ok := strings.CutPrefix(r.want, "decode "); ok {
 		r.want = "400 Request decoding failed: " + text
@@ -148,8 +148,8 @@ func expand(r refusal) refusal {
 	return r
 }
 
-// body returns the request for an input in short form.
-func body(kind, input string) string {
+// buildRequestBody returns the request for an input in short form.
+func buildRequestBody(kind, input string) string {
 	switch {
 	case strings.HasPrefix(kind, "no kind"):
 		return input
@@ -178,14 +178,14 @@ func body(kind, input string) string {
 	return string(text)
 }
 
-// TestRecordedErrors writes all refused entries of the recording, and compares the errors.
+// TestRecordedErrors writes all rejected entries of the recording and compares the errors.
 func TestRecordedErrors(t *testing.T) {
 	t.Parallel()
-	all, _ := refusals(recording(t, "errors.txt"))
+	all, _ := parseRecordedErrors(readRecording(t, "errors.txt"))
 	compared := 0
 	for _, r := range all {
-		_, err := write(body(r.kind, r.input))
-		if reason, ok := different[r.kind+" "+r.input]; ok {
+		_, err := normalizeEntry(buildRequestBody(r.kind, r.input))
+		if reason, ok := knownDifferences[r.kind+" "+r.input]; ok {
 			if err != nil && err.Error() == r.want {
 				t.Errorf("%s %s is listed as different (%s), but fails as recorded", r.kind, r.input, reason)
 			}
@@ -206,8 +206,8 @@ func TestRecordedErrors(t *testing.T) {
 	}
 }
 
-// different contains the recorded errors that this package does not return, with the reason.
-var different = map[string]string{
+// knownDifferences contains the recorded errors that this package does not return, with the reason.
+var knownDifferences = map[string]string{
 	`service-defaults {"Nope":null}`:                  "newer clients send unknown keys as null",
 	`service-defaults {"MutualTLSMode":"permissive"}`: "depends on another entry",
 	`service-intentions {"Sources":[{"Name":"web","Action":"allow"}],"JWT":{"Providers":[{"Name":"okta"}]}}`: "depends on another entry",
@@ -222,31 +222,31 @@ var different = map[string]string{
 // TestRecordedPasses writes the entries of the recording that pass though an error might be expected.
 func TestRecordedPasses(t *testing.T) {
 	t.Parallel()
-	_, all := refusals(recording(t, "errors.txt"))
+	_, all := parseRecordedErrors(readRecording(t, "errors.txt"))
 	for kind, lines := range all {
 		for _, line := range lines {
-			input, ok := passing[kind+" "+line]
+			input, ok := passingBodies[kind+" "+line]
 			if !ok {
 				t.Errorf("%s: no body for %q", kind, line)
 				continue
 			}
-			delete(passing, kind+" "+line)
+			delete(passingBodies, kind+" "+line)
 			for one := range strings.SplitSeq(input, "\n") {
-				wrong, refused := strings.CutPrefix(one, "refused ")
-				if _, err := write(body(kind, wrong)); (err != nil) != refused {
+				entryBody, rejected := strings.CutPrefix(one, "refused ")
+				if _, err := normalizeEntry(buildRequestBody(kind, entryBody)); (err != nil) != rejected {
 					t.Errorf("%s: %s: error is %v", kind, line, err)
 				}
 			}
 		}
 	}
-	for rest := range passing {
+	for rest := range passingBodies {
 		t.Errorf("%q is not in the recording", rest)
 	}
 }
 
-// passing contains the bodies for the lines that the recording describes. "refused" marks those that this package
-// refuses, with the reason in a comment.
-var passing = map[string]string{
+// passingBodies contains the bodies for the lines that the recording describes. The prefix "refused" marks those that
+// this package rejects, with the reason in a comment.
+var passingBodies = map[string]string{
 	`service-defaults "Protocol":"bogus" (kept; "HTTP" becomes "http")`:                                               `{"Protocol":"bogus"}`,
 	`service-defaults "Protocol":7 (becomes "7")`:                                                                     `{"Protocol":7}`,
 	`service-defaults "Mode":"bogus"`:                                                                                 `{"Mode":"bogus"}`,

@@ -7,7 +7,7 @@ func TestRedirectExcludesFailover(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err, want := Check(e), "Redirect and Failover cannot both be set"; err == nil || err.Error() != want {
+	if err, want := NormalizeAndValidate(e), "Redirect and Failover cannot both be set"; err == nil || err.Error() != want {
 		t.Errorf("error %v, want %s", err, want)
 	}
 }

@@ -1,9 +1,9 @@
 package entry
 
-// ServiceDefaults contains settings of a service, for its proxies and those that call it.
+// ServiceDefaults contains a service's settings, for its own proxies and its downstreams.
 type ServiceDefaults struct {
 	Head
-	// Protocol is tcp, http, http2 or grpc; "" is tcp. That of ProxyDefaults applies to services without this entry.
+	// Protocol is tcp, http, http2 or grpc; "" is tcp. Services without this entry use the protocol in ProxyDefaults.
 	Protocol string
 	// Mode is "" for the default, direct or transparent.
 	Mode             string `json:",omitempty"`
@@ -13,11 +13,11 @@ type ServiceDefaults struct {
 	MeshGateway   MeshGateway
 	Expose        Expose
 	ExternalSNI   string `json:",omitempty"`
-	// UpstreamConfig contains settings for the services that this one calls.
+	// UpstreamConfig contains settings for this service's upstreams.
 	UpstreamConfig *UpstreamSettings `json:",omitempty"`
 	// Destination is set for a service outside the mesh.
 	Destination *Destination `json:",omitempty"`
-	// The limits are 0 for the default of the proxy.
+	// A limit of 0 means the proxy's default.
 	MaxInboundConnections     int              `json:",omitempty"`
 	LocalConnectTimeoutMs     int              `json:",omitempty"`
 	LocalRequestTimeoutMs     int              `json:",omitempty"`
@@ -52,14 +52,14 @@ type ExposePath struct {
 	ParsedFromCheck bool   `json:",omitempty"`
 }
 
-// UpstreamSettings contains settings for the services that a service calls.
+// UpstreamSettings contains settings for a service's upstreams.
 type UpstreamSettings struct {
 	// Overrides applies to the named services, and Defaults to all others.
 	Overrides []*Upstream `json:",omitempty"`
 	Defaults  *Upstream   `json:",omitempty"`
 }
 
-// Upstream contains settings for a service that others call.
+// Upstream contains settings for an upstream service.
 type Upstream struct {
 	Name                       string `json:",omitempty"`
 	Peer                       string
@@ -73,14 +73,14 @@ type Upstream struct {
 	BalanceOutboundConnections string `json:",omitempty"`
 }
 
-// UpstreamLimits limits the connections to a service. nil is the default of the proxy, which 0 is not.
+// UpstreamLimits limits the connections to a service. nil means the proxy's default; 0 does not.
 type UpstreamLimits struct {
 	MaxConnections        *int `json:",omitempty"`
 	MaxPendingRequests    *int `json:",omitempty"`
 	MaxConcurrentRequests *int `json:",omitempty"`
 }
 
-// PassiveHealthCheck configures when a proxy stops using an instance whose responses are errors.
+// PassiveHealthCheck configures when a proxy ejects an instance that returns errors.
 type PassiveHealthCheck struct {
 	Interval                Nanoseconds  `json:",omitempty"`
 	MaxFailures             uint32       `json:",omitempty"`
@@ -107,7 +107,7 @@ type EnvoyExtension struct {
 // ProxyDefaults contains settings of all proxies. Its name is GlobalName.
 type ProxyDefaults struct {
 	Head
-	// Config contains settings of any name. "protocol" is the default protocol of all services.
+	// Config contains free-form settings. "protocol" is the default protocol of all services.
 	Config           map[string]any
 	Mode             string `json:",omitempty"`
 	TransparentProxy TransparentProxy
@@ -120,7 +120,7 @@ type ProxyDefaults struct {
 	Tail
 }
 
-// AccessLogs configures the logs of connections.
+// AccessLogs configures proxy access logs.
 type AccessLogs struct {
 	Enabled             bool   `json:",omitempty"`
 	DisableListenerLogs bool   `json:",omitempty"`

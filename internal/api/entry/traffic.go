@@ -1,17 +1,17 @@
 package entry
 
-// ServiceResolver determines the instances of a service that calls reach.
+// ServiceResolver determines which instances of a service receive its traffic.
 type ServiceResolver struct {
-	// The timeouts are 0 for the default.
+	// A timeout of 0 means the default.
 	ConnectTimeout Duration `json:",omitempty"`
 	RequestTimeout Duration `json:",omitempty"`
 	Head
 	DefaultSubset string `json:",omitempty"`
 	// Subsets contains groups of instances by their names.
 	Subsets map[string]Subset `json:",omitempty"`
-	// Redirect replaces the service by another one. The rest of the entry has no effect then.
+	// Redirect replaces the service with another one. The rest of the entry then has no effect.
 	Redirect *Redirect `json:",omitempty"`
-	// Failover contains, by subset or "*" for all, what replaces instances that are not healthy.
+	// Failover specifies, by subset or "*" for all, where traffic goes when instances are unhealthy.
 	Failover     map[string]Failover `json:",omitempty"`
 	LoadBalancer *LoadBalancer       `json:",omitempty"`
 	Tail
@@ -19,12 +19,12 @@ type ServiceResolver struct {
 
 // Subset is a group of the instances of a service.
 type Subset struct {
-	// Filter is an expression like that of the HTTP API for the health of a service; "" selects all.
+	// Filter is a filter expression as in the service health API; "" selects all instances.
 	Filter      string `json:",omitempty"`
 	OnlyPassing bool   `json:",omitempty"`
 }
 
-// Redirect names the service that replaces another one. Empty fields are those of the replaced one.
+// Redirect names the service that replaces another one. Empty fields default to those of the original.
 type Redirect struct {
 	Service       string `json:",omitempty"`
 	ServiceSubset string `json:",omitempty"`
@@ -32,17 +32,17 @@ type Redirect struct {
 	Peer          string `json:",omitempty"`
 }
 
-// Failover contains what replaces instances that are not healthy. Either Targets or other fields are set.
+// Failover specifies where traffic goes when instances are unhealthy. Either Targets or the other fields are set.
 type Failover struct {
 	Service       string           `json:",omitempty"`
 	ServiceSubset string           `json:",omitempty"`
 	Datacenters   []string         `json:",omitempty"`
 	Targets       []FailoverTarget `json:",omitempty"`
-	// Policy is refused, as in Consul's Community Edition.
+	// Policy is rejected, as in Consul Community Edition.
 	Policy *FailoverPolicy `json:",omitempty"`
 }
 
-// FailoverTarget is a replacement of instances that are not healthy. Empty fields are those of the replaced ones.
+// FailoverTarget is a fallback for unhealthy instances. Empty fields default to those of the original.
 type FailoverTarget struct {
 	Service       string `json:",omitempty"`
 	ServiceSubset string `json:",omitempty"`
@@ -59,7 +59,7 @@ type LoadBalancer struct {
 	HashPolicies       []HashPolicy        `json:",omitempty"`
 }
 
-// RingHashConfig contains the limits of the ring of the policy ring_hash.
+// RingHashConfig contains the ring size limits for the ring_hash policy.
 type RingHashConfig struct {
 	MinimumRingSize uint64 `json:",omitempty"`
 	MaximumRingSize uint64 `json:",omitempty"`
@@ -70,7 +70,7 @@ type LeastRequestConfig struct {
 	ChoiceCount uint32 `json:",omitempty"`
 }
 
-// HashPolicy selects the part of a request whose hash selects the instance.
+// HashPolicy specifies the request attribute that is hashed to select an instance.
 type HashPolicy struct {
 	// Field is header, cookie, query_parameter, or "" with SourceIP.
 	Field        string        `json:",omitempty"`
@@ -87,7 +87,7 @@ type CookieConfig struct {
 	Path    string      `json:",omitempty"`
 }
 
-// ServiceSplitter divides the requests to a service.
+// ServiceSplitter splits the traffic to a service.
 type ServiceSplitter struct {
 	Head
 	Splits []Split
@@ -98,14 +98,14 @@ type ServiceSplitter struct {
 type Split struct {
 	// Weight is a percentage, a multiple of 0.01. The sum of all is 100.
 	Weight float32
-	// Service is "" for the service of the entry.
+	// Service is "" for the entry's own service.
 	Service         string         `json:",omitempty"`
 	ServiceSubset   string         `json:",omitempty"`
 	RequestHeaders  *HeaderChanges `json:",omitempty"`
 	ResponseHeaders *HeaderChanges `json:",omitempty"`
 }
 
-// HeaderChanges contains changes of the headers of a request or response.
+// HeaderChanges describes modifications to request or response headers.
 type HeaderChanges struct {
 	Add    map[string]string `json:",omitempty"`
 	Set    map[string]string `json:",omitempty"`
@@ -156,7 +156,7 @@ type HeaderMatch struct {
 	IgnoreCase bool   `json:",omitempty"`
 }
 
-// QueryParamMatch matches a parameter in the URL of requests. Exactly one of the conditions is set.
+// QueryParamMatch matches a query parameter. Exactly one of the conditions is set.
 type QueryParamMatch struct {
 	Name    string
 	Present bool   `json:",omitempty"`
@@ -164,7 +164,7 @@ type QueryParamMatch struct {
 	Regex   string `json:",omitempty"`
 }
 
-// RouteDestination is where a Route sends requests, and how. Empty names are those of the entry.
+// RouteDestination specifies where and how a Route sends requests. Empty names default to the entry's.
 type RouteDestination struct {
 	RequestTimeout Duration `json:",omitempty"`
 	IdleTimeout    Duration `json:",omitempty"`

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Warnings describes the values of an entry that agents store but do not know or apply. As in Consul, they are no errors.
+// Warnings describes the values in an entry that agents store but do not recognize or apply. As in Consul, they are not
+// errors.
 func Warnings(e Entry) []string {
 	var protocol, mode string
 	switch e := e.(type) {

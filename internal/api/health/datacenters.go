@@ -1,18 +1,18 @@
 package health
 
-// DatacentersPath is the route of the states of all datacenters. Agents of Consul do not have it.
+// DatacentersPath is the route that reports the state of all datacenters. Consul agents do not have it.
 const DatacentersPath = "/v1/ctl/datacenters"
 
-// Datacenter is the state of a datacenter, as a server of another one reports it. The fields are those of the HTTP API;
+// Datacenter is the state of a datacenter as reported by a server in another one. The fields match the HTTP API;
 // durations are in seconds.
 type Datacenter struct {
 	Name, Leader string
-	// RoundTrip is the time in which the nearest server answers; nil if none does.
+	// RoundTrip is the round-trip time to the nearest server; nil if none responds.
 	RoundTrip *float64
 	Servers   []struct{ Name, Address, Status, Error string }
 	// Failing is the number of critical checks; nil if it is unknown.
 	Failing *int
-	// Copies are the copies of data of other datacenters.
+	// Copies describes the data replicated from other datacenters.
 	Copies []struct {
 		What, From, Error string
 		Lag               float64

@@ -1,8 +1,8 @@
-// Package health evaluates the health of a cluster: whether the servers have a quorum and how many of them may
-// fail, which services have no healthy instance, and whether the data permits a verdict at all.
+// Package health evaluates the health of a cluster: whether the servers have a quorum and what their failure tolerance
+// is, which services have no healthy instance, and whether the data permits a verdict at all.
 //
-// `ctl health`, `check`, `doctor` and `why`, the dashboard and the web UI take their verdicts from it. Data with
-// [Gaps] is never OK. The package works on plain values; package clusterhealth reads them.
+// `ctl health`, `check`, `doctor` and `why`, the dashboard and the web UI take their verdicts from it. Data with [Gaps]
+// is never OK. The package works on plain values; package clusterhealth reads them.
 package health
 
 import (
@@ -16,8 +16,8 @@ import (
 type Server struct {
 	ID, Node, Address string
 	Leader, Voter     bool
-	// LastIndex is the last log index that the server reported; 0 means that it did not answer, or
-	// that the agent does not report indexes.
+	// LastIndex is the last log index that the server reported; 0 means that it did not respond, or that the agent does
+	// not report indexes.
 	LastIndex uint64
 }
 
@@ -28,18 +28,17 @@ type Member struct {
 	Tags  map[string]string
 }
 
-// server reports whether the member is a server.
-func (m *Member) server() bool { return m.Tags["role"] == "consul" }
+func (m *Member) isServer() bool { return m.Tags["role"] == "consul" }
 
 // Servers is the state of the voting servers.
 type Servers struct {
-	// Voters is the number of servers with a vote, and Alive how many of them run.
+	// Voters is the number of voting servers, and Alive how many of them are up.
 	Voters, Alive int
 	// Wanted is the number of voters that the cluster is meant to have, at least Voters.
 	Wanted int
 	// WantedBy names the origin of that number; empty if Wanted is Voters.
 	WantedBy string
-	// Missing lists the voters that do not run.
+	// Missing lists the voters that are down.
 	Missing []*Server
 	// Removed lists servers that are no longer in Raft, if there are fewer voters than wanted.
 	Removed []string
@@ -48,24 +47,23 @@ type Servers struct {
 	Hidden bool `json:",omitempty"`
 }
 
-// Judge returns the state of the servers in a Raft configuration.
+// EvaluateServers returns the state of the servers in a Raft configuration.
 //
-// A voter counts as alive if gossip reports it alive and it reported its log index to the server
-// that responded. Gossip alone is seconds late. If no server reports its index, as with some versions of
-// Consul, gossip decides.
+// A voter counts as alive if gossip reports it alive and it reported its log index to the responding server. Gossip
+// alone lags by seconds. If no server reports its index, as with some versions of Consul, gossip decides.
 //
-// The cluster is meant to have minQuorum voters or, if that is 0, as many as the live servers expect
-// at their first start or, if it has grown since, as many as it had.
+// The wanted number of voters is minQuorum or, if that is 0, the live servers' bootstrap_expect or, if the cluster has
+// grown since, its peak number of voters.
 //
 // filtered means that ACLs have removed entries from members. A voter without an entry is then missing only if the
 // indexes show it.
-func Judge(servers []*Server, members []Member, minQuorum int, filtered bool) *Servers {
+func EvaluateServers(servers []*Server, members []Member, minQuorum int, filtered bool) *Servers {
 	s := &Servers{}
 	up, visible := map[string]bool{}, map[string]bool{}
 	expect, by := 0, "bootstrap_expect"
 	for i := range members {
 		visible[members[i].Name] = true
-		if m := &members[i]; m.Alive && m.server() {
+		if m := &members[i]; m.Alive && m.isServer() {
 			up[m.Name], up[m.Tags["id"]], up[m.Tags["raft_id"]] = true, true, true
 			n, _ := strconv.Atoi(m.Tags["expect"]) // 0 without the tag
 			if n > expect {
@@ -103,7 +101,7 @@ func Judge(servers []*Server, members []Member, minQuorum int, filtered bool) *S
 	}
 	if s.Wanted > s.Voters {
 		for i := range members {
-			if m := &members[i]; m.server() && !m.Alive && !known[m.Name] {
+			if m := &members[i]; m.isServer() && !m.Alive && !known[m.Name] {
 				s.Removed = append(s.Removed, m.Name)
 			}
 		}
@@ -119,19 +117,19 @@ func (s *Servers) Equal(o *Servers) bool {
 		slices.EqualFunc(s.Missing, o.Missing, func(a, b *Server) bool { return a.ID == b.ID })
 }
 
-// Needed returns how many voters are needed for a quorum.
-func (s *Servers) Needed() int { return s.Voters/2 + 1 }
+// QuorumSize returns how many voters are needed for a quorum.
+func (s *Servers) QuorumSize() int { return s.Voters/2 + 1 }
 
-// Spare returns how many more servers may fail. It is negative without a quorum.
-func (s *Servers) Spare() int { return s.Alive - s.Needed() }
+// FailureTolerance returns how many more servers can fail without losing quorum. It is negative without a quorum.
+func (s *Servers) FailureTolerance() int { return s.Alive - s.QuorumSize() }
 
-// Quorum reports whether enough voters are alive to elect a leader and to write.
-func (s *Servers) Quorum() bool { return s.Spare() >= 0 }
+// HasQuorum reports whether enough voters are alive to elect a leader and to write.
+func (s *Servers) HasQuorum() bool { return s.FailureTolerance() >= 0 }
 
 // Level is Critical without a quorum, Unknown if voters are hidden, and Warning if a server is missing.
 func (s *Servers) Level() Level {
 	switch {
-	case !s.Quorum():
+	case !s.HasQuorum():
 		return Critical
 	case s.Hidden:
 		return Unknown
@@ -144,27 +142,26 @@ func (s *Servers) Level() Level {
 
 // String returns the state in a few words, such as "2 of 3 servers, none may fail".
 func (s *Servers) String() string {
-	switch spare := s.Spare(); {
+	switch tolerance := s.FailureTolerance(); {
 	case s.Voters == 0:
 		return "no server has a vote yet"
-	case spare < 0:
-		return fmt.Sprintf("no quorum: %d of %d servers, %d needed", s.Alive, s.Wanted, s.Needed())
+	case tolerance < 0:
+		return fmt.Sprintf("no quorum: %d of %d servers, %d needed", s.Alive, s.Wanted, s.QuorumSize())
 	case s.Hidden:
 		return fmt.Sprintf("%d voters; %v", s.Voters, Gaps{Visibility: Visibility{NodesHidden: true}})
-	case spare == 0:
+	case tolerance == 0:
 		return fmt.Sprintf("%d of %d servers, none may fail", s.Alive, s.Wanted)
 	default:
-		return fmt.Sprintf("%d of %d servers, %d may fail", s.Alive, s.Wanted, spare)
+		return fmt.Sprintf("%d of %d servers, %d may fail", s.Alive, s.Wanted, tolerance)
 	}
 }
 
-// mostNames is the number of names that a text lists.
-const mostNames = 5
+const maxListedNames = 5
 
-// Names lists the first names, and how many more there are.
-func Names(names []string) string {
-	if more := len(names) - mostNames; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:mostNames], ", "), more)
+// FormatNames joins the first few names, followed by the number of remaining ones.
+func FormatNames(names []string) string {
+	if more := len(names) - maxListedNames; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedNames], ", "), more)
 	}
 	return strings.Join(names, ", ")
 }

@@ -17,18 +17,19 @@ type Services struct {
 	// Maintenance lists the nodes in maintenance mode, and services in maintenance mode as
 	// "SERVICE on NODE".
 	Maintenance []string
-	// Gaps are those of the data from which the other fields were computed.
+	// Gaps describes the gaps in the data from which the other fields were computed.
 	Gaps Gaps
 
-	out map[place]bool // nodes and instances in maintenance
+	inMaintenance map[instanceKey]bool // nodes and instances in maintenance
 }
 
-// place is a node, or an instance of a service on it.
-type place struct{ node, service string }
+// instanceKey identifies a node, or a service instance on it.
+type instanceKey struct{ node, service string }
 
-// Expected reports whether a failing check is expected, because its node or instance is in maintenance.
-func (s *Services) Expected(node, service string) bool {
-	return s.out[place{node: node}] || s.out[place{node, service}]
+// IsUnderMaintenance reports whether the node or the service instance is in maintenance, so that a failing check is
+// expected.
+func (s *Services) IsUnderMaintenance(node, service string) bool {
+	return s.inMaintenance[instanceKey{node: node}] || s.inMaintenance[instanceKey{node, service}]
 }
 
 // Check is a critical check. The field names are those of the HTTP API.
@@ -41,10 +42,10 @@ type Service struct {
 	Passing, Warning, Critical, Maintenance int
 }
 
-// Down reports whether the service has no healthy instance, although not all are in maintenance.
-func (s *Service) Down() bool { return s.Passing+s.Warning == 0 && s.Critical > s.Maintenance }
+// IsDown reports whether the service has no healthy instance, although not all are in maintenance.
+func (s *Service) IsDown() bool { return s.Passing+s.Warning == 0 && s.Critical > s.Maintenance }
 
-// The ids of checks with a meaning of their own.
+// IDs of checks with a special meaning.
 const (
 	// SerfHealth is the check that the servers keep for each member. A failed member is reported as
 	// such.
@@ -53,32 +54,31 @@ const (
 	serviceMaintenance = "_service_maintenance:"
 )
 
-// JudgeServices returns the state of the services, from all critical checks and the names of the
-// services without a healthy instance. If down was computed from filtered instances, pass it through
-// Gaps.ConfirmDown first.
-func JudgeServices(checks iter.Seq[Check], down []string, gaps Gaps) *Services {
-	s := &Services{Down: down, Gaps: gaps, out: map[place]bool{}}
+// EvaluateServices returns the state of the services, given all critical checks and the names of the services without a
+// healthy instance. If down was computed from filtered instances, pass it through Gaps.ConfirmDown first.
+func EvaluateServices(checks iter.Seq[Check], down []string, gaps Gaps) *Services {
+	s := &Services{Down: down, Gaps: gaps, inMaintenance: map[instanceKey]bool{}}
 	for c := range checks {
 		switch {
 		case c.CheckID == nodeMaintenance:
-			s.out[place{node: c.Node}] = true
+			s.inMaintenance[instanceKey{node: c.Node}] = true
 			s.Maintenance = append(s.Maintenance, c.Node)
 		case strings.HasPrefix(c.CheckID, serviceMaintenance):
-			s.out[place{c.Node, c.ServiceID}] = true
+			s.inMaintenance[instanceKey{c.Node, c.ServiceID}] = true
 			s.Maintenance = append(s.Maintenance, c.ServiceID+" on "+c.Node)
 		}
 	}
 	slices.Sort(s.Maintenance)
 	for c := range checks {
-		if c.CheckID != SerfHealth && !s.Expected(c.Node, c.ServiceID) {
+		if c.CheckID != SerfHealth && !s.IsUnderMaintenance(c.Node, c.ServiceID) {
 			s.Failing++
 		}
 	}
 	return s
 }
 
-// Level is Critical if a service has no healthy instance; otherwise Unknown if the data has gaps, and
-// Warning if a check fails. Maintenance is intended.
+// Level is Critical if a service has no healthy instance; otherwise Unknown if the data has gaps, and Warning if a
+// check fails. Maintenance does not count as a failure.
 func (s *Services) Level() Level {
 	switch {
 	case len(s.Down) > 0:
@@ -94,22 +94,22 @@ func (s *Services) Level() Level {
 // the causes of its gaps.
 func (s *Services) String() string {
 	if !s.Gaps.Any() {
-		return s.Seen()
+		return s.Summary()
 	}
 	if len(s.Down) == 0 && s.Failing == 0 {
 		return s.Gaps.String()
 	}
-	return s.Seen() + "; " + s.Gaps.String()
+	return s.Summary() + "; " + s.Gaps.String()
 }
 
-// Seen is String without the gaps.
-func (s *Services) Seen() string {
+// Summary is String without the gaps.
+func (s *Services) Summary() string {
 	var parts []string
 	switch n := len(s.Down); {
 	case n == 1:
 		parts = append(parts, s.Down[0]+" has no healthy instance")
 	case n > 1:
-		parts = append(parts, fmt.Sprintf("%d services have no healthy instance (%s)", n, Names(s.Down)))
+		parts = append(parts, fmt.Sprintf("%d services have no healthy instance (%s)", n, FormatNames(s.Down)))
 	}
 	switch {
 	case s.Failing == 1:

@@ -12,7 +12,7 @@ type Snapshots struct {
 	// Place is where they are stored, and Node the leader, which saves them.
 	Place, Node string
 	Interval    float64
-	// Running is the time since the leader began to be responsible for them.
+	// Running is the time since the leader took over the schedule.
 	Running float64
 	// Age is the age of the newest one; nil if there is none.
 	Age *float64
@@ -20,9 +20,9 @@ type Snapshots struct {
 	Error string
 }
 
-// late reports whether the newest snapshot is older than two intervals. A leader that has just begun is not late:
-// it saves one at once if its place has none.
-func (s *Snapshots) late() bool {
+// isOverdue reports whether the newest snapshot is older than two intervals. A new leader is not overdue: it saves one
+// immediately if its destination has none.
+func (s *Snapshots) isOverdue() bool {
 	age := s.Running
 	if s.Age != nil {
 		age = min(age, *s.Age)
@@ -32,7 +32,7 @@ func (s *Snapshots) late() bool {
 
 // Level is Warning if the last attempt failed, or if the newest snapshot is too old.
 func (s *Snapshots) Level() Level {
-	if s.Enabled && (s.Error != "" || s.late()) {
+	if s.Enabled && (s.Error != "" || s.isOverdue()) {
 		return Warning
 	}
 	return OK
@@ -42,20 +42,20 @@ func (s *Snapshots) Level() Level {
 func (s *Snapshots) String() string {
 	last := "none has been saved yet"
 	if s.Age != nil {
-		last = fmt.Sprintf("the last one was saved %v ago", seconds(*s.Age))
+		last = fmt.Sprintf("the last one was saved %v ago", secondsToDuration(*s.Age))
 	}
 	switch {
 	case !s.Enabled:
 		return "none are scheduled"
 	case s.Error != "":
 		return "the last attempt failed, and " + last
-	case s.late():
-		return fmt.Sprintf("%s, although one is due every %v", last, seconds(s.Interval))
+	case s.isOverdue():
+		return fmt.Sprintf("%s, although one is due every %v", last, secondsToDuration(s.Interval))
 	default:
 		return last
 	}
 }
 
-func seconds(s float64) time.Duration {
+func secondsToDuration(s float64) time.Duration {
 	return time.Duration(s * float64(time.Second)).Round(time.Second)
 }

@@ -6,11 +6,10 @@ import (
 	"strings"
 )
 
-// Level is a verdict about a part of the cluster. Its values are the exit codes of monitoring plugins; use Worse to
-// compare them.
+// Level is a health verdict. Its values are the exit codes of monitoring plugins; use WorseLevel to compare them.
 type Level int
 
-// The levels.
+// Health levels.
 const (
 	OK Level = iota
 	Warning
@@ -33,8 +32,8 @@ func (l *Level) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Worse returns the more severe level, in the order OK, Warning, Unknown, Critical.
-func Worse(a, b Level) Level {
+// WorseLevel returns the more severe level, in the order OK, Warning, Unknown, Critical.
+func WorseLevel(a, b Level) Level {
 	order := []Level{OK, Warning, Unknown, Critical}
 	return order[max(slices.Index(order, a), slices.Index(order, b))]
 }
@@ -54,7 +53,7 @@ type Visibility struct {
 type Unsynced struct {
 	// Node is set, instead of Service and Check, if the whole agent of that node cannot sync.
 	Node string `json:",omitempty"`
-	// Service is empty for a check of the node.
+	// Service is empty for a node check.
 	Service, Check, Reason string
 }
 
@@ -69,19 +68,19 @@ type Gaps struct {
 	Error string
 }
 
-// Filtered reports whether ACLs hide some of the data.
-func (g Gaps) Filtered() bool { return g.NodesHidden || g.ServicesHidden }
+// IsFiltered reports whether ACLs hide some of the data.
+func (g Gaps) IsFiltered() bool { return g.NodesHidden || g.ServicesHidden }
 
 // Any reports whether there is a gap.
-func (g Gaps) Any() bool { return g.Filtered() || g.NoLeader || len(g.Unsynced) > 0 || g.Error != "" }
+func (g Gaps) Any() bool { return g.IsFiltered() || g.NoLeader || len(g.Unsynced) > 0 || g.Error != "" }
 
-// Verdict returns the level to report if the data that was read has the level seen. A visible critical failure stays
-// critical; any other level is Unknown if there is a gap.
-func (g Gaps) Verdict(seen Level) Level {
+// Verdict returns the level to report for data with the observed level. A visible critical failure stays critical; any
+// other level is Unknown if there is a gap.
+func (g Gaps) Verdict(observed Level) Level {
 	if g.Any() {
-		return Worse(seen, Unknown)
+		return WorseLevel(observed, Unknown)
 	}
-	return seen
+	return observed
 }
 
 // Causes returns one phrase for each gap, which names the missing permission or the cause; nil if there is none.
@@ -109,7 +108,7 @@ func (g Gaps) Causes() []string {
 			}
 		}
 		slices.Sort(names)
-		causes = append(causes, "the agent cannot sync "+Names(slices.Compact(names))+" to the catalog: "+strings.TrimSuffix(g.Unsynced[0].Reason, "."))
+		causes = append(causes, "the agent cannot sync "+FormatNames(slices.Compact(names))+" to the catalog: "+strings.TrimSuffix(g.Unsynced[0].Reason, "."))
 	}
 	if g.Error != "" {
 		causes = append(causes, "the data may be incomplete: "+g.Error)
@@ -120,8 +119,8 @@ func (g Gaps) Causes() []string {
 // String returns the causes in one line.
 func (g Gaps) String() string { return strings.Join(g.Causes(), "; ") }
 
-// OfService returns the gaps that affect a service that the token is allowed to read.
-func (g Gaps) OfService(name string) Gaps {
+// ForService returns the gaps that affect a service that the token is allowed to read.
+func (g Gaps) ForService(name string) Gaps {
 	_, complete := slices.BinarySearch(g.Complete, name)
 	g.Visibility = Visibility{NodesHidden: g.NodesHidden && !complete}
 	g.Unsynced = slices.DeleteFunc(slices.Clone(g.Unsynced), func(u Unsynced) bool {
@@ -130,8 +129,8 @@ func (g Gaps) OfService(name string) Gaps {
 	return g
 }
 
-// OfCheck returns the gaps that affect a check that the token is allowed to read. service is empty for a node check.
-func (g Gaps) OfCheck(node, service, id string) Gaps {
+// ForCheck returns the gaps that affect a check that the token is allowed to read. service is empty for a node check.
+func (g Gaps) ForCheck(node, service, id string) Gaps {
 	g.Visibility = Visibility{}
 	g.Unsynced = slices.DeleteFunc(slices.Clone(g.Unsynced), func(u Unsynced) bool {
 		if u.Node != "" {
@@ -142,10 +141,10 @@ func (g Gaps) OfCheck(node, service, id string) Gaps {
 	return g
 }
 
-// ConfirmDown returns those of the services without a healthy visible instance that cannot have a hidden one.
+// ConfirmDown filters services, which have no healthy visible instance, to those that cannot have a hidden one.
 func (g Gaps) ConfirmDown(services []string) []string {
 	if !g.NodesHidden {
 		return services
 	}
-	return slices.DeleteFunc(slices.Clone(services), func(name string) bool { return g.OfService(name).NodesHidden })
+	return slices.DeleteFunc(slices.Clone(services), func(name string) bool { return g.ForService(name).NodesHidden })
 }

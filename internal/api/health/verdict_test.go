@@ -22,7 +22,7 @@ func TestGapsAreNeverOK(t *testing.T) {
 				t.Errorf("without gaps, Verdict(%v) = %v", seen, got)
 			}
 		}
-		s := JudgeServices(slices.Values([]Check{}), nil, gaps)
+		s := EvaluateServices(slices.Values([]Check{}), nil, gaps)
 		if text := s.String(); s.Level() != Unknown || !strings.Contains(text, cause) || strings.Contains(text, "no check fails") {
 			t.Errorf("services with %+v: got %v, %q; want UNKNOWN with %q", gaps, s.Level(), text, cause)
 		}
@@ -35,7 +35,7 @@ func TestGapsOfOneService(t *testing.T) {
 		Unsynced:   []Unsynced{{Service: "billing"}},
 	}
 	for service, want := range map[string]Level{"api": OK, "billing": Unknown, "web": Unknown} {
-		if got := gaps.OfService(service).Verdict(OK); got != want {
+		if got := gaps.ForService(service).Verdict(OK); got != want {
 			t.Errorf("OfService(%q): got %v, want %v", service, got, want)
 		}
 	}
@@ -51,13 +51,13 @@ func TestHiddenServersAreNotMissing(t *testing.T) {
 		visible []Member
 		want    Level
 	}{
-		{"all report an index, but the expected number is in hidden tags", peers(9, 9, 9), nil, Unknown},
-		{"the indexes show that the quorum is lost", peers(9, 0, 0), nil, Critical},
-		{"no server reports an index", peers(0, 0, 0), members(3, true), Unknown},
-		{"a majority has visibly failed", peers(0, 0, 0), members(3, false, false), Critical},
-		{"only clients are hidden", peers(9, 9, 9), members(3, true, true, true), OK},
+		{"all report an index, but the expected number is in hidden tags", makeVoters(9, 9, 9), nil, Unknown},
+		{"the indexes show that the quorum is lost", makeVoters(9, 0, 0), nil, Critical},
+		{"no server reports an index", makeVoters(0, 0, 0), makeMembers(3, true), Unknown},
+		{"a majority has visibly failed", makeVoters(0, 0, 0), makeMembers(3, false, false), Critical},
+		{"only clients are hidden", makeVoters(9, 9, 9), makeMembers(3, true, true, true), OK},
 	} {
-		if s := Judge(c.raft, c.visible, 0, true); s.Level() != c.want {
+		if s := EvaluateServers(c.raft, c.visible, 0, true); s.Level() != c.want {
 			t.Errorf("%s: got %v (%v), want %v", c.name, s.Level(), s, c.want)
 		}
 	}

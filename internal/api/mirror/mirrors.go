@@ -1,19 +1,18 @@
-// Package mirror copies keys of one datacenter to another, and keeps the copies up to date.
+// Package mirror continuously replicates KV keys from one datacenter to another.
 //
-//	datacenter dc1, config/a  >  this datacenter, config/a
+//	datacenter dc1, config/a > this datacenter, config/a
 //
-// A mirror works in one direction: it owns all keys that begin with the prefix of the copies, deletes those that the
-// source does not have, and changes no other keys. The leader runs the mirrors of the configuration, and
-// `ctl kv mirror` runs one in the foreground. Rules:
+// A mirror is one-way: it owns all keys under the target prefix, deletes those that the source does not have, and
+// changes no other keys. The leader runs the configured mirrors, and `ctl kv mirror` runs one in the foreground. Rules:
 //
-//   - It uses only the HTTP API, so it has the rights of a token, and works between any two versions.
-//   - It stores nothing but the copies. A new leader compares all keys once, and continues.
-//   - Keys are deleted only if the source has sent the names of all its keys. A source that has none at the first
-//     comparison deletes nothing: the prefix may be wrong, or the datacenter new.
+//   - It uses only the HTTP API, so it has a token's permissions and works between any two versions.
+//   - It stores nothing but the replicated keys. A new leader does one full sync and continues.
+//   - Keys are deleted only after the source has listed all its keys. A source that is empty at the first
+//     full sync deletes nothing: the prefix may be wrong, or the datacenter new.
 //   - The transport must reject a source that has become another cluster; see lineageapi.Guard.
-//   - After a restore in either datacenter, all keys are compared at once.
-//   - After the first comparison, only changed keys are transferred. All keys are compared again after [compareEvery], so
-//     that copies that were changed by hand are corrected. Until then, the state contains a lag.
+//   - A restore in either datacenter triggers an immediate full sync.
+//   - After the first full sync, only changed keys are transferred. A full sync runs every [fullSyncInterval]
+//     to correct manual changes in the target. Until then, the state reports a lag.
 package mirror
 
 import (
@@ -32,42 +31,42 @@ import (
 )
 
 const (
-	// compareEvery is the interval at which all keys are compared again. Shorter transfers all values more often; longer
-	// leaves copies that were changed by hand for longer.
-	compareEvery = 10 * time.Minute
-	// checkEvery is the minimum interval at which the mirror looks for copies that were changed by hand. The interval is
+	// fullSyncInterval is how often all keys are compared. A shorter interval transfers all values more often; a longer
+	// one leaves manual changes in the target uncorrected for longer.
+	fullSyncInterval = 10 * time.Minute
+	// driftCheckInterval is the minimum interval between checks for manual changes in the target. The interval is
 	// longer while the source does not change: see waitTime.
-	checkEvery = 10 * time.Second
-	// collectTime is the pause after changes, so that several are transferred at once.
-	collectTime = 50 * time.Millisecond
-	// Pauses after a failure.
-	minPause, maxPause = 500 * time.Millisecond, 15 * time.Second
+	driftCheckInterval = 10 * time.Second
+	// coalesceDelay is the delay after a sync, so that several changes are transferred at once.
+	coalesceDelay = 50 * time.Millisecond
+	// Backoff after a failure.
+	minBackoff, maxBackoff = 500 * time.Millisecond, 15 * time.Second
 )
 
 // Spec defines a mirror.
 type Spec struct {
-	// Datacenter is the source, and Prefix the beginning of its keys.
+	// Datacenter is the source, and Prefix selects its keys.
 	Datacenter, Prefix string
-	// Target is the beginning of the copies, which replaces Prefix. Neither is empty.
+	// Target replaces Prefix in the replicated keys. Neither is empty.
 	Target string
-	// Token is the secret for both datacenters; empty uses that of the client.
+	// Token is the ACL token for both datacenters; if empty, the client's is used.
 	Token string
 }
 
 // State is the state of a mirror.
 type State struct {
 	Spec
-	// Keys is the number of copies.
+	// Keys is the number of replicated keys.
 	Keys int
-	// Behind is the time since which the copies may differ from the source; zero if they are equal.
+	// Behind is the time since which the target may differ from the source; zero if it is in sync.
 	Behind time.Time
-	// Written and Deleted count the changed copies since the mirror was started.
+	// Written and Deleted count the target keys changed since the mirror was started.
 	Written, Deleted int
 	// Err is the reason why the last attempt failed; nil if it succeeded.
 	Err error
 }
 
-// Lag returns the time since which the copies may differ from the source.
+// Lag returns how long the target may have differed from the source.
 func (s *State) Lag(now time.Time) time.Duration {
 	if s.Behind.IsZero() {
 		return 0
@@ -75,18 +74,18 @@ func (s *State) Lag(now time.Time) time.Duration {
 	return now.Sub(s.Behind)
 }
 
-// Mirror is one mirror. Its state may be read concurrently.
+// Mirror replicates one prefix. Its state may be read concurrently.
 type Mirror struct {
-	copier copier
-	log    *slog.Logger
-	state  watchable.Value[State]
+	replicator replicator
+	log        *slog.Logger
+	state      watchable.Value[State]
 }
 
-// New returns a mirror whose target is the datacenter of the agent that api belongs to. With dry, it only counts the
-// changes that it would make.
-func New(spec Spec, api *client.Client, dry bool, log *slog.Logger) *Mirror {
+// New returns a mirror whose target is the datacenter of api's agent. With dryRun, it only counts the changes that it
+// would make.
+func New(spec Spec, api *client.Client, dryRun bool, log *slog.Logger) *Mirror {
 	m := &Mirror{log: log.With("datacenter", spec.Datacenter, "prefix", spec.Prefix, "target", spec.Target)}
-	m.copier = copier{Spec: spec, api: api, log: m.log, dry: dry, seed: maphash.MakeSeed(), changed: m.behind}
+	m.replicator = replicator{Spec: spec, api: api, log: m.log, dryRun: dryRun, seed: maphash.MakeSeed(), onSourceChange: m.markBehind}
 	m.state.Set(State{Spec: spec, Behind: time.Now()})
 	return m
 }
@@ -94,27 +93,27 @@ func New(spec Spec, api *client.Client, dry bool, log *slog.Logger) *Mirror {
 // State returns the current state, and a channel that is closed when it changes.
 func (m *Mirror) State() (State, <-chan struct{}) { return m.state.Watch() }
 
-// behind records that the source has changes that are not copied yet.
-func (m *Mirror) behind() {
+// markBehind records that the source has changes that are not replicated yet.
+func (m *Mirror) markBehind() {
 	if m.state.Get().Behind.IsZero() {
 		m.state.Update(func(s State) State { s.Behind = time.Now(); return s })
 	}
 }
 
-// Sync copies all changes. After the first time, it waits for one first, for some time at most.
+// Sync replicates all changes. After the first call, it first waits a limited time for a change.
 func (m *Mirror) Sync(ctx context.Context) error {
 	began := time.Now()
-	err := m.copier.sync(ctx)
+	err := m.replicator.sync(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	m.state.Update(func(s State) State {
-		s.Written, s.Deleted, s.Err = m.copier.written, m.copier.deleted, err
-		if m.copier.copied != nil {
-			s.Keys = len(m.copier.copied)
+		s.Written, s.Deleted, s.Err = m.replicator.written, m.replicator.deleted, err
+		if m.replicator.replicaHashes != nil {
+			s.Keys = len(m.replicator.replicaHashes)
 		}
 		switch {
-		case err == nil && m.copier.copied != nil && !m.copier.differs:
+		case err == nil && m.replicator.replicaHashes != nil && !m.replicator.drifted:
 			s.Behind = time.Time{}
 		case s.Behind.IsZero():
 			s.Behind = began
@@ -124,35 +123,35 @@ func (m *Mirror) Sync(ctx context.Context) error {
 	return err
 }
 
-// check looks for copies that another client has changed. They are corrected by the next comparison of all keys.
-func (m *Mirror) check(ctx context.Context) {
-	before := m.copier.differs
-	if err := m.copier.checkTarget(ctx); err != nil {
+// checkDrift looks for replicated keys that another client has changed. The next full sync corrects them.
+func (m *Mirror) checkDrift(ctx context.Context) {
+	before := m.replicator.drifted
+	if err := m.replicator.detectDrift(ctx); err != nil {
 		m.log.Debug("could not read the copies of another datacenter's keys; will retry", logging.KeyError, err)
 		return
 	}
-	if m.copier.differs && !before {
-		m.behind()
-		m.log.Warn("another client has changed copies of another datacenter's keys; they will be corrected", "within", compareEvery)
+	if m.replicator.drifted && !before {
+		m.markBehind()
+		m.log.Warn("another client has changed copies of another datacenter's keys; they will be corrected", "within", fullSyncInterval)
 	}
 }
 
-// Run keeps the copies up to date until ctx ends. It retries after failures.
+// Run keeps the target up to date until ctx is done. It retries after failures.
 func (m *Mirror) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		untilRestore, stop := context.WithCancel(ctx)
 		var running sync.WaitGroup
-		running.Go(func() { m.follow(untilRestore) })
-		m.copier.awaitTargetRestore(ctx)
+		running.Go(func() { m.syncLoop(untilRestore) })
+		m.replicator.awaitTargetRestore(ctx)
 		stop()
 		running.Wait()
-		m.copier.reset()
+		m.replicator.reset()
 	}
 }
 
-// follow is Run for as long as no snapshot is restored in the target.
-func (m *Mirror) follow(ctx context.Context) {
-	pauses := backoff.New(minPause, maxPause)
+// syncLoop syncs until ctx is done; Run cancels it when a snapshot is restored in the target.
+func (m *Mirror) syncLoop(ctx context.Context) {
+	retry := backoff.New(minBackoff, maxBackoff)
 	compared, checked, first, last := time.Now(), time.Now(), true, ""
 	for ctx.Err() == nil {
 		err := m.Sync(ctx)
@@ -164,7 +163,7 @@ func (m *Mirror) follow(ctx context.Context) {
 				m.log.Warn("could not copy the keys of another datacenter; will retry", logging.KeyError, err)
 			}
 			last = err.Error()
-			backoff.Sleep(ctx, lineageapi.RetryDelay(err, pauses.Next()))
+			backoff.Sleep(ctx, lineageapi.RetryDelay(err, retry.Next()))
 			continue
 		}
 		if first || last != "" {
@@ -172,43 +171,43 @@ func (m *Mirror) follow(ctx context.Context) {
 			m.log.Info("the copies of another datacenter's keys are up to date", "keys", now.Keys, "written", now.Written, "deleted", now.Deleted)
 		}
 		first, last = false, ""
-		pauses.Reset()
-		if time.Since(compared) > compareEvery {
+		retry.Reset()
+		if time.Since(compared) > fullSyncInterval {
 			compared = time.Now()
-			m.copier.reset()
-		} else if time.Since(checked) > checkEvery {
+			m.replicator.reset()
+		} else if time.Since(checked) > driftCheckInterval {
 			checked = time.Now()
-			m.check(ctx)
+			m.checkDrift(ctx)
 		}
-		backoff.Sleep(ctx, collectTime)
+		backoff.Sleep(ctx, coalesceDelay)
 	}
 }
 
-// Mirrors runs the mirrors of an agent's configuration while it leads. Its methods may be called concurrently, except
-// for Run.
-type Mirrors struct {
+// Manager runs an agent's configured mirrors while it is the leader. Its methods may be called concurrently, except for
+// Run.
+type Manager struct {
 	api    *client.Client
 	log    *slog.Logger
 	wanted watchable.Value[[]Spec]
 
 	mu      sync.Mutex
-	running []*Mirror // in the order of the configuration
+	running []*Mirror // in configuration order
 }
 
-// NewMirrors returns Mirrors without any.
-func NewMirrors(api client.Transport, log *slog.Logger) *Mirrors {
-	return &Mirrors{api: client.New(api), log: log.With(logging.KeyComponent, "agent.kv_mirrors")}
+// NewManager returns a Manager with no mirrors.
+func NewManager(api client.Transport, log *slog.Logger) *Manager {
+	return &Manager{api: client.New(api), log: log.With(logging.KeyComponent, "agent.kv_mirrors")}
 }
 
-// Set replaces the mirrors. Those that do not change continue.
-func (m *Mirrors) Set(specs []Spec) {
+// SetSpecs replaces the set of mirrors. Unchanged mirrors keep running.
+func (m *Manager) SetSpecs(specs []Spec) {
 	if !slices.Equal(specs, m.wanted.Get()) {
 		m.wanted.Set(specs)
 	}
 }
 
-// States returns the states of the mirrors, in the order of the configuration. There are none while Run does not run.
-func (m *Mirrors) States() []State {
+// States returns the mirrors' states in configuration order. It is empty unless Run is running.
+func (m *Manager) States() []State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	list := make([]State, len(m.running))
@@ -218,21 +217,21 @@ func (m *Mirrors) States() []State {
 	return list
 }
 
-// Run runs the mirrors until ctx ends. It always returns nil.
-func (m *Mirrors) Run(ctx context.Context) error {
+// Run runs the mirrors until ctx is done. It always returns nil.
+func (m *Manager) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
 	type running struct {
 		*Mirror
-		stop func() // ends it, and waits
+		stop func() // cancels the mirror and waits for it
 	}
 	now := map[Spec]running{}
-	defer m.set(nil)
+	defer m.setRunning(nil)
 	for {
 		specs, changed := m.wanted.Watch()
 		for spec, r := range now {
 			if !slices.Contains(specs, spec) {
-				r.stop() // before another one begins, whose keys may be the same
+				r.stop() // before starting another one, which may own the same keys
 				delete(now, spec)
 			}
 		}
@@ -240,17 +239,17 @@ func (m *Mirrors) Run(ctx context.Context) error {
 		for i, spec := range specs {
 			if _, ok := now[spec]; !ok {
 				one := New(spec, m.api, false, m.log)
-				own, cancel := context.WithCancel(ctx)
-				ended := make(chan struct{})
-				now[spec] = running{one, func() { cancel(); <-ended }}
+				mirrorCtx, cancel := context.WithCancel(ctx)
+				done := make(chan struct{})
+				now[spec] = running{one, func() { cancel(); <-done }}
 				all.Go(func() {
-					defer close(ended)
-					one.Run(own)
+					defer close(done)
+					one.Run(mirrorCtx)
 				})
 			}
 			list[i] = now[spec].Mirror
 		}
-		m.set(list)
+		m.setRunning(list)
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -259,7 +258,7 @@ func (m *Mirrors) Run(ctx context.Context) error {
 	}
 }
 
-func (m *Mirrors) set(list []*Mirror) {
+func (m *Manager) setRunning(list []*Mirror) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.running = list

@@ -40,8 +40,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// datacenter is a server with the routes of keys and transactions, without a log.
-type datacenter struct {
+// fakeDatacenter is a server with the KV and transaction routes and no Raft log.
+type fakeDatacenter struct {
 	t   *testing.T
 	db  *store.DB
 	mux *httpapi.Mux
@@ -49,37 +49,37 @@ type datacenter struct {
 	mu    sync.Mutex
 	index uint64
 
-	hidden atomic.Value // prefix of the keys that no token may read
-	fixed  string       // the key that no token may write
+	hidden      atomic.Value // prefix of the keys that no token may read
+	readOnlyKey string       // the key that no token may write
 }
 
-func (*datacenter) ReadBarrier(context.Context) error { return nil }
-func (*datacenter) Contact() (bool, time.Duration)    { return true, 0 }
-func (*datacenter) Complete() bool                    { return true }
-func (*datacenter) Here(httpapi.Where, string) bool   { return true }
-func (*datacenter) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*fakeDatacenter) ReadBarrier(context.Context) error { return nil }
+func (*fakeDatacenter) Contact() (bool, time.Duration)    { return true, 0 }
+func (*fakeDatacenter) Complete() bool                    { return true }
+func (*fakeDatacenter) Here(httpapi.Where, string) bool   { return true }
+func (*fakeDatacenter) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return nil, failure.New(failure.NoLeader, failure.TextNoLeader)
 }
 
-func (d *datacenter) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (d *fakeDatacenter) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.index++
 	return storetest.TryApply(d.t, d.db, d.index, typ, body)
 }
 
-func (d *datacenter) Resolve(context.Context, string) (authz.Authorizer, error) { return d, nil }
-func (d *datacenter) Allow(_ authz.Resource, name string, a authz.Access) bool {
+func (d *fakeDatacenter) Resolve(context.Context, string) (authz.Authorizer, error) { return d, nil }
+func (d *fakeDatacenter) Allow(_ authz.Resource, name string, a authz.Access) bool {
 	hidden := d.hidden.Load().(string)
-	return (a != authz.Write || name != d.fixed) && (hidden == "" || !strings.HasPrefix(name, hidden))
+	return (a != authz.Write || name != d.readOnlyKey) && (hidden == "" || !strings.HasPrefix(name, hidden))
 }
-func (d *datacenter) AllowPrefix(_ authz.Resource, prefix string, _ authz.Access) bool {
+func (d *fakeDatacenter) AllowPrefix(_ authz.Resource, prefix string, _ authz.Access) bool {
 	hidden := d.hidden.Load().(string)
 	return hidden == "" || !strings.HasPrefix(hidden, prefix) && !strings.HasPrefix(prefix, hidden)
 }
 
-func newDatacenter(t *testing.T) *datacenter {
-	d := &datacenter{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), txn.Module(), clusterinfo.Module(), lineage.Module()), index: 10}
+func newDatacenter(t *testing.T) *fakeDatacenter {
+	d := &fakeDatacenter{t: t, db: storetest.Open(t, catalog.Module(), kv.Module(), session.Module(), txn.Module(), clusterinfo.Module(), lineage.Module()), index: 10}
 	d.hidden.Store("")
 	storetest.Apply(t, d.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: uuid.NewString(), Format: lineage.Format})
 	deps := endpoint.Deps{DB: d.db, Reader: query.New(query.Config{DB: d.db, Freshness: d, DefaultWait: 5 * time.Minute, MaxWait: 10 * time.Minute}), Applier: d, Authz: d}
@@ -92,18 +92,18 @@ func newDatacenter(t *testing.T) *datacenter {
 	return d
 }
 
-func (d *datacenter) change(c kv.Change) {
+func (d *fakeDatacenter) applyChange(c kv.Change) {
 	if _, err := d.Apply(d.t.Context(), kv.TypeChange, &c); err != nil {
 		d.t.Error(err)
 	}
 }
 
-func (d *datacenter) put(key, value string) {
-	d.change(kv.Change{Op: kv.Set, Key: key, Value: []byte(value), Flags: uint64(len(value))})
+func (d *fakeDatacenter) put(key, value string) {
+	d.applyChange(kv.Change{Op: kv.Set, Key: key, Value: []byte(value), Flags: uint64(len(value))})
 }
 
-// keys returns all keys with their values.
-func (d *datacenter) keys() map[string]string {
+// dumpKeys returns all keys with their values.
+func (d *fakeDatacenter) dumpKeys() map[string]string {
 	tx, _ := d.db.Read()
 	list, _, err := kv.List(d.t.Context(), nil, tx, "")
 	if err != nil {
@@ -116,47 +116,47 @@ func (d *datacenter) keys() map[string]string {
 	return all
 }
 
-// pair is the agent of the datacenter here, which reaches the other one unless cut is true.
-type pair struct {
-	here, there *datacenter
+// datacenterPair is an agent in the local datacenter that reaches the remote one unless partitioned is set.
+type datacenterPair struct {
+	local, remote *fakeDatacenter
 
-	rebuilt atomic.Pointer[datacenter] // replaces there
-	largest atomic.Int64               // bytes of the largest transaction
+	rebuilt atomic.Pointer[fakeDatacenter] // replaces remote
+	largest atomic.Int64                   // bytes of the largest transaction
 
-	cut   atomic.Bool
-	reads atomic.Int64 // bytes that were transferred from there
+	partitioned atomic.Bool
+	reads       atomic.Int64 // bytes transferred from remote
 }
 
-func (p *pair) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
-	to := p.here
+func (p *datacenterPair) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
+	to := p.local
 	if path == "/v1/txn" {
 		p.largest.Store(max(p.largest.Load(), int64(len(body))))
 	}
 	if q.Get("dc") != "" {
-		to = cmp.Or(p.rebuilt.Load(), p.there)
+		to = cmp.Or(p.rebuilt.Load(), p.remote)
 		q.Del("dc")
-		if p.cut.Load() {
+		if p.partitioned.Load() {
 			return 0, nil, nil, failure.New(failure.NoServer, "Remote DC has no server currently reachable")
 		}
 	}
-	status, header, answer, err := inprocess.Transport(to.mux.Do).Do(ctx, method, path, q, body)
-	if to == p.there {
-		p.reads.Add(int64(len(answer)))
+	status, header, resp, err := inprocess.Transport(to.mux.Do).Do(ctx, method, path, q, body)
+	if to == p.remote {
+		p.reads.Add(int64(len(resp)))
 	}
-	return status, header, answer, err
+	return status, header, resp, err
 }
 
 func TestMirrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pair{here: newDatacenter(t), there: newDatacenter(t)}
+		p := &datacenterPair{local: newDatacenter(t), remote: newDatacenter(t)}
 		want := map[string]string{"other": "stays", "copiez": "stays"}
 		for key, value := range want {
-			p.here.put(key, value)
+			p.local.put(key, value)
 		}
-		p.here.put("copy/old", "is deleted")
-		p.here.put("copy/wrong", "is corrected")
+		p.local.put("copy/old", "is deleted")
+		p.local.put("copy/wrong", "is corrected")
 		source := func(key, value string) {
-			p.there.put("config/"+key, value)
+			p.remote.put("config/"+key, value)
 			want["copy/"+key] = value
 		}
 		source("wrong", "right")
@@ -164,17 +164,17 @@ func TestMirrors(t *testing.T) {
 		for i := range 300 {
 			source(fmt.Sprint("many/", i), fmt.Sprint(i))
 		}
-		p.there.put("confi", "is not copied")
+		p.remote.put("confi", "is not copied")
 		same := func(what string) {
 			t.Helper()
 			synctest.Wait()
-			if got := p.here.keys(); !maps.Equal(got, want) {
+			if got := p.local.dumpKeys(); !maps.Equal(got, want) {
 				t.Errorf("%s: %d keys, want %d", what, len(got), len(want))
 			}
 		}
 
-		m := mirror.NewMirrors(p, slog.New(slog.DiscardHandler))
-		m.Set([]mirror.Spec{{Datacenter: "there", Prefix: "config/", Target: "copy/"}})
+		m := mirror.NewManager(p, slog.New(slog.DiscardHandler))
+		m.SetSpecs([]mirror.Spec{{Datacenter: "there", Prefix: "config/", Target: "copy/"}})
 		lead := func() (stop func()) {
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 1)
@@ -193,7 +193,7 @@ func TestMirrors(t *testing.T) {
 		p.reads.Store(0)
 		source("new", "1")
 		source("wrong", "2")
-		p.there.change(kv.Change{Op: kv.Delete, Key: "config/large"})
+		p.remote.applyChange(kv.Change{Op: kv.Delete, Key: "config/large"})
 		delete(want, "copy/large")
 		time.Sleep(time.Second)
 		same("after changes")
@@ -204,15 +204,15 @@ func TestMirrors(t *testing.T) {
 			t.Errorf("states %+v", s)
 		}
 
-		// The datacenter cannot be reached for a time, in which keys are written and deleted.
-		p.cut.Store(true)
+		// The source is unreachable for a while, during which keys are written and deleted.
+		p.partitioned.Store(true)
 		source("new", "2")
 		time.Sleep(time.Minute)
 		source("newer", "3")
 		if s := m.States(); s[0].Err == nil || s[0].Lag(time.Now()) < 20*time.Second {
 			t.Errorf("states while the source is away: %+v", s)
 		}
-		p.cut.Store(false)
+		p.partitioned.Store(false)
 		time.Sleep(20 * time.Second)
 		same("after the cut")
 
@@ -221,29 +221,29 @@ func TestMirrors(t *testing.T) {
 		if s := m.States(); len(s) != 0 {
 			t.Errorf("states without a leader: %+v", s)
 		}
-		p.there.change(kv.Change{Op: kv.DeleteTree, Key: "config/many/"})
+		p.remote.applyChange(kv.Change{Op: kv.DeleteTree, Key: "config/many/"})
 		maps.DeleteFunc(want, func(key, _ string) bool { return strings.HasPrefix(key, "copy/many/") })
 		stop = lead()
 		same("after another leader began")
 
-		// Copies are changed by hand.
-		p.here.put("copy/new", "by hand")
+		// Replicated keys are changed manually.
+		p.local.put("copy/new", "by hand")
 		time.Sleep(time.Minute)
 		if s := m.States(); s[0].Lag(time.Now()) < 20*time.Second || s[0].Err != nil {
 			t.Errorf("state %+v a minute after a copy was changed by hand", s[0])
 		}
-		source("during", "1") // changes of the source are copied, but the other copy still differs
+		source("during", "1") // source changes are replicated, but the other key still differs
 		time.Sleep(time.Second)
-		if s := m.States(); s[0].Lag(time.Now()) < 20*time.Second || p.here.keys()["copy/during"] != "1" {
+		if s := m.States(); s[0].Lag(time.Now()) < 20*time.Second || p.local.dumpKeys()["copy/during"] != "1" {
 			t.Errorf("state %+v after another key was copied", s[0])
 		}
-		p.here.put("copy/more", "by hand")
+		p.local.put("copy/more", "by hand")
 		time.Sleep(11 * time.Minute)
 		same("after the next comparison")
 		if s := m.States(); s[0].Lag(time.Now()) != 0 {
 			t.Errorf("lag %v after the next comparison", s[0].Lag(time.Now()))
 		}
-		p.here.change(kv.Change{Op: kv.Delete, Key: "copy/new"})
+		p.local.applyChange(kv.Change{Op: kv.Delete, Key: "copy/new"})
 		time.Sleep(time.Minute)
 		if s := m.States(); s[0].Lag(time.Now()) < 20*time.Second {
 			t.Errorf("state %+v a minute after a copy was deleted by hand", s[0])
@@ -251,35 +251,35 @@ func TestMirrors(t *testing.T) {
 		time.Sleep(11 * time.Minute)
 		same("after the comparison that follows")
 
-		// A token that may not read all keys any more copies and deletes nothing.
-		p.there.hidden.Store("config/new")
-		p.there.put("config/x", "1") // the read that waits had all rights when it began
+		// A token that can no longer read all keys replicates and deletes nothing.
+		p.remote.hidden.Store("config/new")
+		p.remote.put("config/x", "1") // the blocking query had all permissions when it began
 		time.Sleep(time.Second)
-		p.there.put("config/y", "1")
+		p.remote.put("config/y", "1")
 		time.Sleep(time.Minute)
 		same("with hidden keys")
 		if s := m.States(); !failure.Is(s[0].Err, failure.PermissionDenied) {
 			t.Errorf("error %v with hidden keys", s[0].Err)
 		}
-		p.there.hidden.Store("")
+		p.remote.hidden.Store("")
 		want["copy/x"], want["copy/y"] = "1", "1"
 		time.Sleep(time.Minute)
 		same("with all keys")
 
 		// All keys are deleted while the mirror runs; later the source is empty when it begins.
-		p.there.change(kv.Change{Op: kv.DeleteTree, Key: "config/"})
+		p.remote.applyChange(kv.Change{Op: kv.DeleteTree, Key: "config/"})
 		time.Sleep(time.Second)
 		want = map[string]string{"other": "stays", "copiez": "stays"}
 		same("after all keys were deleted")
 		stop()
-		p.here.put("copy/a", "stays, because the source has no keys")
+		p.local.put("copy/a", "stays, because the source has no keys")
 		want["copy/a"] = "stays, because the source has no keys"
 		stop = lead()
 		same("with an empty source")
 		if s := m.States(); !failure.Is(s[0].Err, failure.Conflict) {
 			t.Errorf("error %v with an empty source", s[0].Err)
 		}
-		m.Set(nil)
+		m.SetSpecs(nil)
 		synctest.Wait()
 		if s := m.States(); len(s) != 0 {
 			t.Errorf("states without mirrors: %+v", s)
@@ -288,20 +288,20 @@ func TestMirrors(t *testing.T) {
 	})
 }
 
-// TestRefusedKeys copies keys of which the target refuses one. The others are copied.
-func TestRefusedKeys(t *testing.T) {
+// TestRejectedKeys checks that the other keys are replicated when the target rejects one.
+func TestRejectedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pair{here: newDatacenter(t), there: newDatacenter(t)}
-		p.there.put("a/1", "1")
-		p.there.put("a/2", "2")
-		p.there.put("a/3", "3")
-		p.here.fixed = "a/2"
+		p := &datacenterPair{local: newDatacenter(t), remote: newDatacenter(t)}
+		p.remote.put("a/1", "1")
+		p.remote.put("a/2", "2")
+		p.remote.put("a/3", "3")
+		p.local.readOnlyKey = "a/2"
 		m := mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(p), false, slog.New(slog.DiscardHandler))
 		err := m.Sync(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "write a/2: Permission denied") {
 			t.Errorf("error %v", err)
 		}
-		if got := slices.Sorted(maps.Keys(p.here.keys())); !slices.Equal(got, []string{"a/1", "a/3"}) {
+		if got := slices.Sorted(maps.Keys(p.local.dumpKeys())); !slices.Equal(got, []string{"a/1", "a/3"}) {
 			t.Errorf("copied %q", got)
 		}
 	})
@@ -309,9 +309,9 @@ func TestRefusedKeys(t *testing.T) {
 
 // TestDryRun counts the changes without making them.
 func TestDryRun(t *testing.T) {
-	p := &pair{here: newDatacenter(t), there: newDatacenter(t)}
-	p.there.put("a/1", "1")
-	p.here.put("a/2", "2")
+	p := &datacenterPair{local: newDatacenter(t), remote: newDatacenter(t)}
+	p.remote.put("a/1", "1")
+	p.local.put("a/2", "2")
 	m := mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(p), true, slog.New(slog.DiscardHandler))
 	if err := m.Sync(t.Context()); err != nil {
 		t.Fatal(err)
@@ -319,7 +319,7 @@ func TestDryRun(t *testing.T) {
 	if s, _ := m.State(); s.Written != 1 || s.Deleted != 1 {
 		t.Errorf("state %+v, want one written and one deleted", s)
 	}
-	if got := p.here.keys(); len(got) != 1 || got["a/2"] != "2" {
+	if got := p.local.dumpKeys(); len(got) != 1 || got["a/2"] != "2" {
 		t.Errorf("keys %v after a dry run", got)
 	}
 }

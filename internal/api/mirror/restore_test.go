@@ -19,7 +19,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-func (d *datacenter) restore(snapshot []byte) {
+func (d *fakeDatacenter) restore(snapshot []byte) {
 	d.t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -29,65 +29,65 @@ func (d *datacenter) restore(snapshot []byte) {
 	}
 }
 
-// newMirror returns a mirror of the prefix a/ that stores its pin here, like that of a new leader.
-func (p *pair) newMirror() *mirror.Mirror {
+// newMirror returns a mirror of the prefix a/ that stores its pin locally, as a new leader's would.
+func (p *datacenterPair) newMirror() *mirror.Mirror {
 	log := slog.New(slog.DiscardHandler)
-	state := func() (*store.DB, endpoint.Applier) { return p.here.db, p.here }
+	state := func() (*store.DB, endpoint.Applier) { return p.local.db, p.local }
 	guard := lineageapi.NewGuard(lineageapi.GuardConfig{Datacenter: "here", State: state, Logger: log})
 	return mirror.New(mirror.Spec{Datacenter: "there", Prefix: "a/", Target: "a/"}, client.New(guard.PinningTransport(p)), false, log)
 }
 
 // wantSoon checks the keys of the target after two seconds.
-func (p *pair) wantSoon(when string, want map[string]string) {
-	p.here.t.Helper()
+func (p *datacenterPair) wantSoon(when string, want map[string]string) {
+	p.local.t.Helper()
 	time.Sleep(2 * time.Second)
-	if got := p.here.keys(); !maps.Equal(got, want) {
-		p.here.t.Errorf("%s: got %v, want %v", when, got, want)
+	if got := p.local.dumpKeys(); !maps.Equal(got, want) {
+		p.local.t.Errorf("%s: got %v, want %v", when, got, want)
 	}
 }
 
-func TestRestoresAreFollowed(t *testing.T) {
+func TestRestoresAreReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pair{here: newDatacenter(t), there: newDatacenter(t)}
-		empty := storetest.Dump(t, p.there.db)
-		p.there.put("a/changed", "good")
-		p.there.put("a/deleted", "good")
+		p := &datacenterPair{local: newDatacenter(t), remote: newDatacenter(t)}
+		empty := storetest.Dump(t, p.remote.db)
+		p.remote.put("a/changed", "good")
+		p.remote.put("a/deleted", "good")
 		go p.newMirror().Run(t.Context())
-		good := p.there.keys()
+		good := p.remote.dumpKeys()
 		p.wantSoon("at first", good)
-		source, target := storetest.Dump(t, p.there.db), storetest.Dump(t, p.here.db)
+		source, target := storetest.Dump(t, p.remote.db), storetest.Dump(t, p.local.db)
 
-		p.there.put("a/changed", "bad")
-		p.there.put("a/added", "bad")
-		p.there.change(kv.Change{Op: kv.Delete, Key: "a/deleted"})
-		bad := p.there.keys()
+		p.remote.put("a/changed", "bad")
+		p.remote.put("a/added", "bad")
+		p.remote.applyChange(kv.Change{Op: kv.Delete, Key: "a/deleted"})
+		bad := p.remote.dumpKeys()
 		p.wantSoon("after changes", bad)
 		for range 2 {
-			p.here.restore(target)
+			p.local.restore(target)
 			p.wantSoon("after a restore of the target", bad)
 		}
-		p.there.restore(source)
+		p.remote.restore(source)
 		p.wantSoon("after a restore of the source", good)
-		p.there.restore(empty)
+		p.remote.restore(empty)
 		p.wantSoon("after the source was restored to a time without keys", nil)
 	})
 }
 
-func TestForeignSourceIsNotFollowed(t *testing.T) {
-	for name, resume := range map[string]func(p *pair){
-		"restored": func(p *pair) { p.rebuilt.Load().restore(storetest.Dump(p.here.t, p.there.db)) },
-		"accepted": func(p *pair) {
-			_, _ = p.here.Apply(p.here.t.Context(), lineage.TypeChange, &lineage.Change{Pin: lineage.Pin{Datacenter: "there"}, Accept: true})
+func TestForeignSourceIsNotReplicated(t *testing.T) {
+	for name, resume := range map[string]func(p *datacenterPair){
+		"restored": func(p *datacenterPair) { p.rebuilt.Load().restore(storetest.Dump(p.local.t, p.remote.db)) },
+		"accepted": func(p *datacenterPair) {
+			_, _ = p.local.Apply(p.local.t.Context(), lineage.TypeChange, &lineage.Change{Pin: lineage.Pin{Datacenter: "there"}, Accept: true})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &pair{here: newDatacenter(t), there: newDatacenter(t)}
-				p.there.put("a/1", "old")
-				p.there.put("a/2", "old")
+				p := &datacenterPair{local: newDatacenter(t), remote: newDatacenter(t)}
+				p.remote.put("a/1", "old")
+				p.remote.put("a/2", "old")
 				m := p.newMirror()
 				go m.Run(t.Context())
-				kept := p.there.keys()
+				kept := p.remote.dumpKeys()
 				p.wantSoon("at first", kept)
 
 				// The index of the new cluster hides its first key from ?since, and the number of keys is the same.
@@ -97,8 +97,8 @@ func TestForeignSourceIsNotFollowed(t *testing.T) {
 					rebuilt.put("a/2", fmt.Sprint(i))
 				}
 				p.rebuilt.Store(rebuilt)
-				p.there.put("a/unseen", "") // ends the blocking query at the old cluster
-				kept = p.there.keys()
+				p.remote.put("a/unseen", "") // wakes the blocking query at the old cluster
+				kept = p.remote.dumpKeys()
 				time.Sleep(20 * time.Minute)
 				p.wantSoon("with a foreign source", kept)
 				s, _ := m.State()
@@ -110,7 +110,7 @@ func TestForeignSourceIsNotFollowed(t *testing.T) {
 
 				resume(p)
 				rebuilt.put("a/3", "later")
-				p.wantSoon("afterwards", rebuilt.keys())
+				p.wantSoon("afterwards", rebuilt.dumpKeys())
 				if s, _ := m.State(); s.Err != nil || !s.Behind.IsZero() {
 					t.Errorf("state afterwards: %+v", s)
 				}
@@ -120,14 +120,14 @@ func TestForeignSourceIsNotFollowed(t *testing.T) {
 }
 
 func TestTransactionsAreBoundedWithLongNames(t *testing.T) {
-	p := &pair{here: newDatacenter(t), there: newDatacenter(t)}
+	p := &datacenterPair{local: newDatacenter(t), remote: newDatacenter(t)}
 	long := strings.Repeat("x", 6<<10)
 	for i := range 64 {
-		p.there.put(fmt.Sprint("a/new", i, long), "")
-		p.here.put(fmt.Sprint("a/old", i, long), "")
+		p.remote.put(fmt.Sprint("a/new", i, long), "")
+		p.local.put(fmt.Sprint("a/old", i, long), "")
 	}
-	if err := p.newMirror().Sync(t.Context()); err != nil || !maps.Equal(p.here.keys(), p.there.keys()) {
-		t.Errorf("error %v, %d keys; want those of the source", err, len(p.here.keys()))
+	if err := p.newMirror().Sync(t.Context()); err != nil || !maps.Equal(p.local.dumpKeys(), p.remote.dumpKeys()) {
+		t.Errorf("error %v, %d keys; want those of the source", err, len(p.local.dumpKeys()))
 	}
 	if n := p.largest.Load(); n > 140<<10 {
 		t.Errorf("a transaction of %d bytes, want at most about 128 KiB", n)

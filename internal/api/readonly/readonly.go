@@ -1,5 +1,5 @@
-// Package readonly determines which requests of the HTTP API change nothing. Agents record the others in their audit log, and
-// commands refuse them in read-only contexts.
+// Package readonly determines which HTTP API requests are read-only. Agents record the others in their audit log, and
+// commands reject them in read-only contexts.
 package readonly
 
 import (
@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Request reports whether requests with a method and a path change nothing. The path begins with /v1/; it may also be the
-// pattern of a route. A few questions have a body, so clients send them with POST.
-func Request(method, path string) bool {
+// IsSafeRequest reports whether a request with this method and path is read-only. The path begins with /v1/; it may
+// also be a route pattern. A few queries have a body, so clients send them with POST.
+func IsSafeRequest(method, path string) bool {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return true

@@ -6,7 +6,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/readonly"
 )
 
-func TestRequest(t *testing.T) {
+func TestIsSafeRequest(t *testing.T) {
 	for request, want := range map[[2]string]bool{
 		{"GET", "/v1/kv/a"}:                                      true,
 		{"HEAD", "/v1/kv/a"}:                                     true,
@@ -22,7 +22,7 @@ func TestRequest(t *testing.T) {
 		{"POST", "/v1/kv/v1/internal/acl/authorize"}:             false,
 		{"POST", "/v1/internal/acl/authorize/of-another-object"}: false,
 	} {
-		if got := readonly.Request(request[0], request[1]); got != want {
+		if got := readonly.IsSafeRequest(request[0], request[1]); got != want {
 			t.Errorf("%s %s changes nothing: %t, want %t", request[0], request[1], got, want)
 		}
 	}

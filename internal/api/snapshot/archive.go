@@ -1,10 +1,9 @@
-// Package snapshot reads and writes backups of a cluster's state: the file that GET /v1/snapshot returns.
+// Package snapshot reads and writes snapshot archives, the backups of a cluster's state that GET /v1/snapshot returns.
 //
-// An archive is a gzip file with a tar file of three members: meta.json, state.bin with the state, and
-// SHA256SUMS with the hashes of both, in the format of sha256sum. Archives of Consul have the same members,
-// but another encoding of the state.
+// An archive is a gzipped tar file with three members: meta.json, state.bin with the state, and SHA256SUMS with the
+// hashes of both, in sha256sum format. Consul's archives have the same members but encode the state differently.
 //
-// Source: the public documentation of snapshots, and archives of Consul.
+// Source: the public documentation of snapshots, and Consul's archives.
 package snapshot
 
 import (
@@ -32,8 +31,8 @@ const (
 	sumsName  = "SHA256SUMS"
 )
 
-// maxSmall is the maximum size of the members without the state.
-const maxSmall = 1 << 20
+// maxMetadataSize is the maximum size of the members other than the state.
+const maxMetadataSize = 1 << 20
 
 // Meta describes a backup. The fields are those of Consul's meta.json.
 type Meta struct {
@@ -44,41 +43,41 @@ type Meta struct {
 	Index, Term uint64
 	// Peers is not used.
 	Peers []byte
-	// Configuration has the servers of the cluster at that time, only for information.
+	// Configuration lists the cluster's servers at that time, for information only.
 	Configuration      Configuration
 	ConfigurationIndex uint64
 	// Size is the size of the state in bytes.
 	Size int64
-	// Program is the name and version of the program that wrote the state; Consul does not set it.
+	// Program is the name and version of the binary that wrote the state; Consul does not set it.
 	Program string `json:",omitempty"`
 }
 
 // Configuration is a list of servers.
 type Configuration struct{ Servers []Server }
 
-// Server is a server with its vote: Suffrage is 0 for a voter.
+// Server is a Raft server. Suffrage is 0 for a voter.
 type Server struct {
 	Suffrage int
 	ID       string
 	Address  string
 }
 
-// counter hashes and counts what is written to it.
-type counter struct {
+// countingHash hashes and counts what is written to it.
+type countingHash struct {
 	hash.Hash
 	size int64
 }
 
-func (c *counter) Write(b []byte) (int, error) {
+func (c *countingHash) Write(b []byte) (int, error) {
 	c.size += int64(len(b))
 	return c.Hash.Write(b)
 }
 
-// Write writes an archive. It calls state twice, which must write the same bytes: first to determine their
-// size and hash, because they precede the state. This needs no memory or disk space for the state.
-func Write(w io.Writer, m Meta, state func(io.Writer) error) error {
-	sum := &counter{Hash: sha256.New()}
-	if err := state(sum); err != nil {
+// Write writes an archive. It calls writeState twice, which must write the same bytes each time: the first call
+// determines their size and hash, which precede the state. This avoids buffering the state in memory or on disk.
+func Write(w io.Writer, m Meta, writeState func(io.Writer) error) error {
+	sum := &countingHash{Hash: sha256.New()}
+	if err := writeState(sum); err != nil {
 		return err
 	}
 	m.Size = sum.size
@@ -108,33 +107,33 @@ func Write(w io.Writer, m Meta, state func(io.Writer) error) error {
 	sums := fmt.Appendf(nil, "%x  %s\n%x  %s\n", metaSum, metaName, sum.Sum(nil), stateName)
 	return errors.Join(
 		member(metaName, int64(len(meta)), text(meta)),
-		member(stateName, m.Size, state),
+		member(stateName, m.Size, writeState),
 		member(sumsName, int64(len(sums)), text(sums)),
 		out.Close(), zip.Close(),
 	)
 }
 
-// Read reads an archive, calls state with a reader for the state, and returns the description. It fails as
-// failure.Invalid, with the texts of Consul where it has one, if the archive is truncated or damaged, has
-// unknown members or data after its end. If the archive is undamaged and state fails, Read returns the
-// description and the error of state. Only after Read has succeeded, the state is known to be undamaged.
-func Read(r io.Reader, state func(io.Reader) error) (*Meta, error) {
-	m, err := read(bufio.NewReader(r), state)
+// Read reads an archive, calls readState with a reader for the state, and returns the metadata. It fails as
+// failure.Invalid, with Consul's messages where they exist, if the archive is truncated or corrupt, or has unknown
+// members or trailing data. If the archive is intact and readState fails, Read returns the metadata and that error. The
+// state is known to be intact only after Read has succeeded.
+func Read(r io.Reader, readState func(io.Reader) error) (*Meta, error) {
+	m, err := readArchive(bufio.NewReader(r), readState)
 	if err != nil && failure.Is(err, failure.Internal) {
 		err = failure.Wrap(failure.Invalid, err)
 	}
 	return m, err
 }
 
-func read(in *bufio.Reader, state func(io.Reader) error) (*Meta, error) {
+func readArchive(in *bufio.Reader, readState func(io.Reader) error) (*Meta, error) {
 	zip, err := gzip.NewReader(in)
 	if err != nil {
 		return nil, fmt.Errorf("failed to decompress snapshot: %w", err)
 	}
 	zip.Multistream(false)
 	var meta, sums []byte
-	var refused error
-	found := map[string]*counter{}
+	var stateErr error
+	found := map[string]*countingHash{}
 	members := tar.NewReader(zip)
 	for {
 		h, err := members.Next()
@@ -144,16 +143,16 @@ func read(in *bufio.Reader, state func(io.Reader) error) (*Meta, error) {
 		if err != nil {
 			return nil, fmt.Errorf("failed to read snapshot file: %w", err)
 		}
-		sum := &counter{Hash: sha256.New()}
+		sum := &countingHash{Hash: sha256.New()}
 		body := io.TeeReader(members, sum)
 		switch h.Name {
 		case metaName:
-			meta, err = small(body)
+			meta, err = readMetadataFile(body)
 		case sumsName:
-			sums, err = small(body)
+			sums, err = readMetadataFile(body)
 		case stateName:
-			refused = state(body)
-			_, err = io.Copy(io.Discard, body) // wrong hashes explain more than the error of a damaged state
+			stateErr = readState(body)
+			_, err = io.Copy(io.Discard, body) // a checksum mismatch explains more than the error from decoding a corrupt state
 		default:
 			return nil, fmt.Errorf("failed to read snapshot file: unexpected file %q in snapshot", h.Name)
 		}
@@ -165,32 +164,32 @@ func read(in *bufio.Reader, state func(io.Reader) error) (*Meta, error) {
 		}
 		found[h.Name] = sum
 	}
-	if err := verify(found, sums); err != nil {
+	if err := verifyChecksums(found, sums); err != nil {
 		return nil, fmt.Errorf("failed to read snapshot file: failed checking integrity of snapshot: %w", err)
 	}
 	var m Meta
 	if err := json.Unmarshal(meta, &m); err != nil {
 		return nil, fmt.Errorf("failed to read snapshot file: %s: %w", metaName, err)
 	}
-	if refused != nil {
-		return &m, refused
+	if stateErr != nil {
+		return &m, stateErr
 	}
 	if size := found[stateName].size; m.Size != size {
 		return nil, fmt.Errorf("failed to read snapshot file: %s has %d bytes, but the size in %s is %d", stateName, size, metaName, m.Size)
 	}
-	return &m, end(zip, in)
+	return &m, checkNoTrailingData(zip, in)
 }
 
-func small(r io.Reader) ([]byte, error) {
-	b, err := io.ReadAll(io.LimitReader(r, maxSmall+1))
-	if len(b) > maxSmall {
+func readMetadataFile(r io.Reader) ([]byte, error) {
+	b, err := io.ReadAll(io.LimitReader(r, maxMetadataSize+1))
+	if len(b) > maxMetadataSize {
 		err = errors.New("the file is too large")
 	}
 	return b, err
 }
 
-// verify compares the hashes of the members with those in SHA256SUMS.
-func verify(found map[string]*counter, sums []byte) error {
+// verifyChecksums compares the hashes of the members with those in SHA256SUMS.
+func verifyChecksums(found map[string]*countingHash, sums []byte) error {
 	listed := map[string]string{}
 	for line := range strings.Lines(string(sums)) {
 		sum, name, ok := strings.Cut(strings.TrimSpace(line), " ")
@@ -209,9 +208,9 @@ func verify(found map[string]*counter, sums []byte) error {
 	return nil
 }
 
-// end fails if there is data after the tar file, except for zeros, with which tar fills its blocks, or after
-// the gzip file.
-func end(zip io.Reader, in *bufio.Reader) error {
+// checkNoTrailingData fails if there is data after the tar file, other than tar's zero padding, or after the gzip
+// stream.
+func checkNoTrailingData(zip io.Reader, in *bufio.Reader) error {
 	buf := make([]byte, 32<<10)
 	unread := 0
 	for {

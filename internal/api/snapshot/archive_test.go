@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func write(t testing.TB, state string) []byte {
+func writeTestArchive(t testing.TB, state string) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	err := Write(&out, Meta{Version: 1, ID: "2-9-1", Index: 9, Term: 2}, func(w io.Writer) error { _, err := io.WriteString(w, state); return err })
@@ -33,30 +33,30 @@ func readAll(archive []byte) (m *Meta, state string, err error) {
 }
 
 func TestWriteAndRead(t *testing.T) {
-	m, state, err := readAll(write(t, "the state"))
+	m, state, err := readAll(writeTestArchive(t, "the state"))
 	if err != nil || state != "the state" || m.Index != 9 || m.Size != 9 {
 		t.Errorf("%+v, %q, %v", m, state, err)
 	}
 }
 
-func TestTruncatedArchivesAreRefused(t *testing.T) {
-	good := write(t, strings.Repeat("state", 50))
+func TestTruncatedArchivesAreRejected(t *testing.T) {
+	good := writeTestArchive(t, strings.Repeat("state", 50))
 	for n := range good {
 		if _, _, err := readAll(good[:n]); !failure.Is(err, failure.Invalid) {
 			t.Errorf("%d of %d bytes: %v", n, len(good), err)
 		}
 	}
 	for n := range good {
-		damaged := bytes.Clone(good)
-		damaged[n] ^= 4
-		if _, state, err := readAll(damaged); err == nil && state != strings.Repeat("state", 50) {
+		corrupt := bytes.Clone(good)
+		corrupt[n] ^= 4
+		if _, state, err := readAll(corrupt); err == nil && state != strings.Repeat("state", 50) {
 			t.Errorf("byte %d is changed, and the state, too", n)
 		}
 	}
 }
 
-// pack creates an archive with any members.
-func pack(t *testing.T, tail int, members ...string) []byte {
+// packArchive creates an archive with arbitrary members.
+func packArchive(t *testing.T, tail int, members ...string) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	zip := gzip.NewWriter(&out)
@@ -90,15 +90,15 @@ func TestChangedArchives(t *testing.T) {
 		archive []byte
 		want    string
 	}{
-		{"packed again by tar, in blocks of 10 KiB", pack(t, 5000, "state.bin", state, "meta.json", meta, "SHA256SUMS", sums), ""},
+		{"packed again by tar, in blocks of 10 KiB", packArchive(t, 5000, "state.bin", state, "meta.json", meta, "SHA256SUMS", sums), ""},
 		{"nothing", nil, "failed to decompress snapshot: EOF"},
 		{"text", []byte("hello world"), "failed to decompress snapshot: "},
-		{"meta.json changed", pack(t, 0, "meta.json", meta+" ", "state.bin", state, "SHA256SUMS", sums), `failed to read snapshot file: failed checking integrity of snapshot: hash check failed for "meta.json"`},
-		{"state.bin changed", pack(t, 0, "meta.json", meta, "state.bin", "State", "SHA256SUMS", sums), `failed to read snapshot file: failed checking integrity of snapshot: hash check failed for "state.bin"`},
-		{"no SHA256SUMS", pack(t, 0, "meta.json", meta, "state.bin", state), `failed to read snapshot file: failed checking integrity of snapshot: file missing for "meta.json"`},
-		{"a fourth file", pack(t, 0, "meta.json", meta, "state.bin", state, "extra", "", "SHA256SUMS", sums), `failed to read snapshot file: unexpected file "extra" in snapshot`},
-		{"state.bin truncated, with the right hash", pack(t, 0, "meta.json", meta, "state.bin", "sta", "SHA256SUMS", cut), "failed to read snapshot file: state.bin has 3 bytes, but the size in meta.json is 5"},
-		{"two bytes more", append(write(t, state), 0, 0), "there is data after the end of the archive"},
+		{"meta.json changed", packArchive(t, 0, "meta.json", meta+" ", "state.bin", state, "SHA256SUMS", sums), `failed to read snapshot file: failed checking integrity of snapshot: hash check failed for "meta.json"`},
+		{"state.bin changed", packArchive(t, 0, "meta.json", meta, "state.bin", "State", "SHA256SUMS", sums), `failed to read snapshot file: failed checking integrity of snapshot: hash check failed for "state.bin"`},
+		{"no SHA256SUMS", packArchive(t, 0, "meta.json", meta, "state.bin", state), `failed to read snapshot file: failed checking integrity of snapshot: file missing for "meta.json"`},
+		{"a fourth file", packArchive(t, 0, "meta.json", meta, "state.bin", state, "extra", "", "SHA256SUMS", sums), `failed to read snapshot file: unexpected file "extra" in snapshot`},
+		{"state.bin truncated, with the right hash", packArchive(t, 0, "meta.json", meta, "state.bin", "sta", "SHA256SUMS", cut), "failed to read snapshot file: state.bin has 3 bytes, but the size in meta.json is 5"},
+		{"two bytes more", append(writeTestArchive(t, state), 0, 0), "there is data after the end of the archive"},
 	} {
 		_, _, err := readAll(c.archive)
 		if c.want == "" && err == nil {

@@ -18,28 +18,27 @@ type Definition struct {
 	Handler Handler
 }
 
-// words is decoded from a JSON string or a list of strings.
-type words []string
+// stringList is decoded from a JSON string or a list of strings.
+type stringList []string
 
-func (w *words) UnmarshalJSON(b []byte) error {
+func (w *stringList) UnmarshalJSON(b []byte) error {
 	var one string
 	if json.Unmarshal(b, &one) == nil {
-		*w = words{one}
+		*w = stringList{one}
 		return nil
 	}
 	return json.Unmarshal(b, (*[]string)(w))
 }
 
-// Parse parses the definition of a watch. text is JSON with the keys of configuration files.
-// shell runs handlers that are command lines. After each call of the handler, output gets
-// the last part of what the handler printed or answered.
+// Parse parses a watch definition. text is JSON with the same keys as configuration files. shell runs handlers that are
+// command lines. After each handler call, output receives the tail of the handler's output or response.
 func Parse(text []byte, shell string, output func(text string)) (*Definition, error) {
 	var d struct {
 		Type        string
 		Key         string
 		Prefix      string
 		Service     string
-		Tag         words
+		Tag         stringList
 		PassingOnly bool
 		State       string
 		ServiceID   string `json:"service_id"`
@@ -79,7 +78,7 @@ func Parse(text []byte, shell string, output func(text string)) (*Definition, er
 		if d.HTTP.Path == "" {
 			return nil, errors.New(`a handler of type http needs "http_handler_config.path", the URL to send to`)
 		}
-		p := &loggedPost{Post{URL: d.HTTP.Path, Method: d.HTTP.Method, Header: http.Header(d.HTTP.Header), TLSSkipVerify: d.HTTP.TLSSkipVerify}, output}
+		p := &loggedHTTPHandler{Post{URL: d.HTTP.Path, Method: d.HTTP.Method, Header: http.Header(d.HTTP.Header), TLSSkipVerify: d.HTTP.TLSSkipVerify}, output}
 		if d.HTTP.Timeout != "" {
 			var err error
 			if p.Timeout, err = time.ParseDuration(d.HTTP.Timeout); err != nil || p.Timeout <= 0 {
@@ -90,9 +89,9 @@ func Parse(text []byte, shell string, output func(text string)) (*Definition, er
 	case d.HandlerType != "" && d.HandlerType != "script":
 		return nil, fmt.Errorf(`handler_type %q: it is "script" or "http"`, d.HandlerType)
 	case len(d.Args) > 0:
-		def.Handler = &loggedProgram{d.Args, output}
+		def.Handler = &loggedExecHandler{d.Args, output}
 	case d.Handler != "":
-		def.Handler = &loggedProgram{subprocess.Shell(shell, d.Handler), output}
+		def.Handler = &loggedExecHandler{subprocess.Shell(shell, d.Handler), output}
 	default:
 		return nil, errors.New(`a watch needs a handler: "args", or "handler_type": "http" with "http_handler_config"`)
 	}
@@ -102,28 +101,28 @@ func Parse(text []byte, shell string, output func(text string)) (*Definition, er
 // maxOutput is how many bytes of a handler's output are kept.
 const maxOutput = 4096
 
-// loggedProgram is a Program that passes its output on after it has ended.
-type loggedProgram struct {
+// loggedExecHandler is an ExecHandler that reports the process's output after it exits.
+type loggedExecHandler struct {
 	args   []string
 	output func(text string)
 }
 
 // Handle implements Handler.
-func (l *loggedProgram) Handle(ctx context.Context, c Change) error {
+func (l *loggedExecHandler) Handle(ctx context.Context, c Change) error {
 	tail := subprocess.NewTail(maxOutput)
-	err := (&Program{Args: l.args, Stdout: tail, Stderr: tail}).Handle(ctx, c)
+	err := (&ExecHandler{Args: l.args, Stdout: tail, Stderr: tail}).Handle(ctx, c)
 	l.output(tail.String())
 	return err
 }
 
-// loggedPost is a Post that passes the answer's body on.
-type loggedPost struct {
+// loggedHTTPHandler is a Post that reports the response body.
+type loggedHTTPHandler struct {
 	Post
 	output func(text string)
 }
 
 // Handle implements Handler.
-func (p *loggedPost) Handle(ctx context.Context, c Change) error {
+func (p *loggedHTTPHandler) Handle(ctx context.Context, c Change) error {
 	tail := subprocess.NewTail(maxOutput)
 	post := p.Post
 	post.Body = tail

@@ -18,26 +18,25 @@ import (
 
 // A Handler processes changes, one at a time.
 type Handler interface {
-	// Handle blocks until the change is processed or ctx ends. The caller logs an error and
-	// goes on with the next change.
+	// Handle blocks until the change is processed or ctx is done. The caller logs an error and continues with the next
+	// change.
 	Handle(ctx context.Context, c Change) error
 }
 
-// Program is a Handler that runs a program, with the content on standard input and the index
-// in the environment variable CONSUL_INDEX. When the context ends, the program and its
-// child processes are killed.
-type Program struct {
-	Args   []string // program and arguments
+// ExecHandler is a Handler that runs a command, with the content on standard input and the index in the environment
+// variable CONSUL_INDEX. When the context is canceled, the process and its children are killed.
+type ExecHandler struct {
+	Args   []string // command and arguments
 	Stdout io.Writer
 	Stderr io.Writer
 }
 
-// outputDelay is how long output is read after the program has ended. A child process that
-// still runs may keep the output open, and must not delay the next change.
+// outputDelay is how long output is read after the process has exited. A child process that is still running may keep
+// the output open, and must not delay the next change.
 const outputDelay = 100 * time.Millisecond
 
 // Handle implements Handler.
-func (p *Program) Handle(ctx context.Context, c Change) error {
+func (p *ExecHandler) Handle(ctx context.Context, c Change) error {
 	cmd := exec.CommandContext(ctx, p.Args[0], p.Args[1:]...) //nolint:gosec // the user configured this program
 	subprocess.OwnGroup(cmd)
 	cmd.WaitDelay = outputDelay
@@ -55,16 +54,15 @@ func (p *Program) Handle(ctx context.Context, c Change) error {
 type Post struct {
 	URL           string
 	Method        string        // POST if empty
-	Header        http.Header   // further headers
+	Header        http.Header   // additional headers
 	Timeout       time.Duration // 10 s if 0
 	TLSSkipVerify bool
-	Body          io.Writer // gets the answer's body; may be nil
+	Body          io.Writer // receives the response body; may be nil
 }
 
-// maxAnswer is how many bytes of an answer are read.
-const maxAnswer = 4096
+const maxResponseBytes = 4096
 
-// Handle implements Handler. An answer other than 2xx is a failure.
+// Handle implements Handler. A non-2xx response is a failure.
 func (p *Post) Handle(ctx context.Context, c Change) error {
 	timeout, method := p.Timeout, p.Method
 	if timeout <= 0 {
@@ -92,7 +90,7 @@ func (p *Post) Handle(ctx context.Context, c Change) error {
 		return err
 	}
 	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if p.Body != nil {
 		_, _ = p.Body.Write(body) // only for the log
 	}

@@ -15,10 +15,10 @@ import (
 
 var change = watch.Change{Index: "7", Body: []byte(`{"a":1}`)}
 
-func TestProgramGetsTheContent(t *testing.T) {
+func TestExecHandlerReceivesContent(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	p := &watch.Program{Args: []string{"sh", "-c", `cat; echo "at $CONSUL_INDEX"; exit 3`}, Stdout: &out, Stderr: io.Discard}
+	p := &watch.ExecHandler{Args: []string{"sh", "-c", `cat; echo "at $CONSUL_INDEX"; exit 3`}, Stdout: &out, Stderr: io.Discard}
 	err := p.Handle(t.Context(), change)
 	if got, want := out.String(), "{\"a\":1}\nat 7\n"; got != want {
 		t.Errorf("printed %q, want %q", got, want)
@@ -28,13 +28,13 @@ func TestProgramGetsTheContent(t *testing.T) {
 	}
 }
 
-func TestProgramEndsWithItsContext(t *testing.T) {
+func TestExecHandlerIsKilledOnCancel(t *testing.T) {
 	t.Parallel()
 	r, w := io.Pipe()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		done <- (&watch.Program{Args: []string{"sh", "-c", "sleep 600 & echo started; wait"}, Stdout: w, Stderr: io.Discard}).Handle(ctx, change)
+		done <- (&watch.ExecHandler{Args: []string{"sh", "-c", "sleep 600 & echo started; wait"}, Stdout: w, Stderr: io.Discard}).Handle(ctx, change)
 	}()
 	if _, err := io.ReadFull(r, make([]byte, len("started\n"))); err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestChildProcessDelaysNoChange(t *testing.T) {
 	defer cancel()
 	dir := t.TempDir()
 	var out bytes.Buffer
-	p := &watch.Program{Args: []string{"sh", "-c", `echo reported; while [ -e "$0" ]; do sleep 0.1; done &`, dir}, Stdout: &out, Stderr: io.Discard}
+	p := &watch.ExecHandler{Args: []string{"sh", "-c", `echo reported; while [ -e "$0" ]; do sleep 0.1; done &`, dir}, Stdout: &out, Stderr: io.Discard}
 	if err := p.Handle(ctx, change); err != nil || out.String() != "reported\n" || ctx.Err() != nil {
 		t.Errorf("printed %q, error %v, want reported before the child ends", out.String(), err)
 	}
@@ -62,11 +62,11 @@ func TestChildProcessDelaysNoChange(t *testing.T) {
 func TestPost(t *testing.T) {
 	t.Parallel()
 	got := make(chan string, 1)
-	answer := http.StatusOK
+	status := http.StatusOK
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		got <- r.Method + " " + r.Header.Get("X-Consul-Index") + " " + r.Header.Get("X-Mine") + " " + string(body)
-		w.WriteHeader(answer)
+		w.WriteHeader(status)
 	}))
 	defer s.Close()
 	p := &watch.Post{URL: s.URL, Header: http.Header{"x-mine": {"yes"}}}
@@ -76,7 +76,7 @@ func TestPost(t *testing.T) {
 	if g, want := <-got, `POST 7 yes {"a":1}`; g != want {
 		t.Errorf("sent %q, want %q", g, want)
 	}
-	answer = http.StatusBadGateway
+	status = http.StatusBadGateway
 	p.Method = http.MethodPut
 	if err := p.Handle(t.Context(), change); err == nil || !strings.Contains(err.Error(), "502") {
 		t.Errorf("error %v, want one with 502", err)

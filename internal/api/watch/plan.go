@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
-// Plan describes the content to watch. The comment of a field lists the types that use it;
-// for other types it must be empty.
+// Plan describes the content to watch. Each field's comment lists the types that use it; for other types it must be
+// empty.
 type Plan struct {
 	Type        string   // one of Types
 	Key         string   // key
@@ -26,10 +26,10 @@ type Plan struct {
 	Name        string   // event; all events if empty
 	Datacenter  string   // all but agent_service, event and the connect types; the agent's own if empty
 	Token       string   // the agent's own if empty
-	Stale       bool     // accept an answer from any server
+	Stale       bool     // accept a response from any server
 }
 
-// Types lists the types of watches, in the order of the help texts.
+// Types lists the watch types in the order used in help text.
 func Types() []string {
 	return []string{"key", "keyprefix", "services", "nodes", "service", "checks", "connect_roots", "connect_leaf", "agent_service", "event"}
 }
@@ -73,17 +73,17 @@ func (p *Plan) Validate() error {
 		{"filter", p.Filter != ""},
 		{"name", p.Name != ""},
 	} {
-		if given.is && !has(allowed, given.name) {
+		if given.is && !containsWord(allowed, given.name) {
 			return fmt.Errorf("a watch of type %s takes no %q", p.Type, given.name)
 		}
 	}
 	return nil
 }
 
-func has(words, word string) bool { return strings.Contains(" "+words+" ", " "+word+" ") }
+func containsWord(words, word string) bool { return strings.Contains(" "+words+" ", " "+word+" ") }
 
-// request returns the path and the options of the request, without those that make it wait.
-func (p *Plan) request() (path string, o client.Options) {
+// buildRequest returns the request's path and options, without the blocking query parameters.
+func (p *Plan) buildRequest() (path string, o client.Options) {
 	q := url.Values{}
 	if p.Filter != "" {
 		q.Set("filter", p.Filter)
@@ -91,10 +91,10 @@ func (p *Plan) request() (path string, o client.Options) {
 	o = client.Options{Token: p.Token, Datacenter: p.Datacenter, Stale: p.Stale, Query: q}
 	switch p.Type {
 	case "key":
-		return "/v1/kv/" + escape(p.Key), o
+		return "/v1/kv/" + escapeKey(p.Key), o
 	case "keyprefix":
 		q.Set("recurse", "")
-		return "/v1/kv/" + escape(p.Prefix), o
+		return "/v1/kv/" + escapeKey(p.Prefix), o
 	case "services", "nodes":
 		return "/v1/catalog/" + p.Type, o
 	case "service":
@@ -128,15 +128,15 @@ func (p *Plan) request() (path string, o client.Options) {
 	}
 }
 
-// escape escapes a key for a URL, but keeps its slashes.
-func escape(key string) string { return strings.ReplaceAll(url.PathEscape(key), "%2F", "/") }
+// escapeKey escapes a key for a URL, but keeps its slashes.
+func escapeKey(key string) string { return strings.ReplaceAll(url.PathEscape(key), "%2F", "/") }
 
-// byHash reports whether requests of this type wait for a new hash instead of a higher index.
-func (p *Plan) byHash() bool { return p.Type == "agent_service" }
+// blocksOnHash reports whether requests of this type wait for a new hash instead of a higher index.
+func (p *Plan) blocksOnHash() bool { return p.Type == "agent_service" }
 
-// pair is the JSON that handlers get for a key. Source: Consul's watches, whose order of members
-// differs from the HTTP API.
-type pair struct {
+// kvPair is the JSON that handlers receive for a key. Source: Consul's watches, whose field order differs from the HTTP
+// API.
+type kvPair struct {
 	Key         string
 	CreateIndex uint64
 	ModifyIndex uint64
@@ -146,12 +146,12 @@ type pair struct {
 	Session     string
 }
 
-// content returns the compact JSON that a handler gets for the body of an answer. A nil body
-// stands for an answer with status 404.
-func (p *Plan) content(body []byte) ([]byte, error) {
+// handlerPayload converts a response body to the compact JSON that a handler receives. A nil body stands for a 404
+// response.
+func (p *Plan) handlerPayload(body []byte) ([]byte, error) {
 	switch p.Type {
 	case "key", "keyprefix":
-		pairs := []pair{}
+		pairs := []kvPair{}
 		if body != nil {
 			if err := json.Unmarshal(body, &pairs); err != nil {
 				return nil, fmt.Errorf("read the answer: %w", err)

@@ -14,31 +14,30 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/watch"
 )
 
-// agent returns one answer after the other. Requests after the last answer wait until they
-// are cancelled.
-type agent struct {
-	answers []answer
-	asked   []string
-	at      []time.Duration
-	began   time.Time
+// fakeAgent returns its responses in order. Further requests block until they are canceled.
+type fakeAgent struct {
+	responses []fakeResponse
+	requests  []string
+	at        []time.Duration
+	began     time.Time
 }
 
-type answer struct {
+type fakeResponse struct {
 	status int
 	index  string
 	body   string
 	err    error
 }
 
-func (a *agent) Do(ctx context.Context, method, path string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
-	a.asked = append(a.asked, method+" "+path+"?"+q.Encode())
+func (a *fakeAgent) Do(ctx context.Context, method, path string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
+	a.requests = append(a.requests, method+" "+path+"?"+q.Encode())
 	a.at = append(a.at, time.Since(a.began))
-	if len(a.answers) == 0 {
+	if len(a.responses) == 0 {
 		<-ctx.Done()
 		return 0, nil, nil, ctx.Err()
 	}
-	next := a.answers[0]
-	a.answers = a.answers[1:]
+	next := a.responses[0]
+	a.responses = a.responses[1:]
 	h := http.Header{}
 	if strings.HasPrefix(path, "/v1/agent/service/") {
 		h.Set("X-Consul-ContentHash", next.index)
@@ -48,18 +47,18 @@ func (a *agent) Do(ctx context.Context, method, path string, q url.Values, _ []b
 	return next.status, h, []byte(next.body), next.err
 }
 
-// follow runs the plan for an hour of fake time and returns the reported changes.
-func follow(t *testing.T, p watch.Plan, answers ...answer) (reported []string, failures []time.Duration, a *agent) {
+// runPlan runs the plan for an hour of fake time and returns the reported changes.
+func runPlan(t *testing.T, p watch.Plan, responses ...fakeResponse) (reported []string, failures []time.Duration, a *fakeAgent) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		a = &agent{answers: answers, began: time.Now()}
+		a = &fakeAgent{responses: responses, began: time.Now()}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		err := p.Follow(ctx, a, func(_ context.Context, c watch.Change) error {
+		err := p.Run(ctx, a, func(_ context.Context, c watch.Change) error {
 			reported = append(reported, c.Index+" "+string(c.Body))
 			return nil
-		}, func(_ error, pause time.Duration) error {
-			failures = append(failures, pause)
+		}, func(_ error, delay time.Duration) error {
+			failures = append(failures, delay)
 			return nil
 		})
 		if !errors.Is(err, context.DeadlineExceeded) {
@@ -74,39 +73,39 @@ func TestOnlyNewContentIsReported(t *testing.T) {
 	const entry = `[{"LockIndex":0,"Key":"a","Flags":7,"Value":"eA==","CreateIndex":3,"ModifyIndex":5}]`
 	const reported = `{"Key":"a","CreateIndex":3,"ModifyIndex":5,"LockIndex":0,"Flags":7,"Value":"eA==","Session":""}`
 	tests := []struct {
-		name    string
-		plan    watch.Plan
-		answers []answer
-		want    []string
+		name      string
+		plan      watch.Plan
+		responses []fakeResponse
+		want      []string
 	}{
 		{
 			name: "a key that is created, does not change, and is deleted", plan: watch.Plan{Type: "key", Key: "a"},
-			answers: []answer{{404, "2", "", nil}, {200, "5", entry, nil}, {200, "5", entry, nil}, {200, "9", entry, nil}, {404, "11", "", nil}},
-			want:    []string{"2 null", "5 " + reported, "11 null"},
+			responses: []fakeResponse{{404, "2", "", nil}, {200, "5", entry, nil}, {200, "5", entry, nil}, {200, "9", entry, nil}, {404, "11", "", nil}},
+			want:      []string{"2 null", "5 " + reported, "11 null"},
 		},
 		{
 			name: "keys under a prefix", plan: watch.Plan{Type: "keyprefix", Prefix: "a"},
-			answers: []answer{{404, "2", "", nil}, {200, "5", entry, nil}},
-			want:    []string{"2 []", "5 [" + reported + "]"},
+			responses: []fakeResponse{{404, "2", "", nil}, {200, "5", entry, nil}},
+			want:      []string{"2 []", "5 [" + reported + "]"},
 		},
 		{
 			name: "an indented answer is reported in compact form", plan: watch.Plan{Type: "nodes"},
-			answers: []answer{{200, "4", "[\n    {\n  \"Node\": \"x\" } ]\n", nil}, {200, "6", `[{"Node":"x"}]`, nil}},
-			want:    []string{`4 [{"Node":"x"}]`},
+			responses: []fakeResponse{{200, "4", "[\n    {\n  \"Node\": \"x\" } ]\n", nil}, {200, "6", `[{"Node":"x"}]`, nil}},
+			want:      []string{`4 [{"Node":"x"}]`},
 		},
 		{
 			name: "changes during a failure are reported once", plan: watch.Plan{Type: "services"},
-			answers: []answer{{200, "4", "{}", nil}, {500, "", "No cluster leader", nil}, {0, "", "", errors.New("refused")}, {200, "9", `{"a":[]}`, nil}},
-			want:    []string{"4 {}", `9 {"a":[]}`},
+			responses: []fakeResponse{{200, "4", "{}", nil}, {500, "", "No cluster leader", nil}, {0, "", "", errors.New("refused")}, {200, "9", `{"a":[]}`, nil}},
+			want:      []string{"4 {}", `9 {"a":[]}`},
 		},
 		{
 			name: "an index that fell", plan: watch.Plan{Type: "services"},
-			answers: []answer{{200, "40", "{}", nil}, {200, "3", "{}", nil}, {200, "3", `{"b":[]}`, nil}},
-			want:    []string{"40 {}", `3 {"b":[]}`},
+			responses: []fakeResponse{{200, "40", "{}", nil}, {200, "3", "{}", nil}, {200, "3", `{"b":[]}`, nil}},
+			want:      []string{"40 {}", `3 {"b":[]}`},
 		},
 		{
 			name: "events, whose indexes have no order", plan: watch.Plan{Type: "event"},
-			answers: []answer{
+			responses: []fakeResponse{
 				{200, "1", "[]", nil},
 				{200, "18225785456782475264", `[{"ID":"fceeff4f-0000-0000-0000-000000000000"}]`, nil},
 				{200, "18225785456782475264", `[{"ID":"fceeff4f-0000-0000-0000-000000000000"}]`, nil},
@@ -117,14 +116,14 @@ func TestOnlyNewContentIsReported(t *testing.T) {
 		},
 		{
 			name: "a service of the agent, by its hash", plan: watch.Plan{Type: "agent_service", ServiceID: "s"},
-			answers: []answer{{404, "", "unknown service ID: s", nil}, {200, "h1", `{"ID":"s"}`, nil}},
-			want:    []string{" null", `h1 {"ID":"s"}`},
+			responses: []fakeResponse{{404, "", "unknown service ID: s", nil}, {200, "h1", `{"ID":"s"}`, nil}},
+			want:      []string{" null", `h1 {"ID":"s"}`},
 		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			reported, _, _ := follow(t, tt.plan, tt.answers...)
+			reported, _, _ := runPlan(t, tt.plan, tt.responses...)
 			if !slices.Equal(reported, tt.want) {
 				t.Errorf("reported %q, want %q", reported, tt.want)
 			}
@@ -132,15 +131,15 @@ func TestOnlyNewContentIsReported(t *testing.T) {
 	}
 }
 
-func TestPausesAfterFailures(t *testing.T) {
+func TestBackoffAfterFailures(t *testing.T) {
 	t.Parallel()
-	bad := answer{500, "", "No cluster leader", nil}
-	_, failures, a := follow(t, watch.Plan{Type: "nodes"}, bad, bad, bad, bad, bad, bad, bad, answer{200, "4", "[]", nil}, bad)
+	bad := fakeResponse{500, "", "No cluster leader", nil}
+	_, failures, a := runPlan(t, watch.Plan{Type: "nodes"}, bad, bad, bad, bad, bad, bad, bad, fakeResponse{200, "4", "[]", nil}, bad)
 	want := []time.Duration{5 * time.Second, 20 * time.Second, 45 * time.Second, 80 * time.Second, 125 * time.Second, 3 * time.Minute, 3 * time.Minute, 5 * time.Second}
 	if !slices.Equal(failures, want) {
 		t.Errorf("pauses %v, want %v", failures, want)
 	}
-	if last := a.asked[len(a.asked)-1]; strings.Contains(last, "index") {
+	if last := a.requests[len(a.requests)-1]; strings.Contains(last, "index") {
 		t.Errorf("the request after a failure waits for a change: %s", last)
 	}
 }
@@ -167,9 +166,9 @@ func TestRequests(t *testing.T) {
 			if err := tt.plan.Validate(); err != nil {
 				t.Fatal(err)
 			}
-			a := &agent{answers: []answer{{200, "3", "[]", nil}, {200, "3", "[]", nil}}}
-			if _, err := tt.plan.Get(t.Context(), a); err != nil || a.asked[0] != tt.want {
-				t.Errorf("asked %q, want %q (%v)", a.asked, tt.want, err)
+			a := &fakeAgent{responses: []fakeResponse{{200, "3", "[]", nil}, {200, "3", "[]", nil}}}
+			if _, err := tt.plan.Get(t.Context(), a); err != nil || a.requests[0] != tt.want {
+				t.Errorf("asked %q, want %q (%v)", a.requests, tt.want, err)
 			}
 		})
 	}

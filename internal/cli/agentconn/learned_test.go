@@ -149,7 +149,7 @@ func TestRedirectsDoNotLeaveTheGivenAgent(t *testing.T) {
 }
 
 func TestOnlyTheCertificateOfAServerGetsTheToken(t *testing.T) {
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "consul", Life: time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{Domain: "consul", Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestOnlyTheCertificateOfAServerGetsTheToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	certificate := func(role certgen.Role) *tls.Certificate {
-		cert, key, err := ca.Issue(certgen.Options{Role: role, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+		cert, key, err := ca.Issue(certgen.Options{Role: role, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}

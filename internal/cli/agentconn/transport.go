@@ -71,7 +71,7 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 // changes reports whether a request may change something. The path of an agent's address may be before /v1/.
 func changes(req *http.Request) bool {
 	_, path, _ := strings.Cut(req.URL.Path, "/v1/")
-	return !readonly.Request(req.Method, "/v1/"+path)
+	return !readonly.IsSafeRequest(req.Method, "/v1/"+path)
 }
 
 // outcomeUnknown returns the error of a write that may or may not have been applied.

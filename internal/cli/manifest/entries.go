@@ -36,7 +36,7 @@ func (e entries) Check(name string, spec json.RawMessage) (json.RawMessage, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(entry.Check(wanted), formats.Check(wanted)); err != nil {
+	if err := cmp.Or(entry.NormalizeAndValidate(wanted), formats.Validate(wanted)); err != nil {
 		return nil, err
 	}
 	if _, required := wanted.Key(); required != name {
@@ -102,7 +102,7 @@ func (e entries) document(members map[string]any) (*Document, error) {
 	removeDefaults(members)
 	found, err := entry.Decode(members)
 	if err == nil {
-		err = entry.Check(found) // the agent may store it in another form
+		err = entry.NormalizeAndValidate(found) // the agent may store it in another form
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s %s: %w", e.kind, name, err)

@@ -23,12 +23,12 @@ import (
 type pki struct {
 	t   testing.TB
 	dir string
-	ca  *certgen.Authority
+	ca  *certgen.CA
 }
 
 func newPKI(t testing.TB) *pki {
 	t.Helper()
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "consul", NotBefore: time.Now().Add(-100 * time.Hour), Life: 1000 * time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{Domain: "consul", NotBefore: time.Now().Add(-100 * time.Hour), Validity: 1000 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,8 +49,8 @@ func (p *pki) write(name string, data []byte) string {
 func (p *pki) files(name string, o certgen.Options) (cert, key string) {
 	p.t.Helper()
 	o.Domain = "consul"
-	if o.Life == 0 {
-		o.Life = time.Hour
+	if o.Validity == 0 {
+		o.Validity = time.Hour
 	}
 	if o.Datacenter == "" {
 		o.Datacenter = "dc1"

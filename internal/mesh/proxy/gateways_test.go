@@ -184,7 +184,7 @@ func TestTerminatingGatewayWithTLS(t *testing.T) {
 		}
 		return path
 	}
-	cert, key, err := theirs.Issue(certgen.Options{Role: certgen.Client, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+	cert, key, err := theirs.Issue(certgen.Options{Role: certgen.Client, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,14 +34,14 @@ const domain = "11111111-2222-3333-4444-555555555555.consul"
 // authority is a certificate authority of a mesh.
 type authority struct {
 	testing.TB
-	*certgen.Authority
+	*certgen.CA
 }
 
 func newAuthority(t testing.TB) authority { return authorityOf(t, domain) }
 
 func authorityOf(t testing.TB, domain string) authority {
 	t.Helper()
-	a, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: domain, Life: time.Hour})
+	a, err := certgen.NewCA(certgen.CAOptions{Domain: domain, Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Description describes a certificate for people.
+// Description is a human-readable summary of a certificate.
 type Description struct {
 	Subject     string
 	Issuer      string
@@ -35,9 +35,9 @@ type Description struct {
 func Describe(c *x509.Certificate) Description {
 	sum := sha256.Sum256(c.Raw)
 	d := Description{
-		Subject: c.Subject.String(), Issuer: c.Issuer.String(), Serial: colons(c.SerialNumber.Bytes()), Fingerprint: colons(sum[:]),
+		Subject: c.Subject.String(), Issuer: c.Issuer.String(), Serial: formatColonHex(c.SerialNumber.Bytes()), Fingerprint: formatColonHex(sum[:]),
 		DNSNames: append([]string{}, c.DNSNames...), IPAddresses: []string{}, URIs: []string{},
-		NotBefore: c.NotBefore.UTC(), NotAfter: c.NotAfter.UTC(), Key: keyText(c), Signature: c.SignatureAlgorithm.String(),
+		NotBefore: c.NotBefore.UTC(), NotAfter: c.NotAfter.UTC(), Key: describePublicKey(c), Signature: c.SignatureAlgorithm.String(),
 		CA: c.IsCA, Usages: []string{}, Roles: []string{},
 	}
 	for _, ip := range c.IPAddresses {
@@ -56,7 +56,7 @@ func Describe(c *x509.Certificate) Description {
 			}
 		}
 	}
-	d.Roles = roles(c)
+	d.Roles = describeRoles(c)
 	return d
 }
 
@@ -74,14 +74,14 @@ func hasUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	return false
 }
 
-func roles(c *x509.Certificate) []string {
+func describeRoles(c *x509.Certificate) []string {
 	if c.IsCA {
 		return []string{"authority: its key can sign any certificate of this cluster"}
 	}
 	all := []string{}
 	for _, u := range c.URIs {
 		if u.Scheme == "spiffe" {
-			all = append(all, spiffeRole(u.Path))
+			all = append(all, describeSPIFFERole(u.Path))
 		}
 	}
 	for _, name := range c.DNSNames {
@@ -99,7 +99,7 @@ func roles(c *x509.Certificate) []string {
 			}
 		case Client:
 			all = append(all, fmt.Sprintf("client agent of datacenter %s: can send requests to servers, but not act as one", dc))
-			if node := ClientNode(c, dc, domain); node != "" {
+			if node := ClientNodeName(c, dc, domain); node != "" {
 				all = append(all, fmt.Sprintf("node %s: can receive remote operations for it", node))
 			}
 		case CLI:
@@ -112,20 +112,20 @@ func roles(c *x509.Certificate) []string {
 	return all
 }
 
-func spiffeRole(path string) string {
-	part := strings.Split(strings.TrimPrefix(path, "/"), "/")
+func describeSPIFFERole(path string) string {
+	segments := strings.Split(strings.TrimPrefix(path, "/"), "/")
 	switch {
-	case len(part) == 6 && part[0] == "agent" && part[1] == "client":
-		return fmt.Sprintf("client agent %s of datacenter %s, issued by the cluster's authority", part[5], part[3])
-	case len(part) == 4 && part[0] == "agent" && part[1] == "server":
-		return fmt.Sprintf("server of datacenter %s, issued by the cluster's authority", part[3])
-	case len(part) == 6 && part[0] == "ns" && part[4] == "svc":
-		return fmt.Sprintf("service %s of datacenter %s: can connect to services, not to agents", part[5], part[3])
+	case len(segments) == 6 && segments[0] == "agent" && segments[1] == "client":
+		return fmt.Sprintf("client agent %s of datacenter %s, issued by the cluster's authority", segments[5], segments[3])
+	case len(segments) == 4 && segments[0] == "agent" && segments[1] == "server":
+		return fmt.Sprintf("server of datacenter %s, issued by the cluster's authority", segments[3])
+	case len(segments) == 6 && segments[0] == "ns" && segments[4] == "svc":
+		return fmt.Sprintf("service %s of datacenter %s: can connect to services, not to agents", segments[5], segments[3])
 	}
 	return "the identity " + path + ", which is not an agent's"
 }
 
-func keyText(c *x509.Certificate) string {
+func describePublicKey(c *x509.Certificate) string {
 	switch k := c.PublicKey.(type) {
 	case *ecdsa.PublicKey:
 		return "ECDSA " + k.Curve.Params().Name
@@ -137,7 +137,7 @@ func keyText(c *x509.Certificate) string {
 	return c.PublicKeyAlgorithm.String()
 }
 
-func colons(b []byte) string {
+func formatColonHex(b []byte) string {
 	parts := make([]string, len(b))
 	for i, x := range b {
 		parts[i] = fmt.Sprintf("%02x", x)

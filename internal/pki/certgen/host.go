@@ -7,10 +7,9 @@ import (
 	"strings"
 )
 
-// CheckHost fails if a name is not allowed in the certificate of a client agent. These are invalid
-// host names, wildcards, and the names that identify servers: server.<datacenter>.<domain>, with or
-// without the name of a node before it.
-func CheckHost(name string) error {
+// ValidateClientHostname fails if name is not allowed in a client agent's certificate: invalid host names, wildcards,
+// and names that identify servers (server.<datacenter>.<domain>, optionally prefixed with a node name).
+func ValidateClientHostname(name string) error {
 	labels := strings.Split(strings.ToLower(name), ".")
 	if len(name) > 253 {
 		return fmt.Errorf("a host name has %d bytes, the limit is 253", len(name))
@@ -26,10 +25,11 @@ func CheckHost(name string) error {
 	return nil
 }
 
-// ClientNode returns the node that a certificate from files identifies in a datacenter, in lower case: the first DNS name
-// of the form <node>.client.<datacenter>.<domain>. It returns "" if there is none. A wildcard identifies no node.
-func ClientNode(c *x509.Certificate, datacenter, domain string) string {
-	suffix := "." + strings.ToLower(Client.Name(datacenter, domain))
+// ClientNodeName returns the lower-case node name that a file-based certificate identifies in a datacenter, from the
+// first DNS name of the form <node>.client.<datacenter>.<domain>. It returns "" if there is none. A wildcard identifies
+// no node.
+func ClientNodeName(c *x509.Certificate, datacenter, domain string) string {
+	suffix := "." + strings.ToLower(Client.DNSName(datacenter, domain))
 	for _, name := range c.DNSNames {
 		if node, ok := strings.CutSuffix(strings.ToLower(name), suffix); ok && !strings.Contains(node, "*") {
 			return node
@@ -38,11 +38,11 @@ func ClientNode(c *x509.Certificate, datacenter, domain string) string {
 	return ""
 }
 
-// NamesServer reports whether a certificate has the name server.<datacenter>.<domain> for any datacenter.
-func NamesServer(c *x509.Certificate, domain string) bool {
+// HasServerName reports whether a certificate has the name server.<datacenter>.<domain> for any datacenter.
+func HasServerName(c *x509.Certificate, domain string) bool {
 	return slices.ContainsFunc(c.DNSNames, func(name string) bool {
 		rest, ok := strings.CutPrefix(strings.ToLower(name), string(Server)+".")
 		_, after, _ := strings.Cut(rest, ".") // one label, unlike in the name of a client agent on the node "server"
-		return ok && after == Domain(domain)
+		return ok && after == NormalizeDomain(domain)
 	})
 }

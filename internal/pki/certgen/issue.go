@@ -1,10 +1,10 @@
-// Package certgen creates the certificates of agents: an authority, and certificates for the three
-// roles (server, client, command line). `ctl tls` and tests use it.
+// Package certgen generates agent certificates: a CA, and certificates for the three roles (server, client, CLI). `ctl
+// tls` and tests use it.
 //
-// It is not the cluster's own authority, whose keys are in the replicated state. Here the operator
-// keeps the keys in files, which the caller reads and writes.
+// It is not the cluster's built-in CA, whose keys are in the replicated state. Here the operator keeps the keys in
+// files, which the caller reads and writes.
 //
-// The role of a certificate is in its names: agents with verify_server_hostname require the name
+// A certificate's role is encoded in its names: agents with verify_server_hostname require the name
 // server.<datacenter>.<domain> from a server.
 //
 // Source: the public documentation of Consul's agent certificates; RFC 5280.
@@ -34,58 +34,57 @@ import (
 // Role is the purpose of a certificate.
 type Role string
 
-// The roles. Their texts are part of file names.
+// Certificate roles. Their values appear in file names.
 const (
 	Server Role = "server" // a server: may accept and open all connections between agents, and serve HTTPS
 	Client Role = "client" // a client agent: may send requests to servers, and serve HTTPS
 	CLI    Role = "cli"    // an operator: may send requests over HTTPS
 )
 
-// Name returns the name for the role in a datacenter and domain, such as server.dc1.consul.
-func (r Role) Name(datacenter, domain string) string {
-	return string(r) + "." + datacenter + "." + Domain(domain)
+// DNSName returns the name for the role in a datacenter and domain, such as server.dc1.consul.
+func (r Role) DNSName(datacenter, domain string) string {
+	return string(r) + "." + datacenter + "." + NormalizeDomain(domain)
 }
 
-// Domain returns a domain in the form of certificates: lower case, without the final dot.
-func Domain(domain string) string { return strings.TrimSuffix(strings.ToLower(domain), ".") }
+// NormalizeDomain returns domain as it appears in certificates: lower case, without the trailing dot.
+func NormalizeDomain(domain string) string { return strings.TrimSuffix(strings.ToLower(domain), ".") }
 
-// backdate lets certificates begin a little early, for peers whose clock is behind.
+// backdate makes certificates valid slightly early, for peers whose clock is behind.
 const backdate = time.Minute
 
-// AuthorityOptions describe a new authority.
-type AuthorityOptions struct {
+// CAOptions describes a new CA.
+type CAOptions struct {
 	Domain string
 	// CommonName is the subject; empty creates one from the serial number.
 	CommonName string
 	// ClusterID, if set, adds the URI spiffe://<ClusterID>.consul.
 	ClusterID string
-	// NameConstraints, if not empty, are the only domains for which the authority may issue
-	// certificates.
+	// NameConstraints, if not empty, are the only domains for which the CA may issue certificates.
 	NameConstraints []string
-	// NotBefore is the beginning of the validity, by default about now. Life is its length, which
-	// must be positive.
+	// NotBefore is the start of the validity period, by default about now. Validity is its length, which must be
+	// positive.
 	NotBefore time.Time
-	Life      time.Duration
+	Validity  time.Duration
 }
 
-// Authority is a certificate authority with its key.
-type Authority struct {
+// CA is a CA certificate with its private key.
+type CA struct {
 	Cert    *x509.Certificate
 	CertPEM []byte
 	KeyPEM  []byte
 	key     crypto.Signer
 }
 
-// NewAuthority creates an authority with a new key, ECDSA on P-256.
-func NewAuthority(o AuthorityOptions) (*Authority, error) {
-	if o.Life <= 0 {
-		return nil, fmt.Errorf("an authority cannot be valid for only %v: use a longer time", o.Life)
+// NewCA creates a CA with a new ECDSA P-256 key.
+func NewCA(o CAOptions) (*CA, error) {
+	if o.Validity <= 0 {
+		return nil, fmt.Errorf("an authority cannot be valid for only %v: use a longer time", o.Validity)
 	}
-	key, keyPEM, err := newKey()
+	key, keyPEM, err := generateKey()
 	if err != nil {
 		return nil, err
 	}
-	serial, err := serialNumber()
+	serial, err := randomSerialNumber()
 	if err != nil {
 		return nil, err
 	}
@@ -96,10 +95,10 @@ func NewAuthority(o AuthorityOptions) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	from := begin(o.NotBefore)
+	from := notBeforeOrDefault(o.NotBefore)
 	t := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: o.CommonName},
-		NotBefore: from, NotAfter: from.Add(o.Life),
+		NotBefore: from, NotAfter: from.Add(o.Validity),
 		IsCA: true, BasicConstraintsValid: true, SubjectKeyId: id, AuthorityKeyId: id,
 		KeyUsage:                    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		PermittedDNSDomainsCritical: len(o.NameConstraints) > 0, PermittedDNSDomains: o.NameConstraints,
@@ -115,12 +114,11 @@ func NewAuthority(o AuthorityOptions) (*Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("parse the new authority: %w", err)
 	}
-	return &Authority{Cert: cert, CertPEM: encode("CERTIFICATE", der), KeyPEM: keyPEM, key: key}, nil
+	return &CA{Cert: cert, CertPEM: encodePEM("CERTIFICATE", der), KeyPEM: keyPEM, key: key}, nil
 }
 
-// LoadAuthority parses an authority from its two PEM texts. The names are those of the files, for
-// errors.
-func LoadAuthority(certName string, certPEM []byte, keyName string, keyPEM []byte) (*Authority, error) {
+// LoadCA parses a CA from its PEM-encoded certificate and key. The file names are used in errors.
+func LoadCA(certName string, certPEM []byte, keyName string, keyPEM []byte) (*CA, error) {
 	block, _ := pem.Decode(certPEM)
 	if block == nil || block.Type != "CERTIFICATE" {
 		return nil, fmt.Errorf("%s contains no certificate in PEM format", certName)
@@ -136,34 +134,34 @@ func LoadAuthority(certName string, certPEM []byte, keyName string, keyPEM []byt
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", keyName, err)
 	}
-	if !KeyOf(key, cert) {
+	if !KeyMatchesCert(key, cert) {
 		return nil, fmt.Errorf("%s is not the key of %s: use the two files that `ctl tls ca create` created together", keyName, certName)
 	}
-	return &Authority{Cert: cert, CertPEM: encode("CERTIFICATE", block.Bytes), KeyPEM: keyPEM, key: key}, nil
+	return &CA{Cert: cert, CertPEM: encodePEM("CERTIFICATE", block.Bytes), KeyPEM: keyPEM, key: key}, nil
 }
 
-// KeyOf reports whether key is the private key of cert.
-func KeyOf(key crypto.Signer, cert *x509.Certificate) bool {
+// KeyMatchesCert reports whether key is the private key of cert.
+func KeyMatchesCert(key crypto.Signer, cert *x509.Certificate) bool {
 	p, ok := key.Public().(interface{ Equal(x crypto.PublicKey) bool })
 	return ok && p.Equal(cert.PublicKey)
 }
 
-// Options describe a certificate of a role.
+// Options describes a certificate to issue for a role.
 type Options struct {
 	Role               Role
 	Datacenter, Domain string
-	// Node adds <Node>.<Role>.<Datacenter>.<Domain>. With it, a client agent proves its node: see [ClientNode].
+	// Node adds <Node>.<Role>.<Datacenter>.<Domain>, with which a client agent proves its node name: see
+	// [ClientNodeName].
 	Node     string
 	DNSNames []string // additional names
 	IPs      []net.IP
-	// NotBefore and Life have the same meaning as in AuthorityOptions.
+	// NotBefore and Validity have the same meaning as in CAOptions.
 	NotBefore time.Time
-	Life      time.Duration
+	Validity  time.Duration
 }
 
-// names returns the names of a certificate.
-func (o Options) names() (dns []string, ips []net.IP) {
-	dns = append(dns, o.Role.Name(o.Datacenter, o.Domain))
+func (o Options) subjectAltNames() (dns []string, ips []net.IP) {
+	dns = append(dns, o.Role.DNSName(o.Datacenter, o.Domain))
 	if o.Node != "" {
 		dns = append(dns, o.Node+"."+dns[0])
 	}
@@ -176,16 +174,16 @@ func (o Options) names() (dns []string, ips []net.IP) {
 	return dns, ips
 }
 
-// Issue creates a certificate with a new key, ECDSA on P-256, both as PEM.
-func (a *Authority) Issue(o Options) (certPEM, keyPEM []byte, err error) {
-	if o.Life <= 0 {
-		return nil, nil, fmt.Errorf("a certificate cannot be valid for only %v: use a longer time", o.Life)
+// Issue creates a certificate with a new ECDSA P-256 key and returns both as PEM.
+func (a *CA) Issue(o Options) (certPEM, keyPEM []byte, err error) {
+	if o.Validity <= 0 {
+		return nil, nil, fmt.Errorf("a certificate cannot be valid for only %v: use a longer time", o.Validity)
 	}
-	key, keyPEM, err := newKey()
+	key, keyPEM, err := generateKey()
 	if err != nil {
 		return nil, nil, err
 	}
-	serial, err := serialNumber()
+	serial, err := randomSerialNumber()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -193,9 +191,9 @@ func (a *Authority) Issue(o Options) (certPEM, keyPEM []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	from := begin(o.NotBefore)
+	from := notBeforeOrDefault(o.NotBefore)
 	t := &x509.Certificate{
-		SerialNumber: serial, NotBefore: from, NotAfter: from.Add(o.Life),
+		SerialNumber: serial, NotBefore: from, NotAfter: from.Add(o.Validity),
 		BasicConstraintsValid: true, SubjectKeyId: id, AuthorityKeyId: a.Cert.SubjectKeyId,
 		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
@@ -203,7 +201,7 @@ func (a *Authority) Issue(o Options) (certPEM, keyPEM []byte, err error) {
 	if o.Role != CLI {
 		t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	}
-	t.DNSNames, t.IPAddresses = o.names()
+	t.DNSNames, t.IPAddresses = o.subjectAltNames()
 	t.Subject = pkix.Name{CommonName: t.DNSNames[0]}
 	der, err := x509.CreateCertificate(rand.Reader, t, a.Cert, key.Public(), a.key)
 	if err != nil {
@@ -213,20 +211,20 @@ func (a *Authority) Issue(o Options) (certPEM, keyPEM []byte, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("parse the new certificate: %w", err)
 	}
-	if err := a.allows(cert); err != nil {
+	if err := a.verifyIssued(cert); err != nil {
 		return nil, nil, err
 	}
-	return encode("CERTIFICATE", der), keyPEM, nil
+	return encodePEM("CERTIFICATE", der), keyPEM, nil
 }
 
-// IssueURI creates a certificate as a cluster's own authority does, with one URI and other names
-// but no subject. It is for tests.
-func (a *Authority) IssueURI(uri string, dns []string, life time.Duration) (*tls.Certificate, error) {
-	key, _, err := newKey()
+// IssueURI creates a certificate as the cluster's built-in CA does, with one URI and other names but no subject. It is
+// for tests.
+func (a *CA) IssueURI(uri string, dns []string, validity time.Duration) (*tls.Certificate, error) {
+	key, _, err := generateKey()
 	if err != nil {
 		return nil, err
 	}
-	serial, err := serialNumber()
+	serial, err := randomSerialNumber()
 	if err != nil {
 		return nil, err
 	}
@@ -234,9 +232,9 @@ func (a *Authority) IssueURI(uri string, dns []string, life time.Duration) (*tls
 	if err != nil {
 		return nil, err
 	}
-	from := begin(time.Time{})
+	from := notBeforeOrDefault(time.Time{})
 	t := &x509.Certificate{
-		SerialNumber: serial, NotBefore: from, NotAfter: from.Add(life), URIs: []*url.URL{u}, DNSNames: dns,
+		SerialNumber: serial, NotBefore: from, NotAfter: from.Add(validity), URIs: []*url.URL{u}, DNSNames: dns,
 		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 	}
@@ -251,8 +249,8 @@ func (a *Authority) IssueURI(uri string, dns []string, life time.Duration) (*tls
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, nil
 }
 
-// allows fails if no peer would accept a certificate that the authority signs.
-func (a *Authority) allows(cert *x509.Certificate) error {
+// verifyIssued fails if no peer would accept cert, which the CA has signed.
+func (a *CA) verifyIssued(cert *x509.Certificate) error {
 	pool := x509.NewCertPool()
 	pool.AddCert(a.Cert)
 	_, err := cert.Verify(x509.VerifyOptions{
@@ -260,7 +258,7 @@ func (a *Authority) allows(cert *x509.Certificate) error {
 	})
 	var invalid x509.CertificateInvalidError
 	if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
-		return nil // tests create certificates outside the validity of the authority
+		return nil // tests create certificates outside the CA's validity period
 	}
 	if err != nil {
 		return fmt.Errorf("the authority %q cannot sign this certificate: %w", a.Cert.Subject.CommonName, err)
@@ -297,14 +295,14 @@ func ParseKey(keyPEM []byte) (crypto.Signer, error) {
 	return nil, errors.New("contains no private key in PEM format")
 }
 
-func begin(from time.Time) time.Time {
+func notBeforeOrDefault(from time.Time) time.Time {
 	if from.IsZero() {
 		from = time.Now().Add(-backdate)
 	}
 	return from.UTC().Truncate(time.Second)
 }
 
-func newKey() (*ecdsa.PrivateKey, []byte, error) {
+func generateKey() (*ecdsa.PrivateKey, []byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, fmt.Errorf("make a key: %w", err)
@@ -313,10 +311,10 @@ func newKey() (*ecdsa.PrivateKey, []byte, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("encode the key: %w", err)
 	}
-	return key, encode("EC PRIVATE KEY", der), nil
+	return key, encodePEM("EC PRIVATE KEY", der), nil
 }
 
-func serialNumber() (*big.Int, error) {
+func randomSerialNumber() (*big.Int, error) {
 	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, fmt.Errorf("create a serial number: %w", err)
@@ -334,6 +332,6 @@ func keyID(pub crypto.PublicKey) ([]byte, error) {
 	return sum[:], nil
 }
 
-func encode(kind string, der []byte) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
+func encodePEM(blockType string, der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der})
 }

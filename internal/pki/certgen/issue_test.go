@@ -12,19 +12,19 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func authority(t *testing.T, o AuthorityOptions) *Authority {
+func newTestCA(t *testing.T, o CAOptions) *CA {
 	t.Helper()
-	if o.Life == 0 {
-		o.Life = time.Hour
+	if o.Validity == 0 {
+		o.Validity = time.Hour
 	}
-	ca, err := NewAuthority(o)
+	ca, err := NewCA(o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return ca
 }
 
-func parse(t *testing.T, certPEM []byte) *x509.Certificate {
+func parseCertPEM(t *testing.T, certPEM []byte) *x509.Certificate {
 	t.Helper()
 	block, rest := pem.Decode(certPEM)
 	if block == nil || len(rest) > 0 {
@@ -38,8 +38,8 @@ func parse(t *testing.T, certPEM []byte) *x509.Certificate {
 }
 
 func TestIssue(t *testing.T) {
-	ca := authority(t, AuthorityOptions{Domain: "consul", ClusterID: "1234"})
-	if c := parse(t, ca.CertPEM); !c.IsCA || c.URIs[0].String() != "spiffe://1234.consul" || !strings.HasPrefix(c.Subject.CommonName, "Consul Agent CA ") ||
+	ca := newTestCA(t, CAOptions{Domain: "consul", ClusterID: "1234"})
+	if c := parseCertPEM(t, ca.CertPEM); !c.IsCA || c.URIs[0].String() != "spiffe://1234.consul" || !strings.HasPrefix(c.Subject.CommonName, "Consul Agent CA ") ||
 		c.KeyUsage != x509.KeyUsageDigitalSignature|x509.KeyUsageCertSign|x509.KeyUsageCRLSign {
 		t.Errorf("authority: %+v", Describe(c))
 	}
@@ -59,12 +59,12 @@ func TestIssue(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			tt.o.Life = time.Minute
+			tt.o.Validity = time.Minute
 			certPEM, keyPEM, err := ca.Issue(tt.o)
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := parse(t, certPEM)
+			c := parseCertPEM(t, certPEM)
 			d := Describe(c)
 			if diff := cmp.Diff([]any{tt.dns, tt.ips, tt.usages, "ECDSA P-256", false}, []any{d.DNSNames, d.IPAddresses, d.Usages, d.Key, d.CA}); diff != "" {
 				t.Error(diff)
@@ -73,7 +73,7 @@ func TestIssue(t *testing.T) {
 				t.Errorf("roles: %v", d.Roles)
 			}
 			key, err := ParseKey(keyPEM)
-			if err != nil || !KeyOf(key, c) {
+			if err != nil || !KeyMatchesCert(key, c) {
 				t.Errorf("the key is not the certificate's: %v", err)
 			}
 			if err := c.CheckSignatureFrom(ca.Cert); err != nil {
@@ -84,19 +84,19 @@ func TestIssue(t *testing.T) {
 }
 
 func TestNameConstraints(t *testing.T) {
-	ca := authority(t, AuthorityOptions{Domain: "consul", NameConstraints: []string{"consul", "localhost"}})
-	if _, _, err := ca.Issue(Options{Role: Client, Datacenter: "dc1", Domain: "consul", Life: time.Minute}); err != nil {
+	ca := newTestCA(t, CAOptions{Domain: "consul", NameConstraints: []string{"consul", "localhost"}})
+	if _, _, err := ca.Issue(Options{Role: Client, Datacenter: "dc1", Domain: "consul", Validity: time.Minute}); err != nil {
 		t.Errorf("inside the constraints: %v", err)
 	}
-	_, _, err := ca.Issue(Options{Role: Client, Datacenter: "dc1", Domain: "consul", DNSNames: []string{"www.example.com"}, Life: time.Minute})
+	_, _, err := ca.Issue(Options{Role: Client, Datacenter: "dc1", Domain: "consul", DNSNames: []string{"www.example.com"}, Validity: time.Minute})
 	if err == nil || !strings.Contains(err.Error(), "www.example.com") {
 		t.Errorf("outside of the constraints: %v", err)
 	}
 }
 
-func TestLoadAuthority(t *testing.T) {
-	a, b := authority(t, AuthorityOptions{}), authority(t, AuthorityOptions{})
-	leaf, leafKey, err := a.Issue(Options{Role: Server, Datacenter: "dc1", Domain: "consul", Life: time.Minute})
+func TestLoadCA(t *testing.T) {
+	a, b := newTestCA(t, CAOptions{}), newTestCA(t, CAOptions{})
+	leaf, leafKey, err := a.Issue(Options{Role: Server, Datacenter: "dc1", Domain: "consul", Validity: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func TestLoadAuthority(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			_, err := LoadAuthority("c", tt.cert, "k", tt.key)
+			_, err := LoadCA("c", tt.cert, "k", tt.key)
 			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("got %v, want %q", err, tt.want)
 			}
@@ -125,21 +125,21 @@ func TestLoadAuthority(t *testing.T) {
 }
 
 func TestRoles(t *testing.T) {
-	if got := roles(&x509.Certificate{DNSNames: []string{"server.dc1.consul"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}); !strings.Contains(got[0], "not both usages") {
+	if got := describeRoles(&x509.Certificate{DNSNames: []string{"server.dc1.consul"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}); !strings.Contains(got[0], "not both usages") {
 		t.Errorf("a server that may not be a client: %v", got)
 	}
-	if got := roles(&x509.Certificate{DNSNames: []string{"www.example.com"}}); !strings.Contains(got[0], "no role") {
+	if got := describeRoles(&x509.Certificate{DNSNames: []string{"www.example.com"}}); !strings.Contains(got[0], "no role") {
 		t.Errorf("no role: %v", got)
 	}
 	for path, want := range map[string]string{
 		"/agent/client/dc/dc1/id/abc": "client agent abc of datacenter dc1", "/agent/server/dc/dc1": "server of datacenter dc1",
 		"/ns/default/dc/dc1/svc/web": "service web", "/else": "not an agent's",
 	} {
-		if got := spiffeRole(path); !strings.Contains(got, want) {
+		if got := describeSPIFFERole(path); !strings.Contains(got, want) {
 			t.Errorf("%s: %q", path, got)
 		}
 	}
-	if slices.Equal(roles(&x509.Certificate{IsCA: true}), []string{}) {
+	if slices.Equal(describeRoles(&x509.Certificate{IsCA: true}), []string{}) {
 		t.Error("an authority has no role")
 	}
 }

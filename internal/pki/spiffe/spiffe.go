@@ -1,12 +1,9 @@
-// Package spiffe parses and formats the identities in the certificates of a cluster: SPIFFE IDs of
-// services, agents, servers and gateways.
+// Package spiffe parses and formats the identities in a cluster's certificates: the SPIFFE IDs of services, agents,
+// servers and gateways.
 //
-// Each identity has exactly one form, and all other texts are refused. The package does not handle
-// certificates.
+// Each identity has exactly one canonical form; all others are rejected. The package does not handle certificates.
 //
-// Source: the SPIFFE ID standard, and the public documentation of the identities in Consul's
-// certificates.
-// in Consul's certificates.
+// Source: the SPIFFE ID standard, and the public documentation of the identities in Consul's certificates.
 package spiffe
 
 import (
@@ -19,7 +16,7 @@ import (
 // Kind is the type of object that an ID identifies.
 type Kind uint8
 
-// The kinds.
+// Identity kinds.
 const (
 	// Service is a service of the catalog: /ns/default/dc/<dc>/svc/<name>.
 	Service Kind = iota + 1
@@ -29,7 +26,7 @@ const (
 	Server
 	// MeshGateway is any mesh gateway of a datacenter: /gateway/mesh/dc/<dc>.
 	MeshGateway
-	// TrustDomain is the authority itself: no path.
+	// TrustDomain is the CA itself: no path.
 	TrustDomain
 )
 
@@ -42,14 +39,14 @@ type ID struct {
 	Name        string // the service or node id; "" for the other kinds
 }
 
-// Limits on the text of an identity. Source: SPIFFE ID, section 2.3.
+// Length limits of an identity. Source: SPIFFE ID, section 2.3.
 const (
 	maxURIBytes    = 2048
 	maxDomainBytes = 255
 )
 
-// DomainOf returns the trust domain of a cluster.
-func DomainOf(clusterID string) string { return strings.ToLower(clusterID) + ".consul" }
+// TrustDomainFor returns the trust domain of a cluster.
+func TrustDomainFor(clusterID string) string { return strings.ToLower(clusterID) + ".consul" }
 
 // String returns the identity as a SPIFFE ID, with percent-encoded names where that is necessary.
 // For the zero ID it returns "".
@@ -71,7 +68,7 @@ func (i ID) String() string {
 	return ""
 }
 
-// URI returns the identity as a URL. Its text is that of String.
+// URI returns the identity as a URL whose string form equals String.
 func (i ID) URI() *url.URL {
 	u := &url.URL{Scheme: "spiffe", Host: i.TrustDomain}
 	_, path, _ := strings.Cut(strings.TrimPrefix(i.String(), "spiffe://"), "/")
@@ -82,30 +79,30 @@ func (i ID) URI() *url.URL {
 	return u
 }
 
-// Check fails as Invalid if a value that the kind requires is missing, or if a name is not allowed
+// Validate fails as Invalid if a value that the kind requires is missing, or if a name is not allowed
 // in a certificate because it contains a slash, an asterisk or a control character.
-func (i ID) Check() error {
-	if err := checkDomain(i.TrustDomain); err != nil {
+func (i ID) Validate() error {
+	if err := validateTrustDomain(i.TrustDomain); err != nil {
 		return err
 	}
 	switch i.Kind {
 	case Service, Agent:
-		if err := checkName("datacenter", i.Datacenter); err != nil {
+		if err := validateName("datacenter", i.Datacenter); err != nil {
 			return err
 		}
 		if i.Kind == Service {
-			return checkName("service", i.Name)
+			return validateName("service", i.Name)
 		}
-		return checkName("node id", i.Name)
+		return validateName("node id", i.Name)
 	case Server, MeshGateway:
-		return checkName("datacenter", i.Datacenter)
+		return validateName("datacenter", i.Datacenter)
 	case TrustDomain:
 		return nil
 	}
 	return failure.New(failure.Invalid, "identity without a kind")
 }
 
-func checkDomain(d string) error {
+func validateTrustDomain(d string) error {
 	if d == "" || len(d) > maxDomainBytes {
 		return failure.Newf(failure.Invalid, "trust domain of %d bytes: it must have 1 to %d", len(d), maxDomainBytes)
 	}
@@ -118,22 +115,21 @@ func checkDomain(d string) error {
 	return nil
 }
 
-func checkName(what, name string) error {
+func validateName(field, name string) error {
 	if name == "" || name == "." || name == ".." || len(name) > 255 {
-		return failure.Newf(failure.Invalid, "%s %q cannot stand in a certificate: it must have 1 to 255 bytes and be no dot", what, name)
+		return failure.Newf(failure.Invalid, "%s %q cannot stand in a certificate: it must have 1 to 255 bytes and be no dot", field, name)
 	}
 	for _, c := range []byte(name) {
 		if c < 0x20 || c == 0x7f || c == '/' || c == '*' || c == '\\' {
-			return failure.Newf(failure.Invalid, "%s %q cannot stand in a certificate: %q may not be in its name", what, name, c)
+			return failure.Newf(failure.Invalid, "%s %q cannot stand in a certificate: %q may not be in its name", field, name, c)
 		}
 	}
 	return nil
 }
 
-// Parse parses a SPIFFE ID. It accepts only the form that String returns, so that each identity has
-// one text. It fails as Invalid.
+// Parse parses a SPIFFE ID. It accepts only the canonical form that String returns. It fails as Invalid.
 func Parse(text string) (ID, error) {
-	i, err := parse(text)
+	i, err := parseLenient(text)
 	if err == nil && i.String() != text {
 		err = failure.Newf(failure.Invalid, "it must be written as %q", i.String())
 	}
@@ -143,7 +139,7 @@ func Parse(text string) (ID, error) {
 	return i, nil
 }
 
-func parse(text string) (ID, error) {
+func parseLenient(text string) (ID, error) {
 	if len(text) > maxURIBytes {
 		return ID{}, failure.Newf(failure.Invalid, "longer than %d bytes", maxURIBytes)
 	}
@@ -159,7 +155,7 @@ func parse(text string) (ID, error) {
 			return ID{}, err
 		}
 	}
-	return i, i.Check()
+	return i, i.Validate()
 }
 
 // parsePath parses the segments of the path, after decoding each once.

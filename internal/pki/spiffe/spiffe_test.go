@@ -10,7 +10,7 @@ import (
 
 const domain = "11111111-2222-3333-4444-555555555555.consul"
 
-func TestSpelling(t *testing.T) {
+func TestCanonicalForm(t *testing.T) {
 	for text, id := range map[string]spiffe.ID{
 		"/ns/default/dc/dc1/svc/web":                           {Kind: spiffe.Service, Datacenter: "dc1", Name: "web"},
 		"/ns/default/dc/dc1/svc/web%20shop":                    {Kind: spiffe.Service, Datacenter: "dc1", Name: "web shop"},
@@ -34,7 +34,7 @@ func TestSpelling(t *testing.T) {
 	}
 }
 
-func TestOnlyOneSpellingIsRead(t *testing.T) {
+func TestNonCanonicalFormsAreRejected(t *testing.T) {
 	for name, text := range map[string]string{
 		"nothing":                        "",
 		"another scheme":                 "https://" + domain + "/ns/default/dc/dc1/svc/web",
@@ -93,7 +93,7 @@ func FuzzParse(f *testing.F) {
 		if id.String() != text {
 			t.Fatalf("%q is read as %+v, which is spelt %q", text, id, id)
 		}
-		if strings.ContainsAny(id.Name+id.Datacenter, "/*\x00") || id.Check() != nil {
+		if strings.ContainsAny(id.Name+id.Datacenter, "/*\x00") || id.Validate() != nil {
 			t.Fatalf("%q is read as %+v, which cannot stand in a certificate", text, id)
 		}
 		if u := id.URI(); u.String() != text || u.Host != id.TrustDomain || u.User != nil || u.RawQuery != "" || u.Fragment != "" {

@@ -192,7 +192,7 @@ func (l loader) pair(certFile, keyFile string) (_ *tls.Certificate, certPEM, key
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("%s.key_file: %s: %w", l.name, keyFile, err)
 	}
-	if !certgen.KeyOf(key, chain[0]) {
+	if !certgen.KeyMatchesCert(key, chain[0]) {
 		return nil, nil, nil, fmt.Errorf("%s.key_file: %s is not the key of the certificate in %s (%s); use the two files that were created together",
 			l.name, keyFile, certFile, chain[0].Subject)
 	}

@@ -178,7 +178,7 @@ func (s *Store) demandsRole() bool {
 }
 
 // ServerName returns the name that a server's certificate must contain.
-func (s *Store) ServerName() string { return certgen.Server.Name(s.cfg.Datacenter, s.cfg.Domain) }
+func (s *Store) ServerName() string { return certgen.Server.DNSName(s.cfg.Datacenter, s.cfg.Domain) }
 
 // read returns a new state from the files, with the other values of old.
 func (s *Store) read(old *state, rpc, https, grpc Settings) (*state, error) {
@@ -239,7 +239,7 @@ func (s *Store) ownRole(m material) error {
 	}
 	if err := leaf.VerifyHostname(s.ServerName()); err != nil {
 		return fmt.Errorf("%s.cert_file: %s: the certificate is for %s, not for %s, as verify_server_hostname requires for a server; create one with ctl tls cert create -server -dc %s -domain %s",
-			rpcName, m.source, names(leaf), s.ServerName(), s.cfg.Datacenter, certgen.Domain(s.cfg.Domain))
+			rpcName, m.source, names(leaf), s.ServerName(), s.cfg.Datacenter, certgen.NormalizeDomain(s.cfg.Domain))
 	}
 	return nil
 }
@@ -456,8 +456,8 @@ func (s *Store) identify(st *state, certs []*x509.Certificate, chains [][]*x509.
 		return p, &explained{text: fmt.Sprintf("its certificate is for %s: the cluster's authority issued it for a service, not for an agent", names(leaf)), err: errRole}
 	}
 	if !client {
-		p.Node = certgen.ClientNode(leaf, s.cfg.Datacenter, s.cfg.Domain)
-		p.RemoteServer = !p.Server && certgen.NamesServer(leaf, s.cfg.Domain)
+		p.Node = certgen.ClientNodeName(leaf, s.cfg.Datacenter, s.cfg.Domain)
+		p.RemoteServer = !p.Server && certgen.HasServerName(leaf, s.cfg.Domain)
 		return p, nil
 	}
 	p.Server, p.Automatic = false, true
@@ -591,7 +591,7 @@ func (s *Store) outgoing(datacenter, protocol string) *tls.Config {
 	c := s.now.Load().outgoing[protocol]
 	if datacenter != "" {
 		c = c.Clone()
-		c.ServerName = certgen.Server.Name(datacenter, s.cfg.Domain)
+		c.ServerName = certgen.Server.DNSName(datacenter, s.cfg.Domain)
 	}
 	return c
 }

@@ -25,12 +25,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type files struct {
 	t   testing.TB
 	dir string
-	ca  *certgen.Authority
+	ca  *certgen.CA
 }
 
 func newFiles(t testing.TB) *files {
 	t.Helper()
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{NotBefore: time.Now().Add(-1000 * time.Hour), Life: 9000 * time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{NotBefore: time.Now().Add(-1000 * time.Hour), Validity: 9000 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,8 +59,8 @@ func (f *files) put(name string, data []byte) string {
 // issue creates NAME.pem and NAME-key.pem.
 func (f *files) issue(name string, o certgen.Options) {
 	f.t.Helper()
-	if o.Life == 0 {
-		o.Life = time.Hour
+	if o.Validity == 0 {
+		o.Validity = time.Hour
 	}
 	if o.Datacenter == "" {
 		o.Datacenter = "dc1"
@@ -373,7 +373,7 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 	for name, replace := range map[string]func(*files){
 		"renamed into place": func(f *files) { f.issue("server", certgen.Options{Role: certgen.Server}) },
 		"written in place": func(f *files) {
-			c, k, err := f.ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+			c, k, err := f.ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
 			if err != nil {
 				f.t.Fatal(err)
 			}
@@ -487,7 +487,7 @@ func TestExpiryIsWarnedOf(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFiles(t)
 			now := time.Now()
-			f.issue("server", certgen.Options{Role: certgen.Server, NotBefore: now, Life: c.life})
+			f.issue("server", certgen.Options{Role: certgen.Server, NotBefore: now, Validity: c.life})
 			r, log := newRecord()
 			conf := f.config()
 			conf.Logger, conf.Now = log, func() time.Time { return now.Add(time.Minute) }
@@ -532,7 +532,7 @@ func TestNoKeyIsEverInAText(t *testing.T) {
 }
 
 // automatic issues a certificate as the cluster's own authority does.
-func automatic(t *testing.T, ca *certgen.Authority, uri string, dns ...string) *tls.Certificate {
+func automatic(t *testing.T, ca *certgen.CA, uri string, dns ...string) *tls.Certificate {
 	t.Helper()
 	pair, err := ca.IssueURI(uri, dns, time.Hour)
 	if err != nil {
@@ -551,7 +551,7 @@ func TestAutomaticCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cluster, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: time.Hour})
+	cluster, err := certgen.NewCA(certgen.CAOptions{Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

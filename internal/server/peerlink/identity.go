@@ -54,7 +54,7 @@ func (i *Identity) Cluster(ws store.WatchSet) (peering.Cluster, error) {
 	if authority == nil || len(roots) == 0 {
 		return peering.Cluster{}, ErrNoAuthority
 	}
-	c := peering.Cluster{Datacenter: i.Datacenter, ServerName: ServerName(i.Datacenter, spiffe.DomainOf(authority.ClusterID))}
+	c := peering.Cluster{Datacenter: i.Datacenter, ServerName: ServerName(i.Datacenter, spiffe.TrustDomainFor(authority.ClusterID))}
 	for _, r := range roots {
 		c.Roots = append(c.Roots, r.Cert)
 	}
@@ -100,7 +100,7 @@ func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	domain := spiffe.DomainOf(authority.ClusterID)
+	domain := spiffe.TrustDomainFor(authority.ClusterID)
 	leaf, err := signer.Leaf(&issue.Request{
 		Identity: spiffe.ID{Kind: spiffe.Server, TrustDomain: domain, Datacenter: i.Datacenter},
 		DNSNames: []string{ServerName(i.Datacenter, domain)}, Key: key.Public(),

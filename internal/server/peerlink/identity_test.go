@@ -75,7 +75,7 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 		t.Fatal(err)
 	}
 	leaf, err := issuer.Leaf(&signer.Request{
-		Identity: spiffe.ID{Kind: spiffe.Agent, TrustDomain: spiffe.DomainOf(clusterID), Datacenter: "dc1", Name: "n1"},
+		Identity: spiffe.ID{Kind: spiffe.Agent, TrustDomain: spiffe.TrustDomainFor(clusterID), Datacenter: "dc1", Name: "n1"},
 		DNSNames: []string{cluster.ServerName}, Key: key.Public(),
 	}, 7, now, time.Hour)
 	if err != nil {
@@ -97,7 +97,7 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 		{"with a clock that is an hour ahead, at the end of the certificate", parse(t, own), cluster, now.Add(73 * time.Hour), ""},
 		{"with an expired certificate", parse(t, own), cluster, now.Add(75 * time.Hour), "expired"},
 		{"of a cluster with the same name", parse(t, foreign), cluster, now, "does not belong to"},
-		{"of another datacenter", parse(t, own), peering.Cluster{ServerName: ServerName("dc2", spiffe.DomainOf(clusterID)), Roots: cluster.Roots}, now, "does not belong to"},
+		{"of another datacenter", parse(t, own), peering.Cluster{ServerName: ServerName("dc2", spiffe.TrustDomainFor(clusterID)), Roots: cluster.Roots}, now, "does not belong to"},
 		{"an agent with the name of the servers", []*x509.Certificate{agent}, cluster, now, "not that of a server"},
 		{"without a certificate", nil, cluster, now, "no certificate"},
 		{"without known roots", parse(t, own), peering.Cluster{ServerName: cluster.ServerName}, now, "does not belong to"},

@@ -150,7 +150,7 @@ const rootName = "Consul CA Primary Cert"
 
 // NewRoot creates a self-signed root of the cluster that is valid for ttl.
 func NewRoot(clusterID string, key crypto.Signer, serial uint64, now time.Time, ttl time.Duration) (*ca.Root, error) {
-	template, err := authority("pri", spiffe.DomainOf(clusterID), key.Public(), serial)
+	template, err := authority("pri", spiffe.TrustDomainFor(clusterID), key.Public(), serial)
 	if err != nil {
 		return nil, err
 	}

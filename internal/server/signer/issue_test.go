@@ -299,7 +299,7 @@ func TestIdentityOfARootCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := signer.DomainOf(cert); err != nil || got != spiffe.DomainOf(clusterID) {
+	if got, err := signer.DomainOf(cert); err != nil || got != spiffe.TrustDomainFor(clusterID) {
 		t.Errorf("domain %q, %v", got, err)
 	}
 	_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 9)

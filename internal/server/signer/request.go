@@ -188,7 +188,7 @@ func (r *Request) checkNames() error {
 		return refused("it has %d host names and addresses, the limit is %d", n, maxAgentNames)
 	}
 	for _, name := range r.DNSNames {
-		if err := tlsissue.CheckHost(name); err != nil {
+		if err := tlsissue.ValidateClientHostname(name); err != nil {
 			return refused("among its names: %w", err)
 		}
 	}

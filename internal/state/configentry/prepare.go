@@ -16,7 +16,7 @@ import (
 // Proposal is a change of one entry that a client wants.
 type Proposal struct {
 	Kind, Name string
-	// Entry is the new content, which entry.Check has completed; nil deletes the entry.
+	// Entry is the new content, which entry.NormalizeAndValidate has completed; nil deletes the entry.
 	Entry entry.Entry
 	// Index, unless nil, is the ModifyIndex that the existing entry must have; 0 means that there must be none.
 	Index *uint64

@@ -35,7 +35,7 @@ func randomEntries(t *testing.T, r *rand.Rand) (all []*entry.ServiceIntentions) 
 				s.Action, s.Permissions = "", randomPermissions(r)
 			}
 		}
-		if err := entry.Check(e); err != nil {
+		if err := entry.NormalizeAndValidate(e); err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, e)
@@ -298,7 +298,7 @@ func TestRequestsAgreeWithModel(t *testing.T) {
 	for range *modelCases {
 		s := &entry.Source{Name: "web", Permissions: randomPermissions(r)}
 		e := &entry.ServiceIntentions{Head: entry.Head{Kind: entry.KindServiceIntentions, Name: "a"}, Sources: []*entry.Source{s}}
-		if err := entry.Check(e); err != nil {
+		if err := entry.NormalizeAndValidate(e); err != nil {
 			t.Fatalf("%s: %v", show(e), err)
 		}
 		q := intention.Request{Method: pick(r, "GET", "POST", "PUT", "get"), Path: randomPath(r), Header: map[string][]string{}}

@@ -111,11 +111,11 @@ func medianCPU(all []Measurement) Measurement {
 // secureSettings issues certificates, and returns the TLS configuration of a client and the
 // settings of the agents, which all share one certificate.
 func secureSettings(dir string) (*tls.Config, map[string]any, error) {
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: 24 * time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{Validity: 24 * time.Hour})
 	if err != nil {
 		return nil, nil, err
 	}
-	cert, key, err := ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Life: 24 * time.Hour})
+	cert, key, err := ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Validity: 24 * time.Hour})
 	if err != nil {
 		return nil, nil, err
 	}

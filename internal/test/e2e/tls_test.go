@@ -27,7 +27,7 @@ import (
 type secureCluster struct {
 	t     *testing.T
 	dir   string
-	ca    *certgen.Authority
+	ca    *certgen.CA
 	procs []*agentproc.Process
 }
 
@@ -40,7 +40,7 @@ func (c *secureCluster) put(i int) string {
 		role = certgen.Client
 	}
 	cert, key, err := c.ca.Issue(certgen.Options{
-		Role: role, Datacenter: "dc1", Domain: "consul", Life: time.Hour, IPs: []net.IP{net.ParseIP(c.bind(i))},
+		Role: role, Datacenter: "dc1", Domain: "consul", Validity: time.Hour, IPs: []net.IP{net.ParseIP(c.bind(i))},
 	})
 	if err != nil {
 		c.t.Fatal(err)
@@ -91,7 +91,7 @@ func (c *secureCluster) files(i int) map[string]any {
 func startAgents(t *testing.T, config func(*secureCluster, int) map[string]any) *secureCluster {
 	t.Helper()
 	binDir := programDir(t)
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: 24 * time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{Validity: 24 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func startAgents(t *testing.T, config func(*secureCluster, int) map[string]any) 
 
 // client returns a client with a certificate for commands.
 func (c *secureCluster) client() *http.Client {
-	cert, key, err := c.ca.Issue(certgen.Options{Role: certgen.CLI, Datacenter: "dc1", Domain: "consul", Life: time.Hour})
+	cert, key, err := c.ca.Issue(certgen.Options{Role: certgen.CLI, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
 	if err != nil {
 		c.t.Fatal(err)
 	}

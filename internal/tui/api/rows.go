@@ -88,7 +88,7 @@ func (j *Check) Maintains() bool {
 // Row converts it for display. A check for maintenance mode gets the state maintenance, with the
 // reason as its output.
 func (j *Check) Row() *source.Check {
-	short := reason.Short(j.Output)
+	short := reason.Summarize(j.Output)
 	if j.Maintains() {
 		as := *j
 		as.Status, as.Output = source.MaintenanceState, cmp.Or(j.Output, j.Notes)

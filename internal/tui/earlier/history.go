@@ -216,7 +216,7 @@ func (h *History) check(i int, now *source.Check, status string) *source.Check {
 	}
 	row.Reason = row.Output
 	if status != source.MaintenanceState {
-		row.Reason = reason.Short(row.Output)
+		row.Reason = reason.Summarize(row.Output)
 	}
 	row.Name = cmp.Or(row.Name, row.ID)
 	return row

@@ -35,7 +35,7 @@ func (s *gaps) readers(a *poll.Agent, _ source.Interest) []reader {
 }
 
 func (s *gaps) poll(ctx context.Context, a *poll.Agent) {
-	send := clusterhealth.Over(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+	send := clusterhealth.NewSendFunc(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 		ctx, cancel := context.WithTimeout(ctx, api.RequestTimeout)
 		defer cancel()
 		resp, err := a.Request(ctx, method, path, query, body)
@@ -89,7 +89,7 @@ func (s *gaps) build(st, last *source.State) {
 		// Without rows it is unknown whether the token is allowed to read the object.
 		service, node := g, g
 		if len(st.Service.Rows) > 0 {
-			service = g.OfService(st.Service.Name)
+			service = g.ForService(st.Service.Name)
 		}
 		if st.Node.Node != nil {
 			node.NodesHidden = false

@@ -267,7 +267,7 @@ func (s *Raft) judge(old *health.Servers) *health.Servers {
 			members = append(members, health.Member{Name: r.Name, Alive: r.State == "alive", Tags: r.Tags})
 		}
 	}
-	now := health.Judge(s.servers, members, s.minQuorum, s.gaps.current.NodesHidden)
+	now := health.EvaluateServers(s.servers, members, s.minQuorum, s.gaps.current.NodesHidden)
 	if old != nil && old.Equal(now) {
 		return old
 	}

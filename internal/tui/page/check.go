@@ -91,7 +91,7 @@ func entryReason(e *source.HistoryEntry) string {
 	if e.Status == source.Passing {
 		return format.FirstLine(e.Output)
 	}
-	return cmp.Or(reason.Short(e.Output), format.FirstLine(e.Output))
+	return cmp.Or(reason.Summarize(e.Output), format.FirstLine(e.Output))
 }
 
 // CheckSince returns the time for which a check has had its state, such as "4 min", or "" if it is
@@ -110,7 +110,7 @@ func CheckSince(env *Env, c *source.Check) string {
 // CheckTarget returns what a check requests and how often, such as "HTTP GET http://10.0.0.7/health
 // every 10s, timeout 1s".
 func CheckTarget(c *source.Check) string {
-	text := cmp.Or(reason.Target(c.Output), c.Type)
+	text := cmp.Or(reason.ExtractTarget(c.Output), c.Type)
 	if c.Interval != "" && c.Interval != "0s" {
 		text += " every " + c.Interval
 	}

@@ -22,7 +22,7 @@ func Summary(s *source.State, now time.Time) []Note {
 		}
 	}
 	v := s.Cluster.Voting
-	quorum := v == nil || v.Voters == 0 || v.Quorum()
+	quorum := v == nil || v.Voters == 0 || v.HasQuorum()
 	if !quorum {
 		notes = append(notes, ServerNote(&s.Cluster))
 	}
@@ -76,9 +76,9 @@ func serviceNote(s *source.State) (n Note, known bool) {
 	case h.Failing == 0 && h.Level() == health.Unknown:
 		text = "health unknown" // the pages show the causes
 	case h.Failing > 0: // a visible failure keeps its warning sign
-		return Line(ui.Warning, h.Seen()), true
+		return Line(ui.Warning, h.Summary()), true
 	default:
-		text = h.Seen()
+		text = h.Summary()
 	}
 	return Line(levelOf(h.Level()), text), true
 }
@@ -120,7 +120,7 @@ func nodeNote(s *source.State) (n Note, known bool) {
 	failed, name := 0, ""
 	if s.Members.Failed > 0 {
 		for _, r := range s.Members.LAN {
-			if r.State == "failed" && (r.Server || !s.Health.Expected(r.Name, "")) {
+			if r.State == "failed" && (r.Server || !s.Health.IsUnderMaintenance(r.Name, "")) {
 				failed++
 				name = r.Name
 			}

@@ -163,7 +163,7 @@ func failingChecks(s *source.State, now time.Time) (rows, maintenance []*source.
 		switch {
 		case c.Status == source.MaintenanceState:
 			maintenance = append(maintenance, c)
-		case s.Health.Expected(c.Node, c.ServiceID):
+		case s.Health.IsUnderMaintenance(c.Node, c.ServiceID):
 		case down:
 			shown[c.ServiceName] = true
 			rows = append(rows, c)

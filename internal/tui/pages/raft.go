@@ -106,9 +106,9 @@ func lossEffect(c *source.Cluster, x *source.Peer) ui.Cell {
 		}
 	}
 	switch {
-	case good >= c.Voting.Needed() && x.Leader:
+	case good >= c.Voting.QuorumSize() && x.Leader:
 		return ui.Cell{Text: "a new leader", Level: ui.Passing, Glyph: true}
-	case good >= c.Voting.Needed():
+	case good >= c.Voting.QuorumSize():
 		return ui.Cell{Text: "quorum stays", Level: ui.Passing, Glyph: true}
 	}
 	return ui.Cell{Text: "quorum is lost", Level: ui.Critical, Glyph: true}

@@ -70,7 +70,7 @@ func (s *State) JudgeServices() {
 	if s.Connection.Transport == LongPoll { // the stream counts instances on hidden nodes, too
 		down = gaps.ConfirmDown(down)
 	}
-	s.Health = *health.JudgeServices(func(yield func(health.Check) bool) {
+	s.Health = *health.EvaluateServices(func(yield func(health.Check) bool) {
 		for _, c := range s.Problems.Rows {
 			if c.Status != Warning && !yield(health.Check{Node: c.Node, CheckID: c.ID, ServiceID: c.ServiceID}) {
 				return
@@ -413,7 +413,7 @@ func (c *Cluster) JudgeByGossip() {
 		members[i] = health.Member{Name: p.Name, Alive: p.Serf == "alive", Tags: map[string]string{"role": "consul"}}
 		p.Ended = p.Voter && p.Serf == "failed"
 	}
-	c.Voting = health.Judge(servers, members, 0, false)
+	c.Voting = health.EvaluateServers(servers, members, 0, false)
 	c.OrderPeers()
 }
 
@@ -542,7 +542,7 @@ func (s *Service) ProxyFails() bool {
 // Down reports whether the service has no healthy instance. Instances in maintenance do not count.
 func (s *Service) Down() bool {
 	c := health.Service{Passing: s.Passing, Warning: s.Warning, Critical: s.Critical + s.Maintenance, Maintenance: s.Maintenance}
-	return s.Counted && c.Down()
+	return s.Counted && c.IsDown()
 }
 
 func worst(warning, critical int, counted bool) string {

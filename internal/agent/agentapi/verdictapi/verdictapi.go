@@ -74,7 +74,7 @@ func (a *API) verdict(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	send := clusterhealth.Over(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
+	send := clusterhealth.NewSendFunc(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 		// A forwarded request without a token must not get the default token of this agent.
 		query.Set("token", cmp.Or(r.Options.Token, "anonymous"))
 		return a.Self.Do(ctx, method, path, query, body)
@@ -90,23 +90,23 @@ func (a *API) verdict(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	return &httpapi.Response{Body: v}, nil
 }
 
-func readServers(ctx context.Context, send clusterhealth.Send, gaps health.Gaps) *servers {
+func readServers(ctx context.Context, send clusterhealth.SendFunc, gaps health.Gaps) *servers {
 	var (
 		members []*api.AgentMember
 		state   *clusterhealth.Servers
 	)
 	header, err := send(ctx, "/v1/agent/members?filter="+url.QueryEscape(`Tags.role == "consul"`), nil, &members)
 	if err == nil {
-		state, err = clusterhealth.ReadServers(ctx, send.Get, members, clusterhealth.Filtered(header), !gaps.NoLeader)
+		state, err = clusterhealth.ReadServers(ctx, send.Get, members, clusterhealth.IsACLFiltered(header), !gaps.NoLeader)
 	}
 	if err != nil {
-		return &servers{Status: health.Unknown.String(), Message: clusterhealth.Cause(err), Missing: []string{}}
+		return &servers{Status: health.Unknown.String(), Message: clusterhealth.DescribeError(err), Missing: []string{}}
 	}
 	s := &servers{
 		Status:  state.Level().String(),
 		Message: state.String(),
 		Alive:   state.Alive,
-		Needed:  state.Needed(),
+		Needed:  state.QuorumSize(),
 		Missing: []string{},
 	}
 	for _, p := range state.Missing {

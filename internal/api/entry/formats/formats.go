@@ -1,6 +1,6 @@
-// Package formats checks the expressions and certificates in configuration entries.
+// Package formats validates the filter expressions and certificates in config entries.
 //
-// Package entry cannot do it: the packages for them import the network, which the rules of the state must not use.
+// Package entry cannot: the required packages import networking code, which the state machine must not use.
 package formats
 
 import (
@@ -15,9 +15,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/filter"
 )
 
-// Check fails if a filter of a subset is no expression, or if a certificate is invalid or does not belong to its key. The
-// texts are those that clients know. It also fails if the entry requests a protection that no proxy applies.
-func Check(e entry.Entry) error {
+// Validate fails if a subset filter is not a valid expression, or if a certificate is invalid or does not match its
+// key, with the messages that clients expect. It also fails if the entry requests a protection that no proxy enforces.
+func Validate(e entry.Entry) error {
 	switch e := e.(type) {
 	case *entry.ServiceResolver:
 		for _, name := range slices.Sorted(maps.Keys(e.Subsets)) {

@@ -184,7 +184,7 @@ var view = cli.View[change]{
 		{Name: "Service", Value: func(c change) string { return c.Service }},
 		{Name: "Check", Value: func(c change) string { return c.Check }},
 		{Name: "Change", Value: text, Tone: tone},
-		{Name: "Reason", Fit: true, Value: func(c change) string { return reason.Short(c.Reason) }},
+		{Name: "Reason", Fit: true, Value: func(c change) string { return reason.Summarize(c.Reason) }},
 		{Name: "Output", Wide: true, Value: func(c change) string { return c.Reason }},
 	},
 }

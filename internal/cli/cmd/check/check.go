@@ -41,7 +41,7 @@ const (
 type options struct {
 	f    *cli.Factory
 	conn *cli.Conn
-	send clusterhealth.Send
+	send clusterhealth.SendFunc
 
 	format                string
 	filter                *cli.Filter
@@ -170,13 +170,13 @@ func (o *options) run(cmd *cobra.Command) error {
 	if err != nil {
 		return cli.ExitAs(int(unknown), err)
 	}
-	o.send = clusterhealth.Over(agentconn.Transport{Conn: o.conn}.Do)
+	o.send = clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
 	results := o.look(client, o.conn.Query(ctx), services)
 	overall := ok
 	for _, r := range results {
-		overall = health.Worse(overall, r.Status)
+		overall = health.WorseLevel(overall, r.Status)
 	}
 	if err := o.write(overall, results); err != nil {
 		return cli.ExitAs(int(unknown), err)
@@ -196,7 +196,7 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 	results := []result{leader}
 	scope := clusterhealth.Scope{Datacenter: q.Datacenter}
 	gaps := clusterhealth.ReadGaps(q.Context(), o.send, scope, leader.Status != critical)
-	members, membersErr := clusterhealth.Members(client, q)
+	members, membersErr := clusterhealth.ListMembers(client, q)
 	var (
 		servers    *clusterhealth.Servers
 		serversErr = membersErr
@@ -209,7 +209,7 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 		results = append(results, notKnown("servers", serversErr), notKnown("gap", serversErr))
 	} else {
 		if servers.Level() != health.OK {
-			servers.ReadTimes(q.Context(), o.send.Get)
+			servers.ReadDurations(q.Context(), o.send.Get)
 		}
 		results[0] = leaderOf(servers, results[0], members)
 		q.AllowStale = results[0].Status != ok
@@ -223,7 +223,7 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 	if membersErr != nil {
 		results = append(results, notKnown("members", membersErr))
 	} else {
-		results = append(results, checkMembers(members, all, clusterhealth.SharedNames(q.Context(), o.send.Get, members), gaps))
+		results = append(results, checkMembers(members, all, clusterhealth.ReadNameConflicts(q.Context(), o.send.Get, members), gaps))
 	}
 	switch {
 	case o.cluster:
@@ -238,7 +238,7 @@ func (o *options) look(client *api.Client, q *api.QueryOptions, services []wante
 	for _, w := range services {
 		scope.Service = w.name
 		r := checkService(client, q, w, clusterhealth.ReadGaps(q.Context(), o.send, scope, !gaps.NoLeader))
-		if note := clusterhealth.FailingProxies(q.Context(), o.send.Get, w.name, gaps); note != "" {
+		if note := clusterhealth.DescribeFailingProxies(q.Context(), o.send.Get, w.name, gaps); note != "" {
 			r.Message += "; " + note
 		}
 		results = append(results, r)
@@ -254,14 +254,14 @@ func leaderOf(s *clusterhealth.Servers, reported result, members []*api.AgentMem
 	}
 	r := reported
 	switch {
-	case !s.Quorum() && reported.Status == ok:
+	case !s.HasQuorum() && reported.Status == ok:
 		r.Status, r.Message, r.Value = critical, "the leader "+reported.Message+" has no quorum", number(0)
-	case s.Quorum() && s.Leader == nil:
+	case s.HasQuorum() && s.Leader == nil:
 		r.Status, r.Message, r.Value = critical, "the cluster has no leader", number(0)
-	case s.Quorum() && s.Leader.Address != "":
+	case s.HasQuorum() && s.Leader.Address != "":
 		r.Status, r.Message, r.Value = ok, named(s.Leader.Address, members), number(1)
 	}
-	switch d := clusterhealth.For(s.LeaderFor); {
+	switch d := clusterhealth.DurationSuffix(s.LeaderFor); {
 	case d == "":
 	case r.Status == ok:
 		r.Message += d
@@ -272,7 +272,7 @@ func leaderOf(s *clusterhealth.Servers, reported result, members []*api.AgentMem
 }
 
 func notKnown(name string, err error) result {
-	return result{Check: name, Status: unknown, Message: clusterhealth.Cause(err)}
+	return result{Check: name, Status: unknown, Message: clusterhealth.DescribeError(err)}
 }
 
 func number(n int) *float64 {
@@ -317,22 +317,22 @@ func (o *options) checkServers(s *clusterhealth.Servers) result {
 	}
 	r := result{
 		Check: "servers", Status: s.Level(), Message: s.String(),
-		Value: number(s.Spare()), Warning: fmt.Sprintf("%d:", least), Critical: "0:",
+		Value: number(s.FailureTolerance()), Warning: fmt.Sprintf("%d:", least), Critical: "0:",
 	}
 	if r.Status == unknown {
 		r.Value = nil
-	} else if o.tolerance >= 0 && s.Quorum() {
+	} else if o.tolerance >= 0 && s.HasQuorum() {
 		r.Status = ok
-		if s.Spare() < least {
+		if s.FailureTolerance() < least {
 			r.Status = warning
 		}
 	}
-	if missing := s.Lacking(); len(missing) > 0 {
+	if missing := s.DescribeMissing(); len(missing) > 0 {
 		slices.Sort(missing)
-		r.Message += "; missing: " + health.Names(missing)
+		r.Message += "; missing: " + health.FormatNames(missing)
 	}
-	if joining := s.Joining(); len(joining) > 0 {
-		r.Message += "; without a vote yet: " + health.Names(joining)
+	if joining := s.PendingVoters(); len(joining) > 0 {
+		r.Message += "; without a vote yet: " + health.FormatNames(joining)
 	}
 	return r
 }
@@ -344,10 +344,10 @@ func checkServices(s *clusterhealth.Services) result {
 		r.Value = nil
 	}
 	if len(s.Failures) > 0 {
-		r.Message += "; " + strings.Join(s.Reasons(), "; ")
+		r.Message += "; " + strings.Join(s.FailureSummaries(), "; ")
 	}
 	if len(s.Maintenance) > 0 {
-		r.Message += "; in maintenance: " + health.Names(s.Maintenance)
+		r.Message += "; in maintenance: " + health.FormatNames(s.Maintenance)
 	}
 	return r
 }
@@ -415,7 +415,7 @@ func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, 
 		switch {
 		case m.Status == alive:
 			up++
-		case m.Status == failed && services.Maintained(m.Name):
+		case m.Status == failed && services.InMaintenance(m.Name):
 			off = append(off, m.Name)
 		case m.Status == failed:
 			names = append(names, m.Name)
@@ -429,11 +429,11 @@ func checkMembers(members []*api.AgentMember, services *clusterhealth.Services, 
 	}
 	if len(off) > 0 {
 		slices.Sort(off)
-		r.Message += "; off for maintenance: " + health.Names(off)
+		r.Message += "; off for maintenance: " + health.FormatNames(off)
 	}
 	if len(shared) > 0 {
 		r.Status = warning
-		r.Message += "; two agents have the name " + health.Names(shared)
+		r.Message += "; two agents have the name " + health.FormatNames(shared)
 	}
 	// Gossip needs neither a leader nor the catalog.
 	hidden := health.Gaps{Visibility: health.Visibility{NodesHidden: gaps.NodesHidden}, Error: gaps.Error}
@@ -460,7 +460,7 @@ func checkService(client *api.Client, q *api.QueryOptions, w wanted, gaps health
 		Message: fmt.Sprintf("%d of %d instances passing", passing, len(instances)),
 	}
 	switch {
-	case gaps.Filtered(): // hidden instances may be passing
+	case gaps.IsFiltered(): // hidden instances may be passing
 	case passing < w.critical:
 		r.Status = critical
 	case passing < w.warning:

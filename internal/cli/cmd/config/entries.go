@@ -148,7 +148,7 @@ ctl config write -cas -modify-index 42 web.yaml`,
 				return err
 			}
 			if change.DryRun() {
-				if err := cmp.Or(entry.Check(e), formats.Check(e)); err != nil {
+				if err := cmp.Or(entry.NormalizeAndValidate(e), formats.Validate(e)); err != nil {
 					return cli.Failf("%s: %w", source(args[0]), err)
 				}
 			}

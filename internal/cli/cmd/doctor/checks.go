@@ -113,7 +113,7 @@ func (c *cluster) leaderless(evidence []string) finding {
 		f.Fix = "If these servers are to join an existing cluster, correct their retry_join: it must contain one of its servers. For a new cluster start bootstrap_expect servers, all with the same bootstrap_expect, gossip key and retry_join; `ctl monitor` on a server shows what it is waiting for."
 		return f
 	}
-	voters, alive, need := c.servers.Voters, c.servers.Alive, c.servers.Needed()
+	voters, alive, need := c.servers.Voters, c.servers.Alive, c.servers.QuorumSize()
 	var missing []string
 	for _, s := range c.servers.Missing {
 		m := c.member(s)
@@ -263,13 +263,13 @@ func checkMembers(c *cluster) []finding {
 		}
 		if m.Tags["role"] == "consul" {
 			f.Summary = fmt.Sprintf("The server %s has failed.", m.Name)
-			if c.servers == nil || !c.servers.Quorum() {
+			if c.servers == nil || !c.servers.HasQuorum() {
 				f.Severity = critical
 			}
 			if c.servers != nil {
 				text := c.servers.String()
-				if missing := c.servers.Lacking(); len(missing) > 0 {
-					text += "; missing: " + health.Names(missing)
+				if missing := c.servers.DescribeMissing(); len(missing) > 0 {
+					text += "; missing: " + health.FormatNames(missing)
 				}
 				f.Evidence = append(f.Evidence, text)
 			}
@@ -283,7 +283,7 @@ func checkMembers(c *cluster) []finding {
 			}
 		}
 		f.Fix += "."
-		if m.Tags["role"] != "consul" && c.services.Maintained(m.Name) {
+		if m.Tags["role"] != "consul" && c.services.InMaintenance(m.Name) {
 			f.Severity, f.Summary = note, fmt.Sprintf("The client %s is off, in maintenance mode.", m.Name)
 			f.Fix = "None, if it was stopped for the maintenance. Otherwise: " + lowerFirst(f.Fix)
 		}

@@ -155,7 +155,7 @@ func (o *options) run(ctx context.Context) error {
 	} else {
 		r.asked(c)
 		if agentconn.Answered(err) { // the agent runs
-			r.Unknown = append(r.Unknown, "the cluster: "+clusterhealth.Cause(err))
+			r.Unknown = append(r.Unknown, "the cluster: "+clusterhealth.DescribeError(err))
 		} else {
 			r.Unchecked = append(r.Unchecked, "the cluster: "+err.Error())
 		}

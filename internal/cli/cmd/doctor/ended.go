@@ -60,7 +60,7 @@ func (c *cluster) silent(name string) bool {
 
 // lost reports whether the servers have no quorum.
 func (c *cluster) lost() bool {
-	return c.servers != nil && c.servers.Voters > 0 && !c.servers.Quorum() &&
+	return c.servers != nil && c.servers.Voters > 0 && !c.servers.HasQuorum() &&
 		// A server that answers the others is alive, even if the agent that was queried cannot reach it.
 		!slices.ContainsFunc(c.servers.Missing, func(s *health.Server) bool { return s.LastIndex > 0 })
 }

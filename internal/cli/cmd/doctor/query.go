@@ -367,7 +367,7 @@ func (o *options) fillOne(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	v.filtered = clusterhealth.Filtered(header)
+	v.filtered = clusterhealth.IsACLFiltered(header)
 	v.skew = skewOf(header.Get("Date"), sent, time.Now())
 	// A client agent forwards the first ones to a server, and the last one waits for members; either may
 	// not answer.
@@ -463,7 +463,7 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 			}
 			continue
 		}
-		send := clusterhealth.Send(func(ctx context.Context, path string, body, out any) (http.Header, error) {
+		send := clusterhealth.SendFunc(func(ctx context.Context, path string, body, out any) (http.Header, error) {
 			return o.send(ctx, v, path, nil, body, out)
 		})
 		get := send.Get
@@ -473,7 +473,7 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 			} else {
 				c.raftFrom, c.servers = v, servers
 				if servers.Level() != health.OK {
-					servers.ReadTimes(ctx, get)
+					servers.ReadDurations(ctx, get)
 				}
 			}
 		}
@@ -520,10 +520,10 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 		}
 	}
 	if c.servers == nil {
-		c.unknown = append(c.unknown, "raft peers: "+clusterhealth.Cause(cmp.Or(reasons["raft peers"], errOutside)))
+		c.unknown = append(c.unknown, "raft peers: "+clusterhealth.DescribeError(cmp.Or(reasons["raft peers"], errOutside)))
 	}
 	if c.services == nil {
-		c.unknown = append(c.unknown, "services: "+clusterhealth.Cause(cmp.Or(reasons["services"], errOutside)))
+		c.unknown = append(c.unknown, "services: "+clusterhealth.DescribeError(cmp.Or(reasons["services"], errOutside)))
 	} else {
 		c.unknown = append(c.unknown, c.services.Gaps.Causes()...)
 	}
@@ -548,7 +548,7 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 			c.skip("disk and gossip probes of "+v.where(), v.diagnosisErr)
 		}
 		if v.blockedErr != nil && !agentconn.IsNotFound(v.blockedErr) { // Consul has no such route
-			c.unknown = append(c.unknown, "blocked registrations of "+v.where()+": "+clusterhealth.Cause(v.blockedErr))
+			c.unknown = append(c.unknown, "blocked registrations of "+v.where()+": "+clusterhealth.DescribeError(v.blockedErr))
 		}
 	}
 	for _, v := range c.views {
@@ -556,7 +556,7 @@ func (o *options) readServers(ctx context.Context, c *cluster) {
 		switch {
 		case v.err == nil || v.named:
 		case response.Code == http.StatusForbidden:
-			c.unknown = append(c.unknown, fmt.Sprintf("the agent at %s: %s; -all needs agent:read for every member, and -addr sends the token itself", v.address, clusterhealth.Cause(v.err)))
+			c.unknown = append(c.unknown, fmt.Sprintf("the agent at %s: %s; -all needs agent:read for every member, and -addr sends the token itself", v.address, clusterhealth.DescribeError(v.err)))
 		case agentconn.Answered(v.err):
 			c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v; to query it with your token, give it with -addr", v.address, v.err))
 		default:

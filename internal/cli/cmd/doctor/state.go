@@ -17,7 +17,7 @@ func (c *cluster) state() string {
 	if s := c.servers.Leader; s != nil && !c.lost() {
 		leader = "Leader " + nameOf(s, c.member(s))
 	}
-	return leader + clusterhealth.For(c.servers.LeaderFor) + "; " + c.servers.String()
+	return leader + clusterhealth.DurationSuffix(c.servers.LeaderFor) + "; " + c.servers.String()
 }
 
 // checkSize reports that the cluster has fewer servers than it is meant to have, after a failed
@@ -34,10 +34,10 @@ func checkSize(c *cluster) []finding {
 			s.Voters, s.Voters),
 	}
 	if len(s.Removed) > 0 {
-		f.Evidence = append(f.Evidence, "missing, because they failed or left: "+health.Names(s.Lacking()))
+		f.Evidence = append(f.Evidence, "missing, because they failed or left: "+health.FormatNames(s.DescribeMissing()))
 	}
-	if joining := s.Joining(); len(joining) > 0 {
-		f.Evidence = append(f.Evidence, "without a vote yet: "+health.Names(joining))
+	if joining := s.PendingVoters(); len(joining) > 0 {
+		f.Evidence = append(f.Evidence, "without a vote yet: "+health.FormatNames(joining))
 		if len(joining) >= s.Wanted-s.Voters {
 			f.Fix = "Wait: a server gets its vote after it has been healthy for autopilot's server_stabilization_time, 10 s by default."
 		}
@@ -55,7 +55,7 @@ func checkServices(c *cluster) []finding {
 	var list []finding
 	from := "according to the catalog, read from " + c.servicesFrom.where()
 	if len(s.Down) > 0 || s.Failing > 0 { // the report lists the gaps separately
-		severity, text := warning, s.Seen()
+		severity, text := warning, s.Summary()
 		if s.Level() == health.Critical {
 			severity = critical
 		}
@@ -63,13 +63,13 @@ func checkServices(c *cluster) []finding {
 			text = "The service " + text // which begins with its name
 		}
 		list = append(list, finding{
-			severity, "services", "", text + ".", append(s.Reasons(), from),
+			severity, "services", "", text + ".", append(s.FailureSummaries(), from),
 			"`ctl health` shows all failing checks with their reasons.",
 		})
 	}
 	if len(s.Maintenance) > 0 {
 		list = append(list, finding{
-			note, "maintenance", "", "In maintenance mode: " + health.Names(s.Maintenance) + ".", []string{from},
+			note, "maintenance", "", "In maintenance mode: " + health.FormatNames(s.Maintenance) + ".", []string{from},
 			"None, if this is intended. Otherwise run `ctl drain -undo NODE` for a node, or `ctl maint -disable -service ID` on the node of a service.",
 		})
 	}

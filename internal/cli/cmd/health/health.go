@@ -121,7 +121,7 @@ func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetc
 			filtered bool
 		)
 		q.Peer = o.peer
-		gaps, err := clusterhealth.Query(o.send(), scope, q, func() (err error) {
+		gaps, err := clusterhealth.QueryWithGaps(o.send(), scope, q, func() (err error) {
 			o.conn.ClearIncomplete() // of the requests for the gaps
 			list, meta, err = fetch(client, cmp.Or(scope.Service, scope.Node), q)
 			filtered = o.conn.Incomplete()
@@ -138,7 +138,7 @@ func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetc
 			return nil, nil, err
 		}
 		if scope.Service != "" && o.peer == "" && q.WaitIndex == 0 {
-			if note := clusterhealth.FailingProxies(q.Context(), o.send().Get, scope.Service, gaps); note != "" {
+			if note := clusterhealth.DescribeFailingProxies(q.Context(), o.send().Get, scope.Service, gaps); note != "" {
 				fmt.Fprintf(o.errOut, "Warning: %s.\n", note)
 			}
 		}
@@ -157,8 +157,8 @@ func (o *options) one(ctx context.Context, scope clusterhealth.Scope, fetch fetc
 	return cmp.Or(err, verdict)
 }
 
-func (o *options) send() clusterhealth.Send {
-	return clusterhealth.Over(agentconn.Transport{Conn: o.conn}.Do)
+func (o *options) send() clusterhealth.SendFunc {
+	return clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 }
 
 // exitError returns the error with which the command ends for a verdict.
@@ -230,21 +230,21 @@ func judge(list api.HealthChecks, gaps health.Gaps) []check {
 	for i, c := range list {
 		all[i] = health.Check{Node: c.Node, CheckID: c.CheckID, ServiceID: c.ServiceID}
 	}
-	services := health.JudgeServices(slices.Values(all), nil, gaps)
+	services := health.EvaluateServices(slices.Values(all), nil, gaps)
 	checks := make([]check, len(list))
 	for i, c := range list {
 		checks[i] = check{c, c.Status}
 		switch passing := c.Status == api.HealthPassing; {
-		case !passing && services.Expected(c.Node, c.ServiceID):
+		case !passing && services.IsUnderMaintenance(c.Node, c.ServiceID):
 			checks[i].state = api.HealthMaint
-		case passing && gaps.OfCheck(c.Node, c.ServiceName, c.CheckID).Any():
+		case passing && gaps.ForCheck(c.Node, c.ServiceName, c.CheckID).Any():
 			c.Status, checks[i].state = stateUnknown, stateUnknown
 		}
 	}
 	return checks
 }
 
-func reasonOf(c check) string { return reason.OfCheck(c.CheckID, c.Output, c.Notes) }
+func reasonOf(c check) string { return reason.ForCheck(c.CheckID, c.Output, c.Notes) }
 
 // states lists the states of checks in descending order of severity.
 var states = []string{api.HealthCritical, api.HealthWarning, stateUnknown, api.HealthMaint, api.HealthPassing}

@@ -77,7 +77,7 @@ const lookTime = 2 * time.Second
 
 // readSummary reads the summary. With an index it first waits until checks have changed or lookTime
 // has passed.
-func readSummary(client *api.Client, send clusterhealth.Send, q *api.QueryOptions) (*summary, *api.QueryMeta, error) {
+func readSummary(client *api.Client, send clusterhealth.SendFunc, q *api.QueryOptions) (*summary, *api.QueryMeta, error) {
 	s := &summary{
 		Servers: group{Failed: []string{}}, Clients: group{Failed: []string{}}, NotPassing: []check{},
 	}
@@ -146,7 +146,7 @@ const (
 )
 
 func (s *summary) readMembers(client *api.Client, q *api.QueryOptions) error {
-	members, err := clusterhealth.Members(client, q)
+	members, err := clusterhealth.ListMembers(client, q)
 	if err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (s *summary) readServices(client *api.Client, q *api.QueryOptions, checks [
 				state = api.HealthPassing
 			}
 		}
-		if (state == api.HealthPassing || state == api.HealthMaint) && s.gaps.OfService(name).Any() {
+		if (state == api.HealthPassing || state == api.HealthMaint) && s.gaps.ForService(name).Any() {
 			state = stateUnknown
 		}
 		s.Services.add(state)
@@ -243,7 +243,7 @@ func (s *summary) write(w io.Writer, out *cli.Output) error {
 	s.Servers.write(w, "Servers", s.gaps.NodesHidden)
 	s.Clients.write(w, "Clients", s.gaps.NodesHidden)
 	s.Services.write(w, "Services", s.gaps.ServicesHidden)
-	s.Checks.write(w, "Checks", s.gaps.Filtered())
+	s.Checks.write(w, "Checks", s.gaps.IsFiltered())
 	fmt.Fprintln(w)
 	for _, cause := range s.Unknown {
 		fmt.Fprintf(w, "Unknown: %s.\n", cause)

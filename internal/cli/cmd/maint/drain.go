@@ -124,7 +124,7 @@ func (d *drain) run(ctx context.Context, name string) error {
 		return err
 	}
 	if before != nil { // the agent keeps the first reason
-		if err := d.change.Printf("Node %s was already in maintenance, and its reason remains: %s", name, reason.OfCheck(before.CheckID, before.Output, before.Notes)); err != nil {
+		if err := d.change.Printf("Node %s was already in maintenance, and its reason remains: %s", name, reason.ForCheck(before.CheckID, before.Output, before.Notes)); err != nil {
 			return err
 		}
 	}

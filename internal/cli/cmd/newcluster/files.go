@@ -137,7 +137,7 @@ const (
 )
 
 // machineFiles returns the files of a machine.
-func (k *keys) machineFiles(c *cluster, m machine, ca *certgen.Authority) (files, error) {
+func (k *keys) machineFiles(c *cluster, m machine, ca *certgen.CA) (files, error) {
 	all, err := certificate(ca, c.Datacenter, m)
 	if err != nil {
 		return nil, err
@@ -183,17 +183,17 @@ func settingsOf(c *cluster, m machine) settings {
 
 // certificate returns the files of a new certificate for a machine. The authority's certificate follows the machine's own,
 // so that a machine that is invited can compare it.
-func certificate(ca *certgen.Authority, datacenter string, m machine) (files, error) {
+func certificate(ca *certgen.CA, datacenter string, m machine) (files, error) {
 	o := certgen.Options{
 		Role: certgen.Client, Datacenter: datacenter, Domain: domain, Node: m.Name,
 		DNSNames: []string{m.Name}, IPs: []net.IP{m.Address.AsSlice()},
-		NotBefore: time.Now().Add(-clockDifference), Life: min(certificateLife, time.Until(ca.Cert.NotAfter)),
+		NotBefore: time.Now().Add(-clockDifference), Validity: min(certificateLife, time.Until(ca.Cert.NotAfter)),
 	}
 	if m.Server {
 		o.Role = certgen.Server
 	}
 	host := m.Host[strings.Index(m.Host, "@")+1:]
-	if net.ParseIP(host) == nil && host != m.Name && (m.Server || certgen.CheckHost(host) == nil) {
+	if net.ParseIP(host) == nil && host != m.Name && (m.Server || certgen.ValidateClientHostname(host) == nil) {
 		o.DNSNames = append(o.DNSNames, host)
 	}
 	cert, key, err := ca.Issue(o)

@@ -95,7 +95,7 @@ func (c *cluster) include(ctx context.Context, flag string, entries []string, se
 		if m.Name == "" {
 			m.Name = c.freeName(server)
 		}
-		if err := certgen.CheckHost(m.Name); err != nil && !server {
+		if err := certgen.ValidateClientHostname(m.Name); err != nil && !server {
 			return cli.Failf("%s: %w: give another name, NAME=%s", flag, err, m.Host)
 		}
 		same := slices.IndexFunc(c.Machines, func(o machine) bool { return o.Name == m.Name })

@@ -127,8 +127,8 @@ func (o *options) create(ctx context.Context, dir string) error {
 	if ok, err := o.change.Begin("create the files of %s in %s", c, dir); !ok {
 		return err
 	}
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{
-		Domain: domain, CommonName: "ctl " + c.Datacenter + " " + uuid.NewString()[:8], NotBefore: time.Now().Add(-clockDifference), Life: authorityLife,
+	ca, err := certgen.NewCA(certgen.CAOptions{
+		Domain: domain, CommonName: "ctl " + c.Datacenter + " " + uuid.NewString()[:8], NotBefore: time.Now().Add(-clockDifference), Validity: authorityLife,
 	})
 	if err != nil {
 		return err
@@ -226,7 +226,7 @@ func (o *options) include(ctx context.Context, c *cluster) error {
 }
 
 // open reads the directory of a cluster.
-func open(dir string) (*cluster, *certgen.Authority, error) {
+func open(dir string) (*cluster, *certgen.CA, error) {
 	c, err := readCluster(filepath.Join(dir, clusterFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, cli.Failf("%s does not contain the files of a cluster: %w. Create them with `ctl init -servers`", dir, err)
@@ -243,7 +243,7 @@ func open(dir string) (*cluster, *certgen.Authority, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	ca, err := certgen.LoadAuthority(certFile, cert, keyFile, key)
+	ca, err := certgen.LoadCA(certFile, cert, keyFile, key)
 	return c, ca, err
 }
 

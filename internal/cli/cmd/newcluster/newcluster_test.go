@@ -82,7 +82,7 @@ func TestFilesOfACluster(t *testing.T) {
 		}
 		cert := certificateIn(t, all[dir+certFile])
 		role := map[bool]certgen.Role{true: certgen.Server, false: certgen.Client}[m.server]
-		for _, name := range []string{role.Name("west", domain), m.name, m.address, "localhost"} {
+		for _, name := range []string{role.DNSName("west", domain), m.name, m.address, "localhost"} {
 			if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err != nil {
 				t.Errorf("%s: certificate: %v", m.name, err)
 			}
@@ -209,9 +209,9 @@ func TestEvenNumberOfServers(t *testing.T) {
 // cluster.
 func TestOnlyServersOfTheAuthorityAreTrusted(t *testing.T) {
 	t.Parallel()
-	var authorities [2]*certgen.Authority
+	var authorities [2]*certgen.CA
 	for i := range authorities {
-		ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: time.Hour})
+		ca, err := certgen.NewCA(certgen.CAOptions{Validity: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -219,7 +219,7 @@ func TestOnlyServersOfTheAuthorityAreTrusted(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		ca     *certgen.Authority
+		ca     *certgen.CA
 		role   certgen.Role
 		refuse string
 	}{
@@ -227,7 +227,7 @@ func TestOnlyServersOfTheAuthorityAreTrusted(t *testing.T) {
 		{"a client", authorities[0], certgen.Client, "the certificate is not that of a server"},
 		{"another cluster", authorities[1], certgen.Server, "the certificate was not issued by the authority of the cluster"},
 	} {
-		cert, key, err := c.ca.Issue(certgen.Options{Role: c.role, Datacenter: "dc1", Domain: domain, Life: time.Hour})
+		cert, key, err := c.ca.Issue(certgen.Options{Role: c.role, Datacenter: "dc1", Domain: domain, Validity: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}

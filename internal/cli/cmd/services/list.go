@@ -328,7 +328,7 @@ func notPassing(e *api.ServiceEntry) string {
 			continue
 		}
 		text := c.CheckID
-		if why := reason.OfCheck(c.CheckID, c.Output, c.Notes); why != "" {
+		if why := reason.ForCheck(c.CheckID, c.Output, c.Notes); why != "" {
 			text += ": " + why
 		}
 		list = append(list, text)

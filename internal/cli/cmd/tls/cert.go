@@ -98,7 +98,7 @@ func (o *certOptions) check(cmd *cobra.Command) (certgen.Options, error) {
 	case o.node != "" && !dnsLabels().MatchString(o.node), role == certgen.Client && strings.Contains(o.node, "*"):
 		return none, cli.Usagef(cmd, "-node %q cannot be part of a name in a certificate", o.node)
 	}
-	out := certgen.Options{Role: role, Datacenter: dc, Domain: domain, Node: o.node, Life: time.Duration(o.days) * day}
+	out := certgen.Options{Role: role, Datacenter: dc, Domain: domain, Node: o.node, Validity: time.Duration(o.days) * day}
 	for _, name := range o.dnsNames {
 		if name = strings.TrimSuffix(strings.TrimSpace(name), "."); !dnsLabels().MatchString(name) {
 			return none, cli.Usagef(cmd, "-additional-dnsname %q is not a DNS name", name)
@@ -130,7 +130,7 @@ func (o *certOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if ends := time.Now().Add(wanted.Life); ends.After(ca.Cert.NotAfter) {
+	if ends := time.Now().Add(wanted.Validity); ends.After(ca.Cert.NotAfter) {
 		fmt.Fprintf(o.f.Streams.Err, "==> WARNING: %s is valid until %s only: this certificate becomes invalid at that time, too\n",
 			caFile, ca.Cert.NotAfter.Format(time.DateOnly))
 	}
@@ -145,7 +145,7 @@ func (o *certOptions) run(cmd *cobra.Command) error {
 }
 
 // issue creates the certificate and reports the authority that signed it.
-func (o *certOptions) issue(ca *certgen.Authority, wanted certgen.Options, certFile, keyFile, using string) error {
+func (o *certOptions) issue(ca *certgen.CA, wanted certgen.Options, certFile, keyFile, using string) error {
 	if wanted.Role == certgen.Server {
 		if err := o.change.Printf(`==> WARNING: a server's certificate allows its owner to join the cluster as a
     server and read all its data. Install it on servers only, and protect its
@@ -163,7 +163,7 @@ func (o *certOptions) issue(ca *certgen.Authority, wanted certgen.Options, certF
 	return save(o.change, certFile, cert, keyFile, key)
 }
 
-func loadAuthority(certFile, keyFile string) (*certgen.Authority, error) {
+func loadAuthority(certFile, keyFile string) (*certgen.CA, error) {
 	cert, err := os.ReadFile(certFile)
 	if err != nil {
 		return nil, cli.Failf("the authority's certificate cannot be read: %w. Create one with `ctl tls ca create`, or give its file with -ca", err)
@@ -172,7 +172,7 @@ func loadAuthority(certFile, keyFile string) (*certgen.Authority, error) {
 	if err != nil {
 		return nil, cli.Failf("the authority's key cannot be read: %w. Give its file with -key", err)
 	}
-	return certgen.LoadAuthority(certFile, cert, keyFile, key)
+	return certgen.LoadCA(certFile, cert, keyFile, key)
 }
 
 // freeNames returns the first pair of file names that are not in use.

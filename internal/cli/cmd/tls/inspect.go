@@ -252,7 +252,7 @@ func matches(cert *x509.Certificate, keyPEM []byte) []string {
 	if err != nil {
 		return []string{err.Error()}
 	}
-	if !certgen.KeyOf(key, cert) {
+	if !certgen.KeyMatchesCert(key, cert) {
 		return []string{"the private key in the file does not match the certificate"}
 	}
 	return nil

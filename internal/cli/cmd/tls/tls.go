@@ -89,8 +89,8 @@ func (o *caOptions) run(cmd *cobra.Command) error {
 	if ok, err := o.change.Begin("create a certificate authority for the domain %s, valid for %d days, in %s and %s", domain, o.days, certFile, keyFile); !ok {
 		return err
 	}
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{
-		Domain: domain, CommonName: o.commonName, ClusterID: o.cluster, NameConstraints: allowed, Life: time.Duration(o.days) * day,
+	ca, err := certgen.NewCA(certgen.CAOptions{
+		Domain: domain, CommonName: o.commonName, ClusterID: o.cluster, NameConstraints: allowed, Validity: time.Duration(o.days) * day,
 	})
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (o *caOptions) run(cmd *cobra.Command) error {
 
 // domainOf validates the value of -domain.
 func domainOf(cmd *cobra.Command, text string) (string, error) {
-	domain := certgen.Domain(text)
+	domain := certgen.NormalizeDomain(text)
 	if domain == "" || strings.ContainsAny(domain, "/\\ \t\n*") || strings.HasPrefix(domain, ".") {
 		return "", cli.Usagef(cmd, "-domain %q is not the name of a domain", text)
 	}

@@ -170,11 +170,11 @@ func read(t *testing.T, name string) string {
 
 func TestInspectSaysWhatIsWrong(t *testing.T) {
 	dir := t.TempDir()
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: time.Hour})
+	other, err := certgen.NewCA(certgen.CAOptions{Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,8 +185,8 @@ func TestInspectSaysWhatIsWrong(t *testing.T) {
 		}
 		return path
 	}
-	leaf := func(a *certgen.Authority, from time.Time, life time.Duration) ([]byte, []byte) {
-		c, k, err := a.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", NotBefore: from, Life: life})
+	leaf := func(a *certgen.CA, from time.Time, life time.Duration) ([]byte, []byte) {
+		c, k, err := a.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", NotBefore: from, Validity: life})
 		if err != nil {
 			t.Fatal(err)
 		}

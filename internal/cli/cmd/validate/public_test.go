@@ -123,11 +123,11 @@ func start(t *testing.T, files []string) ([]config.Warning, error) {
 // server of the datacenter and domain of c.
 func makeCertificates(t *testing.T, c *config.Config) {
 	t.Helper()
-	authority, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: 48 * time.Hour})
+	authority, err := certgen.NewCA(certgen.CAOptions{Validity: 48 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, key, err := authority.Issue(certgen.Options{Role: certgen.Server, Datacenter: c.Datacenter, Domain: c.Domain, Life: 24 * time.Hour})
+	cert, key, err := authority.Issue(certgen.Options{Role: certgen.Server, Datacenter: c.Datacenter, Domain: c.Domain, Validity: 24 * time.Hour})
 	err = errors.Join(err, os.MkdirAll("certs", 0o700),
 		os.WriteFile("certs/ca.pem", authority.CertPEM, 0o600),
 		os.WriteFile("certs/agent.pem", cert, 0o600),

@@ -131,7 +131,7 @@ func (m members) String() string { return "members" + m.amount.String() }
 const alive = 1
 
 func (m members) ask(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
-	list, err := clusterhealth.Members(client, q)
+	list, err := clusterhealth.ListMembers(client, q)
 	if err != nil {
 		return false, "", 0, err
 	}

@@ -106,7 +106,7 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	h := o.handler(args)
-	err := o.plan.Follow(ctx, agent, func(ctx context.Context, c watch.Change) error {
+	err := o.plan.Run(ctx, agent, func(ctx context.Context, c watch.Change) error {
 		err := h.Handle(ctx, c)
 		switch {
 		case err == nil || ctx.Err() != nil:
@@ -148,7 +148,7 @@ func (o *options) handler(args []string) watch.Handler {
 		shell, _ := o.f.LookupEnv("SHELL")
 		args = subprocess.Shell(shell, strings.Join(args, " "))
 	}
-	return &watch.Program{Args: args, Stdout: o.f.Streams.Out, Stderr: o.f.Streams.Err}
+	return &watch.ExecHandler{Args: args, Stdout: o.f.Streams.Out, Stderr: o.f.Streams.Err}
 }
 
 // requester sends requests over the connection of the command.

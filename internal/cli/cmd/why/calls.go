@@ -97,13 +97,13 @@ func (o *options) runCalls(ctx context.Context, from, to string) error {
 	var verdict error
 	_, err := cli.ReadDocument(ctx, o.watch, callView, func(c call) string { return c.name() }, func(q *api.QueryOptions) (cli.Document[call], *api.QueryMeta, error) {
 		var list []call
-		gaps, err := clusterhealth.Query(o.send(), clusterhealth.Scope{}, q, func() (err error) {
+		gaps, err := clusterhealth.QueryWithGaps(o.send(), clusterhealth.Scope{}, q, func() (err error) {
 			list, err = o.readCalls(q, from, to)
 			return err
 		})
 		// The server evaluates the steps with all instances, or denies the request.
 		gaps.Visibility = health.Visibility{}
-		gaps.Unsynced = slices.Concat(gaps.OfService(from).Unsynced, gaps.OfService(to).Unsynced)
+		gaps.Unsynced = slices.Concat(gaps.ForService(from).Unsynced, gaps.ForService(to).Unsynced)
 		for i := range list {
 			list[i].Unknown = gaps.Causes()
 		}

@@ -40,7 +40,7 @@ func (o *options) readProxies(ctx context.Context, service string, list []instan
 	if response, ok := errors.AsType[api.StatusError](err); err != nil && (!ok || response.Code != http.StatusNotFound) {
 		gaps.Error = cmp.Or(gaps.Error, err.Error())
 	}
-	if clusterhealth.Filtered(header) && !gaps.Filtered() {
+	if clusterhealth.IsACLFiltered(header) && !gaps.IsFiltered() {
 		gaps.ServicesHidden = true // a proxy has a service name of its own
 	}
 	failing := 0
@@ -54,9 +54,9 @@ func (o *options) readProxies(ctx context.Context, service string, list []instan
 		for i := range list {
 			in := &list[i]
 			if in.DNS && in.Node == e.Node.Node && cmp.Or(e.Service.Proxy.DestinationServiceID, in.ServiceID) == in.ServiceID {
-				in.FailingProxy = &proxy{e.Service.ID, c.CheckID, reason.OfCheck(c.CheckID, c.Output, c.Notes)}
+				in.FailingProxy = &proxy{e.Service.ID, c.CheckID, reason.ForCheck(c.CheckID, c.Output, c.Notes)}
 			}
 		}
 	}
-	return failing > 0 && failing == len(endpoints) && !gaps.Filtered()
+	return failing > 0 && failing == len(endpoints) && !gaps.IsFiltered()
 }

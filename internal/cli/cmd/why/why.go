@@ -136,7 +136,7 @@ func (o *options) run(ctx context.Context, name string) error {
 			entries []*api.ServiceEntry
 			meta    *api.QueryMeta
 		)
-		gaps, err := clusterhealth.Query(o.send(), clusterhealth.Scope{Service: name}, q, func() (err error) {
+		gaps, err := clusterhealth.QueryWithGaps(o.send(), clusterhealth.Scope{Service: name}, q, func() (err error) {
 			entries, meta, err = client.Health().Service(name, "", false, q)
 			return err
 		})
@@ -150,7 +150,7 @@ func (o *options) run(ctx context.Context, name string) error {
 		}
 		list := o.explainAll(ctx, entries, self.onlyPassing, name)
 		// Hidden instances may be healthy.
-		failed := !gaps.Filtered() && !slices.ContainsFunc(list, func(i instance) bool { return i.DNS })
+		failed := !gaps.IsFiltered() && !slices.ContainsFunc(list, func(i instance) bool { return i.DNS })
 		failed = o.readProxies(q.Context(), name, list, &gaps) || failed
 		o.readDNSToken(ctx, name, list, &gaps) // no failure of the service: the cluster may not use DNS
 		for i := range list {
@@ -165,8 +165,8 @@ func (o *options) run(ctx context.Context, name string) error {
 	return cmp.Or(err, verdict)
 }
 
-func (o *options) send() clusterhealth.Send {
-	return clusterhealth.Over(agentconn.Transport{Conn: o.conn}.Do)
+func (o *options) send() clusterhealth.SendFunc {
+	return clusterhealth.NewSendFunc(agentconn.Transport{Conn: o.conn}.Do)
 }
 
 // exitError returns the error with which the command ends. failed is whether the data shows a failure.
@@ -398,7 +398,7 @@ func (r *exclusion) line() string {
 // short returns the part of the output that explains the state.
 func (r *exclusion) short() string {
 	if r.Kind == kindCheck {
-		return reason.Short(r.Output)
+		return reason.Summarize(r.Output)
 	}
 	return r.line()
 }

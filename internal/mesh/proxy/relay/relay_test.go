@@ -48,7 +48,7 @@ func connected(t testing.TB) (client, server *net.TCPConn) {
 // TestEndWaitsForSlowPeer ends the data before the peer has read it.
 func TestEndWaitsForSlowPeer(t *testing.T) {
 	t.Parallel()
-	a, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "x", Life: time.Hour})
+	a, err := certgen.NewCA(certgen.CAOptions{Domain: "x", Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

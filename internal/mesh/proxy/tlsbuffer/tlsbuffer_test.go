@@ -14,7 +14,7 @@ import (
 // TestRelease checks that this version of Go has the buffers, and that a connection works without them.
 func TestRelease(t *testing.T) {
 	t.Parallel()
-	a, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "x", Life: time.Hour})
+	a, err := certgen.NewCA(certgen.CAOptions{Domain: "x", Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

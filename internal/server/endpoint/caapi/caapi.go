@@ -143,7 +143,7 @@ func newRootList(roots []*ca.Root, authority *ca.Authority) *rootList {
 	clusterID := ""
 	if authority != nil {
 		clusterID = authority.ClusterID
-		list.TrustDomain = spiffe.DomainOf(clusterID)
+		list.TrustDomain = spiffe.TrustDomainFor(clusterID)
 	}
 	for _, r := range roots {
 		if r.Active {

@@ -70,7 +70,7 @@ func (a *api) begin(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create the first root certificate: %w", err)
 	}
-	a.Logger.Info("created the first root certificate", "root", root.ID, "trust_domain", spiffe.DomainOf(clusterID))
+	a.Logger.Info("created the first root certificate", "root", root.ID, "trust_domain", spiffe.TrustDomainFor(clusterID))
 	return nil
 }
 
@@ -140,7 +140,7 @@ func (a *api) vouch(ctx context.Context, old *signer.Signer, root *ca.Root) erro
 func (a *api) newRoot(ctx context.Context, clusterID string, given ca.Given) (*ca.Root, string, error) {
 	now, s := time.Now(), given.Settings
 	if s.RootCert != "" {
-		root, err := signer.TakeRoot(s.RootCert, given.PrivateKey, spiffe.DomainOf(clusterID), now)
+		root, err := signer.TakeRoot(s.RootCert, given.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
 		return root, given.PrivateKey, err
 	}
 	taken, err := a.take(ctx, "")

@@ -61,7 +61,7 @@ func (a *api) signIntermediate(ctx context.Context, r *httpapi.Request) (*httpap
 		return nil, err
 	}
 	now := time.Now()
-	cert, err := signer.Intermediate(key, body.Datacenter, spiffe.DomainOf(authority.ClusterID), taken.Serial, now, authority.Settings.IntermediateTTL)
+	cert, err := signer.Intermediate(key, body.Datacenter, spiffe.TrustDomainFor(authority.ClusterID), taken.Serial, now, authority.Settings.IntermediateTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -311,7 +311,7 @@ func (a *api) renew(ctx context.Context, c *adoption) error {
 	if err != nil {
 		return err
 	}
-	csr, err := signer.NewIntermediateRequest(spiffe.DomainOf(c.ClusterID), key)
+	csr, err := signer.NewIntermediateRequest(spiffe.TrustDomainFor(c.ClusterID), key)
 	if err != nil {
 		return err
 	}

@@ -81,7 +81,7 @@ func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*Signed
 	if err != nil {
 		return nil, err
 	}
-	switch id, domain := csr.Identity, spiffe.DomainOf(authority.ClusterID); {
+	switch id, domain := csr.Identity, spiffe.TrustDomainFor(authority.ClusterID); {
 	case id.TrustDomain != domain:
 		return nil, failure.Newf(failure.BadRequest, "certificate signing request: its trust domain is %q, that of this cluster is %q", id.TrustDomain, domain)
 	case id.Datacenter != a.Datacenter:

@@ -52,7 +52,7 @@ func (a *api) chain(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 		if authority == nil {
 			return query.Result{}, errNoRoot
 		}
-		wanted.TrustDomain = spiffe.DomainOf(authority.ClusterID)
+		wanted.TrustDomain = spiffe.TrustDomainFor(authority.ClusterID)
 		res := query.Result{Found: true}
 		chain, err = discochain.Compile(configentry.Entries{Tx: tx, Watch: ws, Index: &res.Index}, wanted)
 		if err != nil {

@@ -196,7 +196,7 @@ func (a *api) proposal(ctx context.Context, r *httpapi.Request) (*configentry.Pr
 	if err := a.require(ctx, r, kind, name, authz.Write); err != nil { // before Check, which compiles expressions
 		return nil, err
 	}
-	if err := entry.Check(e); err != nil {
+	if err := entry.NormalizeAndValidate(e); err != nil {
 		return nil, err
 	}
 	kind, name = e.Key() // Check completes the name of some kinds

@@ -352,7 +352,7 @@ func TestEntriesOfTheConfigurationAreCreated(t *testing.T) {
 		for _, text := range texts {
 			e, err := entry.Parse([]byte(text))
 			if err == nil {
-				err = entry.Check(e)
+				err = entry.NormalizeAndValidate(e)
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -27,7 +27,7 @@ func NewWriter(d endpoint.Deps) *Writer { return &Writer{d, make(chan struct{}, 
 
 // Check fails if Write would refuse an entry, according to the state of this server. Any server may use it.
 func (w *Writer) Check(ctx context.Context, o query.Options, p *configentry.Proposal) error {
-	if err := formats.Check(p.Entry); err != nil {
+	if err := formats.Validate(p.Entry); err != nil {
 		return failure.Wrap(failure.Invalid, err)
 	}
 	p.Datacenter, p.Time = w.Datacenter, time.Now().UTC()
@@ -40,7 +40,7 @@ func (w *Writer) Check(ctx context.Context, o query.Options, p *configentry.Prop
 
 // Write writes or deletes an entry, as described at configentry.Prepare. The datacenter and time of the proposal are set here.
 func (w *Writer) Write(ctx context.Context, p *configentry.Proposal) (bool, error) {
-	if err := formats.Check(p.Entry); err != nil {
+	if err := formats.Validate(p.Entry); err != nil {
 		return false, failure.Wrap(failure.Invalid, err)
 	}
 	select {

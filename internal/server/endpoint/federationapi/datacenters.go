@@ -146,7 +146,7 @@ func cause(err error) string {
 	if _, dialing, ok := strings.Cut(text, "Error while dialing: "); ok {
 		text = strings.TrimSuffix(dialing, `"`)
 	}
-	return reason.Short(text)
+	return reason.Summarize(text)
 }
 
 // keys returns the mirrors of keys of a datacenter. It has none if its version is too old to report them.

@@ -89,7 +89,7 @@ func (a *api) change(ctx context.Context, token, destination string, edit func(e
 			return err
 		}
 		if len(e.Sources) > 0 {
-			if err := entry.Check(e); err != nil {
+			if err := entry.NormalizeAndValidate(e); err != nil {
 				return err
 			}
 			p.Entry = e

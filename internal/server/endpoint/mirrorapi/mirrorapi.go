@@ -33,11 +33,11 @@ type mirrorStatus struct {
 
 type api struct {
 	endpoint.Deps
-	mirrors *mirror.Mirrors
+	mirrors *mirror.Manager
 }
 
 // New returns the KV mirror endpoint.
-func New(d endpoint.Deps, mirrors *mirror.Mirrors) endpoint.Endpoint {
+func New(d endpoint.Deps, mirrors *mirror.Manager) endpoint.Endpoint {
 	a := &api{d, mirrors}
 	return endpoint.Endpoint{
 		Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Leader, Handle: a.handleListMirrors}},

@@ -410,7 +410,7 @@ func proxyOf(h *catalog.Health) Proxy {
 			continue
 		}
 		if p.Status == catalog.Passing || p.Status == catalog.Warning {
-			p.Status, p.Reason = c.Status, reason.OfCheck(c.CheckID, c.Output, c.Notes)
+			p.Status, p.Reason = c.Status, reason.ForCheck(c.CheckID, c.Output, c.Notes)
 		}
 	}
 	return p

@@ -62,7 +62,7 @@ func (s state) write(t testing.TB, text string) {
 	}
 	kind, name := e.Key()
 	if kind != entry.KindInlineCertificate {
-		if err := entry.Check(e); err != nil {
+		if err := entry.NormalizeAndValidate(e); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -22,7 +22,7 @@ const domain = "11111111-2222-3333-4444-555555555555.consul"
 
 // createCertificates writes the roots, and a certificate with its key for each proxy.
 func createCertificates(dir string) error {
-	a, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: domain, Life: 24 * time.Hour})
+	a, err := certgen.NewCA(certgen.CAOptions{Domain: domain, Validity: 24 * time.Hour})
 	if err != nil {
 		return err
 	}

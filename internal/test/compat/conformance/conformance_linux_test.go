@@ -118,12 +118,12 @@ func (s suite) work() string { return filepath.Join(s.dir, "work") }
 // certify creates the files that tests of TLS read in ../test.
 func (s suite) certify(t *testing.T) {
 	t.Helper()
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Life: time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{Validity: time.Hour})
 	must(t, err)
 	files := map[string][]byte{"rootca.crt": ca.CertPEM}
 	for _, role := range []certgen.Role{certgen.Server, certgen.Client} {
 		files[string(role)+".crt"], files[string(role)+".key"], err = ca.Issue(certgen.Options{
-			Role: role, Datacenter: "dc1", Domain: "consul", DNSNames: []string{"consul.test"}, Life: time.Hour})
+			Role: role, Datacenter: "dc1", Domain: "consul", DNSNames: []string{"consul.test"}, Validity: time.Hour})
 		must(t, err)
 	}
 	dir := filepath.Join(s.dir, "test", "client_certs")

@@ -68,7 +68,7 @@ func start(t *testing.T) *cluster {
 	if _, err := rand.Read(gossip); err != nil {
 		t.Fatal(err)
 	}
-	ca, err := certgen.NewAuthority(certgen.AuthorityOptions{Domain: "consul", Life: 10 * 365 * 24 * time.Hour})
+	ca, err := certgen.NewCA(certgen.CAOptions{Domain: "consul", Validity: 10 * 365 * 24 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func (c *cluster) rights() (all [][4]string) {
 			continue
 		}
 		request := append(strings.SplitN(strings.TrimSpace(columns[0]), " ", 3), "")
-		if readonly.Request(request[0], request[1]) {
+		if readonly.IsSafeRequest(request[0], request[1]) {
 			continue
 		}
 		route := strings.TrimSpace(columns[1])

@@ -335,7 +335,7 @@ func (a *rpcAttacker) keepStreamsOpen() {
 // useOlderCertificate has a certificate as `ctl init` created them before they identified a node, and then a renewed one.
 func (a *rpcAttacker) useOlderCertificate() {
 	certPEM, keyPEM := a.readFile(filepath.Join(a.dir, "authority.pem")), a.readFile(filepath.Join(a.dir, "secret", "authority-key.pem"))
-	ca, err := certgen.LoadAuthority("CA", []byte(certPEM), "key", []byte(keyPEM))
+	ca, err := certgen.LoadCA("CA", []byte(certPEM), "key", []byte(keyPEM))
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -344,7 +344,7 @@ func (a *rpcAttacker) useOlderCertificate() {
 		Datacenter: "dc1",
 		Domain:     "consul",
 		DNSNames:   []string{attackerNode},
-		Life:       time.Hour,
+		Validity:   time.Hour,
 	})
 	if err != nil {
 		a.t.Fatal(err)

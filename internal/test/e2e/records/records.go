@@ -186,7 +186,7 @@ type request struct{ key, text string }
 func requested(log []byte) (all []request) {
 	for _, m := range finished().FindAllSubmatch(log, -1) {
 		method := string(m[1])
-		if readonly.Request(method, strings.Trim(string(m[2]), `"`)) || string(m[4]) == "307" || bytes.Contains(m[5], []byte("Invalid URL path")) {
+		if readonly.IsSafeRequest(method, strings.Trim(string(m[2]), `"`)) || string(m[4]) == "307" || bytes.Contains(m[5], []byte("Invalid URL path")) {
 			continue
 		}
 		all = append(all, request{fmt.Sprintf("%s %s %s", m[3], method, m[4]), string(m[0])})

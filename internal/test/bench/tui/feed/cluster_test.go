@@ -36,7 +36,7 @@ func TestLeaderChangeThroughAClientAgent(t *testing.T) {
 	}
 	register("before")
 	st := await(t, s, "the servers", func(st *source.State) bool {
-		return st.Cluster.LeaderName != "" && st.Cluster.Voting != nil && st.Cluster.Voting.Voters == 3 && st.Cluster.Voting.Spare() == 1 && len(st.Members.LAN) == 4
+		return st.Cluster.LeaderName != "" && st.Cluster.Voting != nil && st.Cluster.Voting.Voters == 3 && st.Cluster.Voting.FailureTolerance() == 1 && len(st.Members.LAN) == 4
 	})
 	if st.Connection.Transport != source.Stream || st.Connection.Agent.Server {
 		t.Errorf("connection %+v", st.Connection)
@@ -50,7 +50,7 @@ func TestLeaderChangeThroughAClientAgent(t *testing.T) {
 	put(t, client, "/v1/kv/k", "v")
 	await(t, s, "the key", func(st *source.State) bool { return string(st.Key.Value) == "v" })
 	st = await(t, s, "the lost server", func(st *source.State) bool {
-		return st.Members.Failed == 1 && st.Cluster.Voting.Spare() == 0
+		return st.Members.Failed == 1 && st.Cluster.Voting.FailureTolerance() == 0
 	})
 	if !slices.ContainsFunc(st.Recent.Events, func(e source.Event) bool { return e.Kind == source.EventRaft }) {
 		t.Error("the timeline has no event for the new leader")

@@ -24,7 +24,7 @@ func TestSections(t *testing.T) {
 		if st.Connection.Agent.Node != "n1" || !st.Connection.Agent.Server || st.Connection.RTT <= 0 || st.Connection.Agent.DNS == "" {
 			t.Errorf("connection %+v", st.Connection)
 		}
-		if v := st.Cluster.Voting; v.Voters != 1 || v.Needed() != 1 || v.Spare() != 0 {
+		if v := st.Cluster.Voting; v.Voters != 1 || v.QuorumSize() != 1 || v.FailureTolerance() != 0 {
 			t.Errorf("servers %+v", v)
 		}
 		await(t, s, "an unknown service to be empty", func(st *source.State) bool { return st.Service.Phase == source.Ready && len(st.Service.Rows) == 0 })
