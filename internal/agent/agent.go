@@ -367,17 +367,17 @@ func (a *Agent) initHTTPServer(rt *config.Runtime, listeners, secure []net.Liste
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, a.log.With(logging.KeyComponent, "agent.http"))
 	a.mux, err = httpapi.NewMux(httpapi.Config{
 		Routes: slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.backend.routes()), Dispatcher: a.backend, Logger: a.log.With(logging.KeyComponent, "agent.http"),
-		NodeName: rt.NodeName, Admit: a.limits.admitRequest, Primary: a.backend.primaryForwarder(), Lineage: a.backend.lineageChecker(), Audit: auditLog, Describe: audit.Describe, DefaultToken: a.acls.tokens.Default, Context: a.acls.WithClient, Rights: a.acls.Rights, ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy,
+		NodeName: rt.NodeName, Admit: a.limits.admitRequest, Primary: a.backend.primaryForwarder(), Lineage: a.backend.lineageChecker(), Audit: auditLog, Describe: audit.Describe, DefaultToken: a.acls.tokens.Default, Context: a.acls.WithClient, PermissionsVersion: a.acls.Rights, ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy,
 		Metrics: routeMetrics{a.metrics}, ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
 		TranslateOutside: addressTranslationDatacenter(rt),
 		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,
 		AllowedHosts:     allowedHosts(rt),
 		MaxUnreadBytes:   int64(rt.Limits.HTTPMaxUnreadBytes),
 		AllowUnprintable: rt.DisableHTTPUnprintableCharFilter,
-		Memory:           a.cache, NoCache: !rt.Config.HTTP.UseCache, DiscoveryMaxStale: rt.DiscoveryMaxStale,
+		Cache:            a.cache, NoCache: !rt.Config.HTTP.UseCache, DiscoveryMaxStale: rt.DiscoveryMaxStale,
 		Mounts: mounts, Home: home,
-		ClusterID: a.clusterID,
-		Hold:      rt.Performance.RPCHoldTimeout, ForwardTimeout: rt.Limits.RPCClientTimeout,
+		ClusterID:    a.clusterID,
+		RetryTimeout: rt.Performance.RPCHoldTimeout, ForwardTimeout: rt.Limits.RPCClientTimeout,
 		MaxWait: rt.MaxQueryTime, DefaultWait: rt.DefaultQueryTime,
 	})
 	if err != nil {
@@ -385,7 +385,7 @@ func (a *Agent) initHTTPServer(rt *config.Runtime, listeners, secure []net.Liste
 	}
 	a.http = httpserver.New(httpserver.Config{
 		Listeners: listeners, Secure: secure, TLS: a.tls.HTTPS(), HandshakeTimeout: rt.Limits.HTTPSHandshakeTimeout,
-		Refused: func(peer string, err error) {
+		OnTLSError: func(peer string, err error) {
 			a.tls.Journal().RefusedBy("a connection to the HTTP API was refused", peer, err)
 		},
 		Handler: a.newDelegationAgent(rt).Handler(a.mux), Logger: a.log.With(logging.KeyComponent, "agent.http"),

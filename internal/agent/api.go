@@ -86,7 +86,7 @@ func (l apiAdapter) Self() agentapi.Self {
 		"check_ttls": strconv.Itoa(ttls), "check_monitors": strconv.Itoa(monitors),
 		"checks": strconv.Itoa(len(a.services.state.Checks())), "services": strconv.Itoa(len(a.services.state.Services())),
 	}
-	s.Stats["consul"]["blocking_queries"] = strconv.FormatInt(a.mux.Blocking(), 10)
+	s.Stats["consul"]["blocking_queries"] = strconv.FormatInt(a.mux.BlockingQueryCount(), 10)
 	s.Stats["consul"]["acl"] = aclStatsValue(a.acls.Phase())
 	return s
 }

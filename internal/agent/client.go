@@ -60,13 +60,13 @@ func (a *Agent) newClient(rt *config.Runtime) backend {
 	r.stream = &streamapi.API{
 		NodeName: rt.NodeName, Authz: a.acls, Local: streamAdapter{a}, State: r.endpoints.streamTopics(), Reach: newDatacenterProbe(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
-			return r.Stream(ctx, func(ctx context.Context, addr string) error {
+			return r.StreamToServer(ctx, func(ctx context.Context, addr string) error {
 				return rpc.Open(ctx, a.pool, addr, streamapi.Stream, req, func(c *streamapi.Chunk) error { return receive(c.Lines) })
 			})
 		},
 	}
 	opsConfig := a.remoteOpsConfig(rt)
-	opsConfig.ToServer = r.Stream
+	opsConfig.ToServer = r.StreamToServer
 	r.remoteOps = remoteops.New(opsConfig)
 	r.aclPhase = a.acls.phaseWatcherComponent(r.roster, a.log)
 	return r

@@ -98,8 +98,8 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 				return a.cache.Rules(ctx, token, service)
 			},
 		}),
-		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), Reach: func(ctx context.Context, dc string) []forward.Reached {
-			return a.backend.(*serverRole).Reach(ctx, dc)
+		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), Reach: func(ctx context.Context, dc string) []forward.ProbeResult {
+			return a.backend.(*serverRole).ProbeServers(ctx, dc)
 		}}),
 		coordinateapi.New(d, coordinateapi.Config{Datacenters: wan.datacentersByDistance, Disabled: rt.DisableCoordinates}),
 		operatorapi.New(d, operator),

@@ -45,7 +45,7 @@ func TestRoutesAreInPermissionsTable(t *testing.T) {
 // localDispatcher is the Dispatcher of an agent that serves all requests itself.
 type localDispatcher struct{ httpapi.Dispatcher }
 
-func (localDispatcher) Here(httpapi.Where, string) bool { return true }
+func (localDispatcher) CanServeLocally(httpapi.Placement, string) bool { return true }
 
 // TestRoutesRejectCrossOriginRequests sends requests from foreign web pages to every route.
 func TestRoutesRejectCrossOriginRequests(t *testing.T) {

@@ -100,7 +100,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Raft: raft, CompareInterval: stateCompareInterval, Autopilot: autopilotSettings(rt),
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime, LeaderHold: rt.Performance.RPCHoldTimeout,
 		RPCHandlers: []rpc.Registration{
-			forward.Handle(serve),
+			forward.NewRPCHandler(serve),
 			r.remoteOps.Handle(),
 			r.issuer.Handle(),
 			history.Handle(func() *history.Recorder { return r.history }),
@@ -131,7 +131,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			remoteReq := *req
 			remoteReq.Token = a.acls.TokenForRemoteDC(req.Token)
-			return r.StreamTo(ctx, req.Datacenter, func(ctx context.Context, pool *rpc.Pool, addr string) error {
+			return r.StreamToDatacenter(ctx, req.Datacenter, func(ctx context.Context, pool *rpc.Pool, addr string) error {
 				return rpc.Open(ctx, pool, addr, streamapi.Stream, &remoteReq, func(c *streamapi.Chunk) error { return receive(c.Lines) })
 			})
 		},
@@ -141,7 +141,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		Members: func() ([]gossip.Member, <-chan struct{}) { return streamAdapter{a}.Members(false) }, Pool: a.pool,
 	})
 	r.Forwarder = forward.New(forward.Config{
-		Datacenter: rt.Datacenter, Sources: a.routingSources(r.Roster()), Distance: wanCoordinates{pool: a.wan}.estimateRTT, Pool: a.pool, Server: r.ForwardingInfo(), Abroad: a.acls.TokenForRemoteDC, Logger: log,
+		Datacenter: rt.Datacenter, Sources: a.routingSources(r.Roster()), Distance: wanCoordinates{pool: a.wan}.estimateRTT, Pool: a.pool, Server: r.ForwardingInfo(), TokenForRemoteDC: a.acls.TokenForRemoteDC, Logger: log,
 		ConfirmRemote: true,
 	})
 	r.aclPhase = a.acls.phasePublisherComponent(r.Server, a.lan, a.log)

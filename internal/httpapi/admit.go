@@ -15,12 +15,13 @@ import (
 type ACLs interface {
 	// Enabled reports whether tokens are checked.
 	Enabled() bool
-	// RequireAny fails as PermissionDenied unless a token has one of the permissions for at least one object.
+	// RequireAny returns a PermissionDenied error unless token has one of the permissions on at least one object.
 	RequireAny(ctx context.Context, token string, permissions []authz.Permission) error
 }
 
-// Decoding JSON can take a thousand times its size, and compiling a filter more. So the input of a caller without any
-// relevant permission is decoded only if it is small. That is enough to name the object in the error of a typical request.
+// Decoding JSON can use a thousand times the input size in memory, and compiling a filter even more, so input from a
+// caller with no relevant permission is decoded only if it is small. That is enough to name the object in the error for
+// a typical request.
 const (
 	smallBodyBytes    = 4 << 10
 	smallBodyElements = 32
@@ -39,12 +40,12 @@ const (
 	maxDatacenterBytes = 256
 )
 
-// Limits for the sum of the bodies in flight, apart from the first smallBodyBytes of each.
+// Limits on the total size of in-flight bodies, excluding the first smallBodyBytes of each.
 const (
 	// maxClientBodyBytes applies to each client address. It allows 200 connections that write values of 512 KiB.
 	maxClientBodyBytes = 128 << 20
-	// maxDeniedBodyBytes applies to all callers together that have no relevant permission as far as this agent knows. They
-	// are not rejected at once, because the agent that handles a request may know better.
+	// maxDeniedBodyBytes is shared by all callers that have no relevant permission as far as this agent knows. They are
+	// not rejected immediately, because the agent that handles the request may know better.
 	maxDeniedBodyBytes = 16 << 20
 )
 
@@ -53,8 +54,8 @@ var (
 	anyWrite = []authz.Permission{{Access: authz.Write}}
 )
 
-// requireAny fails unless the token of a request has a permission that is relevant to its route.
-func (m *Mux) requireAny(ctx context.Context, route *boundRoute, req *Request) error {
+// requireRelevantPermission returns an error unless the request's token has a permission that is relevant to route.
+func (m *Mux) requireRelevantPermission(ctx context.Context, route *boundRoute, req *Request) error {
 	permissions := route.Permissions
 	switch {
 	case m.cfg.ACLs == nil || route.Public:
@@ -68,19 +69,19 @@ func (m *Mux) requireAny(ctx context.Context, route *boundRoute, req *Request) e
 	return m.cfg.ACLs.RequireAny(ctx, req.Options.Token, permissions)
 }
 
-// readsAnything reports whether the token of a request has any permission at all.
-func (m *Mux) readsAnything(ctx context.Context, req *Request) bool {
+// hasAnyPermission reports whether the request's token has any permission at all.
+func (m *Mux) hasAnyPermission(ctx context.Context, req *Request) bool {
 	return m.cfg.ACLs == nil || m.cfg.ACLs.RequireAny(ctx, req.Options.Token, anyRead) == nil
 }
 
-// anonymous reports whether a client has sent no token although ACLs are enabled.
-func (m *Mux) anonymous(r *http.Request) bool {
-	token, _ := tokenOf(r.URL.Query(), r.Header)
+// isAnonymous reports whether ACLs are enabled and the client sent no token.
+func (m *Mux) isAnonymous(r *http.Request) bool {
+	token, _ := extractToken(r.URL.Query(), r.Header)
 	return token == "" && m.cfg.ACLs != nil && m.cfg.ACLs.Enabled()
 }
 
-// measureBody returns the number of elements in the body of a request. It fails if the body is nested too deeply for any
-// decoder, including those of Route.DatacenterOf and Route.WhereOf.
+// measureBody returns the number of JSON elements in the request body. It returns an error if the body is nested too
+// deeply for any decoder, including those of Route.DatacenterOf and Route.WhereOf.
 func measureBody(route *boundRoute, req *Request) (elements int, err error) {
 	if route.RawBody {
 		return 0, nil
@@ -92,16 +93,16 @@ func measureBody(route *boundRoute, req *Request) (elements int, err error) {
 	return elements, nil
 }
 
-// admitInput fails if the input of a request is too large for its caller. The agent that handles the request calls it before
-// anything is decoded.
-func (m *Mux) admitInput(ctx context.Context, c call) error {
+// checkInputLimits returns an error if the request's input is too large for its caller. The agent that handles the
+// request calls it before decoding anything.
+func (m *Mux) checkInputLimits(ctx context.Context, c routedRequest) error {
 	body := c.req.Body
 	smallBody := c.route.RawBody ||
 		len(body) <= smallBodyBytes && c.elements <= smallBodyElements && bytes.Count(body, []byte(":")) <= smallBodyMembers
-	if smallBody && smallFilter(c.req) {
+	if smallBody && hasCheapFilter(c.req) {
 		return nil
 	}
-	if err := m.requireAny(ctx, c.route, c.req); err != nil {
+	if err := m.requireRelevantPermission(ctx, c.route, c.req); err != nil {
 		return err
 	}
 	limit := maxJSONElements
@@ -114,9 +115,9 @@ func (m *Mux) admitInput(ctx context.Context, c call) error {
 	return nil
 }
 
-// smallFilter reports whether the filter of a request is cheap to compile. Parentheses multiply the work of the parser, and
-// repetition counts and character classes that of a regular expression.
-func smallFilter(req *Request) bool {
+// hasCheapFilter reports whether the request's filter is cheap to compile. Parentheses multiply the parser's work;
+// repetition counts and character classes multiply that of a regular expression.
+func hasCheapFilter(req *Request) bool {
 	filter := req.Query.Get("filter")
 	return len(filter) <= smallFilterBytes && !strings.ContainsAny(filter, `({\`)
 }
@@ -124,7 +125,7 @@ func smallFilter(req *Request) bool {
 // measureJSON returns the nesting depth of a JSON text, and its number of objects, lists and list elements. It allocates
 // nothing, and does not validate: the result is an upper bound for what a decoder builds before it fails.
 func measureJSON(text []byte) (depth, elements int) {
-	var lists uint64 // a bit for each open level, the innermost one lowest
+	var lists uint64 // one bit per open level, innermost lowest
 	level := 0
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
@@ -152,43 +153,43 @@ func measureJSON(text []byte) (depth, elements int) {
 	return depth, elements
 }
 
-// bodyQuota accounts for the memory of one body in flight.
+// bodyQuota tracks the memory used by one in-flight request body.
 type bodyQuota struct {
 	mux   *Mux
 	route *boundRoute
 	req   *Request
 
-	caller string // the key in Mux.bodies
-	denied error  // the permission that the caller lacks, or nil
-	held   int64
+	caller        string // the key in Mux.bodies
+	deniedErr     error  // the permission that the caller lacks, or nil
+	reservedBytes int64
 }
 
-// grow accounts for n more bytes, or returns the reason to reject the request.
-func (q *bodyQuota) grow(ctx context.Context, n int64) error {
-	if q.held == 0 {
-		if err := q.mux.requireAny(ctx, q.route, q.req); failure.Is(err, failure.PermissionDenied) {
-			q.denied = err
+// reserveBytes accounts for n more bytes, or returns the error that rejects the request.
+func (q *bodyQuota) reserveBytes(ctx context.Context, n int64) error {
+	if q.reservedBytes == 0 {
+		if err := q.mux.requireRelevantPermission(ctx, q.route, q.req); failure.Is(err, failure.PermissionDenied) {
+			q.deniedErr = err
 		} else if q.caller, _, err = net.SplitHostPort(q.req.RemoteAddr); err != nil {
 			q.caller = "unix"
 		}
 	}
 	limit := max(maxClientBodyBytes, 2*q.route.maxBody())
-	if q.denied != nil {
+	if q.deniedErr != nil {
 		limit = maxDeniedBodyBytes
 	}
 	switch {
 	case q.mux.bodies.Acquire(q.caller, n, limit):
-		q.held += n
+		q.reservedBytes += n
 		return nil
-	case q.denied != nil:
-		return q.denied
+	case q.deniedErr != nil:
+		return q.deniedErr
 	default:
 		return failure.Newf(failure.RateLimited, "too many large requests from your address at once (limit %d MiB); nothing was done", limit>>20)
 	}
 }
 
 func (q *bodyQuota) release() {
-	if q.held > 0 {
-		q.mux.bodies.Release(q.caller, q.held)
+	if q.reservedBytes > 0 {
+		q.mux.bodies.Release(q.caller, q.reservedBytes)
 	}
 }

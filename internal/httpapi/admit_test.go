@@ -13,19 +13,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// keyWriter is ACLs under which the token "writer" may write keys, and nothing else is allowed.
-type keyWriter struct{ disabled bool }
+// keyWriterACLs allows the token "writer" to write KV keys, and denies everything else.
+type keyWriterACLs struct{ disabled bool }
 
-func (k *keyWriter) Enabled() bool { return !k.disabled }
+func (k *keyWriterACLs) Enabled() bool { return !k.disabled }
 
-func (*keyWriter) RequireAny(_ context.Context, token string, permissions []authz.Permission) error {
+func (*keyWriterACLs) RequireAny(_ context.Context, token string, permissions []authz.Permission) error {
 	if r := permissions[0].Resource; token == "writer" && (r == "" || r == authz.Key) {
 		return nil
 	}
 	return failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
 }
 
-func authorized(ctx context.Context, _ *Request) (*Response, error) {
+func authorizedHandler(ctx context.Context, _ *Request) (*Response, error) {
 	_, err := authz.Open{}.Resolve(ctx, "")
 	return nil, err
 }
@@ -40,10 +40,10 @@ func requestAs(m *Mux, token, method, target string, body io.Reader) *httptest.R
 func TestHandlerThatDoesNotAuthorizeFails(t *testing.T) {
 	var m *Mux
 	leak := func(context.Context, *Request) (*Response, error) { return &Response{Raw: []byte("secret")}, nil }
-	m = newMux(t, Config{ACLs: &keyWriter{}, Routes: []Route{
+	m = newMux(t, Config{ACLs: &keyWriterACLs{}, Routes: []Route{
 		{Method: "GET", Pattern: "/v1/forgets", Handle: leak},
 		{Method: "GET", Pattern: "/v1/public", Handle: leak, Public: true},
-		{Method: "GET", Pattern: "/v1/resolves", Handle: authorized},
+		{Method: "GET", Pattern: "/v1/resolves", Handle: authorizedHandler},
 		{Method: "GET", Pattern: "/v1/nested", Handle: func(ctx context.Context, r *Request) (*Response, error) {
 			m.Do(ctx, &WireRequest{Method: "GET", Path: "/v1/resolves"})
 			return leak(ctx, r)
@@ -64,13 +64,13 @@ func TestHandlerThatDoesNotAuthorizeFails(t *testing.T) {
 }
 
 func TestReadIsRepeatedWhenACLsWereEnabledMeanwhile(t *testing.T) {
-	acls := &keyWriter{disabled: true}
+	acls := &keyWriterACLs{disabled: true}
 	m := newMux(t, Config{ACLs: acls, Routes: []Route{{Method: "GET", Pattern: "/v1/a", Where: Server, Handle: func(ctx context.Context, r *Request) (*Response, error) {
 		if acls.Enabled() {
 			return nil, acls.RequireAny(ctx, "", anyRead)
 		}
-		acls.disabled = false // by the state that the read waits for
-		return authorized(ctx, r)
+		acls.disabled = false // enabled by the state change that the read waits for
+		return authorizedHandler(ctx, r)
 	}}}})
 	if w := requestAs(m, "", "GET", "/v1/a", nil); w.Code != 403 {
 		t.Errorf("got status %d, want 403", w.Code)
@@ -78,12 +78,12 @@ func TestReadIsRepeatedWhenACLsWereEnabledMeanwhile(t *testing.T) {
 }
 
 func TestLargeInputNeedsPermission(t *testing.T) {
-	m := newMux(t, Config{ACLs: &keyWriter{}, Routes: []Route{
-		{Method: "PUT", Pattern: "/v1/key", Handle: authorized, Permissions: authz.Permissions(authz.Write, authz.Key)},
-		{Method: "PUT", Pattern: "/v1/node", Handle: authorized, Permissions: authz.Permissions(authz.Write, authz.Node)},
-		{Method: "PUT", Pattern: "/v1/raw", Handle: authorized, RawBody: true},
-		{Method: "PUT", Pattern: "/v1/public", Handle: authorized, Public: true},
-		{Method: "GET", Pattern: "/v1/list", Handle: authorized},
+	m := newMux(t, Config{ACLs: &keyWriterACLs{}, Routes: []Route{
+		{Method: "PUT", Pattern: "/v1/key", Handle: authorizedHandler, Permissions: authz.Permissions(authz.Write, authz.Key)},
+		{Method: "PUT", Pattern: "/v1/node", Handle: authorizedHandler, Permissions: authz.Permissions(authz.Write, authz.Node)},
+		{Method: "PUT", Pattern: "/v1/raw", Handle: authorizedHandler, RawBody: true},
+		{Method: "PUT", Pattern: "/v1/public", Handle: authorizedHandler, Public: true},
+		{Method: "GET", Pattern: "/v1/list", Handle: authorizedHandler},
 	}})
 	list := func(n int) string { return "[" + strings.Repeat("{},", n) + "{}]" }
 	for _, c := range []struct {
@@ -116,22 +116,22 @@ func TestLargeInputNeedsPermission(t *testing.T) {
 func TestBodiesInFlightAreBounded(t *testing.T) {
 	body := strings.Repeat("a", 1<<20)
 	for _, c := range []struct {
-		token          string
-		limit, refusal int
+		token               string
+		limit, rejectStatus int
 	}{{"", maxDeniedBodyBytes, 403}, {"writer", maxClientBodyBytes, 429}} {
 		synctest.Test(t, func(t *testing.T) {
 			finish := make(chan struct{})
-			m := newMux(t, Config{ACLs: &keyWriter{}, Routes: []Route{{Method: "PUT", Pattern: "/v1/a", RawBody: true, Handle: func(ctx context.Context, r *Request) (*Response, error) {
+			m := newMux(t, Config{ACLs: &keyWriterACLs{}, Routes: []Route{{Method: "PUT", Pattern: "/v1/a", RawBody: true, Handle: func(ctx context.Context, r *Request) (*Response, error) {
 				<-finish
-				return authorized(ctx, r)
+				return authorizedHandler(ctx, r)
 			}}}})
 			put := func(token string) int { return requestAs(m, token, "PUT", "/v1/a", strings.NewReader(body)).Code }
 			for range c.limit / len(body) {
 				go put(c.token)
 			}
 			synctest.Wait()
-			if got := put(c.token); got != c.refusal {
-				t.Errorf("token %q above the limit: got status %d, want %d", c.token, got, c.refusal)
+			if got := put(c.token); got != c.rejectStatus {
+				t.Errorf("token %q above the limit: got status %d, want %d", c.token, got, c.rejectStatus)
 			}
 			close(finish)
 			synctest.Wait()
@@ -145,15 +145,15 @@ func TestBodiesInFlightAreBounded(t *testing.T) {
 func TestBlockingReadsAreReservedForCallersWithPermission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		finish := make(chan struct{})
-		m := newMux(t, Config{ACLs: &keyWriter{}, MaxBlocking: 4, Routes: []Route{{Method: "GET", Pattern: "/v1/a", Where: Server, Handle: func(ctx context.Context, r *Request) (*Response, error) {
+		m := newMux(t, Config{ACLs: &keyWriterACLs{}, MaxBlocking: 4, Routes: []Route{{Method: "GET", Pattern: "/v1/a", Where: Server, Handle: func(ctx context.Context, r *Request) (*Response, error) {
 			<-finish
-			return authorized(ctx, r)
+			return authorizedHandler(ctx, r)
 		}}}})
 		for _, token := range []string{"", "", "", "", "writer"} {
 			go requestAs(m, token, "GET", "/v1/a?index=1", nil)
 			synctest.Wait()
 		}
-		if got := m.Blocking(); got != 3 {
+		if got := m.BlockingQueryCount(); got != 3 {
 			t.Errorf("%d reads wait, want 2 anonymous ones and that of the writer", got)
 		}
 		close(finish)
@@ -195,22 +195,22 @@ func FuzzMeasureJSON(f *testing.F) {
 	})
 }
 
-// countingMemory counts the reads that it is offered.
-type countingMemory struct{ recalled int }
+// countingCache counts calls to Get.
+type countingCache struct{ gets int }
 
-func (c *countingMemory) Recall(context.Context, *Request, bool) (*Response, error) {
-	c.recalled++
+func (c *countingCache) Get(context.Context, *Request, bool) (*Response, error) {
+	c.gets++
 	return nil, nil
 }
 
-func (*countingMemory) Rescue(*Request) *Response { return nil }
+func (*countingCache) GetStale(*Request) *Response { return nil }
 
-func TestCallersWithoutPermissionGetNoCacheEntries(t *testing.T) {
+func TestCallersWithoutPermissionBypassCache(t *testing.T) {
 	for token, want := range map[string]int{"": 0, "writer": 1} {
-		memory := &countingMemory{}
-		m := newMux(t, Config{ACLs: &keyWriter{}, Memory: memory, Routes: []Route{{Method: "GET", Pattern: "/v1/a", Kept: true, Handle: authorized}}})
-		if w := requestAs(m, token, "GET", "/v1/a?cached", nil); w.Code != 200 || memory.recalled != want {
-			t.Errorf("token %q: got status %d and %d cache lookups, want 200 and %d", token, w.Code, memory.recalled, want)
+		cache := &countingCache{}
+		m := newMux(t, Config{ACLs: &keyWriterACLs{}, Cache: cache, Routes: []Route{{Method: "GET", Pattern: "/v1/a", Cacheable: true, Handle: authorizedHandler}}})
+		if w := requestAs(m, token, "GET", "/v1/a?cached", nil); w.Code != 200 || cache.gets != want {
+			t.Errorf("token %q: got status %d and %d cache lookups, want 200 and %d", token, w.Code, cache.gets, want)
 		}
 	}
 }

@@ -9,22 +9,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/readonly"
 )
 
-// Audit records the requests that clients send to this agent, not those that other agents forward to it: every request is
-// recorded once in the cluster.
+// Audit records the requests that clients send to this agent, but not those forwarded by other agents, so each request
+// is recorded once per cluster.
 type Audit struct {
-	// Reads is true if requests that only read are recorded, too.
+	// Reads is true if read-only requests are also recorded.
 	Reads bool
-	// Begin is called before a request is performed, with its token, because the request may delete the token. It returns the
-	// function that is called with the result before the client receives it. Neither may wait for a file.
-	Begin func(ctx context.Context, token string) func(*Exchange)
+	// Begin is called with the request's token before the request runs, because the request may delete the token. It
+	// returns a function that is called with the result before the client receives it. Neither may block on file I/O.
+	Begin func(ctx context.Context, token string) func(*AuditEvent)
 }
 
-// Exchange is a request of a client with its result.
-type Exchange struct {
+// AuditEvent is a client request and its result.
+type AuditEvent struct {
 	Time       time.Time
 	Method     string
-	Pattern    string // of the route
-	Value      string // of the pattern's wildcard
+	Pattern    string // route pattern
+	Value      string // value of the pattern's wildcard
 	Query      url.Values
 	RemoteAddr string
 	Body       []byte // nil if it was not read
@@ -33,19 +33,19 @@ type Exchange struct {
 	Response   []byte // nil for streams
 }
 
-// record is an Exchange whose result is not known yet. All methods of nil do nothing.
-type record struct {
-	Exchange
-	end func(*Exchange)
+// auditRecord is an AuditEvent whose result is not known yet. Its methods are no-ops on a nil receiver.
+type auditRecord struct {
+	AuditEvent
+	onFinish func(*AuditEvent)
 }
 
-// record begins the record of a request. It returns nil if the request is not recorded: it only reads, or there is no such
-// path.
-func (m *Mux) record(r *http.Request, begun time.Time) *record {
+// beginAuditRecord starts the audit record for r. It returns nil if r is not audited, because it is read-only or its
+// path is unknown.
+func (m *Mux) beginAuditRecord(r *http.Request, start time.Time) *auditRecord {
 	if m.cfg.Audit == nil || !m.cfg.Audit.Reads && readonly.IsSafeRequest(r.Method, "") {
-		return nil // without searching for the route
+		return nil // skip the route lookup
 	}
-	found := m.table.find(target{decoded: r.URL.Path, raw: r.URL.RawPath})
+	found := m.table.matchPath(requestPath{decoded: r.URL.Path, raw: r.URL.RawPath})
 	if found.endpoint == nil || found.endpoint.internal {
 		return nil
 	}
@@ -53,35 +53,35 @@ func (m *Mux) record(r *http.Request, begun time.Time) *record {
 		return nil
 	}
 	q := r.URL.Query()
-	token, _ := tokenOf(q, r.Header)
+	token, _ := extractToken(q, r.Header)
 	if token == "" {
 		token = m.cfg.DefaultToken()
 	}
-	return &record{
-		Exchange: Exchange{
-			Time: begun, Method: r.Method, Pattern: found.endpoint.pattern, Value: found.value, Query: q, RemoteAddr: r.RemoteAddr,
+	return &auditRecord{
+		AuditEvent: AuditEvent{
+			Time: start, Method: r.Method, Pattern: found.endpoint.pattern, Value: found.value, Query: q, RemoteAddr: r.RemoteAddr,
 		},
-		end: m.cfg.Audit.Begin(r.Context(), token),
+		onFinish: m.cfg.Audit.Begin(r.Context(), token),
 	}
 }
 
-func (r *record) read(req *Request) {
+func (r *auditRecord) captureBody(req *Request) {
 	if r != nil {
 		r.Body, req.audited = req.Body, true
 	}
 }
 
-// describe adds the names in the body that the handler of an audited request has decoded to its response.
-func (m *Mux) describe(c call, a *answer) *answer {
+// addAuditObject adds the object names from an audited request's decoded body to the response.
+func (m *Mux) addAuditObject(c routedRequest, a *encodedResponse) *encodedResponse {
 	if c.req.audited && c.req.decoded != nil && m.cfg.Describe != nil {
 		a.object = m.cfg.Describe(c.route.Pattern, c.req.decoded)
 	}
 	return a
 }
 
-func (r *record) finish(a *answer) {
+func (r *auditRecord) recordResponse(a *encodedResponse) {
 	if r != nil {
 		r.Object, r.Status, r.Response = a.object, a.status, a.body
-		r.end(&r.Exchange)
+		r.onFinish(&r.AuditEvent)
 	}
 }

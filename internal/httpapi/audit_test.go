@@ -11,26 +11,26 @@ import (
 	"testing"
 )
 
-// TestAudit sends requests of clients and of other agents, and expects a record for each request of a client that may change
-// something, also if it is refused.
+// TestAudit sends requests from clients and from other agents, and expects a record for each client request that may
+// change state, even if it is rejected.
 func TestAudit(t *testing.T) {
-	answer := func(_ context.Context, r *Request) (*Response, error) {
+	respond := func(_ context.Context, r *Request) (*Response, error) {
 		return &Response{Body: "answer to " + string(r.Body)}, nil
 	}
 	for _, reads := range []bool{false, true} {
 		var got []string
 		m := newMux(t, Config{
 			Routes: []Route{
-				{Method: http.MethodPut, Pattern: "/v1/kv/{key...}", Where: Leader, Handle: answer},
-				{Method: http.MethodGet, Pattern: "/v1/kv/{key...}", Where: Leader, Handle: answer},
-				{Method: http.MethodPut, Pattern: "/v1/internal/x", Internal: true, Handle: answer},
-				{Method: http.MethodPut, Pattern: "/v1/blocked", Handle: answer},
-				{Method: http.MethodPost, Pattern: "/v1/discovery-chain/{service}", Handle: answer},
+				{Method: http.MethodPut, Pattern: "/v1/kv/{key...}", Where: Leader, Handle: respond},
+				{Method: http.MethodGet, Pattern: "/v1/kv/{key...}", Where: Leader, Handle: respond},
+				{Method: http.MethodPut, Pattern: "/v1/internal/x", Internal: true, Handle: respond},
+				{Method: http.MethodPut, Pattern: "/v1/blocked", Handle: respond},
+				{Method: http.MethodPost, Pattern: "/v1/discovery-chain/{service}", Handle: respond},
 			},
 			BlockEndpoints: []string{"/v1/blocked"}, AllowWriteFrom: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
 			DefaultToken: func() string { return "default" },
-			Audit: &Audit{Reads: reads, Begin: func(_ context.Context, token string) func(*Exchange) {
-				return func(e *Exchange) {
+			Audit: &Audit{Reads: reads, Begin: func(_ context.Context, token string) func(*AuditEvent) {
+				return func(e *AuditEvent) {
 					got = append(got, fmt.Sprintf("%s %s %s %s %q %d %s", token, e.Method, e.Pattern, e.Value, e.Body, e.Status, e.Response))
 				}
 			}},

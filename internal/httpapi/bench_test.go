@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
-// constant is a route whose response is like that of reading one key.
-func constant() Route {
+// constantRoute returns a route whose response resembles a single-key read.
+func constantRoute() Route {
 	body := []byte(`[{"LockIndex":0,"Key":"bench","Flags":0,"Value":"eHh4eHh4eHh4eHh4eHh4eA==","CreateIndex":10,"ModifyIndex":10}]`)
 	return Route{
 		Method: "GET", Pattern: "/v1/kv/{key...}", Where: Server,
@@ -35,7 +35,7 @@ func (d *discardWriter) WriteHeader(int)             {}
 
 // BenchmarkMux measures the engine without a connection.
 func BenchmarkMux(b *testing.B) {
-	m := newMux(b, Config{Routes: []Route{constant()}})
+	m := newMux(b, Config{Routes: []Route{constantRoute()}})
 	for _, c := range []struct{ name, url string }{
 		{"get", "/v1/kv/bench"}, {"stale", "/v1/kv/bench?stale"}, {"pretty", "/v1/kv/bench?pretty"},
 	} {
@@ -63,7 +63,7 @@ func BenchmarkMux(b *testing.B) {
 // BenchmarkServer compares the engine behind net/http with net/http alone,
 // over one loopback connection.
 func BenchmarkServer(b *testing.B) {
-	route := constant()
+	route := constantRoute()
 	resp, _ := route.Handle(b.Context(), nil)
 	bare := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(resp.Raw) })
 	for _, c := range []struct {
@@ -73,7 +73,7 @@ func BenchmarkServer(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			l := listen(b)
 			s := httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: c.h})
-			run(b, s.Run)
+			startComponent(b, s.Run)
 			conn, err := net.Dial("tcp", l.Addr().String())
 			if err != nil {
 				b.Fatal(err)

@@ -14,8 +14,7 @@ import (
 )
 
 const (
-	// defaultMaxBody is the maximum body size of routes that do not set one; it is sufficient for
-	// JSON.
+	// defaultMaxBody is the body size limit for routes that do not set one. It is enough for JSON.
 	defaultMaxBody = 1 << 20
 )
 
@@ -32,86 +31,84 @@ func (r *boundRoute) maxBody() int64 {
 	}
 }
 
-// readBody reads the whole body into req, or returns the error response. The request has had no
-// effect by then.
-func (m *Mux) readBody(w http.ResponseWriter, r *http.Request, quota *bodyQuota) *answer {
+// readBody reads the whole body into the quota's request, or returns an error response. The request has had no effect
+// at that point.
+func (m *Mux) readBody(w http.ResponseWriter, r *http.Request, quota *bodyQuota) *encodedResponse {
 	route, req := quota.route, quota.req
 	limit := route.maxBody()
 	if limit == 0 || r.ContentLength == 0 {
 		return nil
 	}
 	if r.ContentLength > limit {
-		return tooLarge(fmt.Sprintf("Request body(%d bytes) too large", r.ContentLength), route)
+		return bodyTooLargeResponse(fmt.Sprintf("Request body(%d bytes) too large", r.ContentLength), route)
 	}
 	rc := http.NewResponseController(w)
-	// The deadline must not apply after the body, because the connection is read further to detect
-	// that the client disconnects.
+	// Clear the deadline after the body, because net/http keeps reading the connection to detect client disconnects.
 	defer func() { _ = rc.SetReadDeadline(time.Time{}) }() // fails only if the connection is closed
-	body, err := m.readAll(rc, r, limit, quota.grow)
+	body, err := m.readWithLimit(rc, r, limit, quota.reserveBytes)
 	switch {
 	case err == nil:
 		req.Body = body
 		return nil
 	case errors.Is(err, errTooLarge):
-		return tooLarge("Request body too large", route)
+		return bodyTooLargeResponse("Request body too large", route)
 	case failure.Is(err, failure.PermissionDenied), failure.Is(err, failure.RateLimited):
-		a := failedAnswer(err)
-		a.close, a.unread = true, true
+		a := errorResponse(err)
+		a.close, a.bodyUnread = true, true
 		return a
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		a := text(http.StatusRequestTimeout, fmt.Sprintf("No data for %[2]s after %[1]d bytes of the request body; nothing was done", len(body), m.cfg.BodyIdleTimeout))
+		a := textResponse(http.StatusRequestTimeout, fmt.Sprintf("No data for %[2]s after %[1]d bytes of the request body; nothing was done", len(body), m.cfg.BodyIdleTimeout))
 		a.close = true
 		return a
 	default:
-		a := text(http.StatusBadRequest, cutOff(len(body), r.ContentLength))
+		a := textResponse(http.StatusBadRequest, incompleteBodyMessage(len(body), r.ContentLength))
 		a.close = true
 		return a
 	}
 }
 
-func cutOff(got int, promised int64) string {
-	if promised < 0 {
-		return fmt.Sprintf("Request body is incomplete, received %d bytes; nothing was done", got)
+func incompleteBodyMessage(received int, contentLength int64) string {
+	if contentLength < 0 {
+		return fmt.Sprintf("Request body is incomplete, received %d bytes; nothing was done", received)
 	}
-	return fmt.Sprintf("Request body is incomplete, received %d of %d bytes; nothing was done", got, promised)
+	return fmt.Sprintf("Request body is incomplete, received %d of %d bytes; nothing was done", received, contentLength)
 }
 
-func tooLarge(what string, route *boundRoute) *answer {
-	s := fmt.Sprintf("%s, max size: %d bytes.", what, route.maxBody())
+func bodyTooLargeResponse(prefix string, route *boundRoute) *encodedResponse {
+	s := fmt.Sprintf("%s, max size: %d bytes.", prefix, route.maxBody())
 	if route.MaxBodyKey != "" {
 		s += " See " + route.MaxBodyKey + " in the agent's configuration."
 	}
-	a := text(http.StatusRequestEntityTooLarge, s)
-	a.close, a.unread = true, true
+	a := textResponse(http.StatusRequestEntityTooLarge, s)
+	a.close, a.bodyUnread = true, true
 	return a
 }
 
-// Many clients send their whole body before they read the response. Up to this size and time the
-// rest of the body is read, because closing a connection with unread data resets it, and the client
-// would lose the response.
+// Many clients send their whole body before reading the response. The rest of the body is drained up to these limits,
+// because closing a connection with unread data resets it and the client would lose the response.
 const (
-	swallowBytes = 16 << 20
-	swallowPiece = 64 << 10
+	maxDiscardBytes   = 16 << 20
+	discardChunkBytes = 64 << 10
 )
 
-// swallow sends the response that was written, and then reads and discards the rest of the request.
-// net/http does neither for a client that announced that it closes the connection.
-func swallow(w http.ResponseWriter, r *http.Request) {
+// flushAndDiscardBody flushes the response, then drains the rest of the request body. net/http does neither for a
+// client that announced that it will close the connection.
+func flushAndDiscardBody(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	err := rc.Flush()
-	for n := 0; n < swallowBytes && err == nil; n += swallowPiece {
-		if err = rc.SetReadDeadline(time.Now().Add(httpserver.Lingering)); err == nil {
-			_, err = io.CopyN(io.Discard, r.Body, swallowPiece)
+	for n := 0; n < maxDiscardBytes && err == nil; n += discardChunkBytes {
+		if err = rc.SetReadDeadline(time.Now().Add(httpserver.LingerTimeout)); err == nil {
+			_, err = io.CopyN(io.Discard, r.Body, discardChunkBytes)
 		}
 	}
 }
 
 var errTooLarge = errors.New("body above the limit")
 
-// readAll reads at most limit bytes, each part within the idle timeout. If it fails, it also
-// returns the data received so far. The buffer grows with the data, whatever the Content-Length, if grow allows it.
-func (m *Mux) readAll(rc *http.ResponseController, r *http.Request, limit int64, grow func(context.Context, int64) error) ([]byte, error) {
-	// One additional byte makes it possible to detect the end.
+// readWithLimit reads at most limit bytes of the body, applying the idle timeout to each read. On error it also returns
+// the data received so far. The buffer grows with the data, regardless of Content-Length, as long as grow allows it.
+func (m *Mux) readWithLimit(rc *http.ResponseController, r *http.Request, limit int64, grow func(context.Context, int64) error) ([]byte, error) {
+	// One extra byte lets the read detect EOF.
 	size := limit
 	if r.ContentLength > 0 {
 		size = r.ContentLength
@@ -142,18 +139,18 @@ func (m *Mux) readAll(rc *http.ResponseController, r *http.Request, limit int64,
 	}
 }
 
-// bodyReader reads a body for a handler, each part within the idle timeout.
+// bodyReader streams a request body to a handler, applying the idle timeout to each read.
 type bodyReader struct {
-	rc    *http.ResponseController
-	body  io.Reader
-	idle  time.Duration
-	ended bool
+	rc          *http.ResponseController
+	body        io.Reader
+	idleTimeout time.Duration
+	sawEOF      bool
 }
 
 // Read implements io.Reader.
 func (b *bodyReader) Read(p []byte) (int, error) {
-	_ = b.rc.SetReadDeadline(time.Now().Add(b.idle)) // fails only in tests, where no client is slow
+	_ = b.rc.SetReadDeadline(time.Now().Add(b.idleTimeout)) // fails only in tests, where no client is slow
 	n, err := b.body.Read(p)
-	b.ended = b.ended || errors.Is(err, io.EOF)
+	b.sawEOF = b.sawEOF || errors.Is(err, io.EOF)
 	return n, err
 }

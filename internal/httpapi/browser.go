@@ -10,35 +10,35 @@ import (
 	"strings"
 )
 
-// browserRules refuse requests that a browser sends on behalf of web pages that do not belong to
-// this agent. Two kinds of pages could otherwise use an agent that their authors cannot reach:
+// browserPolicy rejects requests that a browser sends on behalf of web pages that do not belong to this agent. Two
+// kinds of pages could otherwise use an agent that their authors cannot reach:
 //
-//   - pages of another origin, which can send forms, and other requests if the response allows it
-//     with CORS headers. They are recognised by Origin and Sec-Fetch-Site;
-//   - pages whose host name was changed to point to the agent after they were loaded (DNS
-//     rebinding). For the browser they have the agent's origin, so they can also read responses.
-//     They are recognised by the Host header.
+//   - cross-origin pages, which can submit forms, and send other requests if CORS headers allow it.
+//     They are recognized by Origin and Sec-Fetch-Site;
+//   - pages whose host name was repointed to the agent after they were loaded (DNS rebinding). The
+//     browser treats them as same-origin, so they can also read responses. They are recognized by
+//     the Host header.
 //
-// Other programs do not send the headers that are checked, so they are not affected.
-type browserRules struct {
-	// hosts are the host names of this agent: "name", or ".domain" for all names below it.
+// Non-browser clients do not send the checked headers, so they are not affected.
+type browserPolicy struct {
+	// hosts are this agent's host names: "name", or ".domain" for all subdomains.
 	hosts []string
 	// anyOrigin is true if response_headers allows all pages to use the API.
 	anyOrigin bool
 	origins   http.CrossOriginProtection
 }
 
-// freeDomains are domains below which no public DNS name can be registered, so that no attacker's
-// page can have one. Source: RFC 6761, 6762, 8375; ICANN resolution 2024.07.29.06 for "internal".
-var freeDomains = []string{".localhost", ".local", ".home.arpa", ".internal"}
+// reservedDomains are domains under which no public DNS name can be registered, so an attacker's page cannot use one.
+// Source: RFC 6761, 6762, 8375; ICANN resolution 2024.07.29.06 for "internal".
+var reservedDomains = []string{".localhost", ".local", ".home.arpa", ".internal"}
 
-// newBrowserRules creates the rules from entries as in http_config.allowed_hosts and from the
-// headers of all responses: an origin in these headers is also allowed.
-func newBrowserRules(allowed []string, headers map[string]string) (*browserRules, error) {
-	b := &browserRules{hosts: slices.Clone(freeDomains)}
+// newBrowserPolicy builds a policy from http_config.allowed_hosts entries and the configured response headers. An
+// origin named in those headers is also allowed.
+func newBrowserPolicy(allowed []string, headers map[string]string) (*browserPolicy, error) {
+	b := &browserPolicy{hosts: slices.Clone(reservedDomains)}
 	for _, entry := range allowed {
 		if !strings.Contains(entry, "://") {
-			b.hosts = append(b.hosts, hostName(entry))
+			b.hosts = append(b.hosts, canonicalHost(entry))
 		} else if err := b.origins.AddTrustedOrigin(entry); err != nil {
 			return nil, fmt.Errorf("http_config.allowed_hosts: %w", err)
 		}
@@ -54,43 +54,42 @@ func newBrowserRules(allowed []string, headers map[string]string) (*browserRules
 	return b, nil
 }
 
-// refuse returns the response for a request that belongs to another page, or nil if it is allowed.
-func (b *browserRules) refuse(r *http.Request) *answer {
+// rejectUntrustedPage returns an error response if r comes from an untrusted web page, or nil if r is allowed.
+func (b *browserPolicy) rejectUntrustedPage(r *http.Request) *encodedResponse {
 	switch {
-	case b.rebound(r):
-		return text(http.StatusMisdirectedRequest, fmt.Sprintf("The host name %q is not a name of this agent. It could belong to a malicious web page (DNS rebinding). "+
-			"If it is a name of this agent, add it to the configuration: %s\n", hostName(r.Host), allowLine(hostName(r.Host))))
-	case b.foreign(r):
-		origin := first(r.Header, "Origin")
+	case b.mayBeDNSRebinding(r):
+		return textResponse(http.StatusMisdirectedRequest, fmt.Sprintf("The host name %q is not a name of this agent. It could belong to a malicious web page (DNS rebinding). "+
+			"If it is a name of this agent, add it to the configuration: %s\n", canonicalHost(r.Host), allowedHostsSnippet(canonicalHost(r.Host))))
+	case b.isForbiddenCrossOrigin(r):
+		origin := firstHeaderValue(r.Header, "Origin")
 		if u, err := url.Parse(origin); err != nil || u.Host == "" {
-			return text(http.StatusForbidden, "A web page of another origin, which it does not name, sent this request. Nothing was done.\n")
+			return textResponse(http.StatusForbidden, "A web page of another origin, which it does not name, sent this request. Nothing was done.\n")
 		}
-		return text(http.StatusForbidden, fmt.Sprintf("This request was sent by a web page of another origin, %s. Nothing was done. "+
-			"If that page may use this agent, add it to the configuration: %s\n", origin, allowLine(origin)))
+		return textResponse(http.StatusForbidden, fmt.Sprintf("This request was sent by a web page of another origin, %s. Nothing was done. "+
+			"If that page may use this agent, add it to the configuration: %s\n", origin, allowedHostsSnippet(origin)))
 	}
 	return nil
 }
 
-func allowLine(entry string) string {
+func allowedHostsSnippet(entry string) string {
 	return fmt.Sprintf(`{"http_config": {"allowed_hosts": [%q]}}`, entry)
 }
 
-// rebound reports whether r may come from a page whose host name is not a name of this agent.
+// mayBeDNSRebinding reports whether r may come from a page whose host name is not one of this agent's.
 //
-// All browsers send Accept-Language, and pages cannot prevent it. Browsers send Sec-Fetch headers,
-// which pages cannot set, only over HTTPS, where a certificate has proven the host name to this
-// agent or to a proxy in front of it.
-func (b *browserRules) rebound(r *http.Request) bool {
+// All browsers send Accept-Language, and pages cannot suppress it. Browsers send Sec-Fetch headers, which pages cannot
+// set, only over HTTPS, where a certificate has authenticated the host name of this agent or of a proxy in front of it.
+func (b *browserPolicy) mayBeDNSRebinding(r *http.Request) bool {
 	if _, browser := r.Header["Accept-Language"]; !browser || r.TLS != nil {
 		return false
 	}
-	return first(r.Header, "Sec-Fetch-Mode") == "" && first(r.Header, "Sec-Fetch-Site") == "" && !b.knows(r.Host)
+	return firstHeaderValue(r.Header, "Sec-Fetch-Mode") == "" && firstHeaderValue(r.Header, "Sec-Fetch-Site") == "" && !b.isAllowedHost(r.Host)
 }
 
-// knows reports whether hostport contains an address, a name that no attacker can register, or a
-// name of this agent.
-func (b *browserRules) knows(hostport string) bool {
-	name := hostName(hostport)
+// isAllowedHost reports whether hostport contains an IP address, a name that an attacker cannot register, or one of
+// this agent's names.
+func (b *browserPolicy) isAllowedHost(hostport string) bool {
+	name := canonicalHost(hostport)
 	if _, err := netip.ParseAddr(name); err == nil || !strings.Contains(name, ".") {
 		return true
 	}
@@ -99,27 +98,27 @@ func (b *browserRules) knows(hostport string) bool {
 	})
 }
 
-// hostName returns the name or address in a Host header in canonical form.
-func hostName(hostport string) string {
+// canonicalHost returns the name or address in a Host header in canonical form.
+func canonicalHost(hostport string) string {
 	if host, _, err := net.SplitHostPort(hostport); err == nil {
 		hostport = host
 	}
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(hostport, "[]"), "."))
 }
 
-// foreign reports whether r was sent by a page of another origin. Links to this agent and CORS
-// preflight requests are allowed. Other reads are refused, too: the page could not read the
-// response, but they would cost the agent as much as any.
-func (b *browserRules) foreign(r *http.Request) bool {
-	site := first(r.Header, "Sec-Fetch-Site")
-	if site == "" && first(r.Header, "Origin") == "" || b.anyOrigin {
+// isForbiddenCrossOrigin reports whether r was sent by a cross-origin page. Links to this agent and CORS preflight
+// requests are allowed. Other reads are rejected too: the page could not read the response, but they would cost the
+// agent as much as any other read.
+func (b *browserPolicy) isForbiddenCrossOrigin(r *http.Request) bool {
+	site := firstHeaderValue(r.Header, "Sec-Fetch-Site")
+	if site == "" && firstHeaderValue(r.Header, "Origin") == "" || b.anyOrigin {
 		return false
 	}
 	switch r.Method {
 	case http.MethodOptions:
 		return false
 	case http.MethodGet, http.MethodHead:
-		if site != "cross-site" || first(r.Header, "Sec-Fetch-Mode") == "navigate" {
+		if site != "cross-site" || firstHeaderValue(r.Header, "Sec-Fetch-Mode") == "navigate" {
 			return false
 		}
 	}
@@ -127,8 +126,7 @@ func (b *browserRules) foreign(r *http.Request) bool {
 	if b.origins.Check(&asWrite) == nil {
 		return false
 	}
-	// A proxy may have replaced Host. A page of another origin cannot set the header with the
-	// original name.
-	asWrite.Host = first(r.Header, "X-Forwarded-Host")
+	// A proxy may have replaced Host. A cross-origin page cannot set the header that carries the original name.
+	asWrite.Host = firstHeaderValue(r.Header, "X-Forwarded-Host")
 	return site != "" || asWrite.Host == "" || b.origins.Check(&asWrite) != nil
 }

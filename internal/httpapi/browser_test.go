@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestPagesOfStrangersAreRefused(t *testing.T) {
+func TestUntrustedPagesAreRejected(t *testing.T) {
 	const own, foreign = "http://127.0.0.1:8500", "http://evil.example"
 	for _, c := range []struct {
 		name    string
@@ -102,8 +102,8 @@ func TestPagesOfStrangersAreRefused(t *testing.T) {
 	}
 }
 
-// TestRefusalNamesTheSetting applies the setting that a refusal suggests, and is then accepted.
-func TestRefusalNamesTheSetting(t *testing.T) {
+// TestRejectionNamesTheSetting applies the setting that a rejection suggests, after which the request is accepted.
+func TestRejectionNamesTheSetting(t *testing.T) {
 	m := newMux(t, Config{Home: "/ui/"})
 	for _, c := range []struct {
 		name, host, origin, line, entry string
@@ -112,7 +112,7 @@ func TestRefusalNamesTheSetting(t *testing.T) {
 		{"an origin", "127.0.0.1:8500", "https://dash.example", `{"http_config": {"allowed_hosts": ["https://dash.example"]}}`, "https://dash.example"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			ask := func() *httptest.ResponseRecorder {
+			send := func() *httptest.ResponseRecorder {
 				r := httptest.NewRequest(http.MethodPost, "/", nil)
 				r.Host = c.host
 				r.Header.Set("Accept-Language", "de")
@@ -123,13 +123,13 @@ func TestRefusalNamesTheSetting(t *testing.T) {
 				m.ServeHTTP(w, r)
 				return w
 			}
-			if w := ask(); !strings.Contains(w.Body.String(), c.line) {
+			if w := send(); !strings.Contains(w.Body.String(), c.line) {
 				t.Errorf("refused with %d %q, want the line %s", w.Code, w.Body, c.line)
 			}
 			if err := m.SetAllowedHosts([]string{c.entry}); err != nil {
 				t.Fatal(err)
 			}
-			if w := ask(); w.Code != http.StatusMovedPermanently {
+			if w := send(); w.Code != http.StatusMovedPermanently {
 				t.Errorf("with the line: %d %q, want what a program gets", w.Code, w.Body)
 			}
 		})

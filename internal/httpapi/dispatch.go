@@ -19,66 +19,66 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// maxHops is the maximum number of times that a request is forwarded: from the agent that received
-// it to a server of its datacenter, from there to a server of the requested datacenter, and from
-// there to the leader. If the receiver is no longer the right agent, the request fails with a
-// retryable error.
+// maxHops is the maximum number of times a request is forwarded: from the receiving agent to a server in its
+// datacenter, then to a server in the requested datacenter, then to the leader. If the last receiver is no longer the
+// right agent, the request fails with a retryable error.
 const maxHops = 3
 
-// errStopping is the cause of contexts that end because this agent is stopping.
+// errStopping is the cancellation cause of contexts when this agent is shutting down.
 var errStopping = errors.New("the agent is shutting down")
 
-// patientKey is the context key for requests that may wait.
-type patientKey struct{}
+// backgroundRetryKey is the context key for WithBackgroundRetry.
+type backgroundRetryKey struct{}
 
-// Patient returns a context for requests without a waiting client, such as those that update a
-// view. They are retried until a server is available; other requests fail once all servers are
-// known to be unavailable.
-func Patient(ctx context.Context) context.Context { return context.WithValue(ctx, patientKey{}, true) }
-
-// IsPatient reports whether ctx was created by Patient.
-func IsPatient(ctx context.Context) bool { return ctx.Value(patientKey{}) != nil }
-
-// call is a request on its way to its handler, on this or another agent.
-type call struct {
-	req      *Request
-	route    *boundRoute
-	path     target
-	rawQuery string
-	elements int // of the body; see measureJSON
-	hops     uint8
-	own      bool // the request comes from this agent itself
-	stay     *stay
+// WithBackgroundRetry returns a context for requests that no client is waiting for, such as cache refreshes. They are
+// retried until a server is available; other requests fail once all servers are known to be unavailable.
+func WithBackgroundRetry(ctx context.Context) context.Context {
+	return context.WithValue(ctx, backgroundRetryKey{}, true)
 }
 
-// dispatch answers c on the agent that its route requires. A request that was certainly not applied
-// is retried until the hold time is over, but only by the agent that received it from the client,
-// so that retries do not multiply.
-func (m *Mux) dispatch(ctx context.Context, c call) *answer {
+// HasBackgroundRetry reports whether ctx was derived from WithBackgroundRetry.
+func HasBackgroundRetry(ctx context.Context) bool { return ctx.Value(backgroundRetryKey{}) != nil }
+
+// routedRequest is a request that has been matched to a route, whose handler runs on this or another agent.
+type routedRequest struct {
+	req       *Request
+	route     *boundRoute
+	path      requestPath
+	rawQuery  string
+	elements  int // JSON elements in the body; see measureJSON
+	hops      uint8
+	fromAgent bool // made by an agent itself, not by a client
+	blocking  *blockingState
+}
+
+// dispatch serves c on the agent that its route requires. A request that was definitely not applied is retried until
+// RetryTimeout expires, but only by the agent that received it from the client, so that retries do not multiply.
+func (m *Mux) dispatch(ctx context.Context, c routedRequest) *encodedResponse {
 	var err error
 	if c.elements, err = measureBody(c.route, c.req); err != nil {
-		return failedAnswer(err)
+		return errorResponse(err)
 	}
-	if err := c.chooseDatacenter(); err != nil {
-		return failedAnswer(err)
+	if err := c.setDatacenterFromBody(); err != nil {
+		return errorResponse(err)
 	}
 	if c.req.Options.MinIndex > 0 || c.req.Query.Get("hash") != "" { // both wait for a change
-		blocking, end, refused := m.beginBlocking(ctx, c)
-		if refused != nil {
-			return refused
+		blocking, end, rejection := m.beginBlockingQuery(ctx, c)
+		if rejection != nil {
+			return rejection
 		}
 		defer end()
 		ctx = blocking
 	}
-	a := m.attempt(ctx, c)
-	if c.hops > 0 || m.cfg.Hold == 0 || !retryable(c, a) {
+	a := m.serveOrForward(ctx, c)
+	if c.hops > 0 || m.cfg.RetryTimeout == 0 || !shouldRetry(c, a) {
 		return a
 	}
-	return m.hold(ctx, c, a)
+	return m.retryWhileUnavailable(ctx, c, a)
 }
 
-// chooseDatacenter sets the datacenter of a request whose body names one. It fails if the query names another one.
-func (c call) chooseDatacenter() error {
+// setDatacenterFromBody sets the request's datacenter if its body names one. It returns an error if the query string
+// names a different one.
+func (c routedRequest) setDatacenterFromBody() error {
 	if c.route.DatacenterOf == nil {
 		return nil
 	}
@@ -93,54 +93,54 @@ func (c call) chooseDatacenter() error {
 	return nil
 }
 
-// beginBlocking counts a blocking read, or returns the error response if there are too many. It returns the context of the
-// read; end must be called afterwards.
-func (m *Mux) beginBlocking(ctx context.Context, c call) (blocking context.Context, end func(), refused *answer) {
-	if n := m.blocking.Add(1); c.stay.repeated() == nil && m.tooManyBlocking(ctx, c, n) {
-		m.endBlocking()
-		return nil, nil, failedAnswer(failure.Newf(failure.RateLimited, "too many blocking queries at this agent (limit %d)", m.cfg.MaxBlocking))
+// beginBlockingQuery counts a blocking query and returns its context, or returns an error response if there are too
+// many. The caller must call end afterwards.
+func (m *Mux) beginBlockingQuery(ctx context.Context, c routedRequest) (blocking context.Context, end func(), rejection *encodedResponse) {
+	if n := m.blocking.Add(1); c.blocking.resumedFrom() == nil && m.exceedsBlockingLimit(ctx, c, n) {
+		m.endBlockingQuery()
+		return nil, nil, errorResponse(failure.Newf(failure.RateLimited, "too many blocking queries at this agent (limit %d)", m.cfg.MaxBlocking))
 	}
-	ctx, cancel := untilStop(c.stay.context(ctx))
+	ctx, cancel := withCancelOnShutdown(c.blocking.withParking(ctx))
 	return ctx, func() {
 		cancel()
-		m.endBlocking()
+		m.endBlockingQuery()
 	}, nil
 }
 
-// tooManyBlocking reports whether the nth blocking read must be rejected. Half of the limit is reserved for callers with a
-// permission.
-func (m *Mux) tooManyBlocking(ctx context.Context, c call, n int64) bool {
+// exceedsBlockingLimit reports whether the nth blocking query must be rejected. Half of the limit is reserved for
+// callers that have some permission.
+func (m *Mux) exceedsBlockingLimit(ctx context.Context, c routedRequest, n int64) bool {
 	limit := int64(m.cfg.MaxBlocking)
-	return n > limit || n > limit/2 && !m.readsAnything(ctx, c.req)
+	return n > limit || n > limit/2 && !m.hasAnyPermission(ctx, c.req)
 }
 
-func (m *Mux) endBlocking() { m.blocking.Add(-1) }
+func (m *Mux) endBlockingQuery() { m.blocking.Add(-1) }
 
-func retryable(c call, a *answer) bool {
-	again := a.kind.Retryable() || failpoint.On(failpoint.RetriedWrite) && a.kind == failure.OutcomeUnknown
-	return a.failed && again && !a.held && c.route.Where != Local
+func shouldRetry(c routedRequest, a *encodedResponse) bool {
+	retryable := a.kind.Retryable() || failpoint.On(failpoint.RetriedWrite) && a.kind == failure.OutcomeUnknown
+	return a.failed && retryable && !a.waitedForLeader && c.route.Where != Local
 }
 
-// hold retries at growing intervals while no agent can answer.
-func (m *Mux) hold(ctx context.Context, c call, a *answer) *answer {
-	until := time.Now().Add(m.cfg.Hold)
-	pause := 5 * time.Millisecond
+// retryWhileUnavailable retries c with exponential backoff while no agent can serve it.
+func (m *Mux) retryWhileUnavailable(ctx context.Context, c routedRequest, a *encodedResponse) *encodedResponse {
+	deadline := time.Now().Add(m.cfg.RetryTimeout)
+	delay := 5 * time.Millisecond
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for retryable(c, a) && time.Now().Before(until) {
-		timer.Reset(pause/2 + rand.N(pause))
+	for shouldRetry(c, a) && time.Now().Before(deadline) {
+		timer.Reset(delay/2 + rand.N(delay))
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
 			return a
 		}
-		pause = min(2*pause, 100*time.Millisecond)
-		a = m.attempt(ctx, c)
+		delay = min(2*delay, 100*time.Millisecond)
+		a = m.serveOrForward(ctx, c)
 	}
 	return a
 }
 
-func (m *Mux) attempt(ctx context.Context, c call) *answer {
+func (m *Mux) serveOrForward(ctx context.Context, c routedRequest) *encodedResponse {
 	w, dc := c.route.Where, c.req.Options.Datacenter
 	if c.route.WhereOf != nil {
 		w = c.route.WhereOf(c.req)
@@ -148,85 +148,86 @@ func (m *Mux) attempt(ctx context.Context, c call) *answer {
 	if w == Server && c.req.Options.Mode != query.Stale {
 		w = Current
 	}
-	// A repeated read continues here, even if this agent is no longer the right one for a new request.
-	repeated := c.stay.repeated() != nil
-	if w != Local && !repeated && !m.cfg.Dispatcher.Here(w, dc) {
-		return m.forward(ctx, c)
+	// A resumed read continues here, even if this agent would no longer be the right one for a new request.
+	resumed := c.blocking.resumedFrom() != nil
+	if w != Local && !resumed && !m.cfg.Dispatcher.CanServeLocally(w, dc) {
+		return m.forwardRequest(ctx, c)
 	}
-	evaluate := m.evaluate
+	serve := m.serveLocally
 	if m.cfg.Lineage != nil && w != Local && c.req.Query.Has(LineageParam) {
-		evaluate = m.evaluateIfLineage
+		serve = m.serveWithLineageCheck
 	}
-	if m.cfg.ClusterID == nil || w == Local || !c.own || c.req.Method != http.MethodGet {
-		return evaluate(ctx, c)
+	if m.cfg.ClusterID == nil || w == Local || !c.fromAgent || c.req.Method != http.MethodGet {
+		return serve(ctx, c)
 	}
 	if from := c.req.Query.Get(api.ClusterParam); from != "" && from != m.cfg.ClusterID() {
 		c.req.Options.MinIndex = 0
 	}
-	a := evaluate(ctx, c)
-	a.wire += string(appendLine(nil, api.ClusterHeader, m.cfg.ClusterID()))
+	a := serve(ctx, c)
+	a.wireHeader += string(appendHeaderLine(nil, api.ClusterHeader, m.cfg.ClusterID()))
 	return a
 }
 
-// LineageParam is the query parameter with which another datacenter names the clusters that it expects to serve a request.
+// LineageParam is the query parameter in which another datacenter names the clusters that it expects to serve the
+// request.
 const LineageParam = "ctl-lineage"
 
-// evaluateIfLineage is evaluate for a request with LineageParam. The lineage is read before the handler runs: read afterwards,
-// it could be that of a restore that the response does not reflect.
-func (m *Mux) evaluateIfLineage(ctx context.Context, c call) (a *answer) {
+// serveWithLineageCheck is serveLocally for a request with LineageParam. The lineage is read before the handler runs;
+// afterwards, it could belong to a restore that the response does not reflect.
+func (m *Mux) serveWithLineageCheck(ctx context.Context, c routedRequest) (a *encodedResponse) {
 	header, err := m.cfg.Lineage(ctx, c.req.Query.Get(LineageParam))
 	if err != nil {
-		a = failedAnswer(err)
+		a = errorResponse(err)
 	} else {
-		a = m.evaluate(ctx, c)
+		a = m.serveLocally(ctx, c)
 	}
 	for key := range header {
-		a.wire += string(appendLine(nil, key, first(header, key)))
+		a.wireHeader += string(appendHeaderLine(nil, key, firstHeaderValue(header, key)))
 	}
 	return a
 }
 
-// evaluate serves c on this agent.
-func (m *Mux) evaluate(ctx context.Context, c call) *answer {
-	if m.cfg.Admit != nil && c.route.limited && !c.own && c.stay.repeated() == nil {
+// serveLocally serves c on this agent.
+func (m *Mux) serveLocally(ctx context.Context, c routedRequest) *encodedResponse {
+	if m.cfg.Admit != nil && c.route.rateLimited && !c.fromAgent && c.blocking.resumedFrom() == nil {
 		if err := m.cfg.Admit(c.req.Method != http.MethodGet); err != nil {
-			return failedAnswer(err)
+			return errorResponse(err)
 		}
 	}
-	if err := m.admitInput(ctx, c); err != nil {
-		return failedAnswer(err)
+	if err := m.checkInputLimits(ctx, c); err != nil {
+		return errorResponse(err)
 	}
-	if m.cfg.Primary != nil && c.route.Shared != nil {
-		shared, err := c.route.Shared(ctx, c.req)
+	if m.cfg.Primary != nil && c.route.OwnedByPrimary != nil {
+		shared, err := c.route.OwnedByPrimary(ctx, c.req)
 		if err != nil {
-			return failedAnswer(err)
+			return errorResponse(err)
 		}
 		if shared {
-			return c.toPrimary(ctx, m.cfg.Primary)
+			return c.forwardToPrimary(ctx, m.cfg.Primary)
 		}
 	}
-	resp, err := m.handle(ctx, c)
-	return m.describe(c, m.result(ctx, c, resp, err))
+	resp, err := m.runHandlerWithRecover(ctx, c)
+	return m.addAuditObject(c, m.responseForResult(ctx, c, resp, err))
 }
 
-// result returns the response for the results of a handler.
-func (m *Mux) result(ctx context.Context, c call, resp *Response, err error) *answer {
+// responseForResult converts a handler's results to a response, including parked reads and shutdown errors.
+func (m *Mux) responseForResult(ctx context.Context, c routedRequest, resp *Response, err error) *encodedResponse {
 	if p, ok := errors.AsType[*query.Parked](err); ok {
-		return &answer{parked: p}
+		return &encodedResponse{parked: p}
 	}
 	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
 		err = failure.Wrap(failure.Unavailable, errStopping)
 	}
-	a := m.answered(ctx, c.req, c.route, resp, err)
-	a.held = errors.Is(err, query.ErrLeaderLost)
+	a := m.buildResponse(ctx, c.req, c.route, resp, err)
+	a.waitedForLeader = errors.Is(err, query.ErrLeaderLost)
 	return a
 }
 
-// handle runs the handler. A panic fails only this request, with an unknown outcome.
-func (m *Mux) handle(ctx context.Context, c call) (resp *Response, err error) {
+// runHandlerWithRecover runs the handler. A panic fails only this request, with an unknown outcome.
+func (m *Mux) runHandlerWithRecover(ctx context.Context, c routedRequest) (resp *Response, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			m.log.Error("handler panicked", "method", c.req.Method, "path", loggedPath(c.req.Path), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			m.log.Error("handler panicked", "method", c.req.Method, "path", redactPath(c.req.Path), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			kind := failure.Internal
 			if c.req.Method != http.MethodGet {
 				kind = failure.OutcomeUnknown
@@ -237,60 +238,59 @@ func (m *Mux) handle(ctx context.Context, c call) (resp *Response, err error) {
 	if m.cfg.Context != nil {
 		ctx = m.cfg.Context(ctx, c.req.RemoteAddr)
 	}
-	return m.failClosed(ctx, c)
+	return m.handleFailClosed(ctx, c)
 }
 
-func (m *Mux) forward(ctx context.Context, c call) *answer {
+func (m *Mux) forwardRequest(ctx context.Context, c routedRequest) *encodedResponse {
 	if c.hops >= maxHops {
-		return failedAnswer(failure.New(failure.NoLeader, failure.TextNoLeader))
+		return errorResponse(failure.New(failure.NoLeader, failure.TextNoLeader))
 	}
-	request := c.wire()
-	resp, err := m.handOn(ctx, c, request)
-	var room *largeBody
+	request := c.toWireRequest()
+	resp, err := m.forwardOnce(ctx, c, request)
+	var reservation *largeBody
 	for err == nil && resp.Size > 0 && c.hops == 0 {
-		if room != nil {
-			room.leave() // the body has grown
+		if reservation != nil {
+			reservation.release() // the body has grown
 		}
 		request.Room = resp.Size + resp.Size/8
-		if room, err = m.unread.reserve(ctx, request.Room); err != nil {
-			return failedAnswer(err)
+		if reservation, err = m.budget.reserveBytes(ctx, request.Room); err != nil {
+			return errorResponse(err)
 		}
-		resp, err = m.handOn(ctx, c, request)
+		resp, err = m.forwardOnce(ctx, c, request)
 	}
 	if err != nil {
-		if room != nil {
-			room.leave()
+		if reservation != nil {
+			reservation.release()
 		}
-		return failedAnswer(err)
+		return errorResponse(err)
 	}
-	if room != nil {
-		room.resize(int64(cap(resp.Body)))
+	if reservation != nil {
+		reservation.resize(int64(cap(resp.Body)))
 	}
-	a := receivedAnswer(resp)
-	a.large, a.size = room, resp.Size
-	if a.size > 0 {
+	a := responseFromWire(resp)
+	a.large, a.oversizeBytes = reservation, resp.Size
+	if a.oversizeBytes > 0 {
 		a.status = http.StatusOK
 	}
 	return a
 }
 
-// receivedAnswer returns the response of another agent.
-func receivedAnswer(resp *WireResponse) *answer {
+func responseFromWire(resp *WireResponse) *encodedResponse {
 	kind := failure.Kind(resp.Kind)
-	return &answer{status: resp.Status, wire: resp.Header, body: resp.Body, object: resp.Object, kind: kind, failed: kind != failure.Internal}
+	return &encodedResponse{status: resp.Status, wireHeader: resp.Header, body: resp.Body, object: resp.Object, kind: kind, failed: kind != failure.Internal}
 }
 
-// toPrimary returns the response of the primary datacenter.
-func (c call) toPrimary(ctx context.Context, send func(context.Context, *WireRequest) (*WireResponse, error)) *answer {
-	resp, err := send(ctx, c.wire())
+// forwardToPrimary sends c to the primary datacenter and returns its response.
+func (c routedRequest) forwardToPrimary(ctx context.Context, send func(context.Context, *WireRequest) (*WireResponse, error)) *encodedResponse {
+	resp, err := send(ctx, c.toWireRequest())
 	if err != nil {
-		return failedAnswer(err)
+		return errorResponse(err)
 	}
-	return receivedAnswer(resp)
+	return responseFromWire(resp)
 }
 
-// handOn forwards a request to another agent and returns its response.
-func (m *Mux) handOn(ctx context.Context, c call, request *WireRequest) (*WireResponse, error) {
+// forwardOnce makes one attempt to forward request to another agent.
+func (m *Mux) forwardOnce(ctx context.Context, c routedRequest, request *WireRequest) (*WireResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.forwardTimeout(c.req))
 	defer cancel()
 	resp, err := m.cfg.Dispatcher.Forward(ctx, c.route.Where, c.req.Options.Datacenter, request)
@@ -314,17 +314,17 @@ func (m *Mux) forwardTimeout(r *Request) time.Duration {
 	return wait + wait/16 + m.cfg.ForwardTimeout
 }
 
-func (c call) wire() *WireRequest {
-	room := c.req.room
+func (c routedRequest) toWireRequest() *WireRequest {
+	maxResponseBytes := c.req.maxResponseBytes
 	if c.hops == 0 {
-		room = handedOnBytes
+		maxResponseBytes = maxUnreservedBytes
 	}
 	return &WireRequest{
-		Own: c.own, Room: room,
+		Own: c.fromAgent, Room: maxResponseBytes,
 		Method:     c.req.Method,
-		Path:       c.path.escaped(),
+		Path:       c.path.escapedPath(),
 		RawQuery:   c.rawQuery,
-		Header:     headerLines(c.req.Header),
+		Header:     encodeForwardedHeaders(c.req.Header),
 		Body:       c.req.Body,
 		RemoteAddr: c.req.RemoteAddr,
 		Token:      c.req.Options.Token,
@@ -335,110 +335,109 @@ func (c call) wire() *WireRequest {
 	}
 }
 
-// ServeWire answers a request that another agent has forwarded, with the same steps as ServeHTTP:
-// methods, options, and the handler or another hop. The receiving agent has already read the body
-// and applied the restrictions in its configuration. The response to a failed request contains the
-// error's kind.
+// ServeWire serves a request forwarded by another agent, with the same steps as ServeHTTP: method check, option
+// parsing, and the handler or another hop. The receiving agent has already read the body and applied its configured
+// restrictions. The response to a failed request carries the error's kind.
 func (m *Mux) ServeWire(ctx context.Context, w *WireRequest) *WireResponse {
-	resp, a := m.overWire(ctx, w, max(w.Hops, 1))
-	if a.large == nil && len(a.body) >= LargeBytes {
-		a.large = m.unread.add(a.body)
+	resp, a := m.serveWireAndWait(ctx, w, max(w.Hops, 1))
+	if a.large == nil && len(a.body) >= LargeBodyBytes {
+		a.large = m.budget.trackBody(a.body)
 	}
 	if a.large != nil {
-		resp.sending = newSendingBody(a.large)
+		resp.sending = newInFlightBody(a.large)
 	}
 	return resp
 }
 
-// Do answers a request of this agent itself like that of a client: it is handled here or forwarded,
-// and waits for a leader if there is none. The request's Hops are ignored. A request [FromSecondary]
-// has reached its destination, and is neither forwarded nor retried.
+// Do serves a request from the local agent like a client request: it is handled here or forwarded, and waits for a
+// leader if there is none. The request's Hops are ignored. A [FromSecondary] request has reached its destination, and
+// is neither forwarded nor retried.
 func (m *Mux) Do(ctx context.Context, w *WireRequest) *WireResponse {
 	var hops uint8
 	if w.From == FromSecondary {
 		hops = maxHops
 	}
-	resp, a := m.overWire(ctx, w, hops)
+	resp, a := m.serveWireAndWait(ctx, w, hops)
 	if a.large != nil {
-		a.large.giveAway()
+		a.large.detachAndRelease()
 	}
 	return resp
 }
 
-// overWire returns the answer in both forms. The body's buffer is not pooled again: it
-// still has to be sent.
-func (m *Mux) overWire(ctx context.Context, w *WireRequest, hops uint8) (*WireResponse, *answer) {
-	begun := time.Now()
-	ctx, waiting := withoutWaiting(ctx)
-	var s *stay
+// serveWireAndWait serves w, waiting while it is parked, and returns the response in both forms. The body's buffer is
+// not returned to the pool, because it has yet to be sent.
+func (m *Mux) serveWireAndWait(ctx context.Context, w *WireRequest, hops uint8) (*WireResponse, *encodedResponse) {
+	start := time.Now()
+	ctx, waiter := takeWaiter(ctx)
+	var s *blockingState
 	if hops == 0 {
-		s = newOwnStay(waiting, m)
-		if s.earlier != nil {
-			begun = s.earlier.begun
+		s = newInternalBlockingState(waiter, m)
+		if s.checkpoint != nil {
+			start = s.checkpoint.start
 		}
 	}
-	route, a := m.serveWire(ctx, w, hops, s)
+	route, a := m.routeWireRequest(ctx, w, hops, s)
 	for a.parked != nil {
-		s.earlier = &note{begun: begun, rights: s.rights, state: a.parked.State}
-		if waiting != nil {
-			waiting.stay, waiting.parked = s, a.parked
+		s.checkpoint = &checkpoint{start: start, permissions: s.permissions, state: a.parked.State}
+		if waiter != nil {
+			waiter.state, waiter.parked = s, a.parked
 			return &WireResponse{Status: http.StatusServiceUnavailable}, a
 		}
-		s.wait(ctx, a.parked)
-		route, a = m.serveWire(ctx, w, hops, s)
+		s.waitForChange(ctx, a.parked)
+		route, a = m.routeWireRequest(ctx, w, hops, s)
 	}
 	if route != nil {
-		route.observe.Observe(a.status, time.Since(begun))
+		route.observe.Observe(a.status, time.Since(start))
 	}
 	msg := "own request finished"
 	if hops > 0 {
 		msg = "forwarded request finished"
 	}
-	m.logRequest(ctx, msg, w.Method, w.Path, w.RemoteAddr, a, begun)
+	m.logRequest(ctx, msg, w.Method, w.Path, w.RemoteAddr, a, start)
 	if a.stream != nil {
-		a = text(http.StatusNotImplemented, "streams cannot be forwarded: use the agent directly")
+		a = textResponse(http.StatusNotImplemented, "streams cannot be forwarded: use the agent directly")
 	}
-	if a.size > 0 {
-		return &WireResponse{Size: a.size}, a
+	if a.oversizeBytes > 0 {
+		return &WireResponse{Size: a.oversizeBytes}, a
 	}
-	resp := &WireResponse{Status: a.status, Header: a.lines(), Body: a.body, Object: a.object}
+	resp := &WireResponse{Status: a.status, Header: a.encodeHeaderLines(), Body: a.body, Object: a.object}
 	if a.failed {
 		resp.Kind = uint8(a.kind)
 	}
 	return resp, a
 }
 
-// serveWire performs a request. s is nil for one of another agent.
-func (m *Mux) serveWire(ctx context.Context, w *WireRequest, hops uint8, s *stay) (*boundRoute, *answer) {
+// routeWireRequest routes, parses and dispatches w. s is nil for a request from another agent.
+func (m *Mux) routeWireRequest(ctx context.Context, w *WireRequest, hops uint8, s *blockingState) (*boundRoute, *encodedResponse) {
 	decoded, err := url.PathUnescape(w.Path)
 	if err != nil {
-		return nil, text(http.StatusBadRequest, "Invalid URL path: "+err.Error())
+		return nil, textResponse(http.StatusBadRequest, "Invalid URL path: "+err.Error())
 	}
 	u := &url.URL{Path: decoded, RawPath: w.Path, RawQuery: w.RawQuery}
-	path := target{decoded: decoded, raw: w.Path}
-	found := m.table.find(path)
-	route, a := m.pick(found, w.Method, u)
+	path := requestPath{decoded: decoded, raw: w.Path}
+	found := m.table.matchPath(path)
+	route, a := m.selectRoute(found, w.Method, u)
 	if a != nil {
 		return nil, a
 	}
 	if err := checkOrigin(w, route); err != nil {
-		return route, failedAnswer(err)
+		return route, errorResponse(err)
 	}
 	q, a := parseQuery(w.RawQuery)
 	if a != nil {
 		return route, a
 	}
 	req := &Request{
-		Method: w.Method, Path: decoded, Query: q, Header: parseLines(w.Header), Body: w.Body, RemoteAddr: w.RemoteAddr,
+		Method: w.Method, Path: decoded, Query: q, Header: parseHeaderLines(w.Header), Body: w.Body, RemoteAddr: w.RemoteAddr,
 		Agent: w.Agent, wildcard: found.endpoint.name, value: found.value,
-		newline: q.Has("pretty"), pretty: w.Pretty, room: w.Room, audited: w.Audit,
+		newline: q.Has("pretty"), pretty: w.Pretty, maxResponseBytes: w.Room, audited: w.Audit,
 	}
-	if hops == 0 { // a request of this agent itself
+	if hops == 0 { // a request from the local agent
 		req.Agent = m.cfg.NodeName
 	}
 	// The receiving agent has already set the allowed staleness.
-	if req.Options, err = m.rules.parseOptions(q, req.Header, &route.Route, false); err != nil {
-		return route, failedAnswer(err)
+	if req.Options, err = m.options.parseOptions(q, req.Header, &route.Route, false); err != nil {
+		return route, errorResponse(err)
 	}
 	if failpoint.On(failpoint.RemoteStaleRead) && hops > 0 && req.Options.Datacenter != "" && req.Options.Mode == query.Default {
 		req.Options.Mode = query.Stale
@@ -447,24 +446,24 @@ func (m *Mux) serveWire(ctx context.Context, w *WireRequest, hops uint8, s *stay
 	if hops > 0 && req.Options.MinIndex > 0 {
 		ctx = query.WithForwarded(ctx)
 	}
-	return route, m.dispatch(ctx, call{
-		req: req, route: route, path: path, rawQuery: w.RawQuery, hops: hops, own: hops == 0 || w.Own, stay: s,
+	return route, m.dispatch(ctx, routedRequest{
+		req: req, route: route, path: path, rawQuery: w.RawQuery, hops: hops, fromAgent: hops == 0 || w.Own, blocking: s,
 	})
 }
 
-// untilStop returns a context that also ends when the agent begins to stop.
-func untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
-	stop, ok := httpserver.Stopping(ctx)
+// withCancelOnShutdown returns a context that is also canceled when the agent begins to shut down.
+func withCancelOnShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
+	stop, ok := httpserver.ShutdownContext(ctx)
 	if !ok {
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	if stop.Err() != nil { // AfterFunc would take a moment, in which a read begins to wait
+	if stop.Err() != nil { // AfterFunc is asynchronous, so a read could start waiting first
 		cancel(errStopping)
 	}
-	undo := context.AfterFunc(stop, func() { cancel(errStopping) })
+	stopAfterFunc := context.AfterFunc(stop, func() { cancel(errStopping) })
 	return ctx, func() {
-		undo()
+		stopAfterFunc()
 		cancel(nil)
 	}
 }

@@ -18,55 +18,54 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// script is a Dispatcher that is never the right place and returns the given responses, repeating
-// the last one.
-type script struct {
-	answers []func(context.Context) (*WireResponse, error)
-	got     []*WireRequest
+// scriptedDispatcher is a Dispatcher that never serves locally and returns the given responses, repeating the last one.
+type scriptedDispatcher struct {
+	responses []func(context.Context) (*WireResponse, error)
+	got       []*WireRequest
 }
 
-func (s *script) Here(Where, string) bool { return false }
-func (s *script) Forward(ctx context.Context, _ Where, _ string, req *WireRequest) (*WireResponse, error) {
+func (s *scriptedDispatcher) CanServeLocally(Placement, string) bool { return false }
+func (s *scriptedDispatcher) Forward(ctx context.Context, _ Placement, _ string, req *WireRequest) (*WireResponse, error) {
 	s.got = append(s.got, req)
-	answer := s.answers[min(len(s.got), len(s.answers))-1]
-	return answer(ctx)
+	respond := s.responses[min(len(s.got), len(s.responses))-1]
+	return respond(ctx)
 }
 
 func wireFails(kind failure.Kind, text string) func(context.Context) (*WireResponse, error) {
 	return func(context.Context) (*WireResponse, error) { return nil, failure.New(kind, text) }
 }
 
-func wireAnswers(status int, kind failure.Kind, body string) func(context.Context) (*WireResponse, error) {
+func wireResponds(status int, kind failure.Kind, body string) func(context.Context) (*WireResponse, error) {
 	return func(context.Context) (*WireResponse, error) {
 		return &WireResponse{Status: status, Kind: uint8(kind), Body: []byte(body)}, nil
 	}
 }
 
-func ask(m *Mux, method, url, body string) *httptest.ResponseRecorder {
+func doRequest(m *Mux, method, url, body string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	m.ServeHTTP(w, httptest.NewRequest(method, url, strings.NewReader(body)))
 	return w
 }
 
-func TestWhatWasNotAppliedIsTriedAgain(t *testing.T) {
-	ok := wireAnswers(200, 0, "true")
+func TestUnappliedRequestIsRetried(t *testing.T) {
+	ok := wireResponds(200, 0, "true")
 	for _, c := range []struct {
-		name    string
-		hold    time.Duration
-		answers []func(context.Context) (*WireResponse, error)
-		status  int
-		body    string
-		tries   int
+		name      string
+		hold      time.Duration
+		responses []func(context.Context) (*WireResponse, error)
+		status    int
+		body      string
+		tries     int
 	}{
 		{"answered", time.Second, []func(context.Context) (*WireResponse, error){ok}, 200, "true", 1},
 		{"leader found on the third try", time.Second, []func(context.Context) (*WireResponse, error){
 			wireFails(failure.NoLeader, failure.TextNoLeader), wireFails(failure.Unavailable, "refused"), ok}, 200, "true", 3},
 		{"another server says it knows no leader", time.Second, []func(context.Context) (*WireResponse, error){
-			wireAnswers(500, failure.NoLeader, failure.TextNoLeader), ok}, 200, "true", 2},
+			wireResponds(500, failure.NoLeader, failure.TextNoLeader), ok}, 200, "true", 2},
 		{"unknown outcome is never tried again", time.Second, []func(context.Context) (*WireResponse, error){
 			wireFails(failure.OutcomeUnknown, "connection lost"), ok}, 503, "connection lost", 1},
 		{"other errors are answers", time.Second, []func(context.Context) (*WireResponse, error){
-			wireAnswers(500, failure.Invalid, "no"), ok}, 500, "no", 1},
+			wireResponds(500, failure.Invalid, "no"), ok}, 500, "no", 1},
 		{"no path is not waited for", time.Second, []func(context.Context) (*WireResponse, error){
 			wireFails(failure.NoPath, failure.TextNoPath), ok}, 500, failure.TextNoPath, 1},
 		{"without a hold time", 0, []func(context.Context) (*WireResponse, error){
@@ -76,18 +75,18 @@ func TestWhatWasNotAppliedIsTriedAgain(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := &script{answers: c.answers}
-				m := newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d, Hold: c.hold})
-				begun := time.Now()
-				w := ask(m, "PUT", "/v1/kv/a", "x")
+				d := &scriptedDispatcher{responses: c.responses}
+				m := newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d, RetryTimeout: c.hold})
+				start := time.Now()
+				w := doRequest(m, "PUT", "/v1/kv/a", "x")
 				if w.Code != c.status || w.Body.String() != c.body {
 					t.Errorf("got %d %q, want %d %q", w.Code, w.Body, c.status, c.body)
 				}
 				if c.tries >= 0 && len(d.got) != c.tries {
 					t.Errorf("%d tries, want %d", len(d.got), c.tries)
 				}
-				if c.tries < 0 && (len(d.got) < 10 || time.Since(begun) < c.hold || time.Since(begun) > c.hold+time.Second) {
-					t.Errorf("%d tries in %s, hold time %s", len(d.got), time.Since(begun), c.hold)
+				if c.tries < 0 && (len(d.got) < 10 || time.Since(start) < c.hold || time.Since(start) > c.hold+time.Second) {
+					t.Errorf("%d tries in %s, hold time %s", len(d.got), time.Since(start), c.hold)
 				}
 				if unknown := w.Header().Get("X-Ctl-Outcome"); (unknown == "unknown") != strings.HasPrefix(c.name, "unknown") {
 					t.Errorf("outcome header %q", unknown)
@@ -97,7 +96,7 @@ func TestWhatWasNotAppliedIsTriedAgain(t *testing.T) {
 	}
 }
 
-func TestHandlerThatLostTheLeadIsTriedElsewhere(t *testing.T) {
+func TestHandlerIsRetriedAfterLeadershipLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
 		route := Route{Method: "PUT", Pattern: "/v1/x", Where: Leader, Handle: func(context.Context, *Request) (*Response, error) {
@@ -108,19 +107,19 @@ func TestHandlerThatLostTheLeadIsTriedElsewhere(t *testing.T) {
 		}}
 		local := route
 		local.Pattern, local.Where = "/v1/local", Local
-		m := newMux(t, Config{Routes: []Route{route, local}, Hold: time.Second})
-		if w := ask(m, "PUT", "/v1/local", ""); w.Code != 500 || tries != 1 {
+		m := newMux(t, Config{Routes: []Route{route, local}, RetryTimeout: time.Second})
+		if w := doRequest(m, "PUT", "/v1/local", ""); w.Code != 500 || tries != 1 {
 			t.Errorf("a local route was tried %d times: %d", tries, w.Code)
 		}
-		if w := ask(m, "PUT", "/v1/x", ""); w.Code != 200 || tries != 3 {
+		if w := doRequest(m, "PUT", "/v1/x", ""); w.Code != 200 || tries != 3 {
 			t.Errorf("got %d after %d tries", w.Code, tries)
 		}
 	})
 }
 
 func TestHopsAreBounded(t *testing.T) {
-	d := &script{answers: []func(context.Context) (*WireResponse, error){wireAnswers(200, 0, "true")}}
-	m := newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d, Hold: time.Minute})
+	d := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){wireResponds(200, 0, "true")}}
+	m := newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d, RetryTimeout: time.Minute})
 	resp := m.ServeWire(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/kv/a", Hops: 1, Token: "secret", Pretty: true, RemoteAddr: "10.0.0.9:1", Agent: "asked"})
 	if resp.Status != 200 || len(d.got) != 1 {
 		t.Fatalf("server to leader: %+v, %d forwards", resp, len(d.got))
@@ -140,11 +139,13 @@ func TestHopsAreBounded(t *testing.T) {
 	}
 }
 
-// elsewhere is a Dispatcher of an agent in dc1. It records the datacenter to which a request was forwarded.
-type elsewhere struct{ to string }
+// recordingDispatcher is the Dispatcher of an agent in dc1. It records the datacenter that a request was forwarded to.
+type recordingDispatcher struct{ to string }
 
-func (e *elsewhere) Here(_ Where, dc string) bool { return dc == "" || dc == "dc1" }
-func (e *elsewhere) Forward(_ context.Context, _ Where, dc string, _ *WireRequest) (*WireResponse, error) {
+func (e *recordingDispatcher) CanServeLocally(_ Placement, dc string) bool {
+	return dc == "" || dc == "dc1"
+}
+func (e *recordingDispatcher) Forward(_ context.Context, _ Placement, dc string, _ *WireRequest) (*WireResponse, error) {
 	e.to = dc
 	return &WireResponse{Status: 200}, nil
 }
@@ -167,9 +168,9 @@ func TestDatacenterInTheBody(t *testing.T) {
 		{"two different ones", "?dc=dc1", "dc2", "", 400},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := &elsewhere{}
+			d := &recordingDispatcher{}
 			m := newMux(t, Config{Routes: []Route{route}, Dispatcher: d})
-			if w := ask(m, "PUT", "/v1/x"+c.query, c.body); w.Code != c.status || d.to != c.to {
+			if w := doRequest(m, "PUT", "/v1/x"+c.query, c.body); w.Code != c.status || d.to != c.to {
 				t.Errorf("got %d %s, forwarded to %q, want %d and %q", w.Code, w.Body, d.to, c.status, c.to)
 			}
 			d.to = ""
@@ -181,10 +182,10 @@ func TestDatacenterInTheBody(t *testing.T) {
 	}
 }
 
-func TestRequestsSayWhichAgentWasAsked(t *testing.T) {
-	d := &script{answers: []func(context.Context) (*WireResponse, error){wireAnswers(200, 0, "true")}}
+func TestRequestsCarryReceivingAgent(t *testing.T) {
+	d := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){wireResponds(200, 0, "true")}}
 	m := newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d, NodeName: "here"})
-	ask(m, "PUT", "/v1/kv/a", "")
+	doRequest(m, "PUT", "/v1/kv/a", "")
 	m.Do(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/kv/a"})
 	m.ServeWire(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/kv/a", Agent: "asked"})
 	m.ServeWire(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/kv/a"})
@@ -195,15 +196,15 @@ func TestRequestsSayWhichAgentWasAsked(t *testing.T) {
 	}
 }
 
-// TestReadsThatNobodyAnswers checks that failed reads have the status after which the official
-// client retries, with the kind in a header; writes have the status of their kind.
-func TestReadsThatNobodyAnswers(t *testing.T) {
+// TestStatusOfUnservedReads checks that failed reads get the status on which the official client retries, with the kind
+// in a header; writes get the status of their kind.
+func TestStatusOfUnservedReads(t *testing.T) {
 	handle := func(context.Context, *Request) (*Response, error) { return nil, nil }
 	for _, c := range []struct {
-		method string
-		kind   failure.Kind
-		status int
-		says   string
+		method     string
+		kind       failure.Kind
+		status     int
+		kindHeader string
 	}{
 		{"GET", failure.Unavailable, 500, "unavailable"},
 		{"GET", failure.Timeout, 500, "timeout"},
@@ -212,18 +213,18 @@ func TestReadsThatNobodyAnswers(t *testing.T) {
 		{"PUT", failure.Unavailable, 503, ""},
 		{"PUT", failure.OutcomeUnknown, 503, ""},
 	} {
-		s := &script{answers: []func(context.Context) (*WireResponse, error){wireFails(c.kind, "lost")}}
+		s := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){wireFails(c.kind, "lost")}}
 		m := newMux(t, Config{Routes: []Route{
 			{Method: "GET", Pattern: "/v1/x", Where: Server, Handle: handle}, {Method: "PUT", Pattern: "/v1/x", Where: Leader, Handle: handle},
 		}, Dispatcher: s})
-		w := ask(m, c.method, "/v1/x", "")
-		if w.Code != c.status || w.Header().Get("X-Ctl-Kind") != c.says || w.Body.String() != "lost" {
+		w := doRequest(m, c.method, "/v1/x", "")
+		if w.Code != c.status || w.Header().Get("X-Ctl-Kind") != c.kindHeader || w.Body.String() != "lost" {
 			t.Errorf("%s, %s: %d %v %q", c.method, c.kind, w.Code, w.Header(), w.Body)
 		}
 	}
 }
 
-// TestTranslationIsForwarded checks that the server learns for which datacenter it returns addresses.
+// TestTranslationIsForwarded checks that the server learns which datacenter to translate addresses for.
 func TestTranslationIsForwarded(t *testing.T) {
 	for _, c := range []struct{ from, path, want string }{
 		{"dc1", "/v1/addresses?dc=dc2&filter=a", "dc=dc2&filter=a&translate-outside=dc1"},
@@ -231,22 +232,22 @@ func TestTranslationIsForwarded(t *testing.T) {
 		{"dc1", "/v1/other?dc=dc2", "dc=dc2"},
 		{"", "/v1/addresses?dc=dc2", "dc=dc2"},
 	} {
-		d := &script{answers: []func(context.Context) (*WireResponse, error){wireAnswers(200, 0, "true")}}
+		d := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){wireResponds(200, 0, "true")}}
 		handle := func(context.Context, *Request) (*Response, error) { return nil, nil }
 		m := newMux(t, Config{Dispatcher: d, TranslateOutside: c.from, Routes: []Route{
 			{Method: "GET", Pattern: "/v1/addresses", Where: Server, Handle: handle, Addresses: true},
 			{Method: "GET", Pattern: "/v1/other", Where: Server, Handle: handle},
 		}})
-		ask(m, "GET", c.path, "")
+		doRequest(m, "GET", c.path, "")
 		if got := d.got[0].RawQuery; got != c.want {
 			t.Errorf("%s from %q was forwarded with the query %q, want %q", c.path, c.from, got, c.want)
 		}
 	}
 }
 
-// TestStalenessIsForTheAskedAgent forwards reads of an agent with discovery_max_stale, and answers
-// forwarded reads on such an agent.
-func TestStalenessIsForTheAskedAgent(t *testing.T) {
+// TestMaxStaleAppliesOnReceivingAgent forwards reads from an agent with discovery_max_stale, and serves forwarded reads
+// on such an agent.
+func TestMaxStaleAppliesOnReceivingAgent(t *testing.T) {
 	seen := query.Options{}
 	route := Route{Method: http.MethodGet, Pattern: "/v1/catalog/x", Where: Server, Consistency: true, Discovery: true,
 		Handle: func(_ context.Context, r *Request) (*Response, error) {
@@ -261,9 +262,9 @@ func TestStalenessIsForTheAskedAgent(t *testing.T) {
 		{"?leader", "leader"},
 		{"?max_stale=1s", "max_stale=1s"},
 	} {
-		s := &script{answers: []func(context.Context) (*WireResponse, error){wireAnswers(200, 0, "1")}}
+		s := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){wireResponds(200, 0, "1")}}
 		m := newMux(t, Config{Routes: []Route{route}, Dispatcher: s, DiscoveryMaxStale: 10 * time.Second})
-		ask(m, "GET", "/v1/catalog/x"+c.query, "")
+		doRequest(m, "GET", "/v1/catalog/x"+c.query, "")
 		if len(s.got) != 1 || s.got[0].RawQuery != c.wire {
 			t.Errorf("%q was handed on as %+v, want %q", c.query, s.got, c.wire)
 		}
@@ -278,9 +279,9 @@ func TestStalenessIsForTheAskedAgent(t *testing.T) {
 	}
 }
 
-func TestServerDoesNotTryAgainForAnother(t *testing.T) {
-	d := &script{answers: []func(context.Context) (*WireResponse, error){wireFails(failure.NoLeader, failure.TextNoLeader)}}
-	m := newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d, Hold: time.Minute})
+func TestForwardedRequestIsNotRetried(t *testing.T) {
+	d := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){wireFails(failure.NoLeader, failure.TextNoLeader)}}
+	m := newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d, RetryTimeout: time.Minute})
 	if resp := m.ServeWire(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/kv/a", Hops: 1}); !failure.Kind(resp.Kind).Retryable() || len(d.got) != 1 {
 		t.Errorf("%d tries, answer %+v", len(d.got), resp)
 	}
@@ -299,12 +300,12 @@ func TestForwardedBlockingReadHasTimeToWait(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var left time.Duration
-				d := &script{answers: []func(context.Context) (*WireResponse, error){func(ctx context.Context) (*WireResponse, error) {
+				d := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){func(ctx context.Context) (*WireResponse, error) {
 					end, _ := ctx.Deadline()
 					left = time.Until(end)
 					return &WireResponse{Status: 200}, nil
 				}}}
-				ask(newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d}), "GET", c.url, "")
+				doRequest(newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d}), "GET", c.url, "")
 				if left != c.want {
 					t.Errorf("got %s, want %s", left, c.want)
 				}
@@ -323,27 +324,27 @@ func TestBlockingReadsAreBounded(t *testing.T) {
 		return nil, nil
 	}}}})
 	done := make(chan int)
-	go func() { done <- ask(m, "GET", "/v1/x?index=1", "").Code }()
+	go func() { done <- doRequest(m, "GET", "/v1/x?index=1", "").Code }()
 	<-entered
-	if got := m.Blocking(); got != 1 {
+	if got := m.BlockingQueryCount(); got != 1 {
 		t.Errorf("%d blocking, want 1", got)
 	}
-	if w := ask(m, "GET", "/v1/x?index=2", ""); w.Code != http.StatusTooManyRequests {
+	if w := doRequest(m, "GET", "/v1/x?index=2", ""); w.Code != http.StatusTooManyRequests {
 		t.Errorf("second blocking read: %d", w.Code)
 	}
-	if w := ask(m, "GET", "/v1/x", ""); w.Code != http.StatusOK {
+	if w := doRequest(m, "GET", "/v1/x", ""); w.Code != http.StatusOK {
 		t.Errorf("a read that does not block: %d", w.Code)
 	}
 	close(release)
 	if code := <-done; code != http.StatusOK {
 		t.Errorf("first blocking read: %d", code)
 	}
-	if m.Blocking() != 0 {
-		t.Errorf("%d blocking are left", m.Blocking())
+	if m.BlockingQueryCount() != 0 {
+		t.Errorf("%d blocking are left", m.BlockingQueryCount())
 	}
 }
 
-func TestRoutesThatMakeNoSense(t *testing.T) {
+func TestInvalidRoutesAreRejected(t *testing.T) {
 	handle := func(context.Context, *Request) (*Response, error) { return nil, nil }
 	for _, c := range []struct {
 		name   string
@@ -360,7 +361,7 @@ func TestRoutesThatMakeNoSense(t *testing.T) {
 		{"something after the rest", []Route{{Method: "GET", Pattern: "/v1/{a...}/x", Handle: handle}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if _, err := NewMux(Config{Routes: c.routes, Dispatcher: everywhere{}}); err == nil {
+			if _, err := NewMux(Config{Routes: c.routes, Dispatcher: localDispatcher{}}); err == nil {
 				t.Error("accepted")
 			}
 		})
@@ -382,7 +383,7 @@ func TestDecodeBody(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var v struct{ Node string }
 			err := (&Request{Body: []byte(c.body)}).DecodeBody(&v, c.lenient)
-			if got := text(0, errText(err)); string(got.body) != c.want {
+			if got := textResponse(0, errText(err)); string(got.body) != c.want {
 				t.Errorf("got %q, want %q", got.body, c.want)
 			}
 			if err != nil && !failure.Is(err, failure.BadRequest) {
@@ -399,26 +400,28 @@ func errText(err error) string {
 	return err.Error()
 }
 
-// seen records the observations of routes.
-type seen struct{ lines []string }
+// recordingMetrics records per-route observations.
+type recordingMetrics struct{ lines []string }
 
-type seenRoute struct {
-	s    *seen
+type recordingObserver struct {
+	s    *recordingMetrics
 	name string
 }
 
-func (s *seen) Route(method, path string) Observer { return seenRoute{s, method + " " + path} }
-func (r seenRoute) Observe(status int, _ time.Duration) {
+func (s *recordingMetrics) Route(method, path string) Observer {
+	return recordingObserver{s, method + " " + path}
+}
+func (r recordingObserver) Observe(status int, _ time.Duration) {
 	r.s.lines = append(r.s.lines, r.name+" "+http.StatusText(status))
 }
 
 func TestMetricsAreByRoute(t *testing.T) {
-	var s seen
+	var s recordingMetrics
 	m := newMux(t, Config{Routes: sampleRoutes(), Metrics: &s})
-	ask(m, "GET", "/v1/kv/some/key", "")
-	ask(m, "GET", "/v1/query/a/execute", "")
-	ask(m, "GET", "/v1/nope", "")
-	ask(m, "GET", "/v1/echo?index=x", "")
+	doRequest(m, "GET", "/v1/kv/some/key", "")
+	doRequest(m, "GET", "/v1/query/a/execute", "")
+	doRequest(m, "GET", "/v1/nope", "")
+	doRequest(m, "GET", "/v1/echo?index=x", "")
 	got := strings.Join(s.lines, "; ")
 	if want := "GET v1_kv_ OK; GET v1_query__execute OK; GET v1_echo Bad Request"; got != want {
 		t.Errorf("observed %q, want %q", got, want)
@@ -431,36 +434,36 @@ func TestMountsAreOutsideTheAPI(t *testing.T) {
 		"/ui/x/": http.NotFoundHandler(),
 	}})
 	for url, want := range map[string]int{"/ui/a": http.StatusTeapot, "/ui/x/a": 404, "/": 200, "/v1/echo": 200, "/other": 404} {
-		w := ask(m, "GET", url, "")
+		w := doRequest(m, "GET", url, "")
 		if w.Code != want || w.Header().Get("X-Consul-Default-ACL-Policy") != "allow" {
 			t.Errorf("%s: got %d %v, want %d", url, w.Code, w.Header(), want)
 		}
 	}
 }
 
-func TestEncodingErrorIsAnAnswer(t *testing.T) {
+func TestEncodingErrorIsReturned(t *testing.T) {
 	m := newMux(t, Config{Routes: []Route{
 		{Method: "GET", Pattern: "/v1/x", Handle: func(context.Context, *Request) (*Response, error) { return &Response{Body: make(chan int)}, nil }},
 		{Method: "GET", Pattern: "/v1/y", Handle: func(context.Context, *Request) (*Response, error) { return &Response{Raw: []byte("{")}, nil }},
 	}})
 	for _, url := range []string{"/v1/x", "/v1/y?pretty"} {
-		if w := ask(m, "GET", url, ""); w.Code != 500 || !strings.Contains(w.Body.String(), "encode answer") {
+		if w := doRequest(m, "GET", url, ""); w.Code != 500 || !strings.Contains(w.Body.String(), "encode answer") {
 			t.Errorf("%s: %d %s", url, w.Code, w.Body)
 		}
 	}
 }
 
-func TestPanicIsOneRequestsError(t *testing.T) {
+func TestPanicFailsOnlyOneRequest(t *testing.T) {
 	var logged bytes.Buffer
 	boom := func(context.Context, *Request) (*Response, error) { panic("boom") }
 	m := newMux(t, Config{
 		Routes: []Route{{Method: "GET", Pattern: "/v1/x", Handle: boom}, {Method: "PUT", Pattern: "/v1/x", Handle: boom}},
 		Logger: slog.New(slog.NewTextHandler(&logged, nil)),
 	})
-	if w := ask(m, "GET", "/v1/x", ""); w.Code != 500 || w.Header().Get("X-Ctl-Outcome") != "" {
+	if w := doRequest(m, "GET", "/v1/x", ""); w.Code != 500 || w.Header().Get("X-Ctl-Outcome") != "" {
 		t.Errorf("read: %d %v", w.Code, w.Header())
 	}
-	if w := ask(m, "PUT", "/v1/x", ""); w.Code != 503 || w.Header().Get("X-Ctl-Outcome") != "unknown" {
+	if w := doRequest(m, "PUT", "/v1/x", ""); w.Code != 503 || w.Header().Get("X-Ctl-Outcome") != "unknown" {
 		t.Errorf("write: %d %v", w.Code, w.Header())
 	}
 	if got := logged.String(); !strings.Contains(got, "dispatch_test.go") {
@@ -473,7 +476,7 @@ func TestTokensAreNotLogged(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	routes := sampleRoutes()
 	m := newMux(t, Config{Routes: routes, Logger: log})
-	m = newMux(t, Config{Routes: routes, Logger: log, Dispatcher: nowhere{m}})
+	m = newMux(t, Config{Routes: routes, Logger: log, Dispatcher: relayDispatcher{m}})
 	r := httptest.NewRequest("GET", "/v1/fail/plain?token=secret-q", nil)
 	r.Header.Set("X-Consul-Token", "secret-h")
 	m.ServeHTTP(httptest.NewRecorder(), r)
@@ -483,11 +486,11 @@ func TestTokensAreNotLogged(t *testing.T) {
 	}
 }
 
-func TestClientThatGoesAwayEndsTheRead(t *testing.T) {
+func TestClientDisconnectCancelsRead(t *testing.T) {
 	m := newMux(t, Config{Routes: []Route{{Method: "GET", Pattern: "/v1/x", Where: Server, Handle: func(ctx context.Context, _ *Request) (*Response, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
-	}}}, Hold: time.Minute})
+	}}}, RetryTimeout: time.Minute})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	resp := m.ServeWire(ctx, &WireRequest{Method: "GET", Path: "/v1/x", RawQuery: "index=1"})
@@ -520,22 +523,21 @@ func TestInternalRoutesAreForAgents(t *testing.T) {
 			t.Errorf("a request %s by an agent was answered %d", name, resp.Status)
 		}
 	}
-	_, err := NewMux(Config{Dispatcher: everywhere{}, Routes: []Route{
-		{Method: "PUT", Pattern: "/v1/internal/x", Internal: true, Handle: nothing},
-		{Method: "GET", Pattern: "/v1/internal/x", Handle: nothing},
+	_, err := NewMux(Config{Dispatcher: localDispatcher{}, Routes: []Route{
+		{Method: "PUT", Pattern: "/v1/internal/x", Internal: true, Handle: noopHandler},
+		{Method: "GET", Pattern: "/v1/internal/x", Handle: noopHandler},
 	}})
 	if err == nil {
 		t.Error("a path was taken that is internal for one method only")
 	}
 }
 
-func nothing(context.Context, *Request) (*Response, error) { return nil, nil }
+func noopHandler(context.Context, *Request) (*Response, error) { return nil, nil }
 
-// TestAdmission checks which requests a server counts: those that it answers for other agents'
-// clients.
+// TestAdmission checks which requests a server counts: those that it serves for other agents' clients.
 func TestAdmission(t *testing.T) {
-	var asked []string
-	route := func(where Where, pattern string) Route {
+	var admitted []string
+	route := func(where Placement, pattern string) Route {
 		return Route{Method: "GET", Pattern: pattern, Where: where, Handle: func(context.Context, *Request) (*Response, error) { return &Response{Body: true}, nil }}
 	}
 	put := route(Leader, "/v1/x")
@@ -543,7 +545,7 @@ func TestAdmission(t *testing.T) {
 	m := newMux(t, Config{
 		Routes: []Route{route(Server, "/v1/x"), put, route(Local, "/v1/agent/x"), route(Server, "/v1/status/x"), route(Leader, "/v1/operator/x")},
 		Admit: func(write bool) error {
-			asked = append(asked, fmt.Sprint(write))
+			admitted = append(admitted, fmt.Sprint(write))
 			if write {
 				return failure.New(failure.RateLimited, "too many")
 			}
@@ -551,7 +553,7 @@ func TestAdmission(t *testing.T) {
 		},
 	})
 	for _, path := range []string{"/v1/x", "/v1/agent/x", "/v1/status/x", "/v1/operator/x"} {
-		if w := ask(m, "GET", path, ""); w.Code != 200 {
+		if w := doRequest(m, "GET", path, ""); w.Code != 200 {
 			t.Errorf("GET %s: %d", path, w.Code)
 		}
 	}
@@ -564,7 +566,7 @@ func TestAdmission(t *testing.T) {
 	if resp := m.ServeWire(t.Context(), &WireRequest{Method: "PUT", Path: "/v1/x", Hops: 1, Own: true}); resp.Status != 200 {
 		t.Errorf("another agent's own request: %d %s", resp.Status, resp.Body)
 	}
-	if want := []string{"false", "true"}; !slices.Equal(asked, want) {
-		t.Errorf("asked %q, want %q", asked, want)
+	if want := []string{"false", "true"}; !slices.Equal(admitted, want) {
+		t.Errorf("asked %q, want %q", admitted, want)
 	}
 }

@@ -1,37 +1,33 @@
-// Package httpapi is the engine of the HTTP API: the route table for all nouns, and all processing
-// of requests and responses that does not depend on the noun.
+// Package httpapi is the engine of the HTTP API: the route table for all resources, and all request and response
+// processing that is not specific to a resource.
 //
-// The edge of a noun provides [Route] values and never uses net/http. The engine implements
-// everything else once: routing, methods, options (datacenter, token, consistency, blocking),
-// bodies and their limits, headers, JSON, compression, errors, forwarding and limits on
-// connections. Rules:
+// A resource's endpoint provides [Route] values and never uses net/http. The engine implements everything else once:
+// routing, methods, options (datacenter, token, consistency, blocking), bodies and their limits, headers, JSON,
+// compression, errors, forwarding and connection limits. Rules:
 //
-//   - A request is answered on the agent that its route requires ([Where]). Any other agent
+//   - A request is served on the agent that its route requires ([Placement]). Any other agent
 //     forwards the whole request and returns the response unchanged; the receiving agent performs
 //     the same steps ([Mux.ServeWire]).
-//   - A body is read completely before a handler runs, so that an incomplete or too large one
-//     changes nothing.
+//   - A body is read completely before the handler runs, so an incomplete or oversized body has no
+//     effect.
 //   - The engine fails closed: a handler that succeeds without resolving the request's token is an
 //     error, unless its route is Public.
 //   - Input is bounded before it is authorized: a large body or filter is decoded only for a caller
-//     with a relevant permission, and nesting, list lengths and bodies in flight have limits.
-//   - The kind of a failure determines the status, by the table in package failure; other statuses
-//     use a [StatusError].
+//     with a relevant permission, and nesting, list lengths and in-flight bodies are limited.
+//   - An error's kind determines the status, by the table in package failure; other statuses use a
+//     [StatusError].
 //   - A write with an unknown outcome is never reported as failed: it is a 503 with "X-Ctl-Outcome:
-//     unknown". While there is no leader, requests that were certainly not applied are retried for
+//     unknown". While there is no leader, requests that were definitely not applied are retried for
 //     some time by the agent that received them.
 //
-// Keys in paths: a pattern that ends with "{name...}" matches the rest of the path unchanged,
-// percent-decoded once, so that "a//b", "a/../b" and paths with percent-encoded bytes are different
-// keys. Consul redirects such paths to a cleaned one, so that two keys become one. A literal slash
-// right after the prefix ("/v1/kv//a") is redirected to the path without it, as in Consul, because
-// keys do not begin with a slash; "%2Fa" reaches the handler. All other paths with "//", "/./" or
-// "/../" are redirected to the cleaned path with 307, which preserves method and body.
+// KV keys in paths: a pattern that ends with "{name...}" matches the rest of the path unchanged, percent-decoded once,
+// so "a//b", "a/../b" and paths with percent-encoded bytes are different keys. Consul redirects such paths to a cleaned
+// one, which merges distinct keys. A literal slash right after the prefix ("/v1/kv//a") is redirected to the path
+// without it, as in Consul, because keys do not begin with a slash; "%2Fa" reaches the handler. All other paths with
+// "//", "/./" or "/../" are redirected to the cleaned path with 307, which preserves method and body.
 //
-// Differences from the reference: an invalid query string and a path with unprintable characters
-// are answered with an explanation instead of an empty body, and ns=default and partition=default
-// are accepted.
+// Differences from Consul: an invalid query string or a path with unprintable characters gets an explanation instead of
+// an empty body, and ns=default and partition=default are accepted.
 //
-// Source: the public HTTP API documentation and the observed behaviour of
-// released agents.
+// Source: the public HTTP API documentation and the observed behavior of released agents.
 package httpapi

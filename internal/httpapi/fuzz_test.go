@@ -27,25 +27,25 @@ func FuzzTarget(f *testing.F) {
 		return &Response{Raw: []byte(key), ContentType: "text/plain"}, nil
 	}
 	direct := newMux(f, Config{Routes: routes, AllowUnprintable: true})
-	forwarded := newMux(f, Config{Routes: routes, AllowUnprintable: true, Dispatcher: nowhere{direct}})
+	forwarded := newMux(f, Config{Routes: routes, AllowUnprintable: true, Dispatcher: relayDispatcher{direct}})
 	f.Fuzz(func(t *testing.T, uri string) {
 		u, err := url.ParseRequestURI(uri)
 		if err != nil || !strings.HasPrefix(uri, "/") {
-			return // net/http answers these itself
+			return // net/http rejects these itself
 		}
-		answer := func(m *Mux) *httptest.ResponseRecorder {
+		respond := func(m *Mux) *httptest.ResponseRecorder {
 			w := httptest.NewRecorder()
 			m.ServeHTTP(w, &http.Request{Method: "GET", URL: u, Header: http.Header{}, RemoteAddr: "10.0.0.1:1"})
 			return w
 		}
-		a := answer(direct)
+		a := respond(direct)
 		if rest, ok := strings.CutPrefix(u.Path, "/v1/kv/"); ok && a.Code == 200 && key != rest {
 			t.Errorf("%q: the handler got key %q, want %q", uri, key, rest)
 		}
 		if to := a.Header().Get("Location"); strings.HasPrefix(to, "//") || strings.HasPrefix(to, `/\`) || to != "" && to[0] != '/' {
 			t.Errorf("%q redirects to %q", uri, to)
 		}
-		b := answer(forwarded)
+		b := respond(forwarded)
 		if a.Code != b.Code || !bytes.Equal(a.Body.Bytes(), b.Body.Bytes()) {
 			t.Errorf("%q: direct %d %q, forwarded %d %q", uri, a.Code, a.Body, b.Code, b.Body)
 		}

@@ -13,14 +13,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/cpulimit"
 )
 
-// gzipPool compresses whole bodies. A compressor needs almost a megabyte, so compressors are
-// reused, and there are no more than processors. If all are in use, a body is sent uncompressed.
+// gzipPool compresses whole bodies. A compressor needs almost a megabyte, so compressors are reused and their number is
+// bounded by the CPU count. If all are in use, the body is sent uncompressed.
 type gzipPool struct {
 	slots chan struct{}
 	idle  *sync.Pool
 }
 
-type gzipped struct {
+type gzipEncoder struct {
 	w   *gzip.Writer
 	out bytes.Buffer
 }
@@ -33,28 +33,28 @@ func newGzipPool() gzipPool {
 			if err != nil {
 				panic(err) // cannot happen: the level is a constant
 			}
-			return &gzipped{w: w}
+			return &gzipEncoder{w: w}
 		}},
 	}
 }
 
 // compress returns the compressed body, which must be released after use, or nil if the body should
 // be sent uncompressed.
-func (p gzipPool) compress(body []byte) *gzipped {
+func (p gzipPool) compress(body []byte) *gzipEncoder {
 	select {
 	case p.slots <- struct{}{}:
 	default:
 		return nil
 	}
 	defer func() { <-p.slots }()
-	if len(body) >= longBytes {
+	if len(body) >= cpuIntensiveBytes {
 		turn, ok := cpulimit.TryBegin()
 		if !ok {
 			return nil
 		}
 		defer turn.End()
 	}
-	gz := p.idle.Get().(*gzipped)
+	gz := p.idle.Get().(*gzipEncoder)
 	gz.out.Reset()
 	gz.w.Reset(&gz.out)
 	_, err := gz.w.Write(body)
@@ -64,7 +64,7 @@ func (p gzipPool) compress(body []byte) *gzipped {
 	return gz
 }
 
-func (p gzipPool) release(gz *gzipped) {
+func (p gzipPool) release(gz *gzipEncoder) {
 	if gz.out.Cap() <= maxPooledBody {
 		p.idle.Put(gz)
 	}
@@ -75,7 +75,7 @@ type streamGzip struct{ *gzip.Writer }
 
 func newStreamGzip(w io.Writer) *streamGzip { return &streamGzip{gzip.NewWriter(w)} }
 
-// acceptsGzip reports whether the client accepts gzip, by name or by "*", with a weight above zero.
+// acceptsGzip reports whether the client accepts gzip, by name or by "*", with a q-value above zero.
 func acceptsGzip(h http.Header) bool {
 	anything := false
 	for _, v := range h["Accept-Encoding"] {
@@ -86,16 +86,16 @@ func acceptsGzip(h http.Header) bool {
 			name, params, _ := strings.Cut(coding, ";")
 			switch name = strings.TrimSpace(name); {
 			case strings.EqualFold(name, "gzip"):
-				return weight(params) > 0
+				return parseQValue(params) > 0
 			case name == "*":
-				anything = weight(params) > 0
+				anything = parseQValue(params) > 0
 			}
 		}
 	}
 	return anything
 }
 
-func weight(params string) float64 {
+func parseQValue(params string) float64 {
 	q, ok := strings.CutPrefix(strings.ToLower(strings.ReplaceAll(params, " ", "")), "q=")
 	if !ok {
 		return 1

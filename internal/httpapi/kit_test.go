@@ -11,11 +11,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// everywhere is a Dispatcher of the only agent in a cluster.
-type everywhere struct{}
+// localDispatcher is the Dispatcher of a single-agent cluster.
+type localDispatcher struct{}
 
-func (everywhere) Here(Where, string) bool { return true }
-func (everywhere) Forward(context.Context, Where, string, *WireRequest) (*WireResponse, error) {
+func (localDispatcher) CanServeLocally(Placement, string) bool { return true }
+func (localDispatcher) Forward(context.Context, Placement, string, *WireRequest) (*WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 
@@ -23,7 +23,7 @@ func (everywhere) Forward(context.Context, Where, string, *WireRequest) (*WireRe
 func newMux(t testing.TB, cfg Config) *Mux {
 	t.Helper()
 	if cfg.Dispatcher == nil {
-		cfg.Dispatcher = everywhere{}
+		cfg.Dispatcher = localDispatcher{}
 	}
 	m, err := NewMux(cfg)
 	if err != nil {
@@ -43,12 +43,12 @@ func listen(t testing.TB) net.Listener {
 	return l
 }
 
-// run runs a part until the returned stop is called, which waits for its end.
-func run(t testing.TB, part func(context.Context, func()) error) (stop func()) {
+// startComponent runs a component until the returned stop function is called, which waits for it to exit.
+func startComponent(t testing.TB, component func(context.Context, func()) error) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	ready, done := make(chan struct{}), make(chan error, 1)
-	go func() { done <- part(ctx, func() { close(ready) }) }()
+	go func() { done <- component(ctx, func() { close(ready) }) }()
 	<-ready
 	stopped := false
 	stop = func() {

@@ -2,7 +2,7 @@ package httpapi
 
 import "testing"
 
-// TestSecretsInPathsAreNotLogged expects that the log has no ID from paths about tokens.
+// TestSecretsInPathsAreNotLogged expects IDs in token paths to be redacted.
 func TestSecretsInPathsAreNotLogged(t *testing.T) {
 	for path, want := range map[string]string{
 		"/v1/acl/info/secret":        "/v1/acl/info/…",
@@ -10,7 +10,7 @@ func TestSecretsInPathsAreNotLogged(t *testing.T) {
 		"/v1/acl/tokens":             "/v1/acl/tokens",
 		"/v1/kv/acl/a/b":             "/v1/kv/acl/a/b",
 	} {
-		if got := loggedPath(path); got != want {
+		if got := redactPath(path); got != want {
 			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}

@@ -17,15 +17,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Dispatcher knows the role of this agent in its cluster.
+// Dispatcher knows this agent's role in its cluster and forwards requests.
 type Dispatcher interface {
-	// Here reports whether this agent is at w in datacenter dc ("" is its own). It must be fast,
-	// because it is called for every request.
-	Here(w Where, dc string) bool
-	// Forward sends req to an agent that is at w in dc, or closer to it, and returns the response.
-	// It makes one attempt: the mux retries while the error's kind or the response is retryable. It
-	// ends with ctx.
-	Forward(ctx context.Context, w Where, dc string, req *WireRequest) (*WireResponse, error)
+	// CanServeLocally reports whether this agent satisfies placement w in datacenter dc ("" is the local one). It must
+	// be fast, because it is called for every request.
+	CanServeLocally(w Placement, dc string) bool
+	// Forward sends req to an agent that satisfies w in dc, or to the next hop toward one, and returns the response. It
+	// makes one attempt; the mux retries while the error's kind or the response is retryable. It returns when ctx is
+	// done.
+	Forward(ctx context.Context, w Placement, dc string, req *WireRequest) (*WireResponse, error)
 }
 
 // Metrics creates the observer of each route, once, when the mux is created.
@@ -58,29 +58,29 @@ type Config struct {
 
 	// DefaultACLPolicy is sent with every response; "" means "allow".
 	DefaultACLPolicy string
-	// Context, if set, returns the context of the handler of a request from the client at an address.
+	// Context, if set, returns the handler's context for a request from the client at address remote.
 	Context func(ctx context.Context, remote string) context.Context
-	// Rights, if set, returns a comparable value that changes when the rights of a token change, and fails for an unknown
-	// token. If now is true, the value is at most some seconds old. When it changes, streams end, and blocking reads are
-	// answered again with the new ones.
-	Rights func(ctx context.Context, token string, now bool) (any, error)
+	// PermissionsVersion, if set, returns a comparable value that changes when the token's permissions change, or an
+	// error for an unknown token. If now is true, the value is at most a few seconds old. When it changes, streams are
+	// closed and blocking queries are rerun with the new permissions.
+	PermissionsVersion func(ctx context.Context, token string, now bool) (any, error)
 	// ACLs enables the checks that Route.Public and Route.Permissions describe; nil disables them.
 	ACLs ACLs
 	// DefaultToken returns the secret for requests without one; nil uses the anonymous token.
 	DefaultToken func() string
 	// ResponseHeaders are added to every response.
 	ResponseHeaders map[string]string
-	// TranslateOutside, if set, is the datacenter of this agent: responses about others contain the addresses at
-	// which objects are reached from outside (see Route.Addresses). A header announces it.
+	// TranslateOutside, if set, is this agent's datacenter: responses about other datacenters contain WAN addresses
+	// (see Route.Addresses). A response header announces this.
 	TranslateOutside string
 	// Pretty indents all JSON, for development agents.
 	Pretty bool
 
-	// BlockEndpoints are path prefixes that are answered with 403.
+	// BlockEndpoints are path prefixes that are rejected with 403.
 	BlockEndpoints []string
-	// AllowedHosts are host names with which browsers may use this agent, in addition to addresses
-	// and names that no attacker can register: "name", or ".domain" for all names below it. An
-	// origin, "https://name", allows its pages to use the API. [Mux.SetAllowedHosts] changes them.
+	// AllowedHosts are the host names by which browsers may reach this agent, in addition to IP addresses and names
+	// that an attacker cannot register: "name", or ".domain" for all subdomains. An origin, "https://name", allows its
+	// pages to use the API. [Mux.SetAllowedHosts] changes them.
 	AllowedHosts []string
 	// AllowWriteFrom, unless empty, are the only networks whose clients may use methods other than
 	// GET, HEAD and OPTIONS.
@@ -89,8 +89,8 @@ type Config struct {
 	AllowUnprintable bool
 	// NoCache ignores ?cached.
 	NoCache bool
-	// DiscoveryMaxStale makes reads of Discovery routes without a consistency mode stale, up to
-	// this age; zero does not.
+	// DiscoveryMaxStale allows stale reads, up to this age, on Discovery routes when a request sets no consistency
+	// mode; zero disables this.
 	DiscoveryMaxStale time.Duration
 
 	// Mounts are handlers for paths outside /v1/, by prefix: the web UI, profiles.
@@ -98,46 +98,47 @@ type Config struct {
 	// Home is the path to which "/" redirects; "" responds with a line of text.
 	Home string
 
-	// Memory answers reads of Kept routes from memory; nil disables this.
-	Memory Memory
+	// Cache serves reads of Cacheable routes; nil disables caching.
+	Cache Cache
 
-	// Admit, if set, is called before this agent answers a request as a server; its error is the
-	// response. It is not called for the agent's own requests, nor for routes that operators need
-	// in emergencies: /v1/status, /v1/operator and Internal routes.
+	// Admit, if set, is called before this agent serves a request as a server; an error rejects the request. It is not
+	// called for the agent's own requests, nor for routes that operators need in emergencies: /v1/status, /v1/operator
+	// and Internal routes.
 	Admit func(write bool) error
 
-	// Primary, if set, sends a request to the primary datacenter, and returns the response once this datacenter has a copy of
-	// what the request changed. It is called for requests that are [Route.Shared], and nil in the primary datacenter.
+	// Primary, if set, sends a request to the primary datacenter, and returns the response once the change has been
+	// replicated to this datacenter. It is called for requests that are [Route.OwnedByPrimary], and is nil in the
+	// primary datacenter.
 	Primary func(ctx context.Context, req *WireRequest) (*WireResponse, error)
 
-	// Lineage, if set, is called before this server evaluates a request with [LineageParam], whose value is pinned. An error
-	// rejects the request. The header is added to the response in any case.
+	// Lineage, if set, is called before this server serves a request with [LineageParam], whose value is passed as
+	// pinned. An error rejects the request. The header is added to the response either way.
 	Lineage func(ctx context.Context, pinned string) (http.Header, error)
 
-	// Audit records the requests of clients; nil records none.
+	// Audit records client requests; nil disables auditing.
 	Audit *Audit
-	// Describe returns the names of the objects in a body that the handler of a route has decoded. It is needed even
-	// without Audit, for the audit log of agents that forward requests to this one.
+	// Describe returns the names of the objects in a body that a route's handler has decoded. It is needed even without
+	// Audit, for the audit logs of agents that forward requests to this one.
 	Describe func(pattern string, decoded any) string
 
-	// Hold is the time for which a request that was certainly not applied is retried while there is
-	// no leader or no server; zero disables retries.
-	Hold time.Duration
+	// RetryTimeout is how long a request that was definitely not applied is retried while there is no leader or no
+	// server; zero disables retries.
+	RetryTimeout time.Duration
 	// ClusterID returns the ID of the cluster that this agent belongs to, or "". It may be nil. See [api.ClusterParam].
 	ClusterID func() string
 	// ForwardTimeout is the timeout of a forwarded request, in addition to the wait of a blocking
 	// one; zero means 60 s.
 	ForwardTimeout time.Duration
-	// MaxWait is the maximum wait of a blocking read, and DefaultWait that of one without a wait,
-	// as in the query engine.
+	// MaxWait is the maximum wait time of a blocking query, and DefaultWait applies if it sets none, as in the query
+	// engine.
 	MaxWait, DefaultWait time.Duration
 	// MaxBlocking is the maximum number of concurrent blocking reads; zero means 100,000.
 	MaxBlocking int
 	// MaxUnreadBytes is the maximum total size of large responses that clients have not read yet;
 	// zero means 128 MiB. [Mux.SetMaxUnreadBytes] changes it.
 	MaxUnreadBytes int64
-	// BodyIdleTimeout is the maximum pause while a client sends a request's body or reads a
-	// response; zero means 30 s.
+	// BodyIdleTimeout is how long a client may stall while sending a request body or reading a response; zero means 30
+	// s.
 	BodyIdleTimeout time.Duration
 }
 
@@ -175,24 +176,23 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Mux answers requests with the route table: as an http.Handler on the agent that receives them
-// from clients, by [Mux.ServeWire] on an agent to which they are forwarded.
+// Mux serves requests using the route table: as an http.Handler on the agent that receives them from clients, and
+// through [Mux.ServeWire] on an agent that they are forwarded to.
 type Mux struct {
-	cfg    Config
-	log    *slog.Logger
-	table  *table
-	rules  optionRules
-	static []staticHeader
-	gzips  gzipPool
-	unread *unread
+	cfg           Config
+	log           *slog.Logger
+	table         *routeTable
+	options       optionParser
+	staticHeaders []staticHeader
+	gzips         gzipPool
+	budget        *responseBudget
 
-	bodies   connlimit.Quota
-	blocking atomic.Int64
-	browsers atomic.Pointer[browserRules]
+	bodies        connlimit.Quota
+	blocking      atomic.Int64
+	browserPolicy atomic.Pointer[browserPolicy]
 }
 
-// staticHeader is a header of every response. All responses share its slice, which net/http only
-// reads.
+// staticHeader is a header that is set on every response. All responses share its slice, which net/http only reads.
 type staticHeader struct {
 	key    string
 	values []string
@@ -201,28 +201,28 @@ type staticHeader struct {
 // NewMux validates the routes and creates the mux.
 func NewMux(cfg Config) (*Mux, error) {
 	cfg = cfg.withDefaults()
-	t, err := newTable(cfg.Routes, cfg.Metrics)
+	t, err := newRouteTable(cfg.Routes, cfg.Metrics)
 	if err != nil {
 		return nil, err
 	}
 	m := &Mux{
-		cfg:   cfg,
-		log:   cfg.Logger,
-		table: t,
-		rules: optionRules{useCache: !cfg.NoCache, discoveryMaxStale: cfg.DiscoveryMaxStale},
-		gzips: newGzipPool(), unread: newUnread(cfg.MaxUnreadBytes),
+		cfg:     cfg,
+		log:     cfg.Logger,
+		table:   t,
+		options: optionParser{useCache: !cfg.NoCache, discoveryMaxStale: cfg.DiscoveryMaxStale},
+		gzips:   newGzipPool(), budget: newResponseBudget(cfg.MaxUnreadBytes),
 	}
 	if err := m.SetAllowedHosts(cfg.AllowedHosts); err != nil {
 		return nil, err
 	}
-	m.static = append(m.static,
+	m.staticHeaders = append(m.staticHeaders,
 		staticHeader{"Vary", []string{"Accept-Encoding"}},
 		staticHeader{"X-Consul-Default-Acl-Policy", []string{cfg.DefaultACLPolicy}})
 	if cfg.TranslateOutside != "" {
-		m.static = append(m.static, staticHeader{"X-Consul-Translate-Addresses", []string{"true"}})
+		m.staticHeaders = append(m.staticHeaders, staticHeader{"X-Consul-Translate-Addresses", []string{"true"}})
 	}
 	for key, value := range cfg.ResponseHeaders {
-		m.static = append(m.static, staticHeader{http.CanonicalHeaderKey(key), []string{value}})
+		m.staticHeaders = append(m.staticHeaders, staticHeader{http.CanonicalHeaderKey(key), []string{value}})
 	}
 	return m, nil
 }
@@ -230,69 +230,69 @@ func NewMux(cfg Config) (*Mux, error) {
 // SetAllowedHosts replaces Config.AllowedHosts for later requests. If an entry looks like an origin
 // but is invalid, it fails and changes nothing.
 func (m *Mux) SetAllowedHosts(hosts []string) error {
-	rules, err := newBrowserRules(hosts, m.cfg.ResponseHeaders)
+	rules, err := newBrowserPolicy(hosts, m.cfg.ResponseHeaders)
 	if err == nil {
-		m.browsers.Store(rules)
+		m.browserPolicy.Store(rules)
 	}
 	return err
 }
 
 // SetMaxUnreadBytes replaces Config.MaxUnreadBytes for later responses.
-func (m *Mux) SetMaxUnreadBytes(n int64) { m.unread.setLimit(n) }
+func (m *Mux) SetMaxUnreadBytes(n int64) { m.budget.setLimit(n) }
 
-// Blocking returns the number of blocking reads that are waiting on this agent.
-func (m *Mux) Blocking() int64 { return m.blocking.Load() }
+// BlockingQueryCount returns the number of blocking queries that are waiting on this agent.
+func (m *Mux) BlockingQueryCount() int64 { return m.blocking.Load() }
 
 // ServeHTTP implements http.Handler.
 func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	begun := time.Now()
-	r = withDots(r)
-	s := newStay(m, r)
-	if earlier := s.repeated(); earlier != nil {
-		begun = earlier.begun
+	start := time.Now()
+	r = substituteDotSegment(r)
+	s := newBlockingState(m, r)
+	if prev := s.resumedFrom(); prev != nil {
+		start = prev.start
 	}
-	record := m.record(r, begun)
-	if a := m.browsers.Load().refuse(r); a != nil {
-		record.finish(a)
-		m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, begun)
-		m.write(w, r, a)
+	record := m.beginAuditRecord(r, start)
+	if a := m.browserPolicy.Load().rejectUntrustedPage(r); a != nil {
+		record.recordResponse(a)
+		m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, start)
+		m.writeResponse(w, r, a)
 		return
 	}
-	if h := m.cfg.mounted(r.URL.Path); h != nil {
-		m.setStatic(w.Header())
+	if h := m.cfg.mountedHandler(r.URL.Path); h != nil {
+		m.setStaticHeaders(w.Header())
 		h.ServeHTTP(w, r)
 		return
 	}
-	route, a := m.edge(w, r, record, s)
+	route, a := m.serveClientRequest(w, r, record, s)
 	if a.parked != nil {
-		if s.park(w, r, a.parked, begun) {
+		if s.parkConnection(w, r, a.parked, start) {
 			return
 		}
-		route, a = m.edge(w, r, record, s)
+		route, a = m.serveClientRequest(w, r, record, s)
 	}
-	m.finish(w, r, route, a, record, begun)
-	if a.unread {
-		swallow(w, r)
+	m.auditAndWriteResponse(w, r, route, a, record, start)
+	if a.bodyUnread {
+		flushAndDiscardBody(w, r)
 	}
 }
 
-// finish records the response to a request, and sends it.
-func (m *Mux) finish(w http.ResponseWriter, r *http.Request, route *boundRoute, a *answer, record *record, begun time.Time) {
-	a.forClient(r.Method)
-	record.finish(a)
-	m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, begun)
-	m.write(w, r, a)
+// auditAndWriteResponse audits, logs and sends the response to r, and records its metrics.
+func (m *Mux) auditAndWriteResponse(w http.ResponseWriter, r *http.Request, route *boundRoute, a *encodedResponse, record *auditRecord, start time.Time) {
+	a.adjustErrorForClient(r.Method)
+	record.recordResponse(a)
+	m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, start)
+	m.writeResponse(w, r, a)
 	if route != nil {
-		route.observe.Observe(a.status, time.Since(begun))
+		route.observe.Observe(a.status, time.Since(start))
 	}
 }
 
-// dotsParam is the query parameter for an object with the name "." or "..", which browsers resolve in paths, even if it is
-// encoded. The path has ":" in its place.
+// dotsParam is the query parameter for an object named "." or "..", which browsers resolve in paths even when
+// percent-encoded. The path has ":" in its place.
 const dotsParam = "dots"
 
-// withDots returns a request whose path contains the name in dotsParam.
-func withDots(r *http.Request) *http.Request {
+// substituteDotSegment returns r with the ":" in its path replaced by the name in dotsParam.
+func substituteDotSegment(r *http.Request) *http.Request {
 	if !strings.Contains(r.URL.RawQuery, dotsParam+"=") {
 		return r
 	}
@@ -310,7 +310,7 @@ func withDots(r *http.Request) *http.Request {
 	return r
 }
 
-func (c *Config) mounted(path string) http.Handler {
+func (c *Config) mountedHandler(path string) http.Handler {
 	if len(c.Mounts) == 0 || strings.HasPrefix(path, "/v1/") {
 		return nil
 	}
@@ -325,7 +325,7 @@ func (c *Config) mounted(path string) http.Handler {
 
 // logRequest logs a response before it is sent; internal errors are logged at level Error. The
 // query is never logged, because it may contain a token.
-func (m *Mux) logRequest(ctx context.Context, msg, method, path, from string, a *answer, begun time.Time) {
+func (m *Mux) logRequest(ctx context.Context, msg, method, path, from string, a *encodedResponse, start time.Time) {
 	level := slog.LevelDebug
 	if a.failed && a.kind == failure.Internal {
 		level = slog.LevelError
@@ -334,8 +334,8 @@ func (m *Mux) logRequest(ctx context.Context, msg, method, path, from string, a 
 		return
 	}
 	attrs := []slog.Attr{
-		slog.String("method", method), slog.String("path", loggedPath(path)), slog.String("from", from),
-		slog.Int("status", a.status), slog.Duration("latency", time.Since(begun)),
+		slog.String("method", method), slog.String("path", redactPath(path)), slog.String("from", from),
+		slog.Int("status", a.status), slog.Duration("latency", time.Since(start)),
 	}
 	if a.failed {
 		attrs = append(attrs, slog.String("error", string(a.body)))
@@ -343,9 +343,9 @@ func (m *Mux) logRequest(ctx context.Context, msg, method, path, from string, a 
 	m.log.LogAttrs(ctx, level, msg, attrs...)
 }
 
-// loggedPath returns a path as it may be logged. Paths about tokens have no ID: old clients send secrets there, and people
-// mistake them for accessors.
-func loggedPath(path string) string {
+// redactPath returns path in a form that is safe to log. IDs are removed from token paths: old clients send secrets
+// there, and users mistake secrets for accessors.
+func redactPath(path string) string {
 	const acl = "/v1/acl/"
 	if kind, id, _ := strings.Cut(strings.TrimPrefix(path, acl), "/"); id != "" && strings.HasPrefix(path, acl) {
 		return acl + kind + "/…"
@@ -353,34 +353,33 @@ func loggedPath(path string) string {
 	return path
 }
 
-// edge answers a request on the agent that receives it from the client. The route is nil if none
-// matches.
-func (m *Mux) edge(w http.ResponseWriter, r *http.Request, record *record, s *stay) (*boundRoute, *answer) {
-	if !m.cfg.AllowUnprintable && !printable(r.URL.Path) {
-		return nil, text(http.StatusBadRequest, "Invalid URL path: it has unprintable characters")
+// serveClientRequest serves a request on the agent that receives it from the client. The route is nil if none matches.
+func (m *Mux) serveClientRequest(w http.ResponseWriter, r *http.Request, record *auditRecord, s *blockingState) (*boundRoute, *encodedResponse) {
+	if !m.cfg.AllowUnprintable && !isPrintable(r.URL.Path) {
+		return nil, textResponse(http.StatusBadRequest, "Invalid URL path: it has unprintable characters")
 	}
-	path := target{decoded: r.URL.Path, raw: r.URL.RawPath}
-	found := m.table.find(path)
+	path := requestPath{decoded: r.URL.Path, raw: r.URL.RawPath}
+	found := m.table.matchPath(path)
 	if found.endpoint != nil && found.endpoint.internal {
-		return nil, m.unknownPath(path.decoded)
+		return nil, m.unknownPathResponse(path.decoded)
 	}
-	route, a := m.pick(found, r.Method, r.URL)
+	route, a := m.selectRoute(found, r.Method, r.URL)
 	if a != nil {
 		return route, a
 	}
-	if a := m.refuse(r); a != nil {
+	if a := m.rejectDisallowedWrite(r); a != nil {
 		return route, a
 	}
-	req, a := m.parse(r, route, found)
+	req, a := m.parseRequest(r, route, found)
 	if a != nil {
 		return route, a
 	}
 	if route.StreamBody {
-		body := &bodyReader{rc: http.NewResponseController(w), body: r.Body, idle: m.cfg.BodyIdleTimeout}
+		body := &bodyReader{rc: http.NewResponseController(w), body: r.Body, idleTimeout: m.cfg.BodyIdleTimeout}
 		defer func() { _ = body.rc.SetReadDeadline(time.Time{}) }() // see readBody
 		req.Reader = body
-		a := m.asked(r.Context(), call{req: req, route: route, path: path, rawQuery: r.URL.RawQuery})
-		a.close, a.unread = a.close || !body.ended, a.unread || !body.ended
+		a := m.serveFromCacheOrDispatch(r.Context(), routedRequest{req: req, route: route, path: path, rawQuery: r.URL.RawQuery})
+		a.close, a.bodyUnread = a.close || !body.sawEOF, a.bodyUnread || !body.sawEOF
 		return route, a
 	}
 	quota := bodyQuota{mux: m, route: route, req: req}
@@ -388,60 +387,59 @@ func (m *Mux) edge(w http.ResponseWriter, r *http.Request, record *record, s *st
 	if a := m.readBody(w, r, &quota); a != nil {
 		return route, a
 	}
-	record.read(req)
-	return route, m.asked(r.Context(), call{req: req, route: route, path: path, stay: s, rawQuery: m.rules.handedOn(r.URL.RawQuery, req.Query, req.Options)})
+	record.captureBody(req)
+	return route, m.serveFromCacheOrDispatch(r.Context(), routedRequest{req: req, route: route, path: path, blocking: s, rawQuery: m.options.queryForForwarding(r.URL.RawQuery, req.Query, req.Options)})
 }
 
-// pick converts the result of the table to a route, or to the response for an unknown path or
-// method.
-func (m *Mux) pick(found match, method string, u *url.URL) (*boundRoute, *answer) {
+// selectRoute converts a route table match to a route, or to the response for an unknown path or method.
+func (m *Mux) selectRoute(found match, method string, u *url.URL) (*boundRoute, *encodedResponse) {
 	switch {
 	case found.redirect != "":
 		location := found.redirect
 		if u.RawQuery != "" {
 			location += "?" + u.RawQuery
 		}
-		return nil, &answer{status: http.StatusTemporaryRedirect, contentType: textType, location: location}
+		return nil, &encodedResponse{status: http.StatusTemporaryRedirect, contentType: textType, location: location}
 	case found.endpoint == nil:
-		return nil, m.unknownPath(u.Path)
-	case m.cfg.blocked(u.Path):
-		return nil, text(http.StatusForbidden, failure.TextBlockedEndpoint)
+		return nil, m.unknownPathResponse(u.Path)
+	case m.cfg.isPathBlocked(u.Path):
+		return nil, textResponse(http.StatusForbidden, failure.TextBlockedEndpoint)
 	case method == http.MethodOptions:
-		return nil, &answer{status: http.StatusOK, contentType: jsonType, allow: found.endpoint.allow}
+		return nil, &encodedResponse{status: http.StatusOK, contentType: jsonType, allow: found.endpoint.allow}
 	}
-	route := found.endpoint.route(method)
+	route := found.endpoint.routeForMethod(method)
 	if route == nil {
-		a := text(http.StatusMethodNotAllowed, "method "+method+" not allowed")
+		a := textResponse(http.StatusMethodNotAllowed, "method "+method+" not allowed")
 		a.allow = found.endpoint.allow
 		return nil, a
 	}
 	return route, nil
 }
 
-func (m *Mux) unknownPath(path string) *answer {
+func (m *Mux) unknownPathResponse(path string) *encodedResponse {
 	switch {
 	case strings.HasPrefix(path, "/v1/"):
-		if m.cfg.blocked(path) {
-			return text(http.StatusForbidden, failure.TextBlockedEndpoint)
+		if m.cfg.isPathBlocked(path) {
+			return textResponse(http.StatusForbidden, failure.TextBlockedEndpoint)
 		}
-		return text(http.StatusNotFound, failure.TextInvalidPath+"\n")
+		return textResponse(http.StatusNotFound, failure.TextInvalidPath+"\n")
 	case path == "/" && m.cfg.Home != "":
-		return &answer{status: http.StatusMovedPermanently, contentType: textType, location: m.cfg.Home}
+		return &encodedResponse{status: http.StatusMovedPermanently, contentType: textType, location: m.cfg.Home}
 	case path == "/":
-		return text(http.StatusOK, "ctl agent: the web UI is disabled; the API is below /v1/\n")
+		return textResponse(http.StatusOK, "ctl agent: the web UI is disabled; the API is below /v1/\n")
 	case path == "/ui" || strings.HasPrefix(path, "/ui/"):
-		return text(http.StatusNotFound, "The web UI is disabled. To enable it, add this to the configuration: {\"ui_config\": {\"enabled\": true}}\n")
+		return textResponse(http.StatusNotFound, "The web UI is disabled. To enable it, add this to the configuration: {\"ui_config\": {\"enabled\": true}}\n")
 	default:
-		return text(http.StatusNotFound, "Invalid URL path: paths of the HTTP API start with /v1/\n")
+		return textResponse(http.StatusNotFound, "Invalid URL path: paths of the HTTP API start with /v1/\n")
 	}
 }
 
-func (c *Config) blocked(path string) bool {
+func (c *Config) isPathBlocked(path string) bool {
 	return slices.ContainsFunc(c.BlockEndpoints, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
 }
 
-// refuse returns the response for a write from a network that is not allowed.
-func (m *Mux) refuse(r *http.Request) *answer {
+// rejectDisallowedWrite returns an error response for a write from outside AllowWriteFrom, or nil.
+func (m *Mux) rejectDisallowedWrite(r *http.Request) *encodedResponse {
 	if len(m.cfg.AllowWriteFrom) == 0 || r.Method == http.MethodGet {
 		return nil
 	}
@@ -452,11 +450,10 @@ func (m *Mux) refuse(r *http.Request) *answer {
 			return nil
 		}
 	}
-	return text(http.StatusForbidden, failure.TextRestricted)
+	return textResponse(http.StatusForbidden, failure.TextRestricted)
 }
 
-// printable reports whether path contains only printable characters.
-func printable(path string) bool {
+func isPrintable(path string) bool {
 	for _, c := range path {
 		if (c < 0x20 || c > 0x7e) && !unicode.IsPrint(c) {
 			return false
@@ -465,8 +462,8 @@ func printable(path string) bool {
 	return true
 }
 
-// parse parses everything except the body.
-func (m *Mux) parse(r *http.Request, route *boundRoute, found match) (*Request, *answer) {
+// parseRequest parses everything except the body.
+func (m *Mux) parseRequest(r *http.Request, route *boundRoute, found match) (*Request, *encodedResponse) {
 	q, a := parseQuery(r.URL.RawQuery)
 	if a != nil {
 		return nil, a
@@ -478,36 +475,36 @@ func (m *Mux) parse(r *http.Request, route *boundRoute, found match) (*Request, 
 	}
 	req.pretty = m.cfg.Pretty || req.newline
 	var err error
-	if req.Options, err = m.rules.parseOptions(q, r.Header, &route.Route, route.Discovery); err != nil {
-		return nil, failedAnswer(err)
+	if req.Options, err = m.options.parseOptions(q, r.Header, &route.Route, route.Discovery); err != nil {
+		return nil, errorResponse(err)
 	}
 	if m.cfg.TranslateOutside != "" && route.Addresses {
 		if req.Query == nil {
 			req.Query = url.Values{}
 		}
-		req.Query.Set(OutsideParam, m.cfg.TranslateOutside)
+		req.Query.Set(TranslateOutsideParam, m.cfg.TranslateOutside)
 	}
-	token, inQuery := tokenOf(q, r.Header)
+	token, inQuery := extractToken(q, r.Header)
 	if token == "" {
 		token = m.cfg.DefaultToken()
 	}
 	if inQuery {
-		m.log.Debug("a client sent its token in the query string; use the header X-Consul-Token instead", "path", loggedPath(r.URL.Path), "from", r.RemoteAddr)
+		m.log.Debug("a client sent its token in the query string; use the header X-Consul-Token instead", "path", redactPath(r.URL.Path), "from", r.RemoteAddr)
 	}
 	req.Options.Token = token
 	return req, nil
 }
 
-func parseQuery(raw string) (url.Values, *answer) {
+func parseQuery(raw string) (url.Values, *encodedResponse) {
 	if raw == "" {
 		return nil, nil
 	}
 	if n := strings.Count(raw, "&"); n >= maxQueryParams {
-		return nil, text(http.StatusBadRequest, fmt.Sprintf("Invalid query string: it has %d parameters, the limit is %d", n+1, maxQueryParams))
+		return nil, textResponse(http.StatusBadRequest, fmt.Sprintf("Invalid query string: it has %d parameters, the limit is %d", n+1, maxQueryParams))
 	}
 	q, err := url.ParseQuery(raw)
 	if err != nil {
-		return nil, text(http.StatusInternalServerError, "Invalid query string: "+err.Error())
+		return nil, textResponse(http.StatusInternalServerError, "Invalid query string: "+err.Error())
 	}
 	return q, nil
 }

@@ -13,27 +13,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Texts of option errors that clients may check; texts shared with other packages are in package
-// failure.
+// Option error messages that clients may match on; messages shared with other packages are in package failure.
 const (
 	textNamespaces = "Namespaces are a Consul Enterprise feature"
 	textPartitions = "Partitions are a Consul Enterprise feature"
 )
 
-// optionRules are the settings of the agent that affect options.
-type optionRules struct {
+// optionParser holds the agent settings that affect option parsing.
+type optionParser struct {
 	useCache          bool
 	discoveryMaxStale time.Duration
 }
 
-// parseOptions parses the query parameters and headers that are common to all nouns, except the
-// token. Errors are BadRequest with the exact text.
-func (o optionRules) parseOptions(q url.Values, h http.Header, route *Route, discovery bool) (query.Options, error) {
+// parseOptions parses the query parameters and headers that are common to all resources, except the token. Errors are
+// BadRequest with the exact text.
+func (o optionParser) parseOptions(q url.Values, h http.Header, route *Route, discovery bool) (query.Options, error) {
 	var opts query.Options
 	if len(q) == 0 && len(h) == 0 && (!discovery || o.discoveryMaxStale == 0) {
 		return opts, nil
 	}
-	if err := checkEnterprise(q, h, route.Unscoped); err != nil {
+	if err := rejectEnterpriseOptions(q, h, route.Unscoped); err != nil {
 		return opts, err
 	}
 	if opts.Datacenter = q.Get("datacenter"); opts.Datacenter == "" {
@@ -43,7 +42,7 @@ func (o optionRules) parseOptions(q url.Values, h http.Header, route *Route, dis
 	if !reads && route.WhereOf == nil {
 		return opts, nil
 	}
-	if err := o.parseMode(q, discovery, &opts); err != nil || !reads {
+	if err := o.parseConsistencyMode(q, discovery, &opts); err != nil || !reads {
 		return opts, err
 	}
 	if err := parseCacheControl(h, &opts); err != nil {
@@ -52,11 +51,11 @@ func (o optionRules) parseOptions(q url.Values, h http.Header, route *Route, dis
 	return opts, parseWait(q, &opts)
 }
 
-// handedOn returns the raw query for another agent that corresponds to opts, including values added
-// by this agent's configuration.
-func (o optionRules) handedOn(raw string, q url.Values, opts query.Options) string {
+// queryForForwarding returns the raw query string that conveys opts to another agent, including values added by this
+// agent's configuration.
+func (o optionParser) queryForForwarding(raw string, q url.Values, opts query.Options) string {
 	stale := o.discoveryMaxStale > 0 && opts.Mode == query.Stale && opts.MaxStale == o.discoveryMaxStale && !q.Has("stale")
-	if !stale && !q.Has(OutsideParam) {
+	if !stale && !q.Has(TranslateOutsideParam) {
 		return raw
 	}
 	more := url.Values{}
@@ -67,9 +66,9 @@ func (o optionRules) handedOn(raw string, q url.Values, opts query.Options) stri
 	return more.Encode()
 }
 
-// checkEnterprise refuses namespaces and partitions other than "default", which is the only one.
-// Namespaces are refused only on routes that support them in Consul.
-func checkEnterprise(q url.Values, h http.Header, unscoped bool) error {
+// rejectEnterpriseOptions rejects namespaces and partitions other than "default", which is the only one. Namespaces are
+// rejected only on routes that support them in Consul.
+func rejectEnterpriseOptions(q url.Values, h http.Header, unscoped bool) error {
 	for _, c := range []struct{ param, header, text string }{
 		{"ns", "X-Consul-Namespace", textNamespaces},
 		{"partition", "X-Consul-Partition", textPartitions},
@@ -82,22 +81,22 @@ func checkEnterprise(q url.Values, h http.Header, unscoped bool) error {
 				return failure.New(failure.BadRequest, fmt.Sprintf("Invalid query parameter: %q - %s", c.param, c.text))
 			}
 		}
-		if v := first(h, c.header); v != "" && v != "default" {
+		if v := firstHeaderValue(h, c.header); v != "" && v != "default" {
 			return failure.New(failure.BadRequest, fmt.Sprintf("Invalid header: %q - %s", c.header, c.text))
 		}
 	}
 	return nil
 }
 
-// first returns the first value of a header with a canonical name.
-func first(h http.Header, key string) string {
+// firstHeaderValue returns the first value of a header. key must be canonical.
+func firstHeaderValue(h http.Header, key string) string {
 	if v := h[key]; len(v) > 0 {
 		return v[0]
 	}
 	return ""
 }
 
-func (o optionRules) parseMode(q url.Values, discovery bool, opts *query.Options) error {
+func (o optionParser) parseConsistencyMode(q url.Values, discovery bool, opts *query.Options) error {
 	stale, consistent := q.Has("stale"), q.Has("consistent")
 	cached := q.Has("cached") && o.useCache
 	explicit := stale || consistent || cached || q.Has("leader")
@@ -148,7 +147,7 @@ func parseWait(q url.Values, opts *query.Options) error {
 // parseCacheControl parses the directives that restrict a cached response. Others, such as a
 // browser's no-cache, are ignored.
 func parseCacheControl(h http.Header, opts *query.Options) error {
-	v := first(h, "Cache-Control")
+	v := firstHeaderValue(h, "Cache-Control")
 	if v == "" {
 		return nil
 	}
@@ -174,18 +173,18 @@ func parseCacheControl(h http.Header, opts *query.Options) error {
 	return nil
 }
 
-// tokenOf returns the secret of the request, or "" if there is none, and whether it was in the
-// query, where it may end up in logs and histories.
-func tokenOf(q url.Values, h http.Header) (token string, inQuery bool) {
+// extractToken returns the request's token secret, or "" if there is none, and whether it was in the query string,
+// where it may end up in logs and histories.
+func extractToken(q url.Values, h http.Header) (token string, inQuery bool) {
 	if len(q) > 0 {
 		if t := q.Get("token"); t != "" {
 			return t, true
 		}
 	}
-	if t := first(h, "X-Consul-Token"); t != "" {
+	if t := firstHeaderValue(h, "X-Consul-Token"); t != "" {
 		return t, false
 	}
-	auth := first(h, "Authorization")
+	auth := firstHeaderValue(h, "Authorization")
 	if auth == "" {
 		return "", false
 	}

@@ -13,20 +13,20 @@ type Origin uint8
 const (
 	// InProcess is a request that this agent created. It may use all routes.
 	InProcess Origin = iota
-	// FromClient is a request over RPC from a caller that has not proven to be a server.
+	// FromClient is an RPC request from a caller that has not authenticated as a server.
 	FromClient
-	// FromServer is a request over RPC from a server of this or another datacenter.
+	// FromServer is an RPC request from a server in this or another datacenter.
 	FromServer
-	// FromSecondary is a request that a secondary datacenter sent inside another one, to change replicated state.
+	// FromSecondary is a request that a secondary datacenter wrapped in another request, to change replicated state.
 	FromSecondary
 )
 
-// maxForwardedHeaders bounds the header lines of a forwarded request. It leaves room for later versions to forward more
-// than forwardedHeaders.
+// maxForwardedHeaders limits the header lines of a forwarded request. It allows later versions to forward more than
+// forwardedHeaders.
 const maxForwardedHeaders = 32
 
-// checkOrigin fails if a request from the origin of w may not use the route. It runs on every agent that the request
-// passes, before it is forwarded, so that a client agent cannot borrow the identity of a server.
+// checkOrigin returns an error if w's origin is not allowed to use route. It runs on every hop before the request is
+// forwarded, so that a client agent cannot borrow a server's identity.
 func checkOrigin(w *WireRequest, route *boundRoute) error {
 	var reason string
 	switch {
@@ -35,7 +35,7 @@ func checkOrigin(w *WireRequest, route *boundRoute) error {
 	case route.Where == Local && route.WhereOf == nil:
 		// Over RPC they would bypass client_addr, http_config and the audit log.
 		reason = "it is served only by the HTTP API of the agent, and is never forwarded"
-	case w.From == FromSecondary && route.Shared == nil:
+	case w.From == FromSecondary && route.OwnedByPrimary == nil:
 		reason = "it does not change state that belongs to the primary datacenter"
 	case w.From == FromClient && route.Internal && !route.ClientAgents:
 		reason = "only servers may send this request"

@@ -11,11 +11,11 @@ import (
 func TestOriginLimitsTheRoutes(t *testing.T) {
 	shared := func(context.Context, *Request) (bool, error) { return true, nil }
 	m := newMux(t, Config{Routes: []Route{
-		{Method: "PUT", Pattern: "/local", Where: Local, Handle: nothing},
-		{Method: "PUT", Pattern: "/ordinary", Where: Leader, Public: true, Handle: nothing},
-		{Method: "PUT", Pattern: "/shared", Where: Leader, Shared: shared, Handle: nothing},
-		{Method: "PUT", Pattern: "/servers", Where: Leader, Internal: true, Handle: nothing},
-		{Method: "PUT", Pattern: "/agents", Where: Leader, Internal: true, ClientAgents: true, Handle: nothing},
+		{Method: "PUT", Pattern: "/local", Where: Local, Handle: noopHandler},
+		{Method: "PUT", Pattern: "/ordinary", Where: Leader, Public: true, Handle: noopHandler},
+		{Method: "PUT", Pattern: "/shared", Where: Leader, OwnedByPrimary: shared, Handle: noopHandler},
+		{Method: "PUT", Pattern: "/servers", Where: Leader, Internal: true, Handle: noopHandler},
+		{Method: "PUT", Pattern: "/agents", Where: Leader, Internal: true, ClientAgents: true, Handle: noopHandler},
 	}})
 	for _, c := range []struct {
 		name    string

@@ -7,69 +7,70 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
-// Waiting lets a blocking read of the agent itself return while it waits. The caller waits instead, and performs the read again
-// after a change. The zero Waiting is ready to use, for one read after the other.
+// Waiter lets a blocking query from the local agent return instead of blocking. The caller waits instead, and repeats
+// the query after a change. The zero Waiter is ready to use, for one query at a time.
 //
-// Goroutines keep the stack that a request needs, usually 16 KiB, while they wait deep in it. One that waits in its first functions
-// soon has 4 KiB. An agent follows two objects for each service that its proxies call.
-type Waiting struct {
-	stay   *stay
-	parked *query.Parked // nil if the last read does not wait
+// A goroutine that blocks deep inside a request keeps the request's stack, usually 16 KiB. One that blocks near its
+// entry point soon shrinks to 4 KiB. An agent watches two objects for each upstream of its proxies.
+type Waiter struct {
+	state  *blockingState
+	parked *query.Parked // nil if the last query is not waiting
 }
 
-type waitingKey struct{}
+type waiterKey struct{}
 
-// Context returns a context for reads of the agent itself. Each must be followed by a call of Wait.
-func (w *Waiting) Context(ctx context.Context) context.Context {
-	return context.WithValue(ctx, waitingKey{}, w)
+// Context returns a context for the local agent's queries. Each query must be followed by a call to Wait.
+func (w *Waiter) Context(ctx context.Context) context.Context {
+	return context.WithValue(ctx, waiterKey{}, w)
 }
 
-// withoutWaiting returns the Waiting of a read, or nil, and the context for its handler. The handler may send other requests, such
-// as one for the rights of the token, which must not continue the read.
-func withoutWaiting(ctx context.Context) (context.Context, *Waiting) {
-	w, _ := ctx.Value(waitingKey{}).(*Waiting)
+// takeWaiter returns the Waiter in ctx, or nil, and a context without it for the handler. The handler may send other
+// requests, such as one to resolve the token, which must not resume the query.
+func takeWaiter(ctx context.Context) (context.Context, *Waiter) {
+	w, _ := ctx.Value(waiterKey{}).(*Waiter)
 	if w != nil {
-		ctx = context.WithValue(ctx, waitingKey{}, (*Waiting)(nil))
+		ctx = context.WithValue(ctx, waiterKey{}, (*Waiter)(nil))
 	}
 	return ctx, w
 }
 
-// Wait returns false if the last read has a result. Otherwise, it waits for a change or the end of ctx and returns true: the result
-// was an error without a meaning, and the caller must perform the same read again.
-func (w *Waiting) Wait(ctx context.Context) bool {
+// Wait returns false if the last query has a result. Otherwise it blocks until there is a change or ctx is done, and
+// returns true: the result was a placeholder error, and the caller must repeat the same query.
+func (w *Waiter) Wait(ctx context.Context) bool {
 	if w.parked == nil {
-		w.stay = nil
+		w.state = nil
 		return false
 	}
 	p := w.parked
 	w.parked = nil
-	w.stay.wait(ctx, p)
+	w.state.waitForChange(ctx, p)
 	return true
 }
 
-// newOwnStay returns the stay of a read that is performed again, or a new one.
-func newOwnStay(w *Waiting, m *Mux) *stay {
-	if w != nil && w.stay != nil {
-		return w.stay
+// newInternalBlockingState returns the state of the query that w is resuming, or a new state.
+func newInternalBlockingState(w *Waiter, m *Mux) *blockingState {
+	if w != nil && w.state != nil {
+		return w.state
 	}
-	return &stay{mux: m}
+	return &blockingState{mux: m}
 }
 
-// wait returns when a read of the agent itself must be performed again.
-func (s *stay) wait(ctx context.Context, p *query.Parked) {
+// waitForChange blocks until a query from the local agent must be rerun.
+func (s *blockingState) waitForChange(ctx context.Context, p *query.Parked) {
 	s.mux.blocking.Add(1)
 	timer := time.NewTimer(time.Until(p.Until))
 	awaitChange(ctx, timer.C, p)
 	timer.Stop()
 	p.End()
-	s.mux.endBlocking()
+	s.mux.endBlockingQuery()
 }
 
-// awaitChange returns at a change, the end of ctx or that of the time. It needs little stack if there are few channels.
-func awaitChange(ctx context.Context, end <-chan time.Time, p *query.Parked) {
+// awaitChange blocks until there is a change, ctx is done or timeout fires. It uses little stack if there are few
+// channels.
+func awaitChange(ctx context.Context, timeout <-chan time.Time, p *query.Parked) {
 	var c [8]<-chan struct{}
 	if len(p.Changes) > len(c) {
-		awaitMany(ctx, p)
+		awaitManyChannels(ctx, p)
 		return
 	}
 	i := 0
@@ -86,13 +87,13 @@ func awaitChange(ctx context.Context, end <-chan time.Time, p *query.Parked) {
 	case <-c[5]:
 	case <-c[6]:
 	case <-c[7]:
-	case <-end:
+	case <-timeout:
 	case <-ctx.Done():
 	}
 }
 
-func awaitMany(ctx context.Context, p *query.Parked) {
+func awaitManyChannels(ctx context.Context, p *query.Parked) {
 	ctx, cancel := context.WithDeadline(ctx, p.Until)
 	defer cancel()
-	_ = p.Changes.WatchCtx(ctx) // the next read reports the end of ctx
+	_ = p.Changes.WatchCtx(ctx) // the next read reports ctx's error
 }

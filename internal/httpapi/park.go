@@ -16,137 +16,138 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
-// Blocking reads of clients without TLS are parked: they wait without a goroutine and without the buffers of net/http. At a
-// change the whole request is performed again, so that rights, limits and encoding need no second implementation.
+// Blocking queries from non-TLS clients are parked: they wait without a goroutine and without net/http's buffers. On a
+// change the whole request is rerun, so that permissions, limits and encoding need no second implementation.
 //
-// Those of the agent itself wait on their goroutine, but also without everything that a request needs only while it is performed.
+// The local agent's queries wait on their own goroutine, but also release everything that a request needs only while it
+// runs.
 
 const (
-	// parkAfter is the time after which a blocking read is parked. Most reads that end earlier belong to clients that follow
-	// frequent changes; for them, parking would cost more than it saves. With more than manyBlocking waiting reads, memory is
-	// more important, and reads are parked immediately.
-	parkAfter    = 200 * time.Millisecond
-	manyBlocking = 1000
+	// parkAfter is how long a blocking query waits before it is parked. Most queries that return sooner come from
+	// clients that watch frequently changing data, for which parking would cost more than it saves. Above
+	// parkImmediatelyThreshold waiting queries, memory matters more, and queries are parked immediately.
+	parkAfter                = 200 * time.Millisecond
+	parkImmediatelyThreshold = 1000
 )
 
-// stay is a request that may be parked or has been. It is nil for other requests.
-type stay struct {
-	mux     *Mux
-	link    *httpserver.Link // nil for a request of the agent itself
-	refused bool             // the connection cannot be parked
-	parked  bool             // no goroutine of net/http belongs to the request, so that it must not wait
-	earlier *note            // of a request that is repeated
-	rights  any              // of the token when the request began; see permitted
+// blockingState is the state of a request that can be or has been parked. It is nil for other requests.
+type blockingState struct {
+	mux         *Mux
+	conn        *httpserver.ParkableConn // nil for a request from the local agent
+	cannotPark  bool                     // parking the connection failed
+	parked      bool                     // the request has no net/http goroutine, so it must not block
+	checkpoint  *checkpoint              // set if the request is being resumed
+	permissions any                      // the token's permissions when the request began; see handleAndRecheckACL
 }
 
-// note is kept while a request is parked.
-type note struct {
-	begun  time.Time
-	rights any
-	state  any // of the read
+// checkpoint is the state that is saved while a request is parked.
+type checkpoint struct {
+	start       time.Time
+	permissions any
+	state       any // the query's state
 }
 
-// recalled is the state of a read that waits in [Memory].
-type recalled struct{ state any }
+// cacheWaitState is the state of a query that waits in the [Cache].
+type cacheWaitState struct{ state any }
 
-// newStay returns nil if r cannot be parked.
-func newStay(m *Mux, r *http.Request) *stay {
+// newBlockingState returns nil if r cannot be parked.
+func newBlockingState(m *Mux, r *http.Request) *blockingState {
 	if r.Method != http.MethodGet || r.Body != http.NoBody {
 		return nil
 	}
-	l := httpserver.LinkOf(r)
+	l := httpserver.ParkableConnOf(r)
 	if l == nil {
 		return nil
 	}
-	earlier, _ := l.Resume().(*note)
-	return &stay{mux: m, link: l, earlier: earlier}
+	prev, _ := l.TakeResumeState().(*checkpoint)
+	return &blockingState{mux: m, conn: l, checkpoint: prev}
 }
 
-// repeated returns the note of a request that is performed again, or nil.
-func (s *stay) repeated() *note {
+// resumedFrom returns the checkpoint of a resumed request, or nil.
+func (s *blockingState) resumedFrom() *checkpoint {
 	if s == nil {
 		return nil
 	}
-	return s.earlier
+	return s.checkpoint
 }
 
-// keepRights returns the rights that the token had when the request began. now is their present value.
-func (s *stay) keepRights(now any) any {
+// pinPermissions returns the permissions that the token had when the request began, given its current ones.
+func (s *blockingState) pinPermissions(current any) any {
 	switch {
 	case s == nil:
-		return now
-	case s.earlier != nil:
-		s.rights = s.earlier.rights
+		return current
+	case s.checkpoint != nil:
+		s.permissions = s.checkpoint.permissions
 	default:
-		s.rights = now
+		s.permissions = current
 	}
-	return s.rights
+	return s.permissions
 }
 
-// forget lets a request begin again whose read has waited in [Memory], which can no longer answer it. It returns false if
-// that is not possible here.
-func (s *stay) forget() bool {
-	if earlier := s.repeated(); earlier != nil {
-		if _, ok := earlier.state.(recalled); ok {
-			s.earlier = nil
+// resetCacheWait restarts a request that was waiting in the [Cache], which can no longer serve it. It returns false if
+// the request cannot be restarted on this goroutine.
+func (s *blockingState) resetCacheWait() bool {
+	if prev := s.resumedFrom(); prev != nil {
+		if _, ok := prev.state.(cacheWaitState); ok {
+			s.checkpoint = nil
 			return !s.parked
 		}
 	}
 	return true
 }
 
-// context returns the context of a blocking read.
-func (s *stay) context(ctx context.Context) context.Context {
+// withParking returns a context that tells a blocking query whether and when to park.
+func (s *blockingState) withParking(ctx context.Context) context.Context {
 	var p query.Parking
-	if s != nil && !s.refused {
+	if s != nil && !s.cannotPark {
 		p.Allowed = true
-		if s.earlier == nil && s.mux.blocking.Load() < manyBlocking {
+		if s.checkpoint == nil && s.mux.blocking.Load() < parkImmediatelyThreshold {
 			p.After = parkAfter
 		}
 	}
-	if earlier := s.repeated(); earlier != nil {
-		p.State = earlier.state
-		if s, ok := p.State.(recalled); ok {
+	if prev := s.resumedFrom(); prev != nil {
+		p.State = prev.state
+		if s, ok := p.State.(cacheWaitState); ok {
 			p.State = s.state
 		}
 	}
 	return query.WithParking(ctx, p)
 }
 
-// park parks the connection of a request. It returns false if the request must wait on its goroutine, or if the agent is
-// stopping: the caller must perform the request again.
-func (s *stay) park(w http.ResponseWriter, r *http.Request, p *query.Parked, begun time.Time) bool {
-	if !s.link.Enter(p.Changes) {
+// parkConnection parks the request's connection. It returns false if the request must wait on its goroutine or the
+// agent is shutting down; the caller must then rerun the request.
+func (s *blockingState) parkConnection(w http.ResponseWriter, r *http.Request, p *query.Parked, start time.Time) bool {
+	if !s.conn.BeginPark(p.Changes) {
 		p.End()
-		s.refused, s.earlier = true, &note{begun: begun, rights: s.rights, state: p.State}
+		s.cannotPark, s.checkpoint = true, &checkpoint{start: start, permissions: s.permissions, state: p.State}
 		return false
 	}
 	_, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil { // the connection is closed
-		s.link.Leave()
+		s.conn.CancelPark()
 		p.End()
 		return true
 	}
-	text := requestText(r)
+	text := serializeRequest(r)
 	whole := len(text)
 	if n := buffered.Reader.Buffered(); n > 0 {
 		next, _ := buffered.Reader.Peek(n) // these bytes are in memory
 		text = append(text, next...)
 	}
-	parkedRequest{mux: s.mux, link: s.link, text: text[:whole], next: text[whole:]}.wait(s.rights, p, begun)
+	parkedRequest{mux: s.mux, conn: s.conn, raw: text[:whole], pipelined: text[whole:]}.parkUntilChange(s.permissions, p, start)
 	return true
 }
 
-// parkedRequest is a request that waits, as text.
+// parkedRequest is a waiting request in serialized form.
 type parkedRequest struct {
-	mux  *Mux
-	link *httpserver.Link
-	text []byte
-	next []byte // of the same client
+	mux       *Mux
+	conn      *httpserver.ParkableConn
+	raw       []byte
+	pipelined []byte // further bytes from the same client
 }
 
-// requestText returns a request without a body as it was sent.
-func requestText(r *http.Request) []byte {
+// serializeRequest returns the wire form of a request that has no body.
+func serializeRequest(r *http.Request) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%s %s %s\r\nHost: %s\r\n", r.Method, r.RequestURI, r.Proto, r.Host)
 	_ = r.Header.Write(&b) // a Buffer does not fail
@@ -154,134 +155,134 @@ func requestText(r *http.Request) []byte {
 	return bytes.Clone(b.Bytes())
 }
 
-// wait parks the connection of a request. Enter has been called.
-func (q parkedRequest) wait(rights any, p *query.Parked, begun time.Time) {
+// parkUntilChange parks the request's connection. BeginPark must have succeeded.
+func (q parkedRequest) parkUntilChange(permissions any, p *query.Parked, start time.Time) {
 	q.mux.blocking.Add(1)
-	next := &note{begun: begun, rights: rights, state: p.State}
+	next := &checkpoint{start: start, permissions: permissions, state: p.State}
 	end := p.End // p itself would keep its channels in memory
-	q.link.Park(parking.Wait{
+	q.conn.Park(parking.Wait{
 		Changes: p.Changes, Until: p.Until,
-		Continue: func(c *parking.Change) { q.repeat(next, c) },
+		Continue: func(c *parking.Change) { q.resumeAndRespond(next, c) },
 		End: func() {
 			end()
-			q.mux.endBlocking()
+			q.mux.endBlockingQuery()
 		},
 	})
 }
 
-// repeat performs a parked request again, and answers it if it no longer waits.
-func (q parkedRequest) repeat(earlier *note, change *parking.Change) {
+// resumeAndRespond reruns a parked request, and sends the response unless it has to wait again.
+func (q parkedRequest) resumeAndRespond(prev *checkpoint, change *parking.Change) {
 	m := q.mux
 	defer func() {
 		if p := recover(); p != nil { // as net/http does
 			m.log.Error("response panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			_ = q.link.Close() // the client has not received a whole response
+			_ = q.conn.Close() // the client has not received a whole response
 		}
 	}()
-	defer context.AfterFunc(q.link.Context, func() { _ = q.link.Close() })() // even if the client does not read
-	if s := q.shared(earlier, change); s != nil {
-		m.logRequest(q.link.Context, "request finished", http.MethodGet, s.path, q.link.RemoteAddr().String(), s.answer, earlier.begun)
+	defer context.AfterFunc(q.conn.Context, func() { _ = q.conn.Close() })() // even if the client does not read
+	if s := q.coalescedResponse(prev, change); s != nil {
+		m.logRequest(q.conn.Context, "request finished", http.MethodGet, s.path, q.conn.RemoteAddr().String(), s.resp, prev.start)
 		q.setDeadline()
-		_, err := q.link.Write(s.bytes)
-		s.route.observe.Observe(s.answer.status, time.Since(earlier.begun))
-		q.answered(err == nil && !s.close)
+		_, err := q.conn.Write(s.bytes)
+		s.route.observe.Observe(s.resp.status, time.Since(prev.start))
+		q.reuseOrCloseConn(err == nil && !s.close)
 		return
 	}
-	r, cancel, err := q.request()
+	r, cancel, err := q.parseHTTPRequest()
 	if err != nil {
-		q.link.Return(slices.Concat(q.text, q.next), earlier) // net/http explains what is wrong
+		q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), prev) // net/http reports the error
 		return
 	}
 	defer cancel()
-	s := &stay{mux: m, link: q.link, earlier: earlier, parked: true}
-	record := m.record(r, earlier.begun)
-	w := httpserver.NewResponse(q.link, r)
-	route, a := m.edge(w, r, record, s)
+	s := &blockingState{mux: m, conn: q.conn, checkpoint: prev, parked: true}
+	record := m.beginAuditRecord(r, prev.start)
+	w := httpserver.NewResponseWriter(q.conn, r)
+	route, a := m.serveClientRequest(w, r, record, s)
 	switch {
-	case a.parked != nil && q.link.Enter(a.parked.Changes):
-		q.wait(s.rights, a.parked, earlier.begun)
+	case a.parked != nil && q.conn.BeginPark(a.parked.Changes):
+		q.parkUntilChange(s.permissions, a.parked, prev.start)
 	case a.parked != nil: // net/http has a goroutine for it
 		a.parked.End()
-		q.link.Return(slices.Concat(q.text, q.next), &note{begun: earlier.begun, rights: s.rights, state: a.parked.State})
-	case a.again:
-		q.link.Return(slices.Concat(q.text, q.next), nil)
+		q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), &checkpoint{start: prev.start, permissions: s.permissions, state: a.parked.State})
+	case a.restart:
+		q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), nil)
 	case a.stream != nil:
-		q.link.Return(slices.Concat(q.text, q.next), earlier)
+		q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), prev)
 	default:
 		q.setDeadline()
-		m.finish(w, r, route, a, record, earlier.begun)
-		q.answered(w.End() && !r.Close && !a.close)
+		m.auditAndWriteResponse(w, r, route, a, record, prev.start)
+		q.reuseOrCloseConn(w.Finish() && !r.Close && !a.close)
 	}
 }
 
-// setDeadline limits the time in which the client must read a response. Large ones set their own deadlines.
+// setDeadline limits the time the client has to read a response. Large responses set their own deadlines.
 func (q parkedRequest) setDeadline() {
-	_ = q.link.SetWriteDeadline(time.Now().Add(q.mux.cfg.BodyIdleTimeout)) // fails only if the connection is closed
+	_ = q.conn.SetWriteDeadline(time.Now().Add(q.mux.cfg.BodyIdleTimeout)) // fails only if the connection is closed
 }
 
-// request returns the request for a repetition.
-func (q parkedRequest) request() (*http.Request, context.CancelFunc, error) {
-	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(q.text), len(q.text)))
+// parseHTTPRequest parses the saved request so that it can be rerun.
+func (q parkedRequest) parseHTTPRequest() (*http.Request, context.CancelFunc, error) {
+	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(q.raw), len(q.raw)))
 	if err != nil {
 		return nil, nil, err
 	}
-	r.RemoteAddr = q.link.RemoteAddr().String()
-	ctx, cancel := context.WithCancel(q.link.Context)
-	return withDots(r.WithContext(ctx)), cancel, nil
+	r.RemoteAddr = q.conn.RemoteAddr().String()
+	ctx, cancel := context.WithCancel(q.conn.Context)
+	return substituteDotSegment(r.WithContext(ctx)), cancel, nil
 }
 
-// answered is called after a response. ok is false if the connection cannot be used for another request.
-func (q parkedRequest) answered(ok bool) {
-	if !ok {
-		_ = q.link.Close() // everything was sent, or nothing can be
+// reuseOrCloseConn is called after a response. It closes the connection unless it is reusable for another request.
+func (q parkedRequest) reuseOrCloseConn(reusable bool) {
+	if !reusable {
+		_ = q.conn.Close() // everything was sent, or nothing can be
 		return
 	}
-	_ = q.link.SetWriteDeadline(time.Time{}) // net/http removes it only after the next response
-	if len(q.next) > 0 {
-		q.link.Return(q.next, nil)
+	_ = q.conn.SetWriteDeadline(time.Time{}) // net/http clears it only after the next response
+	if len(q.pipelined) > 0 {
+		q.conn.ReturnToServer(q.pipelined, nil)
 	} else {
-		q.link.AwaitRequest()
+		q.conn.AwaitRequest()
 	}
 }
 
-// sharedResponse is the response to several equal requests.
+// sharedResponse is one response to several identical requests.
 type sharedResponse struct {
-	path   string
-	route  *boundRoute
-	answer *answer // without a body, unless the request has failed
-	bytes  []byte
-	close  bool
+	path  string
+	route *boundRoute
+	resp  *encodedResponse // without a body, unless the request has failed
+	bytes []byte
+	close bool
 }
 
-// shared returns the response to all requests that are equal to q and have waited for the same change. It returns nil if each of
-// them must be performed: it still waits, or its response is large.
-func (q parkedRequest) shared(earlier *note, change *parking.Change) *sharedResponse {
+// coalescedResponse returns the response to all requests that are identical to q and waited for the same change. It
+// returns nil if each must run separately, because the request is still waiting or its response is large.
+func (q parkedRequest) coalescedResponse(prev *checkpoint, change *parking.Change) *sharedResponse {
 	m := q.mux
 	if change == nil || m.cfg.Audit != nil && m.cfg.Audit.Reads {
 		return nil
 	}
-	// Some responses depend on the address of the client.
-	s, _ := change.Once(clientHost(q.link.RemoteAddr())+" "+string(q.text), func() any {
-		r, cancel, err := q.request()
+	// Some responses depend on the client's address.
+	s, _ := change.Once(clientHost(q.conn.RemoteAddr())+" "+string(q.raw), func() any {
+		r, cancel, err := q.parseHTTPRequest()
 		if err != nil {
 			return nil
 		}
 		defer cancel()
 		var b bytes.Buffer
-		w := httpserver.NewResponse(&b, r)
-		route, a := m.edge(w, r, nil, &stay{mux: m, link: q.link, earlier: earlier, parked: true})
+		w := httpserver.NewResponseWriter(&b, r)
+		route, a := m.serveClientRequest(w, r, nil, &blockingState{mux: m, conn: q.conn, checkpoint: prev, parked: true})
 		if a.parked != nil {
 			a.parked.End()
 			return nil
 		}
-		if a.again || a.stream != nil || len(a.body) >= LargeBytes {
+		if a.restart || a.stream != nil || len(a.body) >= LargeBodyBytes {
 			a.release()
 			return nil
 		}
-		a.forClient(r.Method)
-		m.write(w, r, a)
-		w.End()
-		return &sharedResponse{path: r.URL.Path, route: route, answer: a, bytes: b.Bytes(), close: r.Close || a.close}
+		a.adjustErrorForClient(r.Method)
+		m.writeResponse(w, r, a)
+		w.Finish()
+		return &sharedResponse{path: r.URL.Path, route: route, resp: a, bytes: b.Bytes(), close: r.Close || a.close}
 	}).(*sharedResponse)
 	return s
 }

@@ -27,13 +27,13 @@ type parkedRoute struct {
 	value   string
 	changed chan struct{}
 
-	waiting  int
-	settling sync.Cond
+	waiting int
+	cond    sync.Cond
 }
 
 func newParkedRoute() *parkedRoute {
 	p := &parkedRoute{value: "old", changed: make(chan struct{})}
-	p.settling.L = &p.mu
+	p.cond.L = &p.mu
 	return p
 }
 
@@ -45,19 +45,19 @@ func (p *parkedRoute) set(value string) {
 	p.changed = make(chan struct{})
 }
 
-// settled waits until n requests are parked.
-func (p *parkedRoute) settled(n int) {
+// waitForParked waits until n requests are parked.
+func (p *parkedRoute) waitForParked(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for p.waiting != n {
-		p.settling.Wait()
+		p.cond.Wait()
 	}
 }
 
 // add changes the number of parked requests. The mutex is held.
 func (p *parkedRoute) add(n int) {
 	p.waiting += n
-	p.settling.Broadcast()
+	p.cond.Broadcast()
 }
 
 func (p *parkedRoute) route() Route {
@@ -125,7 +125,7 @@ func TestParkedReads(t *testing.T) {
 	p := newParkedRoute()
 	m := newMux(t, Config{Routes: []Route{p.route()}})
 	l := listen(t)
-	stop := run(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
+	stop := startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
 	const n = 50
 	var clients []*client
 	for i := range n {
@@ -133,10 +133,10 @@ func TestParkedReads(t *testing.T) {
 		c.send("/v1/x?index=1", fmt.Sprint(i))
 		clients = append(clients, c)
 	}
-	p.settled(n)
+	p.waitForParked(n)
 	clients[0].send("/v1/x", "the next request")
 	clients[1].Close()
-	p.settled(n - 1)
+	p.waitForParked(n - 1)
 	p.set("new")
 	for i, c := range clients {
 		if i != 1 {
@@ -148,7 +148,7 @@ func TestParkedReads(t *testing.T) {
 	// A connection is parked again, until the agent stops.
 	p.set("old")
 	clients[2].send("/v1/x?index=1", "")
-	p.settled(1)
+	p.waitForParked(1)
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -158,7 +158,7 @@ func TestParkedReads(t *testing.T) {
 	<-stopped
 }
 
-// TestStopAfterParkedRead has a client whose next request, on the same connection, cannot be parked.
+// TestStopAfterParkedRead tests a client whose next request on the same connection cannot be parked.
 func TestStopAfterParkedRead(t *testing.T) {
 	p := newParkedRoute()
 	write := Route{Method: "PUT", Pattern: "/v1/x", Where: Server, Handle: func(context.Context, *Request) (*Response, error) {
@@ -166,12 +166,12 @@ func TestStopAfterParkedRead(t *testing.T) {
 	}}
 	m := newMux(t, Config{Routes: []Route{p.route(), write}})
 	l := listen(t)
-	stop := run(t, httpserver.New(httpserver.Config{
+	stop := startComponent(t, httpserver.New(httpserver.Config{
 		Listeners: []net.Listener{l}, Handler: m, DrainTimeout: time.Hour, IdleTimeout: time.Hour,
 	}).Run)
 	c := dialClient(t, l.Addr().String())
 	c.send("/v1/x?index=1", "a")
-	p.settled(1)
+	p.waitForParked(1)
 	p.set("new")
 	c.want(200, "new for a")
 	if _, err := io.WriteString(c, "PUT /v1/x HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1"); err != nil {
@@ -181,17 +181,17 @@ func TestStopAfterParkedRead(t *testing.T) {
 	stop()
 }
 
-// TestStopWithStalledClient has a client that does not read the response to a parked read.
+// TestStopWithStalledClient tests a client that does not read the response to a parked read.
 func TestStopWithStalledClient(t *testing.T) {
 	p := newParkedRoute()
 	m := newMux(t, Config{Routes: []Route{p.route()}, BodyIdleTimeout: time.Hour})
 	l := listen(t)
-	stop := run(t, httpserver.New(httpserver.Config{
+	stop := startComponent(t, httpserver.New(httpserver.Config{
 		Listeners: []net.Listener{l}, Handler: m, DrainTimeout: 10 * time.Millisecond, IdleTimeout: time.Hour,
 	}).Run)
 	c := dialClient(t, l.Addr().String())
 	c.send("/v1/x?index=1", "a")
-	p.settled(1)
+	p.waitForParked(1)
 	p.set(strings.Repeat("large", 8<<20))
 	if _, err := c.r.Peek(1); err != nil { // the response has begun
 		t.Fatal(err)
@@ -199,7 +199,7 @@ func TestStopWithStalledClient(t *testing.T) {
 	stop()
 }
 
-// TestPanicInParkedRead has a response that cannot be encoded.
+// TestPanicInParkedRead tests a response whose encoding panics.
 func TestPanicInParkedRead(t *testing.T) {
 	p := newParkedRoute()
 	route := p.route()
@@ -214,7 +214,7 @@ func TestPanicInParkedRead(t *testing.T) {
 	addr := serveMux(t, newMux(t, Config{Routes: []Route{route}}))
 	c, other := dialClient(t, addr), dialClient(t, addr)
 	c.send("/v1/x?index=1", "a")
-	p.settled(1)
+	p.waitForParked(1)
 	p.set("new")
 	if b, err := io.ReadAll(c.r); len(b) > 0 || err != nil {
 		t.Errorf("got %q, %v, want the end of the connection", b, err)
@@ -223,42 +223,42 @@ func TestPanicInParkedRead(t *testing.T) {
 	other.want(200, "new for b")
 }
 
-// forgetful is a Memory that answers the first read of a parked request, but not its repetition.
-type forgetful struct {
+// oneShotCache is a Cache that serves the first run of a parked request, but not the rerun.
+type oneShotCache struct {
 	route Route
-	asked atomic.Int32
+	gets  atomic.Int32
 }
 
-func (f *forgetful) Recall(ctx context.Context, r *Request, _ bool) (*Response, error) {
-	if f.asked.Add(1) > 1 {
+func (f *oneShotCache) Get(ctx context.Context, r *Request, _ bool) (*Response, error) {
+	if f.gets.Add(1) > 1 {
 		return nil, nil
 	}
 	return f.route.Handle(ctx, r)
 }
 
-func (*forgetful) Rescue(*Request) *Response { return nil }
+func (*oneShotCache) GetStale(*Request) *Response { return nil }
 
-// forwarding is a Dispatcher for an agent that forwards all requests.
-type forwarding struct{}
+// forwardingDispatcher is a Dispatcher for an agent that forwards all requests.
+type forwardingDispatcher struct{}
 
-func (forwarding) Here(Where, string) bool { return false }
+func (forwardingDispatcher) CanServeLocally(Placement, string) bool { return false }
 
-func (forwarding) Forward(context.Context, Where, string, *WireRequest) (*WireResponse, error) {
+func (forwardingDispatcher) Forward(context.Context, Placement, string, *WireRequest) (*WireResponse, error) {
 	return &WireResponse{Status: 200, Body: []byte("from a server")}, nil
 }
 
-// TestParkedReadLosesItsMemory has a read that must be forwarded, because its Memory can no longer answer it.
-func TestParkedReadLosesItsMemory(t *testing.T) {
+// TestParkedReadLosesItsCacheEntry tests a read that must be forwarded because the cache can no longer serve it.
+func TestParkedReadLosesItsCacheEntry(t *testing.T) {
 	p := newParkedRoute()
 	route := p.route()
-	route.Kept = true
-	memory := &forgetful{route: route}
+	route.Cacheable = true
+	cache := &oneShotCache{route: route}
 	route.Handle = func(context.Context, *Request) (*Response, error) {
 		return &Response{Raw: []byte("from the wrong agent")}, nil
 	}
-	c := dialClient(t, serveMux(t, newMux(t, Config{Routes: []Route{route}, Memory: memory, Dispatcher: forwarding{}})))
+	c := dialClient(t, serveMux(t, newMux(t, Config{Routes: []Route{route}, Cache: cache, Dispatcher: forwardingDispatcher{}})))
 	c.send("/v1/x?index=1", "a")
-	p.settled(1)
+	p.waitForParked(1)
 	p.set("new")
 	c.want(200, "from a server")
 }
@@ -287,7 +287,7 @@ func (c *deadlineConn) SetWriteDeadline(t time.Time) error {
 	return c.TCPConn.SetWriteDeadline(t)
 }
 
-// TestDeadlineAfterParkedRead has a client that sends its next request before it has the response to a parked one.
+// TestDeadlineAfterParkedRead tests a client that pipelines a request behind a parked one.
 func TestDeadlineAfterParkedRead(t *testing.T) {
 	p := newParkedRoute()
 	l := &deadlineListener{Listener: listen(t)}
@@ -295,24 +295,25 @@ func TestDeadlineAfterParkedRead(t *testing.T) {
 		return &Response{Raw: fmt.Append(nil, l.last.Load().IsZero())}, nil
 	}}
 	m := newMux(t, Config{Routes: []Route{p.route(), next}})
-	run(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
+	startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
 	c := dialClient(t, l.Addr().String())
 	c.send("/v1/x?index=1", "a")
 	c.send("/v1/next", "b")
-	p.settled(1)
+	p.waitForParked(1)
 	p.set("new")
 	c.want(200, "new for a")
-	c.want(200, "true") // a deadline would end a response that takes long
+	c.want(200, "true") // a leftover deadline would abort a slow response
 }
 
-// TestOldClientOfParkedRead has a client with HTTP/1.0, which waits for the end of the connection without a header.
-func TestOldClientOfParkedRead(t *testing.T) {
+// TestParkedReadWithHTTP10Client tests an HTTP/1.0 client, which waits for the connection to close unless it gets a
+// keep-alive header.
+func TestParkedReadWithHTTP10Client(t *testing.T) {
 	p := newParkedRoute()
 	c := dialClient(t, serveMux(t, newMux(t, Config{Routes: []Route{p.route()}})))
 	if _, err := io.WriteString(c, "GET /v1/x?index=1 HTTP/1.0\r\nConnection: keep-alive\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	p.settled(1)
+	p.waitForParked(1)
 	p.set("new")
 	resp, err := http.ReadResponse(c.r, nil)
 	if err != nil {
@@ -324,29 +325,29 @@ func TestOldClientOfParkedRead(t *testing.T) {
 	}
 }
 
-// TestRightsOfParkedReads has a token whose rights change while its request is parked.
-func TestRightsOfParkedReads(t *testing.T) {
+// TestPermissionChangeDuringParkedRead changes a token's permissions while its request is parked.
+func TestPermissionChangeDuringParkedRead(t *testing.T) {
 	p := newParkedRoute()
 	var mu sync.Mutex
-	rights := "all"
-	m := newMux(t, Config{Routes: []Route{p.route()}, Rights: func(context.Context, string, bool) (any, error) {
+	permissions := "all"
+	m := newMux(t, Config{Routes: []Route{p.route()}, PermissionsVersion: func(context.Context, string, bool) (any, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		return rights, nil
+		return permissions, nil
 	}})
 	addr := serveMux(t, m)
 	c := dialClient(t, addr)
 	c.send("/v1/x?index=1", "a")
-	p.settled(1)
+	p.waitForParked(1)
 	mu.Lock()
-	rights = "fewer"
+	permissions = "fewer"
 	mu.Unlock()
-	p.set("old") // the value is the same, so that only the rights end the wait
+	p.set("old") // same value, so only the permission change wakes the read
 	c.want(200, "old for a")
-	p.settled(0)
+	p.waitForParked(0)
 }
 
-// TestLargeResponsesOfParkedReads has a long request, too.
+// TestLargeResponsesOfParkedReads also uses a long request.
 func TestLargeResponsesOfParkedReads(t *testing.T) {
 	p := newParkedRoute()
 	m := newMux(t, Config{Routes: []Route{p.route()}})
@@ -354,20 +355,20 @@ func TestLargeResponsesOfParkedReads(t *testing.T) {
 	name := strings.Repeat("long", 5000)
 	for _, value := range []string{"new", strings.Repeat("large", 1<<20)} {
 		c.send("/v1/x?index=1", name)
-		p.settled(1)
+		p.waitForParked(1)
 		p.set(value)
 		c.want(200, value+" for "+name)
 		p.set("old")
 	}
 }
 
-// BenchmarkParkedReads measures the time in which a change reaches one of many parked reads.
+// BenchmarkParkedReads measures the per-read time to deliver a change to many parked reads.
 func BenchmarkParkedReads(b *testing.B) {
 	const n = 1000
 	p := newParkedRoute()
 	m := newMux(b, Config{Routes: []Route{p.route()}})
 	l := listen(b)
-	run(b, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
+	startComponent(b, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
 	var clients []*client
 	for range n {
 		clients = append(clients, dialClient(b, l.Addr().String()))
@@ -379,7 +380,7 @@ func BenchmarkParkedReads(b *testing.B) {
 		for _, c := range clients {
 			c.send("/v1/x?index=1", "a")
 		}
-		p.settled(n)
+		p.waitForParked(n)
 		b.StartTimer()
 		p.set("new")
 		for _, c := range clients {
@@ -388,13 +389,13 @@ func BenchmarkParkedReads(b *testing.B) {
 	}
 }
 
-// TestOwnReadsWait performs a blocking read of the agent itself, which must end at a change and with its context.
-func TestOwnReadsWait(t *testing.T) {
+// TestInternalReadsWait runs a blocking query from the local agent, which must return on a change and on cancellation.
+func TestInternalReadsWait(t *testing.T) {
 	request := &WireRequest{Method: http.MethodGet, Path: "/v1/x", RawQuery: "index=1", Header: "X-Name: me"}
 	for name, read := range map[string]func(context.Context, *Mux) *WireResponse{
 		"in the request": func(ctx context.Context, m *Mux) *WireResponse { return m.Do(ctx, request) },
 		"outside of the request": func(ctx context.Context, m *Mux) *WireResponse {
-			var w Waiting
+			var w Waiter
 			for {
 				if a := m.Do(w.Context(ctx), request); !w.Wait(ctx) {
 					return a
@@ -406,21 +407,21 @@ func TestOwnReadsWait(t *testing.T) {
 			p := newParkedRoute()
 			m := newMux(t, Config{Routes: []Route{p.route()}})
 			ctx, cancel := context.WithCancel(t.Context())
-			answers := make(chan *WireResponse)
-			go func() { answers <- read(ctx, m) }()
-			p.settled(1)
+			responses := make(chan *WireResponse)
+			go func() { responses <- read(ctx, m) }()
+			p.waitForParked(1)
 			p.set("new")
-			if a := <-answers; a.Status != http.StatusOK || string(a.Body) != "new for me" {
+			if a := <-responses; a.Status != http.StatusOK || string(a.Body) != "new for me" {
 				t.Errorf("after a change: got %d %q, want the new value", a.Status, a.Body)
 			}
 			p.set("old")
-			go func() { answers <- read(ctx, m) }()
-			p.settled(1)
+			go func() { responses <- read(ctx, m) }()
+			p.waitForParked(1)
 			cancel()
-			if a := <-answers; a.Status == http.StatusOK {
+			if a := <-responses; a.Status == http.StatusOK {
 				t.Errorf("after the end of the context: got %d %q, want an error", a.Status, a.Body)
 			}
-			p.settled(0)
+			p.waitForParked(0)
 			if n := m.blocking.Load(); n != 0 {
 				t.Errorf("%d blocking reads are counted after the end of all", n)
 			}
@@ -428,13 +429,13 @@ func TestOwnReadsWait(t *testing.T) {
 	}
 }
 
-// abroad is a Dispatcher of a server that forwards requests to other datacenters.
-type abroad struct{ forwarding }
+// wanDispatcher is the Dispatcher of a server that forwards requests to other datacenters.
+type wanDispatcher struct{ forwardingDispatcher }
 
-func (abroad) Here(_ Where, dc string) bool { return dc == "" }
+func (wanDispatcher) CanServeLocally(_ Placement, dc string) bool { return dc == "" }
 
-// TestOwnReadSendsRequests has a read that asks another datacenter for the rights of its token each time it is performed.
-func TestOwnReadSendsRequests(t *testing.T) {
+// TestInternalReadSendsNestedRequests tests a read that resolves its token in another datacenter each time it runs.
+func TestInternalReadSendsNestedRequests(t *testing.T) {
 	p := newParkedRoute()
 	route := p.route()
 	wait := route.Handle
@@ -443,32 +444,32 @@ func TestOwnReadSendsRequests(t *testing.T) {
 		if r.Options.Datacenter != "" {
 			return &Response{Raw: []byte("from the wrong datacenter")}, nil
 		}
-		rights := m.Do(ctx, &WireRequest{Method: http.MethodGet, Path: "/v1/x", RawQuery: "dc=dc2"})
-		if got := string(rights.Body); got != "from a server" {
+		permissions := m.Do(ctx, &WireRequest{Method: http.MethodGet, Path: "/v1/x", RawQuery: "dc=dc2"})
+		if got := string(permissions.Body); got != "from a server" {
 			t.Errorf("the request to the other datacenter has the response %q", got)
 		}
 		return wait(ctx, r)
 	}
-	m = newMux(t, Config{Routes: []Route{route}, Dispatcher: abroad{}})
-	answer := make(chan *WireResponse)
+	m = newMux(t, Config{Routes: []Route{route}, Dispatcher: wanDispatcher{}})
+	respond := make(chan *WireResponse)
 	go func() {
-		var w Waiting
+		var w Waiter
 		for {
 			a := m.Do(w.Context(t.Context()), &WireRequest{Method: http.MethodGet, Path: "/v1/x", RawQuery: "index=1"})
 			if !w.Wait(t.Context()) {
-				answer <- a
+				respond <- a
 				return
 			}
 		}
 	}()
-	p.settled(1)
+	p.waitForParked(1)
 	p.set("new")
-	if a := <-answer; a.Status != http.StatusOK || string(a.Body) != "new for " {
+	if a := <-respond; a.Status != http.StatusOK || string(a.Body) != "new for " {
 		t.Errorf("got %d %q, want the new value", a.Status, a.Body)
 	}
 }
 
-// TestManyChannels waits for one change of more channels than usual, for the end of the time, and for that of the context.
+// TestManyChannels waits on more channels than usual, for a change, a timeout and cancellation.
 func TestManyChannels(t *testing.T) {
 	for _, n := range []int{1, 8, 9, 100} {
 		synctest.Test(t, func(t *testing.T) {
@@ -478,10 +479,10 @@ func TestManyChannels(t *testing.T) {
 			for len(p.Changes) < n {
 				p.Changes[make(chan struct{})] = struct{}{}
 			}
-			s := &stay{mux: &Mux{}}
+			s := &blockingState{mux: &Mux{}}
 			wait := func(ctx context.Context) time.Duration {
 				began := time.Now()
-				s.wait(ctx, p)
+				s.waitForChange(ctx, p)
 				return time.Since(began)
 			}
 			if got := wait(t.Context()); got != time.Hour {

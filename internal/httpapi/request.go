@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Request is the input of a handler, which owns it, but must not modify its maps.
+// Request is a handler's input. The handler owns it, but must not modify its maps.
 type Request struct {
 	// Method and Path (percent-decoded) are those of the client's request.
 	Method, Path string
@@ -36,20 +36,20 @@ type Request struct {
 	// forwarded, and empty if an older agent forwarded it.
 	Agent string
 
-	pretty   bool  // indent JSON
-	room     int64 // maximum size of a body that the requesting agent accepts; 0 is unlimited
-	newline  bool  // add a newline to JSON
-	wildcard string
-	value    string
-	hidden   bool // see Visible
-	audited  bool // the agent that received the request records it
-	decoded  any  // see SetDecoded
+	pretty           bool  // indent JSON
+	maxResponseBytes int64 // largest response body that the requesting agent accepts; 0 is unlimited
+	newline          bool  // add a newline to JSON
+	wildcard         string
+	value            string
+	hidden           bool // see Visible
+	audited          bool // the receiving agent audits the request
+	decoded          any  // see SetDecoded
 }
 
-// Visible returns allowed, which is whether the token may read a row of the response, and records
-// whether any row is hidden. Handlers call it for every row that may be hidden, before they apply the client's
-// filter: otherwise the client could find out with filters what hidden rows contain. If the request
-// has a token and rows are hidden, a header of the response shows it.
+// Visible returns allowed, which is whether the token may read a row of the response, and records whether any row was
+// hidden. Handlers call it for every row that may be hidden, before applying the client's filter; otherwise the client
+// could use filters to infer the contents of hidden rows. If the request has a token and rows were hidden, a response
+// header says so.
 func (r *Request) Visible(allowed bool) bool {
 	r.hidden = r.hidden || !allowed
 	return allowed
@@ -66,13 +66,13 @@ func (r *Request) PathValue(name string) string {
 // Has reports whether the query parameter is present, with or without a value.
 func (r *Request) Has(param string) bool { return r.Query.Has(param) }
 
-// OutsideParam is the query parameter that agents with translate_wan_addrs add to requests. Its value is their
+// TranslateOutsideParam is the query parameter that agents with translate_wan_addrs add to requests. Its value is their
 // datacenter.
-const OutsideParam = "translate-outside"
+const TranslateOutsideParam = "translate-outside"
 
-// FromOutside reports whether objects of a datacenter must be described by their addresses for other datacenters.
-func (r *Request) FromOutside(datacenter string) bool {
-	from := r.Query.Get(OutsideParam)
+// NeedsWANAddresses reports whether objects in datacenter must be returned with their WAN addresses.
+func (r *Request) NeedsWANAddresses(datacenter string) bool {
+	from := r.Query.Get(TranslateOutsideParam)
 	return from != "" && !strings.EqualFold(from, datacenter)
 }
 
@@ -91,5 +91,5 @@ func (r *Request) DecodeBody(v any, lenient bool) error {
 	return nil
 }
 
-// SetDecoded records the value to which the handler has decoded the body, for the audit log. DecodeBody calls it.
+// SetDecoded records the decoded request body for the audit log. DecodeBody calls it.
 func (r *Request) SetDecoded(v any) { r.decoded = v }

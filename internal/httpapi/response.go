@@ -34,21 +34,21 @@ type Response struct {
 	// shared.
 	Raw []byte
 	// Shared is sent like Raw, and compressed only once for all responses.
-	Shared *Shared
+	Shared *SharedBody
 	// Append appends the body to dst and returns it, for hand-written encodings. It is called once,
 	// after the handler has returned.
 	Append func(dst []byte) []byte
-	// Size is the approximate number of bytes that Append appends; zero means few. It determines
-	// whether the response must wait until other clients have read theirs.
+	// Size is the approximate number of bytes that Append appends; zero means the body is small. It determines whether
+	// the response must wait until other clients have read theirs.
 	Size int
-	// Same identifies the body of Append if it is large: all responses with an equal Same have the
-	// same body and share it. nil shares nothing.
-	Same any
-	// Keep, if set, is called with the encoded body of Append if it is large. The body then remains in memory as long as it is
-	// used there.
-	Keep func(*Shared)
-	// Stream writes data until ctx ends or there is no more. Data is flushed within 200 ms, or when
-	// Flush is called on w, which is a Flusher. Only local routes can stream.
+	// DedupKey identifies a large Append body: responses with an equal DedupKey have the same body and share it. nil
+	// disables sharing.
+	DedupKey any
+	// Retain, if set, is called with the encoded Append body if it is large. The body then stays in memory for as long
+	// as the callee references it.
+	Retain func(*SharedBody)
+	// Stream writes data until ctx is done or there is no more. Data is flushed within 200 ms, or when Flush is called
+	// on w, which is a Flusher. Only local routes can stream.
 	Stream func(ctx context.Context, w io.Writer) error
 	// Indented is set if Raw or Shared is indented already, so that ?pretty does not copy it.
 	Indented bool
@@ -88,42 +88,42 @@ const (
 	textType = "text/plain; charset=utf-8"
 )
 
-// answer is a complete response, to be sent to a client or to another agent.
-type answer struct {
-	status      int
-	kind        failure.Kind // of the error, for retries
-	failed      bool         // kind is set
-	contentType string
-	meta        *query.Meta
-	hidden      bool // the token may not read some rows
-	incomplete  bool // the same, also for requests without a token
-	consistency bool
-	header      http.Header
-	wire        string // header lines of a forwarded response
-	object      string // see Exchange.Object
-	location    string
-	allow       string
-	body        []byte
-	shared      *Shared       // owner of the bytes in body, if set
-	cache       string        // X-Cache
-	pooled      *bytes.Buffer // owner of body, if set
-	large       *largeBody    // entry that counts body, if set
-	size        int64         // size of a body that was not sent, because the requesting agent has no room for it yet
-	stream      func(context.Context, io.Writer) error
-	parked      *query.Parked // the request is not answered yet, and all other fields are empty
-	again       bool          // the request must begin again on a goroutine of net/http, and all other fields are empty
-	held        bool          // the request has already waited the hold time for a leader
-	close       bool          // close the connection afterwards
-	unread      bool          // the client may still be sending a body that is ignored
+// encodedResponse is a complete response, ready to be sent to a client or another agent.
+type encodedResponse struct {
+	status          int
+	kind            failure.Kind // error kind, for retries
+	failed          bool         // kind is set
+	contentType     string
+	meta            *query.Meta
+	hidden          bool // some rows were filtered by ACLs
+	incomplete      bool // like hidden, but also set for requests without a token
+	consistency     bool
+	header          http.Header
+	wireHeader      string // header lines of a forwarded response
+	object          string // see AuditEvent.Object
+	location        string
+	allow           string
+	body            []byte
+	shared          *SharedBody   // owner of the bytes in body, if set
+	cacheStatus     string        // X-Cache
+	pooled          *bytes.Buffer // owner of body, if set
+	large           *largeBody    // budget entry for body, if set
+	oversizeBytes   int64         // size of a body that was withheld because the requesting agent has not reserved memory for it
+	stream          func(context.Context, io.Writer) error
+	parked          *query.Parked // the request is still waiting; all other fields are empty
+	restart         bool          // the request must restart on a net/http goroutine; all other fields are empty
+	waitedForLeader bool          // the request has already waited the retry timeout for a leader
+	close           bool          // close the connection afterwards
+	bodyUnread      bool          // the client may still be sending a body that is ignored
 }
 
-func text(status int, s string) *answer {
-	return &answer{status: status, contentType: textType, body: []byte(s)}
+func textResponse(status int, s string) *encodedResponse {
+	return &encodedResponse{status: status, contentType: textType, body: []byte(s)}
 }
 
-// failed returns the response for an error.
-func failedAnswer(err error) *answer {
-	a := text(http.StatusInternalServerError, err.Error())
+// errorResponse returns the response for err.
+func errorResponse(err error) *encodedResponse {
+	a := textResponse(http.StatusInternalServerError, err.Error())
 	if se, ok := errors.AsType[*StatusError](err); ok {
 		a.status = se.Status
 		return a
@@ -139,12 +139,12 @@ func failedAnswer(err error) *answer {
 // outcomeUnknown is shared by all responses and never modified.
 var outcomeUnknown = http.Header{failure.OutcomeHeader: {"unknown"}}
 
-// forClient prepares the response to a failed request for a client: if the status does not determine
-// the kind of the failure, a header contains it.
+// adjustErrorForClient prepares an error response for a client: if the status does not identify the error's kind, a
+// header carries it.
 //
-// A read that no agent could answer has the status after which clients of Consul retry. They
-// recognise no other: a lock that is watched with the official client is given up after a 503.
-func (a *answer) forClient(method string) {
+// A read that no agent could serve gets the status on which Consul clients retry. They recognize no other: the official
+// client gives up a monitored lock after a 503.
+func (a *encodedResponse) adjustErrorForClient(method string) {
 	if !a.failed {
 		return
 	}
@@ -160,38 +160,38 @@ func (a *answer) forClient(method string) {
 	a.header = h
 }
 
-// buffers are reused for encoding, except those that grew beyond maxPooledBody.
-var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+// bufferPool holds encoding buffers, except those that grew beyond maxPooledBody.
+var bufferPool = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 const maxPooledBody = 256 << 10
 
 // release returns the response's buffer to the pool. It must be called after its last use.
-func (a *answer) release() {
+func (a *encodedResponse) release() {
 	if a.pooled != nil && a.pooled.Cap() <= maxPooledBody {
-		buffers.Put(a.pooled)
+		bufferPool.Put(a.pooled)
 	}
 	a.pooled = nil
 	if a.large != nil {
-		a.large.leave()
+		a.large.release()
 	}
 	a.large = nil
 }
 
-// answered converts the results of a handler to a response.
-func (m *Mux) answered(ctx context.Context, r *Request, route *boundRoute, resp *Response, err error) *answer {
-	var a *answer
+// buildResponse encodes a handler's results as a response.
+func (m *Mux) buildResponse(ctx context.Context, r *Request, route *boundRoute, resp *Response, err error) *encodedResponse {
+	var a *encodedResponse
 	switch {
 	case err != nil:
-		a = failedAnswer(err)
+		a = errorResponse(err)
 	case resp == nil:
-		return &answer{status: http.StatusOK, contentType: jsonType}
+		return &encodedResponse{status: http.StatusOK, contentType: jsonType}
 	default:
-		a, err = m.encode(ctx, r, resp)
+		a, err = m.encodeResponse(ctx, r, resp)
 		switch {
 		case err != nil:
-			a = failedAnswer(fmt.Errorf("encode answer: %w", err))
-		case r.room > 0 && int64(len(a.body)) > r.room:
-			a.size = int64(len(a.body))
+			a = errorResponse(fmt.Errorf("encode answer: %w", err))
+		case r.maxResponseBytes > 0 && int64(len(a.body)) > r.maxResponseBytes:
+			a.oversizeBytes = int64(len(a.body))
 			a.release()
 			a.body, a.shared = nil, nil
 		}
@@ -206,9 +206,9 @@ func (m *Mux) answered(ctx context.Context, r *Request, route *boundRoute, resp 
 	return a
 }
 
-// encode encodes the body of resp.
-func (m *Mux) encode(ctx context.Context, r *Request, resp *Response) (*answer, error) {
-	a := &answer{status: resp.Status, contentType: resp.ContentType, stream: resp.Stream}
+// encodeResponse encodes the body of resp.
+func (m *Mux) encodeResponse(ctx context.Context, r *Request, resp *Response) (*encodedResponse, error) {
+	a := &encodedResponse{status: resp.Status, contentType: resp.ContentType, stream: resp.Stream}
 	if a.status == 0 {
 		a.status = http.StatusOK
 	}
@@ -218,12 +218,12 @@ func (m *Mux) encode(ctx context.Context, r *Request, resp *Response) (*answer, 
 	switch {
 	case resp.Stream != nil:
 		return a, nil
-	case resp.Append != nil && resp.Size >= LargeBytes:
+	case resp.Append != nil && resp.Size >= LargeBodyBytes:
 		return a, m.encodeLarge(ctx, a, r, resp)
 	case resp.Append != nil:
-		a.pooled = buffers.Get().(*bytes.Buffer)
+		a.pooled = bufferPool.Get().(*bytes.Buffer)
 		a.pooled.Reset()
-		appendTo(a.pooled, resp)
+		appendBodyTo(a.pooled, resp)
 		a.body = a.pooled.Bytes()
 	case resp.Raw != nil:
 		a.body = resp.Raw
@@ -235,24 +235,24 @@ func (m *Mux) encode(ctx context.Context, r *Request, resp *Response) (*answer, 
 		return a, nil
 	}
 	if r.pretty && a.contentType == jsonType && !resp.Indented {
-		return a, indent(a, r)
+		return a, indentResponseBody(a, r)
 	}
 	return a, nil
 }
 
-// appendTo runs resp.Append on b. If the array was too small, b keeps the new one.
-func appendTo(b *bytes.Buffer, resp *Response) {
+// appendBodyTo runs resp.Append on b. If the array was too small, b keeps the new one.
+func appendBodyTo(b *bytes.Buffer, resp *Response) {
 	*b = *bytes.NewBuffer(resp.Append(b.AvailableBuffer()))
 }
 
 // encodeLarge encodes a body of known size, once for all responses that share it.
-func (m *Mux) encodeLarge(ctx context.Context, a *answer, r *Request, resp *Response) (err error) {
+func (m *Mux) encodeLarge(ctx context.Context, a *encodedResponse, r *Request, resp *Response) (err error) {
 	type name struct {
 		same            any
 		pretty, newline bool
 	}
 	pretty := r.pretty && a.contentType == jsonType
-	key := name{resp.Same, pretty, pretty && r.newline}
+	key := name{resp.DedupKey, pretty, pretty && r.newline}
 	if key.same == nil {
 		key.same = resp
 	}
@@ -260,18 +260,18 @@ func (m *Mux) encodeLarge(ctx context.Context, a *answer, r *Request, resp *Resp
 	if pretty {
 		size += size / 8
 	}
-	if r.room > 0 && int64(size) > r.room {
-		a.size = int64(size)
+	if r.maxResponseBytes > 0 && int64(size) > r.maxResponseBytes {
+		a.oversizeBytes = int64(size)
 		return nil
 	}
-	a.large, err = m.unread.encoded(ctx, key, size, func(b *bytes.Buffer) error {
+	a.large, err = m.budget.getOrEncodeBody(ctx, key, size, func(b *bytes.Buffer) error {
 		if !pretty {
-			appendTo(b, resp)
+			appendBodyTo(b, resp)
 			return nil
 		}
-		plain := m.unread.buffer(resp.Size)
-		defer m.unread.keep(plain)
-		appendTo(plain, resp)
+		plain := m.budget.getBuffer(resp.Size)
+		defer m.budget.putBuffer(plain)
+		appendBodyTo(plain, resp)
 		return indentInto(b, plain.Bytes(), r)
 	})
 	if err != nil {
@@ -279,22 +279,22 @@ func (m *Mux) encodeLarge(ctx context.Context, a *answer, r *Request, resp *Resp
 	}
 	a.shared = a.large.shared
 	a.body = a.shared.raw
-	if resp.Keep != nil && !pretty {
-		a.large.keep()
-		resp.Keep(a.shared)
+	if resp.Retain != nil && !pretty {
+		a.large.detachBuffer()
+		resp.Retain(a.shared)
 	}
 	return nil
 }
 
 // encodeJSON encodes v like encoding/json, including HTML escapes, because this is Consul's format.
-func encodeJSON(a *answer, r *Request, v any) error {
+func encodeJSON(a *encodedResponse, r *Request, v any) error {
 	if b, ok := v.(bool); ok && !r.newline {
 		if a.body = []byte("false"); b {
 			a.body = []byte("true")
 		}
 		return nil
 	}
-	a.pooled = buffers.Get().(*bytes.Buffer)
+	a.pooled = bufferPool.Get().(*bytes.Buffer)
 	a.pooled.Reset()
 	e := json.NewEncoder(a.pooled)
 	if r.pretty {
@@ -311,9 +311,9 @@ func encodeJSON(a *answer, r *Request, v any) error {
 	return nil
 }
 
-// indent indents a body that is already JSON.
-func indent(a *answer, r *Request) error {
-	into := buffers.Get().(*bytes.Buffer)
+// indentResponseBody indents a body that is already JSON.
+func indentResponseBody(a *encodedResponse, r *Request) error {
+	into := bufferPool.Get().(*bytes.Buffer)
 	into.Reset()
 	if err := indentInto(into, a.body, r); err != nil {
 		return err

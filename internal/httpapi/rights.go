@@ -14,22 +14,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// rightsPause is the interval at which the rights of the clients of streams are checked.
-const rightsPause = 2 * time.Second
+// permissionsCheckInterval is how often the permissions of streaming clients are rechecked.
+const permissionsCheckInterval = 2 * time.Second
 
-// known reports whether the token of a request is valid. If it is not, the handler returns the error.
-func (m *Mux) known(ctx context.Context, c call) bool {
-	if m.cfg.Rights == nil {
+// hasValidToken reports whether the request's token is valid. If it is not, the handler returns the error.
+func (m *Mux) hasValidToken(ctx context.Context, c routedRequest) bool {
+	if m.cfg.PermissionsVersion == nil {
 		return true
 	}
-	_, err := m.cfg.Rights(ctx, c.req.Options.Token, false)
+	_, err := m.cfg.PermissionsVersion(ctx, c.req.Options.Token, false)
 	return err == nil
 }
 
-// failClosed runs the handler of a request, and replaces its response by an error if it did not authorize the request.
-func (m *Mux) failClosed(ctx context.Context, c call) (*Response, error) {
+// handleFailClosed runs the handler, and replaces its response with an error if it did not authorize the request.
+func (m *Mux) handleFailClosed(ctx context.Context, c routedRequest) (*Response, error) {
 	if m.cfg.ACLs == nil {
-		return m.permitted(ctx, c)
+		return m.handleAndRecheckACL(ctx, c)
 	}
 	var trace *authz.Trace
 	if !c.route.Public {
@@ -37,11 +37,11 @@ func (m *Mux) failClosed(ctx context.Context, c call) (*Response, error) {
 	}
 	ctx = authz.WithTrace(ctx, trace)
 	wasEnabled := m.cfg.ACLs.Enabled()
-	resp, err := m.permitted(ctx, c)
+	resp, err := m.handleAndRecheckACL(ctx, c)
 	if err == nil && !wasEnabled && m.cfg.ACLs.Enabled() && (c.route.Method == http.MethodGet || c.route.Reads) && c.route.Where != Local {
-		// A new server learns that ACLs are on from the state for which the read has waited.
+		// A new server learns that ACLs are enabled from the state that the read waited for.
 		c.req.Options.MinIndex = 0
-		resp, err = m.permitted(ctx, c)
+		resp, err = m.handleAndRecheckACL(ctx, c)
 	}
 	if err != nil {
 		return resp, err
@@ -52,26 +52,26 @@ func (m *Mux) failClosed(ctx context.Context, c call) (*Response, error) {
 	return resp, nil
 }
 
-// permitted runs the handler of a request. If the rights of the token change while a blocking read waits, it runs again
-// with the new ones, without waiting.
-func (m *Mux) permitted(ctx context.Context, c call) (*Response, error) {
+// handleAndRecheckACL runs the handler. If the token's permissions change while a blocking query waits, it reruns the
+// handler with the new permissions, without blocking.
+func (m *Mux) handleAndRecheckACL(ctx context.Context, c routedRequest) (*Response, error) {
 	o := &c.req.Options
-	if m.cfg.Rights == nil || o.MinIndex == 0 && c.route.Where != Local {
+	if m.cfg.PermissionsVersion == nil || o.MinIndex == 0 && c.route.Where != Local {
 		return c.route.Handle(ctx, c.req)
 	}
-	before, err := m.cfg.Rights(ctx, o.Token, false)
+	before, err := m.cfg.PermissionsVersion(ctx, o.Token, false)
 	if err != nil {
 		return c.route.Handle(ctx, c.req)
 	}
-	before = c.stay.keepRights(before)
+	before = c.blocking.pinPermissions(before)
 	resp, err := c.route.Handle(ctx, c.req)
 	switch {
 	case err == nil && resp != nil && resp.Stream != nil:
-		ended := *resp
-		ended.Stream = m.whilePermitted(o.Token, before, resp.Stream)
-		return &ended, nil
+		guarded := *resp
+		guarded.Stream = m.guardStreamPermissions(o.Token, before, resp.Stream)
+		return &guarded, nil
 	case o.MinIndex > 0:
-		if after, failed := m.cfg.Rights(ctx, o.Token, false); failed != nil || after != before {
+		if after, checkErr := m.cfg.PermissionsVersion(ctx, o.Token, false); checkErr != nil || after != before {
 			if p, ok := errors.AsType[*query.Parked](err); ok {
 				p.End()
 			}
@@ -82,11 +82,11 @@ func (m *Mux) permitted(ctx context.Context, c call) (*Response, error) {
 	return resp, err
 }
 
-// whilePermitted returns a stream that ends when the rights of the token change. The client can open it again with the new
-// ones.
-func (m *Mux) whilePermitted(token string, before any, stream func(context.Context, io.Writer) error) func(context.Context, io.Writer) error {
+// guardStreamPermissions wraps stream so that it is closed when the token's permissions change. The client can reopen
+// it with the new permissions.
+func (m *Mux) guardStreamPermissions(token string, before any, stream func(context.Context, io.Writer) error) func(context.Context, io.Writer) error {
 	return func(ctx context.Context, w io.Writer) (err error) {
-		_ = WhilePermitted(ctx, m.cfg.Rights, token, before, func(ctx context.Context) error { // the client only sees the end
+		_ = RunUntilPermissionsChange(ctx, m.cfg.PermissionsVersion, token, before, func(ctx context.Context) error { // the client only sees the stream close
 			err = stream(ctx, w)
 			return err
 		})
@@ -94,22 +94,23 @@ func (m *Mux) whilePermitted(token string, before any, stream func(context.Conte
 	}
 }
 
-// RightsFunc returns a comparable value that changes with the permissions of a token, and fails for an unknown token.
-// fresh bypasses caches.
-type RightsFunc = func(ctx context.Context, token string, fresh bool) (any, error)
+// PermissionsVersionFunc returns a comparable value that changes with a token's permissions, or an error for an unknown
+// token. fresh bypasses caches.
+type PermissionsVersionFunc = func(ctx context.Context, token string, fresh bool) (any, error)
 
-// ErrPermissionsChanged ends a stream whose token still exists, but has other permissions.
+// ErrPermissionsChanged closes a stream whose token still exists but has different permissions.
 var ErrPermissionsChanged = failure.New(failure.Conflict, "the permissions of the token have changed: open the stream again")
 
-// WhilePermitted calls run with a context that ends within a few seconds after rights no longer returns before for the
-// token. It then returns the error of rights or ErrPermissionsChanged, and otherwise that of run.
-func WhilePermitted(ctx context.Context, rights RightsFunc, token string, before any, run func(context.Context) error) error {
-	ctx, end := context.WithCancel(ctx)
-	defer end()
+// RunUntilPermissionsChange calls run with a context that is canceled within a few seconds after permissions stops
+// returning before for token. In that case it returns the error from permissions or ErrPermissionsChanged; otherwise it
+// returns run's error.
+func RunUntilPermissionsChange(ctx context.Context, permissions PermissionsVersionFunc, token string, before any, run func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var revoked error
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		tick := time.NewTicker(rightsPause)
+		tick := time.NewTicker(permissionsCheckInterval)
 		defer tick.Stop()
 		for {
 			select {
@@ -117,15 +118,15 @@ func WhilePermitted(ctx context.Context, rights RightsFunc, token string, before
 			case <-ctx.Done():
 				return
 			}
-			if now, err := rights(ctx, token, true); (err != nil || now != before) && ctx.Err() == nil {
+			if now, err := permissions(ctx, token, true); (err != nil || now != before) && ctx.Err() == nil {
 				revoked = cmp.Or[error](err, ErrPermissionsChanged)
-				end()
+				cancel()
 				return
 			}
 		}
 	})
 	err := run(ctx)
-	end()
+	cancel()
 	watching.Wait()
 	return cmp.Or(revoked, err)
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// TestChangedRights changes the rights of a token during a blocking read and a stream.
-func TestChangedRights(t *testing.T) {
+// TestPermissionChange changes a token's permissions during a blocking query and a stream.
+func TestPermissionChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var version atomic.Int64
 		var indexes []uint64
 		m, err := NewMux(Config{
-			Dispatcher: everywhere{},
-			Rights: func(_ context.Context, token string, _ bool) (any, error) {
+			Dispatcher: localDispatcher{},
+			PermissionsVersion: func(_ context.Context, token string, _ bool) (any, error) {
 				if token == "revoked" {
 					return nil, errors.New("unknown token")
 				}
@@ -63,12 +63,12 @@ func TestChangedRights(t *testing.T) {
 		if w := get("/v1/read?index=5"); w.Code != 403 || len(indexes) != 3 || indexes[2] != 0 {
 			t.Errorf("rights that change during a read: %d, runs with the indexes %v", w.Code, indexes)
 		}
-		begun := time.Now()
+		start := time.Now()
 		time.AfterFunc(10*time.Second, func() { version.Store(2) })
 		if w := get("/v1/stream"); !strings.HasPrefix(w.Body.String(), "a line") {
 			t.Errorf("the stream: %q", w.Body)
 		}
-		if took := time.Since(begun); took < 10*time.Second || took > 13*time.Second {
+		if took := time.Since(start); took < 10*time.Second || took > 13*time.Second {
 			t.Errorf("the stream ended after %v, want 2 s after the change at 10 s", took)
 		}
 	})

@@ -11,13 +11,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
-// Where is the place at which a handler must run.
-type Where uint8
+// Placement specifies which agent must run a handler.
+type Placement uint8
 
-// The possible places.
+// The placements.
 const (
 	// Local is the agent that receives the request, whatever its role.
-	Local Where = iota
+	Local Placement = iota
 	// Server is any server of the requested datacenter.
 	Server
 	// Leader is the leader of the requested datacenter.
@@ -28,7 +28,7 @@ const (
 )
 
 // String returns the name for logs.
-func (w Where) String() string {
+func (w Placement) String() string {
 	switch w {
 	case Server:
 		return "server"
@@ -41,14 +41,14 @@ func (w Where) String() string {
 	}
 }
 
-// Handler answers one request. It runs on the request's goroutine and may block. ctx ends when the
-// client disconnects, when a forwarding agent gives up and, for blocking reads and streams, when
-// the agent stops. A nil Response is an empty 200. If it returns both a Response and an error, only
-// Meta and headers of the Response are added to the error response. A handler that may run on a
-// server may be called again with the same Request after it failed with a retryable kind.
+// Handler serves one request. It runs on the request's goroutine and may block. ctx is canceled when the client
+// disconnects, when a forwarding agent gives up and, for blocking queries and streams, when the agent shuts down. A nil
+// Response is an empty 200. If the handler returns both a Response and an error, only the Response's Meta and headers
+// are added to the error response. A handler that can run on a server may be called again with the same Request after
+// it failed with a retryable kind.
 type Handler func(ctx context.Context, r *Request) (*Response, error)
 
-// Route is one method of a path.
+// Route binds a method and a path pattern to a handler.
 type Route struct {
 	// Method is an HTTP method other than HEAD and OPTIONS.
 	Method string
@@ -57,29 +57,28 @@ type Route struct {
 	// matches the rest of a cleaned path, including slashes, and "/v1/query/{id}/execute" the part
 	// before a fixed suffix.
 	Pattern string
-	// Where is the place at which the handler must run.
-	Where Where
-	// WhereOf, if set, replaces Where for a request, for routes whose requests can read or write.
-	WhereOf func(*Request) Where
-	// Reads is set for a route that only reads, although its method is not GET. Its requests may select a consistency mode
-	// and wait for a change.
+	// Where specifies which agent must run the handler.
+	Where Placement
+	// WhereOf, if set, overrides Where per request, for routes whose requests can either read or write.
+	WhereOf func(*Request) Placement
+	// Reads marks a read-only route whose method is not GET. Its requests may select a consistency mode and block for a
+	// change.
 	Reads bool
-	// DatacenterOf, if set, returns the datacenter that the body of a request names, or "". The request is
-	// forwarded to it as if the query named it.
+	// DatacenterOf, if set, returns the datacenter named in the request body, or "". The request is forwarded there as
+	// if the query string named it.
 	DatacenterOf func(*Request) string
 	// Handle is the handler. It is required.
 	Handle Handler
-	// Public routes need no permission. The handler of any other route must resolve the token of the request, or its
-	// response is replaced by an error; and it cannot write to the log before a permission was granted. See authz.Trace.
+	// Public routes need no permission. Any other route's handler must resolve the request's token, or its response is
+	// replaced by an error, and it cannot write to the Raft log before a permission was granted. See authz.Trace.
 	Public bool
-	// Permissions are those of which a caller needs at least one, for any object, to get a large body or filter decoded.
-	// They authorize nothing. nil means any permission to write, or to read if the route only reads.
+	// Permissions lists permissions of which a caller needs at least one, on any object, to have a large body or filter
+	// decoded. They authorize nothing. nil means any write permission, or any read permission for a read-only route.
 	Permissions []authz.Permission
-	// RawBody is set if the body is not JSON, so that limits of nesting and of list lengths do not apply.
+	// RawBody is set if the body is not JSON, so that the nesting and list length limits do not apply.
 	RawBody bool
-	// Internal routes are only for agents: requests that an agent forwards or sends itself are
-	// answered; for clients of the HTTP API the path does not exist. Only servers, of any datacenter,
-	// may send them over RPC, unless ClientAgents is set.
+	// Internal routes are only for agents: they serve requests that an agent forwards or sends itself, and do not exist
+	// for HTTP API clients. Only servers, of any datacenter, may call them over RPC, unless ClientAgents is set.
 	Internal bool
 	// ClientAgents lets client agents use an Internal route. Its handler must not trust them.
 	ClientAgents bool
@@ -94,25 +93,24 @@ type Route struct {
 	MaxBodyKey string
 	// Consistency adds X-Consul-Effective-Consistency to responses.
 	Consistency bool
-	// Addresses is set if responses contain addresses of nodes or services. The handler uses [Request.FromOutside].
+	// Addresses is set if responses contain node or service addresses. The handler uses [Request.NeedsWANAddresses].
 	Addresses bool
 	// Discovery applies discovery_max_stale to requests without a consistency mode.
 	Discovery bool
-	// Unscoped routes are about objects that are not in a namespace. They accept requests with a
-	// namespace, because clients that have one send it with every request.
+	// Unscoped routes serve objects that are not namespaced. They accept requests with a namespace, because clients
+	// that have one send it with every request.
 	Unscoped bool
-	// Shared, if set, reports whether a request is about state that belongs to the primary datacenter. Servers of other
-	// datacenters send such a request there; see Config.Primary.
-	Shared func(ctx context.Context, r *Request) (bool, error)
-	// Kept allows Config.Memory to answer requests with ?cached, and blocking reads that would have
-	// to be forwarded.
-	Kept bool
+	// OwnedByPrimary, if set, reports whether a request targets state that the primary datacenter owns. Servers in
+	// other datacenters forward such a request there; see Config.Primary.
+	OwnedByPrimary func(ctx context.Context, r *Request) (bool, error)
+	// Cacheable allows Config.Cache to serve ?cached requests, and blocking queries that would otherwise be forwarded.
+	Cacheable bool
 }
 
 // endpoint is a pattern with its methods.
 type endpoint struct {
 	pattern string
-	prefix  string // the pattern up to its wildcard; all of an exact one
+	prefix  string // the pattern up to its wildcard, or all of an exact pattern
 	name    string // name of the wildcard; "" for an exact pattern
 	suffix  string // text after the wildcard
 	raw     bool   // {name...}
@@ -122,14 +120,14 @@ type endpoint struct {
 	methods  []boundRoute
 }
 
-// boundRoute is a Route with values that are determined once.
+// boundRoute is a Route with precomputed values.
 type boundRoute struct {
 	Route
-	observe Observer
-	limited bool // Config.Admit is called
+	observe     Observer
+	rateLimited bool // Config.Admit is called
 }
 
-func (e *endpoint) route(method string) *boundRoute {
+func (e *endpoint) routeForMethod(method string) *boundRoute {
 	for i := range e.methods {
 		if e.methods[i].Method == method {
 			return &e.methods[i]
@@ -138,8 +136,8 @@ func (e *endpoint) route(method string) *boundRoute {
 	return nil
 }
 
-// table finds the endpoint of a path.
-type table struct {
+// routeTable maps paths to endpoints.
+type routeTable struct {
 	exact map[string]*endpoint
 	// prefixes contains endpoints with a wildcard by prefix; within one, those with a longer suffix
 	// come first.
@@ -147,18 +145,18 @@ type table struct {
 	depth    int // number of slashes in the longest prefix
 }
 
-// newTable builds the table. It fails if a pattern is invalid or a method is declared twice.
-func newTable(routes []Route, metrics Metrics) (*table, error) {
-	t := &table{exact: make(map[string]*endpoint), prefixes: make(map[string][]*endpoint)}
+// newRouteTable builds the table. It fails if a pattern is invalid or a method is declared twice.
+func newRouteTable(routes []Route, metrics Metrics) (*routeTable, error) {
+	t := &routeTable{exact: make(map[string]*endpoint), prefixes: make(map[string][]*endpoint)}
 	for _, r := range routes {
 		if r.Handle == nil || r.Method == "" || r.Method == "HEAD" || r.Method == "OPTIONS" {
 			return nil, fmt.Errorf("route %s %s: no handler or invalid method", r.Method, r.Pattern)
 		}
-		e, err := t.endpoint(r.Pattern)
+		e, err := t.getOrCreateEndpoint(r.Pattern)
 		if err != nil {
 			return nil, fmt.Errorf("route %s %s: %w", r.Method, r.Pattern, err)
 		}
-		if e.route(r.Method) != nil {
+		if e.routeForMethod(r.Method) != nil {
 			return nil, fmt.Errorf("route %s %s: declared twice", r.Method, r.Pattern)
 		}
 		if len(e.methods) > 0 && e.internal != r.Internal {
@@ -166,19 +164,18 @@ func newTable(routes []Route, metrics Metrics) (*table, error) {
 		}
 		e.internal = r.Internal
 		label := strings.ReplaceAll(strings.TrimPrefix(e.prefix+e.suffix, "/"), "/", "_")
-		e.methods = append(e.methods, boundRoute{Route: r, observe: metrics.Route(r.Method, label), limited: limited(&r)})
+		e.methods = append(e.methods, boundRoute{Route: r, observe: metrics.Route(r.Method, label), rateLimited: isRateLimited(&r)})
 		e.allow += "," + r.Method
 	}
 	return t, nil
 }
 
-// limited reports whether requests for a route count towards the request limits of a server.
-func limited(r *Route) bool {
+// isRateLimited reports whether requests for r count toward a server's rate limits.
+func isRateLimited(r *Route) bool {
 	return r.Where != Local && !r.Internal && !strings.HasPrefix(r.Pattern, "/v1/status/") && !strings.HasPrefix(r.Pattern, "/v1/operator/")
 }
 
-// endpoint returns the endpoint for pattern, creating it if necessary.
-func (t *table) endpoint(pattern string) (*endpoint, error) {
+func (t *routeTable) getOrCreateEndpoint(pattern string) (*endpoint, error) {
 	e, err := parsePattern(pattern)
 	if err != nil {
 		return nil, err
@@ -231,24 +228,23 @@ func parsePattern(pattern string) (*endpoint, error) {
 	return e, nil
 }
 
-// target is the path of a request: decoded once and, if different, as received.
-type target struct {
+// requestPath is a request's path, decoded once and, if different, as received.
+type requestPath struct {
 	decoded string
 	raw     string // "" if it equals the standard encoding of decoded
 }
 
-// asCame returns the path with only those slashes and dots literal that were literal in the
-// request.
-func (p target) asCame() string {
+// asReceived returns the path in a form where slashes and dots are literal only if they were literal in the request.
+func (p requestPath) asReceived() string {
 	if p.raw != "" {
 		return p.raw
 	}
 	return p.decoded
 }
 
-// escaped returns the path in a form that is valid in a URL. Escapes in the request are kept, and
+// escapedPath returns the path in a form that is valid in a URL. Escapes in the request are kept, and
 // missing ones are added.
-func (p target) escaped() string {
+func (p requestPath) escapedPath() string {
 	if p.raw == "" {
 		return (&url.URL{Path: p.decoded}).EscapedPath()
 	}
@@ -257,7 +253,7 @@ func (p target) escaped() string {
 	for i := range len(p.raw) {
 		c := p.raw[i]
 		switch {
-		case !pathByte(c):
+		case !isValidPathByte(c):
 			if b == nil {
 				b = append(make([]byte, 0, len(p.raw)+16), p.raw[:i]...)
 			}
@@ -272,43 +268,42 @@ func (p target) escaped() string {
 	return string(b)
 }
 
-// pathByte reports whether c may occur unescaped in a URL's path, or begins an escape. Source: RFC
+// isValidPathByte reports whether c may occur unescaped in a URL's path, or begins an escape. Source: RFC
 // 3986, pchar.
-func pathByte(c byte) bool {
+func isValidPathByte(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' ||
 		strings.IndexByte("-._~!$&'()*+,;=:@/%", c) >= 0
 }
 
-// match is the result of find: an endpoint with the value of the wildcard, or a path to redirect
-// to, or neither.
+// match is the result of matchPath: an endpoint with its wildcard value, a redirect path, or neither.
 type match struct {
 	endpoint *endpoint
 	value    string
 	redirect string // value of the Location header, without the query
 }
 
-func (t *table) find(p target) match {
-	e, value := t.lookup(p.decoded)
+func (t *routeTable) matchPath(p requestPath) match {
+	e, value := t.lookupLongestPrefix(p.decoded)
 	if e != nil && e.raw {
 		// Only literal slashes are removed, as in Consul.
-		if strings.HasPrefix(value, "/") && strings.HasPrefix(p.asCame(), e.prefix+"/") {
-			return match{redirect: e.prefix + strings.TrimLeft(p.escaped()[len(e.prefix):], "/")}
+		if strings.HasPrefix(value, "/") && strings.HasPrefix(p.asReceived(), e.prefix+"/") {
+			return match{redirect: e.prefix + strings.TrimLeft(p.escapedPath()[len(e.prefix):], "/")}
 		}
 		return match{endpoint: e, value: value}
 	}
-	if !tidy(p.asCame()) {
-		if cleaned := clean(p.escaped()); cleaned != p.escaped() {
+	if !isCleanPath(p.asReceived()) {
+		if cleaned := cleanPath(p.escapedPath()); cleaned != p.escapedPath() {
 			return match{redirect: cleaned}
 		}
 	}
 	if e == nil && len(t.prefixes[p.decoded+"/"]) > 0 {
-		return match{redirect: p.escaped() + "/"}
+		return match{redirect: p.escapedPath() + "/"}
 	}
 	return match{endpoint: e, value: value}
 }
 
-// lookup finds the endpoint with the longest matching prefix.
-func (t *table) lookup(p string) (found *endpoint, value string) {
+// lookupLongestPrefix returns the endpoint with the longest matching prefix.
+func (t *routeTable) lookupLongestPrefix(p string) (found *endpoint, value string) {
 	if e := t.exact[p]; e != nil {
 		return e, ""
 	}
@@ -329,12 +324,12 @@ func (t *table) lookup(p string) (found *endpoint, value string) {
 	return found, value
 }
 
-// tidy reports whether p certainly has no empty segments and no dot segments.
-func tidy(p string) bool { return !strings.Contains(p, "//") && !strings.Contains(p, "/.") }
+// isCleanPath reports whether p definitely has no empty or dot segments.
+func isCleanPath(p string) bool { return !strings.Contains(p, "//") && !strings.Contains(p, "/.") }
 
-// clean returns p without empty and dot segments. Only literal dots and slashes count;
+// cleanPath returns p without empty and dot segments. Only literal dots and slashes count;
 // percent-encoded ones are part of names.
-func clean(p string) string {
+func cleanPath(p string) string {
 	if !strings.HasPrefix(p, "/") {
 		return p
 	}

@@ -28,8 +28,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the responses in testdata")
 
-// sampleRoutes replace the routes of nouns: they show the input of handlers and how the engine
-// processes their results.
+// sampleRoutes returns stand-ins for real resource routes. They expose handler inputs and show how the engine processes
+// handler results.
 func sampleRoutes() []Route {
 	meta := &query.Meta{Index: 42, KnownLeader: true, LastContact: 7 * time.Millisecond, Mode: query.Stale}
 	key := func(_ context.Context, r *Request) (*Response, error) {
@@ -82,8 +82,8 @@ func sampleRoutes() []Route {
 	}
 }
 
-// ruleConfig parses the "config:" line of an archive.
-func ruleConfig(t *testing.T, comment string) Config {
+// parseArchiveConfig parses the "config:" line of an archive.
+func parseArchiveConfig(t *testing.T, comment string) Config {
 	t.Helper()
 	cfg := Config{Routes: sampleRoutes()}
 	for line := range strings.Lines(comment) {
@@ -125,11 +125,11 @@ func ruleConfig(t *testing.T, comment string) Config {
 	return cfg
 }
 
-// nowhere is a Dispatcher of an agent that forwards all requests to one server.
-type nowhere struct{ server *Mux }
+// relayDispatcher is the Dispatcher of an agent that forwards all requests to one server.
+type relayDispatcher struct{ server *Mux }
 
-func (n nowhere) Here(w Where, _ string) bool { return w == Local }
-func (n nowhere) Forward(ctx context.Context, _ Where, _ string, req *WireRequest) (*WireResponse, error) {
+func (n relayDispatcher) CanServeLocally(w Placement, _ string) bool { return w == Local }
+func (n relayDispatcher) Forward(ctx context.Context, _ Placement, _ string, req *WireRequest) (*WireResponse, error) {
 	b, err := req.MarshalMsg(nil)
 	if err != nil {
 		return nil, err
@@ -146,9 +146,9 @@ func (n nowhere) Forward(ctx context.Context, _ Where, _ string, req *WireReques
 	return resp, err
 }
 
-// TestGroundRules sends the requests in the archives and compares the complete responses, once from
-// the agent that answers and once through one that forwards: both must be identical.
-func TestGroundRules(t *testing.T) {
+// TestGoldenResponses sends the requests in the archives and compares the complete responses, once directly and once
+// through a forwarding agent. Both must be identical.
+func TestGoldenResponses(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txtar")
 	if err != nil || len(files) == 0 {
 		t.Fatal("no archives", err)
@@ -159,11 +159,11 @@ func TestGroundRules(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cfg := ruleConfig(t, string(archive.Comment))
-			answers := newMux(t, cfg)
-			cfg.Dispatcher = nowhere{answers}
+			cfg := parseArchiveConfig(t, string(archive.Comment))
+			responses := newMux(t, cfg)
+			cfg.Dispatcher = relayDispatcher{responses}
 			forwards := newMux(t, cfg)
-			t.Run("direct", func(t *testing.T) { checkArchive(t, serveMux(t, answers), file, archive, *update) })
+			t.Run("direct", func(t *testing.T) { checkArchive(t, serveMux(t, responses), file, archive, *update) })
 			t.Run("forwarded", func(t *testing.T) { checkArchive(t, serveMux(t, forwards), file, archive, false) })
 		})
 	}
@@ -172,7 +172,7 @@ func TestGroundRules(t *testing.T) {
 func serveMux(t *testing.T, m *Mux) (addr string) {
 	t.Helper()
 	l := listen(t)
-	run(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
+	startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
 	return l.Addr().String()
 }
 
@@ -185,7 +185,7 @@ func checkArchive(t *testing.T, addr, file string, a *txtar.Archive, rewrite boo
 			if a.Files[i+1].Name != "->" {
 				t.Fatalf("%q has no response", a.Files[i].Name)
 			}
-			got := exchange(t, addr, string(a.Files[i].Data))
+			got := roundTrip(t, addr, string(a.Files[i].Data))
 			if rewrite {
 				a.Files[i+1].Data = []byte(got)
 				return
@@ -200,9 +200,9 @@ func checkArchive(t *testing.T, addr, file string, a *txtar.Archive, rewrite boo
 	}
 }
 
-// exchange sends a request from an archive and formats the response with headers in a fixed order.
+// roundTrip sends a request from an archive and formats the response with headers in a fixed order.
 // The body of a request ends with the last newline of its file.
-func exchange(t *testing.T, addr, request string) string {
+func roundTrip(t *testing.T, addr, request string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -225,10 +225,10 @@ func exchange(t *testing.T, addr, request string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return render(t, resp)
+	return formatResponse(t, resp)
 }
 
-func render(t *testing.T, resp *http.Response) string {
+func formatResponse(t *testing.T, resp *http.Response) string {
 	t.Helper()
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)

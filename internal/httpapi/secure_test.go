@@ -19,16 +19,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
-// secured is an HTTP server with a port for plain HTTP and one for TLS. It records refused
-// connections.
-type secured struct {
+// tlsServer is an HTTP server with a plaintext port and a TLS port. It records rejected connections.
+type tlsServer struct {
 	plain, secure string
-	refused       chan string
+	rejected      chan string
 	ca            *certgen.CA
 	roots         *x509.CertPool
 }
 
-func newAuthority(t *testing.T) *certgen.CA {
+func newCA(t *testing.T) *certgen.CA {
 	t.Helper()
 	ca, err := certgen.NewCA(certgen.CAOptions{NotBefore: time.Now().Add(-100 * time.Hour), Validity: 1000 * time.Hour})
 	if err != nil {
@@ -37,7 +36,7 @@ func newAuthority(t *testing.T) *certgen.CA {
 	return ca
 }
 
-func pairOf(t *testing.T, ca *certgen.CA, o certgen.Options) tls.Certificate {
+func issueKeyPair(t *testing.T, ca *certgen.CA, o certgen.Options) tls.Certificate {
 	t.Helper()
 	o.Datacenter, o.Domain = "dc1", "consul"
 	if o.Validity == 0 {
@@ -54,14 +53,14 @@ func pairOf(t *testing.T, ca *certgen.CA, o certgen.Options) tls.Certificate {
 	return pair
 }
 
-func startSecured(t *testing.T) *secured {
+func startTLSServer(t *testing.T) *tlsServer {
 	t.Helper()
-	return startSecuredOn(t, listen(t), listen(t))
+	return startTLSServerOn(t, listen(t), listen(t))
 }
 
-func startSecuredOn(t *testing.T, plain, secure net.Listener) *secured {
+func startTLSServerOn(t *testing.T, plain, secure net.Listener) *tlsServer {
 	t.Helper()
-	s := &secured{refused: make(chan string, 100), ca: newAuthority(t), roots: x509.NewCertPool()}
+	s := &tlsServer{rejected: make(chan string, 100), ca: newCA(t), roots: x509.NewCertPool()}
 	s.roots.AddCert(s.ca.Cert)
 	dir := t.TempDir()
 	cert, key, err := s.ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
@@ -84,7 +83,7 @@ func startSecuredOn(t *testing.T, plain, secure net.Listener) *secured {
 	s.plain, s.secure = plain.Addr().String(), secure.Addr().String()
 	server := httpserver.New(httpserver.Config{
 		Listeners: []net.Listener{plain}, Secure: []net.Listener{secure}, TLS: store.HTTPS(), MaxConnsPerClient: 20,
-		Refused: func(peer string, err error) { s.refused <- peer + " " + tlsconf.Explain(err).Error() },
+		OnTLSError: func(peer string, err error) { s.rejected <- peer + " " + tlsconf.Explain(err).Error() },
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/wait" {
 				<-r.Context().Done()
@@ -93,12 +92,12 @@ func startSecuredOn(t *testing.T, plain, secure net.Listener) *secured {
 			io.WriteString(w, r.Proto)
 		}),
 	})
-	run(t, server.Run)
+	startComponent(t, server.Run)
 	return s
 }
 
 // get requests url with a certificate, or without one if it is nil.
-func (s *secured) get(t *testing.T, url string, cert *tls.Certificate, h2 bool) (string, error) {
+func (s *tlsServer) get(t *testing.T, url string, cert *tls.Certificate, h2 bool) (string, error) {
 	t.Helper()
 	conf := &tls.Config{RootCAs: s.roots}
 	if cert != nil {
@@ -119,14 +118,14 @@ func (s *secured) get(t *testing.T, url string, cert *tls.Certificate, h2 bool) 
 	return resp.Status + " " + string(body), err
 }
 
-func (s *secured) await(t *testing.T, text string) {
+func (s *tlsServer) awaitRejection(t *testing.T, text string) {
 	t.Helper()
 	late := time.NewTimer(time.Minute)
 	defer late.Stop()
 	var seen []string
 	for {
 		select {
-		case got := <-s.refused:
+		case got := <-s.rejected:
 			seen = append(seen, got)
 			if strings.HasPrefix(got, "127.0.0.1:") && strings.Contains(got, text) {
 				return
@@ -138,16 +137,16 @@ func (s *secured) await(t *testing.T, text string) {
 }
 
 func TestHTTPS(t *testing.T) {
-	s := startSecured(t)
-	good := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI})
+	s := startTLSServer(t)
+	good := issueKeyPair(t, s.ca, certgen.Options{Role: certgen.CLI})
 	for h2, want := range map[bool]string{false: "200 OK HTTP/1.1", true: "200 OK HTTP/2.0"} {
 		if got, err := s.get(t, "https://"+s.secure+"/", &good, h2); got != want || err != nil {
 			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
 	}
-	expired := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(-2 * time.Hour)})
-	early := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(time.Hour)})
-	foreign := pairOf(t, newAuthority(t), certgen.Options{Role: certgen.CLI})
+	expired := issueKeyPair(t, s.ca, certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(-2 * time.Hour)})
+	early := issueKeyPair(t, s.ca, certgen.Options{Role: certgen.CLI, NotBefore: time.Now().Add(time.Hour)})
+	foreign := issueKeyPair(t, newCA(t), certgen.Options{Role: certgen.CLI})
 	for _, c := range []struct {
 		name, url string
 		cert      *tls.Certificate
@@ -169,35 +168,35 @@ func TestHTTPS(t *testing.T) {
 			if !strings.Contains(got, c.client) || strings.HasPrefix(got, "200") {
 				t.Errorf("the client got %q, want %q", got, c.client)
 			}
-			s.await(t, c.refused)
+			s.awaitRejection(t, c.refused)
 		})
 	}
 }
 
 func TestHTTPSHandshakeIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		secure := newPipes()
-		s := startSecuredOn(t, newPipes(), secure)
-		silent, begun := secure.dial(), time.Now()
+		secure := newPipeListener()
+		s := startTLSServerOn(t, newPipeListener(), secure)
+		silent, start := secure.dial(), time.Now()
 		defer silent.Close()
 		if _, err := io.ReadAll(silent); err != nil {
 			t.Errorf("the connection was not closed: %v", err)
 		}
-		if took := time.Since(begun); took != 5*time.Second {
+		if took := time.Since(start); took != 5*time.Second {
 			t.Errorf("closed after %v, want the 5 s of a handshake", took)
 		}
-		if got := <-s.refused; !strings.Contains(got, "timed out") {
+		if got := <-s.rejected; !strings.Contains(got, "timed out") {
 			t.Errorf("refused with %q", got)
 		}
 		// The deadline of the handshake must not apply to later requests.
-		good := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI})
+		good := issueKeyPair(t, s.ca, certgen.Options{Role: certgen.CLI})
 		conn := tls.Client(secure.dial(), &tls.Config{RootCAs: s.roots, Certificates: []tls.Certificate{good}, ServerName: "localhost"})
 		defer conn.Close()
 		if err := conn.Handshake(); err != nil {
 			t.Fatal(err)
 		}
 		ended := make(chan error, 1)
-		go func() { // ends with the connection
+		go func() { // exits when the connection is closed
 			_, err := conn.Read(make([]byte, 1))
 			ended <- err
 		}()
@@ -215,10 +214,10 @@ func TestHTTPSHandshakeIsBounded(t *testing.T) {
 
 // A client without a certificate sends its request before it reads that it needs one. The request
 // must not fail before that.
-func TestRefusedHandshakeIsExplained(t *testing.T) {
+func TestRejectedHandshakeIsExplained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		secure := newPipes()
-		s := startSecuredOn(t, newPipes(), secure)
+		secure := newPipeListener()
+		s := startTLSServerOn(t, newPipeListener(), secure)
 		conn := tls.Client(secure.dial(), &tls.Config{RootCAs: s.roots, ServerName: "localhost"})
 		defer conn.Close()
 		if err := conn.Handshake(); err != nil {
@@ -231,15 +230,15 @@ func TestRefusedHandshakeIsExplained(t *testing.T) {
 		if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 			t.Errorf("the request of a client that has not read that yet: %v", err)
 		}
-		begun := time.Now()
-		if _, err := io.ReadAll(conn.NetConn()); err != nil || time.Since(begun) != httpserver.Lingering {
-			t.Errorf("closed after %v, want %v; error %v", time.Since(begun), httpserver.Lingering, err)
+		start := time.Now()
+		if _, err := io.ReadAll(conn.NetConn()); err != nil || time.Since(start) != httpserver.LingerTimeout {
+			t.Errorf("closed after %v, want %v; error %v", time.Since(start), httpserver.LingerTimeout, err)
 		}
 	})
 }
 
 func TestLimitHoldsOverTLS(t *testing.T) {
-	s := startSecured(t)
+	s := startTLSServer(t)
 	var held []net.Conn
 	defer func() {
 		for _, c := range held {
@@ -253,7 +252,7 @@ func TestLimitHoldsOverTLS(t *testing.T) {
 		}
 		held = append(held, c)
 	}
-	good := pairOf(t, s.ca, certgen.Options{Role: certgen.CLI})
+	good := issueKeyPair(t, s.ca, certgen.Options{Role: certgen.CLI})
 	if got, err := s.get(t, "https://"+s.secure, &good, false); err == nil {
 		t.Errorf("the 21st connection got %q", got)
 	}

@@ -7,35 +7,34 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Large bodies use memory on every agent that forwards them. An agent that forwards a request
-// includes the maximum size of the body that it accepts. If the body is larger, the other agent
-// responds with only its size; the first agent then reserves memory and repeats the request. A server
-// counts a body until it has been sent.
+// Large bodies use memory on every agent that forwards them, so a forwarded request carries the maximum response size
+// that the sender accepts. If the body is larger, the other agent responds with only its size; the sender then reserves
+// memory and repeats the request. A server counts a body against its budget until it has been sent.
 
-// handedOnBytes is the largest body that an agent accepts without reserving memory for it.
-const handedOnBytes = 512 << 10
+// maxUnreservedBytes is the largest body that an agent accepts without reserving memory for it.
+const maxUnreservedBytes = 512 << 10
 
-// sendingBody counts a body until it is sent.
-type sendingBody struct{ once *release }
+// inFlightBody counts a body against the budget until it is sent.
+type inFlightBody struct{ releaser *bodyReleaser }
 
-// release stops counting the body, once.
-type release struct {
+// bodyReleaser releases a body at most once.
+type bodyReleaser struct {
 	sync.Once
 	body *largeBody
 }
 
-func (r *release) do() { r.Do(r.body.leave) }
+func (r *bodyReleaser) releaseOnce() { r.Do(r.body.release) }
 
-func newSendingBody(b *largeBody) *sendingBody {
-	s := &sendingBody{&release{body: b}}
+func newInFlightBody(b *largeBody) *inFlightBody {
+	s := &inFlightBody{&bodyReleaser{body: b}}
 	// If a connection breaks, its queued messages are never reported as sent.
-	runtime.AddCleanup(s, (*release).do, s.once)
+	runtime.AddCleanup(s, (*bodyReleaser).releaseOnce, s.releaser)
 	return s
 }
 
-// Segments returns the message in msgp encoding, in two parts, so that a large body is not copied:
-// body is shared, and the caller must call sent when it no longer needs it. If sent is nil, the
-// message is small and must be encoded with its own method.
+// Segments returns the msgp-encoded message in two parts, to avoid copying a large body. body is shared, and the caller
+// must call sent when it no longer needs it. If sent is nil, the message is small and must be encoded with its own
+// method.
 func (r *WireResponse) Segments() (head, body []byte, sent func()) {
 	if r.sending == nil {
 		return nil, nil, nil
@@ -57,10 +56,10 @@ func (r *WireResponse) Segments() (head, body []byte, sent func()) {
 	}
 	head = msgp.AppendBytesHeader(msgp.AppendString(head, "b"), uint32(len(r.Body))) //nolint:gosec // bounded by what a message may have
 	s := r.sending
-	return head, r.Body, func() { s.once.do() }
+	return head, r.Body, func() { s.releaser.releaseOnce() }
 }
 
-// Take decodes the message from b, and keeps the part with the body.
+// Take decodes the message from b without copying the body, which aliases b.
 func (r *WireResponse) Take(b []byte) error {
 	fields, b, err := msgp.ReadMapHeaderBytes(b)
 	for ; fields > 0 && err == nil; fields-- {

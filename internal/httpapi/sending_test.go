@@ -14,15 +14,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// TestSegmentsAreTheMessage decodes what is sent in two parts, in both ways.
-func TestSegmentsAreTheMessage(t *testing.T) {
+// TestSegmentsRoundTrip decodes a two-part message with both decoders.
+func TestSegmentsRoundTrip(t *testing.T) {
 	for _, r := range []WireResponse{
 		{Status: 200, Body: bytes.Repeat([]byte("x"), 70_000)},
 		{Status: 500, Header: "A: b\n", Kind: uint8(failure.NoLeader), Body: []byte("why")},
 	} {
-		u := newUnread(1 << 20)
+		u := newResponseBudget(1 << 20)
 		sent := r
-		sent.sending = newSendingBody(u.add(r.Body))
+		sent.sending = newInFlightBody(u.trackBody(r.Body))
 		head, body, done := sent.Segments()
 		var decoded, taken WireResponse
 		if err := codec.Decode(append(head, body...), &decoded); err != nil {
@@ -35,7 +35,7 @@ func TestSegmentsAreTheMessage(t *testing.T) {
 			t.Errorf("sent status %d, decoded status %d and %d, or another body", r.Status, decoded.Status, taken.Status)
 		}
 		done()
-		done() // as when the connection ends, too
+		done() // as when the connection is also closed
 		if u.bytes != 0 {
 			t.Errorf("%d bytes are counted after the message was sent", u.bytes)
 		}
@@ -45,10 +45,10 @@ func TestSegmentsAreTheMessage(t *testing.T) {
 	}
 }
 
-// TestBodiesThatAreNeverSentAreForgotten loses a message before it is encoded.
-func TestBodiesThatAreNeverSentAreForgotten(t *testing.T) {
-	u := newUnread(1 << 20)
-	func() { _ = &WireResponse{sending: newSendingBody(u.add(make([]byte, LargeBytes)))} }()
+// TestUnsentBodiesAreReleased drops a message before it is encoded.
+func TestUnsentBodiesAreReleased(t *testing.T) {
+	u := newResponseBudget(1 << 20)
+	func() { _ = &WireResponse{sending: newInFlightBody(u.trackBody(make([]byte, LargeBodyBytes)))} }()
 	counted := func() int64 { u.mu.Lock(); defer u.mu.Unlock(); return u.bytes }
 	for end := time.Now().Add(time.Minute); counted() != 0 && time.Now().Before(end); runtime.Gosched() {
 		runtime.GC()
@@ -58,28 +58,27 @@ func TestBodiesThatAreNeverSentAreForgotten(t *testing.T) {
 	}
 }
 
-// behind is the dispatcher of an agent that hands everything on to next, and notes for how
-// much it has room.
-type behind struct {
-	next  *Mux
-	rooms *[]int64
+// chainDispatcher forwards everything to next, and records each request's response size limit.
+type chainDispatcher struct {
+	next   *Mux
+	limits *[]int64
 }
 
-func (behind) Here(w Where, _ string) bool { return w == Local }
-func (b behind) Forward(ctx context.Context, _ Where, _ string, r *WireRequest) (*WireResponse, error) {
-	*b.rooms = append(*b.rooms, r.Room)
+func (chainDispatcher) CanServeLocally(w Placement, _ string) bool { return w == Local }
+func (b chainDispatcher) Forward(ctx context.Context, _ Placement, _ string, r *WireRequest) (*WireResponse, error) {
+	*b.limits = append(*b.limits, r.Room)
 	resp := b.next.ServeWire(ctx, r)
 	if resp.sending != nil {
-		defer resp.sending.once.do()
+		defer resp.sending.releaser.releaseOnce()
 		resp.Body = bytes.Clone(resp.Body)
 	}
 	return resp, nil
 }
 
-// TestRoomIsMadeBeforeALargeBodyComes asks an agent, over another one, for a body larger than
-// agents take without asking.
-func TestRoomIsMadeBeforeALargeBodyComes(t *testing.T) {
-	const size = handedOnBytes + 1000
+// TestMemoryIsReservedBeforeLargeBody requests, through an intermediate agent, a body larger than agents accept without
+// a reservation.
+func TestMemoryIsReservedBeforeLargeBody(t *testing.T) {
+	const size = maxUnreservedBytes + 1000
 	body := bytes.Repeat([]byte("7"), size)
 	for name, resp := range map[string]Response{
 		"of a known size": {Append: func(dst []byte) []byte { return append(dst, body...) }, Size: size},
@@ -88,20 +87,20 @@ func TestRoomIsMadeBeforeALargeBodyComes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			routes := []Route{{Method: http.MethodGet, Pattern: "/v1/large", Where: Server, Handle: func(context.Context, *Request) (*Response, error) { return &resp, nil }}}
 			server := newMux(t, Config{Routes: routes})
-			var rooms []int64
-			middle := newMux(t, Config{Routes: routes, Dispatcher: behind{server, &rooms}})
-			asked := newMux(t, Config{Routes: routes, Dispatcher: behind{middle, &rooms}})
+			var limits []int64
+			middle := newMux(t, Config{Routes: routes, Dispatcher: chainDispatcher{server, &limits}})
+			front := newMux(t, Config{Routes: routes, Dispatcher: chainDispatcher{middle, &limits}})
 			w := httptest.NewRecorder()
-			asked.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/large", nil))
+			front.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/large", nil))
 			if w.Code != http.StatusOK || !bytes.Equal(w.Body.Bytes(), body) {
 				t.Errorf("got %d and %d bytes, want %d", w.Code, w.Body.Len(), size)
 			}
-			if want := []int64{handedOnBytes, handedOnBytes, size + size/8, size + size/8}; !reflect.DeepEqual(rooms, want) {
-				t.Errorf("asked with room for %v, want %v", rooms, want)
+			if want := []int64{maxUnreservedBytes, maxUnreservedBytes, size + size/8, size + size/8}; !reflect.DeepEqual(limits, want) {
+				t.Errorf("asked with room for %v, want %v", limits, want)
 			}
-			for name, m := range map[string]*Mux{"asked agent": asked, "agent between": middle, "server": server} {
-				if m.unread.bytes != 0 {
-					t.Errorf("the %s counts %d bytes afterwards", name, m.unread.bytes)
+			for name, m := range map[string]*Mux{"asked agent": front, "agent between": middle, "server": server} {
+				if m.budget.bytes != 0 {
+					t.Errorf("the %s counts %d bytes afterwards", name, m.budget.bytes)
 				}
 			}
 		})

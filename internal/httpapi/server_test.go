@@ -20,22 +20,24 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
-// pipes is a listener for in-memory connections, for tests with fake time.
-type pipes struct {
+// pipeListener is a listener for in-memory connections, for tests with fake time.
+type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-func newPipes() *pipes { return &pipes{conns: make(chan net.Conn), closed: make(chan struct{})} }
+func newPipeListener() *pipeListener {
+	return &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+}
 
-func (p *pipes) dial() net.Conn {
+func (p *pipeListener) dial() net.Conn {
 	client, server := net.Pipe()
 	p.conns <- server
 	return client
 }
 
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -44,11 +46,11 @@ func (p *pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (p *pipes) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
-func (p *pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
+func (p *pipeListener) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
+func (p *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
-// readAnswer reads one response with its whole body.
-func readAnswer(t *testing.T, c net.Conn) (*http.Response, string) {
+// readResponse reads one response with its whole body.
+func readResponse(t *testing.T, c net.Conn) (*http.Response, string) {
 	t.Helper()
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil {
@@ -62,7 +64,7 @@ func readAnswer(t *testing.T, c net.Conn) (*http.Response, string) {
 	return resp, string(body)
 }
 
-func TestBodyThatComesSlowly(t *testing.T) {
+func TestSlowRequestBody(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		pieces []string // parts of the body, sent every 20 s
@@ -75,8 +77,8 @@ func TestBodyThatComesSlowly(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newPipes()
-				stop := run(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: newMux(t, Config{Routes: sampleRoutes()})}).Run)
+				l := newPipeListener()
+				stop := startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: newMux(t, Config{Routes: sampleRoutes()})}).Run)
 				defer stop()
 				conn := l.dial()
 				defer conn.Close()
@@ -87,7 +89,7 @@ func TestBodyThatComesSlowly(t *testing.T) {
 						io.WriteString(conn, p)
 					}
 				}()
-				resp, body := readAnswer(t, conn)
+				resp, body := readResponse(t, conn)
 				if resp.StatusCode != c.status || body != c.body {
 					t.Errorf("got %d %q, want %d %q", resp.StatusCode, body, c.status, c.body)
 				}
@@ -98,7 +100,7 @@ func TestBodyThatComesSlowly(t *testing.T) {
 
 // Most clients read only after they have sent everything: they must get the response, not a reset
 // connection.
-func TestRefusedBodyDoesNotLoseTheAnswer(t *testing.T) {
+func TestRejectedBodyDoesNotLoseResponse(t *testing.T) {
 	addr := serveMux(t, newMux(t, Config{Routes: sampleRoutes()}))
 	body := strings.Repeat("x", 8<<20) // larger than the buffers of both sockets
 	for _, c := range []struct{ name, header, body string }{
@@ -116,7 +118,7 @@ func TestRefusedBodyDoesNotLoseTheAnswer(t *testing.T) {
 			if _, err := io.WriteString(conn, "PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\n"+c.header+"\r\n"+c.body); err != nil {
 				t.Fatalf("send: %v", err)
 			}
-			resp, text := readAnswer(t, conn)
+			resp, text := readResponse(t, conn)
 			if resp.StatusCode != 413 || !resp.Close || !strings.Contains(text, "too large") {
 				t.Errorf("got %d %q", resp.StatusCode, text)
 			}
@@ -124,7 +126,7 @@ func TestRefusedBodyDoesNotLoseTheAnswer(t *testing.T) {
 	}
 }
 
-func TestBodyThatIsCutOffChangesNothing(t *testing.T) {
+func TestTruncatedBodyHasNoEffect(t *testing.T) {
 	called := false
 	m := newMux(t, Config{Routes: []Route{{Method: "PUT", Pattern: "/v1/x", Handle: func(context.Context, *Request) (*Response, error) {
 		called = true
@@ -143,7 +145,7 @@ func TestBodyThatIsCutOffChangesNothing(t *testing.T) {
 			defer conn.Close()
 			io.WriteString(conn, "PUT /v1/x HTTP/1.1\r\nHost: x\r\n"+c.request)
 			conn.(*net.TCPConn).CloseWrite()
-			resp, body := readAnswer(t, conn)
+			resp, body := readResponse(t, conn)
 			if resp.StatusCode != 400 || !strings.Contains(body, c.want) || called {
 				t.Errorf("got %d %q, handler called: %t", resp.StatusCode, body, called)
 			}
@@ -151,7 +153,7 @@ func TestBodyThatIsCutOffChangesNothing(t *testing.T) {
 	}
 }
 
-func TestPromisedBodyIsNotAllocated(t *testing.T) {
+func TestContentLengthIsNotPreallocated(t *testing.T) {
 	m := newMux(t, Config{})
 	// A body of 3 bytes with a Content-Length of 1 GiB, which the limit allows.
 	r, err := http.NewRequest("PUT", "/", strings.NewReader("abc"))
@@ -159,7 +161,7 @@ func TestPromisedBodyIsNotAllocated(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.ContentLength = 1 << 30
-	body, err := m.readAll(http.NewResponseController(&discardWriter{}), r, 1<<30, func(context.Context, int64) error { return nil })
+	body, err := m.readWithLimit(http.NewResponseController(&discardWriter{}), r, 1<<30, func(context.Context, int64) error { return nil })
 	if err != nil || len(body) != 3 || cap(body) > smallBodyBytes+1 {
 		t.Errorf("read %d bytes into %d: %v", len(body), cap(body), err)
 	}
@@ -193,7 +195,7 @@ func TestLargeBodiesArriveWhole(t *testing.T) {
 func TestConnectionsPerClientAreBounded(t *testing.T) {
 	l := listen(t)
 	s := httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: newMux(t, Config{Routes: sampleRoutes()}), MaxConnsPerClient: 1})
-	run(t, s.Run)
+	startComponent(t, s.Run)
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -203,15 +205,15 @@ func TestConnectionsPerClientAreBounded(t *testing.T) {
 		io.WriteString(c, "GET /v1/answer/null HTTP/1.1\r\nHost: x\r\n\r\n")
 		return c
 	}
-	if resp, _ := readAnswer(t, dial()); resp.StatusCode != 200 {
+	if resp, _ := readResponse(t, dial()); resp.StatusCode != 200 {
 		t.Errorf("first connection: %d", resp.StatusCode)
 	}
-	resp, body := readAnswer(t, dial())
+	resp, body := readResponse(t, dial())
 	if resp.StatusCode != 429 || !resp.Close || !strings.HasPrefix(body, "Too many concurrent connections") {
 		t.Errorf("second connection: %d %q, close %t", resp.StatusCode, body, resp.Close)
 	}
 	s.SetMaxConnsPerClient(2)
-	if resp, _ := readAnswer(t, dial()); resp.StatusCode != 200 {
+	if resp, _ := readResponse(t, dial()); resp.StatusCode != 200 {
 		t.Errorf("after the limit was raised: %d", resp.StatusCode)
 	}
 }
@@ -221,7 +223,7 @@ func TestUnixSocketsAreNotBounded(t *testing.T) {
 	if err != nil {
 		t.Skip("no unix sockets here:", err)
 	}
-	run(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: newMux(t, Config{Routes: sampleRoutes()}), MaxConnsPerClient: 1}).Run)
+	startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: newMux(t, Config{Routes: sampleRoutes()}), MaxConnsPerClient: 1}).Run)
 	for range 3 {
 		c, err := net.Dial("unix", l.Addr().String())
 		if err != nil {
@@ -229,7 +231,7 @@ func TestUnixSocketsAreNotBounded(t *testing.T) {
 		}
 		defer c.Close()
 		io.WriteString(c, "GET /v1/answer/null HTTP/1.1\r\nHost: x\r\n\r\n")
-		if resp, _ := readAnswer(t, c); resp.StatusCode != 200 {
+		if resp, _ := readResponse(t, c); resp.StatusCode != 200 {
 			t.Errorf("got %d", resp.StatusCode)
 		}
 	}
@@ -237,29 +239,29 @@ func TestUnixSocketsAreNotBounded(t *testing.T) {
 
 func TestHeadersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newPipes()
-		defer run(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: newMux(t, Config{Routes: sampleRoutes()}), MaxHeaderBytes: 4096}).Run)()
+		l := newPipeListener()
+		defer startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: newMux(t, Config{Routes: sampleRoutes()}), MaxHeaderBytes: 4096}).Run)()
 		slow := l.dial()
 		defer slow.Close()
-		begun := time.Now()
+		start := time.Now()
 		go io.WriteString(slow, "GET /v1/echo HTTP/1.1\r\nHost:")
 		io.Copy(io.Discard, slow)
-		if got := time.Since(begun); got != 5*time.Second {
+		if got := time.Since(start); got != 5*time.Second {
 			t.Errorf("a slow header was waited for %s", got)
 		}
 		large := l.dial()
 		defer large.Close()
 		go io.WriteString(large, "GET /v1/echo HTTP/1.1\r\nHost: x\r\nA: "+strings.Repeat("a", 20_000)+"\r\n\r\n")
-		if resp, _ := readAnswer(t, large); resp.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
+		if resp, _ := readResponse(t, large); resp.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
 			t.Errorf("large header: %d", resp.StatusCode)
 		}
 	})
 }
 
-func TestStopEndsWaitsAndLetsWorkFinish(t *testing.T) {
+func TestStopCancelsBlockingReadsAndDrainsWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var began sync.WaitGroup
-		m := newMux(t, Config{Hold: time.Minute, Routes: []Route{
+		m := newMux(t, Config{RetryTimeout: time.Minute, Routes: []Route{
 			{Method: "GET", Pattern: "/v1/x", Where: Server, Handle: func(ctx context.Context, _ *Request) (*Response, error) {
 				began.Done()
 				<-ctx.Done()
@@ -275,37 +277,37 @@ func TestStopEndsWaitsAndLetsWorkFinish(t *testing.T) {
 				}
 			}},
 		}})
-		l := newPipes()
-		stop := run(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
-		type answer struct {
+		l := newPipeListener()
+		stop := startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
+		type respond struct {
 			status int
 			body   string
 			after  time.Duration
 		}
-		var begun time.Time
-		request := func(line string) chan answer {
+		var start time.Time
+		request := func(line string) chan respond {
 			began.Add(1)
-			got := make(chan answer, 1)
+			got := make(chan respond, 1)
 			conn := l.dial()
 			go func() {
 				defer conn.Close()
 				io.WriteString(conn, line+" HTTP/1.1\r\nHost: x\r\n\r\n")
-				resp, body := readAnswer(t, conn)
-				got <- answer{resp.StatusCode, body, time.Since(begun)}
+				resp, body := readResponse(t, conn)
+				got <- respond{resp.StatusCode, body, time.Since(start)}
 			}()
 			return got
 		}
 		read, hashed := request("GET /v1/x?index=1"), request("GET /v1/x?hash=1")
 		write, endless := request("PUT /v1/x"), request("GET /v1/x")
 		began.Wait()
-		begun = time.Now()
+		start = time.Now()
 		stop()
-		for _, read := range []chan answer{read, hashed} {
-			if got := <-read; got != (answer{500, "the agent is shutting down", 0}) {
+		for _, read := range []chan respond{read, hashed} {
+			if got := <-read; got != (respond{500, "the agent is shutting down", 0}) {
 				t.Errorf("blocking read: %+v", got)
 			}
 		}
-		if got := <-write; got != (answer{200, "true", 2 * time.Second}) {
+		if got := <-write; got != (respond{200, "true", 2 * time.Second}) {
 			t.Errorf("write in flight: %+v", got)
 		}
 		if got := <-endless; got.status != 500 || got.after != 5*time.Second {
@@ -335,8 +337,8 @@ func TestStreamIsFlushed(t *testing.T) {
 						}
 					}}, nil
 				}}}})
-				l := newPipes()
-				stop := run(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
+				l := newPipeListener()
+				stop := startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
 				conn := l.dial()
 				defer conn.Close()
 				go io.WriteString(conn, "GET /v1/agent/monitor HTTP/1.1\r\nHost: x\r\n"+c.accept+"\r\n")
@@ -352,11 +354,11 @@ func TestStreamIsFlushed(t *testing.T) {
 				}
 				read := bufio.NewReader(in)
 				for _, line := range []string{"one", "two"} {
-					begun := time.Now()
+					start := time.Now()
 					lines <- line
 					got, err := read.ReadString('\n')
-					if err != nil || got != line+"\n" || time.Since(begun) > flushPause {
-						t.Errorf("got %q, %v after %s", got, err, time.Since(begun))
+					if err != nil || got != line+"\n" || time.Since(start) > flushInterval {
+						t.Errorf("got %q, %v after %s", got, err, time.Since(start))
 					}
 				}
 				go io.Copy(io.Discard, read)
@@ -369,7 +371,7 @@ func TestStreamIsFlushed(t *testing.T) {
 	}
 }
 
-func TestStreamEndsWithItsClient(t *testing.T) {
+func TestStreamClosesOnClientDisconnect(t *testing.T) {
 	ended := make(chan struct{})
 	m := newMux(t, Config{Routes: []Route{{Method: "GET", Pattern: "/v1/x", Where: Server, Handle: func(context.Context, *Request) (*Response, error) {
 		return &Response{Stream: func(ctx context.Context, _ io.Writer) error {

@@ -6,22 +6,22 @@ import (
 	"sync/atomic"
 )
 
-// Shared is a body that many responses share, such as those to a thousand watchers that wake
-// together: its bytes and its compressed form are in memory once. It may be used concurrently.
-type Shared struct {
+// SharedBody is a body shared by many responses, such as those to a thousand watchers that wake together. Its bytes and
+// its compressed form are held in memory once. It is safe for concurrent use.
+type SharedBody struct {
 	raw  []byte
 	gzip atomic.Pointer[[]byte]
-	once sync.Mutex // held while the body is compressed
+	mu   sync.Mutex // held while the body is compressed
 }
 
-// NewShared returns a body with the content raw, which must not be modified afterwards.
-func NewShared(raw []byte) *Shared { return &Shared{raw: raw} }
+// NewSharedBody returns a body with the content raw, which must not be modified afterwards.
+func NewSharedBody(raw []byte) *SharedBody { return &SharedBody{raw: raw} }
 
 // Bytes returns the body. It must not be modified.
-func (s *Shared) Bytes() []byte { return s.raw }
+func (s *SharedBody) Bytes() []byte { return s.raw }
 
-// Size returns the number of bytes in memory, with those of the compressed form, which exists after its first use.
-func (s *Shared) Size() int {
+// Size returns the number of bytes in memory, including the compressed form once it has been created.
+func (s *SharedBody) Size() int {
 	size := cap(s.raw)
 	if gzip := s.gzip.Load(); gzip != nil && len(*gzip) < len(s.raw) {
 		size += cap(*gzip)
@@ -29,15 +29,15 @@ func (s *Shared) Size() int {
 	return size
 }
 
-// compressed returns the compressed body, or the body itself if all compressors are busy or
+// compressOnce returns the compressed body, or the body itself if all compressors are busy or
 // compression does not make it smaller. It is compressed once; concurrent callers wait for the
 // result.
-func (s *Shared) compressed(p gzipPool) []byte {
+func (s *SharedBody) compressOnce(p gzipPool) []byte {
 	if done := s.gzip.Load(); done != nil {
 		return *done
 	}
-	s.once.Lock()
-	defer s.once.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if done := s.gzip.Load(); done != nil {
 		return *done
 	}

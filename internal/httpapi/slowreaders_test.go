@@ -1,6 +1,6 @@
 //go:build !race
 
-// Without the race detector, which multiplies the memory and time that are measured here.
+// Excluded under the race detector, which multiplies the memory and time measured here.
 
 package httpapi
 
@@ -41,9 +41,9 @@ func TestClientsThatDoNotRead(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var encoded atomic.Int64
 			l := listen(t)
-			m := newMux(t, Config{Routes: lists(size, &encoded), MaxUnreadBytes: limit})
+			m := newMux(t, Config{Routes: largeListRoutes(size, &encoded), MaxUnreadBytes: limit})
 			s := httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m, DrainTimeout: time.Millisecond})
-			run(t, s.Run)
+			startComponent(t, s.Run)
 			var slow []net.Conn
 			defer func() {
 				for _, conn := range slow {
@@ -84,7 +84,7 @@ func TestClientsThatDoNotRead(t *testing.T) {
 				}
 			}
 			runtime.GC()
-			runtime.GC() // the second collection empties the pools
+			runtime.GC() // the second GC empties the pools
 			var mem runtime.MemStats
 			runtime.ReadMemStats(&mem)
 			if mem.HeapAlloc > 4*limit {

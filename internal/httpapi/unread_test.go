@@ -20,11 +20,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
-// lists returns routes for large responses. encoded counts the bodies that were encoded.
-func lists(size int, encoded *atomic.Int64) []Route {
+// largeListRoutes returns routes for large responses. encoded counts the bodies that were encoded.
+func largeListRoutes(size int, encoded *atomic.Int64) []Route {
 	return []Route{
 		{Method: "GET", Pattern: "/v1/same", Handle: func(context.Context, *Request) (*Response, error) {
-			return &Response{Size: size, Same: "list", Append: func(dst []byte) []byte {
+			return &Response{Size: size, DedupKey: "list", Append: func(dst []byte) []byte {
 				encoded.Add(1)
 				return append(dst, `"`+strings.Repeat("x", size-2)+`"`...)
 			}}, nil
@@ -42,12 +42,12 @@ func lists(size int, encoded *atomic.Int64) []Route {
 	}
 }
 
-// TestEqualAnswersAreEncodedOnce requests the same body several times while it is being sent, in
+// TestEqualResponsesAreEncodedOnce requests the same body several times while it is being sent, in
 // different formats.
-func TestEqualAnswersAreEncodedOnce(t *testing.T) {
+func TestEqualResponsesAreEncodedOnce(t *testing.T) {
 	var encoded atomic.Int64
-	m := newMux(t, Config{Routes: lists(1<<20, &encoded)})
-	first := &holdingWriter{ResponseRecorder: httptest.NewRecorder(), begun: make(chan struct{}), goOn: make(chan struct{})}
+	m := newMux(t, Config{Routes: largeListRoutes(1<<20, &encoded)})
+	first := &stalledWriter{ResponseRecorder: httptest.NewRecorder(), begun: make(chan struct{}), resume: make(chan struct{})}
 	var wg sync.WaitGroup
 	wg.Go(func() { m.ServeHTTP(first, httptest.NewRequest("GET", "/v1/same", nil)) })
 	<-first.begun
@@ -66,7 +66,7 @@ func TestEqualAnswersAreEncodedOnce(t *testing.T) {
 		w := httptest.NewRecorder()
 		m.ServeHTTP(w, r)
 		for deadline := time.Now().Add(time.Minute); c.encoding != "" && w.Header().Get("Content-Encoding") == "" && time.Now().Before(deadline); {
-			// On a busy machine, the turn for long work ends a little after the work.
+			// On a busy host, the CPU limiter slot is released slightly after the work finishes.
 			w = httptest.NewRecorder()
 			m.ServeHTTP(w, r)
 		}
@@ -86,37 +86,37 @@ func TestEqualAnswersAreEncodedOnce(t *testing.T) {
 			t.Errorf("%s: encoded %d times by now, want %d", c.name, n, c.encoded)
 		}
 	}
-	close(first.goOn)
+	close(first.resume)
 	wg.Wait()
 	if got := first.Body.String(); got != want {
 		t.Errorf("the first got %d bytes, want %d", len(got), len(want))
 	}
-	if m.unread.bytes != 0 || len(m.unread.bodies) != 0 || len(m.unread.sending) != 0 {
-		t.Errorf("%d bytes are still counted, of %d bodies", m.unread.bytes, len(m.unread.bodies))
+	if m.budget.bytes != 0 || len(m.budget.bodies) != 0 || len(m.budget.transfers) != 0 {
+		t.Errorf("%d bytes are still counted, of %d bodies", m.budget.bytes, len(m.budget.bodies))
 	}
 }
 
-// holdingWriter is a client that reads nothing until goOn is closed.
-type holdingWriter struct {
+// stalledWriter is a client that reads nothing until resume is closed.
+type stalledWriter struct {
 	*httptest.ResponseRecorder
-	once        sync.Once
-	begun, goOn chan struct{}
+	once          sync.Once
+	begun, resume chan struct{}
 }
 
-func (h *holdingWriter) Write(b []byte) (int, error) {
+func (h *stalledWriter) Write(b []byte) (int, error) {
 	h.once.Do(func() { close(h.begun) })
-	<-h.goOn
+	<-h.resume
 	return h.ResponseRecorder.Write(b)
 }
 
-// TestRoomForLargeBodies checks which requests wait for others.
-func TestRoomForLargeBodies(t *testing.T) {
+// TestLargeBodyBudget checks which requests wait for others.
+func TestLargeBodyBudget(t *testing.T) {
 	nothing := func(*bytes.Buffer) error { return nil }
-	take := func(t *testing.T, u *unread, key string, size int) *largeBody {
+	take := func(t *testing.T, u *responseBudget, key string, size int) *largeBody {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // ends the test if it hangs
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // fails the test if it hangs
 		defer cancel()
-		b, err := u.encoded(ctx, key, size, nothing)
+		b, err := u.getOrEncodeBody(ctx, key, size, nothing)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func TestRoomForLargeBodies(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				u := newUnread(1 << 20)
+				u := newResponseBudget(1 << 20)
 				var before []*largeBody
 				for i, size := range c.sizes {
 					before = append(before, take(t, u, fmt.Sprint(i), size))
@@ -150,14 +150,14 @@ func TestRoomForLargeBodies(t *testing.T) {
 					t.Errorf("let in: %t", in)
 				}
 				for _, b := range before {
-					b.leave()
+					b.release()
 				}
 				synctest.Wait()
 				if !in {
 					t.Fatal("not let in when all others were gone")
 				}
-				next.leave()
-				if u.bytes != 0 || u.huge != nil {
+				next.release()
+				if u.bytes != 0 || u.oversized != nil {
 					t.Errorf("%d bytes are still counted", u.bytes)
 				}
 			})
@@ -165,22 +165,22 @@ func TestRoomForLargeBodies(t *testing.T) {
 	}
 	t.Run("whoever waits gives up with the client", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			u := newUnread(1 << 20)
-			defer take(t, u, "a", 1<<20).leave()
+			u := newResponseBudget(1 << 20)
+			defer take(t, u, "a", 1<<20).release()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if _, err := u.encoded(ctx, "b", 1<<20, nothing); err == nil || !strings.Contains(err.Error(), "limits.http_max_unread_bytes") {
+			if _, err := u.getOrEncodeBody(ctx, "b", 1<<20, nothing); err == nil || !strings.Contains(err.Error(), "limits.http_max_unread_bytes") {
 				t.Errorf("error %v, want one that names the setting", err)
 			}
 		})
 	})
 	t.Run("a failure is that of all who wait for the body", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			u := newUnread(1 << 20)
+			u := newResponseBudget(1 << 20)
 			var failed atomic.Int64
 			for range 3 {
 				go func() {
-					if _, err := u.encoded(t.Context(), "a", 1<<10, func(*bytes.Buffer) error { time.Sleep(time.Second); return io.ErrUnexpectedEOF }); err != nil {
+					if _, err := u.getOrEncodeBody(t.Context(), "a", 1<<10, func(*bytes.Buffer) error { time.Sleep(time.Second); return io.ErrUnexpectedEOF }); err != nil {
 						failed.Add(1)
 					}
 				}()
@@ -193,8 +193,8 @@ func TestRoomForLargeBodies(t *testing.T) {
 	})
 }
 
-// BenchmarkLargeAnswer sends a list of one megabyte to one client.
-func BenchmarkLargeAnswer(b *testing.B) {
+// BenchmarkLargeResponse sends a list of one megabyte to one client.
+func BenchmarkLargeResponse(b *testing.B) {
 	piece := bytes.Repeat([]byte("x"), 1000)
 	m := newMux(b, Config{Routes: []Route{{Method: "GET", Pattern: "/v1/list", Handle: func(context.Context, *Request) (*Response, error) {
 		return &Response{Size: 1 << 20, Append: func(dst []byte) []byte {
@@ -206,7 +206,7 @@ func BenchmarkLargeAnswer(b *testing.B) {
 	}}}})
 	l := listen(b)
 	s := httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m})
-	run(b, s.Run)
+	startComponent(b, s.Run)
 	conn, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		b.Fatal(err)

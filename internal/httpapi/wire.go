@@ -25,22 +25,21 @@ type WireRequest struct {
 	Agent string `msg:"g,omitempty"`
 	// Pretty requests indented JSON, because of ?pretty or the receiving agent's configuration.
 	Pretty bool `msg:"i,omitempty"`
-	// Own marks requests that an agent makes for itself: limits on clients' requests do not
-	// concern them.
+	// Own marks requests that an agent makes on its own behalf. Client rate limits do not apply to them.
 	Own bool `msg:"w,omitempty"`
-	// Room is the largest body, in bytes, that the asked agent has memory for; 0 is any.
-	// Where the body is larger the answer has its size instead.
+	// Room is the largest response body, in bytes, that the requesting agent has memory for; 0 is unlimited. If the
+	// body is larger, the response carries its size instead.
 	Room int64 `msg:"o,omitempty"`
 	// Audit requests WireResponse.Object.
 	Audit bool `msg:"au,omitempty"`
 
-	// From is set by the receiver and never transmitted. All other fields are claims of the sender, which may be a
-	// compromised client host: only Token may decide about permissions.
+	// From is set by the receiver and never transmitted. All other fields are claims by the sender, which may be a
+	// compromised client host: only Token may be used for authorization.
 	From Origin `msg:"-"`
 }
 
-// Write reports whether running the request twice may have another effect than running it once.
-func (r *WireRequest) Write() bool { return r.Method != http.MethodGet }
+// IsWrite reports whether running the request twice may have a different effect than running it once.
+func (r *WireRequest) IsWrite() bool { return r.Method != http.MethodGet }
 
 // WireResponse is the complete response to a forwarded request.
 type WireResponse struct {
@@ -54,32 +53,31 @@ type WireResponse struct {
 	// Size, if not 0, is the approximate size of a body that was not sent because it exceeds
 	// the request's Room. The message is then not a response.
 	Size int64 `msg:"z,omitempty"`
-	// Object has the names in the body that the handler decoded, for the audit log; see Config.Describe.
+	// Object contains the object names from the decoded request body, for the audit log; see Config.Describe.
 	Object string `msg:"ob,omitempty"`
 
-	sending *sendingBody // counts Body until it is sent; nil if it is not counted
+	sending *inFlightBody // counts Body until it is sent; nil if it is not counted
 }
 
 // ParseHeader returns the headers of the response. The caller owns the result.
-func (r *WireResponse) ParseHeader() http.Header { return parseLines(r.Header) }
+func (r *WireResponse) ParseHeader() http.Header { return parseHeaderLines(r.Header) }
 
 // forwardedHeaders are the request headers that a handler on a server can use.
 var forwardedHeaders = [...]string{"Accept", "Cache-Control", "Content-Type", "X-Forwarded-For"}
 
-// headerLines encodes the forwarded request headers.
-func headerLines(h http.Header) string {
+func encodeForwardedHeaders(h http.Header) string {
 	var b []byte
 	for _, key := range forwardedHeaders {
-		if v := first(h, key); v != "" {
-			b = appendLine(b, key, v)
+		if v := firstHeaderValue(h, key); v != "" {
+			b = appendHeaderLine(b, key, v)
 		}
 	}
 	return string(b)
 }
 
-// appendLine appends a header. A value with a line break is omitted, because it could not be
+// appendHeaderLine appends a header. A value with a line break is omitted, because it could not be
 // distinguished from two headers.
-func appendLine(b []byte, key, value string) []byte {
+func appendHeaderLine(b []byte, key, value string) []byte {
 	if strings.ContainsAny(value, "\r\n") {
 		return b
 	}
@@ -89,9 +87,9 @@ func appendLine(b []byte, key, value string) []byte {
 	return append(b, '\n')
 }
 
-// setLines copies header lines to h, replacing existing headers with the same names. Lines with the
+// setHeaderLines copies header lines to h, replacing existing headers with the same names. Lines with the
 // same name must be adjacent. The values share the string that was received.
-func setLines(h http.Header, lines string) {
+func setHeaderLines(h http.Header, lines string) {
 	values := make([]string, 0, 8)
 	previous := ""
 	for line := range strings.SplitSeq(lines, "\n") {
@@ -110,8 +108,8 @@ func setLines(h http.Header, lines string) {
 	}
 }
 
-func parseLines(lines string) http.Header {
+func parseHeaderLines(lines string) http.Header {
 	h := make(http.Header)
-	setLines(h, lines)
+	setHeaderLines(h, lines)
 	return h
 }

@@ -13,32 +13,32 @@ import (
 const (
 	// minGzipBytes is the minimum size of a body that is compressed.
 	minGzipBytes = 1400
-	// pieceBytes is the part of a large body that is written with one deadline.
-	pieceBytes = 64 << 10
-	// flushPause is the maximum time that data of a stream stays in a buffer.
-	flushPause = 200 * time.Millisecond
+	// writeChunkBytes is how much of a large body is written under one deadline.
+	writeChunkBytes = 64 << 10
+	// flushInterval is the maximum time that stream data stays buffered.
+	flushInterval = 200 * time.Millisecond
 )
 
-func (m *Mux) setStatic(h http.Header) {
-	for i := range m.static {
-		h[m.static[i].key] = m.static[i].values
+func (m *Mux) setStaticHeaders(h http.Header) {
+	for i := range m.staticHeaders {
+		h[m.staticHeaders[i].key] = m.staticHeaders[i].values
 	}
 }
 
-// fields sets headers with canonical names, with a single allocation for all slices.
-type fields struct {
+// headerSetter sets headers with canonical names, using one allocation for all value slices.
+type headerSetter struct {
 	h      http.Header
 	values []string
 }
 
-func (f *fields) set(key, value string) {
+func (f *headerSetter) set(key, value string) {
 	f.values = append(f.values, value)
 	n := len(f.values)
 	f.h[key] = f.values[n-1 : n : n]
 }
 
-// each calls set for every header of the response itself.
-func (a *answer) each(set func(key, value string)) {
+// forEachHeader calls set for every header derived from the response's fields.
+func (a *encodedResponse) forEachHeader(set func(key, value string)) {
 	if a.contentType != "" {
 		set("Content-Type", a.contentType)
 	}
@@ -60,8 +60,8 @@ func (a *answer) each(set func(key, value string)) {
 	if a.incomplete {
 		set("X-Ctl-Incomplete", "true")
 	}
-	if a.cache != "" {
-		set("X-Cache", a.cache)
+	if a.cacheStatus != "" {
+		set("X-Cache", a.cacheStatus)
 	}
 	if a.location != "" {
 		set("Location", a.location)
@@ -69,42 +69,42 @@ func (a *answer) each(set func(key, value string)) {
 	if a.allow != "" {
 		set("Allow", a.allow)
 	}
-	if a.contentType == textType { // texts may contain input of the client
+	if a.contentType == textType { // the text may echo client input
 		set("X-Content-Type-Options", "nosniff")
 	}
 }
 
-// lines encodes the response's headers for forwarding.
-func (a *answer) lines() string {
+// encodeHeaderLines encodes the response's headers for forwarding.
+func (a *encodedResponse) encodeHeaderLines() string {
 	b := make([]byte, 0, 256)
-	a.each(func(key, value string) { b = appendLine(b, key, value) })
+	a.forEachHeader(func(key, value string) { b = appendHeaderLine(b, key, value) })
 	for key, values := range a.header {
 		for _, v := range values {
-			b = appendLine(b, key, v)
+			b = appendHeaderLine(b, key, v)
 		}
 	}
-	return string(b) + a.wire
+	return string(b) + a.wireHeader
 }
 
-// write sends the response and releases its buffer. It ignores errors, because the client may have
+// writeResponse sends the response and releases its buffer. It ignores errors, because the client may have
 // disconnected.
-func (m *Mux) write(w http.ResponseWriter, r *http.Request, a *answer) {
+func (m *Mux) writeResponse(w http.ResponseWriter, r *http.Request, a *encodedResponse) {
 	defer a.release()
 	h := w.Header()
-	m.setStatic(h)
-	f := fields{h: h, values: make([]string, 0, 8)}
-	a.each(f.set)
+	m.setStaticHeaders(h)
+	f := headerSetter{h: h, values: make([]string, 0, 8)}
+	a.forEachHeader(f.set)
 	if _, browser := r.Header["Accept-Language"]; browser {
 		f.set("Cache-Control", "no-store") // values and tokens must not remain on the browser's disk
 	}
 	maps.Copy(h, a.header)
-	if a.wire != "" {
-		setLines(h, a.wire)
+	if a.wireHeader != "" {
+		setHeaderLines(h, a.wireHeader)
 	}
 	if a.close {
 		f.set("Connection", "close")
 	}
-	if a.unread {
+	if a.bodyUnread {
 		// Without it net/http does not allow reading after the response has begun.
 		_ = http.NewResponseController(w).EnableFullDuplex()
 	}
@@ -113,12 +113,12 @@ func (m *Mux) write(w http.ResponseWriter, r *http.Request, a *answer) {
 		return
 	}
 	body := a.body
-	if len(body) >= LargeBytes && a.large == nil {
-		a.large = m.unread.add(body)
+	if len(body) >= LargeBodyBytes && a.large == nil {
+		a.large = m.budget.trackBody(body)
 	}
 	if len(body) >= minGzipBytes && acceptsGzip(r.Header) && h["Content-Encoding"] == nil {
 		if a.shared != nil {
-			body = a.shared.compressed(m.gzips)
+			body = a.shared.compressOnce(m.gzips)
 			if a.large != nil && a.large.shared == a.shared && len(body) != len(a.body) {
 				a.large.resize(int64(cap(a.body) + len(body)))
 			}
@@ -130,7 +130,7 @@ func (m *Mux) write(w http.ResponseWriter, r *http.Request, a *answer) {
 			f.set("Content-Encoding", "gzip")
 		}
 	}
-	if len(body) > 1024 || a.unread { // net/http sets the length of short bodies itself, unless they are flushed
+	if len(body) > 1024 || a.bodyUnread { // net/http sets the length of short bodies itself, unless they are flushed
 		f.set("Content-Length", strconv.Itoa(len(body)))
 	}
 	if a.status != http.StatusOK || len(body) == 0 {
@@ -142,35 +142,34 @@ func (m *Mux) write(w http.ResponseWriter, r *http.Request, a *answer) {
 // writeBody sends a large body with deadlines, so that a client that stops reading does not keep it
 // in memory.
 func (m *Mux) writeBody(w http.ResponseWriter, body []byte) {
-	if len(body) < LargeBytes {
+	if len(body) < LargeBodyBytes {
 		_, _ = w.Write(body)
 		return
 	}
-	m.unread.send(w, body, m.cfg.BodyIdleTimeout)
+	m.budget.writeInChunks(w, body, m.cfg.BodyIdleTimeout)
 }
 
-// writeStream sends the output of a.stream until it ends, the client disconnects or the agent
-// stops.
-func (m *Mux) writeStream(w http.ResponseWriter, r *http.Request, a *answer) {
-	ctx, cancel := untilStop(r.Context())
+// writeStream sends the output of a.stream until it returns, the client disconnects or the agent shuts down.
+func (m *Mux) writeStream(w http.ResponseWriter, r *http.Request, a *encodedResponse) {
+	ctx, cancel := withCancelOnShutdown(r.Context())
 	defer cancel()
-	ctx, end := context.WithCancel(ctx)
-	out := &streamWriter{w: w, rc: http.NewResponseController(w), idle: m.cfg.BodyIdleTimeout, failed: end}
-	if acceptsGzip(r.Header) && a.contentType != GzipType && !m.anonymous(r) { // a compressor takes almost a megabyte
+	ctx, cancelStream := context.WithCancel(ctx)
+	out := &streamWriter{w: w, rc: http.NewResponseController(w), idleTimeout: m.cfg.BodyIdleTimeout, onError: cancelStream}
+	if acceptsGzip(r.Header) && a.contentType != GzipType && !m.isAnonymous(r) { // a compressor takes almost a megabyte
 		w.Header().Set("Content-Encoding", "gzip")
 		out.gz = newStreamGzip(w)
 	}
 	w.WriteHeader(a.status)
 	out.flush()
 	var flusher sync.WaitGroup
-	flusher.Go(func() { out.flushEvery(ctx, flushPause) })
+	flusher.Go(func() { out.flushEvery(ctx, flushInterval) })
 	err := a.stream(ctx, out)
-	end()
+	cancelStream()
 	flusher.Wait()
-	out.finish()
+	out.close()
 	if err != nil && r.Context().Err() == nil {
 		m.log.Warn("stream ended", "path", r.URL.Path, "error", err)
-		// The status was sent. Only a broken connection shows the client that data is missing.
+		// The status was already sent. Only aborting the connection tells the client that data is missing.
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -178,11 +177,11 @@ func (m *Mux) writeStream(w http.ResponseWriter, r *http.Request, a *answer) {
 // GzipType is the Content-Type of data that is compressed already.
 const GzipType = "application/x-gzip"
 
-// streamWriter serialises a stream's writes and the flushes of its timer.
+// streamWriter serializes a stream's writes and its periodic flushes.
 type streamWriter struct {
-	rc     *http.ResponseController
-	idle   time.Duration
-	failed func() // called when the client has disconnected or does not read
+	rc          *http.ResponseController
+	idleTimeout time.Duration
+	onError     func() // called when the client has disconnected or does not read
 
 	mu    sync.Mutex
 	w     io.Writer
@@ -194,7 +193,7 @@ type streamWriter struct {
 func (s *streamWriter) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.rc.SetWriteDeadline(time.Now().Add(s.idle))
+	_ = s.rc.SetWriteDeadline(time.Now().Add(s.idleTimeout))
 	s.dirty = true
 	var n int
 	var err error
@@ -204,7 +203,7 @@ func (s *streamWriter) Write(b []byte) (int, error) {
 		n, err = s.w.Write(b)
 	}
 	if err != nil {
-		s.failed()
+		s.onError()
 	}
 	return n, err
 }
@@ -215,21 +214,21 @@ func (s *streamWriter) Flush() { s.flush() }
 func (s *streamWriter) flush() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.rc.SetWriteDeadline(time.Now().Add(s.idle))
+	_ = s.rc.SetWriteDeadline(time.Now().Add(s.idleTimeout))
 	s.dirty = false
 	if s.gz != nil {
 		if s.gz.Flush() != nil {
-			s.failed()
+			s.onError()
 			return
 		}
 	}
 	if s.rc.Flush() != nil {
-		s.failed()
+		s.onError()
 	}
 }
 
-func (s *streamWriter) flushEvery(ctx context.Context, pause time.Duration) {
-	t := time.NewTicker(pause)
+func (s *streamWriter) flushEvery(ctx context.Context, interval time.Duration) {
+	t := time.NewTicker(interval)
 	defer t.Stop()
 	for {
 		select {
@@ -246,7 +245,7 @@ func (s *streamWriter) flushEvery(ctx context.Context, pause time.Duration) {
 	}
 }
 
-func (s *streamWriter) finish() {
+func (s *streamWriter) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.gz != nil {

@@ -446,7 +446,7 @@ func (s *Server) Reader() *query.Engine { return s.engine }
 
 // ForwardingInfo returns this server's identity and view of the leader, which determine where requests run.
 func (s *Server) ForwardingInfo() *forward.Server {
-	return &forward.Server{ID: s.id, NodeID: identity.NodeOf(s.id), Lags: s.node.Lags, Leader: func() (id, addr string, ready bool) {
+	return &forward.Server{ID: s.id, NodeID: identity.NodeOf(s.id), IsLagging: s.node.Lags, Leader: func() (id, addr string, ready bool) {
 		l := s.node.Leadership().Get()
 		return l.LeaderID, l.LeaderAddr, !l.IsLeader || l.Ready
 	}}

@@ -31,8 +31,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // nowhere is the Dispatcher of an agent that knows no server: the routes must work without one.
 type nowhere struct{}
 
-func (nowhere) Here(w httpapi.Where, _ string) bool { panic("asked for a " + w.String()) }
-func (nowhere) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (nowhere) CanServeLocally(w httpapi.Placement, _ string) bool {
+	panic("asked for a " + w.String())
+}
+func (nowhere) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("handed on")
 }
 

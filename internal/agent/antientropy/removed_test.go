@@ -62,11 +62,11 @@ func (w *catalogFixture) Apply(_ context.Context, typ uint8, body codec.Message)
 	return storetest.TryApply(w.t, w.db, w.index, typ, body)
 }
 
-func (*catalogFixture) ReadBarrier(context.Context) error { return nil }
-func (*catalogFixture) Contact() (bool, time.Duration)    { return true, 0 }
-func (*catalogFixture) Complete() bool                    { return true }
-func (*catalogFixture) Here(httpapi.Where, string) bool   { return true }
-func (*catalogFixture) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*catalogFixture) ReadBarrier(context.Context) error              { return nil }
+func (*catalogFixture) Contact() (bool, time.Duration)                 { return true, 0 }
+func (*catalogFixture) Complete() bool                                 { return true }
+func (*catalogFixture) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*catalogFixture) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 

@@ -85,7 +85,7 @@ type line struct {
 const unknown = "unknown"
 
 // Begin determines who sends a request. The returned function writes the line.
-func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.Exchange) {
+func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.AuditEvent) {
 	who := line{Node: l.cfg.Node, Accessor: unknown}
 	if auth, err := l.cfg.Authz.Resolve(ctx, token); err == nil {
 		who.Accessor = "" // without access control
@@ -96,7 +96,7 @@ func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.Exchange) {
 			who.Name = shorten(d.Description(), maxName)
 		}
 	}
-	return func(e *httpapi.Exchange) {
+	return func(e *httpapi.AuditEvent) {
 		who.Time, who.From, who.Route, who.Status = stamp(e.Time), e.RemoteAddr, e.Pattern, e.Status
 		who.Method = shorten(e.Method, maxText)
 		if strings.HasPrefix(e.Pattern, "/v1/acl/token/") && e.Value != "" && l.isSecret(ctx, e.Value) {

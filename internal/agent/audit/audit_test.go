@@ -55,30 +55,30 @@ func TestLines(t *testing.T) {
 	const secret = "s3cr3t"
 	body := func(s string) string { return strings.ReplaceAll(s, "SECRET", secret) }
 	cases := []struct {
-		exchange httpapi.Exchange
+		exchange httpapi.AuditEvent
 		object   string
 		options  string
 	}{
-		{exchange: httpapi.Exchange{Pattern: "/v1/kv/{key...}", Value: "a/b", Body: []byte(secret), Query: url.Values{"cas": {"7"}, "token": {secret}, "flags": {"1"}}},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/kv/{key...}", Value: "a/b", Body: []byte(secret), Query: url.Values{"cas": {"7"}, "token": {secret}, "flags": {"1"}}},
 			object: "a/b", options: "cas=7"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/kv/{key...}", Value: "a/", Query: url.Values{"recurse": {""}}}, object: "a/", options: "recurse"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/txn", Body: []byte(body(`[{"KV":{"Verb":"set","Key":"k","Value":"SECRET"}},{"Node":{"Verb":"delete","Node":{"Node":"n"}}},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/kv/{key...}", Value: "a/", Query: url.Values{"recurse": {""}}}, object: "a/", options: "recurse"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/txn", Body: []byte(body(`[{"KV":{"Verb":"set","Key":"k","Value":"SECRET"}},{"Node":{"Verb":"delete","Node":{"Node":"n"}}},
 			{"Service":{"Verb":"set","Node":"n","Service":{"Service":"db"}}},{"Check":{"Verb":"delete","Check":{"Node":"n","CheckID":"c"}}}]`))},
 			object: "unconfirmed: KV.set=k Node.delete=n Service.set=n/db Check.delete=n/c"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/agent/service/register", Body: []byte(body(`{"id":"w1","Name":"web","Token":"SECRET","Check":{"TTL":"1s"}}`))}, object: "unconfirmed: ID=w1 Name=web"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/catalog/register", Body: []byte(`{"Node":"n","Service":{"Service":"db"},"Check":{"Name":"up"}}`)}, object: "unconfirmed: Node=n Service.Service=db Check.Name=up"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/ctl/catalog", Body: []byte(`[{"Register":{"Node":"n"}},{"Deregister":{"Node":"m","ServiceID":"s"}}]`)}, object: "unconfirmed: register Node=n deregister Node=m ServiceID=s"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/config", Body: []byte(body(`{"kind":"inline-certificate","name":"c","private_key":"SECRET"}`))}, object: "unconfirmed: Kind=inline-certificate Name=c"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/acl/login", Body: []byte(body(`{"AuthMethod":"ci","BearerToken":"SECRET"}`)), Response: []byte(body(`{"AccessorID":"new","SecretID":"SECRET"}`))},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/agent/service/register", Body: []byte(body(`{"id":"w1","Name":"web","Token":"SECRET","Check":{"TTL":"1s"}}`))}, object: "unconfirmed: ID=w1 Name=web"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/catalog/register", Body: []byte(`{"Node":"n","Service":{"Service":"db"},"Check":{"Name":"up"}}`)}, object: "unconfirmed: Node=n Service.Service=db Check.Name=up"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/ctl/catalog", Body: []byte(`[{"Register":{"Node":"n"}},{"Deregister":{"Node":"m","ServiceID":"s"}}]`)}, object: "unconfirmed: register Node=n deregister Node=m ServiceID=s"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/config", Body: []byte(body(`{"kind":"inline-certificate","name":"c","private_key":"SECRET"}`))}, object: "unconfirmed: Kind=inline-certificate Name=c"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/login", Body: []byte(body(`{"AuthMethod":"ci","BearerToken":"SECRET"}`)), Response: []byte(body(`{"AccessorID":"new","SecretID":"SECRET"}`))},
 			object: "unconfirmed: AuthMethod=ci AccessorID=new"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/acl/token", Body: []byte(body(`{"ID":"SECRET","SecretID":"SECRET"}`)), Response: []byte(body(`{"AccessorID":"new","ID":"SECRET"}`))}, object: "AccessorID=new"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/acl/token/{id}", Value: secret}, object: "a secret instead of an accessor"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/acl/token/{id}", Value: "a1"}, object: "a1"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/acl/token/self"}},
-		{exchange: httpapi.Exchange{Pattern: "/v1/config", Body: []byte(`{"Name":"decoy"}`), Object: "Name=real"}, object: "Name=real"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/catalog/register", Body: []byte(`{"Node":"n"} x`)}, object: "unconfirmed: Node=n"},
-		{exchange: httpapi.Exchange{Pattern: "/v1/catalog/deregister", Body: []byte(`{"Node":"n CheckID=c"}`)}, object: `unconfirmed: Node="n CheckID=c"`},
-		{exchange: httpapi.Exchange{Pattern: "/v1/operator/keyring", Body: []byte(body(`{"Key":"SECRET"}`))}},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token", Body: []byte(body(`{"ID":"SECRET","SecretID":"SECRET"}`)), Response: []byte(body(`{"AccessorID":"new","ID":"SECRET"}`))}, object: "AccessorID=new"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token/{id}", Value: secret}, object: "a secret instead of an accessor"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token/{id}", Value: "a1"}, object: "a1"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token/self"}},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/config", Body: []byte(`{"Name":"decoy"}`), Object: "Name=real"}, object: "Name=real"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/catalog/register", Body: []byte(`{"Node":"n"} x`)}, object: "unconfirmed: Node=n"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/catalog/deregister", Body: []byte(`{"Node":"n CheckID=c"}`)}, object: `unconfirmed: Node="n CheckID=c"`},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/operator/keyring", Body: []byte(body(`{"Key":"SECRET"}`))}},
 	}
 	path := filepath.Join(t.TempDir(), "audit", "audit.json")
 	var lost atomic.Int64
@@ -87,7 +87,7 @@ func TestLines(t *testing.T) {
 		c.exchange.Method, c.exchange.Status, c.exchange.RemoteAddr, c.exchange.Time = http.MethodPut, http.StatusOK, "10.0.0.1:5", time.Unix(1, 0)
 		l.Begin(t.Context(), secret)(&c.exchange)
 	}
-	l.Begin(t.Context(), "wrong")(&httpapi.Exchange{Method: http.MethodPut, Status: http.StatusForbidden})
+	l.Begin(t.Context(), "wrong")(&httpapi.AuditEvent{Method: http.MethodPut, Status: http.StatusForbidden})
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -131,17 +131,17 @@ func TestLinesAndMemoryAreBounded(t *testing.T) {
 	long := repeat("\x01")
 	for _, c := range []struct {
 		name     string
-		exchange httpapi.Exchange
+		exchange httpapi.AuditEvent
 		want     string
 	}{
-		{"method, path and query", httpapi.Exchange{Method: long, Value: long, Query: url.Values{"dc": {long}, "id": {"last"}}}, "id=last"},
-		{"empty operations", httpapi.Exchange{Pattern: "/v1/txn", Body: []byte("[" + repeat(`{},`) + "{}]")}, ""},
-		{"empty changes", httpapi.Exchange{Pattern: "/v1/ctl/catalog", Body: []byte("[" + repeat(`{"Register":{}},`) + "{}]")}, "register"},
-		{"many names before another change", httpapi.Exchange{Pattern: "/v1/ctl/catalog", Body: []byte("[" +
+		{"method, path and query", httpapi.AuditEvent{Method: long, Value: long, Query: url.Values{"dc": {long}, "id": {"last"}}}, "id=last"},
+		{"empty operations", httpapi.AuditEvent{Pattern: "/v1/txn", Body: []byte("[" + repeat(`{},`) + "{}]")}, ""},
+		{"empty changes", httpapi.AuditEvent{Pattern: "/v1/ctl/catalog", Body: []byte("[" + repeat(`{"Register":{}},`) + "{}]")}, "register"},
+		{"many names before another change", httpapi.AuditEvent{Pattern: "/v1/ctl/catalog", Body: []byte("[" +
 			strings.Repeat(`{"Register":{"Node":"n"}},`, 200) + `{"Deregister":{"Node":"last"}}]`)}, "deregister=last"},
-		{"wrong types", httpapi.Exchange{Pattern: "/v1/config", Body: []byte("{" + repeat(`"ID":1,`) + `"Name":"last"}`)}, "Name=last"},
-		{"invalid UTF-8", httpapi.Exchange{Pattern: "/v1/config", Body: []byte(`{"Kind":"` + repeat("\xff") + `","Name":"last"}`)}, "Name=last"},
-		{"long keys", httpapi.Exchange{Pattern: "/v1/txn", Body: []byte("[" +
+		{"wrong types", httpapi.AuditEvent{Pattern: "/v1/config", Body: []byte("{" + repeat(`"ID":1,`) + `"Name":"last"}`)}, "Name=last"},
+		{"invalid UTF-8", httpapi.AuditEvent{Pattern: "/v1/config", Body: []byte(`{"Kind":"` + repeat("\xff") + `","Name":"last"}`)}, "Name=last"},
+		{"long keys", httpapi.AuditEvent{Pattern: "/v1/txn", Body: []byte("[" +
 			strings.Repeat(`{"KV":{"Verb":"set","Key":"`+strings.Repeat(`\u0001`, 1300)+`"}},`, 127) + `{"KV":{"Verb":"set","Key":"last"}}]`)}, "KV.set=last"},
 	} {
 		path := filepath.Join(t.TempDir(), "audit.json")

@@ -14,7 +14,7 @@ func TestFullDisk(t *testing.T) {
 	var lost atomic.Int64
 	l := open(t, "/dev/full", authz.Open{}, &lost)
 	for range 100 {
-		l.Begin(t.Context(), "")(&httpapi.Exchange{Method: http.MethodPut, Status: http.StatusOK})
+		l.Begin(t.Context(), "")(&httpapi.AuditEvent{Method: http.MethodPut, Status: http.StatusOK})
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)

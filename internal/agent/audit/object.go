@@ -91,7 +91,7 @@ func Describe(pattern string, decoded any) string {
 }
 
 // object returns the names of what a request is about: the name in the path, and members of the bodies.
-func object(e *httpapi.Exchange) string {
+func object(e *httpapi.AuditEvent) string {
 	parts := []string{shorten(e.Value, maxName), e.Object}
 	if rejected := e.Status >= 400 && e.Status < 500; e.Object == "" && !rejected {
 		parts[1] = unconfirmed(e.Pattern, e.Body)

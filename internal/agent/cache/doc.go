@@ -2,7 +2,7 @@
 // the instances of a service, a node, the owner of an address, the intentions for a service, and all
 // other reads of the catalog and of health that block or use ?cached.
 //
-// DNS and the HTTP API (httpapi.Memory) read from it: if a hundred clients of this agent read the
+// DNS and the HTTP API (httpapi.Cache) read from it: if a hundred clients of this agent read the
 // same service, the servers process one blocking query. It never writes. Rules: responses are
 // immutable snapshots; the first read of a name loads it, later ones are answered from memory; a
 // blocking query keeps a view up to date until it has not been read for some minutes; the numbers

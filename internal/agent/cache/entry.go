@@ -18,7 +18,7 @@ import (
 
 // content is the parsed content of a response. It is immutable.
 type content struct {
-	body   *httpapi.Shared
+	body   *httpapi.SharedBody
 	exists bool
 	found  *catalogapi.Found // for services, connects and ingresses
 	node   *Node             // for nodes
@@ -317,7 +317,7 @@ func (s *Store) store(e *entry, got reply, confirmed bool) bool {
 
 // follow keeps e up to date until ctx ends, access is denied or the views become too large.
 func (s *Store) follow(ctx context.Context, k key, e *entry) {
-	ctx = httpapi.Patient(ctx) // retries as soon as a server is back
+	ctx = httpapi.WithBackgroundRetry(ctx) // retries as soon as a server is back
 	ask := func(ctx context.Context, index uint64) (update, uint64, error) {
 		u, err := s.next(ctx, k, e, index)
 		return u, u.index, err

@@ -19,7 +19,7 @@ import (
 type selection struct {
 	key
 	// body returns the response's body; nil means the whole view.
-	body func(*catalogapi.Found) (*httpapi.Shared, error)
+	body func(*catalogapi.Found) (*httpapi.SharedBody, error)
 	// cached is set if the route supports ?cached.
 	cached bool
 	// indexed is set if the response has an index.
@@ -32,7 +32,7 @@ const datacentersPath = "/v1/catalog/datacenters"
 var targets = []struct {
 	path   string
 	kind   kind
-	choose func(context.Context, *httpapi.Request) (func(*catalogapi.Found) (*httpapi.Shared, error), error)
+	choose func(context.Context, *httpapi.Request) (func(*catalogapi.Found) (*httpapi.SharedBody, error), error)
 }{
 	{"/v1/health/service/", services, catalogapi.ChooseHealths},
 	{"/v1/health/connect/", connects, catalogapi.ChooseHealths},
@@ -47,7 +47,7 @@ var (
 		"index": true, "wait": true, "stale": true, "consistent": true, "leader": true, "max_stale": true, "cached": true,
 		"pretty": true, "token": true, "dc": true, "datacenter": true, "ns": true, "partition": true, api.ClusterParam: true,
 	}
-	filterParams = map[string]bool{"passing": true, "tag": true, "node-meta": true, "filter": true, httpapi.OutsideParam: true}
+	filterParams = map[string]bool{"passing": true, "tag": true, "node-meta": true, "filter": true, httpapi.TranslateOutsideParam: true}
 )
 
 // parse returns the selection of r. It returns false if no view can answer r, or r is invalid.
@@ -61,7 +61,7 @@ func (s *Store) parse(ctx context.Context, r *httpapi.Request) (selection, bool)
 			continue
 		}
 		q.cached = true
-		if name == "" || !onlyFilters(r.Query) || q.dc != "" && r.Has(httpapi.OutsideParam) {
+		if name == "" || !onlyFilters(r.Query) || q.dc != "" && r.Has(httpapi.TranslateOutsideParam) {
 			break
 		}
 		choose, err := t.choose(ctx, r)
@@ -70,7 +70,7 @@ func (s *Store) parse(ctx context.Context, r *httpapi.Request) (selection, bool)
 	}
 	rest := url.Values{}
 	for param, values := range r.Query {
-		if !otherParams[param] && (param != httpapi.OutsideParam || q.dc != "") {
+		if !otherParams[param] && (param != httpapi.TranslateOutsideParam || q.dc != "") {
 			rest[param] = values
 		}
 	}
@@ -90,8 +90,8 @@ func onlyFilters(params url.Values) bool {
 	return true
 }
 
-// Recall implements httpapi.Memory.
-func (s *Store) Recall(ctx context.Context, r *httpapi.Request, elsewhere bool) (*httpapi.Response, error) {
+// Get implements httpapi.Cache.
+func (s *Store) Get(ctx context.Context, r *httpapi.Request, elsewhere bool) (*httpapi.Response, error) {
 	o := &r.Options
 	if o.Mode == query.Consistent || o.MaxStale > 0 {
 		return nil, nil
@@ -129,7 +129,7 @@ func (s *Store) Recall(ctx context.Context, r *httpapi.Request, elsewhere bool) 
 		return nil, nil
 	}
 	e.use()
-	header := httpapi.Miss()
+	header := httpapi.CacheMissHeader()
 	if here {
 		header = hit(age)
 	}
@@ -137,7 +137,7 @@ func (s *Store) Recall(ctx context.Context, r *httpapi.Request, elsewhere bool) 
 }
 
 func hit(age time.Duration) http.Header {
-	return httpapi.Hit(strconv.FormatInt(int64(age/time.Second), 10))
+	return httpapi.CacheHitHeader(strconv.FormatInt(int64(age/time.Second), 10))
 }
 
 // waiting is the state of a blocking read between two versions of a view.
@@ -266,8 +266,8 @@ func (q *selection) respond(e *entry, v *version, header http.Header, mode query
 	return resp, err
 }
 
-// Rescue implements httpapi.Memory.
-func (s *Store) Rescue(r *httpapi.Request) *httpapi.Response {
+// GetStale implements httpapi.Cache.
+func (s *Store) GetStale(r *httpapi.Request) *httpapi.Response {
 	q, ok := s.parse(context.Background(), r)
 	if !ok || !q.cached {
 		return nil

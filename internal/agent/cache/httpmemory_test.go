@@ -63,7 +63,7 @@ func newPair(t testing.TB, change func(*Config, *httpapi.Config)) *pair {
 		change(&views, &client)
 	}
 	p.store = New(views)
-	client.Memory = p.store
+	client.Cache = p.store
 	p.client = mux(client)
 	return p
 }
@@ -192,16 +192,16 @@ func (p *pair) want(target, cache, age, body string, header ...string) {
 
 type everywhere struct{}
 
-func (everywhere) Here(httpapi.Where, string) bool { return true }
-func (everywhere) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (everywhere) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (everywhere) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 
 // wire forwards requests from the client agent to the server.
 type wire struct{ p *pair }
 
-func (w wire) Here(where httpapi.Where, _ string) bool { return where == httpapi.Local }
-func (w wire) Forward(ctx context.Context, _ httpapi.Where, _ string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (w wire) CanServeLocally(where httpapi.Placement, _ string) bool { return where == httpapi.Local }
+func (w wire) Forward(ctx context.Context, _ httpapi.Placement, _ string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	w.p.mu.Lock()
 	w.p.upstream = append(w.p.upstream, req.Path+"?"+req.RawQuery)
 	lost := w.p.lost
@@ -587,7 +587,7 @@ func TestLowerIndexWakesWatchers(t *testing.T) {
 		a.change(webPath, web("10.0.0.1"), 10)
 		done := make(chan *httpapi.Response, 1)
 		go func() {
-			resp, err := s.Recall(t.Context(), &httpapi.Request{Path: webPath, Options: query.Options{MinIndex: 10, MaxWait: time.Hour}}, true)
+			resp, err := s.Get(t.Context(), &httpapi.Request{Path: webPath, Options: query.Options{MinIndex: 10, MaxWait: time.Hour}}, true)
 			if err != nil {
 				t.Error(err)
 			}

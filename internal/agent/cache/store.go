@@ -291,7 +291,7 @@ func decode(k key, body []byte, old *content) (*content, error) {
 	if old != nil && old.body != nil && string(old.body.Bytes()) == string(body) {
 		return old, nil
 	}
-	c := &content{body: httpapi.NewShared(body)}
+	c := &content{body: httpapi.NewSharedBody(body)}
 	var err error
 	switch k.kind {
 	case services, connects, ingresses:

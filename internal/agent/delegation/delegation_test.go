@@ -44,8 +44,8 @@ type server struct {
 	off    bool
 }
 
-func (s *server) Here(httpapi.Where, string) bool { return true }
-func (s *server) Strict() authz.Resolver          { return s }
+func (s *server) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (s *server) Strict() authz.Resolver                         { return s }
 
 func (s *server) Enabled() bool {
 	s.mu.Lock()

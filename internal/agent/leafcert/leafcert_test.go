@@ -54,11 +54,11 @@ type fixture struct {
 	signed map[string]int // by token
 }
 
-func (w *fixture) ReadBarrier(context.Context) error { return nil }
-func (w *fixture) Contact() (bool, time.Duration)    { return true, 0 }
-func (*fixture) Complete() bool                      { return true }
-func (w *fixture) Here(httpapi.Where, string) bool   { return true }
-func (w *fixture) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (w *fixture) ReadBarrier(context.Context) error              { return nil }
+func (w *fixture) Contact() (bool, time.Duration)                 { return true, 0 }
+func (*fixture) Complete() bool                                   { return true }
+func (w *fixture) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (w *fixture) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return nil, failure.New(failure.NoLeader, failure.TextNoLeader)
 }
 

@@ -107,7 +107,7 @@ func (a *API) distrustCaller(next handler) handler {
 		if a.cfg.Rights != nil && req.Act == monitor {
 			// What this server cannot resolve is left to the agent of the node.
 			if before, err := a.cfg.Rights(ctx, req.Token, false); err == nil {
-				return httpapi.WhilePermitted(ctx, a.cfg.Rights, req.Token, before, func(ctx context.Context) error {
+				return httpapi.RunUntilPermissionsChange(ctx, a.cfg.Rights, req.Token, before, func(ctx context.Context) error {
 					return next(ctx, req, send)
 				})
 			}

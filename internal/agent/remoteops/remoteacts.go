@@ -58,7 +58,7 @@ type Config struct {
 	// Port is the cluster port of a server.
 	Port *rpc.Mux
 	// Rights lets a server end the streams of a token whose permissions have changed.
-	Rights httpapi.RightsFunc
+	Rights httpapi.PermissionsVersionFunc
 	// ToServer calls open with the address of a server, on a client agent.
 	ToServer func(ctx context.Context, open func(ctx context.Context, addr string) error) error
 }

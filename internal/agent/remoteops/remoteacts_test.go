@@ -149,7 +149,7 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 		}
 		a.api = remoteops.New(cfg)
 		probed := func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse { return &httpapi.WireResponse{} }
-		calls, err := rpc.NewServer(rpc.ServerConfig{Listener: cfg.Port.GRPC()}, a.api.Handle(), forward.Handle(probed))
+		calls, err := rpc.NewServer(rpc.ServerConfig{Listener: cfg.Port.GRPC()}, a.api.Handle(), forward.NewRPCHandler(probed))
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -158,7 +158,7 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 	} else {
 		f := forward.New(place)
 		run(f.Run)
-		cfg.ToServer = f.Stream
+		cfg.ToServer = f.StreamToServer
 		a.api = remoteops.New(cfg)
 	}
 	run(a.api.Run)

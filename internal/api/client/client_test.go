@@ -22,10 +22,10 @@ import (
 // forwardingDispatcher forwards requests to next, or serves them locally if next is nil.
 type forwardingDispatcher struct{ next *httpapi.Mux }
 
-func (h forwardingDispatcher) Here(w httpapi.Where, _ string) bool {
+func (h forwardingDispatcher) CanServeLocally(w httpapi.Placement, _ string) bool {
 	return h.next == nil || w == httpapi.Local
 }
-func (h forwardingDispatcher) Forward(ctx context.Context, _ httpapi.Where, _ string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (h forwardingDispatcher) Forward(ctx context.Context, _ httpapi.Placement, _ string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return h.next.ServeWire(ctx, r), nil
 }
 
@@ -259,7 +259,7 @@ func TestUnwound(t *testing.T) {
 		}
 		return &httpapi.Response{Meta: &query.Meta{Index: 7}, Body: state}, nil
 	})
-	fetch := inprocess.Unwound(func(ctx context.Context, index uint64) (state string, newIndex uint64, err error) {
+	fetch := inprocess.WithShallowStack(func(ctx context.Context, index uint64) (state string, newIndex uint64, err error) {
 		resp, err := c.Get(ctx, "/v1/x/a", client.Options{Index: index, Wait: time.Minute}, &state)
 		return state, resp.Index, err
 	})

@@ -53,11 +53,11 @@ type fakeDatacenter struct {
 	readOnlyKey string       // the key that no token may write
 }
 
-func (*fakeDatacenter) ReadBarrier(context.Context) error { return nil }
-func (*fakeDatacenter) Contact() (bool, time.Duration)    { return true, 0 }
-func (*fakeDatacenter) Complete() bool                    { return true }
-func (*fakeDatacenter) Here(httpapi.Where, string) bool   { return true }
-func (*fakeDatacenter) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*fakeDatacenter) ReadBarrier(context.Context) error              { return nil }
+func (*fakeDatacenter) Contact() (bool, time.Duration)                 { return true, 0 }
+func (*fakeDatacenter) Complete() bool                                 { return true }
+func (*fakeDatacenter) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*fakeDatacenter) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return nil, failure.New(failure.NoLeader, failure.TextNoLeader)
 }
 

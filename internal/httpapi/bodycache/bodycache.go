@@ -1,8 +1,8 @@
-// Package bodycache keeps the encoded bodies of large responses, so that clients that request the same list again and again do not
-// cause its rows to be read and encoded each time.
+// Package bodycache caches the encoded bodies of large responses, so that repeated requests for the same list do not
+// read and encode its rows each time.
 //
-// A body is valid as long as the content that it describes is the same; the caller compares contents with the state in which it
-// reads. A body must be the same for all clients that receive it, so it must not depend on the rights of a token.
+// A body is valid as long as the content it describes is unchanged; the caller derives the content from the state it
+// reads. A body must be the same for every client that receives it, so it must not depend on a token's permissions.
 package bodycache
 
 import (
@@ -16,16 +16,16 @@ import (
 const (
 	// maxBytes is the maximum total size of the bodies in a cache.
 	maxBytes = 32 << 20
-	// MaxBody is the maximum size of one body in bytes. Larger ones would replace too many others.
+	// MaxBody is the maximum size of one body in bytes. Larger bodies would evict too many others.
 	MaxBody = maxBytes / 2
 	// maxBodies is the maximum number of requests whose content is known.
 	maxBodies = 256
-	// unusedTime is the time after which an unused body is dropped.
-	unusedTime = time.Minute
+	// idleTTL is the time after which an unused body is evicted.
+	idleTTL = time.Minute
 )
 
-// Cache contains one body for each request. A Content identifies what a request returns. The zero value is an empty cache. It may
-// be used concurrently.
+// Cache holds one body per request. A Content identifies what a request returns. The zero value is an empty cache. It
+// is safe for concurrent use.
 type Cache[Request, Content comparable] struct {
 	mu     sync.Mutex
 	bodies map[Request]*entry[Content]
@@ -34,98 +34,99 @@ type Cache[Request, Content comparable] struct {
 }
 
 type entry[Content any] struct {
-	content Content
-	result  query.Result
-	body    *httpapi.Shared // nil after the first request
-	bytes   int             // counted size of body
-	used    time.Time
+	content  Content
+	result   query.Result
+	body     *httpapi.SharedBody // nil after the first request
+	bytes    int                 // counted size of body
+	lastUsed time.Time
 }
 
-// Find returns the body for r with the result of reading it, or nil if there is none with this content.
-func (c *Cache[Request, Content]) Find(r Request, content Content) (*httpapi.Shared, query.Result) {
+// Get returns the cached body and query result for r, or nil if there is none with this content.
+func (c *Cache[Request, Content]) Get(r Request, content Content) (*httpapi.SharedBody, query.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.bodies[r]
 	if e == nil || e.content != content {
 		return nil, query.Result{}
 	}
-	e.used = time.Now()
-	c.count(e)
+	e.lastUsed = time.Now()
+	c.updateSizeAndEvict(e)
 	return e.body, e.result
 }
 
-// Again reports whether r was made before with this content. Only then should its body be added, because most lists are read once.
-func (c *Cache[Request, Content]) Again(r Request, content Content) bool {
+// RecordAndCheckRepeat records r and reports whether it was seen before with this content. Only then should its body be
+// added, because most lists are read once.
+func (c *Cache[Request, Content]) RecordAndCheckRepeat(r Request, content Content) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.bodies[r]; e != nil && e.content == content {
 		return true
 	}
-	c.put(r, &entry[Content]{content: content, used: time.Now()})
+	c.put(r, &entry[Content]{content: content, lastUsed: time.Now()})
 	return false
 }
 
-// Add keeps a body and the result of reading it. The body should have at most [MaxBody] bytes.
-func (c *Cache[Request, Content]) Add(r Request, content Content, result query.Result, body *httpapi.Shared) {
+// Add caches a body and its query result. The body should have at most [MaxBody] bytes.
+func (c *Cache[Request, Content]) Add(r Request, content Content, result query.Result, body *httpapi.SharedBody) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.put(r, &entry[Content]{content: content, result: result, body: body, used: time.Now()})
+	c.put(r, &entry[Content]{content: content, result: result, body: body, lastUsed: time.Now()})
 }
 
-// put replaces the body for r. The mutex is held, as for the next three methods.
+// put replaces the entry for r. The mutex must be held, as for the next three methods.
 func (c *Cache[Request, Content]) put(r Request, e *entry[Content]) {
 	if c.bodies == nil {
 		c.bodies = map[Request]*entry[Content]{}
 	}
-	c.drop(r)
+	c.remove(r)
 	c.bodies[r] = e
-	c.count(e)
+	c.updateSizeAndEvict(e)
 	if c.sweep == nil {
-		c.sweep = time.AfterFunc(unusedTime, c.dropUnused)
+		c.sweep = time.AfterFunc(idleTTL, c.evictIdle)
 	}
 }
 
-// count corrects the size of a body, which grows when it is compressed for the first client that accepts this. If the bodies are
-// too large or too many, it drops those that were not used for the longest time.
-func (c *Cache[Request, Content]) count(e *entry[Content]) {
+// updateSizeAndEvict recomputes the size of e's body, which grows when it is first compressed, and evicts least
+// recently used entries while the cache is over its limits.
+func (c *Cache[Request, Content]) updateSizeAndEvict(e *entry[Content]) {
 	if e.body != nil {
 		c.bytes -= e.bytes
 		e.bytes = e.body.Size()
 		c.bytes += e.bytes
 	}
 	for c.bytes > maxBytes || len(c.bodies) > maxBodies {
-		c.drop(c.oldest())
+		c.remove(c.leastRecentlyUsed())
 	}
 }
 
-func (c *Cache[Request, Content]) drop(r Request) {
+func (c *Cache[Request, Content]) remove(r Request) {
 	if e := c.bodies[r]; e != nil {
 		c.bytes -= e.bytes
 		delete(c.bodies, r)
 	}
 }
 
-func (c *Cache[Request, Content]) oldest() (oldest Request) {
+func (c *Cache[Request, Content]) leastRecentlyUsed() (oldest Request) {
 	var used time.Time
 	for r, e := range c.bodies {
-		if used.IsZero() || e.used.Before(used) {
-			oldest, used = r, e.used
+		if used.IsZero() || e.lastUsed.Before(used) {
+			oldest, used = r, e.lastUsed
 		}
 	}
 	return oldest
 }
 
-func (c *Cache[Request, Content]) dropUnused() {
+func (c *Cache[Request, Content]) evictIdle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for r, e := range c.bodies {
-		if time.Since(e.used) >= unusedTime {
-			c.drop(r)
+		if time.Since(e.lastUsed) >= idleTTL {
+			c.remove(r)
 		}
 	}
 	if len(c.bodies) == 0 {
 		c.sweep = nil
 		return
 	}
-	c.sweep.Reset(unusedTime)
+	c.sweep.Reset(idleTTL)
 }

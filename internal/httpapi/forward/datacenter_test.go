@@ -28,21 +28,21 @@ func TestOtherDatacenter(t *testing.T) {
 		name   string
 		req    *httpapi.WireRequest
 		ctx    string
-		err    error                 // of both servers
-		resp   *httpapi.WireResponse // of both servers
-		silent bool                  // both do not answer
+		err    error                 // returned by both servers
+		resp   *httpapi.WireResponse // returned by both servers
+		silent bool                  // neither server responds
 		took   time.Duration
 		kind   failure.Kind // of the error, or of the response
 		text   string
 		tried  int // number of servers that received the first request
-		again  int // and the second one
+		again  int // likewise for the second request
 	}{
 		{name: "all refuse connections", req: read, err: refused, kind: failure.NoServer, text: failure.TextNoRemoteServer, tried: 2},
 		{name: "all refuse connections, a write", req: write, err: refused, kind: failure.NoServer, text: failure.TextNoRemoteServer, tried: 2},
 		{name: "all refuse connections, no client waits", req: read, ctx: patientRead, err: refused, kind: failure.NoLeader, text: failure.TextNoRemoteServer, tried: 2},
 		{name: "the response to a write is lost", req: write, err: lost, kind: failure.OutcomeUnknown, text: lost.Error(), tried: 1, again: 1},
 		{name: "all start", req: read, resp: starting, kind: failure.Unavailable, tried: 2, again: 2},
-		{name: "all packets are dropped", req: read, silent: true, took: far.silent + far.probe, kind: failure.NoServer, text: failure.TextNoRemoteServer, tried: 1},
+		{name: "all packets are dropped", req: read, silent: true, took: wanProbe.delay + wanProbe.timeout, kind: failure.NoServer, text: failure.TextNoRemoteServer, tried: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -51,11 +51,11 @@ func TestOtherDatacenter(t *testing.T) {
 				}}
 				pool := rpc.NewPool(rpc.PoolConfig{Dial: func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }})
 				f := New(Config{Datacenter: "dc1", Sources: []routing.Source{&members{}, wan}, Pool: pool, Server: &Server{ID: "s0", NodeID: "s0"}})
-				f.ready = func(*rpc.Pool, string) bool { return false }
-				var asked []string
+				f.isConnected = func(*rpc.Pool, string) bool { return false }
+				var contacted []string
 				f.send = func(ctx context.Context, _ *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 					if req == c.req {
-						asked = append(asked, addr)
+						contacted = append(contacted, addr)
 					}
 					if c.silent {
 						<-ctx.Done()
@@ -68,11 +68,11 @@ func TestOtherDatacenter(t *testing.T) {
 				go func() { done <- f.Run(ctx, func() {}) }()
 				synctest.Wait()
 				if c.ctx == patientRead {
-					ctx = httpapi.Patient(ctx)
+					ctx = httpapi.WithBackgroundRetry(ctx)
 				}
 				for i, want := range []int{c.tried, c.again} {
 					began := time.Now()
-					asked = nil
+					contacted = nil
 					resp, err := f.Forward(ctx, httpapi.Server, "dc2", c.req)
 					kind, text := failure.KindOf(err), ""
 					if err != nil {
@@ -83,22 +83,22 @@ func TestOtherDatacenter(t *testing.T) {
 					if kind != c.kind || text != c.text {
 						t.Errorf("request %d: %v of the kind %s, want %q of the kind %s", i+1, err, kind, c.text, c.kind)
 					}
-					slices.Sort(asked)
-					if got := len(slices.Compact(asked)); got != want {
+					slices.Sort(contacted)
+					if got := len(slices.Compact(contacted)); got != want {
 						t.Errorf("request %d was sent to %d servers, want %d", i+1, got, want)
 					}
 					if took := time.Since(began); i == 0 && took != c.took || i > 0 && took != 0 {
 						t.Errorf("request %d took %v, want %v for the first and nothing for the second", i+1, took, c.took)
 					}
 				}
-				time.Sleep(suspicionTime)
-				asked = nil
-				if _, err := f.Forward(ctx, httpapi.Server, "dc2", c.req); len(asked) == 0 {
+				time.Sleep(suspicionTTL)
+				contacted = nil
+				if _, err := f.Forward(ctx, httpapi.Server, "dc2", c.req); len(contacted) == 0 {
 					t.Errorf("after a minute without requests none was sent: %v", err)
 				}
 				// The servers can be reached again.
 				c.silent, c.err, c.resp = false, nil, &httpapi.WireResponse{}
-				f.ready = func(*rpc.Pool, string) bool { return true }
+				f.isConnected = func(*rpc.Pool, string) bool { return true }
 				if _, err := f.Forward(ctx, httpapi.Server, "dc2", c.req); err != nil {
 					t.Errorf("after their return: %v", err)
 				}

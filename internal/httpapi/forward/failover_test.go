@@ -24,14 +24,15 @@ func withLeader(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, e
 }
 
 func withoutLeader(_ context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-	if req.Write() {
+	if req.IsWrite() {
 		return &httpapi.WireResponse{Kind: uint8(failure.NoLeader)}, nil
 	}
 	return &httpapi.WireResponse{Header: "X-Consul-Knownleader: false\n", Body: []byte(`""`)}, nil
 }
 
-// elected has no leader for 100 ms after its first request, like the target of a leadership transfer.
-func elected() fakeServer {
+// serverInElection returns a server that has no leader for 100 ms after its first request, like the target of a
+// leadership transfer.
+func serverInElection() fakeServer {
 	began := sync.OnceValue(time.Now)
 	return func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 		if time.Since(began()) < 100*time.Millisecond {
@@ -41,11 +42,11 @@ func elected() fakeServer {
 	}
 }
 
-// slow responds to writes after a minute, and to probes after probe. A canceled request fails with kind.
-func slow(probe time.Duration, kind failure.Kind) fakeServer {
+// slowServer responds to writes after a minute, and to probes after probe. A canceled request fails with kind.
+func slowServer(probe time.Duration, kind failure.Kind) fakeServer {
 	return func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 		delay := probe
-		if req.Write() {
+		if req.IsWrite() {
 			delay = time.Minute
 		}
 		select {
@@ -57,13 +58,13 @@ func slow(probe time.Duration, kind failure.Kind) fakeServer {
 	}
 }
 
-// startWithServers returns a running Forwarder in the datacenter own, and the addresses of the servers of dc1 in its
-// order of preference.
-func startWithServers(t *testing.T, own string, servers [3]fakeServer) (f *Forwarder, addrs []string) {
+// startWithServers returns a running Forwarder in localDC, and the addresses of dc1's servers in its order of
+// preference.
+func startWithServers(t *testing.T, localDC string, servers [3]fakeServer) (f *Forwarder, addrs []string) {
 	t.Helper()
 	pool := rpc.NewPool(rpc.PoolConfig{Dial: func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }})
-	cfg := Config{Datacenter: own, Sources: []routing.Source{&three{}}, Pool: pool}
-	if own != "dc1" {
+	cfg := Config{Datacenter: localDC, Sources: []routing.Source{&threeServers{}}, Pool: pool}
+	if localDC != "dc1" {
 		cfg.Server = &Server{}
 	}
 	f = New(cfg)
@@ -84,8 +85,8 @@ func TestFailover(t *testing.T) {
 	write := &httpapi.WireRequest{Method: http.MethodPut, Path: "/v1/kv/a"}
 	read := &httpapi.WireRequest{Method: http.MethodGet, Path: "/v1/kv/a", RawQuery: "stale"}
 	watch := &httpapi.WireRequest{Method: http.MethodGet, Path: "/v1/kv/a", RawQuery: "stale&index=7"}
-	dropped, unconnected := slow(time.Hour, failure.OutcomeUnknown), slow(time.Hour, failure.Timeout)
-	giveUp := near.silent + near.probe + far.probe
+	dropped, unconnected := slowServer(time.Hour, failure.OutcomeUnknown), slowServer(time.Hour, failure.Timeout)
+	giveUp := lanProbe.delay + lanProbe.timeout + wanProbe.timeout
 	type servers = [3]fakeServer
 	for _, c := range []struct {
 		name    string
@@ -99,13 +100,13 @@ func TestFailover(t *testing.T) {
 		{"a server with a leader is kept", "dc1", read, servers{withLeader, withLeader, withLeader}, 0, failure.Internal, 0},
 		{"a write finds no leader", "dc1", write, servers{withoutLeader, dropped, withLeader}, 0, failure.Internal, 2},
 		{"a stale read finds no leader", "dc1", read, servers{withoutLeader, withoutLeader, withLeader}, 0, failure.Internal, 2},
-		{"a watch waits for the search", "dc1", watch, servers{withoutLeader, slow(time.Millisecond, failure.Timeout), dropped}, time.Millisecond, failure.Internal, 1},
+		{"a watch waits for the search", "dc1", watch, servers{withoutLeader, slowServer(time.Millisecond, failure.Timeout), dropped}, time.Millisecond, failure.Internal, 1},
 		{"a watch in another datacenter", "dc2", watch, servers{withoutLeader, withoutLeader, withLeader}, 0, failure.Internal, 2},
 		{"an election does not move to the failed leader", "dc1", write, servers{withoutLeader, dropped, withoutLeader}, 0, failure.Internal, 0},
-		{"a server that is being elected is kept", "dc1", write, servers{elected(), withLeader, withLeader}, 0, failure.Internal, 0},
+		{"a server that is being elected is kept", "dc1", write, servers{serverInElection(), withLeader, withLeader}, 0, failure.Internal, 0},
 		{"a write is dropped", "dc1", write, servers{dropped, withLeader, dropped}, giveUp, failure.OutcomeUnknown, 1},
 		{"a write was never sent", "dc1", write, servers{unconnected, withLeader, dropped}, giveUp, failure.Unavailable, 1},
-		{"a write waits for a busy server", "dc1", write, servers{slow(time.Second, failure.OutcomeUnknown), withLeader, dropped}, time.Minute, failure.Internal, 1},
+		{"a write waits for a busy server", "dc1", write, servers{slowServer(time.Second, failure.OutcomeUnknown), withLeader, dropped}, time.Minute, failure.Internal, 1},
 		{"a write waits if no other server has a leader", "dc1", write, servers{dropped, withoutLeader, dropped}, time.Minute, failure.Internal, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -116,7 +117,7 @@ func TestFailover(t *testing.T) {
 				if took := time.Since(began); took != c.took || failure.KindOf(err) != c.kind {
 					t.Errorf("ended after %v with %v, want %v and the kind %s", took, err, c.took, c.kind)
 				}
-				time.Sleep(far.probe)
+				time.Sleep(wanProbe.timeout)
 				if got := f.router.Servers("dc1")[0].Addr; got != addrs[c.next] {
 					t.Errorf("the next request goes to %s, want number %d of %q", got, c.next, addrs)
 				}

@@ -1,13 +1,12 @@
-// Package forward sends HTTP requests to the agents that can answer them.
+// Package forward forwards HTTP requests to the agents that can serve them.
 //
 //	client agent > server of its datacenter > server of the requested datacenter > its leader
 //
-// A request takes the steps of this chain that it needs. Every agent has one Forwarder, with a
-// routing.Router that knows the servers from the LAN pool and, on servers, from the WAN pool. A
-// Forwarder sends each request once and unchanged; httpapi retries it if the failure proves that
-// nothing was applied, and limits the number of steps. A server that answers neither a read nor a
-// probe has failed, even if gossip does not know it yet. A server without a leader is replaced by
-// one that has a leader.
+// A request takes only the hops of this chain that it needs. Every agent has one Forwarder, with a routing.Router that
+// knows the servers from the LAN pool and, on servers, from the WAN pool. A Forwarder sends each request once and
+// unchanged; httpapi retries it if the failure proves that nothing was applied, and limits the number of hops. A server
+// that responds to neither a read nor a probe is considered failed, even if gossip does not know it yet. A server
+// without a leader is replaced by one that has a leader.
 package forward
 
 import (
@@ -25,12 +24,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// method is the call that carries a request. Whether it writes depends on the request.
-var method = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "http.forward", Callers: rpc.Agents}
+// forwardMethod is the RPC method that carries a request. Whether it writes depends on the request.
+var forwardMethod = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "http.forward", Callers: rpc.Agents}
 
-// Handle returns the call by which a server receives forwarded requests; serve answers them.
-func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse) rpc.Registration {
-	return rpc.Handle(method, func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+// NewRPCHandler returns the RPC registration through which a server receives forwarded requests and passes them to
+// serve.
+func NewRPCHandler(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse) rpc.Registration {
+	return rpc.Handle(forwardMethod, func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 		req.From = httpapi.FromClient
 		if caller := rpc.CallerOf(ctx); caller.Server || caller.RemoteServer {
 			req.From = httpapi.FromServer
@@ -42,17 +42,17 @@ func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireRespo
 // Send sends req to the server at addr. If the response to a write is lost, it fails with
 // failure.OutcomeUnknown.
 func Send(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-	m := method
-	m.Write = req.Write()
-	m.Waits = blocking(req)
+	m := forwardMethod
+	m.Write = req.IsWrite()
+	m.Waits = isBlockingQuery(req)
 	return rpc.Call(ctx, pool, addr, m, req)
 }
 
 // Config contains the dependencies of a Forwarder.
 type Config struct {
-	// Datacenter is that of this agent.
+	// Datacenter is the local datacenter.
 	Datacenter string
-	// Sources are the gossip pools: that of the datacenter first, then the WAN pool if there is one.
+	// Sources are the gossip pools: the LAN pool first, then the WAN pool if there is one.
 	Sources []routing.Source
 	// Distance is routing.Config.Distance; nil on agents that never send requests to other datacenters.
 	Distance func(gossip.Server) (time.Duration, bool)
@@ -60,11 +60,11 @@ type Config struct {
 	ConfirmRemote bool
 	// Pool holds the connections to servers.
 	Pool *rpc.Pool
-	// Server is this agent's place among the servers; nil on a client agent.
+	// Server describes this agent's Raft role; nil on a client agent.
 	Server *Server
-	// Abroad, if set, returns the token with which a client is known in other datacenters.
-	Abroad func(token string) string
-	// Allow may refuse a request before it is sent; nil allows all.
+	// TokenForRemoteDC, if set, returns the token that identifies a client in other datacenters.
+	TokenForRemoteDC func(token string) string
+	// Allow can reject a request before it is sent; nil allows all.
 	Allow  func() error
 	Logger *slog.Logger
 }
@@ -72,40 +72,40 @@ type Config struct {
 // Server describes a server to its Forwarder. The functions must be fast, because they are called
 // for every request.
 type Server struct {
-	// ID is its Raft id, and NodeID its node id.
+	// ID is the server's Raft ID, and NodeID its node ID.
 	ID, NodeID string
-	// Leader returns the Raft id and the address of the leader, empty if unknown. ready is false while
-	// this server leads but has not yet applied everything that earlier leaders have acknowledged.
+	// Leader returns the leader's Raft ID and address, empty if unknown. ready is false while this server is the leader
+	// but has not yet applied everything that previous leaders acknowledged.
 	Leader func() (id, addr string, ready bool)
-	// Lags reports whether the state of this server is known to be old.
-	Lags func() bool
+	// IsLagging reports whether this server's state is known to be stale.
+	IsLagging func() bool
 }
 
-// Forwarder knows where requests run, and sends them there. It implements httpapi.Dispatcher. All
-// methods may be called by any number of goroutines.
+// Forwarder decides where requests run, and sends them there. It implements httpapi.Dispatcher and is safe for
+// concurrent use.
 type Forwarder struct {
-	cfg    Config
-	router *routing.Router
-	start  time.Time
-	met    atomic.Bool // gossip has reported a living server of this datacenter
-	silent unreachable
-	shared watches
-	probes *rpc.Pool // for ConfirmRemote; separate, so that a failed probe does not end requests
+	cfg           Config
+	router        *routing.Router
+	start         time.Time
+	sawLiveServer atomic.Bool // gossip has reported a live server in this datacenter
+	suspects      suspectSet
+	shared        watchGroup
+	probes        *rpc.Pool // for ConfirmRemote; separate, so that a failed probe does not abort requests
 
-	searches searches
+	searches failoverSearches
 
 	// Replaced in tests.
-	send  func(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error)
-	ready func(pool *rpc.Pool, addr string) bool // whether there is a connection to the server
+	send        func(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error)
+	isConnected func(pool *rpc.Pool, addr string) bool // whether there is a connection to the server
 }
 
-// New returns a Forwarder. It knows other servers once it runs.
+// New returns a Forwarder. It discovers servers once Run is called.
 func New(cfg Config) *Forwarder {
 	route := routing.Config{Datacenter: cfg.Datacenter, Sources: cfg.Sources, Distance: cfg.Distance, Logger: cfg.Logger}
 	if cfg.Server != nil {
 		route.SelfID = cfg.Server.NodeID
 	}
-	f := &Forwarder{cfg: cfg, start: time.Now(), send: Send, ready: (*rpc.Pool).Ready}
+	f := &Forwarder{cfg: cfg, start: time.Now(), send: Send, isConnected: (*rpc.Pool).Ready}
 	if cfg.ConfirmRemote {
 		f.probes, route.Probe = cfg.Pool.Clone(), f.confirmRemote
 	}
@@ -113,7 +113,7 @@ func New(cfg Config) *Forwarder {
 	return f
 }
 
-// Run follows the gossip pools until ctx ends, and closes connections to removed servers.
+// Run watches the gossip pools until ctx is done, and closes connections to removed servers.
 func (f *Forwarder) Run(ctx context.Context, ready func()) error {
 	if f.probes != nil {
 		defer func() { _ = f.probes.Close() }() // no probe is pending
@@ -125,7 +125,7 @@ func (f *Forwarder) Run(ctx context.Context, ready func()) error {
 		_, changed := f.router.Changes().Watch()
 		now := f.router.Datacenters()
 		for _, dc := range append(before, now...) { // a removed datacenter has no servers
-			f.follow(dc, f.router.Servers(dc))
+			f.pruneConnections(dc, f.router.Servers(dc))
 		}
 		before = now
 		select {
@@ -136,41 +136,43 @@ func (f *Forwarder) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// follow closes the connections to the servers that a datacenter no longer has.
-func (f *Forwarder) follow(dc string, servers []gossip.Server) {
+// pruneConnections closes connections to servers that are no longer in dc.
+func (f *Forwarder) pruneConnections(dc string, servers []gossip.Server) {
 	var addrs []string
-	own := f.own(dc)
+	local := f.isLocalDC(dc)
 	for _, s := range servers {
 		addrs = append(addrs, s.Addr)
-		if own && s.Status == gossip.StatusAlive {
-			f.met.Store(true)
+		if local && s.Status == gossip.StatusAlive {
+			f.sawLiveServer.Store(true)
 		}
 	}
-	if own && f.cfg.Server != nil {
-		return // servers also call addresses that only Raft knows
+	if local && f.cfg.Server != nil {
+		return // servers also dial addresses that only Raft knows
 	}
-	f.pool(dc).Retain(addrs)
+	f.poolForDC(dc).Retain(addrs)
 }
 
-func (f *Forwarder) own(dc string) bool { return dc == "" || strings.EqualFold(dc, f.cfg.Datacenter) }
+func (f *Forwarder) isLocalDC(dc string) bool {
+	return dc == "" || strings.EqualFold(dc, f.cfg.Datacenter)
+}
 
-// pool returns the connections to the servers of a datacenter.
-func (f *Forwarder) pool(dc string) *rpc.Pool {
-	if f.own(dc) {
+// poolForDC returns the connection pool for the servers in dc.
+func (f *Forwarder) poolForDC(dc string) *rpc.Pool {
+	if f.isLocalDC(dc) {
 		return f.cfg.Pool
 	}
 	return f.cfg.Pool.Datacenter(dc)
 }
 
-// Here implements httpapi.Dispatcher. On a client agent, only requests about the agent itself run.
-func (f *Forwarder) Here(w httpapi.Where, dc string) bool {
+// CanServeLocally implements httpapi.Dispatcher. A client agent serves only requests about itself.
+func (f *Forwarder) CanServeLocally(w httpapi.Placement, dc string) bool {
 	s := f.cfg.Server
 	switch {
 	case w == httpapi.Local:
 		return true
-	case s == nil || !f.own(dc):
-		return s != nil && failpoint.On(failpoint.OwnAnswer) && f.away(dc)
-	case w == httpapi.Server || w == httpapi.Current && !s.Lags():
+	case s == nil || !f.isLocalDC(dc):
+		return s != nil && failpoint.On(failpoint.OwnAnswer) && f.isDatacenterDown(dc)
+	case w == httpapi.Server || w == httpapi.Current && !s.IsLagging():
 		return true
 	}
 	leader, _, ready := s.Leader()
@@ -181,88 +183,88 @@ func (f *Forwarder) Here(w httpapi.Where, dc string) bool {
 }
 
 // Forward implements httpapi.Dispatcher.
-func (f *Forwarder) Forward(ctx context.Context, _ httpapi.Where, dc string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (f *Forwarder) Forward(ctx context.Context, _ httpapi.Placement, dc string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	if f.cfg.Allow != nil {
 		if err := f.cfg.Allow(); err != nil {
 			return nil, err
 		}
 	}
 	if f.cfg.Server == nil {
-		return f.toServer(ctx, dc, req) // which knows the leader, and the other datacenters
+		return f.sendToAnyServer(ctx, dc, req) // the server knows the leader and the other datacenters
 	}
-	if !f.own(dc) {
-		if f.cfg.Abroad != nil {
-			abroad := *req
-			abroad.Token = f.cfg.Abroad(req.Token)
-			req = &abroad
+	if !f.isLocalDC(dc) {
+		if f.cfg.TokenForRemoteDC != nil {
+			remoteReq := *req
+			remoteReq.Token = f.cfg.TokenForRemoteDC(req.Token)
+			req = &remoteReq
 		}
 		dc = strings.ToLower(dc)
-		if key, ok := shareable(dc, req); ok && !httpapi.IsPatient(ctx) {
-			own := *req // may be used after this call has returned
-			return f.shared.read(ctx, key, func(ctx context.Context) (*httpapi.WireResponse, error) {
-				return f.toDatacenter(ctx, dc, &own)
+		if key, ok := sharedWatchKey(dc, req); ok && !httpapi.HasBackgroundRetry(ctx) {
+			reqCopy := *req // may be used after this call has returned
+			return f.shared.joinOrSend(ctx, key, func(ctx context.Context) (*httpapi.WireResponse, error) {
+				return f.sendToDatacenter(ctx, dc, &reqCopy)
 			})
 		}
-		return f.toDatacenter(ctx, dc, req)
+		return f.sendToDatacenter(ctx, dc, req)
 	}
 	leader, addr, _ := f.cfg.Server.Leader()
 	if addr == "" || leader == f.cfg.Server.ID {
 		return nil, failure.New(failure.NoLeader, failure.TextNoLeader)
 	}
-	return f.toLeader(ctx, leader, addr, req)
+	return f.sendToLeader(ctx, leader, addr, req)
 }
 
-// toServer sends req, which is for the datacenter dc, to any server of this datacenter.
-func (f *Forwarder) toServer(ctx context.Context, dc string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+// sendToAnyServer sends req, which targets datacenter dc, to any server in the local datacenter.
+func (f *Forwarder) sendToAnyServer(ctx context.Context, dc string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	server, err := f.router.Pick("")
 	if err != nil {
-		return nil, f.absent(ctx)
+		return nil, f.noServersError(ctx)
 	}
 	// Failed servers are picked last, so all of them have failed.
-	if server.Status == gossip.StatusFailed && !f.ready(f.cfg.Pool, server.Addr) && !httpapi.IsPatient(ctx) {
-		return nil, f.absent(ctx)
+	if server.Status == gossip.StatusFailed && !f.isConnected(f.cfg.Pool, server.Addr) && !httpapi.HasBackgroundRetry(ctx) {
+		return nil, f.noServersError(ctx)
 	}
-	send := f.ask
-	if req.Write() {
+	send := f.sendToLocalServer
+	if req.IsWrite() {
 		send = f.sendWrite
 	}
 	resp, err := send(ctx, server.Addr, req)
-	if unanswered(resp, err) {
+	if shouldTryNextServer(resp, err) {
 		f.router.NotifyFailed(server.Addr)
-	} else if err == nil && f.own(dc) {
-		f.leaveIfLeaderless(ctx, "", server.Addr, req, resp)
+	} else if err == nil && f.isLocalDC(dc) {
+		f.failOverIfLeaderless(ctx, "", server.Addr, req, resp)
 	}
 	return resp, err
 }
 
-// unanswered reports whether another server should receive the next request. A server that starts or stops
-// answers Unavailable.
-func unanswered(resp *httpapi.WireResponse, err error) bool {
-	refused := err == nil && failure.Kind(resp.Kind) == failure.Unavailable
-	return refused || failure.Is(err, failure.Unavailable) || failure.Is(err, failure.OutcomeUnknown)
+// shouldTryNextServer reports whether another server should receive the next request. A server that is starting or
+// stopping responds with Unavailable.
+func shouldTryNextServer(resp *httpapi.WireResponse, err error) bool {
+	unavailable := err == nil && failure.Kind(resp.Kind) == failure.Unavailable
+	return unavailable || failure.Is(err, failure.Unavailable) || failure.Is(err, failure.OutcomeUnknown)
 }
 
-// startTime is the time after its start in which an agent may still find its first server.
-const startTime = 7 * time.Second
+// startupGrace is how long after startup an agent may still be discovering its first server.
+const startupGrace = 7 * time.Second
 
-// absent returns the failure of a request while no server of this datacenter can be reached.
-func (f *Forwarder) absent(ctx context.Context) error {
-	starting := !f.met.Load() && time.Since(f.start) < startTime
-	if starting || httpapi.IsPatient(ctx) {
-		return failure.New(failure.NoLeader, failure.TextNoServers) // is retried
+// noServersError returns the error for a request while no server in the local datacenter is reachable.
+func (f *Forwarder) noServersError(ctx context.Context) error {
+	starting := !f.sawLiveServer.Load() && time.Since(f.start) < startupGrace
+	if starting || httpapi.HasBackgroundRetry(ctx) {
+		return failure.New(failure.NoLeader, failure.TextNoServers) // retryable
 	}
 	return failure.New(failure.NoServer, failure.TextNoServers)
 }
 
-// Stream calls open with the address of a server of this datacenter, and returns its result. After
+// StreamToServer calls open with the address of a server of this datacenter, and returns its result. After
 // a failed connection, the next call uses another server.
-func (f *Forwarder) Stream(ctx context.Context, open func(ctx context.Context, addr string) error) error {
+func (f *Forwarder) StreamToServer(ctx context.Context, open func(ctx context.Context, addr string) error) error {
 	if f.cfg.Allow != nil {
 		if err := f.cfg.Allow(); err != nil {
 			return err
 		}
 	}
-	server, err := f.answering(ctx)
+	server, err := f.pickResponsiveServer(ctx)
 	if err != nil {
 		return err
 	}

@@ -17,13 +17,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// three servers are all there is.
-type three struct {
+// threeServers is a gossip pool with three servers.
+type threeServers struct {
 	changes watchable.Value[uint64]
-	status  atomic.Int64 // of all; 0 is alive
+	status  atomic.Int64 // of all servers; 0 is alive
 }
 
-func (s *three) Members() []gossip.Member {
+func (s *threeServers) Members() []gossip.Member {
 	status := gossip.Status(s.status.Load())
 	if status == gossip.StatusNone {
 		status = gossip.StatusAlive
@@ -38,39 +38,39 @@ func (s *three) Members() []gossip.Member {
 	return out
 }
 
-func (s *three) Changes() *watchable.Value[uint64] { return &s.changes }
+func (s *threeServers) Changes() *watchable.Value[uint64] { return &s.changes }
 
-func TestAServerThatIsNotReadyIsAskedLast(t *testing.T) {
+func TestUnreadyServerIsTriedLast(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		answer failure.Kind
-		err    error
-		moves  bool
+		name     string
+		respKind failure.Kind
+		err      error
+		moves    bool
 	}{
 		{"it answers", failure.Internal, nil, false},
 		{"it starts, or stops", failure.Unavailable, nil, true},
 		{"it cannot be reached", failure.Internal, failure.New(failure.Unavailable, "no connection"), true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var asked []string
+			var contacted []string
 			pool := rpc.NewPool(rpc.PoolConfig{Dial: func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }})
-			client := New(Config{Datacenter: "dc1", Sources: []routing.Source{&three{}}, Pool: pool})
+			client := New(Config{Datacenter: "dc1", Sources: []routing.Source{&threeServers{}}, Pool: pool})
 			client.send = func(_ context.Context, _ *rpc.Pool, addr string, _ *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-				asked = append(asked, addr)
+				contacted = append(contacted, addr)
 				if c.err != nil {
 					return nil, c.err
 				}
-				return &httpapi.WireResponse{Kind: uint8(c.answer)}, nil
+				return &httpapi.WireResponse{Kind: uint8(c.respKind)}, nil
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			ready, done := make(chan struct{}), make(chan error, 1)
 			go func() { done <- client.Run(ctx, func() { close(ready) }) }()
 			<-ready
 			for range 2 {
-				_, _ = client.Forward(ctx, httpapi.Server, "", &httpapi.WireRequest{}) // what it returns is not the matter here
+				_, _ = client.Forward(ctx, httpapi.Server, "", &httpapi.WireRequest{}) // the result is irrelevant here
 			}
-			if moved := asked[0] != asked[1]; moved != c.moves {
-				t.Errorf("asked %q, want another the second time: %t", asked, c.moves)
+			if moved := contacted[0] != contacted[1]; moved != c.moves {
+				t.Errorf("asked %q, want another the second time: %t", contacted, c.moves)
 			}
 			cancel()
 			if err := <-done; err != nil {
@@ -80,18 +80,18 @@ func TestAServerThatIsNotReadyIsAskedLast(t *testing.T) {
 	}
 }
 
-// TestLostServers has a client agent that finds servers and loses them. What it answers
-// shows whether it is worth to try again: NoLeader is, NoServer is not.
+// TestLostServers tests a client agent that discovers and then loses its servers. The error kind shows whether a retry
+// is worthwhile: NoLeader is retryable, NoServer is not.
 func TestLostServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		lan := &three{}
+		lan := &threeServers{}
 		pool := rpc.NewPool(rpc.PoolConfig{Dial: func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }})
 		client := New(Config{Datacenter: "dc1", Sources: []routing.Source{lan}, Pool: pool})
 		client.send = func(context.Context, *rpc.Pool, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 			return &httpapi.WireResponse{}, nil
 		}
 		connected := false
-		client.ready = func(*rpc.Pool, string) bool { return connected }
+		client.isConnected = func(*rpc.Pool, string) bool { return connected }
 		ctx, cancel := context.WithCancel(t.Context())
 		want := func(name string, ctx context.Context, kind failure.Kind) {
 			t.Helper()
@@ -106,16 +106,16 @@ func TestLostServers(t *testing.T) {
 			synctest.Wait()
 		}
 		want("just started", ctx, failure.NoLeader)
-		time.Sleep(startTime)
+		time.Sleep(startupGrace)
 		want("started long ago", ctx, failure.NoServer)
-		want("a request that has time", httpapi.Patient(ctx), failure.NoLeader)
+		want("a request that has time", httpapi.WithBackgroundRetry(ctx), failure.NoLeader)
 		done := make(chan error, 1)
 		go func() { done <- client.Run(ctx, func() {}) }()
 		synctest.Wait()
 		want("alive", ctx, failure.Internal)
 		become(gossip.StatusFailed)
 		want("failed", ctx, failure.NoServer)
-		want("failed, a request that has time", httpapi.Patient(ctx), failure.Internal)
+		want("failed, a request that has time", httpapi.WithBackgroundRetry(ctx), failure.Internal)
 		connected = true
 		want("failed, but connected", ctx, failure.Internal)
 		become(gossip.StatusLeft)
@@ -145,15 +145,14 @@ func member(dc, id, addr string, status gossip.Status) gossip.Member {
 	}
 }
 
-// TestServerForwards has server s1 of datacenter dc1, which knows the datacenters dc2 and dc3 from
-// the WAN pool. All servers of dc3 have failed.
+// TestServerForwards tests server s1 in dc1, which knows dc2 and dc3 from the WAN pool. All servers in dc3 have failed.
 func TestServerForwards(t *testing.T) {
 	alive, failed := gossip.StatusAlive, gossip.StatusFailed
 	lan := &members{list: []gossip.Member{member("dc1", "s1", "10.0.1.1", alive), member("dc1", "s2", "10.0.1.2", alive)}}
 	wan := &members{list: append(lan.list[:2:2], member("dc2", "s1", "10.0.2.1", alive), member("dc3", "s1", "10.0.3.1", failed))}
 	for _, c := range []struct {
 		name   string
-		where  httpapi.Where
+		where  httpapi.Placement
 		dc     string
 		leader string // its Raft id
 		ready  bool
@@ -181,7 +180,7 @@ func TestServerForwards(t *testing.T) {
 			f := New(Config{
 				Datacenter: "dc1", Sources: []routing.Source{lan, wan}, Pool: pool,
 				Server: &Server{
-					ID: "s1", NodeID: "s1", Lags: func() bool { return c.lags },
+					ID: "s1", NodeID: "s1", IsLagging: func() bool { return c.lags },
 					Leader: func() (string, string, bool) { return c.leader, addr, c.ready },
 				},
 			})
@@ -202,7 +201,7 @@ func TestServerForwards(t *testing.T) {
 			ready, done := make(chan struct{}), make(chan error, 1)
 			go func() { done <- f.Run(ctx, func() { close(ready) }) }()
 			<-ready
-			here := f.Here(c.where, c.dc)
+			here := f.CanServeLocally(c.where, c.dc)
 			if want := c.to == "" && c.err == ""; here != want {
 				t.Errorf("runs here: %t, want %t", here, want)
 			}

@@ -19,11 +19,11 @@ func TestWriteToAReplacedLeader(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		replaced bool
-		alive    bool // the old leader answers the probe
+		alive    bool // the old leader responds to the probe
 		limit    time.Duration
 		kind     failure.Kind
 	}{
-		{"replaced and silent", true, false, election + near.silent + near.probe, failure.OutcomeUnknown},
+		{"replaced and silent", true, false, election + lanProbe.delay + lanProbe.timeout, failure.OutcomeUnknown},
 		{"replaced, and answers", true, true, slow, failure.Internal},
 		{"not replaced", false, false, slow, failure.Internal},
 	} {

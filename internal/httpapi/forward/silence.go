@@ -14,85 +14,83 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// patience describes how a silent server is recognised.
-type patience struct {
-	// silent is the time without a response after which the server is probed. A shorter one probes
-	// servers that are only busy; with a longer one clients wait longer if a server was cut off.
-	silent time.Duration
-	// probe bounds the probe. If it is too short, reads leave a server that is only busy.
-	probe time.Duration
-	// others are the servers that would receive the request next. They are probed at the same time, so that a request to
-	// a datacenter that was cut off fails after one timeout instead of one per server.
+// probePolicy configures how an unresponsive server is detected.
+type probePolicy struct {
+	// delay is the time without a response after which the server is probed. A shorter delay probes servers that are
+	// only busy; a longer one makes clients wait longer for a partitioned server.
+	delay time.Duration
+	// timeout bounds the probe. If it is too short, reads fail over from a server that is only busy.
+	timeout time.Duration
+	// others are the servers that would receive the request next. They are probed concurrently, so that a request to a
+	// partitioned datacenter fails after one timeout instead of one per server.
 	others []gossip.Server
 }
 
 var (
-	near = patience{silent: 300 * time.Millisecond, probe: 500 * time.Millisecond}
-	// far is for servers of other datacenters. It has room for two lost packets on a connection with a
-	// round trip of 300 ms.
-	far = patience{silent: time.Second, probe: 2 * time.Second}
+	lanProbe = probePolicy{delay: 300 * time.Millisecond, timeout: 500 * time.Millisecond}
+	// wanProbe is for servers in other datacenters. It tolerates two lost packets at a 300 ms RTT.
+	wanProbe = probePolicy{delay: time.Second, timeout: 2 * time.Second}
 )
 
-// probeRequest is a request that every server answers at once from its memory.
+// probeRequest is a request that every server serves immediately from memory.
 var probeRequest = httpapi.WireRequest{Method: http.MethodGet, Path: "/v1/status/leader", RawQuery: "stale", Hops: 1, Own: true}
 
-// errSilent is the cause of a context that ended because the server does not answer.
-var errSilent = errors.New("the server does not answer")
+// errUnresponsive is the cancellation cause when the server does not respond.
+var errUnresponsive = errors.New("the server does not answer")
 
-// blocking reports whether req is a blocking query.
-func blocking(req *httpapi.WireRequest) bool { return strings.Contains(req.RawQuery, "index=") }
+func isBlockingQuery(req *httpapi.WireRequest) bool { return strings.Contains(req.RawQuery, "index=") }
 
-// ask sends req to a server of this datacenter. If neither a read nor a probe is answered, ask fails as
-// Unavailable, so that the read is sent to another server. Writes and blocking reads wait.
+// sendToLocalServer sends req to a server in the local datacenter. If the server responds to neither a read nor a
+// probe, it fails as Unavailable, so that the read is retried on another server. Writes and blocking queries keep
+// waiting.
 //
-// The network may drop all packets to a machine. A connection to it then stays open for 15 seconds,
-// and gossip needs some seconds to notice.
-func (f *Forwarder) ask(ctx context.Context, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-	return f.askIn(ctx, f.cfg.Pool, addr, req, near)
+// If the network drops all packets to a host, a connection to it stays open for 15 seconds, and gossip takes several
+// seconds to notice.
+func (f *Forwarder) sendToLocalServer(ctx context.Context, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+	return f.sendWithLivenessProbe(ctx, f.cfg.Pool, addr, req, lanProbe)
 }
 
-// askIn is ask for a server of any datacenter; pool has the connections to it.
-func (f *Forwarder) askIn(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest, p patience) (*httpapi.WireResponse, error) {
-	if blocking(req) || req.Write() {
+// sendWithLivenessProbe is sendToLocalServer for a server in any datacenter; pool holds the connections to it.
+func (f *Forwarder) sendWithLivenessProbe(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest, p probePolicy) (*httpapi.WireResponse, error) {
+	if isBlockingQuery(req) || req.IsWrite() {
 		return f.send(ctx, pool, addr, req)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silent := time.AfterFunc(p.silent, func() {
+	silent := time.AfterFunc(p.delay, func() {
 		var others sync.WaitGroup
-		others.Go(func() { f.probeAll(ctx, pool, p.others) })
-		answers := f.probe(ctx, pool, addr, p.probe)
+		others.Go(func() { f.markUnresponsiveServers(ctx, pool, p.others) })
+		responds := f.respondsToProbe(ctx, pool, addr, p.timeout)
 		others.Wait()
-		if !answers {
-			cancel(errSilent) // without effect if ctx has ended
+		if !responds {
+			cancel(errUnresponsive) // no effect if ctx is already done
 		}
 	})
 	defer silent.Stop()
 	resp, err := f.send(ctx, pool, addr, req)
-	if err != nil && errors.Is(context.Cause(ctx), errSilent) {
-		return nil, failure.Newf(failure.Unavailable, "%s: %w", addr, errSilent)
+	if err != nil && errors.Is(context.Cause(ctx), errUnresponsive) {
+		return nil, failure.Newf(failure.Unavailable, "%s: %w", addr, errUnresponsive)
 	}
 	return resp, err
 }
 
-// probe reports whether the server answers.
-func (f *Forwarder) probe(ctx context.Context, pool *rpc.Pool, addr string, limit time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (f *Forwarder) respondsToProbe(ctx context.Context, pool *rpc.Pool, addr string, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	req := probeRequest
 	_, err := f.send(ctx, pool, addr, &req)
 	return err == nil
 }
 
-// answering returns a server of this datacenter that answers a probe. A stream may contain nothing for a long
-// time, so that its silence does not show that the server was cut off.
-func (f *Forwarder) answering(ctx context.Context) (gossip.Server, error) {
+// pickResponsiveServer returns a server in the local datacenter that responds to a probe. A stream may be idle for a
+// long time, so inactivity does not reveal a partitioned server.
+func (f *Forwarder) pickResponsiveServer(ctx context.Context) (gossip.Server, error) {
 	for range f.router.Servers("") {
 		server, err := f.router.Pick("")
 		if err != nil {
 			break
 		}
-		if f.probe(ctx, f.cfg.Pool, server.Addr, near.probe) {
+		if f.respondsToProbe(ctx, f.cfg.Pool, server.Addr, lanProbe.timeout) {
 			return server, nil
 		}
 		f.router.NotifyFailed(server.Addr)

@@ -12,35 +12,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// watches contains the blocking reads that wait in other datacenters. Equal ones share a single request, so that a
-// thousand clients that watch a key cost the other datacenter one blocking read. A response can then be older than one
-// of the requests, as docs/decisions/0012-answer-watches-from-memory.md allows. The zero value is ready to use.
-type watches struct {
+// watchGroup holds the blocking queries that are waiting in other datacenters. Identical queries share one request, so
+// a thousand clients watching a key cost the other datacenter one blocking query. A response can then predate one of
+// the requests, as docs/decisions/0012-answer-watches-from-memory.md allows. The zero value is ready to use.
+type watchGroup struct {
 	mu      sync.Mutex
-	waiting map[watchKey]*watch
+	waiting map[watchKey]*sharedWatch
 }
 
 // watchKey contains everything on which the response depends.
 type watchKey struct {
 	dc, path, query, header, token string
 
-	room   int64
-	pretty bool
+	maxResponseBytes int64
+	pretty           bool
 }
 
-// watch is a blocking read that waits in another datacenter.
-type watch struct {
-	users int // guarded by the mu of watches
-	end   context.CancelFunc
+// sharedWatch is a blocking read that waits in another datacenter.
+type sharedWatch struct {
+	refs   int // guarded by watchGroup.mu
+	cancel context.CancelFunc
 
 	done chan struct{} // closed when resp and err are set
 	resp *httpapi.WireResponse
 	err  error
 }
 
-// shareable returns the key of a read that others may share. Reads with ?consistent need a response of their own, and
-// those with ?near depend on the agent that asks.
-func shareable(dc string, r *httpapi.WireRequest) (watchKey, bool) {
+// sharedWatchKey returns the key of a read, and whether other reads may share it. Reads with ?consistent need their own
+// response, and those with ?near depend on the requesting agent.
+func sharedWatchKey(dc string, r *httpapi.WireRequest) (watchKey, bool) {
 	if r.Method != http.MethodGet || len(r.Body) > 0 || !strings.Contains(r.RawQuery, "index=") {
 		return watchKey{}, false
 	}
@@ -52,34 +52,34 @@ func shareable(dc string, r *httpapi.WireRequest) (watchKey, bool) {
 	return watchKey{dc, r.Path, r.RawQuery, r.Header, r.Token, r.Room, r.Pretty}, true
 }
 
-// read returns the response to a blocking read. The first of several equal reads calls send; its context ends when no
-// read waits any more.
-func (w *watches) read(ctx context.Context, k watchKey, send func(context.Context) (*httpapi.WireResponse, error)) (*httpapi.WireResponse, error) {
+// joinOrSend returns the response to a blocking query. The first of several identical queries calls send, whose context
+// is canceled when no query is waiting any more.
+func (w *watchGroup) joinOrSend(ctx context.Context, k watchKey, send func(context.Context) (*httpapi.WireResponse, error)) (*httpapi.WireResponse, error) {
 	w.mu.Lock()
 	r := w.waiting[k]
 	if r == nil {
-		r = &watch{done: make(chan struct{})}
+		r = &sharedWatch{done: make(chan struct{})}
 		var sending context.Context
-		sending, r.end = context.WithCancel(context.WithoutCancel(ctx))
+		sending, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
 		if w.waiting == nil {
-			w.waiting = map[watchKey]*watch{}
+			w.waiting = map[watchKey]*sharedWatch{}
 		}
 		w.waiting[k] = r
 		go func() {
 			r.resp, r.err = send(sending)
 			w.mu.Lock()
-			w.remove(k, r)
+			w.cancelAndRemove(k, r)
 			w.mu.Unlock()
 			close(r.done)
 		}()
 	}
-	r.users++
+	r.refs++
 	w.mu.Unlock()
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if r.users--; r.users == 0 {
-			w.remove(k, r)
+		if r.refs--; r.refs == 0 {
+			w.cancelAndRemove(k, r)
 		}
 	}()
 	select {
@@ -95,9 +95,9 @@ func (w *watches) read(ctx context.Context, k watchKey, send func(context.Contex
 	return &resp, nil
 }
 
-// remove ends a read and removes it, so that the next equal one is sent. mu is held.
-func (w *watches) remove(k watchKey, r *watch) {
-	r.end()
+// cancelAndRemove cancels a query and removes it, so that the next identical one is sent. mu must be held.
+func (w *watchGroup) cancelAndRemove(k watchKey, r *sharedWatch) {
+	r.cancel()
 	if w.waiting[k] == r {
 		delete(w.waiting, k)
 	}

@@ -37,7 +37,7 @@ func TestEqualBlockingReadsShareOneRequest(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var w watches
+				var w watchGroup
 				var sent atomic.Int32
 				send := func(context.Context) (*httpapi.WireResponse, error) {
 					sent.Add(1)
@@ -49,8 +49,8 @@ func TestEqualBlockingReadsShareOneRequest(t *testing.T) {
 					reads.Go(func() {
 						var resp *httpapi.WireResponse
 						var err error
-						if key, ok := shareable("dc2", c.req(n)); ok {
-							resp, err = w.read(t.Context(), key, send)
+						if key, ok := sharedWatchKey("dc2", c.req(n)); ok {
+							resp, err = w.joinOrSend(t.Context(), key, send)
 						} else {
 							resp, err = send(t.Context())
 						}
@@ -73,9 +73,9 @@ func TestEqualBlockingReadsShareOneRequest(t *testing.T) {
 	}
 }
 
-func TestSharedReadEndsWithItsLastClient(t *testing.T) {
+func TestSharedReadIsCanceledWithLastClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var w watches
+		var w watchGroup
 		ended := false
 		send := func(ctx context.Context) (*httpapi.WireResponse, error) {
 			<-ctx.Done()
@@ -87,7 +87,7 @@ func TestSharedReadEndsWithItsLastClient(t *testing.T) {
 		results := make(chan error, 2)
 		for _, ctx := range []context.Context{first, second} {
 			go func() {
-				_, err := w.read(ctx, watchKey{}, send)
+				_, err := w.joinOrSend(ctx, watchKey{}, send)
 				results <- err
 			}()
 			synctest.Wait()
@@ -100,9 +100,9 @@ func TestSharedReadEndsWithItsLastClient(t *testing.T) {
 		if ended {
 			t.Error("the request ended with the first client, but the second one still waits")
 		}
-		gone := errors.New("gone")
-		endSecond(gone)
-		if err := <-results; !errors.Is(err, gone) {
+		errCanceled := errors.New("gone")
+		endSecond(errCanceled)
+		if err := <-results; !errors.Is(err, errCanceled) {
 			t.Errorf("the second read: %v, want the cause of its end", err)
 		}
 		synctest.Wait()

@@ -9,47 +9,47 @@ import (
 	"time"
 )
 
-// Response is an http.ResponseWriter without net/http, for the connection of a parked request. The header must contain the
-// length of large bodies. End must be called at the end.
-type Response struct {
-	to     io.Writer
-	old    bool // the client uses HTTP/1.0
-	close  bool
-	header http.Header
-	status int
-	body   []byte // until the length is known
-	sent   bool   // the header was sent
-	failed bool
+// ResponseWriter is an http.ResponseWriter for a parked request's connection, independent of net/http's server. The
+// header must contain the length of a large body. Finish must be called last.
+type ResponseWriter struct {
+	dst        io.Writer
+	http10     bool // the client uses HTTP/1.0
+	close      bool
+	header     http.Header
+	status     int
+	body       []byte // buffered until the length is known
+	headerSent bool
+	failed     bool
 }
 
-// NewResponse returns a response to r, which is written to a Link or a buffer.
-func NewResponse(to io.Writer, r *http.Request) *Response {
-	return &Response{to: to, old: !r.ProtoAtLeast(1, 1), close: r.Close, header: http.Header{}}
+// NewResponseWriter returns a writer for the response to r. dst is a ParkableConn or a buffer.
+func NewResponseWriter(dst io.Writer, r *http.Request) *ResponseWriter {
+	return &ResponseWriter{dst: dst, http10: !r.ProtoAtLeast(1, 1), close: r.Close, header: http.Header{}}
 }
 
 // Header implements http.ResponseWriter.
-func (w *Response) Header() http.Header { return w.header }
+func (w *ResponseWriter) Header() http.Header { return w.header }
 
 // WriteHeader implements http.ResponseWriter.
-func (w *Response) WriteHeader(status int) { w.status = status }
+func (w *ResponseWriter) WriteHeader(status int) { w.status = status }
 
 // SetWriteDeadline is used by http.ResponseController.
-func (w *Response) SetWriteDeadline(t time.Time) error {
-	if c, ok := w.to.(*Link); ok {
+func (w *ResponseWriter) SetWriteDeadline(t time.Time) error {
+	if c, ok := w.dst.(*ParkableConn); ok {
 		return c.SetWriteDeadline(t)
 	}
 	return nil
 }
 
 // Write implements http.ResponseWriter.
-func (w *Response) Write(b []byte) (int, error) {
+func (w *ResponseWriter) Write(b []byte) (int, error) {
 	switch {
-	case w.sent:
-		return w.send(b)
+	case w.headerSent:
+		return w.writeRaw(b)
 	case w.header["Content-Length"] != nil:
-		w.sent = true
-		head := w.head()
-		n, err := w.send(append(head, b...))
+		w.headerSent = true
+		head := w.encodeHeader()
+		n, err := w.writeRaw(append(head, b...))
 		return max(n-len(head), 0), err
 	default:
 		w.body = append(w.body, b...)
@@ -57,14 +57,14 @@ func (w *Response) Write(b []byte) (int, error) {
 	}
 }
 
-func (w *Response) send(b []byte) (int, error) {
-	n, err := w.to.Write(b)
+func (w *ResponseWriter) writeRaw(b []byte) (int, error) {
+	n, err := w.dst.Write(b)
 	w.failed = w.failed || err != nil
 	return n, err
 }
 
-// head returns the first line and the header.
-func (w *Response) head() []byte {
+// encodeHeader returns the status line and the header.
+func (w *ResponseWriter) encodeHeader() []byte {
 	status := w.status
 	if status == 0 {
 		status = http.StatusOK
@@ -74,10 +74,10 @@ func (w *Response) head() []byte {
 	switch {
 	case w.close:
 		w.header.Set("Connection", "close")
-	case w.old:
-		w.header.Set("Connection", "keep-alive") // otherwise the client waits for the end of the connection
+	case w.http10:
+		w.header.Set("Connection", "keep-alive") // otherwise the client waits for the connection to close
 	}
-	if w.old {
+	if w.http10 {
 		version = "HTTP/1.0"
 	}
 	b := bytes.NewBuffer(make([]byte, 0, 1024))
@@ -87,11 +87,11 @@ func (w *Response) head() []byte {
 	return b.Bytes()
 }
 
-// End sends what was not sent yet. It returns false if the response could not be sent completely.
-func (w *Response) End() bool {
-	if !w.sent {
+// Finish sends any buffered data. It returns false if the response could not be sent completely.
+func (w *ResponseWriter) Finish() bool {
+	if !w.headerSent {
 		w.header.Set("Content-Length", strconv.Itoa(len(w.body)))
-		_, _ = w.Write(w.body) // failed contains the result
+		_, _ = w.Write(w.body) // the result is recorded in failed
 	}
 	return !w.failed
 }

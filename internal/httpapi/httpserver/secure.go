@@ -14,16 +14,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/connlimit"
 )
 
-// secureListener adds TLS to the connections of a listener. net/http performs the handshake on the
+// tlsListener adds TLS to the connections of a listener. net/http performs the handshake on the
 // connection's own goroutine.
-type secureListener struct {
+type tlsListener struct {
 	net.Listener
 	config  *tls.Config
 	timeout time.Duration
 }
 
 // Accept implements net.Listener.
-func (l *secureListener) Accept() (net.Conn, error) {
+func (l *tlsListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -31,43 +31,42 @@ func (l *secureListener) Accept() (net.Conn, error) {
 	return tls.Server(&handshakeConn{Conn: c, timeout: l.timeout}, l.config), nil
 }
 
-// handshakeConn replaces the first deadline that net/http sets, which is that of the handshake, by
-// the configured one. It also ensures that a client that is refused during the handshake receives
-// the reason.
+// handshakeConn replaces the first deadline that net/http sets, the handshake deadline, with the configured one. It
+// also ensures that a client rejected during the handshake receives the reason.
 type handshakeConn struct {
 	net.Conn
-	timeout     time.Duration
-	read, write atomic.Bool // the first deadline has been set
-	over        atomic.Bool // the handshake succeeded and its deadline was removed
-	told        atomic.Bool // data was written and nothing read since
+	timeout                           time.Duration
+	readDeadlineSet, writeDeadlineSet atomic.Bool // the first deadline has been set
+	handshakeDone                     atomic.Bool // the handshake succeeded and its deadline was removed
+	wroteLast                         atomic.Bool // data was written and nothing read since
 }
 
 // Read implements net.Conn.
 func (c *handshakeConn) Read(b []byte) (int, error) {
-	c.told.Store(false)
+	c.wroteLast.Store(false)
 	return c.Conn.Read(b)
 }
 
 // Write implements net.Conn.
 func (c *handshakeConn) Write(b []byte) (int, error) {
-	c.told.Store(true)
+	c.wroteLast.Store(true)
 	return c.Conn.Write(b)
 }
 
-// Close implements net.Conn. A client considers a handshake successful as soon as it has sent its
-// certificate, and then sends its request. If this data were not read, the client would get a
-// connection reset before it reads the reason of the refusal.
+// Close implements net.Conn. A client considers the handshake successful as soon as it has sent its certificate, and
+// then sends its request. If that data were not read, the client would get a connection reset before it reads why it
+// was rejected.
 func (c *handshakeConn) Close() error {
-	if c.told.Load() && !c.over.Load() {
-		linger(c.Conn)
+	if c.wroteLast.Load() && !c.handshakeDone.Load() {
+		discardPendingInput(c.Conn)
 	}
 	return c.Conn.Close()
 }
 
 // SetReadDeadline implements net.Conn.
 func (c *handshakeConn) SetReadDeadline(t time.Time) error {
-	if c.read.Swap(true) {
-		c.over.Store(true)
+	if c.readDeadlineSet.Swap(true) {
+		c.handshakeDone.Store(true)
 	} else if !t.IsZero() {
 		t = time.Now().Add(c.timeout)
 	}
@@ -76,7 +75,7 @@ func (c *handshakeConn) SetReadDeadline(t time.Time) error {
 
 // SetWriteDeadline implements net.Conn.
 func (c *handshakeConn) SetWriteDeadline(t time.Time) error {
-	if !c.write.Swap(true) && !t.IsZero() {
+	if !c.writeDeadlineSet.Swap(true) && !t.IsZero() {
 		t = time.Now().Add(c.timeout)
 	}
 	return c.Conn.SetWriteDeadline(t)
@@ -90,8 +89,8 @@ var errTLSOnPlain = errors.New("the client uses TLS on a port for plain HTTP: us
 // plainListener detects clients that use TLS on a port without it. Its connections can be parked.
 type plainListener struct {
 	*connlimit.Listener
-	refused func(peer string, err error)
-	lot     *parking.Lot
+	onTLSError func(peer string, err error)
+	lot        *parking.Lot
 }
 
 // Accept implements net.Listener.
@@ -104,30 +103,30 @@ func (l *plainListener) Accept() (net.Conn, error) {
 	if counted, ok := c.(*connlimit.Conn); ok {
 		socket = counted.Conn
 	}
-	return l.lot.Conn(&plainConn{Conn: c, refused: l.refused}, socket), nil
+	return l.lot.WrapConn(&plainConn{Conn: c, onTLSError: l.onTLSError}, socket), nil
 }
 
 // plainConn detects a client that uses TLS on a port without it.
 type plainConn struct {
 	net.Conn
-	refused func(peer string, err error)
-	begun   bool // a byte was received; used only by Read, which is not called concurrently
+	onTLSError   func(peer string, err error)
+	sawFirstByte bool // a byte was received; used only by Read, which is not called concurrently
 }
 
 // Read implements net.Conn.
 func (c *plainConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 && !c.begun {
-		c.begun = true
+	if n > 0 && !c.sawFirstByte {
+		c.sawFirstByte = true
 		if b[0] == recordHandshake {
-			c.refused(c.RemoteAddr().String(), errTLSOnPlain)
+			c.onTLSError(c.RemoteAddr().String(), errTLSOnPlain)
 		}
 	}
 	return n, err
 }
 
-// errorLog receives the log of net/http: failed handshakes are passed to Refused, all other lines
-// are logged at level Debug.
+// errorLog returns the logger for net/http: failed handshakes are passed to OnTLSError, and all other lines are logged
+// at level Debug.
 func (s *Server) errorLog() *log.Logger {
 	debug := slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug)
 	return log.New(errorWriter{s, debug}, "", 0)
@@ -150,7 +149,7 @@ func (w errorWriter) Write(line []byte) (int, error) {
 	case !handshake || !ok || reason == "EOF": // a port scan or health probe
 		w.debug.Print(text)
 	default:
-		w.s.cfg.Refused(peer, errors.New(reason))
+		w.s.cfg.OnTLSError(peer, errors.New(reason))
 	}
 	return len(line), nil
 }

@@ -1,5 +1,5 @@
-// Package httpserver serves a handler on plain and secure listeners: it limits connections, explains refusals to clients, parks
-// the connections of waiting requests (package parking), and stops without losing requests.
+// Package httpserver serves a handler on plaintext and TLS listeners. It limits connections, tells clients why they
+// were rejected, parks the connections of waiting requests (package parking), and shuts down without losing requests.
 package httpserver
 
 import (
@@ -27,11 +27,10 @@ type Config struct {
 	Secure           []net.Listener
 	TLS              *tls.Config
 	HandshakeTimeout time.Duration
-	// Refused is called for connections that failed because only one side uses TLS, or because one
-	// side did not accept the other's certificate. It may be called concurrently at any time; nil
-	// disables it.
-	Refused func(peer string, err error)
-	// Handler answers the requests.
+	// OnTLSError is called for connections that failed because only one side uses TLS, or because one side rejected the
+	// other's certificate. It may be called concurrently at any time; nil disables it.
+	OnTLSError func(peer string, err error)
+	// Handler serves the requests.
 	Handler http.Handler
 	Logger  *slog.Logger
 	// MaxConnsPerClient is the maximum number of connections per IP address; zero means no limit.
@@ -40,14 +39,13 @@ type Config struct {
 	// MaxHeaderBytes is the maximum size of a request's line and headers; zero means 64 KiB. net/http parses them before
 	// any token is checked, and needs up to 40 times their size for that.
 	MaxHeaderBytes int
-	// ReadHeaderTimeout is the timeout for reading them; zero means 5 s.
+	// ReadHeaderTimeout is the timeout for reading the request line and headers; zero means 5 s.
 	ReadHeaderTimeout time.Duration
 	// IdleTimeout is the time after which connections without requests are closed; zero means 5
 	// min. This is longer than clients keep their idle connections, so that they close first and
 	// never send a request on a connection that is being closed.
 	IdleTimeout time.Duration
-	// DrainTimeout is the time for which a stopping server waits for non-blocking requests; zero
-	// means 5 s.
+	// DrainTimeout is how long a stopping server waits for non-blocking requests; zero means 5 s.
 	DrainTimeout time.Duration
 }
 
@@ -58,8 +56,8 @@ func (c Config) withDefaults() Config {
 	if c.HandshakeTimeout == 0 {
 		c.HandshakeTimeout = 5 * time.Second
 	}
-	if c.Refused == nil {
-		c.Refused = func(string, error) {}
+	if c.OnTLSError == nil {
+		c.OnTLSError = func(string, error) {}
 	}
 	if c.MaxHeaderBytes == 0 {
 		c.MaxHeaderBytes = 64 << 10
@@ -80,7 +78,7 @@ func (c Config) withDefaults() Config {
 type Server struct {
 	cfg      Config
 	limiter  *connlimit.Limiter
-	farewell farewell
+	rejecter connRejecter
 }
 
 // New creates a server. It starts nothing.
@@ -89,16 +87,16 @@ func New(cfg Config) *Server {
 	return &Server{
 		cfg:      cfg,
 		limiter:  connlimit.New(cfg.MaxConnsPerClient),
-		farewell: farewell{slots: make(chan struct{}, 64)},
+		rejecter: connRejecter{slots: make(chan struct{}, 64)},
 	}
 }
 
 // SetMaxConnsPerClient changes the limit for new connections.
 func (s *Server) SetMaxConnsPerClient(n int) { s.limiter.SetLimit(n) }
 
-// Run serves requests until ctx ends or a listener fails. Then it accepts no more connections, ends
-// blocking reads and streams immediately, waits for other requests for up to the drain timeout,
-// cancels them, and returns when all its goroutines have ended.
+// Run serves requests until ctx is done or a listener fails. It then stops accepting connections, cancels blocking
+// queries and streams immediately, waits up to the drain timeout for other requests, cancels them, and returns when all
+// its goroutines have exited.
 func (s *Server) Run(ctx context.Context, ready func()) error {
 	stopping, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -114,16 +112,16 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 		Protocols:         new(http.Protocols),
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		BaseContext:       func(net.Listener) context.Context { return requests },
-		ConnContext:       withLink,
+		ConnContext:       withParkableConn,
 		ConnState: func(c net.Conn, state http.ConnState) {
 			switch state {
 			case http.StateActive: // called when a request has been read
 				if c, ok := c.(*parking.Conn); ok {
-					c.Requested()
+					c.MarkRequestRead()
 				}
 			case http.StateNew: // called before the connection's goroutine starts
 				conns.Add(1)
-			case http.StateClosed, http.StateHijacked: // called at its end
+			case http.StateClosed, http.StateHijacked: // called when the goroutine exits
 				conns.Done()
 			default:
 			}
@@ -139,16 +137,16 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	for _, l := range s.cfg.Listeners {
 		serving.Go(func() {
 			limited := &connlimit.Listener{Listener: l, Limiter: s.limiter, Logger: s.cfg.Logger, Refuse: func(c net.Conn) {
-				s.farewell.say(c, fmt.Sprintf("Too many concurrent connections from your address (limit %d)\n", s.limiter.Limit()))
+				s.rejecter.rejectWith429(c, fmt.Sprintf("Too many concurrent connections from your address (limit %d)\n", s.limiter.Limit()))
 			}}
-			failed <- hs.Serve(&plainListener{limited, s.cfg.Refused, lot})
+			failed <- hs.Serve(&plainListener{limited, s.cfg.OnTLSError, lot})
 		})
 	}
 	for _, l := range s.cfg.Secure {
 		serving.Go(func() {
 			// Before a handshake no response can be sent.
 			limited := &connlimit.Listener{Listener: l, Limiter: s.limiter, Logger: s.cfg.Logger}
-			failed <- hs.Serve(&secureListener{Listener: limited, config: s.cfg.TLS, timeout: s.cfg.HandshakeTimeout})
+			failed <- hs.Serve(&tlsListener{Listener: limited, config: s.cfg.TLS, timeout: s.cfg.HandshakeTimeout})
 		})
 	}
 	ready()
@@ -159,29 +157,29 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 		err = fmt.Errorf("http server: %w", err)
 	}
 	stop()
-	s.drain(hs, lot, cancel)
+	s.shutdownGracefully(hs, lot, cancel)
 	serving.Wait()
 	conns.Wait()
-	s.farewell.wait()
+	s.rejecter.wait()
 	return err
 }
 
-// answerTime is the time for which cancelled requests may still respond.
-const answerTime = time.Second
+// cancelGrace is how long canceled requests have to respond.
+const cancelGrace = time.Second
 
-// drain stops hs in steps: gracefully, by cancelling requests, and by closing connections.
-func (s *Server) drain(hs *http.Server, lot *parking.Lot, cancel context.CancelFunc) {
+// shutdownGracefully stops hs in steps: by draining, then by canceling requests, then by closing connections.
+func (s *Server) shutdownGracefully(hs *http.Server, lot *parking.Lot, cancel context.CancelFunc) {
 	graceful, done := context.WithTimeout(context.Background(), s.cfg.DrainTimeout)
 	defer done()
-	// Shutdown waits for the Lot, without a limit.
+	// Shutdown waits for the Lot without a timeout.
 	if lot.Drain(graceful) == nil && hs.Shutdown(graceful) == nil {
 		return
 	}
 	s.cfg.Logger.Warn("requests did not end in time, cancelling them", "timeout", s.cfg.DrainTimeout)
 	cancel()
-	answering, done := context.WithTimeout(context.Background(), answerTime)
+	graceCtx, done := context.WithTimeout(context.Background(), cancelGrace)
 	defer done()
-	if hs.Shutdown(answering) != nil {
+	if hs.Shutdown(graceCtx) != nil {
 		_ = hs.Close() // errors of closed connections do not matter
 	}
 }
@@ -190,16 +188,16 @@ func (s *Server) drain(hs *http.Server, lot *parking.Lot, cancel context.CancelF
 // one connection of its client.
 const maxStreams = 100
 
-// farewell responds to refused connections, a limited number at a time.
-type farewell struct {
+// connRejecter responds to rejected connections, a limited number at a time.
+type connRejecter struct {
 	slots chan struct{}
 	wg    sync.WaitGroup
 }
 
-// Lingering is the time for which a refused client may read the response.
-const Lingering = 500 * time.Millisecond
+// LingerTimeout is how long a rejected client has to read the response.
+const LingerTimeout = 500 * time.Millisecond
 
-func (f *farewell) say(c net.Conn, why string) {
+func (f *connRejecter) rejectWith429(c net.Conn, reason string) {
 	select {
 	case f.slots <- struct{}{}:
 	default:
@@ -209,56 +207,56 @@ func (f *farewell) say(c net.Conn, why string) {
 	f.wg.Go(func() {
 		defer func() { <-f.slots }()
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(Lingering))
+		_ = c.SetDeadline(time.Now().Add(LingerTimeout))
 		_, err := fmt.Fprintf(c, "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain; charset=utf-8\r\n"+
-			"Content-Length: %d\r\nConnection: close\r\n\r\n%s", len(why), why)
+			"Content-Length: %d\r\nConnection: close\r\n\r\n%s", len(reason), reason)
 		half, ok := c.(interface{ CloseWrite() error })
 		if err != nil || !ok || half.CloseWrite() != nil {
 			return
 		}
-		linger(c)
+		discardPendingInput(c)
 	})
 }
 
-// linger reads and discards what a client still sends while it reads the response. Closing a
+// discardPendingInput reads and discards what a client still sends while it reads the response. Closing a
 // connection with unread data would reset it, and the client would lose the response.
-func linger(c net.Conn) {
-	_ = c.SetReadDeadline(time.Now().Add(Lingering)) // fails only if the connection is closed
+func discardPendingInput(c net.Conn) {
+	_ = c.SetReadDeadline(time.Now().Add(LingerTimeout)) // fails only if the connection is closed
 	_, _ = io.CopyN(io.Discard, c, 16<<10)
 }
 
-func (f *farewell) wait() { f.wg.Wait() }
+func (f *connRejecter) wait() { f.wg.Wait() }
 
-// stopKey is the context key of a context that ends when the server begins to stop.
+// stopKey is the context key for ShutdownContext.
 type stopKey struct{}
 
-// Stopping returns a context that ends when the server of a request begins to stop. It returns false if ctx is not that of a
-// request.
-func Stopping(ctx context.Context) (context.Context, bool) {
+// ShutdownContext returns a context that is canceled when the request's server begins to shut down. It returns false if
+// ctx is not a request context.
+func ShutdownContext(ctx context.Context) (context.Context, bool) {
 	stopping, ok := ctx.Value(stopKey{}).(context.Context)
 	return stopping, ok
 }
 
-// linkKey is the context key of a Link.
-type linkKey struct{}
+// parkableConnKey is the context key of a Link.
+type parkableConnKey struct{}
 
-// Link is the connection of a request that can be parked.
-type Link struct {
+// ParkableConn is a request's connection that can be parked.
+type ParkableConn struct {
 	*parking.Conn
-	// Context is that of the connection, and ends when requests are cancelled. Requests on the connection use contexts that are
-	// derived from it.
+	// Context is the connection's context, which is canceled when requests are canceled. Request contexts are derived
+	// from it.
 	Context context.Context //nolint:containedctx // it is the connection's, which has no other place for it
 }
 
-func withLink(ctx context.Context, c net.Conn) context.Context {
+func withParkableConn(ctx context.Context, c net.Conn) context.Context {
 	if c, ok := c.(*parking.Conn); ok {
-		return context.WithValue(ctx, linkKey{}, &Link{c, ctx})
+		return context.WithValue(ctx, parkableConnKey{}, &ParkableConn{c, ctx})
 	}
 	return ctx
 }
 
-// LinkOf returns the connection of a request, or nil if it cannot be parked.
-func LinkOf(r *http.Request) *Link {
-	l, _ := r.Context().Value(linkKey{}).(*Link)
+// ParkableConnOf returns the connection of a request, or nil if it cannot be parked.
+func ParkableConnOf(r *http.Request) *ParkableConn {
+	l, _ := r.Context().Value(parkableConnKey{}).(*ParkableConn)
 	return l
 }

@@ -14,7 +14,7 @@ import (
 // Transport is a client.Transport without a network: the Do method of a *httpapi.Mux.
 type Transport func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse
 
-// Do implements client.Transport. It fails only if ctx ended.
+// Do implements client.Transport. It fails only if ctx is done.
 func (do Transport) Do(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 	resp := do(ctx, &httpapi.WireRequest{
 		Method: method, Path: path, RawQuery: query.Encode(), Body: body, RemoteAddr: "@", Token: query.Get("token"),
@@ -34,16 +34,16 @@ func (do Transport) Do(ctx context.Context, method, path string, query url.Value
 	return resp.Status, header, resp.Body, nil
 }
 
-// Unwound returns a function for client.Watch that waits for changes with a small stack, for thousands of queries. ask must send
-// one request, which can be repeated.
-func Unwound[T any](ask func(ctx context.Context, index uint64) (T, uint64, error)) func(ctx context.Context, index uint64) (T, uint64, error) {
+// WithShallowStack wraps fetch for client.Watch so that it waits for changes with a small stack, which matters for
+// thousands of queries. fetch must send one repeatable request.
+func WithShallowStack[T any](fetch func(ctx context.Context, index uint64) (T, uint64, error)) func(ctx context.Context, index uint64) (T, uint64, error) {
 	return func(ctx context.Context, index uint64) (T, uint64, error) {
-		var w httpapi.Waiting
+		var w httpapi.Waiter
 		request := w.Context(ctx)
 		for {
-			answer, at, err := ask(request, index)
+			result, newIndex, err := fetch(request, index)
 			if !w.Wait(ctx) {
-				return answer, at, err
+				return result, newIndex, err
 			}
 		}
 	}

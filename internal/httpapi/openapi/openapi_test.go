@@ -10,9 +10,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/openapitest"
 )
 
-// TestConsulAnswersAsDescribed compares the document with responses of Consul: clients that are generated from it also
-// understand those.
-func TestConsulAnswersAsDescribed(t *testing.T) {
+// TestConsulResponsesMatchSpec validates Consul's responses against the document, so that clients generated from it
+// also work with Consul.
+func TestConsulResponsesMatchSpec(t *testing.T) {
 	t.Parallel()
 	d, err := openapitest.Read("openapi.json")
 	if err != nil {
@@ -43,8 +43,8 @@ func TestConsulAnswersAsDescribed(t *testing.T) {
 	}
 }
 
-// TestEntriesAreAsDescribed compares the document with configuration entries as Consul returns them.
-func TestEntriesAreAsDescribed(t *testing.T) {
+// TestConfigEntriesMatchSpec compares the document with configuration entries as Consul returns them.
+func TestConfigEntriesMatchSpec(t *testing.T) {
 	t.Parallel()
 	d, err := openapitest.Read("openapi.json")
 	if err != nil {

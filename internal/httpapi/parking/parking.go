@@ -1,13 +1,13 @@
-// Package parking holds the connections of HTTP clients that wait for a change, or between two requests, without a goroutine
-// and buffers for each of them.
+// Package parking holds HTTP client connections that are waiting for a change, or idle between requests, without a
+// goroutine and buffers for each.
 //
-// A server takes a connection out of net/http (http.Hijacker) and parks it. When a channel is closed or the time is over, a
-// function answers the waiting request. The connection then waits for the next request, with which it comes out of
-// [Lot.Accept], for net/http.
+// A server hijacks a connection from net/http (http.Hijacker) and parks it. When a channel is closed or the wait times
+// out, a callback responds to the waiting request. The connection then waits for the next request, at which point
+// [Lot.Accept] returns it to net/http.
 //
-// A parked connection uses about 2 KiB; in net/http it is about 20 KiB. Connections that wait for the same channels share
-// one goroutine. New requests and clients that disconnect are noticed by one epoll instance, so that connections can only be
-// parked on Linux.
+// A parked connection uses about 2 KiB, compared to about 20 KiB in net/http. Connections that wait on the same
+// channels share one goroutine. One epoll instance detects new requests and client disconnects, so connections can only
+// be parked on Linux.
 package parking
 
 import (
@@ -29,24 +29,24 @@ type Changes = map[<-chan struct{}]struct{}
 const (
 	// maxChannels is the largest set of channels for which a connection is parked, a limit of package reflect.
 	maxChannels = 1 << 15
-	// together is the number of connections that continue at the same time, and patience the time after which a slow one no longer
-	// counts. This limits the memory that many answers to one change need.
-	together = 64
-	patience = 5 * time.Millisecond
+	// maxConcurrentResumes is the number of connections that resume concurrently, and resumeSlotTimeout the time after
+	// which a slow one no longer counts. This limits the memory needed for many responses to one change.
+	maxConcurrentResumes = 64
+	resumeSlotTimeout    = 5 * time.Millisecond
 )
 
 // Wait describes what a parked connection waits for.
 type Wait struct {
 	Changes Changes
 	Until   time.Time
-	// Continue is called on a goroutine of its own when the wait is over. It must call Park, AwaitRequest, Return or Close. All
-	// connections that continue because of one change get the same Change; it is nil if there was none.
+	// Continue is called on its own goroutine when the wait is over. It must call Park, AwaitRequest, ReturnToServer or
+	// Close. All connections resumed by one change get the same Change; it is nil if there was none.
 	Continue func(*Change)
 	// End is called once before Continue, or when the client has disconnected.
 	End func()
 }
 
-// Change is a change for which several connections have waited. They can share work.
+// Change is a change that several connections waited for. It lets them share work.
 type Change struct {
 	mu   sync.Mutex
 	once map[string]func() any
@@ -67,31 +67,31 @@ func (c *Change) Once(key string, f func() any) any {
 	return once()
 }
 
-// Lot holds parked connections. It is a net.Listener of those with a new request. Its methods may be called concurrently.
+// Lot holds parked connections. It is a net.Listener for those that have a new request. It is safe for concurrent use.
 type Lot struct {
-	idle  time.Duration
-	seed  maphash.Seed
-	slots chan struct{} // one for each connection that continues
+	idleTimeout time.Duration
+	seed        maphash.Seed
+	slots       chan struct{} // one per resuming connection
 
 	mu       sync.Mutex
-	poll     *poll     // nil until the first connection is parked
+	poller   *poller   // nil until the first connection is parked
 	changed  sync.Cond // signals changes of ready and busy
 	parked   map[uint64]*Conn
-	last     uint64 // of the numbers in parked
-	groups   map[uint64]*group
+	lastID   uint64 // last key used in parked
+	groups   map[uint64]*connGroup
 	ready    []*Conn
-	busy     int // connections that are about to be parked, continue, or return to net/http
+	busy     int // connections that are being parked, resumed or returned to net/http
 	draining bool
 	closed   bool
 	wg       sync.WaitGroup
 }
 
-// NewLot creates a Lot. Connections that wait for a request are closed after the time idle. Close must be called at the end.
-func NewLot(idle time.Duration) *Lot {
+// NewLot creates a Lot. Connections that wait for a request are closed after idleTimeout. The caller must call Close.
+func NewLot(idleTimeout time.Duration) *Lot {
 	l := &Lot{
-		idle: idle,
-		seed: maphash.MakeSeed(), slots: make(chan struct{}, together),
-		parked: map[uint64]*Conn{}, groups: map[uint64]*group{},
+		idleTimeout: idleTimeout,
+		seed:        maphash.MakeSeed(), slots: make(chan struct{}, maxConcurrentResumes),
+		parked: map[uint64]*Conn{}, groups: map[uint64]*connGroup{},
 	}
 	l.changed.L = &l.mu
 	return l
@@ -100,23 +100,25 @@ func NewLot(idle time.Duration) *Lot {
 // Conn is a connection that can be parked.
 type Conn struct {
 	net.Conn
-	lot    *Lot
-	socket syscall.Conn
-	ahead  []byte // read before everything else
-	note   any
-	// returns is true from Return until Requested is called.
-	returns atomic.Bool
+	lot      *Lot
+	socket   syscall.Conn
+	buffered []byte // read before the socket
+	state    any
+	// returning is true from ReturnToServer until MarkRequestRead is called.
+	returning atomic.Bool
 
-	// The other fields are guarded by the mutex of the Lot. They are only set while the connection is parked, except polled.
-	number uint64
+	// The remaining fields are guarded by the Lot's mutex. Except for polled, they are set only while the connection is
+	// parked.
+	id     uint64
 	wait   Wait
-	group  *group
+	group  *connGroup
 	timer  *time.Timer
 	polled bool // has been parked before
 }
 
-// Conn returns c as a *Conn, or unchanged if it is no socket. socket is the connection itself, which c may wrap.
-func (l *Lot) Conn(c, socket net.Conn) net.Conn {
+// WrapConn returns c as a *Conn, or unchanged if it is not a socket. socket is the underlying connection, which c may
+// wrap.
+func (l *Lot) WrapConn(c, socket net.Conn) net.Conn {
 	s, ok := socket.(syscall.Conn)
 	if !ok {
 		return c
@@ -126,77 +128,78 @@ func (l *Lot) Conn(c, socket net.Conn) net.Conn {
 
 // Read implements net.Conn.
 func (c *Conn) Read(b []byte) (int, error) {
-	if len(c.ahead) == 0 {
+	if len(c.buffered) == 0 {
 		return c.Conn.Read(b)
 	}
-	n := copy(b, c.ahead)
-	if c.ahead = c.ahead[n:]; len(c.ahead) == 0 {
-		c.ahead = nil
+	n := copy(b, c.buffered)
+	if c.buffered = c.buffered[n:]; len(c.buffered) == 0 {
+		c.buffered = nil
 	}
 	return n, nil
 }
 
 // Close implements net.Conn.
 func (c *Conn) Close() error {
-	defer c.returned()
+	defer c.completeReturn()
 	return c.Conn.Close()
 }
 
-// Enter reports whether the connection can be parked. If it can, the caller must call Park or Leave.
-func (c *Conn) Enter(w Changes) bool {
+// BeginPark reports whether the connection can be parked. If it can, the caller must call Park or CancelPark.
+func (c *Conn) BeginPark(w Changes) bool {
 	l := c.lot
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.draining || len(w) > maxChannels || !l.polls() {
+	if l.draining || len(w) > maxChannels || !l.ensurePoller() {
 		return false
 	}
 	l.busy++
 	return true
 }
 
-// polls reports whether disconnected clients are noticed, which is not possible on every system. The mutex is held.
-func (l *Lot) polls() bool {
-	if l.poll != nil {
+// ensurePoller starts the poller if needed. It returns false on systems where client disconnects cannot be detected.
+// The mutex is held.
+func (l *Lot) ensurePoller() bool {
+	if l.poller != nil {
 		return true
 	}
-	p, err := newPoll()
+	p, err := newPoller()
 	if err != nil {
 		return false
 	}
-	l.poll = p
-	l.wg.Go(func() { p.run(l.event) })
+	l.poller = p
+	l.wg.Go(func() { p.run(l.handlePollEvent) })
 	return true
 }
 
-// Leave is called instead of Park.
-func (c *Conn) Leave() {
+// CancelPark undoes BeginPark. It is called instead of Park.
+func (c *Conn) CancelPark() {
 	c.lot.mu.Lock()
 	defer c.lot.mu.Unlock()
-	c.lot.left()
+	c.lot.decrementBusy()
 }
 
-// left ends a part of busy. The mutex is held.
-func (l *Lot) left() {
+// decrementBusy marks one busy connection as done. The mutex is held.
+func (l *Lot) decrementBusy() {
 	l.busy--
 	l.changed.Broadcast()
 }
 
-// Park parks a connection after Enter. The caller must no longer use the connection.
+// Park parks a connection after BeginPark. The caller must no longer use the connection.
 func (c *Conn) Park(w Wait) {
 	l := c.lot
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	defer l.left()
-	if l.park(c, w, false) {
-		l.join(c)
+	defer l.decrementBusy()
+	if l.addParkedConn(c, w, false) {
+		l.addToGroup(c)
 	}
 	if l.draining {
-		l.resume(c, nil)
+		l.resumeConn(c, nil)
 	}
 }
 
-// AwaitRequest waits for the next request of a client after Continue, and returns the connection to net/http with it. The caller
-// must no longer use the connection.
+// AwaitRequest waits for the client's next request after Continue, and then returns the connection to net/http. The
+// caller must no longer use the connection.
 func (c *Conn) AwaitRequest() {
 	l := c.lot
 	l.mu.Lock()
@@ -205,66 +208,67 @@ func (c *Conn) AwaitRequest() {
 		_ = c.Conn.Close() // as net/http does with idle connections
 		return
 	}
-	l.park(c, Wait{Until: time.Now().Add(l.idle)}, true)
+	l.addParkedConn(c, Wait{Until: time.Now().Add(l.idleTimeout)}, true)
 }
 
-// park adds c to the parked connections. It closes c and returns false if that is not possible. The mutex is held.
-func (l *Lot) park(c *Conn, w Wait, requests bool) bool {
-	l.last++
-	number := l.last
-	c.number, c.wait = number, w
-	l.parked[number] = c
-	if l.closed || l.poll.watch(c.socket, number, requests, c.polled) != nil {
-		l.abandon(c)
+// addParkedConn adds c to the parked connections. It closes c and returns false if that is not possible. The mutex is held.
+func (l *Lot) addParkedConn(c *Conn, w Wait, awaitRequest bool) bool {
+	l.lastID++
+	id := l.lastID
+	c.id, c.wait = id, w
+	l.parked[id] = c
+	if l.closed || l.poller.watchSocket(c.socket, id, awaitRequest, c.polled) != nil {
+		l.closeParkedConn(c)
 		return false
 	}
 	c.polled = true
-	c.timer = time.AfterFunc(time.Until(w.Until), func() { l.over(number) })
+	c.timer = time.AfterFunc(time.Until(w.Until), func() { l.handleTimeout(id) })
 	return true
 }
 
-// Return gives a connection back to net/http after Continue: it comes out of Accept and delivers the bytes in ahead first. The
-// handler of the request finds note in [Conn.Resume]. The caller must no longer use the connection.
-func (c *Conn) Return(ahead []byte, note any) {
+// ReturnToServer hands a connection back to net/http after Continue: Accept returns it, and reads yield buffered first.
+// The request's handler gets state from [Conn.TakeResumeState]. The caller must no longer use the connection.
+func (c *Conn) ReturnToServer(buffered []byte, state any) {
 	c.lot.mu.Lock()
 	defer c.lot.mu.Unlock()
-	c.lot.giveBack(c, ahead, note)
+	c.lot.enqueueForAccept(c, buffered, state)
 }
 
-// giveBack does the work of Return. The mutex is held.
-func (l *Lot) giveBack(c *Conn, ahead []byte, note any) {
+// enqueueForAccept does the work of ReturnToServer. The mutex is held.
+func (l *Lot) enqueueForAccept(c *Conn, buffered []byte, state any) {
 	if l.closed {
 		_ = c.Conn.Close() // Accept does not return it
 		return
 	}
-	c.ahead, c.note = append(ahead, c.ahead...), note
-	c.returns.Store(true)
+	c.buffered, c.state = append(buffered, c.buffered...), state
+	c.returning.Store(true)
 	l.busy++
 	l.ready = append(l.ready, c)
 	l.changed.Broadcast()
 }
 
-// Requested must be called when net/http has read a request from the connection, whether a handler answers it or not.
-func (c *Conn) Requested() { c.returned() }
+// MarkRequestRead must be called when net/http has read a request from the connection, whether or not a handler serves
+// it.
+func (c *Conn) MarkRequestRead() { c.completeReturn() }
 
-// Resume returns the note of a connection that was returned, for its first request, and nil afterwards. Only the handler of a
-// request on this connection may call it.
-func (c *Conn) Resume() any {
-	note := c.note
-	c.note = nil
-	return note
+// TakeResumeState returns the state passed to ReturnToServer for the connection's first request, and nil afterwards.
+// Only the handler of a request on this connection may call it.
+func (c *Conn) TakeResumeState() any {
+	state := c.state
+	c.state = nil
+	return state
 }
 
-// returned ends the return of a connection, once.
-func (c *Conn) returned() {
-	if c.returns.CompareAndSwap(true, false) {
-		c.Leave()
+// completeReturn marks the connection as back in net/http, at most once.
+func (c *Conn) completeReturn() {
+	if c.returning.CompareAndSwap(true, false) {
+		c.CancelPark()
 	}
 }
 
-// remove ends the wait of a parked connection. The mutex is held.
-func (l *Lot) remove(c *Conn) {
-	delete(l.parked, c.number)
+// removeParkedConn stops a parked connection's wait. The mutex is held.
+func (l *Lot) removeParkedConn(c *Conn) {
+	delete(l.parked, c.id)
 	if c.timer != nil {
 		c.timer.Stop()
 		c.timer = nil
@@ -272,7 +276,7 @@ func (l *Lot) remove(c *Conn) {
 	if g := c.group; g != nil {
 		c.group = nil
 		if delete(g.members, c); len(g.members) == 0 {
-			l.forget(g)
+			l.removeGroup(g)
 		}
 	}
 	if c.wait.End != nil {
@@ -280,34 +284,34 @@ func (l *Lot) remove(c *Conn) {
 	}
 }
 
-// abandon closes a parked connection whose client has disconnected. The mutex is held.
-func (l *Lot) abandon(c *Conn) {
-	l.remove(c)
+// closeParkedConn closes a parked connection whose client has disconnected. The mutex is held.
+func (l *Lot) closeParkedConn(c *Conn) {
+	l.removeParkedConn(c)
 	c.wait = Wait{}
 	_ = c.Conn.Close() // nothing is lost
 }
 
-// over ends the wait of a connection at its time.
-func (l *Lot) over(number uint64) {
+// handleTimeout resumes a connection whose wait has timed out.
+func (l *Lot) handleTimeout(id uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if c := l.parked[number]; c != nil {
-		l.resume(c, nil)
+	if c := l.parked[id]; c != nil {
+		l.resumeConn(c, nil)
 	}
 }
 
-// resume ends the wait of a connection. The mutex is held.
-func (l *Lot) resume(c *Conn, why *Change) {
+// resumeConn stops a connection's wait and calls its Continue function. The mutex is held.
+func (l *Lot) resumeConn(c *Conn, change *Change) {
 	next := c.wait.Continue
 	if next == nil { // it waits for a request
-		l.abandon(c)
+		l.closeParkedConn(c)
 		return
 	}
-	l.remove(c)
+	l.removeParkedConn(c)
 	c.wait = Wait{}
 	l.busy++
 	l.wg.Go(func() {
-		defer c.Leave()
+		defer c.CancelPark()
 		l.slots <- struct{}{}
 		var free atomic.Bool
 		release := func() {
@@ -315,40 +319,41 @@ func (l *Lot) resume(c *Conn, why *Change) {
 				<-l.slots
 			}
 		}
-		slow := time.AfterFunc(patience, release)
-		next(why)
+		slow := time.AfterFunc(resumeSlotTimeout, release)
+		next(change)
 		slow.Stop()
 		release()
 	})
 }
 
-// event is called when a client has disconnected, or has sent a request for which its connection waits.
-func (l *Lot) event(number uint64, request bool) {
+// handlePollEvent is called when a client has disconnected, or has sent the request that its connection was waiting
+// for.
+func (l *Lot) handlePollEvent(id uint64, request bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := l.parked[number]
+	c := l.parked[id]
 	switch {
 	case c == nil:
 	case request:
-		l.remove(c)
+		l.removeParkedConn(c)
 		c.wait = Wait{}
-		l.giveBack(c, nil, nil)
+		l.enqueueForAccept(c, nil, nil)
 	default:
-		l.abandon(c)
+		l.closeParkedConn(c)
 	}
 }
 
-// group contains the parked connections that wait for the same channels.
-type group struct {
+// connGroup contains the parked connections that wait for the same channels.
+type connGroup struct {
 	hash    uint64
 	changes Changes
 	members map[*Conn]struct{}
 	stop    chan struct{}
-	next    *group // with the same hash
+	next    *connGroup // with the same hash
 }
 
-// join adds a connection to its group. The mutex is held.
-func (l *Lot) join(c *Conn) {
+// addToGroup adds a connection to its group. The mutex is held.
+func (l *Lot) addToGroup(c *Conn) {
 	hash := uint64(len(c.wait.Changes))
 	for ch := range c.wait.Changes {
 		hash += maphash.Comparable(l.seed, ch)
@@ -358,17 +363,17 @@ func (l *Lot) join(c *Conn) {
 		g = g.next
 	}
 	if g == nil {
-		g = &group{hash: hash, changes: c.wait.Changes, members: map[*Conn]struct{}{}, stop: make(chan struct{}), next: l.groups[hash]}
+		g = &connGroup{hash: hash, changes: c.wait.Changes, members: map[*Conn]struct{}{}, stop: make(chan struct{}), next: l.groups[hash]}
 		l.groups[hash] = g
-		l.wg.Go(func() { l.follow(g) })
+		l.wg.Go(func() { l.resumeGroupOnChange(g) })
 	}
-	c.wait.Changes = nil // those of the group are the same
+	c.wait.Changes = nil // the group has the same set
 	c.group = g
 	g.members[c] = struct{}{}
 }
 
-// forget ends a group. The mutex is held.
-func (l *Lot) forget(g *group) {
+// removeGroup removes and stops a group. The mutex is held.
+func (l *Lot) removeGroup(g *connGroup) {
 	at := l.groups[g.hash]
 	if at == g {
 		if g.next == nil {
@@ -385,37 +390,37 @@ func (l *Lot) forget(g *group) {
 	close(g.stop)
 }
 
-// follow ends the waits of a group at the next change.
-func (l *Lot) follow(g *group) {
-	if g.wait() {
+// resumeGroupOnChange resumes a group's connections on the next change.
+func (l *Lot) resumeGroupOnChange(g *connGroup) {
+	if g.waitForChange() {
 		l.resumeAll(maps.Keys(g.members), new(Change))
 	}
 }
 
-// resumeAll ends the waits of connections, some at a time, so that the first ones are answered in the meantime.
-func (l *Lot) resumeAll(conns iter.Seq[*Conn], why *Change) {
-	for l.resumeSome(conns, why) {
-		l.slots <- struct{}{} // wait until one has been answered
+// resumeAll resumes connections in batches, so that the first ones get their responses in the meantime.
+func (l *Lot) resumeAll(conns iter.Seq[*Conn], change *Change) {
+	for l.resumeBatch(conns, change) {
+		l.slots <- struct{}{} // wait until one has responded
 		<-l.slots
 	}
 }
 
-// resumeSome does a part of resumeAll. It returns false when there are no more.
-func (l *Lot) resumeSome(conns iter.Seq[*Conn], why *Change) bool {
+// resumeBatch resumes one batch for resumeAll. It returns false when there are no more.
+func (l *Lot) resumeBatch(conns iter.Seq[*Conn], change *Change) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := 0
 	for c := range conns {
-		if n++; n > together {
+		if n++; n > maxConcurrentResumes {
 			return true
 		}
-		l.resume(c, why)
+		l.resumeConn(c, change)
 	}
 	return false
 }
 
-// wait returns true at the next change, and false when the group has no members.
-func (g *group) wait() bool {
+// waitForChange returns true at the next change, and false when the group has no members.
+func (g *connGroup) waitForChange() bool {
 	cases := make([]reflect.SelectCase, 0, len(g.changes)+1)
 	cases = append(cases, reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(g.stop)})
 	for ch := range g.changes {
@@ -443,9 +448,9 @@ func (l *Lot) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// Drain ends all waits, and refuses new ones. It returns when no connection continues and the requests of those that have
-// returned to net/http are being answered: it closes connections whose requests it has not read when it begins to stop. It
-// fails with the error of ctx if some clients do not read their responses, or do not send their requests, until then.
+// Drain interrupts all waits and rejects new ones. It returns when no connection is resuming and net/http has read the
+// requests of those returned to it, because on shutdown net/http closes connections whose requests it has not read. It
+// returns ctx's error if some clients have not read their responses, or sent their requests, by then.
 func (l *Lot) Drain(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() {
 		l.mu.Lock()
@@ -476,16 +481,16 @@ func (l *Lot) Close() error {
 	}
 	l.closed, l.draining = true, true
 	for _, c := range l.parked {
-		l.abandon(c)
+		l.closeParkedConn(c)
 	}
 	for _, c := range l.ready {
-		c.returns.Store(false)
+		c.returning.Store(false)
 		l.busy--
 		_ = c.Conn.Close()
 	}
 	l.ready = nil
 	l.changed.Broadcast()
-	poll := l.poll
+	poll := l.poller
 	l.mu.Unlock()
 	if poll != nil {
 		poll.close()

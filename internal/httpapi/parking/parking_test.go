@@ -51,7 +51,7 @@ func (l *lot) connect() (client net.Conn, server *parking.Conn) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	return client, l.Conn(c, c).(*parking.Conn)
+	return client, l.WrapConn(c, c).(*parking.Conn)
 }
 
 // park parks a connection and returns a channel that is closed at its End.
@@ -69,7 +69,7 @@ func (l *lot) park(c *parking.Conn, until time.Time, changes ...<-chan struct{})
 	for _, c := range changes {
 		w.Changes[c] = struct{}{}
 	}
-	if !c.Enter(w.Changes) {
+	if !c.BeginPark(w.Changes) {
 		l.t.Fatal("the connection cannot be parked")
 	}
 	c.Park(w)
@@ -88,7 +88,7 @@ func (l *lot) accept() *parking.Conn {
 
 func inAnHour() time.Time { return time.Now().Add(time.Hour) }
 
-func TestChangeContinuesAllThatWaitForIt(t *testing.T) {
+func TestChangeResumesAllWaiters(t *testing.T) {
 	l := newLot(t)
 	a, b, other := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	const n = 300
@@ -115,7 +115,7 @@ func TestChangeContinuesAllThatWaitForIt(t *testing.T) {
 	}
 }
 
-// TestSlowConnections has more connections that do not end than may continue at the same time.
+// TestSlowConnections blocks more connections than may resume concurrently.
 func TestSlowConnections(t *testing.T) {
 	l := newLot(t)
 	change, end := make(chan struct{}), make(chan struct{})
@@ -123,7 +123,7 @@ func TestSlowConnections(t *testing.T) {
 	began := make(chan struct{}, 300)
 	for range 300 {
 		_, c := l.connect()
-		if !c.Enter(nil) {
+		if !c.BeginPark(nil) {
 			t.Fatal("the connection cannot be parked")
 		}
 		c.Park(parking.Wait{Changes: parking.Changes{change: {}}, Until: inAnHour(), End: func() {}, Continue: func(*parking.Change) {
@@ -144,12 +144,12 @@ func TestReturnToTheServer(t *testing.T) {
 	if <-l.continued != c {
 		t.Fatal("got another connection")
 	}
-	c.Return([]byte("request\n"), "note")
+	c.ReturnToServer([]byte("request\n"), "note")
 	if l.accept() != c {
 		t.Fatal("got another connection")
 	}
-	if note := c.Resume(); note != "note" || c.Resume() != nil {
-		t.Errorf("got the note %v, want it once", note)
+	if state := c.TakeResumeState(); state != "note" || c.TakeResumeState() != nil {
+		t.Errorf("got the note %v, want it once", state)
 	}
 	r := bufio.NewReader(c)
 	read := func(want string) {
@@ -166,13 +166,13 @@ func TestReturnToTheServer(t *testing.T) {
 	if _, err := io.WriteString(client, "next\n"); err != nil {
 		t.Fatal(err)
 	}
-	if l.accept() != c || c.Resume() != nil {
+	if l.accept() != c || c.TakeResumeState() != nil {
 		t.Fatal("got another connection or a note")
 	}
 	read("next\n")
 }
 
-func TestEndOfTheWait(t *testing.T) {
+func TestWaitTimesOut(t *testing.T) {
 	l := newLot(t)
 	_, c := l.connect()
 	for range 3 { // a connection can be parked again
@@ -213,7 +213,7 @@ func TestDrain(t *testing.T) {
 	<-l.continued
 	awaits.AwaitRequest()
 	l.park(c, inAnHour(), make(chan struct{}))
-	if !late.Enter(nil) {
+	if !late.BeginPark(nil) {
 		t.Fatal("a connection cannot be parked")
 	}
 	drained := make(chan struct{})
@@ -227,7 +227,7 @@ func TestDrain(t *testing.T) {
 	if n, err := idle.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
 		t.Errorf("the client of an idle connection: got %d bytes, %v", n, err)
 	}
-	late.Park(parking.Wait{Until: inAnHour(), End: func() {}, Continue: func(*parking.Change) { late.Return(nil, nil) }})
+	late.Park(parking.Wait{Until: inAnHour(), End: func() {}, Continue: func(*parking.Change) { late.ReturnToServer(nil, nil) }})
 	if l.accept() != late {
 		t.Fatal("got another connection")
 	}
@@ -241,9 +241,9 @@ func TestDrain(t *testing.T) {
 	if err := l.Drain(over); !errors.Is(err, context.Canceled) {
 		t.Errorf("Drain at the end of its time: got %v", err)
 	}
-	late.Requested()
+	late.MarkRequestRead()
 	<-drained
-	if c.Enter(nil) {
+	if c.BeginPark(nil) {
 		t.Error("a connection can be parked after Drain")
 	}
 	l.Close()

@@ -8,27 +8,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// poll notices disconnected clients of many connections with one goroutine.
-type poll struct {
+// poller detects client disconnects on many connections with one goroutine.
+type poller struct {
 	fd   int
 	file *os.File // owns fd
 }
 
-func newPoll() (*poll, error) {
+func newPoller() (*poller, error) {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, err
 	}
-	// If it does not block, the runtime waits for it as for a socket, without a thread.
+	// In nonblocking mode the runtime polls the fd like a socket, without tying up a thread.
 	if err := unix.SetNonblock(fd, true); err != nil {
 		return nil, errors.Join(err, unix.Close(fd))
 	}
-	return &poll{fd, os.NewFile(uintptr(fd), "epoll")}, nil
+	return &poller{fd, os.NewFile(uintptr(fd), "epoll")}, nil
 }
 
-// run calls event with the number of each watched connection that has data or whose client has disconnected, until close is
+// run calls event with the ID of each watched connection that has data or whose client has disconnected, until close is
 // called.
-func (p *poll) run(event func(number uint64, data bool)) {
+func (p *poller) run(event func(id uint64, data bool)) {
 	raw, err := p.file.SyscallConn()
 	if err != nil {
 		return
@@ -37,7 +37,7 @@ func (p *poll) run(event func(number uint64, data bool)) {
 	for {
 		n := 0
 		err := raw.Read(func(fd uintptr) bool {
-			n, _ = unix.EpollWait(int(fd), events, 0) // an interrupted call is repeated
+			n, _ = unix.EpollWait(int(fd), events, 0) // an interrupted call is retried
 			return n > 0
 		})
 		if err != nil {
@@ -49,19 +49,19 @@ func (p *poll) run(event func(number uint64, data bool)) {
 	}
 }
 
-// watch reports the next event of a connection, with a number: the end of the connection or, if data is true, also that data
-// has arrived. again must be true if the connection has been watched before. It must not be called after close.
-func (p *poll) watch(socket syscall.Conn, number uint64, data, again bool) error {
+// watchSocket arms a one-shot event with the given ID: the connection closing or, if wantData is true, also data
+// arriving. registered must be true if the connection has been watched before. It must not be called after close.
+func (p *poller) watchSocket(socket syscall.Conn, id uint64, wantData, registered bool) error {
 	operation := unix.EPOLL_CTL_ADD
-	if again {
+	if registered {
 		operation = unix.EPOLL_CTL_MOD
 	}
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return err
 	}
-	event := &unix.EpollEvent{Events: unix.EPOLLRDHUP | unix.EPOLLONESHOT, Fd: int32(uint32(number)), Pad: int32(uint32(number >> 32))}
-	if data {
+	event := &unix.EpollEvent{Events: unix.EPOLLRDHUP | unix.EPOLLONESHOT, Fd: int32(uint32(id)), Pad: int32(uint32(id >> 32))}
+	if wantData {
 		event.Events |= unix.EPOLLIN
 	}
 	var failed error
@@ -69,4 +69,4 @@ func (p *poll) watch(socket syscall.Conn, number uint64, data, again bool) error
 	return errors.Join(err, failed)
 }
 
-func (p *poll) close() { _ = p.file.Close() }
+func (p *poller) close() { _ = p.file.Close() }

@@ -7,13 +7,13 @@ import (
 	"syscall"
 )
 
-// poll does not exist on this system: no connection is parked.
-type poll struct{}
+// poller is not supported on this system, so no connection is parked.
+type poller struct{}
 
-func newPoll() (*poll, error) { return nil, errors.ErrUnsupported }
+func newPoller() (*poller, error) { return nil, errors.ErrUnsupported }
 
-func (*poll) run(func(uint64, bool)) {}
+func (*poller) run(func(uint64, bool)) {}
 
-func (*poll) watch(syscall.Conn, uint64, bool, bool) error { return errors.ErrUnsupported }
+func (*poller) watchSocket(syscall.Conn, uint64, bool, bool) error { return errors.ErrUnsupported }
 
-func (*poll) close() {}
+func (*poller) close() {}

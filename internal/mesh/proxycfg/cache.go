@@ -109,7 +109,7 @@ func (c *Cache) follow(ctx context.Context, k key, f *follower) {
 		pauses = always(serversPause)
 	default:
 	}
-	for value, err := range client.Watch(ctx, 0, pauses, inprocess.Unwound(k.reader())) {
+	for value, err := range client.Watch(ctx, 0, pauses, inprocess.WithShallowStack(k.reader())) {
 		old := f.newest.Load()
 		next := &result{err: err}
 		if err == nil {

@@ -274,7 +274,7 @@ func (viewer) AllowPrefix(authz.Resource, string, authz.Access) bool { return fa
 // server is the Dispatcher of a single server.
 type server struct{ httpapi.Dispatcher }
 
-func (server) Here(httpapi.Where, string) bool { return true }
+func (server) CanServeLocally(httpapi.Placement, string) bool { return true }
 
 func get(t *testing.T, r *Recorder, query string) (*httptest.ResponseRecorder, answer) {
 	t.Helper()

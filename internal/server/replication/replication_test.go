@@ -93,8 +93,10 @@ func (d *datacenter) log() int {
 	return d.writes
 }
 
-func (d *datacenter) Here(_ httpapi.Where, dc string) bool { return dc == "" || dc == d.name }
-func (d *datacenter) Forward(ctx context.Context, _ httpapi.Where, dc string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (d *datacenter) CanServeLocally(_ httpapi.Placement, dc string) bool {
+	return dc == "" || dc == d.name
+}
+func (d *datacenter) Forward(ctx context.Context, _ httpapi.Placement, dc string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	found, ok := d.others.Load(dc)
 	if !ok {
 		return nil, failure.New(failure.NoPath, failure.TextNoPath)

@@ -201,7 +201,7 @@ func parameters(o *operation, route *httpapi.Route) (list []object) {
 	if route.Where == httpapi.Server && route.Method == "GET" {
 		common("stale", "consistent")
 	}
-	if route.Kept {
+	if route.Cacheable {
 		common("cached")
 	}
 	if o.blocks {

@@ -42,8 +42,8 @@ func (f *fake) Leaf(_ context.Context, token, service string, index uint64, wait
 	}, f.fresh, nil
 }
 
-func (*fake) Here(httpapi.Where, string) bool { return true }
-func (*fake) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*fake) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*fake) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("it is answered here")
 }
 

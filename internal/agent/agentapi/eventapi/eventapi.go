@@ -93,7 +93,7 @@ func (a *API) Routes() []httpapi.Route {
 }
 
 // where returns the place at which an event is sent: this agent, or a server of another datacenter.
-func (a *API) where(r *httpapi.Request) httpapi.Where {
+func (a *API) where(r *httpapi.Request) httpapi.Placement {
 	if dc := r.Options.Datacenter; dc != "" && !strings.EqualFold(dc, a.Datacenter) {
 		return httpapi.Server
 	}

@@ -22,8 +22,8 @@ import (
 
 type here struct{}
 
-func (here) Here(w httpapi.Where, _ string) bool { return w == httpapi.Local }
-func (here) Forward(_ context.Context, _ httpapi.Where, dc string, _ *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (here) CanServeLocally(w httpapi.Placement, _ string) bool { return w == httpapi.Local }
+func (here) Forward(_ context.Context, _ httpapi.Placement, dc string, _ *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return &httpapi.WireResponse{Status: 200, Body: []byte("sent to " + dc)}, nil
 }
 

@@ -56,7 +56,7 @@ func (a *API) Routes() []httpapi.Route {
 		Method:  http.MethodGet,
 		Pattern: "/v1/ctl/verdict",
 		Handle:  a.verdict,
-		WhereOf: func(r *httpapi.Request) httpapi.Where {
+		WhereOf: func(r *httpapi.Request) httpapi.Placement {
 			if cmp.Or(r.Options.Datacenter, a.Datacenter) != a.Datacenter {
 				return httpapi.Server // only an agent of that datacenter knows its members
 			}

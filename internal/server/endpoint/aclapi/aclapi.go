@@ -75,22 +75,22 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 var errDisabled = &httpapi.StatusError{Status: http.StatusUnauthorized, Text: failure.TextACLDisabled}
 
 func (a *api) routes() (routes []httpapi.Route) {
-	add := func(method, pattern string, where httpapi.Where, handle httpapi.Handler) {
+	add := func(method, pattern string, where httpapi.Placement, handle httpapi.Handler) {
 		routes = append(routes, httpapi.Route{Method: method, Pattern: "/v1/acl/" + pattern, Where: where, Handle: handle})
 	}
 	// public, read and write add the permission that is checked before the handler runs, and whether the request concerns
 	// the primary datacenter.
-	public := func(shared sharedFunc, method, pattern string, where httpapi.Where, handle httpapi.Handler) {
+	public := func(shared sharedFunc, method, pattern string, where httpapi.Placement, handle httpapi.Handler) {
 		add(method, pattern, where, handle)
-		routes[len(routes)-1].Shared, routes[len(routes)-1].Public = shared, true
+		routes[len(routes)-1].OwnedByPrimary, routes[len(routes)-1].Public = shared, true
 	}
 	read := func(shared sharedFunc, pattern string, handle httpapi.Handler) {
 		add(http.MethodGet, pattern, httpapi.Server, a.needs(authz.Read, handle))
-		routes[len(routes)-1].Shared = shared
+		routes[len(routes)-1].OwnedByPrimary = shared
 	}
 	write := func(shared sharedFunc, method, pattern string, handle httpapi.Handler) {
 		add(method, pattern, httpapi.Leader, a.needs(authz.Write, handle))
-		routes[len(routes)-1].Shared, routes[len(routes)-1].Permissions = shared, authz.Permissions(authz.Write, authz.ACL)
+		routes[len(routes)-1].OwnedByPrimary, routes[len(routes)-1].Permissions = shared, authz.Permissions(authz.Write, authz.ACL)
 	}
 	policies, roles, methods, of := policies{a}, roles{a}, methods{a}, sharing{a}
 

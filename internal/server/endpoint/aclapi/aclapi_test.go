@@ -43,8 +43,8 @@ func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, err
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (*site) Here(httpapi.Where, string) bool { return true }
-func (*site) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*site) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*site) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 func (*site) ReadBarrier(context.Context) error { return nil }

@@ -50,11 +50,11 @@ type single struct {
 	index uint64
 }
 
-func (s *single) ReadBarrier(context.Context) error { return nil }
-func (s *single) Contact() (bool, time.Duration)    { return true, 0 }
-func (*single) Complete() bool                      { return true }
-func (s *single) Here(httpapi.Where, string) bool   { return true }
-func (s *single) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (s *single) ReadBarrier(context.Context) error              { return nil }
+func (s *single) Contact() (bool, time.Duration)                 { return true, 0 }
+func (*single) Complete() bool                                   { return true }
+func (s *single) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (s *single) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return nil, failure.New(failure.NoLeader, failure.TextNoLeader)
 }
 

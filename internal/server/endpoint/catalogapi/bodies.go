@@ -53,7 +53,7 @@ type Found struct {
 // list contains the rows of a target in the format of one kind of route.
 type list struct {
 	json    [][]byte // one per row
-	answers map[string]*httpapi.Shared
+	answers map[string]*httpapi.SharedBody
 }
 
 // get returns the target's health at head, and calls read if it is not cached. Without a head the
@@ -131,14 +131,14 @@ const (
 )
 
 // kept returns the cached answer for a selection, or nil.
-func (f *Found) kept(l *list, selection string) *httpapi.Shared {
+func (f *Found) kept(l *list, selection string) *httpapi.SharedBody {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return l.answers[selection]
 }
 
 // join returns the selected rows of a list as a JSON array.
-func join(l *list, chosen []int) *httpapi.Shared {
+func join(l *list, chosen []int) *httpapi.SharedBody {
 	size, json := 2, l.json
 	for _, i := range chosen {
 		size += len(json[i]) + 1
@@ -150,11 +150,11 @@ func join(l *list, chosen []int) *httpapi.Shared {
 		}
 		body = append(body, json[i]...)
 	}
-	return httpapi.NewShared(append(body, ']'))
+	return httpapi.NewSharedBody(append(body, ']'))
 }
 
 // keepAnswer caches the answer for a selection if there is room, and returns it.
-func (f *Found) keepAnswer(l *list, selection string, made *httpapi.Shared) *httpapi.Shared {
+func (f *Found) keepAnswer(l *list, selection string, made *httpapi.SharedBody) *httpapi.SharedBody {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	size := len(made.Bytes())
@@ -164,7 +164,7 @@ func (f *Found) keepAnswer(l *list, selection string, made *httpapi.Shared) *htt
 	}
 	if len(l.answers) < maxAnswers && taken <= max(answersOfRows*f.bytes, size) {
 		if l.answers == nil {
-			l.answers = make(map[string]*httpapi.Shared, 1)
+			l.answers = make(map[string]*httpapi.SharedBody, 1)
 		}
 		l.answers[selection] = made
 	}

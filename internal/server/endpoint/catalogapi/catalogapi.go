@@ -93,7 +93,7 @@ func (a *api) routes() []httpapi.Route {
 	}
 	routes = append(routes, httpapi.Route{Pattern: "/v1/catalog/datacenters", Handle: a.datacenters, Public: true, Unscoped: true})
 	for i := range routes {
-		routes[i].Method, routes[i].Where, routes[i].Kept = http.MethodGet, httpapi.Server, true
+		routes[i].Method, routes[i].Where, routes[i].Cacheable = http.MethodGet, httpapi.Server, true
 	}
 	writes := authz.Permissions(authz.Write, authz.Service, authz.Node)
 	return append(routes,
@@ -196,7 +196,7 @@ func (a *api) nodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 		rows := kept(nodes, func(n *catalog.Node) bool {
 			return sel.mayReadNode(n.Node) && wanted.match(n) && sel.filter.Match((*nodeFields)(n))
 		})
-		if r.FromOutside(a.Datacenter) {
+		if r.NeedsWANAddresses(a.Datacenter) {
 			for i := range rows {
 				rows[i] = outsideNode(rows[i])
 			}
@@ -232,7 +232,7 @@ func (a *api) onNode(ctx context.Context, r *httpapi.Request) (*catalog.Node, []
 	if err != nil || node == nil || !sel.mayReadNode(node.Node) {
 		return nil, nil, &meta, err
 	}
-	outside := r.FromOutside(a.Datacenter)
+	outside := r.NeedsWANAddresses(a.Datacenter)
 	rows := make([]*nodeService, 0, len(services))
 	for _, s := range services {
 		row := newNodeService(s)

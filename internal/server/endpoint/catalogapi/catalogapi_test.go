@@ -26,8 +26,8 @@ import (
 // server is the Dispatcher of a single server.
 type server struct{}
 
-func (server) Here(httpapi.Where, string) bool { return true }
-func (server) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (server) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (server) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 

@@ -43,7 +43,7 @@ func ReadFound(body []byte, old *Found) (*Found, error) {
 		}
 		f.rows[i] = row
 	}
-	f.health.answers = map[string]*httpapi.Shared{"": httpapi.NewShared(body)}
+	f.health.answers = map[string]*httpapi.SharedBody{"": httpapi.NewSharedBody(body)}
 	return f, nil
 }
 
@@ -88,13 +88,13 @@ var whoAsks = &api{Deps: endpoint.Deps{Authz: authz.Open{}}}
 
 // ChooseHealths parses the filters of a request for health/service or health/connect, and returns a
 // function that selects the response from the rows as a server would.
-func ChooseHealths(ctx context.Context, r *httpapi.Request) (func(*Found) (*httpapi.Shared, error), error) {
+func ChooseHealths(ctx context.Context, r *httpapi.Request) (func(*Found) (*httpapi.SharedBody, error), error) {
 	want, err := whoAsks.wantedHealth(ctx, r)
-	return func(f *Found) (*httpapi.Shared, error) { return f.healths(want) }, err
+	return func(f *Found) (*httpapi.SharedBody, error) { return f.healths(want) }, err
 }
 
 // ChooseInstances does the same for catalog/service and catalog/connect.
-func ChooseInstances(ctx context.Context, r *httpapi.Request) (func(*Found) (*httpapi.Shared, error), error) {
+func ChooseInstances(ctx context.Context, r *httpapi.Request) (func(*Found) (*httpapi.SharedBody, error), error) {
 	want, err := newWanted[serviceNode](ctx, whoAsks, r)
-	return func(f *Found) (*httpapi.Shared, error) { return f.instances(want) }, err
+	return func(f *Found) (*httpapi.SharedBody, error) { return f.instances(want) }, err
 }

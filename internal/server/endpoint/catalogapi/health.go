@@ -77,7 +77,7 @@ func (a *api) instances(ctx context.Context, r *httpapi.Request, target catalog.
 func (a *api) find(ctx context.Context, r *httpapi.Request, target lookup, here *coordinate.Origin) (*Found, *httpapi.Response, error) {
 	var found *Found
 	target.merge = merges(r, a.Mesh)
-	target.peer, target.outside = r.Query.Get("peer"), r.FromOutside(a.Datacenter)
+	target.peer, target.outside = r.Query.Get("peer"), r.NeedsWANAddresses(a.Datacenter)
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		if target.peer != "" {
 			found, res, err = target.findImported(ws, tx, a)
@@ -159,7 +159,7 @@ func newWanted[Row any](ctx context.Context, a *api, r *httpapi.Request) (*wante
 
 // answer returns the rows of a list of f that are selected and may be read. of converts a row to
 // the type that filters apply to.
-func answer[Row any](f *Found, l *list, w *wanted[Row], of func(*catalog.Health) *Row) (*httpapi.Shared, error) {
+func answer[Row any](f *Found, l *list, w *wanted[Row], of func(*catalog.Health) *Row) (*httpapi.SharedBody, error) {
 	var hidden []byte // a bit for each row, because a request with other permissions may get other rows
 	for i := range f.rows {
 		if !w.mayReadInstance(f.rows[i].Instance) {
@@ -196,12 +196,12 @@ func answer[Row any](f *Found, l *list, w *wanted[Row], of func(*catalog.Health)
 }
 
 // healths returns the selected instances with their checks.
-func (f *Found) healths(w *wanted[instanceHealth]) (*httpapi.Shared, error) {
+func (f *Found) healths(w *wanted[instanceHealth]) (*httpapi.SharedBody, error) {
 	return answer(f, &f.health, w, newInstanceHealth)
 }
 
 // instances returns the selected instances.
-func (f *Found) instances(w *wanted[serviceNode]) (*httpapi.Shared, error) {
+func (f *Found) instances(w *wanted[serviceNode]) (*httpapi.SharedBody, error) {
 	if err := f.flatten(); err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ type listing struct {
 
 // complete reports whether a request returns all rows in their usual order. The response is then the same for all such requests.
 func (s *selection[Row]) complete() bool {
-	for _, param := range []string{"filter", "near", "node-meta", "peer", httpapi.OutsideParam} {
+	for _, param := range []string{"filter", "near", "node-meta", "peer", httpapi.TranslateOutsideParam} {
 		if s.req.Has(param) {
 			return false
 		}
@@ -48,7 +48,7 @@ func respond[Row any](ctx context.Context, a *api, sel *selection[Row], l listin
 		}
 	}
 	var content catalog.Content
-	var found *httpapi.Shared
+	var found *httpapi.SharedBody
 	var result query.Result
 	meta, err := a.Reader.Read(ctx, sel.req.Options, func(ws store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
 		found = nil
@@ -56,7 +56,7 @@ func respond[Row any](ctx context.Context, a *api, sel *selection[Row], l listin
 			if content, err = catalog.ContentOf(ws, tx, l.tables...); err != nil {
 				return result, err
 			}
-			if found, result = a.lists.Find(l.name, content); found != nil {
+			if found, result = a.lists.Get(l.name, content); found != nil {
 				result.Index = store.MaxIndex(tx, l.tables...)
 				return result, nil
 			}
@@ -68,14 +68,14 @@ func respond[Row any](ctx context.Context, a *api, sel *selection[Row], l listin
 	if err != nil || found != nil {
 		return resp, err
 	}
-	if resp.Body, err = body(); err != nil || !cached || !a.lists.Again(l.name, content) {
+	if resp.Body, err = body(); err != nil || !cached || !a.lists.RecordAndCheckRepeat(l.name, content) {
 		return resp, err
 	}
 	encoded, err := json.Marshal(resp.Body)
 	if err != nil {
 		return resp, err
 	}
-	resp.Body, resp.Shared = nil, httpapi.NewShared(encoded)
+	resp.Body, resp.Shared = nil, httpapi.NewSharedBody(encoded)
 	if len(encoded) <= bodycache.MaxBody {
 		a.lists.Add(l.name, content, result, resp.Shared)
 	}

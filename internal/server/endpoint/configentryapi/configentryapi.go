@@ -64,9 +64,9 @@ func (a *api) routes() []httpapi.Route {
 	writes := authz.Permissions(authz.Write, authz.Service, authz.Intention, authz.Mesh, authz.Operator)
 	return []httpapi.Route{
 		{Method: http.MethodPost, Pattern: "/v1/ctl/config/check", Where: httpapi.Server, Handle: a.check, Permissions: writes},
-		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.write, Shared: Shared, Permissions: writes},
+		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.write, OwnedByPrimary: Shared, Permissions: writes},
 		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.read, Consistency: true},
-		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.delete, Shared: Shared},
+		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.delete, OwnedByPrimary: Shared},
 		{Method: http.MethodGet, Pattern: chain, Where: httpapi.Server, Handle: a.chain, Consistency: true},
 		{Method: http.MethodPost, Pattern: chain, Reads: true, Where: httpapi.Server, Handle: a.chain, Consistency: true},
 	}

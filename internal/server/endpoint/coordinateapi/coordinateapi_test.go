@@ -65,8 +65,8 @@ func (s *site) written() []int {
 // everywhere is the Dispatcher of a single server.
 type everywhere struct{}
 
-func (everywhere) Here(httpapi.Where, string) bool { return true }
-func (everywhere) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (everywhere) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (everywhere) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 

@@ -46,8 +46,8 @@ func (z zone) Answer(_ context.Context, packet []byte, _ netip.Addr) []byte {
 
 type here struct{}
 
-func (here) Here(httpapi.Where, string) bool { return true }
-func (here) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (here) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (here) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("the route is local")
 }
 

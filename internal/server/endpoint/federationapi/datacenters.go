@@ -64,7 +64,7 @@ type Config struct {
 	// Names returns the known datacenters, nearest first.
 	Names func() []string
 	// Reach probes the servers of a datacenter.
-	Reach func(ctx context.Context, datacenter string) []forward.Reached
+	Reach func(ctx context.Context, datacenter string) []forward.ProbeResult
 	// API is the HTTP API of the agent. Requests use the token of the client.
 	API client.Transport
 }

@@ -50,8 +50,8 @@ func read(t *testing.T, auth authz.Resolver, c Config) ([]Datacenter, error) {
 	return resp.Body.([]Datacenter), nil
 }
 
-func server(name, addr string, roundTrip time.Duration, leader string, err error) forward.Reached {
-	return forward.Reached{
+func server(name, addr string, roundTrip time.Duration, leader string, err error) forward.ProbeResult {
+	return forward.ProbeResult{
 		Server: gossip.Server{Name: name, Addr: addr, Status: gossip.StatusAlive}, RoundTrip: roundTrip, Leader: leader, Err: err,
 	}
 }
@@ -68,56 +68,56 @@ func TestDatacenter(t *testing.T) {
 	const servers = `[{"Name":"s1","Address":"10.0.0.1:8300","Status":"alive","Error":""}]`
 	for _, c := range []struct {
 		name    string
-		reached []forward.Reached
+		reached []forward.ProbeResult
 		api     answers
 		want    string // members of the response
 	}{
 		{
-			"the nearest server determines the time, and the leader has its name", []forward.Reached{far, near}, answers{critical: `[{},{}]`},
+			"the nearest server determines the time, and the leader has its name", []forward.ProbeResult{far, near}, answers{critical: `[{},{}]`},
 			`{"RoundTrip":0.04,"Leader":"s2","Failing":2,"Error":"","Copies":[]}`,
 		},
 		{
-			"a leader that gossip does not know has its address", []forward.Reached{near}, answers{critical: `[]`},
+			"a leader that gossip does not know has its address", []forward.ProbeResult{near}, answers{critical: `[]`},
 			`{"Leader":"10.0.0.2:8300","Failing":0,"Servers":` + servers + `}`,
 		},
 		{
-			"one server that does not answer", []forward.Reached{dead, near}, answers{critical: `[]`},
+			"one server that does not answer", []forward.ProbeResult{dead, near}, answers{critical: `[]`},
 			`{"RoundTrip":0.04,"Failing":0,"Servers":[{"Name":"s3","Address":"10.0.0.3:8300","Status":"alive","Error":"connection refused"},` + servers[1:] + `}`,
 		},
 		{
-			"no server answers: nothing else is requested", []forward.Reached{dead}, answers{critical: `[{}]`, mirrors: `[{}]`},
+			"no server answers: nothing else is requested", []forward.ProbeResult{dead}, answers{critical: `[{}]`, mirrors: `[{}]`},
 			`{"RoundTrip":null,"Leader":"","Failing":null,"Copies":[],"Error":""}`,
 		},
 		{"no server is known", nil, nil, `{"RoundTrip":null,"Leader":"","Servers":[],"Copies":[]}`},
 		{
-			"the token has no right there", []forward.Reached{near}, answers{critical: "403 Permission denied"},
+			"the token has no right there", []forward.ProbeResult{near}, answers{critical: "403 Permission denied"},
 			`{"RoundTrip":0.04,"Failing":null,"Error":"Permission denied"}`,
 		},
 		{
-			"copies of keys", []forward.Reached{near}, answers{critical: `[]`, mirrors: `[{"Datacenter":"dc1","TargetPrefix":"config/","Lag":65.4,"Error":"no server"}]`},
+			"copies of keys", []forward.ProbeResult{near}, answers{critical: `[]`, mirrors: `[{"Datacenter":"dc1","TargetPrefix":"config/","Lag":65.4,"Error":"no server"}]`},
 			`{"Copies":[{"What":"keys config/","From":"dc1","Lag":65.4,"Error":"no server"}]}`,
 		},
 		{
-			"access control is not copied", []forward.Reached{near}, answers{critical: `[]`, rights: `{"Enabled":false,"LastErrorMessage":"old"}`},
+			"access control is not copied", []forward.ProbeResult{near}, answers{critical: `[]`, rights: `{"Enabled":false,"LastErrorMessage":"old"}`},
 			`{"Copies":[]}`,
 		},
 		{
-			"the copy of access control is equal", []forward.Reached{near},
+			"the copy of access control is equal", []forward.ProbeResult{near},
 			answers{critical: `[]`, rights: `{"Enabled":true,"Running":true,"SourceDatacenter":"dc1","LastSuccess":"2026-01-01T00:01:00Z","LastError":"2026-01-01T00:00:00Z","LastErrorMessage":"old"}`},
 			`{"Copies":[{"What":"access control","From":"dc1","Lag":0,"Error":""}]}`,
 		},
 		{
-			"the copy of access control fails", []forward.Reached{near},
+			"the copy of access control fails", []forward.ProbeResult{near},
 			answers{critical: `[]`, rights: `{"Enabled":true,"Running":true,"SourceDatacenter":"dc1","LastSuccess":"2026-01-01T00:00:00Z","LastError":"2026-01-01T00:01:30Z","LastErrorMessage":"denied"}`},
 			`{"Copies":[{"What":"access control","From":"dc1","Lag":90,"Error":"denied"}]}`,
 		},
 		{
-			"the copy of access control has never succeeded", []forward.Reached{near},
+			"the copy of access control has never succeeded", []forward.ProbeResult{near},
 			answers{critical: `[]`, rights: `{"Enabled":true,"Running":true,"SourceDatacenter":"dc1","LastSuccess":"0001-01-01T00:00:00Z","LastError":"2026-01-01T00:01:30Z"}`},
 			`{"Copies":[{"What":"access control","From":"dc1","Lag":0,"Error":"the last attempt failed"}]}`,
 		},
 		{
-			"the copy of access control does not run", []forward.Reached{near}, answers{critical: `[]`, rights: `{"Enabled":true,"SourceDatacenter":"dc1"}`},
+			"the copy of access control does not run", []forward.ProbeResult{near}, answers{critical: `[]`, rights: `{"Enabled":true,"SourceDatacenter":"dc1"}`},
 			`{"Copies":[{"What":"access control","From":"dc1","Lag":0,"Error":"it does not run"}]}`,
 		},
 	} {
@@ -125,7 +125,7 @@ func TestDatacenter(t *testing.T) {
 			t.Parallel()
 			all, err := read(t, authz.Open{}, Config{
 				Names: func() []string { return []string{"dc2"} },
-				Reach: func(context.Context, string) []forward.Reached { return c.reached },
+				Reach: func(context.Context, string) []forward.ProbeResult { return c.reached },
 				API:   c.api,
 			})
 			if err != nil {
@@ -152,7 +152,7 @@ func TestSlowDatacenters(t *testing.T) {
 		begun := time.Now()
 		all, err := read(t, authz.Open{}, Config{
 			Names: func() []string { return []string{"dc1", "dc2", "dc3"} },
-			Reach: func(ctx context.Context, datacenter string) []forward.Reached {
+			Reach: func(ctx context.Context, datacenter string) []forward.ProbeResult {
 				if datacenter != "dc1" {
 					<-ctx.Done()
 				}

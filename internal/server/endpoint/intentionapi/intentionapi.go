@@ -58,10 +58,10 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 const Path = "/v1/connect/intentions"
 
 func (a *api) routes() (routes []httpapi.Route) {
-	add := func(method, pattern string, where httpapi.Where, handle httpapi.Handler) {
+	add := func(method, pattern string, where httpapi.Placement, handle httpapi.Handler) {
 		r := httpapi.Route{Method: method, Pattern: pattern, Where: where, Handle: a.whenEnabled(handle)}
 		if where == httpapi.Leader {
-			r.Shared, r.Permissions = configentryapi.Shared, authz.Permissions(authz.Write, authz.Intention)
+			r.OwnedByPrimary, r.Permissions = configentryapi.Shared, authz.Permissions(authz.Write, authz.Intention)
 		}
 		routes = append(routes, r)
 	}
@@ -77,7 +77,7 @@ func (a *api) routes() (routes []httpapi.Route) {
 	add(http.MethodGet, Path+"/check", httpapi.Server, a.check)
 	add(http.MethodGet, Path+"/match", httpapi.Server, a.match)
 	match := &routes[len(routes)-1]
-	match.Consistency, match.Kept = true, true
+	match.Consistency, match.Cacheable = true, true
 	add(http.MethodGet, intention.RulesPath+"{service}", httpapi.Server, a.rules)
 	add(http.MethodGet, intention.CallablePath+"{service}", httpapi.Server, a.callable)
 	add(http.MethodPost, "/v1/agent/connect/authorize", httpapi.Local, a.authorize)

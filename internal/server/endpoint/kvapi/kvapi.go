@@ -107,7 +107,7 @@ func (a *api) handleGetKey(ctx context.Context, r *httpapi.Request) (*httpapi.Re
 	case r.Has("raw"):
 		resp.ContentType, resp.Header, resp.Raw = "text/plain", rawHeader, e.Value
 	default:
-		resp.Size, resp.Same = len("[]")+estimateEntrySize(e), e
+		resp.Size, resp.DedupKey = len("[]")+estimateEntrySize(e), e
 		resp.Append = func(dst []byte) []byte { return append(appendEntry(append(dst, '['), e), ']') }
 	}
 	return resp, nil

@@ -37,11 +37,11 @@ type singleNode struct {
 	err    error
 }
 
-func (s *singleNode) ReadBarrier(context.Context) error { return nil }
-func (s *singleNode) Contact() (bool, time.Duration)    { return true, 0 }
-func (*singleNode) Complete() bool                      { return true }
-func (s *singleNode) Here(httpapi.Where, string) bool   { return true }
-func (s *singleNode) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (s *singleNode) ReadBarrier(context.Context) error              { return nil }
+func (s *singleNode) Contact() (bool, time.Duration)                 { return true, 0 }
+func (*singleNode) Complete() bool                                   { return true }
+func (s *singleNode) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (s *singleNode) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return nil, failure.New(failure.NoLeader, failure.TextNoLeader)
 }
 

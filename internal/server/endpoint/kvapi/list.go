@@ -29,7 +29,7 @@ type listIdentity struct {
 // then share the encoded list.
 func (a *api) serveCachedList(ctx context.Context, r *httpapi.Request, q listQuery, unfiltered bool, read query.ReadFunc, body func() (size int, encode func(dst []byte) []byte)) (*httpapi.Response, error) {
 	identity := listIdentity{listQuery: q}
-	var cached *httpapi.Shared
+	var cached *httpapi.SharedBody
 	var result query.Result
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
 		cached = nil
@@ -39,7 +39,7 @@ func (a *api) serveCachedList(ctx context.Context, r *httpapi.Request, q listQue
 		if identity.content, err = kv.ContentOf(tx, q.prefix); err != nil {
 			return result, err
 		}
-		if cached, result = a.listCache.Find(q, identity.content); cached != nil {
+		if cached, result = a.listCache.Get(q, identity.content); cached != nil {
 			return kv.Relisted(ws, tx, q.prefix, identity.content, result)
 		}
 		result, err = read(ws, tx)
@@ -55,10 +55,10 @@ func (a *api) serveCachedList(ctx context.Context, r *httpapi.Request, q listQue
 		return resp, nil
 	}
 	resp.Size, resp.Append = size, encode
-	if unfiltered && size >= httpapi.LargeBytes {
-		resp.Same = identity
-		if size <= bodycache.MaxBody && a.listCache.Again(q, identity.content) {
-			resp.Keep = func(body *httpapi.Shared) { a.listCache.Add(q, identity.content, result, body) }
+	if unfiltered && size >= httpapi.LargeBodyBytes {
+		resp.DedupKey = identity
+		if size <= bodycache.MaxBody && a.listCache.RecordAndCheckRepeat(q, identity.content) {
+			resp.Retain = func(body *httpapi.SharedBody) { a.listCache.Add(q, identity.content, result, body) }
 		}
 	}
 	return resp, nil

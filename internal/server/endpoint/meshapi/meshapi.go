@@ -37,7 +37,7 @@ func New(d endpoint.Deps) endpoint.Endpoint {
 		Routes: []httpapi.Route{
 			{
 				Method: http.MethodGet, Pattern: "/v1/catalog/gateway-services/{gateway}", Where: httpapi.Server,
-				Consistency: true, Discovery: true, Kept: true, Handle: a.handleListGatewayServices,
+				Consistency: true, Discovery: true, Cacheable: true, Handle: a.handleListGatewayServices,
 			},
 			{Method: http.MethodGet, Pattern: "/v1/ctl/proxy-defaults", Where: httpapi.Server, Handle: a.handleGetProxyDefaults},
 			{Method: http.MethodGet, Pattern: "/v1/ctl/virtual-ip/{service}", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetVirtualIPs},

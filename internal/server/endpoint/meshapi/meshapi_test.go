@@ -51,8 +51,8 @@ func (s *server) Read(_ context.Context, _ query.Options, read query.ReadFunc) (
 
 type localDispatcher struct{}
 
-func (localDispatcher) Here(httpapi.Where, string) bool { return true }
-func (localDispatcher) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (localDispatcher) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (localDispatcher) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("forwarded")
 }
 

@@ -71,8 +71,8 @@ func (c *cluster) Apply(_ context.Context, typ uint8, body codec.Message) (any, 
 	return storetest.TryApply(c.t, c.db, c.index, typ, body)
 }
 
-func (*cluster) Here(httpapi.Where, string) bool { return true }
-func (*cluster) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*cluster) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*cluster) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 func (*cluster) ReadBarrier(context.Context) error { return nil }

@@ -105,7 +105,7 @@ func (a *api) handleExecuteQuery(ctx context.Context, r *httpapi.Request) (*http
 	if err != nil {
 		return nil, err
 	}
-	j := job{Service: d.Service, From: r.Query.Get(httpapi.OutsideParam)}
+	j := job{Service: d.Service, From: r.Query.Get(httpapi.TranslateOutsideParam)}
 	if text := r.Query.Get("limit"); text != "" {
 		if j.Limit, err = strconv.Atoi(text); err != nil {
 			return nil, failure.Newf(failure.Invalid, "Bad limit: %w", err)

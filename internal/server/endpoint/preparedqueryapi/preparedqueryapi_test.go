@@ -51,8 +51,8 @@ func (s *testDatacenter) Apply(_ context.Context, typ uint8, body codec.Message)
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (*testDatacenter) Here(httpapi.Where, string) bool { return true }
-func (*testDatacenter) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*testDatacenter) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*testDatacenter) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 func (*testDatacenter) ReadBarrier(context.Context) error { return nil }

@@ -94,7 +94,7 @@ func (a *api) routes() []httpapi.Route {
 
 // routeByStaleness returns where a snapshot is taken: on any server if the client accepts stale state, otherwise on the
 // leader.
-func routeByStaleness(r *httpapi.Request) httpapi.Where {
+func routeByStaleness(r *httpapi.Request) httpapi.Placement {
 	if r.Has("any") {
 		return httpapi.Server
 	}

@@ -66,8 +66,8 @@ func (s *testCluster) Apply(_ context.Context, typ uint8, body codec.Message) (a
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (*testCluster) Here(httpapi.Where, string) bool { return true }
-func (*testCluster) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*testCluster) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*testCluster) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 func (*testCluster) ReadBarrier(context.Context) error { return nil }

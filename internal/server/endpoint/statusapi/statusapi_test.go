@@ -25,8 +25,8 @@ func (c fakeCluster) Peers() []string { return c.peers }
 // localDispatcher is the Dispatcher of a single server.
 type localDispatcher struct{}
 
-func (localDispatcher) Here(httpapi.Where, string) bool { return true }
-func (localDispatcher) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (localDispatcher) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (localDispatcher) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("a single server does not forward")
 }
 

@@ -49,7 +49,7 @@ const beatPause = 5 * time.Second
 type API struct {
 	NodeName string
 	Authz    authz.Resolver
-	Rights   httpapi.RightsFunc
+	Rights   httpapi.PermissionsVersionFunc
 	// Local contains the topics of this agent.
 	Local Local
 	// State contains the topics of the replicated state, by noun.

@@ -36,7 +36,7 @@ func (a *API) ServeRPC(ctx context.Context, host string, req *Request, send func
 	if err != nil {
 		return err
 	}
-	return httpapi.WhilePermitted(ctx, a.Rights, req.Token, before, func(ctx context.Context) error {
+	return httpapi.RunUntilPermissionsChange(ctx, a.Rights, req.Token, before, func(ctx context.Context) error {
 		return a.Serve(ctx, req, send)
 	})
 }

@@ -46,8 +46,8 @@ func (s *server) Apply(_ context.Context, typ uint8, body codec.Message) (any, e
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (*server) Here(httpapi.Where, string) bool { return true }
-func (*server) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*server) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*server) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 func (*server) ReadBarrier(context.Context) error { return nil }

@@ -88,7 +88,7 @@ func unparsable(err error) error {
 
 // where returns the place at which a transaction is performed: any server if it only reads. Bodies
 // that cannot be parsed are refused anywhere.
-func (a *api) where(r *httpapi.Request) httpapi.Where {
+func (a *api) where(r *httpapi.Request) httpapi.Placement {
 	ops, _ := a.decode(r.Body)
 	for i := range ops {
 		if o := (&txn.Op{}); ops[i].kind(o) && !o.Reads() {

@@ -33,7 +33,7 @@ type site struct {
 	db     *store.DB
 	mux    http.Handler
 	index  uint64
-	where  httpapi.Where // place demanded by the last request
+	where  httpapi.Placement // place demanded by the last request
 	hinted string
 	// completed has the ids of the services that were completed.
 	completed string
@@ -55,8 +55,8 @@ func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, err
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (s *site) Here(w httpapi.Where, _ string) bool { s.where = w; return true }
-func (s *site) Forward(context.Context, httpapi.Where, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (s *site) CanServeLocally(w httpapi.Placement, _ string) bool { s.where = w; return true }
+func (s *site) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 func (*site) ReadBarrier(context.Context) error { return nil }
@@ -286,7 +286,7 @@ func TestEarlierCommandsReplayAsBefore(t *testing.T) {
 
 func TestPlaceOfTransactions(t *testing.T) {
 	s := newSite(t, authz.Open{})
-	for body, want := range map[string]httpapi.Where{
+	for body, want := range map[string]httpapi.Placement{
 		`[{"KV":{"Verb":"get","Key":"a"}}]`:                                 httpapi.Server,
 		`[{"KV":{"Verb":"get","Key":"a"}},{"KV":{"Verb":"set","Key":"a"}}]`: httpapi.Leader,
 		`[{"Node":{"Verb":"get","Node":{"Node":"s1"}}}]`:                    httpapi.Server,

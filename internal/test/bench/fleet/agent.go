@@ -68,7 +68,7 @@ type counted struct {
 }
 
 // Forward implements httpapi.Dispatcher.
-func (c counted) Forward(ctx context.Context, w httpapi.Where, dc string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (c counted) Forward(ctx context.Context, w httpapi.Placement, dc string, r *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	switch {
 	case strings.HasPrefix(r.Path, "/v1/coordinate/"):
 		c.to.coordinates.Add(1)
@@ -114,7 +114,7 @@ func newAgent(node local.Node, cluster string, f *fleet, watched []string, defau
 	a.forward = forward.New(forward.Config{Datacenter: node.Datacenter, Sources: []routing.Source{f}, Pool: a.pool})
 	mux, err := httpapi.NewMux(httpapi.Config{
 		Routes: routes(), Dispatcher: counted{a.forward, &f.sent}, NodeName: node.Name,
-		Hold: defaults.Performance.RPCHoldTimeout, ForwardTimeout: defaults.Limits.RPCClientTimeout,
+		RetryTimeout: defaults.Performance.RPCHoldTimeout, ForwardTimeout: defaults.Limits.RPCClientTimeout,
 	})
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ const announced = "announced"
 
 // watch follows the instances of a service, as an agent does for DNS.
 func (a *agent) watch(ctx context.Context, name string) {
-	ctx = httpapi.Patient(ctx)
+	ctx = httpapi.WithBackgroundRetry(ctx)
 	ask := func(ctx context.Context, index uint64) (at, next uint64, err error) {
 		o := client.Options{Stale: true, Index: index, Wait: a.defaults.MaxQueryTime}
 		answer, err := a.api.Get(ctx, "/v1/health/service/"+url.PathEscape(name), o, nil)
