@@ -105,10 +105,10 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		operatorapi.New(d, operator),
 		statusapi.New(s),
 		aclapi.New(d, aclapi.Config{
-			Enabled: rt.ACL.Enabled, Allow: rt.AllowsRequests(), DownPolicy: rt.ACL.DownPolicy, InitialManagement: rt.ACL.Tokens.InitialManagement,
+			Enabled: rt.ACL.Enabled, DefaultAllow: rt.AllowsRequests(), DownPolicy: rt.ACL.DownPolicy, InitialManagement: rt.ACL.Tokens.InitialManagement,
 			InitialAgents: rt.ACL.Tokens.InitialAgents,
-			NodeName:      rt.NodeName, DataDir: rt.DataDir, CopyTokens: rt.ACL.EnableTokenReplication,
-			Copies: a.leaderConfig.replication.Copies, RulesFor: a.acls.RulesFor,
+			NodeName:      rt.NodeName, DataDir: rt.DataDir, ReplicateTokens: rt.ACL.EnableTokenReplication,
+			ReplicationStatus: a.leaderConfig.replication.Copies, RulesFor: a.acls.RulesFor,
 		}),
 	}
 }

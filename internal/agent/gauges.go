@@ -108,7 +108,7 @@ func (r *serverRole) updateGauges() {
 	}
 	g.root.Set(math.NaN())
 	g.signing.Set(math.NaN())
-	if root, signing, ok := caapi.Expiry(r.DB(), time.Now()); ok && r.Leadership().Get().IsLeader {
+	if root, signing, ok := caapi.TimeUntilExpiry(r.DB(), time.Now()); ok && r.Leadership().Get().IsLeader {
 		g.root.Set(root.Seconds())
 		g.signing.Set(signing.Seconds())
 	}

@@ -203,7 +203,7 @@ func (r *remoteTokens) ask(ctx context.Context, token string) (*entry, error) {
 	var found aclapi.Rules
 	o := client.Options{Token: secret, Stale: true, Datacenter: r.primary}
 	if r.primary != "" {
-		o.Query = url.Values{aclapi.RulesIn: {r.cfg.Datacenter}}
+		o.Query = url.Values{aclapi.RulesDatacenterParam: {r.cfg.Datacenter}}
 	}
 	_, err := r.cfg.API.Get(ctx, aclapi.RulesPath, o, &found)
 	refused := failure.Is(err, failure.PermissionDenied)

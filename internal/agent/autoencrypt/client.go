@@ -191,7 +191,7 @@ func (c *Client) requestFrom(ctx context.Context, pool *rpc.Pool, addr string) (
 	if body, err = ask(http.MethodPut, caapi.SignPath, body); err != nil {
 		return nil, err
 	}
-	var signed caapi.Signed
+	var signed caapi.SignResponse
 	if err := json.Unmarshal(body, &signed); err != nil {
 		return nil, fmt.Errorf("parse the certificate: %w", err)
 	}

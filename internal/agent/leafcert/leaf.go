@@ -18,7 +18,7 @@ import (
 
 // Leaf is the certificate of a service with its private key. It never changes.
 type Leaf struct {
-	caapi.Signed
+	caapi.SignResponse
 	// PrivateKeyPEM is a secret.
 	PrivateKeyPEM string
 	Service       string
@@ -287,7 +287,7 @@ func (s *Store) make(ctx context.Context, k key, r *roots) (*Leaf, error) {
 		return nil, err
 	}
 	leaf := &Leaf{PrivateKeyPEM: text, Service: k.service}
-	if _, err := s.cfg.API.Put(ctx, caapi.SignPath, client.Options{Token: k.token}, caapi.SignRequest{CSR: csr}, &leaf.Signed); err != nil {
+	if _, err := s.cfg.API.Put(ctx, caapi.SignPath, client.Options{Token: k.token}, caapi.SignRequest{CSR: csr}, &leaf.SignResponse); err != nil {
 		return nil, client.StripStatus(err)
 	}
 	now := time.Now()

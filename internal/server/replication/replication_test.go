@@ -160,7 +160,7 @@ func (d *datacenter) assemble() {
 	}
 	d.edges = []endpoint.Endpoint{
 		aclapi.New(deps, aclapi.Config{
-			Enabled: true, CopyTokens: !d.noTokens, InitialManagement: cmp.Or(d.management, root), Copies: d.progress.Copies, RulesFor: resolver.RulesFor,
+			Enabled: true, ReplicateTokens: !d.noTokens, InitialManagement: cmp.Or(d.management, root), ReplicationStatus: d.progress.Copies, RulesFor: resolver.RulesFor,
 		}),
 		configentryapi.New(deps, configentryapi.Config{Writer: configentryapi.NewWriter(deps), Bootstrap: new(watchable.Value[[]entry.Entry])}),
 	}

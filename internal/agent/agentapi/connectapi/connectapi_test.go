@@ -37,7 +37,7 @@ func (f *fake) Leaf(_ context.Context, token, service string, index uint64, wait
 	}
 	at := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	return &leafcert.Leaf{
-		Signed:        caapi.Signed{CertPEM: "cert", SerialNumber: "09", URI: "spiffe://x", RootID: "a", ValidAfter: at, ValidBefore: at.Add(time.Hour), CreateIndex: 33, ModifyIndex: 33},
+		SignResponse:  caapi.SignResponse{CertPEM: "cert", SerialNumber: "09", URI: "spiffe://x", RootID: "a", ValidAfter: at, ValidBefore: at.Add(time.Hour), CreateIndex: 33, ModifyIndex: 33},
 		PrivateKeyPEM: "key", Service: service,
 	}, f.fresh, nil
 }

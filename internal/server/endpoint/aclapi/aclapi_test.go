@@ -26,35 +26,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-const management = "22222222-2222-4222-8222-222222222222"
+const managementSecret = "22222222-2222-4222-8222-222222222222"
 
-// site is a server whose default policy is deny.
-type site struct {
+// testServer is a server whose default policy is deny.
+type testServer struct {
 	t     testing.TB
 	db    *store.DB
 	mux   http.Handler
 	index uint64
 	dir   string
-	token string // of the next requests
+	token string // sent with subsequent requests
 }
 
-func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *testServer) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	s.index++
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (*site) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (*site) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*testServer) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*testServer) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
-func (*site) ReadBarrier(context.Context) error { return nil }
-func (*site) Contact() (bool, time.Duration)    { return true, 0 }
-func (*site) Complete() bool                    { return true }
+func (*testServer) ReadBarrier(context.Context) error { return nil }
+func (*testServer) Contact() (bool, time.Duration)    { return true, 0 }
+func (*testServer) Complete() bool                    { return true }
 
-// newSite returns a server that is not bootstrapped.
-func newSite(t testing.TB) *site {
+// newTestServer returns a server that is not bootstrapped.
+func newTestServer(t testing.TB) *testServer {
 	t.Helper()
-	s := &site{t: t, db: storetest.Open(t, acl.Module()), dir: t.TempDir()}
+	s := &testServer{t: t, db: storetest.Open(t, acl.Module()), dir: t.TempDir()}
 	reader := query.New(query.Config{DB: s.db, Freshness: s})
 	resolver := s.newResolver(nil)
 	e := aclapi.New(endpoint.Deps{
@@ -72,8 +72,8 @@ func newSite(t testing.TB) *site {
 	return s
 }
 
-// newResolver returns a resolver for the state of the site.
-func (s *site) newResolver(invalidate func(func(string) bool)) *auth.Resolver {
+// newResolver returns a resolver backed by the server's state.
+func (s *testServer) newResolver(invalidate func(func(string) bool)) *auth.Resolver {
 	s.t.Helper()
 	r, err := auth.NewResolver(auth.Config{Enabled: true, Datacenter: "dc1", Invalidate: invalidate})
 	if err != nil {
@@ -83,17 +83,17 @@ func (s *site) newResolver(invalidate func(func(string) bool)) *auth.Resolver {
 	return r
 }
 
-// newCluster returns a server with a management token, which requests have.
-func newCluster(t testing.TB) *site {
+// newBootstrappedServer returns a server whose requests carry a management token.
+func newBootstrappedServer(t testing.TB) *testServer {
 	t.Helper()
-	s := newSite(t)
-	s.want("PUT acl/bootstrap", `{"BootstrapSecret":"`+management+`"}`, "200 {")
-	s.token = management
+	s := newTestServer(t)
+	s.expectResponse("PUT acl/bootstrap", `{"BootstrapSecret":"`+managementSecret+`"}`, "200 {")
+	s.token = managementSecret
 	return s
 }
 
-// do sends a request, such as "PUT acl/token", and returns the status and the body.
-func (s *site) do(request, body string) string {
+// doRequest sends a request, such as "PUT acl/token", and returns the status and the body.
+func (s *testServer) doRequest(request, body string) string {
 	s.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	w := httptest.NewRecorder()
@@ -103,30 +103,30 @@ func (s *site) do(request, body string) string {
 	return strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body.String()))
 }
 
-// want fails the test unless the answer begins with a text.
-func (s *site) want(request, body, want string) string {
+// expectResponse fails the test unless the response starts with want.
+func (s *testServer) expectResponse(request, body, want string) string {
 	s.t.Helper()
-	got := s.do(request, body)
+	got := s.doRequest(request, body)
 	if !strings.HasPrefix(got, want) {
 		s.t.Errorf("%s %s: %s, want %s", request, body, got, want)
 	}
 	return got
 }
 
-// create returns a member of a created object.
-func (s *site) create(request, body, member string) string {
+// createObject creates an object and returns one of its fields.
+func (s *testServer) createObject(request, body, field string) string {
 	s.t.Helper()
-	answer := s.want(request, body, "200 ")
+	resp := s.expectResponse(request, body, "200 ")
 	var m map[string]any
-	if err := json.Unmarshal([]byte(answer[4:]), &m); err != nil {
-		s.t.Fatalf("%s: %v", answer, err)
+	if err := json.Unmarshal([]byte(resp[4:]), &m); err != nil {
+		s.t.Fatalf("%s: %v", resp, err)
 	}
-	text, _ := m[member].(string)
+	text, _ := m[field].(string)
 	return text
 }
 
-// as runs do with another token.
-func (s *site) as(token string, do func()) {
+// withToken runs do with another token.
+func (s *testServer) withToken(token string, do func()) {
 	before := s.token
 	s.token = token
 	defer func() { s.token = before }()
@@ -134,24 +134,24 @@ func (s *site) as(token string, do func()) {
 }
 
 func TestBootstrap(t *testing.T) {
-	s := newSite(t)
-	s.want("GET acl/tokens", "", "403 Permission denied: anonymous token lacks permission 'acl:read'. The anonymous token is used implicitly when a request does not specify a token.")
-	s.as("unknown", func() {
-		s.want("GET acl/tokens", "", "403 ACL system must be bootstrapped before making any requests that require authorization: ACL not found")
-		s.want("GET acl/token/self", "", "403 ")
+	s := newTestServer(t)
+	s.expectResponse("GET acl/tokens", "", "403 Permission denied: anonymous token lacks permission 'acl:read'. The anonymous token is used implicitly when a request does not specify a token.")
+	s.withToken("unknown", func() {
+		s.expectResponse("GET acl/tokens", "", "403 ACL system must be bootstrapped before making any requests that require authorization: ACL not found")
+		s.expectResponse("GET acl/token/self", "", "403 ")
 	})
-	s.want("PUT acl/bootstrap", `{"BootstrapSecret":"short"}`, "500 uuid string is wrong length")
-	s.want("PUT acl/bootstrap", `{`, "400 ")
-	first := s.want("PUT acl/bootstrap", `{"BootstrapSecret":"`+management+`"}`, `200 {"ID":"`+management+`","AccessorID":"`)
+	s.expectResponse("PUT acl/bootstrap", `{"BootstrapSecret":"short"}`, "500 uuid string is wrong length")
+	s.expectResponse("PUT acl/bootstrap", `{`, "400 ")
+	first := s.expectResponse("PUT acl/bootstrap", `{"BootstrapSecret":"`+managementSecret+`"}`, `200 {"ID":"`+managementSecret+`","AccessorID":"`)
 	for _, part := range []string{
-		`"SecretID":"` + management + `","Description":"Bootstrap Token (Global Management)","Policies":[{"ID":"00000000-0000-0000-0000-000000000001","Name":"global-management"}],"Local":false,"CreateTime":"`,
+		`"SecretID":"` + managementSecret + `","Description":"Bootstrap Token (Global Management)","Policies":[{"ID":"00000000-0000-0000-0000-000000000001","Name":"global-management"}],"Local":false,"CreateTime":"`,
 	} {
 		if !strings.Contains(first, part) {
 			t.Errorf("%s does not contain %s", first, part)
 		}
 	}
-	refused := s.want("PUT acl/bootstrap", "", "403 Permission denied: ACL bootstrap no longer allowed (reset index: ")
-	s.as("unknown", func() { s.want("GET acl/tokens", "", "403 ACL not found") })
+	denied := s.expectResponse("PUT acl/bootstrap", "", "403 Permission denied: ACL bootstrap no longer allowed (reset index: ")
+	s.withToken("unknown", func() { s.expectResponse("GET acl/tokens", "", "403 ACL not found") })
 
 	reset := filepath.Join(s.dir, aclapi.ResetFile)
 	write := func(text string) {
@@ -160,20 +160,20 @@ func TestBootstrap(t *testing.T) {
 		}
 	}
 	write("1")
-	s.want("PUT acl/bootstrap", "", "500 Invalid bootstrap reset index (specified 1, reset index: ")
+	s.expectResponse("PUT acl/bootstrap", "", "500 Invalid bootstrap reset index (specified 1, reset index: ")
 	write("one")
-	s.want("PUT acl/bootstrap", "", "500 the file ")
-	write(regexp.MustCompile(`index: (\d+)`).FindStringSubmatch(refused)[1] + "\n")
-	s.want("PUT acl/bootstrap", "", "200 {")
+	s.expectResponse("PUT acl/bootstrap", "", "500 the file ")
+	write(regexp.MustCompile(`index: (\d+)`).FindStringSubmatch(denied)[1] + "\n")
+	s.expectResponse("PUT acl/bootstrap", "", "200 {")
 	if _, err := os.Stat(reset); !os.IsNotExist(err) {
 		t.Errorf("the file is still there: %v", err)
 	}
-	s.as(management, func() { s.want("GET acl/token/self", "", "200 {") })
+	s.withToken(managementSecret, func() { s.expectResponse("GET acl/token/self", "", "200 {") })
 }
 
-// TestObjects compares objects with those of a Consul of release 1.16, member for member.
+// TestObjects compares objects with those of Consul 1.16, field by field.
 func TestObjects(t *testing.T) {
-	s := newCluster(t)
+	s := newBootstrappedServer(t)
 	ids := map[string]string{}
 	plain := func(text string) string {
 		for id, name := range ids {
@@ -183,43 +183,43 @@ func TestObjects(t *testing.T) {
 		text = regexp.MustCompile(`"((?:Create|Expiration)Time)":"20[^"]+"`).ReplaceAllString(text, `"$1":"@"`)
 		return regexp.MustCompile(`"(CreateIndex|ModifyIndex)":\d+`).ReplaceAllString(text, `"$1":0`)
 	}
-	shows := func(request, body, want string) {
+	expectJSON := func(request, body, want string) {
 		t.Helper()
-		if got := plain(s.do(request, body)); got != "200 "+want {
+		if got := plain(s.doRequest(request, body)); got != "200 "+want {
 			t.Errorf("%s\n got %s\nwant 200 %s", request, got, want)
 		}
 	}
 	const end = `"Hash":"#","CreateIndex":0,"ModifyIndex":0}`
-	shows("GET acl/roles", "", "[]")
-	p1 := s.create("PUT acl/policy", `{"Name":"p1","Rules":"key \"a\" { policy = \"read\" }"}`, "ID")
+	expectJSON("GET acl/roles", "", "[]")
+	p1 := s.createObject("PUT acl/policy", `{"Name":"p1","Rules":"key \"a\" { policy = \"read\" }"}`, "ID")
 	ids[p1] = "P1"
 	policy := `{"ID":"P1","Name":"p1","Description":"","Rules":"key \"a\" { policy = \"read\" }",` + end
-	shows("GET acl/policy/"+p1, "", policy)
-	shows("GET acl/policy/name/p1", "", policy)
-	shows("PUT acl/policy/"+p1, `{"Name":"p1","Description":"new"}`, `{"ID":"P1","Name":"p1","Description":"new","Rules":"",`+end)
-	shows("PUT acl/policy/"+p1, `{"Name":"p1","Rules":"key \"a\" { policy = \"read\" }"}`, policy)
+	expectJSON("GET acl/policy/"+p1, "", policy)
+	expectJSON("GET acl/policy/name/p1", "", policy)
+	expectJSON("PUT acl/policy/"+p1, `{"Name":"p1","Description":"new"}`, `{"ID":"P1","Name":"p1","Description":"new","Rules":"",`+end)
+	expectJSON("PUT acl/policy/"+p1, `{"Name":"p1","Rules":"key \"a\" { policy = \"read\" }"}`, policy)
 
-	r1 := s.create("PUT acl/role", `{"Name":"r1","Policies":[{"Name":"p1"},{"Name":"p1"}],"ServiceIdentities":[{"ServiceName":"web"}],"NodeIdentities":[{"NodeName":"n1","Datacenter":"dc1"}]}`, "ID")
+	r1 := s.createObject("PUT acl/role", `{"Name":"r1","Policies":[{"Name":"p1"},{"Name":"p1"}],"ServiceIdentities":[{"ServiceName":"web"}],"NodeIdentities":[{"NodeName":"n1","Datacenter":"dc1"}]}`, "ID")
 	ids[r1] = "R1"
 	role := `{"ID":"R1","Name":"r1","Description":"","Policies":[{"ID":"P1","Name":"p1"}],"ServiceIdentities":[{"ServiceName":"web"}],"NodeIdentities":[{"NodeName":"n1","Datacenter":"dc1"}],` + end
-	shows("GET acl/role/name/r1", "", role)
-	shows("GET acl/roles", "", "["+role+"]")
+	expectJSON("GET acl/role/name/r1", "", role)
+	expectJSON("GET acl/roles", "", "["+role+"]")
 
 	const tokenEnd = `"CreateTime":"@",` + end
-	t0 := s.create("PUT acl/token", `{}`, "AccessorID")
+	t0 := s.createObject("PUT acl/token", `{}`, "AccessorID")
 	ids[t0] = "T0"
-	secret := regexp.MustCompile(`"SecretID":"([^"]+)"`).FindStringSubmatch(s.do("GET acl/token/"+t0, ""))[1]
+	secret := regexp.MustCompile(`"SecretID":"([^"]+)"`).FindStringSubmatch(s.doRequest("GET acl/token/"+t0, ""))[1]
 	ids[secret] = "S0"
-	shows("GET acl/token/"+t0, "", `{"AccessorID":"T0","SecretID":"S0","Description":"","Local":false,`+tokenEnd)
+	expectJSON("GET acl/token/"+t0, "", `{"AccessorID":"T0","SecretID":"S0","Description":"","Local":false,`+tokenEnd)
 
-	t1 := s.create("PUT acl/token", `{"Description":"d","Policies":[{"Name":"p1"}],"Roles":[{"Name":"r1"}],"ServiceIdentities":[{"ServiceName":"api"}],`+
+	t1 := s.createObject("PUT acl/token", `{"Description":"d","Policies":[{"Name":"p1"}],"Roles":[{"Name":"r1"}],"ServiceIdentities":[{"ServiceName":"api"}],`+
 		`"NodeIdentities":[{"NodeName":"n1","Datacenter":"dc1"}],"Local":true,"ExpirationTTL":"1h"}`, "AccessorID")
 	ids[t1] = "T1"
-	ids[regexp.MustCompile(`"SecretID":"([^"]+)"`).FindStringSubmatch(s.do("GET acl/token/"+t1, ""))[1]] = "S1"
+	ids[regexp.MustCompile(`"SecretID":"([^"]+)"`).FindStringSubmatch(s.doRequest("GET acl/token/"+t1, ""))[1]] = "S1"
 	token := `{"AccessorID":"T1","SecretID":"S1","Description":"d","Policies":[{"ID":"P1","Name":"p1"}],"Roles":[{"ID":"R1","Name":"r1"}],` +
 		`"ServiceIdentities":[{"ServiceName":"api"}],"NodeIdentities":[{"NodeName":"n1","Datacenter":"dc1"}],"Local":true,"ExpirationTime":"@",` + tokenEnd
-	shows("GET acl/token/"+t1, "", token)
-	expanded := plain(s.do("GET acl/token/"+t1+"?expanded", ""))
+	expectJSON("GET acl/token/"+t1, "", token)
+	expanded := plain(s.doRequest("GET acl/token/"+t1+"?expanded", ""))
 	for _, part := range []string{
 		strings.TrimSuffix(token, "}") + `,"ExpandedPolicies":[{"ID":"P1","Name":"p1"`, `"Description":"synthetic policy for service identity \"api\""`,
 		`"ExpandedRoles":[` + role + `],"NamespaceDefaultPolicyIDs":null,"NamespaceDefaultRoleIDs":null,"AgentACLDefaultPolicy":"deny","AgentACLDownPolicy":"extend-cache","ResolvedByAgent":"s1"}`,
@@ -228,43 +228,43 @@ func TestObjects(t *testing.T) {
 			t.Errorf("%s\ndoes not contain %s", expanded, part)
 		}
 	}
-	shows("PUT acl/token/"+t1, `{"Local":true,"Description":"x"}`, `{"AccessorID":"T1","SecretID":"S1","Description":"x","Local":true,"ExpirationTime":"@",`+tokenEnd)
-	clone := s.create("PUT acl/token/"+t1+"/clone", `{"Description":"c"}`, "AccessorID")
+	expectJSON("PUT acl/token/"+t1, `{"Local":true,"Description":"x"}`, `{"AccessorID":"T1","SecretID":"S1","Description":"x","Local":true,"ExpirationTime":"@",`+tokenEnd)
+	clone := s.createObject("PUT acl/token/"+t1+"/clone", `{"Description":"c"}`, "AccessorID")
 	if clone == t1 || clone == "" {
 		t.Errorf("clone has the accessor %q", clone)
 	}
 
-	// Who may only read sees no secrets but the own one.
-	s.create("PUT acl/policy", `{"Name":"aclread","Rules":"acl = \"read\""}`, "ID")
-	reader := s.create("PUT acl/token", `{"Policies":[{"Name":"aclread"}]}`, "SecretID")
-	s.as(reader, func() {
-		if got := s.do("GET acl/token/"+t0, ""); !strings.Contains(got, `"SecretID":"\u003chidden\u003e"`) {
+	// A token with only acl:read sees no secret but its own.
+	s.createObject("PUT acl/policy", `{"Name":"aclread","Rules":"acl = \"read\""}`, "ID")
+	reader := s.createObject("PUT acl/token", `{"Policies":[{"Name":"aclread"}]}`, "SecretID")
+	s.withToken(reader, func() {
+		if got := s.doRequest("GET acl/token/"+t0, ""); !strings.Contains(got, `"SecretID":"\u003chidden\u003e"`) {
 			t.Errorf("secret is not hidden: %s", got)
 		}
-		if got := s.do("GET acl/tokens", ""); strings.Contains(got, management) || strings.Contains(got, secret) {
+		if got := s.doRequest("GET acl/tokens", ""); strings.Contains(got, managementSecret) || strings.Contains(got, secret) {
 			t.Errorf("list shows secrets: %s", got)
 		}
-		if got := s.do("GET acl/token/self", ""); !strings.Contains(got, reader) {
+		if got := s.doRequest("GET acl/token/self", ""); !strings.Contains(got, reader) {
 			t.Errorf("the own secret is hidden: %s", got)
 		}
-		s.want("PUT acl/token", "{}", "403 Permission denied: token with AccessorID '")
+		s.expectResponse("PUT acl/token", "{}", "403 Permission denied: token with AccessorID '")
 	})
 
 	// A deleted policy is removed from roles and tokens.
-	s.want("DELETE acl/policy/"+p1, "", "200 true")
-	shows("GET acl/role/"+r1, "", strings.Replace(role, `"Policies":[{"ID":"P1","Name":"p1"}],`, "", 1))
-	s.want("DELETE acl/token/"+t0, "", "200 true")
-	s.want("GET acl/token/"+t0, "", "403 token does not exist: ACL not found")
-	s.as(secret, func() { s.want("GET acl/token/self", "", "403 ") })
+	s.expectResponse("DELETE acl/policy/"+p1, "", "200 true")
+	expectJSON("GET acl/role/"+r1, "", strings.Replace(role, `"Policies":[{"ID":"P1","Name":"p1"}],`, "", 1))
+	s.expectResponse("DELETE acl/token/"+t0, "", "200 true")
+	s.expectResponse("GET acl/token/"+t0, "", "403 token does not exist: ACL not found")
+	s.withToken(secret, func() { s.expectResponse("GET acl/token/self", "", "403 ") })
 }
 
-func TestRefusedObjects(t *testing.T) {
-	s := newCluster(t)
+func TestInvalidObjectsAreRejected(t *testing.T) {
+	s := newBootstrappedServer(t)
 	const unknown = "12345678-1234-4234-8234-123456789012"
-	p1 := s.create("PUT acl/policy", `{"Name":"p1"}`, "ID")
-	s.create("PUT acl/role", `{"Name":"r1"}`, "ID")
-	t1 := s.create("PUT acl/token", `{}`, "AccessorID")
-	own := s.create("GET acl/token/self", "", "AccessorID")
+	p1 := s.createObject("PUT acl/policy", `{"Name":"p1"}`, "ID")
+	s.createObject("PUT acl/role", `{"Name":"r1"}`, "ID")
+	t1 := s.createObject("PUT acl/token", `{}`, "AccessorID")
+	own := s.createObject("GET acl/token/self", "", "AccessorID")
 	for _, c := range []struct{ request, body, want string }{
 		{"PUT acl/policy", `{"Name":"p1"}`, `500 Invalid Policy: A Policy with Name "p1" already exists`},
 		{"PUT acl/policy", `{}`, `500 Invalid Policy: no Name is set`},
@@ -294,7 +294,7 @@ func TestRefusedObjects(t *testing.T) {
 		{"PUT acl/token", `{"ExpirationTTL":"10s"}`, `500 ExpirationTime cannot be less than 1m0s in the future (was 10s)`},
 		{"PUT acl/token", `{"ExpirationTTL":"1h","ExpirationTime":"2100-01-01T00:00:00Z"}`, `500 Token Expiration TTL and Expiration Time cannot both be set`},
 		{"PUT acl/token", `{"AccessorID":"` + t1 + `"}`, `500 Invalid Token: AccessorID is already in use`},
-		{"PUT acl/token", `{"SecretID":"` + management + `"}`, `500 Invalid Token: SecretID is already in use`},
+		{"PUT acl/token", `{"SecretID":"` + managementSecret + `"}`, `500 Invalid Token: SecretID is already in use`},
 		{"PUT acl/token", `{"SecretID":"abc"}`, `500 Invalid Token: SecretID - not a valid UUID`},
 		{"PUT acl/token", `{"Local":true,"ServiceIdentities":[{"ServiceName":"a","Datacenters":["dc1"]}]}`, `500 Service identity "a" cannot specify a list of datacenters on a local token`},
 		{"PUT acl/token", `{"TemplatedPolicies":[{"TemplateName":"builtin/service"}]}`, `500 templated policy of this token: builtin/service needs the variable Name`},
@@ -311,99 +311,99 @@ func TestRefusedObjects(t *testing.T) {
 		{"GET acl/tokens?policy=" + p1 + "&role=" + unknown, "", `500 can only filter by one of`},
 		{"GET acl/tokens?servicename=none", "", `200 []`},
 	} {
-		s.want(c.request, c.body, c.want)
+		s.expectResponse(c.request, c.body, c.want)
 	}
 }
 
 func TestAuthorize(t *testing.T) {
-	s := newCluster(t)
-	const ask, questions = "POST internal/acl/authorize", `[{"Resource":"key","Segment":"a","Access":"read"},{"Resource":"acl","Access":"write"}]`
-	s.want(ask, questions, `200 [{"Resource":"key","Segment":"a","Access":"read","Allow":true},{"Resource":"acl","Access":"write","Allow":true}]`)
-	s.want(ask, "[]", "200 []")
-	s.want(ask, `[{"Resource":"bogus","Access":"read"}]`, `400 Invalid ACL resource requested: "bogus"`)
-	s.want(ask, `[{"Resource":"key","Segment":"a","Access":"bogus"}]`, `400 Invalid access level for key resource: bogus`)
-	s.want(ask, "["+strings.Repeat(`{"Resource":"key","Access":"read"},`, 64)+`{"Resource":"key","Access":"read"}]`, "400 Refusing to process more than 64 authorizations at once")
-	s.create("PUT acl/policy", `{"Name":"p","Rules":"key_prefix \"a\" { policy = \"read\" }"}`, "ID")
-	s.as(s.create("PUT acl/token", `{"Policies":[{"Name":"p"}]}`, "SecretID"), func() {
-		s.want(ask+"?explain", `[{"Resource":"key","Segment":"ab","Access":"write"}]`,
+	s := newBootstrappedServer(t)
+	const request, checks = "POST internal/acl/authorize", `[{"Resource":"key","Segment":"a","Access":"read"},{"Resource":"acl","Access":"write"}]`
+	s.expectResponse(request, checks, `200 [{"Resource":"key","Segment":"a","Access":"read","Allow":true},{"Resource":"acl","Access":"write","Allow":true}]`)
+	s.expectResponse(request, "[]", "200 []")
+	s.expectResponse(request, `[{"Resource":"bogus","Access":"read"}]`, `400 Invalid ACL resource requested: "bogus"`)
+	s.expectResponse(request, `[{"Resource":"key","Segment":"a","Access":"bogus"}]`, `400 Invalid access level for key resource: bogus`)
+	s.expectResponse(request, "["+strings.Repeat(`{"Resource":"key","Access":"read"},`, 64)+`{"Resource":"key","Access":"read"}]`, "400 Refusing to process more than 64 authorizations at once")
+	s.createObject("PUT acl/policy", `{"Name":"p","Rules":"key_prefix \"a\" { policy = \"read\" }"}`, "ID")
+	s.withToken(s.createObject("PUT acl/token", `{"Policies":[{"Name":"p"}]}`, "SecretID"), func() {
+		s.expectResponse(request+"?explain", `[{"Resource":"key","Segment":"ab","Access":"write"}]`,
 			`200 [{"Resource":"key","Segment":"ab","Access":"write","Allow":false,"Policy":"p","Rule":"key_prefix \"a\" { policy = \"read\" }"}]`)
 	})
-	// A token is also selected by its accessor, for which the request needs acl:read.
-	accessor := s.create("PUT acl/token", `{"Policies":[{"Name":"p"}]}`, "AccessorID")
+	// A check can also select a token by accessor ID, which requires acl:read.
+	accessor := s.createObject("PUT acl/token", `{"Policies":[{"Name":"p"}]}`, "AccessorID")
 	other := `[{"Resource":"key","Segment":"ab","Access":"write","AccessorID":"` + accessor + `"},{"Resource":"acl","Access":"write"}]`
-	s.want(ask+"?explain", other, `200 [{"Resource":"key","Segment":"ab","Access":"write","Allow":false,"AccessorID":"`+accessor+
+	s.expectResponse(request+"?explain", other, `200 [{"Resource":"key","Segment":"ab","Access":"write","Allow":false,"AccessorID":"`+accessor+
 		`","Policy":"p","Rule":"key_prefix \"a\" { policy = \"read\" }"},{"Resource":"acl","Access":"write","Allow":true,`)
-	s.want(ask, `[{"Resource":"key","Access":"read","AccessorID":"`+acl.AnonymousToken+`"}]`, `200 [{"Resource":"key","Access":"read","Allow":false,`)
-	s.want(ask, `[{"Resource":"key","Access":"read","AccessorID":"nope"}]`, `404 There is no token with the accessor ID "nope"`)
-	s.as(s.create("PUT acl/token", `{"Policies":[{"Name":"p"}]}`, "SecretID"), func() { s.want(ask, other, "403 Permission denied") })
-	s.as("unknown", func() { s.want(ask, questions, "403 ACL not found") })
-	s.as("", func() {
-		s.want(ask, `[{"Resource":"key","Segment":"a","Access":"read"}]`, `200 [{"Resource":"key","Segment":"a","Access":"read","Allow":false}]`)
+	s.expectResponse(request, `[{"Resource":"key","Access":"read","AccessorID":"`+acl.AnonymousToken+`"}]`, `200 [{"Resource":"key","Access":"read","Allow":false,`)
+	s.expectResponse(request, `[{"Resource":"key","Access":"read","AccessorID":"nope"}]`, `404 There is no token with the accessor ID "nope"`)
+	s.withToken(s.createObject("PUT acl/token", `{"Policies":[{"Name":"p"}]}`, "SecretID"), func() { s.expectResponse(request, other, "403 Permission denied") })
+	s.withToken("unknown", func() { s.expectResponse(request, checks, "403 ACL not found") })
+	s.withToken("", func() {
+		s.expectResponse(request, `[{"Resource":"key","Segment":"a","Access":"read"}]`, `200 [{"Resource":"key","Segment":"a","Access":"read","Allow":false}]`)
 	})
 }
 
-// TestChangesHaveEffectAtOnce changes each object from which a token has its rules.
-func TestChangesHaveEffectAtOnce(t *testing.T) {
-	s := newCluster(t)
-	may := func(want bool) {
+// TestChangesTakeEffectImmediately changes each object that contributes to a token's rules.
+func TestChangesTakeEffectImmediately(t *testing.T) {
+	s := newBootstrappedServer(t)
+	expectAllowed := func(want bool) {
 		t.Helper()
-		answer := `"Allow":false`
+		wantText := `"Allow":false`
 		if want {
-			answer = `"Allow":true`
+			wantText = `"Allow":true`
 		}
-		if got := s.do("POST internal/acl/authorize", `[{"Resource":"key","Segment":"a","Access":"read"}]`); !strings.Contains(got, answer) {
-			t.Errorf("%s, want %s", got, answer)
+		if got := s.doRequest("POST internal/acl/authorize", `[{"Resource":"key","Segment":"a","Access":"read"}]`); !strings.Contains(got, wantText) {
+			t.Errorf("%s, want %s", got, wantText)
 		}
 	}
-	policy := s.create("PUT acl/policy", `{"Name":"p"}`, "ID")
-	role := s.create("PUT acl/role", `{"Name":"r","Policies":[{"Name":"p"}]}`, "ID")
-	secret := s.create("PUT acl/token", `{"Roles":[{"Name":"r"}]}`, "SecretID")
-	asToken := func(want bool) { t.Helper(); s.as(secret, func() { t.Helper(); may(want) }) }
+	policy := s.createObject("PUT acl/policy", `{"Name":"p"}`, "ID")
+	role := s.createObject("PUT acl/role", `{"Name":"r","Policies":[{"Name":"p"}]}`, "ID")
+	secret := s.createObject("PUT acl/token", `{"Roles":[{"Name":"r"}]}`, "SecretID")
+	asToken := func(want bool) { t.Helper(); s.withToken(secret, func() { t.Helper(); expectAllowed(want) }) }
 	asToken(false)
-	s.want("PUT acl/policy/"+policy, `{"Name":"p","Rules":"key \"a\" { policy = \"read\" }"}`, "200")
+	s.expectResponse("PUT acl/policy/"+policy, `{"Name":"p","Rules":"key \"a\" { policy = \"read\" }"}`, "200")
 	asToken(true)
-	s.want("PUT acl/role/"+role, `{"Name":"r"}`, "200")
+	s.expectResponse("PUT acl/role/"+role, `{"Name":"r"}`, "200")
 	asToken(false)
-	s.want("PUT acl/role/"+role, `{"Name":"r","Policies":[{"Name":"p"}]}`, "200")
+	s.expectResponse("PUT acl/role/"+role, `{"Name":"r","Policies":[{"Name":"p"}]}`, "200")
 	asToken(true)
-	s.want("DELETE acl/role/"+role, "", "200")
+	s.expectResponse("DELETE acl/role/"+role, "", "200")
 	asToken(false)
-	// Requests without a token have the rules of the anonymous one.
-	s.as("", func() { may(false) })
-	s.want("PUT acl/token/"+acl.AnonymousToken, `{"Policies":[{"Name":"p"}]}`, "200")
-	s.as("", func() { may(true) })
+	// Requests without a token use the anonymous token's rules.
+	s.withToken("", func() { expectAllowed(false) })
+	s.expectResponse("PUT acl/token/"+acl.AnonymousToken, `{"Policies":[{"Name":"p"}]}`, "200")
+	s.withToken("", func() { expectAllowed(true) })
 }
 
-func TestTokensEnd(t *testing.T) {
+func TestTokensExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newCluster(t)
-		secret := s.create("PUT acl/token", `{"ExpirationTTL":"5m"}`, "SecretID")
-		late := s.create("PUT acl/token", `{"ExpirationTime":"2400-01-01T00:00:00Z"}`, "SecretID")
+		s := newBootstrappedServer(t)
+		secret := s.createObject("PUT acl/token", `{"ExpirationTTL":"5m"}`, "SecretID")
+		late := s.createObject("PUT acl/token", `{"ExpirationTime":"2400-01-01T00:00:00Z"}`, "SecretID")
 		self := func(token, want string) {
 			t.Helper()
-			s.as(token, func() { t.Helper(); s.want("GET acl/token/self", "", want) })
+			s.withToken(token, func() { t.Helper(); s.expectResponse("GET acl/token/self", "", want) })
 		}
 		self(secret, "200 ")
 		time.Sleep(5*time.Minute - time.Second)
 		self(secret, "200 ")
 		time.Sleep(2 * time.Second)
 		self(secret, "403 ")
-		s.as(secret, func() { s.want("POST internal/acl/authorize", "[]", "403 ACL not found") })
+		s.withToken(secret, func() { s.expectResponse("POST internal/acl/authorize", "[]", "403 ACL not found") })
 		self(late, "200 ")
 	})
 }
 
 // TestChangeIsReportedOnce uses a deleted token repeatedly.
 func TestChangeIsReportedOnce(t *testing.T) {
-	s := newCluster(t)
-	accessor := s.create("PUT acl/token", `{}`, "AccessorID")
-	secret := regexp.MustCompile(`"SecretID":"([^"]+)"`).FindStringSubmatch(s.do("GET acl/token/"+accessor, ""))[1]
+	s := newBootstrappedServer(t)
+	accessor := s.createObject("PUT acl/token", `{}`, "AccessorID")
+	secret := regexp.MustCompile(`"SecretID":"([^"]+)"`).FindStringSubmatch(s.doRequest("GET acl/token/"+accessor, ""))[1]
 	changed := 0
 	r := s.newResolver(func(func(string) bool) { changed++ })
 	if _, err := r.Resolve(t.Context(), secret); err != nil {
 		t.Fatal(err)
 	}
-	s.want("DELETE acl/token/"+accessor, "", "200 true")
+	s.expectResponse("DELETE acl/token/"+accessor, "", "200 true")
 	for range 3 {
 		if _, err := r.Resolve(t.Context(), secret); err == nil {
 			t.Fatal("the deleted token is valid")
@@ -415,14 +415,14 @@ func TestChangeIsReportedOnce(t *testing.T) {
 }
 
 func TestLocalTokenDoesNotExistForOtherDatacenters(t *testing.T) {
-	s := newCluster(t)
+	s := newBootstrappedServer(t)
 	r := s.newResolver(nil)
 	for _, c := range []struct {
 		local      bool
 		datacenter string
 		exists     bool
 	}{{true, "", true}, {true, "dc1", true}, {true, "dc2", false}, {false, "dc2", true}} {
-		secret := s.create("PUT acl/token", fmt.Sprintf(`{"Local":%t,"Policies":[{"Name":"global-management"}]}`, c.local), "SecretID")
+		secret := s.createObject("PUT acl/token", fmt.Sprintf(`{"Local":%t,"Policies":[{"Name":"global-management"}]}`, c.local), "SecretID")
 		if _, err := r.RulesFor(t.Context(), secret, c.datacenter); (err == nil) != c.exists {
 			t.Errorf("%+v: RulesFor fails with %v", c, err)
 		}
@@ -431,45 +431,45 @@ func TestLocalTokenDoesNotExistForOtherDatacenters(t *testing.T) {
 
 // TestNoBootstrapBeforeConfiguredToken sends a bootstrap before the leader has created the configured management token.
 func TestNoBootstrapBeforeConfiguredToken(t *testing.T) {
-	s := &site{t: t, db: storetest.Open(t, acl.Module())}
+	s := &testServer{t: t, db: storetest.Open(t, acl.Module())}
 	deps := endpoint.Deps{Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s}
-	e := aclapi.New(deps, aclapi.Config{Enabled: true, InitialManagement: management})
+	e := aclapi.New(deps, aclapi.Config{Enabled: true, InitialManagement: managementSecret})
 	var err error
 	if s.mux, err = httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s}); err != nil {
 		t.Fatal(err)
 	}
-	s.want("PUT acl/bootstrap", "", "403 Permission denied: ACL bootstrap no longer allowed")
+	s.expectResponse("PUT acl/bootstrap", "", "403 Permission denied: ACL bootstrap no longer allowed")
 	if s.index != 0 {
 		t.Errorf("%d entries were written, want none", s.index)
 	}
 }
 
 func TestTemplates(t *testing.T) {
-	s := newCluster(t)
-	s.want("GET acl/templated-policies", "", `200 {"builtin/api-gateway":{"TemplateName":"builtin/api-gateway"`)
-	s.want("GET acl/templated-policy/name/builtin/service", "", `200 {"TemplateName":"builtin/service","Schema":"{`)
-	s.want("GET acl/templated-policy/name/nope", "", `404 `)
-	s.want("POST acl/templated-policy/preview/builtin/service", `{"name":"api"}`, `200 {"ID":"`)
-	s.want("POST acl/templated-policy/preview/builtin/service", `{}`, `400 builtin/service needs the variable Name`)
+	s := newBootstrappedServer(t)
+	s.expectResponse("GET acl/templated-policies", "", `200 {"builtin/api-gateway":{"TemplateName":"builtin/api-gateway"`)
+	s.expectResponse("GET acl/templated-policy/name/builtin/service", "", `200 {"TemplateName":"builtin/service","Schema":"{`)
+	s.expectResponse("GET acl/templated-policy/name/nope", "", `404 `)
+	s.expectResponse("POST acl/templated-policy/preview/builtin/service", `{"name":"api"}`, `200 {"ID":"`)
+	s.expectResponse("POST acl/templated-policy/preview/builtin/service", `{}`, `400 builtin/service needs the variable Name`)
 }
 
-// TestCheckAndSet writes and deletes objects with the index of an earlier version, and with the current one.
+// TestCheckAndSet writes and deletes objects with a stale index and with the current one.
 func TestCheckAndSet(t *testing.T) {
 	t.Parallel()
-	s := newCluster(t)
+	s := newBootstrappedServer(t)
 	for _, c := range []struct{ kind, body, by string }{
 		{"policy", `{"Name":"a"}`, "ID"},
 		{"role", `{"Name":"a"}`, "ID"},
 		{"auth-method", `{"Name":"a","Type":"jwt","Config":{"JWKSURL":"https://id.example.com/keys"}}`, "Name"},
 	} {
-		path := "acl/" + c.kind + "/" + s.create("PUT acl/"+c.kind, c.body, c.by)
+		path := "acl/" + c.kind + "/" + s.createObject("PUT acl/"+c.kind, c.body, c.by)
 		created := s.index
-		s.want("PUT "+path+"?cas=x", c.body, "400 the parameter cas must be the ModifyIndex")
-		s.want(fmt.Sprint("PUT ", path, "?cas=", created), c.body, "200 ")
-		s.want(fmt.Sprint("PUT ", path, "?cas=", created), c.body, "409 ")
-		s.want(fmt.Sprint("DELETE ", path, "?cas=", created), "", "409 ")
-		s.want("GET "+path, "", "200 ")
-		s.want(fmt.Sprint("DELETE ", path, "?cas=", created+1), "", "200 true")
-		s.want("GET "+path, "", "404 ")
+		s.expectResponse("PUT "+path+"?cas=x", c.body, "400 the parameter cas must be the ModifyIndex")
+		s.expectResponse(fmt.Sprint("PUT ", path, "?cas=", created), c.body, "200 ")
+		s.expectResponse(fmt.Sprint("PUT ", path, "?cas=", created), c.body, "409 ")
+		s.expectResponse(fmt.Sprint("DELETE ", path, "?cas=", created), "", "409 ")
+		s.expectResponse("GET "+path, "", "200 ")
+		s.expectResponse(fmt.Sprint("DELETE ", path, "?cas=", created+1), "", "200 true")
+		s.expectResponse("GET "+path, "", "404 ")
 	}
 }

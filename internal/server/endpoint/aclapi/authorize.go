@@ -12,38 +12,39 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// maxQuestions is the maximum number of questions of one request.
-const maxQuestions = 64
+// maxAuthzChecks is the maximum number of authorization checks per request.
+const maxAuthzChecks = 64
 
-// question is a question to authorize, and in responses also the answer.
-type question struct {
+// authzCheck is one authorization check. In responses it includes the result.
+type authzCheck struct {
 	Resource authz.Resource
 	Segment  string `json:",omitempty"`
 	Access   authz.Access
 	Allow    bool
-	// AccessorID selects a token other than that of the request. It is an addition to the public API.
+	// AccessorID selects a token other than the request's. It is an extension to the public API.
 	AccessorID string `json:",omitempty"`
-	// Policy and Rule contain which rule decided, and are empty if the default policy did. They are an addition to the
-	// public API.
+	// Policy and Rule identify the deciding rule, and are empty if the default policy applied. They are an extension to
+	// the public API.
 	Policy string `json:",omitempty"`
 	Rule   string `json:",omitempty"`
 }
 
-// authorize answers what the token of the request, or that of a question, may do. With ?explain it also reports why.
-func (a *api) authorize(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	questions := []question{}
-	if err := r.DecodeBody(&questions, true); err != nil {
+// handleAuthorize evaluates each check for the request's token, or for the token that the check names. With ?explain it
+// also reports the deciding rule.
+func (a *api) handleAuthorize(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	checks := []authzCheck{}
+	if err := r.DecodeBody(&checks, true); err != nil {
 		return nil, err
 	}
-	if len(questions) > maxQuestions {
-		return nil, failure.Newf(failure.BadRequest, "Refusing to process more than %d authorizations at once", maxQuestions)
+	if len(checks) > maxAuthzChecks {
+		return nil, failure.Newf(failure.BadRequest, "Refusing to process more than %d authorizations at once", maxAuthzChecks)
 	}
-	own, err := a.Authz.Resolve(ctx, r.Options.Token)
+	requestAuth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	for i := range questions {
-		q, auth := &questions[i], own
+	for i := range checks {
+		q, auth := &checks[i], requestAuth
 		if !rules.Known(q.Resource) {
 			return nil, failure.Newf(failure.BadRequest, "Invalid ACL resource requested: %q", q.Resource)
 		}
@@ -66,49 +67,50 @@ func (a *api) authorize(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 			q.Allow = auth.Allow(q.Resource, q.Segment, q.Access)
 		}
 	}
-	return &httpapi.Response{Body: questions}, nil
+	return &httpapi.Response{Body: checks}, nil
 }
 
-// resolveAccessor returns the permissions of a token, which the token of the request must be allowed to read.
-func (a *api) resolveAccessor(ctx context.Context, o query.Options, accessor string) (authz.Authorizer, error) {
+// resolveAccessor returns the permissions of the token with the given accessor ID. The request's token needs acl:read.
+func (a *api) resolveAccessor(ctx context.Context, o query.Options, accessorID string) (authz.Authorizer, error) {
 	if err := authz.Require(ctx, a.Authz, o.Token, authz.ACL, "", authz.Read); err != nil {
 		return nil, err
 	}
 	var found *acl.Token
 	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		found, res, err = acl.TokenByAccessor(ws, tx, accessor)
+		found, res, err = acl.TokenByAccessor(ws, tx, accessorID)
 		return res, err
 	})
 	if err != nil {
 		return nil, err
 	}
 	if found == nil {
-		return nil, failure.Newf(failure.NotFound, "There is no token with the accessor ID %q", accessor)
+		return nil, failure.Newf(failure.NotFound, "There is no token with the accessor ID %q", accessorID)
 	}
 	return a.Authz.Resolve(ctx, found.SecretID)
 }
 
-// RulesPath is the internal route at which a client agent gets the rules of a token that a request to it has.
+// RulesPath is the internal route from which client agents fetch a token's rules.
 const RulesPath = "/v1/internal/acl/rules"
 
-// RulesIn is the parameter of RulesPath with the datacenter in which the rules must have effect; by default that of the server.
-const RulesIn = "in"
+// RulesDatacenterParam is the RulesPath parameter that names the datacenter in which the rules apply. It defaults to
+// the server's.
+const RulesDatacenterParam = "in"
 
-// Rules are the rules of a token in the datacenter of the server.
+// Rules are a token's rules in the server's datacenter.
 type Rules struct {
 	AccessorID  string
 	Description string
 	// Expires is a Unix time in nanoseconds; 0 for never.
 	Expires int64
-	// Policies contains the texts of the policies by name.
+	// Policies holds the name and rule text of each policy.
 	Policies []PolicyText
 }
 
 // PolicyText is a policy with its rules as text.
 type PolicyText struct{ Name, Rules string }
 
-// rules returns the rules of the token of the request.
-func (a *api) rules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	found, err := a.RulesFor(ctx, r.Options.Token, r.Query.Get(RulesIn))
+// handleGetRules returns the rules of the request's token.
+func (a *api) handleGetRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	found, err := a.RulesFor(ctx, r.Options.Token, r.Query.Get(RulesDatacenterParam))
 	return &httpapi.Response{Body: found}, err
 }

@@ -19,16 +19,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// managementToken returns a token with all rights.
-func managementToken(secret, description string) acl.Token {
+// newManagementToken returns a token with all permissions.
+func newManagementToken(secret, description string) acl.Token {
 	return acl.Token{
 		AccessorID: uuid.NewString(), SecretID: secret, Description: description, Created: time.Now().UnixNano(),
 		Grants: acl.Grants{Policies: []acl.Link{{ID: acl.ManagementPolicy}}},
 	}
 }
 
-// bootstrap creates the first management token. It needs no token.
-func (a *api) bootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleBootstrap creates the first management token. It needs no token.
+func (a *api) handleBootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.IsSecondary() {
 		return nil, failure.Newf(failure.Invalid, "%s: this datacenter has the tokens of the primary one; bootstrap datacenter %s", failure.TextACLDisabled, a.Primary)
 	}
@@ -47,23 +47,23 @@ func (a *api) bootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 	if err := uuid.Validate(b.BootstrapSecret); err != nil {
 		return nil, failure.Newf(failure.Invalid, "BootstrapSecret: %w", err)
 	}
-	reset, err := a.resetIndex()
+	reset, err := a.readResetIndex()
 	if err != nil {
 		return nil, err
 	}
 	if a.Enabled && a.InitialManagement != "" && reset == 0 {
-		return nil, a.errAlreadyBootstrapped()
+		return nil, a.alreadyBootstrappedError()
 	}
-	t := managementToken(b.BootstrapSecret, "Bootstrap Token (Global Management)")
-	if err := a.apply(ctx, acl.TypeBootstrap, &acl.Bootstrap{Token: t, Reset: reset}); err != nil {
+	t := newManagementToken(b.BootstrapSecret, "Bootstrap Token (Global Management)")
+	if err := a.applyCommand(ctx, acl.TypeBootstrap, &acl.Bootstrap{Token: t, Reset: reset}); err != nil {
 		return nil, err
 	}
 	if reset != 0 {
-		if err := os.Remove(a.resetFile()); err != nil {
+		if err := os.Remove(a.resetFilePath()); err != nil {
 			a.Logger.Warn("could not remove the file that permits another bootstrap; remove it", "error", err)
 		}
 	}
-	resp, err := a.tokenWritten(ctx, t.AccessorID)
+	resp, err := a.writtenTokenResponse(ctx, t.AccessorID)
 	if err != nil {
 		return nil, err
 	}
@@ -74,9 +74,9 @@ func (a *api) bootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 	return resp, nil
 }
 
-// errAlreadyBootstrapped returns the error for a bootstrap in a cluster with a configured management token. It does not
-// depend on whether the leader has created that token yet: otherwise a stranger could be first.
-func (a *api) errAlreadyBootstrapped() error {
+// alreadyBootstrappedError returns the error for a bootstrap in a cluster with a configured management token. It does
+// not depend on whether the leader has created that token yet, or an attacker could bootstrap first.
+func (a *api) alreadyBootstrappedError() error {
 	tx, _ := a.DB.Read()
 	last, err := acl.LastBootstrap(tx)
 	if err != nil {
@@ -85,14 +85,14 @@ func (a *api) errAlreadyBootstrapped() error {
 	return acl.BootstrapDenied(last)
 }
 
-func (a *api) resetFile() string { return filepath.Join(a.DataDir, ResetFile) }
+func (a *api) resetFilePath() string { return filepath.Join(a.DataDir, ResetFile) }
 
-// resetIndex returns the index in ResetFile, or 0 if there is no such file.
-func (a *api) resetIndex() (uint64, error) {
+// readResetIndex returns the index in ResetFile, or 0 if there is no such file.
+func (a *api) readResetIndex() (uint64, error) {
 	if a.DataDir == "" {
 		return 0, nil
 	}
-	b, err := os.ReadFile(a.resetFile())
+	b, err := os.ReadFile(a.resetFilePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
@@ -101,7 +101,7 @@ func (a *api) resetIndex() (uint64, error) {
 	}
 	index, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
 	if err != nil {
-		return 0, failure.Newf(failure.Invalid, "the file %s must contain the reset index of the last refusal, a number", a.resetFile())
+		return 0, failure.Newf(failure.Invalid, "the file %s must contain the reset index of the last refusal, a number", a.resetFilePath())
 	}
 	return index, nil
 }
@@ -109,41 +109,42 @@ func (a *api) resetIndex() (uint64, error) {
 const (
 	// expiryBatch is the maximum number of tokens that one log entry deletes.
 	expiryBatch = 1024
-	// expiryInterval is the longest time for which tokens that have expired stay in the state. They have no effect.
+	// expiryInterval is the maximum time that expired tokens stay in the state. They grant nothing in the meantime.
 	expiryInterval = time.Minute
 )
 
-// lead creates the built-in objects, which else the first phase does, and then deletes tokens that have expired.
-func (a *api) lead(ctx context.Context) error {
+// runLeaderTask creates the built-in objects if ACLs are enabled (otherwise the first phase change does), and then
+// periodically deletes expired tokens.
+func (a *api) runLeaderTask(ctx context.Context) error {
 	start := acl.Start{Time: time.Now().UnixNano()}
 	if a.InitialManagement != "" && !a.IsSecondary() {
-		start.Management = managementToken(a.InitialManagement, "Initial Management Token")
+		start.Management = newManagementToken(a.InitialManagement, "Initial Management Token")
 	}
 	if a.Enabled {
-		if err := a.agentTokens(ctx); err != nil {
+		if err := a.createInitialAgentTokens(ctx); err != nil {
 			return err
 		}
-		if err := a.apply(ctx, acl.TypeStart, &start); err != nil {
+		if err := a.applyCommand(ctx, acl.TypeStart, &start); err != nil {
 			return err
 		}
 	}
-	every := time.NewTicker(expiryInterval)
-	defer every.Stop()
+	ticker := time.NewTicker(expiryInterval)
+	defer ticker.Stop()
 	for {
-		if err := a.expire(ctx, time.Now()); err != nil {
+		if err := a.deleteExpiredTokens(ctx, time.Now()); err != nil {
 			return err
 		}
 		select {
-		case <-every.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// agentTokens creates the tokens of the first agents. The management token is created after them: once it exists, a token that
-// an operator has deleted does not return with the next leader.
-func (a *api) agentTokens(ctx context.Context) error {
+// createInitialAgentTokens creates the tokens of InitialAgents. The management token is created after them: once it
+// exists, the next leader does not recreate a token that an operator has deleted.
+func (a *api) createInitialAgentTokens(ctx context.Context) error {
 	if a.InitialManagement == "" || a.IsSecondary() {
 		return nil
 	}
@@ -157,7 +158,7 @@ func (a *api) agentTokens(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			continue // an earlier leader was interrupted
+			continue // a previous leader was interrupted
 		}
 		t := acl.Token{
 			AccessorID: uuid.NewString(), SecretID: secret, Description: "Agent " + node, Created: time.Now().UnixNano(),
@@ -166,7 +167,7 @@ func (a *api) agentTokens(ctx context.Context) error {
 				TemplatedPolicies: []acl.TemplatedPolicy{{TemplateName: "builtin/dns"}},
 			},
 		}
-		err := a.apply(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t})
+		err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t})
 		if failure.KindOf(err) == failure.Invalid {
 			a.Logger.Error("could not create the token of an agent; correct acl.tokens.initial_agents, or create it with ctl acl token create", "node", node, "error", err)
 		} else if err != nil {
@@ -176,24 +177,24 @@ func (a *api) agentTokens(ctx context.Context) error {
 	return nil
 }
 
-func (a *api) expire(ctx context.Context, now time.Time) error {
+func (a *api) deleteExpiredTokens(ctx context.Context, now time.Time) error {
 	tx, _ := a.DB.Read()
 	tokens, _, err := acl.Tokens(nil, tx)
 	if err != nil {
 		return err
 	}
-	var ended []string
+	var expired []string
 	for _, t := range tokens {
 		if t.Expired(now) {
-			ended = append(ended, t.AccessorID)
+			expired = append(expired, t.AccessorID)
 		}
 	}
-	for len(ended) > 0 {
-		n := min(len(ended), expiryBatch)
-		if err := a.apply(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: ended[:n]}); err != nil {
+	for len(expired) > 0 {
+		n := min(len(expired), expiryBatch)
+		if err := a.applyCommand(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: expired[:n]}); err != nil {
 			return err
 		}
-		ended = ended[n:]
+		expired = expired[n:]
 	}
 	return nil
 }

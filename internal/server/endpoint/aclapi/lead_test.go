@@ -15,13 +15,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-// TestFirstAgentTokens checks that a new cluster has the tokens of acl.tokens.initial_agents, and that a token that was
-// deleted does not return with the next leader.
-func TestFirstAgentTokens(t *testing.T) {
+// TestInitialAgentTokens checks that a new cluster has the tokens of acl.tokens.initial_agents, and that the next
+// leader does not recreate a deleted one.
+func TestInitialAgentTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, db: storetest.Open(t, acl.Module())}
+		s := &testServer{t: t, db: storetest.Open(t, acl.Module())}
 		e := aclapi.New(endpoint.Deps{Datacenter: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{
-			Enabled: true, InitialManagement: management,
+			Enabled: true, InitialManagement: managementSecret,
 			InitialAgents: map[string]string{"n1": "secret 1", "n2": "secret 2", "n3": "secret 3", "Not valid": "secret 4"},
 		})
 		lead := func() {
@@ -46,13 +46,13 @@ func TestFirstAgentTokens(t *testing.T) {
 			slices.Sort(all)
 			return all
 		}
-		// An earlier leader was interrupted after the first token.
+		// A previous leader was interrupted after the first token.
 		first := acl.Token{AccessorID: "1", SecretID: "secret 1", Description: "Agent n1"}
 		if _, err := s.Apply(t.Context(), acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: first}); err != nil {
 			t.Fatal(err)
 		}
 		lead()
-		if d := cmp.Diff(secrets(), []string{management, acl.AnonymousSecret, "secret 1", "secret 2", "secret 3"}); d != "" {
+		if d := cmp.Diff(secrets(), []string{managementSecret, acl.AnonymousSecret, "secret 1", "secret 2", "secret 3"}); d != "" {
 			t.Errorf("tokens of a new cluster (- got, + want):\n%s", d)
 		}
 		tx, _ := s.db.Read()

@@ -19,8 +19,8 @@ import (
 
 var errDenied = failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
 
-// login creates a token for a client that an auth method knows. It needs no token.
-func (a *api) login(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleLogin creates a token for a client that an auth method authenticates. It needs no token.
+func (a *api) handleLogin(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b struct {
 		AuthMethod, BearerToken string
 		Meta                    map[string]string
@@ -31,7 +31,7 @@ func (a *api) login(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if err := a.requireLocalTokens(); err != nil {
 		return nil, err
 	}
-	m, _, err := find(ctx, a, query.Options{}, byKey(acl.AuthMethodByName, b.AuthMethod))
+	m, _, err := readRow(ctx, a, query.Options{}, bindKey(acl.AuthMethodByName, b.AuthMethod))
 	if err != nil {
 		return nil, err
 	}
@@ -57,30 +57,30 @@ func (a *api) login(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if m.MaxTokenTTL != 0 {
 		t.Expires = now.Add(m.MaxTokenTTL).UnixNano()
 	}
-	if t.Grants, err = a.bound(ctx, m, id); err != nil {
+	if t.Grants, err = a.evaluateBindingRules(ctx, m, id); err != nil {
 		return nil, err
 	}
-	if err := a.apply(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t}); err != nil {
+	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t}); err != nil {
 		return nil, err
 	}
-	return a.tokenWritten(ctx, t.AccessorID)
+	return a.writtenTokenResponse(ctx, t.AccessorID)
 }
 
-// bound returns what the binding rules of a method grant to a client, without roles and policies that do not exist. It
-// fails as PermissionDenied if they grant nothing.
-func (a *api) bound(ctx context.Context, m *acl.AuthMethod, id *login.Identity) (g acl.Grants, err error) {
+// evaluateBindingRules returns what the binding rules of m grant to id, omitting roles and policies that do not exist.
+// It fails with PermissionDenied if they grant nothing.
+func (a *api) evaluateBindingRules(ctx context.Context, m *acl.AuthMethod, id *login.Identity) (g acl.Grants, err error) {
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		all, res, err := acl.BindingRules(ws, tx)
 		if err != nil {
 			return res, err
 		}
-		var own []*acl.BindingRule
+		var methodRules []*acl.BindingRule
 		for _, r := range all {
 			if strings.EqualFold(r.AuthMethod, m.Name) {
-				own = append(own, r)
+				methodRules = append(methodRules, r)
 			}
 		}
-		if g, err = id.Grants(own, a.Datacenter); err != nil {
+		if g, err = id.Grants(methodRules, a.Datacenter); err != nil {
 			return res, failure.Newf(failure.Invalid, "%w", err)
 		}
 		g, err = acl.Existing(tx, g)
@@ -92,9 +92,9 @@ func (a *api) bound(ctx context.Context, m *acl.AuthMethod, id *login.Identity) 
 	return g, err
 }
 
-// logout deletes the token of the request, which a login must have created.
-func (a *api) logout(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	t, err := a.existingToken(ctx, acl.TokenBySecret, r.Options.Token)
+// handleLogout deletes the request's token, which must have been created by a login.
+func (a *api) handleLogout(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	t, err := a.findUnexpiredToken(ctx, acl.TokenBySecret, r.Options.Token)
 	switch {
 	case err != nil:
 		return nil, err
@@ -103,5 +103,5 @@ func (a *api) logout(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	case t.AuthMethod == "":
 		return nil, failure.Newf(failure.PermissionDenied, "%s: token wasn't created via login", failure.TextPermissionDenied)
 	}
-	return succeeded, a.apply(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{t.AccessorID}})
+	return successResponse, a.applyCommand(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{t.AccessorID}})
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// TestNamesOfAuthMethods checks that letter case in the name of an auth method never matters, as in Consul 1.16.4, and
-// which names are refused.
-func TestNamesOfAuthMethods(t *testing.T) {
-	s := newCluster(t)
+// TestAuthMethodNames checks that auth method names are case-insensitive, as in Consul 1.16.4, and that invalid names
+// are rejected.
+func TestAuthMethodNames(t *testing.T) {
+	s := newBootstrappedServer(t)
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -34,16 +34,16 @@ func TestNamesOfAuthMethods(t *testing.T) {
 	method := func(name string) string {
 		return fmt.Sprintf(`{"Name":%q,"Type":"jwt","Config":{"JWTValidationPubKeys":[%s],"JWTSupportedAlgs":["ES256"],"BoundAudiences":["ctl"]}}`, name, key)
 	}
-	s.want("PUT acl/auth-method", method(""), `500 Invalid Auth Method: no Name is set`)
+	s.expectResponse("PUT acl/auth-method", method(""), `500 Invalid Auth Method: no Name is set`)
 	for _, name := range []string{"a/b", "a b", strings.Repeat("a", 129)} {
-		s.want("PUT acl/auth-method", method(name), `500 Invalid Auth Method: invalid Name. Only alphanumeric characters, '-' and '_' are allowed`)
+		s.expectResponse("PUT acl/auth-method", method(name), `500 Invalid Auth Method: invalid Name. Only alphanumeric characters, '-' and '_' are allowed`)
 	}
-	s.want("PUT acl/auth-method", method(strings.Repeat("a", 128)), "200 ")
+	s.expectResponse("PUT acl/auth-method", method(strings.Repeat("a", 128)), "200 ")
 
-	s.want("PUT acl/auth-method", method("ci"), "200 ")
-	s.want("PUT acl/binding-rule", `{"AuthMethod":"CI","BindType":"service","BindName":"web"}`, "200 ")
+	s.expectResponse("PUT acl/auth-method", method("ci"), "200 ")
+	s.expectResponse("PUT acl/binding-rule", `{"AuthMethod":"CI","BindType":"service","BindName":"web"}`, "200 ")
 	for _, name := range []string{"ci", "CI"} {
-		if got := s.do("GET acl/binding-rules?authmethod="+name, ""); !strings.Contains(got, `"BindName":"web"`) {
+		if got := s.doRequest("GET acl/binding-rules?authmethod="+name, ""); !strings.Contains(got, `"BindName":"web"`) {
 			t.Errorf("binding rules of %s: %s", name, got)
 		}
 	}
@@ -59,5 +59,5 @@ func TestNamesOfAuthMethods(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.want("POST acl/login", fmt.Sprintf(`{"AuthMethod":"Ci","BearerToken":%q}`, token), `200 {`)
+	s.expectResponse("POST acl/login", fmt.Sprintf(`{"AuthMethod":"Ci","BearerToken":%q}`, token), `200 {`)
 }

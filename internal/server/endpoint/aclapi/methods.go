@@ -15,11 +15,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// methods has the routes of auth methods and their binding rules.
-type methods struct{ *api }
+// authMethodHandlers serves the auth method and binding rule routes.
+type authMethodHandlers struct{ *api }
 
-// methodJSON is an auth method in requests and responses. Lists do not contain Config.
-type methodJSON struct {
+// authMethodJSON is an auth method in requests and responses. Lists do not contain Config.
+type authMethodJSON struct {
 	MaxTokenTTL              string `json:",omitempty"`
 	Name, Type               string
 	DisplayName, Description string          `json:",omitempty"`
@@ -28,63 +28,63 @@ type methodJSON struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-func showMethod(m *acl.AuthMethod) methodJSON {
-	shown := methodJSON{
+func newAuthMethodJSON(m *acl.AuthMethod) authMethodJSON {
+	out := authMethodJSON{
 		Name: m.Name, Type: m.Type, DisplayName: m.DisplayName, Description: m.Description, TokenLocality: m.TokenLocality, Config: m.Config,
 		CreateIndex: m.CreateIndex, ModifyIndex: m.ModifyIndex,
 	}
 	if m.MaxTokenTTL != 0 {
-		shown.MaxTokenTTL = m.MaxTokenTTL.String()
+		out.MaxTokenTTL = m.MaxTokenTTL.String()
 	}
-	return shown
+	return out
 }
 
-func (a methods) authMethods(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	rows, meta, err := list(ctx, a.api, r.Options, acl.AuthMethods)
+func (a authMethodHandlers) handleListAuthMethods(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	rows, meta, err := readRows(ctx, a.api, r.Options, acl.AuthMethods)
 	if err != nil {
 		return nil, err
 	}
-	all := make([]methodJSON, 0, len(rows))
+	all := make([]authMethodJSON, 0, len(rows))
 	for _, m := range rows {
-		shown := showMethod(m)
-		shown.Config = nil
-		all = append(all, shown)
+		out := newAuthMethodJSON(m)
+		out.Config = nil
+		all = append(all, out)
 	}
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
 }
 
-func (a methods) authMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.methodFound(find(ctx, a.api, r.Options, byKey(acl.AuthMethodByName, r.PathValue("name"))))
+func (a authMethodHandlers) handleGetAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.authMethodResponse(readRow(ctx, a.api, r.Options, bindKey(acl.AuthMethodByName, r.PathValue("name"))))
 }
 
-func (a methods) methodFound(m *acl.AuthMethod, meta query.Meta, err error) (*httpapi.Response, error) {
+func (a authMethodHandlers) authMethodResponse(m *acl.AuthMethod, meta query.Meta, err error) (*httpapi.Response, error) {
 	if m == nil && err == nil {
-		err = unknown(failure.NotFound, "Requested auth method")
+		err = notExistError(failure.NotFound, "Requested auth method")
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Meta: &meta, Body: showMethod(m)}, nil
+	return &httpapi.Response{Meta: &meta, Body: newAuthMethodJSON(m)}, nil
 }
 
-// methodBody is the body of a request to write an auth method.
-type methodBody struct {
+// authMethodBody is the body of a request to write an auth method.
+type authMethodBody struct {
 	Name, Type, DisplayName, Description, TokenLocality string
-	MaxTokenTTL                                         lifetime
+	MaxTokenTTL                                         jsonDuration
 	Config                                              json.RawMessage
 }
 
-// createAuthMethod also replaces a method with the same name.
-func (a methods) createAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var b methodBody
+// handleCreateAuthMethod also replaces a method with the same name.
+func (a authMethodHandlers) handleCreateAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	var b authMethodBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
 	}
 	return a.writeAuthMethod(ctx, r, &b)
 }
 
-func (a methods) updateAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var b methodBody
+func (a authMethodHandlers) handleUpdateAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	var b authMethodBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func (a methods) updateAuthMethod(ctx context.Context, r *httpapi.Request) (*htt
 	if b.Name != "" && b.Name != name {
 		return nil, failure.New(failure.BadRequest, "AuthMethod Name in URL and payload do not match")
 	}
-	old, _, err := find(ctx, a.api, query.Options{}, byKey(acl.AuthMethodByName, name))
+	old, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, name))
 	switch {
 	case err != nil:
 		return nil, err
@@ -105,7 +105,7 @@ func (a methods) updateAuthMethod(ctx context.Context, r *httpapi.Request) (*htt
 	return a.writeAuthMethod(ctx, r, &b)
 }
 
-func (a methods) writeAuthMethod(ctx context.Context, r *httpapi.Request, b *methodBody) (*httpapi.Response, error) {
+func (a authMethodHandlers) writeAuthMethod(ctx context.Context, r *httpapi.Request, b *authMethodBody) (*httpapi.Response, error) {
 	if err := a.requireLocalTokens(); err != nil {
 		return nil, err
 	}
@@ -115,8 +115,8 @@ func (a methods) writeAuthMethod(ctx context.Context, r *httpapi.Request, b *met
 	if b.TokenLocality != "" && b.TokenLocality != "local" && b.TokenLocality != "global" {
 		return nil, failure.Newf(failure.Invalid, "Invalid Auth Method: TokenLocality %q should be one of 'local' or 'global'", b.TokenLocality)
 	}
-	if ttl := time.Duration(b.MaxTokenTTL); ttl != 0 && ttl < minLifetime {
-		return nil, failure.Newf(failure.Invalid, "MaxTokenTTL %s cannot be less than %s", ttl, minLifetime)
+	if ttl := time.Duration(b.MaxTokenTTL); ttl != 0 && ttl < minTokenTTL {
+		return nil, failure.Newf(failure.Invalid, "MaxTokenTTL %s cannot be less than %s", ttl, minTokenTTL)
 	}
 	config, err := login.ParseConfig(b.Type, b.Config)
 	if err != nil {
@@ -127,14 +127,14 @@ func (a methods) writeAuthMethod(ctx context.Context, r *httpapi.Request, b *met
 		MaxTokenTTL: time.Duration(b.MaxTokenTTL), Config: config,
 	}
 	change := &acl.AuthMethodChange{Op: acl.Update, Method: m}
-	if err := a.applyChecked(ctx, r, acl.TypeAuthMethod, change, acl.Checked{Method: change}); err != nil {
+	if err := a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.Checked{Method: change}); err != nil {
 		return nil, err
 	}
-	return written(a.methodFound(find(ctx, a.api, query.Options{}, byKey(acl.AuthMethodByName, b.Name))))
+	return stripQueryMeta(a.authMethodResponse(readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, b.Name))))
 }
 
-func (a methods) deleteAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	m, _, err := find(ctx, a.api, query.Options{}, byKey(acl.AuthMethodByName, r.PathValue("name")))
+func (a authMethodHandlers) handleDeleteAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	m, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, r.PathValue("name")))
 	if m == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find auth method to delete")
 	}
@@ -142,11 +142,11 @@ func (a methods) deleteAuthMethod(ctx context.Context, r *httpapi.Request) (*htt
 		return nil, err
 	}
 	change := &acl.AuthMethodChange{Op: acl.Delete, Method: acl.AuthMethod{Name: m.Name}}
-	return succeeded, a.applyChecked(ctx, r, acl.TypeAuthMethod, change, acl.Checked{Method: change})
+	return successResponse, a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.Checked{Method: change})
 }
 
-func (a methods) bindingRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	rows, meta, err := list(ctx, a.api, r.Options, acl.BindingRules)
+func (a authMethodHandlers) handleListBindingRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	rows, meta, err := readRows(ctx, a.api, r.Options, acl.BindingRules)
 	if err != nil {
 		return nil, err
 	}
@@ -159,16 +159,16 @@ func (a methods) bindingRules(ctx context.Context, r *httpapi.Request) (*httpapi
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
 }
 
-func (a methods) bindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := validID("binding rule", r.PathValue("id")); err != nil {
+func (a authMethodHandlers) handleGetBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := checkIDLength("binding rule", r.PathValue("id")); err != nil {
 		return nil, err
 	}
-	return a.ruleFound(find(ctx, a.api, r.Options, byKey(acl.BindingRuleByID, r.PathValue("id"))))
+	return a.bindingRuleResponse(readRow(ctx, a.api, r.Options, bindKey(acl.BindingRuleByID, r.PathValue("id"))))
 }
 
-func (a methods) ruleFound(row *acl.BindingRule, meta query.Meta, err error) (*httpapi.Response, error) {
+func (a authMethodHandlers) bindingRuleResponse(row *acl.BindingRule, meta query.Meta, err error) (*httpapi.Response, error) {
 	if row == nil && err == nil {
-		err = unknown(failure.NotFound, "Requested binding rule")
+		err = notExistError(failure.NotFound, "Requested binding rule")
 	}
 	if err != nil {
 		return nil, err
@@ -176,7 +176,7 @@ func (a methods) ruleFound(row *acl.BindingRule, meta query.Meta, err error) (*h
 	return &httpapi.Response{Meta: &meta, Body: row}, nil
 }
 
-func (a methods) createBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a authMethodHandlers) handleCreateBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b acl.BindingRule
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -188,7 +188,7 @@ func (a methods) createBindingRule(ctx context.Context, r *httpapi.Request) (*ht
 	return a.writeBindingRule(ctx, acl.Create, b)
 }
 
-func (a methods) updateBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a authMethodHandlers) handleUpdateBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b acl.BindingRule
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -201,8 +201,8 @@ func (a methods) updateBindingRule(ctx context.Context, r *httpapi.Request) (*ht
 	return a.writeBindingRule(ctx, acl.Update, b)
 }
 
-func (a methods) writeBindingRule(ctx context.Context, op acl.Op, b acl.BindingRule) (*httpapi.Response, error) {
-	m, _, err := find(ctx, a.api, query.Options{}, byKey(acl.AuthMethodByName, b.AuthMethod))
+func (a authMethodHandlers) writeBindingRule(ctx context.Context, op acl.Op, b acl.BindingRule) (*httpapi.Response, error) {
+	m, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, b.AuthMethod))
 	switch {
 	case err != nil:
 		return nil, err
@@ -212,20 +212,20 @@ func (a methods) writeBindingRule(ctx context.Context, op acl.Op, b acl.BindingR
 	if err := login.ValidateRule(m, &b); err != nil {
 		return nil, failure.Newf(failure.Invalid, "Invalid Binding Rule: %w", err)
 	}
-	if err := a.apply(ctx, acl.TypeBindingRule, &acl.BindingRuleChange{Op: op, Rule: b}); err != nil {
+	if err := a.applyCommand(ctx, acl.TypeBindingRule, &acl.BindingRuleChange{Op: op, Rule: b}); err != nil {
 		return nil, err
 	}
-	return written(a.ruleFound(find(ctx, a.api, query.Options{}, byKey(acl.BindingRuleByID, b.ID))))
+	return stripQueryMeta(a.bindingRuleResponse(readRow(ctx, a.api, query.Options{}, bindKey(acl.BindingRuleByID, b.ID))))
 }
 
-func (a methods) deleteBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a authMethodHandlers) handleDeleteBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	row, _, err := find(ctx, a.api, query.Options{}, byKey(acl.BindingRuleByID, id))
+	row, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.BindingRuleByID, id))
 	if row == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find binding rule to delete")
 	}
 	if err != nil {
 		return nil, err
 	}
-	return succeeded, a.apply(ctx, acl.TypeBindingRule, &acl.BindingRuleChange{Op: acl.Delete, Rule: acl.BindingRule{ID: id}})
+	return successResponse, a.applyCommand(ctx, acl.TypeBindingRule, &acl.BindingRuleChange{Op: acl.Delete, Rule: acl.BindingRule{ID: id}})
 }

@@ -14,25 +14,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// phaseJSON is the body of requests and responses about the phase.
+// phaseJSON is the request and response body of the phase routes.
 type phaseJSON struct {
 	// Phase is "off", "permissive" or "enforcing".
 	Phase acl.Phase
-	// Configured is true if the servers have acl.enabled in their configuration, and no phases.
+	// Configured is true if the servers set acl.enabled in their configuration, in which case there are no phases.
 	Configured bool
 }
 
-// phaseRoutes returns the routes with which access control is introduced in a running cluster. They exist also while it
-// is off: then everybody may introduce it, as everybody may do everything.
+// phaseRoutes returns the routes that roll out ACLs in a running cluster. They also work while ACLs are off: anyone can
+// then turn them on, since all requests are allowed anyway.
 func (a *api) phaseRoutes() []httpapi.Route {
 	const pattern = "/v1/ctl/acl/phase"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.phase, Public: true},
-		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.needs(authz.Write, a.setPhase)},
+		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetPhase, Public: true},
+		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.withACLAccess(authz.Write, a.handleSetPhase)},
 	}
 }
 
-func (a *api) phase(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetPhase(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	tx, _ := a.DB.Read()
 	p, _, err := acl.CurrentPhase(nil, tx)
 	if a.Enabled {
@@ -41,7 +41,7 @@ func (a *api) phase(context.Context, *httpapi.Request) (*httpapi.Response, error
 	return &httpapi.Response{Body: phaseJSON{p, a.Enabled}}, err
 }
 
-func (a *api) setPhase(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleSetPhase(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.Enabled {
 		return nil, failure.New(failure.Invalid, "access control is enabled by acl.enabled in the configuration of the servers, and has no phases")
 	}
@@ -56,13 +56,13 @@ func (a *api) setPhase(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	if last, err := acl.LastBootstrap(tx); err != nil || last == 0 && b.Phase == acl.Enforcing {
 		return nil, cmp.Or(err, failure.New(failure.Invalid, "there is no management token yet: create it first, with ctl acl init or ctl acl bootstrap"))
 	}
-	return succeeded, a.apply(ctx, acl.TypePhase, &acl.PhaseChange{Phase: b.Phase, Start: acl.Start{Time: time.Now().UnixNano()}})
+	return successResponse, a.applyCommand(ctx, acl.TypePhase, &acl.PhaseChange{Phase: b.Phase, Start: acl.Start{Time: time.Now().UnixNano()}})
 }
 
-// whenOn returns a handler that fails while access control is off.
-func (a *api) whenOn(handle httpapi.Handler) httpapi.Handler {
+// requireACLsEnabled wraps handle to fail while the ACL phase is off.
+func (a *api) requireACLsEnabled(handle httpapi.Handler) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-		for _, mode := range []query.Mode{query.Stale, query.Default} { // this server may not have the newest phase yet
+		for _, mode := range []query.Mode{query.Stale, query.Default} { // this server may not have the latest phase yet
 			var p acl.Phase
 			_, err := a.Reader.Read(ctx, query.Options{Mode: mode}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 				p, res, err = acl.CurrentPhase(ws, tx)

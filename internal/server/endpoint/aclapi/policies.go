@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// policies has the routes of policies and templated policies.
-type policies struct{ *api }
+// policyHandlers serves the policy and templated policy routes.
+type policyHandlers struct{ *api }
 
 // policyJSON is a policy in responses.
 type policyJSON struct {
@@ -23,60 +23,59 @@ type policyJSON struct {
 	CreateIndex, ModifyIndex     uint64
 }
 
-func showPolicy(p *acl.Policy) policyJSON {
+func newPolicyJSON(p *acl.Policy) policyJSON {
 	return policyJSON{p.ID, p.Name, p.Description, p.Rules, p.Datacenters, p.Hash(), p.CreateIndex, p.ModifyIndex}
 }
 
-// policyHead is a policy in lists, without its rules.
-type policyHead struct {
+// policyListItem is a policy in lists, without its rules.
+type policyListItem struct {
 	ID, Name, Description    string
 	Datacenters              []string
 	Hash                     []byte
 	CreateIndex, ModifyIndex uint64
 }
 
-func (a policies) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	rows, meta, err := list(ctx, a.api, r.Options, acl.Policies)
+func (a policyHandlers) handleListPolicies(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	rows, meta, err := readRows(ctx, a.api, r.Options, acl.Policies)
 	if err != nil {
 		return nil, err
 	}
-	all := make([]policyHead, 0, len(rows))
+	all := make([]policyListItem, 0, len(rows))
 	for _, p := range rows {
-		all = append(all, policyHead{p.ID, p.Name, p.Description, p.Datacenters, p.Hash(), p.CreateIndex, p.ModifyIndex})
+		all = append(all, policyListItem{p.ID, p.Name, p.Description, p.Datacenters, p.Hash(), p.CreateIndex, p.ModifyIndex})
 	}
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
 }
 
-func (a policies) byID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a policyHandlers) handleGetPolicyByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	if err := validID("policy", id); err != nil {
+	if err := checkIDLength("policy", id); err != nil {
 		return nil, err
 	}
-	return a.found(find(ctx, a.api, r.Options, byKey(acl.PolicyByID, id)))
+	return a.policyResponse(readRow(ctx, a.api, r.Options, bindKey(acl.PolicyByID, id)))
 }
 
-func (a policies) byName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.found(find(ctx, a.api, r.Options, byKey(acl.PolicyByName, r.PathValue("name"))))
+func (a policyHandlers) handleGetPolicyByName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.policyResponse(readRow(ctx, a.api, r.Options, bindKey(acl.PolicyByName, r.PathValue("name"))))
 }
 
-func (a policies) found(p *acl.Policy, meta query.Meta, err error) (*httpapi.Response, error) {
+func (a policyHandlers) policyResponse(p *acl.Policy, meta query.Meta, err error) (*httpapi.Response, error) {
 	if p == nil && err == nil {
-		err = unknown(failure.NotFound, "Requested policy")
+		err = notExistError(failure.NotFound, "Requested policy")
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Meta: &meta, Body: showPolicy(p)}, nil
+	return &httpapi.Response{Meta: &meta, Body: newPolicyJSON(p)}, nil
 }
 
-// policyBody is the body of a request to write a policy. Other members of the public API, which clients send back, have
-// no effect.
+// policyBody is the body of a request to write a policy. Other public API fields, which clients send back, are ignored.
 type policyBody struct {
 	ID, Name, Description, Rules string
 	Datacenters                  []string
 }
 
-func (a policies) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a policyHandlers) handleCreatePolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b policyBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -85,10 +84,10 @@ func (a policies) create(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 		return nil, failure.New(failure.BadRequest, "Cannot specify the ID when creating a new policy")
 	}
 	b.ID = uuid.NewString()
-	return a.write(ctx, r, acl.Create, b)
+	return a.writePolicy(ctx, r, acl.Create, b)
 }
 
-func (a policies) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a policyHandlers) handleUpdatePolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b policyBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -98,32 +97,32 @@ func (a policies) update(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 		return nil, failure.New(failure.BadRequest, "Policy ID in URL and payload do not match")
 	}
 	b.ID = id
-	return a.write(ctx, r, acl.Update, b)
+	return a.writePolicy(ctx, r, acl.Update, b)
 }
 
-func (a policies) write(ctx context.Context, r *httpapi.Request, op acl.Op, b policyBody) (*httpapi.Response, error) {
+func (a policyHandlers) writePolicy(ctx context.Context, r *httpapi.Request, op acl.Op, b policyBody) (*httpapi.Response, error) {
 	if _, err := rules.Parse(b.Rules); err != nil {
 		return nil, err
 	}
 	p := acl.Policy{ID: b.ID, Name: b.Name, Description: b.Description, Rules: b.Rules, Datacenters: b.Datacenters}
 	change := &acl.PolicyChange{Op: op, Policy: p}
-	if err := a.applyChecked(ctx, r, acl.TypePolicy, change, acl.Checked{Policy: change}); err != nil {
+	if err := a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.Checked{Policy: change}); err != nil {
 		return nil, err
 	}
-	return written(a.found(find(ctx, a.api, query.Options{}, byKey(acl.PolicyByID, b.ID))))
+	return stripQueryMeta(a.policyResponse(readRow(ctx, a.api, query.Options{}, bindKey(acl.PolicyByID, b.ID))))
 }
 
-// written removes the index headers, which responses to writes do not have.
-func written(resp *httpapi.Response, err error) (*httpapi.Response, error) {
+// stripQueryMeta removes the index headers, which write responses do not have.
+func stripQueryMeta(resp *httpapi.Response, err error) (*httpapi.Response, error) {
 	if resp != nil {
 		resp.Meta = nil
 	}
 	return resp, err
 }
 
-func (a policies) remove(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a policyHandlers) handleDeletePolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	p, _, err := find(ctx, a.api, query.Options{}, byKey(acl.PolicyByID, id))
+	p, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.PolicyByID, id))
 	if p == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find policy to delete")
 	}
@@ -131,10 +130,10 @@ func (a policies) remove(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 		return nil, err
 	}
 	change := &acl.PolicyChange{Op: acl.Delete, Policy: acl.Policy{ID: id}}
-	return succeeded, a.applyChecked(ctx, r, acl.TypePolicy, change, acl.Checked{Policy: change})
+	return successResponse, a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.Checked{Policy: change})
 }
 
-func (a policies) templates(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a policyHandlers) handleListTemplates(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	all := map[string]acl.Template{}
 	for _, t := range acl.Templates() {
 		all[t.TemplateName] = t
@@ -142,7 +141,7 @@ func (a policies) templates(context.Context, *httpapi.Request) (*httpapi.Respons
 	return &httpapi.Response{Body: all}, nil
 }
 
-func (a policies) template(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a policyHandlers) handleGetTemplate(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	t, err := acl.FindTemplate(r.PathValue("name"))
 	if err != nil {
 		return nil, failure.Newf(failure.NotFound, "%w", err)
@@ -150,7 +149,7 @@ func (a policies) template(_ context.Context, r *httpapi.Request) (*httpapi.Resp
 	return &httpapi.Response{Body: t}, nil
 }
 
-func (a policies) preview(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a policyHandlers) handlePreviewTemplate(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var vars acl.TemplateVariables
 	if len(r.Body) > 0 {
 		if err := r.DecodeBody(&vars, true); err != nil {
@@ -161,5 +160,5 @@ func (a policies) preview(_ context.Context, r *httpapi.Request) (*httpapi.Respo
 	if err != nil {
 		return nil, failure.Newf(failure.BadRequest, "%w", err)
 	}
-	return &httpapi.Response{Body: showPolicy(p)}, nil
+	return &httpapi.Response{Body: newPolicyJSON(p)}, nil
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// roles has the routes of roles.
-type roles struct{ *api }
+// roleHandlers serves the role routes.
+type roleHandlers struct{ *api }
 
 // roleJSON is a role in responses.
 type roleJSON struct {
@@ -24,13 +24,13 @@ type roleJSON struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-func showRole(tx *store.Txn, r *acl.Role) (roleJSON, error) {
-	g, err := nameLinks(tx, r.Grants)
+func newRoleJSON(tx *store.Txn, r *acl.Role) (roleJSON, error) {
+	g, err := resolveLinkNames(tx, r.Grants)
 	return roleJSON{r.ID, r.Name, r.Description, g, r.Hash(), r.CreateIndex, r.ModifyIndex}, err
 }
 
-// nameLinks returns the grants with the current names of policies and roles, and without links to deleted ones.
-func nameLinks(tx *store.Txn, g acl.Grants) (acl.Grants, error) {
+// resolveLinkNames returns the grants with the current names of policies and roles, and without links to deleted ones.
+func resolveLinkNames(tx *store.Txn, g acl.Grants) (acl.Grants, error) {
 	policies, roles := g.Policies, g.Roles
 	g.Policies, g.Roles = nil, nil
 	for _, l := range policies {
@@ -54,18 +54,18 @@ func nameLinks(tx *store.Txn, g acl.Grants) (acl.Grants, error) {
 	return g, nil
 }
 
-func (a roles) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a roleHandlers) handleListRoles(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	all := []roleJSON{}
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		all = all[:0]
 		rows, res, err := acl.Roles(ws, tx)
 		for _, row := range rows {
-			shown, err := showRole(tx, row)
+			out, err := newRoleJSON(tx, row)
 			if err != nil {
 				return res, err
 			}
-			if policy := r.Query.Get("policy"); policy == "" || linked(row.Grants.Policies, policy) {
-				all = append(all, shown)
+			if policy := r.Query.Get("policy"); policy == "" || containsLink(row.Grants.Policies, policy) {
+				all = append(all, out)
 			}
 		}
 		return res, err
@@ -76,7 +76,7 @@ func (a roles) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
 }
 
-func linked(links []acl.Link, id string) bool {
+func containsLink(links []acl.Link, id string) bool {
 	for _, l := range links {
 		if l.ID == id {
 			return true
@@ -85,45 +85,45 @@ func linked(links []acl.Link, id string) bool {
 	return false
 }
 
-func (a roles) byID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := validID("role", r.PathValue("id")); err != nil {
+func (a roleHandlers) handleGetRoleByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := checkIDLength("role", r.PathValue("id")); err != nil {
 		return nil, err
 	}
-	return a.show(ctx, r.Options, acl.RoleByID, r.PathValue("id"))
+	return a.readRoleResponse(ctx, r.Options, acl.RoleByID, r.PathValue("id"))
 }
 
-func (a roles) byName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.show(ctx, r.Options, acl.RoleByName, r.PathValue("name"))
+func (a roleHandlers) handleGetRoleByName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.readRoleResponse(ctx, r.Options, acl.RoleByName, r.PathValue("name"))
 }
 
-func (a roles) show(ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Role, query.Result, error), key string) (*httpapi.Response, error) {
-	var shown *roleJSON
+func (a roleHandlers) readRoleResponse(ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Role, query.Result, error), key string) (*httpapi.Response, error) {
+	var out *roleJSON
 	meta, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		row, res, err := get(ws, tx, key)
-		shown = nil
+		out = nil
 		if row != nil && err == nil {
 			var found roleJSON
-			found, err = showRole(tx, row)
-			shown = &found
+			found, err = newRoleJSON(tx, row)
+			out = &found
 		}
 		return res, err
 	})
-	if shown == nil && err == nil {
-		err = unknown(failure.NotFound, "Requested role")
+	if out == nil && err == nil {
+		err = notExistError(failure.NotFound, "Requested role")
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Meta: &meta, Body: shown}, nil
+	return &httpapi.Response{Meta: &meta, Body: out}, nil
 }
 
-// roleBody is the body of a request to write a role. Other members have no effect.
+// roleBody is the body of a request to write a role. Other fields are ignored.
 type roleBody struct {
 	ID, Name, Description string
 	acl.Grants
 }
 
-func (a roles) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a roleHandlers) handleCreateRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b roleBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -132,10 +132,10 @@ func (a roles) create(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 		return nil, failure.New(failure.BadRequest, "Cannot specify the ID when creating a new role")
 	}
 	b.ID = uuid.NewString()
-	return a.write(ctx, r, acl.Create, b)
+	return a.writeRole(ctx, r, acl.Create, b)
 }
 
-func (a roles) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a roleHandlers) handleUpdateRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b roleBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -145,22 +145,22 @@ func (a roles) update(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 		return nil, failure.New(failure.BadRequest, "Role ID in URL and payload do not match")
 	}
 	b.ID = id
-	return a.write(ctx, r, acl.Update, b)
+	return a.writeRole(ctx, r, acl.Update, b)
 }
 
-func (a roles) write(ctx context.Context, r *httpapi.Request, op acl.Op, b roleBody) (*httpapi.Response, error) {
+func (a roleHandlers) writeRole(ctx context.Context, r *httpapi.Request, op acl.Op, b roleBody) (*httpapi.Response, error) {
 	b.Roles = nil // a role has no roles
 	role := acl.Role{ID: b.ID, Name: b.Name, Description: b.Description, Grants: b.Grants}
 	change := &acl.RoleChange{Op: op, Role: role}
-	if err := a.applyChecked(ctx, r, acl.TypeRole, change, acl.Checked{Role: change}); err != nil {
+	if err := a.applyWithCAS(ctx, r, acl.TypeRole, change, acl.Checked{Role: change}); err != nil {
 		return nil, err
 	}
-	return written(a.show(ctx, query.Options{}, acl.RoleByID, b.ID))
+	return stripQueryMeta(a.readRoleResponse(ctx, query.Options{}, acl.RoleByID, b.ID))
 }
 
-func (a roles) remove(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a roleHandlers) handleDeleteRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	row, _, err := find(ctx, a.api, query.Options{}, byKey(acl.RoleByID, id))
+	row, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.RoleByID, id))
 	if row == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find role to delete")
 	}
@@ -168,11 +168,11 @@ func (a roles) remove(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 		return nil, err
 	}
 	change := &acl.RoleChange{Op: acl.Delete, Role: acl.Role{ID: id}}
-	return succeeded, a.applyChecked(ctx, r, acl.TypeRole, change, acl.Checked{Role: change})
+	return successResponse, a.applyWithCAS(ctx, r, acl.TypeRole, change, acl.Checked{Role: change})
 }
 
-// unixTime converts a stored time; nil stands for 0.
-func unixTime(ns int64) *time.Time {
+// unixNanoToTime converts a stored time. It returns nil for 0.
+func unixNanoToTime(ns int64) *time.Time {
 	if ns == 0 {
 		return nil
 	}

@@ -19,11 +19,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// TestCopyIsWrittenOnce copies rows that can never be equal to those of the primary datacenter.
-func TestCopyIsWrittenOnce(t *testing.T) {
+// TestReplicatedRowsAreWrittenOnce replicates rows that can never equal those in the primary datacenter.
+func TestReplicatedRowsAreWrittenOnce(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	e := aclapi.New(endpoint.Deps{Datacenter: "dc2", Primary: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{Enabled: true, CopyTokens: true})
+	s := newTestServer(t)
+	e := aclapi.New(endpoint.Deps{Datacenter: "dc2", Primary: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{Enabled: true, ReplicateTokens: true})
 	encode := func(m codec.Message) []byte {
 		b, err := codec.Encode(m)
 		if err != nil {
@@ -66,10 +66,10 @@ func TestCopyIsWrittenOnce(t *testing.T) {
 	}
 }
 
-// TestTokenReadsFollowReplicatedPolicies checks that blocking reads notice links that replication hides or brings back.
-func TestTokenReadsFollowReplicatedPolicies(t *testing.T) {
+// TestTokenReadsWatchReplicatedPolicies checks that blocking reads notice links that replication hides or brings back.
+func TestTokenReadsWatchReplicatedPolicies(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestServer(t)
 	e := aclapi.New(endpoint.Deps{
 		Datacenter: "dc2",
 		Primary:    "dc1",
@@ -78,7 +78,7 @@ func TestTokenReadsFollowReplicatedPolicies(t *testing.T) {
 		Applier:    s,
 		Authz:      authz.Open{},
 		Logger:     slog.New(slog.DiscardHandler),
-	}, aclapi.Config{Enabled: true, CopyTokens: true})
+	}, aclapi.Config{Enabled: true, ReplicateTokens: true})
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: e.Routes, Dispatcher: s})
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func TestTokenReadsFollowReplicatedPolicies(t *testing.T) {
 	remove := acl.Copy{Removed: []acl.Removed{{Table: acl.TablePolicies, Key: id}}}
 	storetest.Apply(t, s.db, 2, acl.TypeReplicate, &add)
 	s.index = 2
-	accessor := s.create("PUT acl/token", `{"Local": true, "Policies": [{"Name": "p"}]}`, "AccessorID")
+	accessor := s.createObject("PUT acl/token", `{"Local": true, "Policies": [{"Name": "p"}]}`, "AccessorID")
 	for _, change := range []acl.Copy{remove, add} {
 		if _, err := s.Apply(t.Context(), acl.TypeReplicate, &change); err != nil {
 			t.Fatal(err)

@@ -19,10 +19,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// minLifetime is the shortest time after which a new token may expire.
-const minLifetime = time.Minute
+// minTokenTTL is the minimum lifetime of a new token.
+const minTokenTTL = time.Minute
 
-// hiddenSecret replaces secrets for those who may not write ACLs.
+// hiddenSecret replaces secrets for tokens without acl:write.
 const hiddenSecret = "<hidden>"
 
 // tokenJSON is a token in responses.
@@ -37,27 +37,27 @@ type tokenJSON struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-func showToken(tx *store.Txn, t *acl.Token) (tokenJSON, error) {
-	g, err := nameLinks(tx, t.Grants)
+func newTokenJSON(tx *store.Txn, t *acl.Token) (tokenJSON, error) {
+	g, err := resolveLinkNames(tx, t.Grants)
 	return tokenJSON{
-		t.AccessorID, t.SecretID, t.Description, g, t.Local, t.AuthMethod, unixTime(t.Expires), time.Unix(0, t.Created).UTC(),
+		t.AccessorID, t.SecretID, t.Description, g, t.Local, t.AuthMethod, unixNanoToTime(t.Expires), time.Unix(0, t.Created).UTC(),
 		t.Hash(), t.CreateIndex, t.ModifyIndex,
 	}, err
 }
 
-// hide replaces the secret unless the token of the request may write ACLs.
-func (t *tokenJSON) hide(auth authz.Authorizer) {
+// redactSecret hides the secret unless auth has acl:write.
+func (t *tokenJSON) redactSecret(auth authz.Authorizer) {
 	if !auth.Allow(authz.ACL, "", authz.Write) {
 		t.SecretID = hiddenSecret
 	}
 }
 
-func (a *api) tokens(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListTokens(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	selects, err := tokenFilter(r)
+	matches, err := parseTokenFilter(r)
 	if err != nil {
 		return nil, err
 	}
@@ -69,21 +69,21 @@ func (a *api) tokens(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 			return res, err
 		}
 		for _, t := range rows {
-			if t.Expired(time.Now()) || !selects(t) {
+			if t.Expired(time.Now()) || !matches(t) {
 				continue
 			}
-			shown, err := showToken(tx, t)
+			out, err := newTokenJSON(tx, t)
 			if err != nil {
 				return res, err
 			}
 			visible := *t
-			if visible.Grants = shown.Grants; !selects(&visible) {
+			if visible.Grants = out.Grants; !matches(&visible) {
 				continue // only a dangling link matched
 			}
-			shown.hide(auth)
-			all = append(all, shown)
+			out.redactSecret(auth)
+			all = append(all, out)
 		}
-		slices.SortStableFunc(all, func(x, y tokenJSON) int { return order(x) - order(y) })
+		slices.SortStableFunc(all, func(x, y tokenJSON) int { return tokenSortRank(x) - tokenSortRank(y) })
 		return a.watchLinks(ws, tx, res)
 	})
 	if err != nil {
@@ -101,21 +101,21 @@ func (a *api) watchLinks(ws store.WatchSet, tx *store.Txn, res query.Result) (qu
 	return acl.WatchLinks(ws, tx, res)
 }
 
-// order puts the tokens of this datacenter first in lists.
-func order(t tokenJSON) int {
+// tokenSortRank sorts local tokens first.
+func tokenSortRank(t tokenJSON) int {
 	if t.Local {
 		return 0
 	}
 	return 1
 }
 
-// tokenFilter returns the function that selects the tokens of a list. At most one parameter selects.
-func tokenFilter(r *httpapi.Request) (func(*acl.Token) bool, error) {
+// parseTokenFilter returns the predicate for a token list request. At most one filter parameter is allowed.
+func parseTokenFilter(r *httpapi.Request) (func(*acl.Token) bool, error) {
 	all := func(*acl.Token) bool { return true }
-	selects, given := all, 0
+	matches, numFilters := all, 0
 	for param, by := range map[string]func(t *acl.Token, value string) bool{
-		"policy":     func(t *acl.Token, id string) bool { return linked(t.Grants.Policies, id) },
-		"role":       func(t *acl.Token, id string) bool { return linked(t.Grants.Roles, id) },
+		"policy":     func(t *acl.Token, id string) bool { return containsLink(t.Grants.Policies, id) },
+		"role":       func(t *acl.Token, id string) bool { return containsLink(t.Grants.Roles, id) },
 		"authmethod": func(t *acl.Token, name string) bool { return strings.EqualFold(t.AuthMethod, name) },
 		"servicename": func(t *acl.Token, name string) bool {
 			for _, s := range t.Grants.ServiceIdentities {
@@ -127,44 +127,45 @@ func tokenFilter(r *httpapi.Request) (func(*acl.Token) bool, error) {
 		},
 	} {
 		if value := r.Query.Get(param); value != "" {
-			given++
-			selects = func(t *acl.Token) bool { return by(t, value) }
+			numFilters++
+			matches = func(t *acl.Token) bool { return by(t, value) }
 		}
 	}
-	if given > 1 {
+	if numFilters > 1 {
 		return nil, failure.New(failure.Invalid, "can only filter by one of policy, role, serviceName, or methodName at a time")
 	}
-	return selects, nil
+	return matches, nil
 }
 
-func (a *api) token(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	if err := validID("token", r.PathValue("id")); err != nil {
+	if err := checkIDLength("token", r.PathValue("id")); err != nil {
 		return nil, err
 	}
-	return a.showToken(ctx, r.Options, acl.TokenByAccessor, r.PathValue("id"), r.Has("expanded"), func(t *tokenJSON) { t.hide(auth) })
+	return a.readTokenResponse(ctx, r.Options, acl.TokenByAccessor, r.PathValue("id"), r.Has("expanded"), func(t *tokenJSON) { t.redactSecret(auth) })
 }
 
-// self returns the token of the request. Its secret is shown, because the client knows it. Requests without a token have none.
-func (a *api) self(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.showToken(ctx, r.Options, acl.TokenBySecret, r.Options.Token, false, func(*tokenJSON) {})
+// handleGetSelfToken returns the request's token, including the secret, which the client already knows. It finds none
+// for requests without a token.
+func (a *api) handleGetSelfToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.readTokenResponse(ctx, r.Options, acl.TokenBySecret, r.Options.Token, false, func(*tokenJSON) {})
 }
 
-// expandedJSON is a token with the policies and roles from which it has its rules.
-type expandedJSON struct {
+// expandedTokenJSON is a token with the policies and roles that its rules come from.
+type expandedTokenJSON struct {
 	tokenJSON
 	ExpandedPolicies                                           []policyJSON
 	ExpandedRoles                                              []roleJSON
-	NamespaceDefaultPolicyIDs, NamespaceDefaultRoleIDs         []string // of another edition
+	NamespaceDefaultPolicyIDs, NamespaceDefaultRoleIDs         []string // Consul Enterprise only
 	AgentACLDefaultPolicy, AgentACLDownPolicy, ResolvedByAgent string
 }
 
-func (a *api) showToken(
+func (a *api) readTokenResponse(
 	ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string, expanded bool,
-	hide func(*tokenJSON),
+	redact func(*tokenJSON),
 ) (*httpapi.Response, error) {
 	var body any
 	meta, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
@@ -173,21 +174,21 @@ func (a *api) showToken(
 		if t == nil || err != nil || t.Expired(time.Now()) {
 			return res, err
 		}
-		shown, err := showToken(tx, t)
+		out, err := newTokenJSON(tx, t)
 		if err != nil {
 			return res, err
 		}
-		hide(&shown)
-		body = shown
+		redact(&out)
+		body = out
 		if expanded {
-			if body, err = a.expand(ws, tx, t, shown); err != nil {
+			if body, err = a.expandToken(ws, tx, t, out); err != nil {
 				return res, err
 			}
 		}
 		return a.watchLinks(ws, tx, res)
 	})
 	if body == nil && err == nil {
-		err = unknown(failure.PermissionDenied, "token")
+		err = notExistError(failure.PermissionDenied, "token")
 	}
 	if err != nil {
 		return nil, err
@@ -195,20 +196,20 @@ func (a *api) showToken(
 	return &httpapi.Response{Meta: &meta, Body: body}, nil
 }
 
-func (a *api) expand(ws store.WatchSet, tx *store.Txn, t *acl.Token, shown tokenJSON) (any, error) {
+func (a *api) expandToken(ws store.WatchSet, tx *store.Txn, t *acl.Token, out tokenJSON) (any, error) {
 	e, err := acl.Expand(ws, tx, t)
 	if err != nil {
 		return nil, err
 	}
-	full := expandedJSON{tokenJSON: shown, AgentACLDefaultPolicy: "deny", AgentACLDownPolicy: a.DownPolicy, ResolvedByAgent: a.NodeName}
-	if a.Allow {
+	full := expandedTokenJSON{tokenJSON: out, AgentACLDefaultPolicy: "deny", AgentACLDownPolicy: a.DownPolicy, ResolvedByAgent: a.NodeName}
+	if a.DefaultAllow {
 		full.AgentACLDefaultPolicy = "allow"
 	}
 	for _, p := range e.Policies {
-		full.ExpandedPolicies = append(full.ExpandedPolicies, showPolicy(p))
+		full.ExpandedPolicies = append(full.ExpandedPolicies, newPolicyJSON(p))
 	}
 	for _, r := range e.Roles {
-		role, err := showRole(tx, r)
+		role, err := newRoleJSON(tx, r)
 		if err != nil {
 			return nil, err
 		}
@@ -217,21 +218,21 @@ func (a *api) expand(ws store.WatchSet, tx *store.Txn, t *acl.Token, shown token
 	return full, nil
 }
 
-// tokenBody is the body of a request to write a token. Other members, which clients send back, have no effect.
+// tokenBody is the body of a request to write a token. Other fields, which clients send back, are ignored.
 type tokenBody struct {
 	AccessorID, SecretID, Description string
 	acl.Grants
 	Local          bool
 	AuthMethod     string
 	ExpirationTime *time.Time
-	ExpirationTTL  lifetime
+	ExpirationTTL  jsonDuration
 }
 
-// lifetime is a duration as text or a number of nanoseconds.
-type lifetime time.Duration
+// jsonDuration is a duration encoded as a string or a number of nanoseconds.
+type jsonDuration time.Duration
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (l *lifetime) UnmarshalJSON(b []byte) error {
+func (l *jsonDuration) UnmarshalJSON(b []byte) error {
 	var v any
 	if err := json.Unmarshal(b, &v); err != nil {
 		return err
@@ -239,13 +240,13 @@ func (l *lifetime) UnmarshalJSON(b []byte) error {
 	switch v := v.(type) {
 	case nil:
 	case float64:
-		*l = lifetime(v)
+		*l = jsonDuration(v)
 	case string:
 		if v == "" {
 			return nil
 		}
 		d, err := time.ParseDuration(v)
-		*l = lifetime(d)
+		*l = jsonDuration(d)
 		return err
 	default:
 		return errors.New("must be a duration such as \"1h\", or a number of nanoseconds")
@@ -253,8 +254,8 @@ func (l *lifetime) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// expires returns the time at which the token expires; 0 for never.
-func (b *tokenBody) expires(now time.Time) (int64, error) {
+// expirationUnixNano returns the token's expiration time, or 0 if it never expires.
+func (b *tokenBody) expirationUnixNano(now time.Time) (int64, error) {
 	at := time.Time{}
 	if b.ExpirationTime != nil {
 		at = *b.ExpirationTime
@@ -269,23 +270,23 @@ func (b *tokenBody) expires(now time.Time) (int64, error) {
 	case at.IsZero():
 		at = now.Add(time.Duration(b.ExpirationTTL))
 	}
-	if at.After(latest) {
-		at = latest
+	if at.After(maxExpirationTime) {
+		at = maxExpirationTime
 	}
-	if left := at.Sub(now); left < minLifetime {
-		return 0, failure.Newf(failure.Invalid, "ExpirationTime cannot be less than %s in the future (was %s)", minLifetime, left.Round(time.Millisecond))
+	if left := at.Sub(now); left < minTokenTTL {
+		return 0, failure.Newf(failure.Invalid, "ExpirationTime cannot be less than %s in the future (was %s)", minTokenTTL, left.Round(time.Millisecond))
 	}
 	return at.UnixNano(), nil
 }
 
-// latest is the latest time that the state can contain.
-var latest = time.Unix(0, math.MaxInt64)
+// maxExpirationTime is the latest time that the state can store.
+var maxExpirationTime = time.Unix(0, math.MaxInt64)
 
-func (b *tokenBody) row() acl.Token {
+func (b *tokenBody) toToken() acl.Token {
 	return acl.Token{AccessorID: b.AccessorID, SecretID: b.SecretID, Description: b.Description, Grants: b.Grants, Local: b.Local, AuthMethod: b.AuthMethod}
 }
 
-func (a *api) createToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleCreateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -293,11 +294,11 @@ func (a *api) createToken(ctx context.Context, r *httpapi.Request) (*httpapi.Res
 	if b.AuthMethod != "" {
 		return nil, failure.New(failure.Invalid, "AuthMethod field is disallowed outside of login")
 	}
-	return a.newToken(ctx, &b)
+	return a.createTokenFromBody(ctx, &b)
 }
 
-// newToken creates a token. Missing IDs are random.
-func (a *api) newToken(ctx context.Context, b *tokenBody) (*httpapi.Response, error) {
+// createTokenFromBody creates a token, generating random IDs where b has none.
+func (a *api) createTokenFromBody(ctx context.Context, b *tokenBody) (*httpapi.Response, error) {
 	if err := a.requireLocalTokens(); err != nil {
 		return nil, err
 	}
@@ -312,23 +313,23 @@ func (a *api) newToken(ctx context.Context, b *tokenBody) (*httpapi.Response, er
 		}
 	}
 	now := time.Now()
-	t := b.row()
+	t := b.toToken()
 	var err error
-	if t.Expires, err = b.expires(now); err != nil {
+	if t.Expires, err = b.expirationUnixNano(now); err != nil {
 		return nil, err
 	}
 	t.Created = now.UnixNano()
-	if err := a.apply(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t}); err != nil {
+	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t}); err != nil {
 		return nil, err
 	}
-	return a.tokenWritten(ctx, t.AccessorID)
+	return a.writtenTokenResponse(ctx, t.AccessorID)
 }
 
-func (a *api) tokenWritten(ctx context.Context, accessor string) (*httpapi.Response, error) {
-	return written(a.showToken(ctx, query.Options{}, acl.TokenByAccessor, accessor, false, func(*tokenJSON) {}))
+func (a *api) writtenTokenResponse(ctx context.Context, accessor string) (*httpapi.Response, error) {
+	return stripQueryMeta(a.readTokenResponse(ctx, query.Options{}, acl.TokenByAccessor, accessor, false, func(*tokenJSON) {}))
 }
 
-func (a *api) updateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleUpdateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -338,36 +339,36 @@ func (a *api) updateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Res
 		return nil, failure.New(failure.BadRequest, "Token Accessor ID in URL and payload do not match")
 	}
 	b.AccessorID = id
-	t := b.row()
+	t := b.toToken()
 	switch {
 	case b.ExpirationTTL != 0:
 		return nil, failure.Newf(failure.Invalid, "Cannot change expiration time of %s", id)
 	case b.ExpirationTime != nil && !b.ExpirationTime.IsZero():
 		t.Expires = b.ExpirationTime.UnixNano()
 	}
-	if err := a.apply(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Update, Token: t}); err != nil {
+	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Update, Token: t}); err != nil {
 		return nil, err
 	}
-	return a.tokenWritten(ctx, id)
+	return a.writtenTokenResponse(ctx, id)
 }
 
-// existingToken returns a token that has not expired, or nil.
-func (a *api) existingToken(ctx context.Context, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string) (*acl.Token, error) {
-	t, _, err := find(ctx, a, query.Options{}, byKey(get, key))
+// findUnexpiredToken returns the token, or nil if it is missing or expired.
+func (a *api) findUnexpiredToken(ctx context.Context, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string) (*acl.Token, error) {
+	t, _, err := readRow(ctx, a, query.Options{}, bindKey(get, key))
 	if t != nil && t.Expired(time.Now()) {
 		return nil, err
 	}
 	return t, err
 }
 
-func (a *api) cloneToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleCloneToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b struct{ Description string }
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
 	}
-	t, err := a.existingToken(ctx, acl.TokenByAccessor, r.PathValue("id"))
+	t, err := a.findUnexpiredToken(ctx, acl.TokenByAccessor, r.PathValue("id"))
 	if t == nil && err == nil {
-		err = unknown(failure.PermissionDenied, "token")
+		err = notExistError(failure.PermissionDenied, "token")
 	}
 	if err != nil {
 		return nil, err
@@ -377,18 +378,18 @@ func (a *api) cloneToken(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 	}
 	clone := *t
 	tx, _ := a.DB.Read()
-	if clone.Grants, err = nameLinks(tx, t.Grants); err != nil { // without dangling links
+	if clone.Grants, err = resolveLinkNames(tx, t.Grants); err != nil { // drops dangling links
 		return nil, err
 	}
 	clone.AccessorID, clone.SecretID, clone.Description, clone.Created = uuid.NewString(), uuid.NewString(), b.Description, time.Now().UnixNano()
-	if err := a.apply(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: clone}); err != nil {
+	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: clone}); err != nil {
 		return nil, err
 	}
-	return a.tokenWritten(ctx, clone.AccessorID)
+	return a.writtenTokenResponse(ctx, clone.AccessorID)
 }
 
-func (a *api) deleteToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	t, err := a.existingToken(ctx, acl.TokenByAccessor, r.PathValue("id"))
+func (a *api) handleDeleteToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	t, err := a.findUnexpiredToken(ctx, acl.TokenByAccessor, r.PathValue("id"))
 	switch {
 	case err != nil:
 	case t == nil:
@@ -399,5 +400,5 @@ func (a *api) deleteToken(ctx context.Context, r *httpapi.Request) (*httpapi.Res
 	if err != nil {
 		return nil, err
 	}
-	return succeeded, a.apply(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{t.AccessorID}})
+	return successResponse, a.applyCommand(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{t.AccessorID}})
 }

@@ -1,34 +1,29 @@
-// Package caapi is the edge of the certificate authority: its HTTP routes, the signing of requests
-// on the leader, and the leader's duty to maintain a root.
+// Package caapi serves the CA's HTTP routes, signs certificate requests on the leader, and runs the leader task that
+// maintains the root.
 //
 // # Signing, for other agents
 //
-// Only agents can use the route SignPath: a client of the HTTP API gets a 404, so it is protected
-// like the cluster port. The request body is a SignRequest, the response a Signed. It signs
-// certificates for services and for client agents, whose identity is
+// Only agents can use SignPath: HTTP API clients get a 404, so it is protected like the cluster port. The request body
+// is a SignRequest, the response a SignResponse. It signs certificates for services and for client agents, whose
+// identity is
 //
 //	spiffe://<trust domain>/agent/client/dc/<dc>/id/<node id>
 //
-// An agent that needs its own certificate reads the roots (/v1/connect/ca/roots, which contains the
-// trust domain), creates a request with signer.NewRequest (host names and addresses are allowed, see
-// signer.ParseRequest) and sends it to SignPath. On the leader itself, API.Sign does the same
-// without HTTP. A certificate is renewed by sending a new request: the servers store no state about
-// leaves.
+// An agent that needs its own certificate reads the roots (/v1/connect/ca/roots, which includes the trust domain),
+// creates a CSR with signer.NewRequest (host names and addresses are allowed, see signer.ParseRequest) and sends it to
+// SignPath. To renew a certificate, it sends a new CSR: the servers store no state about leaves.
 //
-// Rules: only the signer reads the private key, which is never part of a response, error or log
-// line. Before a certificate is signed, a serial number is assigned through the replicated log, for
-// the root that is active at that time; a server that is no longer the leader therefore cannot
-// sign.
+// Invariants: only the signer reads the private key, which never appears in a response, error or log line. Before a
+// certificate is signed, a serial number for the currently active root is allocated through the Raft log, so a server
+// that has lost leadership cannot sign.
 //
 // # Secondary datacenters
 //
-// Only the primary datacenter has a root. The leader of a secondary one follows the roots there, and
-// has an intermediate certificate signed (intermediatePath), with which it signs leaves. Leaves of all
-// datacenters therefore verify each other. While the primary datacenter is unreachable, the
-// intermediate remains in use until it expires. See secondary.go.
+// Only the primary datacenter has a root. The leader of a secondary watches the primary's roots and obtains an
+// intermediate certificate (intermediatePath), with which it signs leaves. Leaves from all datacenters therefore verify
+// each other. While the primary is unreachable, the intermediate stays in use until it expires. See secondary.go.
 //
-// Source: the public documentation of the HTTP API for the certificate
-// authority, and observations of two connected datacenters.
+// Source: the public documentation of the CA HTTP API, and observations of two federated datacenters.
 package caapi
 
 import (
@@ -57,14 +52,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// SignPath is the route that signs certificate requests of agents.
+// SignPath is the route that signs CSRs from agents.
 const SignPath = "/v1/internal/ctl/ca/sign"
 
-// Config contains the settings of the edge.
+// Config configures the endpoint.
 type Config struct {
 	// Disabled makes all routes fail; there is no root in this case.
 	Disabled bool
-	// Initial is the configuration of a new cluster's authority.
+	// Initial is the CA configuration of a new cluster.
 	Initial ca.Given
 	// API sends requests to the primary datacenter, which has the root, with the token that Token
 	// returns. Both are used only by the leader of a secondary datacenter.
@@ -76,46 +71,46 @@ type api struct {
 	endpoint.Deps
 	Config
 
-	// changing serialises changes of root and settings on this server. Concurrent changes on two
-	// servers are detected when the log entry is applied.
-	changing sync.Mutex
+	// changeMu serializes root and configuration changes on this server. Concurrent changes on two servers are detected
+	// when the log entry is applied.
+	changeMu sync.Mutex
 
-	mu     sync.Mutex
-	signer *signer.Signer // signs with the root above; replaced when the root changes
-	limit  *rate.Limiter
-	atOnce chan struct{}
+	mu          sync.Mutex
+	signer      *signer.Signer // signs with the active root; replaced when the root changes
+	rateLimiter *rate.Limiter
+	signSlots   chan struct{}
 }
 
-// New returns the edge.
+// New returns the CA endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.ca")
 	a := &api{Deps: d, Config: c}
-	return endpoint.Endpoint{Module: ca.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.keep}}}
+	return endpoint.Endpoint{Module: ca.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.runLeaderTask}}}
 }
 
 func (a *api) routes() []httpapi.Route {
 	const configuration = "/v1/connect/ca/configuration"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/connect/ca/roots", Where: httpapi.Server, Consistency: true, Handle: a.roots, Public: true},
-		{Method: http.MethodGet, Pattern: configuration, Where: httpapi.Server, Handle: a.configuration},
-		{Method: http.MethodPut, Pattern: configuration, Where: httpapi.Leader, Handle: a.changeConfiguration},
-		{Method: http.MethodPut, Pattern: SignPath, Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.sign},
-		{Method: http.MethodPut, Pattern: intermediatePath, Where: httpapi.Leader, Internal: true, Handle: a.signIntermediate},
+		{Method: http.MethodGet, Pattern: "/v1/connect/ca/roots", Where: httpapi.Server, Consistency: true, Handle: a.handleListRoots, Public: true},
+		{Method: http.MethodGet, Pattern: configuration, Where: httpapi.Server, Handle: a.handleGetConfiguration},
+		{Method: http.MethodPut, Pattern: configuration, Where: httpapi.Leader, Handle: a.handleUpdateConfiguration},
+		{Method: http.MethodPut, Pattern: SignPath, Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.handleSignLeaf},
+		{Method: http.MethodPut, Pattern: intermediatePath, Where: httpapi.Leader, Internal: true, Handle: a.handleSignIntermediate},
 	}
 }
 
 var errDisabled = failure.New(failure.Invalid, "Connect must be enabled in order to use this endpoint")
 
-// noRoot returns the error for requests before there is a root.
-func (a *api) noRoot() error {
+// noRootError returns the error for requests that arrive before there is a root.
+func (a *api) noRootError() error {
 	if a.IsSecondary() {
 		return failure.Newf(failure.Unavailable, "the certificate authority has no root yet: it comes from the primary datacenter %s, as soon as that can be reached", a.Primary)
 	}
 	return failure.New(failure.Unavailable, "the certificate authority has no root yet: a new leader is about to create it")
 }
 
-// root is a root in the format of the public API.
-type root struct {
+// rootJSON is a root in the format of the public API.
+type rootJSON struct {
 	ID                  string
 	Name                string
 	SerialNumber        uint64
@@ -135,21 +130,21 @@ type root struct {
 type rootList struct {
 	ActiveRootID string
 	TrustDomain  string
-	Roots        []root
+	Roots        []rootJSON
 }
 
-func newRootList(roots []*ca.Root, authority *ca.Authority) *rootList {
-	list := &rootList{Roots: make([]root, 0, len(roots))}
+func newRootList(roots []*ca.Root, caState *ca.Authority) *rootList {
+	list := &rootList{Roots: make([]rootJSON, 0, len(roots))}
 	clusterID := ""
-	if authority != nil {
-		clusterID = authority.ClusterID
+	if caState != nil {
+		clusterID = caState.ClusterID
 		list.TrustDomain = spiffe.TrustDomainFor(clusterID)
 	}
 	for _, r := range roots {
 		if r.Active {
 			list.ActiveRootID = r.ID
 		}
-		list.Roots = append(list.Roots, root{
+		list.Roots = append(list.Roots, rootJSON{
 			ID: r.ID, Name: r.Name, SerialNumber: r.Serial, SigningKeyID: r.SigningKeyID, ExternalTrustDomain: cmp.Or(r.ClusterID, clusterID),
 			NotBefore: time.Unix(r.NotBefore, 0).UTC(), NotAfter: time.Unix(r.NotAfter, 0).UTC(),
 			RootCert: r.Cert, IntermediateCerts: r.Chain(), Active: r.Active,
@@ -159,7 +154,7 @@ func newRootList(roots []*ca.Root, authority *ca.Authority) *rootList {
 	return list
 }
 
-func (a *api) roots(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListRoots(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	asPEM := false
 	if v := r.Query.Get("pem"); v != "" {
 		var err error
@@ -171,9 +166,9 @@ func (a *api) roots(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 		return nil, errDisabled
 	}
 	var roots []*ca.Root
-	var authority *ca.Authority
+	var caState *ca.Authority
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		if authority, _, err = ca.Get(nil, tx); err != nil {
+		if caState, _, err = ca.Get(nil, tx); err != nil {
 			return res, err
 		}
 		roots, res, err = ca.Roots(ws, tx)
@@ -184,7 +179,7 @@ func (a *api) roots(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 		return resp, err
 	}
 	if !asPEM {
-		resp.Body = newRootList(roots, authority)
+		resp.Body = newRootList(roots, caState)
 		return resp, nil
 	}
 	var chain strings.Builder
@@ -203,40 +198,40 @@ func (a *api) requireOperator(ctx context.Context, r *httpapi.Request, access au
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", access)
 }
 
-// configuration is the authority's settings in the format of the public API.
-type configuration struct {
+// configurationJSON is the CA configuration in the format of the public API.
+type configurationJSON struct {
 	Provider                 string
 	Config                   map[string]any
-	State                    map[string]string // state of the provider; may be null
+	State                    map[string]string // provider state; may be null
 	ForceWithoutCrossSigning bool
 	CreateIndex              uint64
 	ModifyIndex              uint64
 }
 
-func (a *api) configuration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
-	var authority *ca.Authority
+	var caState *ca.Authority
 	o := r.Options
 	o.MinIndex = 0 // settings do not support blocking queries
 	_, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		authority, res, err = ca.Get(ws, tx)
+		caState, res, err = ca.Get(ws, tx)
 		return res, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if authority == nil {
-		return nil, a.noRoot()
+	if caState == nil {
+		return nil, a.noRootError()
 	}
-	return &httpapi.Response{Body: configuration{
-		Provider: ca.Provider, Config: authority.Settings.Config(), State: authority.Settings.ProviderState(), ForceWithoutCrossSigning: authority.Settings.ForceWithoutCrossSigning,
-		CreateIndex: authority.CreateIndex, ModifyIndex: authority.ModifyIndex,
+	return &httpapi.Response{Body: configurationJSON{
+		Provider: ca.Provider, Config: caState.Settings.Config(), State: caState.Settings.ProviderState(), ForceWithoutCrossSigning: caState.Settings.ForceWithoutCrossSigning,
+		CreateIndex: caState.CreateIndex, ModifyIndex: caState.ModifyIndex,
 	}}, nil
 }
 
-func (a *api) changeConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleUpdateConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
@@ -258,13 +253,13 @@ func (a *api) changeConfiguration(ctx context.Context, r *httpapi.Request) (*htt
 	if err := ca.CheckProvider(body.Provider); err != nil {
 		return nil, err
 	}
-	given, err := ca.ParseConfig(body.Config)
+	caConfig, err := ca.ParseConfig(body.Config)
 	if err != nil {
 		return nil, err
 	}
-	if len(body.State) > 0 && !maps.Equal(body.State, given.Settings.ProviderState()) {
+	if len(body.State) > 0 && !maps.Equal(body.State, caConfig.Settings.ProviderState()) {
 		return nil, failure.New(failure.BadRequest, "State must not be changed: the provider stores none")
 	}
-	given.Settings.ForceWithoutCrossSigning = body.ForceWithoutCrossSigning || body.Snake
-	return &httpapi.Response{}, a.change(ctx, given, body.Rotate)
+	caConfig.Settings.ForceWithoutCrossSigning = body.ForceWithoutCrossSigning || body.Snake
+	return &httpapi.Response{}, a.updateConfiguration(ctx, caConfig, body.Rotate)
 }

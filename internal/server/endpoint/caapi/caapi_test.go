@@ -32,62 +32,62 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// setup contains the dependencies of an edge.
+// setup holds the endpoint's dependencies.
 type setup struct {
 	endpoint.Deps
 	caapi.Config
 }
 
-// single is a single-node cluster without a log: proposals are applied immediately.
-type single struct {
-	t     testing.TB
-	db    *store.DB
-	setup setup
-	edge  endpoint.Endpoint
-	mux   *httpapi.Mux
-	log   locked
-	mu    sync.Mutex
-	index uint64
+// testServer is a single-node cluster without a log: proposals are applied immediately.
+type testServer struct {
+	t        testing.TB
+	db       *store.DB
+	setup    setup
+	endpoint endpoint.Endpoint
+	mux      *httpapi.Mux
+	log      syncBuffer
+	mu       sync.Mutex
+	index    uint64
 }
 
-func (s *single) ReadBarrier(context.Context) error              { return nil }
-func (s *single) Contact() (bool, time.Duration)                 { return true, 0 }
-func (*single) Complete() bool                                   { return true }
-func (s *single) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (s *single) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (s *testServer) ReadBarrier(context.Context) error              { return nil }
+func (s *testServer) Contact() (bool, time.Duration)                 { return true, 0 }
+func (*testServer) Complete() bool                                   { return true }
+func (s *testServer) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (s *testServer) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return nil, failure.New(failure.NoLeader, failure.TextNoLeader)
 }
 
-func (s *single) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *testServer) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.index++
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-// only allows a token what its name contains, such as "service web"; "" allows nothing.
-type only struct{ allowed string }
+// singlePermission grants each token the write permission that it spells out, such as "service web"; "" grants nothing.
+type singlePermission struct{ allowed string }
 
-func (only) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
-	return only{token}, nil
+func (singlePermission) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+	return singlePermission{token}, nil
 }
-func (o only) Allow(r authz.Resource, name string, a authz.Access) bool {
+func (o singlePermission) Allow(r authz.Resource, name string, a authz.Access) bool {
 	return a == authz.Write && o.allowed == strings.TrimSpace(string(r)+" "+name)
 }
-func (o only) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (o singlePermission) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
-// cluster returns a cluster whose leader performs its duties until the end of the test.
-func cluster(t testing.TB, change func(*setup)) *single {
+// startServer returns a server that runs its leader task until the test finishes.
+func startServer(t testing.TB, change func(*setup)) *testServer {
 	t.Helper()
-	s := prepare(t, change)
+	s := newTestServer(t, change)
 	ctx, cancel := context.WithCancel(t.Context())
-	var duty sync.WaitGroup
-	duty.Go(func() {
-		if err := s.edge.Tasks[0].Run(ctx); err != nil {
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if err := s.endpoint.Tasks[0].Run(ctx); err != nil {
 			t.Error(err)
 		}
 	})
-	t.Cleanup(func() { cancel(); duty.Wait() })
+	t.Cleanup(func() { cancel(); wg.Wait() })
 	if s.setup.Disabled {
 		return s
 	}
@@ -103,9 +103,9 @@ func cluster(t testing.TB, change func(*setup)) *single {
 	}
 }
 
-func prepare(t testing.TB, change func(*setup)) *single {
+func newTestServer(t testing.TB, change func(*setup)) *testServer {
 	t.Helper()
-	s := &single{t: t, db: storetest.Open(t, ca.Module(), catalog.Module()), index: 10}
+	s := &testServer{t: t, db: storetest.Open(t, ca.Module(), catalog.Module()), index: 10}
 	s.setup = setup{
 		endpoint.Deps{
 			DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Datacenter: "dc1",
@@ -120,35 +120,35 @@ func prepare(t testing.TB, change func(*setup)) *single {
 	return s
 }
 
-// restart creates the edge with the setup. The state is kept.
-func (s *single) restart() {
+// restart recreates the endpoint from the setup, keeping the state.
+func (s *testServer) restart() {
 	s.t.Helper()
-	s.edge = caapi.New(s.setup.Deps, s.setup.Config)
+	s.endpoint = caapi.New(s.setup.Deps, s.setup.Config)
 	var err error
-	if s.mux, err = httpapi.NewMux(httpapi.Config{Routes: s.edge.Routes, Dispatcher: s}); err != nil {
+	if s.mux, err = httpapi.NewMux(httpapi.Config{Routes: s.endpoint.Routes, Dispatcher: s}); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// locked is a log that may be used concurrently.
-type locked struct {
+// syncBuffer is a buffer that is safe for concurrent use.
+type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *locked) Write(b []byte) (int, error) {
+func (l *syncBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(b)
 }
 
-func (l *locked) String() string {
+func (l *syncBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
 }
 
-func (s *single) do(method, path, body, token string) *httptest.ResponseRecorder {
+func (s *testServer) doRequest(method, path, body, token string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, path, strings.NewReader(body))
 	r.Header.Set("X-Consul-Token", token)
 	w := httptest.NewRecorder()
@@ -165,35 +165,35 @@ type rootList struct {
 		RootCert          string
 		IntermediateCerts []string
 		Active            bool
-		// ExternalTrustDomain is the id of the cluster that created the root.
+		// ExternalTrustDomain is the ID of the cluster that created the root.
 		ExternalTrustDomain string
 		PrivateKeyBits      int
 	}
 }
 
-func (s *single) roots() rootList {
+func (s *testServer) listRoots() rootList {
 	s.t.Helper()
 	var list rootList
-	w := s.do("GET", "/v1/connect/ca/roots", "", "")
+	w := s.doRequest("GET", "/v1/connect/ca/roots", "", "")
 	if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || w.Code != http.StatusOK {
 		s.t.Fatalf("roots: %d %s", w.Code, w.Body)
 	}
 	return list
 }
 
-// put changes the settings and fails the test on an error.
-func (s *single) put(body string) {
+// putConfiguration changes the settings and fails the test on an error.
+func (s *testServer) putConfiguration(body string) {
 	s.t.Helper()
-	if w := s.do("PUT", "/v1/connect/ca/configuration", body, ""); w.Code != http.StatusOK || w.Body.Len() > 0 {
+	if w := s.doRequest("PUT", "/v1/connect/ca/configuration", body, ""); w.Code != http.StatusOK || w.Body.Len() > 0 {
 		s.t.Fatalf("%s is answered %d %s", body, w.Code, w.Body)
 	}
 }
 
-func (s *single) service(name string) spiffe.ID {
-	return spiffe.ID{Kind: spiffe.Service, TrustDomain: s.roots().TrustDomain, Datacenter: "dc1", Name: name}
+func (s *testServer) serviceID(name string) spiffe.ID {
+	return spiffe.ID{Kind: spiffe.Service, TrustDomain: s.listRoots().TrustDomain, Datacenter: "dc1", Name: name}
 }
 
-func request(t testing.TB, id spiffe.ID) string {
+func newCSR(t testing.TB, id spiffe.ID) string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -206,8 +206,8 @@ func request(t testing.TB, id spiffe.ID) string {
 	return text
 }
 
-// ask requests a certificate as agents do.
-func (s *single) ask(token string, req *caapi.SignRequest) (*caapi.Signed, error) {
+// requestCertificate requests a certificate as agents do.
+func (s *testServer) requestCertificate(token string, req *caapi.SignRequest) (*caapi.SignResponse, error) {
 	body, err := json.Marshal(req)
 	if err != nil {
 		return nil, err
@@ -216,21 +216,21 @@ func (s *single) ask(token string, req *caapi.SignRequest) (*caapi.Signed, error
 	if resp.Status != http.StatusOK {
 		return nil, failure.New(failure.Kind(resp.Kind), string(resp.Body))
 	}
-	signed := new(caapi.Signed)
+	signed := new(caapi.SignResponse)
 	return signed, json.Unmarshal(resp.Body, signed)
 }
 
-func (s *single) sign(id spiffe.ID) *caapi.Signed {
+func (s *testServer) mustSign(id spiffe.ID) *caapi.SignResponse {
 	s.t.Helper()
-	signed, err := s.ask("", &caapi.SignRequest{CSR: request(s.t, id)})
+	signed, err := s.requestCertificate("", &caapi.SignRequest{CSR: newCSR(s.t, id)})
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	return signed
 }
 
-// verify verifies a signed certificate like a client that trusts only root.
-func verify(t testing.TB, signed *caapi.Signed, root string) error {
+// verifyLeaf verifies a signed certificate like a client that trusts only root.
+func verifyLeaf(t testing.TB, signed *caapi.SignResponse, root string) error {
 	t.Helper()
 	first, rest, _ := strings.Cut(signed.CertPEM, "-----END CERTIFICATE-----\n")
 	leaf, err := signer.ParseCertificate(first + "-----END CERTIFICATE-----\n")
@@ -245,12 +245,12 @@ func verify(t testing.TB, signed *caapi.Signed, root string) error {
 }
 
 func TestFirstRoot(t *testing.T) {
-	s := cluster(t, nil)
-	list := s.roots()
+	s := startServer(t, nil)
+	list := s.listRoots()
 	if len(list.Roots) != 1 || list.Roots[0].ID != list.ActiveRootID || !list.Roots[0].Active || len(list.TrustDomain) != 36+len(".consul") {
 		t.Fatalf("roots %+v", list)
 	}
-	body := s.do("GET", "/v1/connect/ca/roots", "", "").Body.String()
+	body := s.doRequest("GET", "/v1/connect/ca/roots", "", "").Body.String()
 	for _, want := range []string{`"Name":"Consul CA Primary Cert"`, `"SerialNumber":1`, `"IntermediateCerts":null`, `"PrivateKeyType":"ec","PrivateKeyBits":256`, `"ExternalTrustDomain":"` + strings.TrimSuffix(list.TrustDomain, ".consul") + `"`} {
 		if !strings.Contains(body, want) {
 			t.Errorf("%s is missing in %s", want, body)
@@ -259,14 +259,14 @@ func TestFirstRoot(t *testing.T) {
 	again := s.index
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := s.edge.Tasks[0].Run(ctx); err != nil || s.index != again {
+	if err := s.endpoint.Tasks[0].Run(ctx); err != nil || s.index != again {
 		t.Errorf("the next leader writes %d entries, %v", s.index-again, err)
 	}
 }
 
 func TestRoots(t *testing.T) {
-	s := cluster(t, nil)
-	root := s.roots().Roots[0].RootCert
+	s := startServer(t, nil)
+	root := s.listRoots().Roots[0].RootCert
 	for _, c := range []struct {
 		query  string
 		status int
@@ -279,7 +279,7 @@ func TestRoots(t *testing.T) {
 		{"?pem=maybe", 400, `invalid value "maybe" for pem`, ""},
 		{"?index=1", 200, `{"ActiveRootID":"`, "application/json"},
 	} {
-		w := s.do("GET", "/v1/connect/ca/roots"+c.query, "", "")
+		w := s.doRequest("GET", "/v1/connect/ca/roots"+c.query, "", "")
 		if w.Code != c.status || !strings.HasPrefix(w.Body.String(), c.want) || c.kind != "" && w.Header().Get("Content-Type") != c.kind {
 			t.Errorf("%s: %d %s %q", c.query, w.Code, w.Header().Get("Content-Type"), w.Body)
 		}
@@ -289,17 +289,17 @@ func TestRoots(t *testing.T) {
 	}
 }
 
-func TestClusterIDMakesTheTrustDomain(t *testing.T) {
-	s := cluster(t, func(a *setup) { a.Initial.ClusterID = "11111111-2222-3333-4444-555555555555" })
+func TestClusterIDDeterminesTrustDomain(t *testing.T) {
+	s := startServer(t, func(a *setup) { a.Initial.ClusterID = "11111111-2222-3333-4444-555555555555" })
 	const want = `"TrustDomain":"11111111-2222-3333-4444-555555555555.consul"`
-	if w := s.do("GET", "/v1/connect/ca/roots", "", ""); w.Code != 200 || !strings.Contains(w.Body.String(), want) {
+	if w := s.doRequest("GET", "/v1/connect/ca/roots", "", ""); w.Code != 200 || !strings.Contains(w.Body.String(), want) {
 		t.Errorf("got %d %s, want %s", w.Code, w.Body, want)
 	}
 }
 
 func TestConfiguration(t *testing.T) {
-	s := cluster(t, nil)
-	w := s.do("GET", "/v1/connect/ca/configuration", "", "")
+	s := startServer(t, nil)
+	w := s.doRequest("GET", "/v1/connect/ca/configuration", "", "")
 	const want = `{"Provider":"consul","Config":{"IntermediateCertTTL":"8760h","LeafCertTTL":"72h",` +
 		`"RootCertTTL":"87600h"},"State":null,"ForceWithoutCrossSigning":false,"CreateIndex":12,"ModifyIndex":12}`
 	if w.Code != 200 || w.Body.String() != want {
@@ -324,7 +324,7 @@ func TestConfiguration(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before := s.index
-			w := s.do("PUT", "/v1/connect/ca/configuration", c.body, "")
+			w := s.doRequest("PUT", "/v1/connect/ca/configuration", c.body, "")
 			if w.Code != c.status || !strings.Contains(w.Body.String(), c.want) {
 				t.Errorf("answered %d %q, want %d %q", w.Code, w.Body, c.status, c.want)
 			}
@@ -338,95 +338,95 @@ func TestConfiguration(t *testing.T) {
 		`{"Provider":"consul","Config":{"test_state":{"a":"b"}}}`,
 		`{"Provider":"consul","Config":{"test_state":{"a":"b"}},"State":{"a":"b"}}`,
 	} {
-		if w := s.do("PUT", "/v1/connect/ca/configuration", body, ""); w.Code != 200 {
+		if w := s.doRequest("PUT", "/v1/connect/ca/configuration", body, ""); w.Code != 200 {
 			t.Errorf("%s: answered %d %s", body, w.Code, w.Body)
 		}
-		if w := s.do("GET", "/v1/connect/ca/configuration", "", ""); !strings.Contains(w.Body.String(), `"test_state":{"a":"b"}},"State":{"a":"b"},`) {
+		if w := s.doRequest("GET", "/v1/connect/ca/configuration", "", ""); !strings.Contains(w.Body.String(), `"test_state":{"a":"b"}},"State":{"a":"b"},`) {
 			t.Errorf("got %s, want the state", w.Body)
 		}
 	}
-	active := s.roots().ActiveRootID
-	s.put(want) // what was read can be sent back
-	s.put(`{"Provider":"consul","Config":{"LeafCertTTL":"2h"}}`)
-	if s.roots().ActiveRootID != active {
+	active := s.listRoots().ActiveRootID
+	s.putConfiguration(want) // what was read can be sent back
+	s.putConfiguration(`{"Provider":"consul","Config":{"LeafCertTTL":"2h"}}`)
+	if s.listRoots().ActiveRootID != active {
 		t.Error("a change of lives made a new root")
 	}
-	signed := s.sign(s.service("web"))
+	signed := s.mustSign(s.serviceID("web"))
 	if d := time.Until(signed.ValidBefore); d > 2*time.Hour || d < 2*time.Hour-time.Minute {
 		t.Errorf("a leaf holds for %v", d)
 	}
 }
 
-func TestRightsOfTheSettings(t *testing.T) {
-	s := cluster(t, func(a *setup) { a.Authz = only{} })
+func TestConfigurationPermissions(t *testing.T) {
+	s := startServer(t, func(a *setup) { a.Authz = singlePermission{} })
 	const path = "/v1/connect/ca/configuration"
 	for _, c := range []struct {
 		method, token string
 		status        int
 	}{{"GET", "", 403}, {"GET", "operator", 200}, {"PUT", "", 403}, {"PUT", "operator", 200}} {
-		if w := s.do(c.method, path, `{"Provider":"consul"}`, c.token); w.Code != c.status {
+		if w := s.doRequest(c.method, path, `{"Provider":"consul"}`, c.token); w.Code != c.status {
 			t.Errorf("%s with %q: %d %s, want %d", c.method, c.token, w.Code, w.Body, c.status)
 		}
 	}
 }
 
 func TestRotation(t *testing.T) {
-	s := cluster(t, nil)
-	first := s.roots().Roots[0]
-	old := s.sign(s.service("web"))
-	s.put(`{"Provider":"consul","Config":{"PrivateKeyBits":384}}`)
-	s.put(`{"Provider":"consul","Config":{"PrivateKeyBits":384},"Rotate":true}`)
-	list := s.roots()
+	s := startServer(t, nil)
+	first := s.listRoots().Roots[0]
+	old := s.mustSign(s.serviceID("web"))
+	s.putConfiguration(`{"Provider":"consul","Config":{"PrivateKeyBits":384}}`)
+	s.putConfiguration(`{"Provider":"consul","Config":{"PrivateKeyBits":384},"Rotate":true}`)
+	list := s.listRoots()
 	if len(list.Roots) != 3 || list.ActiveRootID == first.ID || list.Roots[0].ID != list.ActiveRootID || len(list.Roots[0].IntermediateCerts) != 2 {
 		t.Fatalf("roots %+v", list)
 	}
-	fresh := s.sign(s.service("web"))
+	fresh := s.mustSign(s.serviceID("web"))
 	if fresh.RootID != list.ActiveRootID || old.RootID != first.ID || fresh.ModifyIndex <= old.ModifyIndex {
 		t.Errorf("signed by %s at %d, before by %s at %d", fresh.RootID, fresh.ModifyIndex, old.RootID, old.ModifyIndex)
 	}
 	for _, r := range list.Roots {
-		if err := verify(t, fresh, r.RootCert); err != nil {
+		if err := verifyLeaf(t, fresh, r.RootCert); err != nil {
 			t.Errorf("who trusts %s alone: %v", r.ID, err)
 		}
 	}
-	if err := verify(t, old, list.Roots[0].RootCert); err == nil {
+	if err := verifyLeaf(t, old, list.Roots[0].RootCert); err == nil {
 		t.Error("who trusts the new root alone takes a leaf of the first")
 	}
 }
 
 func TestManyRotationsDoNotMakeLeavesLarge(t *testing.T) {
-	s := cluster(t, nil)
+	s := startServer(t, nil)
 	for range 20 {
-		s.put(`{"Provider":"consul","Rotate":true}`)
+		s.putConfiguration(`{"Provider":"consul","Rotate":true}`)
 	}
-	list := s.roots()
-	signed := s.sign(s.service("web"))
+	list := s.listRoots()
+	signed := s.mustSign(s.serviceID("web"))
 	if n := strings.Count(signed.CertPEM, "BEGIN CERTIFICATE"); n != 17 {
 		t.Errorf("%d certificates are sent", n)
 	}
 	for i, want := range map[int]bool{0: true, 16: true, 17: false} {
-		if got := verify(t, signed, list.Roots[i].RootCert) == nil; got != want {
+		if got := verifyLeaf(t, signed, list.Roots[i].RootCert) == nil; got != want {
 			t.Errorf("who trusts the root before %d rotations alone verifies: %v", i, got)
 		}
 	}
 }
 
-func TestRotationByForce(t *testing.T) {
-	s := cluster(t, nil)
-	before := s.roots().Roots[0].RootCert
-	s.put(`{"Provider":"consul","ForceWithoutCrossSigning":true,"Rotate":true}`)
-	list := s.roots()
+func TestRotationWithoutCrossSigning(t *testing.T) {
+	s := startServer(t, nil)
+	before := s.listRoots().Roots[0].RootCert
+	s.putConfiguration(`{"Provider":"consul","ForceWithoutCrossSigning":true,"Rotate":true}`)
+	list := s.listRoots()
 	if len(list.Roots) != 2 || len(list.Roots[0].IntermediateCerts) != 0 {
 		t.Fatalf("roots %+v", list)
 	}
-	if err := verify(t, s.sign(s.service("web")), before); err == nil {
+	if err := verifyLeaf(t, s.mustSign(s.serviceID("web")), before); err == nil {
 		t.Error("who trusts the old root alone takes the new one")
 	}
 }
 
-func TestRootOfAnOperator(t *testing.T) {
-	s := cluster(t, nil)
-	domain := s.roots().TrustDomain
+func TestOperatorProvidedRoot(t *testing.T) {
+	s := startServer(t, nil)
+	domain := s.listRoots().TrustDomain
 	key, keyText, err := signer.NewKey(ca.KeyEC, 384)
 	if err != nil {
 		t.Fatal(err)
@@ -442,33 +442,33 @@ func TestRootOfAnOperator(t *testing.T) {
 		}
 		return `{"Provider":"consul","Config":` + string(b) + extra + `}`
 	}
-	s.put(body(map[string]any{"RootCert": root.Cert, "PrivateKey": keyText}, ""))
-	list := s.roots()
+	s.putConfiguration(body(map[string]any{"RootCert": root.Cert, "PrivateKey": keyText}, ""))
+	list := s.listRoots()
 	if list.ActiveRootID != root.ID || list.TrustDomain != domain || list.Roots[0].SerialNumber != 77 || list.Roots[0].PrivateKeyBits != 384 {
 		t.Fatalf("roots %+v", list)
 	}
-	if err := verify(t, s.sign(s.service("web")), root.Cert); err != nil {
+	if err := verifyLeaf(t, s.mustSign(s.serviceID("web")), root.Cert); err != nil {
 		t.Error(err)
 	}
-	shown := s.do("GET", "/v1/connect/ca/configuration", "", "").Body.String()
+	shown := s.doRequest("GET", "/v1/connect/ca/configuration", "", "").Body.String()
 	if !strings.Contains(shown, `"RootCert":"-----BEGIN`) || strings.Contains(shown, "PrivateKey\"") {
 		t.Errorf("the settings show %s", shown)
 	}
 	// A returned configuration can be sent back without the key.
-	s.put(body(map[string]any{"RootCert": root.Cert, "LeafCertTTL": "5h"}, ""))
-	if got := s.roots().ActiveRootID; got != root.ID {
+	s.putConfiguration(body(map[string]any{"RootCert": root.Cert, "LeafCertTTL": "5h"}, ""))
+	if got := s.listRoots().ActiveRootID; got != root.ID {
 		t.Errorf("putting back what is shown made the root %s", got)
 	}
-	if w := s.do("PUT", "/v1/connect/ca/configuration", body(map[string]any{"RootCert": root.Cert}, `,"Rotate":true`), ""); w.Code != 500 || !strings.Contains(w.Body.String(), "Rotate cannot be used") {
+	if w := s.doRequest("PUT", "/v1/connect/ca/configuration", body(map[string]any{"RootCert": root.Cert}, `,"Rotate":true`), ""); w.Code != 500 || !strings.Contains(w.Body.String(), "Rotate cannot be used") {
 		t.Errorf("rotating to the same root is answered %d %s", w.Code, w.Body)
 	}
-	s.put(`{"Provider":"consul"}`)
-	if list := s.roots(); list.ActiveRootID == root.ID || list.Roots[0].PrivateKeyBits != 256 {
+	s.putConfiguration(`{"Provider":"consul"}`)
+	if list := s.listRoots(); list.ActiveRootID == root.ID || list.Roots[0].PrivateKeyBits != 256 {
 		t.Errorf("without the operator's root the roots are %+v", list)
 	}
 }
 
-func TestFirstRootOfAnOperatorNamesTheCluster(t *testing.T) {
+func TestProvidedFirstRootSetsClusterID(t *testing.T) {
 	const id = "99999999-2222-3333-4444-555555555555"
 	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
@@ -478,15 +478,15 @@ func TestFirstRootOfAnOperatorNamesTheCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := cluster(t, func(a *setup) { a.Initial.Settings.RootCert, a.Initial.PrivateKey = root.Cert, text })
-	if list := s.roots(); list.TrustDomain != id+".consul" || list.ActiveRootID != root.ID {
+	s := startServer(t, func(a *setup) { a.Initial.Settings.RootCert, a.Initial.PrivateKey = root.Cert, text })
+	if list := s.listRoots(); list.TrustDomain != id+".consul" || list.ActiveRootID != root.ID {
 		t.Errorf("roots %+v", list)
 	}
 }
 
 func TestSigning(t *testing.T) {
-	s := cluster(t, func(a *setup) { a.Authz = only{} })
-	web := s.service("web")
+	s := startServer(t, func(a *setup) { a.Authz = singlePermission{} })
+	web := s.serviceID("web")
 	node := spiffe.ID{Kind: spiffe.Agent, TrustDomain: web.TrustDomain, Datacenter: "dc1", Name: "d2b8d4bb-0f7c-4a6e-8f0e-3a3e8a0c1234"}
 	elsewhere, foreign := web, web
 	elsewhere.Datacenter, foreign.TrustDomain = "dc2", "x.consul"
@@ -505,7 +505,7 @@ func TestSigning(t *testing.T) {
 		{"another cluster", "service web", foreign, failure.BadRequest, `its trust domain is "x.consul"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			signed, err := s.ask(c.token, &caapi.SignRequest{CSR: request(t, c.id), Node: "n1"})
+			signed, err := s.requestCertificate(c.token, &caapi.SignRequest{CSR: newCSR(t, c.id), Node: "n1"})
 			if c.want != "" {
 				if !failure.Is(err, c.kind) || !strings.Contains(err.Error(), c.want) {
 					t.Errorf("error %v, want %q", err, c.want)
@@ -515,7 +515,7 @@ func TestSigning(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := verify(t, signed, s.roots().Roots[0].RootCert); err != nil || signed.URI != c.id.String() || signed.ModifyIndex != s.index {
+			if err := verifyLeaf(t, signed, s.listRoots().Roots[0].RootCert); err != nil || signed.URI != c.id.String() || signed.ModifyIndex != s.index {
 				t.Errorf("signed %+v, %v", signed, err)
 			}
 		})
@@ -523,17 +523,17 @@ func TestSigning(t *testing.T) {
 }
 
 func TestSigningIsForAgents(t *testing.T) {
-	s := cluster(t, nil)
-	b, err := json.Marshal(caapi.SignRequest{CSR: request(t, s.service("web"))})
+	s := startServer(t, nil)
+	b, err := json.Marshal(caapi.SignRequest{CSR: newCSR(t, s.serviceID("web"))})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if w := s.do("PUT", caapi.SignPath, string(b), ""); w.Code != http.StatusNotFound {
+	if w := s.doRequest("PUT", caapi.SignPath, string(b), ""); w.Code != http.StatusNotFound {
 		t.Errorf("a client of the HTTP API is answered %d %s", w.Code, w.Body)
 	}
 	resp := s.mux.ServeWire(t.Context(), &httpapi.WireRequest{Method: "PUT", Path: caapi.SignPath, Body: b, Hops: 1})
-	var signed caapi.Signed
-	if err := json.Unmarshal(resp.Body, &signed); err != nil || resp.Status != 200 || verify(t, &signed, s.roots().Roots[0].RootCert) != nil {
+	var signed caapi.SignResponse
+	if err := json.Unmarshal(resp.Body, &signed); err != nil || resp.Status != 200 || verifyLeaf(t, &signed, s.listRoots().Roots[0].RootCert) != nil {
 		t.Errorf("an agent is answered %d %s", resp.Status, resp.Body)
 	}
 	for body, status := range map[string]int{"x": 400, `{"CSR":"x"}`: 400} {
@@ -543,19 +543,19 @@ func TestSigningIsForAgents(t *testing.T) {
 	}
 }
 
-func TestSigningIsLimited(t *testing.T) {
+func TestSigningIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := prepare(t, nil)
+		s := newTestServer(t, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		go func() { done <- s.edge.Tasks[0].Run(ctx) }()
+		go func() { done <- s.endpoint.Tasks[0].Run(ctx) }()
 		synctest.Wait()
 		defer func() { cancel(); <-done }()
-		s.put(`{"Provider":"consul","Config":{"CSRMaxPerSecond":2}}`)
-		csr := request(t, s.service("web"))
+		s.putConfiguration(`{"Provider":"consul","Config":{"CSRMaxPerSecond":2}}`)
+		csr := newCSR(t, s.serviceID("web"))
 		count := func() (ok int) {
 			for range 5 {
-				_, err := s.ask("", &caapi.SignRequest{CSR: csr})
+				_, err := s.requestCertificate("", &caapi.SignRequest{CSR: csr})
 				switch {
 				case err == nil:
 					ok++
@@ -572,34 +572,34 @@ func TestSigningIsLimited(t *testing.T) {
 		if got := count(); got != 2 {
 			t.Errorf("%d were signed a second later, want 2", got)
 		}
-		s.put(`{"Provider":"consul","Config":{"CSRMaxPerSecond":0}}`)
+		s.putConfiguration(`{"Provider":"consul","Config":{"CSRMaxPerSecond":0}}`)
 		if got := count(); got != 5 {
 			t.Errorf("%d were signed without a limit, want 5", got)
 		}
 	})
 }
 
-func TestOldRootsGoAndTheEndIsAnnounced(t *testing.T) {
+func TestOldRootsArePrunedAndExpiryIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := prepare(t, nil)
+		s := newTestServer(t, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		go func() { done <- s.edge.Tasks[0].Run(ctx) }()
+		go func() { done <- s.endpoint.Tasks[0].Run(ctx) }()
 		synctest.Wait()
 		defer func() { cancel(); <-done }()
-		first := s.roots().ActiveRootID
-		s.put(`{"Provider":"consul","Config":{"LeafCertTTL":"1h","IntermediateCertTTL":"1000h","RootCertTTL":"1000h"},"Rotate":true}`)
-		time.Sleep(144 * time.Hour) // twice 72 h, the maximum remaining validity of leaves of the first root
+		first := s.listRoots().ActiveRootID
+		s.putConfiguration(`{"Provider":"consul","Config":{"LeafCertTTL":"1h","IntermediateCertTTL":"1000h","RootCertTTL":"1000h"},"Rotate":true}`)
+		time.Sleep(144 * time.Hour) // twice 72 h, the maximum remaining validity of the first root's leaves
 		synctest.Wait()
-		if list := s.roots(); len(list.Roots) != 2 || list.Roots[1].ID != first || len(list.Roots[0].IntermediateCerts) != 1 {
+		if list := s.listRoots(); len(list.Roots) != 2 || list.Roots[1].ID != first || len(list.Roots[0].IntermediateCerts) != 1 {
 			t.Errorf("roots %+v", list)
 		}
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
-		if list := s.roots(); len(list.Roots) != 1 || len(list.Roots[0].IntermediateCerts) != 0 {
+		if list := s.listRoots(); len(list.Roots) != 1 || len(list.Roots[0].IntermediateCerts) != 0 {
 			t.Errorf("roots %+v", list)
 		}
-		if left, signing, ok := caapi.Expiry(s.db, time.Now()); !ok || left < 853*time.Hour || left > 855*time.Hour || signing != left {
+		if left, signing, ok := caapi.TimeUntilExpiry(s.db, time.Now()); !ok || left < 853*time.Hour || left > 855*time.Hour || signing != left {
 			t.Errorf("the root holds for %v", left)
 		}
 		if strings.Contains(s.log.String(), "expires soon") {
@@ -615,18 +615,18 @@ func TestOldRootsGoAndTheEndIsAnnounced(t *testing.T) {
 		if !strings.Contains(s.log.String(), "has expired: certificates cannot be signed") {
 			t.Error("the end is not told")
 		}
-		if w := s.do("PUT", "/v1/connect/ca/configuration", `{"Provider":"consul","Rotate":true}`, ""); w.Code != 500 || !strings.Contains(w.Body.String(), "set ForceWithoutCrossSigning") {
+		if w := s.doRequest("PUT", "/v1/connect/ca/configuration", `{"Provider":"consul","Rotate":true}`, ""); w.Code != 500 || !strings.Contains(w.Body.String(), "set ForceWithoutCrossSigning") {
 			t.Errorf("an expired root signs: %d %s", w.Code, w.Body)
 		}
-		s.put(`{"Provider":"consul","Rotate":true,"ForceWithoutCrossSigning":true}`)
-		s.sign(s.service("web"))
+		s.putConfiguration(`{"Provider":"consul","Rotate":true,"ForceWithoutCrossSigning":true}`)
+		s.mustSign(s.serviceID("web"))
 	})
 }
 
 func TestDisabled(t *testing.T) {
-	s := cluster(t, func(a *setup) { a.Disabled = true })
+	s := startServer(t, func(a *setup) { a.Disabled = true })
 	for method, path := range map[string]string{"GET": "roots", "PUT": "configuration"} {
-		if w := s.do(method, "/v1/connect/ca/"+path, `{}`, ""); w.Code != 500 || w.Body.String() != "Connect must be enabled in order to use this endpoint" {
+		if w := s.doRequest(method, "/v1/connect/ca/"+path, `{}`, ""); w.Code != 500 || w.Body.String() != "Connect must be enabled in order to use this endpoint" {
 			t.Errorf("%s is answered %d %q", path, w.Code, w.Body)
 		}
 	}
@@ -636,30 +636,30 @@ func TestDisabled(t *testing.T) {
 }
 
 func TestBeforeThereIsARoot(t *testing.T) {
-	s := prepare(t, nil)
-	if list := s.roots(); len(list.Roots) != 0 || list.ActiveRootID != "" || list.TrustDomain != "" {
+	s := newTestServer(t, nil)
+	if list := s.listRoots(); len(list.Roots) != 0 || list.ActiveRootID != "" || list.TrustDomain != "" {
 		t.Errorf("roots %+v", list)
 	}
 	for method, status := range map[string]int{"GET": 500, "PUT": 503} {
-		if w := s.do(method, "/v1/connect/ca/configuration", `{}`, ""); w.Code != status || !strings.Contains(w.Body.String(), "has no root yet") {
+		if w := s.doRequest(method, "/v1/connect/ca/configuration", `{}`, ""); w.Code != status || !strings.Contains(w.Body.String(), "has no root yet") {
 			t.Errorf("%s is answered %d %q", method, w.Code, w.Body)
 		}
 	}
 }
 
-// TestNoKeyGetsOut searches every response and log line for the private key.
-func TestNoKeyGetsOut(t *testing.T) {
-	s := cluster(t, nil)
+// TestPrivateKeyDoesNotLeak searches every response and log line for the private key.
+func TestPrivateKeyDoesNotLeak(t *testing.T) {
+	s := startServer(t, nil)
 	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := signer.NewRoot(strings.TrimSuffix(s.roots().TrustDomain, ".consul"), key, 9, time.Now(), 90000*time.Hour)
+	root, err := signer.NewRoot(strings.TrimSuffix(s.listRoots().TrustDomain, ".consul"), key, 9, time.Now(), 90000*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var secrets []string
-	note := func() { // keys in the state
+	collectKey := func() { // keys in the state
 		tx, _ := s.db.Read()
 		k, err := ca.SigningKey(tx)
 		if err != nil {
@@ -667,44 +667,44 @@ func TestNoKeyGetsOut(t *testing.T) {
 		}
 		secrets = append(secrets, strings.Split(strings.TrimSpace(k.PEM), "\n")[1])
 	}
-	note()
-	var answers bytes.Buffer
-	say := func(method, path, body string) { answers.Write(s.do(method, path, body, "").Body.Bytes()) }
-	given := func(cert, key string) string {
+	collectKey()
+	var responses bytes.Buffer
+	record := func(method, path, body string) { responses.Write(s.doRequest(method, path, body, "").Body.Bytes()) }
+	caConfig := func(cert, key string) string {
 		b, err := json.Marshal(map[string]any{"Provider": "consul", "Config": map[string]any{"RootCert": cert, "PrivateKey": key}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return string(b)
 	}
-	for _, body := range []string{given(root.Cert, text), given(root.Cert+"x", text), given(root.Cert, text+"x"), given(text, text), given(text, root.Cert), given("x", text), given(root.Cert, "x"+text),
+	for _, body := range []string{caConfig(root.Cert, text), caConfig(root.Cert+"x", text), caConfig(root.Cert, text+"x"), caConfig(text, text), caConfig(text, root.Cert), caConfig("x", text), caConfig(root.Cert, "x"+text),
 		`{"Provider":"consul","Config":{"PrivateKey":["` + strings.ReplaceAll(text, "\n", "") + `"]}}`, `{"Provider":"consul","Rotate":true}`} {
-		say("PUT", "/v1/connect/ca/configuration", body)
-		note()
-		say("GET", "/v1/connect/ca/configuration", "")
-		say("GET", "/v1/connect/ca/roots", "")
-		say("GET", "/v1/connect/ca/roots?pem=true", "")
+		record("PUT", "/v1/connect/ca/configuration", body)
+		collectKey()
+		record("GET", "/v1/connect/ca/configuration", "")
+		record("GET", "/v1/connect/ca/roots", "")
+		record("GET", "/v1/connect/ca/roots?pem=true", "")
 	}
 	resp := s.mux.ServeWire(t.Context(), &httpapi.WireRequest{Method: "PUT", Path: caapi.SignPath, Body: []byte(`{"CSR":"` + strings.ReplaceAll(text, "\n", "\\n") + `"}`), Hops: 1})
-	answers.Write(resp.Body)
-	answers.WriteString(s.log.String())
+	responses.Write(resp.Body)
+	responses.WriteString(s.log.String())
 	secrets = append(secrets, strings.Split(text, "\n")[1])
 	for _, secret := range secrets {
 		if len(secret) < 60 {
 			t.Fatalf("%q is no line of a key", secret)
 		}
-		if strings.Contains(answers.String(), secret) || strings.Contains(answers.String(), "PRIVATE KEY-") {
-			t.Fatalf("a key is in the answers or the log:\n%s", &answers)
+		if strings.Contains(responses.String(), secret) || strings.Contains(responses.String(), "PRIVATE KEY-") {
+			t.Fatalf("a key is in the answers or the log:\n%s", &responses)
 		}
 	}
 }
 
 func BenchmarkSign(b *testing.B) {
-	s := cluster(b, func(a *setup) { a.Initial.Settings.RequestsPerSecond = 0 })
-	req := &caapi.SignRequest{CSR: request(b, s.service("web"))}
+	s := startServer(b, func(a *setup) { a.Initial.Settings.RequestsPerSecond = 0 })
+	req := &caapi.SignRequest{CSR: newCSR(b, s.serviceID("web"))}
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := s.ask("", req); err != nil {
+		if _, err := s.requestCertificate("", req); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -14,26 +14,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// lookEvery is the interval at which the leader checks for roots that can be deleted or are about
+// rootCheckInterval is the interval at which the leader checks for roots that can be deleted or are about
 // to expire.
-const lookEvery = time.Hour
+const rootCheckInterval = time.Hour
 
-// keep is the leader's duty: it creates the first root, deletes roots that are no longer needed,
-// and warns before the active one expires. In a secondary datacenter, it follows the primary one.
-func (a *api) keep(ctx context.Context) error {
+// runLeaderTask creates the first root, deletes roots that are no longer needed, and warns before the active one
+// expires. In a secondary datacenter it watches the primary's roots instead.
+func (a *api) runLeaderTask(ctx context.Context) error {
 	switch {
 	case a.Disabled:
 		return nil
 	case a.IsSecondary():
-		return a.follow(ctx)
+		return a.watchPrimaryRoots(ctx)
 	}
-	if err := a.begin(ctx); err != nil {
+	if err := a.ensurePrimaryRoot(ctx); err != nil {
 		return err
 	}
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(rootCheckInterval)
 	defer tick.Stop()
 	for {
-		if err := a.look(ctx, time.Now()); err != nil {
+		if err := a.maintainRoots(ctx, time.Now()); err != nil {
 			return err
 		}
 		select {
@@ -44,13 +44,13 @@ func (a *api) keep(ctx context.Context) error {
 	}
 }
 
-// begin creates the first root of a cluster that has none.
-func (a *api) begin(ctx context.Context) error {
-	a.changing.Lock()
-	defer a.changing.Unlock()
-	switch authority, signer, err := a.current(); {
+// ensurePrimaryRoot creates a root if the cluster has none, or if this datacenter has just been promoted to primary.
+func (a *api) ensurePrimaryRoot(ctx context.Context) error {
+	a.changeMu.Lock()
+	defer a.changeMu.Unlock()
+	switch caState, signer, err := a.activeSigner(); {
 	case err == nil && signer.Root.Signing != "":
-		return a.promote(ctx, authority, signer)
+		return a.promoteToPrimary(ctx, caState, signer)
 	case !failure.Is(err, failure.Unavailable):
 		return err
 	}
@@ -59,14 +59,14 @@ func (a *api) begin(ctx context.Context) error {
 		clusterID = newUUID()
 	}
 	if cert := a.Initial.Settings.RootCert; cert != "" {
-		// The trust domain of a given root determines the id of this cluster.
+		// The trust domain of a provided root determines the cluster ID.
 		if parsed, err := signer.ParseCertificate(cert); err == nil {
 			if domain, err := signer.DomainOf(parsed); err == nil && domain != "" {
 				clusterID = strings.TrimSuffix(domain, ".consul")
 			}
 		}
 	}
-	root, err := a.install(ctx, nil, nil, clusterID, a.Initial)
+	root, err := a.installRoot(ctx, nil, nil, clusterID, a.Initial)
 	if err != nil {
 		return fmt.Errorf("create the first root certificate: %w", err)
 	}
@@ -82,28 +82,28 @@ func newUUID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// install creates a root, or uses the given one with its key, and makes it the active one. It
-// replaces old, which is nil for the first root. If by is not nil, it signs the new root with old's
-// key. The lock changing must be held.
-func (a *api) install(ctx context.Context, old *ca.Root, by *signer.Signer, clusterID string, given ca.Given) (*ca.Root, error) {
-	lasting := given
+// installRoot creates a root, or uses the one in caConfig with its key, and makes it active. It replaces old, which is
+// nil for the first root. If crossSigner is not nil, it cross-signs the new root with old's key. The caller must hold
+// changeMu.
+func (a *api) installRoot(ctx context.Context, old *ca.Root, crossSigner *signer.Signer, clusterID string, caConfig ca.Given) (*ca.Root, error) {
+	extended := caConfig
 	if old != nil && time.Now().Unix() < old.NotBefore {
 		// If it is this server's clock that is wrong, the new root must still be valid once that is corrected.
-		lasting.Settings.RootTTL = max(given.Settings.RootTTL, time.Until(time.Unix(old.NotAfter, 0)))
+		extended.Settings.RootTTL = max(caConfig.Settings.RootTTL, time.Until(time.Unix(old.NotAfter, 0)))
 	}
-	root, key, err := a.newRoot(ctx, clusterID, lasting)
+	root, key, err := a.newRoot(ctx, clusterID, extended)
 	if err != nil {
 		return nil, err
 	}
-	c := &ca.Install{Key: key, Settings: given.Settings, ClusterID: clusterID, At: time.Now().Unix()}
+	c := &ca.Install{Key: key, Settings: caConfig.Settings, ClusterID: clusterID, At: time.Now().Unix()}
 	if old != nil {
 		c.Replaces = old.ID
 		if old.ID == root.ID {
 			return nil, failure.New(failure.Invalid, "RootCert is already the active root")
 		}
 	}
-	if by != nil {
-		if err := a.vouch(ctx, by, root); err != nil {
+	if crossSigner != nil {
+		if err := a.crossSignRoot(ctx, crossSigner, root); err != nil {
 			return nil, err
 		}
 	}
@@ -112,38 +112,38 @@ func (a *api) install(ctx context.Context, old *ca.Root, by *signer.Signer, clus
 	return root, err
 }
 
-// maxVouched limits the number of cross certificates sent with every leaf. Without it, handshakes
-// would become too large after many rotations.
-const maxVouched = 16
+// maxCrossCerts limits the number of cross-signed certificates sent with every leaf. Without it, handshakes would
+// become too large after many rotations.
+const maxCrossCerts = 16
 
-// vouch signs the new root's certificate with the old root's key, and adds the cross certificates
-// of the old root.
-func (a *api) vouch(ctx context.Context, old *signer.Signer, root *ca.Root) error {
+// crossSignRoot signs the new root's certificate with the old root's key, and appends the old root's cross-signed
+// certificates.
+func (a *api) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.Root) error {
 	now := time.Now()
 	if !now.Before(old.NotAfter()) {
 		return failure.New(failure.Invalid, "the active root has expired and cannot sign the new one: set ForceWithoutCrossSigning")
 	}
-	taken, err := a.take(ctx, "")
+	serial, err := a.allocateSerial(ctx, "")
 	if err != nil {
 		return err
 	}
-	cross, err := old.Vouch(root, taken.Serial, now)
+	cross, err := old.Vouch(root, serial.Serial, now)
 	if err != nil {
 		return err
 	}
-	earlier := old.Root.Chain()
-	root.Intermediates = append([]string{cross}, earlier[:min(len(earlier), maxVouched-1)]...)
+	oldChain := old.Root.Chain()
+	root.Intermediates = append([]string{cross}, oldChain[:min(len(oldChain), maxCrossCerts-1)]...)
 	return nil
 }
 
-// newRoot creates a root according to the settings, or returns the one given by the operator.
-func (a *api) newRoot(ctx context.Context, clusterID string, given ca.Given) (*ca.Root, string, error) {
-	now, s := time.Now(), given.Settings
+// newRoot creates a root according to the settings, or returns the operator-provided one.
+func (a *api) newRoot(ctx context.Context, clusterID string, caConfig ca.Given) (*ca.Root, string, error) {
+	now, s := time.Now(), caConfig.Settings
 	if s.RootCert != "" {
-		root, err := signer.TakeRoot(s.RootCert, given.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
-		return root, given.PrivateKey, err
+		root, err := signer.TakeRoot(s.RootCert, caConfig.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
+		return root, caConfig.PrivateKey, err
 	}
-	taken, err := a.take(ctx, "")
+	serial, err := a.allocateSerial(ctx, "")
 	if err != nil {
 		return nil, "", err
 	}
@@ -151,16 +151,16 @@ func (a *api) newRoot(ctx context.Context, clusterID string, given ca.Given) (*c
 	if err != nil {
 		return nil, "", err
 	}
-	root, err := signer.NewRoot(clusterID, key, taken.Serial, now, s.RootTTL)
+	root, err := signer.NewRoot(clusterID, key, serial.Serial, now, s.RootTTL)
 	return root, text, err
 }
 
-// change stores settings. It creates a new root if the settings require it or rotate is true.
-func (a *api) change(ctx context.Context, given ca.Given, rotate bool) error {
-	a.changing.Lock()
-	defer a.changing.Unlock()
+// updateConfiguration stores settings. It creates a new root if the settings require it or rotate is true.
+func (a *api) updateConfiguration(ctx context.Context, caConfig ca.Given, rotate bool) error {
+	a.changeMu.Lock()
+	defer a.changeMu.Unlock()
 	tx, _ := a.DB.Read()
-	authority, _, err := ca.Get(nil, tx)
+	caState, _, err := ca.Get(nil, tx)
 	if err != nil {
 		return err
 	}
@@ -168,77 +168,77 @@ func (a *api) change(ctx context.Context, given ca.Given, rotate bool) error {
 	if err != nil {
 		return err
 	}
-	if authority == nil || old == nil {
-		return a.noRoot()
+	if caState == nil || old == nil {
+		return a.noRootError()
 	}
-	s := given.Settings
+	s := caConfig.Settings
 	if a.IsSecondary() {
-		return a.changeSecondary(ctx, authority, old, s, rotate)
+		return a.updateSecondaryConfiguration(ctx, caState, old, s, rotate)
 	}
 	switch {
-	case !rotate && !ca.Rotates(authority.Settings, s):
+	case !rotate && !ca.Rotates(caState.Settings, s):
 		_, err := a.Applier.Apply(ctx, ca.TypeChange, &ca.Change{Settings: s, Root: old.ID})
 		return err
-	case s.RootCert != "" && s.RootCert == authority.Settings.RootCert:
+	case s.RootCert != "" && s.RootCert == caState.Settings.RootCert:
 		return failure.New(failure.Invalid, "Rotate cannot be used with the RootCert that is already active: give another one, or none")
-	case s.RootCert != "" && given.PrivateKey == "":
+	case s.RootCert != "" && caConfig.PrivateKey == "":
 		return failure.New(failure.Invalid, "RootCert is given without PrivateKey, which is needed for signing")
 	}
-	var by *signer.Signer
+	var crossSigner *signer.Signer
 	if !s.ForceWithoutCrossSigning {
-		if by, err = a.signerOf(tx, old); err != nil {
+		if crossSigner, err = a.signerForRoot(tx, old); err != nil {
 			return err
 		}
 	}
-	root, err := a.install(ctx, old, by, authority.ClusterID, given)
+	root, err := a.installRoot(ctx, old, crossSigner, caState.ClusterID, caConfig)
 	if err != nil {
 		return fmt.Errorf("rotate the root certificate: %w", err)
 	}
-	a.Logger.Info("rotated the root certificate", "root", root.ID, "before", old.ID, "cross_signed", by != nil)
+	a.Logger.Info("rotated the root certificate", "root", root.ID, "before", old.ID, "cross_signed", crossSigner != nil)
 	return nil
 }
 
-// look deletes roots that are no longer needed, replaces an active one that is not valid yet, and warns if it is about to
-// expire.
-func (a *api) look(ctx context.Context, now time.Time) error {
+// maintainRoots deletes roots that are no longer needed, rotates the active root if it is not yet valid, and warns if
+// it is about to expire.
+func (a *api) maintainRoots(ctx context.Context, now time.Time) error {
 	tx, _ := a.DB.Read()
 	roots, _, err := ca.Roots(nil, tx)
 	if err != nil {
 		return err
 	}
-	if err := a.prune(ctx, ca.Doomed(roots, now.Unix())); err != nil {
+	if err := a.pruneRoots(ctx, ca.Doomed(roots, now.Unix())); err != nil {
 		return err
 	}
 	for _, r := range roots {
 		if !r.Active {
 			continue
 		}
-		if time.Unix(r.NotBefore, 0).Sub(now) > clockTolerance {
-			return a.replacePremature(ctx, tx, r)
+		if time.Unix(r.NotBefore, 0).Sub(now) > maxClockSkew {
+			return a.rotateNotYetValidRoot(ctx, tx, r)
 		}
-		a.warn(r, now)
+		a.warnIfExpiring(r, now)
 	}
 	return nil
 }
 
-// replacePremature rotates a root that is not valid yet, because it was created while the clock ran ahead. Only the operator
-// can replace a root that the operator has provided.
-func (a *api) replacePremature(ctx context.Context, tx *store.Txn, r *ca.Root) error {
-	authority, _, err := ca.Get(nil, tx)
+// rotateNotYetValidRoot rotates a root that was created while the clock ran ahead. An operator-provided root can only
+// be replaced by the operator.
+func (a *api) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.Root) error {
+	caState, _, err := ca.Get(nil, tx)
 	if err != nil {
 		return err
 	}
 	log := a.Logger.With("root", r.ID, "valid_from", time.Unix(r.NotBefore, 0).UTC())
-	if authority.Settings.RootCert != "" {
+	if caState.Settings.RootCert != "" {
 		log.Error("the root certificate is not valid yet: its certificates are rejected", "do", "check the clock, or set another RootCert")
 		return nil
 	}
 	log.Warn("the root certificate is not valid yet; rotating it", "do", "check the clocks of the servers")
-	return a.change(ctx, ca.Given{Settings: authority.Settings}, true)
+	return a.updateConfiguration(ctx, ca.Given{Settings: caState.Settings}, true)
 }
 
-// prune deletes roots that are no longer needed, if there are any.
-func (a *api) prune(ctx context.Context, ids []string) error {
+// pruneRoots deletes roots that are no longer needed, if there are any.
+func (a *api) pruneRoots(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
@@ -249,10 +249,10 @@ func (a *api) prune(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// warnFraction is the last part of a root's validity during which warnings are logged.
+// warnFraction makes warnings start in the last 1/warnFraction of a root's validity.
 const warnFraction = 10
 
-func (a *api) warn(r *ca.Root, now time.Time) {
+func (a *api) warnIfExpiring(r *ca.Root, now time.Time) {
 	left := time.Unix(r.NotAfter, 0).Sub(now)
 	const do = "rotate it: ctl connect ca rotate"
 	switch {
@@ -263,9 +263,9 @@ func (a *api) warn(r *ca.Root, now time.Time) {
 	}
 }
 
-// Expiry returns the remaining validity of the active root, and of the certificate that signs leaves:
+// TimeUntilExpiry returns the remaining validity of the active root, and of the certificate that signs leaves:
 // the root itself or, in a secondary datacenter, the intermediate. ok is false if there is none yet.
-func Expiry(db *store.DB, now time.Time) (root, signing time.Duration, ok bool) {
+func TimeUntilExpiry(db *store.DB, now time.Time) (root, signing time.Duration, ok bool) {
 	tx, _ := db.Read()
 	r, err := ca.Active(nil, tx)
 	if err != nil || r == nil {

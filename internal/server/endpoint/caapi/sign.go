@@ -23,14 +23,13 @@ import (
 type SignRequest struct {
 	// CSR is the certificate signing request as PEM.
 	CSR string
-	// Node is the name of the requesting node, for an agent's own certificate. The certificate proves this node.
+	// Node is the requesting node's name, for an agent's own certificate. The certificate authenticates this node.
 	Node string
 }
 
-// Signed is a signed certificate.
-type Signed struct {
-	// CertPEM is the leaf certificate, followed by the cross certificates that lead to earlier
-	// roots.
+// SignResponse is a signed certificate.
+type SignResponse struct {
+	// CertPEM is the leaf certificate, followed by the cross-signed certificates that chain to previous roots.
 	CertPEM string
 	// SerialNumber is in hexadecimal with colons.
 	SerialNumber string
@@ -40,20 +39,18 @@ type Signed struct {
 	RootID      string
 	ValidAfter  time.Time
 	ValidBefore time.Time
-	// CreateIndex and ModifyIndex are the log index of the signing; later certificates have higher
-	// ones.
+	// CreateIndex and ModifyIndex are the log index at which it was signed; later certificates have higher ones.
 	CreateIndex uint64
 	ModifyIndex uint64
 }
 
-// errTooMany is the error for too many requests. Clients match its text.
-var errTooMany = failure.New(failure.RateLimited, "Rate limit reached, try again later")
+// errRateLimited rejects requests above the signing limits. Clients match its text.
+var errRateLimited = failure.New(failure.RateLimited, "Rate limit reached, try again later")
 
-// atOnceWait is the maximum time that a request waits if the number of concurrent signings is
-// limited.
-const atOnceWait = 500 * time.Millisecond
+// signSlotTimeout is the maximum time that a request waits when concurrent signing is limited.
+const signSlotTimeout = 500 * time.Millisecond
 
-func (a *api) sign(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleSignLeaf(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body SignRequest
 	if err := json.Unmarshal(r.Body, &body); err != nil {
 		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
@@ -69,11 +66,11 @@ func (a *api) sign(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 // service:write for the service, or node:write for the node. It must be called on the leader and
 // fails with NoLeader on other servers, with RateLimited above the limits, with BadRequest for an
 // invalid request, and with Unavailable if there is no root yet.
-func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*Signed, error) {
+func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*SignResponse, error) {
 	if a.Disabled {
 		return nil, errDisabled
 	}
-	authority, _, err := a.current()
+	caState, _, err := a.activeSigner()
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +78,7 @@ func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*Signed
 	if err != nil {
 		return nil, err
 	}
-	switch id, domain := csr.Identity, spiffe.TrustDomainFor(authority.ClusterID); {
+	switch id, domain := csr.Identity, spiffe.TrustDomainFor(caState.ClusterID); {
 	case id.TrustDomain != domain:
 		return nil, failure.Newf(failure.BadRequest, "certificate signing request: its trust domain is %q, that of this cluster is %q", id.TrustDomain, domain)
 	case id.Datacenter != a.Datacenter:
@@ -96,8 +93,8 @@ func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*Signed
 	if err != nil {
 		return nil, err
 	}
-	// Only authorized requests count, so that others cannot use up the limits.
-	done, err := a.admit(ctx, authority.Settings)
+	// Only authorized requests count, so that others cannot exhaust the limits.
+	done, err := a.acquireSignSlot(ctx, caState.Settings)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +105,7 @@ func (a *api) Sign(ctx context.Context, token string, req *SignRequest) (*Signed
 // maxNodeBytes bounds the node name in a certificate.
 const maxNodeBytes = 512
 
-// authorizeAgent fails unless the token may write the node, and the node that has this ID in the catalog.
+// authorizeAgent requires node:write on node, and on the catalog node that has this ID.
 func (a *api) authorizeAgent(ctx context.Context, token, node, id string) error {
 	if len(node) > maxNodeBytes {
 		return failure.Newf(failure.BadRequest, "Node has %d bytes, the limit is %d", len(node), maxNodeBytes)
@@ -123,62 +120,63 @@ func (a *api) authorizeAgent(ctx context.Context, token, node, id string) error 
 	}
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err == nil && !auth.Allow(authz.Node, owner.Node, authz.Write) {
-		// The text does not name that node, because the token may not be allowed to read it.
+		// The message does not name that node, because the token may not be allowed to read it.
 		err = failure.Newf(failure.PermissionDenied, "%s: the node ID %s belongs to another node", failure.TextPermissionDenied, id)
 	}
 	return err
 }
 
-// signLeaf signs a request that has been checked.
-func (a *api) signLeaf(ctx context.Context, req *signer.Request) (*Signed, error) {
-	authority, signer, taken, err := a.takeForActive(ctx)
+// signLeaf signs a validated request.
+func (a *api) signLeaf(ctx context.Context, req *signer.Request) (*SignResponse, error) {
+	caState, signer, serial, err := a.allocateSerialForActiveRoot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	leaf, err := signer.Leaf(req, taken.Serial, time.Now(), authority.Settings.LeafTTL)
+	leaf, err := signer.Leaf(req, serial.Serial, time.Now(), caState.Settings.LeafTTL)
 	if err != nil {
 		return nil, err
 	}
 	a.Logger.Debug("certificate signed", "identity", req.Identity.String(), "serial", leaf.Serial, "until", leaf.NotAfter)
-	return &Signed{
+	return &SignResponse{
 		CertPEM: leaf.PEM, SerialNumber: leaf.Serial, URI: req.Identity.String(), RootID: signer.Root.ID,
-		ValidAfter: leaf.NotBefore, ValidBefore: leaf.NotAfter, CreateIndex: taken.Index, ModifyIndex: taken.Index,
+		ValidAfter: leaf.NotBefore, ValidBefore: leaf.NotAfter, CreateIndex: serial.Index, ModifyIndex: serial.Index,
 	}, nil
 }
 
-// takeForActive returns the authority, the signer of the active root, and a serial number for a certificate that it signs.
-func (a *api) takeForActive(ctx context.Context) (*ca.Authority, *signer.Signer, ca.Taken, error) {
+// allocateSerialForActiveRoot returns the CA state, the active root's signer, and a serial number for a certificate
+// that it signs.
+func (a *api) allocateSerialForActiveRoot(ctx context.Context) (*ca.Authority, *signer.Signer, ca.Taken, error) {
 	for tries := 0; ; tries++ {
-		authority, signer, err := a.current()
+		caState, signer, err := a.activeSigner()
 		if err != nil {
 			return nil, nil, ca.Taken{}, err
 		}
-		taken, err := a.take(ctx, signer.Root.ID)
+		serial, err := a.allocateSerial(ctx, signer.Root.ID)
 		if tries < 3 && failure.Is(err, failure.Conflict) {
 			continue // the root was rotated in the meantime
 		}
-		return authority, signer, taken, err
+		return caState, signer, serial, err
 	}
 }
 
-// take assigns the next serial number, for a certificate signed by root, or for a root itself if
-// root is "".
-func (a *api) take(ctx context.Context, root string) (ca.Taken, error) {
-	v, err := a.Applier.Apply(ctx, ca.TypeTake, &ca.Take{Root: root})
+// allocateSerial allocates the next serial number, for a certificate signed by rootID, or for a root itself if rootID
+// is "".
+func (a *api) allocateSerial(ctx context.Context, rootID string) (ca.Taken, error) {
+	v, err := a.Applier.Apply(ctx, ca.TypeTake, &ca.Take{Root: rootID})
 	if err != nil {
 		return ca.Taken{}, err
 	}
-	taken, ok := v.(ca.Taken)
+	serial, ok := v.(ca.Taken)
 	if !ok {
 		return ca.Taken{}, failure.Newf(failure.Internal, "taking a serial number gave a %T", v)
 	}
-	return taken, nil
+	return serial, nil
 }
 
-// current returns the authority and its signer. It fails with Unavailable if there is no root yet.
-func (a *api) current() (*ca.Authority, *signer.Signer, error) {
+// activeSigner returns the CA state and the active root's signer. It fails with Unavailable if there is no root yet.
+func (a *api) activeSigner() (*ca.Authority, *signer.Signer, error) {
 	tx, _ := a.DB.Read()
-	authority, _, err := ca.Get(nil, tx)
+	caState, _, err := ca.Get(nil, tx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -186,16 +184,16 @@ func (a *api) current() (*ca.Authority, *signer.Signer, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if authority == nil || root == nil {
-		return nil, nil, a.noRoot()
+	if caState == nil || root == nil {
+		return nil, nil, a.noRootError()
 	}
-	signer, err := a.signerOf(tx, root)
-	return authority, signer, err
+	signer, err := a.signerForRoot(tx, root)
+	return caState, signer, err
 }
 
-// signerOf returns the signer for root, which is the active root in tx. It is cached until the
+// signerForRoot returns the signer for root, which is the active root in tx. It is cached until the
 // root's row changes.
-func (a *api) signerOf(tx *store.Txn, root *ca.Root) (*signer.Signer, error) {
+func (a *api) signerForRoot(tx *store.Txn, root *ca.Root) (*signer.Signer, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.signer != nil && a.signer.Root == root {
@@ -216,42 +214,42 @@ func (a *api) signerOf(tx *store.Txn, root *ca.Root) (*signer.Signer, error) {
 	return signer, nil
 }
 
-// admit waits until the limits allow another signing. done must be called at its end.
-func (a *api) admit(ctx context.Context, s ca.Settings) (done func(), err error) {
-	limit, slots := a.limits(s)
+// acquireSignSlot applies the rate and concurrency limits. The caller must call release after signing.
+func (a *api) acquireSignSlot(ctx context.Context, s ca.Settings) (release func(), err error) {
+	limit, slots := a.limitersFor(s)
 	if limit != nil && !limit.Allow() {
-		return nil, errTooMany
+		return nil, errRateLimited
 	}
 	if slots == nil {
 		return func() {}, nil
 	}
-	t := time.NewTimer(atOnceWait)
+	t := time.NewTimer(signSlotTimeout)
 	defer t.Stop()
 	select {
 	case slots <- struct{}{}:
 		return func() { <-slots }, nil
 	case <-t.C:
-		return nil, errTooMany
+		return nil, errRateLimited
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// limits returns the limiters for the settings. They are replaced only when the settings change.
-func (a *api) limits(s ca.Settings) (*rate.Limiter, chan struct{}) {
+// limitersFor returns the limiters for the settings. They are replaced only when the settings change.
+func (a *api) limitersFor(s ca.Settings) (*rate.Limiter, chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
 	case s.RequestsPerSecond == 0:
-		a.limit = nil
-	case a.limit == nil || a.limit.Limit() != rate.Limit(s.RequestsPerSecond):
-		a.limit = rate.NewLimiter(rate.Limit(s.RequestsPerSecond), int(max(1, math.Ceil(s.RequestsPerSecond))))
+		a.rateLimiter = nil
+	case a.rateLimiter == nil || a.rateLimiter.Limit() != rate.Limit(s.RequestsPerSecond):
+		a.rateLimiter = rate.NewLimiter(rate.Limit(s.RequestsPerSecond), int(max(1, math.Ceil(s.RequestsPerSecond))))
 	}
-	if cap(a.atOnce) != s.RequestsAtOnce {
-		a.atOnce = nil
+	if cap(a.signSlots) != s.RequestsAtOnce {
+		a.signSlots = nil
 		if s.RequestsAtOnce > 0 {
-			a.atOnce = make(chan struct{}, s.RequestsAtOnce)
+			a.signSlots = make(chan struct{}, s.RequestsAtOnce)
 		}
 	}
-	return a.limit, a.atOnce
+	return a.rateLimiter, a.signSlots
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestAgentCertificateProvesOnlyTheAuthorizedNode(t *testing.T) {
-	s := cluster(t, func(a *setup) { a.Authz = only{} })
+	s := startServer(t, func(a *setup) { a.Authz = singlePermission{} })
 	const webID, dbID = "d2b8d4bb-0f7c-4a6e-8f0e-3a3e8a0c1234", "d2b8d4bb-0f7c-4a6e-8f0e-3a3e8a0c5678"
 	db := &catalog.Registration{Node: catalog.Node{Node: "db", ID: dbID, Address: "10.0.0.6"}}
 	if _, err := s.Apply(t.Context(), catalog.TypeRegister, db); err != nil {
@@ -29,8 +29,8 @@ func TestAgentCertificateProvesOnlyTheAuthorizedNode(t *testing.T) {
 		{"the ID of another node in upper case", "node web", "web", strings.ToUpper(dbID), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			id := spiffe.ID{Kind: spiffe.Agent, TrustDomain: s.roots().TrustDomain, Datacenter: "dc1", Name: c.id}
-			signed, err := s.ask(c.token, &caapi.SignRequest{CSR: request(t, id), Node: c.node})
+			id := spiffe.ID{Kind: spiffe.Agent, TrustDomain: s.listRoots().TrustDomain, Datacenter: "dc1", Name: c.id}
+			signed, err := s.requestCertificate(c.token, &caapi.SignRequest{CSR: newCSR(t, id), Node: c.node})
 			if !c.allowed {
 				if !failure.Is(err, failure.PermissionDenied) {
 					t.Errorf("got %v, want permission denied", err)
@@ -48,14 +48,14 @@ func TestAgentCertificateProvesOnlyTheAuthorizedNode(t *testing.T) {
 }
 
 func TestDeniedRequestsDoNotUseUpTheSigningRate(t *testing.T) {
-	s := cluster(t, func(a *setup) { a.Authz, a.Initial.Settings.RequestsPerSecond = only{}, 1 })
-	req := &caapi.SignRequest{CSR: request(t, s.service("web"))}
+	s := startServer(t, func(a *setup) { a.Authz, a.Initial.Settings.RequestsPerSecond = singlePermission{}, 1 })
+	req := &caapi.SignRequest{CSR: newCSR(t, s.serviceID("web"))}
 	for range 3 {
-		if _, err := s.ask("", req); !failure.Is(err, failure.PermissionDenied) {
+		if _, err := s.requestCertificate("", req); !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("without a token: got %v, want permission denied", err)
 		}
 	}
-	if _, err := s.ask("service web", req); err != nil {
+	if _, err := s.requestCertificate("service web", req); err != nil {
 		t.Errorf("with a token: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/cap/jwt"
 )
 
-// jwtMethod checks JSON Web Tokens. The names of its members are those of the public API.
+// jwtMethod validates JSON Web Tokens. Its field names match the public API.
 type jwtMethod struct {
 	JWTValidationPubKeys                               []string
 	JWKSURL, JWKSCACert                                string
@@ -27,10 +27,10 @@ type jwtMethod struct {
 	keys []crypto.PublicKey
 }
 
-// leeway is a duration as text or a number of nanoseconds.
+// leeway is a duration encoded as a string or a number of nanoseconds.
 type leeway time.Duration
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalJSON implements json.Unmarshaler.
 func (l *leeway) UnmarshalJSON(b []byte) error {
 	text := string(b)
 	if quoted, err := strconv.Unquote(text); err == nil {
@@ -43,9 +43,9 @@ func (l *leeway) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-func parseJWT(config []byte) (method, error) {
+func parseJWTMethod(config []byte) (method, error) {
 	m := &jwtMethod{}
-	if err := strict(config, m); err != nil {
+	if err := decodeStrict(config, m); err != nil {
 		return nil, err
 	}
 	sources := 0
@@ -64,13 +64,13 @@ func parseJWT(config []byte) (method, error) {
 		}
 		m.keys = append(m.keys, key)
 	}
-	if err := jwt.SupportedSigningAlgorithm(m.algorithms()...); err != nil {
+	if err := jwt.SupportedSigningAlgorithm(m.signingAlgorithms()...); err != nil {
 		return nil, fmt.Errorf("JWTSupportedAlgs: %w", err)
 	}
 	return m, nil
 }
 
-func (m *jwtMethod) algorithms() []jwt.Alg {
+func (m *jwtMethod) signingAlgorithms() []jwt.Alg {
 	if len(m.JWTSupportedAlgs) == 0 {
 		return []jwt.Alg{jwt.RS256}
 	}
@@ -81,7 +81,7 @@ func (m *jwtMethod) algorithms() []jwt.Alg {
 	return algs
 }
 
-func (m *jwtMethod) attributes() []string {
+func (m *jwtMethod) attributeNames() []string {
 	var names []string
 	for _, name := range m.ClaimMappings {
 		names = append(names, "value."+name)
@@ -90,7 +90,7 @@ func (m *jwtMethod) attributes() []string {
 	return names
 }
 
-func (m *jwtMethod) authenticate(ctx context.Context, bearer string) (*Identity, error) {
+func (m *jwtMethod) authenticate(ctx context.Context, bearerToken string) (*Identity, error) {
 	var keys jwt.KeySet
 	var err error
 	issuer := m.BoundIssuer
@@ -112,8 +112,8 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearer string) (*Identity,
 	if err != nil {
 		return nil, err
 	}
-	claims, err := validator.Validate(ctx, bearer, jwt.Expected{
-		Issuer: issuer, Audiences: m.BoundAudiences, SigningAlgorithms: m.algorithms(),
+	claims, err := validator.Validate(ctx, bearerToken, jwt.Expected{
+		Issuer: issuer, Audiences: m.BoundAudiences, SigningAlgorithms: m.signingAlgorithms(),
 		ExpirationLeeway: time.Duration(m.ExpirationLeeway), NotBeforeLeeway: time.Duration(m.NotBeforeLeeway), ClockSkewLeeway: time.Duration(m.ClockSkewLeeway),
 	})
 	if err != nil {
@@ -124,14 +124,14 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearer string) (*Identity,
 	}
 	id := &Identity{Value: map[string]string{}, List: map[string][]string{}}
 	for claim, name := range m.ClaimMappings {
-		if v, ok := find(claims, claim); ok {
-			if id.Value[name], ok = text(v); !ok {
+		if v, ok := lookupClaim(claims, claim); ok {
+			if id.Value[name], ok = claimToString(v); !ok {
 				return nil, fmt.Errorf("the claim %q is neither text nor a number", claim)
 			}
 		}
 	}
 	for claim, name := range m.ListClaimMappings {
-		v, ok := find(claims, claim)
+		v, ok := lookupClaim(claims, claim)
 		if !ok {
 			continue
 		}
@@ -140,7 +140,7 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearer string) (*Identity,
 			list = []any{v}
 		}
 		for _, e := range list {
-			t, ok := text(e)
+			t, ok := claimToString(e)
 			if !ok {
 				return nil, fmt.Errorf("the claim %q contains values that are neither text nor numbers", claim)
 			}
@@ -150,37 +150,36 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearer string) (*Identity,
 	return id, nil
 }
 
-// find returns a claim by its name or, if name begins with a slash, by its JSON Pointer.
-func find(claims map[string]any, name string) (any, bool) {
+// lookupClaim returns a claim by name or, if name starts with a slash, by JSON Pointer.
+func lookupClaim(claims map[string]any, name string) (any, bool) {
 	if !strings.HasPrefix(name, "/") {
 		v, ok := claims[name]
 		return v, ok
 	}
-	var at any = claims
+	var node any = claims
 	for part := range strings.SplitSeq(name[1:], "/") {
 		part = strings.ReplaceAll(strings.ReplaceAll(part, "~1", "/"), "~0", "~")
-		switch v := at.(type) {
+		switch v := node.(type) {
 		case map[string]any:
 			next, ok := v[part]
 			if !ok {
 				return nil, false
 			}
-			at = next
+			node = next
 		case []any:
 			i, err := strconv.Atoi(part)
 			if err != nil || i < 0 || i >= len(v) {
 				return nil, false
 			}
-			at = v[i]
+			node = v[i]
 		default:
 			return nil, false
 		}
 	}
-	return at, true
+	return node, true
 }
 
-// text converts a claim to text.
-func text(v any) (string, bool) {
+func claimToString(v any) (string, bool) {
 	switch v := v.(type) {
 	case string:
 		return v, true

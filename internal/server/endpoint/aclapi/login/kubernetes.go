@@ -16,25 +16,25 @@ import (
 )
 
 const (
-	// kubernetesTimeout is the maximum time for each request to Kubernetes.
+	// kubernetesTimeout is the timeout of each Kubernetes API request.
 	kubernetesTimeout = 10 * time.Second
-	// maxReview is the maximum size of its responses.
-	maxReview = 1 << 20
-	// nameAnnotation is the annotation of a service account that replaces its name.
+	// maxResponseBytes is the maximum size of a Kubernetes API response.
+	maxResponseBytes = 1 << 20
+	// nameAnnotation is the service account annotation that overrides the account's name.
 	nameAnnotation = "consul.hashicorp.com/service-name"
 )
 
-// kubernetesMethod lets the API server of Kubernetes check tokens of service accounts. The names of its members are those
-// of the public API.
+// kubernetesMethod validates service account tokens with the Kubernetes API server. Its field names match the public
+// API.
 type kubernetesMethod struct {
 	Host, CACert, ServiceAccountJWT string
 
 	client *http.Client
 }
 
-func parseKubernetes(config []byte) (method, error) {
+func parseKubernetesMethod(config []byte) (method, error) {
 	m := &kubernetesMethod{}
-	if err := strict(config, m); err != nil {
+	if err := decodeStrict(config, m); err != nil {
 		return nil, err
 	}
 	u, err := url.Parse(m.Host)
@@ -60,11 +60,11 @@ func parseKubernetes(config []byte) (method, error) {
 	return m, nil
 }
 
-func (*kubernetesMethod) attributes() []string {
+func (*kubernetesMethod) attributeNames() []string {
 	return []string{"serviceaccount.name", "serviceaccount.namespace", "serviceaccount.uid"}
 }
 
-func (m *kubernetesMethod) authenticate(ctx context.Context, bearer string) (*Identity, error) {
+func (m *kubernetesMethod) authenticate(ctx context.Context, bearerToken string) (*Identity, error) {
 	type spec struct {
 		Token string `json:"token"`
 	}
@@ -72,7 +72,7 @@ func (m *kubernetesMethod) authenticate(ctx context.Context, bearer string) (*Id
 		Kind       string `json:"kind"`
 		APIVersion string `json:"apiVersion"`
 		Spec       spec   `json:"spec"`
-	}{"TokenReview", "authentication.k8s.io/v1", spec{bearer}})
+	}{"TokenReview", "authentication.k8s.io/v1", spec{bearerToken}})
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (m *kubernetesMethod) authenticate(ctx context.Context, bearer string) (*Id
 			User          struct{ Username, UID string }
 		}
 	}
-	if err := m.do(ctx, http.MethodPost, "/apis/authentication.k8s.io/v1/tokenreviews", body, &review); err != nil {
+	if err := m.doRequest(ctx, http.MethodPost, "/apis/authentication.k8s.io/v1/tokenreviews", body, &review); err != nil {
 		return nil, fmt.Errorf("ask Kubernetes about the token: %w", err)
 	}
 	if !review.Status.Authenticated {
@@ -99,7 +99,7 @@ func (m *kubernetesMethod) authenticate(ctx context.Context, bearer string) (*Id
 		Metadata struct{ Annotations map[string]string }
 	}
 	path := "/api/v1/namespaces/" + url.PathEscape(account.Namespace) + "/serviceaccounts/" + url.PathEscape(account.Name)
-	if err := m.do(ctx, http.MethodGet, path, nil, &details); err != nil {
+	if err := m.doRequest(ctx, http.MethodGet, path, nil, &details); err != nil {
 		return nil, fmt.Errorf("read the service account: %w", err)
 	}
 	if name := details.Metadata.Annotations[nameAnnotation]; name != "" {
@@ -108,7 +108,7 @@ func (m *kubernetesMethod) authenticate(ctx context.Context, bearer string) (*Id
 	return &Identity{ServiceAccount: account}, nil
 }
 
-func (m *kubernetesMethod) do(ctx context.Context, method, path string, body []byte, into any) error {
+func (m *kubernetesMethod) doRequest(ctx context.Context, method, path string, body []byte, out any) error {
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(m.Host, "/")+path, bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -120,12 +120,12 @@ func (m *kubernetesMethod) do(ctx context.Context, method, path string, body []b
 		return err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxReview))
+	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		return err
 	}
 	if resp.StatusCode/100 != 2 {
 		return fmt.Errorf("status %d", resp.StatusCode) // the body may contain the token
 	}
-	return json.Unmarshal(answer, into)
+	return json.Unmarshal(respBody, out)
 }

@@ -1,5 +1,5 @@
-// Package login proves who sends a login: it checks the bearer token of a client with the settings of an auth method, and
-// determines what the binding rules grant to it.
+// Package login authenticates logins: it validates a client's bearer token against an auth method's configuration, and
+// evaluates the binding rules for that client.
 //
 // Source: the public documentation of auth methods and binding rules.
 package login
@@ -20,40 +20,40 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// The types of auth methods.
+// Auth method types.
 const (
 	JWT        = "jwt"
 	Kubernetes = "kubernetes"
 )
 
-// types lists the types of auth methods with a function that parses their settings.
-var types = map[string]func(config []byte) (method, error){JWT: parseJWT, Kubernetes: parseKubernetes}
+// methodParsers maps each auth method type to its config parser.
+var methodParsers = map[string]func(config []byte) (method, error){JWT: parseJWTMethod, Kubernetes: parseKubernetesMethod}
 
 // method is an auth method that is ready for logins.
 type method interface {
 	// authenticate returns the attributes of the client. It fails if the bearer token is not valid.
-	authenticate(ctx context.Context, bearer string) (*Identity, error)
-	// attributes returns the names of the attributes that binding rules can insert.
-	attributes() []string
+	authenticate(ctx context.Context, bearerToken string) (*Identity, error)
+	// attributeNames returns the attributes that binding rules can interpolate.
+	attributeNames() []string
 }
 
-// Identity contains the attributes of a client that was authenticated. Selectors of binding rules name its fields.
+// Identity holds the attributes of an authenticated client. Binding rule selectors refer to its fields.
 type Identity struct {
 	Value map[string]string   `bexpr:"value"`
 	List  map[string][]string `bexpr:"list"`
-	// ServiceAccount is set only by the type kubernetes.
+	// ServiceAccount is set only by kubernetes auth methods.
 	ServiceAccount ServiceAccount `bexpr:"serviceaccount"`
 }
 
-// ServiceAccount is an account of Kubernetes.
+// ServiceAccount is a Kubernetes service account.
 type ServiceAccount struct {
 	Namespace string `bexpr:"namespace"`
 	Name      string `bexpr:"name"`
 	UID       string `bexpr:"uid"`
 }
 
-// inserted returns the attributes that binding rules can insert, by name.
-func (i *Identity) inserted() map[string]string {
+// interpolationValues returns the attributes that binding rules can interpolate, by name.
+func (i *Identity) interpolationValues() map[string]string {
 	all := map[string]string{
 		"serviceaccount.namespace": i.ServiceAccount.Namespace, "serviceaccount.name": i.ServiceAccount.Name, "serviceaccount.uid": i.ServiceAccount.UID,
 	}
@@ -63,43 +63,43 @@ func (i *Identity) inserted() map[string]string {
 	return all
 }
 
-func open(typ string, config []byte) (method, error) {
-	parse, ok := types[typ]
+func parseMethod(typ string, config []byte) (method, error) {
+	parse, ok := methodParsers[typ]
 	if !ok {
 		return nil, fmt.Errorf("Type should be one of: [%s %s]", JWT, Kubernetes) //nolint:staticcheck // Consul's text
 	}
 	return parse(config)
 }
 
-// ParseConfig checks the settings of an auth method, without a request to its server, and returns them in canonical form.
+// ParseConfig validates an auth method's configuration without contacting its server, and returns it in canonical form.
 func ParseConfig(typ string, config []byte) ([]byte, error) {
 	if len(config) == 0 || string(config) == "null" {
 		config = []byte("{}")
 	}
-	if _, err := open(typ, config); err != nil {
+	if _, err := parseMethod(typ, config); err != nil {
 		return nil, err
 	}
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal(config, &members); err != nil {
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(config, &fields); err != nil {
 		return nil, err
 	}
-	return json.Marshal(members) // sorted
+	return json.Marshal(fields) // sorted
 }
 
-// strict decodes settings, and refuses unknown members, which may be misspelt restrictions.
-func strict(config []byte, into any) error {
+// decodeStrict decodes config and rejects unknown fields, which may be misspelled restrictions.
+func decodeStrict(config []byte, out any) error {
 	d := json.NewDecoder(bytes.NewReader(config))
 	d.DisallowUnknownFields()
-	if err := d.Decode(into); err != nil {
+	if err := d.Decode(out); err != nil {
 		return fmt.Errorf("Config: %w", err) //nolint:staticcheck // the name of a member
 	}
 	return nil
 }
 
-// variable matches an attribute in a name, such as ${value.team}.
-var variable = lazyregexp.New(`\$\{([^}]*)\}`)
+// variableRegexp matches an attribute in a name, such as ${value.team}.
+var variableRegexp = lazyregexp.New(`\$\{([^}]*)\}`)
 
-// The types of binding rules.
+// Binding rule types.
 const (
 	bindService  = "service"
 	bindNode     = "node"
@@ -108,9 +108,9 @@ const (
 	bindTemplate = "templated-policy"
 )
 
-// ValidateRule checks a binding rule of an auth method.
+// ValidateRule validates a binding rule for auth method m.
 func ValidateRule(m *acl.AuthMethod, r *acl.BindingRule) error {
-	opened, err := open(m.Type, m.Config)
+	parsed, err := parseMethod(m.Type, m.Config)
 	if err != nil {
 		return err
 	}
@@ -130,9 +130,9 @@ func ValidateRule(m *acl.AuthMethod, r *acl.BindingRule) error {
 	if r.BindVars != nil {
 		texts = append(texts, r.BindVars.Name)
 	}
-	known := opened.attributes()
+	known := parsed.attributeNames()
 	for _, text := range texts {
-		for _, found := range variable().FindAllStringSubmatch(text, -1) {
+		for _, found := range variableRegexp().FindAllStringSubmatch(text, -1) {
 			if !slices.Contains(known, found[1]) {
 				return fmt.Errorf("invalid BindName: unknown variable accessed: %s; there are %s", found[1], cmp.Or(strings.Join(known, ", "), "none, because ClaimMappings is empty"))
 			}
@@ -141,31 +141,31 @@ func ValidateRule(m *acl.AuthMethod, r *acl.BindingRule) error {
 	return nil
 }
 
-// Authenticate checks the bearer token of a login.
-func Authenticate(ctx context.Context, m *acl.AuthMethod, bearer string) (*Identity, error) {
-	opened, err := open(m.Type, m.Config)
+// Authenticate validates a login's bearer token and returns the client's identity.
+func Authenticate(ctx context.Context, m *acl.AuthMethod, bearerToken string) (*Identity, error) {
+	parsed, err := parseMethod(m.Type, m.Config)
 	if err != nil {
 		return nil, err
 	}
-	return opened.authenticate(ctx, bearer)
+	return parsed.authenticate(ctx, bearerToken)
 }
 
-// Grants returns what the binding rules grant to a client. Links to roles and policies have names; those that do not exist
-// must be left out. The result is empty if no rule matches.
+// Grants returns what the binding rules grant to i. Roles and policies are linked by name; the caller must drop those
+// that do not exist. The result is empty if no rule matches.
 func (i *Identity) Grants(bindings []*acl.BindingRule, datacenter string) (g acl.Grants, err error) {
-	values := i.inserted()
-	insert := func(text string) string {
-		return variable().ReplaceAllStringFunc(text, func(v string) string { return values[v[2:len(v)-1]] })
+	values := i.interpolationValues()
+	interpolate := func(text string) string {
+		return variableRegexp().ReplaceAllStringFunc(text, func(v string) string { return values[v[2:len(v)-1]] })
 	}
 	for _, r := range bindings {
-		selects, err := filter.Compile[Identity](r.Selector)
+		selector, err := filter.Compile[Identity](r.Selector)
 		if err != nil {
 			return g, err
 		}
-		if !selects.Match(i) {
+		if !selector.Match(i) {
 			continue
 		}
-		name := insert(r.BindName)
+		name := interpolate(r.BindName)
 		if r.BindType == bindService || r.BindType == bindNode {
 			name = strings.ToLower(name)
 			if !names.Identity(name) {
@@ -184,7 +184,7 @@ func (i *Identity) Grants(bindings []*acl.BindingRule, datacenter string) (g acl
 		case bindTemplate:
 			t := acl.TemplatedPolicy{TemplateName: name}
 			if r.BindVars != nil {
-				t.TemplateVariables = &acl.TemplateVariables{Name: insert(r.BindVars.Name)}
+				t.TemplateVariables = &acl.TemplateVariables{Name: interpolate(r.BindVars.Name)}
 			}
 			g.TemplatedPolicies = append(g.TemplatedPolicies, t)
 		}

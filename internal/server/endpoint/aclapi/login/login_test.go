@@ -40,7 +40,7 @@ func newIssuer(t *testing.T) *issuer {
 	return &issuer{key, s}
 }
 
-func (i *issuer) pem(t *testing.T) string {
+func (i *issuer) publicKeyPEM(t *testing.T) string {
 	t.Helper()
 	der, err := x509.MarshalPKIXPublicKey(i.key.Public())
 	if err != nil {
@@ -49,8 +49,8 @@ func (i *issuer) pem(t *testing.T) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// claims are those of a valid token, with changes; a nil value removes a claim.
-func (i *issuer) token(t *testing.T, changes map[string]any) string {
+// signToken signs a valid set of claims with changes applied; a nil value removes a claim.
+func (i *issuer) signToken(t *testing.T, changes map[string]any) string {
 	t.Helper()
 	now := time.Now()
 	claims := map[string]any{
@@ -100,10 +100,10 @@ func jwtSettings(source string, value any) map[string]any {
 
 func TestJWT(t *testing.T) {
 	i := newIssuer(t)
-	m := method(t, login.JWT, jwtSettings("JWTValidationPubKeys", []string{i.pem(t)}))
+	m := method(t, login.JWT, jwtSettings("JWTValidationPubKeys", []string{i.publicKeyPEM(t)}))
 	ago := func(d time.Duration) int64 { return time.Now().Add(-d).Unix() }
 	for name, changes := range map[string]map[string]any{"valid": nil, "expired 30 s ago": {"exp": ago(30 * time.Second)}} {
-		id, err := login.Authenticate(t.Context(), m, i.token(t, changes))
+		id, err := login.Authenticate(t.Context(), m, i.signToken(t, changes))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -113,15 +113,15 @@ func TestJWT(t *testing.T) {
 		}
 	}
 	for name, token := range map[string]string{
-		"expired":              i.token(t, map[string]any{"exp": ago(100 * time.Second)}),
-		"not valid yet":        i.token(t, map[string]any{"nbf": time.Now().Add(10 * time.Minute).Unix()}),
-		"another issuer":       i.token(t, map[string]any{"iss": "you"}),
-		"another audience":     i.token(t, map[string]any{"aud": "nobody"}),
-		"no audience":          i.token(t, map[string]any{"aud": nil}),
-		"another key":          newIssuer(t).token(t, nil),
+		"expired":              i.signToken(t, map[string]any{"exp": ago(100 * time.Second)}),
+		"not valid yet":        i.signToken(t, map[string]any{"nbf": time.Now().Add(10 * time.Minute).Unix()}),
+		"another issuer":       i.signToken(t, map[string]any{"iss": "you"}),
+		"another audience":     i.signToken(t, map[string]any{"aud": "nobody"}),
+		"no audience":          i.signToken(t, map[string]any{"aud": nil}),
+		"another key":          newIssuer(t).signToken(t, nil),
 		"no token":             "abc",
-		"a claim of an object": i.token(t, map[string]any{"name": map[string]int{"a": 1}}),
-		"algorithm none":       unsigned(i.token(t, nil)),
+		"a claim of an object": i.signToken(t, map[string]any{"name": map[string]int{"a": 1}}),
+		"algorithm none":       stripSignature(i.signToken(t, nil)),
 	} {
 		if id, err := login.Authenticate(t.Context(), m, token); err == nil {
 			t.Errorf("%s: accepted as %v", name, id)
@@ -131,13 +131,13 @@ func TestJWT(t *testing.T) {
 	}
 }
 
-// unsigned returns a token with the algorithm "none" and no signature.
-func unsigned(token string) string {
+// stripSignature returns a token with the algorithm "none" and no signature.
+func stripSignature(token string) string {
 	parts := strings.Split(token, ".")
 	return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + parts[1] + "."
 }
 
-// TestKeysFromServers reads keys from a key set and by OIDC discovery.
+// TestKeysFromServers fetches keys from a JWKS URL and through OIDC discovery.
 func TestKeysFromServers(t *testing.T) {
 	i := newIssuer(t)
 	var url string
@@ -154,16 +154,16 @@ func TestKeysFromServers(t *testing.T) {
 	}))
 	defer server.Close()
 	url = server.URL
-	if _, err := login.Authenticate(t.Context(), method(t, login.JWT, jwtSettings("JWKSURL", url+"/keys")), i.token(t, nil)); err != nil {
+	if _, err := login.Authenticate(t.Context(), method(t, login.JWT, jwtSettings("JWKSURL", url+"/keys")), i.signToken(t, nil)); err != nil {
 		t.Errorf("key set: %v", err)
 	}
 	discovered := jwtSettings("OIDCDiscoveryURL", url)
 	delete(discovered, "BoundIssuer")
 	m := method(t, login.JWT, discovered)
-	if _, err := login.Authenticate(t.Context(), m, i.token(t, map[string]any{"iss": url})); err != nil {
+	if _, err := login.Authenticate(t.Context(), m, i.signToken(t, map[string]any{"iss": url})); err != nil {
 		t.Errorf("discovery: %v", err)
 	}
-	if _, err := login.Authenticate(t.Context(), m, i.token(t, nil)); err == nil {
+	if _, err := login.Authenticate(t.Context(), m, i.signToken(t, nil)); err == nil {
 		t.Error("discovery: another issuer was accepted")
 	}
 }
