@@ -59,7 +59,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 	entries := configentryapi.NewWriter(d)
 	return endpointList{
 		catalogapi.New(d, catalogapi.Config{
-			Datacenters: wan.datacenterNames, Member: apiAdapter{a}.Holder, Hint: a.notifyRemoval, Mesh: mesh,
+			Datacenters: wan.datacenterNames, Member: apiAdapter{a}.Holder, NotifyRemoval: a.notifyRemoval, Mesh: mesh,
 			Imported: peering.Lookup, ImportedMesh: peering.LookupMesh, ImportedNode: peering.LookupNode,
 		}),
 		peeringapi.New(d, peeringConfig(a, rt, s)),

@@ -102,7 +102,7 @@ func inBubbleWithCatalog(t *testing.T, f func(*testing.T, *catalogFixture)) {
 
 // serve creates the API of the catalog.
 func (w *catalogFixture) serve(c catalogapi.Config) {
-	c.Hint = func(node string) {
+	c.NotifyRemoval = func(node string) {
 		if strings.EqualFold(node, "n1") && w.syncer != nil && !w.deaf {
 			w.syncer.Recheck()
 		}

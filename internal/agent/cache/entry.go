@@ -20,9 +20,9 @@ import (
 type content struct {
 	body   *httpapi.SharedBody
 	exists bool
-	found  *catalogapi.Found // for services, connects and ingresses
-	node   *Node             // for nodes
-	rules  *intention.Rules  // for rules
+	found  *catalogapi.HealthResult // for services, connects and ingresses
+	node   *Node                    // for nodes
+	rules  *intention.Rules         // for rules
 	// virtual is the address, for virtuals.
 	virtual netip.Addr
 

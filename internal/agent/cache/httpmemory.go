@@ -19,7 +19,7 @@ import (
 type selection struct {
 	key
 	// body returns the response's body; nil means the whole view.
-	body func(*catalogapi.Found) (*httpapi.SharedBody, error)
+	body func(*catalogapi.HealthResult) (*httpapi.SharedBody, error)
 	// cached is set if the route supports ?cached.
 	cached bool
 	// indexed is set if the response has an index.
@@ -32,12 +32,12 @@ const datacentersPath = "/v1/catalog/datacenters"
 var targets = []struct {
 	path   string
 	kind   kind
-	choose func(context.Context, *httpapi.Request) (func(*catalogapi.Found) (*httpapi.SharedBody, error), error)
+	choose func(context.Context, *httpapi.Request) (func(*catalogapi.HealthResult) (*httpapi.SharedBody, error), error)
 }{
-	{"/v1/health/service/", services, catalogapi.ChooseHealths},
-	{"/v1/health/connect/", connects, catalogapi.ChooseHealths},
-	{"/v1/catalog/service/", services, catalogapi.ChooseInstances},
-	{"/v1/catalog/connect/", connects, catalogapi.ChooseInstances},
+	{"/v1/health/service/", services, catalogapi.NewHealthSelector},
+	{"/v1/health/connect/", connects, catalogapi.NewHealthSelector},
+	{"/v1/catalog/service/", services, catalogapi.NewInstanceSelector},
+	{"/v1/catalog/connect/", connects, catalogapi.NewInstanceSelector},
 }
 
 // Parameters that do not affect the content of the response, and those that filter the instances of

@@ -148,7 +148,7 @@ func (s *Store) execute(ctx context.Context, k key, from netip.Addr, o Options) 
 	if err != nil {
 		return nil, 0, err
 	}
-	found, err := catalogapi.ReadFound(answer.Nodes, nil)
+	found, err := catalogapi.ParseHealthResult(answer.Nodes, nil)
 	if err != nil {
 		return nil, 0, failure.Newf(failure.Internal, "read the result of query %q: %w", k.name, err)
 	}

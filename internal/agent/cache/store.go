@@ -295,11 +295,11 @@ func decode(k key, body []byte, old *content) (*content, error) {
 	var err error
 	switch k.kind {
 	case services, connects, ingresses:
-		var was *catalogapi.Found
+		var was *catalogapi.HealthResult
 		if old != nil {
 			was = old.found
 		}
-		if c.found, err = catalogapi.ReadFound(body, was); err != nil {
+		if c.found, err = catalogapi.ParseHealthResult(body, was); err != nil {
 			return nil, failure.Newf(failure.Internal, "read service %q: %w", k.name, err)
 		}
 		c.exists = len(c.found.Rows()) > 0

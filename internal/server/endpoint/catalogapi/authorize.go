@@ -10,33 +10,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Authorize fails with failure.PermissionDenied unless the token may write the owner of an effect, and otherwise adds
-// the owner to scope. The error names the owner only if the token may read it or the request contains its name.
-func Authorize(auth authz.Authorizer, e catalog.Effect, scope *catalog.Scope) error {
-	if auth.Allow(resourceOf(e.Owner), e.Owner.Name, authz.Write) {
+// AuthorizeEffect adds the owner of e to scope if the token is allowed to write it, and otherwise fails with
+// failure.PermissionDenied. The error names the owner only if the token can read it or the request contains its name.
+func AuthorizeEffect(auth authz.Authorizer, e catalog.Effect, scope *catalog.Scope) error {
+	if auth.Allow(resourceForOwner(e.Owner), e.Owner.Name, authz.Write) {
 		scope.Add(e.Owner)
 		return nil
 	}
-	shown := e.Requested
-	if !e.Missing && auth.Allow(resourceOf(e.Owner), e.Owner.Name, authz.Read) {
-		shown = e.Owner
+	reported := e.Requested
+	if !e.Missing && auth.Allow(resourceForOwner(e.Owner), e.Owner.Name, authz.Read) {
+		reported = e.Owner
 	}
-	return authz.Denied(auth, resourceOf(shown), shown.Name, authz.Write)
+	return authz.Denied(auth, resourceForOwner(reported), reported.Name, authz.Write)
 }
 
-func resourceOf(o catalog.Owner) authz.Resource {
+func resourceForOwner(o catalog.Owner) authz.Resource {
 	if o.Service {
 		return authz.Service
 	}
 	return authz.Node
 }
 
-// maxAttempts limits how often a write is authorized again. Each repetition needs a concurrent write that gives one of
-// the same rows to yet another owner.
+// maxAttempts limits how often a write is reauthorized. Each retry takes a concurrent write that moves one of the same
+// rows to yet another owner.
 const maxAttempts = 8
 
-// RetryOutOfScope calls write, which authorizes and applies a scoped command, until the state did not change under it.
-// All calls get the same scope, so that owners that were authorized once stay in it.
+// RetryOutOfScope calls write, which authorizes and applies a scoped command, until no concurrent change invalidates
+// the scope. All calls share one scope, so owners stay authorized across retries.
 func RetryOutOfScope(write func(scope *catalog.Scope) (any, error)) (result any, err error) {
 	var scope catalog.Scope
 	for range maxAttempts {
@@ -61,15 +61,15 @@ func (a *api) authorizeEffects(ctx context.Context, auth authz.Authorizer, scope
 		return err
 	}
 	for _, e := range effects {
-		if err := Authorize(auth, e, scope); err != nil {
+		if err := AuthorizeEffect(auth, e, scope); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// authorizeRemoval fails with failure.PermissionDenied unless the token may write the node, or the owners of the
-// service or check that is removed.
+// authorizeRemoval fails with failure.PermissionDenied unless the token can write the node, or the owners of the
+// removed service or check.
 func (a *api) authorizeRemoval(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, r *catalog.Removal) error {
 	if auth.Allow(authz.Node, r.Node, authz.Write) {
 		scope.Add(catalog.Owner{Name: r.Node})

@@ -18,15 +18,15 @@ import (
 const (
 	victimID = "11111111-1111-1111-1111-111111111111"
 	otherID  = "22222222-2222-2222-2222-222222222222"
-	// tenant may write its own node and services, and read nothing else.
-	tenant = `node "mine" { policy = "write" } service_prefix "web" { policy = "write" }`
+	// tenantRules allows writing the tenant's own node and services, and reading nothing else.
+	tenantRules = `node "mine" { policy = "write" } service_prefix "web" { policy = "write" }`
 )
 
-// tenants returns a catalog with the objects of another tenant, whose service and node names contain "secret".
-func tenants(t *testing.T, rules string) (*setup, *store.DB) {
+// newTenantCatalog returns a catalog with another tenant's objects, whose service and node names contain "secret".
+func newTenantCatalog(t *testing.T, rules string) (*setup, *store.DB) {
 	t.Helper()
-	a, db := writable(t)
-	register(t, newMux(t, a),
+	a, db := newWritableSetup(t)
+	mustRegister(t, newMux(t, a),
 		`{"Node":"secret1","ID":"`+victimID+`","Address":"192.0.2.9"}`,
 		`{"Node":"n1","ID":"`+otherID+`","Address":"192.0.2.9","Service":{"ID":"x","Service":"secret"},
 			"Checks":[{"CheckID":"of-x","ServiceID":"x"},{"CheckID":"disk"}]}`,
@@ -37,10 +37,12 @@ func tenants(t *testing.T, rules string) (*setup, *store.DB) {
 	return a, db
 }
 
-// onN1 returns a registration that leaves the node n1 unchanged.
-func onN1(fields string) string { return `{"Node":"n1","SkipNodeUpdate":true,` + fields + `}` }
+// registrationOnN1 returns a registration that leaves the node n1 unchanged.
+func registrationOnN1(fields string) string {
+	return `{"Node":"n1","SkipNodeUpdate":true,` + fields + `}`
+}
 
-func TestPermissionsFollowEffects(t *testing.T) {
+func TestPermissionsDependOnEffects(t *testing.T) {
 	t.Parallel()
 	const allButOne = `node_prefix "" { policy = "write" } node "secret1" { policy = "deny" }`
 	for _, tt := range []struct {
@@ -48,41 +50,41 @@ func TestPermissionsFollowEffects(t *testing.T) {
 		want                    int
 	}{
 		{"SkipNodeUpdate creates a node", "", "register", `{"Node":"new","SkipNodeUpdate":true}`, 403},
-		{"a service on a new node", tenant, "register", `{"Node":"new","SkipNodeUpdate":true,"Service":{"Service":"web"}}`, 403},
+		{"a service on a new node", tenantRules, "register", `{"Node":"new","SkipNodeUpdate":true,"Service":{"Service":"web"}}`, 403},
 		{"a write without effects", "", "register", `{"Node":"n1","SkipNodeUpdate":true}`, 403},
-		{"a check of a missing service", "", "register", onN1(`"Check":{"Name":"c","ServiceID":"none"}`), 403},
-		{"the ID of another node", tenant, "register", `{"Node":"mine","Address":"a","ID":"` + victimID + `"}`, 403},
-		{"that ID with SkipNodeUpdate", tenant, "register", `{"Node":"mine","SkipNodeUpdate":true,"ID":"` + victimID + `"}`, 403},
+		{"a check of a missing service", "", "register", registrationOnN1(`"Check":{"Name":"c","ServiceID":"none"}`), 403},
+		{"the ID of another node", tenantRules, "register", `{"Node":"mine","Address":"a","ID":"` + victimID + `"}`, 403},
+		{"that ID with SkipNodeUpdate", tenantRules, "register", `{"Node":"mine","SkipNodeUpdate":true,"ID":"` + victimID + `"}`, 403},
 		{"a rename with both permissions", allButOne, "register", `{"Node":"mine","Address":"a","ID":"` + otherID + `"}`, 200},
 		{"a denied node in capitals", allButOne, "register", `{"Node":"SECRET1","Address":"a"}`, 403},
 		{"its removal", allButOne, "deregister", `{"Node":"SECRET1"}`, 403},
-		{"an unchanged node", tenant, "register", `{"Node":"n1","ID":"` + otherID + `","Address":"192.0.2.9","Service":{"Service":"web"}}`, 200},
-		{"a changed node", tenant, "register", `{"Node":"n1","Address":"192.0.2.9","Service":{"Service":"web"}}`, 403},
-		{"the ID of another service", tenant, "register", onN1(`"Service":{"ID":"x","Service":"web"}`), 403},
-		{"the ID of another service's proxy", tenant, "register", onN1(`"Service":{"Service":"web-proxy"}`), 403},
-		{"the removal of that proxy", tenant, "deregister", `{"Node":"n1","ServiceID":"web-proxy"}`, 403},
-		{"another service's check by its implied ID", tenant, "register", onN1(`"Check":{"Name":"of-x","ServiceID":"web"}`), 403},
-		{"a check of the node", tenant, "register", onN1(`"Check":{"Name":"disk","ServiceID":"web"}`), 403},
-		{"a service's check for the node", allButOne, "register", onN1(`"Check":{"Name":"of-x"}`), 403},
-		{"serfHealth on a service", tenant, "register", onN1(`"Check":{"Name":"serfHealth","ServiceID":"web"}`), 403},
-		{"node maintenance on a service", tenant, "register", onN1(`"Check":{"Name":"_node_maintenance","ServiceID":"web"}`), 403},
-		{"another service's maintenance", tenant, "register", onN1(`"Check":{"Name":"_service_maintenance:x","ServiceID":"web"}`), 403},
-		{"its own maintenance", tenant, "register", onN1(`"Check":{"Name":"_service_maintenance:web","ServiceID":"web"}`), 200},
-		{"the removal of another service", tenant, "deregister", `{"Node":"n1","ServiceID":"x"}`, 403},
-		{"the removal of its check", tenant, "deregister", `{"Node":"n1","CheckID":"of-x"}`, 403},
+		{"an unchanged node", tenantRules, "register", `{"Node":"n1","ID":"` + otherID + `","Address":"192.0.2.9","Service":{"Service":"web"}}`, 200},
+		{"a changed node", tenantRules, "register", `{"Node":"n1","Address":"192.0.2.9","Service":{"Service":"web"}}`, 403},
+		{"the ID of another service", tenantRules, "register", registrationOnN1(`"Service":{"ID":"x","Service":"web"}`), 403},
+		{"the ID of another service's proxy", tenantRules, "register", registrationOnN1(`"Service":{"Service":"web-proxy"}`), 403},
+		{"the removal of that proxy", tenantRules, "deregister", `{"Node":"n1","ServiceID":"web-proxy"}`, 403},
+		{"another service's check by its implied ID", tenantRules, "register", registrationOnN1(`"Check":{"Name":"of-x","ServiceID":"web"}`), 403},
+		{"a check of the node", tenantRules, "register", registrationOnN1(`"Check":{"Name":"disk","ServiceID":"web"}`), 403},
+		{"a service's check for the node", allButOne, "register", registrationOnN1(`"Check":{"Name":"of-x"}`), 403},
+		{"serfHealth on a service", tenantRules, "register", registrationOnN1(`"Check":{"Name":"serfHealth","ServiceID":"web"}`), 403},
+		{"node maintenance on a service", tenantRules, "register", registrationOnN1(`"Check":{"Name":"_node_maintenance","ServiceID":"web"}`), 403},
+		{"another service's maintenance", tenantRules, "register", registrationOnN1(`"Check":{"Name":"_service_maintenance:x","ServiceID":"web"}`), 403},
+		{"its own maintenance", tenantRules, "register", registrationOnN1(`"Check":{"Name":"_service_maintenance:web","ServiceID":"web"}`), 200},
+		{"the removal of another service", tenantRules, "deregister", `{"Node":"n1","ServiceID":"x"}`, 403},
+		{"the removal of its check", tenantRules, "deregister", `{"Node":"n1","CheckID":"of-x"}`, 403},
 		{"node:write removes services", allButOne, "deregister", `{"Node":"n1","ServiceID":"x"}`, 200},
-		{"a conflict without permissions", "", "register?node-id=" + victimID, onN1(`"Service":{"Service":"web"}`), 403},
+		{"a conflict without permissions", "", "register?node-id=" + victimID, registrationOnN1(`"Service":{"Service":"web"}`), 403},
 		{"a conflict on removal", "", "deregister?node-id=" + victimID, `{"Node":"n1"}`, 403},
-		{"a conflict without node:read", tenant, "register?node-id=" + victimID, onN1(`"Service":{"Service":"web"}`), 409},
-		{"two spellings of the destination", tenant, "register", onN1(`"Service":{"Kind":"connect-proxy","Service":"web2",
+		{"a conflict without node:read", tenantRules, "register?node-id=" + victimID, registrationOnN1(`"Service":{"Service":"web"}`), 409},
+		{"two spellings of the destination", tenantRules, "register", registrationOnN1(`"Service":{"Kind":"connect-proxy","Service":"web2",
 			"Proxy":{"destinationservicename":"db","DestinationServiceName":"web"}}`), 400},
-		{"too many checks", tenant, "register", onN1(`"Checks":[` + strings.Repeat(`{},`, 2048) + `{}]`), 413},
+		{"too many checks", tenantRules, "register", registrationOnN1(`"Checks":[` + strings.Repeat(`{},`, 2048) + `{}]`), 413},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			a, db := tenants(t, tt.rules)
+			a, db := newTenantCatalog(t, tt.rules)
 			before := storetest.Dump(t, db)
-			w := do(newMux(t, a), http.MethodPut, "/v1/catalog/"+tt.path, tt.body)
+			w := doRequest(newMux(t, a), http.MethodPut, "/v1/catalog/"+tt.path, tt.body)
 			if w.Code != tt.want {
 				t.Errorf("%s: got %d %s, want %d", tt.body, w.Code, w.Body, tt.want)
 			}
@@ -105,15 +107,15 @@ func TestAgentRetriesUntilTheLeaderRegistersItsNode(t *testing.T) {
 		name, rules, node, from string
 		want                    int
 	}{
-		{"the member's agent", tenant, "new", memberID, 503},
+		{"the member's agent", tenantRules, "new", memberID, 503},
 		{"without a permission for the service", "", "new", memberID, 403},
-		{"another client", tenant, "new", otherID, 403},
-		{"a denial on a registered node", tenant, "n1", memberID, 403},
+		{"another client", tenantRules, "new", otherID, 403},
+		{"a denial on a registered node", tenantRules, "n1", memberID, 403},
 	} {
-		a, _ := tenants(t, tt.rules)
+		a, _ := newTenantCatalog(t, tt.rules)
 		a.Member = func(string) (id, address string, alive bool) { return memberID, "192.0.2.1", true }
 		body := `{"Node":"` + tt.node + `","SkipNodeUpdate":true,"Service":{"ID":"x","Service":"web"}}`
-		if w := do(newMux(t, a), http.MethodPut, "/v1/catalog/register?node-id="+tt.from, body); w.Code != tt.want {
+		if w := doRequest(newMux(t, a), http.MethodPut, "/v1/catalog/register?node-id="+tt.from, body); w.Code != tt.want {
 			t.Errorf("%s: got %d %s, want %d", tt.name, w.Code, w.Body, tt.want)
 		}
 	}
@@ -121,19 +123,19 @@ func TestAgentRetriesUntilTheLeaderRegistersItsNode(t *testing.T) {
 
 func TestDenialDoesNotDependOnState(t *testing.T) {
 	t.Parallel()
-	full, _ := tenants(t, "")
-	empty, _ := writable(t)
+	full, _ := newTenantCatalog(t, "")
+	empty, _ := newWritableSetup(t)
 	empty.Authz = full.Authz
 	for _, tt := range []struct{ path, body string }{
 		{"catalog/register", `{"Node":"n1","SkipNodeUpdate":true}`},
-		{"catalog/register", onN1(`"Check":{"Name":"c","ServiceID":"x"}`)},
-		{"catalog/register", onN1(`"Service":{"ID":"x","Service":"web"}`)},
+		{"catalog/register", registrationOnN1(`"Check":{"Name":"c","ServiceID":"x"}`)},
+		{"catalog/register", registrationOnN1(`"Service":{"ID":"x","Service":"web"}`)},
 		{"catalog/deregister", `{"Node":"n1","ServiceID":"x"}`},
 		{"catalog/deregister", `{"Node":"n1","CheckID":"of-x"}`},
 		{"ctl/catalog?node-id=" + victimID, `[{"Deregister":{"Node":"n1"}},{"Register":{"Node":"n1","SkipNodeUpdate":true}}]`},
 	} {
-		got := do(newMux(t, full), http.MethodPut, "/v1/"+tt.path, tt.body).Body.String()
-		want := do(newMux(t, empty), http.MethodPut, "/v1/"+tt.path, tt.body).Body.String()
+		got := doRequest(newMux(t, full), http.MethodPut, "/v1/"+tt.path, tt.body).Body.String()
+		want := doRequest(newMux(t, empty), http.MethodPut, "/v1/"+tt.path, tt.body).Body.String()
 		if got != want || !strings.Contains(got, failure.TextPermissionDenied) {
 			t.Errorf("%s %s: got %s, want the denial of an empty catalog, %s", tt.path, tt.body, got, want)
 		}
@@ -162,32 +164,32 @@ func TestStateChangesBetweenAuthorizationAndApply(t *testing.T) {
 	}{
 		{"another node takes the ID", "register", `{"Node":"mine","Address":"a","ID":"` + newID + `"}`,
 			"register", `{"Node":"n2","Address":"a","ID":"` + newID + `"}`, 403},
-		{"the node is deleted", "register", onN1(`"Service":{"Service":"web"}`), "deregister", `{"Node":"n1"}`, 403},
-		{"another service takes the ID", "register", onN1(`"Service":{"ID":"y","Service":"web"}`),
-			"register", onN1(`"Service":{"ID":"y","Service":"db"}`), 403},
+		{"the node is deleted", "register", registrationOnN1(`"Service":{"Service":"web"}`), "deregister", `{"Node":"n1"}`, 403},
+		{"another service takes the ID", "register", registrationOnN1(`"Service":{"ID":"y","Service":"web"}`),
+			"register", registrationOnN1(`"Service":{"ID":"y","Service":"db"}`), 403},
 		{"another service takes the check", "deregister", `{"Node":"n1","CheckID":"of-web"}`,
-			"register", onN1(`"Check":{"CheckID":"of-web","ServiceID":"x"}`), 403},
+			"register", registrationOnN1(`"Check":{"CheckID":"of-web","ServiceID":"x"}`), 403},
 		{"the instance changes its service", "deregister", `{"Node":"n1","ServiceID":"web"}`,
-			"register", onN1(`"Service":{"ID":"web","Service":"db"}`), 403},
-		{"a service of the same tenant takes the ID", "register", onN1(`"Service":{"ID":"y","Service":"web"}`),
-			"register", onN1(`"Service":{"ID":"y","Service":"web2"}`), 200},
+			"register", registrationOnN1(`"Service":{"ID":"web","Service":"db"}`), 403},
+		{"a service of the same tenant takes the ID", "register", registrationOnN1(`"Service":{"ID":"y","Service":"web"}`),
+			"register", registrationOnN1(`"Service":{"ID":"y","Service":"web2"}`), 200},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			a, db := tenants(t, tenant)
-			operator := open(db)
+			a, db := newTenantCatalog(t, tenantRules)
+			operator := newSetup(db)
 			operator.Applier = a.Applier
 			var between []byte
 			a.Applier = interceptor{a.Applier, func(uint8) error {
 				if between == nil {
-					if w := do(newMux(t, operator), http.MethodPut, "/v1/catalog/"+tt.otherPath, tt.other); w.Code != http.StatusOK {
+					if w := doRequest(newMux(t, operator), http.MethodPut, "/v1/catalog/"+tt.otherPath, tt.other); w.Code != http.StatusOK {
 						t.Errorf("%s: %d %s", tt.other, w.Code, w.Body)
 					}
 					between = storetest.Dump(t, db)
 				}
 				return nil
 			}}
-			w := do(newMux(t, a), http.MethodPut, "/v1/catalog/"+tt.path, tt.body)
+			w := doRequest(newMux(t, a), http.MethodPut, "/v1/catalog/"+tt.path, tt.body)
 			changed := !bytes.Equal(storetest.Dump(t, db), between)
 			if between == nil || w.Code != tt.want || changed != (tt.want == http.StatusOK) {
 				t.Errorf("%s: got %d %s, state changed: %t; want %d", tt.body, w.Code, w.Body, changed, tt.want)
@@ -198,20 +200,20 @@ func TestStateChangesBetweenAuthorizationAndApply(t *testing.T) {
 
 func TestWritesWorkWithOlderServers(t *testing.T) {
 	t.Parallel()
-	a, db := tenants(t, tenant)
+	a, db := newTenantCatalog(t, tenantRules)
 	a.Applier = interceptor{a.Applier, func(typ uint8) error {
 		if format, _ := db.CommandFormat(typ); format > 4 {
 			return failure.New(failure.Unsupported, "upgrade the servers")
 		}
 		return nil
 	}}
-	mux, before := newMux(t, a), dump(t, db)
-	register(t, mux, onN1(`"Service":{"Service":"web2"}`))
-	if dump(t, db) == before {
+	mux, before := newMux(t, a), dumpInstances(t, db)
+	mustRegister(t, mux, registrationOnN1(`"Service":{"Service":"web2"}`))
+	if dumpInstances(t, db) == before {
 		t.Error("the service was not registered")
 	}
-	w := do(mux, http.MethodPut, "/v1/catalog/deregister", `{"Node":"n1","ServiceID":"web2"}`)
-	if got := dump(t, db); w.Code != http.StatusOK || got != before {
+	w := doRequest(mux, http.MethodPut, "/v1/catalog/deregister", `{"Node":"n1","ServiceID":"web2"}`)
+	if got := dumpInstances(t, db); w.Code != http.StatusOK || got != before {
 		t.Errorf("deregister: %d %s; got %s, want %s", w.Code, w.Body, got, before)
 	}
 }

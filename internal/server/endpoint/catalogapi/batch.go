@@ -10,35 +10,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// change is one of several writes in a request: the body of /v1/catalog/register or that of
-// /v1/catalog/deregister.
+// change is one write in a batch: the body of /v1/catalog/register or /v1/catalog/deregister.
 type change struct {
 	Register   *registerBody
 	Deregister *deregisterBody
 }
 
-// refused is the response for a failed write: status and text as in a separate request.
-type refused struct {
+// batchError reports a failed write, with the status and text that a separate request would get.
+type batchError struct {
 	Status int
 	Text   string
 }
 
-// atOnce is the number of writes of a request that are proposed concurrently. It is the maximum
-// that an agent sends.
-const atOnce = 64
+// batchConcurrency is the number of writes in a batch that are proposed concurrently. It is the largest batch that an
+// agent sends.
+const batchConcurrency = 64
 
-// maxChanges limits the writes in a request, and with them the errors in its response.
+// maxChanges limits the writes in a batch, and thus the errors in its response.
 const maxChanges = 1024
 
 var errOneChange = failure.New(failure.BadRequest, `Each change must be one of {"Register": …} and {"Deregister": …}`)
 
-// several applies independent writes, in any order and each separately, so that they share the
-// request to the leader and a flush of its log. The response has null for each successful write and
-// the error for each other. If the leader cannot be reached, the whole request fails and may be
-// repeated: writes that were already applied then change nothing.
-func (a *api) several(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleApplyBatch applies independent writes separately and in any order, so that they share one request to the leader
+// and one fsync of its log. The response has null for each successful write and an error for each failed one. If the
+// leader is unreachable, the whole request fails and can be retried: writes that were already applied are then no-ops.
+func (a *api) handleApplyBatch(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var changes []change
-	if err := decode(r, &changes); err != nil {
+	if err := decodeWriteBody(r, &changes); err != nil {
 		return nil, err
 	}
 	if len(changes) > maxChanges {
@@ -58,37 +56,37 @@ func (a *api) several(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 		next  atomic.Int64
 		group sync.WaitGroup
 	)
-	for range min(atOnce, len(changes)) {
+	for range min(batchConcurrency, len(changes)) {
 		group.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(changes)); i = next.Add(1) - 1 {
-				errs[i] = a.change(ctx, c, &changes[i])
+				errs[i] = a.applyChange(ctx, c, &changes[i])
 			}
 		})
 	}
 	group.Wait()
-	answer := make([]*refused, len(changes))
+	results := make([]*batchError, len(changes))
 	for i, err := range errs {
 		switch kind := failure.KindOf(err); {
 		case err == nil:
 		case kind.Retryable(), kind == failure.OutcomeUnknown, ctx.Err() != nil, errors.Is(err, errOtherAgent):
 			return nil, err
 		default:
-			answer[i] = refusalOf(err)
+			results[i] = newBatchError(err)
 		}
 	}
-	return &httpapi.Response{Body: answer}, nil
+	return &httpapi.Response{Body: results}, nil
 }
 
-func (a *api) change(ctx context.Context, by *caller, c *change) error {
+func (a *api) applyChange(ctx context.Context, from *caller, c *change) error {
 	if c.Register != nil {
-		return a.enter(ctx, by, c.Register)
+		return a.authorizeAndRegister(ctx, from, c.Register)
 	}
-	return a.remove(ctx, by, c.Deregister)
+	return a.authorizeAndDeregister(ctx, from, c.Deregister)
 }
 
-func refusalOf(err error) *refused {
+func newBatchError(err error) *batchError {
 	if status, ok := errors.AsType[*httpapi.StatusError](err); ok {
-		return &refused{status.Status, status.Text}
+		return &batchError{status.Status, status.Text}
 	}
-	return &refused{failure.KindOf(err).HTTPStatus(), err.Error()}
+	return &batchError{failure.KindOf(err).HTTPStatus(), err.Error()}
 }

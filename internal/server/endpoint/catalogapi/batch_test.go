@@ -11,13 +11,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func TestSeveralAtOnce(t *testing.T) {
+func TestBatch(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, body string
 		status     int
 		text       string
-		there      string // names of the services afterwards
+		there      string // service names afterward
 	}{
 		{"none", `[]`, 200, "[]", `{"old":[]}`},
 		{"two", `[{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"a"},"Checks":[{"CheckID":"c","ServiceID":"a"}]}},{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"b"}}}]`, 200, "[null,null]", `{"a":[],"b":[],"old":[]}`},
@@ -31,33 +31,33 @@ func TestSeveralAtOnce(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			a, _ := writable(t)
+			a, _ := newWritableSetup(t)
 			mux := newMux(t, a)
-			register(t, mux, `{"Node":"n1","Address":"a","Service":{"Service":"old"}}`)
-			w := do(mux, http.MethodPut, "/v1/ctl/catalog?origin=agent", c.body)
+			mustRegister(t, mux, `{"Node":"n1","Address":"a","Service":{"Service":"old"}}`)
+			w := doRequest(mux, http.MethodPut, "/v1/ctl/catalog?origin=agent", c.body)
 			if w.Code != c.status || w.Body.String() != c.text {
 				t.Errorf("got %d %s\nwant %d %s", w.Code, w.Body, c.status, c.text)
 			}
-			if w := do(mux, http.MethodGet, "/v1/catalog/services", ""); w.Body.String() != c.there {
+			if w := doRequest(mux, http.MethodGet, "/v1/catalog/services", ""); w.Body.String() != c.there {
 				t.Errorf("there is %s, want %s", w.Body, c.there)
 			}
 		})
 	}
 }
 
-// meeting is an Applier that returns only after all expected proposals have arrived.
-type meeting struct {
+// barrierApplier is an Applier that returns only after all expected proposals have arrived.
+type barrierApplier struct {
 	sync.WaitGroup
 	err error
 }
 
-func (m *meeting) Apply(context.Context, uint8, codec.Message) (any, error) {
+func (m *barrierApplier) Apply(context.Context, uint8, codec.Message) (any, error) {
 	m.Done()
 	m.Wait()
 	return nil, m.err
 }
 
-func TestSeveralShareTheLog(t *testing.T) {
+func TestBatchProposesConcurrently(t *testing.T) {
 	t.Parallel()
 	body := "[" + strings.TrimSuffix(strings.Repeat(`{"Register":{"Node":"n1","Address":"a"}},`, 64), ",") + "]"
 	for _, c := range []struct {
@@ -71,23 +71,23 @@ func TestSeveralShareTheLog(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			a, _ := writable(t)
-			m := &meeting{err: c.err}
+			a, _ := newWritableSetup(t)
+			m := &barrierApplier{err: c.err}
 			m.Add(64)
 			a.Applier = m
-			if w := do(newMux(t, a), http.MethodPut, "/v1/ctl/catalog", body); w.Code != c.status || w.Body.String() != c.text {
+			if w := doRequest(newMux(t, a), http.MethodPut, "/v1/ctl/catalog", body); w.Code != c.status || w.Body.String() != c.text {
 				t.Errorf("got %d %s\nwant %d %s", w.Code, w.Body, c.status, c.text)
 			}
 		})
 	}
 }
 
-func TestSeveralNeedTheirRights(t *testing.T) {
+func TestBatchAuthorizesEachChange(t *testing.T) {
 	t.Parallel()
-	a, _ := writable(t)
-	register(t, newMux(t, a), `{"Node":"n1","Address":"a","Service":{"Service":"mine"}}`)
-	a.Authz = resolver{writer{writes: []string{"service/mine"}}}
-	w := do(newMux(t, a), http.MethodPut, "/v1/ctl/catalog", `[{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"mine","Port":1}}},{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"theirs"}}},{"Deregister":{"Node":"n1"}}]`)
+	a, _ := newWritableSetup(t)
+	mustRegister(t, newMux(t, a), `{"Node":"n1","Address":"a","Service":{"Service":"mine"}}`)
+	a.Authz = staticResolver{writeListAuthorizer{writes: []string{"service/mine"}}}
+	w := doRequest(newMux(t, a), http.MethodPut, "/v1/ctl/catalog", `[{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"mine","Port":1}}},{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"theirs"}}},{"Deregister":{"Node":"n1"}}]`)
 	got := w.Body.String()
 	if w.Code != 200 || !strings.HasPrefix(got, `[null,{"Status":403,`) || strings.Count(got, `"Status":403`) != 2 {
 		t.Errorf("got %d %s", w.Code, got)

@@ -10,58 +10,58 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
-// maxBodies is the maximum number of cached targets, and maxBodyBytes the maximum total size of
+// maxCachedTargets is the maximum number of cached targets, and maxCachedBytes the maximum total size of
 // their encoded rows.
 const (
-	maxBodies    = 4096
-	maxBodyBytes = 64 << 20
+	maxCachedTargets = 4096
+	maxCachedBytes   = 64 << 20
 )
 
-// bodies caches the health of targets, so that it is read and encoded once while nothing about a
-// target changes. A thousand watchers that wake together share one evaluation and its bytes, and
-// after a change only the changed rows are encoded again. The zero value is ready to use. It may be
-// used concurrently.
-type bodies struct {
-	mu    sync.Mutex
-	kept  map[origin]*Found
-	bytes int
+// healthCache caches the health of targets, so that an unchanged target is read and encoded only once. A thousand
+// watchers that wake together share one evaluation and its bytes, and after a change only the changed rows are
+// re-encoded. The zero value is ready to use. It is safe for concurrent use.
+type healthCache struct {
+	mu      sync.Mutex
+	entries map[healthCacheKey]*HealthResult
+	bytes   int
 }
 
-// origin is a target in the catalog or, with a peer, among the services imported from it.
-type origin struct {
+// healthCacheKey identifies a target in the local catalog or, if peer is set, among the services imported from that
+// peer.
+type healthCacheKey struct {
 	catalog.Target
 	peer string
-	// outside selects the addresses for other datacenters.
-	outside bool
+	// useWAN selects WAN addresses.
+	useWAN bool
 }
 
-// Found is the health of a target at one point in time, with the rows that have been encoded so
-// far. Its data never changes. It may be used concurrently.
-type Found struct {
+// HealthResult is a snapshot of a target's health, with the rows that have been encoded so far. Its data is immutable.
+// It is safe for concurrent use.
+type HealthResult struct {
 	head   *catalog.Head // nil if the data came from another agent
 	rows   []catalog.Health
-	health list
-	// outside encodes the rows with their addresses for other datacenters. Filters apply to the others.
-	outside bool
-	flat    list // the same instances without checks; encoded on first use
-	bytes   int  // size of health
+	health encodedRows
+	// useWAN encodes the rows with their WAN addresses. Filters still apply to the original addresses.
+	useWAN bool
+	flat   encodedRows // the same instances without checks; encoded on first use
+	bytes  int         // size of health
 
-	mu     sync.Mutex // guards flat, and the cached answers of both lists
+	mu     sync.Mutex // guards flat, and the cached responses of health and flat
 	isFlat bool
 }
 
-// list contains the rows of a target in the format of one kind of route.
-type list struct {
-	json    [][]byte // one per row
-	answers map[string]*httpapi.SharedBody
+// encodedRows holds a target's rows in the format of one kind of route.
+type encodedRows struct {
+	json      [][]byte // one per row
+	responses map[string]*httpapi.SharedBody
 }
 
 // get returns the target's health at head, and calls read if it is not cached. Without a head the
 // result is not cached, because there would be no way to detect a change.
-func (b *bodies) get(t origin, head *catalog.Head, read func() ([]catalog.Health, error)) (*Found, error) {
+func (b *healthCache) get(t healthCacheKey, head *catalog.Head, read func() ([]catalog.Health, error)) (*HealthResult, error) {
 	t.Service = strings.ToLower(t.Service)
 	b.mu.Lock()
-	old := b.kept[t]
+	old := b.entries[t]
 	b.mu.Unlock()
 	if head != nil && old != nil && old.head == head {
 		return old, nil
@@ -70,30 +70,30 @@ func (b *bodies) get(t origin, head *catalog.Head, read func() ([]catalog.Health
 	if err != nil {
 		return nil, err
 	}
-	f := &Found{head: head, rows: rows, outside: t.outside}
-	if err := f.encode(old); err != nil {
+	f := &HealthResult{head: head, rows: rows, useWAN: t.useWAN}
+	if err := f.encodeRows(old); err != nil {
 		return nil, err
 	}
-	b.keep(t, f)
+	b.put(t, f)
 	return f, nil
 }
 
-// encode encodes the rows as JSON, reusing the encoding in old of rows that have not changed. Rows
-// of the store are immutable, so equal pointers mean equal rows.
-func (f *Found) encode(old *Found) error {
-	was := map[*catalog.Service]int{}
+// encodeRows encodes the rows as JSON, reusing old's encoding of unchanged rows. Store rows are immutable, so equal
+// pointers mean equal rows.
+func (f *HealthResult) encodeRows(old *HealthResult) error {
+	oldIndex := map[*catalog.Service]int{}
 	if old != nil {
 		for i := range old.rows {
-			was[old.rows[i].Service] = i
+			oldIndex[old.rows[i].Service] = i
 		}
 	}
 	f.health.json = make([][]byte, len(f.rows))
 	for i := range f.rows {
 		row := &f.rows[i]
-		if at, ok := was[row.Service]; ok && old.rows[at].Node == row.Node && slices.Equal(old.rows[at].Checks, row.Checks) {
+		if at, ok := oldIndex[row.Service]; ok && old.rows[at].Node == row.Node && slices.Equal(old.rows[at].Checks, row.Checks) {
 			f.health.json[i] = old.health.json[at]
 		} else {
-			encoded, err := json.Marshal(newInstanceHealth(f.shown(row)))
+			encoded, err := json.Marshal(newInstanceHealth(f.withTranslatedAddresses(row)))
 			if err != nil {
 				return err
 			}
@@ -104,8 +104,8 @@ func (f *Found) encode(old *Found) error {
 	return nil
 }
 
-// flatten encodes the rows without checks, once.
-func (f *Found) flatten() error {
+// encodeFlatRows encodes the rows without checks, once.
+func (f *HealthResult) encodeFlatRows() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.isFlat {
@@ -113,7 +113,7 @@ func (f *Found) flatten() error {
 	}
 	flat := make([][]byte, len(f.rows))
 	for i := range f.rows {
-		encoded, err := json.Marshal(newServiceNode(f.shown(&f.rows[i]).Instance))
+		encoded, err := json.Marshal(newServiceNode(f.withTranslatedAddresses(&f.rows[i]).Instance))
 		if err != nil {
 			return err
 		}
@@ -123,28 +123,28 @@ func (f *Found) flatten() error {
 	return nil
 }
 
-// maxAnswers is the maximum number of cached answers per target, for different selections. Their
-// total size is limited to this number times the size of the target's rows.
+// maxCachedResponses is the maximum number of cached responses per target, one per filter. Their total size is limited
+// to responseSizeFactor times the size of the target's rows.
 const (
-	maxAnswers    = 16
-	answersOfRows = 4
+	maxCachedResponses = 16
+	responseSizeFactor = 4
 )
 
-// kept returns the cached answer for a selection, or nil.
-func (f *Found) kept(l *list, selection string) *httpapi.SharedBody {
+// cachedResponse returns the cached response for a selection, or nil.
+func (f *HealthResult) cachedResponse(l *encodedRows, selection string) *httpapi.SharedBody {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return l.answers[selection]
+	return l.responses[selection]
 }
 
-// join returns the selected rows of a list as a JSON array.
-func join(l *list, chosen []int) *httpapi.SharedBody {
+// joinJSONArray returns the selected rows of l as a JSON array.
+func joinJSONArray(l *encodedRows, selected []int) *httpapi.SharedBody {
 	size, json := 2, l.json
-	for _, i := range chosen {
+	for _, i := range selected {
 		size += len(json[i]) + 1
 	}
 	body := append(make([]byte, 0, size), '[')
-	for n, i := range chosen {
+	for n, i := range selected {
 		if n > 0 {
 			body = append(body, ',')
 		}
@@ -153,49 +153,49 @@ func join(l *list, chosen []int) *httpapi.SharedBody {
 	return httpapi.NewSharedBody(append(body, ']'))
 }
 
-// keepAnswer caches the answer for a selection if there is room, and returns it.
-func (f *Found) keepAnswer(l *list, selection string, made *httpapi.SharedBody) *httpapi.SharedBody {
+// cacheResponse caches resp for a selection if it fits, and returns it.
+func (f *HealthResult) cacheResponse(l *encodedRows, selection string, resp *httpapi.SharedBody) *httpapi.SharedBody {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	size := len(made.Bytes())
-	taken := size
-	for _, a := range l.answers {
-		taken += len(a.Bytes())
+	size := len(resp.Bytes())
+	total := size
+	for _, a := range l.responses {
+		total += len(a.Bytes())
 	}
-	if len(l.answers) < maxAnswers && taken <= max(answersOfRows*f.bytes, size) {
-		if l.answers == nil {
-			l.answers = make(map[string]*httpapi.SharedBody, 1)
+	if len(l.responses) < maxCachedResponses && total <= max(responseSizeFactor*f.bytes, size) {
+		if l.responses == nil {
+			l.responses = make(map[string]*httpapi.SharedBody, 1)
 		}
-		l.answers[selection] = made
+		l.responses[selection] = resp
 	}
-	return made
+	return resp
 }
 
-// keep replaces the cache entry of the target by f, and evicts other entries to make room.
-func (b *bodies) keep(t origin, f *Found) {
+// put replaces the target's cache entry with f, evicting other entries to make room.
+func (b *healthCache) put(t healthCacheKey, f *HealthResult) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.drop(t)
-	if f.head == nil || f.bytes > maxBodyBytes {
+	b.removeLocked(t)
+	if f.head == nil || f.bytes > maxCachedBytes {
 		return
 	}
-	for other := range b.kept {
-		if len(b.kept) < maxBodies && b.bytes+f.bytes <= maxBodyBytes {
+	for other := range b.entries {
+		if len(b.entries) < maxCachedTargets && b.bytes+f.bytes <= maxCachedBytes {
 			break
 		}
-		b.drop(other)
+		b.removeLocked(other)
 	}
-	if b.kept == nil {
-		b.kept = make(map[origin]*Found)
+	if b.entries == nil {
+		b.entries = make(map[healthCacheKey]*HealthResult)
 	}
-	b.kept[t] = f
+	b.entries[t] = f
 	b.bytes += f.bytes
 }
 
-// drop removes a target from the cache. The caller must hold mu.
-func (b *bodies) drop(t origin) {
-	if f := b.kept[t]; f != nil {
+// removeLocked removes a target from the cache. The caller must hold mu.
+func (b *healthCache) removeLocked(t healthCacheKey) {
+	if f := b.entries[t]; f != nil {
 		b.bytes -= f.bytes
-		delete(b.kept, t)
+		delete(b.entries, t)
 	}
 }

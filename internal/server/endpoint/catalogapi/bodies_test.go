@@ -7,36 +7,36 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
-func TestBodiesAreBounded(t *testing.T) {
+func TestHealthCacheIsBounded(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		bytes int // size of each target
 		kept  int
 	}{
-		{"many", 1, maxBodies},
-		{"large", maxBodyBytes / 4, 4},
-		{"too large", maxBodyBytes + 1, 0},
+		{"many", 1, maxCachedTargets},
+		{"large", maxCachedBytes / 4, 4},
+		{"too large", maxCachedBytes + 1, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var b bodies
-			for i := range maxBodies + 10 {
-				b.keep(origin{Target: catalog.Target{Service: fmt.Sprint(i)}}, &Found{head: &catalog.Head{}, bytes: c.bytes})
+			var b healthCache
+			for i := range maxCachedTargets + 10 {
+				b.put(healthCacheKey{Target: catalog.Target{Service: fmt.Sprint(i)}}, &HealthResult{head: &catalog.Head{}, bytes: c.bytes})
 			}
-			if len(b.kept) != c.kept || b.bytes != c.kept*c.bytes {
-				t.Errorf("%d targets of %d bytes are kept, want %d", len(b.kept), b.bytes, c.kept)
+			if len(b.entries) != c.kept || b.bytes != c.kept*c.bytes {
+				t.Errorf("%d targets of %d bytes are kept, want %d", len(b.entries), b.bytes, c.kept)
 			}
 		})
 	}
 }
 
-func TestOnlyWhatChangedIsEncodedAgain(t *testing.T) {
-	var b bodies
-	target := origin{Target: catalog.Target{Service: "Web"}}
+func TestOnlyChangedRowsAreReencoded(t *testing.T) {
+	var b healthCache
+	target := healthCacheKey{Target: catalog.Target{Service: "Web"}}
 	row := func(node string) catalog.Health {
 		return catalog.Health{Instance: catalog.Instance{Node: &catalog.Node{Node: node}, Service: &catalog.Service{Node: node}}, Checks: []*catalog.Check{{Node: node}}}
 	}
 	rows := []catalog.Health{row("n1"), row("n2"), row("n3")}
-	get := func(head *catalog.Head, rows ...catalog.Health) *Found {
+	get := func(head *catalog.Head, rows ...catalog.Health) *HealthResult {
 		t.Helper()
 		h, err := b.get(target, head, func() ([]catalog.Health, error) { return rows, nil })
 		if err != nil {
@@ -58,7 +58,7 @@ func TestOnlyWhatChangedIsEncodedAgain(t *testing.T) {
 	if string(second.health.json[1]) == string(first.health.json[2]) {
 		t.Error("a changed row was not")
 	}
-	if missing := get(nil); len(missing.rows) != 0 || len(b.kept) != 0 || b.bytes != 0 {
-		t.Errorf("%d targets of %d bytes are kept of what is gone", len(b.kept), b.bytes)
+	if missing := get(nil); len(missing.rows) != 0 || len(b.entries) != 0 || b.bytes != 0 {
+		t.Errorf("%d targets of %d bytes are kept of what is gone", len(b.entries), b.bytes)
 	}
 }

@@ -23,38 +23,38 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// server is the Dispatcher of a single server.
-type server struct{}
+// localDispatcher is the Dispatcher of a single server.
+type localDispatcher struct{}
 
-func (server) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (server) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (localDispatcher) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (localDispatcher) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
 
-// leading is the query.Freshness of a leader.
-type leading struct{}
+// leaderFreshness is the query.Freshness of a leader.
+type leaderFreshness struct{}
 
-func (leading) ReadBarrier(context.Context) error { return nil }
-func (leading) Contact() (bool, time.Duration)    { return true, 0 }
-func (leading) Complete() bool                    { return true }
+func (leaderFreshness) ReadBarrier(context.Context) error { return nil }
+func (leaderFreshness) Contact() (bool, time.Duration)    { return true, 0 }
+func (leaderFreshness) Complete() bool                    { return true }
 
-// setup contains the dependencies of an edge.
+// setup holds the endpoint's dependencies.
 type setup struct {
 	endpoint.Deps
 	catalogapi.Config
 }
 
-func open(db *store.DB) *setup {
+func newSetup(db *store.DB) *setup {
 	return &setup{
-		endpoint.Deps{DB: db, Reader: query.New(query.Config{DB: db, Freshness: leading{}}), Authz: authz.Open{}, Datacenter: "dc1"},
+		endpoint.Deps{DB: db, Reader: query.New(query.Config{DB: db, Freshness: leaderFreshness{}}), Authz: authz.Open{}, Datacenter: "dc1"},
 		catalogapi.Config{Datacenters: func() []string { return []string{"dc1", "dc2"} }},
 	}
 }
 
 func (s *setup) routes() []httpapi.Route { return catalogapi.New(s.Deps, s.Config).Routes }
 
-// cluster returns a state with a server n1, at index 5, and a failed client n10, at index 7.
-func cluster(t *testing.T) *store.DB {
+// newPopulatedDB returns a state with a server n1, at index 5, and a failed client n10, at index 7.
+func newPopulatedDB(t *testing.T) *store.DB {
 	t.Helper()
 	db := storetest.Open(t, catalog.Module())
 	storetest.Apply(t, db, 5, catalog.TypeRegister, &catalog.Registration{
@@ -77,7 +77,7 @@ func cluster(t *testing.T) *store.DB {
 
 func newMux(t testing.TB, a *setup) *httpapi.Mux {
 	t.Helper()
-	m, err := httpapi.NewMux(httpapi.Config{Routes: a.routes(), Dispatcher: server{}})
+	m, err := httpapi.NewMux(httpapi.Config{Routes: a.routes(), Dispatcher: localDispatcher{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ const (
 )
 
 func TestRoutes(t *testing.T) {
-	mux := newMux(t, open(cluster(t)))
+	mux := newMux(t, newSetup(newPopulatedDB(t)))
 	for _, c := range []struct {
 		name, target string
 		status       int
@@ -172,20 +172,20 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-// reader has the right to read all nodes and services, or to write one service.
-type reader struct{ reads, writes bool }
+// broadAuthorizer allows reading all nodes and services, or writing one service.
+type broadAuthorizer struct{ reads, writes bool }
 
-func (r reader) Resolve(context.Context, string) (authz.Authorizer, error) { return r, nil }
-func (reader) Allow(authz.Resource, string, authz.Access) bool             { return false }
-func (r reader) AllowPrefix(_ authz.Resource, _ string, a authz.Access) bool {
+func (r broadAuthorizer) Resolve(context.Context, string) (authz.Authorizer, error) { return r, nil }
+func (broadAuthorizer) Allow(authz.Resource, string, authz.Access) bool             { return false }
+func (r broadAuthorizer) AllowPrefix(_ authz.Resource, _ string, a authz.Access) bool {
 	return r.reads && a == authz.Read
 }
 
-func (r reader) AllowBelow(of authz.Resource, _ string, a authz.Access) bool {
+func (r broadAuthorizer) AllowBelow(of authz.Resource, _ string, a authz.Access) bool {
 	return r.writes && of == authz.Service && a == authz.Write
 }
 
-func TestServicesOfOtherClusters(t *testing.T) {
+func TestImportedServices(t *testing.T) {
 	imported := []catalog.Health{{
 		Instance: catalog.Instance{Node: &catalog.Node{Node: "far", PeerName: "p"}, Service: &catalog.Service{ID: "web", Service: "web", Port: 80}},
 		Checks:   []*catalog.Check{{Node: "far", CheckID: "web:overall-check", Status: catalog.Passing}},
@@ -196,18 +196,18 @@ func TestServicesOfOtherClusters(t *testing.T) {
 		found        bool
 	}{
 		{"with all rights", "/v1/health/service/web?peer=p", authz.Open{}, true},
-		{"with the right to read everything", "/v1/health/service/web?peer=p", reader{reads: true}, true},
-		{"with the right to write a service", "/v1/health/service/web?peer=p", reader{writes: true}, true},
-		{"without rights", "/v1/health/service/web?peer=p", reader{}, false},
+		{"with the right to read everything", "/v1/health/service/web?peer=p", broadAuthorizer{reads: true}, true},
+		{"with the right to write a service", "/v1/health/service/web?peer=p", broadAuthorizer{writes: true}, true},
+		{"without rights", "/v1/health/service/web?peer=p", broadAuthorizer{}, false},
 		{"of another peer", "/v1/health/service/web?peer=q", authz.Open{}, false},
 		{"in the own cluster", "/v1/health/service/web", authz.Open{}, false},
 		{"by the catalog", "/v1/catalog/service/web?peer=p", authz.Open{}, true},
 		{"for the mesh", "/v1/health/connect/web?peer=p", authz.Open{}, true},
 		{"on its node", "/v1/catalog/node/far?peer=p", authz.Open{}, true},
-		{"on its node without rights", "/v1/catalog/node/far?peer=p", reader{}, false},
+		{"on its node without rights", "/v1/catalog/node/far?peer=p", broadAuthorizer{}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := open(cluster(t))
+			s := newSetup(newPopulatedDB(t))
 			s.Authz = c.auth
 			s.Imported = func(_ store.WatchSet, _ *store.Txn, peer, service string) (*catalog.Head, func() []catalog.Health, query.Result, error) {
 				if peer != "p" || service != "web" {
@@ -221,7 +221,7 @@ func TestServicesOfOtherClusters(t *testing.T) {
 			s.ImportedNode = func(store.WatchSet, *store.Txn, string, string) (*catalog.Node, []*catalog.Service, query.Result, error) {
 				return imported[0].Node, []*catalog.Service{imported[0].Service}, query.Result{Index: 9, Found: true}, nil
 			}
-			mux, err := httpapi.NewMux(httpapi.Config{Routes: s.routes(), Dispatcher: server{}})
+			mux, err := httpapi.NewMux(httpapi.Config{Routes: s.routes(), Dispatcher: localDispatcher{}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -235,7 +235,7 @@ func TestServicesOfOtherClusters(t *testing.T) {
 }
 
 func TestNothingIsNull(t *testing.T) {
-	a := open(storetest.Open(t, catalog.Module()))
+	a := newSetup(storetest.Open(t, catalog.Module()))
 	a.Datacenters = func() []string { return nil }
 	mux := newMux(t, a)
 	for _, path := range []string{
@@ -249,38 +249,38 @@ func TestNothingIsNull(t *testing.T) {
 	}
 }
 
-// only allows reading one node and one service.
-type only struct{ node, service string }
+// singleReadAuthorizer allows reading one node and one service.
+type singleReadAuthorizer struct{ node, service string }
 
-func (o only) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+func (o singleReadAuthorizer) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
 	if token != "secret" {
 		return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)
 	}
 	return o, nil
 }
-func (o only) Allow(r authz.Resource, name string, a authz.Access) bool {
+func (o singleReadAuthorizer) Allow(r authz.Resource, name string, a authz.Access) bool {
 	return a == authz.Read && (r == authz.Node && name == o.node || r == authz.Service && name == o.service)
 }
-func (o only) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (o singleReadAuthorizer) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
-func TestWhatATokenMayNotReadIsLeftOut(t *testing.T) {
+func TestUnreadableRowsAreOmitted(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		rules  only
+		rules  singleReadAuthorizer
 		target string
 		body   string
 	}{
-		{"nodes", only{node: "n10"}, "/v1/catalog/nodes", "[" + nodeN10 + "]"},
-		{"node", only{node: "n10"}, "/v1/catalog/node/n1", "null"},
-		{"services of a node", only{node: "n1"}, "/v1/catalog/node/n1", `{"Node":` + nodeN1 + `,"Services":{}}`},
-		{"service on a hidden node", only{service: "consul"}, "/v1/catalog/service/consul", "[]"},
-		{"hidden service on a node", only{node: "n1"}, "/v1/catalog/service/consul", "[]"},
-		{"service", only{"n1", "consul"}, "/v1/catalog/service/consul", "[" + instance + "]"},
-		{"checks", only{node: "n1"}, "/v1/health/state/any", "[" + checkN1 + "]"},
-		{"datacenters", only{}, "/v1/catalog/datacenters", `["dc1","dc2"]`},
+		{"nodes", singleReadAuthorizer{node: "n10"}, "/v1/catalog/nodes", "[" + nodeN10 + "]"},
+		{"node", singleReadAuthorizer{node: "n10"}, "/v1/catalog/node/n1", "null"},
+		{"services of a node", singleReadAuthorizer{node: "n1"}, "/v1/catalog/node/n1", `{"Node":` + nodeN1 + `,"Services":{}}`},
+		{"service on a hidden node", singleReadAuthorizer{service: "consul"}, "/v1/catalog/service/consul", "[]"},
+		{"hidden service on a node", singleReadAuthorizer{node: "n1"}, "/v1/catalog/service/consul", "[]"},
+		{"service", singleReadAuthorizer{"n1", "consul"}, "/v1/catalog/service/consul", "[" + instance + "]"},
+		{"checks", singleReadAuthorizer{node: "n1"}, "/v1/health/state/any", "[" + checkN1 + "]"},
+		{"datacenters", singleReadAuthorizer{}, "/v1/catalog/datacenters", `["dc1","dc2"]`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a := open(cluster(t))
+			a := newSetup(newPopulatedDB(t))
 			a.Authz = c.rules
 			r := httptest.NewRequest(http.MethodGet, c.target, nil)
 			r.Header.Set("X-Consul-Token", "secret")
@@ -299,8 +299,8 @@ func TestWhatATokenMayNotReadIsLeftOut(t *testing.T) {
 		})
 	}
 	t.Run("unknown token", func(t *testing.T) {
-		a := open(cluster(t))
-		a.Authz = only{}
+		a := newSetup(newPopulatedDB(t))
+		a.Authz = singleReadAuthorizer{}
 		w := httptest.NewRecorder()
 		newMux(t, a).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/catalog/nodes", nil))
 		if w.Code != http.StatusForbidden || w.Body.String() != failure.TextACLNotFound {
@@ -310,8 +310,8 @@ func TestWhatATokenMayNotReadIsLeftOut(t *testing.T) {
 }
 
 func TestOfficialClient(t *testing.T) {
-	db := cluster(t)
-	srv := httptest.NewServer(newMux(t, open(db)))
+	db := newPopulatedDB(t)
+	srv := httptest.NewServer(newMux(t, newSetup(db)))
 	defer srv.Close()
 	client, err := api.NewClient(&api.Config{Address: srv.URL})
 	if err != nil {
@@ -344,9 +344,9 @@ func TestOfficialClient(t *testing.T) {
 	}
 }
 
-func TestBlockingOnTheHealthOfANode(t *testing.T) {
-	db := cluster(t)
-	srv := httptest.NewServer(newMux(t, open(db)))
+func TestNodeHealthBlockingQuery(t *testing.T) {
+	db := newPopulatedDB(t)
+	srv := httptest.NewServer(newMux(t, newSetup(db)))
 	defer srv.Close()
 	client, err := api.NewClient(&api.Config{Address: srv.URL})
 	if err != nil {
@@ -357,13 +357,13 @@ func TestBlockingOnTheHealthOfANode(t *testing.T) {
 		meta   *api.QueryMeta
 		err    error
 	}
-	answered := make(chan answer, 1)
+	returned := make(chan answer, 1)
 	go func() {
 		checks, meta, err := client.Health().Node("n10", &api.QueryOptions{WaitIndex: 7, WaitTime: time.Minute})
-		answered <- answer{checks, meta, err}
+		returned <- answer{checks, meta, err}
 	}()
 	storetest.Apply(t, db, 9, catalog.TypeDeregister, &catalog.Removal{Node: "n10"})
-	a := <-answered
+	a := <-returned
 	if a.err != nil || len(a.checks) != 0 || a.meta.LastIndex != 9 {
 		t.Errorf("checks %v, meta %+v, error %v", a.checks, a.meta, a.err)
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// TestOfficialClientRegisters uses the official client for the whole life of a service, from
-// registration to deregistration.
+// TestOfficialClientRegisters uses the official client for a service's whole lifecycle, from registration to
+// deregistration.
 func TestOfficialClientRegisters(t *testing.T) {
-	a, _ := writable(t)
+	a, _ := newWritableSetup(t)
 	srv := httptest.NewServer(newMux(t, a))
 	defer srv.Close()
 	client, err := api.NewClient(&api.Config{Address: srv.URL})

@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// degradeBody is a failure of a check. ServiceID and ServiceName are empty for a check of the node.
+// degradeBody reports a failing check. ServiceID and ServiceName are empty for a node check.
 type degradeBody struct {
 	Node        string
 	CheckID     string
@@ -21,11 +21,11 @@ type degradeBody struct {
 	Output string
 }
 
-// degrade makes the status of an existing check worse. It requires node:write, which already allows deregistering the
+// handleDegradeCheck makes the status of an existing check worse. It requires node:write, which already allows deregistering the
 // check's service. The response does not reveal whether the check exists, because the token may be unable to read it.
-func (a *api) degrade(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleDegradeCheck(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body degradeBody
-	if err := decode(r, &body); err != nil {
+	if err := decodeWriteBody(r, &body); err != nil {
 		return nil, err
 	}
 	c, err := a.newCaller(ctx, r)
@@ -41,10 +41,10 @@ func (a *api) degrade(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	case isReserved(body.ServiceID):
 		return nil, errReserved
 	}
-	if err := a.ownNode(ctx, c, body.Node); err != nil {
+	if err := a.checkNodeOwnership(ctx, c, body.Node); err != nil {
 		return nil, err
 	}
-	return taken(a.applyDegrade(ctx, &catalog.Check{
+	return writeResultResponse(a.applyDegrade(ctx, &catalog.Check{
 		Node:        body.Node,
 		CheckID:     body.CheckID,
 		ServiceID:   body.ServiceID,
@@ -55,7 +55,7 @@ func (a *api) degrade(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	}))
 }
 
-// applyDegrade proposes an authorized report, unless it changes nothing: agents repeat it with every full sync.
+// applyDegrade proposes an authorized report unless it is a no-op, since agents resend it with every full sync.
 func (a *api) applyDegrade(ctx context.Context, report *catalog.Check) error {
 	tx, _ := a.DB.Read()
 	degraded, err := catalog.Degraded(tx, report)

@@ -13,10 +13,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// beforeDegrade is the log of a cluster whose servers do not all support TypeDegradeCheck.
-type beforeDegrade struct{ endpoint.Applier }
+// noDegradeApplier simulates a cluster in which some servers do not support TypeDegradeCheck.
+type noDegradeApplier struct{ endpoint.Applier }
 
-func (b beforeDegrade) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
+func (b noDegradeApplier) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
 	if typ == catalog.TypeDegradeCheck {
 		return nil, failure.New(failure.Unsupported, "upgrade the servers")
 	}
@@ -44,18 +44,18 @@ func TestNodeWriteOnlyDegradesChecks(t *testing.T) {
 		{"a zero byte", nodeWrite, "", check + `,"CheckID":"c\u0000","Status":"critical"`, 200, "warning old"},
 		{"no node", nodeWrite, "", `"CheckID":"c","Status":"critical"`, 400, "warning old"},
 		{"node:read", `node "n1" { policy = "read" }`, "", check + `,"Status":"critical"`, 403, "warning old"},
-		{"another node's token", tenant, "", check + `,"Status":"critical"`, 403, "warning old"},
+		{"another node's token", tenantRules, "", check + `,"Status":"critical"`, 403, "warning old"},
 		{"another agent with the name", nodeWrite, "?node-id=" + victimID, check + `,"Status":"critical"`, 409, "warning old"},
 	} {
 		for _, oldServers := range []bool{false, true} {
-			a, db := writable(t)
-			register(t, newMux(t, a), `{"Node":"n1","ID":"`+otherID+`","Address":"a","Service":{"ID":"x","Service":"secret"},
+			a, db := newWritableSetup(t)
+			mustRegister(t, newMux(t, a), `{"Node":"n1","ID":"`+otherID+`","Address":"a","Service":{"ID":"x","Service":"secret"},
 				"Check":{"CheckID":"c","ServiceID":"x","Status":"warning","Output":"old","Notes":"kept"}}`)
 			a.Authz = &rulestest.Policy{Rules: tt.rules}
 			if oldServers {
-				a.Applier = beforeDegrade{a.Applier}
+				a.Applier = noDegradeApplier{a.Applier}
 			}
-			w := do(newMux(t, a), http.MethodPut, "/v1/ctl/catalog/degrade"+tt.query, `{"Output":"new",`+tt.fields+`}`)
+			w := doRequest(newMux(t, a), http.MethodPut, "/v1/ctl/catalog/degrade"+tt.query, `{"Output":"new",`+tt.fields+`}`)
 			tx, _ := db.Read()
 			c, _ := catalog.CheckOn(tx, "n1", "c")
 			created, _ := catalog.CheckOn(tx, "n1", "none")
@@ -78,11 +78,11 @@ func TestDegradeStartsMaintenanceOfAnExistingService(t *testing.T) {
 		{"_service_maintenance:y", "y", "web", false},
 		{"_service_maintenance:", "", "", false},
 	} {
-		a, db := writable(t)
-		register(t, newMux(t, a), `{"Node":"n1","Address":"a","Service":{"ID":"x","Service":"web"}}`)
+		a, db := newWritableSetup(t)
+		mustRegister(t, newMux(t, a), `{"Node":"n1","Address":"a","Service":{"ID":"x","Service":"web"}}`)
 		a.Authz = &rulestest.Policy{Rules: `node "n1" { policy = "write" }`}
 		body := `{"Node":"n1","Status":"critical","CheckID":"` + tt.check + `","ServiceID":"` + tt.id + `","ServiceName":"` + tt.name + `"}`
-		w := do(newMux(t, a), http.MethodPut, "/v1/ctl/catalog/degrade", body)
+		w := doRequest(newMux(t, a), http.MethodPut, "/v1/ctl/catalog/degrade", body)
 		tx, _ := db.Read()
 		c, _ := catalog.CheckOn(tx, "n1", tt.check)
 		if got := c != nil && c.Status == catalog.Critical; w.Code != http.StatusOK || got != tt.want {
@@ -94,8 +94,8 @@ func TestDegradeStartsMaintenanceOfAnExistingService(t *testing.T) {
 // The check may change between the leader's comparison and Apply.
 func TestApplyOfDegradeNeverImprovesACheck(t *testing.T) {
 	t.Parallel()
-	a, db := writable(t)
-	register(t, newMux(t, a), `{"Node":"n1","Address":"a","Check":{"CheckID":"c","Status":"critical"}}`)
+	a, db := newWritableSetup(t)
+	mustRegister(t, newMux(t, a), `{"Node":"n1","Address":"a","Check":{"CheckID":"c","Status":"critical"}}`)
 	storetest.Apply(t, db, 20, catalog.TypeDegradeCheck, &catalog.Check{Node: "n1", CheckID: "c", Status: catalog.Warning})
 	tx, _ := db.Read()
 	if c, _ := catalog.CheckOn(tx, "n1", "c"); c.Status != catalog.Critical {

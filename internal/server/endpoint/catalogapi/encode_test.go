@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestRowsThatEncodeThemselves compares their output with that of encoding/json.
-func TestRowsThatEncodeThemselves(t *testing.T) {
+// TestServiceRowAppendJSON compares the handwritten encoder with encoding/json.
+func TestServiceRowAppendJSON(t *testing.T) {
 	for name, row := range map[string]serviceRow{
 		"nothing":  {},
 		"no tags":  {Name: "web", Tags: []string{}, Instances: 3, Passing: 2, Warning: -1, Critical: 1},

@@ -12,20 +12,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
-// ReadFound parses a response of health/service or health/connect without filters. Rows that are
-// also in old are reused. body must not be modified afterwards.
-func ReadFound(body []byte, old *Found) (*Found, error) {
+// ParseHealthResult parses an unfiltered health/service or health/connect response. Rows that are also in old are
+// reused. body must not be modified afterward.
+func ParseHealthResult(body []byte, old *HealthResult) (*HealthResult, error) {
 	var texts []json.RawMessage
 	if err := json.Unmarshal(body, &texts); err != nil {
 		return nil, fmt.Errorf("read instances: %w", err)
 	}
-	was := map[string]int{}
+	oldIndex := map[string]int{}
 	if old != nil {
 		for i, text := range old.health.json {
-			was[string(text)] = i
+			oldIndex[string(text)] = i
 		}
 	}
-	f := &Found{rows: make([]catalog.Health, len(texts)), health: list{json: make([][]byte, len(texts))}}
+	f := &HealthResult{rows: make([]catalog.Health, len(texts)), health: encodedRows{json: make([][]byte, len(texts))}}
 	at := 0
 	for i, text := range texts {
 		// The rows refer to body instead of copying it.
@@ -33,21 +33,21 @@ func ReadFound(body []byte, old *Found) (*Found, error) {
 		f.health.json[i] = body[at : at+len(text) : at+len(text)]
 		at += len(text)
 		f.bytes += len(text)
-		if j, ok := was[string(text)]; ok {
+		if j, ok := oldIndex[string(text)]; ok {
 			f.rows[i] = old.rows[j]
 			continue
 		}
-		row, err := readHealth(text)
+		row, err := parseHealthRow(text)
 		if err != nil {
 			return nil, fmt.Errorf("read instance %d: %w", i+1, err)
 		}
 		f.rows[i] = row
 	}
-	f.health.answers = map[string]*httpapi.SharedBody{"": httpapi.NewSharedBody(body)}
+	f.health.responses = map[string]*httpapi.SharedBody{"": httpapi.NewSharedBody(body)}
 	return f, nil
 }
 
-func readHealth(text []byte) (catalog.Health, error) {
+func parseHealthRow(text []byte) (catalog.Health, error) {
 	var shape struct {
 		Node    *catalog.Node
 		Service *serviceBody
@@ -59,7 +59,7 @@ func readHealth(text []byte) (catalog.Health, error) {
 	if shape.Node == nil || shape.Service == nil {
 		return catalog.Health{}, fmt.Errorf("the node or the service is missing")
 	}
-	service, err := shape.Service.row()
+	service, err := shape.Service.toService()
 	if err != nil {
 		return catalog.Health{}, err
 	}
@@ -69,7 +69,7 @@ func readHealth(text []byte) (catalog.Health, error) {
 		if c == nil {
 			continue
 		}
-		check, err := c.row()
+		check, err := c.toCheck()
 		if err != nil {
 			return catalog.Health{}, err
 		}
@@ -80,21 +80,20 @@ func readHealth(text []byte) (catalog.Health, error) {
 }
 
 // Rows returns the instances. They must not be modified.
-func (f *Found) Rows() []catalog.Health { return f.rows }
+func (f *HealthResult) Rows() []catalog.Health { return f.rows }
 
-// whoAsks parses the selection of requests with an edge that allows everything: the rows are
-// already those that the server returned for the same token.
-var whoAsks = &api{Deps: endpoint.Deps{Authz: authz.Open{}}}
+// allowAllAPI parses request filters without ACL checks: the server has already filtered the rows for the same token.
+var allowAllAPI = &api{Deps: endpoint.Deps{Authz: authz.Open{}}}
 
-// ChooseHealths parses the filters of a request for health/service or health/connect, and returns a
-// function that selects the response from the rows as a server would.
-func ChooseHealths(ctx context.Context, r *httpapi.Request) (func(*Found) (*httpapi.SharedBody, error), error) {
-	want, err := whoAsks.wantedHealth(ctx, r)
-	return func(f *Found) (*httpapi.SharedBody, error) { return f.healths(want) }, err
+// NewHealthSelector parses the filters of a health/service or health/connect request, and returns a function that
+// builds the response from the rows as a server would.
+func NewHealthSelector(ctx context.Context, r *httpapi.Request) (func(*HealthResult) (*httpapi.SharedBody, error), error) {
+	want, err := allowAllAPI.newHealthFilter(ctx, r)
+	return func(f *HealthResult) (*httpapi.SharedBody, error) { return f.healthResponse(want) }, err
 }
 
-// ChooseInstances does the same for catalog/service and catalog/connect.
-func ChooseInstances(ctx context.Context, r *httpapi.Request) (func(*Found) (*httpapi.SharedBody, error), error) {
-	want, err := newWanted[serviceNode](ctx, whoAsks, r)
-	return func(f *Found) (*httpapi.SharedBody, error) { return f.instances(want) }, err
+// NewInstanceSelector is like [NewHealthSelector] for catalog/service and catalog/connect.
+func NewInstanceSelector(ctx context.Context, r *httpapi.Request) (func(*HealthResult) (*httpapi.SharedBody, error), error) {
+	want, err := newInstanceFilter[serviceNode](ctx, allowAllAPI, r)
+	return func(f *HealthResult) (*httpapi.SharedBody, error) { return f.instancesResponse(want) }, err
 }

@@ -16,200 +16,201 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/filter"
 )
 
-func (a *api) serviceHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.health(ctx, r, lookup{Target: catalog.Target{Service: r.PathValue("service")}})
+func (a *api) handleGetServiceHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service")}})
 }
 
-// ingressHealth returns the instances of the ingress gateways that lead to a service.
-func (a *api) ingressHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetIngressHealth returns the instances of the ingress gateways that expose a service.
+func (a *api) handleGetIngressHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, r.PathValue("service"), authz.Read); err != nil {
 		return nil, err
 	}
-	return a.health(ctx, r, lookup{Target: catalog.Target{Service: r.PathValue("service")}, ingress: true})
+	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service")}, ingress: true})
 }
 
-func (a *api) connectHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetConnectHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, r.PathValue("service"), authz.Read); err != nil {
 		return nil, err
 	}
-	return a.health(ctx, r, lookup{Target: catalog.Target{Service: r.PathValue("service"), Connect: true}})
+	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service"), Connect: true}})
 }
 
-// gatewayHealth returns all mesh gateways, whatever their names are.
-func (a *api) gatewayHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.health(ctx, r, lookup{Target: catalog.Target{Gateways: true}})
+// handleGetMeshGatewayHealth returns all mesh gateways, regardless of name.
+func (a *api) handleGetMeshGatewayHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Gateways: true}})
 }
 
-// health returns the instances of a target with their checks.
-func (a *api) health(ctx context.Context, r *httpapi.Request, target lookup) (*httpapi.Response, error) {
+// serveHealth returns the instances of a target with their checks.
+func (a *api) serveHealth(ctx context.Context, r *httpapi.Request, target instanceQuery) (*httpapi.Response, error) {
 	if target.Service == "" && !target.Gateways {
 		return nil, errMissingService
 	}
-	want, err := a.wantedHealth(ctx, r)
+	want, err := a.newHealthFilter(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	target.hidden = want.blind()
-	found, resp, err := a.find(ctx, r, target, &want.here)
+	target.hidden = want.isAnonymousWithoutReadAccess()
+	found, resp, err := a.queryHealth(ctx, r, target, &want.origin)
 	if err == nil {
-		resp.Shared, err = found.healths(want)
+		resp.Shared, err = found.healthResponse(want)
 	}
 	return resp, err
 }
 
-// instances returns the instances of a target.
-func (a *api) instances(ctx context.Context, r *httpapi.Request, target catalog.Target) (*httpapi.Response, error) {
+// serveInstances returns the instances of a target.
+func (a *api) serveInstances(ctx context.Context, r *httpapi.Request, target catalog.Target) (*httpapi.Response, error) {
 	if target.Service == "" {
 		return nil, errMissingService
 	}
-	want, err := newWanted[serviceNode](ctx, a, r)
+	want, err := newInstanceFilter[serviceNode](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
-	found, resp, err := a.find(ctx, r, lookup{Target: target, hidden: want.blind()}, &want.here)
+	found, resp, err := a.queryHealth(ctx, r, instanceQuery{Target: target, hidden: want.isAnonymousWithoutReadAccess()}, &want.origin)
 	if err == nil {
-		resp.Shared, err = found.instances(want)
+		resp.Shared, err = found.instancesResponse(want)
 	}
 	return resp, err
 }
 
-// find reads a target for r, and sets here to the node by whose distance the response is sorted.
-func (a *api) find(ctx context.Context, r *httpapi.Request, target lookup, here *coordinate.Origin) (*Found, *httpapi.Response, error) {
-	var found *Found
-	target.merge = merges(r, a.Mesh)
-	target.peer, target.outside = r.Query.Get("peer"), r.NeedsWANAddresses(a.Datacenter)
+// queryHealth reads a target for r, and sets origin to the node from which distances are measured.
+func (a *api) queryHealth(ctx context.Context, r *httpapi.Request, target instanceQuery, origin *coordinate.Origin) (*HealthResult, *httpapi.Response, error) {
+	var found *HealthResult
+	target.merge = shouldMergeCentralConfig(r, a.Mesh)
+	target.peer, target.useWAN = r.Query.Get("peer"), r.NeedsWANAddresses(a.Datacenter)
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		if target.peer != "" {
-			found, res, err = target.findImported(ws, tx, a)
+			found, res, err = target.findImportedInstances(ws, tx, a)
 			return res, err
 		}
-		if found, res, err = target.find(ws, tx, &a.bodies, a.Mesh); err != nil {
+		if found, res, err = target.findInstances(ws, tx, &a.healthCache, a.Mesh); err != nil {
 			return res, err
 		}
-		*here, err = near(tx, r)
+		*origin, err = distanceOrigin(tx, r)
 		return res, err
 	})
 	return found, &httpapi.Response{Meta: &meta}, err
 }
 
-// findImported returns the instances of a service of another cluster.
-func (l lookup) findImported(ws store.WatchSet, tx *store.Txn, a *api) (*Found, query.Result, error) {
+// findImportedInstances returns the instances of a peer's service.
+func (l instanceQuery) findImportedInstances(ws store.WatchSet, tx *store.Txn, a *api) (*HealthResult, query.Result, error) {
 	if a.Imported == nil || l.Gateways || l.ingress {
-		return &Found{}, query.Result{}, nil
+		return &HealthResult{}, query.Result{}, nil
 	}
 	if l.Connect {
 		rows, res, err := a.ImportedMesh(ws, tx, l.peer, l.Service)
 		if err != nil {
 			return nil, res, err
 		}
-		found := &Found{rows: rows}
-		return found, res, found.encode(nil)
+		found := &HealthResult{rows: rows}
+		return found, res, found.encodeRows(nil)
 	}
 	head, read, res, err := a.Imported(ws, tx, l.peer, l.Service)
 	if err != nil || head == nil {
-		return &Found{}, res, err
+		return &HealthResult{}, res, err
 	}
-	found, err := a.bodies.get(origin{l.Target, l.peer, l.outside}, head, func() ([]catalog.Health, error) { return read(), nil })
+	found, err := a.healthCache.get(healthCacheKey{l.Target, l.peer, l.useWAN}, head, func() ([]catalog.Health, error) { return read(), nil })
 	return found, res, err
 }
 
-// wanted is the selection of a request for a target. Apart from permissions, it is the same for all
-// requests with the same text.
-type wanted[Row any] struct {
-	selection[Row]
-	passing bool
-	tags    []string
-	meta    metaPairs
-	text    string
-	here    coordinate.Origin // origin of the sorting by distance; the zero value does not sort
+// instanceFilter selects a target's instances for a request. Apart from permissions, requests with the same cacheKey
+// select the same rows.
+type instanceFilter[Row any] struct {
+	requestFilter[Row]
+	passing  bool
+	tags     []string
+	meta     nodeMetaFilter
+	cacheKey string
+	origin   coordinate.Origin // for sorting by distance; the zero value does not sort
 }
 
-// wantedHealth parses the selection of a request for instances with checks.
-func (a *api) wantedHealth(ctx context.Context, r *httpapi.Request) (*wanted[instanceHealth], error) {
-	passing, err := passingOnly(r)
+// newHealthFilter parses the filters of a request for instances with checks.
+func (a *api) newHealthFilter(ctx context.Context, r *httpapi.Request) (*instanceFilter[instanceHealth], error) {
+	passing, err := parsePassingParam(r)
 	if err != nil {
 		return nil, err
 	}
-	w, err := newWanted[instanceHealth](ctx, a, r)
+	w, err := newInstanceFilter[instanceHealth](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
 	if w.passing = passing; passing {
-		w.text += "&passing"
+		w.cacheKey += "&passing"
 	}
 	return w, nil
 }
 
-// newWanted parses the selection of a request for instances.
-func newWanted[Row any](ctx context.Context, a *api, r *httpapi.Request) (*wanted[Row], error) {
-	sel, err := selecting[Row](ctx, a, r)
+// newInstanceFilter parses the filters of a request for instances.
+func newInstanceFilter[Row any](ctx context.Context, a *api, r *httpapi.Request) (*instanceFilter[Row], error) {
+	sel, err := newRequestFilter[Row](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
 	sel.imported = sel.peer
-	w := &wanted[Row]{selection: sel, tags: r.Query["tag"], meta: nodeMeta(r)}
+	w := &instanceFilter[Row]{requestFilter: sel, tags: r.Query["tag"], meta: parseNodeMetaFilter(r)}
 	if by := (url.Values{"tag": w.tags, "node-meta": r.Query["node-meta"]}); len(w.tags)+len(w.meta) > 0 {
-		w.text = by.Encode()
+		w.cacheKey = by.Encode()
 	}
 	if sel.filter != nil {
-		w.text += "&filter=" + url.QueryEscape(r.Query.Get("filter"))
+		w.cacheKey += "&filter=" + url.QueryEscape(r.Query.Get("filter"))
 	}
 	return w, nil
 }
 
-// answer returns the rows of a list of f that are selected and may be read. of converts a row to
-// the type that filters apply to.
-func answer[Row any](f *Found, l *list, w *wanted[Row], of func(*catalog.Health) *Row) (*httpapi.SharedBody, error) {
+// buildFilteredResponse returns the rows of l that match w and are readable by the token. toRow converts a row to the
+// type that filters apply to.
+func buildFilteredResponse[Row any](f *HealthResult, l *encodedRows, w *instanceFilter[Row], toRow func(*catalog.Health) *Row) (*httpapi.SharedBody, error) {
 	var hidden []byte // a bit for each row, because a request with other permissions may get other rows
 	for i := range f.rows {
-		if !w.mayReadInstance(f.rows[i].Instance) {
+		if !w.canReadInstance(f.rows[i].Instance) {
 			if hidden == nil {
 				hidden = make([]byte, len(f.rows)/8+1)
 			}
 			hidden[i/8] |= 1 << (i % 8)
 		}
 	}
-	text := w.text
+	text := w.cacheKey
 	if hidden != nil {
 		text += "&without=" + hex.EncodeToString(hidden)
 	}
 	// Distances change while the rows do not, so a sorted list must not be cached.
-	sorted := w.here.Known()
-	if kept := f.kept(l, text); kept != nil && !sorted {
-		return kept, nil
+	sorted := w.origin.Known()
+	if cached := f.cachedResponse(l, text); cached != nil && !sorted {
+		return cached, nil
 	}
-	chosen := make([]int, 0, len(f.rows))
+	selected := make([]int, 0, len(f.rows))
 	for i := range f.rows {
 		h := &f.rows[i]
-		if w.passing && !h.Passing() || !hasTags(h.Service, w.tags) || !w.meta.match(h.Node) || !w.mayReadInstance(h.Instance) {
+		if w.passing && !h.Passing() || !hasTags(h.Service, w.tags) || !w.meta.matchesNode(h.Node) || !w.canReadInstance(h.Instance) {
 			continue
 		}
-		if w.filter == nil || w.filter.Match(of(h)) {
-			chosen = append(chosen, i)
+		if w.filter == nil || w.filter.Match(toRow(h)) {
+			selected = append(selected, i)
 		}
 	}
 	if sorted {
-		err := coordinate.Sort(&w.here, chosen, func(i int) string { return f.rows[i].Node.Node })
-		return join(l, chosen), err
+		err := coordinate.Sort(&w.origin, selected, func(i int) string { return f.rows[i].Node.Node })
+		return joinJSONArray(l, selected), err
 	}
-	return f.keepAnswer(l, text, join(l, chosen)), nil
+	return f.cacheResponse(l, text, joinJSONArray(l, selected)), nil
 }
 
-// healths returns the selected instances with their checks.
-func (f *Found) healths(w *wanted[instanceHealth]) (*httpapi.SharedBody, error) {
-	return answer(f, &f.health, w, newInstanceHealth)
+// healthResponse returns the selected instances with their checks.
+func (f *HealthResult) healthResponse(w *instanceFilter[instanceHealth]) (*httpapi.SharedBody, error) {
+	return buildFilteredResponse(f, &f.health, w, newInstanceHealth)
 }
 
-// instances returns the selected instances.
-func (f *Found) instances(w *wanted[serviceNode]) (*httpapi.SharedBody, error) {
-	if err := f.flatten(); err != nil {
+// instancesResponse returns the selected instances.
+func (f *HealthResult) instancesResponse(w *instanceFilter[serviceNode]) (*httpapi.SharedBody, error) {
+	if err := f.encodeFlatRows(); err != nil {
 		return nil, err
 	}
-	return answer(f, &f.flat, w, func(h *catalog.Health) *serviceNode { return newServiceNode(h.Instance) })
+	return buildFilteredResponse(f, &f.flat, w, func(h *catalog.Health) *serviceNode { return newServiceNode(h.Instance) })
 }
 
-// Selector compiles a filter for instances with their checks, such as that of a subset; "" selects all.
-func Selector(expression string) (func(*catalog.Health) bool, error) {
+// CompileHealthFilter compiles a filter expression, such as a subset's, for instances with their checks; "" matches
+// all.
+func CompileHealthFilter(expression string) (func(*catalog.Health) bool, error) {
 	if expression == "" {
 		return func(*catalog.Health) bool { return true }, nil
 	}
@@ -220,8 +221,8 @@ func Selector(expression string) (func(*catalog.Health) bool, error) {
 	return func(h *catalog.Health) bool { return f.Match(newInstanceHealth(h)) }, nil
 }
 
-// passingOnly parses the parameter "passing", which is true if it has no value.
-func passingOnly(r *httpapi.Request) (bool, error) {
+// parsePassingParam parses ?passing, which is true if it has no value.
+func parsePassingParam(r *httpapi.Request) (bool, error) {
 	value := r.Query.Get("passing")
 	if value == "" {
 		return r.Has("passing"), nil

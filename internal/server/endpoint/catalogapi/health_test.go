@@ -11,7 +11,7 @@ import (
 
 // A node n1 with a passing web instance and its proxy, a node n2 with a failing one, and a node n3
 // with a db.
-var mesh = []string{
+var meshRegistrations = []string{
 	`{"Node":"n1","Address":"10.0.0.1","NodeMeta":{"rack":"r1"},"Service":{"ID":"web-1","Service":"web","Tags":["v1","Blue"],"Port":80,"TaggedAddresses":{"wan":{"Address":"192.0.2.1","Port":8080}}},
 		"Checks":[{"CheckID":"ping","Name":"Ping","Status":"passing"},{"CheckID":"tcp","Name":"TCP","Status":"passing","ServiceID":"web-1","Definition":{"TCP":"10.0.0.1:80","Interval":10000000000}}]}`,
 	`{"Node":"n1","SkipNodeUpdate":true,"Service":{"Kind":"connect-proxy","ID":"web-1-proxy","Service":"web-proxy","Port":20000,"Proxy":{"DestinationServiceName":"web","LocalServicePort":80}}}`,
@@ -19,10 +19,10 @@ var mesh = []string{
 	`{"Node":"n3","Address":"10.0.0.3","Service":{"Service":"db","Port":3306,"Connect":{"Native":true}}}`,
 }
 
-func meshMux(t testing.TB) http.Handler {
-	a, _ := writable(t)
+func newMeshMux(t testing.TB) http.Handler {
+	a, _ := newWritableSetup(t)
 	mux := newMux(t, a)
-	register(t, mux, mesh...)
+	mustRegister(t, mux, meshRegistrations...)
 	return mux
 }
 
@@ -42,7 +42,7 @@ const (
 )
 
 func TestHealth(t *testing.T) {
-	mux := meshMux(t)
+	mux := newMeshMux(t)
 	for _, c := range []struct {
 		name, target string
 		status       int
@@ -71,7 +71,7 @@ func TestHealth(t *testing.T) {
 		{"checks of no service", "checks/", 400, "", "Missing service name"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := do(mux, http.MethodGet, "/v1/health/"+c.target, "")
+			w := doRequest(mux, http.MethodGet, "/v1/health/"+c.target, "")
 			if w.Code != c.status || w.Body.String() != c.body {
 				t.Errorf("got %d %s\nwant %d %s", w.Code, w.Body, c.status, c.body)
 			}
@@ -82,8 +82,8 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-func TestCatalogOfTheMesh(t *testing.T) {
-	mux := meshMux(t)
+func TestMeshCatalog(t *testing.T) {
+	mux := newMeshMux(t)
 	for _, c := range []struct{ name, target, index, body string }{
 		{"services", "services", "14", `{"Web":["v1"],"db":[],"web":["Blue","v1"],"web-proxy":[]}`},
 		{"services of a rack", "services?node-meta=rack:r1", "14", `{"web":["Blue","v1"],"web-proxy":[]}`},
@@ -95,7 +95,7 @@ func TestCatalogOfTheMesh(t *testing.T) {
 			`"ServiceWeights":{"Passing":1,"Warning":1},"ServiceMeta":{},"ServicePort":3306,"ServiceSocketPath":"","ServiceEnableTagOverride":false,"ServiceProxy":` + emptyProxy + `,"ServiceConnect":{"Native":true},"ServiceLocality":null,"CreateIndex":14,"ModifyIndex":14}]`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := do(mux, http.MethodGet, "/v1/catalog/"+c.target, "")
+			w := doRequest(mux, http.MethodGet, "/v1/catalog/"+c.target, "")
 			if w.Code != 200 || w.Body.String() != c.body {
 				t.Errorf("got %d %s\nwant %s", w.Code, w.Body, c.body)
 			}
@@ -106,12 +106,12 @@ func TestCatalogOfTheMesh(t *testing.T) {
 	}
 }
 
-// TestHealthIsNeverOld requests a cached response after each change of its data.
-func TestHealthIsNeverOld(t *testing.T) {
-	a, _ := writable(t)
+// TestCachedHealthIsNeverStale requests a cached response after each change to its data.
+func TestCachedHealthIsNeverStale(t *testing.T) {
+	a, _ := newWritableSetup(t)
 	mux := newMux(t, a)
-	register(t, mux, mesh...)
-	before := do(mux, http.MethodGet, "/v1/health/service/web?passing", "").Body.String()
+	mustRegister(t, mux, meshRegistrations...)
+	before := doRequest(mux, http.MethodGet, "/v1/health/service/web?passing", "").Body.String()
 	for _, c := range []struct{ name, path, body string }{
 		{"address of the node", "register", `{"Node":"n1","Address":"10.0.0.9"}`},
 		{"check of the node", "register", `{"Node":"n1","SkipNodeUpdate":true,"Check":{"CheckID":"ping","Status":"passing","Output":"new"}}`},
@@ -120,12 +120,12 @@ func TestHealthIsNeverOld(t *testing.T) {
 		{"another instance passes", "register", `{"Node":"n2","SkipNodeUpdate":true,"Check":{"Name":"tcp","Status":"passing","ServiceID":"Web"}}`},
 		{"an instance goes", "deregister", `{"Node":"n2","ServiceID":"Web"}`},
 		{"the other with its node", "deregister", `{"Node":"n1"}`},
-		{"a new one", "register", mesh[0]},
+		{"a new one", "register", meshRegistrations[0]},
 	} {
-		if w := do(mux, http.MethodPut, "/v1/catalog/"+c.path, c.body); w.Code != 200 {
+		if w := doRequest(mux, http.MethodPut, "/v1/catalog/"+c.path, c.body); w.Code != 200 {
 			t.Fatalf("%s: %d %s", c.name, w.Code, w.Body)
 		}
-		after := do(mux, http.MethodGet, "/v1/health/service/web?passing", "").Body.String()
+		after := doRequest(mux, http.MethodGet, "/v1/health/service/web?passing", "").Body.String()
 		if after == before {
 			t.Errorf("%s: still %s", c.name, after)
 		}
@@ -133,11 +133,11 @@ func TestHealthIsNeverOld(t *testing.T) {
 	}
 }
 
-// hundred registers a service web with a hundred instances that have two checks each.
-func hundred(t testing.TB, a *setup) http.Handler {
+// registerHundredInstances registers a service web with a hundred instances that have two checks each.
+func registerHundredInstances(t testing.TB, a *setup) http.Handler {
 	mux := newMux(t, a)
 	for i := range 100 {
-		register(t, mux, fmt.Sprintf(`{"Node":"node-%d","Address":"10.0.0.%d","NodeMeta":{"rack":"r1"},"TaggedAddresses":{"lan":"10.0.0.%d"},
+		mustRegister(t, mux, fmt.Sprintf(`{"Node":"node-%d","Address":"10.0.0.%d","NodeMeta":{"rack":"r1"},"TaggedAddresses":{"lan":"10.0.0.%d"},
 			"Service":{"Service":"web","Port":80,"Tags":["v1","primary"],"Meta":{"version":"1.2.3"}},
 			"Checks":[{"CheckID":"serfHealth","Name":"Serf Health Status","Status":"passing","Output":"Agent alive and reachable"},
 			{"CheckID":"service:web","Name":"HTTP","Status":"passing","ServiceID":"web","Output":"HTTP GET http://10.0.0.1/: 200 OK"}]}`, i, i, i))
@@ -146,19 +146,19 @@ func hundred(t testing.TB, a *setup) http.Handler {
 }
 
 func TestHundredInstances(t *testing.T) {
-	a, _ := writable(t)
-	mux := hundred(t, a)
+	a, _ := newWritableSetup(t)
+	mux := registerHundredInstances(t, a)
 	for _, target := range []string{"/v1/health/service/web?passing", "/v1/health/service/web?passing&tag=v1"} {
 		var rows []json.RawMessage
-		if err := json.Unmarshal(do(mux, http.MethodGet, target, "").Body.Bytes(), &rows); err != nil || len(rows) != 100 {
+		if err := json.Unmarshal(doRequest(mux, http.MethodGet, target, "").Body.Bytes(), &rows); err != nil || len(rows) != 100 {
 			t.Errorf("%s: %d rows, error %v", target, len(rows), err)
 		}
 	}
 }
 
 func BenchmarkServiceHealth(b *testing.B) {
-	a, _ := writable(b)
-	mux := hundred(b, a)
+	a, _ := newWritableSetup(b)
+	mux := registerHundredInstances(b, a)
 	for _, c := range []struct {
 		name, target string
 		change       bool
@@ -170,12 +170,12 @@ func BenchmarkServiceHealth(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
 			req := httptest.NewRequest(http.MethodGet, c.target, nil)
-			w := &discard{header: http.Header{}}
+			w := &discardResponseWriter{header: http.Header{}}
 			i := 0
 			for b.Loop() {
 				if c.change {
 					i++
-					register(b, mux, fmt.Sprintf(`{"Node":"node-1","SkipNodeUpdate":true,"Check":{"CheckID":"service:web","ServiceID":"web","Status":"passing","Output":"%d"}}`, i))
+					mustRegister(b, mux, fmt.Sprintf(`{"Node":"node-1","SkipNodeUpdate":true,"Check":{"CheckID":"service:web","ServiceID":"web","Status":"passing","Output":"%d"}}`, i))
 				}
 				clear(w.header)
 				mux.ServeHTTP(w, req)
@@ -184,8 +184,8 @@ func BenchmarkServiceHealth(b *testing.B) {
 	}
 }
 
-type discard struct{ header http.Header }
+type discardResponseWriter struct{ header http.Header }
 
-func (d *discard) Header() http.Header         { return d.header }
-func (d *discard) Write(p []byte) (int, error) { return io.Discard.Write(p) }
-func (d *discard) WriteHeader(int)             {}
+func (d *discardResponseWriter) Header() http.Header         { return d.header }
+func (d *discardResponseWriter) Write(p []byte) (int, error) { return io.Discard.Write(p) }
+func (d *discardResponseWriter) WriteHeader(int)             {}

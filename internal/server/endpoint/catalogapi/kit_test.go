@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// log is the Applier of a single-node cluster: proposals are applied immediately.
-type log struct {
+// immediateApplier is the Applier of a single-node cluster: proposals are applied immediately.
+type immediateApplier struct {
 	t  testing.TB
 	db *store.DB
 
@@ -24,39 +24,39 @@ type log struct {
 	index uint64
 }
 
-func (l *log) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (l *immediateApplier) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.index++
 	return storetest.TryApply(l.t, l.db, l.index, typ, body)
 }
 
-// writable returns an edge that allows everything and whose first write has index 11.
-func writable(t testing.TB) (*setup, *store.DB) {
+// newWritableSetup returns a setup that allows everything and whose first write has index 11.
+func newWritableSetup(t testing.TB) (*setup, *store.DB) {
 	t.Helper()
 	db := storetest.Open(t, catalog.Module())
-	a := open(db)
-	a.Applier = &log{t: t, db: db, index: 10}
+	a := newSetup(db)
+	a.Applier = &immediateApplier{t: t, db: db, index: 10}
 	return a, db
 }
 
-func do(h http.Handler, method, target, body string) *httptest.ResponseRecorder {
+func doRequest(h http.Handler, method, target, body string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
 	return w
 }
 
-// register applies each body as a registration, the first at index 11.
-func register(t testing.TB, mux http.Handler, bodies ...string) {
+// mustRegister applies each body as a registration, the first at index 11.
+func mustRegister(t testing.TB, mux http.Handler, bodies ...string) {
 	t.Helper()
 	for _, body := range bodies {
-		if w := do(mux, http.MethodPut, "/v1/catalog/register", body); w.Code != http.StatusOK || w.Body.String() != "true" {
+		if w := doRequest(mux, http.MethodPut, "/v1/catalog/register", body); w.Code != http.StatusOK || w.Body.String() != "true" {
 			t.Fatalf("%s: got %d %s", body, w.Code, w.Body)
 		}
 	}
 }
 
-// resolver returns the same permissions for all tokens.
-type resolver struct{ authz.Authorizer }
+// staticResolver returns the same permissions for all tokens.
+type staticResolver struct{ authz.Authorizer }
 
-func (r resolver) Resolve(context.Context, string) (authz.Authorizer, error) { return r, nil }
+func (r staticResolver) Resolve(context.Context, string) (authz.Authorizer, error) { return r, nil }

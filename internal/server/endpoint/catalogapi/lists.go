@@ -12,14 +12,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// listing is a response that contains all rows of some tables, unless the request selects some.
-type listing struct {
-	name   string   // of the cached body; "" does not cache it
+// listSpec describes a response that, if unfiltered, contains all rows of some tables.
+type listSpec struct {
+	name   string   // cache key; "" disables caching
 	tables []string // one or two, which determine the content and the index
 }
 
-// complete reports whether a request returns all rows in their usual order. The response is then the same for all such requests.
-func (s *selection[Row]) complete() bool {
+// selectsAllRows reports whether the request returns all rows in the default order. All such requests get the same
+// response.
+func (s *requestFilter[Row]) selectsAllRows() bool {
 	for _, param := range []string{"filter", "near", "node-meta", "peer", httpapi.TranslateOutsideParam} {
 		if s.req.Has(param) {
 			return false
@@ -27,21 +28,23 @@ func (s *selection[Row]) complete() bool {
 	}
 	auth := s.auth
 	if l, ok := auth.(authz.Lenient); ok {
-		auth = l.Strict() // a row that the token may not read is recorded with its name, and nothing else
+		auth = l.Strict() // the only effect of an unreadable row is that its name is recorded
 	}
 	return auth.AllowPrefix(authz.Service, "", authz.Read) && auth.AllowPrefix(authz.Node, "", authz.Read)
 }
 
-// blind reports whether a request without a token may read no node and no service. Its list is empty whatever the state.
-func (s *selection[Row]) blind() bool {
+// isAnonymousWithoutReadAccess reports whether the request has no token and cannot read any node or service. Its lists
+// are always empty.
+func (s *requestFilter[Row]) isAnonymousWithoutReadAccess() bool {
 	return s.req.Options.Token == "" && !s.peer && authz.ReadsNone(s.auth, authz.Service, authz.Node)
 }
 
-// respond answers a request for a list. read reads its rows, and body then returns those that the request selects and the token may
-// read. If a complete list has not changed since it was requested twice, neither is called.
-func respond[Row any](ctx context.Context, a *api, sel *selection[Row], l listing, read query.ReadFunc, body func() (any, error)) (*httpapi.Response, error) {
-	cached := l.name != "" && sel.complete()
-	if len(l.tables) > 0 && sel.blind() {
+// serveList serves a list request. read loads the rows, and body then returns those that match the request and are
+// readable by the token. Neither is called for an unfiltered list that has been requested twice and has not changed
+// since.
+func serveList[Row any](ctx context.Context, a *api, sel *requestFilter[Row], l listSpec, read query.ReadFunc, body func() (any, error)) (*httpapi.Response, error) {
+	cached := l.name != "" && sel.selectsAllRows()
+	if len(l.tables) > 0 && sel.isAnonymousWithoutReadAccess() {
 		read = func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 			_, err := catalog.ContentOf(ws, tx, l.tables...)
 			return query.Result{Index: store.MaxIndex(tx, l.tables...), Found: true}, err
@@ -56,7 +59,7 @@ func respond[Row any](ctx context.Context, a *api, sel *selection[Row], l listin
 			if content, err = catalog.ContentOf(ws, tx, l.tables...); err != nil {
 				return result, err
 			}
-			if found, result = a.lists.Get(l.name, content); found != nil {
+			if found, result = a.listCache.Get(l.name, content); found != nil {
 				result.Index = store.MaxIndex(tx, l.tables...)
 				return result, nil
 			}
@@ -68,7 +71,7 @@ func respond[Row any](ctx context.Context, a *api, sel *selection[Row], l listin
 	if err != nil || found != nil {
 		return resp, err
 	}
-	if resp.Body, err = body(); err != nil || !cached || !a.lists.RecordAndCheckRepeat(l.name, content) {
+	if resp.Body, err = body(); err != nil || !cached || !a.listCache.RecordAndCheckRepeat(l.name, content) {
 		return resp, err
 	}
 	encoded, err := json.Marshal(resp.Body)
@@ -77,7 +80,7 @@ func respond[Row any](ctx context.Context, a *api, sel *selection[Row], l listin
 	}
 	resp.Body, resp.Shared = nil, httpapi.NewSharedBody(encoded)
 	if len(encoded) <= bodycache.MaxBody {
-		a.lists.Add(l.name, content, result, resp.Shared)
+		a.listCache.Add(l.name, content, result, resp.Shared)
 	}
 	return resp, nil
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-// byToken allows everything to the token "all". Others may not read the service "b".
+// byToken allows everything for the token "all". Other tokens cannot read the service "b".
 type byToken struct{}
 
 func (byToken) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
@@ -32,11 +32,11 @@ type withoutB struct{}
 func (withoutB) Allow(_ authz.Resource, name string, _ authz.Access) bool    { return name != "b" }
 func (withoutB) AllowPrefix(r authz.Resource, _ string, _ authz.Access) bool { return r == authz.Node }
 
-// TestCachedListsAreCurrent compares lists that may be cached with those of a new edge, after random writes, and for tokens with
-// different rights.
+// TestCachedListsAreCurrent compares possibly cached lists with those of a new endpoint, after random writes and for
+// tokens with different permissions.
 func TestCachedListsAreCurrent(t *testing.T) {
 	db := storetest.Open(t, catalog.Module())
-	a := open(db)
+	a := newSetup(db)
 	a.Authz = byToken{}
 	cached := newMux(t, a)
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -75,9 +75,9 @@ func TestCachedListsAreCurrent(t *testing.T) {
 	}
 }
 
-// TestListsRecordMissingRights requests lists in the permissive phase of access control, in which the missing rights of a token are
-// recorded. They must be those for rows of the response.
-func TestListsRecordMissingRights(t *testing.T) {
+// TestListsRecordMissingPermissions requests lists in the permissive ACL phase, which records a token's missing
+// permissions. Only those for rows in the response must be recorded.
+func TestListsRecordMissingPermissions(t *testing.T) {
 	db := storetest.Open(t, catalog.Module(), acl.Module())
 	storetest.Apply(t, db, 1, acl.TypeStart, &acl.Start{})
 	storetest.Apply(t, db, 2, acl.TypePolicy, &acl.PolicyChange{Op: acl.Create, Policy: acl.Policy{ID: "p", Name: "p", Rules: `service "b" { policy = "deny" }`}})
@@ -91,7 +91,7 @@ func TestListsRecordMissingRights(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := open(db)
+	a := newSetup(db)
 	gate.UseState(db, a.Reader)
 	a.Authz = gate
 	mux := newMux(t, a)
@@ -100,7 +100,7 @@ func TestListsRecordMissingRights(t *testing.T) {
 			Node: catalog.Node{Node: "n1", Address: "10.0.0.1", Datacenter: "dc1"}, Service: &catalog.Service{ID: name, Service: name},
 		})
 		for range 3 {
-			if w := do(mux, http.MethodGet, "/v1/catalog/services", ""); !strings.Contains(w.Body.String(), name) {
+			if w := doRequest(mux, http.MethodGet, "/v1/catalog/services", ""); !strings.Contains(w.Body.String(), name) {
 				t.Errorf("%d %s, want all services", w.Code, w.Body)
 			}
 		}
@@ -125,12 +125,12 @@ func BenchmarkLists(b *testing.B) {
 			Checks:  []*catalog.Check{{CheckID: "check-" + name, ServiceID: name, Status: catalog.Passing, Output: "HTTP GET http://10.0.0.1:8080/health: 200 OK"}},
 		})
 	}
-	mux := newMux(b, open(db))
+	mux := newMux(b, newSetup(db))
 	for _, path := range []string{"/v1/catalog/nodes", "/v1/catalog/services", "/v1/health/state/any", "/v1/ctl/services"} {
 		b.Run(path[len("/v1/"):], func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if w := do(mux, http.MethodGet, path, ""); w.Code != http.StatusOK {
+				if w := doRequest(mux, http.MethodGet, path, ""); w.Code != http.StatusOK {
 					b.Fatal(w.Code, w.Body)
 				}
 			}

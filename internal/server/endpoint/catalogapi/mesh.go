@@ -10,21 +10,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Mesh has the parts of responses that depend on configuration entries. Its methods may be called concurrently. Indexes are
-// those of the data that determine a result; ws receives the channels to wait for a change.
+// Mesh provides the response data that depends on config entries. It must be safe for concurrent use. Each returned
+// index is that of the data behind the result; ws collects the channels to watch for changes.
 type Mesh interface {
-	// IngressGateways and TerminatingGateways return the names of the gateways that lead to a service.
+	// IngressGateways and TerminatingGateways return the names of the gateways that route to a service.
 	IngressGateways(ws store.WatchSet, tx *store.Txn, service string) (names []string, index uint64, err error)
 	TerminatingGateways(ws store.WatchSet, tx *store.Txn, service string) (names []string, index uint64, err error)
-	// Complete returns the settings of a proxy, completed by configuration entries.
-	Complete(ws store.WatchSet, tx *store.Txn, s *catalog.Service) (proxy []byte, index uint64, err error)
+	// MergeProxyConfig returns a proxy's configuration merged with the config entries.
+	MergeProxyConfig(ws store.WatchSet, tx *store.Txn, s *catalog.Service) (proxy []byte, index uint64, err error)
 	// VirtualAddress returns the virtual address of a service, and assigns one if it has none. It returns "" if that is
 	// not possible now. Only the leader calls it.
 	VirtualAddress(ctx context.Context, service string) (string, error)
 }
 
-// virtualAddress is the name of the virtual address among the tagged addresses.
-const virtualAddress = "consul-virtual"
+// virtualAddressTag is the key of the virtual address in the tagged addresses.
+const virtualAddressTag = "consul-virtual"
 
 // SetVirtualAddress adds the virtual address of the service that s represents, if any, to its tagged addresses.
 func SetVirtualAddress(ctx context.Context, mesh Mesh, s *catalog.Service) error {
@@ -38,33 +38,34 @@ func SetVirtualAddress(ctx context.Context, mesh Mesh, s *catalog.Service) error
 	}
 	tagged := catalog.Addresses{}
 	maps.Copy(tagged, s.TaggedAddresses)
-	tagged[virtualAddress] = catalog.Address{Address: ip, Port: s.Port}
+	tagged[virtualAddressTag] = catalog.Address{Address: ip, Port: s.Port}
 	s.TaggedAddresses = tagged
 	return nil
 }
 
-// merges reports whether a request wants the settings of proxies to be completed.
-func merges(r *httpapi.Request, mesh Mesh) bool {
+// shouldMergeCentralConfig reports whether the request wants proxy configurations merged with the config entries.
+func shouldMergeCentralConfig(r *httpapi.Request, mesh Mesh) bool {
 	return mesh != nil && r.Has("merge-central-config") && r.Query.Get("merge-central-config") != "false"
 }
 
-// lookup selects the instances of a response.
-type lookup struct {
+// instanceQuery selects the instances of a response.
+type instanceQuery struct {
 	catalog.Target
-	// ingress selects the ingress gateways that lead to the service instead.
+	// ingress selects the ingress gateways that expose the service instead.
 	ingress bool
-	// merge completes the settings of proxies.
+	// merge merges config entries into proxy configurations.
 	merge bool
-	// peer selects the instances imported from another cluster.
+	// peer selects the instances imported from that peer.
 	peer string
-	// outside selects the addresses for other datacenters.
-	outside bool
-	// hidden leaves out the instances, because the caller may read none.
+	// useWAN selects WAN addresses.
+	useWAN bool
+	// hidden omits the instances, because the caller cannot read any.
 	hidden bool
 }
 
-// find returns the instances. Without gateways and completed settings they come from cached.
-func (l lookup) find(ws store.WatchSet, tx *store.Txn, cached *bodies, mesh Mesh) (*Found, query.Result, error) {
+// findInstances returns the instances. Unless gateways or merged configurations are involved, the result comes straight
+// from cached.
+func (l instanceQuery) findInstances(ws store.WatchSet, tx *store.Txn, cached *healthCache, mesh Mesh) (*HealthResult, query.Result, error) {
 	var (
 		gateways []string
 		index    uint64
@@ -88,17 +89,17 @@ func (l lookup) find(ws store.WatchSet, tx *store.Txn, cached *bodies, mesh Mesh
 		targets = append(targets, catalog.Target{Service: name})
 	}
 	res := query.Result{Index: index}
-	found := &Found{outside: l.outside}
+	found := &HealthResult{useWAN: l.useWAN}
 	for _, t := range targets {
-		head, of, err := catalog.Watch(ws, tx, t)
+		head, targetRes, err := catalog.Watch(ws, tx, t)
 		if err != nil {
 			return nil, res, err
 		}
-		res.Index, res.Found = max(res.Index, of.Index), res.Found || of.Found
+		res.Index, res.Found = max(res.Index, targetRes.Index), res.Found || targetRes.Found
 		if l.hidden {
 			continue
 		}
-		part, err := cached.get(origin{Target: t, outside: l.outside}, head, func() ([]catalog.Health, error) { return catalog.Healths(tx, t) })
+		part, err := cached.get(healthCacheKey{Target: t, useWAN: l.useWAN}, head, func() ([]catalog.Health, error) { return catalog.Healths(tx, t) })
 		if err != nil {
 			return nil, res, err
 		}
@@ -111,22 +112,23 @@ func (l lookup) find(ws store.WatchSet, tx *store.Txn, cached *bodies, mesh Mesh
 		for i := range found.rows {
 			h := &found.rows[i]
 			services := []*catalog.Service{h.Service}
-			if err := mergeAll(ws, tx, mesh, services, &res); err != nil {
+			if err := mergeProxyConfigs(ws, tx, mesh, services, &res); err != nil {
 				return nil, res, err
 			}
 			h.Service = services[0]
 		}
 	}
-	return found, res, found.encode(nil)
+	return found, res, found.encodeRows(nil)
 }
 
-// mergeAll replaces proxies in services by copies with completed settings, and raises the index of res.
-func mergeAll(ws store.WatchSet, tx *store.Txn, mesh Mesh, services []*catalog.Service, res *query.Result) error {
+// mergeProxyConfigs replaces the proxies in services with copies that have the merged configuration, and raises
+// res.Index.
+func mergeProxyConfigs(ws store.WatchSet, tx *store.Txn, mesh Mesh, services []*catalog.Service, res *query.Result) error {
 	for i, s := range services {
 		if s.Kind == "" {
 			continue
 		}
-		proxy, index, err := mesh.Complete(ws, tx, s)
+		proxy, index, err := mesh.MergeProxyConfig(ws, tx, s)
 		if err != nil {
 			return err
 		}

@@ -17,9 +17,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-// spread returns a state of n nodes, each with a connect proxy "web" that has its own check. The
+// newDBWithCoordinates returns a state of n nodes, each with a connect proxy "web" that has its own check. The
 // distances of n1 to n4 from the origin are 3, 1, 2 and 0 ms; the others have no coordinate.
-func spread(t testing.TB, n int) *store.DB {
+func newDBWithCoordinates(t testing.TB, n int) *store.DB {
 	t.Helper()
 	db := storetest.Open(t, catalog.Module(), coordinate.Module())
 	for i := 1; i <= n; i++ {
@@ -31,30 +31,30 @@ func spread(t testing.TB, n int) *store.DB {
 	}
 	update := &coordinate.Update{}
 	for i, ms := range []float64{3, 1, 2, 0} {
-		update.Entries = append(update.Entries, &coordinate.Entry{Node: fmt.Sprint("n", i+1), Coord: place(ms)})
+		update.Entries = append(update.Entries, &coordinate.Entry{Node: fmt.Sprint("n", i+1), Coord: coordinateAt(ms)})
 	}
 	storetest.Apply(t, db, uint64(n+1), coordinate.TypeUpdate, update)
 	return db
 }
 
-func place(ms float64) coordinate.Coordinate {
+func coordinateAt(ms float64) coordinate.Coordinate {
 	return coordinate.Coordinate{Vec: []float64{ms / 1000, 0, 0, 0, 0, 0, 0, 0}, Height: 1e-5}
 }
 
-// muxOf returns the mux of the agent on a node.
-func muxOf(t testing.TB, db *store.DB, node string) *httpapi.Mux {
+// newMuxForNode returns the mux of the agent on a node.
+func newMuxForNode(t testing.TB, db *store.DB, node string) *httpapi.Mux {
 	t.Helper()
-	m, err := httpapi.NewMux(httpapi.Config{Routes: open(db).routes(), Dispatcher: server{}, NodeName: node})
+	m, err := httpapi.NewMux(httpapi.Config{Routes: newSetup(db).routes(), Dispatcher: localDispatcher{}, NodeName: node})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m
 }
 
-// order returns the nodes of the rows in a response.
-func order(t testing.TB, mux http.Handler, target string) string {
+// responseNodeOrder returns the nodes of the rows in a response.
+func responseNodeOrder(t testing.TB, mux http.Handler, target string) string {
 	t.Helper()
-	w := do(mux, http.MethodGet, target, "")
+	w := doRequest(mux, http.MethodGet, target, "")
 	var rows []struct{ Node json.RawMessage }
 	if err := json.Unmarshal(w.Body.Bytes(), &rows); err != nil || w.Code != 200 {
 		t.Fatalf("%s: %d %s", target, w.Code, w.Body)
@@ -75,7 +75,7 @@ func order(t testing.TB, mux http.Handler, target string) string {
 }
 
 func TestNearSorts(t *testing.T) {
-	mux := muxOf(t, spread(t, 6), "n3")
+	mux := newMuxForNode(t, newDBWithCoordinates(t, 6), "n3")
 	for _, route := range []string{
 		"/v1/catalog/nodes", "/v1/catalog/service/web", "/v1/catalog/connect/web",
 		"/v1/health/service/web", "/v1/health/connect/web", "/v1/health/checks/web", "/v1/health/state/any", "/v1/health/state/passing",
@@ -94,7 +94,7 @@ func TestNearSorts(t *testing.T) {
 				c.near = strings.Replace(c.near, "filter=Node+", "filter=Node.Node+", 1)
 			}
 			t.Run(route+" "+c.name, func(t *testing.T) {
-				if got := order(t, mux, route+"?"+c.near); got != c.want {
+				if got := responseNodeOrder(t, mux, route+"?"+c.near); got != c.want {
 					t.Errorf("got %s, want %s", got, c.want)
 				}
 			})
@@ -102,9 +102,9 @@ func TestNearSorts(t *testing.T) {
 	}
 }
 
-// TestNearTheAgentThatWasAsked forwards requests as a client agent does.
-func TestNearTheAgentThatWasAsked(t *testing.T) {
-	mux := muxOf(t, spread(t, 4), "n3")
+// TestNearUsesReceivingAgent forwards requests as a client agent does.
+func TestNearUsesReceivingAgent(t *testing.T) {
+	mux := newMuxForNode(t, newDBWithCoordinates(t, 4), "n3")
 	for _, c := range []struct {
 		name string
 		do   func(*httpapi.WireRequest) *httpapi.WireResponse
@@ -121,33 +121,33 @@ func TestNearTheAgentThatWasAsked(t *testing.T) {
 			if do == nil {
 				do = func(r *httpapi.WireRequest) *httpapi.WireResponse { return mux.ServeWire(t.Context(), r) }
 			}
-			answered := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			returned := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				resp := do(&c.req)
 				w.WriteHeader(resp.Status)
 				_, _ = w.Write(resp.Body)
 			})
-			if got := order(t, answered, "/"); got != c.want {
+			if got := responseNodeOrder(t, returned, "/"); got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		})
 	}
 }
 
-func TestCoordinatesWakeNobodyWhoWaitsForSomethingElse(t *testing.T) {
+func TestCoordinateUpdatesDoNotWakeWatchers(t *testing.T) {
 	for _, target := range []string{"/v1/catalog/nodes", "/v1/health/service/web", "/v1/health/state/any", "/v1/catalog/service/web"} {
 		synctest.Test(t, func(t *testing.T) {
-			db := spread(t, 4)
-			mux := muxOf(t, db, "n4")
-			answered := make(chan *httptest.ResponseRecorder, 1)
+			db := newDBWithCoordinates(t, 4)
+			mux := newMuxForNode(t, db, "n4")
+			returned := make(chan *httptest.ResponseRecorder, 1)
 			began := time.Now()
-			go func() { answered <- do(mux, http.MethodGet, target+"?index=4&wait=1m&near=_agent", "") }()
+			go func() { returned <- doRequest(mux, http.MethodGet, target+"?index=4&wait=1m&near=_agent", "") }()
 			synctest.Wait()
-			storetest.Apply(t, db, 9, coordinate.TypeUpdate, &coordinate.Update{Entries: []*coordinate.Entry{{Node: "n2", Coord: place(9)}}})
-			w := <-answered
+			storetest.Apply(t, db, 9, coordinate.TypeUpdate, &coordinate.Update{Entries: []*coordinate.Entry{{Node: "n2", Coord: coordinateAt(9)}}})
+			w := <-returned
 			if took := time.Since(began); took < time.Minute || w.Header().Get("X-Consul-Index") != "4" {
 				t.Errorf("%s: after %v, index %s", target, took, w.Header().Get("X-Consul-Index"))
 			}
-			if got := order(t, mux, target+"?near=_agent"); got != "n4 n3 n1 n2" {
+			if got := responseNodeOrder(t, mux, target+"?near=_agent"); got != "n4 n3 n1 n2" {
 				t.Errorf("%s: asked anew, the answer is %s", target, got)
 			}
 		})
@@ -155,12 +155,12 @@ func TestCoordinatesWakeNobodyWhoWaitsForSomethingElse(t *testing.T) {
 }
 
 func BenchmarkHealth100(b *testing.B) {
-	mux := muxOf(b, spread(b, 100), "n4")
+	mux := newMuxForNode(b, newDBWithCoordinates(b, 100), "n4")
 	for _, query := range []string{"", "?near=_agent"} {
 		b.Run("health"+query, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if w := do(mux, http.MethodGet, "/v1/health/service/web"+query, ""); w.Code != 200 {
+				if w := doRequest(mux, http.MethodGet, "/v1/health/service/web"+query, ""); w.Code != 200 {
 					b.Fatal(w.Code)
 				}
 			}

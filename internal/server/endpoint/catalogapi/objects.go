@@ -13,7 +13,7 @@ func ParseNode(raw json.RawMessage) (*catalog.Node, error) {
 		catalog.Node
 		PeerName string
 	}
-	if err := strict(raw, &body); err != nil {
+	if err := decodeStrict(raw, &body); err != nil {
 		return nil, err
 	}
 	return &body.Node, nil
@@ -22,10 +22,10 @@ func ParseNode(raw json.RawMessage) (*catalog.Node, error) {
 // ParseService converts the JSON of a service instance, as in the public API, to a row without a node.
 func ParseService(raw json.RawMessage) (*catalog.Service, error) {
 	var body serviceBody
-	if err := strict(raw, &body); err != nil {
+	if err := decodeStrict(raw, &body); err != nil {
 		return nil, err
 	}
-	s, err := body.row()
+	s, err := body.toService()
 	if s != nil {
 		s.ModifyIndex = body.ModifyIndex
 	}
@@ -35,40 +35,39 @@ func ParseService(raw json.RawMessage) (*catalog.Service, error) {
 // ParseCheck converts the JSON of a check, as in the public API, to a row.
 func ParseCheck(raw json.RawMessage) (*catalog.Check, error) {
 	var body checkBody
-	if err := strict(raw, &body); err != nil {
+	if err := decodeStrict(raw, &body); err != nil {
 		return nil, err
 	}
-	c, err := body.row()
+	c, err := body.toCheck()
 	if c != nil {
 		c.ModifyIndex = body.ModifyIndex
 	}
 	return c, err
 }
 
-func strict(raw json.RawMessage, into any) error {
+func decodeStrict(raw json.RawMessage, out any) error {
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.DisallowUnknownFields()
-	return d.Decode(into)
+	return d.Decode(out)
 }
 
-// ServiceObject returns a service instance in the format of the public API for a single object: lists
-// are null if they are empty.
-func ServiceObject(s *catalog.Service) any {
+// ServiceResponse returns a service instance in the public API format for a single object, in which empty lists are
+// null.
+func ServiceResponse(s *catalog.Service) any {
 	o := newNodeService(s)
 	o.Tags = s.Tags
 	return o
 }
 
-// CheckObject returns a check in the format of the public API for a single object: lists are null if
-// they are empty.
-func CheckObject(c *catalog.Check) any {
+// CheckResponse returns a check in the public API format for a single object, in which empty lists are null.
+func CheckResponse(c *catalog.Check) any {
 	o := newHealthCheck(c)
 	o.ServiceTags = c.ServiceTags
 	return o
 }
 
-// Reserved fails if a service belongs to the servers, so that clients cannot change it.
-func Reserved(s *catalog.Service) error {
+// CheckNotReserved returns an error if s is the servers' own service, which clients cannot change.
+func CheckNotReserved(s *catalog.Service) error {
 	if isReserved(s.ID) || isReserved(s.Service) {
 		return errReserved
 	}

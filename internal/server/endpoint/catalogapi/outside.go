@@ -6,41 +6,40 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
-// outsideTags are the names of the addresses at which objects are reached from other datacenters, in order of
-// preference.
-var outsideTags = []string{"wan_ipv6", "wan_ipv4", "wan"}
+// wanAddressTags are the keys of the tagged addresses that other datacenters use, in order of preference.
+var wanAddressTags = []string{"wan_ipv6", "wan_ipv4", "wan"}
 
-// Outside returns an instance as clients in other datacenters reach it.
-func Outside(in catalog.Instance) catalog.Instance {
-	return catalog.Instance{Node: outsideNode(in.Node), Service: outsideService(in.Service)}
+// WithWANAddresses returns in with the addresses that clients in other datacenters use.
+func WithWANAddresses(in catalog.Instance) catalog.Instance {
+	return catalog.Instance{Node: nodeWithWANAddress(in.Node), Service: serviceWithWANAddress(in.Service)}
 }
 
-func outsideNode(n *catalog.Node) *catalog.Node {
-	for _, tag := range outsideTags {
+func nodeWithWANAddress(n *catalog.Node) *catalog.Node {
+	for _, tag := range wanAddressTags {
 		if address := n.TaggedAddresses[tag]; address != "" {
-			moved := *n
-			moved.Address = address
-			return &moved
+			translated := *n
+			translated.Address = address
+			return &translated
 		}
 	}
 	return n
 }
 
-func outsideService(s *catalog.Service) *catalog.Service {
-	for _, tag := range outsideTags {
+func serviceWithWANAddress(s *catalog.Service) *catalog.Service {
+	for _, tag := range wanAddressTags {
 		if at := s.TaggedAddresses[tag]; at.Address != "" {
-			moved := *s
-			moved.Address, moved.Port = at.Address, cmp.Or(at.Port, s.Port)
-			return &moved
+			translated := *s
+			translated.Address, translated.Port = at.Address, cmp.Or(at.Port, s.Port)
+			return &translated
 		}
 	}
 	return s
 }
 
-// shown returns a row as it is encoded.
-func (f *Found) shown(h *catalog.Health) *catalog.Health {
-	if !f.outside {
+// withTranslatedAddresses returns h with WAN addresses if f.useWAN is set.
+func (f *HealthResult) withTranslatedAddresses(h *catalog.Health) *catalog.Health {
+	if !f.useWAN {
 		return h
 	}
-	return &catalog.Health{Instance: Outside(h.Instance), Checks: h.Checks}
+	return &catalog.Health{Instance: WithWANAddresses(h.Instance), Checks: h.Checks}
 }

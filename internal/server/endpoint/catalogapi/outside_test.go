@@ -8,9 +8,9 @@ import (
 
 // TestAddressesForOtherDatacenters reads nodes and services of dc1 for agents of dc1 and dc2.
 func TestAddressesForOtherDatacenters(t *testing.T) {
-	a, _ := writable(t)
+	a, _ := newWritableSetup(t)
 	mux := newMux(t, a)
-	register(t, mux,
+	mustRegister(t, mux,
 		`{"Node":"both","Address":"10.0.0.1","TaggedAddresses":{"lan":"10.0.0.1","wan":"192.0.2.1"},
 			"Service":{"Service":"web","Port":80,"Address":"10.0.0.9","TaggedAddresses":{"wan":{"Address":"192.0.2.9","Port":81}}}}`,
 		`{"Node":"families","Address":"10.0.0.2","TaggedAddresses":{"wan":"192.0.2.2","wan_ipv4":"192.0.2.4","wan_ipv6":"2001:db8::2"},
@@ -27,7 +27,7 @@ func TestAddressesForOtherDatacenters(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name          string
-		node, service string // its names
+		node, service string // names
 		from          string
 		wantNode      string
 		want          part
@@ -39,10 +39,10 @@ func TestAddressesForOtherDatacenters(t *testing.T) {
 		{"no other address", "neither", "app", "dc2", "10.0.0.3", part{"", 60}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			get := func(path string, into any) {
+			get := func(path string, out any) {
 				t.Helper()
-				w := do(mux, http.MethodGet, path+"?translate-outside="+c.from, "")
-				if err := json.Unmarshal(w.Body.Bytes(), into); err != nil || w.Code != http.StatusOK {
+				w := doRequest(mux, http.MethodGet, path+"?translate-outside="+c.from, "")
+				if err := json.Unmarshal(w.Body.Bytes(), out); err != nil || w.Code != http.StatusOK {
 					t.Fatalf("%s: %d %s: %v", path, w.Code, w.Body, err)
 				}
 			}

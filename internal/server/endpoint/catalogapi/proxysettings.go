@@ -12,10 +12,10 @@ import (
 )
 
 // AuthorizeProxySettings fails if registering s on a node adds an Envoy escape hatch without mesh:write, or a required
-// Envoy extension. The caller must have checked the permission to write the service.
+// Envoy extension. The caller must have checked service:write.
 //
-// Settings that the stored instance or the config entries already contain are allowed: agents register merged
-// settings with the token of the service.
+// Settings that the stored instance or the config entries already contain are allowed: agents register merged settings
+// with the service's token.
 func AuthorizeProxySettings(tx *store.Txn, auth authz.Authorizer, node string, s *catalog.Service) error {
 	if s == nil {
 		return nil

@@ -23,8 +23,8 @@ func (m meshPermission) Allow(r authz.Resource, _ string, _ authz.Access) bool {
 
 func TestRestrictedProxySettings(t *testing.T) {
 	db := storetest.Open(t, catalog.Module(), configentry.Module())
-	a := open(db)
-	a.Applier = &log{t: t, db: db, index: 10}
+	a := newSetup(db)
+	a.Applier = &immediateApplier{t: t, db: db, index: 10}
 	defaults, err := entry.Parse([]byte(`{"Kind":"proxy-defaults","Name":"global","Config":{"envoy_tracing_json":"central"},
 		"EnvoyExtensions":[{"Name":"builtin/wasm","Required":true}]}`))
 	if err != nil {
@@ -57,7 +57,7 @@ func TestRestrictedProxySettings(t *testing.T) {
 		a.Authz = c.mesh
 		body := `{"Node":"n1","Address":"10.0.0.1","Service":{"Kind":"connect-proxy","Service":"web-proxy","Port":1,
 			"Proxy":{"DestinationServiceName":"web",` + c.settings + `}}}`
-		if w := do(newMux(t, a), http.MethodPut, "/v1/catalog/register", body); w.Code != c.want {
+		if w := doRequest(newMux(t, a), http.MethodPut, "/v1/catalog/register", body); w.Code != c.want {
 			t.Errorf("%s: got %d %s, want %d", c.name, w.Code, w.Body, c.want)
 		}
 	}

@@ -17,19 +17,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// reservedService is the id and name of the service of the servers themselves.
+// reservedService is the ID and name of the servers' own service.
 const reservedService = "consul"
 
-// maxChecks limits the checks in one registration, which all servers compare with its scope while they apply it. It is
-// above the limit for a service at an agent.
+// maxChecks limits the checks in one registration, since every server checks them against the scope in Apply. It is
+// above the agent's per-service limit.
 const maxChecks = 2048
 
 func isReserved(service string) bool { return strings.EqualFold(service, reservedService) }
 
 var errReserved = failure.New(failure.BadRequest, `The service "consul" is reserved: the leader registers each server with this name`)
 
-// The bodies of the two writes. Fields of the public types that have no effect here are accepted
-// and ignored, so that clients can send back what they have read.
+// Request bodies for register and deregister. Public API fields that have no effect here are accepted and ignored, so
+// that clients can send back what they have read.
 type (
 	registerBody struct {
 		Datacenter      string
@@ -96,59 +96,59 @@ type (
 	}
 )
 
-// decode parses the body of a write. A field of Consul Enterprise causes an error that names it.
-func decode(r *httpapi.Request, into any) error {
-	err := r.DecodeBody(into, false)
+// decodeWriteBody parses the body of a write. A Consul Enterprise field causes an error that names the feature.
+func decodeWriteBody(r *httpapi.Request, out any) error {
+	err := r.DecodeBody(out, false)
 	if err == nil {
 		return nil
 	}
-	for member, of := range map[string]string{"Namespace": "Namespaces", "Partition": "Partitions"} {
-		if strings.HasSuffix(err.Error(), `unknown field "`+member+`"`) {
-			return failure.Newf(failure.BadRequest, "%w - %s are a Consul Enterprise feature", err, of)
+	for field, feature := range map[string]string{"Namespace": "Namespaces", "Partition": "Partitions"} {
+		if strings.HasSuffix(err.Error(), `unknown field "`+field+`"`) {
+			return failure.Newf(failure.BadRequest, "%w - %s are a Consul Enterprise feature", err, feature)
 		}
 	}
 	return err
 }
 
-// namedDatacenter returns the datacenter in the body of a write, or "" if it has none or is invalid, which the
-// handler reports.
-func namedDatacenter(r *httpapi.Request) string {
+// datacenterFromBody returns the datacenter in the body of a write, or "" if there is none or the body is invalid,
+// which the handler reports.
+func datacenterFromBody(r *httpapi.Request) string {
 	var body struct{ Datacenter string }
 	_ = json.Unmarshal(r.Body, &body)
 	return body.Datacenter
 }
 
-// here fails if a registration of several objects contains another datacenter. A single one is forwarded to its
-// datacenter before.
-func (a *api) here(datacenter string) error {
+// checkLocalDatacenter rejects a batched write that names another datacenter. A single write has already been forwarded
+// to its datacenter.
+func (a *api) checkLocalDatacenter(datacenter string) error {
 	if datacenter != "" && datacenter != a.Datacenter {
 		return failure.New(failure.NoPath, failure.TextNoPath)
 	}
 	return nil
 }
 
-func (a *api) register(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleRegister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body registerBody
-	if err := decode(r, &body); err != nil {
+	if err := decodeWriteBody(r, &body); err != nil {
 		return nil, err
 	}
 	c, err := a.newCaller(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return taken(a.enter(ctx, c, &body))
+	return writeResultResponse(a.authorizeAndRegister(ctx, c, &body))
 }
 
-func (a *api) deregister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleDeregister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body deregisterBody
-	if err := decode(r, &body); err != nil {
+	if err := decodeWriteBody(r, &body); err != nil {
 		return nil, err
 	}
 	c, err := a.newCaller(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return taken(a.remove(ctx, c, &body))
+	return writeResultResponse(a.authorizeAndDeregister(ctx, c, &body))
 }
 
 // caller is the client of a write.
@@ -160,7 +160,7 @@ type caller struct {
 	isAgent bool
 
 	mu sync.Mutex
-	// ownedNode is the last node that ownNode has accepted. All changes in the batch of an agent are about one node.
+	// ownedNode is the last node that checkNodeOwnership accepted. All changes in an agent's batch are for one node.
 	ownedNode string
 }
 
@@ -173,15 +173,15 @@ func (a *api) newCaller(ctx context.Context, r *httpapi.Request) (*caller, error
 	}, err
 }
 
-// errOtherAgent marks the errors of ownNode.
+// errOtherAgent marks the errors of checkNodeOwnership.
 var errOtherAgent = errors.New("if both run, set another node_name on one of them and restart it")
 
-// ownNode refuses writes of an agent to a node that belongs to another agent. Otherwise the second
-// of two machines with the same name would register its services on the first one's node, and
-// remove those of the first. The write must be authorized first.
-func (a *api) ownNode(ctx context.Context, c *caller, name string) error {
-	own := c.nodeID
-	if own == "" {
+// checkNodeOwnership rejects an agent's writes to a node that belongs to another agent. Otherwise the second of two
+// hosts with the same name would register its services on the first one's node, and remove the first one's services.
+// The write must be authorized first.
+func (a *api) checkNodeOwnership(ctx context.Context, c *caller, name string) error {
+	callerID := c.nodeID
+	if callerID == "" {
 		return nil
 	}
 	c.mu.Lock()
@@ -200,10 +200,10 @@ func (a *api) ownNode(ctx context.Context, c *caller, name string) error {
 	if err != nil {
 		return err
 	}
-	if (id == "" || strings.EqualFold(id, own)) && a.Member != nil {
+	if (id == "" || strings.EqualFold(id, callerID)) && a.Member != nil {
 		id, address, _ = a.Member(name)
 	}
-	if id == "" || strings.EqualFold(id, own) {
+	if id == "" || strings.EqualFold(id, callerID) {
 		c.ownedNode = name
 		return nil
 	}
@@ -211,12 +211,12 @@ func (a *api) ownNode(ctx context.Context, c *caller, name string) error {
 	if c.auth.Allow(authz.Node, name, authz.Read) {
 		other = "the agent at " + address + " with the node id " + id
 	}
-	return failure.Newf(failure.Conflict, "the node %s is %s, not the one with the node id %s: %w", name, other, own, errOtherAgent)
+	return failure.Newf(failure.Conflict, "the node %s is %s, not the one with the node id %s: %w", name, other, callerID, errOtherAgent)
 }
 
-// member returns the gossip member with a node name, as the leader knows it. An agent that finds
-// the node with its name registered for another id uses it to determine which of the two is right.
-func (a *api) member(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetMember returns the leader's view of the named gossip member. An agent that finds its node name registered
+// under another ID uses it to determine which ID is correct.
+func (a *api) handleGetMember(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, name, authz.Read); err != nil {
 		return nil, err
@@ -234,20 +234,19 @@ func (a *api) member(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	return &httpapi.Response{Body: member}, nil
 }
 
-// taken is the response to a successful write.
-func taken(err error) (*httpapi.Response, error) {
+// writeResultResponse returns err, or the response to a successful write.
+func writeResultResponse(err error) (*httpapi.Response, error) {
 	if err != nil {
 		return nil, err
 	}
 	return &httpapi.Response{Body: true}, nil
 }
 
-// enter applies a registration with the permissions of a request.
-func (a *api) enter(ctx context.Context, c *caller, body *registerBody) error {
-	if err := a.here(body.Datacenter); err != nil {
+func (a *api) authorizeAndRegister(ctx context.Context, c *caller, body *registerBody) error {
+	if err := a.checkLocalDatacenter(body.Datacenter); err != nil {
 		return err
 	}
-	reg, err := body.registration(a.Datacenter)
+	reg, err := body.toRegistration(a.Datacenter)
 	if err != nil {
 		return err
 	}
@@ -255,13 +254,13 @@ func (a *api) enter(ctx context.Context, c *caller, body *registerBody) error {
 		return err
 	}
 	if reg.Service != nil {
-		if err := Reserved(reg.Service); err != nil {
+		if err := CheckNotReserved(reg.Service); err != nil {
 			return err
 		}
 	}
 	_, err = RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
 		if err := a.authorizeEffects(ctx, c.auth, scope, func(e *catalog.Effects) { e.Register(reg) }); err != nil {
-			if len(scope.Owners) > 0 && reg.SkipNodeUpdate && a.isJoining(c, reg.Node.Node) {
+			if len(scope.Owners) > 0 && reg.SkipNodeUpdate && a.isJoiningAgent(c, reg.Node.Node) {
 				return nil, errJoining
 			}
 			return nil, err
@@ -270,7 +269,7 @@ func (a *api) enter(ctx context.Context, c *caller, body *registerBody) error {
 		if err := AuthorizeProxySettings(tx, c.auth, reg.Node.Node, reg.Service); err != nil {
 			return nil, err
 		}
-		if err := a.ownNode(ctx, c, reg.Node.Node); err != nil {
+		if err := a.checkNodeOwnership(ctx, c, reg.Node.Node); err != nil {
 			return nil, err
 		}
 		return nil, a.applyRegistration(ctx, scope, reg)
@@ -278,12 +277,12 @@ func (a *api) enter(ctx context.Context, c *caller, body *registerBody) error {
 	return err
 }
 
-// errJoining replaces the denial for a token that may write a service but not create its node, if the leader is about to
-// create that node. Agents repeat a denied write only with their next full sync, but this one soon.
+// errJoining replaces the denial for a token that can write a service but not create its node, if the leader is about
+// to create that node. Agents retry a denied write only on their next full sync, but retry this error soon.
 var errJoining = failure.New(failure.Unavailable, "the leader has not registered the agent's node yet: retry the request")
 
-// isJoining reports whether the caller is the agent of a live gossip member whose node is not in the catalog yet.
-func (a *api) isJoining(c *caller, node string) bool {
+// isJoiningAgent reports whether the caller is the agent of a live gossip member whose node is not in the catalog yet.
+func (a *api) isJoiningAgent(c *caller, node string) bool {
 	if c.nodeID == "" || a.Member == nil {
 		return false
 	}
@@ -311,9 +310,8 @@ func (a *api) applyRegistration(ctx context.Context, scope *catalog.Scope, reg *
 	return err
 }
 
-// remove applies a deregistration with the permissions of a request.
-func (a *api) remove(ctx context.Context, c *caller, body *deregisterBody) error {
-	if err := a.here(body.Datacenter); err != nil {
+func (a *api) authorizeAndDeregister(ctx context.Context, c *caller, body *deregisterBody) error {
+	if err := a.checkLocalDatacenter(body.Datacenter); err != nil {
 		return err
 	}
 	switch {
@@ -331,29 +329,29 @@ func (a *api) remove(ctx context.Context, c *caller, body *deregisterBody) error
 		Node: body.Node, ServiceID: body.ServiceID, CheckID: body.CheckID,
 		Remember: remember, At: time.Now().Unix(), Member: member,
 	}
-	learns, err := RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
+	notify, err := RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
 		if err := a.authorizeRemoval(ctx, c.auth, scope, removal); err != nil {
 			return nil, err
 		}
-		if err := a.ownNode(ctx, c, removal.Node); err != nil {
+		if err := a.checkNodeOwnership(ctx, c, removal.Node); err != nil {
 			return nil, err
 		}
-		learns, err := a.Applier.Apply(ctx, catalog.TypeScopedDeregister, &catalog.ScopedRemoval{Scope: *scope, Removal: *removal})
+		notify, err := a.Applier.Apply(ctx, catalog.TypeScopedDeregister, &catalog.ScopedRemoval{Scope: *scope, Removal: *removal})
 		if failure.Is(err, failure.Unsupported) { // older servers cannot check the scope
 			return a.Applier.Apply(ctx, catalog.TypeDeregister, removal)
 		}
-		return learns, err
+		return notify, err
 	})
 	if err != nil {
 		return err
 	}
-	if learns == true && a.Hint != nil {
-		a.Hint(removal.Node)
+	if notify == true && a.NotifyRemoval != nil {
+		a.NotifyRemoval(removal.Node)
 	}
 	return nil
 }
 
-func (b *registerBody) registration(datacenter string) (*catalog.Registration, error) {
+func (b *registerBody) toRegistration(datacenter string) (*catalog.Registration, error) {
 	if !ValidNodeID(b.ID) {
 		return nil, failure.Newf(failure.Invalid, "Bad node ID: %q is not a UUID", b.ID)
 	}
@@ -368,7 +366,7 @@ func (b *registerBody) registration(datacenter string) (*catalog.Registration, e
 		SkipNodeUpdate: b.SkipNodeUpdate,
 	}
 	if b.Service != nil {
-		s, err := b.Service.row()
+		s, err := b.Service.toService()
 		if err != nil {
 			return nil, err
 		}
@@ -378,7 +376,7 @@ func (b *registerBody) registration(datacenter string) (*catalog.Registration, e
 		if c == nil {
 			continue
 		}
-		row, err := c.row()
+		row, err := c.toCheck()
 		if err != nil {
 			return nil, err
 		}
@@ -407,19 +405,19 @@ func ValidNodeID(id string) bool {
 	return true
 }
 
-func (b *serviceBody) row() (*catalog.Service, error) {
+func (b *serviceBody) toService() (*catalog.Service, error) {
 	s := &catalog.Service{
 		Kind: b.Kind, ID: b.ID, Service: b.Service, Tags: b.Tags, Address: b.Address, TaggedAddresses: b.TaggedAddresses,
 		Meta: b.Meta, Port: b.Port, SocketPath: b.SocketPath, Weights: b.Weights, EnableTagOverride: b.EnableTagOverride,
 		ConnectNative: b.Connect.Native, Locality: b.Locality,
 	}
-	members, err := object(b.Proxy, "Proxy")
-	if err != nil || len(members) == 0 {
+	fields, err := splitJSONObject(b.Proxy, "Proxy")
+	if err != nil || len(fields) == 0 {
 		return s, err
 	}
 	var known struct {
 		DestinationServiceName string
-		// The types of the others are checked: clients could not decode a service with other ones.
+		// The other fields are only type-checked: clients could not decode a service with the wrong types.
 		Config          map[string]json.RawMessage
 		Upstreams       []struct{ Config map[string]json.RawMessage }
 		EnvoyExtensions []struct {
@@ -430,27 +428,27 @@ func (b *serviceBody) row() (*catalog.Service, error) {
 	if err := json.Unmarshal(b.Proxy, &known); err != nil {
 		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
 	}
-	if countFolded(members, "DestinationServiceName") > 1 {
-		// The last one counts, and the fields are stored in another order: readers would see another destination than
-		// the one that is authorized.
+	if countKeysIgnoringCase(fields, "DestinationServiceName") > 1 {
+		// The last one wins, and the fields are stored in a different order: readers would see a destination other than
+		// the authorized one.
 		return nil, failure.New(failure.BadRequest, "Request decode failed: Proxy has DestinationServiceName more than once")
 	}
 	s.Destination = known.DestinationServiceName
-	for member, empty := range map[string]string{"Mode": `""`, "MeshGateway": "{}", "Expose": "{}"} {
-		if _, ok := members[member]; !ok {
-			members[member] = json.RawMessage(empty)
+	for field, empty := range map[string]string{"Mode": `""`, "MeshGateway": "{}", "Expose": "{}"} {
+		if _, ok := fields[field]; !ok {
+			fields[field] = json.RawMessage(empty)
 		}
 	}
-	if s.Proxy, err = json.Marshal(members); string(s.Proxy) == noProxySorted {
+	if s.Proxy, err = json.Marshal(fields); string(s.Proxy) == noProxySorted {
 		s.Proxy = nil // equivalent to no proxy
 	}
 	return s, err
 }
 
-// countFolded returns the number of fields that encoding/json would decode into the field with a name.
-func countFolded(members map[string]json.RawMessage, name string) (n int) {
-	for member := range members {
-		if strings.EqualFold(member, name) {
+// countKeysIgnoringCase returns the number of keys that encoding/json would decode into the named field.
+func countKeysIgnoringCase(fields map[string]json.RawMessage, name string) (n int) {
+	for field := range fields {
+		if strings.EqualFold(field, name) {
 			n++
 		}
 	}
@@ -460,44 +458,44 @@ func countFolded(members map[string]json.RawMessage, name string) (n int) {
 // noProxySorted is noProxy with its fields sorted.
 const noProxySorted = `{"Expose":{},"MeshGateway":{},"Mode":""}`
 
-func (b *checkBody) row() (*catalog.Check, error) {
+func (b *checkBody) toCheck() (*catalog.Check, error) {
 	c := &catalog.Check{
 		Node: b.Node, CheckID: b.CheckID, Name: b.Name, Status: b.Status, Notes: b.Notes, Output: b.Output,
 		ServiceID: b.ServiceID, ServiceName: b.ServiceName, ServiceTags: b.ServiceTags, Type: b.Type,
 		Interval: b.Interval, Timeout: b.Timeout, ExposedPort: b.ExposedPort,
 	}
-	members, err := object(b.Definition, "Definition")
+	fields, err := splitJSONObject(b.Definition, "Definition")
 	if err != nil {
 		return nil, err
 	}
-	for member, value := range members {
-		if isDuration(member) {
-			value = durationText(value)
-			members[member] = value
+	for field, value := range fields {
+		if isDurationField(field) {
+			value = nanosToDurationString(value)
+			fields[field] = value
 		}
 		switch string(value) {
 		case `""`, "0", "false", "null", "{}", "[]", `"0s"`:
-			delete(members, member)
+			delete(fields, field)
 		}
 	}
 	if c.Type == "" {
-		c.Type = checkType(members)
+		c.Type = inferCheckType(fields)
 	}
-	if len(members) > 0 {
-		c.Definition, err = json.Marshal(members)
+	if len(fields) > 0 {
+		c.Definition, err = json.Marshal(fields)
 	}
 	return c, err
 }
 
-// checkType returns the type of a check whose definition has the given fields, or "" if it is
+// inferCheckType returns the type of a check whose definition has the given fields, or "" if it is
 // unknown.
-func checkType(definition map[string]json.RawMessage) string {
+func inferCheckType(definition map[string]json.RawMessage) string {
 	for _, t := range []struct{ member, name string }{
 		{"GRPC", "grpc"}, {"HTTP", "http"}, {"TTL", "ttl"}, {"TCP", "tcp"}, {"UDP", "udp"}, {"AliasNode", "alias"}, {"AliasService", "alias"},
 		{"DockerContainerID", "docker"}, {"ScriptArgs", "script"}, {"H2PING", "h2ping"}, {"OSService", "os_service"},
 	} {
-		for member := range definition {
-			if strings.EqualFold(member, t.member) {
+		for field := range definition {
+			if strings.EqualFold(field, t.member) {
 				return t.name
 			}
 		}
@@ -505,14 +503,13 @@ func checkType(definition map[string]json.RawMessage) string {
 	return ""
 }
 
-func isDuration(member string) bool {
-	return strings.EqualFold(member, "Interval") || strings.EqualFold(member, "Timeout") ||
-		strings.EqualFold(member, "DeregisterCriticalServiceAfter") || strings.EqualFold(member, "TTL")
+func isDurationField(field string) bool {
+	return strings.EqualFold(field, "Interval") || strings.EqualFold(field, "Timeout") ||
+		strings.EqualFold(field, "DeregisterCriticalServiceAfter") || strings.EqualFold(field, "TTL")
 }
 
-// durationText converts a number of nanoseconds to the text of the duration, and returns other
-// values unchanged.
-func durationText(value json.RawMessage) json.RawMessage {
+// nanosToDurationString converts a number of nanoseconds to a duration string, and returns other values unchanged.
+func nanosToDurationString(value json.RawMessage) json.RawMessage {
 	var nanoseconds int64
 	if json.Unmarshal(value, &nanoseconds) != nil {
 		return value
@@ -520,21 +517,21 @@ func durationText(value json.RawMessage) json.RawMessage {
 	return json.RawMessage(`"` + time.Duration(nanoseconds).String() + `"`)
 }
 
-// object splits a JSON object into its fields; missing and null have none.
-func object(raw json.RawMessage, name string) (map[string]json.RawMessage, error) {
+// splitJSONObject splits a JSON object into its fields; missing and null have none.
+func splitJSONObject(raw json.RawMessage, name string) (map[string]json.RawMessage, error) {
 	if len(raw) == 0 {
 		return nil, nil
 	}
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal(raw, &members); err != nil {
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(raw, &fields); err != nil {
 		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %s: %w", name, err)
 	}
-	for member, value := range members {
+	for field, value := range fields {
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, value); err != nil {
 			return nil, failure.Newf(failure.BadRequest, "Request decode failed: %s: %w", name, err)
 		}
-		members[member] = bytes.ToValidUTF8(compact.Bytes(), []byte("\uFFFD"))
+		fields[field] = bytes.ToValidUTF8(compact.Bytes(), []byte("\uFFFD"))
 	}
-	return members, nil
+	return fields, nil
 }

@@ -25,7 +25,7 @@ func TestRegister(t *testing.T) {
 	}{
 		{"a node", "register", `{"Node":"n9","Address":"host.example"}`, 200, "true"},
 		{"as the public client spells it", "register", `{"node":"n9","address":"a","datacenter":"dc1","ID":"5b1a4e3c-6c0a-4d3b-9b0e-0123456789aB","Locality":{"Region":"r"}}`, 200, "true"},
-		{"the same again", "register", mesh[0], 200, "true"},
+		{"the same again", "register", meshRegistrations[0], 200, "true"},
 		{"as it was read", "register", `{"Node":"n9","Address":"a","Service":` + proxyOn + `,"Checks":[{"Node":"N9","CheckID":"c","Status":"odd","ServiceTags":[],"Definition":{"Unknown":{"a":1},"HTTP":"","Timeout":"2s"},"ModifyIndex":3}]}`, 200, "true"},
 		{"no node", "register", `{"Address":"a"}`, 500, "Must provide node"},
 		{"no address", "register", `{"Node":"n9"}`, 500, "Must provide address if SkipNodeUpdate is not set"},
@@ -57,11 +57,11 @@ func TestRegister(t *testing.T) {
 		{"deregister in a namespace", "deregister", `{"Node":"n1","Namespace":"x"}`, 400, `Request decode failed: json: unknown field "Namespace" - Namespaces are a Consul Enterprise feature`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a, db := writable(t)
+			a, db := newWritableSetup(t)
 			mux := newMux(t, a)
-			register(t, mux, mesh[0])
+			mustRegister(t, mux, meshRegistrations[0])
 			before := storetest.Dump(t, db)
-			w := do(mux, http.MethodPut, "/v1/catalog/"+c.path, c.body)
+			w := doRequest(mux, http.MethodPut, "/v1/catalog/"+c.path, c.body)
 			if w.Code != c.status || w.Body.String() != c.text {
 				t.Errorf("got %d %s\nwant %d %s", w.Code, w.Body, c.status, c.text)
 			}
@@ -72,25 +72,25 @@ func TestRegister(t *testing.T) {
 	}
 }
 
-// writer may write the objects in its list and read everything.
-type writer struct {
-	only
+// writeListAuthorizer allows writing the listed objects and reading everything.
+type writeListAuthorizer struct {
+	singleReadAuthorizer
 	writes []string // "service/web", "node/n1"
 }
 
-func (w writer) Allow(r authz.Resource, name string, a authz.Access) bool {
+func (w writeListAuthorizer) Allow(r authz.Resource, name string, a authz.Access) bool {
 	return a == authz.Read || slices.Contains(w.writes, string(r)+"/"+name)
 }
 
-func TestWhoMayRegister(t *testing.T) {
+func TestRegisterPermissions(t *testing.T) {
 	for _, c := range []struct {
 		name, path, body string
 		writes           string
 		status           int
 	}{
-		{"a node", "register", mesh[0], "node/n1 service/web", 200},
-		{"a node without the right to it", "register", mesh[0], "service/web", 403},
-		{"a service without the right to it", "register", mesh[0], "node/n1", 403},
+		{"a node", "register", meshRegistrations[0], "node/n1 service/web", 200},
+		{"a node without the right to it", "register", meshRegistrations[0], "service/web", 403},
+		{"a service without the right to it", "register", meshRegistrations[0], "node/n1", 403},
 		{"a service on a node left alone", "register", `{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"db"}}`, "service/db", 200},
 		{"a service in place of another", "register", `{"Node":"n1","SkipNodeUpdate":true,"Service":{"ID":"web-1","Service":"db"}}`, "service/db", 403},
 		{"a check of a service", "register", `{"Node":"n1","SkipNodeUpdate":true,"Check":{"CheckID":"c","ServiceID":"web-1"}}`, "service/web", 200},
@@ -104,11 +104,11 @@ func TestWhoMayRegister(t *testing.T) {
 		{"deregister a node with the right to its service", "deregister", `{"Node":"n1"}`, "service/web", 403},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a, db := writable(t)
-			register(t, newMux(t, a), mesh[0])
-			a.Authz = resolver{writer{writes: strings.Fields(c.writes)}}
+			a, db := newWritableSetup(t)
+			mustRegister(t, newMux(t, a), meshRegistrations[0])
+			a.Authz = staticResolver{writeListAuthorizer{writes: strings.Fields(c.writes)}}
 			before := storetest.Dump(t, db)
-			if w := do(newMux(t, a), http.MethodPut, "/v1/catalog/"+c.path, c.body); w.Code != c.status {
+			if w := doRequest(newMux(t, a), http.MethodPut, "/v1/catalog/"+c.path, c.body); w.Code != c.status {
 				t.Errorf("got %d %s, want %d", w.Code, w.Body, c.status)
 			}
 			if c.status != 200 && !bytes.Equal(storetest.Dump(t, db), before) {
@@ -121,7 +121,7 @@ func TestWhoMayRegister(t *testing.T) {
 // FuzzRegister registers arbitrary bodies: either the whole registration is stored or nothing, and
 // responses about it are valid JSON.
 func FuzzRegister(f *testing.F) {
-	for _, body := range mesh {
+	for _, body := range meshRegistrations {
 		f.Add([]byte(body))
 	}
 	f.Add([]byte(`{"Node":"n9","Address":"a","Service":{"Service":"x","Proxy":{"Config":{"a":"\u2028\ud800<"}}},"Check":{"Name":"c","Definition":{"Interval":1e3,"Header":{"a":["b"]}}}}`))
@@ -132,13 +132,13 @@ func FuzzRegister(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if mux == nil || registered > 20 {
 			var a *setup
-			a, db = writable(t)
+			a, db = newWritableSetup(t)
 			mux, registered = newMux(t, a), 0
-			register(t, mux, mesh...)
+			mustRegister(t, mux, meshRegistrations...)
 		}
 		tx, _ := db.Read()
 		before := store.MaxIndex(tx, tables...)
-		w := do(mux, http.MethodPut, "/v1/catalog/register", string(body))
+		w := doRequest(mux, http.MethodPut, "/v1/catalog/register", string(body))
 		if tx, _ = db.Read(); w.Code != http.StatusOK && store.MaxIndex(tx, tables...) != before {
 			t.Errorf("refused with %d and left something behind", w.Code)
 		}
@@ -147,21 +147,20 @@ func FuzzRegister(f *testing.F) {
 		}
 		registered++
 		for _, target := range []string{"/v1/catalog/nodes", "/v1/catalog/services", "/v1/health/state/any", "/v1/health/service/web", "/v1/catalog/service/web", "/v1/health/connect/web"} {
-			if w := do(mux, http.MethodGet, target, ""); w.Code != http.StatusOK || !json.Valid(w.Body.Bytes()) || !utf8.Valid(w.Body.Bytes()) {
+			if w := doRequest(mux, http.MethodGet, target, ""); w.Code != http.StatusOK || !json.Valid(w.Body.Bytes()) || !utf8.Valid(w.Body.Bytes()) {
 				t.Errorf("%s answers %d %s", target, w.Code, w.Body)
 			}
 		}
 	})
 }
 
-// TestAgentsWriteAboutTheirOwnNode sends writes with the agents' node ids, while the node belongs
-// to the agent 5b1a….
-func TestAgentsWriteAboutTheirOwnNode(t *testing.T) {
+// TestAgentsWriteOnlyToOwnNode sends writes with agents' node IDs, while the node belongs to the agent 5b1a….
+func TestAgentsWriteOnlyToOwnNode(t *testing.T) {
 	t.Parallel()
 	const owner, other = "5b1a4e3c-6c0a-4d3b-9b0e-0123456789ab", "6c2b5f4d-6c0a-4d3b-9b0e-0123456789ab"
 	for _, c := range []struct {
 		name            string
-		inState, gossip string // node ids of N1, if there is one
+		inState, gossip string // node IDs of N1, if any
 		from            string
 		status          int
 	}{
@@ -179,18 +178,18 @@ func TestAgentsWriteAboutTheirOwnNode(t *testing.T) {
 				"catalog/deregister": `{"Node":"n1","ServiceID":"web"}`,
 				"ctl/catalog":        `[{"Register":{"Node":"n1","Address":"b","SkipNodeUpdate":true,"Service":{"Service":"api"}}},{"Deregister":{"Node":"n1","ServiceID":"web"}}]`,
 			} {
-				a, db := writable(t)
+				a, db := newWritableSetup(t)
 				a.Member = func(string) (id, address string, alive bool) { return c.gossip, "10.0.0.5", true }
 				mux := newMux(t, a)
 				if c.inState != "" {
-					register(t, mux, `{"Node":"N1","Address":"10.0.0.5","ID":"`+c.inState+`","Service":{"Service":"web"}}`)
+					mustRegister(t, mux, `{"Node":"N1","Address":"10.0.0.5","ID":"`+c.inState+`","Service":{"Service":"web"}}`)
 				}
-				before := dump(t, db)
-				w := do(mux, http.MethodPut, "/v1/"+path+"?origin=agent&node-id="+c.from, body)
+				before := dumpInstances(t, db)
+				w := doRequest(mux, http.MethodPut, "/v1/"+path+"?origin=agent&node-id="+c.from, body)
 				if w.Code != c.status || c.status == 409 && !strings.Contains(w.Body.String(), "is the agent at 10.0.0.5") {
 					t.Errorf("%s: got %d %s, want %d", path, w.Code, w.Body, c.status)
 				}
-				if c.status == 409 && dump(t, db) != before {
+				if c.status == 409 && dumpInstances(t, db) != before {
 					t.Errorf("%s: a refused write changed the state", path)
 				}
 			}
@@ -198,8 +197,8 @@ func TestAgentsWriteAboutTheirOwnNode(t *testing.T) {
 	}
 }
 
-// dump returns the nodes and services of a state.
-func dump(t *testing.T, db *store.DB) string {
+// dumpInstances returns the nodes and services of a state.
+func dumpInstances(t *testing.T, db *store.DB) string {
 	t.Helper()
 	tx, _ := db.Read()
 	all, _, err := catalog.AllInstances(nil, tx)
@@ -215,7 +214,7 @@ func dump(t *testing.T, db *store.DB) string {
 
 func TestMember(t *testing.T) {
 	t.Parallel()
-	a, _ := writable(t)
+	a, _ := newWritableSetup(t)
 	a.Member = func(node string) (id, address string, alive bool) {
 		if node != "n1" {
 			return "", "", false
@@ -223,10 +222,10 @@ func TestMember(t *testing.T) {
 		return "id-1", "10.0.0.1", true
 	}
 	mux := newMux(t, a)
-	if w := do(mux, http.MethodGet, "/v1/ctl/member/n1", ""); w.Code != 200 || w.Body.String() != `{"ID":"id-1","Address":"10.0.0.1","Alive":true}` {
+	if w := doRequest(mux, http.MethodGet, "/v1/ctl/member/n1", ""); w.Code != 200 || w.Body.String() != `{"ID":"id-1","Address":"10.0.0.1","Alive":true}` {
 		t.Errorf("n1: got %d %s", w.Code, w.Body)
 	}
-	if w := do(mux, http.MethodGet, "/v1/ctl/member/n2", ""); w.Code != 404 {
+	if w := doRequest(mux, http.MethodGet, "/v1/ctl/member/n2", ""); w.Code != 404 {
 		t.Errorf("n2: got %d %s", w.Code, w.Body)
 	}
 }
@@ -234,10 +233,10 @@ func TestMember(t *testing.T) {
 // TestLocalityIsKept registers the locality of a node and its service, and reads it from every
 // route that returns them.
 func TestLocalityIsKept(t *testing.T) {
-	a, _ := writable(t)
+	a, _ := newWritableSetup(t)
 	mux := newMux(t, a)
-	register(t, mux, `{"Node":"n9","Address":"a","Locality":{"Region":"r","Zone":"of-node"},"Service":{"Service":"web","Locality":{"Region":"r","Zone":"z1"}}}`)
-	register(t, mux, `{"Node":"n9","Address":"a","Locality":{"Region":"r","Zone":"of-node"},"Service":{"Service":"web","Locality":{"Region":"r","Zone":"of-service"}}}`)
+	mustRegister(t, mux, `{"Node":"n9","Address":"a","Locality":{"Region":"r","Zone":"of-node"},"Service":{"Service":"web","Locality":{"Region":"r","Zone":"z1"}}}`)
+	mustRegister(t, mux, `{"Node":"n9","Address":"a","Locality":{"Region":"r","Zone":"of-node"},"Service":{"Service":"web","Locality":{"Region":"r","Zone":"of-service"}}}`)
 	const node, service = `"Locality":{"Region":"r","Zone":"of-node"}`, `Locality":{"Region":"r","Zone":"of-service"}`
 	for path, want := range map[string][]string{
 		"/v1/catalog/nodes":            {node},
@@ -246,7 +245,7 @@ func TestLocalityIsKept(t *testing.T) {
 		"/v1/catalog/service/web":      {`"Service` + service},
 		"/v1/health/service/web":       {node, service},
 	} {
-		w := do(mux, http.MethodGet, path, "")
+		w := doRequest(mux, http.MethodGet, path, "")
 		for _, text := range want {
 			if !strings.Contains(w.Body.String(), text) {
 				t.Errorf("GET %s: %d %s, want %s in it", path, w.Code, w.Body, text)

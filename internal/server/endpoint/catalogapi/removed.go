@@ -12,27 +12,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Time for which removals from the catalog are remembered, so that an agent that was stopped for a
-// shorter time does not register the removed services again. It equals the time for which gossip
-// remembers a failed member.
+// removalRetention is how long catalog removals are recorded, so that an agent that was down for less time does not
+// re-register the removed services. It equals the time for which gossip remembers a failed member.
 const (
-	rememberFor = 72 * time.Hour
-	forgetEvery = 10 * time.Minute
+	removalRetention    = 72 * time.Hour
+	removalReapInterval = 10 * time.Minute
 )
 
 // originAgent is the value of ?origin= with which an agent removes its own services.
 const originAgent = "agent"
 
-// removed is an entry in the list of removals.
-type removed struct {
+// removalJSON is an entry in the list of removals.
+type removalJSON struct {
 	ServiceID string `json:",omitempty"`
 	CheckID   string `json:",omitempty"`
 	Removed   time.Time
 }
 
-// removedOf returns the services and checks of a node that were removed over the catalog, for the
-// agent of that node.
-func (a *api) removedOf(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleListRemovals tells a node's agent which of its services and checks were removed through the catalog API.
+func (a *api) handleListRemovals(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, errMissingNode
@@ -45,15 +43,15 @@ func (a *api) removedOf(ctx context.Context, r *httpapi.Request) (*httpapi.Respo
 		rows, res, err = catalog.RemovedOf(ws, tx, name)
 		return res, err
 	})
-	body := make([]removed, 0, len(rows))
+	body := make([]removalJSON, 0, len(rows))
 	for _, row := range rows {
-		body = append(body, removed{row.ServiceID, row.CheckID, time.Unix(row.At, 0).UTC()})
+		body = append(body, removalJSON{row.ServiceID, row.CheckID, time.Unix(row.At, 0).UTC()})
 	}
 	return &httpapi.Response{Meta: &meta, Body: body}, err
 }
 
-// critical is a critical check with the time at which it became critical.
-type critical struct {
+// criticalCheckJSON is a critical check with the time at which it became critical.
+type criticalCheckJSON struct {
 	Node        string
 	CheckID     string
 	Name        string
@@ -63,13 +61,13 @@ type critical struct {
 	Seconds     int64 // time in this state
 }
 
-// criticalChecks returns the checks that have been critical for some time, if that time was
+// handleListCriticalChecks returns the checks that have been critical for some time, if that time was
 // recorded.
-func (a *api) criticalChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var least time.Duration
+func (a *api) handleListCriticalChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	var minDuration time.Duration
 	if text := r.Query.Get("for"); text != "" {
 		var err error
-		if least, err = time.ParseDuration(text); err != nil || least < 0 {
+		if minDuration, err = time.ParseDuration(text); err != nil || minDuration < 0 {
 			return nil, failure.Newf(failure.BadRequest, "Invalid value %q for ?for: it is a duration such as 1h", text)
 		}
 	}
@@ -83,21 +81,21 @@ func (a *api) criticalChecks(ctx context.Context, r *httpapi.Request) (*httpapi.
 		return res, err
 	})
 	now := time.Now()
-	body := []critical{}
+	body := []criticalCheckJSON{}
 	for _, c := range checks {
 		since := time.Unix(c.Since, 0).UTC()
 		readable := auth.Allow(authz.Node, c.Node, authz.Read) && (c.ServiceName == "" || auth.Allow(authz.Service, c.ServiceName, authz.Read))
-		if !r.Visible(readable) || c.Since == 0 || now.Sub(since) < least {
+		if !r.Visible(readable) || c.Since == 0 || now.Sub(since) < minDuration {
 			continue
 		}
-		body = append(body, critical{c.Node, c.CheckID, c.Name, c.ServiceID, c.ServiceName, since, int64(now.Sub(since) / time.Second)})
+		body = append(body, criticalCheckJSON{c.Node, c.CheckID, c.Name, c.ServiceID, c.ServiceName, since, int64(now.Sub(since) / time.Second)})
 	}
 	return &httpapi.Response{Meta: &meta, Body: body}, err
 }
 
-// forget is the leader's duty to delete old records of removals.
-func (a *api) forget(ctx context.Context) error {
-	tick := time.NewTicker(forgetEvery)
+// reapRemovalRecords is the leader task that deletes old removal records.
+func (a *api) reapRemovalRecords(ctx context.Context) error {
+	tick := time.NewTicker(removalReapInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -105,7 +103,7 @@ func (a *api) forget(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		before := time.Now().Add(-rememberFor).Unix()
+		before := time.Now().Add(-removalRetention).Unix()
 		tx, _ := a.DB.Read()
 		old, err := catalog.RemovedBefore(tx, before)
 		if err != nil {

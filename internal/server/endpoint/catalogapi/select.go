@@ -14,9 +14,9 @@ import (
 // nearAgent is the value of "near" for the agent that received the request.
 const nearAgent = "_agent"
 
-// near returns the origin for sorting by distance. It is the zero value if the request has none or
+// distanceOrigin returns the origin for sorting by distance. It is the zero value if the request has none or
 // the node has no coordinate.
-func near(tx *store.Txn, r *httpapi.Request) (coordinate.Origin, error) {
+func distanceOrigin(tx *store.Txn, r *httpapi.Request) (coordinate.Origin, error) {
 	node := r.Query.Get("near")
 	if node == nearAgent {
 		node = r.Agent
@@ -24,11 +24,11 @@ func near(tx *store.Txn, r *httpapi.Request) (coordinate.Origin, error) {
 	return coordinate.From(tx, node)
 }
 
-// metaPairs returns the node-meta parameters of a request, all of which must match.
-type metaPairs [][2]string
+// nodeMetaFilter holds a request's node-meta parameters, all of which must match.
+type nodeMetaFilter [][2]string
 
-func nodeMeta(r *httpapi.Request) metaPairs {
-	var pairs metaPairs
+func parseNodeMetaFilter(r *httpapi.Request) nodeMetaFilter {
+	var pairs nodeMetaFilter
 	for _, p := range r.Query["node-meta"] {
 		key, value, _ := strings.Cut(p, ":")
 		pairs = append(pairs, [2]string{key, value})
@@ -36,7 +36,7 @@ func nodeMeta(r *httpapi.Request) metaPairs {
 	return pairs
 }
 
-func (m metaPairs) match(n *catalog.Node) bool {
+func (m nodeMetaFilter) matchesNode(n *catalog.Node) bool {
 	for _, p := range m {
 		if v, ok := n.Meta[p[0]]; !ok || v != p[1] {
 			return false
@@ -45,17 +45,17 @@ func (m metaPairs) match(n *catalog.Node) bool {
 	return true
 }
 
-// checks returns those of checks whose node matches.
-func (m metaPairs) checks(checks []*catalog.Check, nodes []*catalog.Node) []*catalog.Check {
+// filterChecks returns the checks whose node matches.
+func (m nodeMetaFilter) filterChecks(checks []*catalog.Check, nodes []*catalog.Node) []*catalog.Check {
 	matching := make(map[string]bool, len(nodes))
 	for _, n := range nodes {
-		matching[strings.ToLower(n.Node)] = m.match(n)
+		matching[strings.ToLower(n.Node)] = m.matchesNode(n)
 	}
-	return kept(checks, func(c *catalog.Check) bool { return matching[strings.ToLower(c.Node)] })
+	return filterRows(checks, func(c *catalog.Check) bool { return matching[strings.ToLower(c.Node)] })
 }
 
-// kept returns the rows for which keep returns true, in a new slice that is not nil.
-func kept[Row any](rows []*Row, keep func(*Row) bool) []*Row {
+// filterRows returns the rows for which keep returns true, in a new slice that is not nil.
+func filterRows[Row any](rows []*Row, keep func(*Row) bool) []*Row {
 	out := make([]*Row, 0, len(rows))
 	for _, row := range rows {
 		if keep(row) {
@@ -89,8 +89,8 @@ func (t tagsByService) add(s *catalog.Service) {
 	}
 }
 
-// lists returns the tags of each service, sorted.
-func (t tagsByService) lists() map[string][]string {
+// sortedTags returns the tags of each service, sorted.
+func (t tagsByService) sortedTags() map[string][]string {
 	lists := make(map[string][]string, len(t))
 	for name, tags := range t {
 		lists[name] = slices.AppendSeq(make([]string, 0, len(tags)), maps.Keys(tags))
@@ -99,8 +99,8 @@ func (t tagsByService) lists() map[string][]string {
 	return lists
 }
 
-// listed returns list, or an empty slice for nil, which JSON would encode as null.
-func listed(list []string) []string {
+// emptyIfNil returns list, or an empty slice for nil, which JSON would encode as null.
+func emptyIfNil(list []string) []string {
 	if list == nil {
 		return []string{}
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
-// The types of rows in responses. Fields, their order and which empty ones are omitted follow the
-// public API. Field names are also the selectors of filter expressions, except tagged ones; fields
-// that no row has yet exist because filters may use them.
+// Response row types. The fields, their order and which empty ones are omitted match the public API. Field names are
+// also the selectors of filter expressions, except tagged ones; fields that no row has yet exist because filters may
+// use them.
 
 // nodeFields is catalog.Node with the fields that filters may select.
 type nodeFields struct {
@@ -30,29 +30,28 @@ type nodeServices struct {
 	Services map[string]*nodeService
 }
 
-// nodeServiceList is the same as a list; for an unknown node, both fields are null.
+// nodeServiceList is nodeServices with a list instead of a map; for an unknown node, both fields are null.
 type nodeServiceList struct {
 	Node     *catalog.Node
 	Services []*nodeService
 }
 
-// proxy is the configuration of a proxy: the fields that filters may select, and the complete JSON
-// for the response.
-type proxy struct {
+// proxyConfig holds the proxy fields that filters can select, and the complete JSON for the response.
+type proxyConfig struct {
 	DestinationServiceName string
 	DestinationServiceID   string
 	Mode                   string
 
-	whole json.RawMessage
+	raw json.RawMessage
 }
 
 // noProxy is the proxy configuration of an instance without one.
 const noProxy = `{"Mode":"","MeshGateway":{},"Expose":{}}`
 
-func newProxy(s *catalog.Service) proxy {
-	p := proxy{whole: s.Proxy}
+func newProxyConfig(s *catalog.Service) proxyConfig {
+	p := proxyConfig{raw: s.Proxy}
 	if len(s.Proxy) == 0 {
-		p.whole = json.RawMessage(noProxy)
+		p.raw = json.RawMessage(noProxy)
 		return p
 	}
 	// A registered configuration can be decoded; other values have no fields to select.
@@ -64,9 +63,9 @@ func newProxy(s *catalog.Service) proxy {
 }
 
 // MarshalJSON implements json.Marshaler.
-func (p proxy) MarshalJSON() ([]byte, error) { return p.whole, nil }
+func (p proxyConfig) MarshalJSON() ([]byte, error) { return p.raw, nil }
 
-type connect struct {
+type connectConfig struct {
 	Native bool `json:",omitempty"`
 }
 
@@ -84,8 +83,8 @@ type nodeService struct {
 	Weights           catalog.Weights
 	EnableTagOverride bool
 	Locality          *catalog.Locality `json:",omitempty" bexpr:"-"`
-	Proxy             proxy
-	Connect           connect
+	Proxy             proxyConfig
+	Connect           connectConfig
 	PeerName          string
 	CreateIndex       uint64 `bexpr:"-"`
 	ModifyIndex       uint64 `bexpr:"-"`
@@ -96,11 +95,11 @@ func newNodeService(s *catalog.Service) *nodeService {
 		Kind:              s.Kind,
 		TaggedAddresses:   s.TaggedAddresses,
 		SocketPath:        s.SocketPath,
-		Proxy:             newProxy(s),
-		Connect:           connect{Native: s.ConnectNative},
+		Proxy:             newProxyConfig(s),
+		Connect:           connectConfig{Native: s.ConnectNative},
 		ID:                s.ID,
 		Service:           s.Service,
-		Tags:              listed(s.Tags),
+		Tags:              emptyIfNil(s.Tags),
 		Address:           s.Address,
 		Meta:              s.Meta,
 		Port:              s.Port,
@@ -131,8 +130,8 @@ type serviceNode struct {
 	ServicePort              int
 	ServiceSocketPath        string
 	ServiceEnableTagOverride bool
-	ServiceProxy             proxy
-	ServiceConnect           connect
+	ServiceProxy             proxyConfig
+	ServiceConnect           connectConfig
 	ServiceLocality          *catalog.Locality `bexpr:"-"`
 	PeerName                 string            `json:",omitempty"`
 	CreateIndex              uint64            `bexpr:"-"`
@@ -152,11 +151,11 @@ func newServiceNode(in catalog.Instance) *serviceNode {
 		ServiceKind:              s.Kind,
 		ServiceTaggedAddresses:   s.TaggedAddresses,
 		ServiceSocketPath:        s.SocketPath,
-		ServiceProxy:             newProxy(s),
-		ServiceConnect:           connect{Native: s.ConnectNative},
+		ServiceProxy:             newProxyConfig(s),
+		ServiceConnect:           connectConfig{Native: s.ConnectNative},
 		ServiceID:                s.ID,
 		ServiceName:              s.Service,
-		ServiceTags:              listed(s.Tags),
+		ServiceTags:              emptyIfNil(s.Tags),
 		ServiceAddress:           s.Address,
 		ServiceWeights:           s.Weights,
 		ServiceMeta:              s.Meta,
@@ -172,7 +171,7 @@ func newServiceNode(in catalog.Instance) *serviceNode {
 	return row
 }
 
-// healthCheck is a check.
+// healthCheck is a check in responses.
 type healthCheck struct {
 	Node        string
 	CheckID     string
@@ -208,7 +207,7 @@ func newHealthCheck(c *catalog.Check) *healthCheck {
 		Output:      c.Output,
 		ServiceID:   c.ServiceID,
 		ServiceName: c.ServiceName,
-		ServiceTags: listed(c.ServiceTags),
+		ServiceTags: emptyIfNil(c.ServiceTags),
 		Type:        c.Type,
 		Interval:    c.Interval,
 		Timeout:     c.Timeout,

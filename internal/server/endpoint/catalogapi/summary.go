@@ -9,9 +9,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// summary is a service with the number of its instances by health: the worst state of their own
-// checks and those of their nodes.
-type summary struct {
+// serviceSummary counts a service's instances by health, which is the worst status among an instance's own checks and
+// its node's.
+type serviceSummary struct {
 	Name        string
 	Kind        string
 	Tags        []string
@@ -22,20 +22,20 @@ type summary struct {
 	Maintenance int // number of critical instances in maintenance mode
 }
 
-// summaries returns all services with the health of their instances. Consul's API returns this only
+// handleListServiceSummaries returns all services with the health of their instances. Consul's API returns this only
 // for one service at a time.
-func (a *api) summaries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	sel, err := selecting[summary](ctx, a, r)
+func (a *api) handleListServiceSummaries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	sel, err := newRequestFilter[serviceSummary](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
-	body := []*summary{}
+	body := []*serviceSummary{}
 	tables := []string{catalog.TableServices, catalog.TableChecks}
-	return respond(ctx, a, &sel, listing{"summaries", tables}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		body = []*summary{} // a blocking query calls this repeatedly
-		mayRead := func(s *catalog.Service) bool { return sel.mayReadService(s.Service) && sel.mayReadNode(s.Node) }
-		err := catalog.Summaries(ws, tx, mayRead, func(s *catalog.ServiceSummary) error {
-			row := &summary{s.Name, s.Kind, listed(s.Tags), s.Instances, s.Passing, s.Warning, s.Critical, s.Maintenance}
+	return serveList(ctx, a, &sel, listSpec{"summaries", tables}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		body = []*serviceSummary{} // a blocking query calls this repeatedly
+		canRead := func(s *catalog.Service) bool { return sel.canReadService(s.Service) && sel.canReadNode(s.Node) }
+		err := catalog.Summaries(ws, tx, canRead, func(s *catalog.ServiceSummary) error {
+			row := &serviceSummary{s.Name, s.Kind, emptyIfNil(s.Tags), s.Instances, s.Passing, s.Warning, s.Critical, s.Maintenance}
 			if sel.filter.Match(row) {
 				body = append(body, row)
 			}

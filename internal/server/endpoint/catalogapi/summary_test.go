@@ -8,9 +8,9 @@ import (
 )
 
 func TestSummaries(t *testing.T) {
-	a, rows := writable(t)
+	a, rows := newWritableSetup(t)
 	mux := newMux(t, a)
-	register(t, mux,
+	mustRegister(t, mux,
 		`{"Node":"n1","Address":"10.0.0.1","Service":{"Service":"web","Tags":["b","a"]},"Checks":[{"CheckID":"serfHealth","Status":"passing"},{"CheckID":"tcp","ServiceID":"web","Status":"warning"}]}`,
 		`{"Node":"n2","Address":"10.0.0.2","Service":{"Service":"web","Tags":["c"]},"Check":{"CheckID":"serfHealth","Status":"critical"}}`,
 		`{"Node":"n2","SkipNodeUpdate":true,"Service":{"Service":"db"},"Check":{"CheckID":"_service_maintenance:db","ServiceID":"db","Status":"critical"}}`,
@@ -28,7 +28,7 @@ func TestSummaries(t *testing.T) {
 		{"a filter nothing matches", "?filter=Instances%20==%209", "[]"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := do(mux, http.MethodGet, "/v1/ctl/services"+c.query, "")
+			w := doRequest(mux, http.MethodGet, "/v1/ctl/services"+c.query, "")
 			if w.Code != http.StatusOK || w.Body.String() != c.want || w.Header().Get("X-Consul-Index") != "15" {
 				t.Errorf("got %d, index %s, %s\nwant %s", w.Code, w.Header().Get("X-Consul-Index"), w.Body, c.want)
 			}
@@ -40,13 +40,13 @@ func TestSummaries(t *testing.T) {
 			t.Errorf("%s: failing node %+v, %v, want %s", service, s, err, want)
 		}
 	}
-	a.Authz = only{node: "n2", service: "web"}
+	a.Authz = singleReadAuthorizer{node: "n2", service: "web"}
 	mux = newMux(t, a)
 	const hidden = `[{"Name":"web","Kind":"","Tags":["c"],"Instances":1,"Passing":0,"Warning":0,"Critical":1,"Maintenance":0}]`
-	if w := do(mux, http.MethodGet, "/v1/ctl/services?token=secret", ""); w.Body.String() != hidden {
+	if w := doRequest(mux, http.MethodGet, "/v1/ctl/services?token=secret", ""); w.Body.String() != hidden {
 		t.Errorf("of one service and one node: %s", w.Body)
 	}
-	if w := do(mux, http.MethodGet, "/v1/ctl/services?token=secret&filter=Health==1", ""); w.Code != http.StatusInternalServerError {
+	if w := doRequest(mux, http.MethodGet, "/v1/ctl/services?token=secret&filter=Health==1", ""); w.Code != http.StatusInternalServerError {
 		t.Errorf("a filter of what is not there: %d %s", w.Code, w.Body)
 	}
 }

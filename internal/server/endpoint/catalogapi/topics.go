@@ -14,20 +14,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/jsonutil"
 )
 
-func topics() endpoint.Topics {
-	return endpoint.Topics{Names: []string{"services", "service:NAME", "nodes", "node:NAME", "checks", "checks:failing"}, Parse: topicOf}
+func streamTopics() endpoint.Topics {
+	return endpoint.Topics{Names: []string{"services", "service:NAME", "nodes", "node:NAME", "checks", "checks:failing"}, Parse: parseTopic}
 }
 
-func topicOf(name string) (stream.Topic, bool, error) {
+func parseTopic(name string) (stream.Topic, bool, error) {
 	switch name {
 	case "services":
-		return allServices(), true, nil
+		return servicesTopic(), true, nil
 	case "nodes":
-		return allNodes(), true, nil
+		return nodesTopic(), true, nil
 	case "checks":
-		return allChecks(name, func(*catalog.Check) bool { return true }), true, nil
+		return checksTopic(name, func(*catalog.Check) bool { return true }), true, nil
 	case "checks:failing":
-		return allChecks(name, func(c *catalog.Check) bool { return c.Status != catalog.Passing }), true, nil
+		return checksTopic(name, func(c *catalog.Check) bool { return c.Status != catalog.Passing }), true, nil
 	}
 	kind, arg, has := strings.Cut(name, ":")
 	switch {
@@ -38,33 +38,33 @@ func topicOf(name string) (stream.Topic, bool, error) {
 	case arg == "":
 		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
 	case kind == "service":
-		return oneService(name, arg), true, nil
+		return serviceTopic(name, arg), true, nil
 	}
-	return oneNode(name, arg), true, nil
+	return nodeTopic(name, arg), true, nil
 }
 
-// guard shows a row only to clients that may read the node and the service; "" skips the check.
-type guard struct{ node, service string }
+// rowGuard shows a row only to clients that may read the node and the service; "" skips the check.
+type rowGuard struct{ node, service string }
 
 // Visible implements endpoint.Guard.
-func (g guard) Visible(auth authz.Authorizer) bool {
+func (g rowGuard) Visible(auth authz.Authorizer) bool {
 	return (g.node == "" || auth.Allow(authz.Node, g.node, authz.Read)) &&
 		(g.service == "" || auth.Allow(authz.Service, g.service, authz.Read))
 }
 
-// pair combines a node and an id on it to one key.
-func pair(node, id string) string {
+// joinRowKey combines a node name and a service or check ID into one key.
+func joinRowKey(node, id string) string {
 	return strings.NewReplacer("%", "%25", "/", "%2F").Replace(node) + "/" + id
 }
 
-func unpair(key string) (node, id string) {
+func splitRowKey(key string) (node, id string) {
 	node, id, _ = strings.Cut(key, "/")
 	return strings.NewReplacer("%2F", "/", "%25", "%").Replace(node), id
 }
 
-// moved calls add with the names of the objects of one kind that a change in the table of watch
-// indexes affects.
-func moved(c store.Change, sort string, add func(name string)) {
+// visitChangedNames calls add with the name of the object of the given kind that a change to the watch index table
+// affects.
+func visitChangedNames(c store.Change, kind string, add func(name string)) {
 	if c.Table != catalog.TableHeads {
 		return
 	}
@@ -73,7 +73,7 @@ func moved(c store.Change, sort string, add func(name string)) {
 		row = c.Before
 	}
 	if h, ok := row.(*catalog.Head); ok {
-		if s, name, ok := h.Moved(); ok && s == sort {
+		if s, name, ok := h.Moved(); ok && s == kind {
 			add(name)
 		}
 	}
@@ -117,9 +117,9 @@ func (r serviceRow) AppendJSON(dst []byte) []byte {
 	return append(dst, '}')
 }
 
-func allServices() stream.Topic {
+func servicesTopic() stream.Topic {
 	row := func(s *catalog.ServiceSummary) stream.Row {
-		return stream.Row{Key: strings.ToLower(s.Name), Guard: guard{service: s.Name}, Value: serviceRow{
+		return stream.Row{Key: strings.ToLower(s.Name), Guard: rowGuard{service: s.Name}, Value: serviceRow{
 			Name: s.Name, Kind: s.Kind, Tags: s.Tags, Instances: s.Instances, Passing: s.Passing, Warning: s.Warning, Critical: s.Critical, Maintenance: s.Maintenance,
 			FailingNode: s.FailingNode, ProxyFor: s.ProxyFor,
 		}}
@@ -127,7 +127,7 @@ func allServices() stream.Topic {
 	return stream.Topic{
 		Name: "services",
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
-			moved(c, catalog.MovedService, add)
+			visitChangedNames(c, catalog.MovedService, add)
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
@@ -147,12 +147,12 @@ func allServices() stream.Topic {
 // rarely used fields.
 type instanceRow struct {
 	Node    *catalog.Node
-	Service onNode
+	Service serviceInstance
 	Checks  []*checkRow
 }
 
-// onNode is an instance in a row of the topic node:NAME.
-type onNode struct {
+// serviceInstance is an instance in a row of the topics node:NAME and service:NAME.
+type serviceInstance struct {
 	Kind        string `json:",omitempty"`
 	ID          string
 	Service     string
@@ -165,8 +165,8 @@ type onNode struct {
 	ModifyIndex uint64
 }
 
-func newOnNode(s *catalog.Service) onNode {
-	return onNode{
+func newServiceInstance(s *catalog.Service) serviceInstance {
+	return serviceInstance{
 		Kind: s.Kind, ID: s.ID, Service: s.Service, Tags: s.Tags, Address: s.Address, Meta: s.Meta, Port: s.Port,
 		Weights: s.Weights, CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	}
@@ -198,15 +198,15 @@ func newCheckRow(c *catalog.Check) *checkRow {
 	}
 }
 
-func oneService(topic, name string) stream.Topic {
+func serviceTopic(topic, name string) stream.Topic {
 	row := func(h *catalog.Health) stream.Row {
-		r := instanceRow{Node: h.Node, Service: newOnNode(h.Service), Checks: make([]*checkRow, 0, len(h.Checks))}
+		r := instanceRow{Node: h.Node, Service: newServiceInstance(h.Service), Checks: make([]*checkRow, 0, len(h.Checks))}
 		for _, c := range h.Checks {
 			r.Checks = append(r.Checks, newCheckRow(c))
 		}
 		return stream.Row{
-			Key: pair(strings.ToLower(h.Node.Node), h.Service.ID), Value: r,
-			Guard: guard{node: h.Node.Node, service: h.Service.Service},
+			Key: joinRowKey(strings.ToLower(h.Node.Node), h.Service.ID), Value: r,
+			Guard: rowGuard{node: h.Node.Node, service: h.Service.Service},
 		}
 	}
 	each := func(tx *store.Txn, visit func(*catalog.Health) error) error {
@@ -229,14 +229,14 @@ func oneService(topic, name string) stream.Topic {
 				switch r := row.(type) {
 				case *catalog.Service:
 					if r != nil && strings.EqualFold(r.Service, name) {
-						add(pair(strings.ToLower(r.Node), r.ID))
+						add(joinRowKey(strings.ToLower(r.Node), r.ID))
 					}
 				case *catalog.Check:
 					switch {
 					case r.ServiceID == "":
 						node = r.Node
 					case strings.EqualFold(r.ServiceName, name):
-						add(pair(strings.ToLower(r.Node), r.ServiceID))
+						add(joinRowKey(strings.ToLower(r.Node), r.ServiceID))
 					}
 				case *catalog.Node:
 					node = r.Node
@@ -247,13 +247,13 @@ func oneService(topic, name string) stream.Topic {
 			}
 			return each(tx, func(h *catalog.Health) error {
 				if strings.EqualFold(h.Node.Node, node) {
-					add(pair(strings.ToLower(node), h.Service.ID))
+					add(joinRowKey(strings.ToLower(node), h.Service.ID))
 				}
 				return nil
 			})
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
-			n, id := unpair(key)
+			n, id := splitRowKey(key)
 			h, err := catalog.InstanceOn(tx, n, id)
 			if err != nil || h == nil || !strings.EqualFold(h.Service.Service, name) {
 				return stream.Row{}, false, err
@@ -290,19 +290,19 @@ func newNodeRow(s *catalog.NodeSummary) nodeRow {
 	}
 }
 
-func allNodes() stream.Topic {
+func nodesTopic() stream.Topic {
 	rowOf := func(tx *store.Txn, key string) (stream.Row, bool, error) {
 		s, err := catalog.NodeSummaryOf(tx, key)
 		if err != nil || s == nil {
 			return stream.Row{}, false, err
 		}
-		return stream.Row{Key: strings.ToLower(s.Node.Node), Value: newNodeRow(s), Guard: guard{node: s.Node.Node}}, true, nil
+		return stream.Row{Key: strings.ToLower(s.Node.Node), Value: newNodeRow(s), Guard: rowGuard{node: s.Node.Node}}, true, nil
 	}
 	return stream.Topic{
 		Name: "nodes",
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
-			moved(c, catalog.MovedNode, add)
-			moved(c, catalog.MovedChecks, add)
+			visitChangedNames(c, catalog.MovedNode, add)
+			visitChangedNames(c, catalog.MovedChecks, add)
 			return nil
 		},
 		Row: rowOf,
@@ -327,20 +327,19 @@ func allNodes() stream.Topic {
 	}
 }
 
-// The keys of the rows of the topic node:NAME: the node itself, and the services and checks on it
-// by id.
+// Row keys of the topic node:NAME: the node itself, and its services and checks by ID.
 const (
-	theNode  = "node"
-	aService = "service/"
-	aCheck   = "check/"
+	nodeKey          = "node"
+	serviceKeyPrefix = "service/"
+	checkKeyPrefix   = "check/"
 )
 
-func oneNode(topic, name string) stream.Topic {
+func nodeTopic(topic, name string) stream.Topic {
 	checkOf := func(c *catalog.Check) stream.Row {
-		return stream.Row{Key: aCheck + c.CheckID, Value: newCheckRow(c), Same: c, Guard: guard{node: c.Node, service: c.ServiceName}}
+		return stream.Row{Key: checkKeyPrefix + c.CheckID, Value: newCheckRow(c), Same: c, Guard: rowGuard{node: c.Node, service: c.ServiceName}}
 	}
 	serviceOf := func(s *catalog.Service) stream.Row {
-		return stream.Row{Key: aService + s.ID, Value: newOnNode(s), Same: s, Guard: guard{node: s.Node, service: s.Service}}
+		return stream.Row{Key: serviceKeyPrefix + s.ID, Value: newServiceInstance(s), Same: s, Guard: rowGuard{node: s.Node, service: s.Service}}
 	}
 	return stream.Topic{
 		Name: topic,
@@ -349,29 +348,29 @@ func oneNode(topic, name string) stream.Topic {
 				switch r := row.(type) {
 				case *catalog.Node:
 					if strings.EqualFold(r.Node, name) {
-						add(theNode)
+						add(nodeKey)
 					}
 				case *catalog.Service:
 					if strings.EqualFold(r.Node, name) {
-						add(aService + r.ID)
+						add(serviceKeyPrefix + r.ID)
 					}
 				case *catalog.Check:
 					if strings.EqualFold(r.Node, name) {
-						add(aCheck + r.CheckID)
+						add(checkKeyPrefix + r.CheckID)
 					}
 				}
 			}
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
-			if id, ok := strings.CutPrefix(key, aService); ok {
+			if id, ok := strings.CutPrefix(key, serviceKeyPrefix); ok {
 				h, err := catalog.InstanceOn(tx, name, id)
 				if err != nil || h == nil {
 					return stream.Row{}, false, err
 				}
 				return serviceOf(h.Service), true, nil
 			}
-			if id, ok := strings.CutPrefix(key, aCheck); ok {
+			if id, ok := strings.CutPrefix(key, checkKeyPrefix); ok {
 				c, err := catalog.CheckOn(tx, name, id)
 				if err != nil || c == nil {
 					return stream.Row{}, false, err
@@ -382,14 +381,14 @@ func oneNode(topic, name string) stream.Topic {
 			if err != nil || n == nil {
 				return stream.Row{}, false, err
 			}
-			return stream.Row{Key: theNode, Value: n, Same: n, Guard: guard{node: n.Node}}, true, nil
+			return stream.Row{Key: nodeKey, Value: n, Same: n, Guard: rowGuard{node: n.Node}}, true, nil
 		},
 		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			n, err := catalog.NodeNamed(tx, name)
 			if err != nil || n == nil {
 				return err
 			}
-			if err := visit(stream.Row{Key: theNode, Value: n, Guard: guard{node: n.Node}}); err != nil {
+			if err := visit(stream.Row{Key: nodeKey, Value: n, Guard: rowGuard{node: n.Node}}); err != nil {
 				return err
 			}
 			services, checks, err := catalog.OnNode(tx, name)
@@ -411,24 +410,24 @@ func oneNode(topic, name string) stream.Topic {
 	}
 }
 
-func allChecks(topic string, shown func(*catalog.Check) bool) stream.Topic {
+func checksTopic(topic string, include func(*catalog.Check) bool) stream.Topic {
 	rowOf := func(c *catalog.Check) stream.Row {
-		return stream.Row{Key: pair(strings.ToLower(c.Node), c.CheckID), Value: newCheckRow(c), Same: c, Guard: guard{node: c.Node, service: c.ServiceName}}
+		return stream.Row{Key: joinRowKey(strings.ToLower(c.Node), c.CheckID), Value: newCheckRow(c), Same: c, Guard: rowGuard{node: c.Node, service: c.ServiceName}}
 	}
 	return stream.Topic{
 		Name: topic,
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
 			for _, row := range []any{c.Before, c.After} {
 				if r, ok := row.(*catalog.Check); ok {
-					add(pair(strings.ToLower(r.Node), r.CheckID))
+					add(joinRowKey(strings.ToLower(r.Node), r.CheckID))
 				}
 			}
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
-			n, id := unpair(key)
+			n, id := splitRowKey(key)
 			c, err := catalog.CheckOn(tx, n, id)
-			if err != nil || c == nil || !shown(c) {
+			if err != nil || c == nil || !include(c) {
 				return stream.Row{}, false, err
 			}
 			return rowOf(c), true, nil
@@ -439,7 +438,7 @@ func allChecks(topic string, shown func(*catalog.Check) bool) stream.Topic {
 				return err
 			}
 			for _, c := range all {
-				if shown(c) {
+				if include(c) {
 					if err := visit(rowOf(c)); err != nil {
 						return err
 					}

@@ -20,14 +20,14 @@ type visibility struct {
 	Complete []string `json:",omitempty"`
 }
 
-// visibility reports whether the token lacks node:read or service:read for anything in the catalog, in one ?service or
+// handleGetVisibility reports whether the token lacks node:read or service:read for anything in the catalog, in one ?service or
 // on one ?node. Clients need it to distinguish a filtered list from an empty one, and to name the missing permission.
-func (a *api) visibility(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetVisibility(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	// The permissive phase hides nothing, and would record each test as a permission that the client needs.
+	// The permissive phase hides nothing, and would record each probe as a permission that the client needs.
 	_, permissive := auth.(authz.Lenient)
 	service, node := r.Query.Get("service"), r.Query.Get("node")
 	var v visibility

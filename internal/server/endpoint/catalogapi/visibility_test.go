@@ -6,8 +6,8 @@ import (
 )
 
 func TestVisibility(t *testing.T) {
-	a, _ := writable(t)
-	register(t, newMux(t, a),
+	a, _ := newWritableSetup(t)
+	mustRegister(t, newMux(t, a),
 		`{"Node":"n1","Address":"10.0.0.1","Service":{"Service":"web"}}`,
 		`{"Node":"n2","Address":"10.0.0.2","Service":{"Service":"web"}}`,
 		`{"Node":"n2","SkipNodeUpdate":true,"Service":{"Service":"db"}}`)
@@ -18,21 +18,21 @@ func TestVisibility(t *testing.T) {
 	)
 	for _, c := range []struct {
 		name        string
-		token       only
+		token       singleReadAuthorizer
 		query, want string
 	}{
-		{"a service on readable nodes is complete", only{node: "n2", service: "db"}, "", `{"NodesHidden":true,"ServicesHidden":true,"Complete":["db"]}`},
-		{"one on a hidden node is not", only{node: "n2", service: "web"}, "", `{"NodesHidden":true,"ServicesHidden":true}`},
-		{"all instances of a service", only{node: "n2", service: "db"}, "service=db", nothing},
-		{"some instances of a service", only{node: "n2", service: "web"}, "service=web", nodes},
-		{"a denied service", only{node: "n2", service: "web"}, "service=db", services},
-		{"a denied service that does not exist looks the same", only{node: "n2", service: "web"}, "service=none", services},
-		{"all services of a node", only{node: "n1", service: "web"}, "node=n1", nothing},
-		{"some services of a node", only{node: "n2", service: "web"}, "node=n2", services},
-		{"a denied node that does not exist", only{node: "n2", service: "web"}, "node=none", nodes},
+		{"a service on readable nodes is complete", singleReadAuthorizer{node: "n2", service: "db"}, "", `{"NodesHidden":true,"ServicesHidden":true,"Complete":["db"]}`},
+		{"one on a hidden node is not", singleReadAuthorizer{node: "n2", service: "web"}, "", `{"NodesHidden":true,"ServicesHidden":true}`},
+		{"all instances of a service", singleReadAuthorizer{node: "n2", service: "db"}, "service=db", nothing},
+		{"some instances of a service", singleReadAuthorizer{node: "n2", service: "web"}, "service=web", nodes},
+		{"a denied service", singleReadAuthorizer{node: "n2", service: "web"}, "service=db", services},
+		{"a denied service that does not exist looks the same", singleReadAuthorizer{node: "n2", service: "web"}, "service=none", services},
+		{"all services of a node", singleReadAuthorizer{node: "n1", service: "web"}, "node=n1", nothing},
+		{"some services of a node", singleReadAuthorizer{node: "n2", service: "web"}, "node=n2", services},
+		{"a denied node that does not exist", singleReadAuthorizer{node: "n2", service: "web"}, "node=none", nodes},
 	} {
 		a.Authz = c.token
-		if w := do(newMux(t, a), http.MethodGet, "/v1/ctl/visibility?token=secret&"+c.query, ""); w.Body.String() != c.want {
+		if w := doRequest(newMux(t, a), http.MethodGet, "/v1/ctl/visibility?token=secret&"+c.query, ""); w.Body.String() != c.want {
 			t.Errorf("%s: got %d %s, want %s", c.name, w.Code, w.Body, c.want)
 		}
 	}

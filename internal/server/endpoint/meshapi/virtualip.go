@@ -30,8 +30,8 @@ func (j CatalogMesh) TerminatingGateways(ws store.WatchSet, tx *store.Txn, servi
 	return gateway.To(ws, tx, entry.KindTerminatingGateway, service)
 }
 
-// Complete implements catalogapi.Mesh.
-func (j CatalogMesh) Complete(ws store.WatchSet, tx *store.Txn, s *catalog.Service) ([]byte, uint64, error) {
+// MergeProxyConfig implements catalogapi.Mesh.
+func (j CatalogMesh) MergeProxyConfig(ws store.WatchSet, tx *store.Txn, s *catalog.Service) ([]byte, uint64, error) {
 	service := s.Destination
 	if service == "" {
 		service = s.Service

@@ -190,7 +190,7 @@ func (a *api) executeLocal(ctx context.Context, j *job, token string) (nodes jso
 		if err != nil {
 			return query.Result{}, err
 		}
-		imported := j.Service.Peer != "" && catalogapi.MayReadImported(auth)
+		imported := j.Service.Peer != "" && catalogapi.CanReadImported(auth)
 		for i := range all {
 			switch h := &all[i]; {
 			case !instanceMatches(&j.Service, h):
@@ -217,11 +217,11 @@ func (a *api) executeLocal(ctx context.Context, j *job, token string) (nodes jso
 	outside := j.From != "" && j.From != a.Datacenter
 	for i, h := range matching {
 		if outside {
-			h.Instance = catalogapi.Outside(h.Instance)
+			h.Instance = catalogapi.WithWANAddresses(h.Instance)
 		}
-		rows[i] = instanceResponse{h.Node, catalogapi.ServiceObject(h.Service), make([]any, len(h.Checks))}
+		rows[i] = instanceResponse{h.Node, catalogapi.ServiceResponse(h.Service), make([]any, len(h.Checks))}
 		for k, c := range h.Checks {
-			rows[i].Checks[k] = catalogapi.CheckObject(c)
+			rows[i].Checks[k] = catalogapi.CheckResponse(c)
 		}
 	}
 	nodes, err = json.Marshal(rows)

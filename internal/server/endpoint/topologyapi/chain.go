@@ -82,7 +82,7 @@ func (r *reader) target(c *chain, of *discochain.Target) (Target, error) {
 	if err != nil {
 		return t, err
 	}
-	selects, err := catalogapi.Selector(of.Subset.Filter)
+	selects, err := catalogapi.CompileHealthFilter(of.Subset.Filter)
 	if err != nil {
 		t.Problem = "the filter of the subset is invalid: " + err.Error()
 		return t, nil

@@ -142,7 +142,7 @@ func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
 		return err
 	}
 	if o.On == txn.Service {
-		if err := catalogapi.Reserved(o.Service); err != nil {
+		if err := catalogapi.CheckNotReserved(o.Service); err != nil {
 			return err
 		}
 	}
@@ -154,7 +154,7 @@ func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
 		if e.Missing && e.Requested.Service && registers(p.requested[:i], nodeName(o), e.Requested.Name) {
 			continue
 		}
-		if err := catalogapi.Authorize(p.auth, e, p.scope); err != nil {
+		if err := catalogapi.AuthorizeEffect(p.auth, e, p.scope); err != nil {
 			return err
 		}
 	}

@@ -211,9 +211,9 @@ func convert(x *txn.Result) (out result) {
 	case x.Node != nil:
 		out.Node = x.Node
 	case x.Service != nil:
-		out.Service = catalogapi.ServiceObject(x.Service)
+		out.Service = catalogapi.ServiceResponse(x.Service)
 	case x.Check != nil:
-		out.Check = catalogapi.CheckObject(x.Check)
+		out.Check = catalogapi.CheckResponse(x.Check)
 	}
 	return out
 }
