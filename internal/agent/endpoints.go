@@ -93,12 +93,12 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leaderConfig.bootstrapEntries, Writer: entries}),
 		intentionapi.New(d, intentionapi.Config{
 			Writer:   entries,
-			Disabled: !rt.Connect.Enabled, Allow: rt.AllowsCalls(), Own: rt.DefaultIntentionPolicy != "",
+			Disabled: !rt.Connect.Enabled, DefaultAllow: rt.AllowsCalls(), ExplicitDefault: rt.DefaultIntentionPolicy != "",
 			Rules: func(ctx context.Context, token, service string) (*intention.Rules, error) {
 				return a.cache.Rules(ctx, token, service)
 			},
 		}),
-		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), Reach: func(ctx context.Context, dc string) []forward.ProbeResult {
+		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), ProbeServers: func(ctx context.Context, dc string) []forward.ProbeResult {
 			return a.backend.(*serverRole).ProbeServers(ctx, dc)
 		}}),
 		coordinateapi.New(d, coordinateapi.Config{Datacenters: wan.datacentersByDistance, Disabled: rt.DisableCoordinates}),

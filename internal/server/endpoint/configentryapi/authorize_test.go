@@ -32,7 +32,7 @@ func TestEntryNeedsReadOnTheServicesItNames(t *testing.T) {
 			const readsAll = webAndMesh + `service_prefix "" { policy = "read" } `
 			policy := &rulestest.Policy{Rules: readsAll}
 			s := newServer(t, policy, configentryapi.Config{})
-			s.expect([]exchange{{`PUT /v1/config {"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"http"}}`, 200, "true"}})
+			s.expectExchanges([]exchange{{`PUT /v1/config {"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"http"}}`, 200, "true"}})
 			name := "web"
 			if tt.kind == "exported-services" {
 				name = "default"
@@ -40,11 +40,11 @@ func TestEntryNeedsReadOnTheServicesItNames(t *testing.T) {
 			body := `{"Kind":"` + tt.kind + `","Name":"` + name + `",` + tt.fields + `}`
 			for _, request := range []string{"POST /v1/ctl/config/check " + body, "PUT /v1/config " + body} {
 				policy.Rules = readsAll + `service "db" { policy = "deny" }`
-				if status, got := s.do(request); status != 403 || !strings.Contains(got, "service:read") {
+				if status, got := s.doRequest(request); status != 403 || !strings.Contains(got, "service:read") {
 					t.Errorf("%s without access to db: got %d %s, want 403", request, status, got)
 				}
 				policy.Rules = readsAll
-				if status, got := s.do(request); status != 200 {
+				if status, got := s.doRequest(request); status != 200 {
 					t.Errorf("%s: got %d %s, want 200", request, status, got)
 				}
 			}
@@ -57,7 +57,7 @@ func TestErrorsDoNotRevealOtherEntries(t *testing.T) {
 	const all = webAndMesh + `service "secret" { policy = "write" intentions = "write" }`
 	policy := &rulestest.Policy{Rules: all}
 	s := newServer(t, policy, configentryapi.Config{})
-	s.expect([]exchange{
+	s.expectExchanges([]exchange{
 		{`PUT /v1/config {"Kind":"service-resolver","Name":"secret","Redirect":{"Service":"web"}}`, 200, "true"},
 		{`PUT /v1/config {"Kind":"jwt-provider","Name":"p","JSONWebKeySet":{"Local":{"Filename":"/keys"}}}`, 200, "true"},
 		{`PUT /v1/config {"Kind":"service-intentions","Name":"secret","Sources":[{"Name":"a","Action":"allow"}],
@@ -70,7 +70,7 @@ func TestErrorsDoNotRevealOtherEntries(t *testing.T) {
 	} {
 		for rules, want := range map[string]bool{all: true, webAndMesh: false} {
 			policy.Rules = rules
-			if status, got := s.do(request); status != 500 || strings.Contains(got, "secret") != want {
+			if status, got := s.doRequest(request); status != 500 || strings.Contains(got, "secret") != want {
 				t.Errorf("%s with %s: got %d %s, want 500 that names the other service: %t", request, rules, status, got, want)
 			}
 		}
@@ -81,7 +81,7 @@ func TestSimilarNameDoesNotPassForAnotherEntry(t *testing.T) {
 	t.Parallel()
 	// strings.EqualFold matches U+017F with "s". If the resolver passed for that of shop, the redirect would be circular.
 	s := newServer(t, &rulestest.Policy{Rules: `service_prefix "" { policy = "write" }`}, configentryapi.Config{})
-	s.expect([]exchange{
+	s.expectExchanges([]exchange{
 		{`PUT /v1/config {"Kind":"service-resolver","Name":"web","Redirect":{"Service":"shop"}}`, 200, "true"},
 		{`PUT /v1/config {"Kind":"service-resolver","Name":"\u017fhop","Redirect":{"Service":"web"}}`, 200, "true"},
 	})

@@ -8,16 +8,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// bootstrap is the leader's duty: it creates the entries of its configuration that do not exist, at the beginning and
-// after a reload.
-func (a *api) bootstrap(ctx context.Context) error {
+// runBootstrapTask is the leader task that creates the missing entries of config_entries.bootstrap, on start and after
+// each reload.
+func (a *api) runBootstrapTask(ctx context.Context) error {
 	for {
 		entries, changed := a.Bootstrap.Watch()
 		if len(entries) > 0 && a.IsSecondary() {
 			a.Logger.Warn("config_entries.bootstrap has an effect only in the primary datacenter", "primary", a.Primary)
 			entries = nil
 		}
-		if err := a.create(ctx, entries); err != nil {
+		if err := a.createMissingEntries(ctx, entries); err != nil {
 			return err
 		}
 		select {
@@ -28,25 +28,25 @@ func (a *api) bootstrap(ctx context.Context) error {
 	}
 }
 
-// create creates the entries that do not exist. An entry may depend on others that come later in the list, so refused ones
-// are tried again as long as others succeed.
-func (a *api) create(ctx context.Context, entries []entry.Entry) error {
+// createMissingEntries creates the entries that do not exist. An entry may depend on a later one, so rejected entries
+// are retried as long as others succeed.
+func (a *api) createMissingEntries(ctx context.Context, entries []entry.Entry) error {
 	for {
-		var refused []entry.Entry
+		var rejected []entry.Entry
 		var reasons []error
 		for _, e := range entries {
-			err := a.createOne(ctx, e)
+			err := a.createEntryIfMissing(ctx, e)
 			if failure.Is(err, failure.Invalid) {
-				refused, reasons = append(refused, e), append(reasons, err)
+				rejected, reasons = append(rejected, e), append(reasons, err)
 			} else if err != nil {
 				return err // for example, because not all servers support entries yet
 			}
 		}
-		if len(refused) < len(entries) {
-			entries = refused
+		if len(rejected) < len(entries) {
+			entries = rejected
 			continue
 		}
-		for i, e := range refused {
+		for i, e := range rejected {
 			kind, name := e.Key()
 			a.Logger.Warn("cannot create a configuration entry from config_entries.bootstrap", "kind", kind, "name", name, "error", reasons[i])
 		}
@@ -54,7 +54,7 @@ func (a *api) create(ctx context.Context, entries []entry.Entry) error {
 	}
 }
 
-func (a *api) createOne(ctx context.Context, e entry.Entry) error {
+func (a *api) createEntryIfMissing(ctx context.Context, e entry.Entry) error {
 	kind, name := e.Key()
 	tx, _ := a.DB.Read()
 	old, _, err := configentry.Get(nil, tx, kind, name)

@@ -23,8 +23,8 @@ var (
 	errNoRoot   = failure.New(failure.Unavailable, "the certificate authority has no root yet, whose domain is a part of the response: a new leader is about to create it")
 )
 
-// chain compiles the discovery chain of a service.
-func (a *api) chain(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetDiscoveryChain compiles the discovery chain of a service.
+func (a *api) handleGetDiscoveryChain(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.Disabled {
 		return nil, errDisabled
 	}
@@ -35,35 +35,35 @@ func (a *api) chain(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Read); err != nil {
 		return nil, err
 	}
-	wanted := discochain.Request{Service: service, Datacenter: a.Datacenter}
+	req := discochain.Request{Service: service, Datacenter: a.Datacenter}
 	if dc := r.Query.Get("compile-dc"); dc != "" {
-		wanted.Datacenter = dc
+		req.Datacenter = dc
 	}
 	var err error
-	if wanted.Overrides, err = overrides(r.Body); err != nil {
+	if req.Overrides, err = parseChainOverrides(r.Body); err != nil {
 		return nil, err
 	}
 	var chain *discochain.Chain
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		authority, _, err := ca.Get(ws, tx)
+		caState, _, err := ca.Get(ws, tx)
 		if err != nil {
 			return query.Result{}, err
 		}
-		if authority == nil {
+		if caState == nil {
 			return query.Result{}, errNoRoot
 		}
-		wanted.TrustDomain = spiffe.TrustDomainFor(authority.ClusterID)
+		req.TrustDomain = spiffe.TrustDomainFor(caState.ClusterID)
 		res := query.Result{Found: true}
-		chain, err = discochain.Compile(configentry.Entries{Tx: tx, Watch: ws, Index: &res.Index}, wanted)
+		chain, err = discochain.Compile(configentry.Entries{Tx: tx, Watch: ws, Index: &res.Index}, req)
 		if err != nil {
 			return res, err
 		}
-		addresses, of, err := virtualip.Of(ws, tx, service)
+		addresses, vipRes, err := virtualip.Of(ws, tx, service)
 		if addresses != nil {
 			chain.AutoVirtualIPs, chain.ManualVirtualIPs = []string{addresses.Automatic()}, append([]string{}, addresses.Manual...)
-			of.Index = addresses.ModifyIndex
+			vipRes.Index = addresses.ModifyIndex
 		}
-		res.Index = max(res.Index, of.Index)
+		res.Index = max(res.Index, vipRes.Index)
 		return res, err
 	})
 	if err != nil {
@@ -72,8 +72,8 @@ func (a *api) chain(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	return &httpapi.Response{Meta: &meta, Body: struct{ Chain *discochain.Chain }{chain}}, nil
 }
 
-// overrides decodes the body of a request for a chain. Durations are texts or numbers of nanoseconds.
-func overrides(body []byte) (o discochain.Overrides, err error) {
+// parseChainOverrides decodes the body of a discovery chain request. Durations are strings or numbers of nanoseconds.
+func parseChainOverrides(body []byte) (o discochain.Overrides, err error) {
 	if len(body) == 0 {
 		return o, nil
 	}

@@ -1,10 +1,10 @@
-// Package configentryapi is the edge of configuration entries: the HTTP routes that write and read them, and compile the
-// way of calls to a service. The leader creates the entries that its configuration contains.
+// Package configentryapi serves /v1/config and /v1/discovery-chain, and runs the leader task that creates the bootstrap
+// config entries.
 //
-// Other edges that change entries share its Writer.
+// Other endpoints that change config entries share its Writer.
 //
-// Source: the public documentation of the HTTP API for configuration entries and discovery chains. Statuses,
-// texts and fields of responses are those that clients know.
+// Source: the public documentation of the HTTP API for config entries and discovery chains. Status codes, messages and
+// response fields match what clients expect.
 package configentryapi
 
 import (
@@ -30,13 +30,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Config contains the settings of the edge.
+// Config configures the endpoint.
 type Config struct {
-	// Disabled reports that there is no certificate authority, so that there are no discovery chains.
+	// Disabled means that there is no CA, and therefore no discovery chains.
 	Disabled bool
 	// Bootstrap contains entries that the leader creates if they do not exist.
 	Bootstrap *watchable.Value[[]entry.Entry]
-	// Writer is the one that all edges of the server use.
+	// Writer is shared by all of the server's endpoints.
 	Writer *Writer
 }
 
@@ -45,14 +45,14 @@ type api struct {
 	Config
 }
 
-// New returns the edge.
+// New returns the config entry endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
 	return endpoint.Endpoint{
 		Module: configentry.Module(),
 		Routes: a.routes(),
-		Tasks:  []leader.Task{{Name: "configuration entries", Run: a.bootstrap}},
-		Shared: a.shared(),
+		Tasks:  []leader.Task{{Name: "configuration entries", Run: a.runBootstrapTask}},
+		Shared: a.replicationSpec(),
 	}
 }
 
@@ -63,60 +63,60 @@ func (a *api) routes() []httpapi.Route {
 	)
 	writes := authz.Permissions(authz.Write, authz.Service, authz.Intention, authz.Mesh, authz.Operator)
 	return []httpapi.Route{
-		{Method: http.MethodPost, Pattern: "/v1/ctl/config/check", Where: httpapi.Server, Handle: a.check, Permissions: writes},
-		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.write, OwnedByPrimary: Shared, Permissions: writes},
-		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.read, Consistency: true},
-		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.delete, OwnedByPrimary: Shared},
-		{Method: http.MethodGet, Pattern: chain, Where: httpapi.Server, Handle: a.chain, Consistency: true},
-		{Method: http.MethodPost, Pattern: chain, Reads: true, Where: httpapi.Server, Handle: a.chain, Consistency: true},
+		{Method: http.MethodPost, Pattern: "/v1/ctl/config/check", Where: httpapi.Server, Handle: a.handleValidateEntry, Permissions: writes},
+		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.handlePutEntry, OwnedByPrimary: AlwaysForwardToPrimary, Permissions: writes},
+		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.handleGetEntries, Consistency: true},
+		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.handleDeleteEntry, OwnedByPrimary: AlwaysForwardToPrimary},
+		{Method: http.MethodGet, Pattern: chain, Where: httpapi.Server, Handle: a.handleGetDiscoveryChain, Consistency: true},
+		{Method: http.MethodPost, Pattern: chain, Reads: true, Where: httpapi.Server, Handle: a.handleGetDiscoveryChain, Consistency: true},
 	}
 }
 
 // errReadOnly is returned for entries that only the servers write.
 var errReadOnly = failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": only writeable by controller")
 
-// allowed reports whether a token may access an entry, and for what resource it needs a permission.
-func allowed(auth authz.Authorizer, kind, name string, a authz.Access) (ok bool, needs authz.Resource, on string) {
-	needs, on = authz.Mesh, ""
+// checkEntryAccess reports whether a token is allowed to access an entry, and which resource it needs a permission on.
+func checkEntryAccess(auth authz.Authorizer, kind, name string, a authz.Access) (ok bool, resource authz.Resource, resourceName string) {
+	resource, resourceName = authz.Mesh, ""
 	switch kind {
 	case entry.KindServiceDefaults, entry.KindServiceResolver, entry.KindServiceSplitter, entry.KindServiceRouter:
-		needs, on = authz.Service, name
+		resource, resourceName = authz.Service, name
 	case entry.KindServiceIntentions:
-		needs, on = authz.Intention, name
+		resource, resourceName = authz.Intention, name
 	case entry.KindProxyDefaults, entry.KindMesh:
 		if a == authz.Read {
 			return true, "", ""
 		}
 	case entry.KindIngressGateway, entry.KindTerminatingGateway, entry.KindAPIGateway, entry.KindBoundAPIGateway:
 		if a == authz.Read {
-			needs, on = authz.Service, name
+			resource, resourceName = authz.Service, name
 		}
 	}
-	return auth.Allow(needs, on, a), needs, on
+	return auth.Allow(resource, resourceName, a), resource, resourceName
 }
 
-// require fails with failure.PermissionDenied if the token of a request may not access an entry.
-func (a *api) require(ctx context.Context, r *httpapi.Request, kind, name string, access authz.Access) error {
+// requireEntryAccess fails with failure.PermissionDenied unless the request's token is allowed to access the entry.
+func (a *api) requireEntryAccess(ctx context.Context, r *httpapi.Request, kind, name string, access authz.Access) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err
 	}
-	if ok, needs, on := allowed(auth, kind, name, access); !ok {
-		return authz.Denied(auth, needs, on, access)
+	if ok, resource, resourceName := checkEntryAccess(auth, kind, name, access); !ok {
+		return authz.Denied(auth, resource, resourceName, access)
 	}
 	return nil
 }
 
-// authorize fails with failure.PermissionDenied unless the token of a request may write the entry of a proposal, and
-// read every service that it names. If the entry exists in another letter case, the token must be allowed to write this
-// name, too. It sets p.Readable.
-func (a *api) authorize(ctx context.Context, r *httpapi.Request, p *configentry.Proposal) error {
+// authorizeProposal fails with failure.PermissionDenied unless the request's token can write the proposed entry and
+// read every service that it names. If the entry is stored with different letter case, the token also needs write
+// access to that name. It sets p.Readable.
+func (a *api) authorizeProposal(ctx context.Context, r *httpapi.Request, p *configentry.Proposal) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err
 	}
-	if ok, needs, on := allowed(auth, p.Kind, p.Name, authz.Write); !ok {
-		return authz.Denied(auth, needs, on, authz.Write)
+	if ok, resource, resourceName := checkEntryAccess(auth, p.Kind, p.Name, authz.Write); !ok {
+		return authz.Denied(auth, resource, resourceName, authz.Write)
 	}
 	if err := authorizeEscapeHatches(auth, p.Entry); err != nil {
 		return err
@@ -130,15 +130,15 @@ func (a *api) authorize(ctx context.Context, r *httpapi.Request, p *configentry.
 			return authz.Denied(auth, authz.Service, service, authz.Read)
 		}
 	}
-	row, _, err := a.get(ctx, query.Options{}, p.Kind, p.Name)
+	row, _, err := a.readEntry(ctx, query.Options{}, p.Kind, p.Name)
 	if err != nil || row == nil || row.Name == p.Name {
 		return err
 	}
-	return a.require(ctx, r, p.Kind, row.Name, authz.Write)
+	return a.requireEntryAccess(ctx, r, p.Kind, row.Name, authz.Write)
 }
 
-// get reads an entry; the result is nil if there is none.
-func (a *api) get(ctx context.Context, o query.Options, kind, name string) (row *configentry.Row, meta query.Meta, err error) {
+// readEntry reads an entry; the result is nil if there is none.
+func (a *api) readEntry(ctx context.Context, o query.Options, kind, name string) (row *configentry.Row, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		row, res, err = configentry.Get(ws, tx, kind, name)
 		return res, err
@@ -146,69 +146,69 @@ func (a *api) get(ctx context.Context, o query.Options, kind, name string) (row 
 	return row, meta, err
 }
 
-func (a *api) write(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	p, err := a.proposal(ctx, r)
+func (a *api) handlePutEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	p, err := a.parseAndAuthorizeProposal(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	if p.Index, err = requiredIndex(r); err != nil {
+	if p.Index, err = parseCASIndex(r); err != nil {
 		return nil, err
 	}
 	written, err := a.Writer.Write(ctx, p)
 	return &httpapi.Response{Body: written}, err
 }
 
-// check fails like write, and changes nothing. It has a path of its own, because servers that do not know a parameter would
-// write the entry.
-func (a *api) check(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	p, err := a.proposal(ctx, r)
+// handleValidateEntry is a dry run of handlePutEntry. It has its own path because servers that do not know a dry-run
+// parameter would write the entry.
+func (a *api) handleValidateEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	p, err := a.parseAndAuthorizeProposal(ctx, r)
 	if unknown, ok := errors.AsType[*entry.UnknownKeyError](err); ok {
-		return nil, failure.Newf(failure.BadRequest, "%w; %s", unknown, instead(unknown))
+		return nil, failure.Newf(failure.BadRequest, "%w; %s", unknown, suggestKeys(unknown))
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Body: true}, a.Writer.Check(ctx, r.Options, p)
+	return &httpapi.Response{Body: true}, a.Writer.Validate(ctx, r.Options, p)
 }
 
-// instead returns the keys that a wrong one may stand for: similar ones, or else all that its object can have.
-func instead(e *entry.UnknownKeyError) string {
-	var near []string
+// suggestKeys returns a hint for an unknown key: the similar keys, or else all valid keys of its object.
+func suggestKeys(e *entry.UnknownKeyError) string {
+	var similar []string
 	for _, name := range e.Known {
 		if suggest.Alike(strings.ToLower(e.Key()), strings.ToLower(name)) {
-			near = append(near, name)
+			similar = append(similar, name)
 		}
 	}
-	if len(near) > 0 {
-		return "did you mean " + strings.Join(near, " or ") + "?"
+	if len(similar) > 0 {
+		return "did you mean " + strings.Join(similar, " or ") + "?"
 	}
 	return "possible are " + strings.Join(e.Known, ", ")
 }
 
-// proposal returns the entry in the body of a request whose token may write it.
-func (a *api) proposal(ctx context.Context, r *httpapi.Request) (*configentry.Proposal, error) {
+// parseAndAuthorizeProposal returns the entry in the request body if the token is allowed to write it.
+func (a *api) parseAndAuthorizeProposal(ctx context.Context, r *httpapi.Request) (*configentry.Proposal, error) {
 	e, err := entry.Parse(r.Body)
 	if err != nil {
 		return nil, err
 	}
 	r.SetDecoded(e)
 	kind, name := e.Key()
-	if err := a.require(ctx, r, kind, name, authz.Write); err != nil { // before Check, which compiles expressions
+	if err := a.requireEntryAccess(ctx, r, kind, name, authz.Write); err != nil { // before Check, which compiles expressions
 		return nil, err
 	}
 	if err := entry.NormalizeAndValidate(e); err != nil {
 		return nil, err
 	}
-	kind, name = e.Key() // Check completes the name of some kinds
+	kind, name = e.Key() // Check fills in the name for some kinds
 	if kind == entry.KindBoundAPIGateway {
 		return nil, errReadOnly
 	}
 	p := &configentry.Proposal{Kind: kind, Name: name, Entry: e}
-	return p, a.authorize(ctx, r, p)
+	return p, a.authorizeProposal(ctx, r, p)
 }
 
-// requiredIndex returns the index that the existing entry must have, or nil.
-func requiredIndex(r *httpapi.Request) (*uint64, error) {
+// parseCASIndex returns the index that the existing entry must have, or nil.
+func parseCASIndex(r *httpapi.Request) (*uint64, error) {
 	text := r.Query.Get("cas")
 	if text == "" {
 		return nil, nil
@@ -217,7 +217,7 @@ func requiredIndex(r *httpapi.Request) (*uint64, error) {
 	return &index, failure.Wrap(failure.Invalid, err)
 }
 
-func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleDeleteEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	kind, name, _ := strings.Cut(r.PathValue("entry"), "/")
 	if name == "" {
 		return nil, failure.New(failure.NotFound, "Must provide both a kind and name to delete")
@@ -229,11 +229,11 @@ func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 		return nil, errReadOnly
 	}
 	p := &configentry.Proposal{Kind: kind, Name: name}
-	err := a.authorize(ctx, r, p)
+	err := a.authorizeProposal(ctx, r, p)
 	if err != nil {
 		return nil, err
 	}
-	if p.Index, err = requiredIndex(r); err != nil {
+	if p.Index, err = parseCASIndex(r); err != nil {
 		return nil, err
 	}
 	deleted, err := a.Writer.Write(ctx, p)
@@ -243,8 +243,8 @@ func (a *api) delete(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	return &httpapi.Response{Body: deleted}, err
 }
 
-// read returns one entry, or those of a kind.
-func (a *api) read(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetEntries returns one entry, or all entries of a kind.
+func (a *api) handleGetEntries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	kind, name, _ := strings.Cut(r.PathValue("entry"), "/")
 	if kind != "" {
 		if _, err := entry.New(kind); err != nil {
@@ -252,26 +252,26 @@ func (a *api) read(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 		}
 	}
 	if name == "" {
-		return a.list(ctx, r, kind)
+		return a.listEntries(ctx, r, kind)
 	}
-	if err := a.require(ctx, r, kind, name, authz.Read); err != nil {
+	if err := a.requireEntryAccess(ctx, r, kind, name, authz.Read); err != nil {
 		return nil, err
 	}
-	row, meta, err := a.get(ctx, r.Options, kind, name)
+	row, meta, err := a.readEntry(ctx, r.Options, kind, name)
 	switch {
 	case err != nil:
 	case row == nil:
 		err = failure.Newf(failure.NotFound, "Config entry not found for %q / %q", kind, name)
 	case row.Name != name:
-		err = a.require(ctx, r, kind, row.Name, authz.Read)
+		err = a.requireEntryAccess(ctx, r, kind, row.Name, authz.Read)
 	}
 	if err != nil {
 		return &httpapi.Response{Meta: &meta}, err
 	}
-	return &httpapi.Response{Meta: &meta, Raw: appendRow(nil, row)}, nil
+	return &httpapi.Response{Meta: &meta, Raw: appendEntryJSON(nil, row)}, nil
 }
 
-func (a *api) list(ctx context.Context, r *httpapi.Request, kind string) (*httpapi.Response, error) {
+func (a *api) listEntries(ctx context.Context, r *httpapi.Request, kind string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -281,29 +281,29 @@ func (a *api) list(ctx context.Context, r *httpapi.Request, kind string) (*httpa
 		rows, res, err = configentry.List(ws, tx, kind)
 		return res, err
 	})
-	var selects func(*configentry.Row) bool
+	var matches func(*configentry.Row) bool
 	if err == nil {
-		selects, err = selecting(kind, rows, r.Query.Get("filter"))
+		matches, err = compileEntryFilter(kind, rows, r.Query.Get("filter"))
 	}
 	if err != nil {
 		return &httpapi.Response{Meta: &meta}, err
 	}
 	body := []byte{'['}
 	for _, row := range rows {
-		if ok, _, _ := allowed(auth, row.Kind, row.Name, authz.Read); !r.Visible(ok) || !selects(row) {
+		if ok, _, _ := checkEntryAccess(auth, row.Kind, row.Name, authz.Read); !r.Visible(ok) || !matches(row) {
 			continue
 		}
 		if len(body) > 1 {
 			body = append(body, ',')
 		}
-		body = appendRow(body, row)
+		body = appendEntryJSON(body, row)
 	}
 	return &httpapi.Response{Meta: &meta, Raw: append(body, ']')}, nil
 }
 
-// selecting compiles an expression for the entries of a kind; for all kinds if kind is "". Entries of a kind that lacks a
-// selected field do not match, unless all do.
-func selecting(kind string, rows []*configentry.Row, expression string) (func(*configentry.Row) bool, error) {
+// compileEntryFilter compiles a filter expression for one kind, or for all kinds if kind is "". Kinds that lack a
+// selected field do not match; it is an error if all of them lack it.
+func compileEntryFilter(kind string, rows []*configentry.Row, expression string) (func(*configentry.Row) bool, error) {
 	if expression == "" {
 		return func(*configentry.Row) bool { return true }, nil
 	}
@@ -315,32 +315,32 @@ func selecting(kind string, rows []*configentry.Row, expression string) (func(*c
 		}
 		kinds = slices.Compact(kinds)
 	}
-	of := map[string]func(any) bool{}
+	byKind := map[string]func(any) bool{}
 	var failed error
 	for _, k := range kinds {
 		e, err := entry.New(k)
 		if err != nil {
 			continue // a newer version wrote it
 		}
-		selects, err := filter.CompileLike(e, expression)
+		matches, err := filter.CompileLike(e, expression)
 		if err != nil {
 			failed = failure.Wrap(failure.Invalid, err)
 			continue
 		}
-		of[k] = selects
+		byKind[k] = matches
 	}
-	if len(of) == 0 && failed != nil {
+	if len(byKind) == 0 && failed != nil {
 		return nil, failed
 	}
 	return func(row *configentry.Row) bool {
-		selects := of[row.Kind]
+		matches := byKind[row.Kind]
 		e, err := row.Entry()
-		return selects != nil && err == nil && selects(e)
+		return matches != nil && err == nil && matches(e)
 	}, nil
 }
 
-// appendRow appends the JSON of an entry with its hash and indexes.
-func appendRow(dst []byte, row *configentry.Row) []byte {
+// appendEntryJSON appends the JSON of an entry with its hash and indexes.
+func appendEntryJSON(dst []byte, row *configentry.Row) []byte {
 	h := fnv.New64a()
 	_, _ = h.Write(row.JSON)
 	dst = append(dst, row.JSON[:len(row.JSON)-1]...)

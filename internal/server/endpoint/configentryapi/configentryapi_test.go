@@ -28,19 +28,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// server is a server without a network.
-type server struct {
-	t     testing.TB
-	db    *store.DB
-	edge  endpoint.Endpoint
-	mux   http.Handler
-	mu    sync.Mutex
-	index uint64
+// testServer is a server without a network.
+type testServer struct {
+	t        testing.TB
+	db       *store.DB
+	endpoint endpoint.Endpoint
+	mux      http.Handler
+	mu       sync.Mutex
+	index    uint64
 	// before, if set, runs before the next change is applied.
 	before func()
 }
 
-func (s *server) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *testServer) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	if f := s.before; f != nil {
 		s.before = nil
 		f()
@@ -51,32 +51,32 @@ func (s *server) Apply(_ context.Context, typ uint8, body codec.Message) (any, e
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (*server) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (*server) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*testServer) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*testServer) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
-func (*server) ReadBarrier(context.Context) error { return nil }
-func (*server) Contact() (bool, time.Duration)    { return true, 0 }
-func (*server) Complete() bool                    { return true }
+func (*testServer) ReadBarrier(context.Context) error { return nil }
+func (*testServer) Contact() (bool, time.Duration)    { return true, 0 }
+func (*testServer) Complete() bool                    { return true }
 
-// rights permits what its keys name: "service web read".
-type rights map[string]bool
+// permissionSet allows what its keys name: "service web read".
+type permissionSet map[string]bool
 
-func (r rights) Resolve(context.Context, string) (authz.Authorizer, error) { return r, nil }
-func (r rights) Allow(of authz.Resource, name string, a authz.Access) bool {
-	return r[strings.Join(strings.Fields(string(of)+" "+name+" "+string(a)), " ")]
+func (r permissionSet) Resolve(context.Context, string) (authz.Authorizer, error) { return r, nil }
+func (r permissionSet) Allow(resource authz.Resource, name string, a authz.Access) bool {
+	return r[strings.Join(strings.Fields(string(resource)+" "+name+" "+string(a)), " ")]
 }
-func (r rights) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (r permissionSet) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
-func newServer(t testing.TB, auth authz.Resolver, c configentryapi.Config) *server {
+func newServer(t testing.TB, auth authz.Resolver, c configentryapi.Config) *testServer {
 	t.Helper()
-	s := &server{t: t, db: storetest.Open(t, configentry.Module(), catalog.Module(), ca.Module(), virtualip.Module())}
+	s := &testServer{t: t, db: storetest.Open(t, configentry.Module(), catalog.Module(), ca.Module(), virtualip.Module())}
 	d := endpoint.Deps{
 		Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth, Logger: slog.New(slog.DiscardHandler),
 	}
 	c.Writer = configentryapi.NewWriter(d)
-	s.edge = configentryapi.New(d, c)
-	mux, err := httpapi.NewMux(httpapi.Config{Routes: s.edge.Routes, Dispatcher: s, NodeName: "n1"})
+	s.endpoint = configentryapi.New(d, c)
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: s.endpoint.Routes, Dispatcher: s, NodeName: "n1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,8 +84,8 @@ func newServer(t testing.TB, auth authz.Resolver, c configentryapi.Config) *serv
 	return s
 }
 
-// do sends a request such as `PUT /v1/config {}` and returns the status and the body.
-func (s *server) do(request string) (int, string) {
+// doRequest sends a request such as `PUT /v1/config {}` and returns the status and the body.
+func (s *testServer) doRequest(request string) (int, string) {
 	s.t.Helper()
 	parts := strings.SplitN(request, " ", 3)
 	body := ""
@@ -99,11 +99,11 @@ func (s *server) do(request string) (int, string) {
 	return w.Code, w.Body.String()
 }
 
-// expect sends requests, and compares the responses without hashes.
-func (s *server) expect(of []exchange) {
+// expectExchanges sends requests, and compares the responses without hashes.
+func (s *testServer) expectExchanges(exchanges []exchange) {
 	s.t.Helper()
-	for _, e := range of {
-		status, body := s.do(e.request)
+	for _, e := range exchanges {
+		status, body := s.doRequest(e.request)
 		if body = hash.ReplaceAllString(body, ""); status != e.status || body != e.body {
 			s.t.Errorf("%s\ngot  %d %s\nwant %d %s", e.request, status, body, e.status, e.body)
 		}
@@ -122,7 +122,7 @@ type exchange struct {
 func TestResponses(t *testing.T) {
 	t.Parallel()
 	const defaults = `"TransparentProxy":{},"MeshGateway":{},"Expose":{}`
-	newServer(t, authz.Open{}, configentryapi.Config{}).expect([]exchange{
+	newServer(t, authz.Open{}, configentryapi.Config{}).expectExchanges([]exchange{
 		{`PUT /v1/config {"Kind":"service-defaults","Name":"web"}`, 200, `true`},
 		{`GET /v1/config/service-defaults/web`, 200, `{"Kind":"service-defaults","Name":"web","Protocol":"",` + defaults + `,"CreateIndex":1,"ModifyIndex":1}`},
 		{`PUT /v1/config?cas=0 {"Kind":"service-defaults","Name":"web","Protocol":"http"}`, 200, `false`},
@@ -159,10 +159,10 @@ func TestResponses(t *testing.T) {
 	})
 }
 
-// TestCheck compares checks with the refusals of writes.
-func TestCheck(t *testing.T) {
+// TestValidateEntry checks that a dry run rejects the same entries as a write.
+func TestValidateEntry(t *testing.T) {
 	t.Parallel()
-	newServer(t, authz.Open{}, configentryapi.Config{}).expect([]exchange{
+	newServer(t, authz.Open{}, configentryapi.Config{}).expectExchanges([]exchange{
 		{`POST /v1/ctl/config/check {"Kind":"service-defaults","Name":"web"}`, 200, `true`},
 		{`GET /v1/config/service-defaults`, 200, `[]`},
 		{`POST /v1/ctl/config/check {"Kind":"service-defaults","Name":"web","Protocl":"http"}`, 400, `invalid config key "Protocl"; did you mean Protocol?`},
@@ -173,12 +173,12 @@ func TestCheck(t *testing.T) {
 			`Filter for subset "v1" is not a valid expression: 1:5 (4): no match found, expected: "-", "0", "\"", "` + "`" + `", [ \t\r\n], [1-9] or [a-zA-Z]`},
 		{`POST /v1/ctl/config/check {"Kind":"bound-api-gateway","Name":"s"}`, 403, `Permission denied: only writeable by controller`},
 	})
-	if status, body := newServer(t, rights{"service web read": true}, configentryapi.Config{}).do(`POST /v1/ctl/config/check {"Kind":"service-defaults","Name":"web"}`); status != 403 {
+	if status, body := newServer(t, permissionSet{"service web read": true}, configentryapi.Config{}).doRequest(`POST /v1/ctl/config/check {"Kind":"service-defaults","Name":"web"}`); status != 403 {
 		t.Errorf("a check without the right to write = %d %s, want 403", status, body)
 	}
 }
 
-func TestRights(t *testing.T) {
+func TestPermissions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ kind, read, write string }{
 		{entry.KindServiceDefaults, "service web read", "service web write"},
@@ -201,42 +201,42 @@ func TestRights(t *testing.T) {
 	} {
 		t.Run(c.kind, func(t *testing.T) {
 			t.Parallel()
-			given := rights{}
+			given := permissionSet{}
 			s := newServer(t, given, configentryapi.Config{})
 			change := &configentry.Change{Entries: []configentry.Content{{Kind: c.kind, Name: "web", JSON: []byte(`{"Kind":"` + c.kind + `","Name":"web"}`)}}}
 			if _, err := s.Apply(t.Context(), configentry.TypeChange, change); err != nil {
 				t.Fatal(err)
 			}
 			listed := func() bool {
-				_, body := s.do("GET /v1/config/" + c.kind)
+				_, body := s.doRequest("GET /v1/config/" + c.kind)
 				return body != "[]"
 			}
 			one, delete := "GET /v1/config/"+c.kind+"/web", "DELETE /v1/config/"+c.kind+"/web"
 			if c.read != "" {
-				if status, body := s.do(one); status != 403 || listed() {
+				if status, body := s.doRequest(one); status != 403 || listed() {
 					t.Errorf("readable without rights: %d %s", status, body)
 				}
 			}
 			given[c.read] = true
-			if status, body := s.do(one); status != 200 || !listed() {
+			if status, body := s.doRequest(one); status != 200 || !listed() {
 				t.Errorf("not readable with %s: %d %s", c.read, status, body)
 			}
-			if status, body := s.do(delete); status != 403 {
+			if status, body := s.doRequest(delete); status != 403 {
 				t.Errorf("written with %s: %d %s", c.read, status, body)
 			}
 			if c.write == "" {
 				return
 			}
 			given[c.write] = true
-			if status, body := s.do(delete); status != 200 {
+			if status, body := s.doRequest(delete); status != 200 {
 				t.Errorf("not written with %s: %d %s", c.write, status, body)
 			}
 		})
 	}
 }
 
-// TestWriteIsRepeatedAfterAnother lets another write change the state between the check and the log.
-func TestWriteIsRepeatedAfterAnother(t *testing.T) {
+// TestWriteIsRetriedAfterConflict lets another write change the state between validation and Apply.
+func TestWriteIsRetriedAfterConflict(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, configentryapi.Config{})
 	other := func(content string) func() {
@@ -251,24 +251,24 @@ func TestWriteIsRepeatedAfterAnother(t *testing.T) {
 		}
 	}
 	s.before = other(`,"DefaultSubset":""`)
-	s.expect([]exchange{{`PUT /v1/config {"Kind":"service-resolver","Name":"a","Redirect":{"Service":"b"}}`, 200, `true`}})
+	s.expectExchanges([]exchange{{`PUT /v1/config {"Kind":"service-resolver","Name":"a","Redirect":{"Service":"b"}}`, 200, `true`}})
 	s.before = other(`,"Redirect":{"Service":"c"}`)
-	s.expect([]exchange{
+	s.expectExchanges([]exchange{
 		{`PUT /v1/config {"Kind":"service-resolver","Name":"c","Redirect":{"Service":"b"}}`, 500,
 			`detected circular resolver redirect: [c.default.default.dc1 -> b.default.default.dc1 -> c.default.default.dc1]`},
 		{`GET /v1/config/service-resolver/c`, 404, `Config entry not found for "service-resolver" / "c"`},
 	})
 }
 
-// TestTwoWritersWithOneIndex sends many writes with the same index. One succeeds.
-func TestTwoWritersWithOneIndex(t *testing.T) {
+// TestConcurrentCASWrites sends many writes with the same index. One succeeds.
+func TestConcurrentCASWrites(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, configentryapi.Config{})
 	var writers sync.WaitGroup
 	bodies := make([]string, 8)
 	for i := range bodies {
 		writers.Go(func() {
-			_, bodies[i] = s.do(`PUT /v1/config?cas=0 {"Kind":"service-defaults","Name":"web","MaxInboundConnections":` + string(rune('1'+i)) + `}`)
+			_, bodies[i] = s.doRequest(`PUT /v1/config?cas=0 {"Kind":"service-defaults","Name":"web","MaxInboundConnections":` + string(rune('1'+i)) + `}`)
 		})
 	}
 	writers.Wait()
@@ -280,10 +280,10 @@ func TestTwoWritersWithOneIndex(t *testing.T) {
 func TestDiscoveryChain(t *testing.T) {
 	t.Parallel()
 	const path = " /v1/discovery-chain/web"
-	newServer(t, authz.Open{}, configentryapi.Config{Disabled: true}).expect([]exchange{{"GET" + path, 500, "Connect must be enabled in order to use this endpoint"}})
-	newServer(t, rights{}, configentryapi.Config{}).expect([]exchange{{"GET" + path, 403, `Permission denied: token lacks permission 'service:read' on "web"`}})
+	newServer(t, authz.Open{}, configentryapi.Config{Disabled: true}).expectExchanges([]exchange{{"GET" + path, 500, "Connect must be enabled in order to use this endpoint"}})
+	newServer(t, permissionSet{}, configentryapi.Config{}).expectExchanges([]exchange{{"GET" + path, 403, `Permission denied: token lacks permission 'service:read' on "web"`}})
 	s := newServer(t, authz.Open{}, configentryapi.Config{})
-	if status, body := s.do("GET" + path); status != 500 || !strings.Contains(body, "has no root yet") {
+	if status, body := s.doRequest("GET" + path); status != 500 || !strings.Contains(body, "has no root yet") {
 		t.Errorf("without a root: %d %s", status, body)
 	}
 	install := &ca.Install{Root: ca.Root{ID: "r"}, Key: "k", ClusterID: "11111111-2222-3333-4444-555555555555"}
@@ -296,17 +296,17 @@ func TestDiscoveryChain(t *testing.T) {
 		"POST" + path + ` {"OverrideMeshGateway":{"Mode":"local"},"OverrideProtocol":"grpc","OverrideConnectTimeout":22000000000}`: `"CustomizationHash":"98809527"`,
 		"POST" + path + ` {"OverrideMeshGateway":{"Mode":"local"},"OverrideProtocol":"grpc","OverrideConnectTimeout":"22s"}`:       `"CustomizationHash":"98809527"`,
 	} {
-		if status, body := s.do(request); status != 200 || !strings.Contains(body, want) {
+		if status, body := s.doRequest(request); status != 200 || !strings.Contains(body, want) {
 			t.Errorf("%s: %d %s lacks %s", request, status, body, want)
 		}
 	}
-	if status, _ := s.do("POST" + path + ` {"OverrideConnectTimeout":"x"}`); status != 400 {
+	if status, _ := s.doRequest("POST" + path + ` {"OverrideConnectTimeout":"x"}`); status != 400 {
 		t.Errorf("invalid override: status %d", status)
 	}
-	s.expect([]exchange{{"POST" + path + ` {"OverrideMeshGateway":{"Mode":"xx"}}`, 400, "Invalid OverrideMeshGateway.Mode parameter"}})
+	s.expectExchanges([]exchange{{"POST" + path + ` {"OverrideMeshGateway":{"Mode":"xx"}}`, 400, "Invalid OverrideMeshGateway.Mode parameter"}})
 }
 
-// TestBlockingReads waits for changes of one entry, and of an entry that a chain reads.
+// TestBlockingReads waits for changes to one entry, and to an entry that a chain reads.
 func TestBlockingReads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -314,7 +314,7 @@ func TestBlockingReads(t *testing.T) {
 		if _, err := s.Apply(t.Context(), ca.TypeInstall, &ca.Install{Root: ca.Root{ID: "r"}, Key: "k", ClusterID: "c"}); err != nil {
 			t.Fatal(err)
 		}
-		s.expect([]exchange{
+		s.expectExchanges([]exchange{
 			{`PUT /v1/config {"Kind":"service-resolver","Name":"web","Redirect":{"Service":"b"}}`, 200, `true`},
 			{`PUT /v1/config {"Kind":"service-resolver","Name":"b","ConnectTimeout":"3s"}`, 200, `true`},
 		})
@@ -325,19 +325,19 @@ func TestBlockingReads(t *testing.T) {
 		}
 		for _, read := range reads {
 			go func() {
-				_, body := s.do(read)
+				_, body := s.doRequest(read)
 				got <- body
 			}()
 		}
 		synctest.Wait()
-		s.expect([]exchange{{`PUT /v1/config {"Kind":"service-resolver","Name":"other"}`, 200, `true`}})
+		s.expectExchanges([]exchange{{`PUT /v1/config {"Kind":"service-resolver","Name":"other"}`, 200, `true`}})
 		synctest.Wait()
 		select {
 		case body := <-got:
 			t.Errorf("woken by another entry: %s", body)
 		default:
 		}
-		s.expect([]exchange{{`PUT /v1/config {"Kind":"service-resolver","Name":"b","ConnectTimeout":"7s"}`, 200, `true`}})
+		s.expectExchanges([]exchange{{`PUT /v1/config {"Kind":"service-resolver","Name":"b","ConnectTimeout":"7s"}`, 200, `true`}})
 		for range reads {
 			if body := <-got; !strings.Contains(body, `"ConnectTimeout":"7s"`) {
 				t.Errorf("old content: %s", body)
@@ -346,7 +346,7 @@ func TestBlockingReads(t *testing.T) {
 	})
 }
 
-func TestEntriesOfTheConfigurationAreCreated(t *testing.T) {
+func TestBootstrapEntriesAreCreated(t *testing.T) {
 	t.Parallel()
 	parsed := func(texts ...string) (all []entry.Entry) {
 		for _, text := range texts {
@@ -370,20 +370,20 @@ func TestEntriesOfTheConfigurationAreCreated(t *testing.T) {
 			`{"Kind":"service-defaults","Name":"old","Protocol":"http"}`, // exists
 		))
 		s := newServer(t, authz.Open{}, configentryapi.Config{Bootstrap: &entries})
-		s.expect([]exchange{{`PUT /v1/config {"Kind":"service-defaults","Name":"old","Protocol":"tcp"}`, 200, `true`}})
+		s.expectExchanges([]exchange{{`PUT /v1/config {"Kind":"service-defaults","Name":"old","Protocol":"tcp"}`, 200, `true`}})
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- s.edge.Tasks[0].Run(ctx) }()
+		done := make(chan error)
+		go func() { done <- s.endpoint.Tasks[0].Run(ctx) }()
 		synctest.Wait()
-		s.expect([]exchange{
+		s.expectExchanges([]exchange{
 			{`GET /v1/config/service-router`, 200, `[{"Kind":"service-router","Name":"web","Routes":null,"CreateIndex":3,"ModifyIndex":3}]`},
 			{`GET /v1/config/service-defaults?filter=Protocol==tcp`, 200, `[{"Kind":"service-defaults","Name":"old","Protocol":"tcp","TransparentProxy":{},"MeshGateway":{},"Expose":{},"CreateIndex":1,"ModifyIndex":1}]`},
 		})
 		entries.Set(parsed(`{"Kind":"service-resolver","Name":"new"}`))
 		synctest.Wait()
-		s.expect([]exchange{{`GET /v1/config/service-resolver`, 200, `[{"Kind":"service-resolver","Name":"new","CreateIndex":4,"ModifyIndex":4}]`}})
+		s.expectExchanges([]exchange{{`GET /v1/config/service-resolver`, 200, `[{"Kind":"service-resolver","Name":"new","CreateIndex":4,"ModifyIndex":4}]`}})
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})

@@ -6,8 +6,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/proxydefaults"
 )
 
-// authorizeEscapeHatches requires mesh:write if the upstream settings of a service contain raw Envoy configuration.
-// The only other kind that can contain it, proxy-defaults, always needs that permission.
+// authorizeEscapeHatches requires mesh:write if a service's upstream settings contain raw Envoy configuration. The only
+// other kind that can contain it, proxy-defaults, always needs that permission.
 func authorizeEscapeHatches(auth authz.Authorizer, e entry.Entry) error {
 	defaults, ok := e.(*entry.ServiceDefaults)
 	if !ok {

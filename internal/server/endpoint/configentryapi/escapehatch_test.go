@@ -46,7 +46,7 @@ func TestProtectionsAreEnforcedOrRejected(t *testing.T) {
 	} {
 		s := newServer(t, c.mesh, configentryapi.Config{})
 		for _, route := range []string{"POST /v1/ctl/config/check", "PUT /v1/config"} {
-			status, got := s.do(route + " {" + c.entry + "}")
+			status, got := s.doRequest(route + " {" + c.entry + "}")
 			if (status == 200) != (c.want == "true") || !strings.Contains(got, c.want) {
 				t.Errorf("%s {%s} with mesh:write %t: got %d %s, want %s", route, c.entry, c.mesh, status, got, c.want)
 			}

@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
-// pair returns a certificate and its key.
-func pair(t *testing.T) (certificate, key string) {
+// newKeyPair returns a certificate and its key.
+func newKeyPair(t *testing.T) (certificate, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -39,8 +39,8 @@ func pair(t *testing.T) (certificate, key string) {
 func TestExpressionsAndCertificates(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, configentryapi.Config{})
-	certificate, key := pair(t)
-	_, foreign := pair(t)
+	certificate, key := newKeyPair(t)
+	_, foreign := newKeyPair(t)
 	resolver := func(filter string) entry.Entry {
 		return &entry.ServiceResolver{Head: entry.Head{Kind: entry.KindServiceResolver, Name: "web"}, Subsets: map[string]entry.Subset{"v1": {Filter: filter}}}
 	}
@@ -62,15 +62,15 @@ func TestExpressionsAndCertificates(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		status, body := s.do("PUT /v1/config " + string(text))
+		status, body := s.doRequest("PUT /v1/config " + string(text))
 		if ok := status == 200 && body == "true"; ok != (c.want == "") || !ok && (status != 500 || !strings.HasPrefix(body, c.want)) {
 			t.Errorf("%s: response %d %s, want %q", c.name, status, body, c.want)
 		}
 	}
 }
 
-// TestStatusOfGateways writes a gateway and a route, whose status the servers compute, and then the same again.
-func TestStatusOfGateways(t *testing.T) {
+// TestGatewayStatus writes a gateway and a route, whose status the servers compute, and then the same again.
+func TestGatewayStatus(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, configentryapi.Config{})
 	const (
@@ -78,21 +78,21 @@ func TestStatusOfGateways(t *testing.T) {
 		route   = `PUT /v1/config {"Kind":"tcp-route","Name":"tr","Parents":[{"Name":"ag"}],"Services":[{"Name":"db"}]}`
 		bound   = `{"Kind":"bound-api-gateway","Name":"ag","Listeners":[{"Name":"t","Routes":[{"Kind":"tcp-route","Name":"tr","SectionName":""}],"Certificates":null}],"Services":{"db":[{"Kind":"tcp-route","Name":"tr","SectionName":""}]},`
 	)
-	s.expect([]exchange{
+	s.expectExchanges([]exchange{
 		{route, 200, "true"},
 		{gateway, 200, "true"},
 		{route, 200, "true"},
 		{gateway, 200, "true"},
 		{`GET /v1/config/bound-api-gateway/ag`, 200, bound + `"CreateIndex":2,"ModifyIndex":2}`},
 	})
-	if status, body := s.do("GET /v1/config/tcp-route/tr"); status != 200 || !strings.Contains(body, "successfully bound route") || !strings.HasSuffix(body, `"CreateIndex":1,"ModifyIndex":2}`) {
+	if status, body := s.doRequest("GET /v1/config/tcp-route/tr"); status != 200 || !strings.Contains(body, "successfully bound route") || !strings.HasSuffix(body, `"CreateIndex":1,"ModifyIndex":2}`) {
 		t.Errorf("the route is %d %s, want it bound since index 2", status, body)
 	}
-	s.expect([]exchange{
+	s.expectExchanges([]exchange{
 		{`DELETE /v1/config/api-gateway/ag`, 200, "{}"},
 		{`GET /v1/config/bound-api-gateway`, 200, "[]"},
 	})
-	if _, body := s.do("GET /v1/config/tcp-route/tr"); !strings.Contains(body, "gateway was not found") {
+	if _, body := s.doRequest("GET /v1/config/tcp-route/tr"); !strings.Contains(body, "gateway was not found") {
 		t.Errorf("the route is %s, want it without its gateway", body)
 	}
 }

@@ -13,19 +13,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Shared marks the routes that write entries: in other datacenters than the primary one, it answers them.
-func Shared(context.Context, *httpapi.Request) (bool, error) { return true, nil }
+// AlwaysForwardToPrimary marks the routes that write entries, which secondary datacenters forward to the primary.
+func AlwaysForwardToPrimary(context.Context, *httpapi.Request) (bool, error) { return true, nil }
 
-// shared returns the entries as datacenters share them.
-func (a *api) shared() endpoint.Shared {
+// replicationSpec describes how config entries are replicated between datacenters.
+func (a *api) replicationSpec() endpoint.Shared {
 	return endpoint.Shared{
 		Name: "configuration entries", Tables: []string{configentry.TableEntries},
-		Rows: sharedRows, Index: sharedIndex, CheckReadable: a.sharedReadable, Write: a.writeCopy,
+		Rows: replicatedRows, Index: replicationIndex, CheckReadable: a.authorizeReplication, Write: a.applyReplicatedRows,
 	}
 }
 
-// sharedRows returns all entries. The key of an entry is its kind and its name in lower case.
-func sharedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.SharedRow, error) {
+// replicatedRows returns all entries, keyed by kind and lowercase name.
+func replicatedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.SharedRow, error) {
 	if table != configentry.TableEntries {
 		return nil, nil
 	}
@@ -40,12 +40,12 @@ func sharedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.Shar
 	return shared, nil
 }
 
-func sharedIndex(tx *store.Txn, table string) (store.Index, error) {
+func replicationIndex(tx *store.Txn, table string) (store.Index, error) {
 	return store.MaxIndex(tx, table), nil
 }
 
-// sharedReadable fails if a token may not read all entries.
-func (a *api) sharedReadable(ctx context.Context, token, _ string) error {
+// authorizeReplication fails unless the token can read all entries.
+func (a *api) authorizeReplication(ctx context.Context, token, _ string) error {
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
 		return err
@@ -56,15 +56,15 @@ func (a *api) sharedReadable(ctx context.Context, token, _ string) error {
 		return err
 	}
 	for _, r := range rows {
-		if ok, needs, on := allowed(auth, r.Kind, r.Name, authz.Read); !ok {
-			return authz.Denied(auth, needs, on, authz.Read)
+		if ok, resource, resourceName := checkEntryAccess(auth, r.Kind, r.Name, authz.Read); !ok {
+			return authz.Denied(auth, resource, resourceName, authz.Read)
 		}
 	}
 	return nil
 }
 
-// writeCopy changes the copy. The primary datacenter has checked the entries.
-func (a *api) writeCopy(ctx context.Context, rows []endpoint.SharedRow) error {
+// applyReplicatedRows updates the local replica. The primary datacenter has validated the entries.
+func (a *api) applyReplicatedRows(ctx context.Context, rows []endpoint.SharedRow) error {
 	tx, _ := a.DB.Read()
 	change := &configentry.Change{State: store.MaxIndex(tx, configentry.TableEntries)}
 	for _, r := range rows {
@@ -74,7 +74,7 @@ func (a *api) writeCopy(ctx context.Context, rows []endpoint.SharedRow) error {
 			if err := json.Unmarshal(r.Body, &head); err != nil {
 				return failure.Newf(failure.Invalid, "the primary datacenter sent an invalid configuration entry %s: %w", r.Key, err)
 			}
-			name = head.Name // in the spelling of the last write
+			name = head.Name // with the letter case of the last write
 		}
 		change.Entries = append(change.Entries, configentry.Content{Kind: kind, Name: name, JSON: r.Body})
 	}

@@ -13,20 +13,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Writer changes configuration entries. Only the leader may use its method Write. A server has one Writer for all edges: with
-// two of them, the changes of one could make those of the other invalid again and again, so that a slow check would never end.
+// Writer changes config entries. Only the leader may call Write. All endpoints of a server share one Writer: two could
+// keep invalidating each other's changes, so that a slow validation would never finish.
 type Writer struct {
 	endpoint.Deps
-	// turn contains a value while a change is being written. Each change is checked for one state, so that others would
-	// have to be checked again.
-	turn chan struct{}
+	// writeSem is held while a change is being written. Each change is validated against one state, so concurrent ones
+	// would have to be revalidated.
+	writeSem chan struct{}
 }
 
 // NewWriter returns a Writer.
 func NewWriter(d endpoint.Deps) *Writer { return &Writer{d, make(chan struct{}, 1)} }
 
-// Check fails if Write would refuse an entry, according to the state of this server. Any server may use it.
-func (w *Writer) Check(ctx context.Context, o query.Options, p *configentry.Proposal) error {
+// Validate returns an error if Write would reject p, based on this server's state. Any server can call it.
+func (w *Writer) Validate(ctx context.Context, o query.Options, p *configentry.Proposal) error {
 	if err := formats.Validate(p.Entry); err != nil {
 		return failure.Wrap(failure.Invalid, err)
 	}
@@ -38,14 +38,14 @@ func (w *Writer) Check(ctx context.Context, o query.Options, p *configentry.Prop
 	return err
 }
 
-// Write writes or deletes an entry, as described at configentry.Prepare. The datacenter and time of the proposal are set here.
+// Write writes or deletes an entry, as described in configentry.Prepare. It sets the proposal's datacenter and time.
 func (w *Writer) Write(ctx context.Context, p *configentry.Proposal) (bool, error) {
 	if err := formats.Validate(p.Entry); err != nil {
 		return false, failure.Wrap(failure.Invalid, err)
 	}
 	select {
-	case w.turn <- struct{}{}:
-		defer func() { <-w.turn }()
+	case w.writeSem <- struct{}{}:
+		defer func() { <-w.writeSem }()
 	case <-ctx.Done():
 		return false, ctx.Err()
 	}
@@ -60,7 +60,8 @@ func (w *Writer) Write(ctx context.Context, p *configentry.Proposal) (bool, erro
 		if err != nil || change == nil {
 			return ok, err
 		}
-		// The state can still have changed, if another server was the leader meanwhile. The change is then checked again.
+		// The state can still have changed if another server was the leader in the meantime. The change is then
+		// revalidated.
 		applied, err := w.Applier.Apply(ctx, configentry.TypeChange, change)
 		done, _ := applied.(bool)
 		if done && w.Logger != nil {

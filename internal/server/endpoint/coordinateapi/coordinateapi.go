@@ -1,13 +1,11 @@
-// Package coordinateapi is the edge of network coordinates: the HTTP routes that read and update
-// them, and the leader's duty to write the updates to the log.
+// Package coordinateapi serves /v1/coordinate and runs the leader task that writes network coordinate updates to the
+// log.
 //
-// The leader acknowledges an update immediately and batches it with others. However many agents
-// send updates, the log gets few entries, and none for updates that change nothing or belong to a
-// node that is not in the catalog. Updates that a leader has not written when it loses leadership
-// are lost; agents check whether their coordinate was stored, and send it again.
+// The leader acknowledges an update immediately and batches it with others. However many agents send updates, the log
+// gets few entries, and none for no-op updates or for nodes that are not in the catalog. Pending updates are lost when
+// the leader loses leadership; agents check whether their coordinate was stored, and resend it.
 //
-// The coordinates of the servers of all datacenters are not stored: each server gets them from the
-// WAN pool.
+// The WAN coordinates of servers are not stored: each server gets them from the WAN pool.
 //
 // Source: the public documentation of the coordinate HTTP API.
 package coordinateapi
@@ -29,10 +27,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Config contains what the edge needs to know about its agent.
+// Config holds what the endpoint needs from its agent.
 type Config struct {
-	// Datacenters returns the coordinates of the servers of each known datacenter, in the order of
-	// the response. It must not block.
+	// Datacenters returns the server coordinates of each known datacenter, in response order. It must not block.
 	Datacenters func() []Datacenter
 	// Disabled makes every route respond with 401, on the agent that receives the request.
 	Disabled bool
@@ -43,21 +40,21 @@ type api struct {
 	Config
 
 	mu sync.Mutex
-	// pending contains the newest update of each node and segment that has not been written;
-	// arrived signals the first one. Both are nil on a server that is not the leader.
-	pending map[place]*coordinate.Entry
+	// pending holds the latest unwritten update for each node and segment; arrived signals the first one. Both are nil
+	// on a server that is not the leader.
+	pending map[coordinateKey]*coordinate.Entry
 	arrived chan struct{}
 }
 
-// New returns the edge.
+// New returns the coordinate endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.coordinates")
 	a := &api{Deps: d, Config: c}
-	return endpoint.Endpoint{Module: coordinate.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "coordinates", Run: a.write}}}
+	return endpoint.Endpoint{Module: coordinate.Module(), Routes: a.routes(), Tasks: []leader.Task{{Name: "coordinates", Run: a.runBatchWriter}}}
 }
 
-// place identifies a coordinate: node and segment.
-type place struct{ node, segment string }
+// coordinateKey identifies a coordinate: node and segment.
+type coordinateKey struct{ node, segment string }
 
 // Datacenter contains the coordinates of a datacenter's servers. The fields are those of the public
 // API.
@@ -77,24 +74,24 @@ type Entry struct {
 
 func (a *api) routes() []httpapi.Route {
 	routes := []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/coordinate/datacenters", Where: httpapi.Server, Handle: a.datacenters, Public: true, Unscoped: true},
-		{Method: http.MethodGet, Pattern: "/v1/coordinate/nodes", Where: httpapi.Server, Handle: a.nodes, Unscoped: true},
-		{Method: http.MethodGet, Pattern: "/v1/coordinate/node/{node}", Where: httpapi.Server, Handle: a.node, Unscoped: true},
-		{Method: http.MethodPut, Pattern: "/v1/coordinate/update", Where: httpapi.Leader, Handle: a.update},
+		{Method: http.MethodGet, Pattern: "/v1/coordinate/datacenters", Where: httpapi.Server, Handle: a.handleListDatacenters, Public: true, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/coordinate/nodes", Where: httpapi.Server, Handle: a.handleListCoordinates, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/coordinate/node/{node}", Where: httpapi.Server, Handle: a.handleGetNodeCoordinates, Unscoped: true},
+		{Method: http.MethodPut, Pattern: "/v1/coordinate/update", Where: httpapi.Leader, Handle: a.handleUpdateCoordinate},
 	}
 	if a.Disabled {
 		for i := range routes {
-			routes[i].Where, routes[i].Handle = httpapi.Local, disabled
+			routes[i].Where, routes[i].Handle = httpapi.Local, handleDisabled
 		}
 	}
 	return routes
 }
 
-func disabled(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func handleDisabled(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: failure.TextCoordinatesDisabled}
 }
 
-func (a *api) datacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListDatacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	list := a.Datacenters()
 	if list == nil {
 		list = []Datacenter{}
@@ -102,11 +99,11 @@ func (a *api) datacenters(context.Context, *httpapi.Request) (*httpapi.Response,
 	return &httpapi.Response{Body: list}, nil
 }
 
-func (a *api) nodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.entries(ctx, r, coordinate.Entries)
+func (a *api) handleListCoordinates(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.serveCoordinates(ctx, r, coordinate.Entries)
 }
 
-func (a *api) node(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleGetNodeCoordinates(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
@@ -114,7 +111,7 @@ func (a *api) node(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, name, authz.Read); err != nil {
 		return nil, err
 	}
-	resp, err := a.entries(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*coordinate.Entry, query.Result, error) {
+	resp, err := a.serveCoordinates(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*coordinate.Entry, query.Result, error) {
 		return coordinate.EntriesOf(ws, tx, name)
 	})
 	if err == nil && len(resp.Body.([]Entry)) == 0 {
@@ -123,9 +120,9 @@ func (a *api) node(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	return resp, err
 }
 
-// entries returns the coordinates that read returns, filtered by the requested segment and by
+// serveCoordinates responds with the coordinates that read returns, filtered by the requested segment and by
 // permissions.
-func (a *api) entries(ctx context.Context, r *httpapi.Request, read func(store.WatchSet, *store.Txn) ([]*coordinate.Entry, query.Result, error)) (*httpapi.Response, error) {
+func (a *api) serveCoordinates(ctx context.Context, r *httpapi.Request, read func(store.WatchSet, *store.Txn) ([]*coordinate.Entry, query.Result, error)) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -139,10 +136,10 @@ func (a *api) entries(ctx context.Context, r *httpapi.Request, read func(store.W
 	if err != nil {
 		return resp, err
 	}
-	segment, only := r.Query.Get("segment"), r.Has("segment")
+	segment, hasSegment := r.Query.Get("segment"), r.Has("segment")
 	rows := make([]Entry, 0, len(found))
 	for _, e := range found {
-		if r.Visible(auth.Allow(authz.Node, e.Node, authz.Read)) && (!only || e.Segment == segment) {
+		if r.Visible(auth.Allow(authz.Node, e.Node, authz.Read)) && (!hasSegment || e.Segment == segment) {
 			rows = append(rows, Entry{Node: e.Node, Segment: e.Segment, Coord: &e.Coord})
 		}
 	}
@@ -160,7 +157,7 @@ type updateBody struct {
 	Coord      json.RawMessage
 }
 
-func (a *api) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleUpdateCoordinate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	e, err := parseUpdate(r)
 	if err != nil {
 		return nil, err
@@ -168,12 +165,12 @@ func (a *api) update(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, e.Node, authz.Write); err != nil {
 		return nil, err
 	}
-	return nil, a.take(e)
+	return nil, a.enqueueUpdate(e)
 }
 
-// maxPlaceBytes limits the names of node and segment together. The store refuses very long keys, and
-// would refuse all other updates in the same log entry, too.
-const maxPlaceBytes = 4096
+// maxKeyBytes limits the combined length of the node and segment names. The store rejects very long keys, which would
+// also fail all other updates in the same log entry.
+const maxKeyBytes = 4096
 
 func parseUpdate(r *httpapi.Request) (*coordinate.Entry, error) {
 	var body updateBody
@@ -183,8 +180,8 @@ func parseUpdate(r *httpapi.Request) (*coordinate.Entry, error) {
 	switch {
 	case body.Node == "":
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
-	case len(body.Node)+len(body.Segment) > maxPlaceBytes:
-		return nil, failure.Newf(failure.BadRequest, "Node and Segment are longer than %d bytes together", maxPlaceBytes)
+	case len(body.Node)+len(body.Segment) > maxKeyBytes:
+		return nil, failure.Newf(failure.BadRequest, "Node and Segment are longer than %d bytes together", maxKeyBytes)
 	case len(body.Coord) == 0 || string(body.Coord) == "null":
 		return nil, failure.Newf(failure.BadRequest, "Missing coordinate of node %s: give Coord with Vec, Error, Adjustment and Height", body.Node)
 	}

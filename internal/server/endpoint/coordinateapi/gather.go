@@ -15,47 +15,46 @@ import (
 // Limits for batching updates into log entries. Together they limit coordinates to one log entry
 // per second, of about 20 KB.
 const (
-	// settleTime is the time for which the first update waits for others.
-	settleTime = 100 * time.Millisecond
-	// flushEvery is the minimum time between two rounds of writing.
-	flushEvery = 5 * time.Second
-	// batchEntries is the number of updates per log entry, roundBatches the number of log entries
-	// per round.
-	batchEntries = 128
-	roundBatches = 5
-	// maxPending limits the number of waiting updates.
-	maxPending = batchEntries * roundBatches
+	// batchDelay is how long the first update waits for others.
+	batchDelay = 100 * time.Millisecond
+	// flushInterval is the minimum time between two flushes of the queue.
+	flushInterval = 5 * time.Second
+	// maxBatchSize is the number of updates per log entry, maxBatchesPerFlush the number of log entries per flush.
+	maxBatchSize       = 128
+	maxBatchesPerFlush = 5
+	// maxPending limits the number of queued updates.
+	maxPending = maxBatchSize * maxBatchesPerFlush
 )
 
-// take queues an update, replacing an older one for the same node. It never blocks.
-func (a *api) take(e *coordinate.Entry) error {
+// enqueueUpdate queues an update, replacing an older one for the same node. It never blocks.
+func (a *api) enqueueUpdate(e *coordinate.Entry) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.pending == nil {
 		return failure.New(failure.NoLeader, failure.TextNoLeader)
 	}
-	at := place{strings.ToLower(e.Node), e.Segment}
-	if _, waits := a.pending[at]; !waits && len(a.pending) >= maxPending {
-		return failure.Newf(failure.RateLimited, "%d coordinates are already waiting to be written; send this one again in %v", maxPending, flushEvery)
+	key := coordinateKey{strings.ToLower(e.Node), e.Segment}
+	if _, queued := a.pending[key]; !queued && len(a.pending) >= maxPending {
+		return failure.Newf(failure.RateLimited, "%d coordinates are already waiting to be written; send this one again in %v", maxPending, flushInterval)
 	}
-	a.pending[at] = e
+	a.pending[key] = e
 	select {
 	case a.arrived <- struct{}{}:
-	default: // already signalled
+	default: // already signaled
 	}
 	return nil
 }
 
-// write is the leader's duty to write queued updates to the log.
-func (a *api) write(ctx context.Context) error {
-	arrived := a.open()
-	defer a.close()
-	pause := time.NewTimer(0)
-	defer pause.Stop()
+// runBatchWriter is the leader task that writes queued updates to the log.
+func (a *api) runBatchWriter(ctx context.Context) error {
+	arrived := a.openQueue()
+	defer a.closeQueue()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	sleep := func(d time.Duration) {
-		pause.Reset(d)
+		timer.Reset(d)
 		select {
-		case <-pause.C:
+		case <-timer.C:
 		case <-ctx.Done():
 		}
 	}
@@ -65,27 +64,27 @@ func (a *api) write(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		sleep(settleTime)
+		sleep(batchDelay)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := a.flush(ctx); err != nil {
+		if err := a.flushUpdates(ctx); err != nil {
 			return err
 		}
-		sleep(flushEvery - settleTime)
+		sleep(flushInterval - batchDelay)
 	}
 }
 
-// open starts to accept updates. close discards those that were not written, because another server
-// may become leader and store newer ones.
-func (a *api) open() <-chan struct{} {
+// openQueue starts accepting updates. closeQueue discards the unwritten ones, because another server may become leader
+// and store newer ones.
+func (a *api) openQueue() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.pending, a.arrived = map[place]*coordinate.Entry{}, make(chan struct{}, 1)
+	a.pending, a.arrived = map[coordinateKey]*coordinate.Entry{}, make(chan struct{}, 1)
 	return a.arrived
 }
 
-func (a *api) close() {
+func (a *api) closeQueue() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if n := len(a.pending); n > 0 {
@@ -94,13 +93,13 @@ func (a *api) close() {
 	a.pending, a.arrived = nil, nil
 }
 
-// flush writes the queued updates that would change the state.
-func (a *api) flush(ctx context.Context) error {
-	news, err := news(a.DB, a.drain())
+// flushUpdates writes the queued updates that would change the state.
+func (a *api) flushUpdates(ctx context.Context) error {
+	changed, err := filterChangedEntries(a.DB, a.drainQueue())
 	if err != nil {
 		return err
 	}
-	for batch := range slices.Chunk(news, batchEntries) {
+	for batch := range slices.Chunk(changed, maxBatchSize) {
 		_, err := a.Applier.Apply(ctx, coordinate.TypeUpdate, &coordinate.Update{Entries: batch})
 		switch {
 		case ctx.Err() != nil || failure.Is(err, failure.NoLeader):
@@ -114,16 +113,16 @@ func (a *api) flush(ctx context.Context) error {
 	return nil
 }
 
-func (a *api) drain() map[place]*coordinate.Entry {
+func (a *api) drainQueue() map[coordinateKey]*coordinate.Entry {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	taken := a.pending
-	a.pending = map[place]*coordinate.Entry{}
-	return taken
+	updates := a.pending
+	a.pending = map[coordinateKey]*coordinate.Entry{}
+	return updates
 }
 
-// news returns the updates that would change the state, sorted by node.
-func news(db *store.DB, updates map[place]*coordinate.Entry) ([]*coordinate.Entry, error) {
+// filterChangedEntries returns the updates that would change the state, sorted by node.
+func filterChangedEntries(db *store.DB, updates map[coordinateKey]*coordinate.Entry) ([]*coordinate.Entry, error) {
 	tx, _ := db.Read()
 	var out []*coordinate.Entry
 	for _, e := range updates {

@@ -1,9 +1,9 @@
-// Package dnsapi is the HTTP route that sends a query to the DNS server of the agent, for web pages, which cannot use
-// DNS themselves.
+// Package dnsapi serves an HTTP route that queries the agent's DNS server, for web pages, which cannot use DNS
+// themselves.
 //
-// The query has the same rights, limits and result as over TCP: those of the agent's DNS token, not of the client's. The
-// route may be reachable for clients that cannot reach the DNS port. So the client's token needs agent:read, and must be
-// allowed to read whatever the DNS token could reveal.
+// The query has the same permissions, limits and result as over TCP: it uses the agent's DNS token, not the client's.
+// The route may be reachable by clients that cannot reach the DNS port, so the client's token needs agent:read and must
+// be allowed to read whatever the DNS token could reveal.
 package dnsapi
 
 import (
@@ -33,27 +33,27 @@ type API struct {
 	// Server is nil if DNS is disabled.
 	Server Server
 	Authz  authz.Resolver
-	// DNSToken returns the token with which the server answers, or "" for the anonymous token. nil is the same as "".
+	// DNSToken returns the token that the DNS server uses, or "" for the anonymous token. nil is the same as "".
 	DNSToken func() string
-	// NodeName is the name in permissions for the agent.
+	// NodeName is the agent's name in ACL rules.
 	NodeName string
-	// Domains are the domains of the agent, without a dot at the end.
+	// Domains are the agent's DNS domains, without a trailing dot.
 	Domains []string
-	// Address is where the DNS server listens, such as 127.0.0.1:8600, for clients on the agent's machine.
+	// Address is where the DNS server listens, such as 127.0.0.1:8600, for clients on the agent's host.
 	Address string
 }
 
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/ctl/dns", Where: httpapi.Local, Handle: a.ask},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/dns/hidden", Where: httpapi.Local, Handle: a.hidden},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/dns", Where: httpapi.Local, Handle: a.handleQueryDNS},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/dns/hidden", Where: httpapi.Local, Handle: a.handleListHiddenNodes},
 	}
 }
 
-// hidden returns, for each ?node= on which the DNS token cannot read ?service=, a phrase about that token. It reads no
+// handleListHiddenNodes returns, for each ?node= on which the DNS token cannot read ?service=, the reason. It reads no
 // catalog data, so the client needs only read permission for these names; other nodes are omitted.
-func (a *API) hidden(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleListHiddenNodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	client, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -81,9 +81,9 @@ func (a *API) hidden(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	return &httpapi.Response{Body: reasons}, nil
 }
 
-// authorize requires agent:read and, if the server has permissions that the client cannot use itself, read permission
+// authorizeQuery requires agent:read and, if the server has permissions that the client cannot use itself, read permission
 // for all services and nodes.
-func (a *API) authorize(ctx context.Context, token string) error {
+func (a *API) authorizeQuery(ctx context.Context, token string) error {
 	if err := authz.Require(ctx, a.Authz, token, authz.Agent, a.NodeName, authz.Read); err != nil {
 		return err
 	}
@@ -98,12 +98,12 @@ func (a *API) authorize(ctx context.Context, token string) error {
 	return nil
 }
 
-// answer is the response body.
-type answer struct {
+// queryResponse is the response body.
+type queryResponse struct {
 	Name, Type string
 	// Server is the address of the DNS server.
 	Server string
-	// Domains are the domains of the agent.
+	// Domains are the agent's DNS domains.
 	Domains []string
 	// Code is the response code, such as NOERROR or NXDOMAIN.
 	Code string
@@ -117,15 +117,15 @@ type record struct {
 	Name, Type string
 	// TTL is in seconds.
 	TTL uint32
-	// Data is the data in the format of zone files.
+	// Data is the record data in zone file format.
 	Data string
 }
 
-// defaultTypes are requested one after the other until there is an answer, if the client names no type.
+// defaultTypes are queried in order until one has an answer, if the client specifies no type.
 var defaultTypes = []uint16{dns.TypeSRV, dns.TypeA, dns.TypeAAAA}
 
-func (a *API) ask(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.authorize(ctx, r.Options.Token); err != nil {
+func (a *API) handleQueryDNS(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.authorizeQuery(ctx, r.Options.Token); err != nil {
 		return nil, err
 	}
 	if a.Server == nil {
@@ -144,10 +144,10 @@ func (a *API) ask(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 		types = []uint16{t}
 	}
 	client, _ := netip.ParseAddrPort(r.RemoteAddr)
-	var found *answer
+	var found *queryResponse
 	for _, t := range types {
 		var err error
-		if found, err = a.query(ctx, name, t, client.Addr().Unmap()); err != nil {
+		if found, err = a.runQuery(ctx, name, t, client.Addr().Unmap()); err != nil {
 			return nil, err
 		}
 		if len(found.Answers) > 0 {
@@ -157,16 +157,16 @@ func (a *API) ask(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 	return &httpapi.Response{Body: found}, nil
 }
 
-func (a *API) query(ctx context.Context, name string, t uint16, client netip.Addr) (*answer, error) {
-	m := new(dns.Msg).SetQuestion(dns.Fqdn(name), t)
+func (a *API) runQuery(ctx context.Context, name string, qtype uint16, client netip.Addr) (*queryResponse, error) {
+	m := new(dns.Msg).SetQuestion(dns.Fqdn(name), qtype)
 	m.Id = uint16(rand.Uint32()) //nolint:gosec // the response does not cross a network
 	packet, err := m.Pack()
 	if err != nil {
 		return nil, failure.Newf(failure.BadRequest, "name=%s is not a name in DNS: %w", name, err)
 	}
-	begun := time.Now()
+	start := time.Now()
 	response := a.Server.Answer(ctx, packet, client)
-	took := time.Since(begun)
+	took := time.Since(start)
 	var in dns.Msg
 	if response == nil {
 		return nil, failure.Newf(failure.Unavailable, "the DNS server did not answer the query for %s", name)
@@ -174,16 +174,16 @@ func (a *API) query(ctx context.Context, name string, t uint16, client netip.Add
 	if err := in.Unpack(response); err != nil {
 		return nil, failure.Newf(failure.Internal, "decode the DNS response for %s: %w", name, err)
 	}
-	return &answer{
-		Name: name, Type: dns.TypeToString[t], Server: a.Address, Domains: a.Domains,
+	return &queryResponse{
+		Name: name, Type: dns.TypeToString[qtype], Server: a.Address, Domains: a.Domains,
 		Code: dns.RcodeToString[in.Rcode], Seconds: took.Seconds(), Size: len(response),
-		Answers: records(in.Answer), Authority: records(in.Ns), Additional: records(in.Extra),
+		Answers: convertRecords(in.Answer), Authority: convertRecords(in.Ns), Additional: convertRecords(in.Extra),
 	}, nil
 }
 
-func records(all []dns.RR) []record {
+func convertRecords(rrs []dns.RR) []record {
 	out := []record{}
-	for _, rr := range all {
+	for _, rr := range rrs {
 		h := rr.Header()
 		if h.Rrtype != dns.TypeOPT {
 			out = append(out, record{Name: h.Name, Type: dns.TypeToString[h.Rrtype], TTL: h.Ttl, Data: strings.TrimPrefix(rr.String(), h.String())})

@@ -44,10 +44,10 @@ func (z zone) Answer(_ context.Context, packet []byte, _ netip.Addr) []byte {
 	return out
 }
 
-type here struct{}
+type localDispatcher struct{}
 
-func (here) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (here) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (localDispatcher) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (localDispatcher) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("the route is local")
 }
 
@@ -78,7 +78,7 @@ func TestDNSTokenRevealsNothingToNarrowerTokens(t *testing.T) {
 		{"one service is denied", "dns", agent + services + nodes + `service "db" { policy = "deny" }`, 403},
 	} {
 		a := &API{Server: zone{}, Authz: rulesAsToken{}, DNSToken: func() string { return c.dnsToken }, NodeName: "n1"}
-		mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes(), Dispatcher: here{}})
+		mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes(), Dispatcher: localDispatcher{}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +109,7 @@ func TestQueries(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a := &API{Server: c.server, Authz: authz.Open{}, NodeName: "n1", Domains: []string{"consul"}, Address: "10.0.0.1:8600"}
-			mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes(), Dispatcher: here{}})
+			mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes(), Dispatcher: localDispatcher{}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -124,7 +124,7 @@ func TestQueries(t *testing.T) {
 				}
 				return
 			}
-			var got answer
+			var got queryResponse
 			if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
 				t.Fatal(err)
 			}
@@ -139,7 +139,7 @@ func TestQueries(t *testing.T) {
 	}
 }
 
-func TestHidden(t *testing.T) {
+func TestHiddenNodes(t *testing.T) {
 	const (
 		db = `service "db" { policy = "read" } `
 		a  = `node "a" { policy = "read" } `
@@ -153,7 +153,7 @@ func TestHidden(t *testing.T) {
 		{"a service that the client may not read", a + b, a + b, `{}`},
 	} {
 		api := &API{Authz: rulesAsToken{}, DNSToken: func() string { return c.dnsToken }}
-		mux, err := httpapi.NewMux(httpapi.Config{Routes: api.Routes(), Dispatcher: here{}})
+		mux, err := httpapi.NewMux(httpapi.Config{Routes: api.Routes(), Dispatcher: localDispatcher{}})
 		if err != nil {
 			t.Fatal(err)
 		}

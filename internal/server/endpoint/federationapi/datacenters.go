@@ -1,9 +1,9 @@
-// Package federationapi reports the state of all datacenters as a server sees it: which of their servers answer, how far away
-// they are, their leader, their failing checks, and how far their copies of other datacenters' data lag behind.
+// Package federationapi reports the state of all datacenters as seen from one server: which of their servers respond,
+// their round-trip time, leader, failing checks and replication lag.
 //
-// `ctl doctor` and the dashboard read it with one request. It stores nothing. Members of the WAN pool that do not answer
-// requests are the most frequent mistake when datacenters are joined: gossip uses another port than requests, and the
-// advertised address may be private. Consul has no such route.
+// `ctl doctor` and the dashboard read it with one request. It stores nothing. WAN pool members that do not respond to
+// RPCs are the most common WAN federation mistake: gossip and RPC use different ports, and the advertised address may
+// be private. Consul has no such route.
 package federationapi
 
 import (
@@ -22,22 +22,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
-// Path is the route.
+// Path is the route that lists the datacenters.
 const Path = "/v1/ctl/datacenters"
 
 // Datacenter is the state of a datacenter.
 type Datacenter struct {
 	Name string
-	// Leader is the name of the leader, or its address if the name is unknown; empty if there is none.
+	// Leader is the leader's name, or its address if the name is unknown; empty if there is none.
 	Leader string
-	// RoundTrip is the shortest time in seconds in which one of its servers has answered; null if none has.
+	// RoundTrip is the shortest round-trip time to one of its servers, in seconds; null if none responded.
 	RoundTrip *float64
 	Servers   []Server
 	// Failing is the number of critical checks; null if it is unknown.
 	Failing *int
-	// Copies are the copies of data of other datacenters, as the datacenter itself reports them.
-	Copies []Copy
-	// Error is the reason why requests to the datacenter fail, such as a missing permission there.
+	// Copies lists the data replicated from other datacenters, as reported by the datacenter itself.
+	Copies []Replica
+	// Error is why requests to the datacenter fail, such as a missing permission there.
 	Error string
 }
 
@@ -46,15 +46,15 @@ type Server struct {
 	Name, Address string
 	// Status is alive, failed, leaving or left according to gossip.
 	Status string
-	// Error is the reason why the server port does not answer, or "".
+	// Error is why the server's RPC port is unreachable, or "".
 	Error string
 }
 
-// Copy is a copy of data of another datacenter.
-type Copy struct {
-	// What names the data, such as "keys config/", and From the datacenter.
+// Replica is the status of data replicated from another datacenter.
+type Replica struct {
+	// What names the data, such as "keys config/", and From the source datacenter.
 	What, From string
-	// Lag is the time in seconds since which the copy may differ; 0 if it is equal.
+	// Lag is the replication lag in seconds; 0 if the replica is in sync.
 	Lag   float64
 	Error string
 }
@@ -63,9 +63,9 @@ type Copy struct {
 type Config struct {
 	// Names returns the known datacenters, nearest first.
 	Names func() []string
-	// Reach probes the servers of a datacenter.
-	Reach func(ctx context.Context, datacenter string) []forward.ProbeResult
-	// API is the HTTP API of the agent. Requests use the token of the client.
+	// ProbeServers probes the servers of a datacenter.
+	ProbeServers func(ctx context.Context, datacenter string) []forward.ProbeResult
+	// API is the agent's HTTP API. Requests use the client's token.
 	API client.Transport
 }
 
@@ -75,16 +75,16 @@ type api struct {
 	client *client.Client
 }
 
-// New returns the edge.
+// New returns the federation endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c, client.New(c.API)}
-	return endpoint.Endpoint{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.list}}}
+	return endpoint.Endpoint{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.handleListDatacenters}}}
 }
 
-// answerTime is the timeout of the requests to a datacenter.
-const answerTime = 3 * time.Second
+// requestTimeout is the timeout of the requests to a datacenter.
+const requestTimeout = 3 * time.Second
 
-func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListDatacenters(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -92,26 +92,26 @@ func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	list := make([]Datacenter, len(names))
 	var all sync.WaitGroup
 	for i, name := range names {
-		all.Go(func() { list[i] = a.read(ctx, name, r.Options.Token) })
+		all.Go(func() { list[i] = a.probeDatacenter(ctx, name, r.Options.Token) })
 	}
 	all.Wait()
 	return &httpapi.Response{Body: list}, nil
 }
 
-// read returns the state of a datacenter.
-func (a *api) read(ctx context.Context, name, token string) Datacenter {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+// probeDatacenter returns the state of a datacenter.
+func (a *api) probeDatacenter(ctx context.Context, name, token string) Datacenter {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	d := Datacenter{Name: name, Servers: []Server{}, Copies: []Copy{}}
-	leader, answers := "", false
-	reached := a.Reach(ctx, name)
-	for i := range reached {
-		s := &reached[i]
+	d := Datacenter{Name: name, Servers: []Server{}, Copies: []Replica{}}
+	leader, reachable := "", false
+	probes := a.ProbeServers(ctx, name)
+	for i := range probes {
+		s := &probes[i]
 		row := Server{Name: strings.TrimSuffix(s.Name, "."+name), Address: s.Addr, Status: s.Status.String()}
 		if s.Err != nil {
-			row.Error = cause(s.Err)
+			row.Error = shortErrorReason(s.Err)
 		} else {
-			answers = true
+			reachable = true
 			leader = cmp.Or(leader, s.Leader)
 			if took := s.RoundTrip.Seconds(); d.RoundTrip == nil || took < *d.RoundTrip {
 				d.RoundTrip = &took
@@ -125,7 +125,7 @@ func (a *api) read(ctx context.Context, name, token string) Datacenter {
 			d.Leader = s.Name
 		}
 	}
-	if !answers {
+	if !reachable {
 		return d
 	}
 	o := client.Options{Datacenter: name, Token: token, Stale: true}
@@ -136,12 +136,13 @@ func (a *api) read(ctx context.Context, name, token string) Datacenter {
 		n := len(checks)
 		d.Failing = &n
 	}
-	d.Copies = append(a.keys(ctx, o), a.rights(ctx, o)...)
+	d.Copies = append(a.fetchKVMirrors(ctx, o), a.fetchACLReplication(ctx, o)...)
 	return d
 }
 
-// cause returns a short reason of a failed request. gRPC describes a failed connection at the end of a longer text.
-func cause(err error) string {
+// shortErrorReason returns a short reason for a failed request. gRPC puts the cause of a connection failure at the end
+// of a longer message.
+func shortErrorReason(err error) string {
 	text := err.Error()
 	if _, dialing, ok := strings.Cut(text, "Error while dialing: "); ok {
 		text = strings.TrimSuffix(dialing, `"`)
@@ -149,24 +150,24 @@ func cause(err error) string {
 	return reason.Summarize(text)
 }
 
-// keys returns the mirrors of keys of a datacenter. It has none if its version is too old to report them.
-func (a *api) keys(ctx context.Context, o client.Options) []Copy {
+// fetchKVMirrors returns a datacenter's KV mirrors, or none if its version is too old to report them.
+func (a *api) fetchKVMirrors(ctx context.Context, o client.Options) []Replica {
 	var mirrors []struct {
 		Datacenter, TargetPrefix, Error string
 		Lag                             float64
 	}
-	copies := []Copy{}
+	replicas := []Replica{}
 	if _, err := a.client.Get(ctx, "/v1/ctl/kv-mirrors", o, &mirrors); err != nil {
-		return copies
+		return replicas
 	}
 	for _, m := range mirrors {
-		copies = append(copies, Copy{What: "keys " + m.TargetPrefix, From: m.Datacenter, Lag: m.Lag, Error: m.Error})
+		replicas = append(replicas, Replica{What: "keys " + m.TargetPrefix, From: m.Datacenter, Lag: m.Lag, Error: m.Error})
 	}
-	return copies
+	return replicas
 }
 
-// rights returns the copy of the primary datacenter's access control, if there is one.
-func (a *api) rights(ctx context.Context, o client.Options) []Copy {
+// fetchACLReplication returns the status of ACL replication from the primary datacenter, if it is enabled.
+func (a *api) fetchACLReplication(ctx context.Context, o client.Options) []Replica {
 	var state struct {
 		Enabled, Running                   bool
 		SourceDatacenter, LastErrorMessage string
@@ -175,7 +176,7 @@ func (a *api) rights(ctx context.Context, o client.Options) []Copy {
 	if _, err := a.client.Get(ctx, "/v1/acl/replication", o, &state); err != nil || !state.Enabled {
 		return nil
 	}
-	c := Copy{What: "access control", From: state.SourceDatacenter}
+	c := Replica{What: "access control", From: state.SourceDatacenter}
 	switch {
 	case state.LastError.After(state.LastSuccess):
 		c.Error = cmp.Or(state.LastErrorMessage, "the last attempt failed")
@@ -185,5 +186,5 @@ func (a *api) rights(ctx context.Context, o client.Options) []Copy {
 	case !state.Running:
 		c.Error = "it does not run"
 	}
-	return []Copy{c}
+	return []Replica{c}
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// authorize decides whether the service of a certificate may connect to a local service. The agent answers from memory, so
-// that connections also work while no server can be reached.
+// handleAuthorizeConnection decides whether the service in a client certificate is allowed to connect to a local
+// service. The agent responds from its cache, so that connections also work while no server is reachable.
 //
-// The caller must have verified the certificate: only the name of the service in its URI counts.
-func (a *api) authorize(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// The caller must have verified the certificate: only the service name in its URI is used.
+func (a *api) handleAuthorizeConnection(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b struct{ Target, ClientCertURI, ClientCertSerial string }
 	if err := r.DecodeBody(&b, false); err != nil {
 		return nil, err

@@ -15,16 +15,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/virtualip"
 )
 
-// callees contains the services that a service may call, or to which it may send some requests.
-type callees struct {
-	// Services contains their names by virtual address.
+// allowedUpstreams holds the services that a service is allowed to connect to, or to send at least some requests to.
+type allowedUpstreams struct {
+	// Services maps virtual addresses to service names.
 	Services map[netip.Addr]string
-	// Destinations contains the addresses outside the mesh of those that have some, by name.
+	// Destinations maps service names to their addresses outside the mesh, if they have any.
 	Destinations map[string]*entry.Destination `json:",omitempty"`
 }
 
-// callable returns the services that a service may call.
-func (a *api) callable(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleListUpstreams returns the services that a service is allowed to connect to.
+func (a *api) handleListUpstreams(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	source := r.PathValue("service")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, source, authz.Write); err != nil {
 		return nil, err
@@ -33,24 +33,24 @@ func (a *api) callable(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	if err != nil {
 		return nil, err
 	}
-	var found callees
+	var found allowedUpstreams
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		found = callees{map[netip.Addr]string{}, map[string]*entry.Destination{}}
-		list, res, err := all(ws, tx)
+		found = allowedUpstreams{map[netip.Addr]string{}, map[string]*entry.Destination{}}
+		list, res, err := listAllIntentions(ws, tx)
 		if err != nil {
 			return res, err
 		}
-		rows, of, err := virtualip.All(ws, tx)
+		rows, vipRes, err := virtualip.All(ws, tx)
 		if err != nil {
-			return of, err
+			return vipRes, err
 		}
-		outside, defaults, err := destinations(ws, tx)
-		may := mayCall(list, source, a.Allow)
+		external, defaults, err := listExternalDestinations(ws, tx)
+		isAllowed := newUpstreamPredicate(list, source, a.DefaultAllow)
 		for _, row := range rows {
-			if !may(row.Service) || !r.Visible(auth.Allow(authz.Service, row.Service, authz.Read)) {
+			if !isAllowed(row.Service) || !r.Visible(auth.Allow(authz.Service, row.Service, authz.Read)) {
 				continue
 			}
-			if d := outside[strings.ToLower(row.Service)]; d != nil {
+			if d := external[strings.ToLower(row.Service)]; d != nil {
 				found.Destinations[row.Service] = d
 			}
 			for _, text := range append([]string{row.Automatic()}, row.Manual...) {
@@ -59,13 +59,14 @@ func (a *api) callable(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 				}
 			}
 		}
-		return query.Result{Index: max(res.Index, of.Index, defaults), Found: true}, err
+		return query.Result{Index: max(res.Index, vipRes.Index, defaults), Found: true}, err
 	})
 	return &httpapi.Response{Meta: &meta, Body: found}, err
 }
 
-// destinations returns the addresses of services outside the mesh by the service's name in lower case, and their index.
-func destinations(ws store.WatchSet, tx *store.Txn) (map[string]*entry.Destination, uint64, error) {
+// listExternalDestinations returns the addresses of services outside the mesh by lowercase service name, and their
+// index.
+func listExternalDestinations(ws store.WatchSet, tx *store.Txn) (map[string]*entry.Destination, uint64, error) {
 	rows, _, err := configentry.List(ws, tx, entry.KindServiceDefaults)
 	all := map[string]*entry.Destination{}
 	for _, row := range rows {
@@ -77,23 +78,25 @@ func destinations(ws store.WatchSet, tx *store.Txn) (map[string]*entry.Destinati
 	return all, configentry.KindIndex(tx, entry.KindServiceDefaults), err
 }
 
-// mayCall returns a function that reports whether source may call a service. byDefault is the result without an intention.
-func mayCall(all []intention.Intention, source string, byDefault bool) func(service string) bool {
-	// The intention with the highest precedence decides, for each destination. One for a service precedes those for all.
-	decides := map[string]*intention.Intention{}
+// newUpstreamPredicate returns a function that reports whether source is allowed to connect to a service. defaultAllow
+// applies if no intention matches.
+func newUpstreamPredicate(all []intention.Intention, source string, defaultAllow bool) func(service string) bool {
+	// For each destination, the intention with the highest precedence wins. An exact destination takes precedence over
+	// the wildcard.
+	deciding := map[string]*intention.Intention{}
 	for i := range all {
 		x := &all[i]
-		if last := decides[x.DestinationName]; x.SourcePeer == "" && intention.Covers(x.SourceName, source) && (last == nil || last.Precedence < x.Precedence) {
-			decides[x.DestinationName] = x
+		if last := deciding[x.DestinationName]; x.SourcePeer == "" && intention.Covers(x.SourceName, source) && (last == nil || last.Precedence < x.Precedence) {
+			deciding[x.DestinationName] = x
 		}
 	}
 	return func(service string) bool {
-		x := decides[service]
+		x := deciding[service]
 		if x == nil {
-			x = decides[entry.Wildcard]
+			x = deciding[entry.Wildcard]
 		}
 		if x == nil {
-			return byDefault
+			return defaultAllow
 		}
 		return x.Action == intention.Allow || len(x.Permissions) > 0
 	}

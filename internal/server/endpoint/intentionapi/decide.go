@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// match returns the intentions that may apply to calls to or from some services.
-func (a *api) match(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleMatchIntentions returns the intentions that match the named services as source or destination.
+func (a *api) handleMatchIntentions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	by := r.Query.Get("by")
 	switch by {
 	case "source", "destination":
@@ -30,9 +30,9 @@ func (a *api) match(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if len(names) == 0 {
 		return nil, failure.New(failure.Invalid, "required query parameter 'name' not set")
 	}
-	services := map[string]string{} // by name, in the form of the client
+	services := map[string]string{} // keyed by the name as the client wrote it
 	for _, n := range names {
-		service, err := name("name", n)
+		service, err := parseServiceName("name", n)
 		if err != nil {
 			return nil, err
 		}
@@ -44,9 +44,9 @@ func (a *api) match(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	found := map[string][]intention.Intention{}
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		for n, service := range services {
-			read := to
+			read := listByDestination
 			if by == "source" {
-				read = from
+				read = listBySource
 			}
 			var one query.Result
 			if found[n], one, err = read(ws, tx, service); err != nil {
@@ -63,9 +63,9 @@ func (a *api) match(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	return &httpapi.Response{Meta: &meta, Body: found}, err
 }
 
-// from returns the intentions for calls from a service, those for all services included.
-func from(ws store.WatchSet, tx *store.Txn, service string) (list []intention.Intention, res query.Result, err error) {
-	found, res, err := all(ws, tx)
+// listBySource returns the intentions whose source is service or the wildcard.
+func listBySource(ws store.WatchSet, tx *store.Txn, service string) (list []intention.Intention, res query.Result, err error) {
+	found, res, err := listAllIntentions(ws, tx)
 	for _, i := range found {
 		if i.SourcePeer == "" && intention.Covers(i.SourceName, service) {
 			list = append(list, i)
@@ -74,16 +74,16 @@ func from(ws store.WatchSet, tx *store.Txn, service string) (list []intention.In
 	return list, res, err
 }
 
-// rulesFor returns all that decides about calls to a service.
-func (a *api) rulesFor(ctx context.Context, o query.Options, service string) (*intention.Rules, query.Meta, error) {
-	rules := &intention.Rules{Allow: a.Allow, Own: a.Own}
+// readRulesForService returns everything needed to authorize traffic to service.
+func (a *api) readRulesForService(ctx context.Context, o query.Options, service string) (*intention.Rules, query.Meta, error) {
+	rules := &intention.Rules{Allow: a.DefaultAllow, Own: a.ExplicitDefault}
 	meta, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		row, mesh, err := configentry.Get(ws, tx, entry.KindMesh, entry.MeshName)
 		if err != nil {
 			return res, err
 		}
-		rules.Normalization = normalization(row)
-		rules.Intentions, res, err = to(ws, tx, service)
+		rules.Normalization = requestNormalization(row)
+		rules.Intentions, res, err = listByDestination(ws, tx, service)
 		res.Index, res.Found = max(res.Index, mesh.Index), true
 		rules.Providers = nil
 		for _, name := range intention.ProvidersOf(rules.Intentions) {
@@ -103,8 +103,8 @@ func (a *api) rulesFor(ctx context.Context, o query.Options, service string) (*i
 	return rules, meta, err
 }
 
-// normalization returns how proxies normalize requests, or nil for the default.
-func normalization(row *configentry.Row) *entry.RequestNormalization {
+// requestNormalization returns how proxies normalize requests, or nil for the default.
+func requestNormalization(row *configentry.Row) *entry.RequestNormalization {
 	if row == nil {
 		return nil
 	}
@@ -115,8 +115,8 @@ func normalization(row *configentry.Row) *entry.RequestNormalization {
 	return nil
 }
 
-// rules returns the intention.Rules for calls to a service, for other agents.
-func (a *api) rules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetRules serves the intention.Rules of a destination service to other agents.
+func (a *api) handleGetRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	service := r.PathValue("service")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Write); err != nil {
 		return nil, err
@@ -124,26 +124,26 @@ func (a *api) rules(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, service, authz.Read); err != nil {
 		return nil, err
 	}
-	rules, meta, err := a.rulesFor(ctx, r.Options, service)
+	rules, meta, err := a.readRulesForService(ctx, r.Options, service)
 	return &httpapi.Response{Meta: &meta, Body: rules}, err
 }
 
-// Explanation is the response to a check with ?explain, which is an addition to the public API.
+// Explanation is the response to a check with ?explain, which is an extension to the public API.
 type Explanation struct {
 	Allowed bool
 	Reason  string
-	// Problem is the reason why the request is refused before any permission is compared, or "".
+	// Problem is why the request is denied before any permission is evaluated, or "".
 	Problem string `json:",omitempty"`
-	// Intention is the one that decided, or nil if the default did.
+	// Intention is the deciding intention, or nil if the default applied.
 	Intention *intention.Intention `json:",omitempty"`
-	// Permission is the number of its permission that decided, from 1, or 0.
+	// Permission is the 1-based position of the deciding permission in Intention, or 0.
 	Permission int `json:",omitempty"`
 }
 
-// check decides whether a service may connect to another. With ?path, an addition to the public API, it decides about an
-// HTTP request.
-func (a *api) check(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	source, destination, err := pair(r)
+// handleCheckIntention decides whether a service is allowed to connect to another. With ?path, an extension to the
+// public API, it evaluates an HTTP request.
+func (a *api) handleCheckIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err
 	}
@@ -159,13 +159,13 @@ func (a *api) check(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 			return nil, err
 		}
 	}
-	rules, meta, err := a.rulesFor(ctx, r.Options, destination)
+	rules, meta, err := a.readRulesForService(ctx, r.Options, destination)
 	if err != nil {
 		return &httpapi.Response{Meta: &meta}, err
 	}
 	var d intention.Decision
 	if r.Has("path") {
-		q, err := request(r)
+		q, err := parseRequestToCheck(r)
 		if err != nil {
 			return nil, err
 		}
@@ -179,8 +179,8 @@ func (a *api) check(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	return &httpapi.Response{Body: Explanation{d.Allow, rules.Reason(d), d.Problem, d.Intention, d.Permission}}, nil
 }
 
-// request returns the HTTP request that a check is about.
-func request(r *httpapi.Request) (intention.Request, error) {
+// parseRequestToCheck returns the HTTP request that a check's query parameters describe.
+func parseRequestToCheck(r *httpapi.Request) (intention.Request, error) {
 	q := intention.Request{Method: r.Query.Get("method"), Path: r.Query.Get("path"), Header: map[string][]string{}}
 	if q.Method == "" {
 		q.Method = http.MethodGet

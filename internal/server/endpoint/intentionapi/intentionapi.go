@@ -1,12 +1,12 @@
-// Package intentionapi is the edge of intentions: the HTTP routes that write and read them and decide who may call whom.
+// Package intentionapi serves the HTTP routes that read, write and evaluate intentions.
 //
-// Intentions are stored as configuration entries, one for each destination. The routes are another form of these entries;
-// those with IDs are an older one, and work only until an entry is changed in another way.
+// Intentions are stored as config entries, one per destination. The routes are another view of these entries; those
+// that use IDs are a legacy API, and work only until an entry is changed in another way.
 //
-// Agents read all that decides about the calls to one service at intention.RulesPath, and keep it in memory.
+// Agents fetch everything needed to authorize traffic to a service from intention.RulesPath, and cache it.
 //
-// Source: the public documentation of the HTTP API for intentions. Statuses, texts and fields of responses are those that
-// clients know.
+// Source: the public documentation of the intentions HTTP API. Status codes, messages and response fields match what
+// clients expect.
 package intentionapi
 
 import (
@@ -30,16 +30,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/filter"
 )
 
-// Config contains the settings of the edge.
+// Config configures the endpoint.
 type Config struct {
-	// Disabled makes all routes fail, because there is no certificate authority.
+	// Disabled makes all routes fail, because there is no CA.
 	Disabled bool
-	// Allow is the result for calls without an intention. Own is whether default_intention_policy determines it.
-	Allow, Own bool
-	// Rules returns all that decides about calls to a service, as a token may read it at intention.RulesPath. Agents keep it
-	// in memory.
+	// DefaultAllow is the result for traffic that matches no intention. ExplicitDefault reports whether it comes from
+	// default_intention_policy.
+	DefaultAllow, ExplicitDefault bool
+	// Rules returns everything needed to authorize traffic to service, as the token would read it from
+	// intention.RulesPath. Agents cache the result.
 	Rules func(ctx context.Context, token, service string) (*intention.Rules, error)
-	// Writer changes the entries that contain intentions. It is the one that all edges of the server use.
+	// Writer changes the config entries that hold intentions. It is shared by all of the server's endpoints.
 	Writer *configentryapi.Writer
 }
 
@@ -48,45 +49,45 @@ type api struct {
 	Config
 }
 
-// New returns the edge.
+// New returns the intention endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
 	return endpoint.Endpoint{Routes: a.routes()}
 }
 
-// Path is the beginning of the public routes.
+// Path is the prefix of the public routes.
 const Path = "/v1/connect/intentions"
 
 func (a *api) routes() (routes []httpapi.Route) {
 	add := func(method, pattern string, where httpapi.Placement, handle httpapi.Handler) {
-		r := httpapi.Route{Method: method, Pattern: pattern, Where: where, Handle: a.whenEnabled(handle)}
+		r := httpapi.Route{Method: method, Pattern: pattern, Where: where, Handle: a.requireConnectEnabled(handle)}
 		if where == httpapi.Leader {
-			r.OwnedByPrimary, r.Permissions = configentryapi.Shared, authz.Permissions(authz.Write, authz.Intention)
+			r.OwnedByPrimary, r.Permissions = configentryapi.AlwaysForwardToPrimary, authz.Permissions(authz.Write, authz.Intention)
 		}
 		routes = append(routes, r)
 	}
 	const exact, byID = Path + "/exact", Path + "/{id}"
-	add(http.MethodGet, Path, httpapi.Server, a.list)
-	add(http.MethodPost, Path, httpapi.Leader, a.create)
-	add(http.MethodGet, exact, httpapi.Server, a.get)
-	add(http.MethodPut, exact, httpapi.Leader, a.put)
-	add(http.MethodDelete, exact, httpapi.Leader, a.remove)
-	add(http.MethodGet, byID, httpapi.Server, a.getID)
-	add(http.MethodPut, byID, httpapi.Leader, a.putID)
-	add(http.MethodDelete, byID, httpapi.Leader, a.removeID)
-	add(http.MethodGet, Path+"/check", httpapi.Server, a.check)
-	add(http.MethodGet, Path+"/match", httpapi.Server, a.match)
+	add(http.MethodGet, Path, httpapi.Server, a.handleListIntentions)
+	add(http.MethodPost, Path, httpapi.Leader, a.handleCreateIntention)
+	add(http.MethodGet, exact, httpapi.Server, a.handleGetIntention)
+	add(http.MethodPut, exact, httpapi.Leader, a.handlePutIntention)
+	add(http.MethodDelete, exact, httpapi.Leader, a.handleDeleteIntention)
+	add(http.MethodGet, byID, httpapi.Server, a.handleGetIntentionByID)
+	add(http.MethodPut, byID, httpapi.Leader, a.handleUpdateIntentionByID)
+	add(http.MethodDelete, byID, httpapi.Leader, a.handleDeleteIntentionByID)
+	add(http.MethodGet, Path+"/check", httpapi.Server, a.handleCheckIntention)
+	add(http.MethodGet, Path+"/match", httpapi.Server, a.handleMatchIntentions)
 	match := &routes[len(routes)-1]
 	match.Consistency, match.Cacheable = true, true
-	add(http.MethodGet, intention.RulesPath+"{service}", httpapi.Server, a.rules)
-	add(http.MethodGet, intention.CallablePath+"{service}", httpapi.Server, a.callable)
-	add(http.MethodPost, "/v1/agent/connect/authorize", httpapi.Local, a.authorize)
+	add(http.MethodGet, intention.RulesPath+"{service}", httpapi.Server, a.handleGetRules)
+	add(http.MethodGet, intention.CallablePath+"{service}", httpapi.Server, a.handleListUpstreams)
+	add(http.MethodPost, "/v1/agent/connect/authorize", httpapi.Local, a.handleAuthorizeConnection)
 	return routes
 }
 
 var errDisabled = failure.New(failure.Invalid, "Connect must be enabled in order to use this endpoint")
 
-func (a *api) whenEnabled(handle httpapi.Handler) httpapi.Handler {
+func (a *api) requireConnectEnabled(handle httpapi.Handler) httpapi.Handler {
 	if !a.Disabled {
 		return handle
 	}
@@ -95,17 +96,16 @@ func (a *api) whenEnabled(handle httpapi.Handler) httpapi.Handler {
 
 var errNotFound = failure.New(failure.NotFound, "Intention not found")
 
-// all returns all intentions.
-func all(ws store.WatchSet, tx *store.Txn) (list []intention.Intention, res query.Result, err error) {
+func listAllIntentions(ws store.WatchSet, tx *store.Txn) (list []intention.Intention, res query.Result, err error) {
 	rows, res, err := configentry.List(ws, tx, entry.KindServiceIntentions)
 	for _, row := range rows {
-		list = append(list, of(row)...)
+		list = append(list, intentionsFromRow(row)...)
 	}
 	return list, res, err
 }
 
-// of returns the intentions of a row; none if a newer version wrote it.
-func of(row *configentry.Row) []intention.Intention {
+// intentionsFromRow returns the intentions of a row; none if a newer version wrote it.
+func intentionsFromRow(row *configentry.Row) []intention.Intention {
 	if row == nil {
 		return nil
 	}
@@ -117,25 +117,25 @@ func of(row *configentry.Row) []intention.Intention {
 	list := intention.Of(i, row.CreateIndex, row.ModifyIndex)
 	for n := range list {
 		if list[n].ID != "" {
-			list[n].Hash = hash(list[n])
+			list[n].Hash = hashIntention(list[n])
 		}
 	}
 	return list
 }
 
-// hash returns a digest of an intention with an ID. Clients only compare it.
-func hash(i intention.Intention) []byte {
+// hashIntention returns a digest of an intention with an ID. Clients only compare it.
+func hashIntention(i intention.Intention) []byte {
 	i.CreateIndex, i.ModifyIndex = 0, 0
 	text, err := json.Marshal(i)
 	if err != nil {
-		panic(err) // it has no member that cannot be encoded
+		panic(err) // all of its fields can be encoded
 	}
 	sum := sha256.Sum256(text)
 	return sum[:]
 }
 
-// to returns the intentions for calls to a service, those for all services included.
-func to(ws store.WatchSet, tx *store.Txn, service string) (list []intention.Intention, res query.Result, err error) {
+// listByDestination returns the intentions whose destination is service or the wildcard.
+func listByDestination(ws store.WatchSet, tx *store.Txn, service string) (list []intention.Intention, res query.Result, err error) {
 	names := []string{service, entry.Wildcard}
 	if service == entry.Wildcard {
 		names = names[1:]
@@ -145,15 +145,15 @@ func to(ws store.WatchSet, tx *store.Txn, service string) (list []intention.Inte
 		if err != nil {
 			return nil, one, err
 		}
-		list = append(list, of(row)...)
-		res.Index = max(res.Index, one.Index) // each entry has an index of its own
+		list = append(list, intentionsFromRow(row)...)
+		res.Index = max(res.Index, one.Index) // each entry has its own index
 	}
 	res.Found = len(list) > 0
 	return list, res, nil
 }
 
-// read performs a read of intentions, and sorts them.
-func (a *api) read(ctx context.Context, o query.Options, get reader) (list []intention.Intention, meta query.Meta, err error) {
+// queryIntentions runs a query for intentions and sorts the result.
+func (a *api) queryIntentions(ctx context.Context, o query.Options, get listFunc) (list []intention.Intention, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		list, res, err = get(ws, tx)
 		return res, err
@@ -162,37 +162,38 @@ func (a *api) read(ctx context.Context, o query.Options, get reader) (list []int
 	return list, meta, err
 }
 
-func (a *api) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *api) handleListIntentions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	selects, err := filter.Compile[intention.Intention](r.Query.Get("filter"))
+	matches, err := filter.Compile[intention.Intention](r.Query.Get("filter"))
 	if err != nil {
 		return nil, failure.Wrap(failure.Invalid, err)
 	}
-	get := all
+	get := listAllIntentions
 	if _, enforced := auth.(authz.Below); enforced && r.Options.Token == "" && !auth.Allow(authz.Intention, authz.AllServices, authz.Read) {
-		get = func(ws store.WatchSet, tx *store.Txn) ([]intention.Intention, query.Result, error) { // it may read none
+		get = func(ws store.WatchSet, tx *store.Txn) ([]intention.Intention, query.Result, error) { // the token cannot read any
 			_, res, err := configentry.List(ws, tx, entry.KindServiceIntentions)
 			return nil, res, err
 		}
 	}
-	found, meta, err := a.read(ctx, r.Options, get)
+	found, meta, err := a.queryIntentions(ctx, r.Options, get)
 	if err != nil {
 		return &httpapi.Response{Meta: &meta}, err
 	}
 	list := make([]intention.Intention, 0, len(found))
 	for i := range found {
-		if r.Visible(authz.ReadsIntention(auth, found[i].SourceName, found[i].DestinationName)) && selects.Match(&found[i]) {
+		if r.Visible(authz.ReadsIntention(auth, found[i].SourceName, found[i].DestinationName)) && matches.Match(&found[i]) {
 			list = append(list, found[i])
 		}
 	}
 	return &httpapi.Response{Meta: &meta, Body: list}, nil
 }
 
-// name returns the service in a parameter, which may have the form namespace/name or partition/namespace/name.
-func name(param, text string) (string, error) {
+// parseServiceName returns the service name in text, which may have the form namespace/name or
+// partition/namespace/name.
+func parseServiceName(param, text string) (string, error) {
 	parts := strings.Split(text, "/")
 	if len(parts) > 3 {
 		return "", failure.Newf(failure.Invalid, "%s %q is invalid: input can contain at most two '/'", param, text)
@@ -206,26 +207,25 @@ func name(param, text string) (string, error) {
 	return service, nil
 }
 
-// parameter returns the name of a service in a required parameter.
-func parameter(r *httpapi.Request, param string) (string, error) {
+// requiredServiceParam returns the name of a service in a required parameter.
+func requiredServiceParam(r *httpapi.Request, param string) (string, error) {
 	text := r.Query.Get(param)
 	if text == "" {
 		return "", failure.Newf(failure.Invalid, "required query parameter '%s' not set", param)
 	}
-	return name(param, text)
+	return parseServiceName(param, text)
 }
 
-// pair returns the source and the destination in the parameters of a request.
-func pair(r *httpapi.Request) (source, destination string, err error) {
-	if source, err = parameter(r, "source"); err != nil {
+func parseSourceAndDestination(r *httpapi.Request) (source, destination string, err error) {
+	if source, err = requiredServiceParam(r, "source"); err != nil {
 		return "", "", err
 	}
-	destination, err = parameter(r, "destination")
+	destination, err = requiredServiceParam(r, "destination")
 	return source, destination, err
 }
 
-func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	source, destination, err := pair(r)
+func (a *api) handleGetIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err
 	}
@@ -236,24 +236,24 @@ func (a *api) get(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 	if !authz.ReadsIntention(auth, source, destination) {
 		return nil, authz.Denied(auth, authz.Intention, destination, authz.Read)
 	}
-	return a.one(ctx, r, only(destination), func(i *intention.Intention) bool { return i.SourceName == source && i.SourcePeer == "" })
+	return a.serveMatchingIntention(ctx, r, exactDestinationLister(destination), func(i *intention.Intention) bool { return i.SourceName == source && i.SourcePeer == "" })
 }
 
-// reader returns intentions.
-type reader = func(store.WatchSet, *store.Txn) ([]intention.Intention, query.Result, error)
+// listFunc reads intentions from the state.
+type listFunc = func(store.WatchSet, *store.Txn) ([]intention.Intention, query.Result, error)
 
-// only returns a reader of the intentions with a destination.
-func only(destination string) reader {
+// exactDestinationLister returns a listFunc for the intentions with exactly this destination.
+func exactDestinationLister(destination string) listFunc {
 	return func(ws store.WatchSet, tx *store.Txn) ([]intention.Intention, query.Result, error) {
 		row, res, err := configentry.Get(ws, tx, entry.KindServiceIntentions, destination)
-		return of(row), res, err
+		return intentionsFromRow(row), res, err
 	}
 }
 
-// one returns the intention that is selected.
-func (a *api) one(ctx context.Context, r *httpapi.Request, get reader, selects func(*intention.Intention) bool) (*httpapi.Response, error) {
-	list, meta, err := a.read(ctx, r.Options, get)
-	if at := slices.IndexFunc(list, func(i intention.Intention) bool { return selects(&i) }); at >= 0 && err == nil {
+// serveMatchingIntention responds with the first intention that matches.
+func (a *api) serveMatchingIntention(ctx context.Context, r *httpapi.Request, get listFunc, matches func(*intention.Intention) bool) (*httpapi.Response, error) {
+	list, meta, err := a.queryIntentions(ctx, r.Options, get)
+	if at := slices.IndexFunc(list, func(i intention.Intention) bool { return matches(&i) }); at >= 0 && err == nil {
 		return &httpapi.Response{Meta: &meta, Body: &list[at]}, nil
 	}
 	if err == nil {

@@ -20,34 +20,34 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/virtualip"
 )
 
-// tokens permits what the secret of a token contains: "service:write db, intention:read db".
-type tokens struct{}
+// permissionListResolver grants the permissions that a token's secret lists: "service:write db, intention:read db".
+type permissionListResolver struct{}
 
-func (tokens) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
-	return rights(strings.Split(token, ", ")), nil
+func (permissionListResolver) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+	return permissionList(strings.Split(token, ", ")), nil
 }
 
-type rights []string
+type permissionList []string
 
-func (r rights) Allow(of authz.Resource, name string, a authz.Access) bool {
-	for _, right := range r {
-		if right == string(of)+":"+string(a)+" "+name || right == "all" {
+func (r permissionList) Allow(resource authz.Resource, name string, a authz.Access) bool {
+	for _, permission := range r {
+		if permission == string(resource)+":"+string(a)+" "+name || permission == "all" {
 			return true
 		}
 	}
 	return false
 }
-func (rights) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (permissionList) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
-func TestRights(t *testing.T) {
+func TestPermissions(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, tokens{}, intentionapi.Config{})
-	created := s.do(`POST /connect/intentions {"SourceName":"web","DestinationName":"db","Action":"allow"}`, "all")
+	s := newServer(t, permissionListResolver{}, intentionapi.Config{})
+	created := s.doRequest(`POST /connect/intentions {"SourceName":"web","DestinationName":"db","Action":"allow"}`, "all")
 	id := regexp.MustCompile(`[0-9a-f-]{36}`).FindString(created)
 	if id == "" {
 		t.Fatal(created)
 	}
-	for _, c := range []struct{ request, right, want string }{
+	for _, c := range []struct{ request, permission, want string }{
 		{"GET /connect/intentions", "intention:read db", `"SourceName":"web"`},
 		{"GET /connect/intentions/" + id, "intention:read db", ""},
 		{"GET /connect/intentions/exact?source=web&destination=db", "intention:read db", ""},
@@ -62,45 +62,45 @@ func TestRights(t *testing.T) {
 		{"DELETE /connect/intentions/exact?source=web&destination=db", "intention:write db", ""},
 	} {
 		for _, token := range []string{"", "all but one", "service:write web, service:read web, intention:write web, service:read db"} {
-			if strings.Contains(c.right, "service:read db") && !strings.Contains(c.right, "intention") {
+			if strings.Contains(c.permission, "service:read db") && !strings.Contains(c.permission, "intention") {
 				token = strings.TrimSuffix(token, ", service:read db")
 			}
-			got := s.do(c.request, token)
-			if refused := strings.HasPrefix(got, "403 Permission denied"); refused == (c.want != "") || c.want != "" && strings.Contains(got, c.want) {
+			got := s.doRequest(c.request, token)
+			if denied := strings.HasPrefix(got, "403 Permission denied"); denied == (c.want != "") || c.want != "" && strings.Contains(got, c.want) {
 				t.Errorf("%s with %q: %s, want no access", c.request, token, got)
 			}
 		}
-		if got := s.do(c.request, c.right); !strings.HasPrefix(got, "200") || !strings.Contains(got, c.want) {
-			t.Errorf("%s with %q: %s, want access", c.request, c.right, got)
+		if got := s.doRequest(c.request, c.permission); !strings.HasPrefix(got, "200") || !strings.Contains(got, c.want) {
+			t.Errorf("%s with %q: %s, want access", c.request, c.permission, got)
 		}
 	}
 }
 
 func TestDenialByIDDoesNotRevealTheIntention(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, tokens{}, intentionapi.Config{})
-	created := s.do(`POST /connect/intentions {"SourceName":"web","DestinationName":"secret","Action":"allow"}`, "all")
+	s := newServer(t, permissionListResolver{}, intentionapi.Config{})
+	created := s.doRequest(`POST /connect/intentions {"SourceName":"web","DestinationName":"secret","Action":"allow"}`, "all")
 	path := " /connect/intentions/" + regexp.MustCompile(`[0-9a-f-]{36}`).FindString(created)
 	for _, request := range []string{"GET" + path, "PUT" + path + " {}", "DELETE" + path} {
-		if got := s.do(request, ""); !strings.HasPrefix(got, "403") || strings.Contains(got, "secret") {
+		if got := s.doRequest(request, ""); !strings.HasPrefix(got, "403") || strings.Contains(got, "secret") {
 			t.Errorf("%s: got %s, want 403 without the destination", request, got)
 		}
 	}
 }
 
-// ruled gives a token the rules that its secret contains.
-type ruled struct{}
+// rulesAsToken resolves a token whose secret is the text of its rules.
+type rulesAsToken struct{}
 
-func (ruled) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+func (rulesAsToken) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
 	parsed, err := rules.Parse(token)
 	return rules.NewSet([]rules.Policy{{Rules: parsed}}, false), err
 }
 
-// TestIntentionsForAllServicesNeedEveryRight writes and deletes intentions that also apply to services for which the token
-// has no right.
-func TestIntentionsForAllServicesNeedEveryRight(t *testing.T) {
+// TestWildcardIntentionsNeedAllPermissions writes and deletes intentions that also apply to services for which the
+// token has no permission.
+func TestWildcardIntentionsNeedAllPermissions(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, ruled{}, intentionapi.Config{})
+	s := newServer(t, rulesAsToken{}, intentionapi.Config{})
 	const all = `service_prefix "" { policy = "read" intentions = "write" }`
 	for _, c := range []struct{ rules, want string }{
 		{all + ` service "db" { policy = "deny" intentions = "deny" }`, "403 Permission denied"},
@@ -114,19 +114,19 @@ func TestIntentionsForAllServicesNeedEveryRight(t *testing.T) {
 			"DELETE /connect/intentions/exact?source=*&destination=*",
 			"DELETE /config/service-intentions/*",
 		} {
-			if got := s.do(request, c.rules); !strings.HasPrefix(got, c.want) {
+			if got := s.doRequest(request, c.rules); !strings.HasPrefix(got, c.want) {
 				t.Errorf("%s with the rules %s: %s, want %s", request, c.rules, got, c.want)
 			}
 		}
 	}
 }
 
-// TestRulesNeedTheRightToWriteTheService requests the rules for a service over HTTP, and within an agent.
-func TestRulesNeedTheRightToWriteTheService(t *testing.T) {
+// TestRulesRequireServiceWrite requests the rules for a service over HTTP, and within an agent.
+func TestRulesRequireServiceWrite(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, tokens{}, intentionapi.Config{})
+	s := newServer(t, permissionListResolver{}, intentionapi.Config{})
 	for token, want := range map[string]int{"service:read db": http.StatusForbidden, "all": http.StatusOK} {
-		if got := s.do("GET "+strings.TrimPrefix(intention.RulesPath, "/v1")+"db", token); !strings.HasPrefix(got, strconv.Itoa(want)) {
+		if got := s.doRequest("GET "+strings.TrimPrefix(intention.RulesPath, "/v1")+"db", token); !strings.HasPrefix(got, strconv.Itoa(want)) {
 			t.Errorf("a client with the token %q got %s, want %d", token, got, want)
 		}
 		resp := s.mux.Do(t.Context(), &httpapi.WireRequest{Method: http.MethodGet, Path: intention.RulesPath + "db", Token: token})
@@ -136,7 +136,8 @@ func TestRulesNeedTheRightToWriteTheService(t *testing.T) {
 	}
 }
 
-// TestRulesContainProviders reads the providers whose tokens intentions require, and waits for a change of one.
+// TestRulesContainProviders reads the JWT providers that intentions require, and checks that changing one advances the
+// index.
 func TestRulesContainProviders(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, intentionapi.Config{})
@@ -145,9 +146,9 @@ func TestRulesContainProviders(t *testing.T) {
 		`PUT /config {"Kind":"jwt-provider","Name":"other","JSONWebKeySet":{"Local":{"Filename":"/keys"}}}`,
 		`PUT /config {"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"allow"}],"JWT":{"Providers":[{"Name":"okta"}]}}`,
 	} {
-		s.want(write, "200 true")
+		s.expectResponse(write, "200 true")
 	}
-	rules, err := s.rules(t.Context(), "", "db")
+	rules, err := s.fetchRules(t.Context(), "", "db")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,14 +163,14 @@ func TestRulesContainProviders(t *testing.T) {
 		return text
 	}
 	before := index()
-	s.want(`PUT /config {"Kind":"jwt-provider","Name":"okta","Issuer":"b","JSONWebKeySet":{"Local":{"Filename":"/keys"}}}`, "200 true")
+	s.expectResponse(`PUT /config {"Kind":"jwt-provider","Name":"okta","Issuer":"b","JSONWebKeySet":{"Local":{"Filename":"/keys"}}}`, "200 true")
 	if after := index(); after == before || before == "" {
 		t.Errorf("the index is still %s after a change of the provider", after)
 	}
 }
 
-// TestCallable compares the services that a service may call with the decision about a connection to each.
-func TestCallable(t *testing.T) {
+// TestAllowedUpstreams compares a service's allowed upstreams with the decision for a connection to each.
+func TestAllowedUpstreams(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name       string
@@ -186,45 +187,45 @@ func TestCallable(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := newServer(t, authz.Open{}, intentionapi.Config{Allow: c.allow})
+			s := newServer(t, authz.Open{}, intentionapi.Config{DefaultAllow: c.allow})
 			if _, err := s.Apply(t.Context(), virtualip.TypeAssign, &virtualip.Assignment{Services: []string{"api", "db"}}); err != nil {
 				t.Fatal(err)
 			}
 			for _, text := range c.intentions {
 				x := strings.Fields(text)
-				s.want(fmt.Sprintf(`PUT /connect/intentions/exact?source=%s&destination=%s {"Action":%q}`, x[0], x[1], x[2]), "200 true")
+				s.expectResponse(fmt.Sprintf(`PUT /connect/intentions/exact?source=%s&destination=%s {"Action":%q}`, x[0], x[1], x[2]), "200 true")
 			}
-			s.want("GET "+strings.TrimPrefix(intention.CallablePath, "/v1")+"web", c.want)
+			s.expectResponse("GET "+strings.TrimPrefix(intention.CallablePath, "/v1")+"web", c.want)
 		})
 	}
 }
 
-// TestCallableWithPermissions includes a service to which some requests are allowed.
-func TestCallableWithPermissions(t *testing.T) {
+// TestAllowedUpstreamsWithL7Permissions includes a service to which some requests are allowed.
+func TestAllowedUpstreamsWithL7Permissions(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, intentionapi.Config{})
 	if _, err := s.Apply(t.Context(), virtualip.TypeAssign, &virtualip.Assignment{Services: []string{"api"}}); err != nil {
 		t.Fatal(err)
 	}
-	s.want(`PUT /config {"Kind":"service-defaults","Name":"api","Protocol":"http"}`, "200 true")
-	s.want(`PUT /config {"Kind":"service-intentions","Name":"api","Sources":[{"Name":"web","Permissions":[{"Action":"allow","HTTP":{"PathExact":"/a"}}]}]}`, "200 true")
-	s.want("GET "+strings.TrimPrefix(intention.CallablePath, "/v1")+"web", `200 {"Services":{"240.0.0.1":"api"}}`)
-	s.want(`PUT /config {"Kind":"service-defaults","Name":"api","Protocol":"http","Destination":{"Addresses":["a.example"],"Port":443}}`, "200 true")
-	s.want("GET "+strings.TrimPrefix(intention.CallablePath, "/v1")+"web",
+	s.expectResponse(`PUT /config {"Kind":"service-defaults","Name":"api","Protocol":"http"}`, "200 true")
+	s.expectResponse(`PUT /config {"Kind":"service-intentions","Name":"api","Sources":[{"Name":"web","Permissions":[{"Action":"allow","HTTP":{"PathExact":"/a"}}]}]}`, "200 true")
+	s.expectResponse("GET "+strings.TrimPrefix(intention.CallablePath, "/v1")+"web", `200 {"Services":{"240.0.0.1":"api"}}`)
+	s.expectResponse(`PUT /config {"Kind":"service-defaults","Name":"api","Protocol":"http","Destination":{"Addresses":["a.example"],"Port":443}}`, "200 true")
+	s.expectResponse("GET "+strings.TrimPrefix(intention.CallablePath, "/v1")+"web",
 		`200 {"Services":{"240.0.0.1":"api"},"Destinations":{"api":{"Addresses":["a.example"],"Port":443}}}`)
 }
 
-// TestChecks asks who decides.
+// TestChecks checks which intention and permission decide.
 func TestChecks(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, authz.Open{}, intentionapi.Config{Allow: false, Own: true})
+	s := newServer(t, authz.Open{}, intentionapi.Config{DefaultAllow: false, ExplicitDefault: true})
 	const check, reason = "GET /connect/intentions/check?explain&", `Matched L7 intention: default/web =\u003e default/api (Precedence: 9, Permissions: 2)`
 	for _, write := range []string{
 		`PUT /config {"Kind":"service-defaults","Name":"api","Protocol":"http"}`,
 		`PUT /config {"Kind":"service-intentions","Name":"api","Sources":[{"Name":"web","Permissions":[{"Action":"deny","HTTP":{"PathPrefix":"/admin"}},` +
 			`{"Action":"allow","HTTP":{"PathPrefix":"/","Methods":["GET"],"Header":[{"Name":"x-team","Exact":"a"}]}}]}]}`,
 	} {
-		s.want(write, "200 true")
+		s.expectResponse(write, "200 true")
 	}
 	for _, c := range []struct{ request, want string }{
 		{"source=db&destination=api", `"Allowed":false,"Reason":"Default behavior configured by default_intention_policy"}`},
@@ -236,30 +237,30 @@ func TestChecks(t *testing.T) {
 		{"source=web&destination=api&path=x", `"Problem":"the path does not begin with a slash"`},
 		{"source=web&destination=api&path=/x&header=nonsense", `400 Invalid header "nonsense"`},
 	} {
-		if got := s.do(check+c.request, ""); !strings.Contains(got, c.want) {
+		if got := s.doRequest(check+c.request, ""); !strings.Contains(got, c.want) {
 			t.Errorf("%s\ngot  %s\nwant %s", c.request, got, c.want)
 		}
 	}
-	s.want(`PUT /config {"Kind":"mesh","HTTP":{"Incoming":{"RequestNormalization":{"MergeSlashes":true}}}}`, "200 true")
-	s.want("GET /connect/intentions/check?source=web&destination=api&path=//admin&header=X-Team:+a", `200 {"Allowed":false}`)
+	s.expectResponse(`PUT /config {"Kind":"mesh","HTTP":{"Incoming":{"RequestNormalization":{"MergeSlashes":true}}}}`, "200 true")
+	s.expectResponse("GET /connect/intentions/check?source=web&destination=api&path=//admin&header=X-Team:+a", `200 {"Allowed":false}`)
 }
 
 // TestHash reads an intention with an ID before and after a change.
 func TestHash(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, intentionapi.Config{})
-	id := regexp.MustCompile(`[0-9a-f-]{36}`).FindString(s.do(`POST /connect/intentions {"SourceName":"web","DestinationName":"db","Action":"allow"}`, ""))
+	id := regexp.MustCompile(`[0-9a-f-]{36}`).FindString(s.doRequest(`POST /connect/intentions {"SourceName":"web","DestinationName":"db","Action":"allow"}`, ""))
 	hash := regexp.MustCompile(`"Hash":"[^"]{44}"`)
-	before := hash.FindString(s.do("GET /connect/intentions/"+id, ""))
-	s.do("PUT /connect/intentions/"+id+` {"SourceName":"web","DestinationName":"db","Action":"deny"}`, "")
-	if after := hash.FindString(s.do("GET /connect/intentions/"+id, "")); before == "" || after == "" || before == after {
+	before := hash.FindString(s.doRequest("GET /connect/intentions/"+id, ""))
+	s.doRequest("PUT /connect/intentions/"+id+` {"SourceName":"web","DestinationName":"db","Action":"deny"}`, "")
+	if after := hash.FindString(s.doRequest("GET /connect/intentions/"+id, "")); before == "" || after == "" || before == after {
 		t.Errorf("hashes before and after a change: %s and %s, want two different ones", before, after)
 	}
 }
 
-// TestWritersTakeTurns writes an intention while another change is being written. The other change must not be refused for
-// it, however slow it is, and the intention must not replace one that it has not seen.
-func TestWritersTakeTurns(t *testing.T) {
+// TestWritesAreSerialized writes an intention while another change is being written. The other change must not be
+// rejected because of it, however slow it is, and the intention must not overwrite one that it has not seen.
+func TestWritesAreSerialized(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ slow, want string }{
 		{`PUT /config {"Kind":"service-defaults","Name":"db","Protocol":"http"}`, `"SourceName":"web"`},
@@ -269,12 +270,12 @@ func TestWritersTakeTurns(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newServer(t, authz.Open{}, intentionapi.Config{})
 			s.before = func() {
-				go s.want(`PUT /connect/intentions/exact?source=web&destination=db {"Action":"deny"}`, "200 true")
+				go s.expectResponse(`PUT /connect/intentions/exact?source=web&destination=db {"Action":"deny"}`, "200 true")
 				synctest.Wait()
 			}
-			s.want(c.slow, "200 true")
+			s.expectResponse(c.slow, "200 true")
 			synctest.Wait()
-			if got := s.do("GET /connect/intentions", ""); !strings.Contains(got, `"SourceName":"web"`) || !strings.Contains(got, c.want) {
+			if got := s.doRequest("GET /connect/intentions", ""); !strings.Contains(got, `"SourceName":"web"`) || !strings.Contains(got, c.want) {
 				t.Errorf("%s: got %s, want both changes", c.slow, got)
 			}
 			if s.index != 2 {
@@ -284,22 +285,22 @@ func TestWritersTakeTurns(t *testing.T) {
 	}
 }
 
-// TestDisabled calls the routes of a cluster without a certificate authority.
+// TestDisabled requests the routes of a cluster without a CA.
 func TestDisabled(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, intentionapi.Config{Disabled: true})
 	for _, request := range []string{"GET /connect/intentions", "GET /connect/intentions/match?by=source&name=a", "POST /agent/connect/authorize {}"} {
-		s.want(request, "500 Connect must be enabled in order to use this endpoint")
+		s.expectResponse(request, "500 Connect must be enabled in order to use this endpoint")
 	}
 }
 
-// TestIndexesCoverAllEntries changes an older entry while a newer one also decides about a service. A blocking read must
-// notice.
+// TestIndexesCoverAllEntries changes an older entry while a newer one also applies to the service. A blocking query
+// must notice.
 func TestIndexesCoverAllEntries(t *testing.T) {
-	s := newServer(t, authz.Open{}, intentionapi.Config{Allow: true})
+	s := newServer(t, authz.Open{}, intentionapi.Config{DefaultAllow: true})
 	write := func(destination, action string) {
 		t.Helper()
-		s.want(`PUT /connect/intentions/exact?source=web&destination=`+destination+` {"Action":"`+action+`"}`, "200 true")
+		s.expectResponse(`PUT /connect/intentions/exact?source=web&destination=`+destination+` {"Action":"`+action+`"}`, "200 true")
 	}
 	index := func(path string) string {
 		t.Helper()
@@ -319,10 +320,10 @@ func TestIndexesCoverAllEntries(t *testing.T) {
 	}
 }
 
-// TestLetterCaseGivesNoRights writes the intentions for db with tokens that may write those for DB.
-func TestLetterCaseGivesNoRights(t *testing.T) {
-	s := newServer(t, tokens{}, intentionapi.Config{})
-	if got := s.do(`PUT /config {"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"deny"}]}`, "intention:write db"); got != "200 true" {
+// TestLetterCaseGrantsNoPermissions writes the intentions for db with tokens that can write those for DB.
+func TestLetterCaseGrantsNoPermissions(t *testing.T) {
+	s := newServer(t, permissionListResolver{}, intentionapi.Config{})
+	if got := s.doRequest(`PUT /config {"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"deny"}]}`, "intention:write db"); got != "200 true" {
 		t.Fatal(got)
 	}
 	for _, request := range []string{
@@ -332,15 +333,15 @@ func TestLetterCaseGivesNoRights(t *testing.T) {
 		"DELETE /config/service-intentions/DB",
 		"GET /config/service-intentions/DB",
 	} {
-		if got := s.do(request, "intention:write DB, intention:read DB"); !strings.HasPrefix(got, "403") {
+		if got := s.doRequest(request, "intention:write DB, intention:read DB"); !strings.HasPrefix(got, "403") {
 			t.Errorf("%s: %s, want 403", request, got)
 		}
 	}
 }
 
-// TestNamesWithANamespace creates an intention whose names have the only namespace.
+// TestNamesWithANamespace creates an intention whose names include the default namespace.
 func TestNamesWithANamespace(t *testing.T) {
-	s := newServer(t, authz.Open{}, intentionapi.Config{Allow: true})
-	s.do(`POST /connect/intentions {"SourceName":"default/a","DestinationName":"default/default/b","Action":"deny"}`, "")
-	s.want("GET /connect/intentions/check?source=a&destination=b", `200 {"Allowed":false}`)
+	s := newServer(t, authz.Open{}, intentionapi.Config{DefaultAllow: true})
+	s.doRequest(`POST /connect/intentions {"SourceName":"default/a","DestinationName":"default/default/b","Action":"deny"}`, "")
+	s.expectResponse("GET /connect/intentions/check?source=a&destination=b", `200 {"Allowed":false}`)
 }

@@ -29,8 +29,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// server is a server without a network. It also has the routes of configuration entries.
-type server struct {
+// testServer is a server without a network. It also serves the config entry routes.
+type testServer struct {
 	t     testing.TB
 	db    *store.DB
 	mux   *httpapi.Mux
@@ -40,7 +40,7 @@ type server struct {
 	before func()
 }
 
-func (s *server) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *testServer) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	if f := s.before; f != nil {
 		s.before = nil
 		f()
@@ -51,16 +51,16 @@ func (s *server) Apply(_ context.Context, typ uint8, body codec.Message) (any, e
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (*server) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (*server) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*testServer) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*testServer) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
-func (*server) ReadBarrier(context.Context) error { return nil }
-func (*server) Contact() (bool, time.Duration)    { return true, 0 }
-func (*server) Complete() bool                    { return true }
+func (*testServer) ReadBarrier(context.Context) error { return nil }
+func (*testServer) Contact() (bool, time.Duration)    { return true, 0 }
+func (*testServer) Complete() bool                    { return true }
 
-// rules reads the rules for calls to a service without a memory.
-func (s *server) rules(ctx context.Context, token, service string) (*intention.Rules, error) {
+// fetchRules reads the rules for traffic to a service, without caching.
+func (s *testServer) fetchRules(ctx context.Context, token, service string) (*intention.Rules, error) {
 	resp := s.mux.Do(ctx, &httpapi.WireRequest{Method: http.MethodGet, Path: intention.RulesPath + service, Token: token})
 	if resp.Status != http.StatusOK {
 		return nil, failure.New(failure.Kind(resp.Kind), string(resp.Body))
@@ -69,13 +69,13 @@ func (s *server) rules(ctx context.Context, token, service string) (*intention.R
 	return rules, json.Unmarshal(resp.Body, rules)
 }
 
-func newServer(t testing.TB, auth authz.Resolver, c intentionapi.Config) *server {
+func newServer(t testing.TB, auth authz.Resolver, c intentionapi.Config) *testServer {
 	t.Helper()
-	s := &server{t: t, db: storetest.Open(t, configentry.Module(), catalog.Module(), ca.Module(), virtualip.Module())}
+	s := &testServer{t: t, db: storetest.Open(t, configentry.Module(), catalog.Module(), ca.Module(), virtualip.Module())}
 	d := endpoint.Deps{
 		Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth, Logger: slog.New(slog.DiscardHandler),
 	}
-	c.Rules, c.Writer = s.rules, configentryapi.NewWriter(d)
+	c.Rules, c.Writer = s.fetchRules, configentryapi.NewWriter(d)
 	routes := append(intentionapi.New(d, c).Routes, configentryapi.New(d, configentryapi.Config{Writer: c.Writer}).Routes...)
 	mux, err := httpapi.NewMux(httpapi.Config{Routes: routes, Dispatcher: s, NodeName: "n1"})
 	if err != nil {
@@ -85,8 +85,8 @@ func newServer(t testing.TB, auth authz.Resolver, c intentionapi.Config) *server
 	return s
 }
 
-// do sends a request such as "PUT /connect/intentions/exact?source=a&destination=b {}" and returns the status and the body.
-func (s *server) do(request, token string) string {
+// doRequest sends a request such as "PUT /connect/intentions/exact?source=a&destination=b {}" and returns the status and the body.
+func (s *testServer) doRequest(request, token string) string {
 	s.t.Helper()
 	method, rest, _ := strings.Cut(request, " ")
 	path, body, _ := strings.Cut(rest, " ")
@@ -97,10 +97,10 @@ func (s *server) do(request, token string) string {
 	return strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body.String()))
 }
 
-// want fails the test unless the response is the wanted one.
-func (s *server) want(request, want string) {
+// expectResponse fails the test unless the response equals want.
+func (s *testServer) expectResponse(request, want string) {
 	s.t.Helper()
-	if got := s.do(request, ""); got != want {
+	if got := s.doRequest(request, ""); got != want {
 		s.t.Errorf("%s\ngot  %s\nwant %s", request, got, want)
 	}
 }

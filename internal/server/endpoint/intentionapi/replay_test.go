@@ -15,12 +15,12 @@ import (
 // exchange is a request and the response of a Consul agent.
 type exchange struct {
 	request, response string
-	// number counts equal requests, from 1.
+	// number is the 1-based occurrence of this request.
 	number int
 }
 
-// recorded reads the exchanges of testdata/consul.txt. Its first lines, up to an empty one, describe the format.
-func recorded(t *testing.T) (all []exchange) {
+// readRecordedExchanges reads the exchanges of testdata/consul.txt. Its first lines, up to an empty one, describe the format.
+func readRecordedExchanges(t *testing.T) (all []exchange) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/consul.txt")
 	if err != nil {
@@ -44,8 +44,7 @@ func recorded(t *testing.T) (all []exchange) {
 // problems matches the number of errors that the recording adds before a list of them.
 var problems = regexp.MustCompile(`^500 \d+\n`)
 
-// unrecorded are requests between the recorded ones, which the file leaves out. The key is the following request with its
-// number.
+// unrecorded holds the requests that the recording omits, keyed by the next recorded request and its number.
 var unrecorded = map[string][]string{
 	"GET /c/i#3": {
 		`PUT /config {"Kind":"service-intentions","Name":"*","Sources":[{"Name":"web","Action":"deny"},{"Name":"*","Action":"deny"}]}`,
@@ -57,7 +56,7 @@ var unrecorded = map[string][]string{
 	"GET /config/service-intentions/db#4":        {"DELETE /config/service-intentions/db"},
 }
 
-// differences are the requests with another response than that of Consul, and the reason.
+// differences holds the requests whose response differs from Consul's, with the reason.
 var differences = map[string]struct{ reason, response string }{
 	"PUT /c/i/exact?source=ns/b&destination=db {\"Action\":\"allow\"}#1": {
 		"Consul drops the unknown namespace and writes the intention for another service",
@@ -65,11 +64,11 @@ var differences = map[string]struct{ reason, response string }{
 	},
 }
 
-// ignored matches the members that the recording leaves out.
+// ignored matches the fields that the recording omits.
 var ignored = regexp.MustCompile(`^(SourceNS|DestinationNS|SourceType|Hash|CreateIndex|ModifyIndex)$`)
 
-// simplify replaces values that differ each time, and removes ignored members.
-func simplify(v any) any {
+// normalizeJSON replaces values that differ between runs, and removes ignored fields.
+func normalizeJSON(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for name, value := range v {
@@ -81,19 +80,19 @@ func simplify(v any) any {
 			case regexp.MustCompile(`(At|Time)$`).MatchString(name):
 				v[name] = "<time>"
 			default:
-				v[name] = simplify(value)
+				v[name] = normalizeJSON(value)
 			}
 		}
 	case []any:
 		for i := range v {
-			v[i] = simplify(v[i])
+			v[i] = normalizeJSON(v[i])
 		}
 	}
 	return v
 }
 
-// same compares a response with a recorded one, in which "…" stands for anything.
-func same(got, want string) bool {
+// matchesRecorded compares a response with a recorded one, in which "…" stands for anything.
+func matchesRecorded(got, want string) bool {
 	if before, after, ok := strings.Cut(want, "…"); ok {
 		return strings.HasPrefix(got, before) && strings.HasSuffix(got, after)
 	}
@@ -103,13 +102,13 @@ func same(got, want string) bool {
 	if json.Unmarshal([]byte(gotBody), &g) != nil || json.Unmarshal([]byte(wantBody), &w) != nil {
 		return strings.TrimSpace(got) == strings.TrimSpace(want)
 	}
-	return gotStatus == wantStatus && reflect.DeepEqual(simplify(g), simplify(w))
+	return gotStatus == wantStatus && reflect.DeepEqual(normalizeJSON(g), normalizeJSON(w))
 }
 
-// TestResponsesAreThoseOfConsul repeats the requests that were recorded with a Consul agent.
-func TestResponsesAreThoseOfConsul(t *testing.T) {
+// TestResponsesMatchConsul replays the requests that were recorded against a Consul agent.
+func TestResponsesMatchConsul(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, authz.Open{}, intentionapi.Config{Allow: true})
+	s := newServer(t, authz.Open{}, intentionapi.Config{DefaultAllow: true})
 	id := "" // of the newest intention that has one
 	uuid := regexp.MustCompile(`"ID":"([0-9a-f-]{36})"`)
 	send := func(request string) string {
@@ -119,14 +118,14 @@ func TestResponsesAreThoseOfConsul(t *testing.T) {
 		}
 		request = strings.ReplaceAll(request, "TD.consul", "11111111-2222-3333-4444-555555555555.consul")
 		request = strings.Replace(strings.ReplaceAll(request, "<uuid>", id), " /c/i", " /connect/intentions", 1)
-		got := s.do(request, "")
+		got := s.doRequest(request, "")
 		if m := uuid.FindStringSubmatch(got); m != nil && strings.HasPrefix(request, "POST") {
 			id = m[1]
 		}
 		return got
 	}
 	known := 0
-	for _, e := range recorded(t) {
+	for _, e := range readRecordedExchanges(t) {
 		key := e.request + "#" + string(rune('0'+e.number))
 		for _, request := range unrecorded[key] {
 			if got := send(request); !strings.HasPrefix(got, "200") {
@@ -142,7 +141,7 @@ func TestResponsesAreThoseOfConsul(t *testing.T) {
 			want = d.response
 			known++
 		}
-		if got := send(e.request); !same(got, want) {
+		if got := send(e.request); !matchesRecorded(got, want) {
 			t.Errorf("%s (%d)\ngot  %s\nwant %s", e.request, e.number, got, want)
 		}
 	}

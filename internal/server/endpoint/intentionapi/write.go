@@ -20,8 +20,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// body is an intention in requests. The members that only responses have are ignored, because clients send them back.
-type body struct {
+// intentionBody is an intention in requests. Response-only fields are ignored, because clients send them back.
+type intentionBody struct {
 	ID, Description                       string
 	SourceNS, SourceName                  string
 	DestinationNS, DestinationName        string
@@ -34,9 +34,9 @@ type body struct {
 	Precedence, DefaultPort, CreatedAt, UpdatedAt, DefaultAddr, Hash, CreateIndex, ModifyIndex json.RawMessage
 }
 
-// decode decodes the body of a request. It refuses names in other namespaces.
-func decode(r *httpapi.Request) (*body, error) {
-	b := &body{}
+// decodeIntentionBody decodes the request body. It rejects names in other namespaces.
+func decodeIntentionBody(r *httpapi.Request) (*intentionBody, error) {
+	b := &intentionBody{}
 	if err := r.DecodeBody(b, false); err != nil {
 		return nil, err
 	}
@@ -57,12 +57,12 @@ func decode(r *httpapi.Request) (*body, error) {
 	return b, nil
 }
 
-// change replaces the intentions for calls to a service. edit receives the existing ones, or an entry without sources, and
-// may change them. Without sources, the entry is deleted. If another change is faster, edit is called again.
+// editIntentions replaces the intentions for a destination. edit receives the existing entry, or one without sources,
+// and can modify it. An entry left without sources is deleted. After a conflicting write, edit is called again.
 //
-// The caller has checked the rights of the token for the destination. If the entry has another letter case, the token needs
-// them for this name, too.
-func (a *api) change(ctx context.Context, token, destination string, edit func(e *entry.ServiceIntentions) error) error {
+// The caller must have checked the token's permissions for destination. If the entry is stored with different letter
+// case, the token needs them for that name too.
+func (a *api) editIntentions(ctx context.Context, token, destination string, edit func(e *entry.ServiceIntentions) error) error {
 	for {
 		var row *configentry.Row
 		_, err := a.Reader.Read(ctx, query.Options{}, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
@@ -80,7 +80,7 @@ func (a *api) change(ctx context.Context, token, destination string, edit func(e
 					return err
 				}
 			}
-			if e, err = private(row); err != nil {
+			if e, err = cloneIntentionsEntry(row); err != nil {
 				return err
 			}
 			p.Name, *p.Index = row.Name, row.ModifyIndex
@@ -100,8 +100,8 @@ func (a *api) change(ctx context.Context, token, destination string, edit func(e
 	}
 }
 
-// private returns a copy of the intentions in a row, which may be changed.
-func private(row *configentry.Row) (*entry.ServiceIntentions, error) {
+// cloneIntentionsEntry returns a mutable copy of the entry in row.
+func cloneIntentionsEntry(row *configentry.Row) (*entry.ServiceIntentions, error) {
 	e, err := entry.Restore(row.Kind, row.JSON)
 	if err != nil {
 		return nil, fmt.Errorf("read intentions of %q: %w", row.Name, err)
@@ -109,22 +109,24 @@ func private(row *configentry.Row) (*entry.ServiceIntentions, error) {
 	return e.(*entry.ServiceIntentions), nil
 }
 
-// forget removes the IDs of the intentions, and what exists only together with them.
-func forget(e *entry.ServiceIntentions) {
+// clearLegacyFields removes the intentions' IDs and the fields that exist only with them.
+func clearLegacyFields(e *entry.ServiceIntentions) {
 	for _, s := range e.Sources {
 		s.LegacyID, s.LegacyMeta, s.LegacyCreateTime, s.LegacyUpdateTime = "", nil, nil, nil
 	}
 }
 
-// written is the response to a change.
-func written(err error) (*httpapi.Response, error) { return &httpapi.Response{Body: true}, err }
+// writeResultResponse returns the response to a write.
+func writeResultResponse(err error) (*httpapi.Response, error) {
+	return &httpapi.Response{Body: true}, err
+}
 
-func (a *api) put(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	source, destination, err := pair(r)
+func (a *api) handlePutIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err
 	}
-	b, err := decode(r)
+	b, err := decodeIntentionBody(r)
 	if err != nil {
 		return nil, err
 	}
@@ -137,9 +139,9 @@ func (a *api) put(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 	s := &entry.Source{
 		Name: source, Type: b.SourceType, Action: b.Action, Permissions: b.Permissions, Description: b.Description,
 	}
-	return written(a.change(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
-		forget(e)
-		if at := find(e, source); at >= 0 {
+	return writeResultResponse(a.editIntentions(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
+		clearLegacyFields(e)
+		if at := indexOfSource(e, source); at >= 0 {
 			e.Sources[at] = s
 		} else {
 			e.Sources = append(e.Sources, s)
@@ -148,22 +150,22 @@ func (a *api) put(ctx context.Context, r *httpapi.Request) (*httpapi.Response, e
 	}))
 }
 
-// find returns the place of a source in an entry, or -1.
-func find(e *entry.ServiceIntentions, source string) int {
+// indexOfSource returns the index of source in e.Sources, or -1.
+func indexOfSource(e *entry.ServiceIntentions, source string) int {
 	return slices.IndexFunc(e.Sources, func(s *entry.Source) bool { return s.Name == source && s.Peer == "" })
 }
 
-func (a *api) remove(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	source, destination, err := pair(r)
+func (a *api) handleDeleteIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, destination, authz.Write); err != nil {
 		return nil, err
 	}
-	return written(a.change(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
-		if at := find(e, source); at >= 0 {
-			forget(e)
+	return writeResultResponse(a.editIntentions(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
+		if at := indexOfSource(e, source); at >= 0 {
+			clearLegacyFields(e)
 			e.Sources = slices.Delete(e.Sources, at, at+1)
 		}
 		return nil
@@ -172,8 +174,8 @@ func (a *api) remove(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 
 // The routes below identify an intention by its ID.
 
-func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	b, err := decode(r)
+func (a *api) handleCreateIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	b, err := decodeIntentionBody(r)
 	if err != nil {
 		return nil, err
 	}
@@ -183,39 +185,39 @@ func (a *api) create(ctx context.Context, r *httpapi.Request) (*httpapi.Response
 	if b.DestinationName == "" {
 		return nil, failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
 	}
-	if b.SourceName, err = name("SourceName", b.SourceName); err != nil {
+	if b.SourceName, err = parseServiceName("SourceName", b.SourceName); err != nil {
 		return nil, err
 	}
-	if b.DestinationName, err = name("DestinationName", b.DestinationName); err != nil {
+	if b.DestinationName, err = parseServiceName("DestinationName", b.DestinationName); err != nil {
 		return nil, err
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, b.DestinationName, authz.Write); err != nil {
 		return nil, err
 	}
-	if err := b.check(); err != nil {
+	if err := b.validateLegacy(); err != nil {
 		return nil, err
 	}
 	now := time.Now().UTC()
 	id := uuid.NewString()
-	err = a.change(ctx, r.Options.Token, b.DestinationName, func(e *entry.ServiceIntentions) error {
+	err = a.editIntentions(ctx, r.Options.Token, b.DestinationName, func(e *entry.ServiceIntentions) error {
 		if slices.ContainsFunc(e.Sources, func(s *entry.Source) bool { return s.LegacyID == "" }) {
 			return failure.Newf(failure.Invalid, "cannot use legacy intention API to edit intentions with a destination of %q after editing them via a service-intentions config entry", e.Name)
 		}
-		e.Sources = append(e.Sources, b.source(id, now, now))
+		e.Sources = append(e.Sources, b.toLegacySource(id, now, now))
 		return nil
 	})
 	return &httpapi.Response{Body: struct{ ID string }{id}}, err
 }
 
-// check refuses intentions that cannot have an ID.
-func (b *body) check() error {
+// validateLegacy rejects intentions that the legacy ID-based API does not support.
+func (b *intentionBody) validateLegacy() error {
 	var problems []string
-	for member, name := range map[string]string{"SourceName": b.SourceName, "DestinationName": b.DestinationName} {
+	for field, name := range map[string]string{"SourceName": b.SourceName, "DestinationName": b.DestinationName} {
 		switch {
 		case name == "":
-			problems = append(problems, member+" must be set")
+			problems = append(problems, field+" must be set")
 		case name != entry.Wildcard && strings.Contains(name, entry.Wildcard):
-			problems = append(problems, member+": wildcard character '*' cannot be used with partial values")
+			problems = append(problems, field+": wildcard character '*' cannot be used with partial values")
 		}
 	}
 	slices.Sort(problems)
@@ -234,16 +236,15 @@ func (b *body) check() error {
 	return failure.New(failure.Invalid, failure.FormatErrorList(problems...))
 }
 
-// source returns the intention in the form of an entry.
-func (b *body) source(id string, created, updated time.Time) *entry.Source {
+// toLegacySource converts b to a config entry source with a legacy ID.
+func (b *intentionBody) toLegacySource(id string, created, updated time.Time) *entry.Source {
 	return &entry.Source{
 		Name: b.SourceName, Type: b.SourceType, Action: b.Action, Description: b.Description,
 		LegacyID: id, LegacyMeta: b.Meta, LegacyCreateTime: &created, LegacyUpdateTime: &updated,
 	}
 }
 
-// id returns the ID in the path of a request.
-func id(r *httpapi.Request, kind failure.Kind, operation string) (string, error) {
+func parsePathID(r *httpapi.Request, kind failure.Kind, operation string) (string, error) {
 	id := r.PathValue("id")
 	if len(id) != 36 {
 		return "", failure.New(kind, operation+"failed config entry lookup: index error: UUID must be 36 characters")
@@ -251,13 +252,13 @@ func id(r *httpapi.Request, kind failure.Kind, operation string) (string, error)
 	return strings.ToLower(id), nil
 }
 
-// writableByID returns the intention with an ID if the token may write it. verb names the change in errors.
-func (a *api) writableByID(ctx context.Context, r *httpapi.Request, id, verb string) (*intention.Intention, error) {
+// findWritableByID returns the intention with an ID if the token may write it. verb names the change in errors.
+func (a *api) findWritableByID(ctx context.Context, r *httpapi.Request, id, verb string) (*intention.Intention, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	list, _, err := a.read(ctx, query.Options{}, all)
+	list, _, err := a.queryIntentions(ctx, query.Options{}, listAllIntentions)
 	if err != nil {
 		return nil, err
 	}
@@ -271,8 +272,8 @@ func (a *api) writableByID(ctx context.Context, r *httpapi.Request, id, verb str
 	return &list[at], nil
 }
 
-func (a *api) getID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id, err := id(r, failure.BadRequest, "")
+func (a *api) handleGetIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	id, err := parsePathID(r, failure.BadRequest, "")
 	if err != nil {
 		return nil, err
 	}
@@ -281,7 +282,7 @@ func (a *api) getID(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 		return nil, err
 	}
 	var denied error
-	resp, err := a.one(ctx, r, all, func(i *intention.Intention) bool {
+	resp, err := a.serveMatchingIntention(ctx, r, listAllIntentions, func(i *intention.Intention) bool {
 		if i.ID == id && !authz.ReadsIntention(auth, i.SourceName, i.DestinationName) {
 			denied = authz.Denied(auth, authz.Intention, "", authz.Read)
 		}
@@ -293,46 +294,46 @@ func (a *api) getID(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	return resp, err
 }
 
-func (a *api) putID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	b, err := decode(r)
+func (a *api) handleUpdateIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	b, err := decodeIntentionBody(r)
 	if err != nil {
 		return nil, err
 	}
-	id, err := id(r, failure.Invalid, "Intention lookup failed: ")
+	id, err := parsePathID(r, failure.Invalid, "Intention lookup failed: ")
 	if err != nil {
 		return nil, err
 	}
-	old, err := a.writableByID(ctx, r, id, "modify")
+	old, err := a.findWritableByID(ctx, r, id, "modify")
 	if err != nil {
 		return nil, err
 	}
 	if b.DestinationName != old.DestinationName {
 		return nil, failure.New(failure.Invalid, "Cannot modify Destination partition/namespace/name for an intention once it exists.")
 	}
-	if err := b.check(); err != nil {
+	if err := b.validateLegacy(); err != nil {
 		return nil, err
 	}
-	err = a.change(ctx, r.Options.Token, old.DestinationName, func(e *entry.ServiceIntentions) error {
+	err = a.editIntentions(ctx, r.Options.Token, old.DestinationName, func(e *entry.ServiceIntentions) error {
 		at := slices.IndexFunc(e.Sources, func(s *entry.Source) bool { return s.LegacyID == id })
 		if at < 0 {
 			return failure.Newf(failure.Invalid, "Cannot modify non-existent intention: '%s'", id)
 		}
-		e.Sources[at] = b.source(id, *e.Sources[at].LegacyCreateTime, time.Now().UTC())
+		e.Sources[at] = b.toLegacySource(id, *e.Sources[at].LegacyCreateTime, time.Now().UTC())
 		return nil
 	})
 	return &httpapi.Response{Body: struct{ ID string }{id}}, err
 }
 
-func (a *api) removeID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id, err := id(r, failure.Invalid, "Intention lookup failed: ")
+func (a *api) handleDeleteIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	id, err := parsePathID(r, failure.Invalid, "Intention lookup failed: ")
 	if err != nil {
 		return nil, err
 	}
-	old, err := a.writableByID(ctx, r, id, "delete")
+	old, err := a.findWritableByID(ctx, r, id, "delete")
 	if err != nil {
 		return nil, err
 	}
-	return written(a.change(ctx, r.Options.Token, old.DestinationName, func(e *entry.ServiceIntentions) error {
+	return writeResultResponse(a.editIntentions(ctx, r.Options.Token, old.DestinationName, func(e *entry.ServiceIntentions) error {
 		e.Sources = slices.DeleteFunc(e.Sources, func(s *entry.Source) bool { return s.LegacyID == id })
 		return nil
 	}))
