@@ -138,7 +138,7 @@ func (r *serverRole) updateGauges() {
 		}
 		gauge.Set(float64(n))
 	}
-	if n, err := configentry.Count(tx); err == nil {
+	if n, err := configentry.CountByKind(tx); err == nil {
 		for kind, gauge := range g.entries {
 			gauge.Set(float64(n[kind]))
 		}

@@ -46,7 +46,7 @@ func TestRestoreDoesNotRollBackBookkeeping(t *testing.T) {
 	register("web")
 	deregister("db")
 	address := assign("late")
-	serial := apply(ca.TypeTake, &ca.Take{}).(ca.Taken).Serial
+	serial := apply(ca.TypeAllocateSerial, &ca.AllocateSerial{}).(ca.AllocatedSerial).Serial
 	apply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "k", Value: []byte("late")})
 	since := position
 
@@ -55,13 +55,13 @@ func TestRestoreDoesNotRollBackBookkeeping(t *testing.T) {
 		t.Fatal(err)
 	}
 	tx, _ := db.Read()
-	if removed, _, err := catalog.RemovedOf(nil, tx, "n"); err != nil || len(removed) != 1 || removed[0].ServiceID != "db" {
+	if removed, _, err := catalog.NodeRemovals(nil, tx, "n"); err != nil || len(removed) != 1 || removed[0].ServiceID != "db" {
 		t.Errorf("removals %+v, %v; want only that of db, because web runs again", removed, err)
 	}
 	if got := assign("other"); got == address {
 		t.Errorf("the virtual address %s was assigned to a second service", got)
 	}
-	if got := apply(ca.TypeTake, &ca.Take{}).(ca.Taken).Serial; got <= serial {
+	if got := apply(ca.TypeAllocateSerial, &ca.AllocateSerial{}).(ca.AllocatedSerial).Serial; got <= serial {
 		t.Errorf("serial number %d, want one above %d", got, serial)
 	}
 	for since, want := range map[uint64]int{since: 1, store.RestoreIndex(tx) - 1: 1, store.RestoreIndex(tx): 0} {

@@ -182,9 +182,9 @@ func autopilotSettings(rt *config.Runtime) autopilot.Config {
 }
 
 // initialCASettings returns the initial CA settings of a new cluster.
-func initialCASettings(rt *config.Runtime) ca.Given {
+func initialCASettings(rt *config.Runtime) ca.ParsedConfig {
 	c := rt.Connect.CAConfig
-	given := ca.Given{
+	given := ca.ParsedConfig{
 		Settings: ca.Settings{
 			LeafTTL: c.LeafCertTTL, IntermediateTTL: c.IntermediateCertTTL, RootTTL: c.RootCertTTL,
 			KeyType: c.PrivateKeyType, KeyBits: c.PrivateKeyBits,

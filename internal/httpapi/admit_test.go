@@ -49,7 +49,7 @@ func TestHandlerThatDoesNotAuthorizeFails(t *testing.T) {
 			return leak(ctx, r)
 		}},
 		{Method: "GET", Pattern: "/v1/writes", Handle: func(ctx context.Context, _ *Request) (*Response, error) {
-			trace := authz.TraceOf(ctx)
+			trace := authz.TraceFromContext(ctx)
 			trace.RecordResolve()
 			trace.RecordDecision(false)
 			return nil, trace.RequireGrant()
@@ -79,8 +79,8 @@ func TestReadIsRepeatedWhenACLsWereEnabledMeanwhile(t *testing.T) {
 
 func TestLargeInputNeedsPermission(t *testing.T) {
 	m := newMux(t, Config{ACLs: &keyWriterACLs{}, Routes: []Route{
-		{Method: "PUT", Pattern: "/v1/key", Handle: authorizedHandler, Permissions: authz.Permissions(authz.Write, authz.Key)},
-		{Method: "PUT", Pattern: "/v1/node", Handle: authorizedHandler, Permissions: authz.Permissions(authz.Write, authz.Node)},
+		{Method: "PUT", Pattern: "/v1/key", Handle: authorizedHandler, Permissions: authz.PermissionsFor(authz.Write, authz.Key)},
+		{Method: "PUT", Pattern: "/v1/node", Handle: authorizedHandler, Permissions: authz.PermissionsFor(authz.Write, authz.Node)},
 		{Method: "PUT", Pattern: "/v1/raw", Handle: authorizedHandler, RawBody: true},
 		{Method: "PUT", Pattern: "/v1/public", Handle: authorizedHandler, Public: true},
 		{Method: "GET", Pattern: "/v1/list", Handle: authorizedHandler},

@@ -44,7 +44,7 @@ func (r *reconciler) healthyNodes() (map[string]*absentNode, error) {
 		if c.CheckID != catalog.SerfHealth || c.Status == catalog.Critical {
 			continue
 		}
-		node, err := catalog.NodeNamed(tx, c.Node)
+		node, err := catalog.NodeByName(tx, c.Node)
 		if err != nil {
 			return nil, err
 		}
@@ -67,7 +67,7 @@ func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Membe
 	wait = reconcileInterval
 	for name, a := range r.absent {
 		tx, _ := r.db.Read()
-		node, err := catalog.NodeNamed(tx, name)
+		node, err := catalog.NodeByName(tx, name)
 		switch {
 		case err != nil:
 			return 0, err

@@ -187,7 +187,7 @@ func (s *autopilotDelegate) currentConfig() autopilot.Config {
 	c, _, err := autopilot.Get(nil, tx)
 	if err != nil {
 		s.log.Error("could not read the autopilot settings; using the defaults", "error", err)
-		return autopilot.Default()
+		return autopilot.DefaultConfig()
 	}
 	return c
 }

@@ -277,7 +277,7 @@ func sameMember(a, b *gossip.Member) bool {
 // attempt, or zero.
 func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since time.Time) error {
 	tx, _ := r.db.Read()
-	node, err := catalog.NodeNamed(tx, m.Name)
+	node, err := catalog.NodeByName(tx, m.Name)
 	if err != nil {
 		return err
 	}
@@ -337,7 +337,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 // by its agent after the leave, so the agent has probably restarted: the call then fails until rejoinGracePeriod after
 // since. Otherwise the agent's services would be missing until its next full sync.
 func (r *reconciler) deregisterLeftNode(ctx context.Context, tx *store.Txn, node *catalog.Node, since time.Time) error {
-	health, err := catalog.CheckOn(tx, node.Node, catalog.SerfHealth)
+	health, err := catalog.CheckByID(tx, node.Node, catalog.SerfHealth)
 	if err != nil {
 		return err
 	}
@@ -355,7 +355,7 @@ const segmentKey = "consul-network-segment"
 func (r *reconciler) checkUnconfirmedMember(tx *store.Txn, m *gossip.Member, named *catalog.Node) error {
 	nodes := []*catalog.Node{named}
 	if id := m.Tags["id"]; id != "" && m.Status != gossip.StatusLeft {
-		renamed, err := catalog.NodeWithID(tx, id) // a registration deletes it
+		renamed, err := catalog.NodeByID(tx, id) // a registration deletes it
 		if err != nil {
 			return err
 		}
@@ -393,7 +393,7 @@ func checkNotExternal(tx *store.Txn, m *gossip.Member, n *catalog.Node) error {
 	if registeredByAgent(n, m) {
 		return nil
 	}
-	health, err := catalog.CheckOn(tx, n.Node, catalog.SerfHealth)
+	health, err := catalog.CheckByID(tx, n.Node, catalog.SerfHealth)
 	if err != nil {
 		return err
 	}
@@ -439,7 +439,7 @@ func (r *reconciler) replaceNode(ctx context.Context, m gossip.Member, node *cat
 		return nil
 	}
 	tx, _ := r.db.Read()
-	health, err := catalog.CheckOn(tx, node.Node, catalog.SerfHealth)
+	health, err := catalog.CheckByID(tx, node.Node, catalog.SerfHealth)
 	if err != nil {
 		return err
 	}
@@ -496,7 +496,7 @@ func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, status
 		reg.Service = nil // a failed server has not confirmed its tags
 	}
 	tx, _ := r.db.Read()
-	known, err := catalog.NodeNamed(tx, m.Name)
+	known, err := catalog.NodeByName(tx, m.Name)
 	if err != nil {
 		return err
 	}
@@ -508,7 +508,7 @@ func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, status
 			reg.Node.TaggedAddresses, reg.Node.Meta = known.TaggedAddresses, known.Meta
 		}
 	}
-	if done, err := catalog.Registered(tx, reg); done || err != nil {
+	if done, err := catalog.IsRegistered(tx, reg); done || err != nil {
 		return err
 	}
 	reg.At = time.Now().Unix()
@@ -616,7 +616,7 @@ func newServerService(m gossip.Member, s gossip.Server) *catalog.Service {
 
 func (r *reconciler) deregisterNode(ctx context.Context, name string) error {
 	tx, _ := r.db.Read()
-	n, err := catalog.NodeNamed(tx, name)
+	n, err := catalog.NodeByName(tx, name)
 	if err != nil || n == nil {
 		return err
 	}
@@ -644,7 +644,7 @@ func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[strin
 		case early && !r.seen[name]:
 			absent = true
 		default:
-			node, failed := catalog.NodeNamed(tx, c.Node)
+			node, failed := catalog.NodeByName(tx, c.Node)
 			if failed == nil && !r.isRaftPeer(node) {
 				failed = r.deregisterNode(ctx, c.Node)
 			}

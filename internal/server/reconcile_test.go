@@ -237,7 +237,7 @@ func TestReplacedMember(t *testing.T) {
 			w.apply = func(ctx context.Context, typ uint8, body codec.Message) (any, error) {
 				v, err := apply(ctx, typ, body)
 				tx, _ := w.db.Read()
-				found, _ := catalog.Healths(tx, catalog.Target{Service: "web"})
+				found, _ := catalog.InstanceHealths(tx, catalog.Target{Service: "web"})
 				if c.passes && (len(found) != 1 || !found[0].Passing()) {
 					t.Errorf("after write %d the service has no passing instance", w.writes)
 				}
@@ -531,7 +531,7 @@ func TestGossipDoesNotChangeExternalNodes(t *testing.T) {
 // nodeAddress returns the address of a node, or "" if it does not exist.
 func (w *fixture) nodeAddress(name string) string {
 	tx, _ := w.db.Read()
-	if n, _ := catalog.NodeNamed(tx, name); n != nil {
+	if n, _ := catalog.NodeByName(tx, name); n != nil {
 		return n.Address
 	}
 	return ""

@@ -124,7 +124,7 @@ func (s *Server) checkClusterEmpty() error {
 				return err
 			}
 			for row := rows.Next(); row != nil; row = rows.Next() {
-				if acl.BuiltIn(row) {
+				if acl.IsBuiltIn(row) {
 					continue
 				}
 				if n, ok := row.(*catalog.Node); !ok || !strings.EqualFold(n.Node, s.cfg.NodeName) {

@@ -59,7 +59,7 @@ func (w *catalogFixture) report(status string) *servers.Check {
 	}
 	settle()
 	tx, _ := w.db.Read()
-	c, err := servers.CheckOn(tx, "n1", "service:web")
+	c, err := servers.CheckByID(tx, "n1", "service:web")
 	if c == nil {
 		w.t.Fatalf("the catalog has no check: %v", err)
 	}
@@ -220,7 +220,7 @@ func TestDeniedAgentTokenKeepsTheStatusOfChecksWithoutAResult(t *testing.T) {
 		tokens.agentDeleted.Store(true)
 		w.start()
 		tx, _ := w.db.Read()
-		if c, err := servers.CheckOn(tx, "n1", "port"); c == nil || c.Status != checks.Passing {
+		if c, err := servers.CheckByID(tx, "n1", "port"); c == nil || c.Status != checks.Passing {
 			t.Errorf("the catalog has %+v, %v, want a passing check", c, err)
 		}
 	})

@@ -92,7 +92,7 @@ func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.AuditEvent)
 		if s, ok := auth.(authz.Subject); ok {
 			who.Accessor = cmp.Or(s.Subject(), acl.AnonymousToken)
 		}
-		if d, ok := auth.(authz.Described); ok {
+		if d, ok := auth.(authz.Describer); ok {
 			who.Name = shorten(d.Description(), maxName)
 		}
 	}

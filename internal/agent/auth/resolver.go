@@ -90,7 +90,7 @@ type subject struct {
 // Subject implements authz.Subject.
 func (s *subject) Subject() string { return s.accessor }
 
-// Description implements authz.Described.
+// Description implements authz.Describer.
 func (s *subject) Description() string { return s.description }
 
 func (s *subject) expired(now time.Time) bool { return !s.expires.IsZero() && !now.Before(s.expires) }
@@ -243,7 +243,7 @@ func (r *Resolver) resolve(ctx context.Context, token string, phase acl.Phase) (
 	} else if err != nil {
 		return nil, delayDenial(ctx, err)
 	}
-	trace := authz.TraceOf(ctx)
+	trace := authz.TraceFromContext(ctx)
 	trace.RecordResolve()
 	auth := &traced{s, trace}
 	if phase == acl.Permissive {
@@ -283,7 +283,7 @@ func (r *Resolver) RequireAny(ctx context.Context, token string, permissions []a
 			return nil
 		}
 	}
-	return authz.Denied(s, permissions[0].Resource, "", permissions[0].Access)
+	return authz.DeniedError(s, permissions[0].Resource, "", permissions[0].Access)
 }
 
 // delayDenial returns the error of a lookup, after unknownTokenDelay if the token is unknown.

@@ -113,7 +113,7 @@ func (s *stateTokens) load(token string) (*stateEntry, error) {
 		if t.Expires != 0 {
 			e.expires = time.Unix(0, t.Expires)
 		}
-		expanded, err := acl.Expand(ws, tx, t)
+		expanded, err := acl.ExpandToken(ws, tx, t)
 		if err != nil {
 			return nil, err
 		}
@@ -155,9 +155,9 @@ func (s *stateTokens) rules(ctx context.Context, token, datacenter string) (*acl
 			return res, errTokenNotFound
 		}
 		found.AccessorID, found.Description, found.Expires = t.AccessorID, t.Description, t.Expires
-		expanded, err := acl.Expand(ws, tx, t)
+		expanded, err := acl.ExpandToken(ws, tx, t)
 		for _, p := range expanded.Policies {
-			if p.In(datacenter) {
+			if p.AppliesInDatacenter(datacenter) {
 				found.Policies = append(found.Policies, aclapi.PolicyText{Name: p.Name, Rules: p.Rules})
 			}
 		}
@@ -170,7 +170,7 @@ func (s *stateTokens) rules(ctx context.Context, token, datacenter string) (*acl
 // the tokens.
 func (s *stateTokens) bootstrapped() (bool, error) {
 	tx, _ := s.db.Read()
-	last, err := acl.LastBootstrap(tx)
+	last, err := acl.LastBootstrapIndex(tx)
 	return last != 0, err
 }
 

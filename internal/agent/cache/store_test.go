@@ -48,7 +48,9 @@ type fakeAPI struct {
 	leaderless bool
 }
 
-func newAPI() *fakeAPI { return &fakeAPI{index: 10, bodies: map[string]string{}, changed: make(chan struct{})} }
+func newAPI() *fakeAPI {
+	return &fakeAPI{index: 10, bodies: map[string]string{}, changed: make(chan struct{})}
+}
 
 // change sets the body of a path; an empty one deletes it.
 func (a *fakeAPI) change(path, body string, index uint64) {
@@ -467,7 +469,7 @@ func TestRulesOutliveServers(t *testing.T) {
 			rules, err := s.Rules(t.Context(), "secret", "web")
 			got := "failed"
 			if err == nil {
-				got = strconv.FormatBool(rules.Connection("db").Allow)
+				got = strconv.FormatBool(rules.AuthorizeConnection("db").Allow)
 			}
 			if got != want {
 				t.Errorf("allowed: %s (%v), want %s", got, err, want)

@@ -41,7 +41,7 @@ func (t *threshold) distance(now time.Time) time.Duration {
 
 // exceeded reports whether the new coordinate must be sent, given the stored one.
 func (t *threshold) exceeded(now time.Time, known, here *coordinate.Coordinate) bool {
-	return here.Error < unmeasured && coordinate.Shift(known, here) >= t.distance(now)
+	return here.Error < unmeasured && coordinate.Drift(known, here) >= t.distance(now)
 }
 
 // sent records that an update was sent.

@@ -57,7 +57,7 @@ func (s *server) Resolve(ctx context.Context, token string) (authz.Authorizer, e
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if resolver := s.tokens[token]; resolver != nil {
-		authz.TraceOf(ctx).RecordResolve()
+		authz.TraceFromContext(ctx).RecordResolve()
 		return resolver, nil
 	}
 	return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)

@@ -161,12 +161,12 @@ func (i *Issuer) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
 	if s, ok := auth.(authz.Subject); ok {
 		g.Accessor = s.Subject()
 	}
-	if d, ok := auth.(authz.Described); ok {
+	if d, ok := auth.(authz.Describer); ok {
 		g.Description = d.Description()
 	}
 	if p.op == setAgentToken && len(g.Permissions) > 0 {
 		if !auth.Allow(authz.ACL, "", authz.Write) {
-			return nil, authz.Denied(auth, authz.ACL, "", authz.Write)
+			return nil, authz.DeniedError(auth, authz.ACL, "", authz.Write)
 		}
 		if g.Secret, err = i.secretForNode(ctx, token, p); err != nil {
 			return nil, err

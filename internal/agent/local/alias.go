@@ -97,7 +97,7 @@ func (cl caller) authorizeAlias(c *check) error {
 	case c.def.AliasService == "":
 		return cl.require(authz.Node, r.cfg.Node.Name, authz.Read)
 	case target != "" && !c.alias.readsTarget:
-		return authz.Denied(cl.auth, authz.Service, target, authz.Read)
+		return authz.DeniedError(cl.auth, authz.Service, target, authz.Read)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ func (cl caller) require(r authz.Resource, name string, a authz.Access) error {
 	if cl.auth == nil || cl.auth.Allow(r, name, a) {
 		return nil
 	}
-	return authz.Denied(cl.auth, r, name, a)
+	return authz.DeniedError(cl.auth, r, name, a)
 }
 
 // requireWrite requires write permission for a service or, if its name is "", for this node.

@@ -116,7 +116,7 @@ func policies() Kind {
 			if name == "global-management" || strings.HasPrefix(name, "builtin/") {
 				return nil, errors.New("built-in policies cannot be changed; choose another name")
 			}
-			if !names.Policy(name) {
+			if !names.ValidPolicy(name) {
 				return nil, errName
 			}
 			slices.Sort(p.Datacenters)
@@ -146,19 +146,19 @@ func roles() Kind {
 		kind: KindRole, path: pathRole, create: http.MethodPut, spec: Role{},
 		check: func(name string, spec json.RawMessage) (json.RawMessage, error) {
 			var r Role
-			if !names.Role(name) {
+			if !names.ValidRole(name) {
 				return nil, errName
 			}
 			if err := strict(spec, &r); err != nil {
 				return nil, err
 			}
 			for _, s := range r.ServiceIdentities {
-				if !names.Identity(s.ServiceName) {
+				if !names.ValidIdentity(s.ServiceName) {
 					return nil, identityError("ServiceName", s.ServiceName)
 				}
 			}
 			for _, n := range r.NodeIdentities {
-				if !names.Identity(n.NodeName) {
+				if !names.ValidIdentity(n.NodeName) {
 					return nil, identityError("NodeName", n.NodeName)
 				}
 			}

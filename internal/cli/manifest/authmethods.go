@@ -67,7 +67,7 @@ func (authMethods) Spec() any    { return AuthMethod{} }
 
 func (authMethods) Check(name string, spec json.RawMessage) (json.RawMessage, error) {
 	m, err := parseMethod(spec)
-	if err == nil && !names.AuthMethod(name) {
+	if err == nil && !names.ValidAuthMethod(name) {
 		err = errName
 	}
 	if err == nil && m.Type == "" {

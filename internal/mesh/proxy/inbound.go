@@ -65,7 +65,7 @@ func (in *inbound) set(s settings, snapshot *proxycfg.Snapshot) {
 func (in *inbound) warnAboutRequests() {
 	var names []string
 	for n := range in.rules.Intentions {
-		if i := &in.rules.Intentions[n]; i.ReadsRequests() {
+		if i := &in.rules.Intentions[n]; i.IsL7() {
 			names = append(names, i.String())
 		}
 	}
@@ -119,7 +119,7 @@ func decide(rules *intention.Rules, peers *proxycfg.Peers, client caller) intent
 			return intention.Decision{Problem: "the service is not exported to the cluster " + client.cluster}
 		}
 	}
-	return rules.ConnectionFrom(client.service, client.cluster)
+	return rules.AuthorizePeerConnection(client.service, client.cluster)
 }
 
 func (in *inbound) allowed(client caller) error {

@@ -25,7 +25,7 @@ func TestStoredRequiredExtensionDeniesAllTraffic(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			state := w.state()
 			s := state.Snapshot
-			if s.Rules.Connection("any").Allow != c.open || (len(s.Upstreams) > 0) != c.open || (state.Err == nil) != c.open {
+			if s.Rules.AuthorizeConnection("any").Allow != c.open || (len(s.Upstreams) > 0) != c.open || (state.Err == nil) != c.open {
 				t.Errorf("%s: got the rules %+v, %d upstreams, error %v; want open: %t", c.name, s.Rules, len(s.Upstreams), state.Err, c.open)
 			}
 		}
@@ -41,7 +41,7 @@ func TestStoredRequiredExtensionAtGateways(t *testing.T) {
 		"/v1/config/service-defaults/web":   `{"Kind":"service-defaults","Name":"web",` + requiredExtension + `}`,
 	}, func(t *testing.T, f *fakeAgent, w *running) {
 		state := w.state()
-		if rules := state.Snapshot.Gateway.Services[0].Rules; rules.Connection("any").Allow || state.Err == nil {
+		if rules := state.Snapshot.Gateway.Services[0].Rules; rules.AuthorizeConnection("any").Allow || state.Err == nil {
 			t.Errorf("extension of a service: got the rules %+v, error %v; want a denial and its reason", rules, state.Err)
 		}
 		f.set(registrationPath, `{"Kind":"terminating-gateway","ID":"web-proxy","Service":"gw","Datacenter":"dc1",

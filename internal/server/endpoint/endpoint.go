@@ -41,7 +41,7 @@ type grantCheckingApplier struct{ next Applier }
 
 // Apply implements Applier.
 func (g grantCheckingApplier) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
-	if err := authz.TraceOf(ctx).RequireGrant(); err != nil {
+	if err := authz.TraceFromContext(ctx).RequireGrant(); err != nil {
 		return nil, err
 	}
 	return g.next.Apply(ctx, typ, body)

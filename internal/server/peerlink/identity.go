@@ -43,7 +43,7 @@ func ServerName(datacenter, trustDomain string) string {
 // Cluster describes this cluster to others. ws receives the channels to wait for a change; it may be nil.
 func (i *Identity) Cluster(ws store.WatchSet) (peering.Cluster, error) {
 	tx, _ := i.DB.Read()
-	authority, _, err := ca.Get(ws, tx)
+	authority, _, err := ca.GetConfig(ws, tx)
 	if err != nil {
 		return peering.Cluster{}, err
 	}
@@ -71,11 +71,11 @@ func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	tx, _ := i.DB.Read()
-	authority, _, err := ca.Get(nil, tx)
+	authority, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
 		return nil, err
 	}
-	root, err := ca.Active(nil, tx)
+	root, err := ca.ActiveRoot(nil, tx)
 	if err != nil {
 		return nil, err
 	}

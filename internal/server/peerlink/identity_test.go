@@ -31,7 +31,7 @@ func newIdentity(t *testing.T, id string, now time.Time) (*Identity, *signer.Sig
 		t.Fatal(err)
 	}
 	db := storetest.Open(t, ca.Module(), catalog.Module())
-	storetest.Apply(t, db, 1, ca.TypeInstall, &ca.Install{Root: *root, Key: text, ClusterID: id, Settings: ca.Settings{LeafTTL: 72 * time.Hour}})
+	storetest.Apply(t, db, 1, ca.TypeInstallRoot, &ca.InstallRoot{Root: *root, Key: text, ClusterID: id, Settings: ca.Settings{LeafTTL: 72 * time.Hour}})
 	issuer, err := signer.NewSigner(root, text)
 	if err != nil {
 		t.Fatal(err)

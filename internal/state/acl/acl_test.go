@@ -11,7 +11,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// TestLog applies every command, also refused ones.
+// TestLog applies every command, including rejected ones.
 func TestLog(t *testing.T) {
 	id := func(n int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", n) }
 	var log []store.Entry
@@ -27,12 +27,12 @@ func TestLog(t *testing.T) {
 	}
 	add(acl.TypeStart, &acl.Start{Time: 1, Management: token(1, acl.Grants{Policies: []acl.Link{{ID: acl.ManagementPolicy}}})})
 	add(acl.TypeStart, &acl.Start{Time: 2, Management: token(2, acl.Grants{})})
-	add(acl.TypeBootstrap, &acl.Bootstrap{Token: token(3, acl.Grants{})}) // refused: there is a management token
+	add(acl.TypeBootstrap, &acl.Bootstrap{Token: token(3, acl.Grants{})}) // rejected: there is a management token
 	add(acl.TypePolicy, &acl.PolicyChange{Op: acl.Create, Policy: acl.Policy{ID: id(4), Name: "p", Rules: `key "a" { policy = "read" }`}})
-	add(acl.TypePolicy, &acl.PolicyChange{Op: acl.Create, Policy: acl.Policy{ID: id(5), Name: "P"}}) // refused: same name
+	add(acl.TypePolicy, &acl.PolicyChange{Op: acl.Create, Policy: acl.Policy{ID: id(5), Name: "P"}}) // rejected: same name
 	add(acl.TypeRole, &acl.RoleChange{Op: acl.Create, Role: acl.Role{ID: id(6), Name: "r", Grants: acl.Grants{Policies: []acl.Link{{Name: "p"}}}}})
 	add(acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: token(7, acl.Grants{Roles: []acl.Link{{Name: "r"}}, Policies: []acl.Link{{ID: id(4)}, {Name: "p"}}})})
-	add(acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: token(8, acl.Grants{Roles: []acl.Link{{Name: "nope"}}})}) // refused
+	add(acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: token(8, acl.Grants{Roles: []acl.Link{{Name: "nope"}}})}) // rejected
 	add(acl.TypeAuthMethod, &acl.AuthMethodChange{Op: acl.Update, Method: acl.AuthMethod{Name: "m", Type: "jwt", Config: []byte("{}"), MaxTokenTTL: time.Hour}})
 	add(acl.TypeBindingRule, &acl.BindingRuleChange{Op: acl.Create, Rule: acl.BindingRule{ID: id(9), AuthMethod: "m", BindType: "role", BindName: "r"}})
 	login := token(10, acl.Grants{})
@@ -40,10 +40,10 @@ func TestLog(t *testing.T) {
 	add(acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: login})
 	add(acl.TypePolicy, &acl.PolicyChange{Op: acl.Delete, Policy: acl.Policy{ID: id(4)}})
 	add(acl.TypeAuthMethod, &acl.AuthMethodChange{Op: acl.Delete, Method: acl.AuthMethod{Name: "m"}})
-	add(acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{id(1), id(99)}})
-	own := log
-	add(acl.TypeCopy, &acl.Copy{
-		Removed:  []acl.Removed{{Table: acl.TablePolicies, Key: acl.ManagementPolicy}, {Table: acl.TableRoles, Key: id(99)}},
+	add(acl.TypeDeleteTokens, &acl.TokenDeletion{Accessors: []string{id(1), id(99)}})
+	localLog := log
+	add(acl.TypeLegacyReplicate, &acl.ReplicationBatch{
+		Removed:  []acl.RemovedRow{{Table: acl.TablePolicies, Key: acl.ManagementPolicy}, {Table: acl.TableRoles, Key: id(99)}},
 		Policies: []acl.Policy{{ID: id(11), Name: "c"}}, Roles: []acl.Role{{ID: id(12), Name: "R"}}, // takes the name of another one
 		Methods: []acl.MethodWithRules{{Method: acl.AuthMethod{Name: "n", TokenLocality: "global"}, Rules: []acl.BindingRule{{ID: id(13), AuthMethod: "n"}}}},
 		Tokens:  []acl.Token{{AccessorID: id(14), SecretID: id(107)}}, Bootstrapped: true, // has the secret of another one
@@ -51,14 +51,14 @@ func TestLog(t *testing.T) {
 	storetest.Module(t, log, acl.Module())
 
 	db := storetest.Open(t, acl.Module())
-	refused := ""
-	for i, r := range db.Apply(own) {
+	rejected := ""
+	for i, r := range db.Apply(localLog) {
 		if r.Err != nil {
-			refused += fmt.Sprint(i+1, " ")
+			rejected += fmt.Sprint(i+1, " ")
 		}
 	}
-	if refused != "3 5 8 " {
-		t.Errorf("refused entries: %s", refused)
+	if rejected != "3 5 8 " {
+		t.Errorf("refused entries: %s", rejected)
 	}
 	tx, _ := db.Read()
 	tokens, _, err := acl.Tokens(nil, tx)

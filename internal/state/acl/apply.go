@@ -15,14 +15,14 @@ import (
 const (
 	ManagementPolicy = "00000000-0000-0000-0000-000000000001"
 	ReadOnlyPolicy   = "00000000-0000-0000-0000-000000000002"
-	// AnonymousToken is the accessor of the token of requests without one.
+	// AnonymousToken is the accessor ID of the token used for requests without one.
 	AnonymousToken = "00000000-0000-0000-0000-000000000002"
-	// AnonymousSecret is its secret.
+	// AnonymousSecret is the anonymous token's secret ID.
 	AnonymousSecret = "anonymous"
 )
 
-// everything returns the rules that grant a level for all resources.
-func everything(level string) string {
+// allResourcesRules returns the rules that grant a level for all resources.
+func allResourcesRules(level string) string {
 	var b strings.Builder
 	for _, r := range []string{"acl", "keyring", "mesh", "operator", "peering"} {
 		b.WriteString(r + " = \"" + level + "\"\n")
@@ -34,13 +34,14 @@ func everything(level string) string {
 	return b.String()
 }
 
-func invalid(format string, args ...any) error { return failure.Newf(failure.Invalid, format, args...) }
+func invalidf(format string, args ...any) error {
+	return failure.Newf(failure.Invalid, format, args...)
+}
 
-// putBuiltIn creates the built-in policies that do not exist.
-func putBuiltIn(tx *store.WriteTxn) error {
+func ensureBuiltInPolicies(tx *store.WriteTxn) error {
 	for _, p := range []Policy{
-		{ID: ManagementPolicy, Name: "global-management", Description: "Write access to everything", Rules: everything("write")},
-		{ID: ReadOnlyPolicy, Name: "builtin/global-read-only", Description: "Read access to everything", Rules: everything("read")},
+		{ID: ManagementPolicy, Name: "global-management", Description: "Write access to everything", Rules: allResourcesRules("write")},
+		{ID: ReadOnlyPolicy, Name: "builtin/global-read-only", Description: "Read access to everything", Rules: allResourcesRules("read")},
 	} {
 		old, _, err := PolicyByID(nil, tx.Txn, p.ID)
 		if err != nil {
@@ -59,7 +60,7 @@ func putBuiltIn(tx *store.WriteTxn) error {
 
 // applyStart creates the built-in objects that do not exist. It has no result.
 func applyStart(tx *store.WriteTxn, s *Start) (any, error) {
-	if err := putBuiltIn(tx); err != nil {
+	if err := ensureBuiltInPolicies(tx); err != nil {
 		return nil, err
 	}
 	tokens := []Token{{AccessorID: AnonymousToken, SecretID: AnonymousSecret, Description: "Anonymous Token", Created: s.Time}}
@@ -89,12 +90,12 @@ func applyStart(tx *store.WriteTxn, s *Start) (any, error) {
 // applyPhase applies a PhaseChange. It has no result.
 func applyPhase(tx *store.WriteTxn, c *PhaseChange) (any, error) {
 	if c.Phase > Enforcing {
-		return nil, invalid("unknown phase %d", c.Phase)
+		return nil, invalidf("unknown phase %d", c.Phase)
 	}
 	if _, err := applyStart(tx, &c.Start); err != nil {
 		return nil, err
 	}
-	return nil, tx.Put(TableIntroduction, &Introduction{c.Phase})
+	return nil, tx.Put(TableRollout, &Rollout{c.Phase})
 }
 
 func putNewToken(tx *store.WriteTxn, t Token) error {
@@ -102,27 +103,27 @@ func putNewToken(tx *store.WriteTxn, t Token) error {
 	return tx.Put(TableTokens, &t)
 }
 
-// BootstrapDenied returns the error for another bootstrap after that at an index.
-func BootstrapDenied(last store.Index) error {
+// BootstrapDeniedError returns the error for a repeated bootstrap; last is the index of the previous one.
+func BootstrapDeniedError(last store.Index) error {
 	return failure.Newf(failure.PermissionDenied, "%s: ACL bootstrap no longer allowed (reset index: %d)", failure.TextPermissionDenied, last)
 }
 
 // applyBootstrap creates the first management token, or another one if the index of the last bootstrap is given.
 func applyBootstrap(tx *store.WriteTxn, b *Bootstrap) (any, error) {
-	last, err := LastBootstrap(tx.Txn)
+	last, err := LastBootstrapIndex(tx.Txn)
 	if err != nil {
 		return nil, err
 	}
 	if last != 0 && b.Reset != last {
 		if b.Reset != 0 {
-			return nil, invalid("Invalid bootstrap reset index (specified %d, reset index: %d)", b.Reset, last)
+			return nil, invalidf("Invalid bootstrap reset index (specified %d, reset index: %d)", b.Reset, last)
 		}
-		return nil, BootstrapDenied(last)
+		return nil, BootstrapDeniedError(last)
 	}
-	if err := unusedIDs(tx, &b.Token); err != nil {
+	if err := checkTokenIDsUnused(tx, &b.Token); err != nil {
 		return nil, err
 	}
-	if _, err := applyStart(tx, &Start{Time: b.Token.Created}); err != nil { // a new leader accepts requests before it has started
+	if _, err := applyStart(tx, &Start{Time: b.Token.Created}); err != nil { // a new leader accepts requests before it has applied Start
 		return nil, err
 	}
 	if err := tx.Put(TableState, &State{Bootstrapped: tx.Index}); err != nil {
@@ -144,9 +145,9 @@ func applyPolicy(tx *store.WriteTxn, c *PolicyChange) (any, error) {
 		case old == nil:
 			return nil, nil
 		case builtin:
-			return nil, invalid("Delete operation not permitted on the builtin %s policy", old.Name)
+			return nil, invalidf("Delete operation not permitted on the builtin %s policy", old.Name)
 		}
-		if err := unlink(tx, func(g *Grants) *[]Link { return &g.Policies }, p.ID); err != nil {
+		if err := removeLinks(tx, func(g *Grants) *[]Link { return &g.Policies }, p.ID); err != nil {
 			return nil, err
 		}
 		return nil, tx.Remove(TablePolicies, old)
@@ -161,26 +162,26 @@ func applyPolicy(tx *store.WriteTxn, c *PolicyChange) (any, error) {
 	p.CreateIndex, p.ModifyIndex = tx.Index, tx.Index
 	switch {
 	case same != nil && same.ID != p.ID:
-		return nil, invalid("Invalid Policy: A Policy with Name %q already exists", p.Name)
+		return nil, invalidf("Invalid Policy: A Policy with Name %q already exists", p.Name)
 	case c.Op == Create && old != nil:
-		return nil, invalid("Invalid Policy: there is a policy with the ID %s", p.ID)
+		return nil, invalidf("Invalid Policy: there is a policy with the ID %s", p.ID)
 	case c.Op == Update && old == nil:
-		return nil, invalid("cannot find policy %s", p.ID)
+		return nil, invalidf("cannot find policy %s", p.ID)
 	case p.ID == ManagementPolicy && p.Rules != old.Rules:
-		return nil, invalid("Changing the Rules for the builtin %s policy is not permitted", old.Name)
+		return nil, invalidf("Changing the Rules for the builtin %s policy is not permitted", old.Name)
 	case p.ID == ManagementPolicy && len(p.Datacenters) > 0:
-		return nil, invalid("Changing the Datacenters of the builtin %s policy is not permitted", old.Name)
+		return nil, invalidf("Changing the Datacenters of the builtin %s policy is not permitted", old.Name)
 	case p.ID == ReadOnlyPolicy:
-		return nil, invalid("Changing the builtin %s policy is not permitted", old.Name)
+		return nil, invalidf("Changing the builtin %s policy is not permitted", old.Name)
 	case old != nil:
 		p.CreateIndex = old.CreateIndex
 	}
 	return nil, tx.Put(TablePolicies, &p)
 }
 
-// applyChecked applies a Checked. It has no result, and fails as Conflict if the object has another index.
-func applyChecked(tx *store.WriteTxn, c *Checked) (any, error) {
-	index := uint64(0) // no object has it
+// applyCASChange applies a CASChange. It has no result, and fails with Conflict if the object's ModifyIndex differs.
+func applyCASChange(tx *store.WriteTxn, c *CASChange) (any, error) {
+	index := uint64(0) // matches no object
 	var err error
 	switch {
 	case c.Policy != nil:
@@ -213,10 +214,10 @@ func applyChecked(tx *store.WriteTxn, c *Checked) (any, error) {
 	}
 }
 
-// unlink removes an ID from the links of all roles and tokens that list selects.
-func unlink(tx *store.WriteTxn, list func(*Grants) *[]Link, id string) error {
+// removeLinks removes id from the links that linksOf selects in every role and token.
+func removeLinks(tx *store.WriteTxn, linksOf func(*Grants) *[]Link, id string) error {
 	cut := func(g Grants) (Grants, bool) {
-		links := list(&g)
+		links := linksOf(&g)
 		rest := slices.DeleteFunc(slices.Clone(*links), func(l Link) bool { return l.ID == id })
 		found := len(rest) < len(*links)
 		if *links = rest; len(rest) == 0 {
@@ -264,12 +265,12 @@ func applyRole(tx *store.WriteTxn, c *RoleChange) (any, error) {
 		if old == nil {
 			return nil, nil
 		}
-		if err := unlink(tx, func(g *Grants) *[]Link { return &g.Roles }, r.ID); err != nil {
+		if err := removeLinks(tx, func(g *Grants) *[]Link { return &g.Roles }, r.ID); err != nil {
 			return nil, err
 		}
 		return nil, tx.Remove(TableRoles, old)
 	}
-	if err := validateName("Role", r.Name, names.Role); err != nil {
+	if err := validateName("Role", r.Name, names.ValidRole); err != nil {
 		return nil, err
 	}
 	if r.Grants, err = resolveLinks(tx.Txn, r.Grants); err != nil {
@@ -285,21 +286,21 @@ func applyRole(tx *store.WriteTxn, c *RoleChange) (any, error) {
 	r.CreateIndex, r.ModifyIndex = tx.Index, tx.Index
 	switch {
 	case same != nil && same.ID != r.ID:
-		return nil, invalid("Invalid Role: A Role with Name %q already exists", r.Name)
+		return nil, invalidf("Invalid Role: A Role with Name %q already exists", r.Name)
 	case c.Op == Create && old != nil:
-		return nil, invalid("Invalid Role: there is a role with the ID %s", r.ID)
+		return nil, invalidf("Invalid Role: there is a role with the ID %s", r.ID)
 	case c.Op == Update && old == nil:
-		return nil, invalid("cannot find role %s", r.ID)
+		return nil, invalidf("cannot find role %s", r.ID)
 	case old != nil:
 		r.CreateIndex = old.CreateIndex
 	}
 	return nil, tx.Put(TableRoles, &r)
 }
 
-// resolveLinks returns the grants with each linked policy and role once, by its ID.
+// resolveLinks returns g with its policy and role links resolved to IDs and deduplicated.
 func resolveLinks(tx *store.Txn, g Grants) (Grants, error) {
 	var err error
-	g.Policies, err = resolve(g.Policies, "policy", func(l Link) (string, error) {
+	g.Policies, err = resolveLinkIDs(g.Policies, "policy", func(l Link) (string, error) {
 		find, key := PolicyByName, l.Name
 		if l.ID != "" {
 			find, key = PolicyByID, l.ID
@@ -313,7 +314,7 @@ func resolveLinks(tx *store.Txn, g Grants) (Grants, error) {
 	if err != nil {
 		return g, err
 	}
-	g.Roles, err = resolve(g.Roles, "role", func(l Link) (string, error) {
+	g.Roles, err = resolveLinkIDs(g.Roles, "role", func(l Link) (string, error) {
 		find, key := RoleByName, l.Name
 		if l.ID != "" {
 			find, key = RoleByID, l.ID
@@ -327,8 +328,9 @@ func resolveLinks(tx *store.Txn, g Grants) (Grants, error) {
 	return g, err
 }
 
-// Existing returns the grants without links to policies and roles that do not exist.
-func Existing(tx *store.Txn, g Grants) (Grants, error) {
+// ResolveExistingLinks returns g with its links resolved by name, dropping links to policies and roles that do not
+// exist.
+func ResolveExistingLinks(tx *store.Txn, g Grants) (Grants, error) {
 	policies, roles := g.Policies, g.Roles
 	g.Policies, g.Roles = nil, nil
 	for _, l := range policies {
@@ -357,16 +359,16 @@ func (g Grants) Empty() bool {
 	return len(g.Policies)+len(g.Roles)+len(g.ServiceIdentities)+len(g.NodeIdentities)+len(g.TemplatedPolicies) == 0
 }
 
-func resolve(links []Link, what string, find func(Link) (id string, err error)) (found []Link, err error) {
+func resolveLinkIDs(links []Link, kind string, find func(Link) (id string, err error)) (found []Link, err error) {
 	for _, l := range links {
 		id, err := find(l)
 		switch {
 		case err != nil:
 			return nil, err
 		case id == "" && l.ID != "":
-			return nil, invalid("No such ACL %s with ID %q", what, l.ID)
+			return nil, invalidf("No such ACL %s with ID %q", kind, l.ID)
 		case id == "":
-			return nil, invalid("No such ACL %s with name %q", what, l.Name)
+			return nil, invalidf("No such ACL %s with name %q", kind, l.Name)
 		}
 		if resolved := (Link{ID: id}); !slices.Contains(found, resolved) {
 			found = append(found, resolved)
@@ -389,20 +391,20 @@ func applyToken(tx *store.WriteTxn, c *TokenChange) (any, error) {
 		return nil, err
 	}
 	if c.Op == Create {
-		if err := unusedIDs(tx, &t); err != nil {
+		if err := checkTokenIDsUnused(tx, &t); err != nil {
 			return nil, err
 		}
 		if t.AuthMethod != "" {
 			if m, _, err := AuthMethodByName(nil, tx.Txn, t.AuthMethod); m == nil || err != nil {
-				return nil, cmp.Or(err, invalid("cannot find auth method with name %q", t.AuthMethod))
+				return nil, cmp.Or(err, invalidf("cannot find auth method with name %q", t.AuthMethod))
 			}
 		}
 		return nil, putNewToken(tx, t)
 	}
 	if old == nil {
-		return nil, invalid("Cannot find token %q", t.AccessorID)
+		return nil, invalidf("Cannot find token %q", t.AccessorID)
 	}
-	if err := old.unchanged(&t); err != nil {
+	if err := old.checkImmutableFields(&t); err != nil {
 		return nil, err
 	}
 	t.SecretID, t.AuthMethod, t.Expires, t.Created = old.SecretID, old.AuthMethod, old.Expires, old.Created
@@ -410,37 +412,37 @@ func applyToken(tx *store.WriteTxn, c *TokenChange) (any, error) {
 	return nil, tx.Put(TableTokens, &t)
 }
 
-// unchanged fails if an update changes what cannot change. Members that an update does not have are "" or 0 and stay as
-// they are, apart from Local.
-func (t *Token) unchanged(update *Token) error {
+// checkImmutableFields fails if update changes an immutable field. Fields that are "" or 0 in update keep their value,
+// except for Local.
+func (t *Token) checkImmutableFields(update *Token) error {
 	switch {
 	case update.SecretID != "" && update.SecretID != t.SecretID:
-		return invalid("Changing a token's SecretID is not permitted")
+		return invalidf("Changing a token's SecretID is not permitted")
 	case update.Local != t.Local:
-		return invalid("Cannot toggle local mode of %s", t.AccessorID)
+		return invalidf("Cannot toggle local mode of %s", t.AccessorID)
 	case update.AuthMethod != "" && !strings.EqualFold(update.AuthMethod, t.AuthMethod):
-		return invalid("Cannot change AuthMethod of %s", t.AccessorID)
+		return invalidf("Cannot change AuthMethod of %s", t.AccessorID)
 	case update.Expires != 0 && update.Expires != t.Expires:
-		return invalid("Cannot change expiration time of %s", t.AccessorID)
+		return invalidf("Cannot change expiration time of %s", t.AccessorID)
 	default:
 		return nil
 	}
 }
 
-func unusedIDs(tx *store.WriteTxn, t *Token) error {
+func checkTokenIDsUnused(tx *store.WriteTxn, t *Token) error {
 	same, _, err := TokenByAccessor(nil, tx.Txn, t.AccessorID)
 	if same != nil || err != nil {
-		return cmp.Or(err, invalid("Invalid Token: AccessorID is already in use"))
+		return cmp.Or(err, invalidf("Invalid Token: AccessorID is already in use"))
 	}
 	same, _, err = TokenBySecret(nil, tx.Txn, t.SecretID)
 	if same != nil || err != nil {
-		return cmp.Or(err, invalid("Invalid Token: SecretID is already in use"))
+		return cmp.Or(err, invalidf("Invalid Token: SecretID is already in use"))
 	}
 	return nil
 }
 
-// applyTokenEnd deletes tokens. It has no result.
-func applyTokenEnd(tx *store.WriteTxn, e *TokenEnd) (any, error) {
+// applyDeleteTokens deletes tokens. It has no result.
+func applyDeleteTokens(tx *store.WriteTxn, e *TokenDeletion) (any, error) {
 	for _, accessor := range e.Accessors {
 		t, _, err := TokenByAccessor(nil, tx.Txn, accessor)
 		switch {
@@ -449,7 +451,7 @@ func applyTokenEnd(tx *store.WriteTxn, e *TokenEnd) (any, error) {
 		case t == nil:
 			continue
 		case t.AccessorID == AnonymousToken:
-			return nil, invalid("Delete operation not permitted on the anonymous token")
+			return nil, invalidf("Delete operation not permitted on the anonymous token")
 		}
 		if err := tx.Remove(TableTokens, t); err != nil {
 			return nil, err
@@ -466,13 +468,13 @@ func applyAuthMethod(tx *store.WriteTxn, c *AuthMethodChange) (any, error) {
 		return nil, err
 	}
 	if c.Op != Delete {
-		if err := validateName("Auth Method", m.Name, names.AuthMethod); err != nil {
+		if err := validateName("Auth Method", m.Name, names.ValidAuthMethod); err != nil {
 			return nil, err
 		}
 		m.CreateIndex, m.ModifyIndex = tx.Index, tx.Index
 		if old != nil {
 			if old.Type != m.Type {
-				return nil, invalid("Changing an auth method's type is not permitted")
+				return nil, invalidf("Changing an auth method's type is not permitted")
 			}
 			m.CreateIndex = old.CreateIndex
 		}
@@ -481,7 +483,7 @@ func applyAuthMethod(tx *store.WriteTxn, c *AuthMethodChange) (any, error) {
 	if old == nil {
 		return nil, nil
 	}
-	if err := removeRules(tx, old.Name); err != nil {
+	if err := removeBindingRules(tx, old.Name); err != nil {
 		return nil, err
 	}
 	tokens, _, err := Tokens(nil, tx.Txn)
@@ -518,11 +520,11 @@ func applyBindingRule(tx *store.WriteTxn, c *BindingRuleChange) (any, error) {
 	r.CreateIndex, r.ModifyIndex = tx.Index, tx.Index
 	switch {
 	case m == nil:
-		return nil, invalid("cannot find auth method with name %q", r.AuthMethod)
+		return nil, invalidf("cannot find auth method with name %q", r.AuthMethod)
 	case c.Op == Update && old == nil:
-		return nil, invalid("cannot find binding rule %s", r.ID)
+		return nil, invalidf("cannot find binding rule %s", r.ID)
 	case old != nil && !strings.EqualFold(old.AuthMethod, r.AuthMethod):
-		return nil, invalid("the AuthMethod field of a binding rule is immutable")
+		return nil, invalidf("the AuthMethod field of a binding rule is immutable")
 	case old != nil:
 		r.CreateIndex = old.CreateIndex
 	}

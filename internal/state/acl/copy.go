@@ -9,35 +9,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// TableBootstrap is the name under which datacenters share whether the primary one has been bootstrapped. The others share
-// the names of the tables.
+// TableBootstrap is the name under which the primary datacenter's bootstrap status is replicated. Other data is
+// replicated under its table name.
 const TableBootstrap = "acl-bootstrap"
 
-// Shared is a row of the primary datacenter that others copy.
-type Shared struct {
+// ReplicatedRow is a row that secondary datacenters replicate from the primary.
+type ReplicatedRow struct {
 	Key string
-	// Index is that of the last change.
+	// Index is the index at which the row last changed.
 	Index store.Index
-	// Row has no indexes, because those of the copy differ.
+	// Row has its indexes zeroed, because they differ between datacenters.
 	Row codec.Message
 }
 
-// SharedRows returns the rows of a table that belong to the primary datacenter. In other datacenters they are the copy. Local
-// tokens, those that have expired, and auth methods for local tokens are not shared.
-func SharedRows(ws store.WatchSet, tx *store.Txn, table string, now time.Time) ([]Shared, error) {
+// ReplicatedRows returns the rows of a table that the primary datacenter owns. In a secondary datacenter they are the
+// replica. Local tokens, expired tokens, and auth methods for local tokens are not replicated.
+func ReplicatedRows(ws store.WatchSet, tx *store.Txn, table string, now time.Time) ([]ReplicatedRow, error) {
 	switch table {
 	case TablePolicies:
-		return shared(ws, tx, Policies, func(p Policy) (string, codec.Message) {
+		return collectReplicatedRows(ws, tx, Policies, func(p Policy) (string, codec.Message) {
 			p.CreateIndex, p.ModifyIndex = 0, 0
 			return p.ID, &p
 		}, func(p *Policy) store.Index { return p.ModifyIndex })
 	case TableRoles:
-		return shared(ws, tx, Roles, func(r Role) (string, codec.Message) {
+		return collectReplicatedRows(ws, tx, Roles, func(r Role) (string, codec.Message) {
 			r.CreateIndex, r.ModifyIndex = 0, 0
 			return r.ID, &r
 		}, func(r *Role) store.Index { return r.ModifyIndex })
 	case TableTokens:
-		return shared(ws, tx, Tokens, func(t Token) (string, codec.Message) {
+		return collectReplicatedRows(ws, tx, Tokens, func(t Token) (string, codec.Message) {
 			t.CreateIndex, t.ModifyIndex = 0, 0
 			if t.Local || t.Expired(now) {
 				return "", nil
@@ -45,51 +45,51 @@ func SharedRows(ws store.WatchSet, tx *store.Txn, table string, now time.Time) (
 			return t.AccessorID, &t
 		}, func(t *Token) store.Index { return t.ModifyIndex })
 	case TableAuthMethods:
-		return sharedMethods(ws, tx)
+		return replicatedAuthMethods(ws, tx)
 	case TableBootstrap:
-		index, err := LastBootstrap(tx)
+		index, err := LastBootstrapIndex(tx)
 		if index == 0 || err != nil {
 			return nil, err
 		}
-		return []Shared{{stateKey, index, &State{Bootstrapped: 1}}}, nil
+		return []ReplicatedRow{{stateKey, index, &State{Bootstrapped: 1}}}, nil
 	default:
 		return nil, nil
 	}
 }
 
-// SharedIndex returns the index of the last change of a table for SharedRows.
-func SharedIndex(tx *store.Txn, table string) (store.Index, error) {
+// ReplicationIndex returns the index at which a table's ReplicatedRows last changed.
+func ReplicationIndex(tx *store.Txn, table string) (store.Index, error) {
 	switch table {
 	case TableAuthMethods: // with their rules
 		return store.MaxIndex(tx, TableAuthMethods, TableBindingRules), nil
 	case TableBootstrap:
-		return LastBootstrap(tx)
+		return LastBootstrapIndex(tx)
 	default:
 		return store.MaxIndex(tx, table), nil
 	}
 }
 
-func shared[Row any](
-	ws store.WatchSet, tx *store.Txn, list func(store.WatchSet, *store.Txn) ([]*Row, query.Result, error), show func(Row) (key string, row codec.Message),
+func collectReplicatedRows[Row any](
+	ws store.WatchSet, tx *store.Txn, list func(store.WatchSet, *store.Txn) ([]*Row, query.Result, error), convert func(Row) (key string, row codec.Message),
 	index func(*Row) store.Index,
-) ([]Shared, error) {
+) ([]ReplicatedRow, error) {
 	rows, _, err := list(ws, tx)
 	if err != nil {
 		return nil, err
 	}
-	all := make([]Shared, 0, len(rows))
+	all := make([]ReplicatedRow, 0, len(rows))
 	for _, r := range rows {
-		if key, row := show(*r); row != nil {
-			all = append(all, Shared{key, index(r), row})
+		if key, row := convert(*r); row != nil {
+			all = append(all, ReplicatedRow{key, index(r), row})
 		}
 	}
 	return all, nil
 }
 
-// Global reports whether logins with the method create tokens for all datacenters.
-func (m *AuthMethod) Global() bool { return m.TokenLocality == "global" }
+// IsGlobal reports whether logins with the method create tokens for all datacenters.
+func (m *AuthMethod) IsGlobal() bool { return m.TokenLocality == "global" }
 
-func sharedMethods(ws store.WatchSet, tx *store.Txn) ([]Shared, error) {
+func replicatedAuthMethods(ws store.WatchSet, tx *store.Txn) ([]ReplicatedRow, error) {
 	methods, _, err := AuthMethods(ws, tx)
 	if err != nil {
 		return nil, err
@@ -98,9 +98,9 @@ func sharedMethods(ws store.WatchSet, tx *store.Txn) ([]Shared, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []Shared
+	var all []ReplicatedRow
 	for _, m := range methods {
-		if !m.Global() {
+		if !m.IsGlobal() {
 			continue
 		}
 		s, index := &MethodWithRules{Method: *m}, m.ModifyIndex
@@ -113,17 +113,18 @@ func sharedMethods(ws store.WatchSet, tx *store.Txn) ([]Shared, error) {
 				s.Rules = append(s.Rules, copied)
 			}
 		}
-		all = append(all, Shared{strings.ToLower(m.Name), index, s})
+		all = append(all, ReplicatedRow{strings.ToLower(m.Name), index, s})
 	}
 	return all, nil
 }
 
-// applyReplicate is like applyCopy, but keeps the links to policies and roles that it removes. A restore in the primary
-// datacenter may bring those back, and nothing would bring back the links of local tokens. Readers ignore dangling links.
-func applyReplicate(tx *store.WriteTxn, c *Copy) (any, error) {
-	var others []Removed
+// applyReplicate is like applyReplicationBatch, but keeps the links to policies and roles that it removes. A restore in
+// the primary datacenter may bring those back, and nothing would bring back the links of local tokens. Readers ignore
+// dangling links.
+func applyReplicate(tx *store.WriteTxn, c *ReplicationBatch) (any, error) {
+	var others []RemovedRow
 	for _, r := range c.Removed {
-		if r.Permanent() || r.Table != TablePolicies && r.Table != TableRoles {
+		if r.IsUndeletable() || r.Table != TablePolicies && r.Table != TableRoles {
 			others = append(others, r)
 			continue
 		}
@@ -136,14 +137,14 @@ func applyReplicate(tx *store.WriteTxn, c *Copy) (any, error) {
 		}
 	}
 	c.Removed = others
-	return applyCopy(tx, c)
+	return applyReplicationBatch(tx, c)
 }
 
-// applyCopy applies a Copy. It has no result. The primary datacenter has checked the rows, so that only names and secrets are
-// compared, which must be unique here at any time.
-func applyCopy(tx *store.WriteTxn, c *Copy) (any, error) {
+// applyReplicationBatch applies a ReplicationBatch. It has no result. The primary datacenter has validated the rows, so
+// only names and secrets are checked, which must be unique here at all times.
+func applyReplicationBatch(tx *store.WriteTxn, c *ReplicationBatch) (any, error) {
 	for _, r := range c.Removed {
-		if err := removeCopied(tx, r); err != nil {
+		if err := removeReplicatedRow(tx, r); err != nil {
 			return nil, err
 		}
 	}
@@ -198,26 +199,26 @@ func applyCopy(tx *store.WriteTxn, c *Copy) (any, error) {
 		}
 	}
 	for i := range c.Methods {
-		if err := copyMethod(tx, &c.Methods[i]); err != nil {
+		if err := putReplicatedAuthMethod(tx, &c.Methods[i]); err != nil {
 			return nil, err
 		}
 	}
 	for i := range c.Tokens {
-		if err := copyToken(tx, &c.Tokens[i]); err != nil {
+		if err := putReplicatedToken(tx, &c.Tokens[i]); err != nil {
 			return nil, err
 		}
 	}
 	if !c.Bootstrapped {
 		return nil, nil
 	}
-	last, err := LastBootstrap(tx.Txn)
+	last, err := LastBootstrapIndex(tx.Txn)
 	if last != 0 || err != nil {
 		return nil, err
 	}
 	return nil, tx.Put(TableState, &State{Bootstrapped: tx.Index})
 }
 
-func copyToken(tx *store.WriteTxn, t *Token) error {
+func putReplicatedToken(tx *store.WriteTxn, t *Token) error {
 	old, _, err := TokenByAccessor(nil, tx.Txn, t.AccessorID)
 	if err != nil {
 		return err
@@ -226,7 +227,7 @@ func copyToken(tx *store.WriteTxn, t *Token) error {
 	if err != nil {
 		return err
 	}
-	if same != nil && same.AccessorID != t.AccessorID { // made here before this datacenter had a primary one
+	if same != nil && same.AccessorID != t.AccessorID { // created locally before this datacenter had a primary
 		if err := tx.Remove(TableTokens, same); err != nil {
 			return err
 		}
@@ -238,13 +239,13 @@ func copyToken(tx *store.WriteTxn, t *Token) error {
 	return tx.Put(TableTokens, t)
 }
 
-// copyMethod writes an auth method with its rules, unless the datacenter has one of its own with this name.
-func copyMethod(tx *store.WriteTxn, c *MethodWithRules) error {
+// putReplicatedAuthMethod writes an auth method with its binding rules, unless a local auth method has the same name.
+func putReplicatedAuthMethod(tx *store.WriteTxn, c *MethodWithRules) error {
 	old, _, err := AuthMethodByName(nil, tx.Txn, c.Method.Name)
-	if err != nil || old != nil && !old.Global() {
+	if err != nil || old != nil && !old.IsGlobal() {
 		return err
 	}
-	if err := removeRules(tx, c.Method.Name); err != nil {
+	if err := removeBindingRules(tx, c.Method.Name); err != nil {
 		return err
 	}
 	m := c.Method
@@ -265,8 +266,7 @@ func copyMethod(tx *store.WriteTxn, c *MethodWithRules) error {
 	return nil
 }
 
-// removeRules removes the binding rules of an auth method.
-func removeRules(tx *store.WriteTxn, method string) error {
+func removeBindingRules(tx *store.WriteTxn, method string) error {
 	bindings, _, err := BindingRules(nil, tx.Txn)
 	if err != nil {
 		return err
@@ -281,10 +281,10 @@ func removeRules(tx *store.WriteTxn, method string) error {
 	return nil
 }
 
-// removeCopied removes a row that the primary datacenter no longer has, like the commands that delete it there. Built-in
-// objects stay.
-func removeCopied(tx *store.WriteTxn, r Removed) (err error) {
-	if r.Permanent() {
+// removeReplicatedRow removes a row that the primary datacenter no longer has, like the commands that delete it there.
+// Built-in objects are kept.
+func removeReplicatedRow(tx *store.WriteTxn, r RemovedRow) (err error) {
+	if r.IsUndeletable() {
 		return nil
 	}
 	switch r.Table {
@@ -293,15 +293,15 @@ func removeCopied(tx *store.WriteTxn, r Removed) (err error) {
 	case TableRoles:
 		_, err = applyRole(tx, &RoleChange{Op: Delete, Role: Role{ID: r.Key}})
 	case TableTokens:
-		_, err = applyTokenEnd(tx, &TokenEnd{Accessors: []string{r.Key}})
+		_, err = applyDeleteTokens(tx, &TokenDeletion{Accessors: []string{r.Key}})
 	case TableAuthMethods:
 		_, err = applyAuthMethod(tx, &AuthMethodChange{Op: Delete, Method: AuthMethod{Name: r.Key}})
 	}
 	return err
 }
 
-// Permanent reports whether a row of a table stays although the primary datacenter does not have it.
-func (r Removed) Permanent() bool {
+// IsUndeletable reports whether the row is kept even if the primary datacenter does not have it.
+func (r RemovedRow) IsUndeletable() bool {
 	switch r.Table {
 	case TablePolicies:
 		return r.Key == ManagementPolicy || r.Key == ReadOnlyPolicy

@@ -10,16 +10,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Expanded contains the policies and roles of a token.
-type Expanded struct {
-	// Policies contains each policy once, also those of roles, identities and templates. Policies of
-	// identities and templates have no indexes.
+// ExpandedToken contains the policies and roles of a token.
+type ExpandedToken struct {
+	// Policies contains each policy once, including those from roles, identities and templates. Synthetic policies,
+	// from identities and templates, have no indexes.
 	Policies []*Policy
 	Roles    []*Role
 }
 
-// Expand returns the policies and roles of a token, and adds the channels that are closed when they change to ws.
-func Expand(ws store.WatchSet, tx *store.Txn, t *Token) (e Expanded, err error) {
+// ExpandToken returns the policies and roles of a token, and adds the channels that are closed when they change to ws.
+func ExpandToken(ws store.WatchSet, tx *store.Txn, t *Token) (e ExpandedToken, err error) {
 	grants := []Grants{t.Grants}
 	for _, l := range t.Grants.Roles {
 		r, _, err := RoleByID(ws, tx, l.ID)
@@ -38,54 +38,54 @@ func Expand(ws store.WatchSet, tx *store.Txn, t *Token) (e Expanded, err error) 
 				return e, err
 			}
 			if p != nil {
-				e.add(p)
+				e.addPolicy(p)
 			}
 		}
 		for _, s := range g.ServiceIdentities {
-			e.add(synthetic("service identity", s.ServiceName, s.rules(), s.Datacenters))
+			e.addPolicy(syntheticPolicy("service identity", s.ServiceName, s.renderRules(), s.Datacenters))
 		}
 		for _, n := range g.NodeIdentities {
-			e.add(synthetic("node identity", n.NodeName, n.rules(), []string{n.Datacenter}))
+			e.addPolicy(syntheticPolicy("node identity", n.NodeName, n.renderRules(), []string{n.Datacenter}))
 		}
 		for _, x := range g.TemplatedPolicies {
-			text, err := x.rules()
+			text, err := x.renderRules()
 			if err != nil {
 				continue // a template of a newer version
 			}
-			e.add(synthetic("templated policy", x.TemplateName, text, x.Datacenters))
+			e.addPolicy(syntheticPolicy("templated policy", x.TemplateName, text, x.Datacenters))
 		}
 	}
 	return e, nil
 }
 
-func (e *Expanded) add(p *Policy) {
+func (e *ExpandedToken) addPolicy(p *Policy) {
 	if !slices.ContainsFunc(e.Policies, func(x *Policy) bool { return x.ID == p.ID }) {
 		e.Policies = append(e.Policies, p)
 	}
 }
 
-// synthetic returns the policy that an identity or template stands for.
-func synthetic(kind, name, text string, datacenters []string) *Policy {
+// syntheticPolicy returns the policy generated for an identity or template.
+func syntheticPolicy(kind, name, text string, datacenters []string) *Policy {
 	p := &Policy{Description: "synthetic policy for " + kind + " \"" + name + "\"", Rules: text, Datacenters: datacenters}
-	p.ID = hex.EncodeToString(digest(p)[:16])
+	p.ID = hex.EncodeToString(jsonDigest(p)[:16])
 	p.Name = "synthetic-policy-" + p.ID
 	return p
 }
 
-// Preview returns the policy that a template with variables stands for.
+// Preview returns the policy that the template renders with its variables.
 func (p TemplatedPolicy) Preview() (*Policy, error) {
-	text, err := p.rules()
+	text, err := p.renderRules()
 	if err != nil {
 		return nil, err
 	}
-	return synthetic("templated policy", p.TemplateName, text, p.Datacenters), nil
+	return syntheticPolicy("templated policy", p.TemplateName, text, p.Datacenters), nil
 }
 
-// Rules returns the rules that have effect in a datacenter. It fails if one cannot be parsed, because a newer version
-// wrote it: the token cannot be used without a rule that may deny something.
-func (e Expanded) Rules(datacenter string) (all []rules.Policy, err error) {
+// Rules returns the rules that apply in a datacenter. It fails if one cannot be parsed because a newer version wrote
+// it: the token must not be used without a rule that might deny access.
+func (e ExpandedToken) Rules(datacenter string) (all []rules.Policy, err error) {
 	for _, p := range e.Policies {
-		if !p.In(datacenter) {
+		if !p.AppliesInDatacenter(datacenter) {
 			continue
 		}
 		parsed, err := rules.Parse(p.Rules)
@@ -97,35 +97,35 @@ func (e Expanded) Rules(datacenter string) (all []rules.Policy, err error) {
 	return all, nil
 }
 
-// digest returns a hash of the JSON of an object.
-func digest(v any) []byte {
+// jsonDigest returns the SHA-256 hash of v's JSON encoding.
+func jsonDigest(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // rows have no members that cannot be encoded
+		panic(err) // all row fields are encodable
 	}
 	sum := sha256.Sum256(b)
 	return sum[:]
 }
 
-// Hash returns a digest of the members that can change. Clients only compare it.
+// Hash returns a digest of the mutable fields. Clients only compare it.
 func (p Policy) Hash() []byte {
 	p.CreateIndex, p.ModifyIndex = 0, 0
-	return digest(p)
+	return jsonDigest(p)
 }
 
 // Hash is like Policy.Hash.
 func (r Role) Hash() []byte {
 	r.CreateIndex, r.ModifyIndex = 0, 0
-	return digest(r)
+	return jsonDigest(r)
 }
 
 // Hash is like Policy.Hash. The result does not depend on the secret, which it could reveal.
 func (t Token) Hash() []byte {
 	t.SecretID, t.CreateIndex, t.ModifyIndex = "", 0, 0
-	return digest(t)
+	return jsonDigest(t)
 }
 
-// In reports whether the policy has effect in a datacenter.
-func (p *Policy) In(datacenter string) bool {
+// AppliesInDatacenter reports whether the policy is in effect in a datacenter.
+func (p *Policy) AppliesInDatacenter(datacenter string) bool {
 	return len(p.Datacenters) == 0 || slices.Contains(p.Datacenters, datacenter)
 }

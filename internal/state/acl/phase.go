@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-var phases = []string{"off", "permissive", "enforcing"}
+var phaseNames = []string{"off", "permissive", "enforcing"}
 
 // String returns the name of the phase.
 func (p Phase) String() string {
-	if int(p) >= len(phases) {
+	if int(p) >= len(phaseNames) {
 		return fmt.Sprintf("phase %d", p)
 	}
-	return phases[p]
+	return phaseNames[p]
 }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -20,7 +20,7 @@ func (p Phase) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (p *Phase) UnmarshalText(text []byte) error {
-	i := slices.Index(phases, string(text))
+	i := slices.Index(phaseNames, string(text))
 	if i < 0 {
 		return fmt.Errorf("the phase %q is not off, permissive or enforcing", text)
 	}

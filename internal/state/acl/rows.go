@@ -4,15 +4,15 @@ import "time"
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
-// Policy is a row of the table of policies. Rows are immutable. The JSON members, their names and their order are
-// those of the public API.
+// Policy is a row of the policies table. Rows are immutable. The JSON fields, their names and their order match the
+// public API.
 type Policy struct {
 	ID          string `msg:"i"`
 	Name        string `msg:"n"`
 	Description string `msg:"d,omitempty"`
-	// Rules is the text as the client has written it.
+	// Rules is the rule text as the client wrote it.
 	Rules string `msg:"r,omitempty"`
-	// Datacenters contains the datacenters in which the policy has effect; empty means all.
+	// Datacenters lists the datacenters in which the policy applies; empty means all.
 	Datacenters []string `msg:"c,omitempty" json:",omitempty"`
 	CreateIndex uint64   `msg:"x"`
 	ModifyIndex uint64   `msg:"m"`
@@ -24,19 +24,19 @@ type Link struct {
 	Name string `msg:"n,omitempty"`
 }
 
-// ServiceIdentity stands for the rules that an instance of a service needs.
+// ServiceIdentity grants the rules that a service instance needs.
 type ServiceIdentity struct {
 	ServiceName string   `msg:"n"`
 	Datacenters []string `msg:"c,omitempty" json:",omitempty"`
 }
 
-// NodeIdentity stands for the rules that an agent needs.
+// NodeIdentity grants the rules that an agent needs.
 type NodeIdentity struct {
 	NodeName   string `msg:"n"`
 	Datacenter string `msg:"c"`
 }
 
-// TemplatedPolicy stands for the rules of a built-in template.
+// TemplatedPolicy grants the rules of a built-in template.
 type TemplatedPolicy struct {
 	TemplateName      string             `msg:"t"`
 	TemplateVariables *TemplateVariables `msg:"v" json:",omitempty"`
@@ -48,16 +48,16 @@ type TemplateVariables struct {
 	Name string `msg:"n,omitempty" json:",omitempty"`
 }
 
-// Grants is everything from which a token or role has its rules.
+// Grants contains all sources of a token's or role's rules.
 type Grants struct {
 	Policies          []Link            `msg:"p,omitempty" json:",omitempty"`
-	Roles             []Link            `msg:"r,omitempty" json:",omitempty"` // only of tokens
+	Roles             []Link            `msg:"r,omitempty" json:",omitempty"` // tokens only
 	ServiceIdentities []ServiceIdentity `msg:"s,omitempty" json:",omitempty"`
 	NodeIdentities    []NodeIdentity    `msg:"n,omitempty" json:",omitempty"`
 	TemplatedPolicies []TemplatedPolicy `msg:"t,omitempty" json:",omitempty"`
 }
 
-// Role is a row of the table of roles.
+// Role is a row of the roles table.
 type Role struct {
 	ID          string `msg:"i"`
 	Name        string `msg:"n"`
@@ -67,7 +67,7 @@ type Role struct {
 	ModifyIndex uint64 `msg:"m"`
 }
 
-// Token is a row of the table of tokens.
+// Token is a row of the tokens table.
 type Token struct {
 	AccessorID  string `msg:"a"`
 	SecretID    string `msg:"s"`
@@ -83,7 +83,7 @@ type Token struct {
 	ModifyIndex uint64 `msg:"m"`
 }
 
-// AuthMethod is a row of the table of auth methods.
+// AuthMethod is a row of the auth methods table.
 type AuthMethod struct {
 	Name        string        `msg:"n"`
 	Type        string        `msg:"t"`
@@ -92,13 +92,13 @@ type AuthMethod struct {
 	MaxTokenTTL time.Duration `msg:"l,omitempty"`
 	// TokenLocality is "local", "global" or "", which is local.
 	TokenLocality string `msg:"o,omitempty"`
-	// Config is the JSON of the settings for this type.
+	// Config is the type-specific configuration, as JSON.
 	Config      []byte `msg:"c,omitempty"`
 	CreateIndex uint64 `msg:"x"`
 	ModifyIndex uint64 `msg:"m"`
 }
 
-// BindingRule is a row of the table of binding rules, which give rights to the tokens of logins.
+// BindingRule is a row of the binding rules table. Binding rules grant permissions to tokens created by a login.
 type BindingRule struct {
 	ID          string             `msg:"i"`
 	Description string             `msg:"d,omitempty"`
@@ -111,30 +111,29 @@ type BindingRule struct {
 	ModifyIndex uint64             `msg:"m"`
 }
 
-// State is the only row of the table with the state of access control as a whole.
+// State is the singleton row with the global ACL state.
 type State struct {
 	// Bootstrapped is the index of the last log entry that created a first management token; 0 for none.
 	Bootstrapped uint64 `msg:"b"`
 }
 
-// Introduction is the only row of the table with the phase in which a running cluster introduces access control. A
-// restored snapshot does not change it: one from before the introduction would open the cluster.
-type Introduction struct {
+// Rollout is the singleton row with the phase of enabling ACLs on a running cluster. A snapshot restore does not change
+// it: a snapshot from before the rollout would leave the cluster unprotected.
+type Rollout struct {
 	Phase Phase `msg:"p"`
 }
 
-// Phase is how far a running cluster has introduced access control. Agents with acl.enabled in their configuration
-// ignore it.
+// Phase is the stage of the ACL rollout on a running cluster. Agents with acl.enabled in their configuration ignore it.
 type Phase uint8
 
 // The phases. Their numbers are stored in the log and never reused.
 const (
-	// Off: every request may do everything.
+	// Off allows every request.
 	Off Phase = iota
-	// Permissive: tokens have their rights, but requests without the necessary ones are allowed and recorded. Only the
-	// rights to read and write ACLs are required.
+	// Permissive evaluates tokens, but allows and records requests that lack permission. Only acl:read and acl:write
+	// are enforced.
 	Permissive
-	// Enforcing: requests without the necessary rights are refused.
+	// Enforcing denies requests that lack permission.
 	Enforcing
 )
 
@@ -159,13 +158,13 @@ type Bootstrap struct {
 	Reset uint64 `msg:"r,omitempty"`
 }
 
-// PolicyChange is the body of the log entry that creates a policy, replaces one, or deletes one.
+// PolicyChange is the body of the log entry that creates, replaces or deletes a policy.
 type PolicyChange struct {
 	Op     Op     `msg:"o"`
 	Policy Policy `msg:"p"`
 }
 
-// RoleChange is the body of the log entry that creates a role, replaces one, or deletes one.
+// RoleChange is the body of the log entry that creates, replaces or deletes a role.
 type RoleChange struct {
 	Op   Op   `msg:"o"`
 	Role Role `msg:"r"`
@@ -177,8 +176,8 @@ type TokenChange struct {
 	Token Token `msg:"t"`
 }
 
-// TokenEnd is the body of the log entry that deletes tokens. Those that do not exist are ignored.
-type TokenEnd struct {
+// TokenDeletion is the body of the log entry that deletes tokens. Those that do not exist are ignored.
+type TokenDeletion struct {
 	Accessors []string `msg:"a"`
 }
 
@@ -188,14 +187,15 @@ type AuthMethodChange struct {
 	Method AuthMethod `msg:"h"`
 }
 
-// BindingRuleChange is the body of the log entry that creates a binding rule, replaces one, or deletes one.
+// BindingRuleChange is the body of the log entry that creates, replaces or deletes a binding rule.
 type BindingRuleChange struct {
 	Op   Op          `msg:"o"`
 	Rule BindingRule `msg:"r"`
 }
 
-// Checked is the body of the log entry that makes one change if the object has not changed since a client read it.
-type Checked struct {
+// CASChange is the body of the log entry that makes a check-and-set change: it applies only if the object has not
+// changed since a client read it.
+type CASChange struct {
 	// Index is the ModifyIndex that the object must have.
 	Index uint64 `msg:"x"`
 
@@ -206,27 +206,28 @@ type Checked struct {
 	Method *AuthMethodChange `msg:"h"`
 }
 
-// Copy is the body of the log entry with which a datacenter copies changes of the primary datacenter. Rows have the indexes
-// of this datacenter.
-type Copy struct {
+// ReplicationBatch is the body of the log entry that replicates changes from the primary datacenter. Rows get this
+// datacenter's indexes.
+type ReplicationBatch struct {
 	// Removed contains rows that the primary datacenter no longer has. They are removed before others are written.
-	Removed  []Removed         `msg:"d,omitempty"`
+	Removed  []RemovedRow      `msg:"d,omitempty"`
 	Policies []Policy          `msg:"p,omitempty"`
 	Roles    []Role            `msg:"r,omitempty"`
 	Methods  []MethodWithRules `msg:"h,omitempty"`
 	Tokens   []Token           `msg:"t,omitempty"`
-	// Bootstrapped is set when the copy contains the tokens of a bootstrapped cluster, so that this one cannot be bootstrapped.
+	// Bootstrapped is set when the replica contains the tokens of a bootstrapped cluster, so that this one cannot be
+	// bootstrapped.
 	Bootstrapped bool `msg:"b,omitempty"`
 }
 
-// Removed identifies a row in a Copy.
-type Removed struct {
+// RemovedRow identifies a row to delete in a ReplicationBatch.
+type RemovedRow struct {
 	Table string `msg:"t"`
 	Key   string `msg:"k"`
 }
 
-// MethodWithRules is an auth method for global tokens with its binding rules. They are copied together: a rule must not come
-// to belong to another method with the same name.
+// MethodWithRules is an auth method for global tokens with its binding rules. They are replicated together: a rule must
+// not end up attached to another method with the same name.
 type MethodWithRules struct {
 	Method AuthMethod    `msg:"h"`
 	Rules  []BindingRule `msg:"r,omitempty"`

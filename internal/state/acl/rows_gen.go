@@ -597,7 +597,7 @@ func (z *Bootstrap) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Checked) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *CASChange) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 4
 	// string "x"
@@ -658,7 +658,7 @@ func (z *Checked) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Checked) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -844,7 +844,7 @@ func (z *Checked) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Checked) Msgsize() (s int) {
+func (z *CASChange) Msgsize() (s int) {
 	s = 1 + 2 + msgp.Uint64Size + 2
 	if z.Policy == nil {
 		s += msgp.NilSize
@@ -867,7 +867,7 @@ func (z *Checked) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Copy) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *ReplicationBatch) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(6)
@@ -1002,7 +1002,7 @@ func (z *Copy) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Copy) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *ReplicationBatch) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -1029,7 +1029,7 @@ func (z *Copy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.Removed) >= int(zb0002) {
 				z.Removed = (z.Removed)[:zb0002]
 			} else {
-				z.Removed = make([]Removed, zb0002)
+				z.Removed = make([]RemovedRow, zb0002)
 			}
 			for za0001 := range z.Removed {
 				var zb0003 uint32
@@ -1204,7 +1204,7 @@ func (z *Copy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Copy) Msgsize() (s int) {
+func (z *ReplicationBatch) Msgsize() (s int) {
 	s = 1 + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Removed {
 		s += 1 + 2 + msgp.StringPrefixSize + len(z.Removed[za0001].Table) + 2 + msgp.StringPrefixSize + len(z.Removed[za0001].Key)
@@ -1679,7 +1679,7 @@ func (z *Grants) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Introduction) MarshalMsg(b []byte) (o []byte, err error) {
+func (z Rollout) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
 	// string "p"
@@ -1689,7 +1689,7 @@ func (z Introduction) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Introduction) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *Rollout) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -1729,7 +1729,7 @@ func (z *Introduction) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Introduction) Msgsize() (s int) {
+func (z Rollout) Msgsize() (s int) {
 	s = 1 + 2 + msgp.Uint8Size
 	return
 }
@@ -2363,7 +2363,7 @@ func (z *PolicyChange) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Removed) MarshalMsg(b []byte) (o []byte, err error) {
+func (z RemovedRow) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
 	// string "t"
@@ -2376,7 +2376,7 @@ func (z Removed) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Removed) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *RemovedRow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -2418,7 +2418,7 @@ func (z *Removed) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Removed) Msgsize() (s int) {
+func (z RemovedRow) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Table) + 2 + msgp.StringPrefixSize + len(z.Key)
 	return
 }
@@ -3285,7 +3285,7 @@ func (z *TokenChange) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *TokenEnd) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *TokenDeletion) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
 	// string "a"
@@ -3298,7 +3298,7 @@ func (z *TokenEnd) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *TokenEnd) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *TokenDeletion) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -3347,7 +3347,7 @@ func (z *TokenEnd) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *TokenEnd) Msgsize() (s int) {
+func (z *TokenDeletion) Msgsize() (s int) {
 	s = 1 + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Accessors {
 		s += msgp.StringPrefixSize + len(z.Accessors[za0001])

@@ -72,11 +72,11 @@ func FindTemplate(name string) (Template, error) {
 		}
 		names = append(names, t.TemplateName)
 	}
-	return Template{}, invalid("no such ACL templated policy %q%s", name, suggest.Suggest(name, names))
+	return Template{}, invalidf("no such ACL templated policy %q%s", name, suggest.Suggest(name, names))
 }
 
-// rules returns the rules of the template with its variables. It fails if a variable is missing or superfluous.
-func (p TemplatedPolicy) rules() (string, error) {
+// renderRules returns the rules of the template with its variables. It fails if a variable is missing or superfluous.
+func (p TemplatedPolicy) renderRules() (string, error) {
 	t, err := FindTemplate(p.TemplateName)
 	if err != nil {
 		return "", err
@@ -87,22 +87,22 @@ func (p TemplatedPolicy) rules() (string, error) {
 	}
 	switch {
 	case t.Schema == "" && name != "":
-		return "", invalid("%s has no variables; remove Name", p.TemplateName)
+		return "", invalidf("%s has no variables; remove Name", p.TemplateName)
 	case t.Schema != "" && name == "":
-		return "", invalid("%s needs the variable Name", p.TemplateName)
-	case t.Schema != "" && !names.Identity(name):
-		return "", invalid("%s cannot have the name %q: only lowercase alphanumeric characters, '-' and '_' are allowed", p.TemplateName, name)
+		return "", invalidf("%s needs the variable Name", p.TemplateName)
+	case t.Schema != "" && !names.ValidIdentity(name):
+		return "", invalidf("%s cannot have the name %q: only lowercase alphanumeric characters, '-' and '_' are allowed", p.TemplateName, name)
 	}
 	return strings.ReplaceAll(t.Template, nameVariable, name), nil
 }
 
-// ServiceRules returns the rules of a service identity.
-func (s ServiceIdentity) rules() string {
-	text, _ := TemplatedPolicy{TemplateName: "builtin/service", TemplateVariables: &TemplateVariables{Name: s.ServiceName}}.rules()
+// renderRules returns the rules of a service identity.
+func (s ServiceIdentity) renderRules() string {
+	text, _ := TemplatedPolicy{TemplateName: "builtin/service", TemplateVariables: &TemplateVariables{Name: s.ServiceName}}.renderRules()
 	return text
 }
 
-func (n NodeIdentity) rules() string {
-	text, _ := TemplatedPolicy{TemplateName: "builtin/node", TemplateVariables: &TemplateVariables{Name: n.NodeName}}.rules()
+func (n NodeIdentity) renderRules() string {
+	text, _ := TemplatedPolicy{TemplateName: "builtin/node", TemplateVariables: &TemplateVariables{Name: n.NodeName}}.renderRules()
 	return text
 }

@@ -1,8 +1,8 @@
-// Package autopilot holds the replicated settings of autopilot: when a server
-// counts as healthy, and whether dead ones are removed.
+// Package autopilot holds the replicated autopilot configuration: when a server counts as healthy, and whether dead
+// servers are removed.
 //
-// The package has only the rules of one row. Package server promotes and removes
-// servers by these settings; package operatorapi has the HTTP routes.
+// The package only stores a single row. Package server promotes and removes servers according to it; package
+// operatorapi has the HTTP routes.
 //
 // Source: the public documentation of autopilot.
 package autopilot
@@ -22,8 +22,8 @@ const TypeChange uint8 = 20
 // Table is the name of the table, which has one row.
 const Table = "autopilot"
 
-// Default returns the settings of a cluster for which no others were stored.
-func Default() Config {
+// DefaultConfig returns the configuration used until one is stored.
+func DefaultConfig() Config {
 	return Config{
 		CleanupDeadServers:      true,
 		LastContactThreshold:    200 * time.Millisecond,
@@ -32,7 +32,7 @@ func Default() Config {
 	}
 }
 
-// Module returns the noun's table and command.
+// Module returns the autopilot table and command.
 func Module() store.Module {
 	return store.Module{
 		Name: "autopilot",
@@ -48,7 +48,7 @@ func Module() store.Module {
 
 // applyChange applies a Change. The result is a bool: whether the settings were stored.
 func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
-	old, err := current(tx.Txn)
+	old, err := storedConfig(tx.Txn)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	return true, tx.Put(Table, &row)
 }
 
-func current(tx *store.Txn) (*Config, error) {
+func storedConfig(tx *store.Txn) (*Config, error) {
 	row, err := tx.First(Table, store.IndexID, Table)
 	if err != nil {
 		return nil, fmt.Errorf("get autopilot settings: %w", err)
@@ -84,7 +84,7 @@ func Get(ws store.WatchSet, tx *store.Txn) (Config, query.Result, error) {
 	}
 	ws.Add(watch)
 	if row == nil {
-		return Default(), query.Result{}, nil
+		return DefaultConfig(), query.Result{}, nil
 	}
 	c := row.(*Config)
 	return *c, query.Result{Index: c.ModifyIndex, Found: true}, nil

@@ -8,7 +8,7 @@ import (
 )
 
 func TestChange(t *testing.T) {
-	first := autopilot.Default()
+	first := autopilot.DefaultConfig()
 	first.MinQuorum = 3
 	for _, c := range []struct {
 		name   string
@@ -30,7 +30,7 @@ func TestChange(t *testing.T) {
 				storetest.Apply(t, db, 5, autopilot.TypeChange, &autopilot.Change{Config: first})
 				before = 3
 			}
-			c.change.Config = autopilot.Default()
+			c.change.Config = autopilot.DefaultConfig()
 			c.change.Config.MinQuorum = 7
 			if got := storetest.Apply(t, db, 9, autopilot.TypeChange, &c.change); got != c.want {
 				t.Errorf("got %v, want %v", got, c.want)

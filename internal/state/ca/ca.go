@@ -11,39 +11,39 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Command types of the certificate authority in the log. Numbers are never reused.
+// CA command types in the log. Numbers are never reused.
 const (
-	TypeInstall uint8 = 60
-	TypeChange  uint8 = 61
-	TypeTake    uint8 = 62
-	TypePrune   uint8 = 63
-	TypeAdopt   uint8 = 64
+	TypeInstallRoot    uint8 = 60
+	TypeChange         uint8 = 61
+	TypeAllocateSerial uint8 = 62
+	TypePrune          uint8 = 63
+	TypeAdoptRoots     uint8 = 64
 )
 
 // Table names.
 const (
-	TableRoots     = "ca-roots"
-	TableAuthority = "ca-authority"
-	tableKeys      = "ca-keys"
-	tableSerial    = "ca-serial"
+	TableRoots  = "ca-roots"
+	TableConfig = "ca-authority"
+	tableKeys   = "ca-keys"
+	tableSerial = "ca-serial"
 )
 
-// Module returns the noun's tables and commands.
+// Module returns the CA tables and commands.
 func Module() store.Module {
 	return store.Module{
 		Name: "ca",
 		Tables: []store.Table{
-			{Schema: table(TableRoots, func(r *Root) string { return r.ID }), New: func() codec.Message { return new(Root) }},
-			{Schema: table(TableAuthority, only[Authority]), New: func() codec.Message { return new(Authority) }},
-			{Schema: table(tableKeys, only[Key]), New: func() codec.Message { return new(Key) }},
-			{Schema: table(tableSerial, only[Counter]), New: func() codec.Message { return new(Counter) }},
+			{Schema: newTableSchema(TableRoots, func(r *Root) string { return r.ID }), New: func() codec.Message { return new(Root) }},
+			{Schema: newTableSchema(TableConfig, singletonKeyOf[Config]), New: func() codec.Message { return new(Config) }},
+			{Schema: newTableSchema(tableKeys, singletonKeyOf[Key]), New: func() codec.Message { return new(Key) }},
+			{Schema: newTableSchema(tableSerial, singletonKeyOf[Counter]), New: func() codec.Message { return new(Counter) }},
 		},
 		Commands: []store.Command{
-			store.NewCommand(TypeInstall, "ca.install", applyInstall),
+			store.NewCommand(TypeInstallRoot, "ca.install", applyInstallRoot),
 			store.NewCommand(TypeChange, "ca.change", applyChange),
-			store.NewCommand(TypeTake, "ca.take", applyTake),
+			store.NewCommand(TypeAllocateSerial, "ca.take", applyAllocateSerial),
 			store.NewCommand(TypePrune, "ca.prune", applyPrune),
-			store.NewCommand(TypeAdopt, "ca.adopt", applyAdopt).WithFormat(3),
+			store.NewCommand(TypeAdoptRoots, "ca.adopt", applyAdoptRoots).WithFormat(3),
 		},
 		// Certificates that were signed after the backup are still in use. Each serial number took a log entry, so the
 		// index is above all of them.
@@ -53,45 +53,45 @@ func Module() store.Module {
 	}
 }
 
-// theOne is the key of the row in tables that have only one row.
-const theOne = "1"
+// singletonKey is the key of the row in tables that have only one row.
+const singletonKey = "1"
 
-func only[Row any](*Row) string { return theOne }
+func singletonKeyOf[Row any](*Row) string { return singletonKey }
 
-func table[Row any](name string, key func(*Row) string) *store.TableSchema {
+func newTableSchema[Row any](name string, key func(*Row) string) *store.TableSchema {
 	return &store.TableSchema{Name: name, Indexes: map[string]*store.IndexSchema{
 		store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(key)},
 	}}
 }
 
-// errMoved returns the error for a decision that was based on a root that is no longer active.
-func errMoved(decided, active string) error {
-	return failure.Newf(failure.Conflict, "the active root is now %q, not %q: it was rotated in the meantime; try again", active, decided)
+// rootChangedError returns the error for a command that expected a root that is no longer active.
+func rootChangedError(expected, active string) error {
+	return failure.Newf(failure.Conflict, "the active root is now %q, not %q: it was rotated in the meantime; try again", active, expected)
 }
 
-// applyInstall makes a root the active one. The old root stays listed, and its private key is
+// applyInstallRoot makes a root the active one. The old root stays listed, and its private key is
 // deleted.
-func applyInstall(tx *store.WriteTxn, c *Install) (any, error) {
-	old, err := active(nil, tx.Txn)
+func applyInstallRoot(tx *store.WriteTxn, c *InstallRoot) (any, error) {
+	old, err := getActiveRoot(nil, tx.Txn)
 	if err != nil {
 		return nil, err
 	}
 	switch {
-	case idOf(old) != c.Replaces:
-		return nil, errMoved(c.Replaces, idOf(old))
+	case rootID(old) != c.Replaces:
+		return nil, rootChangedError(c.Replaces, rootID(old))
 	case c.Root.ID == "" || c.Key == "" || c.Root.ID == c.Replaces:
 		return nil, failure.New(failure.Invalid, "a root needs a unique id and a key")
 	}
-	a, err := authority(nil, tx.Txn)
+	a, err := getConfig(nil, tx.Txn)
 	if err != nil {
 		return nil, err
 	}
-	row := Authority{ClusterID: c.ClusterID, CreateIndex: tx.Index}
+	row := Config{ClusterID: c.ClusterID, CreateIndex: tx.Index}
 	if a != nil {
 		row = *a
 	}
 	row.Settings, row.ModifyIndex = c.Settings, tx.Index
-	if err := tx.Put(TableAuthority, &row); err != nil {
+	if err := tx.Put(TableConfig, &row); err != nil {
 		return nil, err
 	}
 	if old != nil {
@@ -112,21 +112,21 @@ func applyInstall(tx *store.WriteTxn, c *Install) (any, error) {
 
 // applyChange stores settings that do not need a new root.
 func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
-	root, err := active(nil, tx.Txn)
+	root, err := getActiveRoot(nil, tx.Txn)
 	if err != nil {
 		return nil, err
 	}
-	a, err := authority(nil, tx.Txn)
+	a, err := getConfig(nil, tx.Txn)
 	if err != nil {
 		return nil, err
 	}
 	if root == nil || a == nil || root.ID != c.Root {
-		return nil, errMoved(c.Root, idOf(root))
+		return nil, rootChangedError(c.Root, rootID(root))
 	}
 	if a.Settings != c.Settings {
 		row := *a
 		row.Settings, row.ModifyIndex = c.Settings, tx.Index
-		if err := tx.Put(TableAuthority, &row); err != nil {
+		if err := tx.Put(TableConfig, &row); err != nil {
 			return nil, err
 		}
 	}
@@ -138,22 +138,22 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	return nil, tx.Put(TableRoots, &longer)
 }
 
-// Taken is the result of a Take: a unique serial number, and the index at which it was assigned.
-type Taken struct {
+// AllocatedSerial is the result of an AllocateSerial: a unique serial number, and the index at which it was assigned.
+type AllocatedSerial struct {
 	Serial, Index uint64
 }
 
-func applyTake(tx *store.WriteTxn, c *Take) (any, error) {
+func applyAllocateSerial(tx *store.WriteTxn, c *AllocateSerial) (any, error) {
 	if c.Root != "" {
-		root, err := active(nil, tx.Txn)
+		root, err := getActiveRoot(nil, tx.Txn)
 		if err != nil {
 			return nil, err
 		}
-		if idOf(root) != c.Root {
-			return nil, errMoved(c.Root, idOf(root))
+		if rootID(root) != c.Root {
+			return nil, rootChangedError(c.Root, rootID(root))
 		}
 	}
-	row, err := tx.First(tableSerial, store.IndexID, theOne)
+	row, err := tx.First(tableSerial, store.IndexID, singletonKey)
 	if err != nil {
 		return nil, fmt.Errorf("get the last serial number: %w", err)
 	}
@@ -161,11 +161,11 @@ func applyTake(tx *store.WriteTxn, c *Take) (any, error) {
 	if row != nil {
 		next.Serial = row.(*Counter).Serial + 1
 	}
-	return Taken{next.Serial, tx.Index}, tx.Put(tableSerial, &next)
+	return AllocatedSerial{next.Serial, tx.Index}, tx.Put(tableSerial, &next)
 }
 
-// applyPrune deletes roots, and the cross certificates that they signed for later roots. The active
-// root is never deleted. Its result is the number of deleted roots.
+// applyPrune deletes roots, and the certificates that they cross-signed for later roots. The active root is never
+// deleted. Its result is the number of deleted roots.
 func applyPrune(tx *store.WriteTxn, c *Prune) (any, error) {
 	dropped := 0
 	for _, id := range c.IDs {
@@ -187,8 +187,8 @@ func applyPrune(tx *store.WriteTxn, c *Prune) (any, error) {
 	return dropped, trimIntermediates(tx)
 }
 
-// trimIntermediates removes the cross certificates of the active root whose issuers are no longer
-// listed. In a secondary datacenter, the next Adopt does this.
+// trimIntermediates removes the active root's cross-signed certificates whose issuers are no longer stored. In a
+// secondary datacenter, the next AdoptRoots does this.
 func trimIntermediates(tx *store.WriteTxn) error {
 	roots, _, err := Roots(nil, tx.Txn)
 	if err != nil {
@@ -198,7 +198,7 @@ func trimIntermediates(tx *store.WriteTxn) error {
 		if !r.Active || r.Signing != "" {
 			continue
 		}
-		kept := vouched(r, roots)
+		kept := trustedIntermediates(r, roots)
 		if len(kept) == len(r.Intermediates) {
 			return nil
 		}
@@ -209,30 +209,30 @@ func trimIntermediates(tx *store.WriteTxn) error {
 	return nil
 }
 
-// vouched returns the leading intermediates of r whose issuers are among roots.
-func vouched(r *Root, roots []*Root) []string {
+// trustedIntermediates returns the leading intermediates of r whose issuers are among roots.
+func trustedIntermediates(r *Root, roots []*Root) []string {
 	for i, text := range r.Intermediates {
 		issuer, err := issuerKeyID(text)
 		if err != nil {
 			return r.Intermediates[:i]
 		}
-		if !slices.ContainsFunc(roots, func(o *Root) bool { return !o.Active && o.hasSigned(issuer) }) {
+		if !slices.ContainsFunc(roots, func(o *Root) bool { return !o.Active && o.hasKeyID(issuer) }) {
 			return r.Intermediates[:i]
 		}
 	}
 	return r.Intermediates
 }
 
-// hasSigned reports whether the key with this id is that of the root or of its intermediate.
-func (r *Root) hasSigned(keyID string) bool {
+// hasKeyID reports whether keyID identifies the root's key or its intermediate's key.
+func (r *Root) hasKeyID(keyID string) bool {
 	if r.SigningKeyID == keyID {
 		return true
 	}
 	if r.Signing == "" {
 		return false
 	}
-	own, err := issuerKeyID(r.Signing)
-	return err == nil && own == keyID
+	issuer, err := issuerKeyID(r.Signing)
+	return err == nil && issuer == keyID
 }
 
 // Chain returns the certificates that are sent after every leaf, in PEM format. It must not be
@@ -244,19 +244,19 @@ func (r *Root) Chain() []string {
 	return slices.Insert(slices.Clone(r.Intermediates), 0, r.Signing)
 }
 
-func idOf(r *Root) string {
+func rootID(r *Root) string {
 	if r == nil {
 		return ""
 	}
 	return r.ID
 }
 
-func active(ws store.WatchSet, tx *store.Txn) (*Root, error) {
+func getActiveRoot(ws store.WatchSet, tx *store.Txn) (*Root, error) {
 	roots, _, err := Roots(ws, tx)
-	return activeOf(roots), err
+	return findActiveRoot(roots), err
 }
 
-func activeOf(roots []*Root) *Root {
+func findActiveRoot(roots []*Root) *Root {
 	for _, r := range roots {
 		if r.Active {
 			return r
@@ -265,8 +265,8 @@ func activeOf(roots []*Root) *Root {
 	return nil
 }
 
-func authority(ws store.WatchSet, tx *store.Txn) (*Authority, error) {
-	watch, row, err := tx.FirstWatch(TableAuthority, store.IndexID, theOne)
+func getConfig(ws store.WatchSet, tx *store.Txn) (*Config, error) {
+	watch, row, err := tx.FirstWatch(TableConfig, store.IndexID, singletonKey)
 	if err != nil {
 		return nil, fmt.Errorf("get the settings of the certificate authority: %w", err)
 	}
@@ -274,7 +274,7 @@ func authority(ws store.WatchSet, tx *store.Txn) (*Authority, error) {
 	if row == nil {
 		return nil, nil
 	}
-	return row.(*Authority), nil
+	return row.(*Config), nil
 }
 
 // Roots returns all roots, the active one first, then in descending order of creation, and the
@@ -302,12 +302,12 @@ func Roots(ws store.WatchSet, tx *store.Txn) ([]*Root, query.Result, error) {
 	return roots, query.Result{Index: store.MaxIndex(tx, TableRoots), Found: len(roots) > 0}, nil
 }
 
-// Active returns the root that signs certificates, or nil if there is none yet. ws may be nil.
-func Active(ws store.WatchSet, tx *store.Txn) (*Root, error) { return active(ws, tx) }
+// ActiveRoot returns the root that signs certificates, or nil if there is none yet. ws may be nil.
+func ActiveRoot(ws store.WatchSet, tx *store.Txn) (*Root, error) { return getActiveRoot(ws, tx) }
 
-// Get returns the authority, or nil if there is none yet. ws may be nil.
-func Get(ws store.WatchSet, tx *store.Txn) (*Authority, query.Result, error) {
-	a, err := authority(ws, tx)
+// GetConfig returns the CA configuration, or nil if there is none yet. ws may be nil.
+func GetConfig(ws store.WatchSet, tx *store.Txn) (*Config, query.Result, error) {
+	a, err := getConfig(ws, tx)
 	if a == nil || err != nil {
 		return nil, query.Result{}, err
 	}
@@ -317,7 +317,7 @@ func Get(ws store.WatchSet, tx *store.Txn) (*Authority, query.Result, error) {
 // SigningKey returns the private key of the active root, or nil if there is none yet. Only the
 // signer may call it, and must never expose the key.
 func SigningKey(tx *store.Txn) (*Key, error) {
-	row, err := tx.First(tableKeys, store.IndexID, theOne)
+	row, err := tx.First(tableKeys, store.IndexID, singletonKey)
 	if err != nil {
 		return nil, fmt.Errorf("get the signing key: %w", err)
 	}
@@ -327,9 +327,9 @@ func SigningKey(tx *store.Txn) (*Key, error) {
 	return row.(*Key), nil
 }
 
-// Doomed returns the roots that are no longer needed at the given time in seconds since 1970: those
-// that were replaced longer ago than twice the maximum validity of the leaves they signed.
-func Doomed(roots []*Root, now int64) []string {
+// PrunableRootIDs returns the IDs of the roots that are no longer needed at now, in Unix seconds: those that were
+// rotated out more than twice their maximum leaf TTL ago.
+func PrunableRootIDs(roots []*Root, now int64) []string {
 	var ids []string
 	for _, r := range roots {
 		if !r.Active && now-r.RotatedOut > int64(2*r.LeafTTL.Seconds()) {

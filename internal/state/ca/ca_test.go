@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func settings(change func(*ca.Settings)) ca.Settings {
+func newSettings(change func(*ca.Settings)) ca.Settings {
 	s := ca.DefaultSettings()
 	if change != nil {
 		change(&s)
@@ -21,17 +21,17 @@ func settings(change func(*ca.Settings)) ca.Settings {
 	return s
 }
 
-func install(id, replaces string, at int64) *ca.Install {
-	return &ca.Install{
+func newInstallRoot(id, replaces string, at int64) *ca.InstallRoot {
+	return &ca.InstallRoot{
 		Root: ca.Root{ID: id, Cert: "cert " + id, KeyType: "ec", SigningKeyID: "key " + id}, Key: "secret " + id,
-		Settings: settings(nil), ClusterID: "cluster", Replaces: replaces, At: at,
+		Settings: newSettings(nil), ClusterID: "cluster", Replaces: replaces, At: at,
 	}
 }
 
-// adopt is a change to the root active of another datacenter, which also lists the root old.
-func adopt(active, old, replaces string) *ca.Adopt {
-	c := &ca.Adopt{
-		ClusterID: "primary", Settings: settings(nil), Key: "secret intermediate", Replaces: replaces, At: 300,
+// newAdoptRoots returns a command that adopts another datacenter's active root, and its old root if given.
+func newAdoptRoots(active, old, replaces string) *ca.AdoptRoots {
+	c := &ca.AdoptRoots{
+		ClusterID: "primary", Settings: newSettings(nil), Key: "secret intermediate", Replaces: replaces, At: 300,
 		Roots: []ca.Root{{ID: active, Cert: "cert " + active, Signing: "intermediate of " + active, Active: true}},
 	}
 	if old != "" {
@@ -40,7 +40,7 @@ func adopt(active, old, replaces string) *ca.Adopt {
 	return c
 }
 
-func roots(t *testing.T, db *store.DB) (list []*ca.Root, index uint64) {
+func listRoots(t *testing.T, db *store.DB) (list []*ca.Root, index uint64) {
 	t.Helper()
 	tx, _ := db.Read()
 	list, res, err := ca.Roots(nil, tx)
@@ -53,12 +53,12 @@ func roots(t *testing.T, db *store.DB) (list []*ca.Root, index uint64) {
 func TestRotation(t *testing.T) {
 	db := storetest.Open(t, ca.Module())
 	tx, _ := db.Read()
-	if a, res, err := ca.Get(nil, tx); a != nil || res.Found || err != nil {
+	if a, res, err := ca.GetConfig(nil, tx); a != nil || res.Found || err != nil {
 		t.Errorf("an authority before its time: %+v, %v", a, err)
 	}
-	storetest.Apply(t, db, 5, ca.TypeInstall, install("a", "", 100))
-	storetest.Apply(t, db, 6, ca.TypeInstall, install("b", "a", 200))
-	list, index := roots(t, db)
+	storetest.Apply(t, db, 5, ca.TypeInstallRoot, newInstallRoot("a", "", 100))
+	storetest.Apply(t, db, 6, ca.TypeInstallRoot, newInstallRoot("b", "a", 200))
+	list, index := listRoots(t, db)
 	if len(list) != 2 || index != 6 || list[0].ID != "b" || !list[0].Active || list[0].RotatedOut != 0 || list[0].CreateIndex != 6 ||
 		list[1].Active || list[1].RotatedOut != 200 || list[1].CreateIndex != 5 || list[1].ModifyIndex != 6 {
 		t.Errorf("roots %+v %+v at %d", list[0], list[1], index)
@@ -70,15 +70,15 @@ func TestRotation(t *testing.T) {
 	if strings.Contains(string(storetest.Dump(t, db)), "secret a") {
 		t.Error("the key of the root that was replaced is kept")
 	}
-	if a, _, err := ca.Get(nil, tx); err != nil || a.ClusterID != "cluster" || a.CreateIndex != 5 || a.ModifyIndex != 6 {
+	if a, _, err := ca.GetConfig(nil, tx); err != nil || a.ClusterID != "cluster" || a.CreateIndex != 5 || a.ModifyIndex != 6 {
 		t.Errorf("authority %+v, %v", a, err)
 	}
 }
 
-func TestDecisionsOfThePastAreRefused(t *testing.T) {
+func TestStaleCommandsAreRejected(t *testing.T) {
 	db := storetest.Open(t, ca.Module())
-	storetest.Apply(t, db, 5, ca.TypeInstall, install("a", "", 0))
-	storetest.Apply(t, db, 6, ca.TypeInstall, install("b", "a", 0))
+	storetest.Apply(t, db, 5, ca.TypeInstallRoot, newInstallRoot("a", "", 0))
+	storetest.Apply(t, db, 6, ca.TypeInstallRoot, newInstallRoot("b", "a", 0))
 	before := string(storetest.Dump(t, db))
 	for _, c := range []struct {
 		name string
@@ -86,14 +86,14 @@ func TestDecisionsOfThePastAreRefused(t *testing.T) {
 		body codec.Message
 		kind failure.Kind
 	}{
-		{"a second first root", ca.TypeInstall, install("c", "", 0), failure.Conflict},
-		{"a rotation from a root that is not active", ca.TypeInstall, install("c", "a", 0), failure.Conflict},
-		{"a rotation to the same root", ca.TypeInstall, install("b", "b", 0), failure.Invalid},
-		{"settings for a root that is not active", ca.TypeChange, &ca.Change{Settings: settings(nil), Root: "a"}, failure.Conflict},
-		{"a serial number for a root that is not active", ca.TypeTake, &ca.Take{Root: "a"}, failure.Conflict},
-		{"roots of another datacenter, decided before a rotation", ca.TypeAdopt, adopt("p", "", "a"), failure.Conflict},
-		{"roots of another datacenter without an active one", ca.TypeAdopt, &ca.Adopt{ClusterID: "x", Replaces: "b"}, failure.Invalid},
-		{"an intermediate without its key", ca.TypeAdopt, func() *ca.Adopt { c := adopt("p", "", "b"); c.Key = ""; return c }(), failure.Invalid},
+		{"a second first root", ca.TypeInstallRoot, newInstallRoot("c", "", 0), failure.Conflict},
+		{"a rotation from a root that is not active", ca.TypeInstallRoot, newInstallRoot("c", "a", 0), failure.Conflict},
+		{"a rotation to the same root", ca.TypeInstallRoot, newInstallRoot("b", "b", 0), failure.Invalid},
+		{"settings for a root that is not active", ca.TypeChange, &ca.Change{Settings: newSettings(nil), Root: "a"}, failure.Conflict},
+		{"a serial number for a root that is not active", ca.TypeAllocateSerial, &ca.AllocateSerial{Root: "a"}, failure.Conflict},
+		{"roots of another datacenter, decided before a rotation", ca.TypeAdoptRoots, newAdoptRoots("p", "", "a"), failure.Conflict},
+		{"roots of another datacenter without an active one", ca.TypeAdoptRoots, &ca.AdoptRoots{ClusterID: "x", Replaces: "b"}, failure.Invalid},
+		{"an intermediate without its key", ca.TypeAdoptRoots, func() *ca.AdoptRoots { c := newAdoptRoots("p", "", "b"); c.Key = ""; return c }(), failure.Invalid},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if _, err := storetest.TryApply(t, db, 9, c.typ, c.body); !failure.Is(err, c.kind) {
@@ -106,11 +106,11 @@ func TestDecisionsOfThePastAreRefused(t *testing.T) {
 	}
 }
 
-func TestRootsOfThePrimaryDatacenter(t *testing.T) {
+func TestAdoptPrimaryRoots(t *testing.T) {
 	db := storetest.Open(t, ca.Module())
-	storetest.Apply(t, db, 5, ca.TypeInstall, install("a", "", 0))
-	storetest.Apply(t, db, 6, ca.TypeAdopt, adopt("p2", "p1", "a"))
-	list, index := roots(t, db)
+	storetest.Apply(t, db, 5, ca.TypeInstallRoot, newInstallRoot("a", "", 0))
+	storetest.Apply(t, db, 6, ca.TypeAdoptRoots, newAdoptRoots("p2", "p1", "a"))
+	list, index := listRoots(t, db)
 	if len(list) != 3 || index != 6 || list[0].ID != "p2" || !list[0].Active || list[0].ClusterID != "" || list[0].Chain()[0] != "intermediate of p2" {
 		t.Fatalf("roots %+v at %d", list, index)
 	}
@@ -121,48 +121,48 @@ func TestRootsOfThePrimaryDatacenter(t *testing.T) {
 	if k, err := ca.SigningKey(tx); err != nil || k.RootID != "p2" || k.PEM != "secret intermediate" {
 		t.Errorf("signing key %+v, %v", k, err)
 	}
-	if a, _, err := ca.Get(nil, tx); err != nil || a.ClusterID != "primary" || a.CreateIndex != 5 {
+	if a, _, err := ca.GetConfig(nil, tx); err != nil || a.ClusterID != "primary" || a.CreateIndex != 5 {
 		t.Errorf("authority %+v, %v", a, err)
 	}
 	// Another change keeps the key, and the times at which roots were replaced.
-	again := adopt("p2", "p1", "p2")
+	again := newAdoptRoots("p2", "p1", "p2")
 	again.Key, again.At, again.Roots[0].Intermediates = "", 400, []string{"cross"}
-	storetest.Apply(t, db, 7, ca.TypeAdopt, again)
-	list, _ = roots(t, db)
+	storetest.Apply(t, db, 7, ca.TypeAdoptRoots, again)
+	list, _ = listRoots(t, db)
 	if list[0].CreateIndex != 6 || len(list[0].Chain()) != 2 || list[1].RotatedOut != 300 || list[1].ModifyIndex != 6 {
 		t.Errorf("roots %+v, %+v", list[0], list[1])
 	}
 }
 
-func TestSerialNumbersAreOneAnothersSuccessors(t *testing.T) {
+func TestSerialNumbersAreConsecutive(t *testing.T) {
 	db := storetest.Open(t, ca.Module())
 	for i, root := range []string{"", "a", "a", ""} {
 		if i == 1 {
-			storetest.Apply(t, db, 10, ca.TypeInstall, install("a", "", 0))
+			storetest.Apply(t, db, 10, ca.TypeInstallRoot, newInstallRoot("a", "", 0))
 		}
-		got := storetest.Apply(t, db, uint64(20+i), ca.TypeTake, &ca.Take{Root: root})
-		if want := (ca.Taken{Serial: uint64(i + 1), Index: uint64(20 + i)}); got != want {
+		got := storetest.Apply(t, db, uint64(20+i), ca.TypeAllocateSerial, &ca.AllocateSerial{Root: root})
+		if want := (ca.AllocatedSerial{Serial: uint64(i + 1), Index: uint64(20 + i)}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
-	if _, index := roots(t, db); index != 10 {
+	if _, index := listRoots(t, db); index != 10 {
 		t.Errorf("taking numbers moved the index of the roots to %d", index)
 	}
 }
 
-func TestRootsGoWhenNobodyCanNeedThem(t *testing.T) {
+func TestRootsArePrunedAfterLeavesExpire(t *testing.T) {
 	db := storetest.Open(t, ca.Module())
-	storetest.Apply(t, db, 5, ca.TypeInstall, install("a", "", 0))
-	longer := settings(func(s *ca.Settings) { s.LeafTTL = 100 * time.Hour })
+	storetest.Apply(t, db, 5, ca.TypeInstallRoot, newInstallRoot("a", "", 0))
+	longer := newSettings(func(s *ca.Settings) { s.LeafTTL = 100 * time.Hour })
 	storetest.Apply(t, db, 6, ca.TypeChange, &ca.Change{Settings: longer, Root: "a"})
-	storetest.Apply(t, db, 7, ca.TypeChange, &ca.Change{Settings: settings(nil), Root: "a"})
-	storetest.Apply(t, db, 8, ca.TypeInstall, install("b", "a", 1000))
-	list, _ := roots(t, db)
+	storetest.Apply(t, db, 7, ca.TypeChange, &ca.Change{Settings: newSettings(nil), Root: "a"})
+	storetest.Apply(t, db, 8, ca.TypeInstallRoot, newInstallRoot("b", "a", 1000))
+	list, _ := listRoots(t, db)
 	end := int64(1000 + 200*3600) // twice the maximum validity
-	if got := ca.Doomed(list, end); len(got) > 0 {
+	if got := ca.PrunableRootIDs(list, end); len(got) > 0 {
 		t.Errorf("%v go too early", got)
 	}
-	if got := ca.Doomed(list, end+1); len(got) != 1 || got[0] != "a" {
+	if got := ca.PrunableRootIDs(list, end+1); len(got) != 1 || got[0] != "a" {
 		t.Errorf("%v go, want a", got)
 	}
 	if got := storetest.Apply(t, db, 9, ca.TypePrune, &ca.Prune{IDs: []string{"b", "x"}}); got != 0 {
@@ -171,22 +171,22 @@ func TestRootsGoWhenNobodyCanNeedThem(t *testing.T) {
 	if got := storetest.Apply(t, db, 10, ca.TypePrune, &ca.Prune{IDs: []string{"a"}}); got != 1 {
 		t.Errorf("%v roots went, want 1", got)
 	}
-	if list, index := roots(t, db); len(list) != 1 || list[0].ID != "b" || index != 10 {
+	if list, index := listRoots(t, db); len(list) != 1 || list[0].ID != "b" || index != 10 {
 		t.Errorf("roots %+v at %d", list, index)
 	}
 }
 
-func TestSettingsThatAreTheSameMoveNothing(t *testing.T) {
+func TestUnchangedSettingsAreNoOp(t *testing.T) {
 	db := storetest.Open(t, ca.Module())
-	storetest.Apply(t, db, 5, ca.TypeInstall, install("a", "", 0))
+	storetest.Apply(t, db, 5, ca.TypeInstallRoot, newInstallRoot("a", "", 0))
 	before := string(storetest.Dump(t, db))
-	storetest.Apply(t, db, 6, ca.TypeChange, &ca.Change{Settings: settings(nil), Root: "a"})
+	storetest.Apply(t, db, 6, ca.TypeChange, &ca.Change{Settings: newSettings(nil), Root: "a"})
 	if string(storetest.Dump(t, db)) != before {
 		t.Error("something changed")
 	}
 }
 
-func entry(t *testing.T, index uint64, typ uint8, body codec.Message) store.Entry {
+func encodeEntry(t *testing.T, index uint64, typ uint8, body codec.Message) store.Entry {
 	t.Helper()
 	b, err := codec.Encode(body)
 	if err != nil {
@@ -197,50 +197,50 @@ func entry(t *testing.T, index uint64, typ uint8, body codec.Message) store.Entr
 
 func TestModule(t *testing.T) {
 	storetest.Module(t, []store.Entry{
-		entry(t, 1, ca.TypeTake, &ca.Take{}),
-		entry(t, 2, ca.TypeInstall, install("a", "", 1)),
-		entry(t, 3, ca.TypeTake, &ca.Take{Root: "a"}),
-		entry(t, 4, ca.TypeTake, &ca.Take{Root: "z"}),
-		entry(t, 5, ca.TypeChange, &ca.Change{Root: "a", Settings: settings(func(s *ca.Settings) { s.LeafTTL = 99 * time.Hour })}),
-		entry(t, 6, ca.TypeInstall, install("b", "a", 2)),
-		entry(t, 7, ca.TypeInstall, install("c", "a", 3)),
-		entry(t, 8, ca.TypeInstall, install("c", "b", 4)),
-		entry(t, 9, ca.TypePrune, &ca.Prune{IDs: []string{"a", "c"}}),
+		encodeEntry(t, 1, ca.TypeAllocateSerial, &ca.AllocateSerial{}),
+		encodeEntry(t, 2, ca.TypeInstallRoot, newInstallRoot("a", "", 1)),
+		encodeEntry(t, 3, ca.TypeAllocateSerial, &ca.AllocateSerial{Root: "a"}),
+		encodeEntry(t, 4, ca.TypeAllocateSerial, &ca.AllocateSerial{Root: "z"}),
+		encodeEntry(t, 5, ca.TypeChange, &ca.Change{Root: "a", Settings: newSettings(func(s *ca.Settings) { s.LeafTTL = 99 * time.Hour })}),
+		encodeEntry(t, 6, ca.TypeInstallRoot, newInstallRoot("b", "a", 2)),
+		encodeEntry(t, 7, ca.TypeInstallRoot, newInstallRoot("c", "a", 3)),
+		encodeEntry(t, 8, ca.TypeInstallRoot, newInstallRoot("c", "b", 4)),
+		encodeEntry(t, 9, ca.TypePrune, &ca.Prune{IDs: []string{"a", "c"}}),
 		{Index: 10, Type: ca.TypePrune, Body: []byte{0xc1}},
 	}, ca.Module())
 }
 
 func TestParseConfig(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		members map[string]any
-		want    func(*ca.Settings)
-		err     string
+		name   string
+		fields map[string]any
+		want   func(*ca.Settings)
+		err    string
 	}{
 		{name: "nothing", want: func(*ca.Settings) {}},
-		{name: "both spellings", members: map[string]any{"LeafCertTTL": "2h", "csr_max_per_second": 7.5}, want: func(s *ca.Settings) {
+		{name: "both spellings", fields: map[string]any{"LeafCertTTL": "2h", "csr_max_per_second": 7.5}, want: func(s *ca.Settings) {
 			s.LeafTTL, s.RequestsPerSecond, s.Chosen = 2*time.Hour, 7.5, ca.ChosenRequestsPerSecond
 		}},
-		{name: "nanoseconds, and numbers as texts", members: map[string]any{"LeafCertTTL": float64(2 * time.Hour), "CSRMaxConcurrent": "3"}, want: func(s *ca.Settings) { s.LeafTTL, s.RequestsAtOnce, s.Chosen = 2*time.Hour, 3, ca.ChosenRequestsAtOnce }},
-		{name: "RSA takes its own size", members: map[string]any{"PrivateKeyType": "rsa"}, want: func(s *ca.Settings) { s.KeyType, s.KeyBits, s.Chosen = "rsa", 2048, ca.ChosenKeyType }},
-		{name: "a long leaf takes intermediates along", members: map[string]any{"LeafCertTTL": "8000h"}, want: func(s *ca.Settings) { s.LeafTTL, s.IntermediateTTL = 8000*time.Hour, 24000*time.Hour }},
-		{name: "the rotation period of old", members: map[string]any{"RotationPeriod": "2160h"}, want: func(*ca.Settings) {}},
-		{name: "a leaf too short", members: map[string]any{"LeafCertTTL": "59m"}, err: "leaf cert TTL must be greater or equal than 1h"},
-		{name: "a leaf too long", members: map[string]any{"LeafCertTTL": "8761h"}, err: "leaf cert TTL must be less"},
-		{name: "an intermediate too short", members: map[string]any{"LeafCertTTL": "72h", "IntermediateCertTTL": "215h"}, err: "(>=216h)"},
-		{name: "a root too short", members: map[string]any{"RootCertTTL": "8759h"}, err: "Root Cert TTL"},
-		{name: "no duration", members: map[string]any{"LeafCertTTL": "3 days"}, err: `LeafCertTTL: invalid duration "3 days"`},
-		{name: "a duration of no type", members: map[string]any{"LeafCertTTL": true}, err: "LeafCertTTL: must be a duration"},
-		{name: "no key type", members: map[string]any{"PrivateKeyType": "dsa"}, err: "'ec' or 'rsa'"},
-		{name: "no key size", members: map[string]any{"PrivateKeyBits": 255}, err: "EC private key bits"},
-		{name: "half a bit", members: map[string]any{"PrivateKeyBits": 256.5}, err: "whole number"},
-		{name: "a negative rate", members: map[string]any{"CSRMaxPerSecond": -1}, err: "CSRMaxPerSecond must be 0"},
-		{name: "a misspelt name", members: map[string]any{"LeafTTL": "72h"}, err: "LeafTTL: unknown field; valid fields are"},
-		{name: "a key alone", members: map[string]any{"PrivateKey": "s3cret"}, err: "without RootCert"},
-		{name: "a key that is no text", members: map[string]any{"PrivateKey": []any{"s3cret"}}, err: "PrivateKey: must be a text, not a list"},
+		{name: "nanoseconds, and numbers as texts", fields: map[string]any{"LeafCertTTL": float64(2 * time.Hour), "CSRMaxConcurrent": "3"}, want: func(s *ca.Settings) { s.LeafTTL, s.RequestsAtOnce, s.Chosen = 2*time.Hour, 3, ca.ChosenRequestsAtOnce }},
+		{name: "RSA takes its own size", fields: map[string]any{"PrivateKeyType": "rsa"}, want: func(s *ca.Settings) { s.KeyType, s.KeyBits, s.Chosen = "rsa", 2048, ca.ChosenKeyType }},
+		{name: "a long leaf takes intermediates along", fields: map[string]any{"LeafCertTTL": "8000h"}, want: func(s *ca.Settings) { s.LeafTTL, s.IntermediateTTL = 8000*time.Hour, 24000*time.Hour }},
+		{name: "the rotation period of old", fields: map[string]any{"RotationPeriod": "2160h"}, want: func(*ca.Settings) {}},
+		{name: "a leaf too short", fields: map[string]any{"LeafCertTTL": "59m"}, err: "leaf cert TTL must be greater or equal than 1h"},
+		{name: "a leaf too long", fields: map[string]any{"LeafCertTTL": "8761h"}, err: "leaf cert TTL must be less"},
+		{name: "an intermediate too short", fields: map[string]any{"LeafCertTTL": "72h", "IntermediateCertTTL": "215h"}, err: "(>=216h)"},
+		{name: "a root too short", fields: map[string]any{"RootCertTTL": "8759h"}, err: "Root Cert TTL"},
+		{name: "no duration", fields: map[string]any{"LeafCertTTL": "3 days"}, err: `LeafCertTTL: invalid duration "3 days"`},
+		{name: "a duration of no type", fields: map[string]any{"LeafCertTTL": true}, err: "LeafCertTTL: must be a duration"},
+		{name: "no key type", fields: map[string]any{"PrivateKeyType": "dsa"}, err: "'ec' or 'rsa'"},
+		{name: "no key size", fields: map[string]any{"PrivateKeyBits": 255}, err: "EC private key bits"},
+		{name: "half a bit", fields: map[string]any{"PrivateKeyBits": 256.5}, err: "whole number"},
+		{name: "a negative rate", fields: map[string]any{"CSRMaxPerSecond": -1}, err: "CSRMaxPerSecond must be 0"},
+		{name: "a misspelt name", fields: map[string]any{"LeafTTL": "72h"}, err: "LeafTTL: unknown field; valid fields are"},
+		{name: "a key alone", fields: map[string]any{"PrivateKey": "s3cret"}, err: "without RootCert"},
+		{name: "a key that is no text", fields: map[string]any{"PrivateKey": []any{"s3cret"}}, err: "PrivateKey: must be a text, not a list"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := ca.ParseConfig(c.members)
+			got, err := ca.ParseConfig(c.fields)
 			switch {
 			case c.err == "" && err != nil:
 				t.Fatal(err)
@@ -249,7 +249,7 @@ func TestParseConfig(t *testing.T) {
 			case c.err != "":
 				return
 			}
-			if want := settings(c.want); got.Settings != want {
+			if want := newSettings(c.want); got.Settings != want {
 				t.Errorf("got %+v, want %+v", got.Settings, want)
 			}
 			back, err := ca.ParseConfig(got.Settings.Config())
@@ -261,23 +261,23 @@ func TestParseConfig(t *testing.T) {
 }
 
 func TestShownSettings(t *testing.T) {
-	lives := map[string]any{"LeafCertTTL": "72h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"}
+	ttls := map[string]any{"LeafCertTTL": "72h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"}
 	for _, c := range []struct {
 		name string
-		made map[string]any // besides the validity periods
+		set  map[string]any // besides the validity periods
 	}{
 		{"nothing was set", nil},
 		{"defaults were set", map[string]any{"PrivateKeyType": "ec", "PrivateKeyBits": 256, "CSRMaxPerSecond": 50.0, "CSRMaxConcurrent": 0}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			given, err := ca.ParseConfig(c.made)
+			parsed, err := ca.ParseConfig(c.set)
 			if err != nil {
 				t.Fatal(err)
 			}
-			want := maps.Clone(lives)
-			maps.Copy(want, c.made)
-			if got := given.Settings.Config(); !maps.Equal(got, want) {
-				t.Errorf("after %v got %v, want %v", c.made, got, want)
+			want := maps.Clone(ttls)
+			maps.Copy(want, c.set)
+			if got := parsed.Settings.Config(); !maps.Equal(got, want) {
+				t.Errorf("after %v got %v, want %v", c.set, got, want)
 			}
 		})
 	}

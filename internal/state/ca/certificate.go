@@ -31,7 +31,7 @@ func EncodeCertificate(der []byte) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-// Fingerprint returns the id of a root: the SHA-1 of its certificate.
+// Fingerprint returns a root's ID: the SHA-1 of its certificate.
 func Fingerprint(der []byte) string {
 	sum := sha1.Sum(der) //nolint:gosec // it only identifies the root
 	return KeyID(sum[:])
@@ -47,9 +47,8 @@ func KeyID(b []byte) string {
 
 // certificate is the structure of an X.509 certificate down to its extensions.
 //
-// The rules need one field of it and do not use crypto/x509, which imports the network
-// and rejects more certificates with each version of Go: two servers of one cluster could
-// then apply the same entry differently.
+// The state machine needs one field of it and does not use crypto/x509, which imports the network and rejects more
+// certificates with each version of Go: two servers of one cluster could then apply the same entry differently.
 //
 // Source: RFC 5280, section 4.1.
 type certificate struct {
@@ -79,8 +78,8 @@ type extension struct {
 // with. Source: RFC 5280, section 4.2.1.1.
 var authorityKeyIdentifier = asn1.ObjectIdentifier{2, 5, 29, 35}
 
-// issuerKeyID returns the id of the key that a certificate, given as PEM, was signed with,
-// in the form of KeyID; "" if the certificate does not name it.
+// issuerKeyID returns the ID of the key that signed a PEM certificate, formatted by KeyID; "" if the certificate does
+// not name it.
 func issuerKeyID(text string) (string, error) {
 	der, err := DecodeCertificate(text)
 	if err != nil {
@@ -94,13 +93,13 @@ func issuerKeyID(text string) (string, error) {
 		if !e.ID.Equal(authorityKeyIdentifier) {
 			continue
 		}
-		var authority struct {
+		var aki struct {
 			KeyID []byte `asn1:"optional,tag:0"`
 		}
-		if _, err := asn1.Unmarshal(e.Value, &authority); err != nil {
+		if _, err := asn1.Unmarshal(e.Value, &aki); err != nil {
 			return "", failure.Newf(failure.Invalid, "read the certificate's authority key identifier: %w", err)
 		}
-		return KeyID(authority.KeyID), nil
+		return KeyID(aki.KeyID), nil
 	}
 	return "", nil
 }

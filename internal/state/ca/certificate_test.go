@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-// authority makes a root with its key and what signs with both.
-func authority(t *testing.T, serial uint64) (*signer.Signer, string) {
+// authority creates a root and returns its signer and private key.
+func getConfig(t *testing.T, serial uint64) (*signer.Signer, string) {
 	t.Helper()
 	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
@@ -29,15 +29,15 @@ func authority(t *testing.T, serial uint64) (*signer.Signer, string) {
 	return s, text
 }
 
-// TestPrunedRootsTakeTheirSignaturesAlong rotates twice and drops the first root: only the
+// TestPruneRemovesCrossSignedCerts rotates twice and drops the first root: only the
 // certificate that the second root signed for the third one still leads to a listed root.
-func TestPrunedRootsTakeTheirSignaturesAlong(t *testing.T) {
+func TestPruneRemovesCrossSignedCerts(t *testing.T) {
 	db := storetest.Open(t, ca.Module())
 	var signers []*signer.Signer
 	var chain []string // the newest signature first
 	replaces := ""
 	for i := range uint64(3) {
-		s, key := authority(t, i+1)
+		s, key := getConfig(t, i+1)
 		if i > 0 {
 			signature, err := signers[i-1].Vouch(s.Root, 10+i, time.Unix(1e9, 0))
 			if err != nil {
@@ -47,7 +47,7 @@ func TestPrunedRootsTakeTheirSignaturesAlong(t *testing.T) {
 		}
 		root := *s.Root
 		root.Intermediates = chain
-		storetest.Apply(t, db, 5+i, ca.TypeInstall, &ca.Install{Root: root, Key: key, Settings: settings(nil), ClusterID: "cluster", Replaces: replaces})
+		storetest.Apply(t, db, 5+i, ca.TypeInstallRoot, &ca.InstallRoot{Root: root, Key: key, Settings: newSettings(nil), ClusterID: "cluster", Replaces: replaces})
 		signers, replaces = append(signers, s), root.ID
 	}
 	for _, c := range []struct {
@@ -60,7 +60,7 @@ func TestPrunedRootsTakeTheirSignaturesAlong(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			storetest.Apply(t, db, 9, ca.TypePrune, &ca.Prune{IDs: []string{c.drop}})
-			list, _ := roots(t, db)
+			list, _ := listRoots(t, db)
 			if d := cmp.Diff(c.want, list[0].Intermediates); d != "" {
 				t.Errorf("intermediates of the active root (-want +got):\n%s", d)
 			}

@@ -7,7 +7,7 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Adopt) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *AdoptRoots) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(6)
@@ -64,7 +64,7 @@ func (z *Adopt) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Adopt) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *AdoptRoots) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -143,7 +143,7 @@ func (z *Adopt) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Adopt) Msgsize() (s int) {
+func (z *AdoptRoots) Msgsize() (s int) {
 	s = 1 + 3 + msgp.StringPrefixSize + len(z.ClusterID) + 2 + z.Settings.Msgsize() + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Roots {
 		s += z.Roots[za0001].Msgsize()
@@ -153,7 +153,7 @@ func (z *Adopt) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Authority) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 4
 	// string "id"
@@ -176,7 +176,7 @@ func (z *Authority) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Authority) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -230,7 +230,7 @@ func (z *Authority) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Authority) Msgsize() (s int) {
+func (z *Config) Msgsize() (s int) {
 	s = 1 + 3 + msgp.StringPrefixSize + len(z.ClusterID) + 2 + z.Settings.Msgsize() + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
 	return
 }
@@ -353,7 +353,7 @@ func (z Counter) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Install) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *InstallRoot) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(6)
@@ -407,7 +407,7 @@ func (z *Install) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Install) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *InstallRoot) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -473,7 +473,7 @@ func (z *Install) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Install) Msgsize() (s int) {
+func (z *InstallRoot) Msgsize() (s int) {
 	s = 1 + 2 + z.Root.Msgsize() + 2 + msgp.StringPrefixSize + len(z.Key) + 2 + z.Settings.Msgsize() + 3 + msgp.StringPrefixSize + len(z.ClusterID) + 2 + msgp.StringPrefixSize + len(z.Replaces) + 2 + msgp.Int64Size
 	return
 }
@@ -1041,7 +1041,7 @@ func (z *Settings) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Take) MarshalMsg(b []byte) (o []byte, err error) {
+func (z AllocateSerial) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(1)
@@ -1062,7 +1062,7 @@ func (z Take) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Take) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *AllocateSerial) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -1098,7 +1098,7 @@ func (z *Take) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Take) Msgsize() (s int) {
+func (z AllocateSerial) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Root)
 	return
 }

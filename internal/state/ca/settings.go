@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Provider is the name of the only supported kind of authority: the built-in one.
+// Provider is the name of the only supported CA provider: the built-in one.
 const Provider = "consul"
 
 // Types of keys.
@@ -21,7 +21,7 @@ const (
 	KeyRSA = "rsa"
 )
 
-// Limits for the validity of certificates.
+// Limits for the leaf certificate TTL.
 const (
 	minLeafTTL = time.Hour
 	maxLeafTTL = 8760 * time.Hour
@@ -56,21 +56,21 @@ func CheckProvider(name string) error {
 	return failure.Newf(failure.Invalid, "could not initialize provider: unknown CA provider %q", name)
 }
 
-// Check fails as Invalid if a setting violates a rule.
-func (s Settings) Check() error {
+// Validate fails with Invalid if a setting is out of range.
+func (s Settings) Validate() error {
 	bits := []int{224, 256, 384, 521}
 	if s.KeyType == KeyRSA {
 		bits = []int{2048, 4096}
 	}
 	switch {
 	case s.LeafTTL < minLeafTTL:
-		return failure.Newf(failure.Invalid, "leaf cert TTL must be greater or equal than %s", duration(minLeafTTL))
+		return failure.Newf(failure.Invalid, "leaf cert TTL must be greater or equal than %s", formatDuration(minLeafTTL))
 	case s.LeafTTL > maxLeafTTL:
-		return failure.Newf(failure.Invalid, "leaf cert TTL must be less than or equal to %s", duration(maxLeafTTL))
+		return failure.Newf(failure.Invalid, "leaf cert TTL must be less than or equal to %s", formatDuration(maxLeafTTL))
 	case s.IntermediateTTL < 3*s.LeafTTL:
-		return failure.Newf(failure.Invalid, "Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>=%s).", duration(3*s.LeafTTL))
+		return failure.Newf(failure.Invalid, "Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>=%s).", formatDuration(3*s.LeafTTL))
 	case s.RootTTL < s.IntermediateTTL:
-		return failure.Newf(failure.Invalid, "Root Cert TTL must be greater or equal than the Intermediate Cert TTL (>=%s).", duration(s.IntermediateTTL))
+		return failure.Newf(failure.Invalid, "Root Cert TTL must be greater or equal than the Intermediate Cert TTL (>=%s).", formatDuration(s.IntermediateTTL))
 	case s.KeyType != KeyEC && s.KeyType != KeyRSA:
 		return failure.Newf(failure.Invalid, "private key type must be either 'ec' or 'rsa', not %q", s.KeyType)
 	case !slices.Contains(bits, s.KeyBits):
@@ -83,8 +83,8 @@ func (s Settings) Check() error {
 	return nil
 }
 
-// Given contains the settings given by an operator.
-type Given struct {
+// ParsedConfig is the CA configuration supplied by an operator.
+type ParsedConfig struct {
 	Settings Settings
 	// PrivateKey is the key of Settings.RootCert in PEM format; "" keeps the existing one. It is a
 	// secret.
@@ -94,17 +94,17 @@ type Given struct {
 	ClusterID string
 }
 
-// ParseConfig parses an operator's settings: an object with fields named LeafCertTTL, leaf_cert_ttl
-// and so on. Missing fields take their defaults. Durations are texts ("72h") or nanoseconds;
-// numbers may be texts. Unknown fields are refused, because a misspelt setting would silently have
-// no effect. It fails as Invalid; the error never contains a secret.
-func ParseConfig(members map[string]any) (Given, error) {
-	g := Given{Settings: DefaultSettings()}
+// ParseConfig parses an operator's settings: an object with fields named LeafCertTTL, leaf_cert_ttl and so on. Missing
+// fields take their defaults. Durations are strings ("72h") or nanoseconds; numbers may be strings. Unknown fields are
+// rejected, because a misspelled setting would silently have no effect. It fails with Invalid; the error never contains
+// a secret.
+func ParseConfig(fields map[string]any) (ParsedConfig, error) {
+	g := ParsedConfig{Settings: DefaultSettings()}
 	s := &g.Settings
-	for _, name := range sorted(members) {
-		v := members[name]
+	for _, name := range sortedKeys(fields) {
+		v := fields[name]
 		var err error
-		switch fold(name) {
+		switch normalizeFieldName(name) {
 		case "leafcertttl":
 			s.LeafTTL, err = asDuration(v)
 		case "intermediatecertttl":
@@ -113,7 +113,7 @@ func ParseConfig(members map[string]any) (Given, error) {
 			s.RootTTL, err = asDuration(v)
 		case "privatekeytype":
 			s.Chosen |= ChosenKeyType
-			s.KeyType, err = asText(v)
+			s.KeyType, err = asString(v)
 		case "privatekeybits":
 			s.Chosen |= ChosenKeyBits
 			s.KeyBits, err = asInt(v)
@@ -124,18 +124,18 @@ func ParseConfig(members map[string]any) (Given, error) {
 			s.Chosen |= ChosenRequestsAtOnce
 			s.RequestsAtOnce, err = asInt(v)
 		case "rootcert":
-			s.RootCert, err = asText(v)
+			s.RootCert, err = asString(v)
 		case "privatekey":
-			g.PrivateKey, err = asText(v)
+			g.PrivateKey, err = asString(v)
 		case "teststate": // tests of the official client set it and read it back as State
-			s.State, err = asTexts(v)
+			s.State, err = asStringMapJSON(v)
 		case "rotationperiod", "clusterid":
 			// The first is an obsolete field, the second is returned by a cluster without a root.
 		default:
 			err = failure.New(failure.Invalid, "unknown field; valid fields are LeafCertTTL, IntermediateCertTTL, RootCertTTL, PrivateKeyType, PrivateKeyBits, CSRMaxPerSecond, CSRMaxConcurrent, PrivateKey and RootCert")
 		}
 		if err != nil {
-			return Given{}, failure.Newf(failure.Invalid, "%s: %w", name, err)
+			return ParsedConfig{}, failure.Newf(failure.Invalid, "%s: %w", name, err)
 		}
 	}
 	if s.KeyType == KeyRSA && s.Chosen&ChosenKeyBits == 0 {
@@ -144,18 +144,18 @@ func ParseConfig(members map[string]any) (Given, error) {
 	s.RootCert = strings.TrimSpace(s.RootCert)
 	g.PrivateKey = strings.TrimSpace(g.PrivateKey)
 	if g.PrivateKey != "" && s.RootCert == "" {
-		return Given{}, failure.New(failure.Invalid, "PrivateKey is given without RootCert, its certificate")
+		return ParsedConfig{}, failure.New(failure.Invalid, "PrivateKey is given without RootCert, its certificate")
 	}
-	if s.IntermediateTTL < 3*s.LeafTTL && !has(members, "intermediatecertttl") {
+	if s.IntermediateTTL < 3*s.LeafTTL && !hasField(fields, "intermediatecertttl") {
 		s.IntermediateTTL = 3 * s.LeafTTL
 	}
-	if s.RootTTL < s.IntermediateTTL && !has(members, "rootcertttl") {
+	if s.RootTTL < s.IntermediateTTL && !hasField(fields, "rootcertttl") {
 		s.RootTTL = s.IntermediateTTL
 	}
-	return g, s.Check()
+	return g, s.Validate()
 }
 
-func sorted(m map[string]any) []string {
+func sortedKeys(m map[string]any) []string {
 	names := make([]string, 0, len(m))
 	for n := range m {
 		names = append(names, n)
@@ -164,23 +164,25 @@ func sorted(m map[string]any) []string {
 	return names
 }
 
-func has(m map[string]any, folded string) bool {
+func hasField(m map[string]any, folded string) bool {
 	for n := range m {
-		if fold(n) == folded {
+		if normalizeFieldName(n) == folded {
 			return true
 		}
 	}
 	return false
 }
 
-// fold converts CamelCase and snake_case to the same form.
-func fold(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+// normalizeFieldName converts CamelCase and snake_case to the same form.
+func normalizeFieldName(name string) string {
+	return strings.ToLower(strings.ReplaceAll(name, "_", ""))
+}
 
-func asText(v any) (string, error) {
+func asString(v any) (string, error) {
 	if s, ok := v.(string); ok {
 		return s, nil
 	}
-	return "", failure.Newf(failure.Invalid, "must be a text, not %s", kindOf(v))
+	return "", failure.Newf(failure.Invalid, "must be a text, not %s", describeType(v))
 }
 
 func asNumber(v any) (float64, error) {
@@ -200,7 +202,7 @@ func asNumber(v any) (float64, error) {
 		}
 		return f, nil
 	}
-	return 0, failure.Newf(failure.Invalid, "must be a number, not %s", kindOf(v))
+	return 0, failure.Newf(failure.Invalid, "must be a number, not %s", describeType(v))
 }
 
 func asInt(v any) (int, error) {
@@ -229,8 +231,8 @@ func asDuration(v any) (time.Duration, error) {
 	return time.Duration(f), nil
 }
 
-// kindOf returns the name of a value's type, without the value itself.
-func kindOf(v any) string {
+// describeType returns the name of a value's type, without the value itself.
+func describeType(v any) string {
 	switch v.(type) {
 	case nil:
 		return "null"
@@ -252,7 +254,7 @@ func kindOf(v any) string {
 // default, because clients send the result back.
 func (s Settings) Config() map[string]any {
 	c := map[string]any{
-		"LeafCertTTL": duration(s.LeafTTL), "IntermediateCertTTL": duration(s.IntermediateTTL), "RootCertTTL": duration(s.RootTTL),
+		"LeafCertTTL": formatDuration(s.LeafTTL), "IntermediateCertTTL": formatDuration(s.IntermediateTTL), "RootCertTTL": formatDuration(s.RootTTL),
 	}
 	def := DefaultSettings()
 	if s.KeyType == KeyRSA {
@@ -284,31 +286,31 @@ func (s Settings) Config() map[string]any {
 // ProviderState returns State in the format of the public API; nil if it is empty.
 func (s Settings) ProviderState() (state map[string]string) {
 	if s.State != "" {
-		_ = json.Unmarshal([]byte(s.State), &state) // cannot fail: asTexts wrote it
+		_ = json.Unmarshal([]byte(s.State), &state) // cannot fail: asStringMapJSON wrote it
 	}
 	return state
 }
 
-// asTexts returns an object of strings as JSON, or "" for an empty one.
-func asTexts(v any) (string, error) {
-	members, ok := v.(map[string]any)
+// asStringMapJSON returns an object of strings as JSON, or "" for an empty one.
+func asStringMapJSON(v any) (string, error) {
+	fields, ok := v.(map[string]any)
 	if !ok {
-		return "", failure.Newf(failure.Invalid, "must be an object of strings, not %s", kindOf(v))
+		return "", failure.Newf(failure.Invalid, "must be an object of strings, not %s", describeType(v))
 	}
-	for name, value := range members {
-		if _, err := asText(value); err != nil {
+	for name, value := range fields {
+		if _, err := asString(value); err != nil {
 			return "", fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	if len(members) == 0 {
+	if len(fields) == 0 {
 		return "", nil
 	}
-	text, err := json.Marshal(members)
+	text, err := json.Marshal(fields)
 	return string(text), err
 }
 
-// duration formats d without zero parts: 72h, not 72h0m0s.
-func duration(d time.Duration) string {
+// formatDuration formats d without zero parts: 72h, not 72h0m0s.
+func formatDuration(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
 		text = strings.TrimSuffix(text, "0s")
@@ -319,7 +321,7 @@ func duration(d time.Duration) string {
 	return text
 }
 
-// Rotates reports whether a change from the old to the new settings requires a new root.
-func Rotates(old, fresh Settings) bool {
-	return old.RootCert != fresh.RootCert || fresh.RootCert == "" && (old.KeyType != fresh.KeyType || old.KeyBits != fresh.KeyBits)
+// NeedsRotation reports whether a change from the old to the new settings requires a new root.
+func NeedsRotation(old, updated Settings) bool {
+	return old.RootCert != updated.RootCert || updated.RootCert == "" && (old.KeyType != updated.KeyType || old.KeyBits != updated.KeyBits)
 }

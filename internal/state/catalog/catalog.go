@@ -1,14 +1,11 @@
-// Package catalog holds the rules of the catalog: nodes, the services on them, and the health of
-// both.
+// Package catalog holds the catalog state: nodes, the services on them, and the health checks of both.
 //
-// Rules: node names are case-insensitive keys; a service belongs to a node, a check to a node or a
-// service; deleting an object also deletes what belongs to it, in the same log entry. A
-// registration that changes nothing moves no index. If a known node id is registered with a new
-// name, the node is renamed. A name used by a node with another id is refused while that node is
-// healthy.
+// Node names are case-insensitive keys. A service belongs to a node, a check to a node or a service; deletes cascade
+// within the same log entry. A registration that changes nothing bumps no index. If a known node ID is registered with
+// a new name, the node is renamed. A name used by a node with another ID is rejected while that node is healthy.
 //
-// It does not use the network, gossip or a clock: the leader's reconciliation and the HTTP edge are
-// in catalogapi.
+// The package does not use the network, gossip or a clock: the leader's reconciliation and the HTTP endpoints are in
+// catalogapi.
 //
 // Source: the public documentation of the catalog.
 package catalog
@@ -21,15 +18,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Command types of the catalog in the log. Numbers are never reused.
+// Catalog command types in the log. Numbers are never reused.
 const (
-	TypeRegister   uint8 = 1
-	TypeDeregister uint8 = 2
-	TypeForget     uint8 = 3
-	// The scoped commands are those of clients. They fail with ErrOutOfScope if they would exceed their Scope.
+	TypeRegister      uint8 = 1
+	TypeDeregister    uint8 = 2
+	TypePruneRemovals uint8 = 3
+	// The scoped commands are used for client writes. They fail with ErrOutOfScope if they would exceed their Scope.
 	TypeScopedRegister   uint8 = 4
 	TypeScopedDeregister uint8 = 5
-	// TypeDegradeCheck makes the status of a check worse; see Degraded.
+	// TypeDegradeCheck worsens a check's status; see DegradedCheck.
 	TypeDegradeCheck uint8 = 185
 )
 
@@ -42,24 +39,24 @@ const (
 	TableRemoved  = "removed"
 )
 
-// Names of indexes.
+// Index names.
 const (
 	byNodeID      = "uuid"        // nodes by id
 	byName        = "name"        // services, and checks of services, by the service's name
-	byRepresented = "represented" // services by the service that they represent in the mesh
+	byMeshService = "represented" // services by the service that they represent in the mesh
 	byGateway     = "gateway"     // mesh gateways by their kind
 	byInstance    = "instance"    // checks by service instance
 )
 
-// Module returns the noun's tables, commands and triggers.
+// Module returns the catalog tables, commands and triggers.
 func Module() store.Module {
 	return store.Module{
 		Name:   "catalog",
-		Tables: tables(),
+		Tables: catalogTables(),
 		Commands: []store.Command{
 			store.NewCommand(TypeRegister, "catalog.register", applyRegister),
 			store.NewCommand(TypeDeregister, "catalog.deregister", applyDeregister),
-			store.NewCommand(TypeForget, "catalog.forget", applyForget),
+			store.NewCommand(TypePruneRemovals, "catalog.forget", applyPruneRemovals),
 			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).WithFormat(5),
 			store.NewCommand(TypeScopedDeregister, "catalog.deregister-scoped", applyScopedDeregister).WithFormat(5),
 			store.NewCommand(TypeDegradeCheck, "catalog.degrade-check", applyDegradeCheck).WithFormat(6),
@@ -68,28 +65,28 @@ func Module() store.Module {
 		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error { return from.KeepTable(tx, TableRemoved) },
 		Triggers: []store.Trigger{
 			{Name: "catalog.services-of-node", Table: TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return removeAll[Service](tx, TableServices, row.(*Node).Node)
+				return removeRowsOnNode[Service](tx, TableServices, row.(*Node).Node)
 			}},
 			{Name: "catalog.checks-of-node", Table: TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return removeAll[Check](tx, TableChecks, row.(*Node).Node)
+				return removeRowsOnNode[Check](tx, TableChecks, row.(*Node).Node)
 			}},
 			{Name: "catalog.head-of-node", Table: TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return nodeIndex.moved(tx, row.(*Node).Node)
+				return nodeIndex.bump(tx, row.(*Node).Node)
 			}},
 			{Name: "catalog.checks-of-service", Table: TableServices, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return removeChecksOf(tx, row.(*Service))
+				return removeInstanceChecks(tx, row.(*Service))
 			}},
 			{Name: "catalog.heads-of-service", Table: TableServices, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return instanceMoved(tx, row.(*Service))
+				return bumpInstanceIndexes(tx, row.(*Service))
 			}},
 			{Name: "catalog.heads-of-check", Table: TableChecks, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return checkMoved(tx, row.(*Check))
+				return bumpCheckIndexes(tx, row.(*Check))
 			}},
 		},
 	}
 }
 
-func removeAll[Row any](tx *store.WriteTxn, table, node string) error {
+func removeRowsOnNode[Row any](tx *store.WriteTxn, table, node string) error {
 	it, err := tx.Get(table, store.IndexID+"_prefix", strings.ToLower(node))
 	if err != nil {
 		return fmt.Errorf("list %s of %s: %w", table, node, err)
@@ -102,8 +99,8 @@ func removeAll[Row any](tx *store.WriteTxn, table, node string) error {
 	return nil
 }
 
-func removeChecksOf(tx *store.WriteTxn, s *Service) error {
-	checks, err := checksOf(tx.Txn, s.Node, s.ID)
+func removeInstanceChecks(tx *store.WriteTxn, s *Service) error {
+	checks, err := instanceChecks(tx.Txn, s.Node, s.ID)
 	if err != nil {
 		return err
 	}
@@ -120,7 +117,7 @@ func applyRegister(tx *store.WriteTxn, r *Registration) (any, error) { return ni
 
 // Register registers a node with a service and checks. r must not be changed afterwards.
 func Register(tx *store.WriteTxn, r *Registration) error {
-	if err := r.Complete(); err != nil {
+	if err := r.Normalize(); err != nil {
 		return err
 	}
 	if err := putNode(tx, r); err != nil {
@@ -142,7 +139,7 @@ func Register(tx *store.WriteTxn, r *Registration) error {
 
 func putNode(tx *store.WriteTxn, r *Registration) error {
 	n := r.Node
-	old, err := NodeNamed(tx.Txn, n.Node)
+	old, err := NodeByName(tx.Txn, n.Node)
 	if err != nil {
 		return err
 	}
@@ -150,13 +147,13 @@ func putNode(tx *store.WriteTxn, r *Registration) error {
 		return nil
 	}
 	if n.ID != "" {
-		if err := takeName(tx, &n, old); err != nil {
+		if err := claimNodeName(tx, &n, old); err != nil {
 			return err
 		}
 	}
 	n.CreateIndex, n.ModifyIndex = tx.Index, tx.Index
 	if old != nil {
-		if old.same(&n) {
+		if old.equal(&n) {
 			return nil
 		}
 		n.CreateIndex = old.CreateIndex
@@ -164,15 +161,15 @@ func putNode(tx *store.WriteTxn, r *Registration) error {
 	if err := tx.Put(TableNodes, &n); err != nil {
 		return err
 	}
-	if err := nodeIndex.moved(tx, n.Node); err != nil {
+	if err := nodeIndex.bump(tx, n.Node); err != nil {
 		return err
 	}
-	return servicesMoved(tx, n.Node)
+	return bumpNodeServiceIndexes(tx, n.Node)
 }
 
-// takeName makes the name of n available. If its id is registered under another name, that row is
-// deleted. If another node has the name, the registration is refused while that node is healthy.
-func takeName(tx *store.WriteTxn, n, holder *Node) error {
+// claimNodeName makes n's name available. If n's ID is registered under another name, that row is deleted. If another
+// node has the name, the registration is rejected while that node is healthy.
+func claimNodeName(tx *store.WriteTxn, n, holder *Node) error {
 	if holder != nil && holder.ID != "" && !strings.EqualFold(holder.ID, n.ID) {
 		healthy, err := tx.First(TableChecks, store.IndexID, strings.ToLower(holder.Node), SerfHealth)
 		if err != nil {
@@ -182,7 +179,7 @@ func takeName(tx *store.WriteTxn, n, holder *Node) error {
 			return failure.Newf(failure.Invalid, "Node name %s is reserved by node %s with name %s (%s)", n.Node, holder.ID, holder.Node, holder.Address)
 		}
 	}
-	row, err := NodeWithID(tx.Txn, n.ID)
+	row, err := NodeByID(tx.Txn, n.ID)
 	if err != nil {
 		return err
 	}
@@ -193,17 +190,17 @@ func takeName(tx *store.WriteTxn, n, holder *Node) error {
 }
 
 func putService(tx *store.WriteTxn, s *Service) error {
-	if err := forgetRemoved(tx, &Removed{Node: s.Node, ServiceID: s.ID}); err != nil {
+	if err := clearRemoval(tx, &Removed{Node: s.Node, ServiceID: s.ID}); err != nil {
 		return err
 	}
-	old, err := ServiceOn(tx.Txn, s.Node, s.ID)
+	old, err := ServiceByID(tx.Txn, s.Node, s.ID)
 	if err != nil {
 		return err
 	}
 	s.CreateIndex, s.ModifyIndex = tx.Index, tx.Index
 	if old != nil {
 		s.CreateIndex = old.CreateIndex
-		if old.same(s) {
+		if old.equal(s) {
 			return nil
 		}
 	}
@@ -211,18 +208,18 @@ func putService(tx *store.WriteTxn, s *Service) error {
 		return err
 	}
 	if old != nil {
-		if err := leaveName(tx, old, s); err != nil {
+		if err := updateAfterServiceChange(tx, old, s); err != nil {
 			return err
 		}
 	}
-	return instanceMoved(tx, s)
+	return bumpInstanceIndexes(tx, s)
 }
 
-// leaveName completes the change of an instance from old to s: it updates the service name in its
-// checks, and moves the watch indexes of the previous name.
-func leaveName(tx *store.WriteTxn, old, s *Service) error {
+// updateAfterServiceChange completes the change of an instance from old to s: it updates the service name in its
+// checks, and bumps the watch indexes for the previous name.
+func updateAfterServiceChange(tx *store.WriteTxn, old, s *Service) error {
 	if old.Service != s.Service {
-		checks, err := checksOf(tx.Txn, s.Node, s.ID)
+		checks, err := instanceChecks(tx.Txn, s.Node, s.ID)
 		if err != nil {
 			return err
 		}
@@ -234,21 +231,21 @@ func leaveName(tx *store.WriteTxn, old, s *Service) error {
 			}
 		}
 		if len(checks) > 0 {
-			if err := checksIndex.moved(tx, s.Node); err != nil {
+			if err := checksIndex.bump(tx, s.Node); err != nil {
 				return err
 			}
 		}
 	}
-	return serviceMoved(tx, old)
+	return bumpServiceIndexes(tx, old)
 }
 
 // putCheck stores a check. If the status has changed, Since is the time of the log entry.
 func putCheck(tx *store.WriteTxn, c *Check) error {
-	if err := forgetRemoved(tx, &Removed{Node: c.Node, CheckID: c.CheckID}); err != nil {
+	if err := clearRemoval(tx, &Removed{Node: c.Node, CheckID: c.CheckID}); err != nil {
 		return err
 	}
 	if c.ServiceID != "" {
-		s, err := ServiceOn(tx.Txn, c.Node, c.ServiceID)
+		s, err := ServiceByID(tx.Txn, c.Node, c.ServiceID)
 		if err != nil {
 			return err
 		}
@@ -260,14 +257,14 @@ func putCheck(tx *store.WriteTxn, c *Check) error {
 	if c.Status == "" {
 		c.Status = Critical
 	}
-	old, err := CheckOn(tx.Txn, c.Node, c.CheckID)
+	old, err := CheckByID(tx.Txn, c.Node, c.CheckID)
 	if err != nil {
 		return err
 	}
 	c.CreateIndex, c.ModifyIndex = tx.Index, tx.Index
 	if old != nil {
 		c.CreateIndex = old.CreateIndex
-		if old.same(c) {
+		if old.equal(c) {
 			return nil
 		}
 		if old.Status == c.Status {
@@ -278,18 +275,18 @@ func putCheck(tx *store.WriteTxn, c *Check) error {
 		return err
 	}
 	if old != nil && old.ServiceID != c.ServiceID {
-		if err := checkMoved(tx, old); err != nil {
+		if err := bumpCheckIndexes(tx, old); err != nil {
 			return err
 		}
 	}
-	return checkMoved(tx, c)
+	return bumpCheckIndexes(tx, c)
 }
 
-// applyDeregister applies a Removal. Its result is whether the agent of the node must be notified.
+// applyDeregister applies a Removal. Its result is whether the node's agent must be notified.
 func applyDeregister(tx *store.WriteTxn, r *Removal) (any, error) { return Deregister(tx, r) }
 
-// Deregister removes a node, service or check. It returns whether the agent of the node must be
-// notified. Removing an object that does not exist succeeds.
+// Deregister removes a node, service or check. It returns whether the node's agent must be notified. Removing an object
+// that does not exist succeeds.
 func Deregister(tx *store.WriteTxn, r *Removal) (notify bool, err error) {
 	table, id := TableNodes, []any{r.Node}
 	switch {
@@ -308,5 +305,5 @@ func Deregister(tx *store.WriteTxn, r *Removal) (notify bool, err error) {
 	if !r.Remember || table == TableNodes {
 		return false, nil
 	}
-	return rememberRemoved(tx, r)
+	return recordRemoval(tx, r)
 }

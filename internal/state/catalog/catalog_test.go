@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func registration(node, id, addr, status string) *catalog.Registration {
+func newRegistration(node, id, addr, status string) *catalog.Registration {
 	return &catalog.Registration{
 		Node:    catalog.Node{Node: node, ID: id, Address: addr, Meta: catalog.Labels{"z": "1", "a": "2"}},
 		Service: &catalog.Service{ID: "consul", Service: "consul", Port: 8300},
@@ -23,7 +23,7 @@ func registration(node, id, addr, status string) *catalog.Registration {
 
 type names struct{ Nodes, Services, Checks []string }
 
-func contents(t *testing.T, db *store.DB) names {
+func listNames(t *testing.T, db *store.DB) names {
 	t.Helper()
 	tx, _ := db.Read()
 	var out names
@@ -52,8 +52,8 @@ func contents(t *testing.T, db *store.DB) names {
 }
 
 func TestRegister(t *testing.T) {
-	first := registration("n1", "id-1", "10.0.0.1", catalog.Passing)
-	sick := registration("n1", "id-1", "10.0.0.1", catalog.Critical)
+	first := newRegistration("n1", "id-1", "10.0.0.1", catalog.Passing)
+	critical := newRegistration("n1", "id-1", "10.0.0.1", catalog.Critical)
 	for _, c := range []struct {
 		name   string
 		before *catalog.Registration
@@ -63,13 +63,13 @@ func TestRegister(t *testing.T) {
 		kind   failure.Kind
 	}{
 		{"anew", nil, first, names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, true, 0},
-		{"the same again", first, registration("n1", "id-1", "10.0.0.1", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, false, 0},
-		{"another status", first, sick, names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=critical"}}, true, 0},
-		{"a rename takes everything along", first, registration("n2", "id-1", "10.0.0.1", catalog.Passing), names{[]string{"n2"}, []string{"n2/consul"}, []string{"n2/serfHealth=passing"}}, true, 0},
-		{"a name a healthy node holds", first, registration("N1", "id-2", "10.0.0.2", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, false, failure.Invalid},
-		{"a name a dead node held", sick, registration("n1", "id-2", "10.0.0.2", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, true, 0},
-		{"no name", nil, registration("", "id-1", "10.0.0.1", ""), names{}, false, failure.Invalid},
-		{"no address", nil, registration("n1", "id-1", "", ""), names{}, false, failure.Invalid},
+		{"the same again", first, newRegistration("n1", "id-1", "10.0.0.1", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, false, 0},
+		{"another status", first, critical, names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=critical"}}, true, 0},
+		{"a rename takes everything along", first, newRegistration("n2", "id-1", "10.0.0.1", catalog.Passing), names{[]string{"n2"}, []string{"n2/consul"}, []string{"n2/serfHealth=passing"}}, true, 0},
+		{"a name a healthy node holds", first, newRegistration("N1", "id-2", "10.0.0.2", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, false, failure.Invalid},
+		{"a name a dead node held", critical, newRegistration("n1", "id-2", "10.0.0.2", catalog.Passing), names{[]string{"n1"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing"}}, true, 0},
+		{"no name", nil, newRegistration("", "id-1", "10.0.0.1", ""), names{}, false, failure.Invalid},
+		{"no address", nil, newRegistration("n1", "id-1", "", ""), names{}, false, failure.Invalid},
 		{"a check of no service", nil, &catalog.Registration{Node: catalog.Node{Node: "n1", Address: "a"}, Checks: []*catalog.Check{{CheckID: "c", ServiceID: "gone"}}}, names{}, false, failure.Invalid},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestRegister(t *testing.T) {
 				storetest.Apply(t, db, 5, catalog.TypeRegister, c.before)
 			}
 			tx, _ := db.Read()
-			registered, err := catalog.Registered(tx, c.r)
+			registered, err := catalog.IsRegistered(tx, c.r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -86,7 +86,7 @@ func TestRegister(t *testing.T) {
 			if (err != nil) != (c.kind != 0) || c.kind != 0 && !failure.Is(err, c.kind) {
 				t.Errorf("error %v, want kind %v", err, c.kind)
 			}
-			if diff := cmp.Diff(c.want, contents(t, db)); diff != "" {
+			if diff := cmp.Diff(c.want, listNames(t, db)); diff != "" {
 				t.Error(diff)
 			}
 			tx, _ = db.Read()
@@ -112,7 +112,7 @@ func TestDeregister(t *testing.T) {
 		{"what is not there", catalog.Removal{Node: "n2"}, names{[]string{"n1", "n10"}, []string{"n1/consul"}, []string{"n1/serfHealth=passing", "n1/svc=critical"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := registration("n1", "id-1", "10.0.0.1", catalog.Passing)
+			r := newRegistration("n1", "id-1", "10.0.0.1", catalog.Passing)
 			r.Checks = append(r.Checks, &catalog.Check{CheckID: "svc", ServiceID: "consul"})
 			var log []store.Entry
 			for i, step := range []struct {
@@ -135,7 +135,7 @@ func TestDeregister(t *testing.T) {
 					t.Fatal(res.Err)
 				}
 			}
-			if diff := cmp.Diff(c.want, contents(t, db)); diff != "" {
+			if diff := cmp.Diff(c.want, listNames(t, db)); diff != "" {
 				t.Error(diff)
 			}
 			storetest.Module(t, log, catalog.Module())

@@ -6,11 +6,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Complete sets the values that follow from the rest of r (ids that default to names, weights, the
-// node of services and checks) and performs all checks that do not need the state. It fails with
-// failure.Invalid, with the texts of the public API. It is called before a registration is
-// proposed, to refuse invalid ones early, and again when it is applied.
-func (r *Registration) Complete() error {
+// Normalize fills in r's defaults (IDs that default to names, weights, the node of services and checks) and performs
+// all validation that does not need the state. It fails with failure.Invalid, using the public API's messages. It is
+// called before a registration is proposed, to reject invalid ones early, and again when it is applied.
+func (r *Registration) Normalize() error {
 	switch {
 	case r.Node.Node == "":
 		return failure.New(failure.Invalid, "Must provide node")
@@ -20,19 +19,19 @@ func (r *Registration) Complete() error {
 		return failure.New(failure.Invalid, "Node names and ids must not contain a zero byte")
 	}
 	if r.Service != nil {
-		if err := r.Service.complete(r.Node.Node); err != nil {
+		if err := r.Service.normalize(r.Node.Node); err != nil {
 			return err
 		}
 	}
 	for _, c := range r.Checks {
-		if err := c.complete(r.Node.Node); err != nil {
+		if err := c.normalize(r.Node.Node); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Service) complete(node string) error {
+func (s *Service) normalize(node string) error {
 	switch {
 	case s.Service == "" && s.ID != "":
 		return failure.New(failure.Invalid, "Must provide service name (Service.Service) when service ID is provided")
@@ -57,7 +56,7 @@ func (s *Service) complete(node string) error {
 	return nil
 }
 
-func (c *Check) complete(node string) error {
+func (c *Check) normalize(node string) error {
 	if c.Node != "" && !strings.EqualFold(c.Node, node) {
 		return failure.Newf(failure.Invalid, "check node %q does not match node %q", c.Node, node)
 	}

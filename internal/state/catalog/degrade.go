@@ -6,14 +6,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Degraded returns a copy of the stored check with the Status, Output and Since of report. It returns nil if report
+// DegradedCheck returns a copy of the stored check with the Status, Output and Since of report. It returns nil if report
 // changes nothing: if the node has no check with its CheckID, ServiceID and ServiceName, or if its status is not worse
 // than the stored one. The other fields of report are ignored. The check for a service's maintenance mode is
 // the only one that need not exist.
-func Degraded(tx *store.Txn, report *Check) (*Check, error) {
-	old, err := CheckOn(tx, report.Node, report.CheckID)
+func DegradedCheck(tx *store.Txn, report *Check) (*Check, error) {
+	old, err := CheckByID(tx, report.Node, report.CheckID)
 	if old == nil && err == nil && report.CheckID == serviceMaintenance+report.ServiceID {
-		old, err = noMaintenance(tx, report)
+		old, err = passingMaintenanceCheck(tx, report)
 	}
 	if old == nil || old.ServiceID != report.ServiceID || old.ServiceName != report.ServiceName {
 		return nil, err
@@ -27,9 +27,9 @@ func Degraded(tx *store.Txn, report *Check) (*Check, error) {
 	return &c, nil
 }
 
-// noMaintenance returns a passing maintenance check for the service of report, or nil if there is no such service.
-func noMaintenance(tx *store.Txn, report *Check) (*Check, error) {
-	s, err := ServiceOn(tx, report.Node, report.ServiceID)
+// passingMaintenanceCheck returns a passing maintenance check for the service of report, or nil if there is no such service.
+func passingMaintenanceCheck(tx *store.Txn, report *Check) (*Check, error) {
+	s, err := ServiceByID(tx, report.Node, report.ServiceID)
 	if s == nil {
 		return nil, err
 	}
@@ -44,9 +44,9 @@ func noMaintenance(tx *store.Txn, report *Check) (*Check, error) {
 	}, nil
 }
 
-// applyDegradeCheck stores the result of [Degraded], if there is one. It has no result.
+// applyDegradeCheck stores the result of [DegradedCheck], if there is one. It has no result.
 func applyDegradeCheck(tx *store.WriteTxn, report *Check) (any, error) {
-	c, err := Degraded(tx.Txn, report)
+	c, err := DegradedCheck(tx.Txn, report)
 	if c == nil {
 		return nil, err
 	}

@@ -16,18 +16,18 @@ var ErrOutOfScope = failure.New(failure.Conflict, "the catalog changed while the
 func nodeOwner(name string) Owner    { return Owner{Name: name} }
 func serviceOwner(name string) Owner { return Owner{Service: true, Name: name} }
 
-// folded returns the owner in the form that a Scope contains.
-func (o Owner) folded() Owner { return Owner{Service: o.Service, Name: strings.ToLower(o.Name)} }
+// toLower returns the owner in the form that a Scope contains.
+func (o Owner) toLower() Owner { return Owner{Service: o.Service, Name: strings.ToLower(o.Name)} }
 
 // Add adds an owner to the scope.
 func (s *Scope) Add(o Owner) {
 	if !s.Contains(o) {
-		s.Owners = append(s.Owners, o.folded())
+		s.Owners = append(s.Owners, o.toLower())
 	}
 }
 
 // Contains reports whether an owner is in the scope.
-func (s *Scope) Contains(o Owner) bool { return slices.Contains(s.Owners, o.folded()) }
+func (s *Scope) Contains(o Owner) bool { return slices.Contains(s.Owners, o.toLower()) }
 
 // Check fails with ErrOutOfScope unless the scope contains the owners of all rows that a write changes.
 func (s *Scope) Check(e *Effects) error {
@@ -50,7 +50,7 @@ type Effect struct {
 	// nothing about the state.
 	Requested Owner
 	// Missing is true if the write refers to a row that does not exist, so that it fails or changes nothing. Owner is
-	// then the one who is allowed to learn that.
+	// then the owner that is allowed to learn that.
 	Missing bool
 }
 
@@ -89,20 +89,20 @@ func (e *Effects) addMissing(owner, requested Owner) {
 // addInstance adds the owners of a stored service instance: its service, and the one whose traffic it receives.
 func (e *Effects) addInstance(s *Service, requested Owner) {
 	e.add(serviceOwner(s.Service), requested)
-	if destination := s.Represents(); destination != "" {
+	if destination := s.MeshServiceName(); destination != "" {
 		e.add(serviceOwner(destination), requested)
 	}
 }
 
-func (e *Effects) service(node, id string) *Service {
-	s, err := ServiceOn(e.tx, node, id)
+func (e *Effects) lookupService(node, id string) *Service {
+	s, err := ServiceByID(e.tx, node, id)
 	e.err = cmp.Or(e.err, err)
 	return s
 }
 
-// check returns the owner of a stored check, or false if there is no such check.
-func (e *Effects) check(node, id string) (Owner, bool) {
-	c, err := CheckOn(e.tx, node, id)
+// lookupCheckOwner returns the owner of a stored check, or false if there is no such check.
+func (e *Effects) lookupCheckOwner(node, id string) (Owner, bool) {
+	c, err := CheckByID(e.tx, node, id)
 	e.err = cmp.Or(e.err, err)
 	switch {
 	case c == nil:
@@ -114,7 +114,7 @@ func (e *Effects) check(node, id string) (Owner, bool) {
 	}
 }
 
-// Register adds the effects of a registration that Complete has accepted.
+// Register adds the effects of a registration that Normalize has accepted.
 func (e *Effects) Register(r *Registration) {
 	if r.Service != nil {
 		e.PutService(r.Node.Node, r.Service)
@@ -122,10 +122,10 @@ func (e *Effects) Register(r *Registration) {
 	for _, c := range r.Checks {
 		e.PutCheck(r.Node.Node, c, r.Service)
 	}
-	old, err := NodeNamed(e.tx, r.Node.Node)
+	old, err := NodeByName(e.tx, r.Node.Node)
 	e.err = cmp.Or(e.err, err)
 	switch {
-	case old == nil || !r.SkipNodeUpdate && !old.same(&r.Node):
+	case old == nil || !r.SkipNodeUpdate && !old.equal(&r.Node):
 		e.ChangeNode(&r.Node)
 	case len(e.list) == 0: // its success would reveal that the node exists
 		e.addNamed(nodeOwner(r.Node.Node))
@@ -136,7 +136,7 @@ func (e *Effects) Register(r *Registration) {
 func (e *Effects) Deregister(r *Removal) {
 	switch {
 	case r.ServiceID != "":
-		if s := e.service(r.Node, r.ServiceID); s != nil {
+		if s := e.lookupService(r.Node, r.ServiceID); s != nil {
 			e.addInstance(s, serviceOwner(r.ServiceID))
 		} else {
 			e.addMissing(nodeOwner(r.Node), serviceOwner(r.ServiceID))
@@ -157,7 +157,7 @@ func (e *Effects) ChangeNode(n *Node) {
 	if n.ID == "" {
 		return
 	}
-	holder, err := NodeWithID(e.tx, n.ID)
+	holder, err := NodeByID(e.tx, n.ID)
 	e.err = cmp.Or(e.err, err)
 	switch {
 	case holder != nil:
@@ -170,11 +170,11 @@ func (e *Effects) ChangeNode(n *Node) {
 // PutService adds the effects of writing a service instance, which replaces the one with the same ID.
 func (e *Effects) PutService(node string, s *Service) {
 	e.addNamed(serviceOwner(s.Service))
-	if destination := s.Represents(); destination != "" {
+	if destination := s.MeshServiceName(); destination != "" {
 		e.addNamed(serviceOwner(destination))
 	}
 	id := cmp.Or(s.ID, s.Service)
-	if old := e.service(node, id); old != nil {
+	if old := e.lookupService(node, id); old != nil {
 		e.addInstance(old, serviceOwner(id))
 	}
 }
@@ -185,7 +185,7 @@ func (e *Effects) DeleteService(node string, s *Service) {
 		e.addNamed(serviceOwner(s.Service))
 	}
 	id := cmp.Or(s.ID, s.Service)
-	if old := e.service(node, id); old != nil {
+	if old := e.lookupService(node, id); old != nil {
 		e.addInstance(old, serviceOwner(id))
 	} else if s.Service == "" {
 		e.addMissing(serviceOwner(id), serviceOwner(id))
@@ -206,7 +206,7 @@ func (e *Effects) PutCheck(node string, c *Check, registered *Service) {
 	} else if serviceID, ok := strings.CutPrefix(id, serviceMaintenance); ok && serviceID != c.ServiceID {
 		e.addCheckTarget(node, serviceID)
 	}
-	if owner, ok := e.check(node, id); ok {
+	if owner, ok := e.lookupCheckOwner(node, id); ok {
 		requested := owner
 		if owner.Service {
 			requested.Name = ""
@@ -219,7 +219,7 @@ func (e *Effects) PutCheck(node string, c *Check, registered *Service) {
 func (e *Effects) addCheckTarget(node, serviceID string) {
 	if serviceID == "" {
 		e.addNamed(nodeOwner(node))
-	} else if s := e.service(node, serviceID); s != nil {
+	} else if s := e.lookupService(node, serviceID); s != nil {
 		e.add(serviceOwner(s.Service), serviceOwner(serviceID))
 	} else {
 		e.addMissing(nodeOwner(node), serviceOwner(serviceID))
@@ -228,13 +228,13 @@ func (e *Effects) addCheckTarget(node, serviceID string) {
 
 // DeleteCheck adds the effects of deleting the check with the node and the ID of c.
 func (e *Effects) DeleteCheck(c *Check) {
-	if owner, ok := e.check(c.Node, cmp.Or(c.CheckID, c.Name)); ok {
+	if owner, ok := e.lookupCheckOwner(c.Node, cmp.Or(c.CheckID, c.Name)); ok {
 		e.add(owner, nodeOwner(c.Node))
 		return
 	}
 	owner := nodeOwner(c.Node)
 	if c.ServiceID != "" {
-		if s := e.service(c.Node, c.ServiceID); s != nil {
+		if s := e.lookupService(c.Node, c.ServiceID); s != nil {
 			owner = serviceOwner(s.Service)
 		}
 	}
@@ -243,7 +243,7 @@ func (e *Effects) DeleteCheck(c *Check) {
 
 // applyScopedRegister is applyRegister with a precondition.
 func applyScopedRegister(tx *store.WriteTxn, c *ScopedRegistration) (any, error) {
-	if err := c.Registration.Complete(); err != nil {
+	if err := c.Registration.Normalize(); err != nil {
 		return nil, err
 	}
 	effects := NewEffects(tx.Txn)

@@ -68,17 +68,17 @@ func randomCommand(r *rand.Rand) (uint8, codec.Message) {
 	return catalog.TypeRegister, reg
 }
 
-// view is the state as seen by one watcher.
-type view struct {
+// observation is the state as seen by one watcher.
+type observation struct {
 	content string
 	res     query.Result
 	changed store.WatchSet
 }
 
-func look(t *testing.T, db *store.DB) map[string]view {
+func observeAll(t *testing.T, db *store.DB) map[string]observation {
 	t.Helper()
 	tx, _ := db.Read()
-	out := map[string]view{}
+	out := map[string]observation{}
 	add := func(key string, read func(ws store.WatchSet) (any, query.Result, error)) {
 		ws := store.WatchSet{}
 		rows, res, err := read(ws)
@@ -89,7 +89,7 @@ func look(t *testing.T, db *store.DB) map[string]view {
 		if err != nil {
 			t.Fatal(err)
 		}
-		out[key] = view{string(b), res, ws}
+		out[key] = observation{string(b), res, ws}
 	}
 	targets := []catalog.Target{{Gateways: true}}
 	for _, name := range modelServices {
@@ -101,7 +101,7 @@ func look(t *testing.T, db *store.DB) map[string]view {
 			if err != nil {
 				return nil, res, err
 			}
-			rows, err := catalog.Healths(tx, target)
+			rows, err := catalog.InstanceHealths(tx, target)
 			if res.Found != (len(rows) > 0) {
 				t.Errorf("%+v: found %v with %d rows", target, res.Found, len(rows))
 			}
@@ -129,7 +129,7 @@ func look(t *testing.T, db *store.DB) map[string]view {
 	return out
 }
 
-func closed(ws store.WatchSet) bool {
+func anyClosed(ws store.WatchSet) bool {
 	for ch := range ws {
 		select {
 		case <-ch:
@@ -149,7 +149,7 @@ func TestWatchersMissNothing(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
 			db := storetest.Open(t, catalog.Module())
 			var log []store.Entry
-			before := look(t, db)
+			before := observeAll(t, db)
 			for i := range 400 {
 				typ, m := randomCommand(r)
 				body, err := codec.Encode(m)
@@ -161,9 +161,9 @@ func TestWatchersMissNothing(t *testing.T) {
 				if err := db.Apply([]store.Entry{e})[0].Err; err != nil && (!failure.Is(err, failure.Invalid) || strings.HasPrefix(err.Error(), "decode")) {
 					t.Fatal(err)
 				}
-				after := look(t, db)
+				after := observeAll(t, db)
 				for key, was := range before {
-					compare(t, fmt.Sprintf("entry %d, %s", e.Index, key), was, after[key])
+					checkObservations(t, fmt.Sprintf("entry %d, %s", e.Index, key), was, after[key])
 				}
 				before = after
 				if t.Failed() {
@@ -175,7 +175,7 @@ func TestWatchersMissNothing(t *testing.T) {
 	}
 }
 
-func compare(t *testing.T, what string, was, is view) {
+func checkObservations(t *testing.T, what string, was, is observation) {
 	t.Helper()
 	if is.res.Index < was.res.Index {
 		t.Errorf("%s: the index went back from %d to %d", what, was.res.Index, is.res.Index)
@@ -189,7 +189,7 @@ func compare(t *testing.T, what string, was, is view) {
 	if is.res.Index <= was.res.Index {
 		t.Errorf("%s: the index stayed %d although it changed", what, is.res.Index)
 	}
-	if !closed(was.changed) {
+	if !anyClosed(was.changed) {
 		t.Errorf("%s: nobody was woken", what)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// NodeNamed returns the node with the name, ignoring case, or nil.
-func NodeNamed(tx *store.Txn, name string) (*Node, error) {
+// NodeByName returns the node with the name, ignoring case, or nil.
+func NodeByName(tx *store.Txn, name string) (*Node, error) {
 	if name == "" {
 		return nil, nil
 	}
@@ -23,8 +23,8 @@ func NodeNamed(tx *store.Txn, name string) (*Node, error) {
 	return row.(*Node), nil
 }
 
-// NodeWithID returns the node with the id, or nil.
-func NodeWithID(tx *store.Txn, id string) (*Node, error) {
+// NodeByID returns the node with the id, or nil.
+func NodeByID(tx *store.Txn, id string) (*Node, error) {
 	row, err := tx.First(TableNodes, byNodeID, id)
 	if err != nil {
 		return nil, fmt.Errorf("get node by id %s: %w", id, err)
@@ -37,7 +37,7 @@ func NodeWithID(tx *store.Txn, id string) (*Node, error) {
 
 // Nodes returns all nodes sorted by name. The index is that of the table.
 func Nodes(ws store.WatchSet, tx *store.Txn) ([]*Node, query.Result, error) {
-	nodes, err := all[Node](ws, tx, TableNodes)
+	nodes, err := listRows[Node](ws, tx, TableNodes)
 	return nodes, query.Result{Index: store.MaxIndex(tx, TableNodes), Found: true}, err
 }
 
@@ -48,11 +48,11 @@ func NodeServices(ws store.WatchSet, tx *store.Txn, name string) (*Node, []*Serv
 	if err != nil || !res.Found {
 		return nil, nil, res, err
 	}
-	n, err := NodeNamed(tx, name)
+	n, err := NodeByName(tx, name)
 	if err != nil {
 		return nil, nil, res, err
 	}
-	services, err := allOf[Service](nil, tx, TableServices, name)
+	services, err := listRowsOnNode[Service](nil, tx, TableServices, name)
 	return n, services, res, err
 }
 
@@ -63,7 +63,7 @@ func NodeChecks(ws store.WatchSet, tx *store.Txn, name string) ([]*Check, query.
 	if err != nil {
 		return nil, res, err
 	}
-	checks, err := allOf[Check](nil, tx, TableChecks, name)
+	checks, err := listRowsOnNode[Check](nil, tx, TableChecks, name)
 	return checks, res, err
 }
 
@@ -74,13 +74,13 @@ func ServiceChecks(ws store.WatchSet, tx *store.Txn, service string) ([]*Check, 
 	if err != nil {
 		return nil, res, err
 	}
-	checks, err := rowsOf[Check](tx, TableChecks, byName, strings.ToLower(service))
+	checks, err := listRowsByIndex[Check](tx, TableChecks, byName, strings.ToLower(service))
 	return checks, res, err
 }
 
 // ChecksInState returns the checks with the status, or all of them for "any".
 func ChecksInState(ws store.WatchSet, tx *store.Txn, status string) ([]*Check, query.Result, error) {
-	checks, err := all[Check](ws, tx, TableChecks)
+	checks, err := listRows[Check](ws, tx, TableChecks)
 	res := query.Result{Index: store.MaxIndex(tx, TableChecks), Found: true}
 	if status == "any" {
 		return checks, res, err
@@ -96,16 +96,16 @@ func ChecksInState(ws store.WatchSet, tx *store.Txn, status string) ([]*Check, q
 
 // Services returns all instances of all services, sorted by node. The index is that of the table.
 func Services(ws store.WatchSet, tx *store.Txn) ([]*Service, query.Result, error) {
-	services, err := all[Service](ws, tx, TableServices)
+	services, err := listRows[Service](ws, tx, TableServices)
 	return services, query.Result{Index: store.MaxIndex(tx, TableServices), Found: true}, err
 }
 
-// Content identifies the rows of one or two tables: if it is the same in two states, they have the same rows there. The reverse is
-// not certain.
-type Content [2]<-chan struct{}
+// TableVersion identifies the contents of one or two tables: two states with equal values have the same rows in them.
+// The converse does not hold.
+type TableVersion [2]<-chan struct{}
 
-// ContentOf returns the Content of the tables, and adds to ws the channels that signal a change of it.
-func ContentOf(ws store.WatchSet, tx *store.Txn, tables ...string) (c Content, err error) {
+// WatchTableVersion returns the TableVersion of the tables, and adds to ws the channels that signal a change.
+func WatchTableVersion(ws store.WatchSet, tx *store.Txn, tables ...string) (c TableVersion, err error) {
 	for i, table := range tables {
 		it, err := tx.Get(table, store.IndexID)
 		if err != nil {
@@ -130,11 +130,11 @@ func AllInstances(ws store.WatchSet, tx *store.Txn) ([]Instance, query.Result, e
 	if err != nil {
 		return nil, res, err
 	}
-	nodes, of, err := Nodes(ws, tx)
+	nodes, nodesRes, err := Nodes(ws, tx)
 	if err != nil {
 		return nil, res, err
 	}
-	res.Index = max(res.Index, of.Index)
+	res.Index = max(res.Index, nodesRes.Index)
 	byName := make(map[string]*Node, len(nodes))
 	for _, n := range nodes {
 		byName[strings.ToLower(n.Node)] = n
@@ -156,9 +156,8 @@ type Target struct {
 	Gateways bool
 }
 
-// Watch returns the head of a target, or nil if the target does not exist, and its index. Its cost
-// does not depend on the number of instances. While the head is the same pointer, Instances and
-// Healths return the same data.
+// Watch returns a target's head, or nil if the target does not exist, and its index. Its cost does not depend on the
+// number of instances. While the head is the same pointer, Instances and InstanceHealths return the same data.
 func Watch(ws store.WatchSet, tx *store.Txn, t Target) (*Head, query.Result, error) {
 	switch {
 	case t.Gateways:
@@ -177,15 +176,15 @@ func Instances(tx *store.Txn, t Target) ([]Instance, error) {
 	case t.Gateways:
 		index, name = byGateway, KindMeshGateway
 	case t.Connect:
-		index = byRepresented
+		index = byMeshService
 	}
-	services, err := rowsOf[Service](tx, TableServices, index, name)
+	services, err := listRowsByIndex[Service](tx, TableServices, index, name)
 	if err != nil {
 		return nil, err
 	}
 	instances := make([]Instance, 0, len(services))
 	for _, s := range services {
-		n, err := NodeNamed(tx, s.Node)
+		n, err := NodeByName(tx, s.Node)
 		if err != nil {
 			return nil, err
 		}
@@ -196,30 +195,29 @@ func Instances(tx *store.Txn, t Target) ([]Instance, error) {
 	return instances, nil
 }
 
-// Health is an instance with the checks that determine its health: those of its node and its own.
+// Health is an instance with the checks that determine its health: its node's checks and its own.
 type Health struct {
 	Instance
 	Checks []*Check
 }
 
-// Healths returns the instances of a target with their checks, those of the node first. It reads no
-// other services.
-func Healths(tx *store.Txn, t Target) ([]Health, error) {
+// InstanceHealths returns a target's instances with their checks, node checks first. It reads no other services.
+func InstanceHealths(tx *store.Txn, t Target) ([]Health, error) {
 	instances, err := Instances(tx, t)
 	if err != nil {
 		return nil, err
 	}
 	healths := make([]Health, len(instances))
 	for i, in := range instances {
-		ofNode, err := checksOf(tx, in.Service.Node, "")
+		nodeChecks, err := instanceChecks(tx, in.Service.Node, "")
 		if err != nil {
 			return nil, err
 		}
-		own, err := checksOf(tx, in.Service.Node, in.Service.ID)
+		serviceChecks, err := instanceChecks(tx, in.Service.Node, in.Service.ID)
 		if err != nil {
 			return nil, err
 		}
-		healths[i] = Health{Instance: in, Checks: append(ofNode, own...)}
+		healths[i] = Health{Instance: in, Checks: append(nodeChecks, serviceChecks...)}
 	}
 	return healths, nil
 }
@@ -234,8 +232,8 @@ func (h *Health) Passing() bool {
 	return true
 }
 
-// CheckOn returns a check, or nil.
-func CheckOn(tx *store.Txn, node, id string) (*Check, error) {
+// CheckByID returns a check, or nil.
+func CheckByID(tx *store.Txn, node, id string) (*Check, error) {
 	row, err := tx.First(TableChecks, store.IndexID, strings.ToLower(node), id)
 	if err != nil {
 		return nil, fmt.Errorf("get check %s on %s: %w", id, node, err)
@@ -246,8 +244,8 @@ func CheckOn(tx *store.Txn, node, id string) (*Check, error) {
 	return row.(*Check), nil
 }
 
-// ServiceOn returns the service with the id on the node, or nil.
-func ServiceOn(tx *store.Txn, node, id string) (*Service, error) {
+// ServiceByID returns the service with the id on the node, or nil.
+func ServiceByID(tx *store.Txn, node, id string) (*Service, error) {
 	row, err := tx.First(TableServices, store.IndexID, strings.ToLower(node), id)
 	if err != nil {
 		return nil, fmt.Errorf("get service %s on %s: %w", id, node, err)
@@ -258,13 +256,13 @@ func ServiceOn(tx *store.Txn, node, id string) (*Service, error) {
 	return row.(*Service), nil
 }
 
-// checksOf returns the checks of an instance or, if the id is "", those of the node.
-func checksOf(tx *store.Txn, node, service string) ([]*Check, error) {
-	return rowsOf[Check](tx, TableChecks, byInstance, onNode(node, service))
+// instanceChecks returns the checks of a service instance, or the node-level checks if service is "".
+func instanceChecks(tx *store.Txn, node, service string) ([]*Check, error) {
+	return listRowsByIndex[Check](tx, TableChecks, byInstance, nodeScopedKey(node, service))
 }
 
-// rowsOf returns the rows whose first key in an index of pairs is first.
-func rowsOf[Row any](tx *store.Txn, table, index, first string) ([]*Row, error) {
+// listRowsByIndex returns the rows whose first key component in a pair index equals first.
+func listRowsByIndex[Row any](tx *store.Txn, table, index, first string) ([]*Row, error) {
 	it, err := tx.Get(table, index+"_prefix", first)
 	if err != nil {
 		return nil, fmt.Errorf("list %s by %s %q: %w", table, index, first, err)
@@ -272,7 +270,7 @@ func rowsOf[Row any](tx *store.Txn, table, index, first string) ([]*Row, error) 
 	return store.Collect[Row](it), nil
 }
 
-func all[Row any](ws store.WatchSet, tx *store.Txn, table string) ([]*Row, error) {
+func listRows[Row any](ws store.WatchSet, tx *store.Txn, table string) ([]*Row, error) {
 	it, err := tx.Get(table, store.IndexID)
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", table, err)
@@ -281,7 +279,7 @@ func all[Row any](ws store.WatchSet, tx *store.Txn, table string) ([]*Row, error
 	return store.Collect[Row](it), nil
 }
 
-func allOf[Row any](ws store.WatchSet, tx *store.Txn, table, node string) ([]*Row, error) {
+func listRowsOnNode[Row any](ws store.WatchSet, tx *store.Txn, table, node string) ([]*Row, error) {
 	it, err := tx.Get(table, store.IndexID+"_prefix", strings.ToLower(node))
 	if err != nil {
 		return nil, fmt.Errorf("list %s of %s: %w", table, node, err)

@@ -18,18 +18,18 @@ func (r *Removed) objectKey() string {
 	return "c" + r.CheckID
 }
 
-// rememberRemoved records a removal for the agent of the node, and reports whether there is such an
-// agent. A node that is unknown to gossip and has no check serfHealth has none.
-func rememberRemoved(tx *store.WriteTxn, r *Removal) (bool, error) {
-	health, err := CheckOn(tx.Txn, r.Node, SerfHealth)
+// recordRemoval records a removal for the node's agent, and reports whether there is such an agent. A node that is
+// unknown to gossip and has no serfHealth check has none.
+func recordRemoval(tx *store.WriteTxn, r *Removal) (bool, error) {
+	health, err := CheckByID(tx.Txn, r.Node, SerfHealth)
 	if err != nil || health == nil && !r.Member || r.CheckID == SerfHealth {
 		return false, err
 	}
 	return true, tx.Put(TableRemoved, &Removed{Node: r.Node, ServiceID: r.ServiceID, CheckID: r.CheckID, At: r.At})
 }
 
-// forgetRemoved deletes the record of a removal, because the object was registered again.
-func forgetRemoved(tx *store.WriteTxn, r *Removed) error {
+// clearRemoval deletes the record of a removal, because the object was registered again.
+func clearRemoval(tx *store.WriteTxn, r *Removed) error {
 	row, err := tx.First(TableRemoved, store.IndexID, strings.ToLower(r.Node), r.objectKey())
 	if err != nil {
 		return fmt.Errorf("get the removal of %s on %s: %w", cmp.Or(r.ServiceID, r.CheckID), r.Node, err)
@@ -40,9 +40,9 @@ func forgetRemoved(tx *store.WriteTxn, r *Removed) error {
 	return tx.Remove(TableRemoved, row)
 }
 
-// applyForget applies a Forgetting. It has no result.
-func applyForget(tx *store.WriteTxn, f *Forgetting) (any, error) {
-	rows, err := all[Removed](nil, tx.Txn, TableRemoved)
+// applyPruneRemovals applies a RemovalPrune. It has no result.
+func applyPruneRemovals(tx *store.WriteTxn, f *RemovalPrune) (any, error) {
+	rows, err := listRows[Removed](nil, tx.Txn, TableRemoved)
 	if err != nil {
 		return nil, err
 	}
@@ -57,17 +57,16 @@ func applyForget(tx *store.WriteTxn, f *Forgetting) (any, error) {
 	return nil, nil
 }
 
-// RemovedOf returns the services and checks that were removed from a node and not registered again,
+// NodeRemovals returns the services and checks that were removed from a node and not registered again,
 // sorted by id. The index is that of the table.
-func RemovedOf(ws store.WatchSet, tx *store.Txn, node string) ([]*Removed, query.Result, error) {
-	rows, err := allOf[Removed](ws, tx, TableRemoved, node)
+func NodeRemovals(ws store.WatchSet, tx *store.Txn, node string) ([]*Removed, query.Result, error) {
+	rows, err := listRowsOnNode[Removed](ws, tx, TableRemoved, node)
 	return rows, query.Result{Index: store.MaxIndex(tx, TableRemoved), Found: true}, err
 }
 
-// RemovedBefore reports whether there are records of removals before a time, in seconds of Unix
-// time.
-func RemovedBefore(tx *store.Txn, before int64) (bool, error) {
-	rows, err := all[Removed](nil, tx, TableRemoved)
+// HasRemovalsBefore reports whether there are removal records older than before, in Unix seconds.
+func HasRemovalsBefore(tx *store.Txn, before int64) (bool, error) {
+	rows, err := listRows[Removed](nil, tx, TableRemoved)
 	for _, r := range rows {
 		if r.At < before {
 			return true, err

@@ -2,8 +2,7 @@ package catalog
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
-// Node is a machine of the datacenter. Names are case-insensitive. The fields of the JSON and their
-// order are those of the public API.
+// Node is a host in the datacenter. Names are case-insensitive. The JSON fields and their order match the public API.
 type Node struct {
 	ID         string `msg:"id,omitempty"`
 	Node       string `msg:"n"`
@@ -19,7 +18,7 @@ type Node struct {
 	ModifyIndex uint64    `msg:"m"`
 }
 
-// Locality is the location of a node or an instance, for clients that prefer near ones.
+// Locality is the location of a node or an instance, for clients that prefer nearby ones.
 type Locality struct {
 	Region string `msg:"r"`
 	Zone   string `msg:"z"`
@@ -66,9 +65,9 @@ const (
 	KindMeshGateway = "mesh-gateway"
 )
 
-// Represents returns the name of the service that mesh clients reach through the instance: its own
+// MeshServiceName returns the name of the service that mesh clients reach through the instance: its own
 // name for a native one, the destination of a connect proxy, "" for all others.
-func (s *Service) Represents() string {
+func (s *Service) MeshServiceName() string {
 	switch {
 	case s.Kind == KindConnectProxy:
 		return s.Destination
@@ -107,8 +106,7 @@ type Check struct {
 	// Definition is the definition of the check as JSON, which is not interpreted here; empty if
 	// unknown.
 	Definition []byte `msg:"df,omitempty"`
-	// Since is the time at which Status last changed, in seconds of Unix time by the leader's
-	// clock; 0 if unknown.
+	// Since is the time at which Status last changed, in Unix seconds by the leader's clock; 0 if unknown.
 	Since       int64  `msg:"sc,omitempty"`
 	CreateIndex uint64 `msg:"c"`
 	ModifyIndex uint64 `msg:"m"`
@@ -123,7 +121,7 @@ type Registration struct {
 	SkipNodeUpdate bool     `msg:"k,omitempty"`
 	Service        *Service `msg:"s"`
 	Checks         []*Check `msg:"c"`
-	// At is the time of the proposal, in seconds of Unix time; 0 if unknown.
+	// At is the time of the proposal, in Unix seconds; 0 if unknown.
 	At int64 `msg:"at,omitempty"`
 }
 
@@ -133,12 +131,11 @@ type Removal struct {
 	Node      string `msg:"n"`
 	ServiceID string `msg:"s,omitempty"`
 	CheckID   string `msg:"c,omitempty"`
-	// Remember stores a Removed for the agent of the node. At is the time of the proposal, in
-	// seconds of Unix time.
+	// Remember stores a Removed for the node's agent. At is the time of the proposal, in Unix seconds.
 	Remember bool  `msg:"r,omitempty"`
 	At       int64 `msg:"at,omitempty"`
-	// Member is true if the agent of the node is a member of the gossip pool. It may have
-	// registered services before the leader has registered its node.
+	// Member is true if the node's agent is a member of the gossip pool. It may have registered services before the
+	// leader has registered its node.
 	Member bool `msg:"m,omitempty"`
 }
 
@@ -169,9 +166,9 @@ type ScopedRemoval struct {
 	Removal Removal `msg:"r"`
 }
 
-// Removed records that a service or check was removed from the catalog by another client than the
-// agent of its node, so that the agent deletes it, too, instead of registering it again. The record
-// is deleted when the same object is registered again.
+// Removed records that a service or check was removed from the catalog by a client other than its node's agent, so that
+// the agent deletes it, too, instead of registering it again. The record is deleted when the same object is registered
+// again.
 type Removed struct {
 	Node      string `msg:"n"`
 	ServiceID string `msg:"s,omitempty"`
@@ -179,15 +176,13 @@ type Removed struct {
 	At        int64  `msg:"at"`
 }
 
-// Forgetting is the body of the log entry that deletes records of removals before a time, in
-// seconds of Unix time.
-type Forgetting struct {
+// RemovalPrune is the body of the log entry that deletes removal records older than Before, in Unix seconds.
+type RemovalPrune struct {
 	Before int64 `msg:"b"`
 }
 
-// Head contains the index of the last change of an object with its own watch index: a service, a
-// node, or the checks of a node. It is deleted with the object. Equal pointers mean that the object
-// has not changed.
+// Head holds the last-modified index of an object with its own watch index: a service, a node, or a node's checks. It
+// is deleted with the object. Equal pointers mean that the object has not changed.
 type Head struct {
 	Key   string `msg:"k"`
 	Index uint64 `msg:"i"`

@@ -298,7 +298,7 @@ func (z *Check) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Forgetting) MarshalMsg(b []byte) (o []byte, err error) {
+func (z RemovalPrune) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
 	// string "b"
@@ -308,7 +308,7 @@ func (z Forgetting) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Forgetting) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *RemovalPrune) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -344,7 +344,7 @@ func (z *Forgetting) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Forgetting) Msgsize() (s int) {
+func (z RemovalPrune) Msgsize() (s int) {
 	s = 1 + 2 + msgp.Int64Size
 	return
 }

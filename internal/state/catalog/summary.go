@@ -12,8 +12,8 @@ import (
 // state.
 type Counts struct{ Passing, Warning, Critical int }
 
-func (c *Counts) add(badness int) {
-	switch badness {
+func (c *Counts) addSeverity(severity int) {
+	switch severity {
 	case 0:
 		c.Passing++
 	case 1:
@@ -23,8 +23,8 @@ func (c *Counts) add(badness int) {
 	}
 }
 
-// badness orders states by severity, passing first. Unknown states count as critical.
-func badness(status string) int {
+// statusSeverity ranks check statuses, passing lowest. Unknown statuses count as critical.
+func statusSeverity(status string) int {
 	switch status {
 	case Passing:
 		return 0
@@ -35,22 +35,22 @@ func badness(status string) int {
 	}
 }
 
-// inMaintenance is higher than the badness of any state.
-const inMaintenance = 3
+// maintenanceSeverity is higher than the severity of any status.
+const maintenanceSeverity = 3
 
-// weight returns the badness of a check for its instance.
-func weight(c *Check) int {
-	b := badness(c.Status)
+// checkSeverity returns the severity that a check contributes to its instance.
+func checkSeverity(c *Check) int {
+	b := statusSeverity(c.Status)
 	if b > 0 && c.IsMaintenance() {
-		return inMaintenance
+		return maintenanceSeverity
 	}
 	return b
 }
 
-func worstOf(checks []*Check) int {
+func worstSeverity(checks []*Check) int {
 	worst := 0
 	for _, c := range checks {
-		worst = max(worst, weight(c))
+		worst = max(worst, checkSeverity(c))
 	}
 	return worst
 }
@@ -68,66 +68,66 @@ type ServiceSummary struct {
 	Counts
 	// Maintenance is the number of critical instances in maintenance mode.
 	Maintenance int
-	// FailingNode is the first node, by name, with an instance whose own checks, those without a service, are in
-	// the worst state; "" if they all pass or are for maintenance mode.
-	FailingNode  string
-	worstOfNodes int
+	// FailingNode is the first node, by name, that hosts an instance and whose node-level checks are in the worst
+	// state; "" if they all pass or are for maintenance mode.
+	FailingNode       string
+	worstNodeSeverity int
 }
 
-// add adds an instance with its worst check and that of its node.
-func (s *ServiceSummary) add(in *Service, badness, ofNode int) {
+// addInstance counts an instance, given the worst severity of all its checks and of its node's checks.
+func (s *ServiceSummary) addInstance(instance *Service, severity, nodeSeverity int) {
 	if s.Instances == 0 {
-		s.Name, s.Kind, s.ProxyFor = in.Service, in.Kind, in.Destination
+		s.Name, s.Kind, s.ProxyFor = instance.Service, instance.Kind, instance.Destination
 	}
-	if in.Kind != KindConnectProxy || !strings.EqualFold(in.Destination, s.ProxyFor) {
+	if instance.Kind != KindConnectProxy || !strings.EqualFold(instance.Destination, s.ProxyFor) {
 		s.ProxyFor = ""
 	}
 	s.Instances++
-	s.Counts.add(badness)
-	if badness == inMaintenance {
+	s.Counts.addSeverity(severity)
+	if severity == maintenanceSeverity {
 		s.Maintenance++
 	}
-	if ofNode < inMaintenance && (ofNode > s.worstOfNodes || ofNode > 0 && ofNode == s.worstOfNodes && in.Node < s.FailingNode) {
-		s.worstOfNodes, s.FailingNode = ofNode, in.Node
+	if nodeSeverity < maintenanceSeverity && (nodeSeverity > s.worstNodeSeverity || nodeSeverity > 0 && nodeSeverity == s.worstNodeSeverity && instance.Node < s.FailingNode) {
+		s.worstNodeSeverity, s.FailingNode = nodeSeverity, instance.Node
 	}
-	for _, tag := range in.Tags {
+	for _, tag := range instance.Tags {
 		if i, ok := slices.BinarySearch(s.Tags, tag); !ok {
 			s.Tags = slices.Insert(s.Tags, i, tag)
 		}
 	}
 }
 
-// SummaryOf returns the summary of a service, ignoring case, or nil if it has no instances.
-func SummaryOf(tx *store.Txn, service string) (*ServiceSummary, error) {
-	healths, err := Healths(tx, Target{Service: service})
+// SummarizeService returns the summary of a service, ignoring case, or nil if it has no instances.
+func SummarizeService(tx *store.Txn, service string) (*ServiceSummary, error) {
+	healths, err := InstanceHealths(tx, Target{Service: service})
 	if err != nil || len(healths) == 0 {
 		return nil, err
 	}
 	var s ServiceSummary
 	for _, h := range healths {
-		ofNode := 0
+		nodeSeverity := 0
 		for _, c := range h.Checks {
 			if c.ServiceID == "" {
-				ofNode = max(ofNode, weight(c))
+				nodeSeverity = max(nodeSeverity, checkSeverity(c))
 			}
 		}
-		s.add(h.Service, worstOf(h.Checks), ofNode)
+		s.addInstance(h.Service, worstSeverity(h.Checks), nodeSeverity)
 	}
 	return &s, nil
 }
 
-// Summaries calls visit with the summary of every service, sorted by name ignoring case, until
+// ForEachServiceSummary calls visit with the summary of every service, sorted by name ignoring case, until
 // visit fails. It counts only instances for which keep returns true; nil counts all. It reads every
 // row once. It adds to ws, which may be nil, the channels that signal a change of a summary.
-func Summaries(ws store.WatchSet, tx *store.Txn, keep func(*Service) bool, visit func(*ServiceSummary) error) error {
-	checks, err := all[Check](ws, tx, TableChecks)
+func ForEachServiceSummary(ws store.WatchSet, tx *store.Txn, keep func(*Service) bool, visit func(*ServiceSummary) error) error {
+	checks, err := listRows[Check](ws, tx, TableChecks)
 	if err != nil {
 		return err
 	}
 	type on struct{ node, service string }
 	worst := make(map[on]int, len(checks))
 	for _, c := range checks {
-		if b := weight(c); b > 0 {
+		if b := checkSeverity(c); b > 0 {
 			key := on{strings.ToLower(c.Node), c.ServiceID}
 			worst[key] = max(worst[key], b)
 		}
@@ -139,11 +139,11 @@ func Summaries(ws store.WatchSet, tx *store.Txn, keep func(*Service) bool, visit
 	ws.Add(it.WatchCh())
 	var s *ServiceSummary
 	for row := it.Next(); row != nil; row = it.Next() {
-		in := row.(*Service)
-		if keep != nil && !keep(in) {
+		instance := row.(*Service)
+		if keep != nil && !keep(instance) {
 			continue
 		}
-		if s != nil && !strings.EqualFold(s.Name, in.Service) {
+		if s != nil && !strings.EqualFold(s.Name, instance.Service) {
 			if err := visit(s); err != nil {
 				return err
 			}
@@ -152,8 +152,8 @@ func Summaries(ws store.WatchSet, tx *store.Txn, keep func(*Service) bool, visit
 		if s == nil {
 			s = &ServiceSummary{}
 		}
-		node := strings.ToLower(in.Node)
-		s.add(in, max(worst[on{node, ""}], worst[on{node, in.ID}]), worst[on{node, ""}])
+		node := strings.ToLower(instance.Node)
+		s.addInstance(instance, max(worst[on{node, ""}], worst[on{node, instance.ID}]), worst[on{node, ""}])
 	}
 	if s != nil {
 		return visit(s)
@@ -161,14 +161,14 @@ func Summaries(ws store.WatchSet, tx *store.Txn, keep func(*Service) bool, visit
 	return nil
 }
 
-// NodeMaintenance is the id of the check for the maintenance mode of a node.
+// NodeMaintenance is the ID of a node's maintenance mode check.
 const NodeMaintenance = "_node_maintenance"
 
-// serviceMaintenance is the prefix of the ids of the checks for the maintenance mode of services.
+// serviceMaintenance is the ID prefix of service maintenance mode checks.
 const serviceMaintenance = "_service_maintenance:"
 
-// IsMaintenance reports whether the check stands for the maintenance mode of its node or service. The
-// reason of the maintenance is in its notes.
+// IsMaintenance reports whether c is the maintenance mode check of its node or service. The maintenance reason is in
+// its notes.
 func (c *Check) IsMaintenance() bool {
 	return c.CheckID == NodeMaintenance || strings.HasPrefix(c.CheckID, serviceMaintenance)
 }
@@ -184,23 +184,23 @@ type NodeSummary struct {
 	MaintenanceReason string
 }
 
-// NodeSummaryOf returns the summary of the node with the name, ignoring case, or nil if it does not
+// SummarizeNode returns the summary of the node with the name, ignoring case, or nil if it does not
 // exist.
-func NodeSummaryOf(tx *store.Txn, name string) (*NodeSummary, error) {
-	n, err := NodeNamed(tx, name)
+func SummarizeNode(tx *store.Txn, name string) (*NodeSummary, error) {
+	n, err := NodeByName(tx, name)
 	if err != nil || n == nil {
 		return nil, err
 	}
 	s := &NodeSummary{Node: n}
-	services, err := allOf[Service](nil, tx, TableServices, n.Node)
+	services, err := listRowsOnNode[Service](nil, tx, TableServices, n.Node)
 	if err != nil {
 		return nil, err
 	}
 	s.Services = len(services)
-	checks, err := allOf[Check](nil, tx, TableChecks, n.Node)
+	checks, err := listRowsOnNode[Check](nil, tx, TableChecks, n.Node)
 	for _, c := range checks {
-		if weight(c) != inMaintenance {
-			s.Counts.add(badness(c.Status))
+		if checkSeverity(c) != maintenanceSeverity {
+			s.Counts.addSeverity(statusSeverity(c.Status))
 		}
 		if c.CheckID == NodeMaintenance {
 			s.Maintenance, s.MaintenanceReason = true, c.Notes
@@ -209,37 +209,37 @@ func NodeSummaryOf(tx *store.Txn, name string) (*NodeSummary, error) {
 	return s, err
 }
 
-// InstanceOn returns an instance with its checks, those of the node first, or nil.
-func InstanceOn(tx *store.Txn, node, id string) (*Health, error) {
-	s, err := ServiceOn(tx, node, id)
+// InstanceHealthByID returns an instance with its checks, those of the node first, or nil.
+func InstanceHealthByID(tx *store.Txn, node, id string) (*Health, error) {
+	s, err := ServiceByID(tx, node, id)
 	if err != nil || s == nil {
 		return nil, err
 	}
-	n, err := NodeNamed(tx, node)
+	n, err := NodeByName(tx, node)
 	if err != nil || n == nil {
 		return nil, err
 	}
-	ofNode, err := checksOf(tx, node, "")
+	nodeChecks, err := instanceChecks(tx, node, "")
 	if err != nil {
 		return nil, err
 	}
-	own, err := checksOf(tx, node, id)
-	return &Health{Instance: Instance{Node: n, Service: s}, Checks: append(ofNode, own...)}, err
+	serviceChecks, err := instanceChecks(tx, node, id)
+	return &Health{Instance: Instance{Node: n, Service: s}, Checks: append(nodeChecks, serviceChecks...)}, err
 }
 
-// OnNode returns the services and checks on a node, ignoring the case of its name.
-func OnNode(tx *store.Txn, node string) ([]*Service, []*Check, error) {
-	services, err := allOf[Service](nil, tx, TableServices, node)
+// NodeServicesAndChecks returns the services and checks on a node, ignoring the case of its name.
+func NodeServicesAndChecks(tx *store.Txn, node string) ([]*Service, []*Check, error) {
+	services, err := listRowsOnNode[Service](nil, tx, TableServices, node)
 	if err != nil {
 		return nil, nil, err
 	}
-	checks, err := allOf[Check](nil, tx, TableChecks, node)
+	checks, err := listRowsOnNode[Check](nil, tx, TableChecks, node)
 	return services, checks, err
 }
 
-// Moved splits the key of a Head into the kind of object and its name in lower case. ok is false if
+// ParseKey splits the key of a Head into the kind of object and its name in lower case. ok is false if
 // the kind is not one of the constants.
-func (h *Head) Moved() (sort, name string, ok bool) {
+func (h *Head) ParseKey() (kind, name string, ok bool) {
 	for _, w := range []watchIndex{serviceIndex, nodeIndex, checksIndex} {
 		if name, found := strings.CutPrefix(h.Key, w.prefix); found {
 			return strings.TrimSuffix(w.prefix, "/"), name, true
@@ -248,9 +248,9 @@ func (h *Head) Moved() (sort, name string, ok bool) {
 	return "", "", false
 }
 
-// The kinds of objects with a Head, as returned by Moved.
+// The kinds of objects with a Head, as returned by ParseKey.
 const (
-	MovedService = "service" // a service: its instances and their checks
-	MovedNode    = "node"    // a node and the services on it
-	MovedChecks  = "checks"  // the checks on a node
+	HeadService = "service" // a service: its instances and their checks
+	HeadNode    = "node"    // a node and the services on it
+	HeadChecks  = "checks"  // the checks on a node
 )

@@ -15,8 +15,8 @@ import (
 // deletion of that kind is recorded. Queries for objects that do not exist return that index. It is
 // higher than every index the object had, so indexes never go back and waiting queries wake.
 type watchIndex struct {
-	prefix string // prefix of the keys of its heads
-	gone   string // name under which the store records the last deletion
+	prefix       string // prefix of the keys of its heads
+	deletedIndex string // name under which the store records the last deletion
 	// table and index are used to check whether the object exists.
 	table, index string
 }
@@ -26,7 +26,7 @@ var (
 	// A service: its instances and their checks, and the data and checks of the nodes they are on.
 	serviceIndex = watchIndex{"service/", "catalog.services-gone", TableServices, byName + "_prefix"}
 	// The mesh endpoints of a service, likewise.
-	connectIndex = watchIndex{"connect/", "catalog.connect-gone", TableServices, byRepresented + "_prefix"}
+	connectIndex = watchIndex{"connect/", "catalog.connect-gone", TableServices, byMeshService + "_prefix"}
 	// All mesh gateways, likewise.
 	gatewayIndex = watchIndex{"gateways/", "catalog.gateways-gone", TableServices, byGateway + "_prefix"}
 	// A node and the services on it, without checks.
@@ -35,7 +35,7 @@ var (
 	checksIndex = watchIndex{"checks/", "catalog.checks-gone", TableChecks, store.IndexID + "_prefix"}
 )
 
-func (k watchIndex) exists(tx *store.Txn, name string) (bool, error) {
+func (k watchIndex) objectExists(tx *store.Txn, name string) (bool, error) {
 	row, err := tx.First(k.table, k.index, name)
 	if err != nil {
 		return false, fmt.Errorf("look for %s%s: %w", k.prefix, name, err)
@@ -43,10 +43,10 @@ func (k watchIndex) exists(tx *store.Txn, name string) (bool, error) {
 	return row != nil, nil
 }
 
-// moved sets the object's index to that of tx, because the object was created, changed or deleted.
-func (k watchIndex) moved(tx *store.WriteTxn, name string) error {
+// bump sets the object's index to tx.Index, because the object was created, changed or deleted.
+func (k watchIndex) bump(tx *store.WriteTxn, name string) error {
 	name = strings.ToLower(name)
-	there, err := k.exists(tx.Txn, name)
+	exists, err := k.objectExists(tx.Txn, name)
 	if err != nil {
 		return err
 	}
@@ -55,16 +55,16 @@ func (k watchIndex) moved(tx *store.WriteTxn, name string) error {
 		return fmt.Errorf("get head of %s%s: %w", k.prefix, name, err)
 	}
 	switch {
-	case there && row != nil && row.(*Head).Index == tx.Index:
+	case exists && row != nil && row.(*Head).Index == tx.Index:
 		return nil // already set by this entry
-	case there:
+	case exists:
 		return tx.Put(TableHeads, &Head{Key: k.prefix + name, Index: tx.Index})
 	case row != nil:
 		if err := tx.Remove(TableHeads, row); err != nil {
 			return err
 		}
 	}
-	tx.Touch(k.gone)
+	tx.Touch(k.deletedIndex)
 	return nil
 }
 
@@ -81,9 +81,9 @@ func (k watchIndex) watch(ws store.WatchSet, tx *store.Txn, name string) (*Head,
 		h := row.(*Head)
 		return h, query.Result{Index: h.Index, Found: true}, nil
 	}
-	there, err := k.exists(tx, name)
-	if err != nil || !there {
-		return nil, query.Result{Index: store.MaxIndex(tx, k.gone)}, err
+	exists, err := k.objectExists(tx, name)
+	if err != nil || !exists {
+		return nil, query.Result{Index: store.MaxIndex(tx, k.deletedIndex)}, err
 	}
 	// A row from a snapshot of a version without heads: watch the whole table.
 	for _, table := range []string{TableNodes, TableServices, TableChecks} {
@@ -96,55 +96,53 @@ func (k watchIndex) watch(ws store.WatchSet, tx *store.Txn, name string) (*Head,
 	return nil, query.Result{Index: store.MaxIndex(tx, TableNodes, TableServices, TableChecks), Found: true}, nil
 }
 
-// serviceMoved moves the index of an instance's service after a change of the instance or its
-// checks.
-func serviceMoved(tx *store.WriteTxn, s *Service) error {
-	if err := serviceIndex.moved(tx, s.Service); err != nil {
+// bumpServiceIndexes bumps the indexes of an instance's service after a change to the instance or its checks.
+func bumpServiceIndexes(tx *store.WriteTxn, s *Service) error {
+	if err := serviceIndex.bump(tx, s.Service); err != nil {
 		return err
 	}
 	if s.Kind == KindMeshGateway {
-		return gatewayIndex.moved(tx, s.Kind)
+		return gatewayIndex.bump(tx, s.Kind)
 	}
-	if name := s.Represents(); name != "" {
-		return connectIndex.moved(tx, name)
+	if name := s.MeshServiceName(); name != "" {
+		return connectIndex.bump(tx, name)
 	}
 	return nil
 }
 
-// servicesMoved moves the indexes of all services on a node after a change of the node or its
-// checks.
-func servicesMoved(tx *store.WriteTxn, node string) error {
-	services, err := allOf[Service](nil, tx.Txn, TableServices, node)
+// bumpNodeServiceIndexes bumps the indexes of all services on a node after a change to the node or its checks.
+func bumpNodeServiceIndexes(tx *store.WriteTxn, node string) error {
+	services, err := listRowsOnNode[Service](nil, tx.Txn, TableServices, node)
 	if err != nil {
 		return err
 	}
 	for _, s := range services {
-		if err := serviceMoved(tx, s); err != nil {
+		if err := bumpServiceIndexes(tx, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkMoved moves the indexes that a change of a check affects.
-func checkMoved(tx *store.WriteTxn, c *Check) error {
-	if err := checksIndex.moved(tx, c.Node); err != nil {
+// bumpCheckIndexes bumps the indexes that a change to a check affects.
+func bumpCheckIndexes(tx *store.WriteTxn, c *Check) error {
+	if err := checksIndex.bump(tx, c.Node); err != nil {
 		return err
 	}
 	if c.ServiceID == "" {
-		return servicesMoved(tx, c.Node)
+		return bumpNodeServiceIndexes(tx, c.Node)
 	}
-	s, err := ServiceOn(tx.Txn, c.Node, c.ServiceID)
+	s, err := ServiceByID(tx.Txn, c.Node, c.ServiceID)
 	if err != nil || s == nil {
 		return err
 	}
-	return serviceMoved(tx, s)
+	return bumpServiceIndexes(tx, s)
 }
 
-// instanceMoved moves the indexes that the creation, change or deletion of an instance affects.
-func instanceMoved(tx *store.WriteTxn, s *Service) error {
-	if err := nodeIndex.moved(tx, s.Node); err != nil {
+// bumpInstanceIndexes bumps the indexes that creating, changing or deleting an instance affects.
+func bumpInstanceIndexes(tx *store.WriteTxn, s *Service) error {
+	if err := nodeIndex.bump(tx, s.Node); err != nil {
 		return err
 	}
-	return serviceMoved(tx, s)
+	return bumpServiceIndexes(tx, s)
 }

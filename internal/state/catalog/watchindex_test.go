@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// headless returns a catalog as written by versions without heads.
-func headless() store.Module {
+// moduleWithoutHeads returns a catalog as written by versions without heads.
+func moduleWithoutHeads() store.Module {
 	m := catalog.Module()
 	m.Triggers = nil
 	m.Tables = m.Tables[:3]
@@ -30,8 +30,8 @@ func headless() store.Module {
 }
 
 func TestSnapshotFromBeforeHeads(t *testing.T) {
-	old, db := storetest.Open(t, headless()), storetest.Open(t, catalog.Module())
-	storetest.Apply(t, old, 5, catalog.TypeRegister, registration("n1", "id-1", "10.0.0.1", catalog.Passing))
+	old, db := storetest.Open(t, moduleWithoutHeads()), storetest.Open(t, catalog.Module())
+	storetest.Apply(t, old, 5, catalog.TypeRegister, newRegistration("n1", "id-1", "10.0.0.1", catalog.Passing))
 	if err := db.Load(bytes.NewReader(storetest.Dump(t, old))); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestSnapshotFromBeforeHeads(t *testing.T) {
 		t.Errorf("head %v, result %+v, error %v", head, res, err)
 	}
 	storetest.Apply(t, db, 6, catalog.TypeDeregister, &catalog.Removal{Node: "n1", ServiceID: "consul"})
-	if !closed(ws) {
+	if !anyClosed(ws) {
 		t.Error("nobody was woken")
 	}
 	tx, _ = db.Read()

@@ -1,14 +1,13 @@
-// Package clusterinfo stores the replicated identity of the cluster: its id, the newest log format that
-// all its servers support, and how many voters it is meant to have if it has grown.
+// Package clusterinfo stores the replicated identity of the cluster: its ID, the newest log format that all its servers
+// support, and how many voters it is meant to have if it has grown.
 //
-// A server that does not support a command skips or misreads it, and its state then differs from
-// that of the others permanently. So each command type has the format in which it was introduced
-// ([store.Command]), and the leader proposes it only once every server of the Raft configuration
-// has reported support for that format. The format never decreases. The newest format of a version is
-// the highest one of its commands; format 1 introduced this package's own.
+// A server that does not support a command skips or misreads it, and its state then diverges permanently. So each
+// command type records the format in which it was introduced ([store.Command]), and the leader proposes it only once
+// every server in the Raft configuration has reported support for that format. The format never decreases. A version's
+// newest format is the highest one among its commands; format 1 introduced this package's own.
 //
-// The package has only the rules of one row. Package server asks the servers for their formats,
-// package identity compares clusters on connections.
+// The package only stores a single row. Package server queries the servers for their formats; package identity compares
+// cluster IDs on connections.
 package clusterinfo
 
 import (

@@ -12,10 +12,10 @@ import (
 
 func TestChange(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		change  clusterinfo.Change
-		want    clusterinfo.Info
-		refused bool
+		name     string
+		change   clusterinfo.Change
+		want     clusterinfo.Info
+		rejected bool
 	}{
 		{"the same again changes nothing", clusterinfo.Change{ID: "a", Format: 2}, clusterinfo.Info{ID: "a", Format: 2, CreateIndex: 5, ModifyIndex: 5}, false},
 		{"the format rises", clusterinfo.Change{ID: "a", Format: 3}, clusterinfo.Info{ID: "a", Format: 3, CreateIndex: 5, ModifyIndex: 9}, false},
@@ -26,11 +26,11 @@ func TestChange(t *testing.T) {
 			db := storetest.Open(t, clusterinfo.Module())
 			storetest.Apply(t, db, 5, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 2})
 			_, err := storetest.TryApply(t, db, 9, clusterinfo.TypeChange, &c.change)
-			refused := err != nil
+			rejected := err != nil
 			tx, _ := db.Read()
 			got, err := clusterinfo.Get(nil, tx)
-			if err != nil || !reflect.DeepEqual(got, c.want) || refused != c.refused {
-				t.Errorf("after %+v: %+v, refused %v, error %v; want %+v, refused %v", c.change, got, refused, err, c.want, c.refused)
+			if err != nil || !reflect.DeepEqual(got, c.want) || rejected != c.rejected {
+				t.Errorf("after %+v: %+v, refused %v, error %v; want %+v, refused %v", c.change, got, rejected, err, c.want, c.rejected)
 			}
 		})
 	}

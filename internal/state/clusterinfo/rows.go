@@ -20,7 +20,7 @@ type Info struct {
 	ModifyIndex uint64 `msg:"m"`
 }
 
-// Change is the body of the log entry that sets the cluster's id or increases its format or recovery.
+// Change is the body of the log entry that sets the cluster's ID or raises its format or recovery generation.
 type Change struct {
 	ID     string `msg:"id"`
 	Format uint64 `msg:"f"`
@@ -31,6 +31,6 @@ type Change struct {
 // Resize is the body of the log entry that sets the number of voters.
 type Resize struct {
 	Voters uint64 `msg:"v"`
-	// Reduce also replaces a larger number.
+	// Reduce allows the number to decrease.
 	Reduce bool `msg:"r,omitempty"`
 }

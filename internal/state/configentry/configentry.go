@@ -1,14 +1,14 @@
-// Package configentry holds the configuration entries of the service mesh: settings of services and proxies, rules about
-// who may call whom, and where calls go.
+// Package configentry holds the service mesh's config entries: service and proxy settings, intentions, and traffic
+// routing.
 //
-// Package entry has the types and the rules that an entry must meet by itself. This package stores entries, and Prepare
-// refuses changes that would break others.
+// Package entry has the types and validates each entry on its own. This package stores entries, and Prepare rejects
+// changes that would break other entries.
 //
-// The leader checks a change before it is written to the log. The log entry contains the index of the state for which it
-// was checked, and has no effect on another state. The servers therefore need not repeat the check, and agree even if
-// their versions have different rules.
+// The leader validates a change before it is written to the log. The log entry contains the index of the state it was
+// validated against, and has no effect on another state. The servers therefore need not repeat the validation, and
+// agree even if their versions have different rules.
 //
-// Source: the public documentation of configuration entries. Texts of refusals are those that clients know.
+// Source: the public documentation of config entries. Error messages are those that clients expect.
 package configentry
 
 import (
@@ -27,11 +27,11 @@ const TypeChange uint8 = 130
 // TableEntries is the name of the table.
 const TableEntries = "config-entries"
 
-// indexDeleted is the name of the index of the last deletion. A read of a missing entry has this index, and one of all
-// entries of a kind that of kindIndex, so that blocking reads do not end when other entries are written.
+// indexDeleted names the index of the last deletion. A read of a missing entry reports this index, and a list of one
+// kind reports kindIndex, so that blocking reads do not return when other entries are written.
 const indexDeleted = "configentry.deleted"
 
-// Module returns the noun's table and command.
+// Module returns the config entry table and command.
 func Module() store.Module {
 	return store.Module{
 		Name: "configentry",
@@ -42,23 +42,23 @@ func Module() store.Module {
 			}},
 			New: func() codec.Message { return new(Row) },
 		}},
-		Commands: []store.Command{store.NewCommand(TypeChange, "configentry.change", apply).WithFormat(3)},
+		Commands: []store.Command{store.NewCommand(TypeChange, "configentry.change", applyChange).WithFormat(3)},
 	}
 }
 
-// parsed remembers the decoded form of a row. Several reads may decode it at the same time, with the same result.
-type parsed struct{ entry atomic.Pointer[entry.Entry] }
+// entryCache caches a row's decoded entry. Several reads may decode it concurrently, with the same result.
+type entryCache struct{ entry atomic.Pointer[entry.Entry] }
 
 // Entry returns the decoded entry, which must not be changed. It fails if a newer version has written it.
 func (r *Row) Entry() (entry.Entry, error) {
-	if e := r.parsed.entry.Load(); e != nil {
+	if e := r.cache.entry.Load(); e != nil {
 		return *e, nil
 	}
 	e, err := entry.Restore(r.Kind, r.JSON)
 	if err != nil {
 		return nil, fmt.Errorf("configuration entry %s %q: %w", r.Kind, r.Name, err)
 	}
-	r.parsed.entry.Store(&e)
+	r.cache.entry.Store(&e)
 	return e, nil
 }
 
@@ -78,12 +78,12 @@ func Get(ws store.WatchSet, tx *store.Txn, kind, name string) (*Row, query.Resul
 
 // List returns all entries of a kind by name; those of all kinds if kind is "".
 func List(ws store.WatchSet, tx *store.Txn, kind string) ([]*Row, query.Result, error) {
-	var of []any
+	var args []any
 	index := TableEntries
 	if kind != "" {
-		of, index = []any{kind}, kindIndex(kind)
+		args, index = []any{kind}, kindIndex(kind)
 	}
-	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", of...)
+	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", args...)
 	if err != nil {
 		return nil, query.Result{}, fmt.Errorf("read table %s: %w", TableEntries, err)
 	}
@@ -92,8 +92,8 @@ func List(ws store.WatchSet, tx *store.Txn, kind string) ([]*Row, query.Result, 
 	return rows, query.Result{Index: store.MaxIndex(tx, index), Found: len(rows) > 0}, nil
 }
 
-// Count returns the number of entries of each kind.
-func Count(tx *store.Txn) (map[string]int, error) {
+// CountByKind returns the number of entries of each kind.
+func CountByKind(tx *store.Txn) (map[string]int, error) {
 	it, err := tx.Get(TableEntries, store.IndexID)
 	if err != nil {
 		return nil, fmt.Errorf("read table %s: %w", TableEntries, err)
@@ -110,7 +110,7 @@ type Entries struct {
 	Tx *store.Txn
 	// Watch receives the channels that are closed when an entry that was read changes; it may be nil.
 	Watch store.WatchSet
-	// Index, unless nil, is raised to the index of the last change of the entries that were read.
+	// Index, unless nil, is raised to the last-modified index of the entries that were read.
 	Index *store.Index
 }
 
@@ -130,8 +130,8 @@ func (s Entries) Entry(kind, name string) entry.Entry {
 	return e
 }
 
-// apply applies a Change. The result is false if the table has changed since the leader has checked the change.
-func apply(tx *store.WriteTxn, c *Change) (any, error) {
+// applyChange applies a Change. The result is false if the table has changed since the leader has checked the change.
+func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	if tx.LastIndex(TableEntries) != c.State {
 		return false, nil
 	}

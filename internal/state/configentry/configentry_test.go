@@ -24,19 +24,19 @@ func newState(t testing.TB) *state {
 	return &state{t: t, db: storetest.Open(t, configentry.Module())}
 }
 
-// proposal returns the proposal for a text: "KIND NAME {members}" to write an entry, "delete KIND NAME" to delete it.
-func proposal(t testing.TB, text string) *configentry.Proposal {
+// parseProposal parses "KIND NAME {fields}" to write an entry, or "delete KIND NAME" to delete it.
+func parseProposal(t testing.TB, text string) *configentry.Proposal {
 	t.Helper()
 	if rest, ok := strings.CutPrefix(text, "delete "); ok {
 		kind, name, _ := strings.Cut(rest, " ")
 		return &configentry.Proposal{Kind: kind, Name: name, Datacenter: "dc1"}
 	}
 	parts := strings.SplitN(text, " ", 3)
-	members := strings.TrimPrefix(parts[2], "{")
-	if members != "}" {
-		members = "," + members
+	fields := strings.TrimPrefix(parts[2], "{")
+	if fields != "}" {
+		fields = "," + fields
 	}
-	e, err := entry.Restore(parts[0], []byte(fmt.Sprintf(`{"Kind":%q,"Name":%q%s`, parts[0], parts[1], members)))
+	e, err := entry.Restore(parts[0], []byte(fmt.Sprintf(`{"Kind":%q,"Name":%q%s`, parts[0], parts[1], fields)))
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
@@ -72,11 +72,11 @@ func (s *state) write(p *configentry.Proposal) (bool, error) {
 	return ok, nil
 }
 
-// must writes entries that are valid.
-func (s *state) must(texts ...string) {
+// mustWrite writes entries that are valid.
+func (s *state) mustWrite(texts ...string) {
 	s.t.Helper()
 	for _, text := range texts {
-		if ok, err := s.write(proposal(s.t, text)); err != nil || !ok {
+		if ok, err := s.write(parseProposal(s.t, text)); err != nil || !ok {
 			s.t.Fatalf("%s: %t, %v", text, ok, err)
 		}
 	}
@@ -90,7 +90,7 @@ func TestAChangeMustNotBreakOtherEntries(t *testing.T) {
 		advanced  = ` uses a protocol "tcp" that does not permit advanced routing or splitting behavior`
 		webIsHTTP = `service-defaults web {"Protocol":"http"}`
 	)
-	// The texts are those of a Consul agent, which may begin a circle with another member.
+	// The messages are Consul's, which may start a cycle at another node.
 	for _, c := range []struct {
 		name  string
 		state []string
@@ -147,9 +147,9 @@ func TestAChangeMustNotBreakOtherEntries(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := newState(t)
-			s.must(c.state...)
+			s.mustWrite(c.state...)
 			before := storetest.Dump(t, s.db)
-			_, err := s.write(proposal(t, c.write))
+			_, err := s.write(parseProposal(t, c.write))
 			if c.want == "" {
 				if err != nil {
 					t.Error(err)
@@ -167,15 +167,15 @@ func TestAChangeMustNotBreakOtherEntries(t *testing.T) {
 	}
 }
 
-// TestABrokenStateCanBeMended restores entries that contradict each other, as a newer version may have written them.
-func TestABrokenStateCanBeMended(t *testing.T) {
+// TestBrokenStateCanBeRepaired restores entries that contradict each other, as a newer version may have written them.
+func TestBrokenStateCanBeRepaired(t *testing.T) {
 	t.Parallel()
 	s := newState(t)
 	s.apply(&configentry.Change{Entries: []configentry.Content{
 		{Kind: entry.KindServiceRouter, Name: "web", JSON: []byte(`{"Kind":"service-router","Name":"web","Routes":[{"Destination":{"Service":"b","ServiceSubset":"v1"}}]}`)},
 	}})
-	s.must(`service-resolver b {"Subsets":{"v1":{}}}`, `service-defaults web {"Protocol":"http"}`, `service-defaults b {"Protocol":"http"}`)
-	if _, err := s.write(proposal(t, `delete service-resolver b`)); err == nil {
+	s.mustWrite(`service-resolver b {"Subsets":{"v1":{}}}`, `service-defaults web {"Protocol":"http"}`, `service-defaults b {"Protocol":"http"}`)
+	if _, err := s.write(parseProposal(t, `delete service-resolver b`)); err == nil {
 		t.Error("a mended router can be broken again")
 	}
 }
@@ -209,9 +209,9 @@ func TestRequiredIndexes(t *testing.T) {
 			t.Parallel()
 			s := newState(t)
 			if c.exists {
-				s.must(written)
+				s.mustWrite(written)
 			}
-			p := proposal(t, c.proposal)
+			p := parseProposal(t, c.proposal)
 			p.Index = c.index
 			if ok, err := s.write(p); ok != c.want || err != nil {
 				t.Errorf("got %t, %v", ok, err)
@@ -231,7 +231,7 @@ func TestAChangeIsForOneState(t *testing.T) {
 	tx, _ := s.db.Read()
 	var changes []*configentry.Change
 	for _, text := range []string{`service-resolver a {"Redirect":{"Service":"b"}}`, `service-resolver b {"Redirect":{"Service":"a"}}`} {
-		c, _, err := configentry.Prepare(tx, proposal(t, text))
+		c, _, err := configentry.Prepare(tx, parseProposal(t, text))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -255,7 +255,7 @@ func BenchmarkPrepare(b *testing.B) {
 				})
 			}
 			s.apply(all)
-			p := proposal(b, `service-resolver new {"Redirect":{"Service":"s0"}}`)
+			p := parseProposal(b, `service-resolver new {"Redirect":{"Service":"s0"}}`)
 			tx, _ := s.db.Read()
 			for b.Loop() {
 				if c, _, err := configentry.Prepare(tx, p); err != nil || c == nil {
@@ -267,7 +267,7 @@ func BenchmarkPrepare(b *testing.B) {
 	for _, splitters := range []int{130, 360} {
 		b.Run(fmt.Sprintf("splitters=%d", splitters), func(b *testing.B) {
 			s := newState(b)
-			s.must(`proxy-defaults global {"Config":{"protocol":"http"}}`)
+			s.mustWrite(`proxy-defaults global {"Config":{"protocol":"http"}}`)
 			row := &configentry.Change{State: 10}
 			for i := range splitters {
 				row.Entries = append(row.Entries, configentry.Content{
@@ -278,7 +278,7 @@ func BenchmarkPrepare(b *testing.B) {
 			if !s.apply(row) {
 				b.Fatal("the splitters were not written")
 			}
-			p := proposal(b, fmt.Sprintf(`service-defaults s%d {"Protocol":"http"}`, splitters))
+			p := parseProposal(b, fmt.Sprintf(`service-defaults s%d {"Protocol":"http"}`, splitters))
 			tx, _ := s.db.Read()
 			for b.Loop() {
 				if c, _, err := configentry.Prepare(tx, p); err != nil || c == nil {

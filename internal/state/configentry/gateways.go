@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/configentry/apigateway"
 )
 
-// keepStatus copies the status of an API gateway or route, which clients cannot write, from the existing entry.
-func keepStatus(e entry.Entry, old *Row) {
+// preserveStatus copies the status of an API gateway or route, which clients cannot write, from the existing entry.
+func preserveStatus(e entry.Entry, old *Row) {
 	if old == nil {
 		return
 	}
@@ -29,12 +29,12 @@ func keepStatus(e entry.Entry, old *Row) {
 }
 
 // updateGateways adds to a change the API gateways and routes that it affects.
-func (c *check) updateGateways(change *Change) error {
+func (c *validator) updateGateways(change *Change) error {
 	switch c.Kind {
 	case entry.KindServiceIntentions, entry.KindMesh, entry.KindExportedServices, entry.KindIngressGateway, entry.KindTerminatingGateway:
 		return nil // they affect none
 	}
-	for _, u := range apigateway.Update(changed{c}, c.Datacenter, c.Time) {
+	for _, u := range apigateway.Reconcile(proposedState{c}, c.Datacenter, c.Time) {
 		content := Content{Kind: u.Kind, Name: u.Name}
 		if u.Entry != nil {
 			var err error
@@ -42,7 +42,7 @@ func (c *check) updateGateways(change *Change) error {
 				return fmt.Errorf("encode configuration entry: %w", err)
 			}
 		}
-		if c.is(u.Kind, u.Name) {
+		if c.isProposedEntry(u.Kind, u.Name) {
 			change.Entries[0] = content
 		} else {
 			change.Entries = append(change.Entries, content)
@@ -52,19 +52,19 @@ func (c *check) updateGateways(change *Change) error {
 }
 
 // List implements apigateway.Source.
-func (s changed) List(kind string) []entry.Entry {
+func (s proposedState) List(kind string) []entry.Entry {
 	rows, _, err := List(nil, s.before.Tx, kind)
 	if err != nil {
 		return nil
 	}
 	all := make([]entry.Entry, 0, len(rows)+1)
 	for _, r := range rows {
-		if e, err := r.Entry(); err == nil && !s.is(r.Kind, r.Name) {
+		if e, err := r.Entry(); err == nil && !s.isProposedEntry(r.Kind, r.Name) {
 			all = append(all, e)
 		}
 	}
-	if kind == s.Kind && s.check.Entry != nil {
-		all = append(all, s.check.Entry)
+	if kind == s.Kind && s.validator.Entry != nil {
+		all = append(all, s.validator.Entry)
 		slices.SortStableFunc(all, func(a, b entry.Entry) int {
 			_, first := a.Key()
 			_, second := b.Key()

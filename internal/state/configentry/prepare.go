@@ -13,33 +13,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Proposal is a change of one entry that a client wants.
+// Proposal is a client's requested change to one entry.
 type Proposal struct {
 	Kind, Name string
 	// Entry is the new content, which entry.NormalizeAndValidate has completed; nil deletes the entry.
 	Entry entry.Entry
 	// Index, unless nil, is the ModifyIndex that the existing entry must have; 0 means that there must be none.
 	Index *uint64
-	// Datacenter is that of the servers.
+	// Datacenter is the servers' datacenter.
 	Datacenter string
 	// Time is the current time, for the status of API gateways and their routes.
 	Time time.Time
-	// Readable reports whether the client may read the entries of a service. Errors do not describe the entries of other
-	// services. nil allows all.
+	// Readable reports whether the client is allowed to read a service's entries. Errors do not describe the entries of
+	// other services. nil allows all.
 	Readable func(service string) bool
 }
 
-// hides reports whether errors must not describe the entries of a service.
-func (p *Proposal) hides(service string) bool {
+// isHiddenFromClient reports whether errors must not describe the entries of a service.
+func (p *Proposal) isHiddenFromClient(service string) bool {
 	return p.Readable != nil && !sameName(service, p.Name) && !p.Readable(service)
 }
 
 var errBreaksHidden = failure.New(failure.Invalid,
 	"the change would break a config entry that the token may not read: repeat it with service:read on all services to see which")
 
-// Prepare checks a proposal against a state and returns the Change for the log; nil if there is nothing to change. It
-// returns false if the existing entry does not have the required index. It fails as Invalid if the change would break
-// another entry, or the way to a service.
+// Prepare validates a proposal against a state and returns the Change for the log; nil if there is nothing to change.
+// It returns false if the existing entry does not have the required index. It fails with Invalid if the change would
+// break another entry or a service's discovery chain.
 //
 // A write with the existing content always succeeds, whatever the index.
 func Prepare(tx *store.Txn, p *Proposal) (*Change, bool, error) {
@@ -49,7 +49,7 @@ func Prepare(tx *store.Txn, p *Proposal) (*Change, bool, error) {
 	}
 	content := Content{Kind: p.Kind, Name: p.Name}
 	if p.Entry != nil {
-		keepStatus(p.Entry, old)
+		preserveStatus(p.Entry, old)
 		if content.JSON, err = entry.Encode(p.Entry); err != nil {
 			return nil, false, fmt.Errorf("encode configuration entry: %w", err)
 		}
@@ -64,54 +64,56 @@ func Prepare(tx *store.Txn, p *Proposal) (*Change, bool, error) {
 	case p.Index != nil && *p.Index != index:
 		return nil, false, nil
 	}
-	c := newCheck(tx, p)
-	if err := c.all(); err != nil {
+	c := newValidator(tx, p)
+	if err := c.validate(); err != nil {
 		return nil, false, err
 	}
 	change := &Change{State: store.MaxIndex(tx, TableEntries), Entries: []Content{content}}
 	return change, true, c.updateGateways(change)
 }
 
-// check decides whether the state permits a proposal.
-type check struct {
+// validator validates a proposal against the current state.
+type validator struct {
 	*Proposal
 	before Entries
 }
 
-func newCheck(tx *store.Txn, p *Proposal) *check { return &check{p, Entries{Tx: tx}} }
+func newValidator(tx *store.Txn, p *Proposal) *validator { return &validator{p, Entries{Tx: tx}} }
 
-// is reports whether the proposal is about an entry.
-func (c *check) is(kind, name string) bool { return kind == c.Kind && sameName(name, c.Name) }
+// isProposedEntry reports whether kind and name identify the entry that the proposal changes.
+func (c *validator) isProposedEntry(kind, name string) bool {
+	return kind == c.Kind && sameName(name, c.Name)
+}
 
 // sameName compares names as the store and ACL rules do. strings.EqualFold would also match names that they distinguish,
 // such as "s" and U+017F, so that a proposal could pass for another service's entry.
 func sameName(a, b string) bool { return strings.ToLower(a) == strings.ToLower(b) } //nolint:staticcheck // see above
 
-// changed is the state after the proposal.
-type changed struct{ *check }
+// proposedState is the state after the proposal.
+type proposedState struct{ *validator }
 
 // Entry implements discochain.Source.
-func (s changed) Entry(kind, name string) entry.Entry {
-	if s.is(kind, name) {
-		return s.check.Entry
+func (s proposedState) Entry(kind, name string) entry.Entry {
+	if s.isProposedEntry(kind, name) {
+		return s.validator.Entry
 	}
 	return s.before.Entry(kind, name)
 }
 
-func (c *check) all() error {
-	if err := c.conflicts(); err != nil {
+func (c *validator) validate() error {
+	if err := c.checkConflicts(); err != nil {
 		return err
 	}
-	services, err := c.services()
+	services, err := c.affectedServices()
 	if err != nil {
 		return err
 	}
-	before, after := discochain.NewChecker(c.before, c.Datacenter), discochain.NewChecker(changed{c}, c.Datacenter)
+	before, after := discochain.NewChecker(c.before, c.Datacenter), discochain.NewChecker(proposedState{c}, c.Datacenter)
 	for _, s := range services {
-		broken := c.works(after, s)
-		// A service that did not work before does not count: otherwise it could not be mended in steps.
-		if broken != nil && c.works(before, s) == nil {
-			if c.hides(s) {
+		broken := c.validateService(after, s)
+		// Ignore a service that was already broken: otherwise it could not be repaired in steps.
+		if broken != nil && c.validateService(before, s) == nil {
+			if c.isHiddenFromClient(s) {
 				return errBreaksHidden
 			}
 			return broken
@@ -120,31 +122,31 @@ func (c *check) all() error {
 	return nil
 }
 
-// conflicts fails if the proposal contradicts another entry.
-func (c *check) conflicts() error {
+// checkConflicts fails if the proposal contradicts another entry.
+func (c *validator) checkConflicts() error {
 	switch e := c.Entry.(type) {
 	case *entry.IngressGateway:
-		return c.unique(entry.KindTerminatingGateway)
+		return c.checkNameUnique(entry.KindTerminatingGateway)
 	case *entry.TerminatingGateway:
-		return c.unique(entry.KindIngressGateway)
+		return c.checkNameUnique(entry.KindIngressGateway)
 	case *entry.ServiceDefaults:
 		old, _ := c.before.Entry(c.Kind, c.Name).(*entry.ServiceDefaults)
-		return c.permissive(e.MutualTLSMode, old != nil && old.MutualTLSMode == e.MutualTLSMode)
+		return c.checkPermissiveMTLS(e.MutualTLSMode, old != nil && old.MutualTLSMode == e.MutualTLSMode)
 	case *entry.ProxyDefaults:
 		old, _ := c.before.Entry(c.Kind, c.Name).(*entry.ProxyDefaults)
-		return c.permissive(e.MutualTLSMode, old != nil && old.MutualTLSMode == e.MutualTLSMode)
+		return c.checkPermissiveMTLS(e.MutualTLSMode, old != nil && old.MutualTLSMode == e.MutualTLSMode)
 	case *entry.ServiceIntentions:
-		return c.provided(providers(e))
+		return c.checkJWTProvidersExist(jwtProviderNames(e))
 	case nil:
 		if c.Kind == entry.KindJWTProvider {
-			return c.unused()
+			return c.checkJWTProviderUnused()
 		}
 	}
 	return nil
 }
 
-// provided fails if there are no entries for providers of tokens.
-func (c *check) provided(names []string) error {
+// checkJWTProvidersExist fails if one of the named JWT providers has no entry.
+func (c *validator) checkJWTProvidersExist(names []string) error {
 	var missing []string
 	for _, name := range names {
 		if c.before.Entry(entry.KindJWTProvider, name) == nil {
@@ -157,16 +159,16 @@ func (c *check) provided(names []string) error {
 	return failure.New(failure.Invalid, failure.FormatErrorList(missing...))
 }
 
-// unique fails if there is an entry of another kind with the name.
-func (c *check) unique(other string) error {
-	if c.before.Entry(other, c.Name) == nil {
+// checkNameUnique fails if there is an entry of another kind with the name.
+func (c *validator) checkNameUnique(otherKind string) error {
+	if c.before.Entry(otherKind, c.Name) == nil {
 		return nil
 	}
-	return failure.Newf(failure.Invalid, "cannot create a %q config entry with name %q, a %q config entry with that name already exists", c.Kind, c.Name, other)
+	return failure.Newf(failure.Invalid, "cannot create a %q config entry with name %q, a %q config entry with that name already exists", c.Kind, c.Name, otherKind)
 }
 
-// permissive fails if the proposal lets proxies accept connections without TLS although the mesh does not permit it.
-func (c *check) permissive(mode string, unchanged bool) error {
+// checkPermissiveMTLS fails if the proposal lets proxies accept connections without TLS although the mesh does not permit it.
+func (c *validator) checkPermissiveMTLS(mode string, unchanged bool) error {
 	if mode != "permissive" || unchanged {
 		return nil
 	}
@@ -176,23 +178,23 @@ func (c *check) permissive(mode string, unchanged bool) error {
 	return failure.New(failure.Invalid, "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry")
 }
 
-// unused fails if intentions name the provider of tokens that is to be deleted.
-func (c *check) unused() error {
-	rows, err := referring(c.before.Tx, reference{toJWTProvider, c.Name})
+// checkJWTProviderUnused fails if intentions reference the JWT provider that is being deleted.
+func (c *validator) checkJWTProviderUnused() error {
+	rows, err := referringEntries(c.before.Tx, reference{toJWTProvider, c.Name})
 	if err != nil || len(rows) == 0 {
 		return err
 	}
-	if c.hides(rows[0].Name) {
+	if c.isHiddenFromClient(rows[0].Name) {
 		return errBreaksHidden
 	}
 	return failure.Newf(failure.Invalid, "cannot delete jwt provider config entry referenced by an intention. Provider name: %s, intention name: %s", c.Name, rows[0].Name)
 }
 
-// services returns the services that could stop working, first the one that the proposal is about.
-func (c *check) services() ([]string, error) {
+// affectedServices returns the services that the proposal could break, starting with its own.
+func (c *validator) affectedServices() ([]string, error) {
 	switch c.Kind {
 	case entry.KindServiceDefaults, entry.KindServiceResolver, entry.KindServiceSplitter, entry.KindServiceRouter:
-		return Reaching(c.before.Tx, c.Name)
+		return ServicesRoutingTo(c.before.Tx, c.Name)
 	case entry.KindServiceIntentions:
 		return []string{c.Name}, nil
 	case entry.KindIngressGateway:
@@ -205,17 +207,17 @@ func (c *check) services() ([]string, error) {
 		}
 		return names, nil
 	case entry.KindProxyDefaults:
-		if protocol(c.before.Entry(c.Kind, c.Name)) == protocol(c.Entry) {
+		if defaultProtocol(c.before.Entry(c.Kind, c.Name)) == defaultProtocol(c.Entry) {
 			return nil, nil
 		}
-		return c.configured()
+		return c.protocolDependentServices()
 	default:
 		return nil, nil
 	}
 }
 
-// configured returns the services with an entry that depends on their protocol.
-func (c *check) configured() ([]string, error) {
+// protocolDependentServices returns the services with an entry that depends on their protocol.
+func (c *validator) protocolDependentServices() ([]string, error) {
 	var names []string
 	for _, kind := range []string{entry.KindServiceRouter, entry.KindServiceSplitter, entry.KindServiceResolver, entry.KindServiceIntentions, entry.KindIngressGateway} {
 		rows, _, err := List(nil, c.before.Tx, kind)
@@ -238,8 +240,8 @@ func (c *check) configured() ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// protocol returns the default protocol in the settings of all proxies.
-func protocol(e entry.Entry) string {
+// defaultProtocol returns the protocol set in a proxy-defaults entry, or "".
+func defaultProtocol(e entry.Entry) string {
 	p, _ := e.(*entry.ProxyDefaults)
 	if p == nil {
 		return ""
@@ -248,26 +250,27 @@ func protocol(e entry.Entry) string {
 	return text
 }
 
-// works fails if calls to a service have no way, or if its protocol does not fit its intentions or a gateway.
-func (c *check) works(entries *discochain.Checker, service string) error {
+// validateService fails if a service's discovery chain is invalid, or if its protocol is incompatible with its
+// intentions or a gateway.
+func (c *validator) validateService(checker *discochain.Checker, service string) error {
 	if service == entry.Wildcard {
 		return nil
 	}
-	protocol, first, err := entries.Check(service)
+	protocol, first, err := checker.Check(service)
 	if err != nil {
 		return err
 	}
-	if i, _ := entries.Entry(entry.KindServiceIntentions, service).(*entry.ServiceIntentions); i != nil && !discochain.IsHTTP(protocol) {
+	if i, _ := checker.Entry(entry.KindServiceIntentions, service).(*entry.ServiceIntentions); i != nil && !discochain.IsHTTP(protocol) {
 		if slices.ContainsFunc(i.Sources, func(s *entry.Source) bool { return len(s.Permissions) > 0 }) {
 			return failure.Newf(failure.Invalid, "service %q has protocol %q, which is incompatible with L7 intentions permissions", service, protocol)
 		}
 	}
-	rows, err := referring(c.before.Tx, reference{toService, service})
+	rows, err := referringEntries(c.before.Tx, reference{toService, service})
 	if err != nil {
 		return err
 	}
-	// A port for tcp can carry any protocol, so that a service and then its gateway can change to http. Only requests that
-	// are routed or split need the protocol, and a new port must have that of its service.
+	// A TCP listener can carry any protocol, so that a service and then its gateway can change to http. Only requests
+	// that are routed or split need the protocol, and a new listener must match its service's.
 	exact := c.Kind == entry.KindIngressGateway || first != discochain.TypeResolver
 	names := make([]string, 0, len(rows)+1)
 	for _, r := range rows {
@@ -279,8 +282,8 @@ func (c *check) works(entries *discochain.Checker, service string) error {
 		names = append(names, c.Name)
 	}
 	for _, name := range names {
-		if g, _ := entries.Entry(entry.KindIngressGateway, name).(*entry.IngressGateway); g != nil {
-			if err := fits(g, service, protocol, exact); err != nil {
+		if g, _ := checker.Entry(entry.KindIngressGateway, name).(*entry.IngressGateway); g != nil {
+			if err := checkListenerProtocol(g, service, protocol, exact); err != nil {
 				return err
 			}
 		}
@@ -288,8 +291,9 @@ func (c *check) works(entries *discochain.Checker, service string) error {
 	return nil
 }
 
-// fits fails if a gateway offers a service with another protocol. Unless exact is set, ports for tcp fit every service.
-func fits(g *entry.IngressGateway, service, protocol string, exact bool) error {
+// checkListenerProtocol fails if a gateway exposes a service with another protocol. Unless exact is set, TCP listeners
+// match every service.
+func checkListenerProtocol(g *entry.IngressGateway, service, protocol string, exact bool) error {
 	for _, l := range g.Listeners {
 		for _, s := range l.Services {
 			if strings.EqualFold(s.Name, service) && l.Protocol != protocol && (exact || l.Protocol != "tcp") {

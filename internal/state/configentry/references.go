@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// indexReference finds the entries that name a service or a provider of tokens. A change is checked against the entries
-// that it can affect, however many others there are.
+// indexReference finds the entries that reference a service or a JWT provider. A change is validated only against the
+// entries that it can affect, however many others there are.
 const indexReference = "reference"
 
 // The kinds of references.
@@ -20,14 +20,15 @@ const (
 	toJWTProvider = "jwt-provider"
 )
 
-// reference names a service or a provider of tokens.
+// reference names a service or a JWT provider.
 type reference struct{ kind, name string }
 
-// key returns the key of the reference in the index. The end of the name is marked, because the store searches for keys that
-// begin with it.
-func (r reference) key() []byte { return []byte(r.kind + "\x00" + strings.ToLower(r.name) + "\x00") }
+// indexKey returns the reference's key in the index. The name is terminated, because the store does a prefix search.
+func (r reference) indexKey() []byte {
+	return []byte(r.kind + "\x00" + strings.ToLower(r.name) + "\x00")
+}
 
-// referencesOf returns what an entry names, beside the service that it is about.
+// referencesOf returns what an entry references, besides its own service.
 func referencesOf(e entry.Entry) []reference {
 	var all []reference
 	switch e := e.(type) {
@@ -38,7 +39,7 @@ func referencesOf(e entry.Entry) []reference {
 			}
 		}
 	case *entry.ServiceIntentions:
-		for _, name := range providers(e) {
+		for _, name := range jwtProviderNames(e) {
 			all = append(all, reference{toJWTProvider, name})
 		}
 	default:
@@ -82,8 +83,8 @@ func NamedServices(e entry.Entry) []string {
 	return names
 }
 
-// providers returns the names of the providers of tokens that intentions require, in their order.
-func providers(e *entry.ServiceIntentions) []string {
+// jwtProviderNames returns the names of the JWT providers that intentions require, in order.
+func jwtProviderNames(e *entry.ServiceIntentions) []string {
 	required := []*entry.IntentionJWT{e.JWT}
 	for _, s := range e.Sources {
 		for _, p := range s.Permissions {
@@ -120,7 +121,7 @@ func (referenceIndexer) FromObject(raw any) (bool, [][]byte, error) {
 	all := referencesOf(e)
 	keys := make([][]byte, 0, len(all))
 	for _, r := range all {
-		keys = append(keys, r.key())
+		keys = append(keys, r.indexKey())
 	}
 	return len(keys) > 0, keys, nil
 }
@@ -129,14 +130,14 @@ func (referenceIndexer) FromObject(raw any) (bool, [][]byte, error) {
 func (referenceIndexer) FromArgs(args ...any) ([]byte, error) {
 	if len(args) == 1 {
 		if r, ok := args[0].(reference); ok {
-			return r.key(), nil
+			return r.indexKey(), nil
 		}
 	}
 	return nil, fmt.Errorf("the index takes one reference, got %v", args)
 }
 
-// referring returns the entries that contain a reference, by kind and name.
-func referring(tx *store.Txn, r reference) ([]*Row, error) {
+// referringEntries returns the entries that contain a reference, by kind and name.
+func referringEntries(tx *store.Txn, r reference) ([]*Row, error) {
 	it, err := tx.Get(TableEntries, indexReference, r)
 	if err != nil {
 		return nil, fmt.Errorf("read table %s: %w", TableEntries, err)
@@ -144,12 +145,12 @@ func referring(tx *store.Txn, r reference) ([]*Row, error) {
 	return store.Collect[Row](it), nil
 }
 
-// Reaching returns a service and those from which calls can lead to it, by their routers, splitters and resolvers.
-func Reaching(tx *store.Txn, service string) ([]string, error) {
+// ServicesRoutingTo returns service and all services whose routers, splitters and resolvers can lead to it.
+func ServicesRoutingTo(tx *store.Txn, service string) ([]string, error) {
 	names := []string{service}
 	seen := map[string]bool{strings.ToLower(service): true}
 	for i := 0; i < len(names); i++ {
-		rows, err := referring(tx, reference{toService, names[i]})
+		rows, err := referringEntries(tx, reference{toService, names[i]})
 		if err != nil {
 			return nil, err
 		}

@@ -5,20 +5,20 @@ package configentry
 // Row is a stored configuration entry. Rows are immutable.
 type Row struct {
 	Kind string `msg:"k"`
-	// Name has the spelling of the last write. Names are compared without letter case.
+	// Name has the spelling of the last write. Names are case-insensitive.
 	Name string `msg:"n"`
 	// JSON is the entry as entry.Encode returns it.
 	JSON        []byte `msg:"j"`
 	CreateIndex uint64 `msg:"c"`
 	ModifyIndex uint64 `msg:"m"`
 
-	parsed parsed `msg:"-"`
+	cache entryCache `msg:"-"`
 }
 
 // Change is the body of the log entry that writes and deletes configuration entries.
 type Change struct {
-	// State is the index of the table for which the leader has checked the change. The change has no effect if the
-	// table has changed since.
+	// State is the table index against which the leader validated the change. The change has no effect if the table has
+	// changed since.
 	State uint64 `msg:"s"`
 	// Entries contains the new content of the changed entries.
 	Entries []Content `msg:"e"`

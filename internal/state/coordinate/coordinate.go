@@ -1,20 +1,20 @@
-// Package coordinate holds the rules of network coordinates: the position of each node in the
-// network, from which the distance between any two nodes is calculated without measuring it.
+// Package coordinate holds the network coordinates: each node's position in the network, from which the round-trip time
+// between any two nodes is estimated without measuring it.
 //
-// A coordinate consists of a position in eight dimensions, a height for the access link, and an
-// adjustment that corrects past errors (Vivaldi with height and adjustment). Gossip estimates it
-// from the round-trip times of its probes; this package neither estimates nor measures.
+// A coordinate consists of a position in eight dimensions, a height for the access link, and an adjustment that
+// corrects past errors (Vivaldi with height and adjustment). Gossip estimates it from the round-trip times of its
+// probes; this package neither estimates nor measures.
 //
-// Rules: a node has at most one coordinate per network segment; a coordinate with a value that is
-// not finite, or with another number of dimensions, is refused; coordinates are deleted with their
-// node, in the same log entry; an update for a node that is not in the catalog is ignored, because
-// updates may arrive before the registration; an update that changes nothing moves no index.
+// A node has at most one coordinate per network segment. A coordinate with a non-finite value or the wrong number of
+// dimensions is rejected. Coordinates are deleted with their node, in the same log entry. An update for a node that is
+// not in the catalog is ignored, because updates may arrive before the registration. An update that changes nothing
+// bumps no index.
 //
-// It does not use the network, gossip or a clock: coordinatesync decides when an agent sends its
-// coordinate, and coordinateapi batches the updates.
+// The package does not use the network, gossip or a clock: coordinatesync decides when an agent sends its coordinate,
+// and coordinateapi batches the updates.
 //
-// Source: the public documentation of network coordinates; Dabek et al.,
-// Vivaldi (2004), and Ledlie et al., Network Coordinates in the Wild (2007).
+// Source: the public documentation of network coordinates; Dabek et al., Vivaldi (2004), and Ledlie et al., Network
+// Coordinates in the Wild (2007).
 package coordinate
 
 import (
@@ -40,7 +40,7 @@ const Table = "coordinates"
 // Dimensions is the number of dimensions of every coordinate.
 const Dimensions = 8
 
-// Module returns the noun's table, command and trigger.
+// Module returns the coordinate table, command and trigger.
 func Module() store.Module {
 	return store.Module{
 		Name: "coordinate",
@@ -55,14 +55,14 @@ func Module() store.Module {
 		Commands: []store.Command{store.NewCommand(TypeUpdate, "coordinate.update", applyUpdate)},
 		Triggers: []store.Trigger{{
 			Name: "coordinate.coordinates-of-node", Table: catalog.TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return removeAll(tx, row.(*catalog.Node).Node)
+				return removeNodeCoordinates(tx, row.(*catalog.Node).Node)
 			},
 		}},
 	}
 }
 
-func removeAll(tx *store.WriteTxn, node string) error {
-	entries, err := entriesOf(nil, tx.Txn, node)
+func removeNodeCoordinates(tx *store.WriteTxn, node string) error {
+	entries, err := listNodeEntries(nil, tx.Txn, node)
 	if err != nil {
 		return err
 	}
@@ -80,20 +80,20 @@ func applyUpdate(tx *store.WriteTxn, u *Update) (any, error) {
 		if e == nil {
 			return nil, failure.New(failure.Invalid, "coordinate update without a node")
 		}
-		if err := e.Coord.Check(); err != nil {
+		if err := e.Coord.Validate(); err != nil {
 			return nil, failure.Newf(failure.Invalid, "coordinate of node %s: %w", e.Node, err)
 		}
 	}
 	for _, e := range u.Entries {
-		if err := put(tx, e); err != nil {
+		if err := putEntry(tx, e); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
 }
 
-func put(tx *store.WriteTxn, e *Entry) error {
-	n, same, err := known(tx.Txn, e)
+func putEntry(tx *store.WriteTxn, e *Entry) error {
+	n, same, err := lookupNodeAndCompare(tx.Txn, e)
 	if err != nil || n == nil || same {
 		return err
 	}
@@ -102,24 +102,24 @@ func put(tx *store.WriteTxn, e *Entry) error {
 	return tx.Put(Table, &row)
 }
 
-// known returns the node of an entry, or nil if it is not in the catalog, and whether the stored
+// lookupNodeAndCompare returns the node of an entry, or nil if it is not in the catalog, and whether the stored
 // coordinate is the same.
-func known(tx *store.Txn, e *Entry) (n *catalog.Node, same bool, err error) {
-	if n, err = catalog.NodeNamed(tx, e.Node); err != nil || n == nil {
+func lookupNodeAndCompare(tx *store.Txn, e *Entry) (n *catalog.Node, same bool, err error) {
+	if n, err = catalog.NodeByName(tx, e.Node); err != nil || n == nil {
 		return nil, false, err
 	}
-	old, err := entry(tx, e.Node, e.Segment)
+	old, err := getEntry(tx, e.Node, e.Segment)
 	return n, old != nil && old.Coord.Equal(&e.Coord), err
 }
 
-// News reports whether an entry would change the state: its node is in the catalog, and the stored
+// WouldChangeState reports whether an entry would change the state: its node is in the catalog, and the stored
 // coordinate is different.
-func News(tx *store.Txn, e *Entry) (bool, error) {
-	n, same, err := known(tx, e)
+func WouldChangeState(tx *store.Txn, e *Entry) (bool, error) {
+	n, same, err := lookupNodeAndCompare(tx, e)
 	return n != nil && !same, err
 }
 
-func entry(tx *store.Txn, node, segment string) (*Entry, error) {
+func getEntry(tx *store.Txn, node, segment string) (*Entry, error) {
 	row, err := tx.First(Table, store.IndexID, strings.ToLower(node), segment)
 	if err != nil {
 		return nil, fmt.Errorf("get coordinate of node %s: %w", node, err)
@@ -130,7 +130,7 @@ func entry(tx *store.Txn, node, segment string) (*Entry, error) {
 	return row.(*Entry), nil
 }
 
-func entriesOf(ws store.WatchSet, tx *store.Txn, node string) ([]*Entry, error) {
+func listNodeEntries(ws store.WatchSet, tx *store.Txn, node string) ([]*Entry, error) {
 	it, err := tx.Get(Table, store.IndexID+"_prefix", strings.ToLower(node))
 	if err != nil {
 		return nil, fmt.Errorf("list coordinates of node %s: %w", node, err)
@@ -149,10 +149,10 @@ func Entries(ws store.WatchSet, tx *store.Txn) ([]*Entry, query.Result, error) {
 	return store.Collect[Entry](it), query.Result{Index: store.MaxIndex(tx, Table), Found: true}, nil
 }
 
-// EntriesOf returns the coordinates of a node, one per segment. The index is that of these rows or,
+// NodeEntries returns the coordinates of a node, one per segment. The index is that of these rows or,
 // if there are none, that of the table.
-func EntriesOf(ws store.WatchSet, tx *store.Txn, node string) ([]*Entry, query.Result, error) {
-	entries, err := entriesOf(ws, tx, node)
+func NodeEntries(ws store.WatchSet, tx *store.Txn, node string) ([]*Entry, query.Result, error) {
+	entries, err := listNodeEntries(ws, tx, node)
 	if err != nil {
 		return nil, query.Result{}, err
 	}
@@ -166,14 +166,14 @@ func EntriesOf(ws store.WatchSet, tx *store.Txn, node string) ([]*Entry, query.R
 	return entries, res, nil
 }
 
-// Check returns an error if c is invalid: a wrong number of dimensions, or a value that is not
+// Validate returns an error if c is invalid: a wrong number of dimensions, or a value that is not
 // finite, which would make every distance calculated from it invalid.
-func (c *Coordinate) Check() error {
+func (c *Coordinate) Validate() error {
 	if len(c.Vec) != Dimensions {
 		return fmt.Errorf("invalid coordinate: Vec has %d dimensions, want %d", len(c.Vec), Dimensions)
 	}
 	for i, f := range c.Vec {
-		if !finite(f) {
+		if !isFinite(f) {
 			return fmt.Errorf("invalid coordinate: Vec[%d] is %v, want a finite number of seconds", i, f)
 		}
 	}
@@ -181,14 +181,14 @@ func (c *Coordinate) Check() error {
 		name  string
 		value float64
 	}{{"Error", c.Error}, {"Adjustment", c.Adjustment}, {"Height", c.Height}} {
-		if !finite(v.value) {
+		if !isFinite(v.value) {
 			return fmt.Errorf("invalid coordinate: %s is %v, want a finite number", v.name, v.value)
 		}
 	}
 	return nil
 }
 
-func finite(f float64) bool { return !math.IsNaN(f) && !math.IsInf(f, 0) }
+func isFinite(f float64) bool { return !math.IsNaN(f) && !math.IsInf(f, 0) }
 
 // Equal reports whether the coordinates are identical.
 func (c *Coordinate) Equal(other *Coordinate) bool {
@@ -202,15 +202,15 @@ func Distance(a, b *Coordinate) float64 {
 	if a == nil || b == nil || len(a.Vec) != len(b.Vec) {
 		return math.Inf(1)
 	}
-	d := apart(a, b) + a.Height + b.Height
+	d := euclideanDistance(a, b) + a.Height + b.Height
 	if adjusted := d + a.Adjustment + b.Adjustment; adjusted > 0 {
 		return adjusted
 	}
 	return d
 }
 
-// apart returns the distance in space only.
-func apart(a, b *Coordinate) float64 {
+// euclideanDistance ignores height and adjustment.
+func euclideanDistance(a, b *Coordinate) float64 {
 	sum := 0.0
 	for i, x := range a.Vec {
 		d := x - b.Vec[i]
@@ -219,14 +219,14 @@ func apart(a, b *Coordinate) float64 {
 	return math.Sqrt(sum)
 }
 
-// Shift returns an upper bound for the error of an estimate that uses b instead of a: the distance
+// Drift returns an upper bound for the error of an estimate that uses b instead of a: the distance
 // in space plus the changes of height and adjustment. If it cannot be calculated, as in Distance,
 // it is the maximum duration.
-func Shift(a, b *Coordinate) time.Duration {
+func Drift(a, b *Coordinate) time.Duration {
 	if a == nil || b == nil || len(a.Vec) != len(b.Vec) {
 		return math.MaxInt64
 	}
-	s := (apart(a, b) + math.Abs(a.Height-b.Height) + math.Abs(a.Adjustment-b.Adjustment)) * float64(time.Second)
+	s := (euclideanDistance(a, b) + math.Abs(a.Height-b.Height) + math.Abs(a.Adjustment-b.Adjustment)) * float64(time.Second)
 	if s >= math.MaxInt64 {
 		return math.MaxInt64
 	}

@@ -17,14 +17,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// at returns a coordinate at this number of milliseconds on the first axis.
-func at(ms float64) coordinate.Coordinate {
+// coordAt returns a coordinate at this number of milliseconds on the first axis.
+func coordAt(ms float64) coordinate.Coordinate {
 	c := coordinate.Coordinate{Vec: make([]float64, coordinate.Dimensions), Error: 0.2, Height: 1e-5}
 	c.Vec[0] = ms / 1000
 	return c
 }
 
-func open(t testing.TB) *store.DB {
+func openDB(t testing.TB) *store.DB {
 	return storetest.Open(t, catalog.Module(), coordinate.Module())
 }
 
@@ -33,12 +33,12 @@ func addNode(t testing.TB, db *store.DB, index uint64, id, name string) {
 	storetest.Apply(t, db, index, catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{ID: id, Node: name, Address: "10.0.0.1"}})
 }
 
-func update(t testing.TB, db *store.DB, index uint64, entries ...*coordinate.Entry) {
+func applyEntries(t testing.TB, db *store.DB, index uint64, entries ...*coordinate.Entry) {
 	t.Helper()
 	storetest.Apply(t, db, index, coordinate.TypeUpdate, &coordinate.Update{Entries: entries})
 }
 
-func list(t testing.TB, db *store.DB) ([]string, uint64) {
+func listEntries(t testing.TB, db *store.DB) ([]string, uint64) {
 	t.Helper()
 	tx, _ := db.Read()
 	entries, res, err := coordinate.Entries(nil, tx)
@@ -53,7 +53,7 @@ func list(t testing.TB, db *store.DB) ([]string, uint64) {
 }
 
 func TestUpdate(t *testing.T) {
-	db := open(t)
+	db := openDB(t)
 	addNode(t, db, 1, "", "b")
 	addNode(t, db, 2, "", "A")
 	for _, c := range []struct {
@@ -63,21 +63,21 @@ func TestUpdate(t *testing.T) {
 		want  []string
 		moved uint64
 	}{
-		{"first", 3, coordinate.Entry{Node: "b", Coord: at(1)}, []string{"b/ 1"}, 3},
-		{"the same again", 4, coordinate.Entry{Node: "b", Coord: at(1)}, []string{"b/ 1"}, 3},
-		{"of a node that is not there", 5, coordinate.Entry{Node: "c", Coord: at(1)}, []string{"b/ 1"}, 3},
-		{"of a name in other letters", 6, coordinate.Entry{Node: "a", Coord: at(2)}, []string{"A/ 2", "b/ 1"}, 6},
-		{"another place", 7, coordinate.Entry{Node: "B", Coord: at(3)}, []string{"A/ 2", "b/ 3"}, 7},
-		{"another segment", 8, coordinate.Entry{Node: "b", Segment: "x", Coord: at(4)}, []string{"A/ 2", "b/ 3", "b/x 4"}, 8},
+		{"first", 3, coordinate.Entry{Node: "b", Coord: coordAt(1)}, []string{"b/ 1"}, 3},
+		{"the same again", 4, coordinate.Entry{Node: "b", Coord: coordAt(1)}, []string{"b/ 1"}, 3},
+		{"of a node that is not there", 5, coordinate.Entry{Node: "c", Coord: coordAt(1)}, []string{"b/ 1"}, 3},
+		{"of a name in other letters", 6, coordinate.Entry{Node: "a", Coord: coordAt(2)}, []string{"A/ 2", "b/ 1"}, 6},
+		{"another place", 7, coordinate.Entry{Node: "B", Coord: coordAt(3)}, []string{"A/ 2", "b/ 3"}, 7},
+		{"another segment", 8, coordinate.Entry{Node: "b", Segment: "x", Coord: coordAt(4)}, []string{"A/ 2", "b/ 3", "b/x 4"}, 8},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tx, _ := db.Read()
-			news, err := coordinate.News(tx, &c.entry)
-			if err != nil || news != (c.moved == c.index) {
-				t.Errorf("news: %v, %v", news, err)
+			changed, err := coordinate.WouldChangeState(tx, &c.entry)
+			if err != nil || changed != (c.moved == c.index) {
+				t.Errorf("news: %v, %v", changed, err)
 			}
-			update(t, db, c.index, &c.entry)
-			got, index := list(t, db)
+			applyEntries(t, db, c.index, &c.entry)
+			got, index := listEntries(t, db)
 			if d := cmp.Diff(got, c.want); d != "" || index != c.moved {
 				t.Errorf("index %d, want %d; entries (- got, + want):\n%s", index, c.moved, d)
 			}
@@ -85,13 +85,13 @@ func TestUpdate(t *testing.T) {
 	}
 }
 
-func TestWhatSpoilsDistancesIsRefused(t *testing.T) {
-	db := open(t)
+func TestInvalidCoordinatesAreRejected(t *testing.T) {
+	db := openDB(t)
 	addNode(t, db, 1, "", "n")
-	short, nan := at(1), at(1)
+	short, nan := coordAt(1), coordAt(1)
 	short.Vec = short.Vec[:3]
 	nan.Vec[7] = math.NaN()
-	height, adjustment, trust := at(1), at(1), at(1)
+	height, adjustment, trust := coordAt(1), coordAt(1), coordAt(1)
 	height.Height, adjustment.Adjustment, trust.Error = math.Inf(1), math.Inf(-1), math.NaN()
 	for _, c := range []struct {
 		coord coordinate.Coordinate
@@ -104,9 +104,9 @@ func TestWhatSpoilsDistancesIsRefused(t *testing.T) {
 		{trust, "coordinate of node n: invalid coordinate: Error is NaN, want a finite number"},
 		{coordinate.Coordinate{}, "coordinate of node n: invalid coordinate: Vec has 0 dimensions, want 8"},
 	} {
-		// Together with a valid one: nothing of a refused update is stored.
+		// Together with a valid one: no part of a rejected update is stored.
 		_, err := storetest.TryApply(t, db, 5, coordinate.TypeUpdate, &coordinate.Update{Entries: []*coordinate.Entry{
-			{Node: "n", Segment: "good", Coord: at(1)}, {Node: "n", Coord: c.coord},
+			{Node: "n", Segment: "good", Coord: coordAt(1)}, {Node: "n", Coord: c.coord},
 		}})
 		if !failure.Is(err, failure.Invalid) || err.Error() != c.want {
 			t.Errorf("got %v, want %s", err, c.want)
@@ -115,12 +115,12 @@ func TestWhatSpoilsDistancesIsRefused(t *testing.T) {
 	if _, err := storetest.TryApply(t, db, 6, coordinate.TypeUpdate, &coordinate.Update{Entries: []*coordinate.Entry{nil}}); !failure.Is(err, failure.Invalid) {
 		t.Errorf("an entry that is nil: %v", err)
 	}
-	if got, index := list(t, db); len(got) != 0 || index != 0 {
+	if got, index := listEntries(t, db); len(got) != 0 || index != 0 {
 		t.Errorf("stored %v at %d", got, index)
 	}
 }
 
-func TestCoordinatesGoWithTheirNode(t *testing.T) {
+func TestCoordinatesAreDeletedWithTheirNode(t *testing.T) {
 	const id = "8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a"
 	for _, c := range []struct {
 		name string
@@ -134,19 +134,19 @@ func TestCoordinatesGoWithTheirNode(t *testing.T) {
 		{"a service of it goes", catalog.TypeDeregister, &catalog.Removal{Node: "b", ServiceID: "s"}, []string{"a/ 1", "b/ 3", "b/x 4", "ba/ 2"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			db := open(t)
+			db := openDB(t)
 			addNode(t, db, 1, "", "a")
 			addNode(t, db, 2, id, "b")
 			addNode(t, db, 3, "", "ba")
-			update(t, db, 4, &coordinate.Entry{Node: "a", Coord: at(1)}, &coordinate.Entry{Node: "ba", Coord: at(2)},
-				&coordinate.Entry{Node: "b", Coord: at(3)}, &coordinate.Entry{Node: "b", Segment: "x", Coord: at(4)})
+			applyEntries(t, db, 4, &coordinate.Entry{Node: "a", Coord: coordAt(1)}, &coordinate.Entry{Node: "ba", Coord: coordAt(2)},
+				&coordinate.Entry{Node: "b", Coord: coordAt(3)}, &coordinate.Entry{Node: "b", Segment: "x", Coord: coordAt(4)})
 			tx, _ := db.Read()
 			ws := store.WatchSet{}
-			if _, res, err := coordinate.EntriesOf(ws, tx, "b"); err != nil || res.Index != 4 || !res.Found {
+			if _, res, err := coordinate.NodeEntries(ws, tx, "b"); err != nil || res.Index != 4 || !res.Found {
 				t.Errorf("before: %+v, %v", res, err)
 			}
 			storetest.Apply(t, db, 9, c.typ, c.body)
-			if got, _ := list(t, db); !slices.Equal(got, c.want) {
+			if got, _ := listEntries(t, db); !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 			woken := false
@@ -158,9 +158,9 @@ func TestCoordinatesGoWithTheirNode(t *testing.T) {
 				}
 			}
 			tx, _ = db.Read()
-			entries, res, err := coordinate.EntriesOf(nil, tx, "b")
-			gone := len(entries) == 0
-			if err != nil || woken != gone || gone && (res.Index != 9 || res.Found) || !gone && res.Index != 4 {
+			entries, res, err := coordinate.NodeEntries(nil, tx, "b")
+			deleted := len(entries) == 0
+			if err != nil || woken != deleted || deleted && (res.Index != 9 || res.Found) || !deleted && res.Index != 4 {
 				t.Errorf("who watched the node was woken: %v; it has %d coordinates, %+v, %v", woken, len(entries), res, err)
 			}
 		})
@@ -168,8 +168,8 @@ func TestCoordinatesGoWithTheirNode(t *testing.T) {
 }
 
 func TestDistance(t *testing.T) {
-	here := at(0)
-	tall, low, drag := at(10), at(10), at(10)
+	here := coordAt(0)
+	tall, low, drag := coordAt(10), coordAt(10), coordAt(10)
 	tall.Height = 0.005
 	low.Adjustment = -0.004
 	drag.Adjustment = -0.5
@@ -179,7 +179,7 @@ func TestDistance(t *testing.T) {
 		to   *coordinate.Coordinate
 		want float64 // ms
 	}{
-		{"space and both heights", new(at(10)), 10.02},
+		{"space and both heights", new(coordAt(10)), 10.02},
 		{"a high link", &tall, 15.01},
 		{"an adjustment", &low, 6.02},
 		{"an adjustment that takes all away", &drag, 10.02},
@@ -196,30 +196,30 @@ func TestDistance(t *testing.T) {
 	}
 }
 
-func TestShift(t *testing.T) {
-	was, is := at(1), at(4)
+func TestDrift(t *testing.T) {
+	was, is := coordAt(1), coordAt(4)
 	is.Height += 0.002
 	is.Adjustment -= 0.001
-	if got := coordinate.Shift(&was, &is).Round(time.Microsecond); got != 6*time.Millisecond {
+	if got := coordinate.Drift(&was, &is).Round(time.Microsecond); got != 6*time.Millisecond {
 		t.Errorf("moved by %v, want 6ms", got)
 	}
-	far := at(1e300)
-	for _, c := range []*coordinate.Coordinate{nil, {Vec: []float64{1}}, &far} {
-		if got := coordinate.Shift(&was, c); got != math.MaxInt64 {
+	distance := coordAt(1e300)
+	for _, c := range []*coordinate.Coordinate{nil, {Vec: []float64{1}}, &distance} {
+		if got := coordinate.Drift(&was, c); got != math.MaxInt64 {
 			t.Errorf("to %+v: %v", c, got)
 		}
 	}
 }
 
 func TestSort(t *testing.T) {
-	db := open(t)
+	db := openDB(t)
 	for i, name := range []string{"a", "b", "c", "d", "e", "t", "nowhere"} {
 		addNode(t, db, uint64(i+1), "", name)
 	}
-	tall := at(0) // behind a slow link
+	tall := coordAt(0) // behind a slow link
 	tall.Height = 0.01
-	update(t, db, 10, &coordinate.Entry{Node: "t", Coord: tall}, &coordinate.Entry{Node: "a", Coord: at(0)}, &coordinate.Entry{Node: "b", Coord: at(9)}, &coordinate.Entry{Node: "c", Coord: at(-5)},
-		&coordinate.Entry{Node: "d", Coord: at(5)}, &coordinate.Entry{Node: "e", Segment: "x", Coord: at(1)})
+	applyEntries(t, db, 10, &coordinate.Entry{Node: "t", Coord: tall}, &coordinate.Entry{Node: "a", Coord: coordAt(0)}, &coordinate.Entry{Node: "b", Coord: coordAt(9)}, &coordinate.Entry{Node: "c", Coord: coordAt(-5)},
+		&coordinate.Entry{Node: "d", Coord: coordAt(5)}, &coordinate.Entry{Node: "e", Segment: "x", Coord: coordAt(1)})
 	for _, c := range []struct {
 		name, from, rows, want string
 	}{
@@ -237,12 +237,12 @@ func TestSort(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tx, _ := db.Read()
-			here, err := coordinate.From(tx, c.from)
+			here, err := coordinate.NewOrigin(tx, c.from)
 			if err != nil {
 				t.Fatal(err)
 			}
 			rows := []byte(c.rows)
-			if err := coordinate.Sort(&here, rows, func(b byte) string { return string(b) }); err != nil || string(rows) != c.want {
+			if err := coordinate.SortByDistance(&here, rows, func(b byte) string { return string(b) }); err != nil || string(rows) != c.want {
 				t.Errorf("got %s, want %s, %v", rows, c.want, err)
 			}
 		})
@@ -261,9 +261,9 @@ func TestModule(t *testing.T) {
 	for i := range 12 {
 		name := fmt.Sprint("n", i%5)
 		add(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: name, Address: "10.0.0.1"}})
-		bad := at(1)
+		bad := coordAt(1)
 		bad.Vec = nil
-		add(coordinate.TypeUpdate, &coordinate.Update{Entries: []*coordinate.Entry{{Node: name, Coord: at(float64(i % 3))}, {Node: "n4", Coord: at(float64(i))}}})
+		add(coordinate.TypeUpdate, &coordinate.Update{Entries: []*coordinate.Entry{{Node: name, Coord: coordAt(float64(i % 3))}, {Node: "n4", Coord: coordAt(float64(i))}}})
 		add(coordinate.TypeUpdate, &coordinate.Update{Entries: []*coordinate.Entry{{Node: name, Coord: bad}}})
 		if i%4 == 3 {
 			add(catalog.TypeDeregister, &catalog.Removal{Node: name})
@@ -273,12 +273,12 @@ func TestModule(t *testing.T) {
 }
 
 func BenchmarkSort100(b *testing.B) {
-	db := open(b)
+	db := openDB(b)
 	names := make([]string, 100)
 	for i := range names {
 		names[i] = fmt.Sprint("node", i)
 		addNode(b, db, uint64(2*i+1), "", names[i])
-		update(b, db, uint64(2*i+2), &coordinate.Entry{Node: names[i], Coord: at(float64(i * 7919 % 100))})
+		applyEntries(b, db, uint64(2*i+2), &coordinate.Entry{Node: names[i], Coord: coordAt(float64(i * 7919 % 100))})
 	}
 	b.ReportAllocs()
 	rows := make([]int, len(names))
@@ -287,11 +287,11 @@ func BenchmarkSort100(b *testing.B) {
 			rows[i] = i
 		}
 		tx, _ := db.Read()
-		here, err := coordinate.From(tx, "node0")
+		here, err := coordinate.NewOrigin(tx, "node0")
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := coordinate.Sort(&here, rows, func(i int) string { return names[i] }); err != nil {
+		if err := coordinate.SortByDistance(&here, rows, func(i int) string { return names[i] }); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -15,38 +15,38 @@ type Origin struct {
 	node string
 	// segments contains the coordinates of the origin's node.
 	segments []*Entry
-	// far caches the distances of nodes, because lists may contain a node many times.
-	far map[string]float64
+	// distances caches the distances of nodes, because lists may contain a node many times.
+	distances map[string]float64
 }
 
-// From returns the Origin for a node, or the zero Origin if it has no coordinate.
-func From(tx *store.Txn, node string) (Origin, error) {
+// NewOrigin returns the Origin for a node, or the zero Origin if it has no coordinate.
+func NewOrigin(tx *store.Txn, node string) (Origin, error) {
 	if node == "" {
 		return Origin{}, nil
 	}
-	segments, err := entriesOf(nil, tx, node)
+	segments, err := listNodeEntries(nil, tx, node)
 	if err != nil || len(segments) == 0 {
 		return Origin{}, err
 	}
-	return Origin{tx: tx, node: node, segments: segments, far: map[string]float64{}}, nil
+	return Origin{tx: tx, node: node, segments: segments, distances: map[string]float64{}}, nil
 }
 
-// Known reports whether the origin has a coordinate.
-func (o *Origin) Known() bool { return len(o.segments) > 0 }
+// HasCoordinate reports whether the origin has a coordinate.
+func (o *Origin) HasCoordinate() bool { return len(o.segments) > 0 }
 
-// Distance returns the estimated round-trip time to a node in seconds, or +Inf if the two have no
-// coordinate in the same segment. The distance to the origin's own node is 0, not twice its height,
-// because otherwise a neighbour could be nearer.
+// Distance returns the estimated round-trip time to a node in seconds, or +Inf if the two have no coordinate in the
+// same segment. The distance to the origin's own node is 0, not twice its height, because otherwise a neighbor could be
+// nearer.
 func (o *Origin) Distance(node string) (float64, error) {
-	if o.Known() && strings.EqualFold(node, o.node) {
+	if o.HasCoordinate() && strings.EqualFold(node, o.node) {
 		return 0, nil
 	}
-	if d, ok := o.far[node]; ok {
+	if d, ok := o.distances[node]; ok {
 		return d, nil
 	}
 	d := math.Inf(1)
 	for _, from := range o.segments {
-		to, err := entry(o.tx, node, from.Segment)
+		to, err := getEntry(o.tx, node, from.Segment)
 		if err != nil {
 			return 0, err
 		}
@@ -54,14 +54,14 @@ func (o *Origin) Distance(node string) (float64, error) {
 			d = min(d, Distance(&from.Coord, &to.Coord))
 		}
 	}
-	o.far[node] = d
+	o.distances[node] = d
 	return d, nil
 }
 
-// Sort sorts rows by the distance of their nodes, those of unknown distance last. It is stable, and
+// SortByDistance sorts rows by the distance of their nodes, those of unknown distance last. It is stable, and
 // does nothing if the origin has no coordinate. node returns the name of a row's node.
-func Sort[Row any](o *Origin, rows []Row, node func(Row) string) error {
-	if !o.Known() || len(rows) < 2 {
+func SortByDistance[Row any](o *Origin, rows []Row, node func(Row) string) error {
+	if !o.HasCoordinate() || len(rows) < 2 {
 		return nil
 	}
 	type placed struct {
@@ -70,11 +70,11 @@ func Sort[Row any](o *Origin, rows []Row, node func(Row) string) error {
 	}
 	list := make([]placed, len(rows))
 	for i, row := range rows {
-		far, err := o.Distance(node(row))
+		distance, err := o.Distance(node(row))
 		if err != nil {
 			return err
 		}
-		list[i] = placed{row, far}
+		list[i] = placed{row, distance}
 	}
 	slices.SortStableFunc(list, func(a, b placed) int {
 		switch {

@@ -1,20 +1,20 @@
-// Package discochain computes discovery chains: the plan of where calls to a service go.
+// Package discochain computes discovery chains, which determine where traffic for a service goes.
 //
-// Compile reads the configuration entries of the service and of those that they lead to. A router selects a service for
-// each request, a splitter divides requests between services, and a resolver determines the instances, with others that
-// replace unhealthy ones. The package does not know which instances exist.
+// Compile reads the config entries of the service and of the services they reference. A router selects a service for
+// each request, a splitter divides requests between services, and a resolver determines the instances and their
+// failover targets. The package does not know which instances exist.
 //
-// Compile is a pure function of its arguments. It ends for all entries, also for those that refer to each other in
-// circles. Limits keep the size of a chain in bounds.
+// Compile is a pure function of its arguments. It terminates for all entries, including cyclic ones. Limits bound the
+// size of a chain.
 //
-// Source: the public documentation of discovery chains. Texts of errors are those that clients know.
+// Source: the public documentation of discovery chains. Error messages are those that clients expect.
 package discochain
 
 import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// Chain is the plan of where calls to a service go. Its JSON is that of the public API.
+// Chain is a compiled discovery chain: it determines where traffic for a service goes. Its JSON matches the public API.
 type Chain struct {
 	ServiceName string
 	Namespace   string
@@ -24,7 +24,7 @@ type Chain struct {
 	CustomizationHash string `json:",omitempty"`
 	// Default reports whether no router, splitter or resolver took part.
 	Default bool `json:",omitempty"`
-	// Protocol is that of all services of the chain.
+	// Protocol is the protocol shared by all services in the chain.
 	Protocol string
 	// ServiceMeta is the metadata of the service's defaults.
 	ServiceMeta map[string]string `json:",omitempty"`
@@ -72,7 +72,7 @@ type Split struct {
 	NextNode string
 }
 
-// Resolver determines the instances that calls reach.
+// Resolver determines the instances that receive traffic.
 type Resolver struct {
 	ConnectTimeout entry.Duration    `json:",omitempty"`
 	RequestTimeout entry.Nanoseconds `json:",omitempty"`
@@ -83,7 +83,7 @@ type Resolver struct {
 	Failover *Failover `json:",omitempty"`
 }
 
-// Failover lists the targets that replace an unhealthy one, in order.
+// Failover lists the targets to fail over to, in order.
 type Failover struct {
 	Targets []string
 }

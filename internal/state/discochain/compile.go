@@ -27,31 +27,31 @@ const maxSplits = 1 << 16
 
 // Source contains configuration entries. They do not change while a chain is compiled.
 type Source interface {
-	// Entry returns the entry of a kind and name, compared without letter case, or nil.
+	// Entry returns the entry with a kind and case-insensitive name, or nil.
 	Entry(kind, name string) entry.Entry
 }
 
 // Request selects a chain.
 type Request struct {
-	// Service is the name of the called service, which need not exist.
+	// Service is the name of the upstream service, which need not exist.
 	Service string
-	// Datacenter is that of the caller. It applies wherever entries name none.
+	// Datacenter is the downstream's datacenter. It applies wherever entries name none.
 	Datacenter string
-	// TrustDomain is the domain of the certificates, the end of names in TLS handshakes.
+	// TrustDomain is the certificates' trust domain, the suffix of SNI names.
 	TrustDomain string
 	Overrides   Overrides
 }
 
 // Compile returns the chain of a service. It fails with Invalid if the entries contradict each other.
 func Compile(src Source, r Request) (*Chain, error) {
-	c, err := compile(src, r, options{})
+	c, err := compileChain(src, r, options{})
 	if err != nil {
 		return nil, err
 	}
 	protocol := c.protocol
 	if override := r.Overrides.Protocol; override != "" && override != protocol {
 		if IsHTTP(override) != IsHTTP(protocol) {
-			if c, err = compile(src, r, options{plain: true}); err != nil {
+			if c, err = compileChain(src, r, options{resolverOnly: true}); err != nil {
 				return nil, err
 			}
 		}
@@ -64,24 +64,24 @@ func Compile(src Source, r Request) (*Chain, error) {
 
 // options determines how a chain is compiled.
 type options struct {
-	// plain disables routers and splitters.
-	plain bool
-	// check leaves out what is not needed to decide whether the chain is valid: the weights and headers of splits that come
+	// resolverOnly disables routers and splitters.
+	resolverOnly bool
+	// checkOnly leaves out what is not needed to decide whether the chain is valid: the weights and headers of splits that come
 	// from another splitter, and the removal of unused nodes.
-	check bool
-	// known contains the splitters that a Checker remembers, by the keys of their nodes in lower case.
-	known map[string]part
+	checkOnly bool
+	// splitterCache contains the splitters that a Checker has cached, by lower-case node key.
+	splitterCache map[string]splitterSummary
 }
 
-// compile returns a compiler with the chain, whose protocol is not set.
-func compile(src Source, r Request, o options) (*compiler, error) {
+// compileChain returns a compiler with the chain, whose protocol is not set.
+func compileChain(src Source, r Request, o options) (*compiler, error) {
 	c := &compiler{
-		src:       src,
-		request:   r,
-		proxies:   find[entry.ProxyDefaults](src, entry.KindProxyDefaults, entry.GlobalName),
-		options:   o,
-		names:     map[string]string{},
-		compiling: map[string]bool{},
+		src:           src,
+		request:       r,
+		proxyDefaults: findEntry[entry.ProxyDefaults](src, entry.KindProxyDefaults, entry.GlobalName),
+		options:       o,
+		names:         map[string]string{},
+		compiling:     map[string]bool{},
 		chain: &Chain{
 			ServiceName: r.Service,
 			Namespace:   defaultNamespace,
@@ -91,25 +91,25 @@ func compile(src Source, r Request, o options) (*compiler, error) {
 			Targets:     map[string]*Target{},
 		},
 	}
-	if d := find[entry.ServiceDefaults](src, entry.KindServiceDefaults, r.Service); d != nil {
+	if d := findEntry[entry.ServiceDefaults](src, entry.KindServiceDefaults, r.Service); d != nil {
 		c.chain.ServiceMeta = d.Meta
 	}
-	start, err := c.start()
+	start, err := c.compileStartNode()
 	if err != nil {
 		return nil, err
 	}
 	if c.chain.Nodes[start].Type != TypeResolver && !IsHTTP(c.protocol) {
 		return nil, failure.Newf(failure.Invalid, "discovery chain %q uses a protocol %q that does not permit advanced routing or splitting behavior", r.Service, c.protocol)
 	}
-	c.chain.StartNode, c.chain.Default = start, !c.entries
-	if !c.check {
+	c.chain.StartNode, c.chain.Default = start, !c.usedEntries
+	if !c.checkOnly {
 		c.removeUnused()
 	}
 	return c, nil
 }
 
-// find returns an entry with its type, or nil.
-func find[T any](src Source, kind, name string) *T {
+// findEntry returns an entry with its type, or nil.
+func findEntry[T any](src Source, kind, name string) *T {
 	found, _ := any(src.Entry(kind, name)).(*T)
 	return found
 }
@@ -119,16 +119,16 @@ type compiler struct {
 	options
 	src     Source
 	request Request
-	// proxies contains the settings of all proxies, or nil.
-	proxies *entry.ProxyDefaults
+	// proxyDefaults is the proxy-defaults entry, or nil.
+	proxyDefaults *entry.ProxyDefaults
 	// customized reports whether overrides have an effect, as described at Overrides.
 	customized Overrides
 	// protocol is that of the first service with a router or resolver, without overrides. All others must have the same.
 	protocol string
 	// names contains the first spelling of each service, by its name in lower case.
 	names map[string]string
-	// entries reports whether a router, splitter or resolver was used.
-	entries bool
+	// usedEntries reports whether a router, splitter or resolver was used.
+	usedEntries bool
 	// path and compiling contain the keys of the splitters that are being compiled, path from the outermost.
 	path      []string
 	compiling map[string]bool
@@ -137,9 +137,9 @@ type compiler struct {
 	chain  *Chain
 }
 
-// Protocol returns the protocol of a service from its defaults and those of all proxies. Both may be nil. The protocol of
-// all proxies applies only to services without defaults of their own, even if these name no protocol.
-func Protocol(service *entry.ServiceDefaults, proxies *entry.ProxyDefaults) string {
+// EffectiveProtocol returns a service's protocol from its service-defaults and the proxy-defaults. Both may be nil. The
+// proxy-defaults protocol applies only to services without service-defaults, even if those name no protocol.
+func EffectiveProtocol(service *entry.ServiceDefaults, proxies *entry.ProxyDefaults) string {
 	protocol := ""
 	if service != nil {
 		protocol = service.Protocol
@@ -149,14 +149,14 @@ func Protocol(service *entry.ServiceDefaults, proxies *entry.ProxyDefaults) stri
 	return cmp.Or(protocol, "tcp")
 }
 
-// IsHTTP reports whether requests of a protocol can be routed and divided.
+// IsHTTP reports whether requests of a protocol can be routed and split.
 func IsHTTP(protocol string) bool {
 	return protocol == "http" || protocol == "http2" || protocol == "grpc"
 }
 
 // checkProtocol fails if a service has another protocol than the first one.
 func (c *compiler) checkProtocol(service string) error {
-	p := Protocol(find[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, service), c.proxies)
+	p := EffectiveProtocol(findEntry[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, service), c.proxyDefaults)
 	if c.protocol == "" {
 		c.protocol = p
 	}
@@ -166,17 +166,17 @@ func (c *compiler) checkProtocol(service string) error {
 	return nil
 }
 
-// start returns the key of the first node.
-func (c *compiler) start() (string, error) {
-	service := c.name(c.request.Service, "")
+// compileStartNode returns the key of the first node.
+func (c *compiler) compileStartNode() (string, error) {
+	service := c.canonicalName(c.request.Service, "")
 	var router *entry.ServiceRouter
-	if !c.plain {
-		router = find[entry.ServiceRouter](c.src, entry.KindServiceRouter, service)
+	if !c.resolverOnly {
+		router = findEntry[entry.ServiceRouter](c.src, entry.KindServiceRouter, service)
 	}
 	if router == nil {
-		return c.service(service, "")
+		return c.compileServiceNode(service, "")
 	}
-	c.entries = true
+	c.usedEntries = true
 	if err := c.checkProtocol(service); err != nil {
 		return "", err
 	}
@@ -186,15 +186,15 @@ func (c *compiler) start() (string, error) {
 		route := &router.Routes[i]
 		destination, subset := service, ""
 		if d := route.Destination; d != nil {
-			destination, subset = c.name(d.Service, service), d.ServiceSubset
+			destination, subset = c.canonicalName(d.Service, service), d.ServiceSubset
 		}
-		next, err := c.service(destination, subset)
+		next, err := c.compileServiceNode(destination, subset)
 		if err != nil {
 			return "", err
 		}
 		node.Routes = append(node.Routes, &Route{Definition: route, NextNode: next})
 	}
-	next, err := c.service(service, "")
+	next, err := c.compileServiceNode(service, "")
 	if err != nil {
 		return "", err
 	}
@@ -212,10 +212,10 @@ func (c *compiler) start() (string, error) {
 	return node.key(), nil
 }
 
-// service returns the key of the node that receives the calls to a service: a splitter, or a resolver.
-func (c *compiler) service(name, subset string) (string, error) {
-	if subset == "" && !c.plain {
-		s, err := c.splitter(name)
+// compileServiceNode returns the key of the node that receives a service's traffic: a splitter or a resolver.
+func (c *compiler) compileServiceNode(name, subset string) (string, error) {
+	if subset == "" && !c.resolverOnly {
+		s, err := c.compileSplitterNode(name)
 		if err != nil {
 			return "", err
 		}
@@ -223,7 +223,7 @@ func (c *compiler) service(name, subset string) (string, error) {
 			return s.key(), nil
 		}
 	}
-	return c.resolver(place{service: name, subset: subset, datacenter: c.request.Datacenter})
+	return c.compileResolverNode(targetRef{service: name, subset: subset, datacenter: c.request.Datacenter})
 }
 
 // removeUnused removes the nodes and targets that no path from the first node reaches.
@@ -260,10 +260,11 @@ func (c *compiler) removeUnused() {
 // key returns the key of a node in Chain.Nodes.
 func (n *Node) key() string { return n.Type + ":" + n.Name }
 
-// name returns the first spelling of a service in the chain, so that each service has one name, or other if it is empty.
-func (c *compiler) name(service, other string) string {
+// canonicalName returns the first spelling of service in the chain, so that each service has one name, or fallback if
+// service is empty.
+func (c *compiler) canonicalName(service, fallback string) string {
 	if service == "" {
-		return other
+		return fallback
 	}
 	lower := strings.ToLower(service)
 	if c.names[lower] == "" {
@@ -272,8 +273,8 @@ func (c *compiler) name(service, other string) string {
 	return c.names[lower]
 }
 
-// circle returns the members of a path from the last occurrence of next, which closes the circle.
-func circle(path []string, next string) string {
+// formatCycle formats the part of path that starts at next, which closes the cycle.
+func formatCycle(path []string, next string) string {
 	path = path[slices.Index(path, next):]
 	return fmt.Sprintf("[%s -> %s]", strings.Join(path, " -> "), next)
 }

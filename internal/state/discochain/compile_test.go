@@ -89,18 +89,18 @@ func TestRecordedChains(t *testing.T) {
 			if err := json.Unmarshal([]byte(text), &want); err != nil {
 				t.Fatal(err)
 			}
-			got := shorten(t, chain, want)
+			got := trimToRecorded(t, chain, want)
 			if !reflect.DeepEqual(got, want) {
-				t.Errorf("got\n%s\nwant\n%s", indent(t, got), indent(t, want))
+				t.Errorf("got\n%s\nwant\n%s", indentJSON(t, got), indentJSON(t, want))
 			}
 		})
 	}
 }
 
-// shorten returns the JSON of a chain without the members that a recorded chain leaves out.
-func shorten(t *testing.T, chain *Chain, want map[string]any) map[string]any {
+// trimToRecorded returns a chain's JSON without the fields that the recorded chain omits.
+func trimToRecorded(t *testing.T, chain *Chain, want map[string]any) map[string]any {
 	t.Helper()
-	got := value(t, chain)
+	got := toJSONMap(t, chain)
 	for name := range got {
 		if _, ok := want[name]; !ok {
 			delete(got, name)
@@ -126,7 +126,7 @@ func shorten(t *testing.T, chain *Chain, want map[string]any) map[string]any {
 	return got
 }
 
-func value(t *testing.T, v any) map[string]any {
+func toJSONMap(t *testing.T, v any) map[string]any {
 	t.Helper()
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -139,7 +139,7 @@ func value(t *testing.T, v any) map[string]any {
 	return m
 }
 
-func indent(t *testing.T, v any) []byte {
+func indentJSON(t *testing.T, v any) []byte {
 	t.Helper()
 	text, err := json.MarshalIndent(v, "", " ")
 	if err != nil {
@@ -262,7 +262,7 @@ func TestContradictions(t *testing.T) {
 			src.put(t, c.entries)
 			chain, err := Compile(src, Request{Service: c.service, Datacenter: "dc1"})
 			if err == nil {
-				t.Fatalf("compiled to %s, want error %s", indent(t, value(t, chain)), c.want)
+				t.Fatalf("compiled to %s, want error %s", indentJSON(t, toJSONMap(t, chain)), c.want)
 			}
 			if err.Error() != c.want {
 				t.Errorf("error\n%s, want\n%s", err, c.want)
@@ -271,8 +271,8 @@ func TestContradictions(t *testing.T) {
 	}
 }
 
-// TestHeaderChanges sets and adds headers in two splitters, one of which leads to the other. Some of these
-// writes end the process of a Consul server 1.16.
+// TestHeaderChanges sets and adds headers in two splitters, one of which leads to the other. Some of these writes crash
+// a Consul 1.16 server.
 func TestHeaderChanges(t *testing.T) {
 	src := entries{}
 	src.put(t, allHTTP+`
@@ -291,7 +291,7 @@ func TestHeaderChanges(t *testing.T) {
 		ResponseHeaders: &entry.HeaderChanges{Set: map[string]string{"x": "outer", "y": "inner"}},
 	}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("split %s, want %s", indent(t, got), indent(t, want))
+		t.Errorf("split %s, want %s", indentJSON(t, got), indentJSON(t, want))
 	}
 }
 
@@ -308,16 +308,16 @@ func TestLetterCase(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := len(chain.Targets); n != 2 {
-			t.Errorf("%d targets for %s, want 2: %s", n, service, indent(t, chain))
+			t.Errorf("%d targets for %s, want 2: %s", n, service, indentJSON(t, chain))
 		}
 		var lower map[string]any
-		if err := json.Unmarshal(bytes.ToLower(indent(t, chain)), &lower); err != nil {
+		if err := json.Unmarshal(bytes.ToLower(indentJSON(t, chain)), &lower); err != nil {
 			t.Fatal(err)
 		}
 		chains = append(chains, lower)
 	}
 	if !reflect.DeepEqual(chains[0], chains[1]) {
-		t.Errorf("chain of web\n%s\nof Web\n%s", indent(t, chains[0]), indent(t, chains[1]))
+		t.Errorf("chain of web\n%s\nof Web\n%s", indentJSON(t, chains[0]), indentJSON(t, chains[1]))
 	}
 }
 
@@ -387,11 +387,11 @@ func TestRandomChains(t *testing.T) {
 				}
 				continue
 			}
-			got := value(t, chain)
+			got := toJSONMap(t, chain)
 			delete(got, "AutoVirtualIPs")
 			delete(got, "ManualVirtualIPs")
 			if !reflect.DeepEqual(got, want.Chain) {
-				t.Errorf("chain of %s: got\n%s\nwant\n%s\nwith entries %s", want.Service, indent(t, got), indent(t, want.Chain), set.Entries)
+				t.Errorf("chain of %s: got\n%s\nwant\n%s\nwith entries %s", want.Service, indentJSON(t, got), indentJSON(t, want.Chain), set.Entries)
 			}
 		}
 	}
@@ -435,8 +435,8 @@ func TestRecordedSettings(t *testing.T) {
 		if err := json.Unmarshal([]byte("{"+c.want+"}"), &want); err != nil {
 			t.Fatal(err)
 		}
-		if got := value(t, chain.Targets["b.default.default."+c.datacenter]); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: got\n%s\nwant\n%s", c.defaults, indent(t, got), indent(t, want))
+		if got := toJSONMap(t, chain.Targets["b.default.default."+c.datacenter]); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got\n%s\nwant\n%s", c.defaults, indentJSON(t, got), indentJSON(t, want))
 		}
 	}
 }

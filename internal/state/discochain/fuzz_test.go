@@ -10,11 +10,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// decisions determines how to build entries: each byte makes one decision.
-type decisions []byte
+// entryGenerator builds entries from fuzz input: each byte makes one choice.
+type entryGenerator []byte
 
-// below returns a number from 0 to n-1, and 0 after the last byte.
-func (d *decisions) below(n int) int {
+// intN returns a number from 0 to n-1, and 0 after the last byte.
+func (d *entryGenerator) intN(n int) int {
 	if len(*d) == 0 {
 		return 0
 	}
@@ -23,55 +23,57 @@ func (d *decisions) below(n int) int {
 	return int(b) % n
 }
 
-func (d *decisions) service() string    { return []string{"", "a", "b", "c", "d", "A"}[d.below(6)] }
-func (d *decisions) subset() string     { return []string{"", "", "v1", "v2"}[d.below(4)] }
-func (d *decisions) datacenter() string { return []string{"", "", "dc1", "dc2"}[d.below(4)] }
-func (d *decisions) peer() string       { return []string{"", "", "", "p"}[d.below(4)] }
+func (d *entryGenerator) nextService() string {
+	return []string{"", "a", "b", "c", "d", "A"}[d.intN(6)]
+}
+func (d *entryGenerator) nextSubset() string     { return []string{"", "", "v1", "v2"}[d.intN(4)] }
+func (d *entryGenerator) nextDatacenter() string { return []string{"", "", "dc1", "dc2"}[d.intN(4)] }
+func (d *entryGenerator) nextPeer() string       { return []string{"", "", "", "p"}[d.intN(4)] }
 
-func (d *decisions) headers() *entry.HeaderChanges {
-	return []*entry.HeaderChanges{nil, {Set: map[string]string{"x": "1"}}, {Add: map[string]string{"x": "2"}, Remove: []string{"y"}}}[d.below(3)]
+func (d *entryGenerator) nextHeaders() *entry.HeaderChanges {
+	return []*entry.HeaderChanges{nil, {Set: map[string]string{"x": "1"}}, {Add: map[string]string{"x": "2"}, Remove: []string{"y"}}}[d.intN(3)]
 }
 
-// entry returns an entry for one of a few services. Entries refer to each other without regard to what exists.
-func (d *decisions) entry() entry.Entry {
-	head := entry.Head{Name: []string{"a", "b", "c", "d"}[d.below(4)]}
-	switch head.Kind = []string{entry.KindServiceRouter, entry.KindServiceSplitter, entry.KindServiceResolver, entry.KindServiceDefaults, entry.KindProxyDefaults}[d.below(5)]; head.Kind {
+// nextEntry returns an entry for one of a few services. Entries refer to each other without regard to what exists.
+func (d *entryGenerator) nextEntry() entry.Entry {
+	head := entry.Head{Name: []string{"a", "b", "c", "d"}[d.intN(4)]}
+	switch head.Kind = []string{entry.KindServiceRouter, entry.KindServiceSplitter, entry.KindServiceResolver, entry.KindServiceDefaults, entry.KindProxyDefaults}[d.intN(5)]; head.Kind {
 	case entry.KindServiceRouter:
 		e := &entry.ServiceRouter{Head: head}
-		for range d.below(3) {
-			e.Routes = append(e.Routes, entry.Route{Destination: &entry.RouteDestination{Service: d.service(), ServiceSubset: d.subset()}})
+		for range d.intN(3) {
+			e.Routes = append(e.Routes, entry.Route{Destination: &entry.RouteDestination{Service: d.nextService(), ServiceSubset: d.nextSubset()}})
 		}
 		return e
 	case entry.KindServiceSplitter:
 		e := &entry.ServiceSplitter{Head: head}
-		for range d.below(4) {
-			e.Splits = append(e.Splits, entry.Split{Weight: float32(d.below(101)), Service: d.service(), ServiceSubset: d.subset(), RequestHeaders: d.headers()})
+		for range d.intN(4) {
+			e.Splits = append(e.Splits, entry.Split{Weight: float32(d.intN(101)), Service: d.nextService(), ServiceSubset: d.nextSubset(), RequestHeaders: d.nextHeaders()})
 		}
 		return e
 	case entry.KindServiceResolver:
-		e := &entry.ServiceResolver{Head: head, DefaultSubset: d.subset()}
-		if d.below(2) == 0 {
+		e := &entry.ServiceResolver{Head: head, DefaultSubset: d.nextSubset()}
+		if d.intN(2) == 0 {
 			e.Subsets = map[string]entry.Subset{"v1": {OnlyPassing: true}, "v2": {}}
 		}
-		if d.below(2) == 0 {
-			e.Redirect = &entry.Redirect{Service: d.service(), ServiceSubset: d.subset(), Datacenter: d.datacenter(), Peer: d.peer()}
+		if d.intN(2) == 0 {
+			e.Redirect = &entry.Redirect{Service: d.nextService(), ServiceSubset: d.nextSubset(), Datacenter: d.nextDatacenter(), Peer: d.nextPeer()}
 		}
-		if d.below(2) == 0 {
-			f := entry.Failover{Service: d.service(), ServiceSubset: d.subset()}
-			for range d.below(3) {
-				f.Datacenters = append(f.Datacenters, d.datacenter())
+		if d.intN(2) == 0 {
+			f := entry.Failover{Service: d.nextService(), ServiceSubset: d.nextSubset()}
+			for range d.intN(3) {
+				f.Datacenters = append(f.Datacenters, d.nextDatacenter())
 			}
-			for range d.below(3) {
-				f.Targets = append(f.Targets, entry.FailoverTarget{Service: d.service(), ServiceSubset: d.subset(), Datacenter: d.datacenter(), Peer: d.peer()})
+			for range d.intN(3) {
+				f.Targets = append(f.Targets, entry.FailoverTarget{Service: d.nextService(), ServiceSubset: d.nextSubset(), Datacenter: d.nextDatacenter(), Peer: d.nextPeer()})
 			}
-			e.Failover = map[string]entry.Failover{[]string{entry.Wildcard, "v1", ""}[d.below(3)]: f}
+			e.Failover = map[string]entry.Failover{[]string{entry.Wildcard, "v1", ""}[d.intN(3)]: f}
 		}
 		return e
 	case entry.KindServiceDefaults:
-		return &entry.ServiceDefaults{Head: head, Protocol: []string{"", "http", "tcp", "x"}[d.below(4)]}
+		return &entry.ServiceDefaults{Head: head, Protocol: []string{"", "http", "tcp", "x"}[d.intN(4)]}
 	default:
 		head.Name = entry.GlobalName
-		return &entry.ProxyDefaults{Head: head, Config: map[string]any{"protocol": []any{"http", "grpc", 7}[d.below(3)]}}
+		return &entry.ProxyDefaults{Head: head, Config: map[string]any{"protocol": []any{"http", "grpc", 7}[d.intN(3)]}}
 	}
 }
 
@@ -87,19 +89,19 @@ func FuzzCompile(f *testing.F) {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
-		d := decisions(input)
-		request := Request{Service: []string{"a", "b", "A"}[d.below(3)], Datacenter: "dc1", Overrides: Overrides{Protocol: []string{"", "", "http", "tcp"}[d.below(4)]}}
+		d := entryGenerator(input)
+		request := Request{Service: []string{"a", "b", "A"}[d.intN(3)], Datacenter: "dc1", Overrides: Overrides{Protocol: []string{"", "", "http", "tcp"}[d.intN(4)]}}
 		src := entries{{entry.KindProxyDefaults, entry.GlobalName}: &entry.ProxyDefaults{Config: map[string]any{"protocol": "http"}}}
 		for len(d) > 0 {
-			e := d.entry()
+			e := d.nextEntry()
 			kind, name := e.Key()
 			src[[2]string{kind, name}] = e
 		}
-		got := outcome(t, src, request)
-		if again := outcome(t, src, request); again != got {
+		got := compileToString(t, src, request)
+		if again := compileToString(t, src, request); again != got {
 			t.Fatalf("first\n%s\nthen\n%s", got, again)
 		}
-		if part := outcome(t, reachable(src, request.Service), request); part != got {
+		if part := compileToString(t, reachableEntries(src, request.Service), request); part != got {
 			t.Fatalf("with the entries of referenced services\n%s\nwith all\n%s", part, got)
 		}
 		checker := NewChecker(src, "dc1")
@@ -118,8 +120,8 @@ func FuzzCompile(f *testing.F) {
 	})
 }
 
-// outcome returns the chain or the error as text, after it has checked the chain.
-func outcome(t *testing.T, src Source, r Request) string {
+// compileToString returns the chain or the error as text, after it has checked the chain.
+func compileToString(t *testing.T, src Source, r Request) string {
 	chain, err := Compile(src, r)
 	if err != nil {
 		return err.Error()
@@ -128,14 +130,14 @@ func outcome(t *testing.T, src Source, r Request) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if problem := incomplete(chain); problem != "" {
+	if problem := findDanglingKey(chain); problem != "" {
 		t.Fatalf("%s in %s", problem, text)
 	}
 	return string(text)
 }
 
-// incomplete returns the first key in a chain that leads nowhere, or "".
-func incomplete(c *Chain) string {
+// findDanglingKey returns the first key in a chain that leads nowhere, or "".
+func findDanglingKey(c *Chain) string {
 	next := []string{c.StartNode}
 	var targets []string
 	for _, n := range c.Nodes {
@@ -168,8 +170,8 @@ func incomplete(c *Chain) string {
 	return ""
 }
 
-// reachable returns the entries of a service, of those that its entries reference, and so on.
-func reachable(src entries, service string) entries {
+// reachableEntries returns the entries of a service, of those that its entries reference, and so on.
+func reachableEntries(src entries, service string) entries {
 	part := entries{}
 	next, seen := []string{strings.ToLower(service)}, []string{entry.GlobalName}
 	for len(next) > 0 {

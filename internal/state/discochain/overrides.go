@@ -8,7 +8,7 @@ import (
 	"github.com/mitchellh/hashstructure"
 )
 
-// Overrides replaces settings of a chain for one caller. Empty fields change nothing.
+// Overrides replaces settings of a chain for one downstream. Empty fields change nothing.
 type Overrides struct {
 	MeshGateway MeshGatewayConfig
 	// Protocol leaves out routers and splitters if exactly one of it and the chain's own protocol is HTTP, HTTP/2 or gRPC.

@@ -35,11 +35,11 @@ func References(e entry.Entry) []string {
 	default:
 		return nil
 	}
-	_, own := e.Key()
+	_, self := e.Key()
 	for i, name := range names {
 		names[i] = strings.ToLower(name)
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
-	return slices.DeleteFunc(names, func(name string) bool { return name == "" || name == strings.ToLower(own) })
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" || name == strings.ToLower(self) })
 }

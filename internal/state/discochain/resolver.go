@@ -6,11 +6,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// place is a set of instances of a service.
-type place struct{ service, subset, datacenter, peer string }
+// targetRef identifies a set of instances of a service.
+type targetRef struct{ service, subset, datacenter, peer string }
 
-// id returns the key of the place in Chain.Targets. The subset is not part of it for another cluster.
-func (p place) id() string {
+// targetID returns p's key in Chain.Targets. For a peer, it does not include the subset.
+func (p targetRef) targetID() string {
 	id := p.service + "." + defaultNamespace + "." + defaultPartition + "."
 	switch {
 	case p.peer != "":
@@ -22,48 +22,48 @@ func (p place) id() string {
 	}
 }
 
-// resolver returns the key of the node that resolves a place after all redirects.
-func (c *compiler) resolver(p place) (string, error) {
+// compileResolverNode returns the key of the node that resolves p after all redirects.
+func (c *compiler) compileResolverNode(p targetRef) (string, error) {
 	if err := c.checkProtocol(p.service); err != nil {
 		return "", err
 	}
-	p, e, err := c.follow(p)
+	p, e, err := c.resolveRedirects(p)
 	if err != nil {
 		return "", err
 	}
-	node := &Node{Type: TypeResolver, Name: p.id()}
+	node := &Node{Type: TypeResolver, Name: p.targetID()}
 	if c.chain.Nodes[node.key()] != nil {
 		return node.key(), nil
 	}
 	c.chain.Nodes[node.key()] = node
-	target := c.target(p, e)
+	target := c.addTarget(p, e)
 	node.Resolver = &Resolver{ConnectTimeout: target.ConnectTimeout, Default: e == nil, Target: target.ID}
 	if e == nil {
 		return node.key(), nil
 	}
 	node.Resolver.RequestTimeout = entry.Nanoseconds(e.RequestTimeout)
 	node.LoadBalancer = e.LoadBalancer
-	node.Resolver.Failover, err = c.failover(p, e)
+	node.Resolver.Failover, err = c.compileFailover(p, e)
 	return node.key(), err
 }
 
-// follow returns the place to which the resolver of a place redirects, with the default subset, and its resolver or nil.
-// Another cluster has redirects and subsets of its own.
-func (c *compiler) follow(p place) (place, *entry.ServiceResolver, error) {
+// resolveRedirects applies redirects and the default subset to p, and returns the final target with its resolver or
+// nil. A peer has redirects and subsets of its own.
+func (c *compiler) resolveRedirects(p targetRef) (targetRef, *entry.ServiceResolver, error) {
 	var path []string
-	seen := map[place]bool{}
+	seen := map[targetRef]bool{}
 	for {
-		e := find[entry.ServiceResolver](c.src, entry.KindServiceResolver, p.service)
-		if e == nil || isEmpty(e) {
+		e := findEntry[entry.ServiceResolver](c.src, entry.KindServiceResolver, p.service)
+		if e == nil || isEmptyResolver(e) {
 			if p.subset != "" && p.peer == "" {
-				return p, nil, noSubset(p)
+				return p, nil, missingSubsetError(p)
 			}
 			return p, nil, nil
 		}
-		c.entries = true
+		c.usedEntries = true
 		next := p
 		if r := e.Redirect; r != nil {
-			next = p.with(c.name(r.Service, ""), r.ServiceSubset, r.Datacenter, r.Peer)
+			next = p.withOverrides(c.canonicalName(r.Service, ""), r.ServiceSubset, r.Datacenter, r.Peer)
 		}
 		switch {
 		case p.peer != "" && next != p:
@@ -71,9 +71,9 @@ func (c *compiler) follow(p place) (place, *entry.ServiceResolver, error) {
 		case p.peer != "":
 			return p, e, nil
 		case next != p:
-			path, seen[p] = append(path, p.id()), true
+			path, seen[p] = append(path, p.targetID()), true
 			if seen[next] {
-				return p, nil, failure.Newf(failure.Invalid, "detected circular resolver redirect: %s", circle(path, next.id()))
+				return p, nil, failure.Newf(failure.Invalid, "detected circular resolver redirect: %s", formatCycle(path, next.targetID()))
 			}
 			if next.peer == "" {
 				if err := c.checkProtocol(next.service); err != nil {
@@ -85,21 +85,21 @@ func (c *compiler) follow(p place) (place, *entry.ServiceResolver, error) {
 		}
 		p.subset = cmp.Or(p.subset, e.DefaultSubset)
 		if _, ok := e.Subsets[p.subset]; !ok && p.subset != "" {
-			return p, nil, noSubset(p)
+			return p, nil, missingSubsetError(p)
 		}
 		return p, e, c.checkExternal(p.service, e)
 	}
 }
 
-// isEmpty reports whether a resolver has no settings. It counts as missing then.
-func isEmpty(e *entry.ServiceResolver) bool {
+// isEmptyResolver reports whether a resolver has no settings. It counts as missing then.
+func isEmptyResolver(e *entry.ServiceResolver) bool {
 	return e.ConnectTimeout == 0 && e.RequestTimeout == 0 && e.DefaultSubset == "" && len(e.Subsets) == 0 && e.Redirect == nil &&
 		len(e.Failover) == 0 && e.LoadBalancer == nil
 }
 
 // checkExternal fails if the resolver of a service outside the mesh selects instances, which are unknown.
 func (c *compiler) checkExternal(service string, e *entry.ServiceResolver) error {
-	d := find[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, service)
+	d := findEntry[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, service)
 	if d == nil || d.ExternalSNI == "" {
 		return nil
 	}
@@ -117,12 +117,12 @@ func (c *compiler) checkExternal(service string, e *entry.ServiceResolver) error
 	return failure.Newf(failure.Invalid, "service %q has an external SNI set; cannot define %s for external services", service, setting)
 }
 
-func noSubset(p place) error {
+func missingSubsetError(p targetRef) error {
 	return failure.Newf(failure.Invalid, "service %q does not have a subset named %q", p.service, p.subset)
 }
 
-// with returns the place with the values that are not empty. Another service does not have the subset of this one.
-func (p place) with(service, subset, datacenter, peer string) place {
+// withOverrides returns p with the non-empty arguments applied. Changing the service clears the subset.
+func (p targetRef) withOverrides(service, subset, datacenter, peer string) targetRef {
 	if service != "" && service != p.service {
 		p.service, p.subset = service, ""
 	}
@@ -134,8 +134,8 @@ func (p place) with(service, subset, datacenter, peer string) place {
 	return p
 }
 
-// failover returns the targets that replace p, whose resolver is e, or nil.
-func (c *compiler) failover(p place, e *entry.ServiceResolver) (*Failover, error) {
+// compileFailover returns the failover targets for p, whose resolver is e, or nil.
+func (c *compiler) compileFailover(p targetRef, e *entry.ServiceResolver) (*Failover, error) {
 	f, ok := e.Failover[p.subset]
 	if !ok {
 		f, ok = e.Failover[entry.Wildcard]
@@ -147,21 +147,21 @@ func (c *compiler) failover(p place, e *entry.ServiceResolver) (*Failover, error
 	if p.peer != "" {
 		base.peer, base.datacenter = "", c.request.Datacenter
 	}
-	var places []place
+	var refs []targetRef
 	switch {
 	case len(f.Targets) > 0:
 		for _, t := range f.Targets {
-			places = append(places, base.with(c.name(t.Service, ""), t.ServiceSubset, t.Datacenter, t.Peer))
+			refs = append(refs, base.withOverrides(c.canonicalName(t.Service, ""), t.ServiceSubset, t.Datacenter, t.Peer))
 		}
 	case len(f.Datacenters) > 0:
 		for _, dc := range f.Datacenters {
-			places = append(places, base.with(c.name(f.Service, ""), f.ServiceSubset, dc, ""))
+			refs = append(refs, base.withOverrides(c.canonicalName(f.Service, ""), f.ServiceSubset, dc, ""))
 		}
 	default:
-		places = append(places, base.with(c.name(f.Service, ""), f.ServiceSubset, "", ""))
+		refs = append(refs, base.withOverrides(c.canonicalName(f.Service, ""), f.ServiceSubset, "", ""))
 	}
 	var targets []string
-	for _, other := range places {
+	for _, other := range refs {
 		if other == p {
 			continue
 		}
@@ -170,11 +170,11 @@ func (c *compiler) failover(p place, e *entry.ServiceResolver) (*Failover, error
 				return nil, err
 			}
 		}
-		other, resolver, err := c.follow(other)
+		other, resolver, err := c.resolveRedirects(other)
 		if err != nil {
 			return nil, err
 		}
-		targets = append(targets, c.target(other, resolver).ID)
+		targets = append(targets, c.addTarget(other, resolver).ID)
 	}
 	if len(targets) == 0 {
 		return nil, nil
@@ -182,9 +182,9 @@ func (c *compiler) failover(p place, e *entry.ServiceResolver) (*Failover, error
 	return &Failover{Targets: targets}, nil
 }
 
-// target adds a place, whose resolver is e or nil, to the targets.
-func (c *compiler) target(p place, e *entry.ServiceResolver) *Target {
-	id := p.id()
+// addTarget adds p, whose resolver is e or nil, to the chain's targets.
+func (c *compiler) addTarget(p targetRef, e *entry.ServiceResolver) *Target {
+	id := p.targetID()
 	if t := c.chain.Targets[id]; t != nil {
 		return t
 	}
@@ -209,7 +209,7 @@ func (c *compiler) target(p place, e *entry.ServiceResolver) *Target {
 		c.customized.ConnectTimeout = d
 		t.ConnectTimeout = entry.Duration(d)
 	}
-	c.settings(t)
+	c.applyServiceDefaults(t)
 	if p.peer != "" {
 		return t
 	}
@@ -222,11 +222,11 @@ func (c *compiler) target(p place, e *entry.ServiceResolver) *Target {
 	return t
 }
 
-// settings adds the settings of a target's service. Gateways and transparent proxies do not apply to services outside the
-// mesh.
-func (c *compiler) settings(t *Target) {
+// applyServiceDefaults applies the defaults of t's service to t. Gateways and transparent proxies do not apply to
+// services outside the mesh.
+func (c *compiler) applyServiceDefaults(t *Target) {
 	var d entry.ServiceDefaults
-	if found := find[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, t.Service); found != nil {
+	if found := findEntry[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, t.Service); found != nil {
 		d = *found
 	}
 	if d.ExternalSNI != "" && t.Peer == "" {
@@ -234,9 +234,9 @@ func (c *compiler) settings(t *Target) {
 		return
 	}
 	t.MeshGateway.Mode, t.TransparentProxy.DialedDirectly = d.MeshGateway.Mode, d.TransparentProxy.DialedDirectly
-	if c.proxies != nil {
-		t.MeshGateway.Mode = cmp.Or(t.MeshGateway.Mode, c.proxies.MeshGateway.Mode)
-		t.TransparentProxy.DialedDirectly = t.TransparentProxy.DialedDirectly || c.proxies.TransparentProxy.DialedDirectly
+	if c.proxyDefaults != nil {
+		t.MeshGateway.Mode = cmp.Or(t.MeshGateway.Mode, c.proxyDefaults.MeshGateway.Mode)
+		t.TransparentProxy.DialedDirectly = t.TransparentProxy.DialedDirectly || c.proxyDefaults.TransparentProxy.DialedDirectly
 	}
 	if mode := c.request.Overrides.MeshGateway.Mode; mode != "" && mode != t.MeshGateway.Mode {
 		c.customized.MeshGateway.Mode = mode

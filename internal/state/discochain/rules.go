@@ -6,53 +6,54 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// Rule is a group of requests with the places where they go.
+// Rule is a group of requests with their destinations.
 type Rule struct {
 	// Requests describes the requests, such as "GET /admin*"; "all" or "all others" for those that no other rule selects.
 	Requests string
 	Shares   []Share
 }
 
-// Share is a part of the requests of a Rule.
+// Share is a fraction of a Rule's requests.
 type Share struct {
 	Percent float32
-	// Targets are keys of Chain.Targets: where the requests go, and then the targets that replace an unhealthy one, in order.
-	// A chain that is not complete has the key of a node here.
+	// Targets are keys of Chain.Targets: the primary target, then the failover targets in order. An incomplete chain
+	// has a node key here.
 	Targets []string
 }
 
-// Rules returns where the calls to the service go, for people: a rule for each route of a router, or one for all requests.
+// Rules returns a human-readable summary of where the service's traffic goes: a rule for each route of a router, or one
+// for all requests.
 func (c *Chain) Rules() []Rule {
 	start := c.Nodes[c.StartNode]
 	if start == nil || start.Type != TypeRouter {
-		return []Rule{{Requests: "all", Shares: c.shares(c.StartNode)}}
+		return []Rule{{Requests: "all", Shares: c.trafficShares(c.StartNode)}}
 	}
 	var rules []Rule
 	for i, r := range start.Routes {
 		requests := "all others"
 		if i < len(start.Routes)-1 && r.Definition != nil {
-			requests = describe(r.Definition.Match)
+			requests = describeRouteMatch(r.Definition.Match)
 		}
-		rules = append(rules, Rule{Requests: requests, Shares: c.shares(r.NextNode)})
+		rules = append(rules, Rule{Requests: requests, Shares: c.trafficShares(r.NextNode)})
 	}
 	return rules
 }
 
-// shares returns where the requests to a splitter or resolver go.
-func (c *Chain) shares(key string) []Share {
+// trafficShares returns where the requests to a splitter or resolver go.
+func (c *Chain) trafficShares(key string) []Share {
 	n := c.Nodes[key]
 	if n == nil || n.Type != TypeSplitter {
-		return []Share{{Percent: 100, Targets: c.targets(key)}}
+		return []Share{{Percent: 100, Targets: c.resolverTargets(key)}}
 	}
 	var shares []Share
 	for _, s := range n.Splits {
-		shares = append(shares, Share{Percent: s.Weight, Targets: c.targets(s.NextNode)})
+		shares = append(shares, Share{Percent: s.Weight, Targets: c.resolverTargets(s.NextNode)})
 	}
 	return shares
 }
 
-// targets returns the targets of a resolver.
-func (c *Chain) targets(key string) []string {
+// resolverTargets returns the targets of a resolver.
+func (c *Chain) resolverTargets(key string) []string {
 	n := c.Nodes[key]
 	if n == nil || n.Resolver == nil {
 		return []string{key}
@@ -64,8 +65,8 @@ func (c *Chain) targets(key string) []string {
 	return targets
 }
 
-// describe returns the condition of a route, such as "GET /admin*, header x = 1".
-func describe(m *entry.RouteMatch) string {
+// describeRouteMatch returns the condition of a route, such as "GET /admin*, header x = 1".
+func describeRouteMatch(m *entry.RouteMatch) string {
 	if m == nil || m.HTTP == nil {
 		return "all"
 	}
@@ -84,14 +85,14 @@ func describe(m *entry.RouteMatch) string {
 		parts = append(parts, first)
 	}
 	for _, x := range h.Header {
-		text := "header " + x.Name + condition(x.Exact, x.Prefix, x.Suffix, x.Regex)
+		text := "header " + x.Name + describeValueMatch(x.Exact, x.Prefix, x.Suffix, x.Regex)
 		if x.Invert {
 			text = "not " + text
 		}
 		parts = append(parts, text)
 	}
 	for _, x := range h.QueryParam {
-		parts = append(parts, "parameter "+x.Name+condition(x.Exact, "", "", x.Regex))
+		parts = append(parts, "parameter "+x.Name+describeValueMatch(x.Exact, "", "", x.Regex))
 	}
 	if len(parts) == 0 {
 		return "all"
@@ -99,8 +100,8 @@ func describe(m *entry.RouteMatch) string {
 	return strings.Join(parts, ", ")
 }
 
-// condition returns the required value of a header or parameter, or "" if any is allowed.
-func condition(exact, prefix, suffix, regex string) string {
+// describeValueMatch returns the required value of a header or parameter, or "" if any is allowed.
+func describeValueMatch(exact, prefix, suffix, regex string) string {
 	switch {
 	case exact != "":
 		return " = " + exact

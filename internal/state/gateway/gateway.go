@@ -1,6 +1,6 @@
-// Package gateway determines which services the gateways of the mesh lead to.
+// Package gateway determines which services the ingress and terminating gateways expose.
 //
-// The configuration entries ingress-gateway and terminating-gateway name services, or "*" for all that the catalog has. The
+// The ingress-gateway and terminating-gateway config entries name services, or "*" for all services in the catalog. The
 // result is computed on each read, so it needs no table.
 //
 // Source: the public documentation of both kinds of entries.
@@ -23,13 +23,13 @@ import (
 type Link struct {
 	Gateway string
 	Service string
-	// Kind is that of the gateway's entry.
+	// Kind is the kind of the gateway's config entry.
 	Kind string
-	// Port, Protocol and Hosts are those of an ingress gateway.
+	// Port, Protocol and Hosts are set for an ingress gateway.
 	Port     int
 	Protocol string
 	Hosts    []string
-	// The other settings are those of a terminating gateway.
+	// The other settings are set for a terminating gateway.
 	CAFile       string
 	CertFile     string
 	KeyFile      string
@@ -48,10 +48,12 @@ type reader struct {
 	index uint64
 }
 
-func (r *reader) entries() configentry.Entries { return configentry.Entries{Tx: r.tx, Watch: r.ws} }
+func (r *reader) configEntries() configentry.Entries {
+	return configentry.Entries{Tx: r.tx, Watch: r.ws}
+}
 
-// Links returns the services that a gateway leads to, sorted by name, or nothing if it has no entry.
-func Links(ws store.WatchSet, tx *store.Txn, gateway string) ([]Link, query.Result, error) {
+// LinkedServices returns the services that a gateway exposes, sorted by name, or nothing if it has no entry.
+func LinkedServices(ws store.WatchSet, tx *store.Txn, gateway string) ([]Link, query.Result, error) {
 	r := &reader{ws: ws, tx: tx}
 	var links []Link
 	for _, kind := range []string{entry.KindIngressGateway, entry.KindTerminatingGateway} {
@@ -63,18 +65,19 @@ func Links(ws store.WatchSet, tx *store.Txn, gateway string) ([]Link, query.Resu
 		if row == nil {
 			continue
 		}
-		of, err := r.links(row)
+		entryLinks, err := r.linksForEntry(row)
 		if err != nil {
 			return nil, query.Result{}, err
 		}
-		links = append(links, of...)
+		links = append(links, entryLinks...)
 	}
 	slices.SortStableFunc(links, func(a, b Link) int { return cmp.Or(strings.Compare(a.Service, b.Service), cmp.Compare(a.Port, b.Port)) })
 	return links, query.Result{Index: r.index, Found: len(links) > 0}, nil
 }
 
-// To returns the names of the gateways of a kind that lead to a service, and the index of the data that determines them.
-func To(ws store.WatchSet, tx *store.Txn, kind, service string) ([]string, uint64, error) {
+// GatewaysForService returns the names of the gateways of a kind that expose a service, and the index of the data that
+// determines them.
+func GatewaysForService(ws store.WatchSet, tx *store.Txn, kind, service string) ([]string, uint64, error) {
 	r := &reader{ws: ws, tx: tx, index: configentry.KindIndex(tx, kind)}
 	rows, _, err := configentry.List(ws, tx, kind)
 	if err != nil {
@@ -82,20 +85,20 @@ func To(ws store.WatchSet, tx *store.Txn, kind, service string) ([]string, uint6
 	}
 	var names []string
 	for _, row := range rows {
-		leads, err := r.leadsTo(row, service)
+		exposes, err := r.exposesService(row, service)
 		if err != nil {
 			return nil, 0, err
 		}
-		if leads {
+		if exposes {
 			names = append(names, row.Name)
 		}
 	}
 	return names, r.index, nil
 }
 
-// leadsTo reports whether the entry of a gateway names a service or has a wildcard for it. It reads no other services.
-func (r *reader) leadsTo(row *configentry.Row, service string) (bool, error) {
-	named, wildcards := parse(row)
+// exposesService reports whether the entry of a gateway names a service or has a wildcard for it. It reads no other services.
+func (r *reader) exposesService(row *configentry.Row, service string) (bool, error) {
+	named, wildcards := parseLinks(row)
 	if slices.ContainsFunc(named, func(l Link) bool { return strings.EqualFold(l.Service, service) }) {
 		return true, nil
 	}
@@ -109,14 +112,14 @@ func (r *reader) leadsTo(row *configentry.Row, service string) (bool, error) {
 	}
 	r.index = max(r.index, res.Index)
 	if target.Connect {
-		return res.Found && slices.ContainsFunc(wildcards, func(l Link) bool { return l.Protocol == r.protocol(service) }), nil
+		return res.Found && slices.ContainsFunc(wildcards, func(l Link) bool { return l.Protocol == r.serviceProtocol(service) }), nil
 	}
 	instances, err := catalog.Instances(r.tx, target)
-	return slices.ContainsFunc(instances, func(in catalog.Instance) bool { return outside(in.Service) != "" }), err
+	return slices.ContainsFunc(instances, func(in catalog.Instance) bool { return nonMeshServiceName(in.Service) != "" }), err
 }
 
-// parse returns the services that the entry of a gateway names, and its wildcards.
-func parse(row *configentry.Row) (named, wildcards []Link) {
+// parseLinks returns the services that the entry of a gateway names, and its wildcards.
+func parseLinks(row *configentry.Row) (named, wildcards []Link) {
 	e, err := row.Entry()
 	if err != nil {
 		return nil, nil // a newer version has written the entry
@@ -144,18 +147,18 @@ func parse(row *configentry.Row) (named, wildcards []Link) {
 	return named, wildcards
 }
 
-// links returns the services that the entry of a gateway leads to, the named ones first.
-func (r *reader) links(row *configentry.Row) ([]Link, error) {
-	named, wildcards := parse(row)
+// linksForEntry returns the services that a gateway's entry exposes, the explicitly named ones first.
+func (r *reader) linksForEntry(row *configentry.Row) ([]Link, error) {
+	named, wildcards := parseLinks(row)
 	if len(wildcards) == 0 {
 		return named, nil
 	}
-	more, err := r.expand(wildcards, named)
+	more, err := r.expandWildcards(wildcards, named)
 	return append(named, more...), err
 }
 
-// expand returns a link for each service that a wildcard stands for and that is not named.
-func (r *reader) expand(wildcards, named []Link) ([]Link, error) {
+// expandWildcards returns a link for each service that a wildcard matches and that is not named explicitly.
+func (r *reader) expandWildcards(wildcards, named []Link) ([]Link, error) {
 	services, res, err := catalog.Services(r.ws, r.tx)
 	if err != nil {
 		return nil, err
@@ -167,16 +170,16 @@ func (r *reader) expand(wildcards, named []Link) ([]Link, error) {
 	}
 	var links []Link
 	for _, s := range services {
-		name := s.Represents() // an ingress gateway leads into the mesh
+		name := s.MeshServiceName() // an ingress gateway leads into the mesh
 		if wildcards[0].Kind == entry.KindTerminatingGateway {
-			name = outside(s)
+			name = nonMeshServiceName(s)
 		}
 		if name == "" || seen[strings.ToLower(name)] {
 			continue
 		}
 		seen[strings.ToLower(name)] = true
 		for _, l := range wildcards {
-			if l.Protocol != "" && l.Protocol != r.protocol(name) {
+			if l.Protocol != "" && l.Protocol != r.serviceProtocol(name) {
 				continue
 			}
 			l.Service, l.FromWildcard = name, true
@@ -186,18 +189,17 @@ func (r *reader) expand(wildcards, named []Link) ([]Link, error) {
 	return links, nil
 }
 
-// outside returns the name of a service that does not support the mesh's protocol itself, or "".
-func outside(s *catalog.Service) string {
+// nonMeshServiceName returns the name of a service that does not support the mesh's protocol itself, or "".
+func nonMeshServiceName(s *catalog.Service) string {
 	if s.Kind != "" || s.ConnectNative || s.Service == "consul" {
 		return ""
 	}
 	return s.Service
 }
 
-// protocol returns the protocol of a service.
-func (r *reader) protocol(service string) string {
+func (r *reader) serviceProtocol(service string) string {
 	r.index = max(r.index, configentry.KindIndex(r.tx, entry.KindServiceDefaults), configentry.KindIndex(r.tx, entry.KindProxyDefaults))
-	defaults, _ := r.entries().Entry(entry.KindServiceDefaults, service).(*entry.ServiceDefaults)
-	proxies, _ := r.entries().Entry(entry.KindProxyDefaults, entry.GlobalName).(*entry.ProxyDefaults)
-	return discochain.Protocol(defaults, proxies)
+	defaults, _ := r.configEntries().Entry(entry.KindServiceDefaults, service).(*entry.ServiceDefaults)
+	proxies, _ := r.configEntries().Entry(entry.KindProxyDefaults, entry.GlobalName).(*entry.ProxyDefaults)
+	return discochain.EffectiveProtocol(defaults, proxies)
 }

@@ -1,14 +1,14 @@
-// Package intention decides which services may call which others.
+// Package intention evaluates intentions, which authorize traffic between services.
 //
-// An intention is a rule about calls from one service, or all, to another one, or all. Intentions are stored as
-// configuration entries: one entry contains all sources of a destination. The one with the highest precedence decides
-// alone; if there is none, the default of the cluster does. An intention allows or denies all calls, or it has permissions
-// that decide about each HTTP request.
+// An intention is a rule about traffic from a source service to a destination service; either can be the wildcard.
+// Intentions are stored as config entries: one entry contains all sources of a destination. Only the intention with the
+// highest precedence applies; if there is none, the cluster's default does. An intention allows or denies all
+// connections (L4), or it has permissions that are evaluated for each HTTP request (L7).
 //
-// The package is pure. It does not check the certificates that identify services, nor JSON Web Tokens: its decisions are
-// those for requests without one.
+// The package is pure. It does not verify the certificates that identify services, nor JWTs: it evaluates requests as
+// if they had no JWT.
 //
-// Source: the public documentation of intentions, and of Envoy for the normal form of requests.
+// Source: the public documentation of intentions, and of Envoy for request normalization.
 package intention
 
 import (
@@ -25,7 +25,7 @@ import (
 // Namespace is the only namespace.
 const Namespace = "default"
 
-// Intention is a rule about calls from a source to a destination. Its JSON is that of the public API.
+// Intention is a rule about traffic from a source to a destination. Its JSON matches the public API.
 type Intention struct {
 	// ID, Meta and the times are only set if the intention was created with an ID.
 	CreatedAt   *time.Time `json:",omitempty"`
@@ -42,7 +42,7 @@ type Intention struct {
 	// Action is allow or deny, or "" if there are Permissions.
 	Action      string              `json:",omitempty"`
 	Permissions []*entry.Permission `json:",omitempty"`
-	// JWT lists the tokens of which every request must have one.
+	// JWT lists the providers of which every request must present a token.
 	JWT         *entry.IntentionJWT `json:",omitempty"`
 	Meta        map[string]string   `json:",omitempty"`
 	Precedence  int
@@ -57,8 +57,8 @@ const (
 	Deny  = "deny"
 )
 
-// Of returns the intentions of an entry, which has the given indexes.
-func Of(e *entry.ServiceIntentions, create, modify uint64) []Intention {
+// FromEntry returns the intentions of an entry, which has the given indexes.
+func FromEntry(e *entry.ServiceIntentions, create, modify uint64) []Intention {
 	all := make([]Intention, 0, len(e.Sources))
 	for _, s := range e.Sources {
 		all = append(all, Intention{
@@ -83,25 +83,26 @@ func Sort(all []Intention) {
 	})
 }
 
-// Covers reports whether a name of an intention stands for the service. Upper and lower case differ, as in certificates.
-func Covers(name, service string) bool { return name == entry.Wildcard || name == service }
+// NameMatches reports whether an intention's source or destination name matches service. The comparison is
+// case-sensitive, as in certificates.
+func NameMatches(name, service string) bool { return name == entry.Wildcard || name == service }
 
-// Rules contains all that decides about calls to one service.
+// Rules contains everything needed to authorize traffic to one service.
 type Rules struct {
-	// Allow is the result for calls without an intention. Own is whether the configuration sets it for intentions alone,
-	// and not for access control.
+	// Allow is the result when no intention matches. Own reports whether it comes from default_intention_policy rather
+	// than the ACL default policy.
 	Allow bool
 	Own   bool `json:",omitempty"`
 	// Intentions contains those for the service and those for all services, sorted by Sort.
 	Intentions []Intention
 	// Normalization configures how requests are compared; nil is the default.
 	Normalization *entry.RequestNormalization `json:",omitempty"`
-	// Providers verify the JSON Web Tokens that intentions require. A proxy refuses the requests that need the token of a
-	// missing one.
+	// Providers verify the JWTs that intentions require. A proxy rejects requests that need a token from a missing
+	// provider.
 	Providers []*entry.JWTProvider `json:",omitempty"`
 }
 
-// Provider returns a provider of JSON Web Tokens, or nil.
+// Provider returns the named JWT provider, or nil.
 func (r *Rules) Provider(name string) *entry.JWTProvider {
 	for _, p := range r.Providers {
 		if p.Name == name {
@@ -111,8 +112,8 @@ func (r *Rules) Provider(name string) *entry.JWTProvider {
 	return nil
 }
 
-// ProvidersOf returns the names of the providers whose JSON Web Tokens intentions require, sorted.
-func ProvidersOf(all []Intention) []string {
+// JWTProviderNames returns the names of the providers whose JSON Web Tokens intentions require, sorted.
+func JWTProviderNames(all []Intention) []string {
 	names := map[string]bool{}
 	add := func(j *entry.IntentionJWT) {
 		if j != nil {
@@ -130,62 +131,64 @@ func ProvidersOf(all []Intention) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// Decision is the result for a call.
+// Decision is the authorization result for a connection or request.
 type Decision struct {
 	Allow bool
 	// Intention is the intention that decided, or nil if the default did.
 	Intention *Intention
-	// Permission is the number of its permission that decided, from 1. It is 0 if there are none, or if none matched and
-	// the default decided.
+	// Permission is the 1-based number of the permission that decided. It is 0 if there are none, or if none matched
+	// and the default decided.
 	Permission int
-	// Problem is the reason why the call is refused, whatever the intention allows, or "".
+	// Problem is the reason why the traffic is denied regardless of what the intention allows, or "".
 	Problem string
 }
 
-// find returns the intention for calls from a service of this cluster or of a peer, or nil.
-func (r *Rules) find(source, peer string) *Intention {
+// matchIntention returns the intention that matches a source service in this cluster or a peer, or nil.
+func (r *Rules) matchIntention(source, peer string) *Intention {
 	for i := range r.Intentions {
-		if x := &r.Intentions[i]; strings.EqualFold(x.SourcePeer, peer) && Covers(x.SourceName, source) {
+		if x := &r.Intentions[i]; strings.EqualFold(x.SourcePeer, peer) && NameMatches(x.SourceName, source) {
 			return x
 		}
 	}
 	return nil
 }
 
-// NeedsToken reports whether every request must have a JSON Web Token.
-func NeedsToken(j *entry.IntentionJWT) bool { return j != nil && len(j.Providers) > 0 }
+// RequiresJWT reports whether every request must have a JSON Web Token.
+func RequiresJWT(j *entry.IntentionJWT) bool { return j != nil && len(j.Providers) > 0 }
 
-// ReadsRequests reports whether the intention decides about single requests: it has permissions, or requires JSON Web Tokens.
-func (i *Intention) ReadsRequests() bool { return len(i.Permissions) > 0 || NeedsToken(i.JWT) }
+// IsL7 reports whether the intention is evaluated per request: it has permissions, or requires JWTs.
+func (i *Intention) IsL7() bool { return len(i.Permissions) > 0 || RequiresJWT(i.JWT) }
 
-// Connection decides about a connection from a service. An intention with permissions denies it, because the requests that
-// will follow are not known, and so does one that requires JSON Web Tokens.
-func (r *Rules) Connection(source string) Decision { return r.ConnectionFrom(source, "") }
+// AuthorizeConnection evaluates a connection from a service. An intention with permissions denies it, because the
+// requests on it are not known yet, and so does one that requires JWTs.
+func (r *Rules) AuthorizeConnection(source string) Decision {
+	return r.AuthorizePeerConnection(source, "")
+}
 
-// ConnectionFrom decides like Connection about a service of another cluster, whose name is peer. Only intentions that name this
-// cluster apply. If peer is "", the service is one of this cluster.
-func (r *Rules) ConnectionFrom(source, peer string) Decision {
-	i := r.find(source, peer)
+// AuthorizePeerConnection is like AuthorizeConnection for a service in the named peer. Only intentions that name this
+// peer apply. If peer is "", the service is local.
+func (r *Rules) AuthorizePeerConnection(source, peer string) Decision {
+	i := r.matchIntention(source, peer)
 	if i == nil {
 		return Decision{Allow: r.Allow}
 	}
-	if NeedsToken(i.JWT) {
-		return Decision{Intention: i, Problem: problemToken(i.JWT)}
+	if RequiresJWT(i.JWT) {
+		return Decision{Intention: i, Problem: missingJWTReason(i.JWT)}
 	}
 	return Decision{Allow: i.Action == Allow && len(i.Permissions) == 0, Intention: i}
 }
 
 // Texts of Reason that clients compare.
 const (
-	textDefault    = "Default behavior configured by ACLs"
-	textOwnDefault = "Default behavior configured by default_intention_policy"
+	textDefault                = "Default behavior configured by ACLs"
+	textIntentionPolicyDefault = "Default behavior configured by default_intention_policy"
 )
 
 // Reason describes what decided, as in responses of the public API.
 func (r *Rules) Reason(d Decision) string {
 	switch i := d.Intention; {
 	case i == nil && r.Own:
-		return textOwnDefault
+		return textIntentionPolicyDefault
 	case i == nil:
 		return textDefault
 	case len(i.Permissions) > 0:

@@ -43,9 +43,9 @@ func randomEntries(t *testing.T, r *rand.Rand) (all []*entry.ServiceIntentions) 
 	return all
 }
 
-// modelOf returns the source that decides, in the words of the documentation: an exact destination beats all, then an
-// exact source does.
-func modelOf(entries []*entry.ServiceIntentions, source, destination string) *entry.Source {
+// modelMatchSource returns the source that decides, as the documentation describes: an exact destination beats the
+// wildcard, then an exact source does.
+func modelMatchSource(entries []*entry.ServiceIntentions, source, destination string) *entry.Source {
 	for _, d := range []string{destination, "*"} {
 		for _, s := range []string{source, "*"} {
 			for _, e := range entries {
@@ -63,8 +63,8 @@ func modelOf(entries []*entry.ServiceIntentions, source, destination string) *en
 func rulesFor(entries []*entry.ServiceIntentions, destination string, allow bool) *intention.Rules {
 	r := &intention.Rules{Allow: allow}
 	for _, e := range entries {
-		if intention.Covers(e.Name, destination) {
-			r.Intentions = append(r.Intentions, intention.Of(e, 1, 2)...)
+		if intention.NameMatches(e.Name, destination) {
+			r.Intentions = append(r.Intentions, intention.FromEntry(e, 1, 2)...)
 		}
 	}
 	intention.Sort(r.Intentions)
@@ -79,25 +79,25 @@ func TestPrecedenceAgreesWithModel(t *testing.T) {
 	for range *modelCases {
 		entries, allow := randomEntries(t, r), r.IntN(2) == 0
 		source, destination := pick(r, "a", "b", "c", "d", "*"), pick(r, "a", "b", "c")
-		got := rulesFor(entries, destination, allow).Connection(source)
+		got := rulesFor(entries, destination, allow).AuthorizeConnection(source)
 		want := allow
-		decides := modelOf(entries, source, destination)
+		decides := modelMatchSource(entries, source, destination)
 		if decides != nil {
 			want = decides.Action == "allow"
 		}
 		if got.Allow != want || (got.Intention == nil) != (decides == nil) || decides != nil && got.Intention.SourceName != decides.Name {
-			t.Fatalf("%s -> %s with %s, default %t: %+v, want %t by %+v", source, destination, show(entries), allow, got, want, decides)
+			t.Fatalf("%s -> %s with %s, default %t: %+v, want %t by %+v", source, destination, toJSON(entries), allow, got, want, decides)
 		}
 	}
 }
 
-func show(v any) string {
+func toJSON(v any) string {
 	b, _ := json.Marshal(v)
 	return string(b)
 }
 
-// pieces are parts of paths with which clients try to get around rules.
-var pieces = []string{
+// pathFragments are parts of paths with which clients try to get around rules.
+var pathFragments = []string{
 	"/", "/", "/", "//", "a", "b", "admin", ".", "..", "/..", "/../", "/./", "%2e", "%2E%2e", "%252e", "%2f", "%2F", "%5c", `\`, `\..\`, "%61", "%41",
 	"A", "%7e", "%", "%2", "%zz", "%00", "?", "?x=/admin", "#", ";", ";x=/..", "%3f", "%3F/..", "%23", " ", "\x00", "é", "%c3%a9", "%20", ":", "@", "...",
 }
@@ -105,7 +105,7 @@ var pieces = []string{
 func randomPath(r *rand.Rand) string {
 	path := pick(r, "/", "/", "/", "/", "")
 	for range r.IntN(8) {
-		path += pick(r, pieces...)
+		path += pick(r, pathFragments...)
 	}
 	return path
 }
@@ -166,8 +166,8 @@ func randomHeaderMatch(r *rand.Rand) entry.HeaderMatch {
 	return m
 }
 
-// modelPath returns the path that proxies compare, or false if they refuse the request. Unlike the program, it follows
-// RFC 3986 step by step: it moves segment after segment from the input to the output.
+// modelPath returns the path that proxies compare, or false if they reject the request. Unlike the implementation, it
+// does RFC 3986 step by step: it moves segment after segment from the input to the output.
 func modelPath(path string, n entry.RequestNormalization) (string, bool) {
 	path = regexp.MustCompile(`(?s)\?.*`).ReplaceAllString(path, "")
 	if !regexp.MustCompile(`^/([!"$&-~]|%[0-9a-fA-F]{2})*$`).MatchString(path) || strings.Contains(path, "%00") {
@@ -240,12 +240,12 @@ func modelHeader(m entry.HeaderMatch, values []string) bool {
 	if m.IgnoreCase {
 		expression = "(?i:" + expression + ")"
 	}
-	return compile("^(?:"+expression+")$").MatchString(strings.Join(values, ",")) != m.Invert
+	return cachedRegexp("^(?:"+expression+")$").MatchString(strings.Join(values, ",")) != m.Invert
 }
 
 var compiled = map[string]*regexp.Regexp{}
 
-func compile(expression string) *regexp.Regexp {
+func cachedRegexp(expression string) *regexp.Regexp {
 	if compiled[expression] == nil {
 		compiled[expression] = regexp.MustCompile(expression)
 	}
@@ -277,9 +277,9 @@ func modelRequest(s *entry.Source, allow bool, q intention.Request, n entry.Requ
 		case h.PathExact != "":
 			matches = matches && path == h.PathExact
 		case h.PathPrefix != "":
-			matches = matches && compile("^"+regexp.QuoteMeta(h.PathPrefix)).MatchString(path)
+			matches = matches && cachedRegexp("^"+regexp.QuoteMeta(h.PathPrefix)).MatchString(path)
 		case h.PathRegex != "":
-			matches = matches && compile("^(?:"+h.PathRegex+")$").MatchString(path)
+			matches = matches && cachedRegexp("^(?:"+h.PathRegex+")$").MatchString(path)
 		}
 		for _, m := range h.Header {
 			matches = matches && modelHeader(m, header[strings.ToLower(m.Name)])
@@ -294,12 +294,12 @@ func modelRequest(s *entry.Source, allow bool, q intention.Request, n entry.Requ
 // TestRequestsAgreeWithModel compares random permissions and requests with hostile paths with the model.
 func TestRequestsAgreeWithModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(*modelSeed, 1))
-	allowed, refused := 0, 0
+	allowed, rejected := 0, 0
 	for range *modelCases {
 		s := &entry.Source{Name: "web", Permissions: randomPermissions(r)}
 		e := &entry.ServiceIntentions{Head: entry.Head{Kind: entry.KindServiceIntentions, Name: "a"}, Sources: []*entry.Source{s}}
 		if err := entry.NormalizeAndValidate(e); err != nil {
-			t.Fatalf("%s: %v", show(e), err)
+			t.Fatalf("%s: %v", toJSON(e), err)
 		}
 		q := intention.Request{Method: pick(r, "GET", "POST", "PUT", "get"), Path: randomPath(r), Header: map[string][]string{}}
 		for _, name := range []string{"x", "x_y"} {
@@ -313,35 +313,35 @@ func TestRequestsAgreeWithModel(t *testing.T) {
 		if rules.Normalization != nil {
 			n = *rules.Normalization
 		}
-		got, want := rules.Request("web", q), modelRequest(s, rules.Allow, q, n)
+		got, want := rules.AuthorizeRequest("web", q), modelRequest(s, rules.Allow, q, n)
 		if got.Allow != want {
-			t.Fatalf("%s with %s, default %t, %s: %+v, want %t", show(q), show(s), rules.Allow, show(n), got, want)
+			t.Fatalf("%s with %s, default %t, %s: %+v, want %t", toJSON(q), toJSON(s), rules.Allow, toJSON(n), got, want)
 		}
 		if got.Allow {
 			allowed++
 		}
 		if got.Problem != "" {
-			refused++
+			rejected++
 		}
 	}
-	if allowed < *modelCases/10 || refused > *modelCases*8/10 {
-		t.Errorf("of %d requests %d were allowed and %d invalid: the test says little", *modelCases, allowed, refused)
+	if allowed < *modelCases/10 || rejected > *modelCases*8/10 {
+		t.Errorf("of %d requests %d were allowed and %d invalid: the test says little", *modelCases, allowed, rejected)
 	}
 }
 
 // FuzzPath checks that the normal form of a path has one spelling and leads nowhere else.
 func FuzzPath(f *testing.F) {
-	for _, p := range append(pieces, "/a/%2e%2e/%2E/b", "/%252e%252e/a", `/a\..\b`, "//..//a") {
+	for _, p := range append(pathFragments, "/a/%2e%2e/%2E/b", "/%252e%252e/a", `/a\..\b`, "//..//a") {
 		f.Add(p, false)
 		f.Add("/"+p, true)
 	}
 	f.Fuzz(func(t *testing.T, path string, merge bool) {
 		n := entry.RequestNormalization{MergeSlashes: merge}
-		normal, problem := intention.Path(path, n)
+		normal, problem := intention.NormalizePath(path, n)
 		if problem != "" {
 			return
 		}
-		if again, problem := intention.Path(normal, n); again != normal || problem != "" {
+		if again, problem := intention.NormalizePath(normal, n); again != normal || problem != "" {
 			t.Errorf("Path(%q) = %q, whose normal form is %q (%s)", path, normal, again, problem)
 		}
 		if s := normal + "/"; s[0] != '/' || strings.Contains(s, "/../") || strings.Contains(s, "/./") || strings.ContainsAny(s, `?#\`) {

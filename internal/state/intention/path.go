@@ -6,13 +6,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// Path returns the normal form of a path, without its query string. If proxies refuse the path, it returns the reason.
+// NormalizePath returns the normalized path, without its query string. If proxies reject the path, it returns the
+// reason.
 //
 // By default, escaped letters, digits and "-._~" are decoded once, a backslash becomes a slash, and "." and ".." are
 // resolved. The options change what happens with escaped and repeated slashes.
 //
 // Source: RFC 3986, sections 5.2.4 and 6.2.2; the public documentation of Envoy's path normalization.
-func Path(path string, n entry.RequestNormalization) (normal, problem string) {
+func NormalizePath(path string, n entry.RequestNormalization) (normal, problem string) {
 	path, _, _ = strings.Cut(path, "?")
 	if !strings.HasPrefix(path, "/") {
 		return "", "the path does not begin with a slash"
@@ -21,7 +22,7 @@ func Path(path string, n entry.RequestNormalization) (normal, problem string) {
 		switch c := path[i]; {
 		case c <= ' ' || c >= 0x7f || c == '#':
 			return "", "the path contains a character that must be percent-encoded"
-		case c == '%' && (i+2 >= len(path) || hex(path[i+1]) < 0 || hex(path[i+2]) < 0):
+		case c == '%' && (i+2 >= len(path) || hexDigitValue(path[i+1]) < 0 || hexDigitValue(path[i+2]) < 0):
 			return "", "the path contains an invalid percent-encoding"
 		case c == '%' && path[i+1:i+3] == "00":
 			return "", "the path contains an encoded zero byte"
@@ -36,7 +37,7 @@ func Path(path string, n entry.RequestNormalization) (normal, problem string) {
 		}
 	}
 	if !n.InsecureDisablePathNormalization {
-		path = resolve(strings.ReplaceAll(decode(path), `\`, "/"))
+		path = removeDotSegments(strings.ReplaceAll(decodeUnreserved(path), `\`, "/"))
 	}
 	if n.MergeSlashes {
 		var b strings.Builder
@@ -53,13 +54,13 @@ func Path(path string, n entry.RequestNormalization) (normal, problem string) {
 // escapedSlash decodes slashes and backslashes.
 var escapedSlash = strings.NewReplacer("%2f", "/", "%2F", "/", "%5c", `\`, "%5C", `\`)
 
-// decode decodes the characters that never need an encoding. Others keep theirs: a second decoding would find other
+// decodeUnreserved decodes the characters that never need an encoding. Others keep theirs: a second decoding would find other
 // characters.
-func decode(path string) string {
+func decodeUnreserved(path string) string {
 	var b strings.Builder
 	for i := 0; i < len(path); i++ {
 		if path[i] == '%' {
-			if c := byte(hex(path[i+1])<<4 | hex(path[i+2])); unreserved(c) {
+			if c := byte(hexDigitValue(path[i+1])<<4 | hexDigitValue(path[i+2])); isUnreserved(c) {
 				b.WriteByte(c)
 				i += 2
 				continue
@@ -70,16 +71,16 @@ func decode(path string) string {
 	return b.String()
 }
 
-func unreserved(c byte) bool {
+func isUnreserved(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.IndexByte("-._~", c) >= 0
 }
 
-// hex returns the value of a hexadecimal digit, or -1.
-func hex(c byte) int { return strings.IndexByte("0123456789abcdef", c|0x20) }
+// hexDigitValue returns the value of a hexadecimal digit, or -1.
+func hexDigitValue(c byte) int { return strings.IndexByte("0123456789abcdef", c|0x20) }
 
-// resolve removes the segments "." and "..", the latter with the segment before them. A path that ends in one keeps its
+// removeDotSegments removes the segments "." and "..", the latter with the segment before them. A path that ends in one keeps its
 // last slash.
-func resolve(path string) string {
+func removeDotSegments(path string) string {
 	segments := strings.Split(path, "/")[1:]
 	kept := make([]string, 0, len(segments))
 	for i, s := range segments {

@@ -13,14 +13,14 @@ type Request struct {
 	Method string
 	// Path is the path as the client sends it, perhaps with a query string.
 	Path string
-	// Header contains the values by name. Names are compared without letter case.
+	// Header contains the values by name. Names are case-insensitive.
 	Header map[string][]string
 }
 
-// Request decides about an HTTP request from a service. The first matching permission of the intention decides; if none
+// AuthorizeRequest evaluates an HTTP request from a service. The intention's first matching permission decides; if none
 // matches, the default does, not the next intention.
-func (r *Rules) Request(source string, q Request) Decision {
-	i := r.find(source, "")
+func (r *Rules) AuthorizeRequest(source string, q Request) Decision {
+	i := r.matchIntention(source, "")
 	if i == nil {
 		return Decision{Allow: r.Allow}
 	}
@@ -29,9 +29,9 @@ func (r *Rules) Request(source string, q Request) Decision {
 	if r.Normalization != nil {
 		n = *r.Normalization
 	}
-	seen, problem := normalize(q, n)
-	if problem == "" && NeedsToken(i.JWT) {
-		problem = problemToken(i.JWT)
+	req, problem := normalizeRequest(q, n)
+	if problem == "" && RequiresJWT(i.JWT) {
+		problem = missingJWTReason(i.JWT)
 	}
 	if problem != "" {
 		return Decision{Intention: i, Problem: problem}
@@ -41,13 +41,13 @@ func (r *Rules) Request(source string, q Request) Decision {
 		return d
 	}
 	for n, p := range i.Permissions {
-		matches, err := seen.meets(p)
-		if err != nil { // proxies refuse such a rule, too
+		matches, err := req.matchesPermission(p)
+		if err != nil { // proxies reject such a rule, too
 			return Decision{Intention: i, Permission: n + 1, Problem: err.Error()}
 		}
 		switch {
-		case matches && NeedsToken(p.JWT): // the next permission must not allow what this one protects
-			return Decision{Intention: i, Permission: n + 1, Problem: problemToken(p.JWT)}
+		case matches && RequiresJWT(p.JWT): // the next permission must not allow what this one protects
+			return Decision{Intention: i, Permission: n + 1, Problem: missingJWTReason(p.JWT)}
 		case matches:
 			return Decision{Allow: p.Action == Allow, Intention: i, Permission: n + 1}
 		}
@@ -55,8 +55,8 @@ func (r *Rules) Request(source string, q Request) Decision {
 	return d
 }
 
-// problemToken is the reason why a request without a JSON Web Token is refused.
-func problemToken(j *entry.IntentionJWT) string {
+// missingJWTReason returns the reason why a request without a JWT is denied.
+func missingJWTReason(j *entry.IntentionJWT) string {
 	var names []string
 	for _, p := range j.Providers {
 		names = append(names, p.Name)
@@ -64,30 +64,30 @@ func problemToken(j *entry.IntentionJWT) string {
 	return "requests need a JSON Web Token of " + strings.Join(names, " or ")
 }
 
-// seen is a request in the form that permissions are compared with.
-type seen struct {
+// normalizedRequest is a request in the form that permissions are compared with.
+type normalizedRequest struct {
 	method, path string
 	header       map[string]string // by name in lower case
 }
 
-// normalize returns the normal form of a request, or the reason why proxies refuse it. This is the only place where a path
-// is decoded: permissions never see the one that the client sent.
-func normalize(q Request, n entry.RequestNormalization) (seen, string) {
-	path, problem := Path(q.Path, n)
+// normalizeRequest returns the normalized request, or the reason why proxies reject it. This is the only place where a
+// path is decoded: permissions never see the one that the client sent.
+func normalizeRequest(q Request, n entry.RequestNormalization) (normalizedRequest, string) {
+	path, problem := NormalizePath(q.Path, n)
 	if problem != "" {
-		return seen{}, problem
+		return normalizedRequest{}, problem
 	}
-	s := seen{method: q.Method, path: path, header: map[string]string{}}
+	s := normalizedRequest{method: q.Method, path: path, header: map[string]string{}}
 	for name, values := range q.Header {
 		if strings.Contains(name, "_") {
 			switch n.HeadersWithUnderscoresAction {
 			case "REJECT_REQUEST":
-				return seen{}, "the name of the header " + name + " contains an underscore"
+				return normalizedRequest{}, "the name of the header " + name + " contains an underscore"
 			case "DROP_HEADER":
 				continue
 			}
 		}
-		name = lower(name)
+		name = toLowerASCII(name)
 		if old, ok := s.header[name]; ok {
 			values = append([]string{old}, values...)
 		}
@@ -96,9 +96,9 @@ func normalize(q Request, n entry.RequestNormalization) (seen, string) {
 	return s, ""
 }
 
-// meets reports whether a request meets all conditions of a permission, except for its tokens. It fails for an invalid regular
-// expression.
-func (s *seen) meets(p *entry.Permission) (bool, error) {
+// matchesPermission reports whether the request meets all conditions of a permission, except for JWTs. It fails for an
+// invalid regular expression.
+func (s *normalizedRequest) matchesPermission(p *entry.Permission) (bool, error) {
 	h := p.HTTP
 	if h == nil {
 		return true, nil
@@ -109,22 +109,22 @@ func (s *seen) meets(p *entry.Permission) (bool, error) {
 		return false, nil
 	}
 	if h.PathRegex != "" {
-		if ok, err := whole(h.PathRegex, s.path); !ok || err != nil {
+		if ok, err := regexpMatchesFully(h.PathRegex, s.path); !ok || err != nil {
 			return false, err
 		}
 	}
 	for i := range h.Header {
-		if ok, err := s.has(&h.Header[i]); !ok || err != nil {
+		if ok, err := s.matchesHeader(&h.Header[i]); !ok || err != nil {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// has reports whether a request meets a condition about a header. A missing header meets no condition about its value, not
+// matchesHeader reports whether a request meets a condition about a header. A missing header meets no condition about its value, not
 // even an inverted one, as in Envoy.
-func (s *seen) has(m *entry.HeaderMatch) (bool, error) {
-	value, present := s.header[lower(m.Name)]
+func (s *normalizedRequest) matchesHeader(m *entry.HeaderMatch) (bool, error) {
+	value, present := s.header[toLowerASCII(m.Name)]
 	if m.Present {
 		return present != m.Invert, nil
 	}
@@ -132,23 +132,22 @@ func (s *seen) has(m *entry.HeaderMatch) (bool, error) {
 		return false, nil
 	}
 	if m.Regex != "" {
-		ok, err := whole(m.Regex, value)
+		ok, err := regexpMatchesFully(m.Regex, value)
 		return ok != m.Invert, err
 	}
-	same := func(text string) string { return text }
+	fold := func(text string) string { return text }
 	if m.IgnoreCase {
-		same = lower
+		fold = toLowerASCII
 	}
-	value = same(value)
-	ok := m.Exact != "" && value == same(m.Exact) ||
-		m.Prefix != "" && strings.HasPrefix(value, same(m.Prefix)) ||
-		m.Suffix != "" && strings.HasSuffix(value, same(m.Suffix)) ||
-		m.Contains != "" && strings.Contains(value, same(m.Contains))
+	value = fold(value)
+	ok := m.Exact != "" && value == fold(m.Exact) ||
+		m.Prefix != "" && strings.HasPrefix(value, fold(m.Prefix)) ||
+		m.Suffix != "" && strings.HasSuffix(value, fold(m.Suffix)) ||
+		m.Contains != "" && strings.Contains(value, fold(m.Contains))
 	return ok != m.Invert, nil
 }
 
-// whole reports whether a regular expression matches all of a text.
-func whole(expression, text string) (bool, error) {
+func regexpMatchesFully(expression, text string) (bool, error) {
 	e, err := regexp.Compile(expression)
 	if err != nil {
 		return false, err
@@ -158,8 +157,7 @@ func whole(expression, text string) (bool, error) {
 	return at != nil && at[0] == 0 && at[1] == len(text), nil
 }
 
-// lower returns a text with ASCII letters in lower case.
-func lower(text string) string {
+func toLowerASCII(text string) string {
 	b := []byte(text)
 	for i, c := range b {
 		if 'A' <= c && c <= 'Z' {

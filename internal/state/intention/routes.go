@@ -1,10 +1,11 @@
 package intention
 
-// Paths of the routes at which agents and proxies read what decides about calls. The name of a service follows. Like the
-// certificate of the service, the responses are for tokens that may write it.
+// Paths of the routes from which agents and proxies read intentions. A service name is appended. Like the service's
+// certificate, they require write permission on the service.
 const (
-	// RulesPath leads to the Rules for calls to the service.
+	// RulesPath serves the Rules for traffic to the service.
 	RulesPath = "/v1/ctl/intentions/"
-	// CallablePath leads to the services that the service may call, by virtual address. Transparent proxies read them.
+	// CallablePath serves the upstreams that the service is allowed to reach, by virtual IP. Transparent proxies read
+	// them.
 	CallablePath = "/v1/ctl/callable/"
 )

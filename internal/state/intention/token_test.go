@@ -7,8 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// TestTokens checks that neither the default nor another permission allows what needs a JSON Web Token.
-func TestTokens(t *testing.T) {
+// TestJWTRequirements checks that neither the default nor another permission allows what needs a JSON Web Token.
+func TestJWTRequirements(t *testing.T) {
 	t.Parallel()
 	token := &entry.IntentionJWT{Providers: []*entry.IntentionJWTProvider{{Name: "okta"}}}
 	admin := &entry.Permission{Action: "allow", HTTP: &entry.PermissionHTTP{PathPrefix: "/admin"}, JWT: token}
@@ -21,14 +21,14 @@ func TestTokens(t *testing.T) {
 			{SourceName: "app", Action: "allow", JWT: token},
 		}}
 		for _, source := range []string{"web", "api", "app"} {
-			if d := r.Request(source, intention.Request{Method: "GET", Path: "/admin"}); d.Allow || d.Problem != problem {
+			if d := r.AuthorizeRequest(source, intention.Request{Method: "GET", Path: "/admin"}); d.Allow || d.Problem != problem {
 				t.Errorf("default %t, request of %s: %+v, want that it is refused because %s", byDefault, source, d, problem)
 			}
 		}
-		if d := r.Request("api", intention.Request{Method: "GET", Path: "/"}); !d.Allow {
+		if d := r.AuthorizeRequest("api", intention.Request{Method: "GET", Path: "/"}); !d.Allow {
 			t.Errorf("default %t, request without a protected path: %+v, want that it is allowed", byDefault, d)
 		}
-		if d := r.Connection("app"); d.Allow || d.Problem != problem {
+		if d := r.AuthorizeConnection("app"); d.Allow || d.Problem != problem {
 			t.Errorf("default %t, connection: %+v, want that it is refused because %s", byDefault, d, problem)
 		}
 	}

@@ -33,7 +33,7 @@ func gateways(ws store.WatchSet, tx *store.Txn, tag string) ([]Gateway, error) {
 	if _, _, err := catalog.Watch(ws, tx, target); err != nil {
 		return nil, err
 	}
-	all, err := catalog.Healths(tx, target)
+	all, err := catalog.InstanceHealths(tx, target)
 	var list []Gateway
 	for i := range all {
 		if Worst(all[i].Checks) != catalog.Critical {
@@ -71,7 +71,7 @@ func Worst(checks []*catalog.Check) string {
 
 // ProxiesOf returns the best status of the proxies that accept connections for a service, or "" if it has none.
 func ProxiesOf(tx *store.Txn, service string) (best string, err error) {
-	all, err := catalog.Healths(tx, catalog.Target{Service: service, Connect: true})
+	all, err := catalog.InstanceHealths(tx, catalog.Target{Service: service, Connect: true})
 	for i := range all {
 		switch status := Worst(all[i].Checks); {
 		case status == catalog.Passing:

@@ -85,7 +85,7 @@ func Module() store.Module {
 // applyCreate creates a session. It has no result.
 func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
 	s := c.Session
-	n, err := catalog.NodeNamed(tx.Txn, s.Node)
+	n, err := catalog.NodeByName(tx.Txn, s.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
 	}
 	s.Node, s.CreateIndex, s.ModifyIndex = n.Node, tx.Index, tx.Index
 	for id := range s.Checks {
-		check, err := catalog.CheckOn(tx.Txn, s.Node, id)
+		check, err := catalog.CheckByID(tx.Txn, s.Node, id)
 		switch {
 		case err != nil:
 			return nil, err

@@ -342,12 +342,12 @@ func (o *Op) object(tx *store.Txn) (r Result, index uint64, err error) {
 			index = r.Node.ModifyIndex
 		}
 	case Service:
-		r.Service, err = catalog.ServiceOn(tx, o.Node.Node, o.serviceID())
+		r.Service, err = catalog.ServiceByID(tx, o.Node.Node, o.serviceID())
 		if r.Service != nil {
 			index = r.Service.ModifyIndex
 		}
 	case Check:
-		r.Check, err = catalog.CheckOn(tx, o.Check.Node, o.checkID())
+		r.Check, err = catalog.CheckByID(tx, o.Check.Node, o.checkID())
 		if r.Check != nil {
 			index = r.Check.ModifyIndex
 		}
@@ -359,9 +359,9 @@ func (o *Op) object(tx *store.Txn) (r Result, index uint64, err error) {
 // node returns the node of an operation on a node, or nil. The ID takes precedence over the name.
 func (o *Op) node(tx *store.Txn) (*catalog.Node, error) {
 	if o.Node.ID != "" {
-		return catalog.NodeWithID(tx, o.Node.ID)
+		return catalog.NodeByID(tx, o.Node.ID)
 	}
-	return catalog.NodeNamed(tx, o.Node.Node)
+	return catalog.NodeByName(tx, o.Node.Node)
 }
 
 func (o *Op) serviceID() string { return cmp.Or(o.Service.ID, o.Service.Service) }
@@ -419,7 +419,7 @@ func (o *Op) register(tx *store.WriteTxn, at int64) error {
 	default:
 	}
 	if o.On != Node {
-		n, err := catalog.NodeNamed(tx.Txn, r.Node.Node)
+		n, err := catalog.NodeByName(tx.Txn, r.Node.Node)
 		if err != nil {
 			return err
 		}
@@ -428,7 +428,7 @@ func (o *Op) register(tx *store.WriteTxn, at int64) error {
 		}
 	}
 	if o.On == Check && o.Check.ServiceID != "" {
-		s, err := catalog.ServiceOn(tx.Txn, o.Check.Node, o.Check.ServiceID)
+		s, err := catalog.ServiceByID(tx.Txn, o.Check.Node, o.Check.ServiceID)
 		if err != nil {
 			return err
 		}

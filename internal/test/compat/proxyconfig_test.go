@@ -81,7 +81,7 @@ func TestConfigurationOfAProxy(t *testing.T) {
 
 		await := follow(t, v, web+"-sidecar-proxy")
 		await("there is a snapshot with a chain", func(s *proxycfg.Snapshot) bool {
-			return s.Node == v.p.Spec.Name && strings.HasSuffix(s.Leaf.URI, "/svc/"+web) && s.Rules.Connection(backend).Allow && s.Mesh == nil &&
+			return s.Node == v.p.Spec.Name && strings.HasSuffix(s.Leaf.URI, "/svc/"+web) && s.Rules.AuthorizeConnection(backend).Allow && s.Mesh == nil &&
 				len(s.Upstreams) == 1 && s.Upstreams[0].Chain != nil && s.Upstreams[0].Err == nil
 		})
 		register(&api.AgentServiceRegistration{Name: backend, Port: 81, Connect: sidecar()})
@@ -95,11 +95,11 @@ func TestConfigurationOfAProxy(t *testing.T) {
 		if _, err := v.api.Connect().IntentionUpsert(deny, nil); err != nil {
 			t.Fatal(err)
 		}
-		await("the denial is known", func(s *proxycfg.Snapshot) bool { return !s.Rules.Connection(backend).Allow })
+		await("the denial is known", func(s *proxycfg.Snapshot) bool { return !s.Rules.AuthorizeConnection(backend).Allow })
 		if _, err := v.api.Connect().IntentionDeleteExact(backend, web, nil); err != nil {
 			t.Fatal(err)
 		}
-		await("calls are allowed again", func(s *proxycfg.Snapshot) bool { return s.Rules.Connection(backend).Allow })
+		await("calls are allowed again", func(s *proxycfg.Snapshot) bool { return s.Rules.AuthorizeConnection(backend).Allow })
 		transparent := sidecar()
 		transparent.SidecarService.Proxy.Mode = api.ProxyModeTransparent
 		register(&api.AgentServiceRegistration{Name: web, Port: 80, Connect: transparent})

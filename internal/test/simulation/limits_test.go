@@ -54,7 +54,7 @@ func TestBatchesAtTheLimits(t *testing.T) {
 		{"expired keys", kv.TypeExpiry, maxBatchBytes, (*limitsRun).expireKeys},
 		{"lock-delays", kv.TypeEndDelays, maxBatchBytes, (*limitsRun).endLockDelays},
 		{"expired sessions", session.TypeEnd, maxBatchBytes, (*limitsRun).expireSessions},
-		{"expired tokens", acl.TypeTokenEnd, maxBatchBytes, (*limitsRun).expireTokens},
+		{"expired tokens", acl.TypeDeleteTokens, maxBatchBytes, (*limitsRun).expireTokens},
 		{"coordinates", coordinate.TypeUpdate, maxBatchBytes, (*limitsRun).updateCoordinates},
 		{"virtual IPs", virtualip.TypeAssign, maxBatchBytes, (*limitsRun).assignVirtualIPs},
 		{"restored rows", store.TypeStage, maxBatchBytes, (*limitsRun).restoreRows},

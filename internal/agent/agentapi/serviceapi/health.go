@@ -135,7 +135,7 @@ func (a *API) health(r *httpapi.Request, auth authz.Authorizer, s *local.Service
 func (a *API) authorizeRead(ctx context.Context, r *httpapi.Request, service string) (authz.Authorizer, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err == nil && !auth.Allow(authz.Service, service, authz.Read) {
-		err = authz.Denied(auth, authz.Service, service, authz.Read)
+		err = authz.DeniedError(auth, authz.Service, service, authz.Read)
 	}
 	return auth, err
 }

@@ -74,7 +74,7 @@ func (a *API) Routes() []httpapi.Route {
 		if routes[i].Method == http.MethodGet {
 			routes[i].Handle = a.knownToken(routes[i].Handle)
 		} else {
-			routes[i].Permissions = authz.Permissions(authz.Write, authz.Service, authz.Node)
+			routes[i].Permissions = authz.PermissionsFor(authz.Write, authz.Service, authz.Node)
 		}
 	}
 	return routes

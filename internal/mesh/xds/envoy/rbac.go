@@ -43,7 +43,7 @@ func AccessRules(r *intention.Rules, trustDomain string, requests bool, callers 
 		if !r.Allow {
 			from = except(from, otherDomains(i.in.TrustDomain, trustDomain, callers)...)
 		}
-		needsToken := intention.NeedsToken(i.JWT)
+		needsToken := intention.RequiresJWT(i.JWT)
 		var token *rbac.Permission
 		if needsToken && requests {
 			token = verified(r, i.JWT)
@@ -161,7 +161,7 @@ func permissions(r *intention.Rules, all []*entry.Permission, action string) []*
 			one, decides = anyRequest(), intention.Deny
 		}
 		rules := []*rbac.Permission{one}
-		if decides == intention.Allow && intention.NeedsToken(p.JWT) {
+		if decides == intention.Allow && intention.RequiresJWT(p.JWT) {
 			switch token := verified(r, p.JWT); {
 			case token == nil:
 				decides = intention.Deny

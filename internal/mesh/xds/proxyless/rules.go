@@ -18,7 +18,7 @@ func (t *translation) rules() *intention.Rules {
 	r.Intentions = slices.Clone(r.Intentions)
 	for n := range r.Intentions {
 		i := &r.Intentions[n]
-		if len(intention.ProvidersOf(r.Intentions[n:n+1])) > 0 {
+		if len(intention.JWTProviderNames(r.Intentions[n:n+1])) > 0 {
 			t.problem("the intention %s denies calls that need a JSON Web Token, because gRPC cannot verify one: use Envoy", i)
 		}
 		var all []*entry.Permission
@@ -73,5 +73,5 @@ func overTLS(h entry.HeaderMatch) bool {
 	one := intention.Rules{Intentions: []intention.Intention{{SourceName: entry.Wildcard, Permissions: []*entry.Permission{
 		{Action: intention.Allow, HTTP: &entry.PermissionHTTP{Header: []entry.HeaderMatch{h}}},
 	}}}}
-	return one.Request("any", intention.Request{Path: "/", Header: map[string][]string{":scheme": {"https"}}}).Allow
+	return one.AuthorizeRequest("any", intention.Request{Path: "/", Header: map[string][]string{":scheme": {"https"}}}).Allow
 }

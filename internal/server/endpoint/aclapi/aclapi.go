@@ -90,7 +90,7 @@ func (a *api) routes() (routes []httpapi.Route) {
 	}
 	write := func(needsPrimary needsPrimaryFunc, method, pattern string, handle httpapi.Handler) {
 		add(method, pattern, httpapi.Leader, a.withACLAccess(authz.Write, handle))
-		routes[len(routes)-1].OwnedByPrimary, routes[len(routes)-1].Permissions = needsPrimary, authz.Permissions(authz.Write, authz.ACL)
+		routes[len(routes)-1].OwnedByPrimary, routes[len(routes)-1].Permissions = needsPrimary, authz.PermissionsFor(authz.Write, authz.ACL)
 	}
 	policies, roles, methods, primary := policyHandlers{a}, roleHandlers{a}, authMethodHandlers{a}, primaryRouting{a}
 
@@ -140,7 +140,7 @@ func (a *api) routes() (routes []httpapi.Route) {
 
 	preview := a.withACLAccess(authz.Read, policies.handlePreviewTemplate)
 	routes = append(routes,
-		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/acl/templated-policy/preview/{name}", Where: httpapi.Server, Handle: preview, Permissions: authz.Permissions(authz.Read, authz.ACL)},
+		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/acl/templated-policy/preview/{name}", Where: httpapi.Server, Handle: preview, Permissions: authz.PermissionsFor(authz.Read, authz.ACL)},
 		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/internal/acl/authorize", Where: httpapi.Server, Handle: a.handleAuthorize, Public: true},
 		httpapi.Route{Method: http.MethodGet, Pattern: RulesPath, Where: httpapi.Server, Handle: a.handleGetRules, Internal: true, ClientAgents: true},
 	)
@@ -165,7 +165,7 @@ func (a *api) applyCommand(ctx context.Context, typ uint8, body codec.Message) e
 
 // applyWithCAS proposes a change. With ?cas=, the change applies only if the object has that ModifyIndex; checked must
 // hold the same change.
-func (a *api) applyWithCAS(ctx context.Context, r *httpapi.Request, typ uint8, body codec.Message, checked acl.Checked) error {
+func (a *api) applyWithCAS(ctx context.Context, r *httpapi.Request, typ uint8, body codec.Message, checked acl.CASChange) error {
 	index, err := endpoint.CASIndex(r)
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func (a *api) applyWithCAS(ctx context.Context, r *httpapi.Request, typ uint8, b
 		return a.applyCommand(ctx, typ, body)
 	}
 	checked.Index = *index
-	return a.applyCommand(ctx, acl.TypeChecked, &checked)
+	return a.applyCommand(ctx, acl.TypeCASChange, &checked)
 }
 
 // readRow runs a query for one object.

@@ -127,7 +127,7 @@ func (a authMethodHandlers) writeAuthMethod(ctx context.Context, r *httpapi.Requ
 		MaxTokenTTL: time.Duration(b.MaxTokenTTL), Config: config,
 	}
 	change := &acl.AuthMethodChange{Op: acl.Update, Method: m}
-	if err := a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.Checked{Method: change}); err != nil {
+	if err := a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.CASChange{Method: change}); err != nil {
 		return nil, err
 	}
 	return stripQueryMeta(a.authMethodResponse(readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, b.Name))))
@@ -142,7 +142,7 @@ func (a authMethodHandlers) handleDeleteAuthMethod(ctx context.Context, r *httpa
 		return nil, err
 	}
 	change := &acl.AuthMethodChange{Op: acl.Delete, Method: acl.AuthMethod{Name: m.Name}}
-	return successResponse, a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.Checked{Method: change})
+	return successResponse, a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.CASChange{Method: change})
 }
 
 func (a authMethodHandlers) handleListBindingRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {

@@ -45,7 +45,7 @@ func (a *api) handleAuthorize(ctx context.Context, r *httpapi.Request) (*httpapi
 	}
 	for i := range checks {
 		q, auth := &checks[i], requestAuth
-		if !rules.Known(q.Resource) {
+		if !rules.IsKnownResource(q.Resource) {
 			return nil, failure.Newf(failure.BadRequest, "Invalid ACL resource requested: %q", q.Resource)
 		}
 		if q.Access != authz.Read && q.Access != authz.Write && (q.Access != authz.List || q.Resource != authz.Key) {

@@ -78,11 +78,11 @@ func (a *api) handleBootstrap(ctx context.Context, r *httpapi.Request) (*httpapi
 // not depend on whether the leader has created that token yet, or an attacker could bootstrap first.
 func (a *api) alreadyBootstrappedError() error {
 	tx, _ := a.DB.Read()
-	last, err := acl.LastBootstrap(tx)
+	last, err := acl.LastBootstrapIndex(tx)
 	if err != nil {
 		return err
 	}
-	return acl.BootstrapDenied(last)
+	return acl.BootstrapDeniedError(last)
 }
 
 func (a *api) resetFilePath() string { return filepath.Join(a.DataDir, ResetFile) }
@@ -149,7 +149,7 @@ func (a *api) createInitialAgentTokens(ctx context.Context) error {
 		return nil
 	}
 	tx, _ := a.DB.Read()
-	if last, err := acl.LastBootstrap(tx); last != 0 || err != nil {
+	if last, err := acl.LastBootstrapIndex(tx); last != 0 || err != nil {
 		return err
 	}
 	for _, node := range slices.Sorted(maps.Keys(a.InitialAgents)) {
@@ -191,7 +191,7 @@ func (a *api) deleteExpiredTokens(ctx context.Context, now time.Time) error {
 	}
 	for len(expired) > 0 {
 		n := min(len(expired), expiryBatch)
-		if err := a.applyCommand(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: expired[:n]}); err != nil {
+		if err := a.applyCommand(ctx, acl.TypeDeleteTokens, &acl.TokenDeletion{Accessors: expired[:n]}); err != nil {
 			return err
 		}
 		expired = expired[n:]

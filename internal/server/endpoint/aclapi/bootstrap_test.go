@@ -63,7 +63,7 @@ func TestInitialAgentTokens(t *testing.T) {
 		}) {
 			t.Errorf("token of n2 = %+v, %v", token, err)
 		}
-		if _, err := s.Apply(t.Context(), acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{token.AccessorID}}); err != nil {
+		if _, err := s.Apply(t.Context(), acl.TypeDeleteTokens, &acl.TokenDeletion{Accessors: []string{token.AccessorID}}); err != nil {
 			t.Fatal(err)
 		}
 		lead()

@@ -83,7 +83,7 @@ func (a *api) evaluateBindingRules(ctx context.Context, m *acl.AuthMethod, id *l
 		if g, err = id.Grants(methodRules, a.Datacenter); err != nil {
 			return res, failure.Newf(failure.Invalid, "%w", err)
 		}
-		g, err = acl.Existing(tx, g)
+		g, err = acl.ResolveExistingLinks(tx, g)
 		return res, err
 	})
 	if err == nil && g.Empty() {
@@ -103,5 +103,5 @@ func (a *api) handleLogout(ctx context.Context, r *httpapi.Request) (*httpapi.Re
 	case t.AuthMethod == "":
 		return nil, failure.Newf(failure.PermissionDenied, "%s: token wasn't created via login", failure.TextPermissionDenied)
 	}
-	return successResponse, a.applyCommand(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{t.AccessorID}})
+	return successResponse, a.applyCommand(ctx, acl.TypeDeleteTokens, &acl.TokenDeletion{Accessors: []string{t.AccessorID}})
 }

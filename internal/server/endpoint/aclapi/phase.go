@@ -53,7 +53,7 @@ func (a *api) handleSetPhase(ctx context.Context, r *httpapi.Request) (*httpapi.
 		return nil, failure.New(failure.Invalid, "access control cannot be switched off again; in the phase permissive nothing but access to tokens and snapshots is refused")
 	}
 	tx, _ := a.DB.Read()
-	if last, err := acl.LastBootstrap(tx); err != nil || last == 0 && b.Phase == acl.Enforcing {
+	if last, err := acl.LastBootstrapIndex(tx); err != nil || last == 0 && b.Phase == acl.Enforcing {
 		return nil, cmp.Or(err, failure.New(failure.Invalid, "there is no management token yet: create it first, with ctl acl init or ctl acl bootstrap"))
 	}
 	return successResponse, a.applyCommand(ctx, acl.TypePhase, &acl.PhaseChange{Phase: b.Phase, Start: acl.Start{Time: time.Now().UnixNano()}})

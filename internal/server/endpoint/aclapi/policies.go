@@ -106,7 +106,7 @@ func (a policyHandlers) writePolicy(ctx context.Context, r *httpapi.Request, op 
 	}
 	p := acl.Policy{ID: b.ID, Name: b.Name, Description: b.Description, Rules: b.Rules, Datacenters: b.Datacenters}
 	change := &acl.PolicyChange{Op: op, Policy: p}
-	if err := a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.Checked{Policy: change}); err != nil {
+	if err := a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.CASChange{Policy: change}); err != nil {
 		return nil, err
 	}
 	return stripQueryMeta(a.policyResponse(readRow(ctx, a.api, query.Options{}, bindKey(acl.PolicyByID, b.ID))))
@@ -130,7 +130,7 @@ func (a policyHandlers) handleDeletePolicy(ctx context.Context, r *httpapi.Reque
 		return nil, err
 	}
 	change := &acl.PolicyChange{Op: acl.Delete, Policy: acl.Policy{ID: id}}
-	return successResponse, a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.Checked{Policy: change})
+	return successResponse, a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.CASChange{Policy: change})
 }
 
 func (a policyHandlers) handleListTemplates(context.Context, *httpapi.Request) (*httpapi.Response, error) {

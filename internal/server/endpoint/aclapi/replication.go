@@ -23,7 +23,7 @@ const replicationName = "acl"
 func (a *api) replicationSpec() endpoint.Shared {
 	s := endpoint.Shared{
 		Name: replicationName, Tables: []string{acl.TablePolicies, acl.TableRoles},
-		Rows: a.replicatedRows, Index: acl.SharedIndex, CheckReadable: a.authorizeReplication, Write: a.applyReplicatedRows,
+		Rows: a.replicatedRows, Index: acl.ReplicationIndex, CheckReadable: a.authorizeReplication, Write: a.applyReplicatedRows,
 	}
 	if !a.IsSecondary() || a.ReplicateTokens {
 		s.Tables = append(s.Tables, acl.TableAuthMethods, acl.TableTokens)
@@ -33,7 +33,7 @@ func (a *api) replicationSpec() endpoint.Shared {
 }
 
 func (a *api) replicatedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.SharedRow, error) {
-	rows, err := acl.SharedRows(ws, tx, table, time.Now())
+	rows, err := acl.ReplicatedRows(ws, tx, table, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -60,10 +60,10 @@ func (a *api) authorizeReplication(ctx context.Context, token, table string) err
 func (a *api) applyReplicatedRows(ctx context.Context, rows []endpoint.SharedRow) error {
 	tx, _ := a.DB.Read()
 	existing := map[string]map[string][]byte{}
-	change, empty := &acl.Copy{}, true
+	change, empty := &acl.ReplicationBatch{}, true
 	for _, r := range rows {
 		if r.Body == nil {
-			if removed := (acl.Removed{Table: r.Table, Key: r.Key}); !removed.Permanent() {
+			if removed := (acl.RemovedRow{Table: r.Table, Key: r.Key}); !removed.IsUndeletable() {
 				change.Removed = append(change.Removed, removed)
 				empty = false
 			}
@@ -90,14 +90,14 @@ func (a *api) applyReplicatedRows(ctx context.Context, rows []endpoint.SharedRow
 	}
 	err := a.applyCommand(ctx, acl.TypeReplicate, change)
 	if failure.Is(err, failure.Unsupported) { // a server runs an older version
-		err = a.applyCommand(ctx, acl.TypeCopy, change)
+		err = a.applyCommand(ctx, acl.TypeLegacyReplicate, change)
 	}
 	return err
 }
 
 // addReplicatedRow adds r to change, unless the replica already has it. A newer version in the primary datacenter may
 // have more fields, so the encoded row can differ even though this version cannot store the difference.
-func addReplicatedRow(tx *store.Txn, change *acl.Copy, r endpoint.SharedRow, existing []byte) (added bool, err error) {
+func addReplicatedRow(tx *store.Txn, change *acl.ReplicationBatch, r endpoint.SharedRow, existing []byte) (added bool, err error) {
 	switch r.Table {
 	case acl.TablePolicies:
 		return appendRowIfChanged(&change.Policies, r.Body, existing, nil)
@@ -105,7 +105,7 @@ func addReplicatedRow(tx *store.Txn, change *acl.Copy, r endpoint.SharedRow, exi
 		return appendRowIfChanged(&change.Roles, r.Body, existing, nil)
 	case acl.TableAuthMethods:
 		// A local auth method keeps its name. The primary's method is replicated once the local one is deleted.
-		if local, _, err := acl.AuthMethodByName(nil, tx, r.Key); err != nil || local != nil && !local.Global() {
+		if local, _, err := acl.AuthMethodByName(nil, tx, r.Key); err != nil || local != nil && !local.IsGlobal() {
 			return false, err
 		}
 		return appendRowIfChanged(&change.Methods, r.Body, existing, nil)
@@ -196,7 +196,7 @@ func (a primaryRouting) whenAuthMethodIsGlobal(name func(context.Context, *httpa
 			return false, err
 		}
 		m, _, err := readRow(ctx, a.api, query.Options{}, bindKey(acl.AuthMethodByName, key))
-		return m != nil && m.Global(), err
+		return m != nil && m.IsGlobal(), err
 	}
 }
 

@@ -85,12 +85,12 @@ func TestTokenReadsWatchReplicatedPolicies(t *testing.T) {
 	}
 	s.mux = mux
 	const id = "33333333-3333-4333-8333-333333333333"
-	add := acl.Copy{Policies: []acl.Policy{{ID: id, Name: "p"}}}
-	remove := acl.Copy{Removed: []acl.Removed{{Table: acl.TablePolicies, Key: id}}}
+	add := acl.ReplicationBatch{Policies: []acl.Policy{{ID: id, Name: "p"}}}
+	remove := acl.ReplicationBatch{Removed: []acl.RemovedRow{{Table: acl.TablePolicies, Key: id}}}
 	storetest.Apply(t, s.db, 2, acl.TypeReplicate, &add)
 	s.index = 2
 	accessor := s.createObject("PUT acl/token", `{"Local": true, "Policies": [{"Name": "p"}]}`, "AccessorID")
-	for _, change := range []acl.Copy{remove, add} {
+	for _, change := range []acl.ReplicationBatch{remove, add} {
 		if _, err := s.Apply(t.Context(), acl.TypeReplicate, &change); err != nil {
 			t.Fatal(err)
 		}

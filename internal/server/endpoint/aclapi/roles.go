@@ -152,7 +152,7 @@ func (a roleHandlers) writeRole(ctx context.Context, r *httpapi.Request, op acl.
 	b.Roles = nil // a role has no roles
 	role := acl.Role{ID: b.ID, Name: b.Name, Description: b.Description, Grants: b.Grants}
 	change := &acl.RoleChange{Op: op, Role: role}
-	if err := a.applyWithCAS(ctx, r, acl.TypeRole, change, acl.Checked{Role: change}); err != nil {
+	if err := a.applyWithCAS(ctx, r, acl.TypeRole, change, acl.CASChange{Role: change}); err != nil {
 		return nil, err
 	}
 	return stripQueryMeta(a.readRoleResponse(ctx, query.Options{}, acl.RoleByID, b.ID))
@@ -168,7 +168,7 @@ func (a roleHandlers) handleDeleteRole(ctx context.Context, r *httpapi.Request) 
 		return nil, err
 	}
 	change := &acl.RoleChange{Op: acl.Delete, Role: acl.Role{ID: id}}
-	return successResponse, a.applyWithCAS(ctx, r, acl.TypeRole, change, acl.Checked{Role: change})
+	return successResponse, a.applyWithCAS(ctx, r, acl.TypeRole, change, acl.CASChange{Role: change})
 }
 
 // unixNanoToTime converts a stored time. It returns nil for 0.

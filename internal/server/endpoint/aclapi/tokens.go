@@ -197,7 +197,7 @@ func (a *api) readTokenResponse(
 }
 
 func (a *api) expandToken(ws store.WatchSet, tx *store.Txn, t *acl.Token, out tokenJSON) (any, error) {
-	e, err := acl.Expand(ws, tx, t)
+	e, err := acl.ExpandToken(ws, tx, t)
 	if err != nil {
 		return nil, err
 	}
@@ -400,5 +400,5 @@ func (a *api) handleDeleteToken(ctx context.Context, r *httpapi.Request) (*httpa
 	if err != nil {
 		return nil, err
 	}
-	return successResponse, a.applyCommand(ctx, acl.TypeTokenEnd, &acl.TokenEnd{Accessors: []string{t.AccessorID}})
+	return successResponse, a.applyCommand(ctx, acl.TypeDeleteTokens, &acl.TokenDeletion{Accessors: []string{t.AccessorID}})
 }

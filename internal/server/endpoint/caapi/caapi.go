@@ -60,7 +60,7 @@ type Config struct {
 	// Disabled makes all routes fail; there is no root in this case.
 	Disabled bool
 	// Initial is the CA configuration of a new cluster.
-	Initial ca.Given
+	Initial ca.ParsedConfig
 	// API sends requests to the primary datacenter, which has the root, with the token that Token
 	// returns. Both are used only by the leader of a secondary datacenter.
 	API   *client.Client
@@ -133,7 +133,7 @@ type rootList struct {
 	Roots        []rootJSON
 }
 
-func newRootList(roots []*ca.Root, caState *ca.Authority) *rootList {
+func newRootList(roots []*ca.Root, caState *ca.Config) *rootList {
 	list := &rootList{Roots: make([]rootJSON, 0, len(roots))}
 	clusterID := ""
 	if caState != nil {
@@ -166,9 +166,9 @@ func (a *api) handleListRoots(ctx context.Context, r *httpapi.Request) (*httpapi
 		return nil, errDisabled
 	}
 	var roots []*ca.Root
-	var caState *ca.Authority
+	var caState *ca.Config
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		if caState, _, err = ca.Get(nil, tx); err != nil {
+		if caState, _, err = ca.GetConfig(nil, tx); err != nil {
 			return res, err
 		}
 		roots, res, err = ca.Roots(ws, tx)
@@ -212,11 +212,11 @@ func (a *api) handleGetConfiguration(ctx context.Context, r *httpapi.Request) (*
 	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
-	var caState *ca.Authority
+	var caState *ca.Config
 	o := r.Options
 	o.MinIndex = 0 // settings do not support blocking queries
 	_, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		caState, res, err = ca.Get(ws, tx)
+		caState, res, err = ca.GetConfig(ws, tx)
 		return res, err
 	})
 	if err != nil {

@@ -94,7 +94,7 @@ func startServer(t testing.TB, change func(*setup)) *testServer {
 	for {
 		tx, _ := s.db.Read()
 		ws := store.WatchSet{}
-		if root, err := ca.Active(ws, tx); err != nil || root != nil {
+		if root, err := ca.ActiveRoot(ws, tx); err != nil || root != nil {
 			return s
 		}
 		if err := ws.WatchCtx(t.Context()); err != nil {
@@ -111,7 +111,7 @@ func newTestServer(t testing.TB, change func(*setup)) *testServer {
 			DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: authz.Open{}, Datacenter: "dc1",
 			Logger: slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		},
-		caapi.Config{Initial: ca.Given{Settings: ca.DefaultSettings()}},
+		caapi.Config{Initial: ca.ParsedConfig{Settings: ca.DefaultSettings()}},
 	}
 	if change != nil {
 		change(&s.setup)

@@ -85,7 +85,7 @@ func newUUID() string {
 // installRoot creates a root, or uses the one in caConfig with its key, and makes it active. It replaces old, which is
 // nil for the first root. If crossSigner is not nil, it cross-signs the new root with old's key. The caller must hold
 // changeMu.
-func (a *api) installRoot(ctx context.Context, old *ca.Root, crossSigner *signer.Signer, clusterID string, caConfig ca.Given) (*ca.Root, error) {
+func (a *api) installRoot(ctx context.Context, old *ca.Root, crossSigner *signer.Signer, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, error) {
 	extended := caConfig
 	if old != nil && time.Now().Unix() < old.NotBefore {
 		// If it is this server's clock that is wrong, the new root must still be valid once that is corrected.
@@ -95,7 +95,7 @@ func (a *api) installRoot(ctx context.Context, old *ca.Root, crossSigner *signer
 	if err != nil {
 		return nil, err
 	}
-	c := &ca.Install{Key: key, Settings: caConfig.Settings, ClusterID: clusterID, At: time.Now().Unix()}
+	c := &ca.InstallRoot{Key: key, Settings: caConfig.Settings, ClusterID: clusterID, At: time.Now().Unix()}
 	if old != nil {
 		c.Replaces = old.ID
 		if old.ID == root.ID {
@@ -108,7 +108,7 @@ func (a *api) installRoot(ctx context.Context, old *ca.Root, crossSigner *signer
 		}
 	}
 	c.Root = *root
-	_, err = a.Applier.Apply(ctx, ca.TypeInstall, c)
+	_, err = a.Applier.Apply(ctx, ca.TypeInstallRoot, c)
 	return root, err
 }
 
@@ -137,7 +137,7 @@ func (a *api) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.Ro
 }
 
 // newRoot creates a root according to the settings, or returns the operator-provided one.
-func (a *api) newRoot(ctx context.Context, clusterID string, caConfig ca.Given) (*ca.Root, string, error) {
+func (a *api) newRoot(ctx context.Context, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, string, error) {
 	now, s := time.Now(), caConfig.Settings
 	if s.RootCert != "" {
 		root, err := signer.TakeRoot(s.RootCert, caConfig.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
@@ -156,15 +156,15 @@ func (a *api) newRoot(ctx context.Context, clusterID string, caConfig ca.Given) 
 }
 
 // updateConfiguration stores settings. It creates a new root if the settings require it or rotate is true.
-func (a *api) updateConfiguration(ctx context.Context, caConfig ca.Given, rotate bool) error {
+func (a *api) updateConfiguration(ctx context.Context, caConfig ca.ParsedConfig, rotate bool) error {
 	a.changeMu.Lock()
 	defer a.changeMu.Unlock()
 	tx, _ := a.DB.Read()
-	caState, _, err := ca.Get(nil, tx)
+	caState, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
 		return err
 	}
-	old, err := ca.Active(nil, tx)
+	old, err := ca.ActiveRoot(nil, tx)
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (a *api) updateConfiguration(ctx context.Context, caConfig ca.Given, rotate
 		return a.updateSecondaryConfiguration(ctx, caState, old, s, rotate)
 	}
 	switch {
-	case !rotate && !ca.Rotates(caState.Settings, s):
+	case !rotate && !ca.NeedsRotation(caState.Settings, s):
 		_, err := a.Applier.Apply(ctx, ca.TypeChange, &ca.Change{Settings: s, Root: old.ID})
 		return err
 	case s.RootCert != "" && s.RootCert == caState.Settings.RootCert:
@@ -206,7 +206,7 @@ func (a *api) maintainRoots(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := a.pruneRoots(ctx, ca.Doomed(roots, now.Unix())); err != nil {
+	if err := a.pruneRoots(ctx, ca.PrunableRootIDs(roots, now.Unix())); err != nil {
 		return err
 	}
 	for _, r := range roots {
@@ -224,7 +224,7 @@ func (a *api) maintainRoots(ctx context.Context, now time.Time) error {
 // rotateNotYetValidRoot rotates a root that was created while the clock ran ahead. An operator-provided root can only
 // be replaced by the operator.
 func (a *api) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.Root) error {
-	caState, _, err := ca.Get(nil, tx)
+	caState, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (a *api) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.Ro
 		return nil
 	}
 	log.Warn("the root certificate is not valid yet; rotating it", "do", "check the clocks of the servers")
-	return a.updateConfiguration(ctx, ca.Given{Settings: caState.Settings}, true)
+	return a.updateConfiguration(ctx, ca.ParsedConfig{Settings: caState.Settings}, true)
 }
 
 // pruneRoots deletes roots that are no longer needed, if there are any.
@@ -267,7 +267,7 @@ func (a *api) warnIfExpiring(r *ca.Root, now time.Time) {
 // the root itself or, in a secondary datacenter, the intermediate. ok is false if there is none yet.
 func TimeUntilExpiry(db *store.DB, now time.Time) (root, signing time.Duration, ok bool) {
 	tx, _ := db.Read()
-	r, err := ca.Active(nil, tx)
+	r, err := ca.ActiveRoot(nil, tx)
 	if err != nil || r == nil {
 		return 0, 0, false
 	}

@@ -144,7 +144,7 @@ func (a *api) fetchPrimaryRoots(ctx context.Context, index uint64) (*rootList, u
 
 // rootSync is a pending change that brings the local CA in sync with the primary datacenter.
 type rootSync struct {
-	ca.Adopt
+	ca.AdoptRoots
 	// active is the primary's active root in Roots; old is the locally active root, or nil.
 	active, old          *ca.Root
 	localRoots           []*ca.Root
@@ -175,10 +175,10 @@ func (a *api) syncWithPrimary(ctx context.Context, list *rootList, settings *ca.
 	if !renewed {
 		c.active.Signing, c.active.SigningKeyID = c.old.Signing, c.old.SigningKeyID
 		if same && slices.Equal(c.old.Intermediates, c.active.Intermediates) {
-			return a.pruneRoots(ctx, slices.DeleteFunc(ca.Doomed(c.localRoots, c.At), c.primaryHasRoot)) // others would be replicated again
+			return a.pruneRoots(ctx, slices.DeleteFunc(ca.PrunableRootIDs(c.localRoots, c.At), c.primaryHasRoot)) // others would be replicated again
 		}
 	}
-	if _, err := a.Applier.Apply(ctx, ca.TypeAdopt, &c.Adopt); err != nil {
+	if _, err := a.Applier.Apply(ctx, ca.TypeAdoptRoots, &c.AdoptRoots); err != nil {
 		return err
 	}
 	if c.Replaces != c.active.ID {
@@ -191,7 +191,7 @@ func (a *api) syncWithPrimary(ctx context.Context, list *rootList, settings *ca.
 // is true if the trust domain and the list of roots already match.
 func (a *api) diffWithPrimary(list *rootList) (c *rootSync, same bool, err error) {
 	tx, _ := a.DB.Read()
-	caState, _, err := ca.Get(nil, tx)
+	caState, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
 		return nil, false, err
 	}
@@ -371,11 +371,11 @@ func (a *api) crossSignPrimaryRoot(ctx context.Context, c *rootSync) error {
 
 // updateSecondaryConfiguration stores settings in a secondary datacenter. A new key type, or rotate, renews the
 // intermediate certificate; the root can only be changed in the primary. The caller must hold changeMu.
-func (a *api) updateSecondaryConfiguration(ctx context.Context, caState *ca.Authority, old *ca.Root, s ca.Settings, rotate bool) error {
+func (a *api) updateSecondaryConfiguration(ctx context.Context, caState *ca.Config, old *ca.Root, s ca.Settings, rotate bool) error {
 	if s.RootCert != "" {
 		return failure.Newf(failure.Invalid, "RootCert can only be set in the primary datacenter %s", a.Primary)
 	}
-	if !rotate && !ca.Rotates(caState.Settings, s) {
+	if !rotate && !ca.NeedsRotation(caState.Settings, s) {
 		_, err := a.Applier.Apply(ctx, ca.TypeChange, &ca.Change{Settings: s, Root: old.ID})
 		return err
 	}
@@ -389,9 +389,9 @@ func (a *api) updateSecondaryConfiguration(ctx context.Context, caState *ca.Auth
 // promoteToPrimary creates a root in a former secondary datacenter that the operator has made the primary. The
 // intermediate cross-signs the new root, so that applications that trust only the old root accept new leaves. The trust
 // domain is unchanged. The caller must hold changeMu.
-func (a *api) promoteToPrimary(ctx context.Context, caState *ca.Authority, crossSigner *signer.Signer) error {
+func (a *api) promoteToPrimary(ctx context.Context, caState *ca.Config, crossSigner *signer.Signer) error {
 	old := crossSigner.Root
-	caConfig := ca.Given{Settings: caState.Settings}
+	caConfig := ca.ParsedConfig{Settings: caState.Settings}
 	if caConfig.Settings.ForceWithoutCrossSigning || !time.Now().Before(crossSigner.NotAfter()) {
 		crossSigner = nil
 	}

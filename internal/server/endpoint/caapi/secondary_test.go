@@ -358,9 +358,9 @@ func TestClockBehindPrimary(t *testing.T) {
 			t.Fatal(err)
 		}
 		one := newTestServer(t, nil)
-		first := &ca.Install{Root: *root, Key: text, Settings: ca.DefaultSettings(), ClusterID: id}
+		first := &ca.InstallRoot{Root: *root, Key: text, Settings: ca.DefaultSettings(), ClusterID: id}
 		first.Settings.RootCert = root.Cert // or the primary datacenter would replace it
-		if _, err := one.Apply(t.Context(), ca.TypeInstall, first); err != nil {
+		if _, err := one.Apply(t.Context(), ca.TypeInstallRoot, first); err != nil {
 			t.Fatal(err)
 		}
 		defer one.startLeaderTask()()

@@ -114,7 +114,7 @@ func (a *api) authorizeAgent(ctx context.Context, token, node, id string) error 
 		return err
 	}
 	tx, _ := a.DB.Read()
-	owner, err := catalog.NodeWithID(tx, id)
+	owner, err := catalog.NodeByID(tx, id)
 	if err != nil || owner == nil {
 		return err
 	}
@@ -145,11 +145,11 @@ func (a *api) signLeaf(ctx context.Context, req *signer.Request) (*SignResponse,
 
 // allocateSerialForActiveRoot returns the CA state, the active root's signer, and a serial number for a certificate
 // that it signs.
-func (a *api) allocateSerialForActiveRoot(ctx context.Context) (*ca.Authority, *signer.Signer, ca.Taken, error) {
+func (a *api) allocateSerialForActiveRoot(ctx context.Context) (*ca.Config, *signer.Signer, ca.AllocatedSerial, error) {
 	for tries := 0; ; tries++ {
 		caState, signer, err := a.activeSigner()
 		if err != nil {
-			return nil, nil, ca.Taken{}, err
+			return nil, nil, ca.AllocatedSerial{}, err
 		}
 		serial, err := a.allocateSerial(ctx, signer.Root.ID)
 		if tries < 3 && failure.Is(err, failure.Conflict) {
@@ -161,26 +161,26 @@ func (a *api) allocateSerialForActiveRoot(ctx context.Context) (*ca.Authority, *
 
 // allocateSerial allocates the next serial number, for a certificate signed by rootID, or for a root itself if rootID
 // is "".
-func (a *api) allocateSerial(ctx context.Context, rootID string) (ca.Taken, error) {
-	v, err := a.Applier.Apply(ctx, ca.TypeTake, &ca.Take{Root: rootID})
+func (a *api) allocateSerial(ctx context.Context, rootID string) (ca.AllocatedSerial, error) {
+	v, err := a.Applier.Apply(ctx, ca.TypeAllocateSerial, &ca.AllocateSerial{Root: rootID})
 	if err != nil {
-		return ca.Taken{}, err
+		return ca.AllocatedSerial{}, err
 	}
-	serial, ok := v.(ca.Taken)
+	serial, ok := v.(ca.AllocatedSerial)
 	if !ok {
-		return ca.Taken{}, failure.Newf(failure.Internal, "taking a serial number gave a %T", v)
+		return ca.AllocatedSerial{}, failure.Newf(failure.Internal, "taking a serial number gave a %T", v)
 	}
 	return serial, nil
 }
 
 // activeSigner returns the CA state and the active root's signer. It fails with Unavailable if there is no root yet.
-func (a *api) activeSigner() (*ca.Authority, *signer.Signer, error) {
+func (a *api) activeSigner() (*ca.Config, *signer.Signer, error) {
 	tx, _ := a.DB.Read()
-	caState, _, err := ca.Get(nil, tx)
+	caState, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
 		return nil, nil, err
 	}
-	root, err := ca.Active(nil, tx)
+	root, err := ca.ActiveRoot(nil, tx)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -21,7 +21,7 @@ func AuthorizeEffect(auth authz.Authorizer, e catalog.Effect, scope *catalog.Sco
 	if !e.Missing && auth.Allow(resourceForOwner(e.Owner), e.Owner.Name, authz.Read) {
 		reported = e.Owner
 	}
-	return authz.Denied(auth, resourceForOwner(reported), reported.Name, authz.Write)
+	return authz.DeniedError(auth, resourceForOwner(reported), reported.Name, authz.Write)
 }
 
 func resourceForOwner(o catalog.Owner) authz.Resource {

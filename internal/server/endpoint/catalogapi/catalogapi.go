@@ -59,7 +59,7 @@ type api struct {
 	endpoint.Deps
 	Config
 	healthCache healthCache
-	listCache   bodycache.Cache[string, catalog.Content] // complete lists by name
+	listCache   bodycache.Cache[string, catalog.TableVersion] // complete lists by name
 }
 
 // New returns the catalog endpoint. Nodes are registered in d.Datacenter.
@@ -90,7 +90,7 @@ func (a *api) routes() []httpapi.Route {
 	for i := range routes {
 		routes[i].Method, routes[i].Where, routes[i].Cacheable = http.MethodGet, httpapi.Server, true
 	}
-	writes := authz.Permissions(authz.Write, authz.Service, authz.Node)
+	writes := authz.PermissionsFor(authz.Write, authz.Service, authz.Node)
 	return append(routes,
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/removed/{node}", Where: httpapi.Server, Handle: a.handleListRemovals},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/member/{node}", Where: httpapi.Leader, Handle: a.handleGetMember},
@@ -171,7 +171,7 @@ func CanReadImported(auth authz.Authorizer) bool {
 	if auth.AllowPrefix(authz.Service, "", authz.Read) && auth.AllowPrefix(authz.Node, "", authz.Read) {
 		return true
 	}
-	below, ok := auth.(authz.Below)
+	below, ok := auth.(authz.PrefixSearcher)
 	return ok && below.AllowBelow(authz.Service, "", authz.Write)
 }
 
@@ -198,7 +198,7 @@ func (a *api) handleListNodes(ctx context.Context, r *httpapi.Request) (*httpapi
 				rows[i] = nodeWithWANAddress(rows[i])
 			}
 		}
-		return rows, coordinate.Sort(&origin, rows, func(n *catalog.Node) string { return n.Node })
+		return rows, coordinate.SortByDistance(&origin, rows, func(n *catalog.Node) string { return n.Node })
 	})
 }
 
@@ -388,6 +388,6 @@ func (a *api) serveChecks(ctx context.Context, r *httpapi.Request, l listSpec, r
 				rows = append(rows, row)
 			}
 		}
-		return rows, coordinate.Sort(&origin, rows, func(row *healthCheck) string { return row.Node })
+		return rows, coordinate.SortByDistance(&origin, rows, func(row *healthCheck) string { return row.Node })
 	})
 }

@@ -37,7 +37,7 @@ func (a *api) handleDegradeCheck(ctx context.Context, r *httpapi.Request) (*http
 	case body.Status != catalog.Warning && body.Status != catalog.Critical:
 		return nil, failure.New(failure.BadRequest, `Status must be "warning" or "critical"`)
 	case !c.auth.Allow(authz.Node, body.Node, authz.Write):
-		return nil, authz.Denied(c.auth, authz.Node, body.Node, authz.Write)
+		return nil, authz.DeniedError(c.auth, authz.Node, body.Node, authz.Write)
 	case isReserved(body.ServiceID):
 		return nil, errReserved
 	}
@@ -58,7 +58,7 @@ func (a *api) handleDegradeCheck(ctx context.Context, r *httpapi.Request) (*http
 // applyDegrade proposes an authorized report unless it is a no-op, since agents resend it with every full sync.
 func (a *api) applyDegrade(ctx context.Context, report *catalog.Check) error {
 	tx, _ := a.DB.Read()
-	degraded, err := catalog.Degraded(tx, report)
+	degraded, err := catalog.DegradedCheck(tx, report)
 	if degraded == nil {
 		return err
 	}

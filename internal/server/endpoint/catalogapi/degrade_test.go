@@ -57,8 +57,8 @@ func TestNodeWriteOnlyDegradesChecks(t *testing.T) {
 			}
 			w := doRequest(newMux(t, a), http.MethodPut, "/v1/ctl/catalog/degrade"+tt.query, `{"Output":"new",`+tt.fields+`}`)
 			tx, _ := db.Read()
-			c, _ := catalog.CheckOn(tx, "n1", "c")
-			created, _ := catalog.CheckOn(tx, "n1", "none")
+			c, _ := catalog.CheckByID(tx, "n1", "c")
+			created, _ := catalog.CheckByID(tx, "n1", "none")
 			if got := c.Status + " " + c.Output; w.Code != tt.code || got != tt.want || c.Notes != "kept" || created != nil {
 				t.Errorf("%s, old servers %t: got %d %s and %+v, want %d and %s", tt.name, oldServers, w.Code, w.Body, c, tt.code, tt.want)
 			}
@@ -84,7 +84,7 @@ func TestDegradeStartsMaintenanceOfAnExistingService(t *testing.T) {
 		body := `{"Node":"n1","Status":"critical","CheckID":"` + tt.check + `","ServiceID":"` + tt.id + `","ServiceName":"` + tt.name + `"}`
 		w := doRequest(newMux(t, a), http.MethodPut, "/v1/ctl/catalog/degrade", body)
 		tx, _ := db.Read()
-		c, _ := catalog.CheckOn(tx, "n1", tt.check)
+		c, _ := catalog.CheckByID(tx, "n1", tt.check)
 		if got := c != nil && c.Status == catalog.Critical; w.Code != http.StatusOK || got != tt.want {
 			t.Errorf("%s: got %d %s and %+v, want 200 and a critical check: %t", body, w.Code, w.Body, c, tt.want)
 		}
@@ -98,7 +98,7 @@ func TestApplyOfDegradeNeverImprovesACheck(t *testing.T) {
 	mustRegister(t, newMux(t, a), `{"Node":"n1","Address":"a","Check":{"CheckID":"c","Status":"critical"}}`)
 	storetest.Apply(t, db, 20, catalog.TypeDegradeCheck, &catalog.Check{Node: "n1", CheckID: "c", Status: catalog.Warning})
 	tx, _ := db.Read()
-	if c, _ := catalog.CheckOn(tx, "n1", "c"); c.Status != catalog.Critical {
+	if c, _ := catalog.CheckByID(tx, "n1", "c"); c.Status != catalog.Critical {
 		t.Errorf("got %s, want critical", c.Status)
 	}
 }

@@ -21,7 +21,7 @@ func distanceOrigin(tx *store.Txn, r *httpapi.Request) (coordinate.Origin, error
 	if node == nearAgent {
 		node = r.Agent
 	}
-	return coordinate.From(tx, node)
+	return coordinate.NewOrigin(tx, node)
 }
 
 // nodeMetaFilter holds a request's node-meta parameters, all of which must match.

@@ -174,7 +174,7 @@ func buildFilteredResponse[Row any](f *HealthResult, l *encodedRows, w *instance
 		text += "&without=" + hex.EncodeToString(hidden)
 	}
 	// Distances change while the rows do not, so a sorted list must not be cached.
-	sorted := w.origin.Known()
+	sorted := w.origin.HasCoordinate()
 	if cached := f.cachedResponse(l, text); cached != nil && !sorted {
 		return cached, nil
 	}
@@ -189,7 +189,7 @@ func buildFilteredResponse[Row any](f *HealthResult, l *encodedRows, w *instance
 		}
 	}
 	if sorted {
-		err := coordinate.Sort(&w.origin, selected, func(i int) string { return f.rows[i].Node.Node })
+		err := coordinate.SortByDistance(&w.origin, selected, func(i int) string { return f.rows[i].Node.Node })
 		return joinJSONArray(l, selected), err
 	}
 	return f.cacheResponse(l, text, joinJSONArray(l, selected)), nil

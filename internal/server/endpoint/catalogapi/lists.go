@@ -36,7 +36,7 @@ func (s *requestFilter[Row]) selectsAllRows() bool {
 // isAnonymousWithoutReadAccess reports whether the request has no token and cannot read any node or service. Its lists
 // are always empty.
 func (s *requestFilter[Row]) isAnonymousWithoutReadAccess() bool {
-	return s.req.Options.Token == "" && !s.peer && authz.ReadsNone(s.auth, authz.Service, authz.Node)
+	return s.req.Options.Token == "" && !s.peer && authz.CanReadNone(s.auth, authz.Service, authz.Node)
 }
 
 // serveList serves a list request. read loads the rows, and body then returns those that match the request and are
@@ -46,17 +46,17 @@ func serveList[Row any](ctx context.Context, a *api, sel *requestFilter[Row], l 
 	cached := l.name != "" && sel.selectsAllRows()
 	if len(l.tables) > 0 && sel.isAnonymousWithoutReadAccess() {
 		read = func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-			_, err := catalog.ContentOf(ws, tx, l.tables...)
+			_, err := catalog.WatchTableVersion(ws, tx, l.tables...)
 			return query.Result{Index: store.MaxIndex(tx, l.tables...), Found: true}, err
 		}
 	}
-	var content catalog.Content
+	var content catalog.TableVersion
 	var found *httpapi.SharedBody
 	var result query.Result
 	meta, err := a.Reader.Read(ctx, sel.req.Options, func(ws store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
 		found = nil
 		if cached {
-			if content, err = catalog.ContentOf(ws, tx, l.tables...); err != nil {
+			if content, err = catalog.WatchTableVersion(ws, tx, l.tables...); err != nil {
 				return result, err
 			}
 			if found, result = a.listCache.Get(l.name, content); found != nil {

@@ -28,7 +28,7 @@ const virtualAddressTag = "consul-virtual"
 
 // SetVirtualAddress adds the virtual address of the service that s represents, if any, to its tagged addresses.
 func SetVirtualAddress(ctx context.Context, mesh Mesh, s *catalog.Service) error {
-	name := s.Represents()
+	name := s.MeshServiceName()
 	if name == "" {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (l instanceQuery) findInstances(ws store.WatchSet, tx *store.Txn, cached *h
 		if l.hidden {
 			continue
 		}
-		part, err := cached.get(healthCacheKey{Target: t, useWAN: l.useWAN}, head, func() ([]catalog.Health, error) { return catalog.Healths(tx, t) })
+		part, err := cached.get(healthCacheKey{Target: t, useWAN: l.useWAN}, head, func() ([]catalog.Health, error) { return catalog.InstanceHealths(tx, t) })
 		if err != nil {
 			return nil, res, err
 		}

@@ -23,8 +23,8 @@ func AuthorizeProxySettings(tx *store.Txn, auth authz.Authorizer, node string, s
 	if r := proxydefaults.FindRestricted(s.Proxy); !r.EscapeHatch && r.Unenforced == nil {
 		return nil
 	}
-	approved := proxydefaults.Inherited(cmp.Or(s.Represents(), s.Service), configentry.Entries{Tx: tx})
-	stored, err := catalog.ServiceOn(tx, node, cmp.Or(s.ID, s.Service))
+	approved := proxydefaults.Inherited(cmp.Or(s.MeshServiceName(), s.Service), configentry.Entries{Tx: tx})
+	stored, err := catalog.ServiceByID(tx, node, cmp.Or(s.ID, s.Service))
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func AuthorizeProxySettings(tx *store.Txn, auth authz.Authorizer, node string, s
 	}
 	r := proxydefaults.FindRestricted(s.Proxy, approved...)
 	if r.EscapeHatch && !auth.Allow(authz.Mesh, "", authz.Write) {
-		return authz.Denied(auth, authz.Mesh, "", authz.Write)
+		return authz.DeniedError(auth, authz.Mesh, "", authz.Write)
 	}
 	return failure.Wrap(failure.BadRequest, r.Unenforced)
 }

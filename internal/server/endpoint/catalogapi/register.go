@@ -191,7 +191,7 @@ func (a *api) checkNodeOwnership(ctx context.Context, c *caller, name string) er
 	}
 	var id, address string
 	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
-		n, err := catalog.NodeNamed(tx, name)
+		n, err := catalog.NodeByName(tx, name)
 		if n != nil {
 			id, address = n.ID, n.Address
 		}
@@ -250,7 +250,7 @@ func (a *api) authorizeAndRegister(ctx context.Context, c *caller, body *registe
 	if err != nil {
 		return err
 	}
-	if err := reg.Complete(); err != nil {
+	if err := reg.Normalize(); err != nil {
 		return err
 	}
 	if reg.Service != nil {
@@ -290,7 +290,7 @@ func (a *api) isJoiningAgent(c *caller, node string) bool {
 		return false
 	}
 	tx, _ := a.DB.Read()
-	n, err := catalog.NodeNamed(tx, node)
+	n, err := catalog.NodeByName(tx, node)
 	return n == nil && err == nil
 }
 

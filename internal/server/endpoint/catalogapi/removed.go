@@ -40,7 +40,7 @@ func (a *api) handleListRemovals(ctx context.Context, r *httpapi.Request) (*http
 	}
 	var rows []*catalog.Removed
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		rows, res, err = catalog.RemovedOf(ws, tx, name)
+		rows, res, err = catalog.NodeRemovals(ws, tx, name)
 		return res, err
 	})
 	body := make([]removalJSON, 0, len(rows))
@@ -105,14 +105,14 @@ func (a *api) reapRemovalRecords(ctx context.Context) error {
 		}
 		before := time.Now().Add(-removalRetention).Unix()
 		tx, _ := a.DB.Read()
-		old, err := catalog.RemovedBefore(tx, before)
+		old, err := catalog.HasRemovalsBefore(tx, before)
 		if err != nil {
 			return err
 		}
 		if !old {
 			continue
 		}
-		if _, err := a.Applier.Apply(ctx, catalog.TypeForget, &catalog.Forgetting{Before: before}); err != nil {
+		if _, err := a.Applier.Apply(ctx, catalog.TypePruneRemovals, &catalog.RemovalPrune{Before: before}); err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ func (a *api) handleListServiceSummaries(ctx context.Context, r *httpapi.Request
 	return serveList(ctx, a, &sel, listSpec{"summaries", tables}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		body = []*serviceSummary{} // a blocking query calls this repeatedly
 		canRead := func(s *catalog.Service) bool { return sel.canReadService(s.Service) && sel.canReadNode(s.Node) }
-		err := catalog.Summaries(ws, tx, canRead, func(s *catalog.ServiceSummary) error {
+		err := catalog.ForEachServiceSummary(ws, tx, canRead, func(s *catalog.ServiceSummary) error {
 			row := &serviceSummary{s.Name, s.Kind, emptyIfNil(s.Tags), s.Instances, s.Passing, s.Warning, s.Critical, s.Maintenance}
 			if sel.filter.Match(row) {
 				body = append(body, row)

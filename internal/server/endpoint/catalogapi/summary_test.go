@@ -36,7 +36,7 @@ func TestSummaries(t *testing.T) {
 	}
 	tx, _ := rows.Read()
 	for service, want := range map[string]string{"web": "n2", "db": "n2"} {
-		if s, err := catalog.SummaryOf(tx, service); err != nil || s.FailingNode != want {
+		if s, err := catalog.SummarizeService(tx, service); err != nil || s.FailingNode != want {
 			t.Errorf("%s: failing node %+v, %v, want %s", service, s, err, want)
 		}
 	}

@@ -73,7 +73,7 @@ func visitChangedNames(c store.Change, kind string, add func(name string)) {
 		row = c.Before
 	}
 	if h, ok := row.(*catalog.Head); ok {
-		if s, name, ok := h.Moved(); ok && s == kind {
+		if s, name, ok := h.ParseKey(); ok && s == kind {
 			add(name)
 		}
 	}
@@ -127,18 +127,18 @@ func servicesTopic() stream.Topic {
 	return stream.Topic{
 		Name: "services",
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
-			visitChangedNames(c, catalog.MovedService, add)
+			visitChangedNames(c, catalog.HeadService, add)
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
-			s, err := catalog.SummaryOf(tx, key)
+			s, err := catalog.SummarizeService(tx, key)
 			if err != nil || s == nil {
 				return stream.Row{}, false, err
 			}
 			return row(s), true, nil
 		},
 		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			return catalog.Summaries(nil, tx, nil, func(s *catalog.ServiceSummary) error { return visit(row(s)) })
+			return catalog.ForEachServiceSummary(nil, tx, nil, func(s *catalog.ServiceSummary) error { return visit(row(s)) })
 		},
 	}
 }
@@ -210,7 +210,7 @@ func serviceTopic(topic, name string) stream.Topic {
 		}
 	}
 	each := func(tx *store.Txn, visit func(*catalog.Health) error) error {
-		healths, err := catalog.Healths(tx, catalog.Target{Service: name})
+		healths, err := catalog.InstanceHealths(tx, catalog.Target{Service: name})
 		if err != nil {
 			return err
 		}
@@ -254,7 +254,7 @@ func serviceTopic(topic, name string) stream.Topic {
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			n, id := splitRowKey(key)
-			h, err := catalog.InstanceOn(tx, n, id)
+			h, err := catalog.InstanceHealthByID(tx, n, id)
 			if err != nil || h == nil || !strings.EqualFold(h.Service.Service, name) {
 				return stream.Row{}, false, err
 			}
@@ -292,7 +292,7 @@ func newNodeRow(s *catalog.NodeSummary) nodeRow {
 
 func nodesTopic() stream.Topic {
 	rowOf := func(tx *store.Txn, key string) (stream.Row, bool, error) {
-		s, err := catalog.NodeSummaryOf(tx, key)
+		s, err := catalog.SummarizeNode(tx, key)
 		if err != nil || s == nil {
 			return stream.Row{}, false, err
 		}
@@ -301,8 +301,8 @@ func nodesTopic() stream.Topic {
 	return stream.Topic{
 		Name: "nodes",
 		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
-			visitChangedNames(c, catalog.MovedNode, add)
-			visitChangedNames(c, catalog.MovedChecks, add)
+			visitChangedNames(c, catalog.HeadNode, add)
+			visitChangedNames(c, catalog.HeadChecks, add)
 			return nil
 		},
 		Row: rowOf,
@@ -364,34 +364,34 @@ func nodeTopic(topic, name string) stream.Topic {
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			if id, ok := strings.CutPrefix(key, serviceKeyPrefix); ok {
-				h, err := catalog.InstanceOn(tx, name, id)
+				h, err := catalog.InstanceHealthByID(tx, name, id)
 				if err != nil || h == nil {
 					return stream.Row{}, false, err
 				}
 				return serviceOf(h.Service), true, nil
 			}
 			if id, ok := strings.CutPrefix(key, checkKeyPrefix); ok {
-				c, err := catalog.CheckOn(tx, name, id)
+				c, err := catalog.CheckByID(tx, name, id)
 				if err != nil || c == nil {
 					return stream.Row{}, false, err
 				}
 				return checkOf(c), true, nil
 			}
-			n, err := catalog.NodeNamed(tx, name)
+			n, err := catalog.NodeByName(tx, name)
 			if err != nil || n == nil {
 				return stream.Row{}, false, err
 			}
 			return stream.Row{Key: nodeKey, Value: n, Same: n, Guard: rowGuard{node: n.Node}}, true, nil
 		},
 		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			n, err := catalog.NodeNamed(tx, name)
+			n, err := catalog.NodeByName(tx, name)
 			if err != nil || n == nil {
 				return err
 			}
 			if err := visit(stream.Row{Key: nodeKey, Value: n, Guard: rowGuard{node: n.Node}}); err != nil {
 				return err
 			}
-			services, checks, err := catalog.OnNode(tx, name)
+			services, checks, err := catalog.NodeServicesAndChecks(tx, name)
 			if err != nil {
 				return err
 			}
@@ -426,7 +426,7 @@ func checksTopic(topic string, include func(*catalog.Check) bool) stream.Topic {
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			n, id := splitRowKey(key)
-			c, err := catalog.CheckOn(tx, n, id)
+			c, err := catalog.CheckByID(tx, n, id)
 			if err != nil || c == nil || !include(c) {
 				return stream.Row{}, false, err
 			}

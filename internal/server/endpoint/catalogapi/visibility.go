@@ -48,7 +48,7 @@ func (a *api) handleGetVisibility(ctx context.Context, r *httpapi.Request) (*htt
 
 func serviceVisibility(tx *store.Txn, auth authz.Authorizer, name string) (visibility, error) {
 	if !auth.Allow(authz.Service, name, authz.Read) { // the response must not depend on whether the service exists
-		return visibility{ServicesHidden: true, NodesHidden: authz.ReadsNone(auth, authz.Node)}, nil
+		return visibility{ServicesHidden: true, NodesHidden: authz.CanReadNone(auth, authz.Node)}, nil
 	}
 	instances, err := catalog.Instances(tx, catalog.Target{Service: name})
 	return visibility{NodesHidden: slices.ContainsFunc(instances, func(in catalog.Instance) bool {
@@ -58,7 +58,7 @@ func serviceVisibility(tx *store.Txn, auth authz.Authorizer, name string) (visib
 
 func nodeVisibility(tx *store.Txn, auth authz.Authorizer, name string) (visibility, error) {
 	if !auth.Allow(authz.Node, name, authz.Read) { // the response must not depend on whether the node exists
-		return visibility{NodesHidden: true, ServicesHidden: authz.ReadsNone(auth, authz.Service)}, nil
+		return visibility{NodesHidden: true, ServicesHidden: authz.CanReadNone(auth, authz.Service)}, nil
 	}
 	_, services, _, err := catalog.NodeServices(nil, tx, name)
 	return visibility{ServicesHidden: slices.ContainsFunc(services, func(s *catalog.Service) bool {
@@ -68,7 +68,7 @@ func nodeVisibility(tx *store.Txn, auth authz.Authorizer, name string) (visibili
 
 func catalogVisibility(tx *store.Txn, auth authz.Authorizer) (visibility, error) {
 	// Neither a token that reads everything nor one that reads nothing causes a scan.
-	v := visibility{NodesHidden: authz.ReadsNone(auth, authz.Node), ServicesHidden: authz.ReadsNone(auth, authz.Service)}
+	v := visibility{NodesHidden: authz.CanReadNone(auth, authz.Node), ServicesHidden: authz.CanReadNone(auth, authz.Service)}
 	allNodes := auth.AllowPrefix(authz.Node, "", authz.Read)
 	if !allNodes && !v.NodesHidden {
 		nodes, _, err := catalog.Nodes(nil, tx)

@@ -45,7 +45,7 @@ func (a *api) handleGetDiscoveryChain(ctx context.Context, r *httpapi.Request) (
 	}
 	var chain *discochain.Chain
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		caState, _, err := ca.Get(ws, tx)
+		caState, _, err := ca.GetConfig(ws, tx)
 		if err != nil {
 			return query.Result{}, err
 		}

@@ -61,7 +61,7 @@ func (a *api) routes() []httpapi.Route {
 		one   = "/v1/config/{entry}"
 		chain = "/v1/discovery-chain/{service}"
 	)
-	writes := authz.Permissions(authz.Write, authz.Service, authz.Intention, authz.Mesh, authz.Operator)
+	writes := authz.PermissionsFor(authz.Write, authz.Service, authz.Intention, authz.Mesh, authz.Operator)
 	return []httpapi.Route{
 		{Method: http.MethodPost, Pattern: "/v1/ctl/config/check", Where: httpapi.Server, Handle: a.handleValidateEntry, Permissions: writes},
 		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.handlePutEntry, OwnedByPrimary: AlwaysForwardToPrimary, Permissions: writes},
@@ -102,7 +102,7 @@ func (a *api) requireEntryAccess(ctx context.Context, r *httpapi.Request, kind, 
 		return err
 	}
 	if ok, resource, resourceName := checkEntryAccess(auth, kind, name, access); !ok {
-		return authz.Denied(auth, resource, resourceName, access)
+		return authz.DeniedError(auth, resource, resourceName, access)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (a *api) authorizeProposal(ctx context.Context, r *httpapi.Request, p *conf
 		return err
 	}
 	if ok, resource, resourceName := checkEntryAccess(auth, p.Kind, p.Name, authz.Write); !ok {
-		return authz.Denied(auth, resource, resourceName, authz.Write)
+		return authz.DeniedError(auth, resource, resourceName, authz.Write)
 	}
 	if err := authorizeEscapeHatches(auth, p.Entry); err != nil {
 		return err
@@ -127,7 +127,7 @@ func (a *api) authorizeProposal(ctx context.Context, r *httpapi.Request, p *conf
 	}
 	for _, service := range configentry.NamedServices(p.Entry) {
 		if !p.Readable(service) {
-			return authz.Denied(auth, authz.Service, service, authz.Read)
+			return authz.DeniedError(auth, authz.Service, service, authz.Read)
 		}
 	}
 	row, _, err := a.readEntry(ctx, query.Options{}, p.Kind, p.Name)

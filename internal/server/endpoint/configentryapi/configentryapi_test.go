@@ -286,8 +286,8 @@ func TestDiscoveryChain(t *testing.T) {
 	if status, body := s.doRequest("GET" + path); status != 500 || !strings.Contains(body, "has no root yet") {
 		t.Errorf("without a root: %d %s", status, body)
 	}
-	install := &ca.Install{Root: ca.Root{ID: "r"}, Key: "k", ClusterID: "11111111-2222-3333-4444-555555555555"}
-	if _, err := s.Apply(t.Context(), ca.TypeInstall, install); err != nil {
+	install := &ca.InstallRoot{Root: ca.Root{ID: "r"}, Key: "k", ClusterID: "11111111-2222-3333-4444-555555555555"}
+	if _, err := s.Apply(t.Context(), ca.TypeInstallRoot, install); err != nil {
 		t.Fatal(err)
 	}
 	for request, want := range map[string]string{
@@ -311,7 +311,7 @@ func TestBlockingReads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(t, authz.Open{}, configentryapi.Config{})
-		if _, err := s.Apply(t.Context(), ca.TypeInstall, &ca.Install{Root: ca.Root{ID: "r"}, Key: "k", ClusterID: "c"}); err != nil {
+		if _, err := s.Apply(t.Context(), ca.TypeInstallRoot, &ca.InstallRoot{Root: ca.Root{ID: "r"}, Key: "k", ClusterID: "c"}); err != nil {
 			t.Fatal(err)
 		}
 		s.expectExchanges([]exchange{

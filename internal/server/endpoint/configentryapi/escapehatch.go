@@ -17,5 +17,5 @@ func authorizeEscapeHatches(auth authz.Authorizer, e entry.Entry) error {
 	if err != nil || !proxydefaults.FindRestricted(text).EscapeHatch || auth.Allow(authz.Mesh, "", authz.Write) {
 		return err
 	}
-	return authz.Denied(auth, authz.Mesh, "", authz.Write)
+	return authz.DeniedError(auth, authz.Mesh, "", authz.Write)
 }

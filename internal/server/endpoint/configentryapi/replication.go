@@ -57,7 +57,7 @@ func (a *api) authorizeReplication(ctx context.Context, token, _ string) error {
 	}
 	for _, r := range rows {
 		if ok, resource, resourceName := checkEntryAccess(auth, r.Kind, r.Name, authz.Read); !ok {
-			return authz.Denied(auth, resource, resourceName, authz.Read)
+			return authz.DeniedError(auth, resource, resourceName, authz.Read)
 		}
 	}
 	return nil

@@ -126,7 +126,7 @@ func filterChangedEntries(db *store.DB, updates map[coordinateKey]*coordinate.En
 	tx, _ := db.Read()
 	var out []*coordinate.Entry
 	for _, e := range updates {
-		fresh, err := coordinate.News(tx, e)
+		fresh, err := coordinate.WouldChangeState(tx, e)
 		if err != nil {
 			return nil, err
 		}

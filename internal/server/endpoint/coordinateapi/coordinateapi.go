@@ -112,7 +112,7 @@ func (a *api) handleGetNodeCoordinates(ctx context.Context, r *httpapi.Request) 
 		return nil, err
 	}
 	resp, err := a.serveCoordinates(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*coordinate.Entry, query.Result, error) {
-		return coordinate.EntriesOf(ws, tx, name)
+		return coordinate.NodeEntries(ws, tx, name)
 	})
 	if err == nil && len(resp.Body.([]Entry)) == 0 {
 		resp.Status, resp.Body = http.StatusNotFound, nil
@@ -190,7 +190,7 @@ func parseUpdate(r *httpapi.Request) (*coordinate.Entry, error) {
 	if err := inner.DecodeBody(&e.Coord, false); err != nil {
 		return nil, err
 	}
-	if err := e.Coord.Check(); err != nil {
+	if err := e.Coord.Validate(); err != nil {
 		return nil, failure.Newf(failure.Invalid, "node %s: %w", e.Node, err)
 	}
 	return e, nil

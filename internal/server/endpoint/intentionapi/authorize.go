@@ -36,7 +36,7 @@ func (a *api) handleAuthorizeConnection(ctx context.Context, r *httpapi.Request)
 	if err != nil {
 		return nil, err
 	}
-	d := rules.Connection(id.Name)
+	d := rules.AuthorizeConnection(id.Name)
 	return &httpapi.Response{Body: struct {
 		Authorized bool
 		Reason     string

@@ -67,7 +67,7 @@ func (a *api) handleMatchIntentions(ctx context.Context, r *httpapi.Request) (*h
 func listBySource(ws store.WatchSet, tx *store.Txn, service string) (list []intention.Intention, res query.Result, err error) {
 	found, res, err := listAllIntentions(ws, tx)
 	for _, i := range found {
-		if i.SourcePeer == "" && intention.Covers(i.SourceName, service) {
+		if i.SourcePeer == "" && intention.NameMatches(i.SourceName, service) {
 			list = append(list, i)
 		}
 	}
@@ -86,7 +86,7 @@ func (a *api) readRulesForService(ctx context.Context, o query.Options, service 
 		rules.Intentions, res, err = listByDestination(ws, tx, service)
 		res.Index, res.Found = max(res.Index, mesh.Index), true
 		rules.Providers = nil
-		for _, name := range intention.ProvidersOf(rules.Intentions) {
+		for _, name := range intention.JWTProviderNames(rules.Intentions) {
 			row, found, problem := configentry.Get(ws, tx, entry.KindJWTProvider, name)
 			if row == nil {
 				err = cmp.Or(err, problem)
@@ -169,9 +169,9 @@ func (a *api) handleCheckIntention(ctx context.Context, r *httpapi.Request) (*ht
 		if err != nil {
 			return nil, err
 		}
-		d = rules.Request(source, q)
+		d = rules.AuthorizeRequest(source, q)
 	} else {
-		d = rules.Connection(source)
+		d = rules.AuthorizeConnection(source)
 	}
 	if !explain {
 		return &httpapi.Response{Body: struct{ Allowed bool }{d.Allow}}, nil

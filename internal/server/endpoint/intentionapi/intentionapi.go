@@ -62,7 +62,7 @@ func (a *api) routes() (routes []httpapi.Route) {
 	add := func(method, pattern string, where httpapi.Placement, handle httpapi.Handler) {
 		r := httpapi.Route{Method: method, Pattern: pattern, Where: where, Handle: a.requireConnectEnabled(handle)}
 		if where == httpapi.Leader {
-			r.OwnedByPrimary, r.Permissions = configentryapi.AlwaysForwardToPrimary, authz.Permissions(authz.Write, authz.Intention)
+			r.OwnedByPrimary, r.Permissions = configentryapi.AlwaysForwardToPrimary, authz.PermissionsFor(authz.Write, authz.Intention)
 		}
 		routes = append(routes, r)
 	}
@@ -114,7 +114,7 @@ func intentionsFromRow(row *configentry.Row) []intention.Intention {
 	if err != nil || !ok {
 		return nil
 	}
-	list := intention.Of(i, row.CreateIndex, row.ModifyIndex)
+	list := intention.FromEntry(i, row.CreateIndex, row.ModifyIndex)
 	for n := range list {
 		if list[n].ID != "" {
 			list[n].Hash = hashIntention(list[n])
@@ -172,7 +172,7 @@ func (a *api) handleListIntentions(ctx context.Context, r *httpapi.Request) (*ht
 		return nil, failure.Wrap(failure.Invalid, err)
 	}
 	get := listAllIntentions
-	if _, enforced := auth.(authz.Below); enforced && r.Options.Token == "" && !auth.Allow(authz.Intention, authz.AllServices, authz.Read) {
+	if _, enforced := auth.(authz.PrefixSearcher); enforced && r.Options.Token == "" && !auth.Allow(authz.Intention, authz.AllServices, authz.Read) {
 		get = func(ws store.WatchSet, tx *store.Txn) ([]intention.Intention, query.Result, error) { // the token cannot read any
 			_, res, err := configentry.List(ws, tx, entry.KindServiceIntentions)
 			return nil, res, err
@@ -184,7 +184,7 @@ func (a *api) handleListIntentions(ctx context.Context, r *httpapi.Request) (*ht
 	}
 	list := make([]intention.Intention, 0, len(found))
 	for i := range found {
-		if r.Visible(authz.ReadsIntention(auth, found[i].SourceName, found[i].DestinationName)) && matches.Match(&found[i]) {
+		if r.Visible(authz.CanReadIntention(auth, found[i].SourceName, found[i].DestinationName)) && matches.Match(&found[i]) {
 			list = append(list, found[i])
 		}
 	}
@@ -233,8 +233,8 @@ func (a *api) handleGetIntention(ctx context.Context, r *httpapi.Request) (*http
 	if err != nil {
 		return nil, err
 	}
-	if !authz.ReadsIntention(auth, source, destination) {
-		return nil, authz.Denied(auth, authz.Intention, destination, authz.Read)
+	if !authz.CanReadIntention(auth, source, destination) {
+		return nil, authz.DeniedError(auth, authz.Intention, destination, authz.Read)
 	}
 	return a.serveMatchingIntention(ctx, r, exactDestinationLister(destination), func(i *intention.Intention) bool { return i.SourceName == source && i.SourcePeer == "" })
 }

@@ -86,7 +86,7 @@ func newUpstreamPredicate(all []intention.Intention, source string, defaultAllow
 	deciding := map[string]*intention.Intention{}
 	for i := range all {
 		x := &all[i]
-		if last := deciding[x.DestinationName]; x.SourcePeer == "" && intention.Covers(x.SourceName, source) && (last == nil || last.Precedence < x.Precedence) {
+		if last := deciding[x.DestinationName]; x.SourcePeer == "" && intention.NameMatches(x.SourceName, source) && (last == nil || last.Precedence < x.Precedence) {
 			deciding[x.DestinationName] = x
 		}
 	}

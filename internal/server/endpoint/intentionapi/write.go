@@ -267,7 +267,7 @@ func (a *api) findWritableByID(ctx context.Context, r *httpapi.Request, id, verb
 		return nil, failure.Newf(failure.Invalid, "Cannot %s non-existent intention: '%s'", verb, id)
 	}
 	if destination := list[at].DestinationName; !auth.Allow(authz.Intention, destination, authz.Write) {
-		return nil, authz.DeniedStored(auth, authz.Intention, destination, authz.Write)
+		return nil, authz.DeniedErrorRedacted(auth, authz.Intention, destination, authz.Write)
 	}
 	return &list[at], nil
 }
@@ -283,8 +283,8 @@ func (a *api) handleGetIntentionByID(ctx context.Context, r *httpapi.Request) (*
 	}
 	var denied error
 	resp, err := a.serveMatchingIntention(ctx, r, listAllIntentions, func(i *intention.Intention) bool {
-		if i.ID == id && !authz.ReadsIntention(auth, i.SourceName, i.DestinationName) {
-			denied = authz.Denied(auth, authz.Intention, "", authz.Read)
+		if i.ID == id && !authz.CanReadIntention(auth, i.SourceName, i.DestinationName) {
+			denied = authz.DeniedError(auth, authz.Intention, "", authz.Read)
 		}
 		return i.ID == id
 	})

@@ -59,7 +59,7 @@ func (a *api) routes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetKey},
 		{
-			Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.handlePutKey, Permissions: authz.Permissions(authz.Write, authz.Key),
+			Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.handlePutKey, Permissions: authz.PermissionsFor(authz.Write, authz.Key),
 			RawBody: true, MaxBody: a.MaxValueBytes, MaxBodyKey: "limits.kv_max_value_size",
 		},
 		{Method: http.MethodDelete, Pattern: pattern, Where: httpapi.Leader, Handle: a.handleDeleteKey},

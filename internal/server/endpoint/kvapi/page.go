@@ -125,7 +125,7 @@ const hiddenPrefix = "\x00"
 func (a *api) authorizeList(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
 	switch {
 	case a.ListPolicy && !auth.Allow(authz.Key, prefix, authz.List):
-		return "", nil, authz.Denied(auth, authz.Key, prefix, authz.List)
+		return "", nil, authz.DeniedError(auth, authz.Key, prefix, authz.List)
 	case auth.AllowPrefix(authz.Key, prefix, authz.Read):
 		return prefix, nil, nil
 	case prefix != "" && !authz.AllowAnyBelow(auth, authz.Key, prefix, authz.Read):

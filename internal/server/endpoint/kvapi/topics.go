@@ -55,7 +55,7 @@ type prefixGuard keyGuard
 
 // Visible implements stream.Guard.
 func (g prefixGuard) Visible(auth authz.Authorizer) bool {
-	if b, ok := auth.(authz.Below); ok {
+	if b, ok := auth.(authz.PrefixSearcher); ok {
 		return b.AllowBelow(authz.Key, g.key, g.access)
 	}
 	return keyGuard(g).Visible(auth)

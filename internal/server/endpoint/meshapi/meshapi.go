@@ -81,7 +81,7 @@ func (a *api) handleListGatewayServices(ctx context.Context, r *httpapi.Request)
 	}
 	var links []gateway.Link
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		links, res, err = gateway.Links(ws, tx, name)
+		links, res, err = gateway.LinkedServices(ws, tx, name)
 		return res, err
 	})
 	body := make([]gatewayService, 0, len(links))

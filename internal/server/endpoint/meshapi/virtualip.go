@@ -22,12 +22,12 @@ type CatalogMesh struct{ endpoint.Deps }
 
 // IngressGateways implements catalogapi.Mesh.
 func (j CatalogMesh) IngressGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
-	return gateway.To(ws, tx, entry.KindIngressGateway, service)
+	return gateway.GatewaysForService(ws, tx, entry.KindIngressGateway, service)
 }
 
 // TerminatingGateways implements catalogapi.Mesh.
 func (j CatalogMesh) TerminatingGateways(ws store.WatchSet, tx *store.Txn, service string) ([]string, uint64, error) {
-	return gateway.To(ws, tx, entry.KindTerminatingGateway, service)
+	return gateway.GatewaysForService(ws, tx, entry.KindTerminatingGateway, service)
 }
 
 // MergeProxyConfig implements catalogapi.Mesh.
@@ -114,7 +114,7 @@ func (a *api) assignMissingVIPs(ctx context.Context) error {
 func meshServiceNames(tx *store.Txn) (names []string, err error) {
 	services, _, err := catalog.Services(nil, tx)
 	for _, s := range services {
-		if name := s.Represents(); name != "" {
+		if name := s.MeshServiceName(); name != "" {
 			names = append(names, name)
 		}
 	}

@@ -119,7 +119,7 @@ func (a *api) handleSetAutopilotConfig(ctx context.Context, r *httpapi.Request) 
 		return nil, err
 	}
 	// Missing fields take their defaults, not the current values.
-	body := newSettingsFromConfig(autopilot.Default())
+	body := newSettingsFromConfig(autopilot.DefaultConfig())
 	if err := r.DecodeBody(body, false); err != nil {
 		return nil, err
 	}

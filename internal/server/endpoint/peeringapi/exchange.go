@@ -135,7 +135,7 @@ func (e *exporter) sendChanges(ws store.WatchSet, tx *store.Txn, names []string)
 		if prev := e.services[name]; prev != nil && prev.head == head && prev.proxiesHead == proxiesHead {
 			continue
 		}
-		healths, err := catalog.Healths(tx, catalog.Target{Service: name})
+		healths, err := catalog.InstanceHealths(tx, catalog.Target{Service: name})
 		if err != nil {
 			return err
 		}

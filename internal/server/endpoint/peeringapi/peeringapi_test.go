@@ -90,7 +90,7 @@ func (c *cluster) rotateRoot(id string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	change := &ca.Install{Key: text, ClusterID: id, Settings: ca.Settings{LeafTTL: time.Hour, KeyType: ca.KeyEC, KeyBits: 256}, At: time.Now().Unix()}
+	change := &ca.InstallRoot{Key: text, ClusterID: id, Settings: ca.Settings{LeafTTL: time.Hour, KeyType: ca.KeyEC, KeyBits: 256}, At: time.Now().Unix()}
 	if c.root != nil {
 		cross, err := c.root.Vouch(root, 2, time.Now())
 		if err != nil {
@@ -99,7 +99,7 @@ func (c *cluster) rotateRoot(id string) {
 		root.Intermediates, change.Replaces = []string{cross}, c.root.Root.ID
 	}
 	change.Root = *root
-	if _, err := c.Apply(c.t.Context(), ca.TypeInstall, change); err != nil {
+	if _, err := c.Apply(c.t.Context(), ca.TypeInstallRoot, change); err != nil {
 		c.t.Fatal(err)
 	}
 	if c.root, err = signer.NewSigner(root, text); err != nil {

@@ -89,7 +89,7 @@ func (a *api) handleExplainQuery(ctx context.Context, r *httpapi.Request) (*http
 	}
 	if !auth.Allow(authz.ACL, "", authz.Write) {
 		if d.Name == "" && d.Template.Type == "" || !auth.Allow(authz.Query, d.Name, authz.Read) {
-			return nil, authz.Denied(auth, authz.Query, r.PathValue("id"), authz.Read)
+			return nil, authz.DeniedError(auth, authz.Query, r.PathValue("id"), authz.Read)
 		}
 		d.Redact()
 	}
@@ -181,7 +181,7 @@ func (a *api) executeLocal(ctx context.Context, j *job, token string) (nodes jso
 	if err != nil {
 		return nil, false, false, err
 	}
-	if token == "" && authz.ReadsNone(auth, authz.Service) {
+	if token == "" && authz.CanReadNone(auth, authz.Service) {
 		return json.RawMessage("[]"), false, false, nil
 	}
 	var matching []catalog.Health
@@ -201,11 +201,11 @@ func (a *api) executeLocal(ctx context.Context, j *job, token string) (nodes jso
 			}
 		}
 		rand.Shuffle(len(matching), func(i, k int) { matching[i], matching[k] = matching[k], matching[i] })
-		origin, err := coordinate.From(tx, j.Near)
+		origin, err := coordinate.NewOrigin(tx, j.Near)
 		if err != nil {
 			return query.Result{}, err
 		}
-		return query.Result{}, coordinate.Sort(&origin, matching, func(h catalog.Health) string { return h.Node.Node })
+		return query.Result{}, coordinate.SortByDistance(&origin, matching, func(h catalog.Health) string { return h.Node.Node })
 	})
 	if err != nil {
 		return nil, false, false, err
@@ -231,7 +231,7 @@ func (a *api) executeLocal(ctx context.Context, j *job, token string) (nodes jso
 // listInstanceHealth returns the instances of a query's service, from this cluster or imported from a peer.
 func (a *api) listInstanceHealth(tx *store.Txn, s *preparedquery.Service) ([]catalog.Health, error) {
 	if s.Peer == "" {
-		return catalog.Healths(tx, catalog.Target{Service: s.Service, Connect: s.Connect})
+		return catalog.InstanceHealths(tx, catalog.Target{Service: s.Service, Connect: s.Connect})
 	}
 	if s.Connect || a.Imported == nil {
 		return nil, nil

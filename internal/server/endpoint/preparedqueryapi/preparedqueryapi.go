@@ -104,7 +104,7 @@ func (a *api) serveDefinitions(ctx context.Context, r *httpapi.Request, find fun
 		switch readable := canManageACLs || named && auth.Allow(authz.Query, q.Name, authz.Read); {
 		case readable || byID && !named:
 		case byID:
-			return nil, authz.Denied(auth, authz.Query, "", authz.Read)
+			return nil, authz.DeniedError(auth, authz.Query, "", authz.Read)
 		default:
 			r.Visible(false)
 			continue
@@ -226,13 +226,13 @@ func (a *api) buildAuthorizedRow(ctx context.Context, r *httpapi.Request, d *pre
 	case err != nil:
 		return nil, err
 	case row.Template && !auth.AllowPrefix(authz.Query, row.Name, authz.Write):
-		return nil, fmt.Errorf("%w (a template needs it for all names with this prefix)", authz.Denied(auth, authz.Query, row.Name, authz.Write))
+		return nil, fmt.Errorf("%w (a template needs it for all names with this prefix)", authz.DeniedError(auth, authz.Query, row.Name, authz.Write))
 	case row.Template:
 		return row, nil
 	case row.Name == "":
 		return row, a.authorizeSession(ctx, auth, row.Session)
 	case !auth.Allow(authz.Query, row.Name, authz.Write):
-		return nil, authz.Denied(auth, authz.Query, row.Name, authz.Write)
+		return nil, authz.DeniedError(auth, authz.Query, row.Name, authz.Write)
 	default:
 		return row, nil
 	}
@@ -246,7 +246,7 @@ func (a *api) authorizeStoredQuery(ctx context.Context, auth authz.Authorizer, q
 	case q.Name == "" && auth.AllowPrefix(authz.Query, "", authz.Write), q.Name != "" && auth.Allow(authz.Query, q.Name, authz.Write):
 		return nil
 	default:
-		return authz.DeniedStored(auth, authz.Query, q.Name, authz.Write)
+		return authz.DeniedErrorRedacted(auth, authz.Query, q.Name, authz.Write)
 	}
 }
 
@@ -262,9 +262,9 @@ func (a *api) authorizeSession(ctx context.Context, auth authz.Authorizer, id st
 	case err != nil:
 		return err
 	case s == nil && !auth.AllowPrefix(authz.Session, "", authz.Write):
-		return authz.Denied(auth, authz.Session, "", authz.Write)
+		return authz.DeniedError(auth, authz.Session, "", authz.Write)
 	case s != nil && !auth.Allow(authz.Session, s.Node, authz.Write):
-		return authz.DeniedStored(auth, authz.Session, s.Node, authz.Write)
+		return authz.DeniedErrorRedacted(auth, authz.Session, s.Node, authz.Write)
 	default:
 		return nil
 	}

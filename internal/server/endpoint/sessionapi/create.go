@@ -124,14 +124,14 @@ func (a *api) authorizeCreate(ctx context.Context, r *httpapi.Request, s *sessio
 		return err
 	}
 	if !auth.Allow(authz.Session, s.Node, authz.Write) {
-		return authz.Denied(auth, authz.Session, s.Node, authz.Write)
+		return authz.DeniedError(auth, authz.Session, s.Node, authz.Write)
 	}
 	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		for id := range s.Checks {
 			if id == serfHealth {
 				continue
 			}
-			check, err := catalog.CheckOn(tx, s.Node, id)
+			check, err := catalog.CheckByID(tx, s.Node, id)
 			if err != nil {
 				return query.Result{}, err
 			}
@@ -163,7 +163,7 @@ func newCheckDeniedError(auth authz.Authorizer, s *session.Session, id string) e
 	if slices.Contains(s.NodeChecks, id) && !auth.Allow(authz.Node, s.Node, authz.Read) {
 		resource, name = authz.Node, s.Node
 	}
-	return fmt.Errorf("%w (for the check %q, if it exists)", authz.Denied(auth, resource, name, authz.Read), id)
+	return fmt.Errorf("%w (for the check %q, if it exists)", authz.DeniedError(auth, resource, name, authz.Read), id)
 }
 
 // parseSessionTTL returns a session's TTL, or 0 if it has none.

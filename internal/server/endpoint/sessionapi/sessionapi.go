@@ -45,7 +45,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 
 func (a *api) routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: "PUT", Pattern: "/v1/session/create", Where: httpapi.Leader, Handle: a.handleCreateSession, Permissions: authz.Permissions(authz.Write, authz.Session)},
+		{Method: "PUT", Pattern: "/v1/session/create", Where: httpapi.Leader, Handle: a.handleCreateSession, Permissions: authz.PermissionsFor(authz.Write, authz.Session)},
 		{Method: "PUT", Pattern: "/v1/session/destroy/{id}", Where: httpapi.Leader, Handle: a.handleDestroySession},
 		{Method: "PUT", Pattern: "/v1/session/renew/{id}", Where: httpapi.Leader, Handle: a.handleRenewSession},
 		{Method: "GET", Pattern: "/v1/session/info/{id}", Where: httpapi.Server, Handle: a.handleGetSession},
@@ -125,7 +125,7 @@ func (a *api) getSessionForWrite(ctx context.Context, r *httpapi.Request) (s *se
 		return nil, err
 	}
 	if !auth.Allow(authz.Session, s.Node, authz.Write) {
-		return nil, authz.DeniedStored(auth, authz.Session, s.Node, authz.Write)
+		return nil, authz.DeniedErrorRedacted(auth, authz.Session, s.Node, authz.Write)
 	}
 	return s, nil
 }

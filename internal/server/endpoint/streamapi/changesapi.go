@@ -325,7 +325,7 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 		parts.Go(func() error { return a.beat(ctx, req, o) }) // so that the agent in the other datacenter gets frames
 	}
 	var want []stream.Want
-	hidden := authz.ReadsNone(auth, authz.Key, authz.Node, authz.Service)
+	hidden := authz.CanReadNone(auth, authz.Key, authz.Node, authz.Service)
 	for _, name := range req.Topics {
 		if a.local(name) {
 			parts.Go(func() error { return a.follow(ctx, req.Token, name, o) })

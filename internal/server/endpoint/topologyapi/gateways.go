@@ -31,7 +31,7 @@ func (r *reader) leads(c *Call, kind string) (Step, error) {
 		s.Text = "no route leads from " + c.From + " to " + name + ": write one of the kind http-route or tcp-route, whose parent is " + c.From
 		return s, nil
 	}
-	links, res, err := gateway.Links(r.ws, r.tx, c.From)
+	links, res, err := gateway.LinkedServices(r.ws, r.tx, c.From)
 	r.index = max(r.index, res.Index)
 	for _, l := range links {
 		if l.Kind == kind && strings.EqualFold(l.Service, name) {

@@ -128,7 +128,7 @@ func (r *reader) readRules() error {
 		}
 		e, err := row.Entry()
 		if i, ok := e.(*entry.ServiceIntentions); ok && err == nil { // a newer version may have written the entry
-			list := intention.Of(i, row.CreateIndex, row.ModifyIndex)
+			list := intention.FromEntry(i, row.CreateIndex, row.ModifyIndex)
 			intention.Sort(list)
 			r.rules[i.Name] = list
 		}
@@ -183,7 +183,7 @@ func (r *reader) readUpstreams() error {
 		return err
 	}
 	r.index = max(r.index, res.Index)
-	leading, err := configentry.Reaching(r.tx, r.service)
+	leading, err := configentry.ServicesRoutingTo(r.tx, r.service)
 	if err != nil {
 		return err
 	}
@@ -287,7 +287,7 @@ func (r *reader) addRules() {
 	}
 	for to, list := range r.rules {
 		for _, i := range list {
-			if to != r.service && i.SourcePeer == "" && intention.Covers(i.SourceName, r.service) {
+			if to != r.service && i.SourcePeer == "" && intention.NameMatches(i.SourceName, r.service) {
 				add(r.service, to, "")
 			}
 		}
@@ -305,7 +305,7 @@ func (r *reader) rule(from, peer, to string) *intention.Intention {
 	for _, name := range names { // those for one service precede those for all
 		list := r.rules[name]
 		for n := range list {
-			if i := &list[n]; i.SourcePeer == peer && intention.Covers(i.SourceName, from) {
+			if i := &list[n]; i.SourcePeer == peer && intention.NameMatches(i.SourceName, from) {
 				return i
 			}
 		}
@@ -376,7 +376,7 @@ func (r *reader) side(name string) (*side, error) {
 
 // throughGateways returns the instances of the terminating gateways that lead to a service, and adds their names to s.
 func (r *reader) throughGateways(service string, s *side) (all []catalog.Health, err error) {
-	names, index, err := gateway.To(r.ws, r.tx, entry.KindTerminatingGateway, service)
+	names, index, err := gateway.GatewaysForService(r.ws, r.tx, entry.KindTerminatingGateway, service)
 	r.index, s.through = max(r.index, index), names
 	for _, name := range names {
 		found, err := r.instances(catalog.Target{Service: name})
@@ -395,7 +395,7 @@ func (r *reader) instances(t catalog.Target) ([]catalog.Health, error) {
 		return nil, err
 	}
 	r.index = max(r.index, res.Index)
-	return catalog.Healths(r.tx, t)
+	return catalog.InstanceHealths(r.tx, t)
 }
 
 // proxyOf describes a proxy with its worst check.

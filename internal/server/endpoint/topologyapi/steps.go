@@ -178,8 +178,8 @@ func allowed(c *Call, i *intention.Intention, native bool) Step {
 			s.Command = shellquote.Command("intention check -path /", c.From, c.To)
 		}
 	}
-	if i != nil && c.Result != Deny && i.ReadsRequests() {
-		tokens := intention.ProvidersOf([]intention.Intention{*i})
+	if i != nil && c.Result != Deny && i.IsL7() {
+		tokens := intention.JWTProviderNames([]intention.Intention{*i})
 		if len(tokens) > 0 && c.Intention != nil {
 			verb += ", and requires a JSON Web Token of " + strings.Join(tokens, " or ")
 		}

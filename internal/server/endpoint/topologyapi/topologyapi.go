@@ -70,8 +70,10 @@ func (a *api) topology(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		x := &reader{
 			ws: ws, tx: tx, service: service, datacenter: a.Datacenter, allow: a.Allow,
-			mayRead:     func(of authz.Resource, name string) bool { return r.Visible(auth.Allow(of, name, authz.Read)) },
-			mayReadRule: func(i *intention.Intention) bool { return authz.ReadsIntention(auth, i.SourceName, i.DestinationName) },
+			mayRead: func(of authz.Resource, name string) bool { return r.Visible(auth.Allow(of, name, authz.Read)) },
+			mayReadRule: func(i *intention.Intention) bool {
+				return authz.CanReadIntention(auth, i.SourceName, i.DestinationName)
+			},
 		}
 		found, err = x.read(to)
 		return query.Result{Index: x.index, Found: true}, err

@@ -90,7 +90,7 @@ func (p *plan) authorizeKey(i int) error {
 	default:
 	}
 	if !allow(authz.Key, o.Key, access) {
-		return authz.Denied(p.auth, authz.Key, o.Key, access)
+		return authz.DeniedError(p.auth, authz.Key, o.Key, access)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
 	return endpoint.Endpoint{Module: txn.Module(), Routes: []httpapi.Route{{
 		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.where, Handle: a.apply,
-		Permissions: authz.Permissions(authz.Read, authz.Key, authz.Service, authz.Node),
+		Permissions: authz.PermissionsFor(authz.Read, authz.Key, authz.Service, authz.Node),
 		MaxBody:     int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",
 	}}}
 }

@@ -367,7 +367,7 @@ func TestRemovedServicesAreReported(t *testing.T) {
 		t.Errorf("%d %s, notified %q", status, answer, s.hinted)
 	}
 	tx, _ := s.db.Read()
-	if removed, _, err := catalog.RemovedOf(nil, tx, "s1"); err != nil || len(removed) != 1 {
+	if removed, _, err := catalog.NodeRemovals(nil, tx, "s1"); err != nil || len(removed) != 1 {
 		t.Errorf("removed %+v, %v: the agent would register the service again", removed, err)
 	}
 }

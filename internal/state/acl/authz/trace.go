@@ -7,8 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Trace records whether the handler of a request has authorized it, so that a handler that forgets to fails closed. It may
-// be used concurrently. A nil Trace, which work that is not done for a client has, records nothing and requires nothing.
+// Trace records whether a request's handler has authorized it, so that a handler that forgets to fails closed. It is
+// safe for concurrent use. A nil Trace, as used for internal work, records nothing and requires nothing.
 type Trace struct {
 	resolved, granted atomic.Bool
 }
@@ -20,8 +20,8 @@ func WithTrace(ctx context.Context, t *Trace) context.Context {
 	return context.WithValue(ctx, traceKey{}, t)
 }
 
-// TraceOf returns the Trace of a context, or nil.
-func TraceOf(ctx context.Context) *Trace {
+// TraceFromContext returns the Trace of a context, or nil.
+func TraceFromContext(ctx context.Context) *Trace {
 	t, _ := ctx.Value(traceKey{}).(*Trace)
 	return t
 }
@@ -50,7 +50,8 @@ func (t *Trace) RequireResolve() error {
 	return failure.New(failure.Internal, "the handler did not authorize the request; please report this bug")
 }
 
-// RequireGrant fails as PermissionDenied unless a permission was granted. No write passes with an empty set of them.
+// RequireGrant fails with PermissionDenied unless a permission was granted, so that no write passes with an empty set
+// of permissions.
 func (t *Trace) RequireGrant() error {
 	if t == nil || t.granted.Load() {
 		return nil
@@ -58,5 +59,5 @@ func (t *Trace) RequireGrant() error {
 	return failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": no permission allows this write")
 }
 
-// Delegate declares that the request of ctx is passed on with its token to a handler or agent that authorizes it.
-func Delegate(ctx context.Context) { TraceOf(ctx).RecordResolve() }
+// Delegate declares that ctx's request is forwarded with its token to a handler or agent that authorizes it.
+func Delegate(ctx context.Context) { TraceFromContext(ctx).RecordResolve() }

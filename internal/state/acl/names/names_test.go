@@ -29,7 +29,7 @@ func TestNames(t *testing.T) {
 		{long + long, true, true, false, true},
 		{name: long + long + "a"},
 	} {
-		if got := [4]bool{Policy(c.name), Role(c.name), AuthMethod(c.name), Identity(c.name)}; got != [4]bool{c.policy, c.role, c.method, c.identity} {
+		if got := [4]bool{ValidPolicy(c.name), ValidRole(c.name), ValidAuthMethod(c.name), ValidIdentity(c.name)}; got != [4]bool{c.policy, c.role, c.method, c.identity} {
 			t.Errorf("%q as the name of a policy, role, auth method, identity = %v", c.name, got)
 		}
 	}

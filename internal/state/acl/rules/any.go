@@ -2,8 +2,8 @@ package rules
 
 import "github.com/ctl-sh/ctl/internal/state/acl/authz"
 
-// AllowAny reports whether the set grants an access to at least one object of a resource. The empty resource stands for
-// all of them. It takes time in proportion to the number of rules.
+// AllowAny reports whether the set grants access to at least one object of a resource. The empty resource means any
+// resource. It is linear in the number of rules.
 func (s *Set) AllowAny(r authz.Resource, a authz.Access) bool {
 	switch {
 	case r == "":
@@ -17,14 +17,14 @@ func (s *Set) AllowAny(r authz.Resource, a authz.Access) bool {
 		if n := s.named[authz.Service]; n != nil {
 			for _, grants := range []map[string]grant{n.exact, n.prefix} {
 				for _, g := range grants {
-					if s.intentions(g, true).permits(a) {
+					if s.intentionsLevel(g, true).allowsAccess(a) {
 						return true
 					}
 				}
 			}
 		}
-		return s.fallback.permits(a)
-	case named[r]:
+		return s.fallback.allowsAccess(a)
+	case namedResources[r]:
 		return s.AllowBelow(r, "", a)
 	default:
 		return s.Allow(r, "", a)

@@ -17,20 +17,20 @@ var (
 // alphabet has few letters, so that random names often match.
 const alphabet = "abA"
 
-func randomName(r *rand.Rand, longest int) string {
-	b := make([]byte, r.IntN(longest+1))
+func randomName(r *rand.Rand, maxLen int) string {
+	b := make([]byte, r.IntN(maxLen+1))
 	for i := range b {
 		b[i] = alphabet[r.IntN(len(alphabet))]
 	}
 	return string(b)
 }
 
-// randomService returns a random name, or that of the intentions for all services, for which there may be rules, too.
-func randomService(r *rand.Rand, longest int) string {
+// randomService returns a random name, or the wildcard, which rules can name too.
+func randomService(r *rand.Rand, maxLen int) string {
 	if r.IntN(8) == 0 {
 		return authz.AllServices
 	}
-	return randomName(r, longest)
+	return randomName(r, maxLen)
 }
 
 func randomPolicies(r *rand.Rand) (policies []Policy) {
@@ -39,7 +39,7 @@ func randomPolicies(r *rand.Rand) (policies []Policy) {
 		var p Policy
 		for range r.IntN(6) {
 			rule := Rule{Resource: resources[r.IntN(len(resources))], Level: []Level{Read, Write, Deny}[r.IntN(3)]}
-			if named[rule.Resource] {
+			if namedResources[rule.Resource] {
 				rule.Name, rule.Prefix = randomName(r, 3), r.IntN(2) == 0
 			}
 			if rule.Resource == authz.Service && r.IntN(3) == 0 {
@@ -55,13 +55,13 @@ func randomPolicies(r *rand.Rand) (policies []Policy) {
 	return policies
 }
 
-// model answers the question by trying all rules, in the words of the documentation. For the intentions for all services it
-// asks for those of each: a write needs the right for all, a read that for one.
-func model(policies []Policy, allow bool, r authz.Resource, name string, a authz.Access) bool {
+// modelAllow is the reference model: it tries all rules, as the documentation describes. For the wildcard intention it
+// checks each service: a write needs permission on all, a read on any.
+func modelAllow(policies []Policy, allow bool, r authz.Resource, name string, a authz.Access) bool {
 	if r == authz.Key || r == authz.Event {
-		return modelOfName(policies, allow, r, name, a)
+		return modelAllowName(policies, allow, r, name, a)
 	}
-	if a == authz.Write && (r == authz.Service || r == authz.Intention) && !modelOfCase(policies, allow, r, name, a) {
+	if a == authz.Write && (r == authz.Service || r == authz.Intention) && !modelAllowCaseSensitive(policies, allow, r, name, a) {
 		return false
 	}
 	var lower Policy
@@ -71,24 +71,24 @@ func model(policies []Policy, allow bool, r authz.Resource, name string, a authz
 			lower.Rules = append(lower.Rules, rule)
 		}
 	}
-	return modelOfCase([]Policy{lower}, allow, r, strings.ToLower(name), a)
+	return modelAllowCaseSensitive([]Policy{lower}, allow, r, strings.ToLower(name), a)
 }
 
-// modelOfCase is model with case-sensitive names.
-func modelOfCase(policies []Policy, allow bool, r authz.Resource, name string, a authz.Access) bool {
+// modelAllowCaseSensitive is model with case-sensitive names.
+func modelAllowCaseSensitive(policies []Policy, allow bool, r authz.Resource, name string, a authz.Access) bool {
 	if r != authz.Intention || name != authz.AllServices {
-		return modelOfName(policies, allow, r, name, a)
+		return modelAllowName(policies, allow, r, name, a)
 	}
 	for _, service := range append(allNames(4), "*", "*z") {
-		if allowed := modelOfName(policies, allow, r, service, a); allowed == (a == authz.Read) {
+		if allowed := modelAllowName(policies, allow, r, service, a); allowed == (a == authz.Read) {
 			return allowed
 		}
 	}
 	return a != authz.Read
 }
 
-func modelOfName(policies []Policy, allow bool, r authz.Resource, name string, a authz.Access) bool {
-	asked := r
+func modelAllowName(policies []Policy, allow bool, r authz.Resource, name string, a authz.Access) bool {
+	requested := r
 	if r == authz.Intention {
 		r = authz.Service
 	}
@@ -107,7 +107,7 @@ func modelOfName(policies []Policy, allow bool, r authz.Resource, name string, a
 		if level == 0 {
 			continue
 		}
-		if asked == authz.Intention {
+		if requested == authz.Intention {
 			if intentions == 0 && level != Deny {
 				intentions = Read
 			}
@@ -122,21 +122,21 @@ func modelOfName(policies []Policy, allow bool, r authz.Resource, name string, a
 			return level == Write
 		}
 	}
-	switch asked {
+	switch requested {
 	case authz.ACL:
 		return false
 	case authz.Mesh, authz.Peering:
-		return modelOfName(policies, allow, authz.Operator, "", a)
+		return modelAllowName(policies, allow, authz.Operator, "", a)
 	default:
 		return allow
 	}
 }
 
 // allNames returns all names up to a length, also with a letter that no rule has.
-func allNames(longest int) []string {
+func allNames(maxLen int) []string {
 	names := []string{""}
 	for i := 0; i < len(names); i++ {
-		if len(names[i]) < longest {
+		if len(names[i]) < maxLen {
 			for _, c := range alphabet + "z" {
 				names = append(names, names[i]+string(c))
 			}
@@ -157,18 +157,18 @@ func TestDecisionsAgreeWithModel(t *testing.T) {
 		s := NewSet(policies, allow)
 		res := resources[r.IntN(len(resources))]
 		name := ""
-		if named[res] || res == authz.Intention {
+		if namedResources[res] || res == authz.Intention {
 			name = randomService(r, 4)
 		}
 		a := []authz.Access{authz.Read, authz.Write, authz.List}[r.IntN(3)]
-		if got, want := s.Allow(res, name, a), model(policies, allow, res, name, a); got != want {
+		if got, want := s.Allow(res, name, a), modelAllow(policies, allow, res, name, a); got != want {
 			t.Fatalf("%v, default allow %t: %s %s %q: %t, want %t", policies, allow, a, res, name, got, want)
 		}
 		prefix := randomName(r, 2)
 		want, below := true, false
 		for _, name := range all {
 			if strings.HasPrefix(name, prefix) {
-				allowed := model(policies, allow, authz.Key, name, authz.Write)
+				allowed := modelAllow(policies, allow, authz.Key, name, authz.Write)
 				want, below = want && allowed, below || allowed
 			}
 		}
@@ -189,10 +189,10 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// What Parse understood means the same when it is written again.
+		// Parsed rules survive a round trip.
 		var lines []string
 		for _, r := range rules {
-			if strings.ContainsAny(r.Name, "\"\\$\n\r") || !printable(r.Name) {
+			if strings.ContainsAny(r.Name, "\"\\$\n\r") || !isPrintable(r.Name) {
 				return
 			}
 			lines = append(lines, r.String())
@@ -224,11 +224,11 @@ func FuzzMerge(f *testing.F) {
 		for _, r := range append(a, b...) {
 			for _, access := range []authz.Access{authz.Read, authz.List, authz.Write} {
 				for _, name := range []string{r.Name, r.Name + "x"} {
-					if !named[r.Resource] {
+					if !namedResources[r.Resource] {
 						name = ""
 					}
 					got, want := one.Allow(r.Resource, name, access), other.Allow(r.Resource, name, access)
-					if got != want || got != model([]Policy{{Rules: a}, {Rules: b}}, false, r.Resource, name, access) {
+					if got != want || got != modelAllow([]Policy{{Rules: a}, {Rules: b}}, false, r.Resource, name, access) {
 						t.Fatalf("%q and %q: %s %s %q: %t, in the other order %t", first, second, access, r.Resource, name, got, want)
 					}
 				}
@@ -237,7 +237,7 @@ func FuzzMerge(f *testing.F) {
 	})
 }
 
-func printable(s string) bool {
+func isPrintable(s string) bool {
 	for _, r := range s {
 		if r < ' ' || r > '~' {
 			return false

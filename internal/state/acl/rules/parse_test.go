@@ -8,7 +8,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func TestMistakesAreRefused(t *testing.T) {
+func TestInvalidRulesAreRejected(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{`key "a" { policy = "foo" }`, `Invalid key policy: at 1:20: the string "foo" is no level; there are read, list, write and deny`},
 		{`key "a" { }`, `Invalid key policy: at 1:5: the rule for "a" has no policy`},
@@ -37,7 +37,7 @@ func TestMistakesAreRefused(t *testing.T) {
 	}
 }
 
-func TestWithoutEffect(t *testing.T) {
+func TestIgnoredRules(t *testing.T) {
 	for _, text := range []string{
 		"", "{}", "# c", "// c\n/* c */", `identity "a" { policy = "read" }`, `partition "default" { mesh = "read" }`,
 		`namespace_prefix "" { acl = "write" }`,
@@ -48,8 +48,8 @@ func TestWithoutEffect(t *testing.T) {
 	}
 }
 
-// question is a letter and a name, such as k:a for the key a, or the name of a resource without names.
-func question(t *testing.T, q string) (authz.Resource, string) {
+// parseResourceSpec parses a letter and a name, such as k:a for the key a, or the name of a resource without names.
+func parseResourceSpec(t *testing.T, q string) (authz.Resource, string) {
 	t.Helper()
 	letter, name, found := strings.Cut(q, ":")
 	if !found {
@@ -64,8 +64,8 @@ func question(t *testing.T, q string) (authz.Resource, string) {
 	return r, name
 }
 
-// TestRecordedDecisions has the decisions of a Consul of release 1.16. A "|" separates policies of a token;
-// the letters are the permitted accesses: read, list, write.
+// TestRecordedDecisions checks against decisions recorded from Consul 1.16. A "|" separates a token's policies; the
+// letters are the allowed access types: read, list, write.
 func TestRecordedDecisions(t *testing.T) {
 	for _, c := range []struct{ rules, want string }{
 		{`key_prefix "" { policy = "deny" } key "a" { policy = "read" }`, "k:a=r k:ab=-"},
@@ -128,7 +128,7 @@ func TestRecordedDecisions(t *testing.T) {
 			if i := strings.LastIndex(want, "="); i >= 0 {
 				q, letters = want[:i], want[i+1:]
 			}
-			r, name := question(t, q)
+			r, name := parseResourceSpec(t, q)
 			got := ""
 			for _, a := range []authz.Access{authz.Read, authz.List, authz.Write} {
 				if (a != authz.List || r == authz.Key) && s.Allow(r, name, a) {

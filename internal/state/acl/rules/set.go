@@ -23,13 +23,13 @@ type Policy struct {
 type Set struct {
 	revision uint64
 	unnamed  map[authz.Resource]grant
-	named    map[authz.Resource]*names
+	named    map[authz.Resource]*ruleIndex
 	// fallback is the level of requests without a rule: Write or Deny.
 	fallback Level
-	// readSome and writeAll decide who may read and write the intentions for all services.
-	readSome, writeAll decision
-	// exactCase contains the service rules again, with case-sensitive names; see decide.
-	exactCase *names
+	// readAny and writeAll are the precomputed decisions for reading and writing the wildcard intention.
+	readAny, writeAll decision
+	// exactCase contains the service rules again, with case-sensitive names; see effectiveLevel.
+	exactCase *ruleIndex
 }
 
 // decision is a level and the grant that gave it, which is zero if there is no rule.
@@ -41,15 +41,15 @@ type decision struct {
 // grant is the result of all rules with the same name.
 type grant struct {
 	level Level
-	// intentions is 0 if no rule has this member.
+	// intentions is 0 if no rule sets it.
 	intentions Level
-	// from and rule are the policy and the rule that gave the level.
-	from string
-	rule Rule
+	// policyName and rule identify the rule that set the level.
+	policyName string
+	rule       Rule
 }
 
-// names contains the rules for one resource with names.
-type names struct {
+// ruleIndex contains the rules for one resource with names.
+type ruleIndex struct {
 	exact, prefix map[string]grant
 	// lengths contains the different lengths of the prefixes in bytes, the longest first.
 	lengths []int
@@ -62,72 +62,73 @@ type names struct {
 // name nodes.
 func foldsCase(r authz.Resource) bool { return r != authz.Key && r != authz.Event }
 
-func newNames(fold bool) *names {
-	return &names{
+func newRuleIndex(fold bool) *ruleIndex {
+	return &ruleIndex{
 		exact:  map[string]grant{},
 		prefix: map[string]grant{},
 		fold:   fold,
 	}
 }
 
-// key returns the form in which a name is compared. It folds case exactly as the store's indexes do.
-func (n *names) key(name string) string {
+// normalizeName returns the form in which a name is compared. It folds case exactly as the store's indexes do.
+func (n *ruleIndex) normalizeName(name string) string {
 	if n.fold {
 		return strings.ToLower(name)
 	}
 	return name
 }
 
-// add merges a rule with those that have the same name.
-func (n *names) add(policy string, r Rule) {
-	key := n.key(r.Name)
+// addRule merges a rule with those that have the same name.
+func (n *ruleIndex) addRule(policy string, r Rule) {
+	key := n.normalizeName(r.Name)
 	if !r.Prefix {
-		n.exact[key] = n.exact[key].add(policy, r)
+		n.exact[key] = n.exact[key].mergeRule(policy, r)
 		return
 	}
-	n.prefix[key] = n.prefix[key].add(policy, r)
+	n.prefix[key] = n.prefix[key].mergeRule(policy, r)
 	at, found := slices.BinarySearchFunc(n.lengths, len(key), func(a, b int) int { return cmp.Compare(b, a) })
 	if !found {
 		n.lengths = slices.Insert(n.lengths, at, len(key))
 	}
 }
 
-// created is the number of sets that exist or existed.
-var created atomic.Uint64
+// lastRevision is the revision of the most recently created Set.
+var lastRevision atomic.Uint64
 
-// NewSet prepares the rules of all policies of a token. allow is the result for resources without a rule.
-func NewSet(policies []Policy, allow bool) *Set {
-	s := &Set{revision: created.Add(1), unnamed: map[authz.Resource]grant{}, named: map[authz.Resource]*names{}, fallback: Deny}
-	if allow {
+// NewSet compiles the rules of all of a token's policies. defaultAllow is the result for resources without a rule.
+func NewSet(policies []Policy, defaultAllow bool) *Set {
+	s := &Set{revision: lastRevision.Add(1), unnamed: map[authz.Resource]grant{}, named: map[authz.Resource]*ruleIndex{}, fallback: Deny}
+	if defaultAllow {
 		s.fallback = Write
 	}
 	for _, p := range policies {
 		for _, r := range p.Rules {
-			if !named[r.Resource] {
-				s.unnamed[r.Resource] = s.unnamed[r.Resource].add(p.Name, r)
+			if !namedResources[r.Resource] {
+				s.unnamed[r.Resource] = s.unnamed[r.Resource].mergeRule(p.Name, r)
 				continue
 			}
 			if s.named[r.Resource] == nil {
-				s.named[r.Resource] = newNames(foldsCase(r.Resource))
+				s.named[r.Resource] = newRuleIndex(foldsCase(r.Resource))
 			}
-			s.named[r.Resource].add(p.Name, r)
+			s.named[r.Resource].addRule(p.Name, r)
 			if r.Resource == authz.Service {
 				if s.exactCase == nil {
-					s.exactCase = newNames(false)
+					s.exactCase = newRuleIndex(false)
 				}
-				s.exactCase.add(p.Name, r)
+				s.exactCase.addRule(p.Name, r)
 			}
 		}
 	}
-	s.readSome = s.allServices(s.named[authz.Service], policies, authz.Read)
-	s.writeAll = s.allServices(s.exactCase, policies, authz.Write)
+	s.readAny = s.decideWildcardIntention(s.named[authz.Service], policies, authz.Read)
+	s.writeAll = s.decideWildcardIntention(s.exactCase, policies, authz.Write)
 	return s
 }
 
-// allServices decides about an access to the intentions for all services. They apply to each service, so a write needs
-// the right for every name: the first rule that refuses it decides. For a read, the right for one name is enough: the
-// first rule that permits it decides. Without such a rule, that for the prefix "" decides, or the default policy.
-func (s *Set) allServices(n *names, policies []Policy, a authz.Access) decision {
+// decideWildcardIntention decides access to the wildcard intention. It applies to every service, so a write needs
+// permission on every name: the first rule that denies it decides. For a read, permission on one name is enough: the
+// first rule that allows it decides. Without such a rule, the rule for the prefix "" decides, or else the default
+// policy.
+func (s *Set) decideWildcardIntention(n *ruleIndex, policies []Policy, a authz.Access) decision {
 	if n == nil {
 		return decision{level: s.fallback}
 	}
@@ -136,46 +137,46 @@ func (s *Set) allServices(n *names, policies []Policy, a authz.Access) decision 
 			if r.Resource != authz.Service {
 				continue
 			}
-			g := n.of(r)
-			if level := s.intentions(g, true); level.permits(a) == (a == authz.Read) {
+			g := n.grantForRule(r)
+			if level := s.intentionsLevel(g, true); level.allowsAccess(a) == (a == authz.Read) {
 				return decision{level, g}
 			}
 		}
 	}
 	g, ok := n.prefix[""]
-	return decision{s.intentions(g, ok), g}
+	return decision{s.intentionsLevel(g, ok), g}
 }
 
-func (g grant) add(from string, r Rule) grant {
+func (g grant) mergeRule(policyName string, r Rule) grant {
 	if r.Level > g.level {
-		g.level, g.from, g.rule = r.Level, from, r
+		g.level, g.policyName, g.rule = r.Level, policyName, r
 	}
 	g.intentions = max(g.intentions, r.Intentions)
 	return g
 }
 
-// of returns the grant to which a rule belongs.
-func (n *names) of(r Rule) grant {
+// grantForRule returns the grant to which a rule belongs.
+func (n *ruleIndex) grantForRule(r Rule) grant {
 	if r.Prefix {
-		return n.prefix[n.key(r.Name)]
+		return n.prefix[n.normalizeName(r.Name)]
 	}
-	return n.exact[n.key(r.Name)]
+	return n.exact[n.normalizeName(r.Name)]
 }
 
-// find returns the grant for a name: that of the exact rule, else that of the longest prefix.
-func (n *names) find(name string) (grant, bool) {
+// lookupGrant returns the grant for a name: the exact match, or else the longest prefix match.
+func (n *ruleIndex) lookupGrant(name string) (grant, bool) {
 	if n == nil {
 		return grant{}, false
 	}
-	name = n.key(name)
+	name = n.normalizeName(name)
 	if g, ok := n.exact[name]; ok {
 		return g, true
 	}
-	return n.longest(name)
+	return n.longestPrefixGrant(name)
 }
 
-// longest returns the grant of the longest prefix of name, which is a result of key.
-func (n *names) longest(name string) (grant, bool) {
+// longestPrefixGrant returns the grant for the longest matching prefix of name, which must be normalized.
+func (n *ruleIndex) longestPrefixGrant(name string) (grant, bool) {
 	for _, length := range n.lengths {
 		if length <= len(name) {
 			if g, ok := n.prefix[name[:length]]; ok {
@@ -186,41 +187,41 @@ func (n *names) longest(name string) (grant, bool) {
 	return grant{}, false
 }
 
-// decide returns the level that has effect for an access to a resource, and the grant with its rule. The grant is zero
+// effectiveLevel returns the level that has effect for an access to a resource, and the grant with its rule. The grant is zero
 // if there is no rule.
 //
 // A write to a service or its intentions must also be allowed by the rules that match the name in its exact case.
 // Certificates and the sources of intentions are case-sensitive, so a token for "web" must not be able to act as "WEB",
 // which an intention that denies "web" would not match.
-func (s *Set) decide(r authz.Resource, name string, a authz.Access) (Level, grant) {
-	level, g := s.match(r, name, a)
+func (s *Set) effectiveLevel(r authz.Resource, name string, a authz.Access) (Level, grant) {
+	level, g := s.matchRule(r, name, a)
 	switch {
 	case a != authz.Write || level != Write:
 	case r == authz.Service:
-		if exact, ok := s.exactCase.find(name); ok {
+		if exact, ok := s.exactCase.lookupGrant(name); ok {
 			return exact.level, exact
 		}
 		return s.fallback, grant{}
 	case r == authz.Intention && name != authz.AllServices:
-		exact, ok := s.exactCase.find(name)
-		return s.intentions(exact, ok), exact
+		exact, ok := s.exactCase.lookupGrant(name)
+		return s.intentionsLevel(exact, ok), exact
 	}
 	return level, g
 }
 
-// match is decide without the additional condition for writes to services.
-func (s *Set) match(r authz.Resource, name string, a authz.Access) (Level, grant) {
+// matchRule is effectiveLevel without the exact-case check for service writes.
+func (s *Set) matchRule(r authz.Resource, name string, a authz.Access) (Level, grant) {
 	switch r {
 	case authz.Intention:
 		if name == authz.AllServices {
 			d := s.writeAll
 			if a == authz.Read {
-				d = s.readSome
+				d = s.readAny
 			}
 			return d.level, d.grant
 		}
-		g, ok := s.named[authz.Service].find(name)
-		return s.intentions(g, ok), g
+		g, ok := s.named[authz.Service].lookupGrant(name)
+		return s.intentionsLevel(g, ok), g
 	case authz.ACL:
 		if g, ok := s.unnamed[r]; ok {
 			return g.level, g
@@ -234,8 +235,8 @@ func (s *Set) match(r authz.Resource, name string, a authz.Access) (Level, grant
 	default:
 	}
 	g, ok := s.unnamed[r]
-	if named[r] {
-		g, ok = s.named[r].find(name)
+	if namedResources[r] {
+		g, ok = s.named[r].lookupGrant(name)
 	}
 	if !ok {
 		return s.fallback, g
@@ -243,8 +244,8 @@ func (s *Set) match(r authz.Resource, name string, a authz.Access) (Level, grant
 	return g.level, g
 }
 
-// intentions returns the level for the intentions of a service to which the grant applies.
-func (s *Set) intentions(g grant, ok bool) Level {
+// intentionsLevel returns the level for the intentions of a service to which the grant applies.
+func (s *Set) intentionsLevel(g grant, ok bool) Level {
 	switch {
 	case !ok:
 		return s.fallback
@@ -257,8 +258,8 @@ func (s *Set) intentions(g grant, ok bool) Level {
 	}
 }
 
-// permits reports whether the level includes an access.
-func (l Level) permits(a authz.Access) bool {
+// allowsAccess reports whether the level includes an access.
+func (l Level) allowsAccess(a authz.Access) bool {
 	switch a {
 	case authz.Read:
 		return l != Deny
@@ -273,49 +274,49 @@ func (l Level) permits(a authz.Access) bool {
 
 // Allow implements authz.Authorizer.
 func (s *Set) Allow(r authz.Resource, name string, a authz.Access) bool {
-	level, _ := s.decide(r, name, a)
-	return level.permits(a)
+	level, _ := s.effectiveLevel(r, name, a)
+	return level.allowsAccess(a)
 }
 
 // AllowPrefix implements authz.Authorizer. Every rule for a name that begins with prefix must permit the
 // access, too.
 func (s *Set) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool {
-	if r == authz.Service && a == authz.Write && !s.permitsAll(s.exactCase, prefix, a) {
+	if r == authz.Service && a == authz.Write && !s.allowsAllUnderPrefix(s.exactCase, prefix, a) {
 		return false
 	}
-	return s.permitsAll(s.named[r], prefix, a)
+	return s.allowsAllUnderPrefix(s.named[r], prefix, a)
 }
 
-func (s *Set) permitsAll(n *names, prefix string, a authz.Access) bool {
-	for level := range s.levels(n, prefix) {
-		if !level.permits(a) {
+func (s *Set) allowsAllUnderPrefix(n *ruleIndex, prefix string, a authz.Access) bool {
+	for level := range s.levelsUnderPrefix(n, prefix) {
+		if !level.allowsAccess(a) {
 			return false
 		}
 	}
 	return true
 }
 
-// AllowBelow implements authz.Below.
+// AllowBelow implements authz.PrefixSearcher.
 func (s *Set) AllowBelow(r authz.Resource, prefix string, a authz.Access) bool {
-	for level := range s.levels(s.named[r], prefix) {
-		if level.permits(a) {
+	for level := range s.levelsUnderPrefix(s.named[r], prefix) {
+		if level.allowsAccess(a) {
 			return true
 		}
 	}
 	return false
 }
 
-// levels yields the levels of all names that begin with prefix: that of names without a rule of their own, and those of
-// the rules for such names.
-func (s *Set) levels(n *names, prefix string) iter.Seq[Level] {
+// levelsUnderPrefix yields every level that applies to a name beginning with prefix: first the level for names without
+// a more specific rule, then the level of each rule under the prefix.
+func (s *Set) levelsUnderPrefix(n *ruleIndex, prefix string) iter.Seq[Level] {
 	return func(yield func(Level) bool) {
 		if n == nil {
 			yield(s.fallback)
 			return
 		}
-		prefix := n.key(prefix)
+		prefix := n.normalizeName(prefix)
 		level := s.fallback
-		if g, ok := n.longest(prefix); ok {
+		if g, ok := n.longestPrefixGrant(prefix); ok {
 			level = g.level
 		}
 		if !yield(level) {
@@ -331,7 +332,7 @@ func (s *Set) levels(n *names, prefix string) iter.Seq[Level] {
 	}
 }
 
-// Decision explains the result for one question.
+// Decision explains the result of one authorization check.
 type Decision struct {
 	Allow bool
 	// Policy is the name of the policy with the rule that decided; "" if the default policy did.
@@ -349,6 +350,6 @@ type Explainer interface {
 
 // Explain is like Allow, and names the rule that decided.
 func (s *Set) Explain(r authz.Resource, name string, a authz.Access) Decision {
-	level, g := s.decide(r, name, a)
-	return Decision{Allow: level.permits(a), Policy: g.from, Rule: g.rule}
+	level, g := s.effectiveLevel(r, name, a)
+	return Decision{Allow: level.allowsAccess(a), Policy: g.policyName, Rule: g.rule}
 }

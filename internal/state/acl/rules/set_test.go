@@ -34,11 +34,11 @@ func TestRulesFoldCaseLikeTheStore(t *testing.T) {
 	}
 	s := NewSet([]Policy{{Name: "p", Rules: rules}}, false)
 	tests := []struct {
-		name     string
-		resource authz.Resource
-		asked    string
-		access   authz.Access
-		want     bool
+		name      string
+		resource  authz.Resource
+		requested string
+		access    authz.Access
+		want      bool
 	}{
 		{"a protected service in capitals", authz.Service, "DB", authz.Write, false},
 		{"its intentions", authz.Intention, "Db", authz.Write, false},
@@ -64,8 +64,8 @@ func TestRulesFoldCaseLikeTheStore(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			if got := s.Allow(tt.resource, tt.asked, tt.access); got != tt.want {
-				t.Errorf("Allow(%s, %q, %s) = %t, want %t", tt.resource, tt.asked, tt.access, got, tt.want)
+			if got := s.Allow(tt.resource, tt.requested, tt.access); got != tt.want {
+				t.Errorf("Allow(%s, %q, %s) = %t, want %t", tt.resource, tt.requested, tt.access, got, tt.want)
 			}
 		})
 	}

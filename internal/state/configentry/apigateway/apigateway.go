@@ -1,9 +1,9 @@
 // Package apigateway binds routes to API gateways, and computes the status of both.
 //
-// It is a function of the configuration entries: Update returns the entries that a change of others affects. Package
+// It is a pure function of the config entries: Reconcile returns the entries that a change to others affects. Package
 // configentry writes them to the log together with that change, so that the status is never out of date.
 //
-// Source: the public documentation of API gateways. Reasons and messages are those that clients know.
+// Source: the public documentation of API gateways. Reasons and messages are those that clients expect.
 package apigateway
 
 import (
@@ -32,38 +32,38 @@ type Change struct {
 	Entry      entry.Entry
 }
 
-// Update returns the gateways and routes whose status is not the stored one, and the BoundAPIGateways that differ from the
+// Reconcile returns the gateways and routes whose status is not the stored one, and the BoundAPIGateways that differ from the
 // stored ones. It does not modify entries of the source. Conditions that did not change keep their time.
-func Update(src Source, datacenter string, now time.Time) []Change {
-	u := &update{Source: src, chains: discochain.NewChecker(src, datacenter), now: now, gateways: map[string]*gateway{}, protocols: map[string]string{}}
+func Reconcile(src Source, datacenter string, now time.Time) []Change {
+	u := &reconciler{Source: src, chains: discochain.NewChecker(src, datacenter), now: now, gateways: map[string]*gateway{}, protocols: map[string]string{}}
 	for _, e := range src.List(entry.KindAPIGateway) {
-		g := u.gateway(e.(*entry.APIGateway))
+		g := u.resolveGateway(e.(*entry.APIGateway))
 		u.gateways[strings.ToLower(g.Name)] = g
 	}
 	for _, e := range src.List(entry.KindHTTPRoute) {
 		r := e.(*entry.HTTPRoute)
 		changed := *r
-		changed.Status = u.route(&route{
+		changed.Status = u.bindRoute(&route{
 			ref: entry.Reference{Kind: r.Kind, Name: r.Name}, protocol: "http", parents: r.Parents, services: httpServices(r),
-			hostnames: r.Hostnames, missing: u.missingProviders(filters(r)...),
+			hostnames: r.Hostnames, missingProvider: u.firstMissingJWTProvider(routeJWTs(r)...),
 		}, r.Status)
-		u.add(&changed, !reflect.DeepEqual(changed.Status, r.Status))
+		u.addIfChanged(&changed, !reflect.DeepEqual(changed.Status, r.Status))
 	}
 	for _, e := range src.List(entry.KindTCPRoute) {
 		r := e.(*entry.TCPRoute)
 		changed := *r
-		changed.Status = u.route(&route{
+		changed.Status = u.bindRoute(&route{
 			ref: entry.Reference{Kind: r.Kind, Name: r.Name}, protocol: "tcp", parents: r.Parents, services: tcpServices(r),
 		}, r.Status)
-		u.add(&changed, !reflect.DeepEqual(changed.Status, r.Status))
+		u.addIfChanged(&changed, !reflect.DeepEqual(changed.Status, r.Status))
 	}
 	for _, e := range src.List(entry.KindAPIGateway) {
 		g := u.gateways[strings.ToLower(e.(*entry.APIGateway).Name)]
 		changed := *g.APIGateway
-		changed.Status = u.status(g.conditions(), g.Status)
-		u.add(&changed, !reflect.DeepEqual(changed.Status, g.Status))
+		changed.Status = u.buildStatus(g.statusConditions(), g.Status)
+		u.addIfChanged(&changed, !reflect.DeepEqual(changed.Status, g.Status))
 		old, _ := src.Entry(entry.KindBoundAPIGateway, g.Name).(*entry.BoundAPIGateway)
-		u.add(&g.bound, old == nil || !reflect.DeepEqual(&g.bound, old))
+		u.addIfChanged(&g.bound, old == nil || !reflect.DeepEqual(&g.bound, old))
 	}
 	for _, e := range src.List(entry.KindBoundAPIGateway) {
 		if kind, name := e.Key(); u.gateways[strings.ToLower(name)] == nil {
@@ -73,7 +73,7 @@ func Update(src Source, datacenter string, now time.Time) []Change {
 	return u.changes
 }
 
-type update struct {
+type reconciler struct {
 	Source
 	chains    *discochain.Checker
 	now       time.Time
@@ -82,15 +82,16 @@ type update struct {
 	changes   []Change
 }
 
-func (u *update) add(e entry.Entry, changed bool) {
+func (u *reconciler) addIfChanged(e entry.Entry, changed bool) {
 	if changed {
 		kind, name := e.Key()
 		u.changes = append(u.changes, Change{kind, name, e})
 	}
 }
 
-// status returns the status with the given conditions, by type and resource.
-func (u *update) status(conditions []entry.Condition, old entry.Status) entry.Status {
+// buildStatus returns a status with the given conditions, sorted by type and resource. Unchanged conditions keep their
+// transition time.
+func (u *reconciler) buildStatus(conditions []entry.Condition, old entry.Status) entry.Status {
 	for i := range conditions {
 		c := &conditions[i]
 		c.LastTransitionTime = &u.now
@@ -108,28 +109,28 @@ func (u *update) status(conditions []entry.Condition, old entry.Status) entry.St
 	return entry.Status{Conditions: conditions}
 }
 
-// condition returns a condition about a resource, which is empty for the entry itself.
-func condition(kind string, holds bool, reason, message string, about entry.Reference) entry.Condition {
+// newCondition returns a condition about a resource, which is empty for the entry itself.
+func newCondition(kind string, isTrue bool, reason, message string, resource entry.Reference) entry.Condition {
 	status := "False"
-	if holds {
+	if isTrue {
 		status = "True"
 	}
-	return entry.Condition{Type: kind, Status: status, Reason: reason, Message: message, Resource: about}
+	return entry.Condition{Type: kind, Status: status, Reason: reason, Message: message, Resource: resource}
 }
 
 // gateway is a gateway with the routes that are bound to it.
 type gateway struct {
 	*entry.APIGateway
 	bound entry.BoundAPIGateway
-	// invalid contains what the listeners refer to and does not exist, by listener.
-	invalid []missing
+	// invalid contains each listener's unresolved references.
+	invalid []missingRefs
 }
 
-// missing contains the first missing certificate and the first missing provider of tokens, or "".
-type missing struct{ certificate, provider string }
+// missingRefs contains the first missing certificate and the first missing JWT provider, or "".
+type missingRefs struct{ certificate, provider string }
 
-func (u *update) gateway(e *entry.APIGateway) *gateway {
-	g := &gateway{APIGateway: e, invalid: make([]missing, len(e.Listeners))}
+func (u *reconciler) resolveGateway(e *entry.APIGateway) *gateway {
+	g := &gateway{APIGateway: e, invalid: make([]missingRefs, len(e.Listeners))}
 	g.bound = entry.BoundAPIGateway{
 		Head:      entry.Head{Kind: entry.KindBoundAPIGateway, Name: e.Name},
 		Listeners: make([]entry.BoundListener, len(e.Listeners)),
@@ -145,34 +146,34 @@ func (u *update) gateway(e *entry.APIGateway) *gateway {
 				g.invalid[i].certificate = c.Name
 			}
 		}
-		g.invalid[i].provider = u.missingProviders(tokens(l.Override), tokens(l.Default))
+		g.invalid[i].provider = u.firstMissingJWTProvider(policyJWT(l.Override), policyJWT(l.Default))
 	}
 	return g
 }
 
-// accepted reports whether everything exists that the gateway refers to.
-func (g *gateway) accepted() bool {
-	return !slices.ContainsFunc(g.invalid, func(m missing) bool { return m != missing{} })
+// isAccepted reports whether all of the gateway's references resolve.
+func (g *gateway) isAccepted() bool {
+	return !slices.ContainsFunc(g.invalid, func(m missingRefs) bool { return m != missingRefs{} })
 }
 
-func (g *gateway) conditions() []entry.Condition {
-	accepted := condition("Accepted", true, "Accepted", "gateway is valid", entry.Reference{})
+func (g *gateway) statusConditions() []entry.Condition {
+	accepted := newCondition("Accepted", true, "Accepted", "gateway is valid", entry.Reference{})
 	var all []entry.Condition
 	for i, l := range g.Listeners {
-		about := entry.Reference{Kind: g.Kind, Name: g.Name, SectionName: l.Name}
-		resolved := condition("ResolvedRefs", true, "ResolvedRefs", "resolved refs", about)
+		resource := entry.Reference{Kind: g.Kind, Name: g.Name, SectionName: l.Name}
+		resolved := newCondition("ResolvedRefs", true, "ResolvedRefs", "resolved refs", resource)
 		if m := g.invalid[i]; m.certificate != "" {
-			resolved = condition("ResolvedRefs", false, "InvalidCertificateRef", fmt.Sprintf("certificate %q not found", m.certificate), about)
-			accepted = condition("Accepted", false, "InvalidCertificates", "gateway references invalid certificates", entry.Reference{})
+			resolved = newCondition("ResolvedRefs", false, "InvalidCertificateRef", fmt.Sprintf("certificate %q not found", m.certificate), resource)
+			accepted = newCondition("Accepted", false, "InvalidCertificates", "gateway references invalid certificates", entry.Reference{})
 		} else if m.provider != "" {
-			resolved = condition("ResolvedRefs", false, "InvalidJWTProviderRef", fmt.Sprintf("JWT provider %q not found", m.provider), about)
+			resolved = newCondition("ResolvedRefs", false, "InvalidJWTProviderRef", fmt.Sprintf("JWT provider %q not found", m.provider), resource)
 			if accepted.Status == "True" {
-				accepted = condition("Accepted", false, "InvalidJWTProviders", "gateway references invalid JWT providers", entry.Reference{})
+				accepted = newCondition("Accepted", false, "InvalidJWTProviders", "gateway references invalid JWT providers", entry.Reference{})
 			}
 		}
-		conflict := condition("Conflicted", false, "NoConflict", "listener has no route conflicts", about)
+		conflict := newCondition("Conflicted", false, "NoConflict", "listener has no route conflicts", resource)
 		if l.Protocol == "tcp" && len(g.bound.Listeners[i].Routes) > 1 {
-			conflict = condition("Conflicted", true, "RouteConflict", "TCP-based listeners currently only support binding a single route", about)
+			conflict = newCondition("Conflicted", true, "RouteConflict", "TCP-based listeners currently only support binding a single route", resource)
 		}
 		all = append(all, resolved, conflict)
 	}
@@ -181,17 +182,17 @@ func (g *gateway) conditions() []entry.Condition {
 
 // route is an HTTPRoute or a TCPRoute.
 type route struct {
-	ref       entry.Reference
-	protocol  string
-	parents   []entry.Reference
-	services  []string
-	hostnames []string
-	missing   string // a provider of tokens that does not exist, or ""
+	ref             entry.Reference
+	protocol        string
+	parents         []entry.Reference
+	services        []string
+	hostnames       []string
+	missingProvider string // a JWT provider that does not exist, or ""
 }
 
-// route binds a route to its gateways and returns its status.
-func (u *update) route(r *route, old entry.Status) entry.Status {
-	accepted := u.accept(r)
+// bindRoute binds a route to its gateways and returns its status.
+func (u *reconciler) bindRoute(r *route, old entry.Status) entry.Status {
+	accepted := u.acceptedCondition(r)
 	conditions := []entry.Condition{accepted}
 	for _, parent := range r.parents {
 		reason := "FailedToBind"
@@ -199,35 +200,35 @@ func (u *update) route(r *route, old entry.Status) entry.Status {
 		switch g := u.gateways[strings.ToLower(parent.Name)]; {
 		case g == nil:
 			reason, err = "GatewayNotFound", errors.New("gateway was not found")
-		case r.missing != "":
-			reason, err = "JWTProvidersNotFound", fmt.Errorf("JWT provider %q not found", r.missing)
+		case r.missingProvider != "":
+			reason, err = "JWTProvidersNotFound", fmt.Errorf("JWT provider %q not found", r.missingProvider)
 		default:
-			err = g.bind(r, parent, accepted.Status == "True")
+			err = g.bindToListeners(r, parent, accepted.Status == "True")
 		}
 		if err != nil {
-			conditions = append(conditions, condition("Bound", false, reason, err.Error(), parent))
+			conditions = append(conditions, newCondition("Bound", false, reason, err.Error(), parent))
 		} else {
-			conditions = append(conditions, condition("Bound", true, "Bound", "successfully bound route", parent))
+			conditions = append(conditions, newCondition("Bound", true, "Bound", "successfully bound route", parent))
 		}
 	}
-	return u.status(conditions, old)
+	return u.buildStatus(conditions, old)
 }
 
-// accept decides whether a route is valid by itself.
-func (u *update) accept(r *route) entry.Condition {
+// acceptedCondition returns the Accepted condition, which says whether a route is valid by itself.
+func (u *reconciler) acceptedCondition(r *route) entry.Condition {
 	if len(r.services) == 0 {
-		return condition("Accepted", false, "NoUpstreamServicesTargeted", "route must target at least one upstream service", entry.Reference{})
+		return newCondition("Accepted", false, "NoUpstreamServicesTargeted", "route must target at least one upstream service", entry.Reference{})
 	}
 	for _, s := range r.services {
-		if u.protocol(s) != r.protocol {
-			return condition("Accepted", false, "InvalidDiscoveryChain", "route protocol does not match targeted service protocol", entry.Reference{})
+		if u.serviceProtocol(s) != r.protocol {
+			return newCondition("Accepted", false, "InvalidDiscoveryChain", "route protocol does not match targeted service protocol", entry.Reference{})
 		}
 	}
-	return condition("Accepted", true, "Accepted", "route is valid", entry.Reference{})
+	return newCondition("Accepted", true, "Accepted", "route is valid", entry.Reference{})
 }
 
-// protocol returns the protocol of a service, or "" if its chain is invalid.
-func (u *update) protocol(service string) string {
+// serviceProtocol returns the protocol of a service, or "" if its chain is invalid.
+func (u *reconciler) serviceProtocol(service string) string {
 	p, known := u.protocols[service]
 	if !known {
 		p, _, _ = u.chains.Check(service)
@@ -236,8 +237,8 @@ func (u *update) protocol(service string) string {
 	return p
 }
 
-// bind binds a route to the listener that parent names, or to all that fit if it names none. It fails if there is none.
-func (g *gateway) bind(r *route, parent entry.Reference, accepted bool) error {
+// bindToListeners binds a route to the listener that parent names, or to all that fit if it names none. It fails if there is none.
+func (g *gateway) bindToListeners(r *route, parent entry.Reference, accepted bool) error {
 	failed := fmt.Errorf("failed to bind route %s to gateway %s with listener '%s'", r.ref.Name, g.Name, parent.SectionName)
 	bound := false
 	for i, l := range g.Listeners {
@@ -245,7 +246,7 @@ func (g *gateway) bind(r *route, parent entry.Reference, accepted bool) error {
 			continue
 		}
 		switch {
-		case !g.accepted():
+		case !g.isAccepted():
 			return fmt.Errorf("failed to bind route to gateway %s: gateway has not been accepted", g.Name)
 		case !accepted:
 			return fmt.Errorf("failed to bind route to gateway %s: route has not been accepted", g.Name)
@@ -253,10 +254,10 @@ func (g *gateway) bind(r *route, parent entry.Reference, accepted bool) error {
 			if parent.SectionName != "" {
 				return fmt.Errorf("failed to bind route %s to gateway %s: listener %s is not a %s listener", r.ref.Name, g.Name, l.Name, r.protocol)
 			}
-		case !matches(l.Hostname, r.hostnames):
+		case !hostnameMatches(l.Hostname, r.hostnames):
 			failed = fmt.Errorf("failed to bind route to gateway %s: listener %s is does not have any hostnames that match the route", g.Name, l.Name)
 		default:
-			g.add(i, r)
+			g.attachRoute(i, r)
 			bound = true
 		}
 	}
@@ -266,8 +267,8 @@ func (g *gateway) bind(r *route, parent entry.Reference, accepted bool) error {
 	return failed
 }
 
-// add binds a route to a listener.
-func (g *gateway) add(listener int, r *route) {
+// attachRoute binds a route to a listener.
+func (g *gateway) attachRoute(listener int, r *route) {
 	l := &g.bound.Listeners[listener]
 	if !slices.Contains(l.Routes, r.ref) {
 		l.Routes = append(l.Routes, r.ref)
@@ -279,9 +280,9 @@ func (g *gateway) add(listener int, r *route) {
 	}
 }
 
-// matches reports whether a listener with a host name can receive requests for one of the names; without any, it can.
+// hostnameMatches reports whether a listener's hostname matches one of names; it does if either is empty.
 // "*.example.com" includes example.com.
-func matches(listener string, names []string) bool {
+func hostnameMatches(listener string, names []string) bool {
 	if listener == "" || len(names) == 0 {
 		return true
 	}
@@ -292,8 +293,8 @@ func matches(listener string, names []string) bool {
 	})
 }
 
-// missingProviders returns the first provider of tokens that does not exist, or "".
-func (u *update) missingProviders(required ...*entry.IntentionJWT) string {
+// firstMissingJWTProvider returns the name of the first required provider that does not exist, or "".
+func (u *reconciler) firstMissingJWTProvider(required ...*entry.IntentionJWT) string {
 	for _, j := range required {
 		if j == nil {
 			continue
@@ -307,8 +308,8 @@ func (u *update) missingProviders(required ...*entry.IntentionJWT) string {
 	return ""
 }
 
-// tokens returns the tokens that a policy requires, or nil.
-func tokens(p *entry.GatewayPolicy) *entry.IntentionJWT {
+// policyJWT returns a policy's JWT requirement, or nil.
+func policyJWT(p *entry.GatewayPolicy) *entry.IntentionJWT {
 	if p == nil {
 		return nil
 	}
@@ -333,8 +334,8 @@ func tcpServices(r *entry.TCPRoute) []string {
 	return names
 }
 
-// filters returns the tokens that the rules of a route require.
-func filters(r *entry.HTTPRoute) []*entry.IntentionJWT {
+// routeJWTs returns the JWT requirements in a route's filters.
+func routeJWTs(r *entry.HTTPRoute) []*entry.IntentionJWT {
 	var all []*entry.IntentionJWT
 	for _, rule := range r.Rules {
 		all = append(all, rule.Filters.JWT)

@@ -69,8 +69,8 @@ func (s state) write(t testing.TB, text string) {
 	s[[2]string{kind, name}] = e
 }
 
-// show returns the status of all gateways and routes, and the bound gateways.
-func (s state) show(t *testing.T) string {
+// formatStatus returns the status of all gateways and routes, and the bound gateways.
+func (s state) formatStatus(t *testing.T) string {
 	t.Helper()
 	var b strings.Builder
 	for _, kind := range []string{entry.KindAPIGateway, entry.KindHTTPRoute, entry.KindTCPRoute} {
@@ -86,8 +86,8 @@ func (s state) show(t *testing.T) string {
 			}
 			_, name := e.Key()
 			for _, c := range status.Conditions {
-				about := strings.TrimRight(strings.Join([]string{c.Resource.Kind, c.Resource.Name, c.Resource.SectionName}, "/"), "/")
-				fmt.Fprintf(&b, "%s/%s: %s=%s %s: %s [%s]\n", kind, name, c.Type, c.Status, c.Reason, c.Message, about)
+				resource := strings.TrimRight(strings.Join([]string{c.Resource.Kind, c.Resource.Name, c.Resource.SectionName}, "/"), "/")
+				fmt.Fprintf(&b, "%s/%s: %s=%s %s: %s [%s]\n", kind, name, c.Type, c.Status, c.Reason, c.Message, resource)
 			}
 		}
 	}
@@ -132,12 +132,12 @@ func TestRecordedStatus(t *testing.T) {
 				s := state{}
 				for _, e := range entries {
 					s.write(t, e)
-					s.apply(t, Update(s, "dc1", start))
+					s.apply(t, Reconcile(s, "dc1", start))
 				}
-				if d := cmp.Diff(want.String(), s.show(t)); d != "" {
+				if d := cmp.Diff(want.String(), s.formatStatus(t)); d != "" {
 					t.Errorf("the first entry is %s (- want, + got):\n%s", entries[0], d)
 				}
-				if n := len(Update(s, "dc1", start.Add(time.Hour))); n != 0 {
+				if n := len(Reconcile(s, "dc1", start.Add(time.Hour))); n != 0 {
 					t.Errorf("%d entries change again without a reason", n)
 				}
 				entries = append(entries[1:], entries[0])
@@ -146,15 +146,15 @@ func TestRecordedStatus(t *testing.T) {
 	}
 }
 
-func TestTimesOfConditions(t *testing.T) {
+func TestConditionTransitionTimes(t *testing.T) {
 	t.Parallel()
 	s := state{}
 	s.write(t, `{"Kind":"api-gateway","Name":"ag","Listeners":[{"Name":"t","Port":1,"Protocol":"tcp"}]}`)
 	s.write(t, `{"Kind":"tcp-route","Name":"tr","Parents":[{"Name":"ag"}],"Services":[{"Name":"db"}]}`)
-	s.apply(t, Update(s, "dc1", start))
+	s.apply(t, Reconcile(s, "dc1", start))
 	s.write(t, `{"Kind":"service-defaults","Name":"db","Protocol":"http"}`)
 	later := start.Add(time.Minute)
-	if n := s.apply(t, Update(s, "dc1", later)); n != 2 {
+	if n := s.apply(t, Reconcile(s, "dc1", later)); n != 2 {
 		t.Errorf("%d entries change with the protocol of a service, want the route and the bound gateway", n)
 	}
 	for _, c := range s.Entry(entry.KindTCPRoute, "tr").(*entry.TCPRoute).Status.Conditions {
@@ -168,31 +168,31 @@ func TestTimesOfConditions(t *testing.T) {
 		}
 	}
 	delete(s, [2]string{entry.KindAPIGateway, "ag"})
-	s.apply(t, Update(s, "dc1", later))
+	s.apply(t, Reconcile(s, "dc1", later))
 	if s.Entry(entry.KindBoundAPIGateway, "ag") != nil {
 		t.Error("the bound gateway is still there after its gateway")
 	}
 }
 
-func TestMissingProvidersOfTokens(t *testing.T) {
+func TestMissingJWTProviders(t *testing.T) {
 	t.Parallel()
 	s := state{}
 	s.write(t, `{"Kind":"service-defaults","Name":"web","Protocol":"http"}`)
 	s.write(t, `{"Kind":"api-gateway","Name":"ag","Listeners":[{"Name":"l","Port":1,"Protocol":"http","Default":{"JWT":{"Providers":[{"Name":"okta"}]}}}]}`)
 	s.write(t, `{"Kind":"api-gateway","Name":"open","Listeners":[{"Name":"l","Port":1,"Protocol":"http"}]}`)
 	s.write(t, `{"Kind":"http-route","Name":"hr","Parents":[{"Name":"open"}],"Rules":[{"Filters":{"JWT":{"Providers":[{"Name":"okta"}]}},"Services":[{"Name":"web"}]}]}`)
-	s.apply(t, Update(s, "dc1", start))
+	s.apply(t, Reconcile(s, "dc1", start))
 	for _, want := range []string{
 		"api-gateway/ag: Accepted=False InvalidJWTProviders: ", "api-gateway/ag: ResolvedRefs=False InvalidJWTProviderRef: ",
 		"http-route/hr: Bound=False JWTProvidersNotFound: ",
 	} {
-		if got := s.show(t); !strings.Contains(got, want) {
+		if got := s.formatStatus(t); !strings.Contains(got, want) {
 			t.Errorf("no line %q in\n%s", want, got)
 		}
 	}
 	s.write(t, `{"Kind":"jwt-provider","Name":"okta","JSONWebKeySet":{"Local":{"JWKS":"e30="}}}`)
-	s.apply(t, Update(s, "dc1", start))
-	if got := s.show(t); strings.Contains(got, "Accepted=False") || strings.Contains(got, "Bound=False") {
+	s.apply(t, Reconcile(s, "dc1", start))
+	if got := s.formatStatus(t); strings.Contains(got, "Accepted=False") || strings.Contains(got, "Bound=False") {
 		t.Errorf("refused though the provider exists:\n%s", got)
 	}
 }

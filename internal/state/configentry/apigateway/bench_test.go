@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// BenchmarkUpdate measures a change of an entry beside 1,000 routes.
-func BenchmarkUpdate(b *testing.B) {
+// BenchmarkReconcile measures a change of an entry beside 1,000 routes.
+func BenchmarkReconcile(b *testing.B) {
 	s := state{}
 	write := func(text string) {
 		s.write(b, text)
@@ -16,9 +16,9 @@ func BenchmarkUpdate(b *testing.B) {
 	for i := range 1000 {
 		write(fmt.Sprintf(`{"Kind":"http-route","Name":"r%03d","Parents":[{"Name":"ag"}],"Rules":[{"Services":[{"Name":"s%d"}]}]}`, i, i))
 	}
-	s.apply(b, Update(s, "dc1", start))
+	s.apply(b, Reconcile(s, "dc1", start))
 	for b.Loop() {
-		if len(Update(s, "dc1", start)) != 0 {
+		if len(Reconcile(s, "dc1", start)) != 0 {
 			b.Fatal("entries change again")
 		}
 	}

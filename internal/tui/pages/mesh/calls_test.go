@@ -99,7 +99,7 @@ func TestCallsAreDecidedAsByServers(t *testing.T) {
 		for _, from := range names[:4] {
 			for _, to := range names[:4] {
 				want := source.Deny
-				if relevant := (&intention.Rules{Allow: rules.Allow, Intentions: covering(rules.Intentions, to)}); relevant.Connection(from).Allow {
+				if relevant := (&intention.Rules{Allow: rules.Allow, Intentions: covering(rules.Intentions, to)}); relevant.AuthorizeConnection(from).Allow {
 					want = source.Allow
 				}
 				if got := resultFor(callsTo(m, to), from, to); got != want {
@@ -116,7 +116,7 @@ func TestCallsAreDecidedAsByServers(t *testing.T) {
 // covering returns the intentions for calls to a service.
 func covering(all []intention.Intention, service string) (out []intention.Intention) {
 	for _, i := range all {
-		if intention.Covers(i.DestinationName, service) {
+		if intention.NameMatches(i.DestinationName, service) {
 			out = append(out, i)
 		}
 	}

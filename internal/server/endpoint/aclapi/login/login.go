@@ -168,7 +168,7 @@ func (i *Identity) Grants(bindings []*acl.BindingRule, datacenter string) (g acl
 		name := interpolate(r.BindName)
 		if r.BindType == bindService || r.BindType == bindNode {
 			name = strings.ToLower(name)
-			if !names.Identity(name) {
+			if !names.ValidIdentity(name) {
 				return g, fmt.Errorf("computed %q bind name for bind target is invalid: %q", r.BindType, name)
 			}
 		}
