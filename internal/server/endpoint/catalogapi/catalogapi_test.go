@@ -352,15 +352,15 @@ func TestNodeHealthBlockingQuery(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	type answer struct {
+	type result struct {
 		checks api.HealthChecks
 		meta   *api.QueryMeta
 		err    error
 	}
-	returned := make(chan answer, 1)
+	returned := make(chan result, 1)
 	go func() {
 		checks, meta, err := client.Health().Node("n10", &api.QueryOptions{WaitIndex: 7, WaitTime: time.Minute})
-		returned <- answer{checks, meta, err}
+		returned <- result{checks, meta, err}
 	}()
 	storetest.Apply(t, db, 9, catalog.TypeDeregister, &catalog.Removal{Node: "n10"})
 	a := <-returned
