@@ -58,7 +58,7 @@ func (a *Agent) newClient(rt *config.Runtime) backend {
 		},
 	})
 	r.stream = &streamapi.API{
-		NodeName: rt.NodeName, Authz: a.acls, Local: streamAdapter{a}, State: r.endpoints.streamTopics(), Reach: newDatacenterProbe(a.clientAPI()),
+		NodeName: rt.NodeName, Authz: a.acls, Local: streamAdapter{a}, StateTopics: r.endpoints.streamTopics(), CheckReachable: newDatacenterProbe(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			return r.StreamToServer(ctx, func(ctx context.Context, addr string) error {
 				return rpc.Open(ctx, a.pool, addr, streamapi.Stream, req, func(c *streamapi.Chunk) error { return receive(c.Lines) })

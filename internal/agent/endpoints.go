@@ -64,7 +64,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		}),
 		peeringapi.New(d, peeringConfig(a, rt, s)),
 		meshapi.New(d),
-		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, Allow: rt.AllowsCalls()}),
+		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, DefaultAllow: rt.AllowsCalls()}),
 		kvapi.New(d, kvapi.Config{
 			MaxValueBytes: int64(rt.Limits.KVMaxValueSize), ListPolicy: rt.ACL.EnableKeyListPolicy,
 			Keep:         kv.Keep{Versions: rt.KVHistoryMax, Bytes: int64(rt.KVHistoryMaxBytes), KeyBytes: kv.MaxKeyHistoryBytes},

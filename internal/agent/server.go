@@ -126,8 +126,8 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	})
 	r.hub = stream.New(stream.Config{DB: r.DB(), Logger: log})
 	r.stream = &streamapi.API{
-		NodeName: rt.NodeName, Authz: a.acls, Rights: a.acls.Rights, Local: streamAdapter{a}, State: r.endpoints.streamTopics(),
-		Hub: r.hub, Complete: r.Reader().AwaitComplete, Raft: r.Raft(), Reach: newDatacenterProbe(a.clientAPI()),
+		NodeName: rt.NodeName, Authz: a.acls, Permissions: a.acls.Rights, Local: streamAdapter{a}, StateTopics: r.endpoints.streamTopics(),
+		Hub: r.hub, WaitForState: r.Reader().AwaitComplete, Raft: r.Raft(), CheckReachable: newDatacenterProbe(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			remoteReq := *req
 			remoteReq.Token = a.acls.TokenForRemoteDC(req.Token)

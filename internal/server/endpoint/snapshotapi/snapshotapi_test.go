@@ -92,7 +92,7 @@ func newTestCluster(t testing.TB) *testCluster {
 	return s
 }
 
-func (s *testCluster) do(method, path string, body []byte) (status int, answer string, header http.Header) {
+func (s *testCluster) do(method, path string, body []byte) (status int, respBody string, header http.Header) {
 	s.t.Helper()
 	req, err := http.NewRequestWithContext(s.t.Context(), method, s.http.URL+"/v1/"+path, bytes.NewReader(body))
 	if err != nil {

@@ -21,11 +21,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Path is the path of the route.
+// Path is the stream route.
 const Path = "/v1/ctl/stream"
 
-// unbuffered are headers with which proxies, such as nginx, send each frame to the client immediately.
-var unbuffered = http.Header{
+// noBufferingHeader makes proxies, such as nginx, send each frame to the client immediately.
+var noBufferingHeader = http.Header{
 	"X-Accel-Buffering":      {"no"},
 	"Cache-Control":          {"no-store, no-transform"},
 	"X-Content-Type-Options": {"nosniff"},
@@ -35,52 +35,52 @@ var unbuffered = http.Header{
 const (
 	MaxTopics  = 64
 	MaxStreams = 1024
-	// maxTenantStreams applies to all callers without operator:write together, so that operators can always open a stream.
-	// Of these, one token may have maxTokenStreams, and all callers without a valid one together maxAnonymousStreams.
+	// maxTenantStreams applies to all callers without operator:write together, so that operators can always open a
+	// stream. Of these, each token is limited to maxTokenStreams, and all callers without a valid token together to
+	// maxAnonymousStreams.
 	maxTenantStreams    = 768
 	maxTokenStreams     = 256
 	maxAnonymousStreams = 32
 )
 
-// beatPause is the maximum time without a frame.
-const beatPause = 5 * time.Second
+// heartbeatInterval is the maximum time without a frame.
+const heartbeatInterval = 5 * time.Second
 
-// API is the edge. All fields are required, except that a client agent has no Rights, Hub, Complete or Raft.
+// API is the stream endpoint. All fields are required, except that a client agent has no Permissions, Hub, WaitForState
+// or Raft.
 type API struct {
-	NodeName string
-	Authz    authz.Resolver
-	Rights   httpapi.PermissionsVersionFunc
+	NodeName    string
+	Authz       authz.Resolver
+	Permissions httpapi.PermissionsVersionFunc
 	// Local contains the topics of this agent.
 	Local Local
-	// State contains the topics of the replicated state, by noun.
-	State []endpoint.Topics
-	// Hub creates the topics of the state. It is used only after Complete has returned without an
-	// error, because until then the state may lack data that other servers have. Raft creates the
-	// topic of the servers.
-	Hub      *stream.Hub
-	Complete func(ctx context.Context) error
-	Raft     Raft
-	// Upstream requests topics from a server, which is one of the requested datacenter if this agent is a
-	// server, and calls receive with whole lines, until ctx ends, receive fails or the connection to the
-	// server is lost.
+	// StateTopics contains the topics of the replicated state, by resource.
+	StateTopics []endpoint.Topics
+	// Hub serves the state topics. It is used only after WaitForState has returned without an error, because until then
+	// the state may lack data that other servers have. Raft is the source of the raft topic.
+	Hub          *stream.Hub
+	WaitForState func(ctx context.Context) error
+	Raft         Raft
+	// Upstream requests topics from a server (one in the requested datacenter, if this agent is itself a server) and
+	// calls receive with whole lines, until ctx is canceled, receive fails or the connection is lost.
 	Upstream func(ctx context.Context, req *Request, receive func(lines []byte) error) error
-	// Reach returns the reason why no server of a datacenter answers, or nil.
-	Reach func(ctx context.Context, datacenter string) error
+	// CheckReachable returns an error if no server of a datacenter responds.
+	CheckReachable func(ctx context.Context, datacenter string) error
 
 	streams connlimit.Quota
 }
 
-// Routes returns the edge's routes.
+// Routes returns the endpoint's routes.
 func (a *API) Routes() []httpapi.Route {
-	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Local, Handle: a.open}}
+	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Local, Handle: a.handleOpenStream}}
 }
 
-// open responds with a stream of the requested topics.
-func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleOpenStream responds with a stream of the requested topics.
+func (a *API) handleOpenStream(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	req := &Request{From: r.Query.Get("from"), Token: r.Options.Token}
 	for _, list := range r.Query["topics"] {
 		if n := len(req.Topics) + strings.Count(list, ",") + 1; n > MaxTopics {
-			return nil, tooManyTopics(n)
+			return nil, newTooManyTopicsError(n)
 		}
 		req.Topics = append(req.Topics, strings.Split(list, ",")...)
 	}
@@ -92,7 +92,7 @@ func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 		return nil, failure.New(failure.BadRequest, "no topics given: use topic=services, topic=kv:app/, or topics=members,raft for several; see docs/reference/stream.md")
 	}
 	if len(req.Topics) > MaxTopics {
-		return nil, tooManyTopics(len(req.Topics))
+		return nil, newTooManyTopicsError(len(req.Topics))
 	}
 	var limit time.Duration
 	if text := r.Query.Get("for"); text != "" {
@@ -101,30 +101,30 @@ func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 			return nil, failure.Newf(failure.BadRequest, "invalid duration for=%s: use for example for=2s", text)
 		}
 	}
-	if dc := r.Options.Datacenter; !a.own(dc) {
+	if dc := r.Options.Datacenter; !a.isLocalDatacenter(dc) {
 		req.Datacenter = strings.ToLower(dc)
-		if err := a.Reach(ctx, req.Datacenter); err != nil {
+		if err := a.CheckReachable(ctx, req.Datacenter); err != nil {
 			return nil, err
 		}
 	}
 	for _, name := range req.Topics {
-		if !a.local(name) && name != raftTopic {
-			if _, err := a.topicOf(name); err != nil {
+		if !a.isLocalTopic(name) && name != raftTopic {
+			if _, err := a.lookupStateTopic(name); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if err := a.valid(ctx, req); err != nil {
+	if err := a.validateToken(ctx, req); err != nil {
 		return nil, err
 	}
-	quotas := a.quotasOf(ctx, req.Token)
-	release, err := a.acquire(quotas)
+	quotas := a.quotasForToken(ctx, req.Token)
+	release, err := a.acquireQuotas(quotas)
 	if err != nil {
 		return nil, err
 	}
 	release() // only for the status: Stream is not called for every response
-	return &httpapi.Response{ContentType: "application/x-ndjson", Header: unbuffered, Stream: func(ctx context.Context, w io.Writer) error {
-		release, err := a.acquire(quotas)
+	return &httpapi.Response{ContentType: "application/x-ndjson", Header: noBufferingHeader, Stream: func(ctx context.Context, w io.Writer) error {
+		release, err := a.acquireQuotas(quotas)
 		if err != nil {
 			_, err = w.Write((&stream.Frame{Type: stream.FrameEnd, Reason: err.Error()}).Append(nil))
 			return err
@@ -135,11 +135,11 @@ func (a *API) open(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 			ctx, cancel = context.WithTimeout(ctx, limit)
 			defer cancel()
 		}
-		return a.stream(ctx, req, w)
+		return a.writeStream(ctx, req, w)
 	}}, nil
 }
 
-func tooManyTopics(n int) error {
+func newTooManyTopicsError(n int) error {
 	return failure.Newf(failure.BadRequest, "%d topics exceed the limit of %d per stream; open another stream", n, MaxTopics)
 }
 
@@ -149,23 +149,24 @@ type quota struct {
 	limit   int64
 }
 
-// quotasOf returns the limits that apply to a token. One that only another datacenter knows counts as anonymous.
-func (a *API) quotasOf(ctx context.Context, token string) []quota {
+// quotasForToken returns the limits that apply to a token. A token known only to another datacenter counts as
+// anonymous.
+func (a *API) quotasForToken(ctx context.Context, token string) []quota {
 	all := quota{"at this agent", MaxStreams}
-	own := quota{"without a token", maxAnonymousStreams}
+	perCaller := quota{"without a token", maxAnonymousStreams}
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
 		authz.Delegate(ctx) // to the other datacenter
 	} else if _, permissive := auth.(authz.Lenient); permissive || auth.Allow(authz.Operator, "", authz.Write) {
 		return []quota{all}
 	} else if s, ok := auth.(authz.Subject); ok && s.Subject() != "" && s.Subject() != acl.AnonymousToken {
-		own = quota{"with the token " + s.Subject(), maxTokenStreams}
+		perCaller = quota{"with the token " + s.Subject(), maxTokenStreams}
 	}
-	return []quota{own, {"of tokens without operator:write", maxTenantStreams}, all}
+	return []quota{perCaller, {"of tokens without operator:write", maxTenantStreams}, all}
 }
 
-// acquire counts a stream in all quotas, or fails as RateLimited and counts it in none.
-func (a *API) acquire(quotas []quota) (release func(), err error) {
+// acquireQuotas counts a stream against all quotas, or fails with RateLimited and counts it against none.
+func (a *API) acquireQuotas(quotas []quota) (release func(), err error) {
 	releaseFirst := func(n int) {
 		for _, q := range quotas[:n] {
 			a.streams.Release(q.callers, 1)
@@ -180,83 +181,85 @@ func (a *API) acquire(quotas []quota) (release func(), err error) {
 	return func() { releaseFirst(len(quotas)) }, nil
 }
 
-// own reports whether a datacenter, which may be empty, is that of this agent.
-func (a *API) own(dc string) bool { return dc == "" || strings.EqualFold(dc, a.Local.Datacenter()) }
+// isLocalDatacenter reports whether dc is empty or the local agent's datacenter.
+func (a *API) isLocalDatacenter(dc string) bool {
+	return dc == "" || strings.EqualFold(dc, a.Local.Datacenter())
+}
 
-// valid fails if the token of a request is not valid. That of another datacenter may be valid only there, where a server
-// checks it.
-func (a *API) valid(ctx context.Context, req *Request) error {
-	if !a.own(req.Datacenter) {
+// validateToken fails if a request's token is invalid. A token for another datacenter may be valid only there, so a
+// server there checks it.
+func (a *API) validateToken(ctx context.Context, req *Request) error {
+	if !a.isLocalDatacenter(req.Datacenter) {
 		return nil
 	}
 	_, err := a.Authz.Resolve(ctx, req.Token)
 	return err
 }
 
-// topicOf returns the topic of the state for a name such as "services" or "kv:app/".
-func (a *API) topicOf(name string) (stream.Topic, error) {
+// lookupStateTopic returns the state topic for a name such as "services" or "kv:app/".
+func (a *API) lookupStateTopic(name string) (stream.Topic, error) {
 	known := []string{"members", "members:wan", "raft"}
-	for _, noun := range a.State {
-		if noun.Parse == nil {
+	for _, resource := range a.StateTopics {
+		if resource.Parse == nil {
 			continue
 		}
-		if t, ok, err := noun.Parse(name); ok {
+		if t, ok, err := resource.Parse(name); ok {
 			return t, err
 		}
-		known = append(known, noun.Names...)
+		known = append(known, resource.Names...)
 	}
 	return stream.Topic{}, failure.Newf(failure.BadRequest, "unknown topic %q: topics are %s and log:LEVEL", name, strings.Join(known, ", "))
 }
 
-// out serialises the lines that the goroutines of a stream write.
-type out struct {
-	mu    sync.Mutex
-	write func([]byte) error
-	wrote time.Time
+// frameWriter serializes the lines that a stream's goroutines write.
+type frameWriter struct {
+	mu        sync.Mutex
+	write     func([]byte) error
+	lastWrite time.Time
 }
 
 // Write implements io.Writer for whole lines.
-func (o *out) Write(lines []byte) (int, error) {
+func (o *frameWriter) Write(lines []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.wrote = time.Now()
+	o.lastWrite = time.Now()
 	return len(lines), o.write(lines)
 }
 
-func (o *out) frame(f stream.Frame) error {
+func (o *frameWriter) writeFrame(f stream.Frame) error {
 	_, err := o.Write(f.Append(nil))
 	return err
 }
 
-// silent reports whether nothing has been written for beatPause.
-func (o *out) silent(now time.Time) bool {
+// isIdle reports whether nothing has been written for heartbeatInterval.
+func (o *frameWriter) isIdle(now time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return now.Sub(o.wrote) >= beatPause-beatPause/10
+	return now.Sub(o.lastWrite) >= heartbeatInterval-heartbeatInterval/10
 }
 
-// stream writes the stream of an HTTP client until ctx or one of its goroutines ends.
-func (a *API) stream(ctx context.Context, req *Request, w io.Writer) error {
+// writeStream writes an HTTP client's stream until ctx is canceled or one of its goroutines fails.
+func (a *API) writeStream(ctx context.Context, req *Request, w io.Writer) error {
 	flush := func() {}
 	if f, ok := w.(httpapi.Flusher); ok {
 		flush = f.Flush
 	}
-	o := &out{write: func(lines []byte) error {
+	o := &frameWriter{write: func(lines []byte) error {
 		_, err := w.Write(lines)
 		flush()
 		return err
 	}}
 	now := time.Now()
-	if err := o.frame(stream.Frame{Type: stream.FrameHello, Version: stream.Version, Node: a.NodeName, Time: &now}); err != nil {
+	if err := o.writeFrame(stream.Frame{Type: stream.FrameHello, Version: stream.Version, Node: a.NodeName, Time: &now}); err != nil {
 		return err
 	}
 	state := *req
 	state.Topics, state.Have = nil, nil
-	parts, ctx := errgroup.WithContext(ctx)
+	group, ctx := errgroup.WithContext(ctx)
 	for _, name := range req.Topics {
 		switch {
-		case a.local(name) && a.own(req.Datacenter):
-			parts.Go(func() error { return a.follow(ctx, req.Token, name, o) })
+		case a.isLocalTopic(name) && a.isLocalDatacenter(req.Datacenter):
+			group.Go(func() error { return a.streamLocalTopic(ctx, req.Token, name, o) })
 		default:
 			state.Topics = append(state.Topics, name)
 			if slices.Contains(req.Have, name) {
@@ -265,8 +268,8 @@ func (a *API) stream(ctx context.Context, req *Request, w io.Writer) error {
 		}
 	}
 	if len(state.Topics) > 0 {
-		parts.Go(func() error {
-			if a.Hub != nil && a.own(req.Datacenter) {
+		group.Go(func() error {
+			if a.Hub != nil && a.isLocalDatacenter(req.Datacenter) {
 				return a.Serve(ctx, &state, func(lines []byte) error { _, err := o.Write(lines); return err })
 			}
 			err := a.Upstream(ctx, &state, func(lines []byte) error { _, err := o.Write(lines); return err })
@@ -276,29 +279,29 @@ func (a *API) stream(ctx context.Context, req *Request, w io.Writer) error {
 			return err
 		})
 	}
-	parts.Go(func() error { return a.beat(ctx, req, o) })
-	err := parts.Wait()
+	group.Go(func() error { return a.sendHeartbeats(ctx, req, o) })
+	err := group.Wait()
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return nil
 	}
-	_ = o.frame(stream.Frame{Type: stream.FrameEnd, Reason: err.Error()}) // an error does not matter: the stream ends in any case
+	_ = o.writeFrame(stream.Frame{Type: stream.FrameEnd, Reason: err.Error()}) // an error does not matter: the stream is closed anyway
 	return nil
 }
 
-// beat sends frames on an idle stream, and ends the stream when its token becomes invalid.
-func (a *API) beat(ctx context.Context, req *Request, o *out) error {
-	tick := time.NewTicker(beatPause)
+// sendHeartbeats sends frames on an idle stream, and closes the stream when its token becomes invalid.
+func (a *API) sendHeartbeats(ctx context.Context, req *Request, o *frameWriter) error {
+	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case now := <-tick.C:
-			if err := a.valid(ctx, req); err != nil {
+			if err := a.validateToken(ctx, req); err != nil {
 				return err
 			}
-			if o.silent(now) {
-				if err := o.frame(stream.Frame{Type: stream.FrameBeat, Time: &now}); err != nil {
+			if o.isIdle(now) {
+				if err := o.writeFrame(stream.Frame{Type: stream.FrameBeat, Time: &now}); err != nil {
 					return err
 				}
 			}
@@ -306,62 +309,62 @@ func (a *API) beat(ctx context.Context, req *Request, o *out) error {
 	}
 }
 
-// Serve sends topics of a request, on a server, until ctx ends or send fails. An agent of this datacenter requests only
-// topics of the state.
+// Serve sends a request's topics, on a server, until ctx is canceled or send fails. An agent in this datacenter
+// requests only state topics.
 func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) error) error {
 	if a.Hub == nil {
 		return failure.New(failure.Unsupported, "this agent is not a server")
 	}
-	if !a.own(req.Datacenter) {
+	if !a.isLocalDatacenter(req.Datacenter) {
 		return a.Upstream(ctx, req, send)
 	}
 	auth, err := a.Authz.Resolve(ctx, req.Token)
 	if err != nil {
 		return err
 	}
-	o := &out{write: send}
-	parts, ctx := errgroup.WithContext(ctx)
+	o := &frameWriter{write: send}
+	group, ctx := errgroup.WithContext(ctx)
 	if req.Datacenter != "" {
-		parts.Go(func() error { return a.beat(ctx, req, o) }) // so that the agent in the other datacenter gets frames
+		group.Go(func() error { return a.sendHeartbeats(ctx, req, o) }) // so that the agent in the other datacenter gets frames
 	}
 	var want []stream.Want
 	hidden := authz.CanReadNone(auth, authz.Key, authz.Node, authz.Service)
 	for _, name := range req.Topics {
-		if a.local(name) {
-			parts.Go(func() error { return a.follow(ctx, req.Token, name, o) })
+		if a.isLocalTopic(name) {
+			group.Go(func() error { return a.streamLocalTopic(ctx, req.Token, name, o) })
 			continue
 		}
 		if name == raftTopic {
-			parts.Go(func() error { return a.followRaft(ctx, req.Token, o) })
+			group.Go(func() error { return a.streamRaft(ctx, req.Token, o) })
 			continue
 		}
-		t, err := a.topicOf(name)
+		t, err := a.lookupStateTopic(name)
 		if err != nil {
 			return err
 		}
 		want = append(want, stream.Want{Topic: t, Have: slices.Contains(req.Have, name), Hidden: hidden})
 	}
 	if len(want) > 0 {
-		parts.Go(func() error {
-			if err := a.Complete(ctx); err != nil {
+		group.Go(func() error {
+			if err := a.WaitForState(ctx); err != nil {
 				return err
 			}
 			return a.Hub.Read(ctx, req.From, want, &sink{o, auth})
 		})
 	}
-	return parts.Wait()
+	return group.Wait()
 }
 
 // sink is the hub's view of a stream.
 type sink struct {
-	*out
+	*frameWriter
 	auth authz.Authorizer
 }
 
 // See implements stream.Sink.
 func (s *sink) See(g any) bool {
-	who, ok := g.(endpoint.Guard)
-	return ok && who.Visible(s.auth)
+	guard, ok := g.(endpoint.Guard)
+	return ok && guard.Visible(s.auth)
 }
 
 // Rights implements stream.Sink.
@@ -369,12 +372,12 @@ func (s *sink) Rights() uint64 {
 	if set, ok := s.auth.(interface{ Revision() uint64 }); ok {
 		return set.Revision()
 	}
-	return 0 // access control is off, or refuses nothing yet
+	return 0 // ACLs are disabled, or deny nothing yet
 }
 
 // Write implements stream.Sink.
 func (s *sink) Write(lines []byte) error {
-	_, err := s.out.Write(lines)
+	_, err := s.frameWriter.Write(lines)
 	return err
 }
 

@@ -1,9 +1,9 @@
-// Package streamapi is the edge of the change stream: the route /v1/ctl/stream, and the request
-// with which a client agent reads a stream from a server and forwards it.
+// Package streamapi serves the change stream: the route /v1/ctl/stream, and the RPC with which a client agent reads a
+// stream from a server and forwards it.
 //
-// The agent that receives the request creates the topics about itself (members, log). A server
-// creates those of the replicated state; a client agent forwards them without decoding them. Every
-// row is checked against the permissions of the token.
+// The agent that receives the request produces the topics about itself (members, log). A server produces the topics of
+// the replicated state; a client agent forwards them without decoding them. Every row is checked against the token's
+// permissions.
 //
 // Source: docs/reference/stream.md.
 package streamapi

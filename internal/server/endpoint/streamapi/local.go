@@ -21,12 +21,12 @@ import (
 
 // Local is the source of the topics about the agent itself.
 type Local interface {
-	// Datacenter is that of the agent.
+	// Datacenter returns the agent's datacenter.
 	Datacenter() string
 	// Members returns the members of a pool and a channel that is closed when they change; no
 	// members, and nil, if the agent is not in the pool.
 	Members(wan bool) ([]gossip.Member, <-chan struct{})
-	// Subscribe returns new lines of the log.
+	// Subscribe returns a subscription to new log lines.
 	Subscribe(level string, json bool) (*logging.Subscription, error)
 }
 
@@ -45,21 +45,21 @@ const (
 	logPrefix    = "log:"
 )
 
-// local reports whether this agent creates the topic itself.
-func (a *API) local(name string) bool {
+// isLocalTopic reports whether this agent produces the topic itself.
+func (a *API) isLocalTopic(name string) bool {
 	return name == membersTopic || name == wanTopic || strings.HasPrefix(name, logPrefix)
 }
 
-// follow sends a topic of this agent until ctx ends.
-func (a *API) follow(ctx context.Context, token, name string, o *out) error {
+// streamLocalTopic sends one of this agent's topics until ctx is canceled.
+func (a *API) streamLocalTopic(ctx context.Context, token, name string, o *frameWriter) error {
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
 		return err
 	}
 	if level, ok := strings.CutPrefix(name, logPrefix); ok {
-		return a.followLog(ctx, auth, name, level, o)
+		return a.streamLog(ctx, auth, name, level, o)
 	}
-	t := table{name: name, rows: map[string][]byte{}}
+	t := diffTable{name: name, rows: map[string][]byte{}}
 	for {
 		members, changed := a.Local.Members(name == wanTopic)
 		rows := make(map[string]any, len(members))
@@ -68,7 +68,7 @@ func (a *API) follow(ctx context.Context, token, name string, o *out) error {
 				rows[members[i].Name] = &members[i]
 			}
 		}
-		if err := t.send(rows, o); err != nil {
+		if err := t.sendChanges(rows, o); err != nil {
 			return err
 		}
 		select {
@@ -79,14 +79,14 @@ func (a *API) follow(ctx context.Context, token, name string, o *out) error {
 	}
 }
 
-// table is a topic whose rows are all read each time; only changed ones are sent.
-type table struct {
+// diffTable is a topic whose rows are all read each time; only changed ones are sent.
+type diffTable struct {
 	name string
 	rows map[string][]byte
 	sent bool
 }
 
-func (t *table) send(rows map[string]any, o *out) error {
+func (t *diffTable) sendChanges(rows map[string]any, o *frameWriter) error {
 	var buf []byte
 	add := func(f stream.Frame) {
 		f.Topic = t.name
@@ -122,25 +122,26 @@ func (t *table) send(rows map[string]any, o *out) error {
 	return err
 }
 
-// denied sends an error frame for a topic; the other topics continue.
-func denied(ctx context.Context, name string, err error, o *out) error {
-	if err := o.frame(stream.Frame{Type: stream.FrameError, Topic: name, Kind: failure.KindOf(err).String(), Text: err.Error()}); err != nil {
+// failTopicAndWait sends an error frame for a topic and blocks until ctx is canceled, so that the other topics
+// continue.
+func failTopicAndWait(ctx context.Context, name string, err error, o *frameWriter) error {
+	if err := o.writeFrame(stream.Frame{Type: stream.FrameError, Topic: name, Kind: failure.KindOf(err).String(), Text: err.Error()}); err != nil {
 		return err
 	}
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-func (a *API) followLog(ctx context.Context, auth authz.Authorizer, name, level string, o *out) error {
+func (a *API) streamLog(ctx context.Context, auth authz.Authorizer, name, level string, o *frameWriter) error {
 	if !auth.Allow(authz.Agent, a.NodeName, authz.Read) {
-		return denied(ctx, name, failure.Newf(failure.PermissionDenied, "%s: token lacks permission '%s:%s' on %q", failure.TextPermissionDenied, authz.Agent, authz.Read, a.NodeName), o)
+		return failTopicAndWait(ctx, name, failure.Newf(failure.PermissionDenied, "%s: token lacks permission '%s:%s' on %q", failure.TextPermissionDenied, authz.Agent, authz.Read, a.NodeName), o)
 	}
 	lines, err := a.Local.Subscribe(level, false)
 	if err != nil {
-		return denied(ctx, name, failure.Wrap(failure.BadRequest, err), o)
+		return failTopicAndWait(ctx, name, failure.Wrap(failure.BadRequest, err), o)
 	}
 	defer lines.Close()
-	if err := o.frame(stream.Frame{Type: stream.FrameReady, Topic: name}); err != nil {
+	if err := o.writeFrame(stream.Frame{Type: stream.FrameReady, Topic: name}); err != nil {
 		return err
 	}
 	for {
@@ -152,20 +153,19 @@ func (a *API) followLog(ctx context.Context, auth authz.Authorizer, name, level 
 				return stream.ErrStopped
 			}
 			f := stream.Frame{Type: stream.FrameLine, Topic: name, Text: strings.TrimSuffix(string(line), "\n")}
-			if err := o.frame(f); err != nil {
+			if err := o.writeFrame(f); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// raftPause is the interval at which a stream reads the log indexes. A change of the leader is sent
-// immediately.
-const raftPause = 250 * time.Millisecond
+// raftPollInterval is the interval at which a stream reads the log indexes. A leader change is sent immediately.
+const raftPollInterval = 250 * time.Millisecond
 
-// raftRow is the only row of the topic raft.
+// buildRaftRow is the only row of the topic raft.
 type raftRow struct {
-	Leader     string // its id
+	Leader     string // the leader's ID
 	LeaderAddr string
 	Term       uint64
 	Commit     uint64
@@ -180,16 +180,16 @@ type raftServer struct {
 	Leader, Voter     bool
 }
 
-func (a *API) followRaft(ctx context.Context, token string, o *out) error {
+func (a *API) streamRaft(ctx context.Context, token string, o *frameWriter) error {
 	if err := authz.Require(ctx, a.Authz, token, authz.Operator, "", authz.Read); err != nil {
-		return denied(ctx, raftTopic, err, o)
+		return failTopicAndWait(ctx, raftTopic, err, o)
 	}
-	t := table{name: raftTopic, rows: map[string][]byte{}}
-	tick := time.NewTicker(raftPause)
+	t := diffTable{name: raftTopic, rows: map[string][]byte{}}
+	tick := time.NewTicker(raftPollInterval)
 	defer tick.Stop()
 	for {
 		l, changed := a.Raft.Leadership().Watch()
-		if err := t.send(map[string]any{raftTopic: a.raftRow(l)}, o); err != nil {
+		if err := t.sendChanges(map[string]any{raftTopic: a.buildRaftRow(l)}, o); err != nil {
 			return err
 		}
 		select {
@@ -201,7 +201,7 @@ func (a *API) followRaft(ctx context.Context, token string, o *out) error {
 	}
 }
 
-func (a *API) raftRow(l consensus.Leadership) raftRow {
+func (a *API) buildRaftRow(l consensus.Leadership) raftRow {
 	stats := a.Raft.Stats()
 	number := func(key string) uint64 {
 		n, _ := strconv.ParseUint(stats[key], 10, 64) // missing while Raft starts: 0

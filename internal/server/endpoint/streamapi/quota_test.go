@@ -9,25 +9,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// accessors resolves each secret to a token with the same accessor. Only "operator" has a permission.
-type accessors struct{}
+// accessorResolver resolves each secret to a token with the same accessor. Only "operator" has a permission.
+type accessorResolver struct{}
 
 type namedToken struct {
-	only
+	allowList
 	accessor string
 }
 
 func (n namedToken) Subject() string { return n.accessor }
 
-func (accessors) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+func (accessorResolver) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
 	if token == "unknown" {
 		return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)
 	}
-	return namedToken{only{"operator ": token == "operator"}, token}, nil
+	return namedToken{allowList{"operator ": token == "operator"}, token}, nil
 }
 
 func TestStreamQuotas(t *testing.T) {
-	a := &API{Authz: accessors{}}
+	a := &API{Authz: accessorResolver{}}
 	var releases []func()
 	for range 2 {
 		for _, c := range []struct {
@@ -45,7 +45,7 @@ func TestStreamQuotas(t *testing.T) {
 		} {
 			got := 0
 			for ; got <= MaxStreams; got++ {
-				release, err := a.acquire(a.quotasOf(t.Context(), c.token))
+				release, err := a.acquireQuotas(a.quotasForToken(t.Context(), c.token))
 				if err != nil {
 					break
 				}

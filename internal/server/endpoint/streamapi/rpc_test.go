@@ -14,25 +14,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// idleServer returns an API whose streams stay open without data. rights returns the permissions of every token.
-func idleServer(rights func() (any, error)) *API {
+// newIdleAPI returns an API whose streams stay open without data. permissions returns the permissions of every token.
+func newIdleAPI(permissions func() (any, error)) *API {
 	return &API{
-		State:    state,
-		Authz:    accessors{},
-		Rights:   func(context.Context, string, bool) (any, error) { return rights() },
-		Hub:      new(stream.Hub),
-		Complete: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		StateTopics:  stateTopics,
+		Authz:        accessorResolver{},
+		Permissions:  func(context.Context, string, bool) (any, error) { return permissions() },
+		Hub:          new(stream.Hub),
+		WaitForState: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 	}
 }
 
 func discardLines([]byte) error { return nil }
 
-func TestServerEndsStreamsWithTheirPermissions(t *testing.T) {
+func TestServerClosesStreamsWhenPermissionsChange(t *testing.T) {
 	errDeleted := failure.New(failure.PermissionDenied, failure.TextACLNotFound)
 	for _, c := range []struct {
-		name      string
-		rights    any
-		err, want error
+		name        string
+		permissions any
+		err, want   error
 	}{
 		{"the token is deleted", "before", errDeleted, errDeleted},
 		{"its rules change", "after", nil, httpapi.ErrPermissionsChanged},
@@ -41,11 +41,11 @@ func TestServerEndsStreamsWithTheirPermissions(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				change := time.Now().Add(time.Minute)
-				a := idleServer(func() (any, error) {
+				a := newIdleAPI(func() (any, error) {
 					if time.Now().Before(change) {
 						return "before", nil
 					}
-					return c.rights, c.err
+					return c.permissions, c.err
 				})
 				ctx, cancel := context.WithDeadline(t.Context(), change.Add(5*time.Second))
 				defer cancel()
@@ -58,9 +58,9 @@ func TestServerEndsStreamsWithTheirPermissions(t *testing.T) {
 	}
 }
 
-func TestServerLimitsTheStreamsOfAHost(t *testing.T) {
+func TestServerLimitsStreamsPerHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := idleServer(func() (any, error) { return nil, nil })
+		a := newIdleAPI(func() (any, error) { return nil, nil })
 		var streams sync.WaitGroup
 		defer streams.Wait()
 		ctx, cancel := context.WithCancel(t.Context())

@@ -30,23 +30,23 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// state has the topics of the nouns.
-var state = []endpoint.Topics{
+// stateTopics has the catalog and KV topics.
+var stateTopics = []endpoint.Topics{
 	catalogapi.New(endpoint.Deps{}, catalogapi.Config{}).Topics,
 	kvapi.New(endpoint.Deps{}, kvapi.Config{}).Topics,
 }
 
-// holder stores the rows of a stream.
-type holder struct {
+// rowRecorder stores the rows of a stream.
+type rowRecorder struct {
 	t  *testing.T
 	mu sync.Mutex
-	// rows are those of each topic; puts counts the put frames since ready.
+	// rows holds each topic's rows; puts counts the put frames since ready.
 	rows   map[string]map[string]string
 	puts   map[string]int
 	errors []string
 }
 
-func (h *holder) take(lines []byte) error {
+func (h *rowRecorder) receiveLines(lines []byte) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for line := range strings.Lines(string(lines)) {
@@ -74,10 +74,10 @@ func (h *holder) take(lines []byte) error {
 	return nil
 }
 
-// whole returns the rows of a topic read from the state.
-func whole(t *testing.T, db *store.DB, name string) map[string]string {
+// readAllRows returns the rows of a topic read from the state.
+func readAllRows(t *testing.T, db *store.DB, name string) map[string]string {
 	t.Helper()
-	topic, err := (&API{State: state}).topicOf(name)
+	topic, err := (&API{StateTopics: stateTopics}).lookupStateTopic(name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,17 +98,17 @@ func whole(t *testing.T, db *store.DB, name string) map[string]string {
 	return rows
 }
 
-// follow serves the topics of the state of db until the end of the test.
-func follow(t *testing.T, db *store.DB, auth authz.Resolver, topics ...string) *holder {
+// watchTopics serves the topics of the state of db until the end of the test.
+func watchTopics(t *testing.T, db *store.DB, auth authz.Resolver, topics ...string) *rowRecorder {
 	t.Helper()
 	hub := stream.New(stream.Config{DB: db})
-	api := &API{State: state, Authz: auth, Hub: hub, Complete: func(context.Context) error { return nil }}
-	h := &holder{t: t, rows: map[string]map[string]string{}, puts: map[string]int{}}
+	api := &API{StateTopics: stateTopics, Authz: auth, Hub: hub, WaitForState: func(context.Context) error { return nil }}
+	h := &rowRecorder{t: t, rows: map[string]map[string]string{}, puts: map[string]int{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = hub.Run(ctx, func() {}) })
 	running.Go(func() {
-		if err := api.Serve(ctx, &Request{Topics: topics}, h.take); !errors.Is(err, context.Canceled) && !errors.Is(err, stream.ErrStopped) {
+		if err := api.Serve(ctx, &Request{Topics: topics}, h.receiveLines); !errors.Is(err, context.Canceled) && !errors.Is(err, stream.ErrStopped) {
 			t.Errorf("the stream ended with %v", err)
 		}
 	})
@@ -116,8 +116,8 @@ func follow(t *testing.T, db *store.DB, auth authz.Resolver, topics ...string) *
 	return h
 }
 
-// change returns a random command: mostly registrations, so that there are objects to remove.
-func change(rnd *rand.Rand) (uint8, codec.Message) {
+// randomCommand returns a random command: mostly registrations, so that there are objects to remove.
+func randomCommand(rnd *rand.Rand) (uint8, codec.Message) {
 	pick := func(names ...string) string { return names[rnd.IntN(len(names))] }
 	node := pick("n1", "N1", "n2", "a/b")
 	id := pick("web1", "web2", "x")
@@ -151,9 +151,9 @@ func change(rnd *rand.Rand) (uint8, codec.Message) {
 	return catalog.TypeRegister, r
 }
 
-// TestTopicsFollowTheState applies random commands and compares the rows of a stream with the
+// TestTopicsMatchState applies random commands and compares the rows of a stream with the
 // state.
-func TestTopicsFollowTheState(t *testing.T) {
+func TestTopicsMatchState(t *testing.T) {
 	topics := []string{"services", "service:web", "service:DB", "nodes", "node:n1", "node:a/b", "checks", "checks:failing", "kv:", "kv:a/", "level:", "level:a/", "level:a/b/", "key:a/b"}
 	for seed := range uint64(15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -163,20 +163,20 @@ func TestTopicsFollowTheState(t *testing.T) {
 				index := uint64(10)
 				for range 20 { // some objects exist before the first reader
 					index++
-					typ, body := change(rnd)
-					_, _ = storetest.TryApply(t, db, index, typ, body) // a refused command changes nothing
+					typ, body := randomCommand(rnd)
+					_, _ = storetest.TryApply(t, db, index, typ, body) // a rejected command changes nothing
 				}
-				h := follow(t, db, authz.Open{}, topics...)
+				h := watchTopics(t, db, authz.Open{}, topics...)
 				for range 40 {
 					for range 1 + rnd.IntN(3) {
 						index++
-						typ, body := change(rnd)
+						typ, body := randomCommand(rnd)
 						_, _ = storetest.TryApply(t, db, index, typ, body)
 					}
 					synctest.Wait()
 					h.mu.Lock()
 					for _, name := range topics {
-						if diff := cmp.Diff(whole(t, db, name), h.rows[name]); diff != "" {
+						if diff := cmp.Diff(readAllRows(t, db, name), h.rows[name]); diff != "" {
 							t.Fatalf("topic %s at %d (-state +stream):\n%s", name, index, diff)
 						}
 					}
@@ -188,8 +188,8 @@ func TestTopicsFollowTheState(t *testing.T) {
 }
 
 // A server that has not caught up would send "ready" without any rows.
-func TestAnIncompleteStateIsNotSent(t *testing.T) {
-	api := &API{State: state, Authz: authz.Open{}, Hub: stream.New(stream.Config{DB: storetest.Open(t, catalog.Module())}), Complete: func(context.Context) error {
+func TestIncompleteStateIsNotSent(t *testing.T) {
+	api := &API{StateTopics: stateTopics, Authz: authz.Open{}, Hub: stream.New(stream.Config{DB: storetest.Open(t, catalog.Module())}), WaitForState: func(context.Context) error {
 		return failure.New(failure.NoLeader, failure.TextNoLeader)
 	}}
 	err := api.Serve(t.Context(), &Request{Topics: []string{"services"}}, func(lines []byte) error {
@@ -217,7 +217,7 @@ func TestOnlyWhatChangedIsSent(t *testing.T) {
 				Checks:  []*catalog.Check{{Node: fmt.Sprintf("n%d", i%10), CheckID: name, ServiceID: name, Status: catalog.Passing}},
 			})
 		}
-		h := follow(t, db, authz.Open{}, "services", "nodes", "checks", "checks:failing", "level:", "service:s1")
+		h := watchTopics(t, db, authz.Open{}, "services", "nodes", "checks", "checks:failing", "level:", "service:s1")
 		synctest.Wait()
 		set := func(status, output string) {
 			apply(catalog.TypeRegister, &catalog.Registration{
@@ -241,16 +241,16 @@ func TestOnlyWhatChangedIsSent(t *testing.T) {
 	})
 }
 
-// only allows access to the objects in its list and refuses unknown tokens.
-type only map[string]bool
+// allowList allows access only to the listed objects.
+type allowList map[string]bool
 
-func (o only) Resolve(context.Context, string) (authz.Authorizer, error) { return o, nil }
-func (o only) Allow(r authz.Resource, name string, _ authz.Access) bool {
+func (o allowList) Resolve(context.Context, string) (authz.Authorizer, error) { return o, nil }
+func (o allowList) Allow(r authz.Resource, name string, _ authz.Access) bool {
 	return o[string(r)+" "+name]
 }
-func (o only) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (o allowList) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
-func (o only) AllowBelow(r authz.Resource, prefix string, _ authz.Access) bool {
+func (o allowList) AllowBelow(r authz.Resource, prefix string, _ authz.Access) bool {
 	for name, allowed := range o {
 		if allowed && strings.HasPrefix(name, string(r)+" "+prefix) {
 			return true
@@ -259,7 +259,7 @@ func (o only) AllowBelow(r authz.Resource, prefix string, _ authz.Access) bool {
 	return false
 }
 
-func TestRowsAreHeldAgainstTheToken(t *testing.T) {
+func TestRowsAreFilteredByACLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, catalog.Module(), kv.Module())
 		for i, name := range []string{"web", "db"} {
@@ -274,7 +274,7 @@ func TestRowsAreHeldAgainstTheToken(t *testing.T) {
 			storetest.Apply(t, db, uint64(30+i), kv.TypeChange, &kv.Change{Op: kv.Set, Key: key, Value: []byte("1")})
 		}
 		topics := []string{"services", "nodes", "checks", "kv:", "level:", "level:app/", "service:db", "node:n-db", "raft"}
-		h := follow(t, db, only{"service web": true, "node n-web": true, "key web": true, "key app/web": true}, topics...)
+		h := watchTopics(t, db, allowList{"service web": true, "node n-web": true, "key web": true, "key app/web": true}, topics...)
 		synctest.Wait()
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -305,7 +305,7 @@ func TestUnknownTopics(t *testing.T) {
 		"":           "unknown topic",
 		"log":        "unknown topic",
 	} {
-		if _, err := (&API{State: state}).topicOf(name); !failure.Is(err, failure.BadRequest) || !strings.Contains(err.Error(), want) {
+		if _, err := (&API{StateTopics: stateTopics}).lookupStateTopic(name); !failure.Is(err, failure.BadRequest) || !strings.Contains(err.Error(), want) {
 			t.Errorf("topic %q: %v", name, err)
 		}
 	}

@@ -6,16 +6,16 @@ import "github.com/ctl-sh/ctl/internal/cluster/rpc"
 
 // Request is the request for a stream of topics from a server.
 type Request struct {
-	// Topics are names; those in Have are followed starting at position From.
+	// Topics are topic names; those in Have resume at position From.
 	Topics []string `msg:"t"`
 	Have   []string `msg:"h"`
 	From   string   `msg:"f"`
 	Token  string   `msg:"k"`
-	// Datacenter is the one whose topics are requested; empty is that of the server.
+	// Datacenter is the datacenter whose topics are requested; empty means the server's.
 	Datacenter string `msg:"d"`
 }
 
-// Chunk is a part of a stream: one or more whole lines.
+// Chunk is one or more whole lines of a stream.
 type Chunk struct {
 	Lines []byte `msg:"l"`
 }

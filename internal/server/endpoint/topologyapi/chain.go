@@ -11,22 +11,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
-// chainID selects a discovery chain: the name that the caller uses, and the datacenter in its upstream, if any.
+// chainID identifies a discovery chain: the name that the downstream uses, and the datacenter in its upstream, if any.
 type chainID struct{ name, datacenter string }
 
-// chain is a Chain with the services in it.
-type chain struct {
+// resolvedChain is a Chain with the services in it.
+type resolvedChain struct {
 	Chain
-	// services are those of this cluster to which calls may go, in the order of the rules.
+	// services are the services in this cluster that traffic can be routed to, in rule order.
 	services []string
-	// peers are the services of other clusters to which calls may go.
+	// peers are the services in other clusters that traffic can be routed to.
 	peers []*Target
 	// reached contains the instances in this datacenter by service, with whether they are healthy.
 	reached map[string]map[*catalog.Health]bool
 }
 
-// chain returns where the calls to a service go, with the number of instances.
-func (r *reader) chain(name, datacenter string) (*chain, error) {
+// resolveChain compiles a service's discovery chain and counts the instances of its targets.
+func (r *topologyReader) resolveChain(name, datacenter string) (*resolvedChain, error) {
 	if datacenter == "" {
 		datacenter = r.datacenter
 	}
@@ -34,7 +34,7 @@ func (r *reader) chain(name, datacenter string) (*chain, error) {
 	if c := r.chains[id]; c != nil {
 		return c, nil
 	}
-	c := &chain{Chain: Chain{Rules: []Requests{}}, reached: map[string]map[*catalog.Health]bool{}}
+	c := &resolvedChain{Chain: Chain{Rules: []RouteRule{}}, reached: map[string]map[*catalog.Health]bool{}}
 	r.chains[id] = c
 	found, err := discochain.Compile(configentry.Entries{Tx: r.tx}, discochain.Request{Service: name, Datacenter: datacenter})
 	if err != nil {
@@ -43,11 +43,11 @@ func (r *reader) chain(name, datacenter string) (*chain, error) {
 	}
 	c.Protocol = found.Protocol
 	for _, rule := range found.Rules() {
-		group := Requests{Requests: rule.Requests, Shares: []Share{}}
+		group := RouteRule{Requests: rule.Requests, Shares: []Split{}}
 		for _, s := range rule.Shares {
-			share := Share{Percent: s.Percent}
+			share := Split{Percent: s.Percent}
 			for _, key := range s.Targets {
-				t, err := r.target(c, found.Targets[key])
+				t, err := r.countTargetInstances(c, found.Targets[key])
 				if err != nil {
 					return nil, err
 				}
@@ -65,24 +65,24 @@ func (r *reader) chain(name, datacenter string) (*chain, error) {
 	return c, nil
 }
 
-// target counts the instances of a target, and adds them to c.
-func (r *reader) target(c *chain, of *discochain.Target) (Target, error) {
-	t := Target{Service: of.Service, Subset: of.ServiceSubset, Peer: of.Peer, mode: of.MeshGateway.Mode}
-	if of.Peer == "" && of.Datacenter != r.datacenter {
-		t.Datacenter = of.Datacenter
+// countTargetInstances counts the instances of a target, and adds them to c.
+func (r *topologyReader) countTargetInstances(c *resolvedChain, target *discochain.Target) (Target, error) {
+	t := Target{Service: target.Service, Subset: target.ServiceSubset, Peer: target.Peer, mode: target.MeshGateway.Mode}
+	if target.Peer == "" && target.Datacenter != r.datacenter {
+		t.Datacenter = target.Datacenter
 	}
-	if t.elsewhere() {
+	if t.isRemote() {
 		return t, nil
 	}
-	if !r.mayRead(authz.Service, of.Service) {
+	if !r.canRead(authz.Service, target.Service) {
 		t.Problem = "the token may not read this service"
 		return t, nil
 	}
-	s, err := r.side(of.Service)
+	s, err := r.loadServiceInstances(target.Service)
 	if err != nil {
 		return t, err
 	}
-	selects, err := catalogapi.CompileHealthFilter(of.Subset.Filter)
+	selects, err := catalogapi.CompileHealthFilter(target.Subset.Filter)
 	if err != nil {
 		t.Problem = "the filter of the subset is invalid: " + err.Error()
 		return t, nil
@@ -96,7 +96,7 @@ func (r *reader) target(c *chain, of *discochain.Target) (Target, error) {
 			continue
 		}
 		t.Instances++
-		usable := h.Passing() || !of.Subset.OnlyPassing && healthy(h)
+		usable := h.Passing() || !target.Subset.OnlyPassing && isHealthy(h)
 		if usable {
 			t.Healthy++
 		}
@@ -108,8 +108,8 @@ func (r *reader) target(c *chain, of *discochain.Target) (Target, error) {
 	return t, nil
 }
 
-// healthy returns the number of healthy instances of a service in this datacenter that calls reach.
-func (c *chain) healthy(service string) (n int) {
+// countHealthy returns the number of a service's healthy instances in this datacenter that the chain routes to.
+func (c *resolvedChain) countHealthy(service string) (n int) {
 	for _, usable := range c.reached[service] {
 		if usable {
 			n++
@@ -118,8 +118,8 @@ func (c *chain) healthy(service string) (n int) {
 	return n
 }
 
-// targets returns the targets that belong to a service of this cluster.
-func (c *chain) targets(service string) (all []*Target) {
+// targetsForService returns the targets that belong to a service of this cluster.
+func (c *resolvedChain) targetsForService(service string) (all []*Target) {
 	for _, rule := range c.Rules {
 		for _, share := range rule.Shares {
 			for i := range share.Targets {

@@ -13,9 +13,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// leads checks that a gateway for clients outside the mesh has a port, or a route, for the other service. kind is that of the
-// gateway.
-func (r *reader) leads(c *Call, kind string) (Step, error) {
+// checkGatewayRoute checks that an ingress or API gateway has a listener or a route for the destination. kind is the
+// gateway's kind.
+func (r *topologyReader) checkGatewayRoute(c *Connection, kind string) (Step, error) {
 	s := Step{Check: CheckUpstream}
 	name := cmp.Or(c.Upstream, c.To)
 	if kind == entry.KindAPIGateway {
@@ -43,65 +43,65 @@ func (r *reader) leads(c *Call, kind string) (Step, error) {
 	return s, err
 }
 
-// grpc reports whether gRPC programs without a proxy can make a call.
-func (r *reader) grpc(c *Call) (bool, error) {
-	to, err := r.side(c.To)
+// supportsProxylessGRPC reports whether gRPC applications can make the connection without a proxy.
+func (r *topologyReader) supportsProxylessGRPC(c *Connection) (bool, error) {
+	to, err := r.loadServiceInstances(c.To)
 	if err != nil || to.native {
 		return to.native, err
 	}
-	plan, err := r.chain(cmp.Or(c.Upstream, c.To), c.Datacenter)
-	return err == nil && plan.Protocol == "grpc", err
+	chain, err := r.resolveChain(cmp.Or(c.Upstream, c.To), c.Datacenter)
+	return err == nil && chain.Protocol == "grpc", err
 }
 
-// between checks the mesh gateways of this datacenter if calls to another one need them.
-func (r *reader) between(c *Call) ([]Step, error) {
-	plan, err := r.chain(cmp.Or(c.Upstream, c.To), c.Datacenter)
-	if err != nil || plan.healthy(c.To) > 0 {
+// checkCrossDCGateways checks the local mesh gateways if traffic to another datacenter needs them.
+func (r *topologyReader) checkCrossDCGateways(c *Connection) ([]Step, error) {
+	chain, err := r.resolveChain(cmp.Or(c.Upstream, c.To), c.Datacenter)
+	if err != nil || chain.countHealthy(c.To) > 0 {
 		return nil, err
 	}
-	for _, t := range plan.targets(c.To) {
+	for _, t := range chain.targetsForService(c.To) {
 		if t.Datacenter != "" && cmp.Or(c.mode, t.mode) == modeLocal {
-			return r.ownGateways()
+			return r.checkLocalMeshGateways()
 		}
 	}
 	return nil, nil
 }
 
-// modeLocal is the mode of mesh gateways in which calls to other places begin at a gateway of this datacenter.
+// modeLocal is the mesh gateway mode in which traffic to other datacenters and peers goes through a local gateway
+// first.
 const modeLocal = "local"
 
-// ownGateways checks the mesh gateways of this datacenter.
-func (r *reader) ownGateways() ([]Step, error) {
-	all, err := r.instances(catalog.Target{Gateways: true})
+func (r *topologyReader) checkLocalMeshGateways() ([]Step, error) {
+	all, err := r.readInstances(catalog.Target{Gateways: true})
 	s := Step{Check: CheckGateway}
 	if len(all) == 0 {
 		s.Text, s.Command = "the calls need a mesh gateway in datacenter "+r.datacenter+", which has none", shellquote.Command("connect proxy -gateway=mesh -register")
 		return []Step{s}, err
 	}
-	return []Step{gatewayStep(all, "mesh gateway", "datacenter "+r.datacenter)}, err
+	return []Step{checkGatewayHealth(all, "mesh gateway", "datacenter "+r.datacenter)}, err
 }
 
-// gatewayStep checks that one of several gateways is healthy.
-func gatewayStep(all []catalog.Health, noun, of string) Step {
+// checkGatewayHealth checks that one of several gateways is healthy.
+func checkGatewayHealth(all []catalog.Health, label, owner string) Step {
 	up := 0
 	for i := range all {
-		if healthy(&all[i]) {
+		if isHealthy(&all[i]) {
 			up++
 		}
 	}
-	s := Step{Check: CheckGateway, OK: up > 0, Text: count(up, len(all), noun, of)}
+	s := Step{Check: CheckGateway, OK: up > 0, Text: formatHealthSummary(up, len(all), label, owner)}
 	if !s.OK {
 		s.Command = shellquote.Command("why", all[0].Service.Service)
 	}
 	return s
 }
 
-// exported checks what is known here about a service of another cluster.
-func (r *reader) exported(c *Call) ([]Step, error) {
+// checkImportedService checks what is known locally about a peer's service.
+func (r *topologyReader) checkImportedService(c *Connection) ([]Step, error) {
 	var steps []Step
 	if c.mode == modeLocal {
 		var err error
-		if steps, err = r.ownGateways(); err != nil {
+		if steps, err = r.checkLocalMeshGateways(); err != nil {
 			return nil, err
 		}
 	}
@@ -115,27 +115,27 @@ func (r *reader) exported(c *Call) ([]Step, error) {
 		return nil, err
 	}
 	r.index = max(r.index, res.Index)
-	there := "the cluster " + c.Peer
+	peerName := "the cluster " + c.Peer
 	s := Step{Check: CheckDestination}
 	switch {
 	case p == nil:
 		s.Text, s.Command = "there is no peering with the name "+c.Peer, shellquote.Command("peering list")
 	case found == nil:
-		s.Text, s.Command = there+" does not export "+c.To+", or has not connected yet", shellquote.Command("peering read -name="+shellquote.Quote(c.Peer))
+		s.Text, s.Command = peerName+" does not export "+c.To+", or has not connected yet", shellquote.Command("peering read -name="+shellquote.Quote(c.Peer))
 	case len(p.Remote.Gateways) == 0:
-		s.Text = there + " has no healthy mesh gateway, through which it would accept the calls"
+		s.Text = peerName + " has no healthy mesh gateway, through which it would accept the calls"
 	case found.Proxies == "":
-		s.Text = c.To + " has no proxy in " + there
+		s.Text = c.To + " has no proxy in " + peerName
 	case found.Proxies == catalog.Critical:
-		s.Text = "no proxy of " + c.To + " in " + there + " is healthy"
+		s.Text = "no proxy of " + c.To + " in " + peerName + " is healthy"
 	default:
-		s.OK, s.Text = true, c.To+" is healthy in "+there+", whose intentions decide about the calls"
+		s.OK, s.Text = true, c.To+" is healthy in "+peerName+", whose intentions decide about the calls"
 	}
 	return append(steps, s), nil
 }
 
-// exports checks that another cluster may use a service, and can reach it.
-func (r *reader) exports(c *Call) ([]Step, error) {
+// checkExportedService checks that a service is exported to a peer, and that the peer can reach it.
+func (r *topologyReader) checkExportedService(c *Connection) ([]Step, error) {
 	all, res, err := peering.Exported(r.ws, r.tx)
 	if err != nil {
 		return nil, err
@@ -149,23 +149,23 @@ func (r *reader) exports(c *Call) ([]Step, error) {
 		s.Text = c.To + " is not exported to the cluster " + c.Peer
 		s.Command = shellquote.Command("services export -name=" + shellquote.Quote(c.To) + " -consumer-peers=" + shellquote.Quote(c.Peer))
 	}
-	steps, err := r.ownGateways()
+	steps, err := r.checkLocalMeshGateways()
 	return append([]Step{s}, steps...), err
 }
 
-// outside checks the terminating gateways of a service outside the mesh, and its instances.
-func (r *reader) outside(c *Call, to *side) ([]Step, error) {
+// checkExternalService checks the terminating gateways of a service outside the mesh, and its instances.
+func (r *topologyReader) checkExternalService(c *Connection, to *serviceInstances) ([]Step, error) {
 	if len(to.endpoints) == 0 {
 		return []Step{{
 			Check:   CheckGateway,
-			Text:    "the terminating gateway " + to.through[0] + ", which leads to " + c.To + ", is not registered",
-			Command: shellquote.Command("connect proxy -gateway=terminating -register -service=" + shellquote.Quote(to.through[0])),
+			Text:    "the terminating gateway " + to.terminatingGateways[0] + ", which leads to " + c.To + ", is not registered",
+			Command: shellquote.Command("connect proxy -gateway=terminating -register -service=" + shellquote.Quote(to.terminatingGateways[0])),
 		}}, nil
 	}
 	s := Step{Check: CheckDestination}
 	up := 0
-	for i := range to.plain {
-		if healthy(&to.plain[i]) {
+	for i := range to.nonMesh {
+		if isHealthy(&to.nonMesh[i]) {
 			up++
 		}
 	}
@@ -173,12 +173,12 @@ func (r *reader) outside(c *Call, to *side) ([]Step, error) {
 	switch {
 	case defaults != nil && defaults.Destination != nil:
 		s.OK, s.Text = true, "the addresses of "+c.To+" are outside the mesh, and are not checked"
-	case len(to.plain) == 0:
+	case len(to.nonMesh) == 0:
 		s.Text = c.To + " has neither instances nor addresses: register it, or write its destination to service-defaults"
 	default:
-		if s.OK, s.Text = up > 0, count(up, len(to.plain), "instance", c.To); !s.OK {
+		if s.OK, s.Text = up > 0, formatHealthSummary(up, len(to.nonMesh), "instance", c.To); !s.OK {
 			s.Command = shellquote.Command("why", c.To)
 		}
 	}
-	return []Step{gatewayStep(to.endpoints, "terminating gateway", c.To), s}, nil
+	return []Step{checkGatewayHealth(to.endpoints, "terminating gateway", c.To), s}, nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/peering"
 )
 
-// peer adds the peering west, which exports mysql. gateway and proxies describe what is known of it.
-func (s *server) peer(gateway bool, proxies string) {
+// addPeering adds the peering west, which exports mysql. gateway and proxies describe what is known about it.
+func (s *server) addPeering(gateway bool, proxies string) {
 	s.t.Helper()
 	row := &peering.Peering{Name: "west", ID: "1", State: peering.Active}
 	if gateway {
@@ -29,8 +29,8 @@ func (s *server) peer(gateway bool, proxies string) {
 	}
 }
 
-// TestGateways lists the steps of calls through gateways, to other clusters, and of gRPC programs. A step that is not met begins
-// with "no".
+// TestGateways lists the steps of connections through gateways, to peers, and from gRPC applications. A failed step
+// begins with "no".
 func TestGateways(t *testing.T) {
 	t.Parallel()
 	const (
@@ -89,15 +89,15 @@ func TestGateways(t *testing.T) {
 				"yes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
 		},
 		{
-			name: "another cluster", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.peer(true, "passing") },
+			name: "another cluster", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.addPeering(true, "passing") },
 			want: toWest + "yes mysql is healthy in the cluster west, whose intentions decide about the calls",
 		},
 		{
-			name: "another cluster without a gateway", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.peer(false, "passing") },
+			name: "another cluster without a gateway", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.addPeering(false, "passing") },
 			want: toWest + "no the cluster west has no healthy mesh gateway, through which it would accept the calls",
 		},
 		{
-			name: "another cluster that does not export the service", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.peer(true, "") },
+			name: "another cluster that does not export the service", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.addPeering(true, "") },
 			want: toWest + "no the cluster west does not export mysql, or has not connected yet; ctl peering read -name=west",
 		},
 		{
@@ -105,7 +105,7 @@ func TestGateways(t *testing.T) {
 			want: toWest + "no there is no peering with the name west; ctl peering list",
 		},
 		{
-			name: "a redirect to another cluster", call: "web db", peer: func(s *server) { s.peer(true, "critical") },
+			name: "a redirect to another cluster", call: "web db", peer: func(s *server) { s.addPeering(true, "critical") },
 			writes: []string{"sidecar web " + toDB, `{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"mysql","Peer":"west"}}`},
 			want:   strings.TrimSuffix(to, access) + "no no proxy of mysql in the cluster west is healthy",
 		},
@@ -122,19 +122,19 @@ func TestGateways(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := newServer(t, authz.Open{}, topologyapi.Config{Allow: true})
+			s := newServer(t, authz.Open{}, topologyapi.Config{DefaultAllow: true})
 			if c.peer != nil {
 				c.peer(s)
 			}
-			s.write(c.writes...)
+			s.applyWrites(c.writes...)
 			from, to, _ := strings.Cut(c.call, " ")
 			service, other := from, to
 			if from == "x" {
 				service, other = to, ""
 			}
 			var got []string
-			calls := s.read(service+"&to="+other, "").Calls
-			wanted := slices.ContainsFunc(calls, func(c *topologyapi.Call) bool { return c.Proxies > 0 })
+			calls := s.getTopology(service+"&to="+other, "").Calls
+			wanted := slices.ContainsFunc(calls, func(c *topologyapi.Connection) bool { return c.Proxies > 0 })
 			for _, call := range calls {
 				if call.From != from || call.To != to && call.Upstream != to || wanted && call.Proxies == 0 {
 					continue // as ctl why does

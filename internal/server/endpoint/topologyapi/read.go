@@ -19,32 +19,32 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// reader reads the topology of a service in one transaction.
-type reader struct {
-	ws         store.WatchSet
-	tx         *store.Txn
-	index      store.Index // of the last change of the data that was read
-	service    string
-	datacenter string
-	allow      bool // result for calls without an intention
-	mayRead    func(of authz.Resource, name string) bool
-	// mayReadRule reports whether the token may read an intention.
-	mayReadRule func(*intention.Intention) bool
+// topologyReader reads the topology of a service in one transaction.
+type topologyReader struct {
+	ws           store.WatchSet
+	tx           *store.Txn
+	index        store.Index // of the last change of the data that was read
+	service      string
+	datacenter   string
+	defaultAllow bool // result for connections without an intention
+	canRead      func(of authz.Resource, name string) bool
+	// canReadIntention reports whether the token is allowed to read an intention.
+	canReadIntention func(*intention.Intention) bool
 
-	rules  map[string][]intention.Intention // by destination, sorted by precedence
-	chains map[chainID]*chain
-	sides  map[string]*side
-	calls  map[callID]*Call
+	intentions  map[string][]intention.Intention // by destination, sorted by precedence
+	chains      map[chainID]*resolvedChain
+	services    map[string]*serviceInstances
+	connections map[connectionID]*Connection
 }
 
-// callID identifies a call by its other service, which is the source or the destination.
-type callID struct{ from, to, peer, upstream, datacenter string }
+// connectionID identifies a connection by its other service, which is the source or the destination.
+type connectionID struct{ from, to, peer, upstream, datacenter string }
 
-// read returns the topology. If to is not "", it contains the calls to that service.
-func (r *reader) read(to string) (*Topology, error) {
-	r.rules, r.chains, r.sides, r.calls = map[string][]intention.Intention{}, map[chainID]*chain{}, map[string]*side{}, map[callID]*Call{}
+// readTopology returns the topology. If to is not "", it includes the connections to that service.
+func (r *topologyReader) readTopology(to string) (*Topology, error) {
+	r.intentions, r.chains, r.services, r.connections = map[string][]intention.Intention{}, map[chainID]*resolvedChain{}, map[string]*serviceInstances{}, map[connectionID]*Connection{}
 	t := &Topology{Service: r.service, Proxies: []Proxy{}, Chains: map[string]*Chain{}}
-	if err := r.readRules(); err != nil {
+	if err := r.readIntentions(); err != nil {
 		return nil, err
 	}
 	if err := r.readUpstreams(); err != nil {
@@ -55,40 +55,40 @@ func (r *reader) read(to string) (*Topology, error) {
 			return nil, err
 		}
 	}
-	r.addRules()
-	for _, c := range r.calls {
-		if err := r.decide(c); err != nil {
+	r.addIntentionConnections()
+	for _, c := range r.connections {
+		if err := r.evaluateConnection(c); err != nil {
 			return nil, err
 		}
 		t.Calls = append(t.Calls, c)
 	}
-	slices.SortFunc(t.Calls, func(a, b *Call) int {
-		return cmp.Or(r.rank(a)-r.rank(b), strings.Compare(a.From, b.From), strings.Compare(a.To, b.To), strings.Compare(a.Peer, b.Peer), strings.Compare(a.Upstream, b.Upstream))
+	slices.SortFunc(t.Calls, func(a, b *Connection) int {
+		return cmp.Or(r.sortRank(a)-r.sortRank(b), strings.Compare(a.From, b.From), strings.Compare(a.To, b.To), strings.Compare(a.Peer, b.Peer), strings.Compare(a.Upstream, b.Upstream))
 	})
 	for _, name := range r.chainNames(t.Calls) {
-		if !r.mayRead(authz.Service, name) {
+		if !r.canRead(authz.Service, name) {
 			continue // an upstream may have the name of a hidden service that leads to another one
 		}
-		c, err := r.chain(name, "")
+		c, err := r.resolveChain(name, "")
 		if err != nil {
 			return nil, err
 		}
 		t.Chains[name] = &c.Chain
 	}
-	own, err := r.side(r.service)
+	self, err := r.loadServiceInstances(r.service)
 	if err != nil {
 		return nil, err
 	}
-	for i := range own.proxies {
-		if h := &own.proxies[i]; r.mayRead(authz.Node, h.Node.Node) && r.mayRead(authz.Service, h.Service.Service) {
-			t.Proxies = append(t.Proxies, proxyOf(h))
+	for i := range self.proxies {
+		if h := &self.proxies[i]; r.canRead(authz.Node, h.Node.Node) && r.canRead(authz.Service, h.Service.Service) {
+			t.Proxies = append(t.Proxies, describeProxy(h))
 		}
 	}
 	return t, nil
 }
 
-// rank returns the position of a call in the result.
-func (r *reader) rank(c *Call) int {
+// sortRank returns a connection's position in the result.
+func (r *topologyReader) sortRank(c *Connection) int {
 	rank := 0
 	if c.To != r.service {
 		rank = 3
@@ -96,17 +96,17 @@ func (r *reader) rank(c *Call) int {
 	switch {
 	case c.Proxies > 0:
 		return rank
-	case c.From == All || c.To == All:
+	case c.From == AllServices || c.To == AllServices:
 		return rank + 2
 	}
 	return rank + 1
 }
 
-// chainNames returns the names of the chains that belong to the calls.
-func (r *reader) chainNames(calls []*Call) []string {
+// chainNames returns the names of the connections' discovery chains.
+func (r *topologyReader) chainNames(conns []*Connection) []string {
 	names := []string{r.service}
-	for _, c := range calls {
-		if c.Peer != "" || c.From == All || c.To == All {
+	for _, c := range conns {
+		if c.Peer != "" || c.From == AllServices || c.To == AllServices {
 			continue
 		}
 		names = append(names, cmp.Or(c.Upstream, c.To))
@@ -115,8 +115,8 @@ func (r *reader) chainNames(calls []*Call) []string {
 	return slices.Compact(names)
 }
 
-// readRules reads all intentions. It also waits for changes of all other configuration entries.
-func (r *reader) readRules() error {
+// readIntentions reads all intentions. It also watches all other configuration entries.
+func (r *topologyReader) readIntentions() error {
 	rows, res, err := configentry.List(r.ws, r.tx, "")
 	if err != nil {
 		return err
@@ -130,13 +130,13 @@ func (r *reader) readRules() error {
 		if i, ok := e.(*entry.ServiceIntentions); ok && err == nil { // a newer version may have written the entry
 			list := intention.FromEntry(i, row.CreateIndex, row.ModifyIndex)
 			intention.Sort(list)
-			r.rules[i.Name] = list
+			r.intentions[i.Name] = list
 		}
 	}
 	return nil
 }
 
-// upstream is a service that a proxy calls, as in its registration.
+// upstream is an upstream in a proxy's registration.
 type upstream struct {
 	DestinationType  string
 	DestinationName  string
@@ -148,8 +148,8 @@ type upstream struct {
 	MeshGateway      entry.MeshGateway
 }
 
-// address returns where the service of the proxy connects.
-func (u *upstream) address() string {
+// localBindAddress returns the address at which the proxy's service connects to the upstream.
+func (u *upstream) localBindAddress() string {
 	switch {
 	case u.LocalBindSocket != "":
 		return u.LocalBindSocket
@@ -159,14 +159,14 @@ func (u *upstream) address() string {
 	return net.JoinHostPort(cmp.Or(u.LocalBindAddress, "127.0.0.1"), strconv.Itoa(u.LocalBindPort))
 }
 
-// settings are those parts of a proxy's configuration that matter here.
-type settings struct {
+// proxySettings is the subset of a proxy's configuration that matters here.
+type proxySettings struct {
 	DestinationServiceID string
 	Mode                 string
 	Upstreams            []upstream
 }
 
-func settingsOf(s *catalog.Service) (p settings) {
+func parseProxySettings(s *catalog.Service) (p proxySettings) {
 	if len(s.Proxy) > 0 {
 		_ = json.Unmarshal(s.Proxy, &p) // was checked when it was registered
 	}
@@ -176,8 +176,8 @@ func settingsOf(s *catalog.Service) (p settings) {
 // typePreparedQuery is the type of upstreams whose service is only known when the query runs. They are left out.
 const typePreparedQuery = "prepared_query"
 
-// readUpstreams adds the calls for which proxies have upstreams: those of the service, and those that lead to it.
-func (r *reader) readUpstreams() error {
+// readUpstreams adds the connections that proxies declare as upstreams: the service's own, and those that lead to it.
+func (r *topologyReader) readUpstreams() error {
 	services, res, err := catalog.Services(r.ws, r.tx)
 	if err != nil {
 		return err
@@ -191,10 +191,10 @@ func (r *reader) readUpstreams() error {
 		if s.Kind != catalog.KindConnectProxy {
 			continue
 		}
-		own := strings.EqualFold(s.Destination, r.service)
-		for _, u := range settingsOf(s).Upstreams {
+		isSelf := strings.EqualFold(s.Destination, r.service)
+		for _, u := range parseProxySettings(s).Upstreams {
 			leads := slices.ContainsFunc(leading, func(name string) bool { return strings.EqualFold(name, u.DestinationName) })
-			if u.DestinationType == typePreparedQuery || u.DestinationName == All || !own && (!leads || u.DestinationPeer != "") {
+			if u.DestinationType == typePreparedQuery || u.DestinationName == AllServices || !isSelf && (!leads || u.DestinationPeer != "") {
 				continue
 			}
 			if err := r.addUpstream(u, s); err != nil {
@@ -205,55 +205,56 @@ func (r *reader) readUpstreams() error {
 	return nil
 }
 
-// addUpstream adds the calls to an upstream of a proxy: one for each service to which they go. Without a proxy, the calls are
-// those that the service could make. Calls between other services are left out.
-func (r *reader) addUpstream(u upstream, proxy *catalog.Service) error {
+// addUpstream adds the connections for a proxy's upstream: one for each service that it routes to. Without a proxy,
+// they are the connections that the service could make. Connections between other services are left out.
+func (r *topologyReader) addUpstream(u upstream, proxy *catalog.Service) error {
 	from := r.service
 	if proxy != nil && !strings.EqualFold(proxy.Destination, r.service) {
 		from = proxy.Destination
 	}
-	call := Call{From: from, Upstream: u.DestinationName, Datacenter: u.Datacenter, Address: u.address(), mode: u.MeshGateway.Mode}
+	conn := Connection{From: from, Upstream: u.DestinationName, Datacenter: u.Datacenter, Address: u.localBindAddress(), mode: u.MeshGateway.Mode}
 	if u.DestinationPeer != "" {
-		call.To, call.Peer = u.DestinationName, u.DestinationPeer
-		r.add(call, proxy)
+		conn.To, conn.Peer = u.DestinationName, u.DestinationPeer
+		r.addConnection(conn, proxy)
 		return nil
 	}
-	c, err := r.chain(u.DestinationName, u.Datacenter)
+	c, err := r.resolveChain(u.DestinationName, u.Datacenter)
 	if err != nil {
 		return err
 	}
 	for _, to := range c.services {
 		if from == r.service || strings.EqualFold(to, r.service) {
-			call.To = to
-			r.add(call, proxy)
+			conn.To = to
+			r.addConnection(conn, proxy)
 		}
 	}
 	if from == r.service {
 		for _, t := range c.peers {
-			call.To, call.Peer = t.Service, t.Peer
-			r.add(call, proxy)
+			conn.To, conn.Peer = t.Service, t.Peer
+			r.addConnection(conn, proxy)
 		}
 	}
 	return nil
 }
 
-// add adds a call, or counts one more proxy for it. proxy is nil for a call that no upstream wants.
-func (r *reader) add(c Call, proxy *catalog.Service) {
+// addConnection adds a connection, or counts one more proxy for it. proxy is nil if no upstream declares the
+// connection.
+func (r *topologyReader) addConnection(c Connection, proxy *catalog.Service) {
 	if strings.EqualFold(c.To, r.service) {
 		c.To = r.service
 	}
-	id := callID{c.From, c.To, c.Peer, c.Upstream, c.Datacenter}
-	known := r.calls[id]
+	id := connectionID{c.From, c.To, c.Peer, c.Upstream, c.Datacenter}
+	known := r.connections[id]
 	if known == nil {
 		other := c.From
 		if other == r.service {
 			other = c.To
 		}
-		if other != All && !r.mayRead(authz.Service, other) {
+		if other != AllServices && !r.canRead(authz.Service, other) {
 			return
 		}
 		known = &c
-		r.calls[id] = known
+		r.connections[id] = known
 	}
 	if proxy == nil {
 		return
@@ -263,47 +264,48 @@ func (r *reader) add(c Call, proxy *catalog.Service) {
 	}
 }
 
-// addRules adds the calls for which there are intentions, and those for all other services.
-func (r *reader) addRules() {
+// addIntentionConnections adds the connections that have intentions, and the wildcard connections for all other
+// services.
+func (r *topologyReader) addIntentionConnections() {
 	type pair struct{ from, to, peer string }
 	seen := map[pair]bool{}
-	for _, c := range r.calls {
+	for _, c := range r.connections {
 		seen[pair{c.From, c.To, c.Peer}] = true
 	}
 	add := func(from, to, peer string) {
 		if p := (pair{from, to, peer}); !seen[p] {
 			seen[p] = true
-			r.add(Call{From: from, To: to, Peer: peer}, nil)
+			r.addConnection(Connection{From: from, To: to, Peer: peer}, nil)
 		}
 	}
-	for _, name := range []string{r.service, All} {
-		for n := range r.rules[name] {
-			i := &r.rules[name][n]
-			if i.SourcePeer != "" && !r.mayReadRule(i) {
+	for _, name := range []string{r.service, AllServices} {
+		for n := range r.intentions[name] {
+			i := &r.intentions[name][n]
+			if i.SourcePeer != "" && !r.canReadIntention(i) {
 				continue // only the intention names the other cluster
 			}
 			add(i.SourceName, r.service, i.SourcePeer)
 		}
 	}
-	for to, list := range r.rules {
+	for to, list := range r.intentions {
 		for _, i := range list {
 			if to != r.service && i.SourcePeer == "" && intention.NameMatches(i.SourceName, r.service) {
 				add(r.service, to, "")
 			}
 		}
 	}
-	add(All, r.service, "")
-	add(r.service, All, "")
+	add(AllServices, r.service, "")
+	add(r.service, AllServices, "")
 }
 
-// rule returns the intention for calls, or nil if the default decides.
-func (r *reader) rule(from, peer, to string) *intention.Intention {
-	names := []string{to, All}
-	if to == All {
+// findIntention returns the intention that matches a connection, or nil if the default applies.
+func (r *topologyReader) findIntention(from, peer, to string) *intention.Intention {
+	names := []string{to, AllServices}
+	if to == AllServices {
 		names = names[1:]
 	}
-	for _, name := range names { // those for one service precede those for all
-		list := r.rules[name]
+	for _, name := range names { // exact destinations take precedence over the wildcard
+		list := r.intentions[name]
 		for n := range list {
 			if i := &list[n]; i.SourcePeer == peer && intention.NameMatches(i.SourceName, from) {
 				return i
@@ -313,45 +315,45 @@ func (r *reader) rule(from, peer, to string) *intention.Intention {
 	return nil
 }
 
-// side contains the instances of a service that take part in calls.
-type side struct {
-	// proxies make the calls of the service: its proxies and native instances.
+// serviceInstances contains the instances that send or receive a service's traffic.
+type serviceInstances struct {
+	// proxies make the service's outbound connections: its proxies and native instances.
 	proxies []catalog.Health
 	healthy int // number of healthy proxies
-	// endpoints accept the calls to the service: the proxies, and the terminating gateways that lead to it.
+	// endpoints accept the service's inbound connections: the proxies, and the terminating gateways that lead to it.
 	endpoints []catalog.Health
-	// through contains the names of these gateways, also of those without instances.
-	through []string
-	// plain contains the instances outside the mesh. It is nil if there are proxies.
-	plain []catalog.Health
-	// gateway is the kind of a gateway for clients outside the mesh, whose instances are proxies. It is "" for other services.
-	gateway     string
+	// terminatingGateways contains the names of these gateways, including those without instances.
+	terminatingGateways []string
+	// nonMesh contains the instances outside the mesh. It is nil if there are proxies.
+	nonMesh []catalog.Health
+	// gatewayKind is set for an ingress or API gateway, whose instances are proxies. It is "" for other services.
+	gatewayKind string
 	native      bool
 	transparent bool
 	registered  bool // there are instances, in the mesh or not
 }
 
-// side returns the instances of a service.
-func (r *reader) side(name string) (*side, error) {
+// loadServiceInstances returns the instances of a service.
+func (r *topologyReader) loadServiceInstances(name string) (*serviceInstances, error) {
 	key := strings.ToLower(name)
-	if s := r.sides[key]; s != nil {
+	if s := r.services[key]; s != nil {
 		return s, nil
 	}
-	s := &side{}
-	r.sides[key] = s
+	s := &serviceInstances{}
+	r.services[key] = s
 	var err error
-	if s.proxies, err = r.instances(catalog.Target{Service: name, Connect: true}); err != nil {
+	if s.proxies, err = r.readInstances(catalog.Target{Service: name, Connect: true}); err != nil {
 		return nil, err
 	}
 	for i := range s.proxies {
 		h := &s.proxies[i]
-		if healthy(h) {
+		if isHealthy(h) {
 			s.healthy++
 		}
 		s.native = s.native || h.Service.ConnectNative
-		s.transparent = s.transparent || settingsOf(h.Service).Mode == proxydefaults.ModeTransparent
+		s.transparent = s.transparent || parseProxySettings(h.Service).Mode == proxydefaults.ModeTransparent
 	}
-	gateways, err := r.throughGateways(name, s)
+	gateways, err := r.readTerminatingGateways(name, s)
 	if err != nil {
 		return nil, err
 	}
@@ -359,14 +361,14 @@ func (r *reader) side(name string) (*side, error) {
 	if s.registered = len(s.proxies) > 0; s.registered {
 		return s, nil
 	}
-	s.plain, err = r.instances(catalog.Target{Service: name})
-	if s.registered = len(s.plain) > 0; !s.registered {
+	s.nonMesh, err = r.readInstances(catalog.Target{Service: name})
+	if s.registered = len(s.nonMesh) > 0; !s.registered {
 		return s, err
 	}
-	if kind := s.plain[0].Service.Kind; kind == entry.KindIngressGateway || kind == entry.KindAPIGateway {
-		s.gateway, s.proxies, s.plain = kind, s.plain, nil
+	if kind := s.nonMesh[0].Service.Kind; kind == entry.KindIngressGateway || kind == entry.KindAPIGateway {
+		s.gatewayKind, s.proxies, s.nonMesh = kind, s.nonMesh, nil
 		for i := range s.proxies {
-			if healthy(&s.proxies[i]) {
+			if isHealthy(&s.proxies[i]) {
 				s.healthy++
 			}
 		}
@@ -374,12 +376,12 @@ func (r *reader) side(name string) (*side, error) {
 	return s, err
 }
 
-// throughGateways returns the instances of the terminating gateways that lead to a service, and adds their names to s.
-func (r *reader) throughGateways(service string, s *side) (all []catalog.Health, err error) {
+// readTerminatingGateways returns the instances of the terminating gateways that lead to a service, and adds their names to s.
+func (r *topologyReader) readTerminatingGateways(service string, s *serviceInstances) (all []catalog.Health, err error) {
 	names, index, err := gateway.GatewaysForService(r.ws, r.tx, entry.KindTerminatingGateway, service)
-	r.index, s.through = max(r.index, index), names
+	r.index, s.terminatingGateways = max(r.index, index), names
 	for _, name := range names {
-		found, err := r.instances(catalog.Target{Service: name})
+		found, err := r.readInstances(catalog.Target{Service: name})
 		if err != nil {
 			return nil, err
 		}
@@ -388,8 +390,8 @@ func (r *reader) throughGateways(service string, s *side) (all []catalog.Health,
 	return all, err
 }
 
-// instances reads the instances of a target with their checks.
-func (r *reader) instances(t catalog.Target) ([]catalog.Health, error) {
+// readInstances reads the instances of a target with their checks.
+func (r *topologyReader) readInstances(t catalog.Target) ([]catalog.Health, error) {
 	_, res, err := catalog.Watch(r.ws, r.tx, t)
 	if err != nil {
 		return nil, err
@@ -398,12 +400,12 @@ func (r *reader) instances(t catalog.Target) ([]catalog.Health, error) {
 	return catalog.InstanceHealths(r.tx, t)
 }
 
-// proxyOf describes a proxy with its worst check.
-func proxyOf(h *catalog.Health) Proxy {
+// describeProxy describes a proxy with its worst check.
+func describeProxy(h *catalog.Health) Proxy {
 	s := h.Service
 	p := Proxy{
 		Node: h.Node.Node, ID: s.ID, Service: s.Service, Address: cmp.Or(s.Address, h.Node.Address), Port: s.Port,
-		Native: s.ConnectNative, Transparent: settingsOf(s).Mode == proxydefaults.ModeTransparent, Status: catalog.Passing,
+		Native: s.ConnectNative, Transparent: parseProxySettings(s).Mode == proxydefaults.ModeTransparent, Status: catalog.Passing,
 	}
 	for _, c := range h.Checks {
 		if c.Status == catalog.Passing || p.Status != catalog.Passing && c.Status == catalog.Warning {

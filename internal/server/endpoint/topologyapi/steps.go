@@ -10,57 +10,57 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// decide sets the result and the steps of a call.
-func (r *reader) decide(c *Call) error {
+// evaluateConnection sets a connection's result and steps.
+func (r *topologyReader) evaluateConnection(c *Connection) error {
 	if c.Peer != "" && c.From == r.service {
-		return r.steps(c, nil)
+		return r.buildSteps(c, nil)
 	}
-	i := r.rule(c.From, c.Peer, c.To)
+	i := r.findIntention(c.From, c.Peer, c.To)
 	switch {
-	case i == nil && r.allow:
-		c.Result = Allow
+	case i == nil && r.defaultAllow:
+		c.Result = ResultAllow
 	case i == nil:
-		c.Result = Deny
+		c.Result = ResultDeny
 	case len(i.Permissions) > 0:
-		c.Result = Permissions
+		c.Result = ResultPermissions
 	default:
 		c.Result = i.Action
 	}
-	if i != nil && r.mayReadRule(i) {
-		c.Intention = &Rule{Source: i.SourceName, Peer: i.SourcePeer, Destination: i.DestinationName}
+	if i != nil && r.canReadIntention(i) {
+		c.Intention = &IntentionRef{Source: i.SourceName, Peer: i.SourcePeer, Destination: i.DestinationName}
 	}
-	return r.steps(c, i)
+	return r.buildSteps(c, i)
 }
 
-// steps sets the steps of a call, about which an intention decides, or the default if it is nil.
-func (r *reader) steps(c *Call, i *intention.Intention) error {
+// buildSteps sets the steps of a connection that is governed by intention i, or by the default if i is nil.
+func (r *topologyReader) buildSteps(c *Connection, i *intention.Intention) error {
 	c.Steps = []Step{}
-	if c.From == All || c.To == All {
+	if c.From == AllServices || c.To == AllServices {
 		if c.Result != "" {
-			c.Steps = append(c.Steps, allowed(c, i, false))
+			c.Steps = append(c.Steps, checkIntention(c, i, false))
 		}
 		return nil
 	}
 	outgoing := c.Peer != "" && c.From == r.service
-	to := &side{}
+	to := &serviceInstances{}
 	if !outgoing {
 		var err error
-		if to, err = r.side(c.To); err != nil {
+		if to, err = r.loadServiceInstances(c.To); err != nil {
 			return err
 		}
 	}
-	parts := []func(*Call) ([]Step, error){r.caller, r.between, r.reached}
+	checks := []func(*Connection) ([]Step, error){r.checkDownstream, r.checkCrossDCGateways, r.checkDestination}
 	switch {
 	case outgoing:
-		parts = []func(*Call) ([]Step, error){r.caller, r.exported}
+		checks = []func(*Connection) ([]Step, error){r.checkDownstream, r.checkImportedService}
 	case c.Peer != "":
-		parts = []func(*Call) ([]Step, error){r.exports, r.reached}
+		checks = []func(*Connection) ([]Step, error){r.checkExportedService, r.checkDestination}
 	}
-	for n, part := range parts {
+	for n, check := range checks {
 		if n == 1 && c.Result != "" {
-			c.Steps = append(c.Steps, allowed(c, i, to.native))
+			c.Steps = append(c.Steps, checkIntention(c, i, to.native))
 		}
-		more, err := part(c)
+		more, err := check(c)
 		if err != nil {
 			return err
 		}
@@ -69,18 +69,18 @@ func (r *reader) steps(c *Call, i *intention.Intention) error {
 	return nil
 }
 
-// caller checks that the caller takes part in the mesh, and has a way to connect to the other service.
-func (r *reader) caller(c *Call) ([]Step, error) {
-	from, err := r.side(c.From)
+// checkDownstream checks that the downstream is in the mesh and has a way to connect to the destination.
+func (r *topologyReader) checkDownstream(c *Connection) ([]Step, error) {
+	from, err := r.loadServiceInstances(c.From)
 	if err != nil {
 		return nil, err
 	}
-	if from.gateway != "" {
-		s, err := r.leads(c, from.gateway)
-		return []Step{joins(c, from), s}, err
+	if from.gatewayKind != "" {
+		s, err := r.checkGatewayRoute(c, from.gatewayKind)
+		return []Step{checkInMesh(c, from), s}, err
 	}
 	if len(from.proxies) == 0 && c.Peer == "" {
-		grpc, err := r.grpc(c)
+		grpc, err := r.supportsProxylessGRPC(c)
 		if grpc || err != nil {
 			return []Step{
 				{Check: CheckSource, OK: true, Text: c.From + " has no proxy, which only gRPC programs do not need", Command: shellquote.Command("connect grpc", c.From)},
@@ -88,15 +88,15 @@ func (r *reader) caller(c *Call) ([]Step, error) {
 			}, err
 		}
 	}
-	return []Step{joins(c, from), accepts(c, from)}, nil
+	return []Step{checkInMesh(c, from), checkUpstream(c, from)}, nil
 }
 
-// joins checks that the caller takes part in the mesh.
-func joins(c *Call, from *side) Step {
+// checkInMesh checks that the downstream is in the mesh.
+func checkInMesh(c *Connection, from *serviceInstances) Step {
 	s := Step{Check: CheckSource}
-	noun := "proxy"
-	if from.native || from.gateway != "" {
-		noun = "instance"
+	label := "proxy"
+	if from.native || from.gatewayKind != "" {
+		label = "instance"
 	}
 	switch {
 	case !from.registered:
@@ -104,7 +104,7 @@ func joins(c *Call, from *side) Step {
 	case len(from.proxies) == 0:
 		s.Text = c.From + " has no proxy: add connect { sidecar_service {} } to its registration"
 	default:
-		s.OK, s.Text = from.healthy > 0, count(from.healthy, len(from.proxies), noun, c.From)
+		s.OK, s.Text = from.healthy > 0, formatHealthSummary(from.healthy, len(from.proxies), label, c.From)
 		if !s.OK {
 			s.Command = shellquote.Command("why", from.proxies[0].Service.Service)
 		}
@@ -112,17 +112,17 @@ func joins(c *Call, from *side) Step {
 	return s
 }
 
-// count describes how many proxies or instances of a service are healthy.
-func count(healthy, all int, noun, service string) string {
+// formatHealthSummary describes how many proxies or instances of a service are healthy.
+func formatHealthSummary(healthy, all int, label, service string) string {
 	if all == 1 {
 		state := "is healthy"
 		if healthy == 0 {
 			state = "fails its checks"
 		}
-		return "the " + noun + " of " + service + " " + state
+		return "the " + label + " of " + service + " " + state
 	}
-	plural := noun + "s"
-	if noun == "proxy" {
+	plural := label + "s"
+	if label == "proxy" {
 		plural = "proxies"
 	}
 	if healthy == 0 {
@@ -131,8 +131,8 @@ func count(healthy, all int, noun, service string) string {
 	return fmt.Sprintf("%d of %d %s of %s are healthy", healthy, all, plural, service)
 }
 
-// accepts checks that the caller has a way to connect to the other service.
-func accepts(c *Call, from *side) Step {
+// checkUpstream checks that the downstream has a way to connect to the destination.
+func checkUpstream(c *Connection, from *serviceInstances) Step {
 	name := cmp.Or(c.Upstream, c.To)
 	s := Step{Check: CheckUpstream, OK: true}
 	switch {
@@ -151,9 +151,10 @@ func accepts(c *Call, from *side) Step {
 	return s
 }
 
-// allowed checks the intentions. native reports whether the called programs check them, instead of a proxy.
-func allowed(c *Call, i *intention.Intention, native bool) Step {
-	s := Step{Check: CheckIntention, OK: c.Result != Deny}
+// checkIntention checks the intentions. native reports whether the destination enforces them itself, instead of a
+// proxy.
+func checkIntention(c *Connection, i *intention.Intention, native bool) Step {
+	s := Step{Check: CheckIntention, OK: c.Result != ResultDeny}
 	by := "the default of the cluster"
 	switch {
 	case c.Intention != nil:
@@ -162,9 +163,9 @@ func allowed(c *Call, i *intention.Intention, native bool) Step {
 		by = "an intention"
 	}
 	verb := " allows the calls"
-	named := c.From != All && c.To != All && c.Peer == ""
+	named := c.From != AllServices && c.To != AllServices && c.Peer == ""
 	switch c.Result {
-	case Deny:
+	case ResultDeny:
 		verb = " denies the calls"
 		if named {
 			s.Command = shellquote.Command("intention create", c.From, c.To)
@@ -172,13 +173,13 @@ func allowed(c *Call, i *intention.Intention, native bool) Step {
 				s.Command = shellquote.Command("intention create -replace", c.From, c.To)
 			}
 		}
-	case Permissions:
+	case ResultPermissions:
 		verb = " decides about each request"
 		if named {
 			s.Command = shellquote.Command("intention check -path /", c.From, c.To)
 		}
 	}
-	if i != nil && c.Result != Deny && i.IsL7() {
+	if i != nil && c.Result != ResultDeny && i.IsL7() {
 		tokens := intention.JWTProviderNames([]intention.Intention{*i})
 		if len(tokens) > 0 && c.Intention != nil {
 			verb += ", and requires a JSON Web Token of " + strings.Join(tokens, " or ")
@@ -192,7 +193,7 @@ func allowed(c *Call, i *intention.Intention, native bool) Step {
 }
 
 // String returns the source and the destination.
-func (r *Rule) String() string {
+func (r *IntentionRef) String() string {
 	source := r.Source
 	if r.Peer != "" {
 		source = r.Peer + "/" + source
@@ -200,38 +201,38 @@ func (r *Rule) String() string {
 	return source + " => " + r.Destination
 }
 
-// reached checks that the calls reach a healthy instance.
-func (r *reader) reached(c *Call) ([]Step, error) {
+// checkDestination checks that the traffic reaches a healthy instance.
+func (r *topologyReader) checkDestination(c *Connection) ([]Step, error) {
 	s := Step{Check: CheckDestination}
-	plan, err := r.chain(cmp.Or(c.Upstream, c.To), c.Datacenter)
+	chain, err := r.resolveChain(cmp.Or(c.Upstream, c.To), c.Datacenter)
 	if err != nil {
 		return nil, err
 	}
-	if plan.Problem != "" {
-		s.Text, s.Command = "the configuration entries contradict each other: "+plan.Problem, shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
+	if chain.Problem != "" {
+		s.Text, s.Command = "the configuration entries contradict each other: "+chain.Problem, shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
 		return []Step{s}, nil
 	}
-	to, err := r.side(c.To)
+	to, err := r.loadServiceInstances(c.To)
 	if err != nil {
 		return nil, err
 	}
-	healthy, proxy, err := r.judge(c.To, to, plan.reached[c.To])
+	healthy, proxy, err := r.countWorkingEndpoints(c.To, to, chain.reached[c.To])
 	if err != nil {
 		return nil, err
 	}
-	instances := len(plan.reached[c.To])
-	elsewhere, problem := "", ""
-	for _, t := range plan.targets(c.To) {
-		elsewhere, problem = cmp.Or(elsewhere, t.Datacenter), cmp.Or(problem, t.Problem)
+	instances := len(chain.reached[c.To])
+	remoteDC, problem := "", ""
+	for _, t := range chain.targetsForService(c.To) {
+		remoteDC, problem = cmp.Or(remoteDC, t.Datacenter), cmp.Or(problem, t.Problem)
 	}
 	switch {
-	case len(to.proxies) == 0 && len(to.through) > 0 && elsewhere == "":
-		return r.outside(c, to)
+	case len(to.proxies) == 0 && len(to.terminatingGateways) > 0 && remoteDC == "":
+		return r.checkExternalService(c, to)
 	case healthy > 0:
-		s.OK, s.Text = true, count(healthy, instances, "instance", c.To)
-	case elsewhere != "":
-		s.OK, s.Text = true, "the instances of "+c.To+" in datacenter "+elsewhere+" are not checked here"
-		s.Command = shellquote.Command("why -datacenter="+shellquote.Quote(elsewhere), c.To)
+		s.OK, s.Text = true, formatHealthSummary(healthy, instances, "instance", c.To)
+	case remoteDC != "":
+		s.OK, s.Text = true, "the instances of "+c.To+" in datacenter "+remoteDC+" are not checked here"
+		s.Command = shellquote.Command("why -datacenter="+shellquote.Quote(remoteDC), c.To)
 	case !to.registered:
 		s.Text, s.Command = c.To+" is not registered", shellquote.Command("why", c.To)
 	case len(to.endpoints) == 0:
@@ -241,17 +242,18 @@ func (r *reader) reached(c *Call) ([]Step, error) {
 	case instances == 0:
 		s.Text, s.Command = "configuration entries send the calls to other services", shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
 	case proxy != "":
-		s.Text, s.Command = count(0, instances, "proxy", c.To), shellquote.Command("why", proxy)
+		s.Text, s.Command = formatHealthSummary(0, instances, "proxy", c.To), shellquote.Command("why", proxy)
 	default:
-		s.Text, s.Command = count(0, instances, "instance", c.To), shellquote.Command("why", c.To)
+		s.Text, s.Command = formatHealthSummary(0, instances, "instance", c.To), shellquote.Command("why", c.To)
 	}
 	return []Step{s}, nil
 }
 
-// judge returns the number of reached endpoints that are usable and lead to a healthy instance: a sidecar without an
-// alias check passes while its instance fails. proxy is the service name of a proxy whose failure is its own, or "".
-func (r *reader) judge(service string, to *side, reached map[*catalog.Health]bool) (working int, proxy string, err error) {
-	instances, err := r.instances(catalog.Target{Service: service})
+// countWorkingEndpoints returns the number of reached endpoints that are usable and lead to a healthy instance: a
+// sidecar without an alias check passes while its instance fails. proxy is the service name of a proxy that is itself
+// failing, or "".
+func (r *topologyReader) countWorkingEndpoints(service string, to *serviceInstances, reached map[*catalog.Health]bool) (working int, proxy string, err error) {
+	instances, err := r.readInstances(catalog.Target{Service: service})
 	if err != nil {
 		return 0, "", err
 	}
@@ -260,19 +262,19 @@ func (r *reader) judge(service string, to *side, reached map[*catalog.Health]boo
 	for i := range instances {
 		h := &instances[i]
 		for _, p := range []place{{h.Node.Node, h.Service.ID}, {node: h.Node.Node}} {
-			up[p] = up[p] || healthy(h)
+			up[p] = up[p] || isHealthy(h)
 		}
 	}
 	for i := range to.endpoints {
 		h := &to.endpoints[i]
 		usable, isReached := reached[h]
 		isProxy := h.Service.Kind == catalog.KindConnectProxy
-		instanceUp, registered := up[place{h.Node.Node, settingsOf(h.Service).DestinationServiceID}]
+		instanceUp, registered := up[place{h.Node.Node, parseProxySettings(h.Service).DestinationServiceID}]
 		switch {
 		case !isReached, isProxy && registered && !instanceUp:
 		case usable:
 			working++
-		case isProxy && !healthy(h):
+		case isProxy && !isHealthy(h):
 			proxy = cmp.Or(proxy, h.Service.Service)
 		}
 	}

@@ -1,11 +1,11 @@
-// Package topologyapi is the edge that shows who calls a service in the mesh, whom it calls, and why calls fail.
+// Package topologyapi serves a mesh service's upstreams and downstreams, and explains why connections fail.
 //
-// It joins the catalog with the configuration entries: the upstreams of registered proxies are the wanted calls, intentions
-// decide which calls are allowed, and discovery chains determine where they go. Clients would need a request for each service
-// to find this out.
+// It joins the catalog with the configuration entries: the upstreams of registered proxies declare connections,
+// intentions allow or deny them, and discovery chains route them. Clients would need a request per service to find this
+// out.
 //
-// It knows nothing about the inside of proxies, such as their certificates or connections, and does not open connections
-// itself.
+// It knows nothing about the internals of proxies, such as their certificates or open connections, and does not open
+// connections itself.
 package topologyapi
 
 import (
@@ -21,12 +21,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Config contains the settings of the edge.
+// Config configures the endpoint.
 type Config struct {
-	// Disabled makes the route fail, because there is no certificate authority.
+	// Disabled makes the route fail, because there is no CA.
 	Disabled bool
-	// Allow is the result for calls without an intention.
-	Allow bool
+	// DefaultAllow is the result for connections without an intention.
+	DefaultAllow bool
 }
 
 type api struct {
@@ -34,17 +34,17 @@ type api struct {
 	Config
 }
 
-// New returns the edge.
+// New returns the topology endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
 	return endpoint.Endpoint{Routes: []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/ctl/topology", Where: httpapi.Server, Consistency: true, Handle: a.topology},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/topology", Where: httpapi.Server, Consistency: true, Handle: a.handleGetTopology},
 	}}
 }
 
-// topology returns the Topology of the ?service. With ?to=NAME it contains the calls to that service even if there is neither
-// an upstream nor an intention for them.
-func (a *api) topology(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetTopology returns the Topology of ?service. With ?to=NAME it includes the connections to that service even if
+// there is neither an upstream nor an intention for them.
+func (a *api) handleGetTopology(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.Disabled {
 		return nil, failure.New(failure.Invalid, "Connect must be enabled in order to use this endpoint")
 	}
@@ -68,14 +68,16 @@ func (a *api) topology(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	}
 	var found *Topology
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		x := &reader{
-			ws: ws, tx: tx, service: service, datacenter: a.Datacenter, allow: a.Allow,
-			mayRead: func(of authz.Resource, name string) bool { return r.Visible(auth.Allow(of, name, authz.Read)) },
-			mayReadRule: func(i *intention.Intention) bool {
+		x := &topologyReader{
+			ws: ws, tx: tx, service: service, datacenter: a.Datacenter, defaultAllow: a.DefaultAllow,
+			canRead: func(resource authz.Resource, name string) bool {
+				return r.Visible(auth.Allow(resource, name, authz.Read))
+			},
+			canReadIntention: func(i *intention.Intention) bool {
 				return authz.CanReadIntention(auth, i.SourceName, i.DestinationName)
 			},
 		}
-		found, err = x.read(to)
+		found, err = x.readTopology(to)
 		return query.Result{Index: x.index, Found: true}, err
 	})
 	return &httpapi.Response{Meta: &meta, Body: found}, err

@@ -30,7 +30,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// server is a cluster of one server, with the routes of the catalog, of configuration entries and of topologies.
+// server is a single-server cluster with the catalog, configuration entry and topology routes.
 type server struct {
 	t     *testing.T
 	db    *store.DB
@@ -86,9 +86,9 @@ func (s *server) do(request, token string) *httptest.ResponseRecorder {
 	return w
 }
 
-// write performs writes in the short form of entries: "service NAME", "sidecar NAME UPSTREAMS", "native NAME", "gateway NAME KIND",
+// applyWrites performs writes in the short form of entries: "service NAME", "sidecar NAME UPSTREAMS", "native NAME", "gateway NAME KIND",
 // "critical NAME" for its sidecar, "failing NAME" or the JSON of a configuration entry.
-func (s *server) write(writes ...string) {
+func (s *server) applyWrites(writes ...string) {
 	s.t.Helper()
 	for _, text := range writes {
 		request := "PUT /config " + text
@@ -121,8 +121,7 @@ func (s *server) write(writes ...string) {
 	}
 }
 
-// read returns a topology.
-func (s *server) read(path, token string) *topologyapi.Topology {
+func (s *server) getTopology(path, token string) *topologyapi.Topology {
 	s.t.Helper()
 	w := s.do("GET /ctl/topology?service="+path, token)
 	found := &topologyapi.Topology{}
@@ -132,8 +131,8 @@ func (s *server) read(path, token string) *topologyapi.Topology {
 	return found
 }
 
-// brief describes a call in one line.
-func brief(c *topologyapi.Call) string {
+// formatConnection describes a connection in one line.
+func formatConnection(c *topologyapi.Connection) string {
 	text := c.From + " > " + c.To
 	if c.Peer != "" {
 		text += " peer " + c.Peer
@@ -153,26 +152,27 @@ const (
 	toAPI = `{"DestinationName":"api","LocalBindPort":9192}`
 )
 
-func intention(from, to, action string) string {
+func intentionEntry(from, to, action string) string {
 	return `{"Kind":"service-intentions","Name":"` + to + `","Sources":[{"Name":"` + from + `","Action":"` + action + `"}]}`
 }
 
-// TestCalls lists the calls to and from a service: wanted ones first, then those with intentions, then all others.
-func TestCalls(t *testing.T) {
+// TestConnections lists the connections to and from a service: declared upstreams first, then those with intentions,
+// then all others.
+func TestConnections(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, authz.Open{}, topologyapi.Config{Allow: true})
-	s.write("service web", "sidecar web "+toDB+","+toAPI, "service db", "sidecar db", "sidecar shop {\"DestinationName\":\"web\"}",
+	s := newServer(t, authz.Open{}, topologyapi.Config{DefaultAllow: true})
+	s.applyWrites("service web", "sidecar web "+toDB+","+toAPI, "service db", "sidecar db", "sidecar shop {\"DestinationName\":\"web\"}",
 		"sidecar other "+toDB, // concerns web only if db leads to it
 		`{"Kind":"service-resolver","Name":"api","Redirect":{"Service":"api2"}}`,
 		`{"Kind":"service-resolver","Name":"old","Redirect":{"Service":"web"}}`,
 		`sidecar late {"DestinationName":"old","LocalBindPort":1},{"DestinationType":"prepared_query","DestinationName":"web"}`,
 		`sidecar far {"DestinationName":"web","DestinationPeer":"paris"}`,
-		intention("*", "db", "deny"), intention("web", "queue", "allow"),
+		intentionEntry("*", "db", "deny"), intentionEntry("web", "queue", "allow"),
 		`{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"shop","Action":"allow"},{"Name":"x","Peer":"paris","Action":"deny"},{"Name":"*","Action":"deny"}]}`,
 	)
 	var got []string
-	for _, c := range s.read("web", "").Calls {
-		got = append(got, brief(c))
+	for _, c := range s.getTopology("web", "").Calls {
+		got = append(got, formatConnection(c))
 	}
 	want := []string{
 		"late > web by 1 for old at 127.0.0.1:1: deny by * => web",
@@ -189,7 +189,7 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// TestSteps finds the condition that calls from web to db do not meet.
+// TestSteps finds the condition that connections from web to db do not meet.
 func TestSteps(t *testing.T) {
 	t.Parallel()
 	working := []string{"service web", "sidecar web " + toDB, "service db", "sidecar db"}
@@ -204,8 +204,8 @@ func TestSteps(t *testing.T) {
 		{"no upstream", []string{"sidecar web", "sidecar db"}, "no proxy of web has the upstream db: add it to the registration, with a local_bind_port"},
 		{"a transparent proxy needs none", []string{"transparent web", "sidecar db"}, ""},
 		{"all works", working, ""},
-		{"denied for all", append(working, intention("*", "db", "deny")), "the intention * => db denies the calls; ctl intention create web db"},
-		{"denied for one", append(working, intention("web", "db", "deny")), "the intention web => db denies the calls; ctl intention create -replace web db"},
+		{"denied for all", append(working, intentionEntry("*", "db", "deny")), "the intention * => db denies the calls; ctl intention create web db"},
+		{"denied for one", append(working, intentionEntry("web", "db", "deny")), "the intention web => db denies the calls; ctl intention create -replace web db"},
 		{"the destination is not registered", working[:2], "db is not registered; ctl why db"},
 		{"the destination has no proxy", working[:3], "db has no proxy: add connect { sidecar_service {} } to its registration"},
 		{"the destination fails, and so does its proxy", append(working, "failing db", "critical db"), "the instance of db fails its checks; ctl why db"},
@@ -217,7 +217,7 @@ func TestSteps(t *testing.T) {
 		},
 		{
 			"a redirect to another service",
-			[]string{"transparent web", "sidecar db", "sidecar spare", intention("web", "db", "allow"), `{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"spare"}}`},
+			[]string{"transparent web", "sidecar db", "sidecar spare", intentionEntry("web", "db", "allow"), `{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"spare"}}`},
 			"configuration entries send the calls to other services; ctl config chain db",
 		},
 		{
@@ -227,10 +227,10 @@ func TestSteps(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := newServer(t, authz.Open{}, topologyapi.Config{Allow: true})
-			s.write(c.writes...)
+			s := newServer(t, authz.Open{}, topologyapi.Config{DefaultAllow: true})
+			s.applyWrites(c.writes...)
 			failed := "no call"
-			for _, call := range s.read("web&to=db", "").Calls {
+			for _, call := range s.getTopology("web&to=db", "").Calls {
 				if call.From != "web" || call.To != "db" {
 					continue
 				}
@@ -248,16 +248,16 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// TestTokens reads which requests an intention allows that only Envoy can check.
-func TestTokens(t *testing.T) {
+// TestJWTIntentions reads which requests an intention allows that only Envoy can check.
+func TestJWTIntentions(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, authz.Open{}, topologyapi.Config{Allow: true})
-	s.write("service web", "sidecar web "+toDB, "service db", "sidecar db",
+	s := newServer(t, authz.Open{}, topologyapi.Config{DefaultAllow: true})
+	s.applyWrites("service web", "sidecar web "+toDB, "service db", "sidecar db",
 		`{"Kind":"jwt-provider","Name":"okta","JSONWebKeySet":{"Local":{"Filename":"/keys"}}}`,
 		`{"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"allow"}],"JWT":{"Providers":[{"Name":"okta"}]}}`)
 	const want = "the intention web => db allows the calls, and requires a JSON Web Token of okta; " +
 		"only Envoy can check that, and the built-in proxy refuses all connections"
-	for _, call := range s.read("web&to=db", "").Calls {
+	for _, call := range s.getTopology("web&to=db", "").Calls {
 		for _, step := range call.Steps {
 			if call.From == "web" && call.To == "db" && step.Check == topologyapi.CheckIntention && (step.Text != want || !step.OK) {
 				t.Errorf("got  %t %s\nwant true %s", step.OK, step.Text, want)
@@ -270,13 +270,13 @@ func TestTokens(t *testing.T) {
 func TestChains(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, topologyapi.Config{})
-	s.write("sidecar web", "critical web", "sidecar spare",
+	s.applyWrites("sidecar web", "critical web", "sidecar spare",
 		`{"Kind":"service-defaults","Name":"web","Protocol":"http"}`, `{"Kind":"service-defaults","Name":"spare","Protocol":"http"}`,
 		`{"Kind":"service-resolver","Name":"web","Subsets":{"v1":{"Filter":"Service.Meta.version == \"1\""}},"Failover":{"*":{"Targets":[{"Service":"spare"},{"Datacenter":"dc2"}]}}}`,
 		`{"Kind":"service-splitter","Name":"web","Splits":[{"Weight":90,"ServiceSubset":"v1"},{"Weight":10,"Service":"spare"}]}`,
 		`{"Kind":"service-router","Name":"web","Routes":[{"Match":{"HTTP":{"PathPrefix":"/new"}},"Destination":{"Service":"spare"}}]}`,
 	)
-	got, err := json.Marshal(s.read("web", "").Chains["web"])
+	got, err := json.Marshal(s.getTopology("web", "").Chains["web"])
 	want := `{"Protocol":"http","Rules":[{"Requests":"/new*","Shares":[{"Percent":100,"Targets":[{"Service":"spare","Instances":1,"Healthy":1}]}]},` +
 		`{"Requests":"all others","Shares":[{"Percent":90,"Targets":[{"Service":"web","Subset":"v1","Instances":1,"Healthy":0},` +
 		`{"Service":"spare","Instances":1,"Healthy":1},{"Service":"web","Subset":"v1","Datacenter":"dc2","Instances":0,"Healthy":0}]},` +
@@ -286,10 +286,10 @@ func TestChains(t *testing.T) {
 	}
 }
 
-// ruled gives a token the rules that its secret contains; "all" permits everything.
-type ruled struct{}
+// rulesResolver gives a token the rules that its secret contains; "all" permits everything.
+type rulesResolver struct{}
 
-func (ruled) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+func (rulesResolver) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
 	if token == "all" {
 		return authz.Open{}.Resolve(context.Background(), "")
 	}
@@ -297,20 +297,20 @@ func (ruled) Resolve(_ context.Context, token string) (authz.Authorizer, error) 
 	return rules.NewSet([]rules.Policy{{Rules: parsed}}, false), err
 }
 
-// TestRights hides services, nodes and intentions that a token may not read.
-func TestRights(t *testing.T) {
+// TestPermissions checks that services, nodes and intentions that a token cannot read are hidden.
+func TestPermissions(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, ruled{}, topologyapi.Config{Allow: true})
-	s.write("sidecar web "+toDB+","+toAPI, intention("web", "db", "deny"))
+	s := newServer(t, rulesResolver{}, topologyapi.Config{DefaultAllow: true})
+	s.applyWrites("sidecar web "+toDB+","+toAPI, intentionEntry("web", "db", "deny"))
 	for _, path := range []string{"web", "api&to=web"} {
 		if w := s.do("GET /ctl/topology?service="+path, `service "api" { policy = "read" }`); w.Code != http.StatusForbidden {
 			t.Errorf("%s without the right for web: %d %s, want 403", path, w.Code, w.Body)
 		}
 	}
-	found := s.read("web", `service "web" { policy = "read" intentions = "deny" } service "db" { policy = "read" intentions = "deny" }`)
+	found := s.getTopology("web", `service "web" { policy = "read" intentions = "deny" } service "db" { policy = "read" intentions = "deny" }`)
 	var got []string
 	for _, c := range found.Calls {
-		got = append(got, brief(c))
+		got = append(got, formatConnection(c))
 	}
 	want := "* > web: allow by default\nweb > db by 1 for db at 127.0.0.1:9191: deny by default\nweb > *: allow by default"
 	if text := strings.Join(got, "\n"); text != want || len(found.Proxies) != 0 {
@@ -320,25 +320,25 @@ func TestRights(t *testing.T) {
 		`service "web" { policy = "read" } node "n-web" { policy = "read" }`:        0, // the proxy is a service, too
 		`service_prefix "web" { policy = "read" } node "n-web" { policy = "read" }`: 1,
 	} {
-		if proxies := s.read("web", rules).Proxies; len(proxies) != want {
+		if proxies := s.getTopology("web", rules).Proxies; len(proxies) != want {
 			t.Errorf("%d proxies with the rules %s, want %d", len(proxies), rules, want)
 		}
 	}
 }
 
-// TestHiddenParts reads a topology in which hidden services and clusters take part.
-func TestHiddenParts(t *testing.T) {
+// TestHiddenServices reads a topology that involves hidden services and clusters.
+func TestHiddenServices(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, ruled{}, topologyapi.Config{Allow: true})
-	s.write("sidecar web", "sidecar secret", `sidecar shop {"DestinationName":"old","LocalBindPort":1}`,
+	s := newServer(t, rulesResolver{}, topologyapi.Config{DefaultAllow: true})
+	s.applyWrites("sidecar web", "sidecar secret", `sidecar shop {"DestinationName":"old","LocalBindPort":1}`,
 		`{"Kind":"service-resolver","Name":"old","Redirect":{"Service":"web"}}`,
 		`{"Kind":"service-resolver","Name":"web","Failover":{"*":{"Service":"secret"}}}`,
 		`{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"shop","Peer":"paris","Action":"deny"}]}`,
 	)
-	found := s.read("web", `service "web" { policy = "read" intentions = "deny" } service "shop" { policy = "read" intentions = "deny" }`)
+	found := s.getTopology("web", `service "web" { policy = "read" intentions = "deny" } service "shop" { policy = "read" intentions = "deny" }`)
 	for _, c := range found.Calls {
 		if c.Peer != "" {
-			t.Errorf("%s: only a hidden intention names this cluster", brief(c))
+			t.Errorf("%s: only a hidden intention names this cluster", formatConnection(c))
 		}
 	}
 	if found.Chains["old"] != nil {

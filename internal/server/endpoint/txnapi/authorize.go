@@ -13,12 +13,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// plan is a transaction that was authorized against one state.
-type plan struct {
+// authorizedTxn is a transaction that was authorized against one state.
+type authorizedTxn struct {
 	auth  authz.Authorizer
 	scope *catalog.Scope
-	// requested are the operations of the request, and ops those to run. They differ in reads that the token may not
-	// perform, whose outcome must not depend on the state.
+	// requested are the request's operations, and ops the ones to run. They differ in reads that the token is not
+	// allowed to perform, whose outcome must not depend on the state.
 	requested, ops []*txn.Op
 	// rejected contains the errors of operations that are invalid or denied. Nothing runs if there are any.
 	rejected txn.Errors
@@ -26,11 +26,11 @@ type plan struct {
 	filtered bool
 }
 
-// authorize authorizes operations against the state tx, and adds the owners of the catalog rows that they change to
+// authorizeTxn authorizes operations against the state tx, and adds the owners of the catalog rows that they change to
 // scope. It does not simulate the transaction: a row that an operation changes is either that of tx, or was written by
 // an earlier operation, whose owner is already in the scope.
-func authorize(tx *store.Txn, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (*plan, error) {
-	p := &plan{
+func authorizeTxn(tx *store.Txn, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (*authorizedTxn, error) {
+	p := &authorizedTxn{
 		auth:      auth,
 		scope:     scope,
 		requested: ops,
@@ -48,10 +48,10 @@ func authorize(tx *store.Txn, auth authz.Authorizer, scope *catalog.Scope, ops [
 	return p, nil
 }
 
-func (p *plan) authorizeOp(tx *store.Txn, i int) error {
+func (p *authorizedTxn) authorizeOp(tx *store.Txn, i int) error {
 	o := p.requested[i]
 	switch err := o.Validate(); {
-	case err != nil && reads(p.requested):
+	case err != nil && isReadOnly(p.requested):
 		return nil // reported together with the errors of the other reads
 	case err != nil:
 		return err
@@ -66,21 +66,21 @@ func (p *plan) authorizeOp(tx *store.Txn, i int) error {
 	}
 }
 
-// drop replaces a read by an operation without a result.
-func (p *plan) drop(i int) { p.ops[i], p.filtered = &txn.Op{}, true }
+// dropRead replaces a read with a no-op.
+func (p *authorizedTxn) dropRead(i int) { p.ops[i], p.filtered = &txn.Op{}, true }
 
-func (p *plan) authorizeKey(i int) error {
+func (p *authorizedTxn) authorizeKey(i int) error {
 	o := p.requested[i]
 	access, allow := authz.Write, p.auth.Allow
 	switch o.Verb {
 	case txn.Get, txn.GetOrEmpty:
 		if !p.auth.Allow(authz.Key, o.Key, authz.Read) {
-			p.drop(i)
+			p.dropRead(i)
 		}
 		return nil
 	case txn.GetTree:
 		if !authz.AllowAnyBelow(p.auth, authz.Key, o.Key, authz.Read) {
-			p.drop(i)
+			p.dropRead(i)
 		}
 		return nil
 	case txn.CheckIndex, txn.CheckSession:
@@ -95,9 +95,9 @@ func (p *plan) authorizeKey(i int) error {
 	return nil
 }
 
-// authorizeGet handles the read of a node, service or check. A node that is requested by name is treated like a key.
-// The owner of other objects is known only if they exist, so one that the token may not read is reported as missing.
-func (p *plan) authorizeGet(tx *store.Txn, i int) error {
+// authorizeGet authorizes the read of a node, service or check. A node that is requested by name is treated like a key.
+// The owner of other objects is known only if they exist, so one that the token cannot read is reported as missing.
+func (p *authorizedTxn) authorizeGet(tx *store.Txn, i int) error {
 	o := p.requested[i]
 	if validateCatalogOp(o) != nil {
 		p.failRead(i)
@@ -105,20 +105,20 @@ func (p *plan) authorizeGet(tx *store.Txn, i int) error {
 	}
 	if o.On == txn.Node && o.Node.ID == "" {
 		if !p.auth.Allow(authz.Node, o.Node.Node, authz.Read) {
-			p.drop(i)
+			p.dropRead(i)
 		}
 		return nil
 	}
 	found, err := o.Existing(tx)
-	if err == nil && !mayRead(p.auth, &found) {
+	if err == nil && !canReadResult(p.auth, &found) {
 		p.failRead(i)
 	}
 	return err
 }
 
-// failRead replaces a read by one that fails when it runs, like that of a missing object: a rejection before that would
-// differ by the errors of the other operations.
-func (p *plan) failRead(i int) {
+// failRead replaces a read with one that fails when it runs, like the read of a missing object: an up-front rejection
+// could be told apart by the errors of the other operations.
+func (p *authorizedTxn) failRead(i int) {
 	p.ops[i] = &txn.Op{
 		On:   txn.Node,
 		Verb: txn.Get,
@@ -127,7 +127,7 @@ func (p *plan) failRead(i int) {
 }
 
 // restoreErrors gives the reads that failRead replaced the errors of the requested operations.
-func (p *plan) restoreErrors(failed txn.Errors) txn.Errors {
+func (p *authorizedTxn) restoreErrors(failed txn.Errors) txn.Errors {
 	for i, e := range failed {
 		if o := p.requested[e.OpIndex]; o != p.ops[e.OpIndex] {
 			failed[i].What = cmp.Or(validateCatalogOp(o), o.NotFound()).Error()
@@ -136,7 +136,7 @@ func (p *plan) restoreErrors(failed txn.Errors) txn.Errors {
 	return failed
 }
 
-func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
+func (p *authorizedTxn) authorizeCatalogWrite(tx *store.Txn, i int) error {
 	o := p.requested[i]
 	if err := validateCatalogOp(o); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
 		return err
 	}
 	for _, e := range effects {
-		if e.Missing && e.Requested.Service && registers(p.requested[:i], nodeName(o), e.Requested.Name) {
+		if e.Missing && e.Requested.Service && registersService(p.requested[:i], nodeNameForOp(o), e.Requested.Name) {
 			continue
 		}
 		if err := catalogapi.AuthorizeEffect(p.auth, e, p.scope); err != nil {
@@ -164,8 +164,8 @@ func (p *plan) authorizeCatalogWrite(tx *store.Txn, i int) error {
 	return nil
 }
 
-// registers reports whether one of the operations writes the service instance with an ID on a node.
-func registers(ops []*txn.Op, node, id string) bool {
+// registersService reports whether one of the operations writes the service instance with an ID on a node.
+func registersService(ops []*txn.Op, node, id string) bool {
 	node = strings.ToLower(node) // as the store folds it
 	return slices.ContainsFunc(ops, func(o *txn.Op) bool {
 		return o.On == txn.Service && (o.Verb == txn.Set || o.Verb == txn.CAS) &&
@@ -173,16 +173,16 @@ func registers(ops []*txn.Op, node, id string) bool {
 	})
 }
 
-// nodeName returns the name of the node in an operation on the catalog.
-func nodeName(o *txn.Op) string {
+// nodeNameForOp returns the name of the node in an operation on the catalog.
+func nodeNameForOp(o *txn.Op) string {
 	if o.On == txn.Check {
 		return o.Check.Node
 	}
 	return o.Node.Node
 }
 
-// mayRead reports whether the token may read a result.
-func mayRead(auth authz.Authorizer, x *txn.Result) bool {
+// canReadResult reports whether the token is allowed to read a result.
+func canReadResult(auth authz.Authorizer, x *txn.Result) bool {
 	switch {
 	case x.Key != nil:
 		return auth.Allow(authz.Key, x.Key.Key, authz.Read)

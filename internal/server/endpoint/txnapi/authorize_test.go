@@ -17,11 +17,11 @@ const (
 	tenant = `key_prefix "mine/" { policy = "write" } node "mine" { policy = "write" } service "web" { policy = "write" }`
 )
 
-// addOtherTenant writes objects that tenant may neither read nor write.
-func (s *site) addOtherTenant() {
-	s.must(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "k"})
-	s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "n2", ID: nodeID, Address: "a"}})
-	s.must(catalog.TypeRegister, &catalog.Registration{
+// addOtherTenant writes objects that tenant can neither read nor write.
+func (s *testCluster) addOtherTenant() {
+	s.mustApply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "k"})
+	s.mustApply(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "n2", ID: nodeID, Address: "a"}})
+	s.mustApply(catalog.TypeRegister, &catalog.Registration{
 		Node:           catalog.Node{Node: "s1"},
 		SkipNodeUpdate: true,
 		Service:        &catalog.Service{ID: "x", Service: "secret"},
@@ -55,11 +55,11 @@ func TestResponseDoesNotDependOnHiddenObjects(t *testing.T) {
 			`,{"KV":{"Verb":"delete","Key":"mine/a"}}`,
 			`,{"KV":{"Verb":"unlock","Key":"mine/a","Session":"A"}}`,
 		} {
-			full, empty := newSite(t, &rulestest.Policy{Rules: tenant}), newSite(t, &rulestest.Policy{Rules: tenant})
+			full, empty := newTestCluster(t, &rulestest.Policy{Rules: tenant}), newTestCluster(t, &rulestest.Policy{Rules: tenant})
 			full.addOtherTenant()
 			body := "[" + op + others + "]"
-			_, got := full.txn(body)
-			if _, want := empty.txn(body); got != want {
+			_, got := full.doTxn(body)
+			if _, want := empty.doTxn(body); got != want {
 				t.Errorf("%s\ngot  %s\nwant %s, as without the objects", body, got, want)
 			}
 		}
@@ -81,9 +81,9 @@ func TestOperationsSeeEarlierOnes(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSite(t, &rulestest.Policy{Rules: tenant})
+			s := newTestCluster(t, &rulestest.Policy{Rules: tenant})
 			s.addOtherTenant()
-			status, body := s.txn("[" + tt.ops + "]")
+			status, body := s.doTxn("[" + tt.ops + "]")
 			if status != tt.want || status == 409 && !strings.Contains(body, `"OpIndex":1,"What":"Permission denied`) {
 				t.Errorf("%s: got %d %s, want %d", tt.ops, status, body, tt.want)
 			}
@@ -98,13 +98,13 @@ func TestStateChangesBetweenAuthorizationAndApply(t *testing.T) {
 		`{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"x","Service":"web"}}}`,
 		`{"Node":{"Verb":"set","Node":{"Node":"mine","Address":"a","ID":"` + nodeID + `"}}}`,
 	} {
-		s := newSite(t, &rulestest.Policy{Rules: tenant})
+		s := newTestCluster(t, &rulestest.Policy{Rules: tenant})
 		var between []byte
 		s.before = func() {
 			s.addOtherTenant()
 			between = storetest.Dump(t, s.db)
 		}
-		status, body := s.txn(`[{"KV":{"Verb":"set","Key":"mine/a"}},` + op + "]")
+		status, body := s.doTxn(`[{"KV":{"Verb":"set","Key":"mine/a"}},` + op + "]")
 		if status != 409 || !strings.Contains(body, "Permission denied") || !bytes.Equal(storetest.Dump(t, s.db), between) {
 			t.Errorf("%s: got %d %s, want a denial and an unchanged state", op, status, body)
 		}
@@ -113,9 +113,9 @@ func TestStateChangesBetweenAuthorizationAndApply(t *testing.T) {
 
 func TestCatalogWritesWorkWithOlderServers(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, &rulestest.Policy{Rules: tenant})
+	s := newTestCluster(t, &rulestest.Policy{Rules: tenant})
 	s.unsupported = []uint8{txn.TypeStrictApply, txn.TypeScopedApply}
-	status, body := s.txn(`[{"Service":{"Verb":"set","Node":"s1","Service":{"Service":"web"}}}]`)
+	status, body := s.doTxn(`[{"Service":{"Verb":"set","Node":"s1","Service":{"Service":"web"}}}]`)
 	if status != 200 || !strings.Contains(body, `"Service":"web"`) {
 		t.Errorf("got %d %s, want the service", status, body)
 	}

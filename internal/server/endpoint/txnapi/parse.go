@@ -12,8 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// operation is an operation in a request. Clients send all members and set those without an object
-// to null.
+// operation is an operation in a request. Clients send all fields and set the unused ones to null.
 type operation struct {
 	KV *struct {
 		Verb      txn.Verb
@@ -40,31 +39,31 @@ type operation struct {
 	}
 }
 
-// decode decodes the operations of a request. It fails with failure.TooLarge if there are more than MaxOps, without
+// decodeOperations decodes the operations of a request. It fails with failure.TooLarge if there are more than MaxOps, without
 // keeping the others in memory.
-func (a *api) decode(body []byte) ([]operation, error) {
+func (a *api) decodeOperations(body []byte) ([]operation, error) {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	var ops []operation
 	if !bytes.HasPrefix(bytes.TrimSpace(body), []byte("[")) { // null, or an error
-		return nil, unparsable(d.Decode(&ops))
+		return nil, wrapParseError(d.Decode(&ops))
 	}
 	if _, err := d.Token(); err != nil {
-		return nil, unparsable(err)
+		return nil, wrapParseError(err)
 	}
 	n := 0
 	for ; d.More(); n++ {
-		var into any = &skipped{}
+		var into any = &skippedValue{}
 		if n < a.MaxOps {
 			ops = append(ops, operation{})
 			into = &ops[n]
 		}
 		if err := d.Decode(into); err != nil {
-			return nil, unparsable(err)
+			return nil, wrapParseError(err)
 		}
 	}
 	if _, err := d.Token(); err != nil {
-		return nil, unparsable(err)
+		return nil, wrapParseError(err)
 	}
 	if n > a.MaxOps {
 		return nil, failure.Newf(failure.TooLarge, "Transaction contains too many operations (%d > %d)", n, a.MaxOps)
@@ -72,34 +71,34 @@ func (a *api) decode(body []byte) ([]operation, error) {
 	return ops, nil
 }
 
-// skipped is a JSON value that is only counted.
-type skipped struct{}
+// skippedValue is a JSON value that is only counted.
+type skippedValue struct{}
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (*skipped) UnmarshalJSON([]byte) error { return nil }
+func (*skippedValue) UnmarshalJSON([]byte) error { return nil }
 
-// unparsable returns the response to an error in decoding a body, or nil without one.
-func unparsable(err error) error {
+// wrapParseError wraps a body decoding error as a bad request. It returns nil if err is nil.
+func wrapParseError(err error) error {
 	if err == nil {
 		return nil
 	}
 	return failure.Newf(failure.BadRequest, "Failed to parse body: %w", err)
 }
 
-// where returns the place at which a transaction is performed: any server if it only reads. Bodies
-// that cannot be parsed are refused anywhere.
-func (a *api) where(r *httpapi.Request) httpapi.Placement {
-	ops, _ := a.decode(r.Body)
+// routeByAccess returns where a transaction runs: on any server if it is read-only, otherwise on the leader. Any server
+// rejects a body that cannot be parsed.
+func (a *api) routeByAccess(r *httpapi.Request) httpapi.Placement {
+	ops, _ := a.decodeOperations(r.Body)
 	for i := range ops {
-		if o := (&txn.Op{}); ops[i].kind(o) && !o.Reads() {
+		if o := (&txn.Op{}); ops[i].setObjectAndVerb(o) && !o.Reads() {
 			return httpapi.Leader
 		}
 	}
 	return httpapi.Server
 }
 
-// kind sets the object and verb of o. It returns false if there is more than one object.
-func (j *operation) kind(o *txn.Op) bool {
+// setObjectAndVerb sets the object and verb of o. It returns false if there is more than one object.
+func (j *operation) setObjectAndVerb(o *txn.Op) bool {
 	n := 0
 	if j.KV != nil {
 		o.On, o.Verb = txn.Key, j.KV.Verb
@@ -120,7 +119,7 @@ func (j *operation) kind(o *txn.Op) bool {
 	return n <= 1
 }
 
-func reads(ops []*txn.Op) bool {
+func isReadOnly(ops []*txn.Op) bool {
 	for _, o := range ops {
 		if !o.Reads() {
 			return false
@@ -129,24 +128,24 @@ func reads(ops []*txn.Op) bool {
 	return true
 }
 
-// parse returns the operations of a request.
-func (a *api) parse(r *httpapi.Request) ([]*txn.Op, error) {
-	list, err := a.decode(r.Body)
+// parseTxnRequest returns the operations of a request.
+func (a *api) parseTxnRequest(r *httpapi.Request) ([]*txn.Op, error) {
+	list, err := a.decodeOperations(r.Body)
 	if err != nil {
 		return nil, err
 	}
 	ops := make([]*txn.Op, len(list))
 	for i := range list {
-		if ops[i], err = a.op(&list[i]); err != nil {
+		if ops[i], err = a.convertOperation(&list[i]); err != nil {
 			return nil, fmt.Errorf("%w (operation %d)", err, i)
 		}
 	}
 	return ops, nil
 }
 
-func (a *api) op(j *operation) (*txn.Op, error) {
+func (a *api) convertOperation(j *operation) (*txn.Op, error) {
 	o := &txn.Op{}
-	if !j.kind(o) {
+	if !j.setObjectAndVerb(o) {
 		return nil, failure.New(failure.BadRequest, "Failed to parse body: an operation has only one of KV, Node, Service and Check")
 	}
 	var err error
@@ -177,7 +176,7 @@ func (a *api) op(j *operation) (*txn.Op, error) {
 	default:
 	}
 	if err != nil {
-		return nil, unparsable(err)
+		return nil, wrapParseError(err)
 	}
 	return o, nil
 }

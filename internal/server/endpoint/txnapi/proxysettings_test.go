@@ -21,10 +21,10 @@ func TestEscapeHatchesNeedMeshWrite(t *testing.T) {
 	for _, verb := range []string{"set", "cas"} {
 		body := `[{"Service":{"Verb":"` + verb + `","Node":"s1","Service":{"Kind":"connect-proxy","ID":"p","Service":"p","Port":1,
 			"Proxy":{"DestinationServiceName":"web","Config":{"Envoy_Bootstrap_JSON_Tpl":"x"}}}}}]`
-		if status, got := newSite(t, meshPermission(false)).txn(body); status == 200 || !strings.Contains(got, "mesh:write") {
+		if status, got := newTestCluster(t, meshPermission(false)).doTxn(body); status == 200 || !strings.Contains(got, "mesh:write") {
 			t.Errorf("%s without mesh:write: got %d %s, want a denial", verb, status, got)
 		}
-		if status, got := newSite(t, meshPermission(true)).txn(body); status != 200 {
+		if status, got := newTestCluster(t, meshPermission(true)).doTxn(body); status != 200 {
 			t.Errorf("%s with mesh:write: got %d %s, want 200", verb, status, got)
 		}
 	}

@@ -1,8 +1,8 @@
-// Package txnapi is the edge of transactions: the HTTP route that applies them.
+// Package txnapi serves /v1/txn, which applies transactions.
 //
-// Transactions that only read are answered by any server, with the consistency that the request
-// demands; others are applied by the leader. An operation that fails is part of the response, with
-// status 409, unless the body cannot be parsed or exceeds a limit.
+// Any server serves a read-only transaction, with the consistency that the request demands; the leader applies the
+// others. A failed operation is reported in the response, with status 409, unless the body cannot be parsed or exceeds
+// a limit.
 //
 // Source: the public documentation of the transaction HTTP API.
 package txnapi
@@ -27,10 +27,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Config contains the settings of the edge.
+// Config configures the endpoint.
 type Config struct {
-	// MaxOps is the maximum number of operations, MaxBytes the maximum size of a body, and
-	// MaxValueBytes that of a key's value.
+	// MaxOps is the maximum number of operations, MaxBytes the maximum size of a body, and MaxValueBytes the maximum
+	// size of a key's value.
 	MaxOps, MaxBytes, MaxValueBytes int
 	// Member and Hint are those of catalogapi.Config.
 	Member func(node string) (id, address string, alive bool)
@@ -44,33 +44,33 @@ type api struct {
 	Config
 }
 
-// New returns the edge.
+// New returns the transaction endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &api{d, c}
 	return endpoint.Endpoint{Module: txn.Module(), Routes: []httpapi.Route{{
-		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.where, Handle: a.apply,
+		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.routeByAccess, Handle: a.handleApplyTxn,
 		Permissions: authz.PermissionsFor(authz.Read, authz.Key, authz.Service, authz.Node),
 		MaxBody:     int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",
 	}}}
 }
 
-// response is the body of a response. Metadata is only set if all operations read.
-type response struct {
-	Results           []result
+// txnResponse is the response body.
+type txnResponse struct {
+	Results           []opResult
 	Errors            txn.Errors
-	*httpapi.Metadata // only of transactions that only read
+	*httpapi.Metadata // only for read-only transactions
 }
 
-// result is the object that an operation returned; one member is set.
-type result struct {
+// opResult is the object that an operation returned; one field is set.
+type opResult struct {
 	KV      *kv.Entry     `json:",omitempty"`
 	Node    *catalog.Node `json:",omitempty"`
 	Service any           `json:",omitempty"`
 	Check   any           `json:",omitempty"`
 }
 
-func (a *api) apply(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	ops, err := a.parse(r)
+func (a *api) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	ops, err := a.parseTxnRequest(r)
 	if err != nil {
 		return nil, err
 	}
@@ -79,31 +79,31 @@ func (a *api) apply(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if err != nil {
 		return nil, err
 	}
-	if reads(ops) {
-		return a.read(ctx, r, auth, ops)
+	if isReadOnly(ops) {
+		return a.serveReadOnlyTxn(ctx, r, auth, ops)
 	}
 	results, err := catalogapi.RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
-		return a.write(ctx, auth, scope, ops)
+		return a.applyWriteTxn(ctx, auth, scope, ops)
 	})
 	if failed, ok := errors.AsType[txn.Errors](err); ok {
-		return &httpapi.Response{Status: http.StatusConflict, Body: response{Errors: failed}}, nil
+		return &httpapi.Response{Status: http.StatusConflict, Body: txnResponse{Errors: failed}}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	a.notify(ops)
+	a.notifyAgentsOfRemovals(ops)
 	all, _ := results.([]txn.Result)
-	shown, _ := visible(r, auth, all)
-	return &httpapi.Response{Body: response{Results: shown}}, nil
+	shown, _ := filterResults(r, auth, all)
+	return &httpapi.Response{Body: txnResponse{Results: shown}}, nil
 }
 
-// write authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if operations were
+// applyWriteTxn authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if operations were
 // rejected or failed.
-func (a *api) write(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
-	var p *plan
+func (a *api) applyWriteTxn(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
+	var p *authorizedTxn
 	// A stale read is enough, because Apply checks the scope again.
 	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
-		p, err = authorize(tx, auth, scope, ops)
+		p, err = authorizeTxn(tx, auth, scope, ops)
 		return query.Result{}, err
 	})
 	if err != nil {
@@ -112,18 +112,18 @@ func (a *api) write(ctx context.Context, auth authz.Authorizer, scope *catalog.S
 	if len(p.rejected) > 0 {
 		return nil, p.rejected
 	}
-	if err := a.complete(ctx, p.ops); err != nil {
+	if err := a.completeCatalogOps(ctx, p.ops); err != nil {
 		return nil, err
 	}
-	results, err := a.propose(ctx, scope, &txn.Txn{Ops: p.ops, At: time.Now().Unix()})
+	results, err := a.proposeTxn(ctx, scope, &txn.Txn{Ops: p.ops, At: time.Now().Unix()})
 	if failed, ok := errors.AsType[txn.Errors](err); ok {
 		return nil, p.restoreErrors(failed)
 	}
 	return results, err
 }
 
-// propose applies a transaction, with the newest command that all servers support if it writes the catalog.
-func (a *api) propose(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (any, error) {
+// proposeTxn applies a transaction, with the newest command that all servers support if it writes the catalog.
+func (a *api) proposeTxn(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (any, error) {
 	if slices.ContainsFunc(t.Ops, (*txn.Op).WritesCatalog) {
 		for _, typ := range []uint8{txn.TypeStrictApply, txn.TypeScopedApply} {
 			results, err := a.Applier.Apply(ctx, typ, &txn.Scoped{Scope: *scope, Txn: *t})
@@ -135,11 +135,11 @@ func (a *api) propose(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (an
 	return a.Applier.Apply(ctx, txn.TypeApply, t)
 }
 
-// complete adds what only the leader knows to the operations that write the catalog.
-func (a *api) complete(ctx context.Context, ops []*txn.Op) error {
+// completeCatalogOps adds what only the leader knows to the operations that write the catalog.
+func (a *api) completeCatalogOps(ctx context.Context, ops []*txn.Op) error {
 	for _, o := range ops {
 		if a.Member != nil && o.WritesCatalog() {
-			_, address, _ := a.Member(nodeName(o))
+			_, address, _ := a.Member(nodeNameForOp(o))
 			o.Member = address != ""
 		}
 		if a.Complete == nil || o.Service == nil || o.Verb != txn.Set && o.Verb != txn.CAS {
@@ -152,12 +152,12 @@ func (a *api) complete(ctx context.Context, ops []*txn.Op) error {
 	return nil
 }
 
-func (a *api) read(ctx context.Context, r *httpapi.Request, auth authz.Authorizer, ops []*txn.Op) (*httpapi.Response, error) {
+func (a *api) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth authz.Authorizer, ops []*txn.Op) (*httpapi.Response, error) {
 	var found []txn.Result
 	var failed txn.Errors
-	var p *plan
+	var p *authorizedTxn
 	meta, err := a.Reader.Read(ctx, r.Options, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		if p, err = authorize(tx, auth, &catalog.Scope{}, ops); err != nil {
+		if p, err = authorizeTxn(tx, auth, &catalog.Scope{}, ops); err != nil {
 			return res, err
 		}
 		if failed = p.rejected; len(failed) == 0 {
@@ -171,7 +171,7 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, auth authz.Authorize
 		return nil, err
 	}
 	// Consul always reports index 1 here, because transactions cannot be watched.
-	body := response{Errors: failed, Metadata: &httpapi.Metadata{Index: 1, LastContact: meta.LastContact, KnownLeader: meta.KnownLeader}}
+	body := txnResponse{Errors: failed, Metadata: &httpapi.Metadata{Index: 1, LastContact: meta.LastContact, KnownLeader: meta.KnownLeader}}
 	resp := &httpapi.Response{Header: http.Header{
 		"X-Consul-Knownleader": {strconv.FormatBool(meta.KnownLeader)},
 		"X-Consul-Lastcontact": {strconv.FormatInt(meta.LastContact.Milliseconds(), 10)},
@@ -179,28 +179,28 @@ func (a *api) read(ctx context.Context, r *httpapi.Request, auth authz.Authorize
 	if len(failed) > 0 {
 		resp.Status = http.StatusConflict
 	} else {
-		body.Results, body.ResultsFilteredByACLs = visible(r, auth, found)
+		body.Results, body.ResultsFilteredByACLs = filterResults(r, auth, found)
 		body.ResultsFilteredByACLs = body.ResultsFilteredByACLs || p.filtered
 	}
 	resp.Body = body
 	return resp, nil
 }
 
-// visible converts the results that the token may read. filtered is true if there are others.
-func visible(r *httpapi.Request, auth authz.Authorizer, results []txn.Result) (shown []result, filtered bool) {
-	shown = make([]result, 0, len(results)) // an empty list is [], not null
+// filterResults converts the results that the token is allowed to read. filtered is true if there are others.
+func filterResults(r *httpapi.Request, auth authz.Authorizer, results []txn.Result) (shown []opResult, filtered bool) {
+	shown = make([]opResult, 0, len(results)) // an empty list is [], not null
 	for i := range results {
 		x := &results[i]
-		if !r.Visible(mayRead(auth, x)) {
+		if !r.Visible(canReadResult(auth, x)) {
 			filtered = true
 			continue
 		}
-		shown = append(shown, convert(x))
+		shown = append(shown, convertResult(x))
 	}
 	return shown, filtered
 }
 
-func convert(x *txn.Result) (out result) {
+func convertResult(x *txn.Result) (out opResult) {
 	switch {
 	case x.Key != nil:
 		e := *x.Key
@@ -218,8 +218,8 @@ func convert(x *txn.Result) (out result) {
 	return out
 }
 
-// notify sends a hint to the agents whose services or checks were removed.
-func (a *api) notify(ops []*txn.Op) {
+// notifyAgentsOfRemovals sends a hint to the agents whose services or checks were removed.
+func (a *api) notifyAgentsOfRemovals(ops []*txn.Op) {
 	if a.Hint == nil {
 		return
 	}

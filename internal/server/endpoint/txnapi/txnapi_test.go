@@ -27,15 +27,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// site is a single-server cluster with the node s1 and the sessions A and B.
-type site struct {
+// testCluster is a single-server cluster with the node s1 and the sessions A and B.
+type testCluster struct {
 	t      testing.TB
 	db     *store.DB
 	mux    http.Handler
 	index  uint64
-	where  httpapi.Placement // place demanded by the last request
+	where  httpapi.Placement // where the last request was routed
 	hinted string
-	// completed has the ids of the services that were completed.
+	// completed has the IDs of the services that were completed.
 	completed string
 	// before, if set, runs before the next command is applied.
 	before func()
@@ -43,7 +43,7 @@ type site struct {
 	unsupported []uint8
 }
 
-func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
+func (s *testCluster) Apply(_ context.Context, typ uint8, body codec.Message) (any, error) {
 	if f := s.before; f != nil {
 		s.before = nil
 		f()
@@ -55,20 +55,20 @@ func (s *site) Apply(_ context.Context, typ uint8, body codec.Message) (any, err
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
-func (s *site) CanServeLocally(w httpapi.Placement, _ string) bool { s.where = w; return true }
-func (s *site) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (s *testCluster) CanServeLocally(w httpapi.Placement, _ string) bool { s.where = w; return true }
+func (s *testCluster) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
 }
-func (*site) ReadBarrier(context.Context) error { return nil }
-func (*site) Contact() (bool, time.Duration)    { return true, 0 }
-func (*site) Complete() bool                    { return true }
+func (*testCluster) ReadBarrier(context.Context) error { return nil }
+func (*testCluster) Contact() (bool, time.Duration)    { return true, 0 }
+func (*testCluster) Complete() bool                    { return true }
 
-func newSite(t testing.TB, auth authz.Resolver) *site {
+func newTestCluster(t testing.TB, auth authz.Resolver) *testCluster {
 	t.Helper()
-	s := &site{t: t, db: storetest.Open(t, catalog.Module(), configentry.Module(), kv.Module(), session.Module(), txn.Module())}
-	s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}})
+	s := &testCluster{t: t, db: storetest.Open(t, catalog.Module(), configentry.Module(), kv.Module(), session.Module(), txn.Module())}
+	s.mustApply(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}})
 	for _, id := range []string{"A", "B"} {
-		s.must(session.TypeCreate, &session.Creation{Session: session.Session{ID: id, Node: "s1", Behavior: session.Release, LockDelay: time.Second}})
+		s.mustApply(session.TypeCreate, &session.Creation{Session: session.Session{ID: id, Node: "s1", Behavior: session.Release, LockDelay: time.Second}})
 	}
 	e := txnapi.New(endpoint.Deps{Datacenter: "dc1", DB: s.db, Reader: query.New(query.Config{DB: s.db, Freshness: s}), Applier: s, Authz: auth}, txnapi.Config{
 		MaxOps: 128, MaxBytes: 20_000, MaxValueBytes: 100,
@@ -87,14 +87,14 @@ func newSite(t testing.TB, auth authz.Resolver) *site {
 	return s
 }
 
-func (s *site) must(typ uint8, body codec.Message) {
+func (s *testCluster) mustApply(typ uint8, body codec.Message) {
 	s.t.Helper()
 	if _, err := s.Apply(s.t.Context(), typ, body); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *site) txn(body string) (status int, answer string) {
+func (s *testCluster) doTxn(body string) (status int, respBody string) {
 	w := httptest.NewRecorder()
 	s.mux.ServeHTTP(w, httptest.NewRequest("PUT", "/v1/txn", strings.NewReader(body)))
 	return w.Code, strings.TrimSpace(w.Body.String())
@@ -102,10 +102,9 @@ func (s *site) txn(body string) (status int, answer string) {
 
 const readMetadata = `,"Index":1,"LastContact":0,"KnownLeader":true,"ConsistencyLevel":"","NotModified":false,"Backend":0,"ResultsFilteredByACLs":false}`
 
-// TestAnswersOfConsul replays requests in order, whose responses are those of Consul 1.16, apart from
-// indexes.
-func TestAnswersOfConsul(t *testing.T) {
-	s := newSite(t, authz.Open{})
+// TestResponsesMatchConsul replays requests in order; the responses match Consul 1.16, apart from indexes.
+func TestResponsesMatchConsul(t *testing.T) {
+	s := newTestCluster(t, authz.Open{})
 	for _, c := range []struct {
 		body   string
 		status int
@@ -173,17 +172,17 @@ func TestAnswersOfConsul(t *testing.T) {
 		{`[` + strings.Repeat(`{},`, 128) + `{}]`, 413, `Transaction contains too many operations (129 > 128)`},
 		{`[{"KV":{"Verb":"set","Key":"a","Value":"` + strings.Repeat("QUFB", 34) + `"}}]`, 413, `Value for key "a" is too large (102 > 100 bytes) (operation 0)`},
 	} {
-		status, answer := s.txn(c.body)
+		status, respBody := s.doTxn(c.body)
 		if status == 409 && !strings.HasPrefix(c.want, "{") {
 			var got struct{ Errors txn.Errors }
-			if err := json.Unmarshal([]byte(answer), &got); err != nil || len(got.Errors) != 1 {
-				t.Errorf("%s\n  got %s, %v", c.body, answer, err)
+			if err := json.Unmarshal([]byte(respBody), &got); err != nil || len(got.Errors) != 1 {
+				t.Errorf("%s\n  got %s, %v", c.body, respBody, err)
 				continue
 			}
-			answer = got.Errors[0].What
+			respBody = got.Errors[0].What
 		}
-		if status != c.status || answer != c.want {
-			t.Errorf("%s (index %d)\n  got  %d %s\n  want %d %s", c.body, s.index, status, answer, c.status, c.want)
+		if status != c.status || respBody != c.want {
+			t.Errorf("%s (index %d)\n  got  %d %s\n  want %d %s", c.body, s.index, status, respBody, c.status, c.want)
 		}
 	}
 }
@@ -253,14 +252,14 @@ func TestCatalogVerbs(t *testing.T) {
 		{check("cas", "gone", "new", 0), 409, "Missing node registration", "a b"},
 		{node("delete", "a", "", 0) + "," + service("delete-cas", "a", "db", indexA), 409, stale, "a b"},
 	} {
-		s := newSite(t, authz.Open{})
-		s.must(catalog.TypeRegister, &catalog.Registration{
+		s := newTestCluster(t, authz.Open{})
+		s.mustApply(catalog.TypeRegister, &catalog.Registration{
 			Node:    catalog.Node{Node: "a", ID: idA, Address: "10.0.0.2"},
 			Service: &catalog.Service{ID: "db", Service: "db"},
 			Checks:  []*catalog.Check{{CheckID: "up"}},
 		})
-		s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "b", Address: "10.0.0.3"}})
-		status, response := s.txn("[" + c.op + "]")
+		s.mustApply(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "b", Address: "10.0.0.3"}})
+		status, response := s.doTxn("[" + c.op + "]")
 		tx, _ := s.db.Read()
 		all, _, err := catalog.Nodes(nil, tx)
 		if err != nil {
@@ -278,14 +277,14 @@ func TestCatalogVerbs(t *testing.T) {
 
 // TestEarlierCommandsReplayAsBefore applies a delete-cas of a missing node, which succeeded before log format 6.
 func TestEarlierCommandsReplayAsBefore(t *testing.T) {
-	s := newSite(t, authz.Open{})
+	s := newTestCluster(t, authz.Open{})
 	old := txn.Txn{Ops: []*txn.Op{{On: txn.Node, Verb: txn.DeleteCAS, Index: 5, Node: &catalog.Node{Node: "gone"}}}}
-	s.must(txn.TypeApply, &old)
-	s.must(txn.TypeScopedApply, &txn.Scoped{Scope: catalog.Scope{Owners: []catalog.Owner{{Name: "gone"}}}, Txn: old})
+	s.mustApply(txn.TypeApply, &old)
+	s.mustApply(txn.TypeScopedApply, &txn.Scoped{Scope: catalog.Scope{Owners: []catalog.Owner{{Name: "gone"}}}, Txn: old})
 }
 
-func TestPlaceOfTransactions(t *testing.T) {
-	s := newSite(t, authz.Open{})
+func TestTransactionRouting(t *testing.T) {
+	s := newTestCluster(t, authz.Open{})
 	for body, want := range map[string]httpapi.Placement{
 		`[{"KV":{"Verb":"get","Key":"a"}}]`:                                 httpapi.Server,
 		`[{"KV":{"Verb":"get","Key":"a"}},{"KV":{"Verb":"set","Key":"a"}}]`: httpapi.Leader,
@@ -304,23 +303,25 @@ func TestPlaceOfTransactions(t *testing.T) {
 	}
 }
 
-// deny refuses all access to names that begin with "secret".
-type deny struct{}
+// denySecret denies all access to names that begin with "secret".
+type denySecret struct{}
 
-func (deny) Resolve(context.Context, string) (authz.Authorizer, error) { return deny{}, nil }
-func (deny) Allow(_ authz.Resource, name string, _ authz.Access) bool {
+func (denySecret) Resolve(context.Context, string) (authz.Authorizer, error) {
+	return denySecret{}, nil
+}
+func (denySecret) Allow(_ authz.Resource, name string, _ authz.Access) bool {
 	return !strings.HasPrefix(name, "secret")
 }
-func (deny) AllowPrefix(_ authz.Resource, prefix string, _ authz.Access) bool {
+func (denySecret) AllowPrefix(_ authz.Resource, prefix string, _ authz.Access) bool {
 	return prefix != "" && !strings.HasPrefix(prefix, "secret")
 }
 
 func TestPermissions(t *testing.T) {
-	s := newSite(t, deny{})
-	s.must(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "secret/a"})
-	s.must(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "open/a"})
-	s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}, Service: &catalog.Service{ID: "x", Service: "secret-web"}})
-	s.must(catalog.TypeRegister, &catalog.Registration{
+	s := newTestCluster(t, denySecret{})
+	s.mustApply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "secret/a"})
+	s.mustApply(kv.TypeChange, &kv.Change{Op: kv.Set, Key: "open/a"})
+	s.mustApply(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}, Service: &catalog.Service{ID: "x", Service: "secret-web"}})
+	s.mustApply(catalog.TypeRegister, &catalog.Registration{
 		Node: catalog.Node{Node: "secret-node", ID: "40e4a748-2192-161a-0510-9bf59fe950b5", Address: "10.0.0.2"}, Service: &catalog.Service{ID: "web", Service: "secret-db"},
 		Checks: []*catalog.Check{{Node: "secret-node", CheckID: "alive", Status: "passing"}},
 	})
@@ -335,36 +336,36 @@ func TestPermissions(t *testing.T) {
 		`{"Service":{"Verb":"set","Node":"s1","Service":{"ID":"x","Service":"web"}}}`, `{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"x","Service":"web"}}}`,
 		`{"Check":{"Verb":"set","Check":{"Node":"secret","Name":"c"}}}`, `{"Check":{"Verb":"set","Check":{"Node":"s1","Name":"c","ServiceID":"x"}}}`,
 	} {
-		status, answer := s.txn(`[{"KV":{"Verb":"set","Key":"a"}},` + op + `]`)
-		if status != 409 || !strings.Contains(answer, `{"OpIndex":1,"What":"Permission denied: token lacks permission`) {
-			t.Errorf("%d %s: %d %s", i, op, status, answer)
+		status, respBody := s.doTxn(`[{"KV":{"Verb":"set","Key":"a"}},` + op + `]`)
+		if status != 409 || !strings.Contains(respBody, `{"OpIndex":1,"What":"Permission denied: token lacks permission`) {
+			t.Errorf("%d %s: %d %s", i, op, status, respBody)
 		}
 	}
 	if s.index != before {
 		t.Error("something was written")
 	}
-	status, answer := s.txn(`[{"KV":{"Verb":"get","Key":"secret/a"}},{"KV":{"Verb":"get-tree","Key":""}}]`)
-	if status != 200 || strings.Contains(answer, "secret") || !strings.Contains(answer, "open/a") || !strings.Contains(answer, `"ResultsFilteredByACLs":true`) {
-		t.Errorf("read: %d %s", status, answer)
+	status, respBody := s.doTxn(`[{"KV":{"Verb":"get","Key":"secret/a"}},{"KV":{"Verb":"get-tree","Key":""}}]`)
+	if status != 200 || strings.Contains(respBody, "secret") || !strings.Contains(respBody, "open/a") || !strings.Contains(respBody, `"ResultsFilteredByACLs":true`) {
+		t.Errorf("read: %d %s", status, respBody)
 	}
 }
 
 func TestRegisteredServicesAreCompleted(t *testing.T) {
-	s := newSite(t, authz.Open{})
+	s := newTestCluster(t, authz.Open{})
 	for _, test := range []struct{ verb, want string }{{"set", "web"}, {"delete", ""}} {
 		s.completed = ""
 		body := fmt.Sprintf(`[{"Service":{"Verb":%q,"Node":"s1","Service":{"ID":"web","Service":"web"}}}]`, test.verb)
-		if status, answer := s.txn(body); status != http.StatusOK || s.completed != test.want {
-			t.Errorf("%s: completed %q, want %q; the response is %d %s", test.verb, s.completed, test.want, status, answer)
+		if status, respBody := s.doTxn(body); status != http.StatusOK || s.completed != test.want {
+			t.Errorf("%s: completed %q, want %q; the response is %d %s", test.verb, s.completed, test.want, status, respBody)
 		}
 	}
 }
 
 func TestRemovedServicesAreReported(t *testing.T) {
-	s := newSite(t, authz.Open{})
-	s.must(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}, Service: &catalog.Service{Service: "web"}})
-	if status, answer := s.txn(`[{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"web"}}}]`); status != 200 || s.hinted != "s1" {
-		t.Errorf("%d %s, notified %q", status, answer, s.hinted)
+	s := newTestCluster(t, authz.Open{})
+	s.mustApply(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "10.0.0.1"}, Service: &catalog.Service{Service: "web"}})
+	if status, respBody := s.doTxn(`[{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"web"}}}]`); status != 200 || s.hinted != "s1" {
+		t.Errorf("%d %s, notified %q", status, respBody, s.hinted)
 	}
 	tx, _ := s.db.Read()
 	if removed, _, err := catalog.NodeRemovals(nil, tx, "s1"); err != nil || len(removed) != 1 {
@@ -373,15 +374,15 @@ func TestRemovedServicesAreReported(t *testing.T) {
 }
 
 func BenchmarkTransaction(b *testing.B) {
-	s := newSite(b, authz.Open{})
+	s := newTestCluster(b, authz.Open{})
 	ops := make([]string, 16)
 	for i := range ops {
 		ops[i] = fmt.Sprintf(`{"KV":{"Verb":"set","Key":"k%d","Value":"%s"}}`, i, "QUFB")
 	}
 	body := "[" + strings.Join(ops, ",") + "]"
 	for b.Loop() {
-		if status, answer := s.txn(body); status != 200 {
-			b.Fatal(answer)
+		if status, respBody := s.doTxn(body); status != 200 {
+			b.Fatal(respBody)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestIncompleteOperationsFail(t *testing.T) {
 		writes  = "set cas delete delete-cas"
 		noValue = "index error: object is missing a value for this index"
 	)
-	s := newSite(t, authz.Open{})
+	s := newTestCluster(t, authz.Open{})
 	s.addOtherTenant()
 	before := storetest.Dump(t, s.db)
 	for _, tt := range []struct {
@@ -45,9 +45,9 @@ func TestIncompleteOperationsFail(t *testing.T) {
 		{"key without a session", "KV", "lock unlock", `"Key":"k"`, "missing session"},
 	} {
 		for verb := range strings.FieldsSeq(tt.verbs) {
-			for index, earlier := range []string{``, `{"KV":{"Verb":"set","Key":"done"}},`} {
-				body := fmt.Sprintf(`[%s{%q:{"Verb":%q,%s}}]`, earlier, tt.kind, verb, tt.fields)
-				status, response := s.txn(body)
+			for index, precedingOp := range []string{``, `{"KV":{"Verb":"set","Key":"done"}},`} {
+				body := fmt.Sprintf(`[%s{%q:{"Verb":%q,%s}}]`, precedingOp, tt.kind, verb, tt.fields)
+				status, response := s.doTxn(body)
 				var got struct{ Errors txn.Errors }
 				err := json.Unmarshal([]byte(response), &got)
 				if status != 409 || err != nil || len(got.Errors) != 1 || got.Errors[0].OpIndex != index ||
@@ -66,7 +66,7 @@ func TestInvalidReadIsReportedWithOtherErrors(t *testing.T) {
 	t.Parallel()
 	const body = `[{"Node":{"Verb":"get","Node":{"ID":"zz"}}},{"KV":{"Verb":"get","Key":"no"}}]`
 	const want = `"Errors":[{"OpIndex":0,"What":"node lookup by ID failed: \"zz\" is not a UUID"},{"OpIndex":1,`
-	if status, got := newSite(t, authz.Open{}).txn(body); status != 409 || !strings.Contains(got, want) {
+	if status, got := newTestCluster(t, authz.Open{}).doTxn(body); status != 409 || !strings.Contains(got, want) {
 		t.Errorf("%s\n  got  %d %s\n  want 409 %s", body, status, got, want)
 	}
 }
