@@ -1,16 +1,15 @@
-// Package agentapi contains the routes below /v1/agent/ for the agent itself: its configuration,
-// members, host and metrics, and the requests to join, leave and reload. Metrics are also available
-// at /metrics, and profiles at /debug/pprof/ if the configuration allows them.
+// Package agentapi serves the routes below /v1/agent/ that concern the agent itself: its configuration, members, host
+// and metrics, and the requests to join, leave and reload. Metrics are also available at /metrics, and profiles at
+// /debug/pprof/ if the configuration allows them.
 //
-// The agent that receives a request answers it without a server, because these routes must work
-// while the cluster does not. This package reads requests, checks permissions with authz and
-// formats responses; the agent performs the operations.
+// The agent that receives a request serves it without a server, because these routes must work while the cluster is
+// down. This package parses requests, checks permissions with authz and formats responses; the agent performs the
+// operations.
 //
-// Tokens are not built yet. Services, checks and maintenance are in package serviceapi.
+// Tokens are in package auth. Services, checks and maintenance are in package serviceapi.
 //
-// Source: the public documentation of the agent's HTTP API. Profiles are served like those of Go's
-// net/http/pprof, which is not used because it registers itself in a global variable.
-// therefore not used.
+// Source: the public documentation of the agent's HTTP API. Profiles are served like those of Go's net/http/pprof,
+// which is not used because it registers itself in a global variable.
 package agentapi
 
 import (
@@ -48,8 +47,8 @@ type Agent interface {
 // Gossip is the part of the LAN pool that ctl/diagnose describes; [gossip.Pool] implements it.
 type Gossip interface {
 	Encrypted() bool
-	// Probe probes the members with these names or, without names, a sample. It fails as
-	// Unavailable if the pool does not run.
+	// Probe probes the members with these names or, without names, a sample. It fails as Unavailable if the pool is not
+	// running.
 	Probe(ctx context.Context, names ...string) ([]gossip.Probe, error)
 	Refusals() []gossip.Refusal
 	NameConflicts() []gossip.NameConflict
@@ -69,10 +68,10 @@ type API struct {
 	Logs    Logs
 	Metrics Metrics
 	Authz   authz.Resolver
-	// NodeName is the name in permissions for the agent.
+	// NodeName is the resource name in ACL checks for this agent.
 	NodeName string
-	// DataDir is the directory whose file system agent/host and ctl/diagnose describe. If it is
-	// empty, agent/host describes that of temporary files.
+	// DataDir is the directory whose file system agent/host and ctl/diagnose describe. If it is empty, agent/host
+	// describes the temporary directory's.
 	DataDir string
 	// Joins returns the progress of retry_join and retry_join_wan; nil means that neither is
 	// configured.
@@ -81,24 +80,24 @@ type API struct {
 	// every request, because a reload may change it; nil means no.
 	EnableDebug func() bool
 
-	measuring turn
+	diagnoseLock contextMutex
 }
 
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	routes := []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/agent/self", Handle: a.self},
-		{Method: http.MethodGet, Pattern: "/v1/agent/version", Handle: a.version, Public: true},
-		{Method: http.MethodGet, Pattern: "/v1/agent/host", Handle: a.host},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/diagnose", Handle: a.diagnose},
-		{Method: http.MethodGet, Pattern: "/v1/agent/members", Handle: a.members, Unscoped: true},
-		{Method: http.MethodPut, Pattern: "/v1/agent/join/{address}", Handle: a.join},
-		{Method: http.MethodPut, Pattern: "/v1/agent/force-leave/{node}", Handle: a.forceLeave},
-		{Method: http.MethodPut, Pattern: "/v1/agent/leave", Handle: a.leave},
-		{Method: http.MethodPut, Pattern: "/v1/agent/reload", Handle: a.reload},
-		{Method: http.MethodGet, Pattern: "/v1/agent/monitor", Handle: a.monitor},
-		{Method: http.MethodGet, Pattern: "/v1/agent/metrics", Handle: a.metrics},
-		{Method: http.MethodGet, Pattern: "/metrics", Handle: a.prometheus},
+		{Method: http.MethodGet, Pattern: "/v1/agent/self", Handle: a.handleGetSelf},
+		{Method: http.MethodGet, Pattern: "/v1/agent/version", Handle: a.handleGetVersion, Public: true},
+		{Method: http.MethodGet, Pattern: "/v1/agent/host", Handle: a.handleGetHost},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/diagnose", Handle: a.handleRunDiagnostics},
+		{Method: http.MethodGet, Pattern: "/v1/agent/members", Handle: a.handleListMembers, Unscoped: true},
+		{Method: http.MethodPut, Pattern: "/v1/agent/join/{address}", Handle: a.handleJoinCluster},
+		{Method: http.MethodPut, Pattern: "/v1/agent/force-leave/{node}", Handle: a.handleForceLeave},
+		{Method: http.MethodPut, Pattern: "/v1/agent/leave", Handle: a.handleLeaveCluster},
+		{Method: http.MethodPut, Pattern: "/v1/agent/reload", Handle: a.handleReloadConfig},
+		{Method: http.MethodGet, Pattern: "/v1/agent/monitor", Handle: a.handleStreamLogs},
+		{Method: http.MethodGet, Pattern: "/v1/agent/metrics", Handle: a.handleGetMetrics},
+		{Method: http.MethodGet, Pattern: "/metrics", Handle: a.handleGetPrometheusMetrics},
 	}
 	routes = append(routes, a.profileRoutes()...)
 	for i := range routes {
@@ -107,13 +106,14 @@ func (a *API) Routes() []httpapi.Route {
 	return routes
 }
 
-// require fails if the request's token may not access this agent.
-func (a *API) require(ctx context.Context, r *httpapi.Request, access authz.Access) error {
+// requireAgentAccess fails unless the request's token has the given access to this agent.
+func (a *API) requireAgentAccess(ctx context.Context, r *httpapi.Request, access authz.Access) error {
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Agent, a.NodeName, access)
 }
 
-// refused returns err as a refusal by the state of the agent, unless it has a kind already.
-func refused(err error) error {
+// wrapAsInvalid gives err the kind Invalid, which means that the agent's state rules out the request, unless it already
+// has a kind.
+func wrapAsInvalid(err error) error {
 	if err != nil && failure.KindOf(err) == failure.Internal {
 		return failure.Wrap(failure.Invalid, err)
 	}

@@ -28,21 +28,21 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// nowhere is the Dispatcher of an agent that knows no server: the routes must work without one.
-type nowhere struct{}
+// noServerDispatcher is the Dispatcher of an agent that knows no server: the routes must work without one.
+type noServerDispatcher struct{}
 
-func (nowhere) CanServeLocally(w httpapi.Placement, _ string) bool {
+func (noServerDispatcher) CanServeLocally(w httpapi.Placement, _ string) bool {
 	panic("asked for a " + w.String())
 }
-func (nowhere) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (noServerDispatcher) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("handed on")
 }
 
-// agent records its calls, and returns err from them.
-type agent struct {
+// fakeAgent records its calls, and returns err from them.
+type fakeAgent struct {
 	self     agentapi.Self
 	lan, wan []gossip.Member
-	asked    []string
+	calls    []string
 	err      error
 	// needRestart is the result of a reload.
 	needRestart []string
@@ -53,56 +53,56 @@ type agent struct {
 	conflicts []gossip.NameConflict
 }
 
-func (a *agent) Self() agentapi.Self { return a.self }
+func (a *fakeAgent) Self() agentapi.Self { return a.self }
 
-func (a *agent) Members(wan bool) []gossip.Member {
+func (a *fakeAgent) Members(wan bool) []gossip.Member {
 	if wan {
 		return a.wan
 	}
 	return a.lan
 }
 
-func (a *agent) ask(ctx context.Context, format string, args ...any) error {
-	a.asked = append(a.asked, fmt.Sprintf(format, args...))
+func (a *fakeAgent) recordCall(ctx context.Context, format string, args ...any) error {
+	a.calls = append(a.calls, fmt.Sprintf(format, args...))
 	return errors.Join(a.err, ctx.Err())
 }
 
-func (a *agent) Join(ctx context.Context, addrs []string, wan bool) (int, error) {
-	return len(addrs), a.ask(ctx, "join %q wan=%v", addrs, wan)
+func (a *fakeAgent) Join(ctx context.Context, addrs []string, wan bool) (int, error) {
+	return len(addrs), a.recordCall(ctx, "join %q wan=%v", addrs, wan)
 }
 
-func (a *agent) ForceLeave(ctx context.Context, node string, prune, wan bool) error {
-	return a.ask(ctx, "force-leave %s prune=%v wan=%v", node, prune, wan)
+func (a *fakeAgent) ForceLeave(ctx context.Context, node string, prune, wan bool) error {
+	return a.recordCall(ctx, "force-leave %s prune=%v wan=%v", node, prune, wan)
 }
-func (a *agent) Leave(ctx context.Context) error { return a.ask(ctx, "leave") }
-func (a *agent) Reload(ctx context.Context) ([]string, error) {
-	return a.needRestart, a.ask(ctx, "reload")
-}
-
-func (a *agent) Encrypted() bool            { return true }
-func (a *agent) Refusals() []gossip.Refusal { return a.refusals }
-
-func (a *agent) NameConflicts() []gossip.NameConflict { return a.conflicts }
-func (a *agent) Probe(ctx context.Context, names ...string) ([]gossip.Probe, error) {
-	return a.probes, a.ask(ctx, "probe %q", names)
+func (a *fakeAgent) Leave(ctx context.Context) error { return a.recordCall(ctx, "leave") }
+func (a *fakeAgent) Reload(ctx context.Context) ([]string, error) {
+	return a.needRestart, a.recordCall(ctx, "reload")
 }
 
-// metrics returns two constant texts.
-type metrics struct{}
+func (a *fakeAgent) Encrypted() bool            { return true }
+func (a *fakeAgent) Refusals() []gossip.Refusal { return a.refusals }
 
-func (metrics) WriteJSON(w io.Writer) error {
+func (a *fakeAgent) NameConflicts() []gossip.NameConflict { return a.conflicts }
+func (a *fakeAgent) Probe(ctx context.Context, names ...string) ([]gossip.Probe, error) {
+	return a.probes, a.recordCall(ctx, "probe %q", names)
+}
+
+// fakeMetrics writes constant metrics.
+type fakeMetrics struct{}
+
+func (fakeMetrics) WriteJSON(w io.Writer) error {
 	_, err := io.WriteString(w, `{"Timestamp":"now","Gauges":[{"Name":"consul.up","Value":1,"Labels":{}}]}`+"\n")
 	return err
 }
 
-func (metrics) WritePrometheus(w io.Writer) error {
+func (fakeMetrics) WritePrometheus(w io.Writer) error {
 	_, err := io.WriteString(w, "consul_up 1\n")
 	return err
 }
 
 // fixture is the agent n1, whose members are n1 and the client n2.
 type fixture struct {
-	agent *agent
+	agent *fakeAgent
 	logs  *logging.Logs
 	api   *agentapi.API
 }
@@ -116,7 +116,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Cleanup(func() { logs.Close() })
 	n1 := gossip.Member{Name: "n1", Addr: "10.0.0.1", Port: 8301, Tags: map[string]string{"role": "consul", "segment": ""}, Status: gossip.StatusAlive, ProtocolMax: 5}
 	n2 := gossip.Member{Name: "n2", Addr: "10.0.0.2", Port: 8301, Tags: map[string]string{"role": "node", "segment": "alpha"}, Status: gossip.StatusFailed}
-	f := &fixture{logs: logs, agent: &agent{
+	f := &fixture{logs: logs, agent: &fakeAgent{
 		self: agentapi.Self{
 			Config:      agentapi.Config{Datacenter: "dc1", PrimaryDatacenter: "dc1", NodeName: "n1", NodeID: "id-1", Server: true, SessionTTLMin: 10 * time.Second},
 			DebugConfig: map[string]any{"GRPCPort": 8502},
@@ -127,13 +127,13 @@ func newFixture(t *testing.T) *fixture {
 		lan: []gossip.Member{n1, n2},
 		wan: []gossip.Member{{Name: "n1.dc1"}},
 	}}
-	f.api = &agentapi.API{Agent: f.agent, Gossip: f.agent, Logs: logs, Metrics: metrics{}, Authz: authz.Open{}, NodeName: "n1", DataDir: t.TempDir(), EnableDebug: func() bool { return true }}
+	f.api = &agentapi.API{Agent: f.agent, Gossip: f.agent, Logs: logs, Metrics: fakeMetrics{}, Authz: authz.Open{}, NodeName: "n1", DataDir: t.TempDir(), EnableDebug: func() bool { return true }}
 	return f
 }
 
-func (f *fixture) mux(t *testing.T) *httpapi.Mux {
+func (f *fixture) newMux(t *testing.T) *httpapi.Mux {
 	t.Helper()
-	m, err := httpapi.NewMux(httpapi.Config{Routes: f.api.Routes(), Dispatcher: nowhere{}})
+	m, err := httpapi.NewMux(httpapi.Config{Routes: f.api.Routes(), Dispatcher: noServerDispatcher{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func (f *fixture) do(t *testing.T, method, target string, header ...string) *htt
 		r.Header.Set(header[i], header[i+1])
 	}
 	w := httptest.NewRecorder()
-	f.mux(t).ServeHTTP(w, r)
+	f.newMux(t).ServeHTTP(w, r)
 	return w
 }
 
@@ -163,7 +163,7 @@ func TestRoutes(t *testing.T) {
 	for _, c := range []struct {
 		name, method, target string
 		status               int
-		body, asked          string
+		body, calls          string
 	}{
 		{"members", "GET", members, 200, "[" + memberN1 + "," + memberN2 + "]", ""},
 		{"members of the wan", "GET", members + "?wan=1", 200, "[" + memberW1 + "]", ""},
@@ -200,15 +200,15 @@ func TestRoutes(t *testing.T) {
 			if diff := cmp.Diff(w.Body.String(), c.body); diff != "" {
 				t.Errorf("body (-got +want):\n%s", diff)
 			}
-			if got := strings.Join(f.agent.asked, ", "); got != c.asked {
-				t.Errorf("asked the agent to %q, want %q", got, c.asked)
+			if got := strings.Join(f.agent.calls, ", "); got != c.calls {
+				t.Errorf("asked the agent to %q, want %q", got, c.calls)
 			}
 		})
 	}
 }
 
-// TestReloadNamesWhatNeedsARestart expects a body only if there is something to restart for: Consul sends none.
-func TestReloadNamesWhatNeedsARestart(t *testing.T) {
+// TestReloadListsSettingsThatNeedRestart expects a body only if a setting needs a restart: Consul sends none.
+func TestReloadListsSettingsThatNeedRestart(t *testing.T) {
 	f := newFixture(t)
 	f.agent.needRestart = []string{"ports.grpc_tls"}
 	const want = `{"NeedRestart":["ports.grpc_tls"]}`
@@ -280,7 +280,7 @@ func TestLeavingOutlivesTheRequest(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	w := httptest.NewRecorder()
-	f.mux(t).ServeHTTP(w, httptest.NewRequest("PUT", "/v1/agent/leave", nil).WithContext(ctx))
+	f.newMux(t).ServeHTTP(w, httptest.NewRequest("PUT", "/v1/agent/leave", nil).WithContext(ctx))
 	if w.Code != http.StatusOK {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}
@@ -306,14 +306,14 @@ func TestMetricsByAccept(t *testing.T) {
 	}
 }
 
-// rules allows the permissions that it contains, such as "agent:read" or "node:read n1".
-type rules map[string]bool
+// permissionSet allows the permissions that it contains, such as "agent:read" or "node:read n1".
+type permissionSet map[string]bool
 
-func (r rules) Resolve(context.Context, string) (authz.Authorizer, error) { return r, nil }
-func (r rules) Allow(res authz.Resource, name string, a authz.Access) bool {
+func (r permissionSet) Resolve(context.Context, string) (authz.Authorizer, error) { return r, nil }
+func (r permissionSet) Allow(res authz.Resource, name string, a authz.Access) bool {
 	return r[strings.TrimSuffix(fmt.Sprintf("%s:%s %s", res, a, name), " ")]
 }
-func (rules) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (permissionSet) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
 func TestPermissions(t *testing.T) {
 	for _, c := range []struct{ method, target, need string }{
@@ -334,27 +334,27 @@ func TestPermissions(t *testing.T) {
 	} {
 		t.Run(c.method+" "+c.target, func(t *testing.T) {
 			f := newFixture(t)
-			f.api.Authz = rules{c.need: true}
+			f.api.Authz = permissionSet{c.need: true}
 			if w := f.do(t, c.method, c.target); w.Code != http.StatusOK {
 				t.Errorf("with %s: %d %s", c.need, w.Code, w.Body)
 			}
-			f.agent.asked = nil
-			f.api.Authz = rules{}
-			if w := f.do(t, c.method, c.target); (w.Code == http.StatusForbidden) != (c.need != "") || f.agent.asked != nil {
-				t.Errorf("without: %d %s, asked %v", w.Code, w.Body, f.agent.asked)
+			f.agent.calls = nil
+			f.api.Authz = permissionSet{}
+			if w := f.do(t, c.method, c.target); (w.Code == http.StatusForbidden) != (c.need != "") || f.agent.calls != nil {
+				t.Errorf("without: %d %s, asked %v", w.Code, w.Body, f.agent.calls)
 			}
 		})
 	}
 	t.Run("members", func(t *testing.T) {
 		f := newFixture(t)
-		f.api.Authz = rules{"node:read n2": true}
+		f.api.Authz = permissionSet{"node:read n2": true}
 		if got := f.do(t, "GET", "/v1/agent/members").Body.String(); got != "["+memberN2+"]" {
 			t.Errorf("got %s", got)
 		}
 	})
 	t.Run("monitor", func(t *testing.T) {
 		f := newFixture(t)
-		f.api.Authz = rules{}
+		f.api.Authz = permissionSet{}
 		if w := f.do(t, "GET", "/v1/agent/monitor"); w.Code != http.StatusForbidden {
 			t.Errorf("got %d %s", w.Code, w.Body)
 		}
@@ -369,7 +369,7 @@ func TestMonitor(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t)
-			srv := httptest.NewServer(f.mux(t))
+			srv := httptest.NewServer(f.newMux(t))
 			defer srv.Close()
 			defer http.DefaultClient.CloseIdleConnections()
 			resp, err := http.Get(srv.URL + "/v1/agent/monitor" + c.query)
@@ -431,7 +431,7 @@ func TestProfiles(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		w := httptest.NewRecorder()
-		newFixture(t).mux(t).ServeHTTP(w, httptest.NewRequest("GET", "/debug/pprof/profile", nil).WithContext(ctx))
+		newFixture(t).newMux(t).ServeHTTP(w, httptest.NewRequest("GET", "/debug/pprof/profile", nil).WithContext(ctx))
 		if w.Code == http.StatusOK {
 			t.Errorf("got %d", w.Code)
 		}
@@ -440,7 +440,7 @@ func TestProfiles(t *testing.T) {
 
 func TestOfficialClient(t *testing.T) {
 	f := newFixture(t)
-	srv := httptest.NewServer(f.mux(t))
+	srv := httptest.NewServer(f.newMux(t))
 	defer srv.Close()
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
@@ -475,7 +475,7 @@ func TestOfficialClient(t *testing.T) {
 		t.Error(err)
 	}
 	want := []string{`join ["10.0.0.9:8301"] wan=true`, "force-leave n2 prune=true wan=false", "reload", "leave"}
-	if diff := cmp.Diff(f.agent.asked, want); diff != "" {
+	if diff := cmp.Diff(f.agent.calls, want); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// diagnosis is the response of /v1/ctl/diagnose: measurements that only the agent itself can make.
+// diagnosticsResponse is the response of /v1/ctl/diagnose: measurements that only the agent itself can make.
 // Consul has no such route.
-type diagnosis struct {
+type diagnosticsResponse struct {
 	Time time.Time
 	// DataDir is null if the agent stores no data on disk.
 	DataDir *dataDirInfo
-	// Gossip is null if gossip does not run yet.
+	// Gossip is null if gossip is not running yet.
 	Gossip *gossipInfo
 }
 
@@ -27,22 +27,21 @@ type dataDirInfo struct {
 	Path string
 	// FreeBytes is the space that is available to the agent's user.
 	FreeBytes, TotalBytes uint64
-	// FsyncSeconds is the time for writing a block of 4 KiB and flushing it to disk, the median of
-	// three; null if that failed.
+	// FsyncSeconds is the time to write and fsync a 4 KiB block, the median of three runs; null if that failed.
 	FsyncSeconds *float64
 	// Error is the reason if a measurement failed.
 	Error string
 }
 
-// turn allows one measurement at a time, because several would influence each other and put load on
-// other agents. The zero turn is ready to use.
-type turn struct {
+// contextMutex is a mutex whose lock can be canceled. It allows one measurement at a time, because several would skew
+// each other and put load on other agents. The zero value is ready to use.
+type contextMutex struct {
 	once sync.Once
 	c    chan struct{}
 }
 
-// take waits for the turn or the end of ctx. give ends the turn.
-func (t *turn) take(ctx context.Context) (give func(), err error) {
+// lock waits until it acquires the mutex or ctx is canceled.
+func (t *contextMutex) lock(ctx context.Context) (unlock func(), err error) {
 	t.once.Do(func() { t.c = make(chan struct{}, 1) })
 	select {
 	case t.c <- struct{}{}:
@@ -52,9 +51,9 @@ func (t *turn) take(ctx context.Context) (give func(), err error) {
 	}
 }
 
-// diagnose responds with measurements of the disk and of gossip. It probes the members named by
+// handleRunDiagnostics responds with measurements of the disk and of gossip. It probes the members named by
 // ?member=, which may be repeated, or a sample.
-func (a *API) diagnose(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleRunDiagnostics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -62,12 +61,12 @@ func (a *API) diagnose(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	if len(members) > gossip.MaxProbes {
 		return nil, failure.Newf(failure.BadRequest, "member: %d names exceed the limit of %d per request", len(members), gossip.MaxProbes)
 	}
-	give, err := a.measuring.take(ctx)
+	unlock, err := a.diagnoseLock.lock(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer give()
-	d := diagnosis{Time: time.Now()}
+	defer unlock()
+	d := diagnosticsResponse{Time: time.Now()}
 	if a.DataDir != "" {
 		d.DataDir = describeDataDir(a.DataDir)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestDataDirIsMeasuredAndLeftAsItWas(t *testing.T) {
+func TestDataDirIsMeasuredAndLeftUnchanged(t *testing.T) {
 	dir := t.TempDir()
 	d := describeDataDir(dir)
 	if d.Path != dir || d.Error != "" || d.TotalBytes == 0 || d.FreeBytes > d.TotalBytes {

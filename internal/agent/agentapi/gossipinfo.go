@@ -10,12 +10,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// gossipInfo describes the connections of gossip to other members, and refused messages.
+// gossipInfo describes gossip connectivity to other members, and rejected messages.
 type gossipInfo struct {
 	Encrypted bool
 	Probes    []probeInfo
-	Refused   []refusedInfo
-	// NameConflicts are the agents that were refused recently because another agent has their name.
+	Refused   []rejectionInfo
+	// NameConflicts are the agents that were rejected recently because another agent has their name.
 	NameConflicts []nameConflictInfo
 	// Joins describes retry_join and, if it is configured, retry_join_wan.
 	Joins []joinInfo
@@ -36,8 +36,8 @@ type probeInfo struct {
 	HeardSecondsAgo *float64
 }
 
-// refusedInfo describes messages of one host that this agent cannot decrypt or decode.
-type refusedInfo struct {
+// rejectionInfo describes messages from one host that this agent cannot decrypt or decode.
+type rejectionInfo struct {
 	Host       string
 	Reason     string // other-key, no-key-here, no-key-there or unreadable
 	Count      uint64
@@ -46,13 +46,13 @@ type refusedInfo struct {
 
 // nameConflictInfo describes a name that two running agents use.
 type nameConflictInfo struct {
-	Name            string // of the refused agent
+	Name            string // of the rejected agent
 	Holder, Refused string // gossip addresses, host:port
-	// SameNodeID is true if both agents have the same node id: either the agent has just moved, or
-	// its data_dir was copied.
+	// SameNodeID is true if both agents have the same node ID: either the agent has just moved, or its data_dir was
+	// copied.
 	SameNodeID      bool
 	FirstSecondsAgo float64
-	SecondsAgo      float64 // since it was last refused
+	SecondsAgo      float64 // since it was last rejected
 }
 
 type joinInfo struct {
@@ -65,10 +65,10 @@ type joinInfo struct {
 type joinFailure struct {
 	Address string
 	Error   string
-	Reason  string // as in refusedInfo, from the view of this agent; other-cluster, copied-data-dir or name-kept; or empty
+	Reason  string // as in rejectionInfo, as seen by this agent; other-cluster, copied-data-dir or name-kept; or empty
 }
 
-// describeGossip probes members. It returns nil if gossip does not run yet.
+// describeGossip probes members. It returns nil if gossip is not running yet.
 func (a *API) describeGossip(ctx context.Context, members []string) (*gossipInfo, error) {
 	probes, err := a.Gossip.Probe(ctx, members...)
 	switch {
@@ -79,13 +79,13 @@ func (a *API) describeGossip(ctx context.Context, members []string) (*gossipInfo
 	}
 	now := time.Now()
 	info := &gossipInfo{
-		Encrypted: a.Gossip.Encrypted(), Probes: []probeInfo{}, Refused: []refusedInfo{}, NameConflicts: []nameConflictInfo{}, Joins: []joinInfo{},
+		Encrypted: a.Gossip.Encrypted(), Probes: []probeInfo{}, Refused: []rejectionInfo{}, NameConflicts: []nameConflictInfo{}, Joins: []joinInfo{},
 	}
 	for _, p := range probes {
-		info.Probes = append(info.Probes, probeInfoOf(p, now))
+		info.Probes = append(info.Probes, newProbeInfo(p, now))
 	}
 	for _, r := range a.Gossip.Refusals() {
-		info.Refused = append(info.Refused, refusedInfo{r.Host, r.Reason, r.Count, now.Sub(r.Last).Seconds()})
+		info.Refused = append(info.Refused, rejectionInfo{r.Host, r.Reason, r.Count, now.Sub(r.Last).Seconds()})
 	}
 	for _, c := range a.Gossip.NameConflicts() {
 		info.NameConflicts = append(info.NameConflicts, nameConflictInfo{
@@ -95,17 +95,17 @@ func (a *API) describeGossip(ctx context.Context, members []string) (*gossipInfo
 	}
 	if a.Joins != nil {
 		for _, j := range a.Joins() {
-			one := joinInfo{Pool: j.Pool.String(), State: j.State.String(), Attempts: j.Attempts, Failures: []joinFailure{}}
+			join := joinInfo{Pool: j.Pool.String(), State: j.State.String(), Attempts: j.Attempts, Failures: []joinFailure{}}
 			for _, f := range j.Failures {
-				one.Failures = append(one.Failures, joinFailure{f.Addr, f.Err.Error(), f.Reason})
+				join.Failures = append(join.Failures, joinFailure{f.Addr, f.Err.Error(), f.Reason})
 			}
-			info.Joins = append(info.Joins, one)
+			info.Joins = append(info.Joins, join)
 		}
 	}
 	return info, nil
 }
 
-func probeInfoOf(p gossip.Probe, now time.Time) probeInfo {
+func newProbeInfo(p gossip.Probe, now time.Time) probeInfo {
 	m := p.Member
 	info := probeInfo{Member: m.Name, Address: net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port))), Status: int(m.Status)}
 	if p.PingError != nil {

@@ -17,9 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/disk"
 )
 
-// hostInfo describes the machine of the agent. Values that are not available are null, with the
-// reason in Errors. The names are those of the public API, which uses another style here than
-// elsewhere.
+// hostInfo describes the agent's host. Values that are not available are null, with the reason in Errors. The names are
+// those of the public API, which uses a different style here than elsewhere.
 type hostInfo struct {
 	Memory         *memoryInfo
 	CPU            []cpuInfo
@@ -93,19 +92,19 @@ func diskUsage(path string) (*diskInfo, error) {
 		Path: path, Total: u.Total, Free: u.Free, Used: u.Used,
 		InodesTotal: u.InodesTotal, InodesFree: u.InodesFree, InodesUsed: u.InodesTotal - min(u.InodesTotal, u.InodesFree),
 	}
-	d.UsedPercent = percent(d.Used, d.Used+d.Free)
-	d.InodesUsedPercent = percent(d.InodesUsed, d.InodesTotal)
+	d.UsedPercent = percentOf(d.Used, d.Used+d.Free)
+	d.InodesUsedPercent = percentOf(d.InodesUsed, d.InodesTotal)
 	return d, nil
 }
 
-func percent(part, whole uint64) float64 {
+func percentOf(part, whole uint64) float64 {
 	if whole == 0 {
 		return 0
 	}
 	return 100 * float64(part) / float64(whole)
 }
 
-func (a *API) host(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleGetHost(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -117,19 +116,18 @@ func (a *API) host(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	return &httpapi.Response{Body: h}, nil
 }
 
-// describeHost reads the files below root in which Linux describes the machine. Other systems do
-// not have them.
+// describeHost reads the files below root in which Linux describes the host. Other systems do not have them.
 func describeHost(root fs.FS, now time.Time) *hostInfo {
-	h := &hostInfo{CollectionTime: now.UnixNano(), Host: system(root)}
+	h := &hostInfo{CollectionTime: now.UnixNano(), Host: readSystemInfo(root)}
 	note := func(what string, err error) {
 		if err != nil {
 			h.Errors = append(h.Errors, fmt.Sprintf("%s: not available on %s: %v", what, runtime.GOOS, err))
 		}
 	}
 	var err error
-	h.Memory, err = memory(root)
+	h.Memory, err = readMemoryInfo(root)
 	note("memory", err)
-	h.CPU, err = cpus(root)
+	h.CPU, err = readCPUInfo(root)
 	note("cpu", err)
 	var up float64
 	err = scanFile(root, "proc/uptime", "%f", &up)
@@ -149,8 +147,8 @@ func scanFile(root fs.FS, name, format string, into ...any) error {
 	return err
 }
 
-// pairs calls fn for each line of a file that contains names and values.
-func pairs(root fs.FS, name, separator string, fn func(key, value string)) error {
+// scanKeyValueFile calls fn with the key and value of each line of a file.
+func scanKeyValueFile(root fs.FS, name, separator string, fn func(key, value string)) error {
 	b, err := fs.ReadFile(root, name)
 	if err != nil {
 		return err
@@ -162,13 +160,13 @@ func pairs(root fs.FS, name, separator string, fn func(key, value string)) error
 	return nil
 }
 
-func memory(root fs.FS) (*memoryInfo, error) {
+func readMemoryInfo(root fs.FS) (*memoryInfo, error) {
 	var m memoryInfo
 	fields := map[string]*uint64{
 		"MemTotal": &m.Total, "MemAvailable": &m.Available, "MemFree": &m.Free,
 		"Buffers": &m.Buffers, "Cached": &m.Cached, "SwapTotal": &m.SwapTotal, "SwapFree": &m.SwapFree,
 	}
-	err := pairs(root, "proc/meminfo", ":", func(key, value string) {
+	err := scanKeyValueFile(root, "proc/meminfo", ":", func(key, value string) {
 		if f := fields[key]; f != nil {
 			kib, _ := strconv.ParseUint(strings.TrimSuffix(value, " kB"), 10, 64) // the kernel writes numbers
 			*f = kib << 10
@@ -178,21 +176,20 @@ func memory(root fs.FS) (*memoryInfo, error) {
 		return nil, err
 	}
 	m.Used = m.Total - min(m.Total, m.Free+m.Buffers+m.Cached)
-	m.UsedPercent = percent(m.Used, m.Total)
+	m.UsedPercent = percentOf(m.Used, m.Total)
 	return &m, nil
 }
 
-// cpus returns one entry for each logical processor. If no details are available, the entries are
-// empty.
-func cpus(root fs.FS) ([]cpuInfo, error) {
+// readCPUInfo returns one entry for each logical CPU. If no details are available, the entries are empty.
+func readCPUInfo(root fs.FS) ([]cpuInfo, error) {
 	var list []cpuInfo
-	err := pairs(root, "proc/cpuinfo", ":", func(key, value string) {
+	err := scanKeyValueFile(root, "proc/cpuinfo", ":", func(key, value string) {
 		number, _ := strconv.ParseFloat(strings.TrimSuffix(value, " KB"), 64) // 0 if it is not a number
 		if key == "processor" {
 			list = append(list, cpuInfo{CPU: int(number), Flags: []string{}})
 		}
 		if len(list) > 0 {
-			list[len(list)-1].set(key, value, number)
+			list[len(list)-1].setField(key, value, number)
 		}
 	})
 	if err == nil {
@@ -204,8 +201,8 @@ func cpus(root fs.FS) ([]cpuInfo, error) {
 	return list, err
 }
 
-// set stores the value of a line of /proc/cpuinfo, in the formats of x86 and ARM kernels.
-func (c *cpuInfo) set(key, value string, number float64) {
+// setField stores the value of a line of /proc/cpuinfo, in the formats of x86 and ARM kernels.
+func (c *cpuInfo) setField(key, value string, number float64) {
 	switch key {
 	case "vendor_id", "CPU implementer":
 		c.VendorID = value
@@ -234,10 +231,10 @@ func (c *cpuInfo) set(key, value string, number float64) {
 	}
 }
 
-// system returns the available information; other fields are empty.
-func system(root fs.FS) *systemInfo {
-	s := &systemInfo{OS: runtime.GOOS, Platform: runtime.GOOS, KernelArch: machine()}
-	s.Hostname, _ = os.Hostname() // empty if the machine has no name
+// readSystemInfo returns the available information; other fields are empty.
+func readSystemInfo(root fs.FS) *systemInfo {
+	s := &systemInfo{OS: runtime.GOOS, Platform: runtime.GOOS, KernelArch: kernelArch()}
+	s.Hostname, _ = os.Hostname() // empty if the host has no name
 	line := func(name string) string {
 		b, err := fs.ReadFile(root, name)
 		if err != nil {
@@ -247,7 +244,7 @@ func system(root fs.FS) *systemInfo {
 	}
 	s.KernelVersion = line("proc/sys/kernel/osrelease")
 	s.HostID = line("etc/machine-id")
-	_ = pairs(root, "etc/os-release", "=", func(key, value string) {
+	_ = scanKeyValueFile(root, "etc/os-release", "=", func(key, value string) {
 		value = strings.Trim(value, `"'`)
 		switch key {
 		case "ID":
@@ -267,8 +264,8 @@ func system(root fs.FS) *systemInfo {
 	return s
 }
 
-// machine returns the architecture under the name that kernels use.
-func machine() string {
+// kernelArch returns the architecture under the name that kernels use.
+func kernelArch() string {
 	switch runtime.GOARCH {
 	case "amd64":
 		return "x86_64"

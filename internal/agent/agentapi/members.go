@@ -13,7 +13,7 @@ import (
 // allSegments selects the members of all network segments.
 const allSegments = "_all"
 
-func (a *API) members(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleListMembers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	wan, segment := r.Query.Get("wan") != "", r.Query.Get("segment")
 	if wan && segment != "" && segment != allSegments {
 		return nil, failure.New(failure.BadRequest, "Cannot provide a segment with wan=true")
@@ -40,19 +40,19 @@ func (a *API) members(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	return &httpapi.Response{Body: members}, nil
 }
 
-func (a *API) join(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleJoinCluster(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	address := r.PathValue("address")
 	if address == "" {
 		return nil, failure.New(failure.BadRequest, "Missing address to join")
 	}
-	if err := a.require(ctx, r, authz.Write); err != nil {
+	if err := a.requireAgentAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	_, err := a.Agent.Join(ctx, []string{address}, r.Query.Get("wan") != "")
-	return nil, refused(err)
+	return nil, wrapAsInvalid(err)
 }
 
-func (a *API) forceLeave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleForceLeave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	node := r.PathValue("node")
 	if node == "" {
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
@@ -60,25 +60,25 @@ func (a *API) forceLeave(ctx context.Context, r *httpapi.Request) (*httpapi.Resp
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Write); err != nil {
 		return nil, err
 	}
-	return nil, refused(a.Agent.ForceLeave(ctx, node, r.Has("prune"), r.Has("wan")))
+	return nil, wrapAsInvalid(a.Agent.ForceLeave(ctx, node, r.Has("prune"), r.Has("wan")))
 }
 
-func (a *API) leave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Write); err != nil {
+func (a *API) handleLeaveCluster(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireAgentAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	// The agent leaves even if the client closes the connection.
-	return nil, refused(a.Agent.Leave(context.WithoutCancel(ctx)))
+	return nil, wrapAsInvalid(a.Agent.Leave(context.WithoutCancel(ctx)))
 }
 
-// reload responds without a body, as Consul does, unless some changed settings need a restart.
-func (a *API) reload(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Write); err != nil {
+// handleReloadConfig responds without a body, as Consul does, unless some changed settings need a restart.
+func (a *API) handleReloadConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireAgentAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	needRestart, err := a.Agent.Reload(ctx)
 	if err != nil || len(needRestart) == 0 {
-		return nil, refused(err)
+		return nil, wrapAsInvalid(err)
 	}
 	return &httpapi.Response{Body: struct{ NeedRestart []string }{needRestart}}, nil
 }

@@ -26,19 +26,19 @@ const (
 	prometheusText = "text/plain; version=0.0.4; charset=utf-8"
 )
 
-func (a *API) metrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleGetMetrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if r.Query.Get("format") == "prometheus" || wantsPrometheus(r.Header["Accept"]) {
-		return a.prometheus(ctx, r)
+		return a.handleGetPrometheusMetrics(ctx, r)
 	}
-	return a.render(ctx, r, "", a.Metrics.WriteJSON)
+	return a.renderMetrics(ctx, r, "", a.Metrics.WriteJSON)
 }
 
-func (a *API) prometheus(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.render(ctx, r, prometheusText, a.Metrics.WritePrometheus)
+func (a *API) handleGetPrometheusMetrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	return a.renderMetrics(ctx, r, prometheusText, a.Metrics.WritePrometheus)
 }
 
-func (a *API) render(ctx context.Context, r *httpapi.Request, contentType string, write func(io.Writer) error) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Read); err != nil {
+func (a *API) renderMetrics(ctx context.Context, r *httpapi.Request, contentType string, write func(io.Writer) error) (*httpapi.Response, error) {
+	if err := a.requireAgentAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	var out bytes.Buffer
@@ -69,8 +69,8 @@ func wantsPrometheus(accept []string) bool {
 	return false
 }
 
-func (a *API) monitor(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Read); err != nil {
+func (a *API) handleStreamLogs(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireAgentAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	level := r.Query.Get("loglevel")
@@ -85,12 +85,12 @@ func (a *API) monitor(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 		return nil, err
 	}
 	return &httpapi.Response{ContentType: plainText, Stream: func(ctx context.Context, w io.Writer) error {
-		return follow(ctx, w, lines)
+		return copyLogLines(ctx, w, lines)
 	}}, nil
 }
 
-// follow copies lines to w until ctx or the log ends, and then closes lines.
-func follow(ctx context.Context, w io.Writer, lines *logging.Subscription) error {
+// copyLogLines copies lines to w until ctx is canceled or the log is closed, and then closes lines.
+func copyLogLines(ctx context.Context, w io.Writer, lines *logging.Subscription) error {
 	defer lines.Close()
 	for {
 		select {

@@ -22,26 +22,25 @@ import (
 
 const (
 	// Default and maximum duration of a profile or trace, which is kept in memory.
-	profileTime    = 30 * time.Second
-	traceTime      = time.Second
-	maxProfileTime = 10 * time.Minute
+	defaultProfileDuration = 30 * time.Second
+	defaultTraceDuration   = time.Second
+	maxProfileDuration     = 10 * time.Minute
 )
 
 func (a *API) profileRoutes() []httpapi.Route {
 	const root = "/debug/pprof/"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: root + "cmdline", Handle: a.debug(commandLine)},
-		{Method: http.MethodGet, Pattern: root + "profile", Handle: a.debug(cpuProfile)},
-		{Method: http.MethodGet, Pattern: root + "trace", Handle: a.debug(executionTrace)},
-		{Method: http.MethodGet, Pattern: root + "symbol", Handle: a.debug(symbols)},
-		{Method: http.MethodPost, Pattern: root + "symbol", RawBody: true, Handle: a.debug(symbols)},
-		{Method: http.MethodGet, Pattern: root + "{name}", Handle: a.debug(namedProfile)},
+		{Method: http.MethodGet, Pattern: root + "cmdline", Handle: a.requireDebugAccess(handleGetCommandLine)},
+		{Method: http.MethodGet, Pattern: root + "profile", Handle: a.requireDebugAccess(handleGetCPUProfile)},
+		{Method: http.MethodGet, Pattern: root + "trace", Handle: a.requireDebugAccess(handleGetExecutionTrace)},
+		{Method: http.MethodGet, Pattern: root + "symbol", Handle: a.requireDebugAccess(handleResolveSymbols)},
+		{Method: http.MethodPost, Pattern: root + "symbol", RawBody: true, Handle: a.requireDebugAccess(handleResolveSymbols)},
+		{Method: http.MethodGet, Pattern: root + "{name}", Handle: a.requireDebugAccess(handleGetNamedProfile)},
 	}
 }
 
-// debug allows requests only while profiles are enabled, and only with the permission to read
-// operator data.
-func (a *API) debug(h httpapi.Handler) httpapi.Handler {
+// requireDebugAccess allows requests only while profiling is enabled, and only with operator:read.
+func (a *API) requireDebugAccess(h httpapi.Handler) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		if a.EnableDebug == nil || !a.EnableDebug() {
 			return nil, failure.New(failure.NotFound, "profiles are disabled: set enable_debug to true and reload")
@@ -53,20 +52,20 @@ func (a *API) debug(h httpapi.Handler) httpapi.Handler {
 	}
 }
 
-// binary returns a response with a binary file.
-func binary(name string, body []byte) *httpapi.Response {
+// attachmentResponse returns a response with a binary file.
+func attachmentResponse(name string, body []byte) *httpapi.Response {
 	return &httpapi.Response{ContentType: "application/octet-stream", Raw: body, Header: http.Header{
 		"Content-Disposition":    {fmt.Sprintf("attachment; filename=%q", name)},
 		"X-Content-Type-Options": {"nosniff"},
 	}}
 }
 
-func commandLine(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func handleGetCommandLine(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{ContentType: plainText, Raw: []byte(strings.Join(os.Args, "\x00"))}, nil
 }
 
-func cpuProfile(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d, err := seconds(r, profileTime)
+func handleGetCPUProfile(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	d, err := parseSecondsParam(r, defaultProfileDuration)
 	if err != nil {
 		return nil, err
 	}
@@ -74,16 +73,16 @@ func cpuProfile(ctx context.Context, r *httpapi.Request) (*httpapi.Response, err
 	if err := pprof.StartCPUProfile(&out); err != nil {
 		return nil, failure.Newf(failure.Invalid, "Could not enable CPU profiling: %w", err)
 	}
-	err = wait(ctx, d)
+	err = sleepContext(ctx, d)
 	pprof.StopCPUProfile()
 	if err != nil {
 		return nil, err
 	}
-	return binary("profile", out.Bytes()), nil
+	return attachmentResponse("profile", out.Bytes()), nil
 }
 
-func executionTrace(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d, err := seconds(r, traceTime)
+func handleGetExecutionTrace(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	d, err := parseSecondsParam(r, defaultTraceDuration)
 	if err != nil {
 		return nil, err
 	}
@@ -91,27 +90,27 @@ func executionTrace(ctx context.Context, r *httpapi.Request) (*httpapi.Response,
 	if err := trace.Start(&out); err != nil {
 		return nil, failure.Newf(failure.Invalid, "Could not enable tracing: %w", err)
 	}
-	err = wait(ctx, d)
+	err = sleepContext(ctx, d)
 	trace.Stop()
 	if err != nil {
 		return nil, err
 	}
-	return binary("trace", out.Bytes()), nil
+	return attachmentResponse("trace", out.Bytes()), nil
 }
 
-// seconds returns the value of ?seconds, which may have a fraction.
-func seconds(r *httpapi.Request, otherwise time.Duration) (time.Duration, error) {
+// parseSecondsParam returns the value of ?seconds, which may have a fraction.
+func parseSecondsParam(r *httpapi.Request, fallback time.Duration) (time.Duration, error) {
 	if !r.Has("seconds") {
-		return otherwise, nil
+		return fallback, nil
 	}
 	s, err := strconv.ParseFloat(r.Query.Get("seconds"), 64)
-	if err != nil || !(s > 0 && s <= maxProfileTime.Seconds()) {
-		return 0, failure.Newf(failure.BadRequest, "Invalid value for ?seconds: must be above 0 and at most %v", maxProfileTime.Seconds())
+	if err != nil || !(s > 0 && s <= maxProfileDuration.Seconds()) {
+		return 0, failure.Newf(failure.BadRequest, "Invalid value for ?seconds: must be above 0 and at most %v", maxProfileDuration.Seconds())
 	}
 	return time.Duration(s * float64(time.Second)), nil
 }
 
-func wait(ctx context.Context, d time.Duration) error {
+func sleepContext(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -122,17 +121,17 @@ func wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// symbols returns the names of the functions at the requested addresses, in the format of the pprof
+// handleResolveSymbols returns the names of the functions at the requested addresses, in the format of the pprof
 // tool.
-func symbols(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	asked := string(r.Body)
+func handleResolveSymbols(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	addrs := string(r.Body)
 	if r.Method == http.MethodGet {
 		for key := range r.Query { // "0x1+0x2" is one key with a space in it
-			asked += key + " "
+			addrs += key + " "
 		}
 	}
 	out := []byte("num_symbols: 1\n") // any number but 0 means that symbols are available
-	for _, word := range strings.FieldsFunc(asked, func(c rune) bool { return c == '+' || c == ' ' }) {
+	for _, word := range strings.FieldsFunc(addrs, func(c rune) bool { return c == '+' || c == ' ' }) {
 		pc, err := strconv.ParseUint(word, 0, 64)
 		if err != nil {
 			continue
@@ -144,11 +143,11 @@ func symbols(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{ContentType: plainText, Raw: out}, nil
 }
 
-// namedProfile returns a profile of the Go runtime or, without a name, the list of all profiles.
-func namedProfile(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetNamedProfile returns a profile of the Go runtime or, without a name, the list of all profiles.
+func handleGetNamedProfile(_ context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("name")
 	if name == "" {
-		return profileIndex(), nil
+		return profileIndexResponse(), nil
 	}
 	p := pprof.Lookup(name)
 	switch {
@@ -168,10 +167,10 @@ func namedProfile(_ context.Context, r *httpapi.Request) (*httpapi.Response, err
 	if debug != 0 {
 		return &httpapi.Response{ContentType: plainText, Raw: out.Bytes()}, nil
 	}
-	return binary(name, out.Bytes()), nil
+	return attachmentResponse(name, out.Bytes()), nil
 }
 
-func profileIndex() *httpapi.Response {
+func profileIndexResponse() *httpapi.Response {
 	profiles := pprof.Profiles()
 	slices.SortFunc(profiles, func(a, b *pprof.Profile) int { return cmp.Compare(a.Name(), b.Name()) })
 	var out []byte

@@ -41,7 +41,7 @@ type XDS struct {
 	Ports XDSPorts
 }
 
-// XDSPorts are the ports for proxies. One that is disabled is -1.
+// XDSPorts are the ports for proxies. A disabled port is -1.
 type XDSPorts struct {
 	Plaintext int
 	TLS       int
@@ -60,12 +60,12 @@ type Config struct {
 	Version    string
 	BuildDate  string
 	CtlVersion string
-	// SessionTTLMin is the minimum TTL of a session. Patroni uses it after its own TTL was refused.
+	// SessionTTLMin is the minimum TTL of a session. Patroni uses it after its own TTL was rejected.
 	SessionTTLMin time.Duration
 }
 
-func (a *API) self(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.require(ctx, r, authz.Read); err != nil {
+func (a *API) handleGetSelf(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireAgentAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	build := buildinfo.Get()
@@ -96,13 +96,13 @@ func runtimeStats() map[string]string {
 	}
 }
 
-// release is the response about the version of the program.
-type release struct{ SHA, BuildDate, HumanVersion, FIPS, CtlVersion string }
+// versionResponse is the response of /v1/agent/version.
+type versionResponse struct{ SHA, BuildDate, HumanVersion, FIPS, CtlVersion string }
 
-// version requires no token, so that every client can identify the program.
-func (a *API) version(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+// handleGetVersion requires no token, so that every client can identify the binary.
+func (a *API) handleGetVersion(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	build := buildinfo.Get()
-	return &httpapi.Response{Body: release{
+	return &httpapi.Response{Body: versionResponse{
 		SHA: build.Commit, BuildDate: build.Date, HumanVersion: buildinfo.ConsulCompat, CtlVersion: build.Version,
 	}}, nil
 }

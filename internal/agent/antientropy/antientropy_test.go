@@ -21,32 +21,32 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// catalog is the servers' side: the state of node n1, and the requests of the agent.
-type catalog struct {
-	mu       sync.Mutex
-	node     *local.RemoteNode
-	services map[string]*local.Service
-	checks   map[string]*local.Check
-	writes   []string
-	reads    int
-	fail     error        // error of every request
-	kind     failure.Kind // kind of every response, unless Internal
-	leader   string       // leader that any agent reports, even if the catalog fails
-	refuse   string       // id of a registration that is refused
-	status   int          // status of that refusal
-	old      bool         // whether batches are not supported
-	requests []int        // number of changes in each request
-	busy     func()       // called at each write
-	member   string       // node id of n1 in the leader's gossip; empty for none
+// fakeCatalog is the servers' side: the state of node n1, and the agent's requests.
+type fakeCatalog struct {
+	mu        sync.Mutex
+	node      *local.RemoteNode
+	services  map[string]*local.Service
+	checks    map[string]*local.Check
+	writes    []string
+	reads     int
+	fail      error        // error of every request
+	kind      failure.Kind // kind of every response, unless Internal
+	leader    string       // leader that any agent reports, even if the catalog fails
+	rejectID  string       // ID of a registration that is rejected
+	status    int          // status of that rejection
+	noBatches bool         // whether batches are not supported
+	requests  []int        // number of changes in each request
+	onWrite   func()       // called at each write
+	member    string       // node id of n1 in the leader's gossip; empty for none
 }
 
-func newCatalog() *catalog {
-	return &catalog{services: map[string]*local.Service{}, checks: map[string]*local.Check{}}
+func newCatalog() *fakeCatalog {
+	return &fakeCatalog{services: map[string]*local.Service{}, checks: map[string]*local.Check{}}
 }
 
-func (c *catalog) Do(_ context.Context, method, path string, _ url.Values, body []byte) (int, http.Header, []byte, error) {
-	if method == http.MethodPut && c.busy != nil {
-		c.busy()
+func (c *fakeCatalog) Do(_ context.Context, method, path string, _ url.Values, body []byte) (int, http.Header, []byte, error) {
+	if method == http.MethodPut && c.onWrite != nil {
+		c.onWrite()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,16 +61,16 @@ func (c *catalog) Do(_ context.Context, method, path string, _ url.Values, body 
 	}
 	switch {
 	case method == http.MethodGet:
-		return c.read(path)
+		return c.handleRead(path)
 	case path == "/v1/ctl/catalog":
-		return c.several(body)
+		return c.handleBatch(body)
 	}
-	return c.write(path, body)
+	return c.handleWrite(path, body)
 }
 
-// several handles a batch of changes.
-func (c *catalog) several(body []byte) (int, http.Header, []byte, error) {
-	if c.old {
+// handleBatch handles a batch of changes.
+func (c *fakeCatalog) handleBatch(body []byte) (int, http.Header, []byte, error) {
+	if c.noBatches {
 		return 404, nil, []byte("404 page not found"), nil
 	}
 	var changes []struct{ Register, Deregister json.RawMessage }
@@ -82,21 +82,21 @@ func (c *catalog) several(body []byte) (int, http.Header, []byte, error) {
 		Status int
 		Text   string
 	}
-	answer := make([]*refused, len(changes))
+	resp := make([]*refused, len(changes))
 	for i, change := range changes {
 		path, body := "/v1/catalog/register", change.Register
 		if change.Deregister != nil {
 			path, body = "/v1/catalog/deregister", change.Deregister
 		}
-		if status, _, text, _ := c.write(path, body); status != 200 {
-			answer[i] = &refused{status, string(text)}
+		if status, _, text, _ := c.handleWrite(path, body); status != 200 {
+			resp[i] = &refused{status, string(text)}
 		}
 	}
-	b, err := json.Marshal(answer)
+	b, err := json.Marshal(resp)
 	return 200, nil, b, err
 }
 
-func (c *catalog) write(path string, body []byte) (int, http.Header, []byte, error) {
+func (c *fakeCatalog) handleWrite(path string, body []byte) (int, http.Header, []byte, error) {
 	var m struct {
 		ID, Node, Address  string
 		TaggedAddresses    map[string]string
@@ -127,7 +127,7 @@ func (c *catalog) write(path string, body []byte) (int, http.Header, []byte, err
 		c.node = &local.RemoteNode{ID: m.ID, Address: m.Address, TaggedAddresses: m.TaggedAddresses, Meta: m.NodeMeta}
 	}
 	if m.Service != nil {
-		if m.Service.ID == c.refuse {
+		if m.Service.ID == c.rejectID {
 			return c.status, nil, []byte("no"), nil
 		}
 		what += " " + m.Service.ID
@@ -141,7 +141,7 @@ func (c *catalog) write(path string, body []byte) (int, http.Header, []byte, err
 	return 200, nil, []byte("true"), nil
 }
 
-func (c *catalog) read(path string) (int, http.Header, []byte, error) {
+func (c *fakeCatalog) handleRead(path string) (int, http.Header, []byte, error) {
 	c.reads++
 	var v any
 	switch path {
@@ -167,7 +167,7 @@ func (c *catalog) read(path string) (int, http.Header, []byte, error) {
 	return 200, nil, b, err
 }
 
-func (c *catalog) took() []string {
+func (c *fakeCatalog) takeWrites() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := c.writes
@@ -176,22 +176,22 @@ func (c *catalog) took() []string {
 	return w
 }
 
-func (c *catalog) set(f func()) {
+func (c *fakeCatalog) withLock(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f()
 }
 
-// fixture is an agent with its registrations and its syncer in a bubble.
+// fixture is an agent with its registrations and its syncer in a synctest bubble.
 type fixture struct {
-	catalog *catalog
-	state   *local.State
-	syncer  *antientropy.Syncer
-	blocked []string
-	taken   int // number of calls of NameTaken
+	catalog        *fakeCatalog
+	state          *local.State
+	syncer         *antientropy.Syncer
+	blocked        []string
+	nameTakenCalls int // number of calls of NameTaken
 }
 
-func live(t *testing.T, f func(t *testing.T, w *fixture)) {
+func runWithFakeCatalog(t *testing.T, f func(t *testing.T, w *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &fixture{catalog: newCatalog()}
@@ -200,7 +200,7 @@ func live(t *testing.T, f func(t *testing.T, w *fixture)) {
 			CheckUpdateInterval: 5 * time.Minute,
 		}, checks.New(checks.Config{}))
 		w.syncer = antientropy.New(antientropy.Config{
-			Blocked: func(what string) { w.blocked = append(w.blocked, what) }, NameTaken: func(string) { w.taken++ },
+			Blocked: func(what string) { w.blocked = append(w.blocked, what) }, NameTaken: func(string) { w.nameTakenCalls++ },
 		}, w.state, client.New(w.catalog))
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
@@ -214,7 +214,7 @@ func live(t *testing.T, f func(t *testing.T, w *fixture)) {
 	})
 }
 
-func (w *fixture) register(t *testing.T, definition string) {
+func (w *fixture) registerService(t *testing.T, definition string) {
 	t.Helper()
 	d, err := local.ParseService([]byte(definition))
 	if err == nil {
@@ -228,49 +228,49 @@ func (w *fixture) register(t *testing.T, definition string) {
 	}
 }
 
-// settle waits until the changes are sent.
-func settle() {
+// waitForSync waits until the changes are sent.
+func waitForSync() {
 	time.Sleep(20 * time.Millisecond)
 	synctest.Wait()
 }
 
-func (w *fixture) expect(t *testing.T, want ...string) {
+func (w *fixture) expectWrites(t *testing.T, want ...string) {
 	t.Helper()
-	settle()
-	if got := w.catalog.took(); !slices.Equal(got, want) {
+	waitForSync()
+	if got := w.catalog.takeWrites(); !slices.Equal(got, want) {
 		t.Errorf("written %q, want %q", got, want)
 	}
 }
 
-func TestChangesAreToldAtOnceAndQuietStaysQuiet(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
-		w.register(t, `{"name":"web","port":80,"checks":[{"ttl":"10h"},{"name":"b","checkid":"b","ttl":"10h"}]}`)
-		w.expect(t, "register web b service:web:1")
+func TestChangesSyncImmediatelyAndIdleWritesNothing(t *testing.T) {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
+		w.registerService(t, `{"name":"web","port":80,"checks":[{"ttl":"10h"},{"name":"b","checkid":"b","ttl":"10h"}]}`)
+		w.expectWrites(t, "register web b service:web:1")
 		if err := w.state.UpdateTTL("b", checks.Passing, "ok"); err != nil {
 			t.Fatal(err)
 		}
-		w.expect(t, "register b")
-		w.catalog.set(func() { w.catalog.reads = 0 })
+		w.expectWrites(t, "register b")
+		w.catalog.withLock(func() { w.catalog.reads = 0 })
 		time.Sleep(10 * time.Minute)
-		w.expect(t)
+		w.expectWrites(t)
 		if w.catalog.reads < 8 || w.catalog.reads > 20 {
 			t.Errorf("%d reads in ten minutes, want two each one to two minutes", w.catalog.reads)
 		}
 		if err := w.state.DeregisterService("web", nil); err != nil {
 			t.Fatal(err)
 		}
-		w.expect(t, "deregister b", "deregister service:web:1", "deregister web")
+		w.expectWrites(t, "deregister b", "deregister service:web:1", "deregister web")
 	})
 }
 
 func TestFullSyncCorrects(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.register(t, `{"name":"web","tags":["a"]}`)
-		w.register(t, `{"name":"free","tags":["a"],"enable_tag_override":true,"check":{"ttl":"10h"}}`)
-		settle()
-		w.catalog.took()
-		w.catalog.set(func() {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.registerService(t, `{"name":"web","tags":["a"]}`)
+		w.registerService(t, `{"name":"free","tags":["a"],"enable_tag_override":true,"check":{"ttl":"10h"}}`)
+		waitForSync()
+		w.catalog.takeWrites()
+		w.catalog.withLock(func() {
 			c := w.catalog
 			other := *c.services["web"]
 			other.Locality = &local.Locality{Zone: "z"}
@@ -287,82 +287,81 @@ func TestFullSyncCorrects(t *testing.T) {
 			c.node = &local.RemoteNode{ID: "id-1", Address: "10.0.0.1", Meta: map[string]string{"x": "y"}}
 		})
 		time.Sleep(2 * time.Minute)
-		w.expect(t, "deregister alone", "deregister stray", "register node", "register web")
+		w.expectWrites(t, "deregister alone", "deregister stray", "register node", "register web")
 		if free := w.state.Service("free"); !slices.Equal(free.Tags, []string{"b"}) || free.TaggedAddresses["consul-virtual"].Address != "240.0.0.1" {
 			t.Errorf("the catalog's part of a service was not taken over: %+v", free)
 		}
-		w.catalog.set(func() { w.catalog.services["free"].TaggedAddresses = nil })
-		w.register(t, `{"name":"free","tags":["a"],"enable_tag_override":true,"check":{"ttl":"10h"}}`)
+		w.catalog.withLock(func() { w.catalog.services["free"].TaggedAddresses = nil })
+		w.registerService(t, `{"name":"free","tags":["a"],"enable_tag_override":true,"check":{"ttl":"10h"}}`)
 		if free := w.state.Service("free"); !slices.Equal(free.Tags, []string{"b"}) {
 			t.Errorf("the same definition again took the tags back: %v", free.Tags)
 		}
 	})
 }
 
-// TestOutputAloneWaits changes the output of a passing check. Only its first output is sent at once.
-func TestOutputAloneWaits(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.register(t, `{"name":"web","check":{"ttl":"10h","status":"passing"}}`)
-		settle()
-		w.catalog.took()
+// TestOutputOnlyChangeIsDeferred changes the output of a passing check. Only its first output is sent at once.
+func TestOutputOnlyChangeIsDeferred(t *testing.T) {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.registerService(t, `{"name":"web","check":{"ttl":"10h","status":"passing"}}`)
+		waitForSync()
+		w.catalog.takeWrites()
 		if err := w.state.UpdateTTL("service:web", checks.Passing, "first"); err != nil {
 			t.Fatal(err)
 		}
-		settle()
-		w.expect(t, "register service:web")
+		waitForSync()
+		w.expectWrites(t, "register service:web")
 		start := time.Now()
 		if err := w.state.UpdateTTL("service:web", checks.Passing, "new"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(149 * time.Second)
-		w.expect(t)
+		w.expectWrites(t)
 		time.Sleep(302 * time.Second)
-		w.expect(t, "register service:web")
+		w.expectWrites(t, "register service:web")
 		if took := time.Since(start); took < 150*time.Second {
 			t.Errorf("told after %s", took)
 		}
 		if err := w.state.UpdateTTL("service:web", checks.Critical, "newer"); err != nil {
 			t.Fatal(err)
 		}
-		w.expect(t, "register service:web")
+		w.expectWrites(t, "register service:web")
 	})
 }
 
-func TestFailuresAreTriedAgain(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
-		w.catalog.set(func() { w.catalog.fail = errors.New("no leader") })
-		w.register(t, `{"name":"web"}`)
+func TestFailuresAreRetried(t *testing.T) {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
+		w.catalog.withLock(func() { w.catalog.fail = errors.New("no leader") })
+		w.registerService(t, `{"name":"web"}`)
 		synctest.Wait()
 		if err := w.syncer.Push(t.Context()); err == nil {
 			t.Error("a push while the catalog is away did not fail")
 		}
 		time.Sleep(time.Hour)
-		w.expect(t)
+		w.expectWrites(t)
 		wantAgentBlocked(t, w.state, "")
-		w.catalog.set(func() { w.catalog.fail = nil })
+		w.catalog.withLock(func() { w.catalog.fail = nil })
 		time.Sleep(15 * time.Second)
-		w.expect(t, "register web")
+		w.expectWrites(t, "register web")
 		if err := w.syncer.Push(t.Context()); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// TestPassingFailuresAreNoRefusals has servers that cannot write temporarily. The agent must not
-// treat that as a refusal, which it would only retry with the next full sync, a minute or two
-// later.
-func TestPassingFailuresAreNoRefusals(t *testing.T) {
+// TestTransientFailuresAreNotRejections has servers that temporarily cannot write. The agent must not treat that as a
+// rejection, which it would only retry with the next full sync, a minute or two later.
+func TestTransientFailuresAreNotRejections(t *testing.T) {
 	for _, kind := range []failure.Kind{failure.NoLeader, failure.NoPath, failure.Unavailable, failure.OutcomeUnknown, failure.Timeout, failure.RateLimited, failure.NotStored} {
-		live(t, func(t *testing.T, w *fixture) {
-			w.expect(t, "register node")
-			w.catalog.set(func() { w.catalog.kind = kind })
-			w.register(t, `{"name":"web"}`)
+		runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+			w.expectWrites(t, "register node")
+			w.catalog.withLock(func() { w.catalog.kind = kind })
+			w.registerService(t, `{"name":"web"}`)
 			time.Sleep(time.Second)
-			w.expect(t)
-			w.catalog.set(func() { w.catalog.kind = failure.Internal })
+			w.expectWrites(t)
+			w.catalog.withLock(func() { w.catalog.kind = failure.Internal })
 			time.Sleep(15 * time.Second)
-			if got := w.catalog.took(); !slices.Equal(got, []string{"register web"}) {
+			if got := w.catalog.takeWrites(); !slices.Equal(got, []string{"register web"}) {
 				t.Errorf("after %v: written %q, want the service", kind, got)
 			}
 		})
@@ -373,24 +372,24 @@ func TestPassingFailuresAreNoRefusals(t *testing.T) {
 // fails at once; with a leader it succeeds at once, and all other changes follow.
 func TestPushAfterAFailure(t *testing.T) {
 	for _, leader := range []string{"", "away"} {
-		live(t, func(t *testing.T, w *fixture) {
-			w.expect(t, "register node")
-			w.catalog.set(func() { w.catalog.fail, w.catalog.leader = errors.New("no leader"), leader })
-			w.register(t, `{"name":"web"}`)
+		runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+			w.expectWrites(t, "register node")
+			w.catalog.withLock(func() { w.catalog.fail, w.catalog.leader = errors.New("no leader"), leader })
+			w.registerService(t, `{"name":"web"}`)
 			time.Sleep(time.Minute)
-			began := time.Now()
-			if err := w.syncer.Push(t.Context()); err == nil || time.Since(began) > 0 {
-				t.Errorf("without a leader: %v after %v", err, time.Since(began))
+			start := time.Now()
+			if err := w.syncer.Push(t.Context()); err == nil || time.Since(start) > 0 {
+				t.Errorf("without a leader: %v after %v", err, time.Since(start))
 			}
-			w.catalog.set(func() { w.catalog.fail, w.catalog.leader = nil, "10.0.0.2:8300" })
-			if err := w.syncer.Push(t.Context()); err != nil || time.Since(began) > 0 {
-				t.Errorf("with a leader: %v after %v", err, time.Since(began))
+			w.catalog.withLock(func() { w.catalog.fail, w.catalog.leader = nil, "10.0.0.2:8300" })
+			if err := w.syncer.Push(t.Context()); err != nil || time.Since(start) > 0 {
+				t.Errorf("with a leader: %v after %v", err, time.Since(start))
 			}
-			if got := w.catalog.took(); !slices.Equal(got, []string{"register web"}) {
+			if got := w.catalog.takeWrites(); !slices.Equal(got, []string{"register web"}) {
 				t.Errorf("written %q", got)
 			}
-			w.register(t, `{"name":"db"}`)
-			w.expect(t, "register db")
+			w.registerService(t, `{"name":"db"}`)
+			w.expectWrites(t, "register db")
 		})
 	}
 }
@@ -407,94 +406,94 @@ func TestNodeOfAnotherAgent(t *testing.T) {
 		{"this agent, which the leader has not written yet", `{"ID":"id-1","Address":"10.0.0.1","Alive":true}`, false},
 		{"servers that cannot tell", "", false},
 	} {
-		live(t, func(t *testing.T, w *fixture) {
-			w.expect(t, "register node")
-			w.catalog.set(func() {
+		runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+			w.expectWrites(t, "register node")
+			w.catalog.withLock(func() {
 				w.catalog.member = c.member
 				w.catalog.node = &local.RemoteNode{ID: "id-2", Address: "10.0.0.2"}
 				w.catalog.services = map[string]*local.Service{"theirs": {ID: "theirs", Service: "theirs"}}
 			})
 			w.syncer.Recheck()
-			w.expect(t)
-			w.register(t, `{"name":"web"}`)
+			w.expectWrites(t)
+			w.registerService(t, `{"name":"web"}`)
 			time.Sleep(10 * time.Minute)
-			w.expect(t)
+			w.expectWrites(t)
 			wantAgentBlocked(t, w.state, "node_name")
-			if c.taken != (w.taken > 0) {
-				t.Errorf("%s: told %d times that the name is taken", c.name, w.taken)
+			if c.taken != (w.nameTakenCalls > 0) {
+				t.Errorf("%s: told %d times that the name is taken", c.name, w.nameTakenCalls)
 			}
-			w.catalog.set(func() { w.catalog.node.ID = "id-1" })
+			w.catalog.withLock(func() { w.catalog.node.ID = "id-1" })
 			time.Sleep(time.Minute)
-			w.expect(t, "deregister theirs", "register node", "register web")
+			w.expectWrites(t, "deregister theirs", "register node", "register web")
 			wantAgentBlocked(t, w.state, "")
 		})
 	}
 }
 
 func TestServerTrigger(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
-		w.catalog.set(func() { w.catalog.fail = errors.New("no servers") })
-		w.register(t, `{"name":"web"}`)
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
+		w.catalog.withLock(func() { w.catalog.fail = errors.New("no servers") })
+		w.registerService(t, `{"name":"web"}`)
 		time.Sleep(time.Hour)
-		w.catalog.set(func() { w.catalog.fail = nil })
+		w.catalog.withLock(func() { w.catalog.fail = nil })
 		w.syncer.Trigger()
 		time.Sleep(3 * time.Second)
-		w.expect(t, "register web")
+		w.expectWrites(t, "register web")
 	})
 }
 
 func TestChangesAreSentWhenAServerAppears(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
 		for _, name := range []string{"a", "b", "c", "d", "e"} { // the delay of the full sync is random
 			w.syncer.Trigger()
-			w.register(t, `{"name":"`+name+`"}`)
-			w.expect(t, "register "+name)
+			w.registerService(t, `{"name":"`+name+`"}`)
+			w.expectWrites(t, "register "+name)
 		}
 	})
 }
 
-func TestRefusalsHoldNothingUp(t *testing.T) {
+func TestRejectionsDoNotBlockOtherChanges(t *testing.T) {
 	for _, c := range []struct {
 		status int
 		old    bool
 	}{{403, false}, {500, false}, {403, true}} {
 		status := c.status
-		live(t, func(t *testing.T, w *fixture) {
-			w.expect(t, "register node")
-			w.catalog.set(func() { w.catalog.refuse, w.catalog.status, w.catalog.old = "bad", status, c.old })
-			w.register(t, `{"name":"bad"}`)
-			w.register(t, `{"name":"good"}`)
-			w.expect(t, "register good")
+		runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+			w.expectWrites(t, "register node")
+			w.catalog.withLock(func() { w.catalog.rejectID, w.catalog.status, w.catalog.noBatches = "bad", status, c.old })
+			w.registerService(t, `{"name":"bad"}`)
+			w.registerService(t, `{"name":"good"}`)
+			w.expectWrites(t, "register good")
 			if blocked := strings.Join(w.blocked, " "); (status == 403) != (blocked == "service.registration") {
 				t.Errorf("%d: blocked %q", status, blocked)
 			}
-			w.catalog.set(func() { w.catalog.refuse = "" })
+			w.catalog.withLock(func() { w.catalog.rejectID = "" })
 			time.Sleep(2 * time.Minute)
-			w.expect(t, "register bad")
+			w.expectWrites(t, "register bad")
 		})
 	}
 }
 
-func TestScale(t *testing.T) {
+func TestScaleFactor(t *testing.T) {
 	for nodes, want := range map[int]int{0: 1, 1: 1, 128: 1, 129: 2, 256: 2, 512: 3, 1024: 4, 8192: 7} {
-		if got := antientropy.Scale(nodes); got != want {
+		if got := antientropy.ScaleFactor(nodes); got != want {
 			t.Errorf("%d nodes: %d, want %d", nodes, got, want)
 		}
 	}
 }
 
-func TestManyAreToldTogether(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
+func TestChangesAreBatched(t *testing.T) {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
 		var names []string
 		for i := range 200 {
-			w.register(t, fmt.Sprintf(`{"name":"s%03d","check":{"ttl":"10h"}}`, i))
+			w.registerService(t, fmt.Sprintf(`{"name":"s%03d","check":{"ttl":"10h"}}`, i))
 			names = append(names, fmt.Sprintf("register s%03[1]d service:s%03[1]d", i))
 		}
-		w.register(t, `{"name":"other","token":"x"}`)
-		w.expect(t, append([]string{"register other"}, names...)...)
+		w.registerService(t, `{"name":"other","token":"x"}`)
+		w.expectWrites(t, append([]string{"register other"}, names...)...)
 		slices.Sort(w.catalog.requests)
 		if want := []int{8, 64, 64, 64}; !slices.Equal(w.catalog.requests, want) {
 			t.Errorf("requests with %v changes, want %v", w.catalog.requests, want)
@@ -505,8 +504,8 @@ func TestManyAreToldTogether(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		settle()
-		if got := len(w.catalog.took()); got != 200 {
+		waitForSync()
+		if got := len(w.catalog.takeWrites()); got != 200 {
 			t.Errorf("%d removals, want 100 services and their checks", got)
 		}
 		if slices.Sort(w.catalog.requests); !slices.Equal(w.catalog.requests, []int{8, 64, 64, 64}) {
@@ -516,42 +515,42 @@ func TestManyAreToldTogether(t *testing.T) {
 }
 
 func TestPushDoesNotWaitForMore(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
-		w.register(t, `{"name":"web"}`)
-		began := time.Now()
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
+		w.registerService(t, `{"name":"web"}`)
+		start := time.Now()
 		if err := w.syncer.Push(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took > 0 || len(w.catalog.took()) != 1 {
+		if took := time.Since(start); took > 0 || len(w.catalog.takeWrites()) != 1 {
 			t.Errorf("told after %s", took)
 		}
 	})
 }
 
-// TestPushesShare pushes from many goroutines while the catalog is busy. If the next request
+// TestPushesShareRequests pushes from many goroutines while the catalog is busy. If the next request
 // contains the change of a push, that push sends no request.
-func TestPushesShare(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
+func TestPushesShareRequests(t *testing.T) {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
 		slow := func() { time.Sleep(time.Second) }
-		w.catalog.set(func() { w.catalog.busy = slow })
+		w.catalog.withLock(func() { w.catalog.onWrite = slow })
 		var group sync.WaitGroup
 		push := func() {
 			if err := w.syncer.Push(t.Context()); err != nil {
 				t.Error(err)
 			}
 		}
-		w.register(t, `{"name":"first"}`)
+		w.registerService(t, `{"name":"first"}`)
 		group.Go(push)
 		synctest.Wait()
 		for i := range 20 {
-			w.register(t, fmt.Sprintf(`{"name":"s%d"}`, i))
+			w.registerService(t, fmt.Sprintf(`{"name":"s%d"}`, i))
 			group.Go(push)
 		}
-		began := time.Now()
+		start := time.Now()
 		group.Wait()
-		if took := time.Since(began); took > 2*time.Second {
+		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("20 pushes took %s, want the rest of one request and one more", took)
 		}
 		if !slices.Equal(w.catalog.requests, []int{20}) {
@@ -560,53 +559,53 @@ func TestPushesShare(t *testing.T) {
 	})
 }
 
-// TestQuietTimeHidesNothing changes the catalog without the agent, after many full syncs without a
+// TestDriftIsDetectedAfterIdlePeriod changes the catalog without the agent, after many full syncs without a
 // difference.
-func TestQuietTimeHidesNothing(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.register(t, `{"name":"web","check":{"ttl":"100h"}}`)
-		w.expect(t, "register node", "register web service:web")
+func TestDriftIsDetectedAfterIdlePeriod(t *testing.T) {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.registerService(t, `{"name":"web","check":{"ttl":"100h"}}`)
+		w.expectWrites(t, "register node", "register web service:web")
 		for _, step := range []struct {
 			name   string
-			change func(c *catalog)
+			change func(c *fakeCatalog)
 			want   []string
 		}{
-			{"a service is lost", func(c *catalog) { delete(c.services, "web"); delete(c.checks, "service:web") }, []string{"register web service:web"}},
-			{"a check differs", func(c *catalog) {
+			{"a service is lost", func(c *fakeCatalog) { delete(c.services, "web"); delete(c.checks, "service:web") }, []string{"register web service:web"}},
+			{"a check differs", func(c *fakeCatalog) {
 				row := *c.checks["service:web"]
 				row.Status = checks.Passing
 				c.checks["service:web"] = &row
 			}, []string{"register service:web"}},
-			{"something strange is there", func(c *catalog) { c.services["stray"] = &local.Service{ID: "stray", Service: "stray"} }, []string{"deregister stray"}},
-			{"the node is lost", func(c *catalog) {
+			{"something strange is there", func(c *fakeCatalog) { c.services["stray"] = &local.Service{ID: "stray", Service: "stray"} }, []string{"deregister stray"}},
+			{"the node is lost", func(c *fakeCatalog) {
 				c.node, c.services, c.checks = nil, map[string]*local.Service{}, map[string]*local.Check{}
 			}, []string{"register node", "register web service:web"}},
 		} {
 			time.Sleep(time.Hour)
-			w.expect(t)
-			w.catalog.set(func() { step.change(w.catalog) })
+			w.expectWrites(t)
+			w.catalog.withLock(func() { step.change(w.catalog) })
 			time.Sleep(2 * time.Minute)
 			synctest.Wait()
-			if got := w.catalog.took(); !slices.Equal(got, step.want) {
+			if got := w.catalog.takeWrites(); !slices.Equal(got, step.want) {
 				t.Errorf("%s: written %q, want %q", step.name, got, step.want)
 			}
 		}
 	})
 }
 
-// TestRefusalIsTriedAgainInQuietTimes has a refused change, and no other changes.
-func TestRefusalIsTriedAgainInQuietTimes(t *testing.T) {
-	live(t, func(t *testing.T, w *fixture) {
-		w.expect(t, "register node")
-		w.catalog.set(func() { w.catalog.refuse, w.catalog.status = "bad", 403 })
-		w.register(t, `{"name":"bad"}`)
+// TestRejectionIsRetriedWhileIdle has a rejected change, and no other changes.
+func TestRejectionIsRetriedWhileIdle(t *testing.T) {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
+		w.catalog.withLock(func() { w.catalog.rejectID, w.catalog.status = "bad", 403 })
+		w.registerService(t, `{"name":"bad"}`)
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if n := len(w.blocked); n < 25 {
 			t.Errorf("tried %d times in an hour, want with every comparison", n)
 		}
-		w.catalog.set(func() { w.catalog.refuse = "" })
+		w.catalog.withLock(func() { w.catalog.rejectID = "" })
 		time.Sleep(2 * time.Minute)
-		w.expect(t, "register bad")
+		w.expectWrites(t, "register bad")
 	})
 }

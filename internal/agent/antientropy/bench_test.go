@@ -14,10 +14,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
-// still is a catalog whose state never changes.
-type still struct{ services, checks []byte }
+// staticCatalog is a catalog whose state never changes.
+type staticCatalog struct{ services, checks []byte }
 
-func (s still) Do(_ context.Context, method, path string, _ url.Values, _ []byte) (int, http.Header, []byte, error) {
+func (s staticCatalog) Do(_ context.Context, method, path string, _ url.Values, _ []byte) (int, http.Header, []byte, error) {
 	switch {
 	case method != http.MethodGet:
 		return 500, nil, []byte("nothing was to be written"), nil
@@ -28,9 +28,9 @@ func (s still) Do(_ context.Context, method, path string, _ url.Values, _ []byte
 	}
 }
 
-// BenchmarkQuietSync compares an agent of 5,000 services with a catalog without a difference. It
-// measures only the agent, not the servers.
-func BenchmarkQuietSync(b *testing.B) {
+// BenchmarkIdleSync compares an agent that has 5,000 services with an identical catalog. It measures only the agent,
+// not the servers.
+func BenchmarkIdleSync(b *testing.B) {
 	state := local.New(local.Config{Node: local.Node{ID: "id", Name: "n1", Address: "a"}}, checks.New(checks.Config{}))
 	for i := range 5000 {
 		d, err := local.ParseService(fmt.Appendf(nil, `{"Name":"svc-%04d","Port":%d,"Tags":["bench"],"Check":{"TTL":"24h","Status":"passing"}}`, i, 10000+i))
@@ -49,7 +49,7 @@ func BenchmarkQuietSync(b *testing.B) {
 	for _, c := range state.Checks() {
 		list = append(list, c)
 	}
-	var c still
+	var c staticCatalog
 	var err error
 	if c.services, err = json.Marshal(node); err != nil {
 		b.Fatal(err)
@@ -60,7 +60,7 @@ func BenchmarkQuietSync(b *testing.B) {
 	s := New(Config{}, state, client.New(c))
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := s.compare(b.Context(), true); err != nil {
+		if err := s.fullSync(b.Context(), true); err != nil {
 			b.Fatal(err)
 		}
 	}

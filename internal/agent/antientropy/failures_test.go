@@ -45,19 +45,19 @@ func (w *catalogFixture) withTokens(agentRules string) *jobTokens {
 	tokens := &jobTokens{agent: agentRules}
 	w.stop()
 	w.authz = tokens
-	w.serve(catalogapi.Config{})
-	w.start()
-	w.register(`{"Name":"web","Token":"job","Check":{"TTL":"1000h","Status":"passing"}}`)
+	w.buildCatalogAPI(catalogapi.Config{})
+	w.startAgent()
+	w.registerService(`{"Name":"web","Token":"job","Check":{"TTL":"1000h","Status":"passing"}}`)
 	return tokens
 }
 
-// report sets the status of the check of web, and returns the catalog's row.
-func (w *catalogFixture) report(status string) *servers.Check {
+// updateCheck sets the status of the check of web, and returns the catalog's row.
+func (w *catalogFixture) updateCheck(status string) *servers.Check {
 	w.t.Helper()
 	if err := w.state.UpdateTTL("service:web", status, "it is "+status); err != nil {
 		w.t.Fatal(err)
 	}
-	settle()
+	waitForSync()
 	tx, _ := w.db.Read()
 	c, err := servers.CheckByID(tx, "n1", "service:web")
 	if c == nil {
@@ -66,7 +66,7 @@ func (w *catalogFixture) report(status string) *servers.Check {
 	return c
 }
 
-func (w *catalogFixture) blocked() []local.Blocked {
+func (w *catalogFixture) listBlocked() []local.Blocked {
 	return w.state.Blocked(w.t.Context(), func(local.Blocked) bool { return true })
 }
 
@@ -79,31 +79,31 @@ func TestAgentTokenOnlyDeregistersAndReportsFailures(t *testing.T) {
 		"node:write and service:write": writesNode + `service_prefix "" { policy = "write" }`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+			runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 				w.withDeletedToken(rules)
-				w.register(`{"Name":"web","Port":1,"Token":"job","Check":{"TTL":"1000h","Notes":"new"}}`)
+				w.registerService(`{"Name":"web","Port":1,"Token":"job","Check":{"TTL":"1000h","Notes":"new"}}`)
 				for _, step := range []struct{ report, want string }{
 					{checks.Warning, checks.Warning},
 					{checks.Critical, checks.Critical},
 					{checks.Warning, checks.Critical},
 					{checks.Passing, checks.Critical},
 				} {
-					c := w.report(step.report)
+					c := w.updateCheck(step.report)
 					if c.Status != step.want || !strings.HasPrefix(c.Output, "it is "+step.want+"\n") || c.Notes != "" {
 						t.Errorf("after %s: the catalog has %+v, want only the status and output of %s", step.report, c, step.want)
 					}
 				}
-				w.report(checks.Critical)
+				w.updateCheck(checks.Critical)
 				before := w.index
 				time.Sleep(10 * time.Minute)
-				if settle(); w.index != before {
+				if waitForSync(); w.index != before {
 					t.Errorf("full syncs wrote %d log entries, want none", w.index-before)
 				}
 				if err := w.state.DeregisterService("web", nil); err != nil {
 					t.Fatal(err)
 				}
-				w.want("after the deregistration")
-				if got := w.blocked(); len(got) > 0 {
+				w.expectRegistered("after the deregistration")
+				if got := w.listBlocked(); len(got) > 0 {
 					t.Errorf("after the deregistration: blocked %+v, want nothing", got)
 				}
 			})
@@ -112,41 +112,41 @@ func TestAgentTokenOnlyDeregistersAndReportsFailures(t *testing.T) {
 }
 
 func TestRegistrationIsBlockedUntilItHasAValidToken(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		w.withDeletedToken(writesNode + `service_prefix "" { policy = "read" }`)
 		service := local.Blocked{ServiceID: "web", ServiceName: "web", Reason: "ACL not found"}
 		check := service
 		check.CheckID = "service:web"
-		if got, want := w.blocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
+		if got, want := w.listBlocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
 			t.Errorf("before any change: blocked %+v, want %+v", got, want)
 		}
-		w.report(checks.Critical)
-		w.report(checks.Passing)
+		w.updateCheck(checks.Critical)
+		w.updateCheck(checks.Passing)
 		time.Sleep(10 * time.Minute)
 		check.Reason, check.OutOfSync = "403: ACL not found", true
-		if got, want := w.blocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
+		if got, want := w.listBlocked(), []local.Blocked{service, check}; !slices.Equal(got, want) {
 			t.Errorf("after a recovery: blocked %+v, want %+v", got, want)
 		}
-		w.register(`{"Name":"web","Token":"new","Check":{"TTL":"1000h"}}`)
-		if c, got := w.report(checks.Passing), w.blocked(); c.Status != checks.Passing || len(got) > 0 {
+		w.registerService(`{"Name":"web","Token":"new","Check":{"TTL":"1000h"}}`)
+		if c, got := w.updateCheck(checks.Passing), w.listBlocked(); c.Status != checks.Passing || len(got) > 0 {
 			t.Errorf("with a new token: status %s, blocked %+v, want passing and nothing", c.Status, got)
 		}
 	})
 }
 
 func TestDeniedDeregistrationIsBlockedUntilTheCatalogLosesIt(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		w.withDeletedToken(`node "n1" { policy = "read" } service_prefix "" { policy = "read" }`)
 		if err := w.state.DeregisterService("web", nil); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Minute)
-		if got := w.blocked(); !slices.ContainsFunc(got, func(b local.Blocked) bool { return b.ServiceID == "web" && b.Deregistered }) {
+		if got := w.listBlocked(); !slices.ContainsFunc(got, func(b local.Blocked) bool { return b.ServiceID == "web" && b.Deregistered }) {
 			t.Errorf("blocked %+v, want the deregistration of web", got)
 		}
-		w.put("deregister?token=other", `{"Node":"n1","ServiceID":"web"}`)
+		w.putCatalog("deregister?token=other", `{"Node":"n1","ServiceID":"web"}`)
 		time.Sleep(10 * time.Minute)
-		if got := w.blocked(); len(got) > 0 {
+		if got := w.listBlocked(); len(got) > 0 {
 			t.Errorf("after the removal from the catalog: blocked %+v, want nothing", got)
 		}
 	})
@@ -171,20 +171,20 @@ const readsAll = writesNode + `service_prefix "" { policy = "read" }`
 func TestServicesSyncWhileTheAgentTokenIsDenied(t *testing.T) {
 	const web = `{"Name":"web","Token":"job","Check":{"TTL":"1000h","Status":"passing"}}`
 	for name, then := range map[string]func(*catalogFixture){
-		"after a full sync":             func(w *catalogFixture) { w.syncer.Recheck(); settle() },
-		"after a restart":               func(w *catalogFixture) { w.stop(); w.start() },
-		"after a repeated registration": func(w *catalogFixture) { w.register(web) },
+		"after a full sync":             func(w *catalogFixture) { w.syncer.Recheck(); waitForSync() },
+		"after a restart":               func(w *catalogFixture) { w.stop(); w.startAgent() },
+		"after a repeated registration": func(w *catalogFixture) { w.registerService(web) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+			runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 				tokens := w.withTokens(readsAll)
 				tokens.agentDeleted.Store(true)
-				if got := w.blocked(); len(got) != 1 || got[0].OutOfSync {
+				if got := w.listBlocked(); len(got) != 1 || got[0].OutOfSync {
 					t.Errorf("before the next sync: blocked %+v, want the agent's token", got)
 				}
 				then(w)
 				for _, status := range []string{checks.Critical, checks.Passing} {
-					if c := w.report(status); c.Status != status {
+					if c := w.updateCheck(status); c.Status != status {
 						t.Errorf("the catalog has the status %s, want %s", c.Status, status)
 					}
 					wantAgentBlocked(t, w.state, "agent token")
@@ -198,27 +198,27 @@ func TestServicesSyncWhileTheAgentTokenIsDenied(t *testing.T) {
 }
 
 func TestDeniedAgentTokenRestoresNoRemovedService(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		tokens := w.withTokens(readsAll)
 		w.stop()
-		w.put("deregister?token=other", removeWeb)
+		w.putCatalog("deregister?token=other", removeWeb)
 		tokens.agentDeleted.Store(true)
-		w.start()
+		w.startAgent()
 		time.Sleep(10 * time.Minute)
 		tokens.agentDeleted.Store(false)
 		time.Sleep(15 * time.Second)
-		w.want("with a valid token")
+		w.expectRegistered("with a valid token")
 	})
 }
 
 func TestDeniedAgentTokenKeepsTheStatusOfChecksWithoutAResult(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		tokens := w.withTokens(readsAll)
-		w.register(`{"Name":"web","Token":"job","Check":{"CheckID":"port","TCP":"127.0.0.1:1","Interval":"100000h"}}`)
+		w.registerService(`{"Name":"web","Token":"job","Check":{"CheckID":"port","TCP":"127.0.0.1:1","Interval":"100000h"}}`)
 		w.stop()
-		w.put("register?token=job", `{"Node":"n1","SkipNodeUpdate":true,"Check":{"CheckID":"port","ServiceID":"web","Status":"passing"}}`)
+		w.putCatalog("register?token=job", `{"Node":"n1","SkipNodeUpdate":true,"Check":{"CheckID":"port","ServiceID":"web","Status":"passing"}}`)
 		tokens.agentDeleted.Store(true)
-		w.start()
+		w.startAgent()
 		tx, _ := w.db.Read()
 		if c, err := servers.CheckByID(tx, "n1", "port"); c == nil || c.Status != checks.Passing {
 			t.Errorf("the catalog has %+v, %v, want a passing check", c, err)
@@ -228,10 +228,10 @@ func TestDeniedAgentTokenKeepsTheStatusOfChecksWithoutAResult(t *testing.T) {
 
 // Many agents have no token of their own, and the statuses of their services are still right.
 func TestRejectedNodeDoesNotBlockTheAgent(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		w.withTokens(`node "n1" { policy = "read" }`)
 		w.state.SetNodeMeta(map[string]string{"rack": "r2"})
-		settle()
+		waitForSync()
 		wantAgentBlocked(t, w.state, "")
 	})
 }

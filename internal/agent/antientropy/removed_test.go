@@ -37,18 +37,18 @@ import (
 
 // catalogFixture is the real catalog and an agent of node n1 that can be restarted, in fake time.
 type catalogFixture struct {
-	t     *testing.T
-	db    *store.DB
-	edge  endpoint.Endpoint
-	deaf  bool           // whether the agent receives no notification about removals
-	authz authz.Resolver // nil allows everything
-	mux   *httpapi.Mux
-	dir   string
-	files []*local.ServiceDefinition // definitions in the agent's configuration files
+	t         *testing.T
+	db        *store.DB
+	endpoint  endpoint.Endpoint
+	dropHints bool           // whether the agent receives no notification about removals
+	authz     authz.Resolver // nil allows everything
+	mux       *httpapi.Mux
+	dir       string
+	files     []*local.ServiceDefinition // definitions in the agent's configuration files
 
-	mu    sync.Mutex
-	index uint64
-	away  bool
+	mu          sync.Mutex
+	index       uint64
+	unreachable bool
 
 	state  *local.State
 	syncer *antientropy.Syncer
@@ -73,56 +73,56 @@ func (*catalogFixture) Forward(context.Context, httpapi.Placement, string, *http
 // Do sends a request of the agent to the catalog.
 func (w *catalogFixture) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
 	w.mu.Lock()
-	away := w.away
+	unreachable := w.unreachable
 	w.mu.Unlock()
-	if away {
+	if unreachable {
 		return 0, nil, nil, failure.New(failure.Unavailable, "away")
 	}
 	return inprocess.Transport(w.mux.Do).Do(ctx, method, path, q, body)
 }
 
-func (w *catalogFixture) setAway(away bool) {
+func (w *catalogFixture) setUnreachable(unreachable bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.away = away
+	w.unreachable = unreachable
 }
 
-func inBubbleWithCatalog(t *testing.T, f func(*testing.T, *catalogFixture)) {
+func runWithRealCatalog(t *testing.T, f func(*testing.T, *catalogFixture)) {
 	t.Helper()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		w := &catalogFixture{t: t, db: storetest.Open(t, servers.Module()), dir: dir, index: 10}
-		w.serve(catalogapi.Config{})
-		w.put("register", `{"ID":"5b1a4e3c-6c0a-4d3b-9b0e-0123456789ab","Node":"n1","Address":"10.0.0.1","Check":{"CheckID":"serfHealth","Status":"passing"}}`)
-		w.start()
+		w.buildCatalogAPI(catalogapi.Config{})
+		w.putCatalog("register", `{"ID":"5b1a4e3c-6c0a-4d3b-9b0e-0123456789ab","Node":"n1","Address":"10.0.0.1","Check":{"CheckID":"serfHealth","Status":"passing"}}`)
+		w.startAgent()
 		f(t, w)
 		w.stop()
 	})
 }
 
-// serve creates the API of the catalog.
-func (w *catalogFixture) serve(c catalogapi.Config) {
+// buildCatalogAPI creates the API of the catalog.
+func (w *catalogFixture) buildCatalogAPI(c catalogapi.Config) {
 	c.NotifyRemoval = func(node string) {
-		if strings.EqualFold(node, "n1") && w.syncer != nil && !w.deaf {
+		if strings.EqualFold(node, "n1") && w.syncer != nil && !w.dropHints {
 			w.syncer.Recheck()
 		}
 	}
-	w.edge = catalogapi.New(endpoint.Deps{Datacenter: "dc1", DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: cmp.Or[authz.Resolver](w.authz, authz.Open{})}, c)
+	w.endpoint = catalogapi.New(endpoint.Deps{Datacenter: "dc1", DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: cmp.Or[authz.Resolver](w.authz, authz.Open{})}, c)
 	var err error
-	if w.mux, err = httpapi.NewMux(httpapi.Config{Routes: w.edge.Routes, Dispatcher: w}); err != nil {
+	if w.mux, err = httpapi.NewMux(httpapi.Config{Routes: w.endpoint.Routes, Dispatcher: w}); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// start starts the agent with its data directory and its files.
-func (w *catalogFixture) start() {
+// startAgent starts the agent with its data directory and its files.
+func (w *catalogFixture) startAgent() {
 	w.t.Helper()
 	runner := checks.New(checks.Config{})
 	w.state = local.New(local.Config{Node: local.Node{ID: "5b1a4e3c-6c0a-4d3b-9b0e-0123456789ab", Name: "n1", Address: "10.0.0.1", Datacenter: "dc1"}, Dir: w.dir, Authz: w.authz}, runner)
 	if err := w.state.Load(); err != nil {
 		w.t.Fatal(err)
 	}
-	w.reload()
+	w.reloadFiles()
 	w.syncer = antientropy.New(antientropy.Config{}, w.state, client.New(w))
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var group sync.WaitGroup
@@ -140,14 +140,14 @@ func (w *catalogFixture) start() {
 	synctest.Wait()
 }
 
-func (w *catalogFixture) reload() {
+func (w *catalogFixture) reloadFiles() {
 	w.t.Helper()
 	if err := w.state.Reload(w.files, nil); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *catalogFixture) put(what, body string) {
+func (w *catalogFixture) putCatalog(what, body string) {
 	w.t.Helper()
 	rec := httptest.NewRecorder()
 	w.mux.ServeHTTP(rec, httptest.NewRequest(http.MethodPut, "/v1/catalog/"+what, strings.NewReader(body)))
@@ -156,7 +156,7 @@ func (w *catalogFixture) put(what, body string) {
 	}
 }
 
-func definition(t *testing.T, text string) *local.ServiceDefinition {
+func parseDefinition(t *testing.T, text string) *local.ServiceDefinition {
 	t.Helper()
 	d, err := local.ParseService([]byte(text))
 	if err == nil {
@@ -170,10 +170,10 @@ func definition(t *testing.T, text string) *local.ServiceDefinition {
 
 const webText = `{"Name":"web","Port":80,"Checks":[{"CheckID":"alive","TTL":"1000h","Status":"passing"},{"CheckID":"ready","TTL":"1000h","Status":"passing"}]}`
 
-// register registers a service as the agent's HTTP API does.
-func (w *catalogFixture) register(text string) {
+// registerService registers a service as the agent's HTTP API does.
+func (w *catalogFixture) registerService(text string) {
 	w.t.Helper()
-	if err := w.state.RegisterService(definition(w.t, text), local.FromAPI, false, nil); err != nil {
+	if err := w.state.RegisterService(parseDefinition(w.t, text), local.FromAPI, false, nil); err != nil {
 		w.t.Fatal(err)
 	}
 	if w.syncer.Push(w.t.Context()) != nil {
@@ -183,25 +183,25 @@ func (w *catalogFixture) register(text string) {
 	}
 }
 
-// want compares the catalog and the agent with names of services and checks, sorted, now and after
-// some full syncs.
-func (w *catalogFixture) want(when string, names ...string) {
+// expectRegistered compares the service and check IDs in the catalog and on the agent with the sorted names, now and
+// after some full syncs.
+func (w *catalogFixture) expectRegistered(when string, names ...string) {
 	w.t.Helper()
 	for _, later := range []time.Duration{0, 10 * time.Minute} {
 		time.Sleep(later)
-		settle()
-		if got := w.there(); !slices.Equal(got, names) {
+		waitForSync()
+		if got := w.catalogIDs(); !slices.Equal(got, names) {
 			w.t.Errorf("%s, after %v: the catalog has %v, want %v", when, later, got, names)
 		}
-		here := slices.Concat(slices.Collect(maps.Keys(w.state.Services())), slices.Collect(maps.Keys(w.state.Checks())))
-		slices.Sort(here)
-		if !slices.Equal(here, names) {
-			w.t.Errorf("%s, after %v: the agent has %v, want %v", when, later, here, names)
+		agentIDs := slices.Concat(slices.Collect(maps.Keys(w.state.Services())), slices.Collect(maps.Keys(w.state.Checks())))
+		slices.Sort(agentIDs)
+		if !slices.Equal(agentIDs, names) {
+			w.t.Errorf("%s, after %v: the agent has %v, want %v", when, later, agentIDs, names)
 		}
 	}
 }
 
-func (w *catalogFixture) there() []string {
+func (w *catalogFixture) catalogIDs() []string {
 	rec := httptest.NewRecorder()
 	w.mux.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, "/v1/health/node/n1", nil))
 	var list []struct{ CheckID string }
@@ -227,8 +227,8 @@ func (w *catalogFixture) there() []string {
 	return names
 }
 
-// kept returns the number of registrations in the data directory.
-func (w *catalogFixture) kept() int {
+// countPersisted returns the number of registrations in the data directory.
+func (w *catalogFixture) countPersisted() int {
 	w.t.Helper()
 	b, err := os.ReadFile(filepath.Join(w.dir, "registrations"))
 	path := filepath.Join(w.t.TempDir(), "copy")
@@ -254,25 +254,25 @@ const (
 )
 
 func TestServiceThatIsRemovedStaysRemoved(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
-		w.register(webText)
-		w.register(`{"Name":"other","Port":1}`)
-		w.want("registered", "alive", "other", "ready", "web")
-		w.put("deregister", removeReady)
-		w.want("a check is removed", "alive", "other", "web")
-		w.put("deregister", removeWeb)
-		w.want("the service is removed", "other")
-		if n := w.kept(); n != 1 {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
+		w.registerService(webText)
+		w.registerService(`{"Name":"other","Port":1}`)
+		w.expectRegistered("registered", "alive", "other", "ready", "web")
+		w.putCatalog("deregister", removeReady)
+		w.expectRegistered("a check is removed", "alive", "other", "web")
+		w.putCatalog("deregister", removeWeb)
+		w.expectRegistered("the service is removed", "other")
+		if n := w.countPersisted(); n != 1 {
 			t.Errorf("%d registrations are kept", n)
 		}
 		w.stop()
-		w.start()
-		w.want("restarted", "other")
-		w.register(webText)
-		w.want("registered again", "alive", "other", "ready", "web")
+		w.startAgent()
+		w.expectRegistered("restarted", "other")
+		w.registerService(webText)
+		w.expectRegistered("registered again", "alive", "other", "ready", "web")
 		w.stop()
-		w.start()
-		w.want("and restarted", "alive", "other", "ready", "web")
+		w.startAgent()
+		w.expectRegistered("and restarted", "alive", "other", "ready", "web")
 	})
 }
 
@@ -286,17 +286,17 @@ func TestRemovedWhileTheAgentIsDown(t *testing.T) {
 		{"for longer than it is remembered", 80 * time.Hour, []string{"alive", "ready", "web"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
-				duties, cancel := context.WithCancel(t.Context())
+			runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
+				taskCtx, cancel := context.WithCancel(t.Context())
 				done := make(chan error, 1)
-				go func() { done <- w.edge.Tasks[0].Run(duties) }()
-				w.register(webText)
-				w.want("registered", "alive", "ready", "web")
+				go func() { done <- w.endpoint.Tasks[0].Run(taskCtx) }()
+				w.registerService(webText)
+				w.expectRegistered("registered", "alive", "ready", "web")
 				w.stop()
-				w.put("deregister", removeWeb)
+				w.putCatalog("deregister", removeWeb)
 				time.Sleep(c.down)
-				w.start()
-				w.want(c.name, c.want...)
+				w.startAgent()
+				w.expectRegistered(c.name, c.want...)
 				cancel()
 				if err := <-done; err != nil {
 					t.Error(err)
@@ -307,126 +307,126 @@ func TestRemovedWhileTheAgentIsDown(t *testing.T) {
 }
 
 func TestRegisteredAgainAfterItWasRemoved(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		all := []string{"alive", "ready", "web"}
-		w.deaf = true // the agent receives no notification
-		w.register(webText)
-		w.want("registered", all...)
+		w.dropHints = true // the agent receives no notification
+		w.registerService(webText)
+		w.expectRegistered("registered", all...)
 		for range 3 {
-			w.put("deregister", removeWeb)
-			w.register(webText)
-			if got := w.there(); !slices.Equal(got, all) {
+			w.putCatalog("deregister", removeWeb)
+			w.registerService(webText)
+			if got := w.catalogIDs(); !slices.Equal(got, all) {
 				t.Errorf("registered again before the agent looked: the catalog has %v", got)
 			}
-			w.want("the same again", all...)
+			w.expectRegistered("the same again", all...)
 		}
-		w.put("deregister", removeReady)
-		w.register(webText)
-		w.want("a check with its service", all...)
+		w.putCatalog("deregister", removeReady)
+		w.registerService(webText)
+		w.expectRegistered("a check with its service", all...)
 		before := w.index
-		w.register(webText)
+		w.registerService(webText)
 		if w.index != before {
 			t.Error("registering what is there was written")
 		}
-		w.put("deregister", removeWeb)
+		w.putCatalog("deregister", removeWeb)
 		time.Sleep(3 * time.Minute)
-		w.want("removed for good") // the earlier registration does not count
+		w.expectRegistered("removed for good") // the earlier registration does not count
 	})
 }
 
-func TestRegisteredWhileTheCatalogIsAway(t *testing.T) {
+func TestRegisteredWhileTheCatalogIsUnreachable(t *testing.T) {
 	for _, restart := range []bool{false, true} {
-		inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+		runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 			all := []string{"alive", "ready", "web"}
-			w.register(webText)
-			w.want("registered", all...)
-			w.setAway(true)
-			w.put("deregister", removeWeb)
+			w.registerService(webText)
+			w.expectRegistered("registered", all...)
+			w.setUnreachable(true)
+			w.putCatalog("deregister", removeWeb)
 			time.Sleep(5 * time.Minute)
-			w.register(webText)
+			w.registerService(webText)
 			if restart {
 				w.stop()
-				w.start()
+				w.startAgent()
 			}
-			w.setAway(false)
+			w.setUnreachable(false)
 			time.Sleep(5 * time.Minute)
-			w.want("back", all...)
+			w.expectRegistered("back", all...)
 			// The missing notification has no lasting effect.
 			w.stop()
-			w.put("deregister", removeWeb)
-			w.start()
-			w.want("removed")
+			w.putCatalog("deregister", removeWeb)
+			w.startAgent()
+			w.expectRegistered("removed")
 		})
 	}
 }
 
 func TestServiceOfAFileThatIsRemoved(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		all := []string{"alive", "ready", "web"}
-		w.files = []*local.ServiceDefinition{definition(t, webText)}
-		w.reload()
-		w.want("defined", all...)
-		w.put("deregister", removeWeb)
-		w.want("removed")
-		w.reload()
-		w.want("reloaded", all...)
-		w.reload()
-		w.put("deregister", removeWeb)
-		w.want("removed again")
+		w.files = []*local.ServiceDefinition{parseDefinition(t, webText)}
+		w.reloadFiles()
+		w.expectRegistered("defined", all...)
+		w.putCatalog("deregister", removeWeb)
+		w.expectRegistered("removed")
+		w.reloadFiles()
+		w.expectRegistered("reloaded", all...)
+		w.reloadFiles()
+		w.putCatalog("deregister", removeWeb)
+		w.expectRegistered("removed again")
 		w.stop()
-		w.start()
-		w.want("restarted", all...)
+		w.startAgent()
+		w.expectRegistered("restarted", all...)
 	})
 }
 
 func TestWholeNodeComesBack(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
-		w.register(webText)
-		w.want("registered", "alive", "ready", "web")
-		w.put("deregister", `{"Node":"n1"}`)
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
+		w.registerService(webText)
+		w.expectRegistered("registered", "alive", "ready", "web")
+		w.putCatalog("deregister", `{"Node":"n1"}`)
 		time.Sleep(3 * time.Minute)
-		w.want("its node was removed", "alive", "ready", "web")
+		w.expectRegistered("its node was removed", "alive", "ready", "web")
 	})
 }
 
-// TestRemovedBeforeTheLeaderWroteThatTheAgentIsThere removes a registration of an agent right after
+// TestRemovedBeforeTheLeaderRegistersTheAgent removes a registration of an agent right after
 // the agent has joined.
-func TestRemovedBeforeTheLeaderWroteThatTheAgentIsThere(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
-		w.serve(catalogapi.Config{Member: func(string) (id, address string, alive bool) { return "", "10.0.0.1", true }})
-		w.put("deregister", `{"Node":"n1","CheckID":"serfHealth"}`)
-		w.register(webText)
-		w.want("registered", "alive", "ready", "web")
-		w.put("deregister", removeWeb)
-		w.want("removed")
+func TestRemovedBeforeTheLeaderRegistersTheAgent(t *testing.T) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
+		w.buildCatalogAPI(catalogapi.Config{Member: func(string) (id, address string, alive bool) { return "", "10.0.0.1", true }})
+		w.putCatalog("deregister", `{"Node":"n1","CheckID":"serfHealth"}`)
+		w.registerService(webText)
+		w.expectRegistered("registered", "alive", "ready", "web")
+		w.putCatalog("deregister", removeWeb)
+		w.expectRegistered("removed")
 	})
 }
 
 func TestOnlyAgentsAreRemembered(t *testing.T) {
-	inBubbleWithCatalog(t, func(t *testing.T, w *catalogFixture) {
+	runWithRealCatalog(t, func(t *testing.T, w *catalogFixture) {
 		removed := func(node string) string {
 			rec := httptest.NewRecorder()
 			w.mux.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, "/v1/ctl/removed/"+node, nil))
 			return rec.Body.String()
 		}
-		w.put("register", `{"Node":"external","Address":"db","Service":{"Service":"db"}}`)
-		w.put("deregister", `{"Node":"external","ServiceID":"db"}`)
-		w.put("deregister", `{"Node":"n1","ServiceID":"never"}`)
-		w.register(webText)
+		w.putCatalog("register", `{"Node":"external","Address":"db","Service":{"Service":"db"}}`)
+		w.putCatalog("deregister", `{"Node":"external","ServiceID":"db"}`)
+		w.putCatalog("deregister", `{"Node":"n1","ServiceID":"never"}`)
+		w.registerService(webText)
 		if err := w.state.DeregisterService("web", nil); err != nil {
 			t.Fatal(err)
 		}
-		w.want("deregistered at the agent")
+		w.expectRegistered("deregistered at the agent")
 		if a, b := removed("external"), removed("n1"); a != "[]" || b != "[]" {
 			t.Errorf("remembered: %s and %s", a, b)
 		}
 		w.stop()
-		w.put("register", `{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"web"}}`)
-		w.put("deregister", removeWeb)
+		w.putCatalog("register", `{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"web"}}`)
+		w.putCatalog("deregister", removeWeb)
 		if got := removed("N1"); !strings.HasPrefix(got, `[{"ServiceID":"web","Removed":"2000-01-01T`) {
 			t.Errorf("remembered: %s", got)
 		}
-		w.put("register", `{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"web"}}`)
+		w.putCatalog("register", `{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"web"}}`)
 		if got := removed("n1"); got != "[]" {
 			t.Errorf("remembered though it is back: %s", got)
 		}

@@ -16,40 +16,40 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// answers has the catalog's responses about this node.
-type answers struct {
+// nodeResponses holds the catalog's responses about this node.
+type nodeResponses struct {
 	services, checks []byte
 }
 
-// ask requests the state of this node from the catalog. With stale any server may answer, even if
-// its state is old: to send it a change again does no harm.
-func (s *Syncer) ask(ctx context.Context, stale bool) (a answers, err error) {
+// fetchNodeState reads this node's state from the catalog. With stale, any server can respond, even if it lags:
+// resending a change does no harm.
+func (s *Syncer) fetchNodeState(ctx context.Context, stale bool) (a nodeResponses, err error) {
 	name := url.PathEscape(s.state.Node().Name)
-	if a.services, err = s.get(ctx, "/v1/catalog/node/"+name, stale, nil); err != nil {
+	if a.services, err = s.getFromAPI(ctx, "/v1/catalog/node/"+name, stale, nil); err != nil {
 		return a, fmt.Errorf("read the services of this node: %w", err)
 	}
-	if a.checks, err = s.get(ctx, "/v1/health/node/"+name, stale, nil); err != nil {
+	if a.checks, err = s.getFromAPI(ctx, "/v1/health/node/"+name, stale, nil); err != nil {
 		return a, fmt.Errorf("read the checks of this node: %w", err)
 	}
 	return a, nil
 }
 
-// comparison identifies a full sync without a difference. If the responses and the registrations on
-// this agent are the same, the comparison is equal.
-type comparison struct {
+// syncFingerprint identifies the inputs of a full sync. It is equal if the responses and this agent's registrations are
+// the same.
+type syncFingerprint struct {
 	services, checks uint64 // hashes of the responses
 	changed          uint64
 }
 
 var seed = maphash.MakeSeed()
 
-func (s *Syncer) comparison(a answers) comparison {
-	return comparison{maphash.Bytes(seed, a.services), maphash.Bytes(seed, a.checks), s.state.Changed().Get()}
+func (s *Syncer) computeFingerprint(a nodeResponses) syncFingerprint {
+	return syncFingerprint{maphash.Bytes(seed, a.services), maphash.Bytes(seed, a.checks), s.state.Changed().Get()}
 }
 
-// read decodes the responses. If a registration that the catalog had is missing, read also requests
-// the removals, from the newest state, so that this agent does not restore a removed registration.
-func (s *Syncer) read(ctx context.Context, a answers) (*local.Remote, error) {
+// decodeNodeState decodes the responses. If a registration that the catalog had is missing, it also fetches the
+// removals with a consistent read, so that this agent does not restore a removed registration.
+func (s *Syncer) decodeNodeState(ctx context.Context, a nodeResponses) (*local.Remote, error) {
 	remote := &local.Remote{}
 	var node *struct {
 		Node     *local.RemoteNode
@@ -66,7 +66,7 @@ func (s *Syncer) read(ctx context.Context, a answers) (*local.Remote, error) {
 		if err := json.Unmarshal(a.checks, &remote.Checks); err != nil {
 			return nil, fmt.Errorf("read the checks of this node: %w", err)
 		}
-		if err := s.checkOwner(ctx, remote.Node); err != nil {
+		if err := s.checkNodeOwner(ctx, remote.Node); err != nil {
 			return nil, err
 		}
 	}
@@ -74,36 +74,35 @@ func (s *Syncer) read(ctx context.Context, a answers) (*local.Remote, error) {
 		return remote, nil
 	}
 	var err error
-	remote.Removed, err = s.removed(ctx)
+	remote.Removed, err = s.fetchRemovals(ctx)
 	return remote, err
 }
 
-// checkOwner fails with Conflict if the node in the catalog has this agent's name but another node
-// id. Usually this agent has a new node id or replaces a dead agent, and the leader soon assigns
-// the node to it. If gossip shows the leader that the other agent is alive, the name belongs to
-// that machine.
-func (s *Syncer) checkOwner(ctx context.Context, there *local.RemoteNode) error {
+// checkNodeOwner fails with Conflict if the node in the catalog has this agent's name but another node ID. Usually this
+// agent has a new node ID or replaces a dead agent, and the leader soon assigns the node to it. If gossip shows the
+// leader that the other agent is alive, the name belongs to that host.
+func (s *Syncer) checkNodeOwner(ctx context.Context, remote *local.RemoteNode) error {
 	node := s.state.Node()
-	if there == nil || there.ID == "" || strings.EqualFold(there.ID, node.ID) {
+	if remote == nil || remote.ID == "" || strings.EqualFold(remote.ID, node.ID) {
 		return nil
 	}
 	var member struct {
 		ID, Address string
 		Alive       bool
 	}
-	_, err := s.get(ctx, "/v1/ctl/member/"+url.PathEscape(node.Name), false, &member)
+	_, err := s.getFromAPI(ctx, "/v1/ctl/member/"+url.PathEscape(node.Name), false, &member)
 	if err == nil && member.Alive && !strings.EqualFold(member.ID, node.ID) {
 		s.cfg.NameTaken(member.Address)
 	}
 	return failure.Newf(failure.Conflict, "the node %s in the catalog is the agent at %s with the node id %s, this agent is at %s with the node id %s: "+
-		"if both run, set another node_name at one of them and restart it", node.Name, there.Address, there.ID, node.Address, node.ID)
+		"if both run, set another node_name at one of them and restart it", node.Name, remote.Address, remote.ID, node.Address, node.ID)
 }
 
-// removed returns the objects of this node that others removed and that were not registered again.
-// Servers without this function return none.
-func (s *Syncer) removed(ctx context.Context) (local.Removed, error) {
+// fetchRemovals returns this node's services and checks that others removed and that were not registered again. Servers
+// without this feature return none.
+func (s *Syncer) fetchRemovals(ctx context.Context) (local.Removed, error) {
 	var rows []struct{ ServiceID, CheckID string }
-	_, err := s.get(ctx, "/v1/ctl/removed/"+url.PathEscape(s.state.Node().Name), false, &rows)
+	_, err := s.getFromAPI(ctx, "/v1/ctl/removed/"+url.PathEscape(s.state.Node().Name), false, &rows)
 	switch {
 	case failure.Is(err, failure.NotFound):
 		return local.Removed{}, nil
@@ -121,16 +120,16 @@ func (s *Syncer) removed(ctx context.Context) (local.Removed, error) {
 	return r, nil
 }
 
-// get reads path into the value that into points to, and returns the body of the response.
-func (s *Syncer) get(ctx context.Context, path string, stale bool, into any) ([]byte, error) {
-	answer, err := s.api.Get(ctx, path, client.Options{Datacenter: s.state.Node().Datacenter, Stale: stale}, into)
-	return answer.Body, err
+// getFromAPI decodes the response for path into into, and returns its body.
+func (s *Syncer) getFromAPI(ctx context.Context, path string, stale bool, into any) ([]byte, error) {
+	resp, err := s.api.Get(ctx, path, client.Options{Datacenter: s.state.Node().Datacenter, Stale: stale}, into)
+	return resp.Body, err
 }
 
-// refusal changes the kind of an error to Invalid if the catalog will never accept the change.
+// classifyRejection changes the kind of an error to Invalid if the catalog will never accept the change.
 // Other errors remain: PermissionDenied, and those after which a retry may succeed.
-func refusal(err error) error {
-	if _, answered := errors.AsType[*client.StatusError](err); !answered {
+func classifyRejection(err error) error {
+	if _, responded := errors.AsType[*client.StatusError](err); !responded {
 		return err
 	}
 	switch failure.KindOf(err) {
@@ -141,25 +140,25 @@ func refusal(err error) error {
 	}
 }
 
-// Limits for one request. Its changes are written to the servers' log together and share a flush.
+// Limits for one request. Its changes are written to the Raft log together and share an fsync.
 const (
-	changesAtOnce = 64
-	// bytesAtOnce is far below the servers' limit for a request, because the last change may be
+	maxBatchChanges = 64
+	// maxBatchBytes is far below the servers' limit for a request, because the last change may be
 	// large.
-	bytesAtOnce = 256 << 10
-	// writers is the number of parallel requests: the servers can decode one while another waits
+	maxBatchBytes = 256 << 10
+	// maxParallelBatches is the number of parallel requests: the servers can decode one while another waits
 	// for the disk.
-	writers = 3
+	maxParallelBatches = 3
 )
 
-// write sends all pending changes.
-func (s *Syncer) write(ctx context.Context) error {
+// writePendingChanges sends all pending changes.
+func (s *Syncer) writePendingChanges(ctx context.Context) error {
 	if unverified := s.state.Unverified(); unverified != nil {
-		gone, err := s.removed(ctx)
+		removed, err := s.fetchRemovals(ctx)
 		if err != nil {
 			return err
 		}
-		s.state.Verify(unverified, gone)
+		s.state.Verify(unverified, removed)
 	}
 	return s.writeItems(ctx, s.state.Pending())
 }
@@ -178,77 +177,77 @@ func (s *Syncer) writeItems(ctx context.Context, pending []local.Item) error {
 		phases[phase] = append(phases[phase], item)
 	}
 	for _, items := range phases {
-		batches, err := s.batches(items)
+		batches, err := s.buildBatches(items)
 		if err != nil {
 			return err
 		}
-		if err := s.sendAll(ctx, batches); err != nil {
+		if err := s.sendBatches(ctx, batches); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// message is a change in the form in which it is sent.
-type message struct {
-	item   *local.Item
-	change json.RawMessage // body for the route that takes a single change
-	remove bool
-	what   string
+// encodedChange is a change in its wire format.
+type encodedChange struct {
+	item        *local.Item
+	body        json.RawMessage // body for the route that takes a single change
+	remove      bool
+	description string
 }
 
-// batch has the changes of one request. They do not depend on each other and have the same token.
+// batch holds the changes of one request. They are independent and have the same token.
 type batch struct {
 	token    string
-	messages []message
+	messages []encodedChange
 	size     int
 }
 
-// token returns the token with which item is sent; "" is that of the agent.
-func (s *Syncer) token(item *local.Item) string {
+// tokenForItem returns the token with which item is sent; "" means the agent token.
+func (s *Syncer) tokenForItem(item *local.Item) string {
 	if item.Token == "" && s.cfg.ServiceToken != nil && !item.Node {
 		return s.cfg.ServiceToken()
 	}
 	return item.Token
 }
 
-// batches combines items into as few requests as possible.
-func (s *Syncer) batches(items []local.Item) ([]*batch, error) {
+// buildBatches combines items into as few requests as possible.
+func (s *Syncer) buildBatches(items []local.Item) ([]*batch, error) {
 	var full []*batch
 	open := map[string]*batch{}
 	for i := range items {
-		m, err := s.message(&items[i])
+		m, err := s.encodeChange(&items[i])
 		if err != nil {
 			return nil, err
 		}
-		token := s.token(&items[i])
+		token := s.tokenForItem(&items[i])
 		b := open[token]
 		if b == nil {
 			b = &batch{token: token}
 			open[b.token] = b
 			full = append(full, b)
 		}
-		b.messages, b.size = append(b.messages, m), b.size+len(m.change)
-		if len(b.messages) == changesAtOnce || b.size >= bytesAtOnce {
+		b.messages, b.size = append(b.messages, m), b.size+len(m.body)
+		if len(b.messages) == maxBatchChanges || b.size >= maxBatchBytes {
 			delete(open, b.token)
 		}
 	}
 	return full, nil
 }
 
-// sendAll sends batches, some of them in parallel, and stops at the first failure.
-func (s *Syncer) sendAll(ctx context.Context, batches []*batch) error {
+// sendBatches sends batches, some of them in parallel, and stops at the first failure.
+func (s *Syncer) sendBatches(ctx context.Context, batches []*batch) error {
 	if len(batches) == 1 {
-		return s.send(ctx, batches[0])
+		return s.sendWithFallback(ctx, batches[0])
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	next := make(chan *batch)
 	var group sync.WaitGroup
-	for range min(writers, len(batches)) {
+	for range min(maxParallelBatches, len(batches)) {
 		group.Go(func() {
 			for b := range next {
-				if err := s.send(ctx, b); err != nil {
+				if err := s.sendWithFallback(ctx, b); err != nil {
 					cancel(err)
 				}
 			}
@@ -267,9 +266,9 @@ func (s *Syncer) sendAll(ctx context.Context, batches []*batch) error {
 	return context.Cause(ctx)
 }
 
-// send sends a batch in one request, or in one request per change if the servers do not support
+// sendWithFallback sends a batch in one request, or in one request per change if the servers do not support
 // batches.
-func (s *Syncer) send(ctx context.Context, b *batch) error {
+func (s *Syncer) sendWithFallback(ctx context.Context, b *batch) error {
 	if len(b.messages) > 1 {
 		err := s.sendBatch(ctx, b)
 		if !failure.Is(err, failure.NotFound) {
@@ -277,16 +276,16 @@ func (s *Syncer) send(ctx context.Context, b *batch) error {
 		}
 	}
 	for i := range b.messages {
-		if err := s.sendOne(ctx, b.token, &b.messages[i]); err != nil {
+		if err := s.sendChange(ctx, b.token, &b.messages[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// body returns the request for the batch. It combines the encoded changes without encoding them
+// encodeBody returns the request for the batch. It combines the encoded changes without encoding them
 // again.
-func (b *batch) body() []byte {
+func (b *batch) encodeBody() []byte {
 	body := append(make([]byte, 0, b.size+len(b.messages)*len(`{"Deregister":},`)+len("[]")), '[')
 	for i, m := range b.messages {
 		if i > 0 {
@@ -297,86 +296,86 @@ func (b *batch) body() []byte {
 		} else {
 			body = append(body, `{"Register":`...)
 		}
-		body = append(append(body, m.change...), '}')
+		body = append(append(body, m.body...), '}')
 	}
 	return append(body, ']')
 }
 
 // sendBatch sends a batch in one request. It fails with NotFound if the servers do not support that.
 func (s *Syncer) sendBatch(ctx context.Context, b *batch) error {
-	what := fmt.Sprintf("%s and %d more", b.messages[0].what, len(b.messages)-1)
-	answer, err := s.put(ctx, batchPath, b.token, b.body())
+	description := fmt.Sprintf("%s and %d more", b.messages[0].description, len(b.messages)-1)
+	resp, err := s.putToCatalog(ctx, batchPath, b.token, b.encodeBody())
 	switch {
 	case failure.Is(err, failure.NotFound):
 		return err
 	case failure.Is(err, failure.PermissionDenied), failure.Is(err, failure.Invalid):
-		// The whole request was refused, so each change is sent alone.
+		// The whole request was rejected, so each change is sent separately.
 		return failure.Wrap(failure.NotFound, err)
 	case err != nil:
-		return fmt.Errorf("%s: %w", what, err)
+		return fmt.Errorf("%s: %w", description, err)
 	}
 	var results []*struct {
 		Status int
 		Text   string
 	}
-	if err := json.Unmarshal(answer, &results); err != nil || len(results) != len(b.messages) {
-		return failure.Newf(failure.Unavailable, "%s: the response does not have %d results: %.200s", what, len(b.messages), answer)
+	if err := json.Unmarshal(resp, &results); err != nil || len(results) != len(b.messages) {
+		return failure.Newf(failure.Unavailable, "%s: the response does not have %d results: %.200s", description, len(b.messages), resp)
 	}
 	for i, r := range results {
 		var err error
 		if r != nil {
-			// The kind depends on the status. NoLeader, which has the status of a refusal, fails
-			// the whole request.
-			err = refusal(failure.Wrap(failure.KindOfStatus(r.Status), &client.StatusError{Status: r.Status, Text: r.Text}))
+			// The kind depends on the status. NoLeader, which has the same status as a rejection, fails the whole
+			// request.
+			err = classifyRejection(failure.Wrap(failure.KindOfStatus(r.Status), &client.StatusError{Status: r.Status, Text: r.Text}))
 		}
-		if err := s.done(ctx, b.token, &b.messages[i], err); err != nil {
+		if err := s.recordResult(ctx, b.token, &b.messages[i], err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sendOne sends one change.
-func (s *Syncer) sendOne(ctx context.Context, token string, m *message) error {
+// sendChange sends one change.
+func (s *Syncer) sendChange(ctx context.Context, token string, m *encodedChange) error {
 	path := registerPath
 	if m.remove {
 		path = deregisterPath
 	}
-	_, err := s.put(ctx, path, token, m.change)
-	return s.done(ctx, token, m, err)
+	_, err := s.putToCatalog(ctx, path, token, m.body)
+	return s.recordResult(ctx, token, m, err)
 }
 
-// put sends a write. If the response refuses it, put returns an error.
-func (s *Syncer) put(ctx context.Context, path, token string, body json.RawMessage) ([]byte, error) {
+// putToCatalog sends a write. It returns an error if the write is rejected.
+func (s *Syncer) putToCatalog(ctx context.Context, path, token string, body json.RawMessage) ([]byte, error) {
 	query := url.Values{"node-id": {s.state.Node().ID}}
 	if path != registerPath {
 		query.Set("origin", "agent") // the agent needs no notification about its own change
 	}
-	answer, err := s.api.Put(ctx, path, client.Options{Token: token, Query: query}, body, nil)
-	return answer.Body, refusal(err)
+	resp, err := s.api.Put(ctx, path, client.Options{Token: token, Query: query}, body, nil)
+	return resp.Body, classifyRejection(err)
 }
 
-// done records the result of a change that was sent with token. A rejected change counts as sent. If a token other
-// than the agent's is denied, the agent's token repeats a deregistration, or reports failing checks.
-func (s *Syncer) done(ctx context.Context, token string, m *message, err error) error {
+// recordResult records the result of a change that was sent with token. A rejected change counts as sent. If a token
+// other than the agent's is denied, the agent's token is used to retry a deregistration, or to report failing checks.
+func (s *Syncer) recordResult(ctx context.Context, token string, m *encodedChange, err error) error {
 	denied := failure.Is(err, failure.PermissionDenied)
 	switch {
 	case err == nil:
-		s.log.Debug("sent a change to the catalog", "what", m.what)
+		s.log.Debug("sent a change to the catalog", "what", m.description)
 	case denied && m.remove && token != "":
-		return s.sendOne(ctx, "", m)
+		return s.sendChange(ctx, "", m)
 	case denied:
-		s.log.Warn("the catalog refused a change: blocked by ACLs", "what", m.what, logging.KeyError, err)
-		s.cfg.Blocked(kindOf(m.item))
+		s.log.Warn("the catalog refused a change: blocked by ACLs", "what", m.description, logging.KeyError, err)
+		s.cfg.Blocked(operationName(m.item))
 		if token != "" {
-			if err := s.reportFailures(ctx, m.item.Checks); err != nil {
+			if err := s.reportFailingChecks(ctx, m.item.Checks); err != nil {
 				return err
 			}
 		}
 	case failure.Is(err, failure.Invalid), failure.Is(err, failure.NotFound):
-		s.log.Warn("the catalog refused a change", "what", m.what, logging.KeyError, err)
+		s.log.Warn("the catalog refused a change", "what", m.description, logging.KeyError, err)
 	default:
-		return fmt.Errorf("%s: %w", m.what, err)
+		return fmt.Errorf("%s: %w", m.description, err)
 	}
 	if err != nil {
 		s.state.Reject(m.item, err.Error())
@@ -386,7 +385,7 @@ func (s *Syncer) done(ctx context.Context, token string, m *message, err error) 
 	return nil
 }
 
-func kindOf(item *local.Item) string {
+func operationName(item *local.Item) string {
 	switch {
 	case item.DeletedService != "":
 		return "service.deregistration"
@@ -401,7 +400,7 @@ func kindOf(item *local.Item) string {
 	}
 }
 
-// registration and removal are the bodies of the public catalog routes.
+// registration and deregistration are the request bodies of the public catalog routes.
 type registration struct {
 	Datacenter      string
 	ID              string
@@ -414,7 +413,7 @@ type registration struct {
 	SkipNodeUpdate  bool              `json:",omitempty"`
 }
 
-type removal struct {
+type deregistration struct {
 	Datacenter string
 	Node       string
 	ServiceID  string `json:",omitempty"`
@@ -427,22 +426,22 @@ const (
 	batchPath      = "/v1/ctl/catalog"
 )
 
-func (s *Syncer) message(item *local.Item) (m message, err error) {
-	body, what := s.body(item)
-	m = message{item: item, what: what, remove: item.DeletedService != "" || item.DeletedCheck != ""}
-	if m.change, err = json.Marshal(body); err != nil {
-		return m, fmt.Errorf("%s: %w", what, err)
+func (s *Syncer) encodeChange(item *local.Item) (m encodedChange, err error) {
+	body, description := s.requestForItem(item)
+	m = encodedChange{item: item, description: description, remove: item.DeletedService != "" || item.DeletedCheck != ""}
+	if m.body, err = json.Marshal(body); err != nil {
+		return m, fmt.Errorf("%s: %w", description, err)
 	}
 	return m, nil
 }
 
-func (s *Syncer) body(item *local.Item) (body any, what string) {
+func (s *Syncer) requestForItem(item *local.Item) (body any, description string) {
 	n := s.state.Node()
 	switch {
 	case item.DeletedService != "":
-		return removal{Datacenter: n.Datacenter, Node: n.Name, ServiceID: item.DeletedService}, "deregister service " + item.DeletedService
+		return deregistration{Datacenter: n.Datacenter, Node: n.Name, ServiceID: item.DeletedService}, "deregister service " + item.DeletedService
 	case item.DeletedCheck != "":
-		return removal{Datacenter: n.Datacenter, Node: n.Name, CheckID: item.DeletedCheck}, "deregister check " + item.DeletedCheck
+		return deregistration{Datacenter: n.Datacenter, Node: n.Name, CheckID: item.DeletedCheck}, "deregister check " + item.DeletedCheck
 	}
 	r := registration{
 		Datacenter: n.Datacenter, ID: n.ID, Node: n.Name, Address: n.Address, TaggedAddresses: n.TaggedAddresses, NodeMeta: n.Meta,

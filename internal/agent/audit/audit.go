@@ -1,8 +1,9 @@
-// Package audit writes the audit log of an agent: a file with a line for each request of a client: who did what with
+// Package audit writes an agent's audit log: a file with one line per client request that records who did what, with
 // which result.
 //
-// Lines never contain secrets or values. Which parts of a request are written is a list of names, so that new ones stay out.
-// Names in a body come from the value that the handler decoded, on whichever agent it ran. Every part of a line is bounded.
+// Lines never contain secrets or values. An allowlist selects the request fields that are logged, so that new ones stay
+// out. Names in a body come from the value that the handler decoded, on whichever agent it ran. Every field of a line
+// is bounded.
 package audit
 
 import (
@@ -24,7 +25,7 @@ import (
 
 // Config contains the settings of a Log.
 type Config struct {
-	// Path and Mode are those of the file.
+	// Path and Mode are the file's path and permissions.
 	Path string
 	Mode fs.FileMode
 	// RotateBytes, RotateDuration and RotateMaxFiles are like those of logging.Config.
@@ -55,7 +56,9 @@ func Open(c Config) (*Log, error) {
 		Name: "audit log", Key: "audit.sink.path", Path: c.Path, Mode: c.Mode,
 		RotateBytes: c.RotateBytes, RotateDuration: c.RotateDuration, RotateMaxFiles: c.RotateMaxFiles,
 		Logger: c.Logger, Lost: c.Lost,
-		Missing: func(lines int) []byte { return encode(line{Time: stamp(time.Now()), Node: c.Node, Lost: lines}) },
+		Missing: func(lines int) []byte {
+			return encodeLine(logLine{Time: formatTimestamp(time.Now()), Node: c.Node, Lost: lines})
+		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("audit log: audit.sink.path: %w", err)
@@ -63,11 +66,11 @@ func Open(c Config) (*Log, error) {
 	return l, nil
 }
 
-// Close writes the lines that are waiting and closes the file.
+// Close writes the buffered lines and closes the file.
 func (l *Log) Close() error { return l.lines.Close() }
 
-// line is a line of the file. Its members are documented in docs/how-to/access-control.md.
-type line struct {
+// logLine is a line of the file. Its fields are documented in docs/how-to/access-control.md.
+type logLine struct {
 	Time     string `json:"time"`
 	Node     string `json:"node"`
 	Accessor string `json:"accessor,omitempty"`
@@ -81,45 +84,45 @@ type line struct {
 	Lost     int    `json:"lost,omitempty"`
 }
 
-// unknown is written instead of an accessor if the token of a request does not exist.
-const unknown = "unknown"
+// unknownAccessor is written instead of an accessor if the token of a request does not exist.
+const unknownAccessor = "unknown"
 
 // Begin determines who sends a request. The returned function writes the line.
 func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.AuditEvent) {
-	who := line{Node: l.cfg.Node, Accessor: unknown}
+	entry := logLine{Node: l.cfg.Node, Accessor: unknownAccessor}
 	if auth, err := l.cfg.Authz.Resolve(ctx, token); err == nil {
-		who.Accessor = "" // without access control
+		entry.Accessor = "" // ACLs are off
 		if s, ok := auth.(authz.Subject); ok {
-			who.Accessor = cmp.Or(s.Subject(), acl.AnonymousToken)
+			entry.Accessor = cmp.Or(s.Subject(), acl.AnonymousToken)
 		}
 		if d, ok := auth.(authz.Describer); ok {
-			who.Name = shorten(d.Description(), maxName)
+			entry.Name = truncateText(d.Description(), maxName)
 		}
 	}
 	return func(e *httpapi.AuditEvent) {
-		who.Time, who.From, who.Route, who.Status = stamp(e.Time), e.RemoteAddr, e.Pattern, e.Status
-		who.Method = shorten(e.Method, maxText)
-		if strings.HasPrefix(e.Pattern, "/v1/acl/token/") && e.Value != "" && l.isSecret(ctx, e.Value) {
+		entry.Time, entry.From, entry.Route, entry.Status = formatTimestamp(e.Time), e.RemoteAddr, e.Pattern, e.Status
+		entry.Method = truncateText(e.Method, maxText)
+		if strings.HasPrefix(e.Pattern, "/v1/acl/token/") && e.Value != "" && l.isTokenSecret(ctx, e.Value) {
 			e.Value = "a secret instead of an accessor"
 		}
-		who.Object, who.Options = object(e), options(e.Query)
-		l.lines.Write(encode(who))
+		entry.Object, entry.Options = describeObject(e), formatQueryParams(e.Query)
+		l.lines.Write(encodeLine(entry))
 	}
 }
 
-// isSecret reports whether text is the secret of a token. Secrets and accessors look the same, and people mistake them.
-func (l *Log) isSecret(ctx context.Context, text string) bool {
+// isTokenSecret reports whether text is a token's secret. Secrets and accessors look the same, and people confuse them.
+func (l *Log) isTokenSecret(ctx context.Context, text string) bool {
 	auth, err := l.cfg.Authz.Resolve(ctx, text)
 	_, known := auth.(authz.Subject)
 	return err == nil && known
 }
 
-func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000000Z") }
+func formatTimestamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000000Z") }
 
-func encode(l line) []byte {
+func encodeLine(l logLine) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(l) // cannot fail: the line contains only texts and numbers
+	_ = e.Encode(l) // cannot fail: the line contains only strings and numbers
 	return b.Bytes()
 }

@@ -20,27 +20,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
-// tokens has the accessors of tokens by their secrets.
-type tokens map[string]string
+// tokenAccessors maps token secrets to accessors.
+type tokenAccessors map[string]string
 
-func (ts tokens) Resolve(ctx context.Context, secret string) (authz.Authorizer, error) {
+func (ts tokenAccessors) Resolve(ctx context.Context, secret string) (authz.Authorizer, error) {
 	accessor, ok := ts[secret]
 	if !ok {
 		return nil, errors.New("ACL not found")
 	}
 	all, err := authz.Open{}.Resolve(ctx, secret)
-	return sender{all, accessor}, err
+	return fakeSubject{all, accessor}, err
 }
 
-type sender struct {
+type fakeSubject struct {
 	authz.Authorizer
 	accessor string
 }
 
-func (s sender) Subject() string     { return s.accessor }
-func (s sender) Description() string { return "token of " + s.accessor }
+func (s fakeSubject) Subject() string     { return s.accessor }
+func (s fakeSubject) Description() string { return "token of " + s.accessor }
 
-func open(t *testing.T, path string, res authz.Resolver, lost *atomic.Int64) *audit.Log {
+func openLog(t *testing.T, path string, res authz.Resolver, lost *atomic.Int64) *audit.Log {
 	t.Helper()
 	l, err := audit.Open(audit.Config{
 		Path: path, Mode: 0o600, Node: "n1", Authz: res, Logger: slog.New(slog.DiscardHandler), Lost: func(n int) { lost.Add(int64(n)) },
@@ -82,7 +82,7 @@ func TestLines(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "audit", "audit.json")
 	var lost atomic.Int64
-	l := open(t, path, tokens{secret: "a1", "": "anonymous"}, &lost)
+	l := openLog(t, path, tokenAccessors{secret: "a1", "": "anonymous"}, &lost)
 	for _, c := range cases {
 		c.exchange.Method, c.exchange.Status, c.exchange.RemoteAddr, c.exchange.Time = http.MethodPut, http.StatusOK, "10.0.0.1:5", time.Unix(1, 0)
 		l.Begin(t.Context(), secret)(&c.exchange)
@@ -145,7 +145,7 @@ func TestLinesAndMemoryAreBounded(t *testing.T) {
 			strings.Repeat(`{"KV":{"Verb":"set","Key":"`+strings.Repeat(`\u0001`, 1300)+`"}},`, 127) + `{"KV":{"Verb":"set","Key":"last"}}]`)}, "KV.set=last"},
 	} {
 		path := filepath.Join(t.TempDir(), "audit.json")
-		l := open(t, path, tokens{"": ""}, new(atomic.Int64))
+		l := openLog(t, path, tokenAccessors{"": ""}, new(atomic.Int64))
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		l.Begin(t.Context(), "")(&c.exchange)

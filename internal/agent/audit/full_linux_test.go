@@ -12,7 +12,7 @@ import (
 // TestFullDisk writes to a device that is always full.
 func TestFullDisk(t *testing.T) {
 	var lost atomic.Int64
-	l := open(t, "/dev/full", authz.Open{}, &lost)
+	l := openLog(t, "/dev/full", authz.Open{}, &lost)
 	for range 100 {
 		l.Begin(t.Context(), "")(&httpapi.AuditEvent{Method: http.MethodPut, Status: http.StatusOK})
 	}

@@ -14,14 +14,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/txn"
 )
 
-// Limits on the parts of a line, in bytes. Long names are shortened one by one, so that they cannot push others out.
+// Limits on the fields of a line, in bytes. Long names are truncated individually, so that they cannot push others out.
 const (
 	// maxObject is the limit for all names in a body, and maxName that for one name, also in the path.
 	maxObject = 8 << 10
 	maxName   = 1 << 10
 	// maxNames is the number of names in a body that are written. It is enough for the largest transaction.
 	maxNames = 256
-	// maxChanges is that for the changes of a batch, which it is enough for. minName is the least that is kept of a name.
+	// maxChanges is the same limit for the changes of a batch, and is enough for a whole one. minName is the minimum
+	// length that is kept of a name.
 	maxChanges = 1024
 	minName    = 32
 	// maxText is the limit for other values that a client chooses.
@@ -34,14 +35,14 @@ const (
 	batchRoute = "/v1/ctl/catalog"
 )
 
-// members are the paths of the fields that are written, of the request's body and of the response's.
-type members struct{ request, response []string }
+// fieldPaths lists the logged fields of a request body and of its response body.
+type fieldPaths struct{ request, response []string }
 
-// written contains the members for routes whose path does not name the object, or not completely. The ID of a token is its
+// loggedFields contains the members for routes whose path does not name the object, or not completely. The ID of a token is its
 // secret in old versions of Consul, and therefore not in it.
 //
 //nolint:gochecknoglobals // read-only table
-var written = map[string]members{
+var loggedFields = map[string]fieldPaths{
 	"/v1/agent/service/register": {request: []string{"ID", "Name", "Connect.SidecarService.Name"}},
 	"/v1/agent/check/register":   {request: []string{"ID", "CheckID", "Name", "ServiceID"}},
 	"/v1/catalog/register": {request: []string{
@@ -71,11 +72,11 @@ var written = map[string]members{
 // Describe returns the names of the objects in the body of a request, from the value that the handler of the route with
 // this pattern has decoded. It is for httpapi.Config.Describe.
 func Describe(pattern string, decoded any) string {
-	var list names
+	var list nameList
 	switch v := decoded.(type) {
 	case []*txn.Op:
 		for _, op := range v {
-			list.addOperation(op)
+			list.addTxnOp(op)
 		}
 	case interface{ Key() (kind, name string) }: // a configuration entry
 		kind, name := v.Key()
@@ -83,61 +84,62 @@ func Describe(pattern string, decoded any) string {
 		list.add("Name", name)
 	default:
 		if pattern == batchRoute {
-			list.addChanges(reflect.ValueOf(v))
+			list.addCatalogChanges(reflect.ValueOf(v))
 		}
-		list.addMembers(reflect.ValueOf(v), written[pattern].request)
+		list.addFields(reflect.ValueOf(v), loggedFields[pattern].request)
 	}
 	return list.String()
 }
 
-// object returns the names of what a request is about: the name in the path, and members of the bodies.
-func object(e *httpapi.AuditEvent) string {
-	parts := []string{shorten(e.Value, maxName), e.Object}
+// describeObject returns the names of a request's target: the name in the path, and fields of the bodies.
+func describeObject(e *httpapi.AuditEvent) string {
+	parts := []string{truncateText(e.Value, maxName), e.Object}
 	if rejected := e.Status >= 400 && e.Status < 500; e.Object == "" && !rejected {
-		parts[1] = unconfirmed(e.Pattern, e.Body)
+		parts[1] = describeUnconfirmedBody(e.Pattern, e.Body)
 	}
-	if paths := written[e.Pattern].response; len(paths) > 0 && e.Status == http.StatusOK { // otherwise it is a text
+	if paths := loggedFields[e.Pattern].response; len(paths) > 0 && e.Status == http.StatusOK { // otherwise the body is plain text
 		var created struct{ ID, AccessorID string }
 		_ = json.Unmarshal(e.Response, &created) // a response to another method has none
-		var list names
-		list.addMembers(reflect.ValueOf(created), paths)
+		var list nameList
+		list.addFields(reflect.ValueOf(created), paths)
 		parts = append(parts, list.String())
 	}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), " ")
 }
 
-// names is a list of at most maxNames labels with their values.
-type names struct {
-	list    []name
+// nameList is a list of at most maxNames labels with their values.
+type nameList struct {
+	list    []labeledName
 	omitted int
 }
 
-type name struct{ label, value string }
+type labeledName struct{ label, value string }
 
 // add adds a name, unless its value is empty.
-func (n *names) add(label, value string) {
+func (n *nameList) add(label, value string) {
 	if value != "" {
-		n.addWord(label+"=", value)
+		n.addEntry(label+"=", value)
 	}
 }
 
-func (n *names) addWord(label, value string) {
+func (n *nameList) addEntry(label, value string) {
 	if len(n.list) >= maxNames {
 		n.omitted++
 		return
 	}
-	n.list = append(n.list, name{label, value})
+	n.list = append(n.list, labeledName{label, value})
 }
 
-// addMembers adds the fields of v with these paths.
-func (n *names) addMembers(v reflect.Value, paths []string) {
+// addFields adds the fields of v with these paths.
+func (n *nameList) addFields(v reflect.Value, paths []string) {
 	for _, path := range paths {
-		n.addMember(v, path, path)
+		n.addField(v, path, path)
 	}
 }
 
-// addMember adds the strings that the rest of a path leads to from v. A path leads through each element of a list.
-func (n *names) addMember(v reflect.Value, path, rest string) {
+// addField adds the strings that rest, the remainder of path, leads to from v. A path leads through each element of a
+// list.
+func (n *nameList) addField(v reflect.Value, path, rest string) {
 	switch v = reflect.Indirect(v); v.Kind() { //nolint:exhaustive // other kinds contain no names
 	case reflect.String:
 		if rest == "" {
@@ -145,24 +147,24 @@ func (n *names) addMember(v reflect.Value, path, rest string) {
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			n.addMember(v.Index(i), path, rest)
+			n.addField(v.Index(i), path, rest)
 		}
 	case reflect.Struct:
 		name, rest, _ := strings.Cut(rest, ".")
 		if field, ok := v.Type().FieldByName(name); ok {
 			value, _ := v.FieldByIndexErr(field.Index) // the zero Value behind an embedded nil pointer
-			n.addMember(value, path, rest)
+			n.addField(value, path, rest)
 		}
 	}
 }
 
-// addChanges adds the names in a list of registrations and deregistrations. If they are too many, it adds one word for each
-// change instead, so that the checks of one change cannot push out another.
-func (n *names) addChanges(v reflect.Value) {
+// addCatalogChanges adds the names in a list of registrations and deregistrations. If there are too many, it adds one
+// entry for each change instead, so that the checks of one change cannot push out another.
+func (n *nameList) addCatalogChanges(v reflect.Value) {
 	if v = reflect.Indirect(v); v.Kind() != reflect.Slice {
 		return
 	}
-	var brief names
+	var brief nameList
 	for i := range v.Len() {
 		for _, field := range []string{"Register", "Deregister"} {
 			body := reflect.Indirect(reflect.Indirect(v.Index(i)).FieldByName(field))
@@ -170,19 +172,19 @@ func (n *names) addChanges(v reflect.Value) {
 				continue
 			}
 			verb := strings.ToLower(field)
-			n.addWord(verb, "")
-			n.addMembers(body, written["/v1/catalog/"+verb].request)
+			n.addEntry(verb, "")
+			n.addFields(body, loggedFields["/v1/catalog/"+verb].request)
 			if len(brief.list) == maxChanges {
 				brief.omitted++
 				continue
 			}
-			var parts names
-			parts.addMembers(body, []string{"Node", "Service.Service", "ServiceID", "CheckID"})
+			var parts nameList
+			parts.addFields(body, []string{"Node", "Service.Service", "ServiceID", "CheckID"})
 			values := make([]string, len(parts.list))
 			for k, part := range parts.list {
-				values[k] = shorten(part.value, maxName)
+				values[k] = truncateText(part.value, maxName)
 			}
-			brief.list = append(brief.list, name{verb + "=", strings.Join(values, "/")})
+			brief.list = append(brief.list, labeledName{verb + "=", strings.Join(values, "/")})
 		}
 	}
 	if n.omitted > 0 {
@@ -190,36 +192,36 @@ func (n *names) addChanges(v reflect.Value) {
 	}
 }
 
-// addOperation adds an operation of a transaction with the name of its object.
-func (n *names) addOperation(op *txn.Op) {
-	verb := shorten(quote(string(op.Verb)), 32) + "="
+// addTxnOp adds a transaction operation with the name of its object.
+func (n *nameList) addTxnOp(op *txn.Op) {
+	verb := truncateText(quoteIfNeeded(string(op.Verb)), 32) + "="
 	switch op.On {
 	case txn.Nothing:
 	case txn.Key:
-		n.addWord("KV."+verb, op.Key)
+		n.addEntry("KV."+verb, op.Key)
 	case txn.Node:
 		name := op.Node.Node
 		if op.Node.ID != "" { // it has precedence
 			name = op.Node.ID + "/" + name
 		}
-		n.addWord("Node."+verb, name)
+		n.addEntry("Node."+verb, name)
 	case txn.Service:
-		n.addWord("Service."+verb, op.Node.Node+"/"+cmp.Or(op.Service.ID, op.Service.Service))
+		n.addEntry("Service."+verb, op.Node.Node+"/"+cmp.Or(op.Service.ID, op.Service.Service))
 	case txn.Check:
-		n.addWord("Check."+verb, op.Check.Node+"/"+cmp.Or(op.Check.CheckID, op.Check.Name))
+		n.addEntry("Check."+verb, op.Check.Node+"/"+cmp.Or(op.Check.CheckID, op.Check.Name))
 	}
 }
 
 // String returns the names, separated by spaces. If their values exceed maxObject, each gets an equal share.
-func (n *names) String() string {
+func (n *nameList) String() string {
 	values, size := make([]string, len(n.list)), 0
 	for i, name := range n.list {
-		values[i] = shorten(quote(shorten(name.value, maxName)), maxName)
+		values[i] = truncateText(quoteIfNeeded(truncateText(name.value, maxName)), maxName)
 		size += len(values[i])
 	}
 	for i, name := range n.list {
 		if size > maxObject {
-			values[i] = shorten(values[i], max(maxObject/len(values), minName))
+			values[i] = truncateText(values[i], max(maxObject/len(values), minName))
 		}
 		values[i] = name.label + values[i]
 	}
@@ -229,16 +231,16 @@ func (n *names) String() string {
 	return strings.Join(values, " ")
 }
 
-// quote quotes a value that could otherwise be read as several names.
-func quote(value string) string {
+// quoteIfNeeded quotes a value that could otherwise be read as several names.
+func quoteIfNeeded(value string) string {
 	if strings.ContainsFunc(value, func(r rune) bool { return r == ' ' || r == '"' || !strconv.IsPrint(r) }) {
 		return strconv.Quote(value)
 	}
 	return value
 }
 
-// shorten returns text or, if it is longer than limit bytes, its beginning with an ellipsis.
-func shorten(text string, limit int) string {
+// truncateText returns text or, if it is longer than limit bytes, its beginning with an ellipsis.
+func truncateText(text string, limit int) string {
 	const ellipsis = "…"
 	if len(text) <= limit {
 		return text
@@ -246,22 +248,22 @@ func shorten(text string, limit int) string {
 	return strings.ToValidUTF8(text[:limit-len(ellipsis)], "") + ellipsis
 }
 
-// shown are the parameters of requests that decide what is changed. Others, such as the token, are not written.
+// loggedParams are the parameters of requests that decide what is changed. Others, such as the token, are not written.
 //
 //nolint:gochecknoglobals // read-only table
-var shown = []string{
+var loggedParams = []string{
 	"acquire", "address", "cas", "dc", "destination", "enable", "id", "prune", "recurse", "release",
 	"replace-existing-checks", "source", "wan",
 }
 
-// options returns the parameters in shown that a request has.
-func options(q url.Values) string {
+// formatQueryParams returns the parameters in shown that a request has.
+func formatQueryParams(q url.Values) string {
 	var list []string
-	for _, name := range shown {
+	for _, name := range loggedParams {
 		if q.Has(name) {
 			text := name
 			if v := q.Get(name); v != "" {
-				text += "=" + shorten(quote(shorten(v, maxText)), maxText)
+				text += "=" + truncateText(quoteIfNeeded(truncateText(v, maxText)), maxText)
 			}
 			list = append(list, text)
 		}

@@ -8,27 +8,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/txn"
 )
 
-// unconfirmed returns the names in the body of a request whose handler has not reported them, but may have run: its
-// response was lost, the client disconnected, or the server is of an earlier version. The result is marked, because the
-// handler may have read the body differently.
+// describeUnconfirmedBody returns the names in the body of a request whose handler has not reported them, but may have
+// run: its response was lost, the client disconnected, or the server runs an earlier version. The result is marked,
+// because the handler may have read the body differently.
 //
-// Anyone can cause this, so it decodes only names, and only as many as are written.
-func unconfirmed(pattern string, body []byte) string {
+// Anyone can cause this, so it decodes only names, and only as many as are logged.
+func describeUnconfirmedBody(pattern string, body []byte) string {
 	var decoded any
 	switch {
 	case len(body) == 0:
 		return ""
 	case pattern == txnRoute:
 		var ops []*txn.Op
-		for _, o := range decodeFirst[operation](body) {
-			ops = append(ops, o.op())
+		for _, o := range decodeListPrefix[txnOpNames](body) {
+			ops = append(ops, o.toTxnOp())
 		}
 		decoded = ops
 	case pattern == batchRoute:
-		decoded = decodeFirst[struct{ Register, Deregister *namesInBody }](body)
-	case len(written[pattern].request) > 0:
+		decoded = decodeListPrefix[struct{ Register, Deregister *namesInBody }](body)
+	case len(loggedFields[pattern].request) > 0:
 		var b namesInBody
-		_ = json.NewDecoder(bytes.NewReader(body)).Decode(&b) // a member of another type is left out
+		_ = json.NewDecoder(bytes.NewReader(body)).Decode(&b) // a field of another type is left out
 		decoded = b
 	}
 	if text := Describe(pattern, decoded); text != "" {
@@ -37,8 +37,8 @@ func unconfirmed(pattern string, body []byte) string {
 	return ""
 }
 
-// decodeFirst decodes the first maxNames elements of a list, or those before an error.
-func decodeFirst[T any](body []byte) (list []T) {
+// decodeListPrefix decodes the first maxNames elements of a list, or those before an error.
+func decodeListPrefix[T any](body []byte) (list []T) {
 	d := json.NewDecoder(bytes.NewReader(body))
 	if t, _ := d.Token(); t != json.Delim('[') {
 		return nil
@@ -53,7 +53,7 @@ func decodeFirst[T any](body []byte) (list []T) {
 	return list
 }
 
-// namesInBody has the members of requests that name an object, except those in lists.
+// namesInBody holds the request fields that name an object, except those in lists.
 type namesInBody struct {
 	Node, ID, Kind, Name, CheckID, ServiceID, AuthMethod, SourceName, DestinationName, PeerName string
 
@@ -61,8 +61,8 @@ type namesInBody struct {
 	Check   *struct{ CheckID, Name string }
 }
 
-// operation has the names in an operation of a transaction.
-type operation struct {
+// txnOpNames holds the names in a transaction operation.
+type txnOpNames struct {
 	KV   *struct{ Verb, Key string }
 	Node *struct {
 		Verb string
@@ -78,7 +78,7 @@ type operation struct {
 	}
 }
 
-func (o *operation) op() *txn.Op {
+func (o *txnOpNames) toTxnOp() *txn.Op {
 	op := &txn.Op{}
 	switch {
 	case o.KV != nil:

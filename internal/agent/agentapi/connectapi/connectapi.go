@@ -1,10 +1,10 @@
-// Package connectapi contains the routes below /v1/agent/connect/ca/: the root certificates, and
-// the certificate of a service with its private key.
+// Package connectapi serves the routes below /v1/agent/connect/ca/: the root certificates, and a service's certificate
+// with its private key.
 //
-// The agent answers them from its memory, which package leafcert updates, in every consistency
-// mode. The private key is only in the response.
+// The agent serves them from its cache, which package leafcert updates, in every consistency mode. The private key is
+// only in the response.
 //
-// The authorization of connections is in package intentionapi.
+// Connections are authorized in package intentionapi.
 //
 // Source: the public documentation of the agent HTTP API.
 package connectapi
@@ -24,7 +24,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Certificates provides the certificates in the agent's memory.
+// Certificates provides the certificates in the agent's cache.
 type Certificates interface {
 	// Roots returns the root certificates when their index is above index, or after the wait.
 	Roots(ctx context.Context, index uint64, wait time.Duration) (*leafcert.Roots, leafcert.Freshness, error)
@@ -37,22 +37,20 @@ type API struct {
 	Certificates Certificates
 	Authz        authz.Resolver
 	Datacenter   string
-	// DefaultWait is the maximum time of a blocking read that names none; MaxWait is the highest
-	// time that it may name.
+	// DefaultWait is the timeout of a blocking query that specifies none; MaxWait is the longest that it can specify.
 	DefaultWait, MaxWait time.Duration
 }
 
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/agent/connect/ca/roots", Where: httpapi.Local, Handle: a.roots, Public: true},
-		{Method: http.MethodGet, Pattern: "/v1/agent/connect/ca/leaf/{service}", Where: httpapi.Local, Handle: a.leaf},
+		{Method: http.MethodGet, Pattern: "/v1/agent/connect/ca/roots", Where: httpapi.Local, Handle: a.handleGetRoots, Public: true},
+		{Method: http.MethodGet, Pattern: "/v1/agent/connect/ca/leaf/{service}", Where: httpapi.Local, Handle: a.handleGetLeaf},
 	}
 }
 
-// wait returns the time for which a read that requested d blocks, with up to a sixteenth added at
-// random.
-func (a *API) wait(d time.Duration) time.Duration {
+// jitteredWait returns how long a query that requested d blocks, with up to a sixteenth added as jitter.
+func (a *API) jitteredWait(d time.Duration) time.Duration {
 	if d <= 0 {
 		d = a.DefaultWait
 	}
@@ -60,29 +58,29 @@ func (a *API) wait(d time.Duration) time.Duration {
 	return d + rand.N(d/16+1)
 }
 
-// here fails if the request is not for the datacenter of this agent.
-func (a *API) here(r *httpapi.Request) error {
+// requireLocalDatacenter fails if the request is for another datacenter.
+func (a *API) requireLocalDatacenter(r *httpapi.Request) error {
 	if dc := r.Options.Datacenter; dc != "" && !strings.EqualFold(dc, a.Datacenter) {
 		return failure.New(failure.NoPath, failure.TextNoPath)
 	}
 	return nil
 }
 
-func (a *API) roots(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.here(r); err != nil {
+func (a *API) handleGetRoots(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.requireLocalDatacenter(r); err != nil {
 		return nil, err
 	}
-	roots, fresh, err := a.Certificates.Roots(ctx, r.Options.MinIndex, a.wait(r.Options.MaxWait))
+	roots, fresh, err := a.Certificates.Roots(ctx, r.Options.MinIndex, a.jitteredWait(r.Options.MaxWait))
 	if err != nil {
 		return nil, err
 	}
-	resp := answer(roots.Index, fresh)
+	resp := newCacheResponse(roots.Index, fresh)
 	resp.Raw = roots.JSON
 	return resp, nil
 }
 
-// leaf is the certificate of a service in the format of the public API.
-type leaf struct {
+// leafResponse is the certificate of a service in the format of the public API.
+type leafResponse struct {
 	SerialNumber  string
 	CertPEM       string
 	PrivateKeyPEM string
@@ -94,31 +92,31 @@ type leaf struct {
 	ModifyIndex   uint64
 }
 
-func (a *API) leaf(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleGetLeaf(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	service := r.PathValue("service")
 	if service == "" {
 		return nil, failure.New(failure.BadRequest, failure.TextMissingService)
 	}
-	if err := a.here(r); err != nil {
+	if err := a.requireLocalDatacenter(r); err != nil {
 		return nil, err
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Write); err != nil {
 		return nil, err
 	}
-	l, fresh, err := a.Certificates.Leaf(ctx, r.Options.Token, service, r.Options.MinIndex, a.wait(r.Options.MaxWait))
+	l, fresh, err := a.Certificates.Leaf(ctx, r.Options.Token, service, r.Options.MinIndex, a.jitteredWait(r.Options.MaxWait))
 	if err != nil {
 		return nil, err
 	}
-	resp := answer(l.ModifyIndex, fresh)
-	resp.Body = leaf{
+	resp := newCacheResponse(l.ModifyIndex, fresh)
+	resp.Body = leafResponse{
 		SerialNumber: l.SerialNumber, CertPEM: l.CertPEM, PrivateKeyPEM: l.PrivateKeyPEM, Service: l.Service, ServiceURI: l.URI,
 		ValidAfter: l.ValidAfter, ValidBefore: l.ValidBefore, CreateIndex: l.CreateIndex, ModifyIndex: l.ModifyIndex,
 	}
 	return resp, nil
 }
 
-// answer returns a response with the headers of the agent's cache.
-func answer(index uint64, fresh leafcert.Freshness) *httpapi.Response {
+// newCacheResponse returns a response with the agent's cache headers.
+func newCacheResponse(index uint64, fresh leafcert.Freshness) *httpapi.Response {
 	h := http.Header{"X-Cache": {"MISS"}}
 	if fresh.Hit {
 		h = http.Header{"X-Cache": {"HIT"}, "Age": {strconv.Itoa(int(fresh.Age.Seconds()))}}

@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// fake contains one leaf and one list of roots, and records its calls.
-type fake struct {
+// fakeCertificates contains one leaf and one list of roots, and records its calls.
+type fakeCertificates struct {
 	token, service string
 	index          uint64
 	wait           time.Duration
@@ -25,12 +25,12 @@ type fake struct {
 	err            error
 }
 
-func (f *fake) Roots(_ context.Context, index uint64, wait time.Duration) (*leafcert.Roots, leafcert.Freshness, error) {
+func (f *fakeCertificates) Roots(_ context.Context, index uint64, wait time.Duration) (*leafcert.Roots, leafcert.Freshness, error) {
 	f.index, f.wait = index, wait
 	return &leafcert.Roots{JSON: []byte(`{"ActiveRootID":"a"}`), ActiveID: "a", Index: 12}, f.fresh, f.err
 }
 
-func (f *fake) Leaf(_ context.Context, token, service string, index uint64, wait time.Duration) (*leafcert.Leaf, leafcert.Freshness, error) {
+func (f *fakeCertificates) Leaf(_ context.Context, token, service string, index uint64, wait time.Duration) (*leafcert.Leaf, leafcert.Freshness, error) {
 	f.token, f.service, f.index, f.wait = token, service, index, wait
 	if f.err != nil {
 		return nil, f.fresh, f.err
@@ -42,21 +42,21 @@ func (f *fake) Leaf(_ context.Context, token, service string, index uint64, wait
 	}, f.fresh, nil
 }
 
-func (*fake) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (*fake) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (*fakeCertificates) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (*fakeCertificates) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("it is answered here")
 }
 
-// writer may write the service that its token names.
-type writer struct{ service string }
+// serviceWriter has service:write on the service that its token names.
+type serviceWriter struct{ service string }
 
-func (writer) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
-	return writer{token}, nil
+func (serviceWriter) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+	return serviceWriter{token}, nil
 }
-func (w writer) Allow(r authz.Resource, name string, a authz.Access) bool {
+func (w serviceWriter) Allow(r authz.Resource, name string, a authz.Access) bool {
 	return r == authz.Service && a == authz.Write && name == w.service
 }
-func (writer) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (serviceWriter) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
 func TestRoutes(t *testing.T) {
 	const leaf = `{"SerialNumber":"09","CertPEM":"cert","PrivateKeyPEM":"key","Service":"web","ServiceURI":"spiffe://x",` +
@@ -70,7 +70,7 @@ func TestRoutes(t *testing.T) {
 		body              string
 		headers           string // X-Consul-Index, X-Consul-Knownleader, X-Cache, Age
 		index             uint64
-		wait              time.Duration // at least; a sixteenth more at most
+		wait              time.Duration // minimum; jitter adds up to a sixteenth
 	}{
 		{"roots", "roots", "", hit, nil, 200, `{"ActiveRootID":"a"}`, "12 true HIT 0", 0, 5 * time.Minute},
 		{"roots, waiting", "roots?index=12&wait=1m", "", hit, nil, 200, `{"ActiveRootID":"a"}`, "12 true HIT 0", 12, time.Minute},
@@ -88,8 +88,8 @@ func TestRoutes(t *testing.T) {
 		{"too many leaves", "leaf/web", "web", hit, failure.New(failure.RateLimited, "Rate limit reached, try again later"), 429, "Rate limit reached, try again later", "   ", 0, 5 * time.Minute},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := &fake{fresh: c.fresh, err: c.err}
-			a := &connectapi.API{Certificates: f, Authz: writer{}, Datacenter: "dc1", DefaultWait: 5 * time.Minute, MaxWait: 10 * time.Minute}
+			f := &fakeCertificates{fresh: c.fresh, err: c.err}
+			a := &connectapi.API{Certificates: f, Authz: serviceWriter{}, Datacenter: "dc1", DefaultWait: 5 * time.Minute, MaxWait: 10 * time.Minute}
 			mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes(), Dispatcher: f})
 			if err != nil {
 				t.Fatal(err)

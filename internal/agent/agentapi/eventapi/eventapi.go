@@ -1,8 +1,8 @@
-// Package eventapi contains the routes for events: small messages that clients send to all agents of a
-// datacenter, or to those whose node and services match filters.
+// Package eventapi serves the routes for events: small messages that clients send to all agents of a datacenter, or to
+// those whose node and services match filters.
 //
-// Gossip delivers an event at most once, and the order differs between agents. An agent that does not run
-// misses it. Each agent keeps the last events that it received.
+// Gossip delivers an event at most once, and the order differs between agents. An agent that is down misses it. Each
+// agent keeps the last events that it received.
 //
 // Source: the public documentation of the event HTTP API.
 package eventapi
@@ -31,10 +31,10 @@ import (
 )
 
 const (
-	// prefix precedes the name of an event in gossip.
-	prefix = "consul:event:"
-	// kept is the number of events that an agent keeps.
-	kept = 256
+	// gossipEventPrefix precedes the name of an event in gossip.
+	gossipEventPrefix = "consul:event:"
+	// maxEvents is the number of events that an agent keeps.
+	maxEvents = 256
 )
 
 // Service is an instance of a service on the agent's node, for the filters of events.
@@ -53,11 +53,10 @@ type API struct {
 	Datacenter string
 	Authz      authz.Resolver
 	Logger     *slog.Logger
-	// DefaultWait is the maximum time of a blocking read that names none; MaxWait is the highest
-	// time that it may name.
+	// DefaultWait is the timeout of a blocking query that specifies none; MaxWait is the longest that it can specify.
 	DefaultWait, MaxWait time.Duration
 
-	received watchable.Value[[]*Event] // the oldest first; replaced, never changed
+	received watchable.Value[[]*Event] // oldest first; replaced, never modified
 }
 
 // Event is an event in the format of the public API.
@@ -70,13 +69,13 @@ type Event struct {
 	TagFilter     string
 	// Version is always 1.
 	Version int
-	// LTime is the logical time of gossip; 0 in the response to the sender.
+	// LTime is gossip's Lamport time; 0 in the response to the sender.
 	LTime uint64
 }
 
-// index returns the value of X-Consul-Index for a list that ends with this event. Clients calculate it,
+// blockingIndex returns the value of X-Consul-Index for a list that ends with this event. Clients calculate it,
 // too, to find the events that are new to them.
-func (e *Event) index() uint64 {
+func (e *Event) blockingIndex() uint64 {
 	id, err := uuid.Parse(e.ID)
 	if err != nil {
 		return 1
@@ -87,20 +86,20 @@ func (e *Event) index() uint64 {
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodPut, Pattern: "/v1/event/fire/{name}", Where: httpapi.Local, WhereOf: a.where, Handle: a.fire, RawBody: true},
-		{Method: http.MethodGet, Pattern: "/v1/event/list", Where: httpapi.Local, Handle: a.list},
+		{Method: http.MethodPut, Pattern: "/v1/event/fire/{name}", Where: httpapi.Local, WhereOf: a.fireLocation, Handle: a.handleFireEvent, RawBody: true},
+		{Method: http.MethodGet, Pattern: "/v1/event/list", Where: httpapi.Local, Handle: a.handleListEvents},
 	}
 }
 
-// where returns the place at which an event is sent: this agent, or a server of another datacenter.
-func (a *API) where(r *httpapi.Request) httpapi.Placement {
+// fireLocation returns where an event is fired: on this agent, or on a server in another datacenter.
+func (a *API) fireLocation(r *httpapi.Request) httpapi.Placement {
 	if dc := r.Options.Datacenter; dc != "" && !strings.EqualFold(dc, a.Datacenter) {
 		return httpapi.Server
 	}
 	return httpapi.Local
 }
 
-func (a *API) fire(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleFireEvent(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	e := &Event{
 		Name: r.PathValue("name"), NodeFilter: r.Query.Get("node"), ServiceFilter: r.Query.Get("service"), TagFilter: r.Query.Get("tag"), Version: 1,
 	}
@@ -116,7 +115,7 @@ func (a *API) fire(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	if e.TagFilter != "" && e.ServiceFilter == "" {
 		return nil, failure.New(failure.Invalid, "Cannot provide tag filter without service filter")
 	}
-	if _, err := compile(e); err != nil {
+	if _, err := compileFilters(e); err != nil {
 		return nil, failure.Wrap(failure.Invalid, err)
 	}
 	id := uuid.New()
@@ -125,7 +124,7 @@ func (a *API) fire(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	if err != nil {
 		return nil, err
 	}
-	if err := a.Fire(prefix+e.Name, b); err != nil {
+	if err := a.Fire(gossipEventPrefix+e.Name, b); err != nil {
 		return nil, failure.Newf(failure.Invalid, "error broadcasting event: %w", err)
 	}
 	return &httpapi.Response{Body: e}, nil
@@ -133,7 +132,7 @@ func (a *API) fire(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 
 // Receive adds a gossip event to the list if it carries an event for this node. It does not block.
 func (a *API) Receive(name string, payload []byte, ltime uint64) {
-	name, ok := strings.CutPrefix(name, prefix)
+	name, ok := strings.CutPrefix(name, gossipEventPrefix)
 	if !ok {
 		return
 	}
@@ -145,23 +144,23 @@ func (a *API) Receive(name string, payload []byte, ltime uint64) {
 	e := &Event{
 		ID: uuid.UUID(m.ID).String(), Name: name, Payload: m.Payload, NodeFilter: m.Node, ServiceFilter: m.Service, TagFilter: m.Tag, Version: 1, LTime: ltime,
 	}
-	f, err := compile(e)
+	f, err := compileFilters(e)
 	if err != nil {
 		a.Logger.Warn("ignoring an event with an invalid filter", "event", name, logging.KeyError, err)
 		return
 	}
-	if !f.matches(a.NodeName, a.Services) {
+	if !f.matchesNode(a.NodeName, a.Services) {
 		return
 	}
 	a.received.Update(func(all []*Event) []*Event {
-		return append(slices.Clone(all[max(0, len(all)+1-kept):]), e)
+		return append(slices.Clone(all[max(0, len(all)+1-maxEvents):]), e)
 	})
 }
 
 // filters are the compiled filters of an event; nil matches everything.
 type filters struct{ node, service, tag *regexp.Regexp }
 
-func compile(e *Event) (f filters, err error) {
+func compileFilters(e *Event) (f filters, err error) {
 	for _, x := range []struct {
 		name, text string
 		into       **regexp.Regexp
@@ -176,8 +175,8 @@ func compile(e *Event) (f filters, err error) {
 	return f, nil
 }
 
-// matches reports whether the node matches and, if there is a filter for services, one of its services.
-func (f *filters) matches(node string, services func() []Service) bool {
+// matchesNode reports whether the node matches and, if there is a service filter, one of its services does too.
+func (f *filters) matchesNode(node string, services func() []Service) bool {
 	if f.node != nil && !f.node.MatchString(node) {
 		return false
 	}
@@ -186,7 +185,7 @@ func (f *filters) matches(node string, services func() []Service) bool {
 	})
 }
 
-func (a *API) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleListEvents(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -204,11 +203,11 @@ func (a *API) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 		events, index := []*Event{}, uint64(1) // an empty list is [], not null
 		for _, e := range all {
 			if (name == "" || e.Name == name) && r.Visible(auth.Allow(authz.Event, e.Name, authz.Read)) {
-				events, index = append(events, e), e.index()
+				events, index = append(events, e), e.blockingIndex()
 			}
 		}
 		if !blocks || index != r.Options.MinIndex {
-			return answer(events, index), nil
+			return newListResponse(events, index), nil
 		}
 		select {
 		case <-changed:
@@ -220,8 +219,8 @@ func (a *API) list(ctx context.Context, r *httpapi.Request) (*httpapi.Response, 
 	}
 }
 
-// answer returns a list with its index, which is not a position in the log and does not grow. Other
-// headers about the state of the cluster would be wrong.
-func answer(events []*Event, index uint64) *httpapi.Response {
+// newListResponse returns a list of events with its index, which is not a Raft index and does not increase. Other
+// headers about the cluster's state would be wrong.
+func newListResponse(events []*Event, index uint64) *httpapi.Response {
 	return &httpapi.Response{Body: events, Header: http.Header{"X-Consul-Index": {strconv.FormatUint(index, 10)}}}
 }

@@ -20,21 +20,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
-type here struct{}
+type localDispatcher struct{}
 
-func (here) CanServeLocally(w httpapi.Placement, _ string) bool { return w == httpapi.Local }
-func (here) Forward(_ context.Context, _ httpapi.Placement, dc string, _ *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (localDispatcher) CanServeLocally(w httpapi.Placement, _ string) bool { return w == httpapi.Local }
+func (localDispatcher) Forward(_ context.Context, _ httpapi.Placement, dc string, _ *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return &httpapi.WireResponse{Status: 200, Body: []byte("sent to " + dc)}, nil
 }
 
-// pool is a gossip pool of agents with limited messages.
-type pool struct {
+// fakePool is a gossip pool of agents with a message size limit.
+type fakePool struct {
 	t      *testing.T
 	agents []*eventapi.API
 	ltime  uint64
 }
 
-func (p *pool) fire(name string, payload []byte) error {
+func (p *fakePool) fireEvent(name string, payload []byte) error {
 	if len(name)+len(payload) > 512 {
 		return errors.New("user event exceeds configured limit of 512 bytes before encoding")
 	}
@@ -45,32 +45,32 @@ func (p *pool) fire(name string, payload []byte) error {
 	return nil
 }
 
-func (p *pool) join(node string, services ...eventapi.Service) http.Handler {
+func (p *fakePool) addAgent(node string, services ...eventapi.Service) http.Handler {
 	p.t.Helper()
 	a := &eventapi.API{
-		Fire: p.fire, Services: func() []eventapi.Service { return services }, NodeName: node, Datacenter: "dc1", Authz: authz.Open{},
+		Fire: p.fireEvent, Services: func() []eventapi.Service { return services }, NodeName: node, Datacenter: "dc1", Authz: authz.Open{},
 		Logger: slog.New(slog.DiscardHandler), DefaultWait: time.Minute, MaxWait: time.Hour,
 	}
 	p.agents = append(p.agents, a)
-	mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes(), Dispatcher: here{}})
+	mux, err := httpapi.NewMux(httpapi.Config{Routes: a.Routes(), Dispatcher: localDispatcher{}})
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	return mux
 }
 
-func do(h http.Handler, method, path, body string) (status int, answer, index string) {
+func doRequest(h http.Handler, method, path, body string) (status int, respBody, index string) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(method, "/v1/event/"+path, strings.NewReader(body)))
 	return w.Code, strings.TrimSpace(w.Body.String()), w.Header().Get("X-Consul-Index")
 }
 
-// events returns the names of the events that an agent has, and checks their index.
-func events(t *testing.T, h http.Handler, query string) string {
+// listEventNames returns the names of the events that an agent has, and checks their index.
+func listEventNames(t *testing.T, h http.Handler, query string) string {
 	t.Helper()
-	_, answer, index := do(h, "GET", "list"+query, "")
+	_, respBody, index := doRequest(h, "GET", "list"+query, "")
 	var list []*api.UserEvent
-	if err := json.Unmarshal([]byte(answer), &list); err != nil {
+	if err := json.Unmarshal([]byte(respBody), &list); err != nil {
 		t.Fatal(err)
 	}
 	names, want := "", uint64(1)
@@ -85,9 +85,9 @@ func events(t *testing.T, h http.Handler, query string) string {
 }
 
 func TestFilters(t *testing.T) {
-	p := &pool{t: t}
-	db := p.join("db-1", eventapi.Service{ID: "redis", Tags: []string{"main"}}, eventapi.Service{ID: "web-1", Tags: []string{"v1"}})
-	web := p.join("web-1", eventapi.Service{ID: "web-2", Tags: []string{"v2"}})
+	p := &fakePool{t: t}
+	db := p.addAgent("db-1", eventapi.Service{ID: "redis", Tags: []string{"main"}}, eventapi.Service{ID: "web-1", Tags: []string{"v1"}})
+	web := p.addAgent("web-1", eventapi.Service{ID: "web-2", Tags: []string{"v2"}})
 	for _, c := range []struct {
 		filter  string
 		db, web bool
@@ -101,18 +101,18 @@ func TestFilters(t *testing.T) {
 		{"node=db&service=redis&tag=main", true, false},
 	} {
 		name := fmt.Sprintf("e%x", c.filter)
-		if status, answer, _ := do(db, "PUT", "fire/"+name+"?"+c.filter, "x"); status != 200 {
-			t.Fatalf("%d %s", status, answer)
+		if status, respBody, _ := doRequest(db, "PUT", "fire/"+name+"?"+c.filter, "x"); status != 200 {
+			t.Fatalf("%d %s", status, respBody)
 		}
-		if a, b := events(t, db, "?name="+name) != "", events(t, web, "?name="+name) != ""; a != c.db || b != c.web {
+		if a, b := listEventNames(t, db, "?name="+name) != "", listEventNames(t, web, "?name="+name) != ""; a != c.db || b != c.web {
 			t.Errorf("%q reached db %t, web %t; want %t, %t", c.filter, a, b, c.db, c.web)
 		}
 	}
 }
 
 func TestResponses(t *testing.T) {
-	p := &pool{t: t}
-	h := p.join("s1")
+	p := &fakePool{t: t}
+	h := p.addAgent("s1")
 	for _, c := range []struct {
 		path, body string
 		status     int
@@ -129,25 +129,25 @@ func TestResponses(t *testing.T) {
 		{"fire/x?dc=dc2", "", 200, "sent to dc2"},
 		{"fire/x?dc=DC1", "", 200, `"LTime":0}`},
 	} {
-		if status, answer, _ := do(h, "PUT", c.path, c.body); status != c.status || !strings.HasSuffix(answer, c.want) {
-			t.Errorf("%s: %d %s, want %d %s", c.path, status, answer, c.status, c.want)
+		if status, respBody, _ := doRequest(h, "PUT", c.path, c.body); status != c.status || !strings.HasSuffix(respBody, c.want) {
+			t.Errorf("%s: %d %s, want %d %s", c.path, status, respBody, c.status, c.want)
 		}
 	}
-	if got := events(t, h, ""); got != "deploy _x x" {
+	if got := listEventNames(t, h, ""); got != "deploy _x x" {
 		t.Errorf("events %q", got)
 	}
-	if _, answer, index := do(p.join("s2"), "GET", "list", ""); answer != "[]" || index != "1" {
-		t.Errorf("an agent without events answers %s, index %s", answer, index)
+	if _, respBody, index := doRequest(p.addAgent("s2"), "GET", "list", ""); respBody != "[]" || index != "1" {
+		t.Errorf("an agent without events answers %s, index %s", respBody, index)
 	}
 }
 
 func TestOnlyTheLastEventsAreKept(t *testing.T) {
-	p := &pool{t: t}
-	h := p.join("s1")
+	p := &fakePool{t: t}
+	h := p.addAgent("s1")
 	for i := range 300 {
-		do(h, "PUT", fmt.Sprint("fire/e", i), "")
+		doRequest(h, "PUT", fmt.Sprint("fire/e", i), "")
 	}
-	names := strings.Fields(events(t, h, ""))
+	names := strings.Fields(listEventNames(t, h, ""))
 	if len(names) != 256 || names[0] != "e44" || names[255] != "e299" {
 		t.Errorf("%d events from %s", len(names), names[0])
 	}
@@ -155,23 +155,23 @@ func TestOnlyTheLastEventsAreKept(t *testing.T) {
 
 func TestReadsBlockWhileTheIndexIsEqual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{t: t}
-		h := p.join("s1")
+		p := &fakePool{t: t}
+		h := p.addAgent("s1")
 		got := make(chan string, 1)
 		read := func(index string) {
 			go func() {
-				_, answer, at := do(h, "GET", "list?name=a&wait=10s&index="+index, "")
-				got <- fmt.Sprint(strings.Count(answer, "ID"), " ", at != index)
+				_, respBody, at := doRequest(h, "GET", "list?name=a&wait=10s&index="+index, "")
+				got <- fmt.Sprint(strings.Count(respBody, "ID"), " ", at != index)
 			}()
 			synctest.Wait()
 		}
 		read("1")
-		do(h, "PUT", "fire/b", "")
+		doRequest(h, "PUT", "fire/b", "")
 		synctest.Wait()
 		if len(got) > 0 {
 			t.Error("an event with another name ends the wait")
 		}
-		do(h, "PUT", "fire/a", "")
+		doRequest(h, "PUT", "fire/a", "")
 		if s := <-got; s != "1 true" {
 			t.Errorf("got %q", s)
 		}
@@ -179,7 +179,7 @@ func TestReadsBlockWhileTheIndexIsEqual(t *testing.T) {
 		if s := <-got; s != "1 true" {
 			t.Errorf("got %q", s)
 		}
-		_, _, index := do(h, "GET", "list?name=a", "")
+		_, _, index := doRequest(h, "GET", "list?name=a", "")
 		begin := time.Now()
 		read(index)
 		if s := <-got; s != "1 false" || time.Since(begin) < 10*time.Second {

@@ -12,29 +12,29 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/rules"
 )
 
-// tokens has the rules of tokens by secret.
-type tokens map[string]string
+// tokenRules maps token secrets to their rules.
+type tokenRules map[string]string
 
-func (ts tokens) Resolve(_ context.Context, secret string) (authz.Authorizer, error) {
+func (ts tokenRules) Resolve(_ context.Context, secret string) (authz.Authorizer, error) {
 	list, err := rules.Parse(ts[secret])
 	return rules.NewSet([]rules.Policy{{Name: secret, Rules: list}}, secret == "root"), err
 }
 
 const registerPath = "/v1/agent/service/register"
 
-// newTenants returns an agent with registrations that the token "web" has no permission for.
-func newTenants(t *testing.T) *fixture {
+// newMultiTenantFixture returns an agent with registrations that the token "web" has no permission for.
+func newMultiTenantFixture(t *testing.T) *fixture {
 	t.Helper()
 	const web = `service_prefix "web" { policy = "write" } `
 	f := newFixture(t)
-	f.api.Authz = tokens{
+	f.api.Authz = tokenRules{
 		"":       web,
 		"web":    web,
 		"reader": web + `service "db" { policy = "read" } node_prefix "" { policy = "read" }`,
 		"app":    `service "web-app" { policy = "write" }`,
 	}
 	f.api.AnonymousToken = func() string { return "anonymous" }
-	f.route(t)
+	f.buildMux(t)
 	for _, r := range [][2]string{
 		{registerPath, `{"Name":"db","Port":1,"Checks":[{"TTL":"1h"},{"TTL":"1h"}],"Connect":{"SidecarService":{}}}`},
 		{registerPath, `{"ID":"x-sidecar-proxy","Name":"db"}`},
@@ -51,7 +51,7 @@ func newTenants(t *testing.T) *fixture {
 	return f
 }
 
-func (f *fixture) dump(t *testing.T) string {
+func (f *fixture) dumpState(t *testing.T) string {
 	t.Helper()
 	b, err := json.Marshal([]any{f.state.Services(), f.state.Checks()})
 	if err != nil {
@@ -60,7 +60,7 @@ func (f *fixture) dump(t *testing.T) string {
 	return string(b)
 }
 
-func TestPermissionsFollowEffects(t *testing.T) {
+func TestPermissionsMatchEffects(t *testing.T) {
 	const check, proxy = "/v1/agent/check/register", `{"Name":"web-proxy","Kind":"connect-proxy","Port":9,"Proxy":`
 	for _, c := range []struct {
 		name, token, path, body string
@@ -103,13 +103,13 @@ func TestPermissionsFollowEffects(t *testing.T) {
 		{"sidecar of another service stays", "web", "/v1/agent/service/deregister/web-odd", "", 403, `"db-px"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newTenants(t)
-			before := f.dump(t)
+			f := newMultiTenantFixture(t)
+			before := f.dumpState(t)
 			w := f.do("PUT", c.path, c.body, "X-Consul-Token", c.token)
 			if w.Code != c.status || !strings.Contains(w.Body.String(), c.text) {
 				t.Errorf("%s %s: got %d %s, want %d with %s", c.path, c.body, w.Code, w.Body, c.status, c.text)
 			}
-			if after := f.dump(t); c.status != 200 && after != before {
+			if after := f.dumpState(t); c.status != 200 && after != before {
 				t.Errorf("the state changed:\n got %s\nwant %s", after, before)
 			}
 			if check := f.state.Check("service:db:1"); check == nil || check.ServiceName != "db" {
@@ -120,7 +120,7 @@ func TestPermissionsFollowEffects(t *testing.T) {
 }
 
 func TestAnonymousRegistrationsHaveTheAnonymousToken(t *testing.T) {
-	f := newTenants(t)
+	f := newMultiTenantFixture(t)
 	for _, item := range f.state.Pending() {
 		f.state.Acknowledge(&item)
 	}
@@ -138,7 +138,7 @@ func TestAnonymousRegistrationsHaveTheAnonymousToken(t *testing.T) {
 }
 
 func TestHealthListsNodeChecksOnlyWithNodeRead(t *testing.T) {
-	f := newTenants(t)
+	f := newMultiTenantFixture(t)
 	for _, path := range []string{"/v1/agent/health/service/id/web-app", "/v1/agent/health/service/name/web-app"} {
 		for token, want := range map[string]bool{"web": false, "reader": true} {
 			w := f.do("GET", path, "", "X-Consul-Token", token)
@@ -160,7 +160,7 @@ func TestListsAndErrorsAreBounded(t *testing.T) {
 		{"errors", `{"Name":"x","Kind":"connect-proxy","Proxy":{"Upstreams":` + list(2000) + `}}`, 400},
 	} {
 		f := newFixture(t)
-		f.route(t)
+		f.buildMux(t)
 		if w := f.do("PUT", registerPath, c.body); w.Code != c.status || w.Body.Len() > 2048 {
 			t.Errorf("%s: got %d with %d bytes (%.200s), want %d and a short text", c.name, w.Code, w.Body.Len(), w.Body, c.status)
 		}
@@ -171,7 +171,7 @@ func TestListsAndErrorsAreBounded(t *testing.T) {
 func TestSmallBodiesTakeLittleMemory(t *testing.T) {
 	const size, limit = 4 << 10, 20*(4<<10) + 256<<10
 	f := newFixture(t)
-	f.route(t)
+	f.buildMux(t)
 	nested := `{"Connect":{"SidecarService":{"Proxy":{"Upstreams":[{%s}]}}}}`
 	var members strings.Builder
 	for i := 0; members.Len() < size-100; i++ {

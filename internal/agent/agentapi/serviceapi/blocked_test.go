@@ -12,7 +12,7 @@ import (
 
 func TestBlockedIsFiltered(t *testing.T) {
 	f := newFixture(t)
-	f.route(t)
+	f.buildMux(t)
 	f.do(http.MethodPut, "/v1/agent/service/register", `{"Name":"web"}`)
 	f.do(http.MethodPut, "/v1/agent/service/register", `{"Name":"gone"}`)
 	f.do(http.MethodPut, "/v1/agent/service/deregister/gone", "")

@@ -9,12 +9,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local"
 )
 
-// contentHash returns a text that changes with the service. Clients store it and send it back, to
-// agents of ctl or of Consul.
+// contentHash returns a string that changes with the service. Clients store it and send it back, to ctl or Consul
+// agents.
 //
-// For all services but proxies it equals the value of Consul: the hash of AgentService in the
-// official client, which includes the names of types and fields and empty fields. Source: the types
-// of that client, with their hash tags, and its tests.
+// For all services but proxies it equals Consul's value: the hash of AgentService in the official client, which
+// includes type names, field names and empty fields. Source: that client's types, with their hash tags, and its tests.
 func contentHash(s *local.Service) (string, error) {
 	type (
 		AgentWeights   struct{ Passing, Warning int }
@@ -45,18 +44,18 @@ func contentHash(s *local.Service) (string, error) {
 			PeerName                 string
 		}
 	)
-	like := AgentService{
+	hashed := AgentService{
 		Kind: s.Kind, ID: s.ID, Service: s.Service, Tags: s.Tags, Meta: s.Meta, Port: s.Port, Address: s.Address,
 		SocketPath: s.SocketPath, Weights: AgentWeights(s.Weights), EnableTagOverride: s.EnableTagOverride,
 	}
 	if len(s.TaggedAddresses) > 0 {
-		like.TaggedAddresses = make(map[string]ServiceAddress, len(s.TaggedAddresses))
+		hashed.TaggedAddresses = make(map[string]ServiceAddress, len(s.TaggedAddresses))
 		for name, a := range s.TaggedAddresses {
-			like.TaggedAddresses[name] = ServiceAddress(a)
+			hashed.TaggedAddresses[name] = ServiceAddress(a)
 		}
 	}
 	if s.Connect != nil {
-		like.Connect = &AgentServiceConnect{Native: s.Connect.Native}
+		hashed.Connect = &AgentServiceConnect{Native: s.Connect.Native}
 	}
 	if s.Proxy != nil {
 		b, err := json.Marshal(s.Proxy)
@@ -64,8 +63,8 @@ func contentHash(s *local.Service) (string, error) {
 			return "", err
 		}
 		text := string(b)
-		like.Proxy = &text
+		hashed.Proxy = &text
 	}
-	sum, err := hashstructure.Hash(like, nil)
+	sum, err := hashstructure.Hash(hashed, nil)
 	return strconv.FormatUint(sum, 16), err
 }

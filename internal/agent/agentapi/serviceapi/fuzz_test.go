@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzRegister registers arbitrary bodies as a service and as a check. A refused body must leave no
-// data behind; an accepted one can be listed, found by its id and deregistered.
+// FuzzRegister registers arbitrary bodies as a service and as a check. A rejected body must leave no data behind; an
+// accepted one can be listed, found by its ID and deregistered.
 func FuzzRegister(f *testing.F) {
 	for _, seed := range []string{
 		`{"Name":"web","ID":"web/1","Port":80,"Tags":["a"],"Meta":{"rack":"r1"},"Weights":{"Passing":5},"Check":{"TTL":"1h","Status":"passing"}}`,
@@ -21,7 +21,7 @@ func FuzzRegister(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body string) {
 		fix := newFixture(t)
-		fix.route(t)
+		fix.buildMux(t)
 		for _, kind := range []string{"service", "check"} {
 			w := fix.do(http.MethodPut, "/v1/agent/"+kind+"/register", body)
 			if w.Code >= 500 && w.Code != http.StatusInternalServerError || w.Code < 200 || !utf8.Valid(w.Body.Bytes()) {
@@ -35,13 +35,13 @@ func FuzzRegister(f *testing.F) {
 			if (w.Code == http.StatusOK) != (len(rows) > 0) {
 				t.Errorf("%s answered %d %q, and there are %d", kind, w.Code, w.Body, len(rows))
 			}
-			fix.clear(t)
+			fix.deregisterAll(t)
 		}
 	})
 }
 
-// clear deregisters every service, and then every remaining check.
-func (f *fixture) clear(t *testing.T) {
+// deregisterAll deregisters every service, and then every remaining check.
+func (f *fixture) deregisterAll(t *testing.T) {
 	t.Helper()
 	for _, s := range f.state.Services() {
 		if f.state.Service(s.ID) == nil {

@@ -21,7 +21,7 @@ type agentService struct {
 	Datacenter  string
 }
 
-func (a *API) shown(s *local.Service) *agentService {
+func (a *API) toAgentService(s *local.Service) *agentService {
 	return &agentService{Service: s, Datacenter: a.Datacenter}
 }
 
@@ -30,10 +30,9 @@ const (
 	maxWait     = 10 * time.Minute
 )
 
-// service returns one service. With ?hash it waits until the content of the service has another
-// hash.
-func (a *API) service(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	known := r.Query.Get("hash")
+// handleGetService returns one service. With ?hash it blocks until the service's content hash differs.
+func (a *API) handleGetService(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	clientHash := r.Query.Get("hash")
 	wait := defaultWait
 	if r.Options.MaxWait > 0 {
 		wait = min(r.Options.MaxWait, maxWait)
@@ -42,8 +41,8 @@ func (a *API) service(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	defer timer.Stop()
 	for {
 		_, changed := a.State.Changed().Watch()
-		resp, hash, err := a.serviceNow(ctx, r)
-		if err != nil || known == "" || hash != known {
+		resp, hash, err := a.readServiceWithHash(ctx, r)
+		if err != nil || clientHash == "" || hash != clientHash {
 			return resp, err
 		}
 		select {
@@ -56,29 +55,29 @@ func (a *API) service(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	}
 }
 
-func (a *API) serviceNow(ctx context.Context, r *httpapi.Request) (*httpapi.Response, string, error) {
+func (a *API) readServiceWithHash(ctx context.Context, r *httpapi.Request) (*httpapi.Response, string, error) {
 	id := r.PathValue("id")
 	s := a.State.Service(id)
 	if s == nil {
 		return nil, "", failure.Newf(failure.NotFound, "unknown service ID: %s", id)
 	}
-	if err := a.mayService(ctx, r, s.Service, authz.Read); err != nil {
+	if err := a.requireServiceAccess(ctx, r, s.Service, authz.Read); err != nil {
 		return nil, "", err
 	}
 	if r.Has("exposed-checks") {
-		s = withExposed(s, local.ExposedChecks(a.State, id))
+		s = withExposedPaths(s, local.ExposedChecks(a.State, id))
 	}
 	hash, err := contentHash(s)
 	if err != nil {
 		return nil, "", err
 	}
-	body := a.shown(s)
+	body := a.toAgentService(s)
 	body.ContentHash = hash
 	return &httpapi.Response{Body: body, Header: http.Header{"X-Consul-Contenthash": {hash}}}, hash, nil
 }
 
-// withExposed returns a proxy with additional exposed paths. s is not changed.
-func withExposed(s *local.Service, paths []local.ExposePath) *local.Service {
+// withExposedPaths returns a proxy with additional exposed paths. s is not changed.
+func withExposedPaths(s *local.Service, paths []local.ExposePath) *local.Service {
 	if len(paths) == 0 {
 		return s
 	}
@@ -100,38 +99,38 @@ const maintenance = "maintenance"
 
 var severity = []string{checks.Passing, checks.Warning, checks.Critical, maintenance}
 
-func worse(a, b string) string {
+func worseStatus(a, b string) string {
 	return severity[max(slices.Index(severity, a), slices.Index(severity, b), 0)]
 }
 
-// aggregated returns the worst status of the checks, or passing if there are none.
-func aggregated(list []*local.Check) string {
+// aggregateStatus returns the worst status of the checks, or passing if there are none.
+func aggregateStatus(list []*local.Check) string {
 	status := checks.Passing
 	for _, c := range list {
 		s := c.Status
 		if c.CheckID == local.NodeMaintenance || c.Type == maintenance {
 			s = maintenance
 		}
-		status = worse(status, s)
+		status = worseStatus(status, s)
 	}
 	return status
 }
 
-// health returns the health of an instance that the token may read. The checks of the node count toward its status, but
-// are only listed if the token may read the node.
-func (a *API) health(r *httpapi.Request, auth authz.Authorizer, s *local.Service) instanceHealth {
+// buildInstanceHealth returns the health of an instance that the token is allowed to read. Node checks count toward its
+// status, but are only listed if the token is allowed to read the node.
+func (a *API) buildInstanceHealth(r *httpapi.Request, auth authz.Authorizer, s *local.Service) instanceHealth {
 	list := a.State.ChecksOf(s.ID)
-	status := aggregated(list)
+	status := aggregateStatus(list)
 	list = slices.DeleteFunc(list, func(c *local.Check) bool {
 		if c.ServiceID == "" {
 			return !r.Visible(auth.Allow(authz.Node, a.NodeName, authz.Read))
 		}
 		return c.ServiceName != s.Service // another service has taken the ID since s was read
 	})
-	return instanceHealth{AggregatedStatus: status, Service: a.shown(s), Checks: list}
+	return instanceHealth{AggregatedStatus: status, Service: a.toAgentService(s), Checks: list}
 }
 
-// authorizeRead returns the authorizer of the request's token, and fails unless it may read the service.
+// authorizeRead returns the authorizer for the request's token, and fails unless it has service:read.
 func (a *API) authorizeRead(ctx context.Context, r *httpapi.Request, service string) (authz.Authorizer, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err == nil && !auth.Allow(authz.Service, service, authz.Read) {
@@ -140,8 +139,8 @@ func (a *API) authorizeRead(ctx context.Context, r *httpapi.Request, service str
 	return auth, err
 }
 
-// code returns the HTTP status for the status of a service, for load balancers.
-func code(status string) int {
+// httpStatusForHealth returns the HTTP status for the status of a service, for load balancers.
+func httpStatusForHealth(status string) int {
 	switch status {
 	case checks.Passing:
 		return http.StatusOK
@@ -156,8 +155,8 @@ func wantsText(r *httpapi.Request) bool {
 	return r.Query.Get("format") == "text" || strings.HasPrefix(r.Header.Get("Accept"), "text/plain")
 }
 
-// verdict returns a response whose HTTP status and text describe the health.
-func verdict(r *httpapi.Request, status int, reason string, body any) *httpapi.Response {
+// newHealthResponse returns a response whose HTTP status and reason describe the health.
+func newHealthResponse(r *httpapi.Request, status int, reason string, body any) *httpapi.Response {
 	resp := &httpapi.Response{Status: status, Header: http.Header{"X-Consul-Reason": {reason}}, Body: body}
 	if wantsText(r) {
 		resp.Body, resp.Raw, resp.ContentType = nil, []byte(reason), "text/plain; charset=utf-8"
@@ -165,24 +164,24 @@ func verdict(r *httpapi.Request, status int, reason string, body any) *httpapi.R
 	return resp
 }
 
-func (a *API) healthByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleGetHealthByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
 	if id == "" {
 		return nil, failure.New(failure.Invalid, "Missing serviceID")
 	}
 	s := a.State.Service(id)
 	if s == nil {
-		return verdict(r, http.StatusNotFound, "ServiceId "+id+" not found", instanceHealth{AggregatedStatus: checks.Critical}), nil
+		return newHealthResponse(r, http.StatusNotFound, "ServiceId "+id+" not found", instanceHealth{AggregatedStatus: checks.Critical}), nil
 	}
 	auth, err := a.authorizeRead(ctx, r, s.Service)
 	if err != nil {
 		return nil, err
 	}
-	h := a.health(r, auth, s)
-	return verdict(r, code(h.AggregatedStatus), h.AggregatedStatus, h), nil
+	h := a.buildInstanceHealth(r, auth, s)
+	return newHealthResponse(r, httpStatusForHealth(h.AggregatedStatus), h.AggregatedStatus, h), nil
 }
 
-func (a *API) healthByName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleGetHealthByName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("name")
 	if name == "" {
 		return nil, errMissingName
@@ -194,13 +193,13 @@ func (a *API) healthByName(ctx context.Context, r *httpapi.Request) (*httpapi.Re
 	list, status := []instanceHealth{}, checks.Passing
 	for _, s := range a.State.Services() {
 		if s.Service == name {
-			h := a.health(r, auth, s)
-			list, status = append(list, h), worse(status, h.AggregatedStatus)
+			h := a.buildInstanceHealth(r, auth, s)
+			list, status = append(list, h), worseStatus(status, h.AggregatedStatus)
 		}
 	}
 	if len(list) == 0 {
-		return verdict(r, http.StatusNotFound, "ServiceName "+name+" Not Found", list), nil
+		return newHealthResponse(r, http.StatusNotFound, "ServiceName "+name+" Not Found", list), nil
 	}
 	slices.SortFunc(list, func(a, b instanceHealth) int { return strings.Compare(a.Service.ID, b.Service.ID) })
-	return verdict(r, code(status), status, list), nil
+	return newHealthResponse(r, httpStatusForHealth(status), status, list), nil
 }

@@ -38,7 +38,7 @@ func TestRestrictedProxySettings(t *testing.T) {
 		for _, form := range []string{proxy, sidecar, gateway} {
 			f := newFixture(t)
 			f.api.Authz = c.mesh
-			f.route(t)
+			f.buildMux(t)
 			body := strings.Replace(form, "SETTINGS", c.settings, 1)
 			if w := f.do("PUT", "/v1/agent/service/register", body); w.Code != c.want {
 				t.Errorf("%s with mesh:write %t: got %d %s, want %d", body, c.mesh, w.Code, w.Body, c.want)

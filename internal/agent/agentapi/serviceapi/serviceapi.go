@@ -1,10 +1,10 @@
-// Package serviceapi contains the routes below /v1/agent/ for the services and checks of this
-// agent: they register and deregister them, report and read their status, and set maintenance mode.
+// Package serviceapi serves the routes below /v1/agent/ for this agent's services and checks: they register and
+// deregister them, report and read their status, and set maintenance mode.
 //
-// The agent that receives a request answers it without a server. A change is stored on disk and
-// sent to the catalog before the response. If the catalog cannot be reached, this is only logged:
-// the change is effective on this agent, and anti-entropy sends it later. This package reads
-// requests, authorizes reads and formats responses; package local authorizes and applies changes.
+// The agent that receives a request serves it without a server. A change is stored on disk and sent to the catalog
+// before the response. If the catalog is unreachable, this is only logged: the change takes effect on this agent, and
+// anti-entropy sends it later. This package parses requests, authorizes reads and formats responses; package local
+// authorizes and applies changes.
 //
 // Source: the public documentation of the agent's service, check and health HTTP API.
 package serviceapi
@@ -38,11 +38,9 @@ type API struct {
 	Push   Pusher
 	Authz  authz.Resolver
 	Logger *slog.Logger
-	// NodeName is the name in permissions for checks of the node, and Datacenter the datacenter of
-	// the node.
+	// NodeName is the resource name in ACL checks for node-level health checks. Datacenter is the node's datacenter.
 	NodeName, Datacenter string
-	// AllowScripts allows checks that run programs to be registered over HTTP
-	// (enable_script_checks).
+	// AllowScripts allows script checks to be registered over HTTP (enable_script_checks).
 	AllowScripts bool
 	// AnonymousToken returns the token that is stored with a registration whose client sent none. It is used for all
 	// later work for that registration; "" makes the registration the agent's own. nil is the same as "".
@@ -52,27 +50,27 @@ type API struct {
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	routes := []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/agent/services", Handle: a.services},
-		{Method: http.MethodGet, Pattern: "/v1/agent/service/{id}", Handle: a.service},
-		{Method: http.MethodGet, Pattern: "/v1/agent/checks", Handle: a.checks},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/blocked", Handle: a.blocked},
-		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/id/{id}", Handle: a.healthByID},
-		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/name/{name}", Handle: a.healthByName},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/register", Handle: a.write(a.registerService)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/deregister/{id}", Handle: a.write(a.deregisterService)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/maintenance/{id}", Handle: a.write(a.serviceMaintenance)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/maintenance", Handle: a.write(a.nodeMaintenance)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/register", Handle: a.write(a.registerCheck)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/deregister/{id}", Handle: a.write(a.deregisterCheck)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/pass/{id}", Handle: a.write(a.report(checks.Passing))},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/warn/{id}", Handle: a.write(a.report(checks.Warning))},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/fail/{id}", Handle: a.write(a.report(checks.Critical))},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/update/{id}", Handle: a.write(a.update)},
+		{Method: http.MethodGet, Pattern: "/v1/agent/services", Handle: a.handleListServices},
+		{Method: http.MethodGet, Pattern: "/v1/agent/service/{id}", Handle: a.handleGetService},
+		{Method: http.MethodGet, Pattern: "/v1/agent/checks", Handle: a.handleListChecks},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/blocked", Handle: a.handleListBlocked},
+		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/id/{id}", Handle: a.handleGetHealthByID},
+		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/name/{name}", Handle: a.handleGetHealthByName},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/register", Handle: a.withAuthorizedState(a.handleRegisterService)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/deregister/{id}", Handle: a.withAuthorizedState(a.handleDeregisterService)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/maintenance/{id}", Handle: a.withAuthorizedState(a.handleSetServiceMaintenance)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/maintenance", Handle: a.withAuthorizedState(a.handleSetNodeMaintenance)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/register", Handle: a.withAuthorizedState(a.handleRegisterCheck)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/deregister/{id}", Handle: a.withAuthorizedState(a.handleDeregisterCheck)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/pass/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(checks.Passing))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/warn/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(checks.Warning))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/fail/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(checks.Critical))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/update/{id}", Handle: a.withAuthorizedState(a.handleUpdateCheck)},
 	}
 	for i := range routes {
 		routes[i].Where = httpapi.Local
 		if routes[i].Method == http.MethodGet {
-			routes[i].Handle = a.knownToken(routes[i].Handle)
+			routes[i].Handle = a.requireKnownToken(routes[i].Handle)
 		} else {
 			routes[i].Permissions = authz.PermissionsFor(authz.Write, authz.Service, authz.Node)
 		}
@@ -80,8 +78,8 @@ func (a *API) Routes() []httpapi.Route {
 	return routes
 }
 
-// knownToken refuses unknown tokens before the handler reports whether a service or check exists.
-func (a *API) knownToken(handle httpapi.Handler) httpapi.Handler {
+// requireKnownToken rejects unknown tokens before the handler reveals whether a service or check exists.
+func (a *API) requireKnownToken(handle httpapi.Handler) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		if _, err := a.Authz.Resolve(ctx, r.Options.Token); err != nil {
 			return nil, err
@@ -90,9 +88,9 @@ func (a *API) knownToken(handle httpapi.Handler) httpapi.Handler {
 	}
 }
 
-// push sends a change to the catalog. Errors are only logged: the change is effective here, and
+// pushToCatalog sends a change to the catalog. Errors are only logged: the change is effective here, and
 // anti-entropy sends it later.
-func (a *API) push(ctx context.Context) {
+func (a *API) pushToCatalog(ctx context.Context) {
 	if err := a.Push.Push(ctx); err != nil {
 		a.Logger.Warn("a change of this agent has not been sent to the catalog yet", logging.KeyError, err)
 		if err := a.State.PersistPending(); err != nil {
@@ -101,19 +99,19 @@ func (a *API) push(ctx context.Context) {
 	}
 }
 
-// pushing returns push as a function, which runs while the change is written to disk.
-func (a *API) pushing(ctx context.Context) func() { return func() { a.push(ctx) } }
+// catalogPushFunc returns pushToCatalog as a callback, which runs while the change is written to disk.
+func (a *API) catalogPushFunc(ctx context.Context) func() { return func() { a.pushToCatalog(ctx) } }
 
-// mayService fails if the request's token may not access the service.
-func (a *API) mayService(ctx context.Context, r *httpapi.Request, name string, access authz.Access) error {
+// requireServiceAccess fails unless the request's token has the given access to the service.
+func (a *API) requireServiceAccess(ctx context.Context, r *httpapi.Request, name string, access authz.Access) error {
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, name, access)
 }
 
-// change is the handler of a write. state has the permissions of the request's token.
-type change func(ctx context.Context, r *httpapi.Request, state *local.State) error
+// writeHandler handles a write. state enforces the permissions of the request's token.
+type writeHandler func(ctx context.Context, r *httpapi.Request, state *local.State) error
 
-// write returns the handler for a change.
-func (a *API) write(apply change) httpapi.Handler {
+// withAuthorizedState returns a handler that resolves the request's token and calls apply.
+func (a *API) withAuthorizedState(apply writeHandler) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 		if err != nil {
@@ -123,7 +121,7 @@ func (a *API) write(apply change) httpapi.Handler {
 	}
 }
 
-// registrationToken returns the token to store with a registration. inBody is that of its definition.
+// registrationToken returns the token to store with a registration. inBody is the token in its definition.
 func (a *API) registrationToken(r *httpapi.Request, inBody string) string {
 	token := cmp.Or(inBody, r.Options.Token)
 	if token == "" && a.AnonymousToken != nil {
@@ -132,15 +130,15 @@ func (a *API) registrationToken(r *httpapi.Request, inBody string) string {
 	return token
 }
 
-var errScripts = failure.New(failure.Invalid,
+var errScriptsDisabled = failure.New(failure.Invalid,
 	"Scripts are disabled on this agent; to enable, configure 'enable_script_checks' to true")
 
-func (a *API) registerService(ctx context.Context, r *httpapi.Request, state *local.State) error {
+func (a *API) handleRegisterService(ctx context.Context, r *httpapi.Request, state *local.State) error {
 	d := &local.ServiceDefinition{}
 	if err := r.DecodeBody(d, true); err != nil {
 		return err
 	}
-	if err := limitChecks(d); err != nil {
+	if err := validateCheckCount(d); err != nil {
 		return err
 	}
 	d.Token = a.registrationToken(r, d.Token)
@@ -151,21 +149,21 @@ func (a *API) registerService(ctx context.Context, r *httpapi.Request, state *lo
 		return err
 	}
 	if d.RunsProgram() && !a.AllowScripts {
-		return cmp.Or(a.mayService(ctx, r, d.Name, authz.Write), errScripts)
+		return cmp.Or(a.requireServiceAccess(ctx, r, d.Name, authz.Write), errScriptsDisabled)
 	}
-	replace, err := flag(r, "replace-existing-checks")
+	replace, err := parseBoolParam(r, "replace-existing-checks")
 	if err != nil {
 		return err
 	}
-	return state.RegisterService(d, local.FromAPI, replace, a.pushing(ctx))
+	return state.RegisterService(d, local.FromAPI, replace, a.catalogPushFunc(ctx))
 }
 
-// maxChecks is the number of checks in the definition of one service. Each is a row in the catalog, and they are sent
+// maxChecks is the maximum number of checks in one service definition. Each is a row in the catalog, and they are sent
 // in one request. It applies only to requests: configuration files and stored registrations have no limit.
 const maxChecks = 1024
 
-// limitChecks fails if a service or its sidecar has more than maxChecks checks.
-func limitChecks(d *local.ServiceDefinition) error {
+// validateCheckCount fails if a service or its sidecar has more than maxChecks checks.
+func validateCheckCount(d *local.ServiceDefinition) error {
 	n := len(d.Checks)
 	if d.Connect != nil && d.Connect.SidecarService != nil {
 		n = max(n, len(d.Connect.SidecarService.Checks))
@@ -176,8 +174,8 @@ func limitChecks(d *local.ServiceDefinition) error {
 	return nil
 }
 
-// flag returns a boolean parameter. Without a value it is true.
-func flag(r *httpapi.Request, name string) (bool, error) {
+// parseBoolParam returns a boolean parameter. Without a value it is true.
+func parseBoolParam(r *httpapi.Request, name string) (bool, error) {
 	if !r.Has(name) {
 		return false, nil
 	}
@@ -192,11 +190,11 @@ func flag(r *httpapi.Request, name string) (bool, error) {
 	return on, nil
 }
 
-func (a *API) deregisterService(ctx context.Context, r *httpapi.Request, state *local.State) error {
-	return state.DeregisterService(r.PathValue("id"), a.pushing(ctx))
+func (a *API) handleDeregisterService(ctx context.Context, r *httpapi.Request, state *local.State) error {
+	return state.DeregisterService(r.PathValue("id"), a.catalogPushFunc(ctx))
 }
 
-func (a *API) registerCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
+func (a *API) handleRegisterCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
 	d := &checks.Definition{}
 	if err := r.DecodeBody(d, true); err != nil {
 		return err
@@ -206,27 +204,26 @@ func (a *API) registerCheck(ctx context.Context, r *httpapi.Request, state *loca
 	}
 	d.Token = a.registrationToken(r, d.Token)
 	if d.Runs() && !a.AllowScripts {
-		return cmp.Or(state.AuthorizeCheck(d), errScripts)
+		return cmp.Or(state.AuthorizeCheck(d), errScriptsDisabled)
 	}
-	return state.RegisterCheck(d, local.FromAPI, a.pushing(ctx))
+	return state.RegisterCheck(d, local.FromAPI, a.catalogPushFunc(ctx))
 }
 
-func (a *API) deregisterCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
-	return state.DeregisterCheck(r.PathValue("id"), a.pushing(ctx))
+func (a *API) handleDeregisterCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
+	return state.DeregisterCheck(r.PathValue("id"), a.catalogPushFunc(ctx))
 }
 
-// report returns the handler that stores a status with a note.
-func (a *API) report(status string) change {
+// ttlStatusHandler returns the handler that sets a TTL check to status, with a note.
+func (a *API) ttlStatusHandler(status string) writeHandler {
 	return func(ctx context.Context, r *httpapi.Request, state *local.State) error {
-		return a.updateTTL(ctx, r, state, result{Status: status, Output: r.Query.Get("note")})
+		return a.updateTTL(ctx, r, state, ttlResult{Status: status, Output: r.Query.Get("note")})
 	}
 }
 
-// result is the result of a TTL check.
-type result struct{ Status, Output string }
+type ttlResult struct{ Status, Output string }
 
-func (a *API) update(ctx context.Context, r *httpapi.Request, state *local.State) error {
-	var body result
+func (a *API) handleUpdateCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
+	var body ttlResult
 	if err := r.DecodeBody(&body, false); err != nil {
 		return err
 	}
@@ -236,18 +233,18 @@ func (a *API) update(ctx context.Context, r *httpapi.Request, state *local.State
 	return a.updateTTL(ctx, r, state, body)
 }
 
-func (a *API) updateTTL(ctx context.Context, r *httpapi.Request, state *local.State, res result) error {
+func (a *API) updateTTL(ctx context.Context, r *httpapi.Request, state *local.State, res ttlResult) error {
 	if err := state.UpdateTTL(r.PathValue("id"), res.Status, res.Output); err != nil {
 		return err
 	}
-	a.push(ctx)
+	a.pushToCatalog(ctx)
 	return nil
 }
 
 var errMissingEnable = failure.New(failure.BadRequest, "Missing value for enable")
 
-// enable returns whether the request enables or disables maintenance mode.
-func enable(r *httpapi.Request) (bool, error) {
+// parseEnableParam reports whether the request enables or disables maintenance mode.
+func parseEnableParam(r *httpapi.Request) (bool, error) {
 	if !r.Has("enable") {
 		return false, errMissingEnable
 	}
@@ -259,28 +256,28 @@ func enable(r *httpapi.Request) (bool, error) {
 	return on, nil
 }
 
-func (a *API) serviceMaintenance(ctx context.Context, r *httpapi.Request, state *local.State) error {
+func (a *API) handleSetServiceMaintenance(ctx context.Context, r *httpapi.Request, state *local.State) error {
 	id := r.PathValue("id")
 	if id == "" {
 		return failure.New(failure.BadRequest, "Missing service ID")
 	}
-	on, err := enable(r)
+	on, err := parseEnableParam(r)
 	if err != nil {
 		return err
 	}
-	return state.SetServiceMaintenance(id, on, r.Query.Get("reason"), a.pushing(ctx))
+	return state.SetServiceMaintenance(id, on, r.Query.Get("reason"), a.catalogPushFunc(ctx))
 }
 
-func (a *API) nodeMaintenance(ctx context.Context, r *httpapi.Request, state *local.State) error {
-	on, err := enable(r)
+func (a *API) handleSetNodeMaintenance(ctx context.Context, r *httpapi.Request, state *local.State) error {
+	on, err := parseEnableParam(r)
 	if err != nil {
 		return err
 	}
-	return state.SetNodeMaintenance(on, r.Query.Get("reason"), a.pushing(ctx))
+	return state.SetNodeMaintenance(on, r.Query.Get("reason"), a.catalogPushFunc(ctx))
 }
 
-// selecting compiles the filter of the request and resolves its token.
-func selecting[Row any](ctx context.Context, a *API, r *httpapi.Request) (*filter.Filter[Row], authz.Authorizer, error) {
+// filterAndAuthorizer compiles the filter of the request and resolves its token.
+func filterAndAuthorizer[Row any](ctx context.Context, a *API, r *httpapi.Request) (*filter.Filter[Row], authz.Authorizer, error) {
 	f, err := filter.Compile[Row](r.Query.Get("filter"))
 	if err != nil {
 		return nil, nil, failure.Wrap(failure.Invalid, err)
@@ -289,41 +286,41 @@ func selecting[Row any](ctx context.Context, a *API, r *httpapi.Request) (*filte
 	return f, auth, err
 }
 
-func (a *API) services(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	filter, auth, err := selecting[local.Service](ctx, a, r)
+func (a *API) handleListServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	filter, auth, err := filterAndAuthorizer[local.Service](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
 	body := map[string]*agentService{}
 	for id, s := range a.State.Services() {
 		if r.Visible(auth.Allow(authz.Service, s.Service, authz.Read)) && filter.Match(s) {
-			body[id] = a.shown(s)
+			body[id] = a.toAgentService(s)
 		}
 	}
 	return &httpapi.Response{Body: body}, nil
 }
 
-func (a *API) checks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	filter, auth, err := selecting[local.Check](ctx, a, r)
+func (a *API) handleListChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	filter, auth, err := filterAndAuthorizer[local.Check](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
 	body := a.State.Checks()
 	for id, c := range body {
-		may := auth.Allow(authz.Node, a.NodeName, authz.Read)
+		allowed := auth.Allow(authz.Node, a.NodeName, authz.Read)
 		if c.ServiceName != "" {
-			may = auth.Allow(authz.Service, c.ServiceName, authz.Read)
+			allowed = auth.Allow(authz.Service, c.ServiceName, authz.Read)
 		}
-		if !r.Visible(may) || !filter.Match(c) {
+		if !r.Visible(allowed) || !filter.Match(c) {
 			delete(body, id)
 		}
 	}
 	return &httpapi.Response{Body: body}, nil
 }
 
-// blocked lists the registrations whose changes do not reach the catalog. agent:read shows all of them, as it does in
+// handleListBlocked lists the registrations whose changes do not reach the catalog. agent:read shows all of them, as it does in
 // the agent's log.
-func (a *API) blocked(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleListBlocked(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err

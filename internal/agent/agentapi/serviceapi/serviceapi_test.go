@@ -23,27 +23,27 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// nowhere is the Dispatcher of an agent that knows no server: the routes must work without one.
-type nowhere struct{}
+// noServerDispatcher is the Dispatcher of an agent that knows no server: the routes must work without one.
+type noServerDispatcher struct{}
 
-func (nowhere) CanServeLocally(w httpapi.Placement, _ string) bool {
+func (noServerDispatcher) CanServeLocally(w httpapi.Placement, _ string) bool {
 	panic("asked for a " + w.String())
 }
-func (nowhere) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (noServerDispatcher) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("handed on")
 }
 
-// pusher counts its calls and always fails, which clients must not notice.
-type pusher struct{ pushes int }
+// failingPusher counts its calls and always fails, which clients must not notice.
+type failingPusher struct{ pushes int }
 
-func (p *pusher) Push(context.Context) error {
+func (p *failingPusher) Push(context.Context) error {
 	p.pushes++
 	return errors.New("no leader")
 }
 
 type fixture struct {
 	state  *local.State
-	push   *pusher
+	push   *failingPusher
 	api    *serviceapi.API
 	mux    *httpapi.Mux
 	client *api.Client
@@ -51,7 +51,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	f := &fixture{push: &pusher{}}
+	f := &fixture{push: &failingPusher{}}
 	f.state = local.New(local.Config{
 		Node: local.Node{Name: "n1", Datacenter: "dc1"}, SidecarPorts: local.PortRange{Min: 21000, Max: 21255},
 		ExposedPorts: local.PortRange{Min: 21500, Max: 21501},
@@ -60,17 +60,17 @@ func newFixture(t *testing.T) *fixture {
 	return f
 }
 
-func (f *fixture) route(t *testing.T) {
+func (f *fixture) buildMux(t *testing.T) {
 	t.Helper()
 	var err error
-	if f.mux, err = httpapi.NewMux(httpapi.Config{Routes: f.api.Routes(), Dispatcher: nowhere{}}); err != nil {
+	if f.mux, err = httpapi.NewMux(httpapi.Config{Routes: f.api.Routes(), Dispatcher: noServerDispatcher{}}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (f *fixture) serve(t *testing.T) *fixture {
+func (f *fixture) startServer(t *testing.T) *fixture {
 	t.Helper()
-	f.route(t)
+	f.buildMux(t)
 	srv := httptest.NewServer(f.mux)
 	t.Cleanup(srv.Close)
 	transport := &http.Transport{DisableKeepAlives: true}
@@ -93,7 +93,7 @@ func (f *fixture) do(method, target, body string, header ...string) *httptest.Re
 
 // TestOfficialClient calls every method of the official client for services and checks of an agent.
 func TestOfficialClient(t *testing.T) {
-	f := newFixture(t).serve(t)
+	f := newFixture(t).startServer(t)
 	agent := f.client.Agent()
 	must := func(err error) {
 		t.Helper()
@@ -163,8 +163,8 @@ func TestOfficialClient(t *testing.T) {
 	}
 }
 
-func TestAnswers(t *testing.T) {
-	f := newFixture(t).serve(t)
+func TestErrorResponses(t *testing.T) {
+	f := newFixture(t).startServer(t)
 	const register, check = "/v1/agent/service/register", "/v1/agent/check/register"
 	f.do("PUT", register, `{"name":"ttl","check":{"ttl":"1h"}}`)
 	f.do("PUT", register, `{"Name":"tcp","Check":{"TCP":":1","Interval":"1h"}}`)
@@ -232,8 +232,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-func TestHealthAnswers(t *testing.T) {
-	f := newFixture(t).serve(t)
+func TestHealthResponses(t *testing.T) {
+	f := newFixture(t).startServer(t)
 	f.do("PUT", "/v1/agent/service/register", `{"Name":"web","Check":{"TTL":"1h","Status":"passing"}}`)
 	f.do("PUT", "/v1/agent/service/register", `{"ID":"web2","Name":"web","Check":{"TTL":"1h","Status":"warning"}}`)
 	for _, test := range []struct {
@@ -262,7 +262,7 @@ func TestHealthAnswers(t *testing.T) {
 
 // TestExposedChecks reads the paths that a proxy must forward for the checks of its service, which are not part of its registration.
 func TestExposedChecks(t *testing.T) {
-	f := newFixture(t).serve(t)
+	f := newFixture(t).startServer(t)
 	f.do("PUT", "/v1/agent/service/register", `{"Name":"web","Port":80,"Connect":{"SidecarService":{"Proxy":{"Expose":{"Checks":true,"Paths":[{"Path":"/a"}]}}}}}`)
 	const path = "/v1/agent/service/web-sidecar-proxy?exposed-checks"
 	before := f.do("GET", path, "").Header().Get("X-Consul-Contenthash")
@@ -278,7 +278,7 @@ func TestExposedChecks(t *testing.T) {
 }
 
 func TestServiceBlocksByHash(t *testing.T) {
-	f := newFixture(t).serve(t)
+	f := newFixture(t).startServer(t)
 	f.do("PUT", "/v1/agent/service/register", `{"Name":"web"}`)
 	w := f.do("GET", "/v1/agent/service/web", "")
 	hash := w.Header().Get("X-Consul-Contenthash")

@@ -10,15 +10,15 @@ import (
 	"testing"
 )
 
-// recorded is a request to an agent of Consul with its answer.
-type recorded struct {
+// recordedExchange is a request to a Consul agent with its response.
+type recordedExchange struct {
 	method, path, body string
 	status             int
-	answer             string
+	response           string
 }
 
 // readRecorded reads the pairs of testdata/mesh-sidecars.txt up to the first one of another route.
-func readRecorded(t *testing.T) (pairs []recorded) {
+func readRecorded(t *testing.T) (pairs []recordedExchange) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/mesh-sidecars.txt")
 	if err != nil {
@@ -26,34 +26,34 @@ func readRecorded(t *testing.T) (pairs []recorded) {
 	}
 	_, text2, _ := strings.Cut(string(text), "\n\n")
 	for line := range strings.Lines(text2) {
-		answer, isAnswer := strings.CutPrefix(line, "  ")
+		resp, isResponse := strings.CutPrefix(line, "  ")
 		switch {
 		case strings.HasPrefix(line, "PUT /config"):
 			return pairs // the tests of the central settings continue here
-		case !isAnswer && strings.HasPrefix(line, "GET "):
-			pairs = append(pairs, recorded{method: "GET", path: "/v1" + strings.TrimSpace(line[4:])})
-		case !isAnswer:
-			pairs = append(pairs, recorded{method: "PUT", path: "/v1/agent/service/register", body: line})
+		case !isResponse && strings.HasPrefix(line, "GET "):
+			pairs = append(pairs, recordedExchange{method: "GET", path: "/v1" + strings.TrimSpace(line[4:])})
+		case !isResponse:
+			pairs = append(pairs, recordedExchange{method: "PUT", path: "/v1/agent/service/register", body: line})
 		default:
 			last := &pairs[len(pairs)-1]
 			if last.status == 0 {
-				if _, err := fmt.Sscan(answer, &last.status); err != nil {
+				if _, err := fmt.Sscan(resp, &last.status); err != nil {
 					t.Fatalf("%q: %v", line, err)
 				}
-				answer = strings.TrimPrefix(answer[3:], " ")
+				resp = strings.TrimPrefix(resp[3:], " ")
 			}
-			last.answer += answer
+			last.response += resp
 		}
 	}
 	return pairs
 }
 
-// contains reports whether got has all members of want, which lists the members that the recording
+// containsJSON reports whether got has all members of want, which lists the members that the recording
 // shows.
-func contains(got, want any) bool {
+func containsJSON(got, want any) bool {
 	if list, isList := want.([]any); isList {
 		in, isList := got.([]any)
-		return isList && slices.EqualFunc(in, list, contains)
+		return isList && slices.EqualFunc(in, list, containsJSON)
 	}
 	members, isObject := want.(map[string]any)
 	if !isObject {
@@ -61,41 +61,41 @@ func contains(got, want any) bool {
 	}
 	in, isObject := got.(map[string]any)
 	for name, value := range members {
-		isObject = isObject && contains(in[name], value)
+		isObject = isObject && containsJSON(in[name], value)
 	}
 	return isObject
 }
 
-// TestRecordedSidecars sends the requests of a recording, in the same order, and compares the
-// answers.
+// TestRecordedSidecars replays the requests of a recording in order and compares the responses.
 func TestRecordedSidecars(t *testing.T) {
 	f := newFixture(t)
-	f.route(t)
+	f.buildMux(t)
 	for _, r := range readRecorded(t) {
 		w := f.do(r.method, r.path, r.body)
 		if w.Code != r.status {
-			t.Errorf("%s %s%s: got %d %q, want %d %s", r.method, r.path, r.body, w.Code, w.Body, r.status, r.answer)
+			t.Errorf("%s %s%s: got %d %q, want %d %s", r.method, r.path, r.body, w.Code, w.Body, r.status, r.response)
 			continue
 		}
 		if r.method == "PUT" {
-			want := strings.Replace(strings.TrimSpace(r.answer), "… *", "Validation failed: 1 error occurred:\n\t*", 1)
+			want := strings.Replace(strings.TrimSpace(r.response), "… *", "Validation failed: 1 error occurred:\n\t*", 1)
 			if got := strings.TrimSpace(w.Body.String()); got != want {
 				t.Errorf("%s: got %q, want %q", r.body, got, want)
 			}
 			continue
 		}
 		var got, want any
-		if err := json.Unmarshal([]byte(strings.ReplaceAll(r.answer, ",…", "")), &want); err != nil {
-			t.Fatalf("%s: %v", r.answer, err)
+		if err := json.Unmarshal([]byte(strings.ReplaceAll(r.response, ",…", "")), &want); err != nil {
+			t.Fatalf("%s: %v", r.response, err)
 		}
-		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || !contains(got, want) {
-			t.Errorf("%s: got %s, %v, want %s", r.path, w.Body, err, r.answer)
+		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || !containsJSON(got, want) {
+			t.Errorf("%s: got %s, %v, want %s", r.path, w.Body, err, r.response)
 		}
 	}
 }
 
-// TestRecordedTexts sends requests that violate the rules whose texts the recording lists at its end.
-func TestRecordedTexts(t *testing.T) {
+// TestRecordedErrorMessages sends requests that violate the rules whose messages are listed at the end of the
+// recording.
+func TestRecordedErrorMessages(t *testing.T) {
 	recording, err := os.ReadFile("testdata/mesh-sidecars.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func TestRecordedTexts(t *testing.T) {
 		`"DestinationServiceName":"w","Upstreams":[{"DestinationName":"a","DestinationType":"x","LocalBindPort":1}]`,
 	}
 	f := newFixture(t)
-	f.route(t)
+	f.buildMux(t)
 	texts := strings.Split(list, "\n")
 	if len(texts) != len(proxies) {
 		t.Fatalf("the recording has %d texts, want %d", len(texts), len(proxies))

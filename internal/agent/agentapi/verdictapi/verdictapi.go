@@ -1,5 +1,5 @@
-// Package verdictapi serves the verdict about a cluster's health to clients that cannot run the Go code of package
-// clusterstate, such as the web UI.
+// Package verdictapi serves a cluster's health verdict to clients that cannot run the Go code in api/health, such as
+// the web UI.
 //
 // It reads the agent's own HTTP API with the caller's token, as `ctl check` does, so it reveals nothing that the token
 // could not read itself. It works without a leader. Consul has no such route.
@@ -28,25 +28,24 @@ type API struct {
 	Datacenter string
 }
 
-// verdict is the response.
-type verdict struct {
+type verdictResponse struct {
 	// Unknown lists the reasons why the health data of the catalog may be incomplete or wrong. A client must not show
 	// that all is well unless it is empty.
 	Unknown []string
 	// Stale means that the cluster has no leader or no quorum.
 	Stale bool
 	// Servers is null for a request about one service or node.
-	Servers *servers
+	Servers *serverHealth
 }
 
-// servers is the verdict about the voting servers.
-type servers struct {
+// serverHealth is the health of the voting servers.
+type serverHealth struct {
 	// Status is OK, WARNING, CRITICAL or UNKNOWN.
 	Status  string
 	Message string
 	// Alive is the number of running voters, and Needed the size of the quorum; 0 if they cannot be read.
 	Alive, Needed int
-	// Missing lists the Raft IDs of the voters that do not run.
+	// Missing lists the Raft IDs of the voters that are down.
 	Missing []string
 }
 
@@ -55,7 +54,7 @@ func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{{
 		Method:  http.MethodGet,
 		Pattern: "/v1/ctl/verdict",
-		Handle:  a.verdict,
+		Handle:  a.handleGetVerdict,
 		WhereOf: func(r *httpapi.Request) httpapi.Placement {
 			if cmp.Or(r.Options.Datacenter, a.Datacenter) != a.Datacenter {
 				return httpapi.Server // only an agent of that datacenter knows its members
@@ -65,14 +64,14 @@ func (a *API) Routes() []httpapi.Route {
 	}}
 }
 
-// timeout limits all requests for one verdict. What is not read by then is unknown.
-const timeout = 5 * time.Second
+// verdictTimeout limits all requests for one verdict. What is not read by then is unknown.
+const verdictTimeout = 5 * time.Second
 
-func (a *API) verdict(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleGetVerdict(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if _, err := a.Authz.Resolve(ctx, r.Options.Token); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
 	send := clusterhealth.NewSendFunc(func(ctx context.Context, method, path string, query url.Values, body []byte) (int, http.Header, []byte, error) {
 		// A forwarded request without a token must not get the default token of this agent.
@@ -81,16 +80,16 @@ func (a *API) verdict(ctx context.Context, r *httpapi.Request) (*httpapi.Respons
 	})
 	scope := clusterhealth.Scope{Service: r.Query.Get("service"), Node: r.Query.Get("node")}
 	gaps := clusterhealth.ReadCurrentGaps(ctx, send, scope)
-	var v verdict
+	var v verdictResponse
 	if scope == (clusterhealth.Scope{}) {
-		v.Servers = readServers(ctx, send, gaps)
+		v.Servers = readServerHealth(ctx, send, gaps)
 		gaps.NoLeader = gaps.NoLeader || v.Servers.Alive < v.Servers.Needed
 	}
 	v.Unknown, v.Stale = append([]string{}, gaps.Causes()...), gaps.NoLeader
 	return &httpapi.Response{Body: v}, nil
 }
 
-func readServers(ctx context.Context, send clusterhealth.SendFunc, gaps health.Gaps) *servers {
+func readServerHealth(ctx context.Context, send clusterhealth.SendFunc, gaps health.Gaps) *serverHealth {
 	var (
 		members []*api.AgentMember
 		state   *clusterhealth.Servers
@@ -100,9 +99,9 @@ func readServers(ctx context.Context, send clusterhealth.SendFunc, gaps health.G
 		state, err = clusterhealth.ReadServers(ctx, send.Get, members, clusterhealth.IsACLFiltered(header), !gaps.NoLeader)
 	}
 	if err != nil {
-		return &servers{Status: health.Unknown.String(), Message: clusterhealth.DescribeError(err), Missing: []string{}}
+		return &serverHealth{Status: health.Unknown.String(), Message: clusterhealth.DescribeError(err), Missing: []string{}}
 	}
-	s := &servers{
+	s := &serverHealth{
 		Status:  state.Level().String(),
 		Message: state.String(),
 		Alive:   state.Alive,

@@ -39,7 +39,7 @@ func expected(n, w int) load {
 	// Each member begins an exchange in each interval, and takes part in as many that others begin. Both sides send all.
 	exchanges := 2 / (exchangeInterval.Seconds() * exchangeScale(n+servers))
 	// The random part of the interval is half of its limit on average.
-	full := time.Minute.Seconds() * (1 + float64(antientropy.Scale(n+servers))/2)
+	full := time.Minute.Seconds() * (1 + float64(antientropy.ScaleFactor(n+servers))/2)
 	compare := 1.5 * math.Max(c.SyncCoordinateIntervalMin.Seconds(), members/c.SyncCoordinateRateTarget)
 	sync, coordinates := 2*agents/full, 2*agents/compare
 	return load{
