@@ -58,7 +58,7 @@ func (a *Agent) newACLState(rt *config.Runtime) (*aclState, error) {
 		API:             client.New(a.guard.CheckingTransport(a.clientAPI())),
 		TTL:             rt.ACL.TokenTTL,
 		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, auth.DownExtend),
-		Invalidate:      func(changed func(string) bool) { a.cache.Forget(changed) },
+		Invalidate:      func(changed func(string) bool) { a.cache.InvalidateTokens(changed) },
 	})
 	return &aclState{Resolver: resolver, tokens: tokens, enabledInConfig: rt.ACL.Enabled}, err
 }
@@ -156,7 +156,7 @@ func (a *aclState) dnsTokenCheckComponent(interval time.Duration) lifecycle.Comp
 		for {
 			select {
 			case <-tick.C:
-				_, _ = a.Rights(ctx, a.tokens.DNS(), false) // also evicts the cache entries of an unknown token
+				_, _ = a.PermissionsVersion(ctx, a.tokens.DNSToken(), false) // also evicts the cache entries of an unknown token
 			case <-ctx.Done():
 				return ctx.Err()
 			}

@@ -233,7 +233,7 @@ func New(cfg Config) (_ *Agent, err error) {
 	}
 	opened = append(opened, secure...)
 	a.cache = cache.New(cache.Config{
-		Token: a.acls.tokens.DNS, API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Logger: a.log.With(logging.KeyComponent, "agent.views"),
+		Token: a.acls.tokens.DNSToken, API: client.New(a.clientAPI()), Datacenter: rt.Datacenter, Logger: a.log.With(logging.KeyComponent, "agent.views"),
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime,
 	})
 	if len(rt.DNS) > 0 {
@@ -367,7 +367,7 @@ func (a *Agent) initHTTPServer(rt *config.Runtime, listeners, secure []net.Liste
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, a.log.With(logging.KeyComponent, "agent.http"))
 	a.mux, err = httpapi.NewMux(httpapi.Config{
 		Routes: slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.backend.routes()), Dispatcher: a.backend, Logger: a.log.With(logging.KeyComponent, "agent.http"),
-		NodeName: rt.NodeName, Admit: a.limits.admitRequest, Primary: a.backend.primaryForwarder(), Lineage: a.backend.lineageChecker(), Audit: auditLog, Describe: audit.Describe, DefaultToken: a.acls.tokens.Default, Context: a.acls.WithClient, PermissionsVersion: a.acls.Rights, ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy,
+		NodeName: rt.NodeName, Admit: a.limits.admitRequest, Primary: a.backend.primaryForwarder(), Lineage: a.backend.lineageChecker(), Audit: auditLog, Describe: audit.Describe, DefaultToken: a.acls.tokens.DefaultToken, Context: a.acls.WithClientAddress, PermissionsVersion: a.acls.PermissionsVersion, ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy,
 		Metrics: routeMetrics{a.metrics}, ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
 		TranslateOutside: addressTranslationDatacenter(rt),
 		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints, AllowWriteFrom: allow,

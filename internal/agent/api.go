@@ -31,7 +31,7 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 	}
 	names := &dnsapi.API{
 		Authz:    a.acls,
-		DNSToken: a.acls.tokens.DNS,
+		DNSToken: a.acls.tokens.DNSToken,
 		NodeName: rt.NodeName,
 		Domains:  []string{strings.TrimSuffix(rt.Domain, ".")},
 	}

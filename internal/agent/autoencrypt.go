@@ -19,7 +19,7 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 	switch {
 	case rt.AutoEncrypt.TLS:
 		client := &autoencrypt.Client{
-			TLS: a.tls, Dial: newTCPDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.acls.tokens.Own, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
+			TLS: a.tls, Dial: newTCPDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.acls.tokens.AgentToken, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
 			Request: func(trustDomain string) signer.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
 				servers := a.backend.Roster().Responding()
@@ -38,7 +38,7 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 	case rt.AutoEncrypt.AllowTLS:
 		return []lifecycle.Component{{Name: "authorities of automatic certificates", Run: func(ctx context.Context, ready func()) error {
 			ready()
-			return autoencrypt.FollowRoots(ctx, a.tls, a.leafCerts)
+			return autoencrypt.WatchRoots(ctx, a.tls, a.leafCerts)
 		}}}
 	}
 	return nil

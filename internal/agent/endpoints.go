@@ -84,7 +84,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 			Schedule: a.leaderConfig.snapshots,
 		}),
 		mirrorapi.New(d, a.leaderConfig.mirrors),
-		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), ResolvesInPrimary: a.acls.AsksPrimary}),
+		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), ResolvesInPrimary: a.acls.ResolvesInPrimary}),
 		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: wan.datacenterNames, ExecuteRemote: a.runQueryInDatacenter, Imported: peering.Lookup}),
 		caapi.New(d, caapi.Config{
 			Disabled: !rt.Connect.Enabled, Initial: initialCASettings(rt),
@@ -95,7 +95,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 			Writer:   entries,
 			Disabled: !rt.Connect.Enabled, DefaultAllow: rt.AllowsCalls(), ExplicitDefault: rt.DefaultIntentionPolicy != "",
 			Rules: func(ctx context.Context, token, service string) (*intention.Rules, error) {
-				return a.cache.Rules(ctx, token, service)
+				return a.cache.Intentions(ctx, token, service)
 			},
 		}),
 		federationapi.New(d, federationapi.Config{Names: wan.datacenterNames, API: a.clientAPI(), ProbeServers: func(ctx context.Context, dc string) []forward.ProbeResult {

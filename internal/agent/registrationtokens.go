@@ -22,7 +22,7 @@ type registrationTokens struct{ acls *aclState }
 // becomes the agent's own: `ctl acl init` grants the agent the services of its node, so that they keep working.
 func (t registrationTokens) anonymousToken() string {
 	tokens := t.acls.tokens
-	if !t.acls.Enabled() && tokens.Own() == "" && tokens.ConfigFile() == "" {
+	if !t.acls.Enabled() && tokens.AgentToken() == "" && tokens.ConfigFileToken() == "" {
 		return ""
 	}
 	return acl.AnonymousSecret
@@ -33,9 +33,9 @@ func (t registrationTokens) anonymousToken() string {
 func (t registrationTokens) effectiveToken(stored string) string {
 	switch stored {
 	case "":
-		return t.acls.tokens.Own()
+		return t.acls.tokens.AgentToken()
 	case acl.AnonymousSecret:
-		return cmp.Or(t.acls.tokens.Default(), stored)
+		return cmp.Or(t.acls.tokens.DefaultToken(), stored)
 	default:
 		return stored
 	}

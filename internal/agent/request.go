@@ -19,7 +19,7 @@ import (
 func (a *Agent) agentAPI() client.Transport {
 	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		if r.Token == "" {
-			r.Token = a.acls.tokens.Own()
+			r.Token = a.acls.tokens.AgentToken()
 		}
 		return a.mux.Do(ctx, r)
 	})

@@ -77,7 +77,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	rpcConfig.Metrics = rpc.ServerMetrics{Requests: a.metrics.Counter("rpc.request"), Errors: a.metrics.Counter("rpc.request_error")}
 	r.port = port
 	opsConfig := a.remoteOpsConfig(rt)
-	opsConfig.Port, opsConfig.Rights = port, a.acls.Rights
+	opsConfig.Port, opsConfig.Rights = port, a.acls.PermissionsVersion
 	r.remoteOps = remoteops.New(opsConfig)
 	if r.issuer, err = a.newCredentialIssuer(rt); err != nil {
 		return nil, fmt.Errorf("create the key for credentials: %w", err)
@@ -87,7 +87,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	}
 	var unauthenticatedRPCs []rpc.Registration
 	if rt.AutoEncrypt.AllowTLS {
-		unauthenticatedRPCs = append(unauthenticatedRPCs, autoencrypt.Handle(serve))
+		unauthenticatedRPCs = append(unauthenticatedRPCs, autoencrypt.RegisterRPC(serve))
 	}
 	raft := raftSettings(rt)
 	if a.identity.Get().Peers {
@@ -126,7 +126,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	})
 	r.hub = stream.New(stream.Config{DB: r.DB(), Logger: log})
 	r.stream = &streamapi.API{
-		NodeName: rt.NodeName, Authz: a.acls, Permissions: a.acls.Rights, Local: streamAdapter{a}, StateTopics: r.endpoints.streamTopics(),
+		NodeName: rt.NodeName, Authz: a.acls, Permissions: a.acls.PermissionsVersion, Local: streamAdapter{a}, StateTopics: r.endpoints.streamTopics(),
 		Hub: r.hub, WaitForState: r.Reader().AwaitComplete, Raft: r.Raft(), CheckReachable: newDatacenterProbe(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			remoteReq := *req

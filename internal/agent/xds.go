@@ -87,7 +87,7 @@ func (p *proxyPorts) xdsComponents(rt *config.Runtime, api client.Transport, cer
 
 // authorizeProxy fails unless a token has service:write on some service, which every proxy needs.
 func (a *aclState) authorizeProxy(ctx context.Context, token string) error {
-	return a.RequireAny(ctx, cmp.Or(token, a.tokens.Default()), authz.PermissionsFor(authz.Write, authz.Service))
+	return a.RequireAny(ctx, cmp.Or(token, a.tokens.DefaultToken()), authz.PermissionsFor(authz.Write, authz.Service))
 }
 
 // describeXDSPorts describes the ports to clients, or returns nil.

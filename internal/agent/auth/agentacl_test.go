@@ -21,15 +21,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// servers answers questions about tokens. The rules of a token are those in tokens.
-type servers struct {
-	tokens map[string]string
-	down   bool
-	asked  int
+// fakeServers serves token lookups. tokens maps secrets to their rules.
+type fakeServers struct {
+	tokens   map[string]string
+	down     bool
+	requests int
 }
 
-func (s *servers) Do(_ context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
-	s.asked++
+func (s *fakeServers) Do(_ context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
+	s.requests++
 	if s.down {
 		return 0, nil, nil, errors.New("no server answers")
 	}
@@ -41,8 +41,8 @@ func (s *servers) Do(_ context.Context, _, path string, query url.Values, _ []by
 	return http.StatusOK, nil, b, err
 }
 
-// newClient returns the resolver of a client agent with ACLs that reaches s.
-func newClient(t *testing.T, s *servers, cfg auth.Config) *auth.Resolver {
+// newClientResolver returns the resolver of a client agent with ACLs that reaches s.
+func newClientResolver(t *testing.T, s *fakeServers, cfg auth.Config) *auth.Resolver {
 	t.Helper()
 	cfg.Enabled, cfg.API = true, client.New(s)
 	r, err := auth.NewResolver(cfg)
@@ -56,9 +56,9 @@ const readKeys = `key_prefix "" { policy = "read" }`
 
 func TestResolver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &servers{tokens: map[string]string{"t": readKeys, "anonymous": ""}}
-		r := newClient(t, s, auth.Config{TTL: 30 * time.Second, DownPolicy: auth.DownExtend})
-		may := func(token string) string {
+		s := &fakeServers{tokens: map[string]string{"t": readKeys, "anonymous": ""}}
+		r := newClientResolver(t, s, auth.Config{TTL: 30 * time.Second, DownPolicy: auth.DownExtend})
+		allowed := func(token string) string {
 			t.Helper()
 			auth, err := r.Resolve(t.Context(), token)
 			switch {
@@ -70,65 +70,65 @@ func TestResolver(t *testing.T) {
 			return "no"
 		}
 		for range 3 {
-			if got := may("t"); got != "yes" {
+			if got := allowed("t"); got != "yes" {
 				t.Fatal(got)
 			}
 		}
-		if got := may(""); got != "no" || s.asked != 2 {
-			t.Errorf("without a token: %s; the servers were asked %d times, want 2", got, s.asked)
+		if got := allowed(""); got != "no" || s.requests != 2 {
+			t.Errorf("without a token: %s; the servers were asked %d times, want 2", got, s.requests)
 		}
-		if got := may("unknown"); got != failure.TextACLNotFound {
+		if got := allowed("unknown"); got != failure.TextACLNotFound {
 			t.Errorf("unknown token: %s", got)
 		}
 
-		// A change has effect after the TTL.
+		// A change takes effect after the TTL.
 		s.tokens["t"] = ""
-		if got := may("t"); got != "yes" {
+		if got := allowed("t"); got != "yes" {
 			t.Errorf("within the TTL: %s", got)
 		}
 		time.Sleep(31 * time.Second)
-		if got := may("t"); got != "no" {
+		if got := allowed("t"); got != "no" {
 			t.Errorf("after the TTL: %s", got)
 		}
 
-		// While no server answers, known rules stay.
+		// While no server responds, cached rules stay in effect.
 		s.tokens["t"] = readKeys
 		time.Sleep(31 * time.Second)
-		may("t")
+		allowed("t")
 		s.down = true
 		time.Sleep(time.Hour)
-		if got := may("t"); got != "yes" {
+		if got := allowed("t"); got != "yes" {
 			t.Errorf("known token without servers: %s", got)
 		}
-		if got := may("new"); got != "no" {
+		if got := allowed("new"); got != "no" {
 			t.Errorf("unknown token without servers: %s", got)
 		}
 
-		// A deleted token is forgotten.
+		// A deleted token is evicted.
 		s.down = false
 		delete(s.tokens, "t")
-		if got := may("t"); got != failure.TextACLNotFound {
+		if got := allowed("t"); got != failure.TextACLNotFound {
 			t.Errorf("deleted token: %s", got)
 		}
 		s.down = true
-		if got := may("t"); got != "no" {
+		if got := allowed("t"); got != "no" {
 			t.Errorf("deleted token without servers: %s", got)
 		}
 	})
 }
 
-// TestPrimaryDatacenterReturns lets requests use known rules without waiting for a datacenter that has just failed to answer,
-// but not once it answers others, nor long after the failure.
+// TestPrimaryDatacenterReturns checks that requests use cached rules without waiting for a datacenter that has just
+// failed to respond, but not once it responds to others, nor long after the failure.
 func TestPrimaryDatacenterReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &servers{tokens: map[string]string{"t": readKeys, "other": ""}}
-		r := newClient(t, s, auth.Config{Datacenter: "dc2", Primary: "dc1", TTL: time.Minute, DownPolicy: auth.DownExtend})
+		s := &fakeServers{tokens: map[string]string{"t": readKeys, "other": ""}}
+		r := newClientResolver(t, s, auth.Config{Datacenter: "dc2", Primary: "dc1", TTL: time.Minute, DownPolicy: auth.DownExtend})
 		r.UseState(storetest.Open(t, acl.Module()), nil)
-		resolve := func(when, token string, known bool, asked int) {
+		resolve := func(when, token string, known bool, requests int) {
 			t.Helper()
-			before := s.asked
-			if _, err := r.Resolve(t.Context(), token); (err == nil) != known || s.asked != before+asked {
-				t.Errorf("%s: error %v, asked %d times; want a known token: %t, asked %d times", when, err, s.asked-before, known, asked)
+			before := s.requests
+			if _, err := r.Resolve(t.Context(), token); (err == nil) != known || s.requests != before+requests {
+				t.Errorf("%s: error %v, asked %d times; want a known token: %t, asked %d times", when, err, s.requests-before, known, requests)
 			}
 			synctest.Wait()
 		}
@@ -155,7 +155,7 @@ func TestPrimaryDatacenterReturns(t *testing.T) {
 
 func TestDownPolicies(t *testing.T) {
 	for policy, want := range map[string]bool{auth.DownAllow: true, auth.DownDeny: false, auth.DownExtend: false, auth.DownAsync: false} {
-		r := newClient(t, &servers{down: true}, auth.Config{TTL: time.Second, DownPolicy: policy})
+		r := newClientResolver(t, &fakeServers{down: true}, auth.Config{TTL: time.Second, DownPolicy: policy})
 		auth, err := r.Resolve(t.Context(), "t")
 		if err != nil || auth.Allow(authz.Key, "a", authz.Read) != want {
 			t.Errorf("%s: %v, %v", policy, auth, err)
@@ -169,7 +169,7 @@ func TestTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := s.Own() + s.Default() + s.DNS() + s.ConfigFile(); got != "addd" {
+	if got := s.AgentToken() + s.DefaultToken() + s.DNSToken() + s.ConfigFileToken(); got != "addd" {
 		t.Error(got)
 	}
 	for name, secret := range map[string]string{"agent": "a2", "acl_agent_master_token": "r", "dns": "n"} {
@@ -189,12 +189,12 @@ func TestTokens(t *testing.T) {
 	if err != nil || again.Get() != want {
 		t.Errorf("after a restart: %+v, %v", again.Get(), err)
 	}
-	if info, err := os.Stat(filepath.Join(dir, auth.File)); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(filepath.Join(dir, auth.TokensFile)); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
 
 	// The recovery token needs no server.
-	res := newClient(t, &servers{down: true}, auth.Config{Node: "n1", Tokens: s, DownPolicy: auth.DownDeny})
+	res := newClientResolver(t, &fakeServers{down: true}, auth.Config{Node: "n1", Tokens: s, DownPolicy: auth.DownDeny})
 	auth, err := res.Resolve(t.Context(), "r")
 	if err != nil || !auth.Allow(authz.Agent, "n1", authz.Write) || auth.Allow(authz.Agent, "n2", authz.Read) || !auth.Allow(authz.Node, "n2", authz.Read) {
 		t.Errorf("recovery token: %v, %v", auth, err)

@@ -8,7 +8,7 @@ import (
 
 // Grant contains the permissions of a credential for one request, which stands for a token; see package delegation.
 type Grant struct {
-	// Accessor and Description are those of the token.
+	// Accessor and Description identify the token.
 	Accessor, Description string
 	// Rules are all that is allowed. The default policy does not apply.
 	Rules []rules.Rule
@@ -18,8 +18,8 @@ type Grant struct {
 
 type grantKey struct{}
 
-// granted is the result of looking up a credential.
-type granted struct {
+// resolvedGrant is the result of looking up a credential.
+type resolvedGrant struct {
 	credential string
 	subject    *subject
 	err        error
@@ -28,7 +28,7 @@ type granted struct {
 // WithGrant returns a context in which credential resolves to g. With any other context, and on any other agent, it
 // is an unknown token.
 func WithGrant(ctx context.Context, credential string, g Grant) context.Context {
-	result := &granted{credential: credential, err: g.Err}
+	result := &resolvedGrant{credential: credential, err: g.Err}
 	if g.Err == nil {
 		set := rules.NewSet([]rules.Policy{{Name: "credential", Rules: g.Rules}}, false)
 		result.subject = &subject{Set: set, accessor: g.Accessor, description: g.Description}
@@ -36,9 +36,9 @@ func WithGrant(ctx context.Context, credential string, g Grant) context.Context 
 	return context.WithValue(ctx, grantKey{}, result)
 }
 
-// grantFor returns what WithGrant has stored for a token, or nil.
-func grantFor(ctx context.Context, token string) *granted {
-	if g, ok := ctx.Value(grantKey{}).(*granted); ok && g.credential == token {
+// grantFromContext returns what WithGrant has stored for a token, or nil.
+func grantFromContext(ctx context.Context, token string) *resolvedGrant {
+	if g, ok := ctx.Value(grantKey{}).(*resolvedGrant); ok && g.credential == token {
 		return g
 	}
 	return nil

@@ -17,32 +17,32 @@ import (
 
 type clientKey struct{}
 
-// WithClient returns a context for the handler of a request, which contains the address of the client while refusals are
-// recorded.
-func (r *Resolver) WithClient(ctx context.Context, remote string) context.Context {
+// WithClientAddress returns a context for a request's handler. While denials are recorded, it contains the client's
+// address.
+func (r *Resolver) WithClientAddress(ctx context.Context, remoteAddr string) context.Context {
 	if r.Phase() != acl.Permissive {
 		return ctx
 	}
-	host, _, err := net.SplitHostPort(remote)
+	host, _, err := net.SplitHostPort(remoteAddr)
 	if err != nil {
-		host = remote // a Unix socket
+		host = remoteAddr // a Unix socket
 	}
 	return context.WithValue(ctx, clientKey{}, host)
 }
 
-// lenient allows everything but access to ACLs, and records what the token may not do.
-type lenient struct {
+// permissiveAuthorizer allows everything but access to ACLs, and records what the token's rules would deny.
+type permissiveAuthorizer struct {
 	authz.Authorizer
-	trace   *authz.Trace
-	refused *refusals
-	from    string
+	trace      *authz.Trace
+	denials    *denialLog
+	clientAddr string
 }
 
 // Strict implements authz.Lenient.
-func (l *lenient) Strict() authz.Authorizer { return l.Authorizer }
+func (l *permissiveAuthorizer) Strict() authz.Authorizer { return l.Authorizer }
 
 // Subject implements authz.Subject.
-func (l *lenient) Subject() string {
+func (l *permissiveAuthorizer) Subject() string {
 	if s, ok := l.Authorizer.(authz.Subject); ok {
 		return s.Subject()
 	}
@@ -50,7 +50,7 @@ func (l *lenient) Subject() string {
 }
 
 // Explain returns the decision of the rules.
-func (l *lenient) Explain(r authz.Resource, name string, a authz.Access) rules.Decision {
+func (l *permissiveAuthorizer) Explain(r authz.Resource, name string, a authz.Access) rules.Decision {
 	if e, ok := l.Authorizer.(rules.Explainer); ok {
 		return e.Explain(r, name, a)
 	}
@@ -58,26 +58,26 @@ func (l *lenient) Explain(r authz.Resource, name string, a authz.Access) rules.D
 }
 
 // Allow implements authz.Authorizer.
-func (l *lenient) Allow(r authz.Resource, name string, a authz.Access) bool {
-	return l.Authorizer.Allow(r, name, a) || l.forgive(r, name, a)
+func (l *permissiveAuthorizer) Allow(r authz.Resource, name string, a authz.Access) bool {
+	return l.Authorizer.Allow(r, name, a) || l.allowAndRecord(r, name, a)
 }
 
 // AllowPrefix implements authz.Authorizer.
-func (l *lenient) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool {
-	return l.Authorizer.AllowPrefix(r, prefix, a) || l.forgive(r, prefix+"…", a)
+func (l *permissiveAuthorizer) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool {
+	return l.Authorizer.AllowPrefix(r, prefix, a) || l.allowAndRecord(r, prefix+"…", a)
 }
 
-func (l *lenient) forgive(r authz.Resource, name string, a authz.Access) bool {
+func (l *permissiveAuthorizer) allowAndRecord(r authz.Resource, name string, a authz.Access) bool {
 	if r == authz.ACL {
 		return false // tokens must stay secret
 	}
-	l.refused.add(l.Subject(), l.from, r, name, a)
+	l.denials.record(l.Subject(), l.clientAddr, r, name, a)
 	return l.trace.RecordDecision(true)
 }
 
-// Refused is what requests of a client need, and its token does not permit.
-type Refused struct {
-	// Accessor is that of the token, or "" for requests without one. Client is its address.
+// Denial is a permission that a client's requests need and its token lacks.
+type Denial struct {
+	// Accessor is the token's accessor ID, or "" for requests without a token. Client is the client's address.
 	Accessor, Client string
 	Resource         authz.Resource
 	Access           authz.Access
@@ -89,28 +89,28 @@ type Refused struct {
 }
 
 const (
-	// maxRefused is the number of different refusals that are recorded, and maxNames the number of names of each.
-	maxRefused = 1000
+	// maxDenials is the number of distinct denials that are recorded, and maxNames the number of names in each.
+	maxDenials = 1000
 	maxNames   = 5
 )
 
-type refusals struct {
+type denialLog struct {
 	mu   sync.Mutex
-	list []*Refused
+	list []*Denial
 }
 
-func (r *refusals) add(accessor, client string, resource authz.Resource, name string, access authz.Access) {
+func (r *denialLog) record(accessor, client string, resource authz.Resource, name string, access authz.Access) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	i := slices.IndexFunc(r.list, func(f *Refused) bool {
+	i := slices.IndexFunc(r.list, func(f *Denial) bool {
 		return f.Accessor == accessor && f.Client == client && f.Resource == resource && f.Access == access
 	})
 	if i < 0 {
-		if len(r.list) >= maxRefused {
+		if len(r.list) >= maxDenials {
 			return
 		}
 		i = len(r.list)
-		r.list = append(r.list, &Refused{Accessor: accessor, Client: client, Resource: resource, Access: access})
+		r.list = append(r.list, &Denial{Accessor: accessor, Client: client, Resource: resource, Access: access})
 	}
 	f := r.list[i]
 	f.Requests++
@@ -120,37 +120,37 @@ func (r *refusals) add(accessor, client string, resource authz.Resource, name st
 	}
 }
 
-// clear removes the refusals of a client, or all if client is "".
-func (r *refusals) clear(client string) {
+// clearForClient removes a client's denials, or all if client is "".
+func (r *denialLog) clearForClient(client string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.list = slices.DeleteFunc(r.list, func(f *Refused) bool { return client == "" || f.Client == client })
+	r.list = slices.DeleteFunc(r.list, func(f *Denial) bool { return client == "" || f.Client == client })
 }
 
-// all returns copies, sorted by client.
-func (r *refusals) all() []Refused {
+// sortedDenials returns copies of the denials, sorted by client.
+func (r *denialLog) sortedDenials() []Denial {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	list := make([]Refused, len(r.list))
+	list := make([]Denial, len(r.list))
 	for i, f := range r.list {
 		list[i] = *f
 		list[i].Names = slices.Sorted(slices.Values(f.Names))
 	}
-	slices.SortStableFunc(list, func(a, b Refused) int {
+	slices.SortStableFunc(list, func(a, b Denial) int {
 		return cmp.Or(cmp.Compare(a.Client, b.Client), cmp.Compare(a.Accessor, b.Accessor))
 	})
 	return list
 }
 
-// Refused returns what requests lacked in the permissive phase, by client.
-func (r *Resolver) Refused() []Refused { return r.refused.all() }
+// Denials returns the permissions that requests lacked in the permissive phase, sorted by client.
+func (r *Resolver) Denials() []Denial { return r.denials.sortedDenials() }
 
-// Routes returns the route that reports what this agent would refuse.
+// Routes returns the route that reports what this agent would deny.
 func (r *Resolver) Routes() []httpapi.Route {
 	return []httpapi.Route{{Method: http.MethodGet, Pattern: "/v1/ctl/acl/refused", Where: httpapi.Local, Handle: func(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
 		if err := authz.Require(ctx, r.Strict(), req.Options.Token, authz.Agent, r.cfg.Node, authz.Read); err != nil {
 			return nil, err
 		}
-		return &httpapi.Response{Body: r.Refused()}, nil
+		return &httpapi.Response{Body: r.Denials()}, nil
 	}}}
 }

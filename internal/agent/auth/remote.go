@@ -24,131 +24,131 @@ const (
 	DownAsync  = "async-cache"
 )
 
-// maxAge is the maximum age of rules for those who ask for current ones.
-const maxAge = 2 * time.Second
+// maxFreshAge is the maximum age of cached rules for callers that request fresh ones.
+const maxFreshAge = 2 * time.Second
 
 // remoteTokens looks up tokens at another agent, and caches them.
 type remoteTokens struct {
 	cfg *Config
-	// primary is the datacenter to query, for a server of a secondary one. It is "" on a client agent, which queries a server
-	// of its own.
-	primary string
-	asked   singleflight.Group
-	mu      sync.Mutex
-	known   map[string]*entry
-	// away is the time of the last request to the primary datacenter, if it did not answer. Requests of clients do not wait
-	// for it again.
-	away time.Time
+	// primary is the datacenter that a server in a secondary datacenter queries. It is "" on a client agent, which
+	// queries a server in its own datacenter.
+	primary  string
+	inflight singleflight.Group
+	mu       sync.Mutex
+	cached   map[string]*remoteEntry
+	// lastFailure is the time of the last request to the primary datacenter, if it got no response. Client requests do
+	// not wait for that datacenter again.
+	lastFailure time.Time
 }
 
-// entry is a cached token.
-type entry struct {
+// remoteEntry is a cached token.
+type remoteEntry struct {
 	subject
-	policies []aclapi.PolicyText // of the Set
-	read     time.Time
+	policies  []aclapi.PolicyText // of the Set
+	fetchedAt time.Time
 }
 
 func newRemoteTokens(cfg *Config, primary string) *remoteTokens {
-	return &remoteTokens{cfg: cfg, primary: primary, known: map[string]*entry{}}
+	return &remoteTokens{cfg: cfg, primary: primary, cached: map[string]*remoteEntry{}}
 }
 
-// expire makes the next request with each token ask a server for its rules. Until one answers, the known ones have effect,
-// according to the down policy.
-func (r *remoteTokens) expire() {
+// expireAll makes the next request with each token fetch its rules from a server. Until one responds, the down policy
+// decides whether the cached rules apply.
+func (r *remoteTokens) expireAll() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for token, e := range r.known {
+	for token, e := range r.cached {
 		old := *e
-		old.read = time.Time{}
-		r.known[token] = &old
+		old.fetchedAt = time.Time{}
+		r.cached[token] = &old
 	}
 }
 
-func (r *remoteTokens) lookup(ctx context.Context, token string) (*subject, error) {
-	e, err := r.get(ctx, token)
+func (r *remoteTokens) lookupSubject(ctx context.Context, token string) (*subject, error) {
+	e, err := r.getOrFetchEntry(ctx, token)
 	if err != nil {
 		return nil, err
 	}
 	return &e.subject, nil
 }
 
-// get returns the entry of a token, or that of the down policy.
-func (r *remoteTokens) get(ctx context.Context, token string) (*entry, error) {
+// getOrFetchEntry returns a token's entry, or the down policy's.
+func (r *remoteTokens) getOrFetchEntry(ctx context.Context, token string) (*remoteEntry, error) {
 	r.mu.Lock()
-	e := r.known[token]
+	e := r.cached[token]
 	r.mu.Unlock()
 	now, ttl := time.Now(), r.cfg.TTL
-	if ctx.Value(nowKey{}) != nil {
-		ttl = min(ttl, maxAge)
+	if ctx.Value(freshKey{}) != nil {
+		ttl = min(ttl, maxFreshAge)
 	}
-	if e != nil && e.expired(now) {
+	if e != nil && e.isExpired(now) {
 		e = nil
 	}
 	switch {
-	case e != nil && now.Sub(e.read) < ttl:
+	case e != nil && now.Sub(e.fetchedAt) < ttl:
 		return e, nil
 	case e != nil && r.cfg.DownPolicy == DownAsync:
-		go func() { _, _ = r.refresh(context.WithoutCancel(ctx), token) }() // the next request tries again
+		go func() { _, _ = r.refreshEntry(context.WithoutCancel(ctx), token) }() // the next request tries again
 		return e, nil
 	}
-	if e != nil && r.isAway(ctx, token) { // a token that was never seen may be valid: the datacenter may have returned
-		return r.down(e), nil
+	if e != nil && r.isPrimaryDown(ctx, token) { // an uncached token may be valid: the datacenter may have recovered
+		return r.applyDownPolicy(e), nil
 	}
-	fresh, err := r.refresh(ctx, token)
+	fresh, err := r.refreshEntry(ctx, token)
 	switch {
 	case err == nil:
 		return fresh, nil
 	case failure.Is(err, failure.PermissionDenied):
-		return nil, err // an answer: the token is unknown
+		return nil, err // a definite response: the token is unknown
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
-	return r.down(e), nil
+	return r.applyDownPolicy(e), nil
 }
 
 const (
-	// awayPause is the time between two attempts to reach a datacenter that did not answer.
-	awayPause = time.Second
-	// awayTime is the time for which requests do not wait for it after an attempt. Longer lets rules have effect that may have
-	// changed since; shorter lets more requests wait.
-	awayTime = 30 * time.Second
+	// primaryRetryInterval is the time between two attempts to reach an unresponsive primary datacenter.
+	primaryRetryInterval = time.Second
+	// primaryDownPeriod is the time after a failed attempt during which requests do not wait for it. Longer keeps
+	// possibly outdated rules in effect; shorter makes more requests wait.
+	primaryDownPeriod = 30 * time.Second
 )
 
-// isAway reports whether the primary datacenter did not answer a short time ago. From time to time, it asks again in the
+// isPrimaryDown reports whether the primary datacenter recently failed to respond. It periodically retries in the
 // background.
-func (r *remoteTokens) isAway(ctx context.Context, token string) bool {
+func (r *remoteTokens) isPrimaryDown(ctx context.Context, token string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	since := now.Sub(r.away)
-	if since > awayTime {
+	since := now.Sub(r.lastFailure)
+	if since > primaryDownPeriod {
 		return false
 	}
-	if since > awayPause {
-		r.away = now
-		go func() { _, _ = r.refresh(context.WithoutCancel(ctx), token) }() // it records whether there is an answer
+	if since > primaryRetryInterval {
+		r.lastFailure = now
+		go func() { _, _ = r.refreshEntry(context.WithoutCancel(ctx), token) }() // records whether there is a response
 	}
 	return true
 }
 
-// setAway records whether the primary datacenter did not answer.
-func (r *remoteTokens) setAway(away bool) {
+// setPrimaryDown records whether the primary datacenter failed to respond.
+func (r *remoteTokens) setPrimaryDown(down bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.away = time.Time{}
-	if away {
-		r.away = time.Now()
+	r.lastFailure = time.Time{}
+	if down {
+		r.lastFailure = time.Now()
 	}
 }
 
-// rules returns the rules of a token, for client agents. It fails as NoServer while they are unknown because the primary
-// datacenter does not answer.
-func (r *remoteTokens) rules(ctx context.Context, token string) (*aclapi.Rules, error) {
-	e, err := r.get(ctx, token)
+// rulesForToken returns a token's rules, for client agents. It fails as NoServer while they are unknown because the
+// primary datacenter is unreachable.
+func (r *remoteTokens) rulesForToken(ctx context.Context, token string) (*aclapi.Rules, error) {
+	e, err := r.getOrFetchEntry(ctx, token)
 	if err != nil {
 		return nil, err
 	}
-	if e.read.IsZero() {
+	if e.fetchedAt.IsZero() {
 		return nil, failure.Newf(failure.NoServer, "the primary datacenter %s does not answer, and the rules of the token are unknown here", r.primary)
 	}
 	found := &aclapi.Rules{AccessorID: e.accessor, Description: e.description, Policies: e.policies}
@@ -158,8 +158,8 @@ func (r *remoteTokens) rules(ctx context.Context, token string) (*aclapi.Rules, 
 	return found, nil
 }
 
-// down returns the result while no server answers. known may be nil.
-func (r *remoteTokens) down(known *entry) *entry {
+// applyDownPolicy returns the entry to use while no server responds. cached may be nil.
+func (r *remoteTokens) applyDownPolicy(cached *remoteEntry) *remoteEntry {
 	allow := r.cfg.Allow
 	switch r.cfg.DownPolicy {
 	case DownAllow:
@@ -167,35 +167,35 @@ func (r *remoteTokens) down(known *entry) *entry {
 	case DownDeny:
 		allow = false
 	default:
-		if known != nil {
-			return known
+		if cached != nil {
+			return cached
 		}
 	}
-	return &entry{subject: subject{Set: rules.NewSet(nil, allow), accessor: "primary-dc-down"}}
+	return &remoteEntry{subject: subject{Set: rules.NewSet(nil, allow), accessor: "primary-dc-down"}}
 }
 
-// refresh gets the rules of a token from a server. Requests for the same token at the same time share an answer.
-func (r *remoteTokens) refresh(ctx context.Context, token string) (*entry, error) {
-	result := r.asked.DoChan(token, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout)
+// refreshEntry fetches a token's rules from a server. Concurrent calls for the same token share one request.
+func (r *remoteTokens) refreshEntry(ctx context.Context, token string) (*remoteEntry, error) {
+	result := r.inflight.DoChan(token, func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
 		defer cancel()
-		return r.ask(ctx, token)
+		return r.fetchEntry(ctx, token)
 	})
 	select {
 	case res := <-result:
 		if res.Err != nil {
 			return nil, res.Err
 		}
-		return res.Val.(*entry), nil
+		return res.Val.(*remoteEntry), nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// askTimeout is the time after which a server counts as unreachable.
-const askTimeout = 10 * time.Second
+// fetchTimeout is the time after which a server counts as unreachable.
+const fetchTimeout = 10 * time.Second
 
-func (r *remoteTokens) ask(ctx context.Context, token string) (*entry, error) {
+func (r *remoteTokens) fetchEntry(ctx context.Context, token string) (*remoteEntry, error) {
 	secret := token
 	if secret == "" {
 		secret = acl.AnonymousSecret // the API would use the agent's token
@@ -206,22 +206,22 @@ func (r *remoteTokens) ask(ctx context.Context, token string) (*entry, error) {
 		o.Query = url.Values{aclapi.RulesDatacenterParam: {r.cfg.Datacenter}}
 	}
 	_, err := r.cfg.API.Get(ctx, aclapi.RulesPath, o, &found)
-	refused := failure.Is(err, failure.PermissionDenied)
-	r.setAway(r.primary != "" && err != nil && !refused)
+	denied := failure.Is(err, failure.PermissionDenied)
+	r.setPrimaryDown(r.primary != "" && err != nil && !denied)
 	if err != nil {
-		if refused {
+		if denied {
 			r.mu.Lock()
-			old := r.known[token]
-			delete(r.known, token)
+			old := r.cached[token]
+			delete(r.cached, token)
 			r.mu.Unlock()
 			if old != nil {
-				r.cfg.invalidate(token)
+				r.cfg.invalidateToken(token)
 			}
 			err = client.StripStatus(err)
 		}
 		return nil, err
 	}
-	e := &entry{read: time.Now(), policies: found.Policies}
+	e := &remoteEntry{fetchedAt: time.Now(), policies: found.Policies}
 	e.accessor, e.description = found.AccessorID, found.Description
 	if token == "" {
 		e.accessor = ""
@@ -230,11 +230,11 @@ func (r *remoteTokens) ask(ctx context.Context, token string) (*entry, error) {
 		e.expires = time.Unix(0, found.Expires)
 	}
 	r.mu.Lock()
-	old := r.known[token]
+	old := r.cached[token]
 	r.mu.Unlock()
 	if old != nil && slices.Equal(old.policies, e.policies) {
 		e.Set = old.Set
-		r.keep(token, e)
+		r.storeEntry(token, e)
 		return e, nil
 	}
 	var policies []rules.Policy
@@ -246,20 +246,20 @@ func (r *remoteTokens) ask(ctx context.Context, token string) (*entry, error) {
 		policies = append(policies, rules.Policy{Name: p.Name, Rules: parsed})
 	}
 	e.Set = rules.NewSet(policies, r.cfg.Allow)
-	r.keep(token, e)
+	r.storeEntry(token, e)
 	if old != nil {
-		r.cfg.invalidate(token)
+		r.cfg.invalidateToken(token)
 	}
 	return e, nil
 }
 
-func (r *remoteTokens) keep(token string, e *entry) {
+func (r *remoteTokens) storeEntry(token string, e *remoteEntry) {
 	r.mu.Lock()
-	full := len(r.known) >= maxCached
+	full := len(r.cached) >= maxCached
 	if full {
-		r.known = map[string]*entry{}
+		r.cached = map[string]*remoteEntry{}
 	}
-	r.known[token] = e
+	r.cached[token] = e
 	r.mu.Unlock()
 	if full {
 		r.cfg.invalidateAll() // a change of the evicted tokens would not be noticed

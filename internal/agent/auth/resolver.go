@@ -28,8 +28,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// PhaseFile is the file in the data directory with the last phase that the agent knew. After a restart it has effect until
-// the agent reaches its cluster.
+// PhaseFile is the file in the data directory with the last ACL phase that the agent knew. After a restart that phase
+// applies until the agent reaches its cluster.
 const PhaseFile = "acl-phase"
 
 // maxCached is the number of tokens whose rules are cached. When there are more, the cache is emptied.
@@ -45,7 +45,7 @@ type Config struct {
 	Enabled bool
 	// Dir is the directory of PhaseFile; "" does not store the phase.
 	Dir string
-	// Node and Datacenter are those of the agent. Primary is the primary datacenter; "" means Datacenter.
+	// Node and Datacenter identify the agent. Primary is the primary datacenter; "" means Datacenter.
 	Node, Datacenter, Primary string
 	// Allow is the result for requests without a matching rule.
 	Allow bool
@@ -60,20 +60,22 @@ type Config struct {
 	TTL        time.Duration
 	DownPolicy string
 
-	// Invalidate, if set, is called after the permissions of the tokens that changed selects may have changed. Whatever was
-	// read with these tokens must be dropped.
+	// Invalidate, if set, is called when the permissions of some tokens may have changed; changed selects them.
+	// Whatever was read with these tokens must be dropped.
 	Invalidate func(changed func(token string) bool)
 }
 
-func (c *Config) invalidate(token string) { c.Invalidate(func(t string) bool { return t == token }) }
-func (c *Config) invalidateAll()          { c.Invalidate(func(string) bool { return true }) }
+func (c *Config) invalidateToken(token string) {
+	c.Invalidate(func(t string) bool { return t == token })
+}
+func (c *Config) invalidateAll() { c.Invalidate(func(string) bool { return true }) }
 
 // Resolver implements authz.Resolver for an agent. It may be used concurrently.
 type Resolver struct {
 	cfg      Config
 	path     string // of PhaseFile; "" if the phase is not stored
 	phase    atomic.Uint32
-	refused  refusals
+	denials  denialLog
 	recovery *subject
 	state    *stateTokens  // nil on a client agent
 	remote   *remoteTokens // nil on a server of the primary datacenter
@@ -93,7 +95,7 @@ func (s *subject) Subject() string { return s.accessor }
 // Description implements authz.Describer.
 func (s *subject) Description() string { return s.description }
 
-func (s *subject) expired(now time.Time) bool { return !s.expires.IsZero() && !now.Before(s.expires) }
+func (s *subject) isExpired(now time.Time) bool { return !s.expires.IsZero() && !now.Before(s.expires) }
 
 // NewResolver returns the resolver of a client agent; a server also calls [Resolver.UseState]. It fails as Invalid if
 // PhaseFile is corrupt.
@@ -152,7 +154,7 @@ func (r *Resolver) effectivePhase() acl.Phase {
 	if p == acl.Enforcing || r.state == nil {
 		return p
 	}
-	return max(p, r.state.phase())
+	return max(p, r.state.currentPhase())
 }
 
 // Enabled reports whether ACLs are in any phase but acl.Off.
@@ -161,12 +163,12 @@ func (r *Resolver) Enabled() bool { return r.effectivePhase() != acl.Off }
 // ExpireCache makes the next request with each cached token fetch its rules again. While that fails, the down policy applies.
 func (r *Resolver) ExpireCache() {
 	if r.remote != nil {
-		r.remote.expire()
+		r.remote.expireAll()
 	}
 }
 
-// SetPhase sets the phase and stores it. It changes the permissions of all tokens. An error means that the phase has effect
-// but is not stored.
+// SetPhase sets the phase and stores it. It changes the permissions of all tokens. An error means that the phase is in
+// effect but is not stored.
 func (r *Resolver) SetPhase(p acl.Phase) error {
 	if r.Phase() == p {
 		return nil
@@ -175,7 +177,7 @@ func (r *Resolver) SetPhase(p acl.Phase) error {
 	r.phase.Store(uint32(p))
 	r.cfg.invalidateAll()
 	if p != acl.Permissive {
-		r.refused.clear("")
+		r.denials.clearForClient("")
 	}
 	if r.path == "" {
 		return nil
@@ -183,21 +185,22 @@ func (r *Resolver) SetPhase(p acl.Phase) error {
 	return durable.Write(r.path, []byte(p.String()))
 }
 
-// lookup returns the token with a secret, whatever the phase. It fails as PermissionDenied if there is none.
-func (r *Resolver) lookup(ctx context.Context, token string) (*subject, error) {
-	if g := grantFor(ctx, token); g != nil {
+// lookupSubject returns the subject for a secret, regardless of the phase. It fails as PermissionDenied if there is
+// none.
+func (r *Resolver) lookupSubject(ctx context.Context, token string) (*subject, error) {
+	if g := grantFromContext(ctx, token); g != nil {
 		return g.subject, g.err
 	}
 	if r.isRecoveryToken(token) {
 		return r.recovery, nil
 	}
-	switch here, err := r.inState(token); {
+	switch fromState, err := r.isResolvedFromState(token); {
 	case err != nil:
 		return nil, err
-	case here:
-		return r.state.lookup(ctx, token)
+	case fromState:
+		return r.state.lookupSubject(ctx, token)
 	default:
-		return r.remote.lookup(ctx, token)
+		return r.remote.lookupSubject(ctx, token)
 	}
 }
 
@@ -208,36 +211,36 @@ func (r *Resolver) isRecoveryToken(token string) bool {
 	return subtle.ConstantTimeCompare([]byte(token), []byte(r.cfg.Tokens.Get().AgentRecovery)) == 1
 }
 
-// inState reports whether the state of this agent is authoritative for a token. In a secondary datacenter it is for local
-// tokens, and for all once they have been replicated.
-func (r *Resolver) inState(token string) (bool, error) {
+// isResolvedFromState reports whether this agent's state is authoritative for a token. In a secondary datacenter it is
+// for local tokens, and for all tokens once they have been replicated.
+func (r *Resolver) isResolvedFromState(token string) (bool, error) {
 	if r.state == nil || r.remote == nil {
 		return r.state != nil, nil
 	}
 	if r.cfg.ReplicateTokens {
-		if done, err := r.state.bootstrapped(); done || err != nil {
+		if done, err := r.state.isBootstrapped(); done || err != nil {
 			return done, err
 		}
 	}
-	return r.state.isLocal(token)
+	return r.state.isLocalToken(token)
 }
 
-// AsksPrimary reports whether this server resolves a token in the primary datacenter rather than in its own state.
-func (r *Resolver) AsksPrimary(token string) bool {
-	here, err := r.inState(token)
-	return r.state != nil && err == nil && !here
+// ResolvesInPrimary reports whether this server resolves a token in the primary datacenter rather than in its own state.
+func (r *Resolver) ResolvesInPrimary(token string) bool {
+	fromState, err := r.isResolvedFromState(token)
+	return r.state != nil && err == nil && !fromState
 }
 
 // Resolve implements authz.Resolver. It records its decisions in the authz.Trace of ctx.
 func (r *Resolver) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
-	return r.resolve(ctx, token, r.effectivePhase())
+	return r.resolveInPhase(ctx, token, r.effectivePhase())
 }
 
-func (r *Resolver) resolve(ctx context.Context, token string, phase acl.Phase) (authz.Authorizer, error) {
+func (r *Resolver) resolveInPhase(ctx context.Context, token string, phase acl.Phase) (authz.Authorizer, error) {
 	if phase == acl.Off {
 		return authz.Open{}.Resolve(ctx, token)
 	}
-	s, err := r.lookup(ctx, token)
+	s, err := r.lookupSubject(ctx, token)
 	if phase == acl.Permissive && failure.Is(err, failure.PermissionDenied) {
 		s = &subject{Set: rules.NewSet(nil, false), accessor: "an unknown token"}
 	} else if err != nil {
@@ -245,27 +248,27 @@ func (r *Resolver) resolve(ctx context.Context, token string, phase acl.Phase) (
 	}
 	trace := authz.TraceFromContext(ctx)
 	trace.RecordResolve()
-	auth := &traced{s, trace}
+	auth := &tracedAuthorizer{s, trace}
 	if phase == acl.Permissive {
 		from, _ := ctx.Value(clientKey{}).(string)
-		return &lenient{auth, trace, &r.refused, from}, nil
+		return &permissiveAuthorizer{auth, trace, &r.denials, from}, nil
 	}
 	return auth, nil
 }
 
-// traced is a subject that records in the trace of a request that it has granted a permission.
-type traced struct {
+// tracedAuthorizer is a subject that records in the request's trace that it has granted a permission.
+type tracedAuthorizer struct {
 	*subject
 	trace *authz.Trace
 }
 
 // Allow implements authz.Authorizer.
-func (t *traced) Allow(r authz.Resource, name string, a authz.Access) bool {
+func (t *tracedAuthorizer) Allow(r authz.Resource, name string, a authz.Access) bool {
 	return t.trace.RecordDecision(t.Set.Allow(r, name, a))
 }
 
 // AllowPrefix implements authz.Authorizer.
-func (t *traced) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool {
+func (t *tracedAuthorizer) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool {
 	return t.trace.RecordDecision(t.Set.AllowPrefix(r, prefix, a))
 }
 
@@ -274,7 +277,7 @@ func (r *Resolver) RequireAny(ctx context.Context, token string, permissions []a
 	if r.effectivePhase() != acl.Enforcing {
 		return nil
 	}
-	s, err := r.lookup(ctx, token)
+	s, err := r.lookupSubject(ctx, token)
 	if err != nil {
 		return delayDenial(ctx, err)
 	}
@@ -294,36 +297,36 @@ func delayDenial(ctx context.Context, err error) error {
 	return err
 }
 
-// Strict returns a resolver that enforces rules also in the permissive phase, for what would last beyond it.
-func (r *Resolver) Strict() authz.Resolver { return strict{r} }
+// Strict returns a resolver that enforces rules even in the permissive phase, for operations whose effects outlast it.
+func (r *Resolver) Strict() authz.Resolver { return strictResolver{r} }
 
-type strict struct{ r *Resolver }
+type strictResolver struct{ r *Resolver }
 
 // Resolve implements authz.Resolver.
-func (s strict) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
+func (s strictResolver) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
 	if !s.r.Enabled() {
-		return s.r.resolve(ctx, token, acl.Off)
+		return s.r.resolveInPhase(ctx, token, acl.Off)
 	}
-	return s.r.resolve(ctx, token, acl.Enforcing)
+	return s.r.resolveInPhase(ctx, token, acl.Enforcing)
 }
 
-// rights identifies the permissions of a token: they are the same while it is.
-type rights struct {
+// permissionsVersion identifies a token's permissions: equal values mean unchanged permissions.
+type permissionsVersion struct {
 	phase acl.Phase
 	set   *rules.Set
 }
 
-// Rights returns a value that changes when the permissions of a token change, and fails for an unknown token. If now is
-// true, a client agent queries a server unless it did within the last seconds.
-func (r *Resolver) Rights(ctx context.Context, token string, now bool) (any, error) {
-	current := rights{phase: r.effectivePhase()}
+// PermissionsVersion returns a value that changes when a token's permissions change, and fails for an unknown token. If
+// fresh is true, a client agent queries a server unless it did so within the last few seconds.
+func (r *Resolver) PermissionsVersion(ctx context.Context, token string, fresh bool) (any, error) {
+	current := permissionsVersion{phase: r.effectivePhase()}
 	if current.phase == acl.Off {
 		return current, nil
 	}
-	if now {
-		ctx = context.WithValue(ctx, nowKey{}, true)
+	if fresh {
+		ctx = context.WithValue(ctx, freshKey{}, true)
 	}
-	s, err := r.lookup(ctx, token)
+	s, err := r.lookupSubject(ctx, token)
 	if err == nil {
 		current.set = s.Set
 	} else if current.phase == acl.Permissive {
@@ -332,8 +335,8 @@ func (r *Resolver) Rights(ctx context.Context, token string, now bool) (any, err
 	return current, err
 }
 
-// nowKey is the key of a context that requests current permissions.
-type nowKey struct{}
+// freshKey is the context key that requests fresh permissions.
+type freshKey struct{}
 
 // RulesFor returns the rules that a token has in a datacenter, for the agents that resolve it there. Only servers may call
 // it. It fails as PermissionDenied if the token does not exist, which a local token does only in its own datacenter, and as
@@ -342,13 +345,13 @@ func (r *Resolver) RulesFor(ctx context.Context, token, datacenter string) (*acl
 	if _, err := r.Resolve(ctx, token); err != nil {
 		return nil, err // unknown or expired; on success, the state is current enough to contain the token
 	}
-	switch here, err := r.inState(token); {
+	switch fromState, err := r.isResolvedFromState(token); {
 	case err != nil:
 		return nil, err
-	case here:
-		return r.state.rules(ctx, token, cmp.Or(datacenter, r.cfg.Datacenter))
+	case fromState:
+		return r.state.rulesForToken(ctx, token, cmp.Or(datacenter, r.cfg.Datacenter))
 	default:
-		return r.remote.rules(ctx, token)
+		return r.remote.rulesForToken(ctx, token)
 	}
 }
 
@@ -358,7 +361,7 @@ func (r *Resolver) TokenForRemoteDC(token string) string {
 	if r.state == nil || token == "" {
 		return token
 	}
-	if local, err := r.state.isLocal(token); local || err != nil {
+	if local, err := r.state.isLocalToken(token); local || err != nil {
 		return ""
 	}
 	return token

@@ -18,7 +18,7 @@ func TestPhases(t *testing.T) {
 	dir := t.TempDir()
 	invalidated := 0
 	cfg := auth.Config{
-		Dir: dir, Node: "n1", TTL: time.Hour, API: client.New(&servers{tokens: map[string]string{"reader": readKeys}}),
+		Dir: dir, Node: "n1", TTL: time.Hour, API: client.New(&fakeServers{tokens: map[string]string{"reader": readKeys}}),
 		Invalidate: func(changed func(string) bool) {
 			if changed("any token") {
 				invalidated++
@@ -29,9 +29,9 @@ func TestPhases(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	may := func(token string, r authz.Resource, access authz.Access) bool {
+	allowed := func(token string, r authz.Resource, access authz.Access) bool {
 		t.Helper()
-		return authz.Require(g.WithClient(t.Context(), "10.0.0.1:4000"), g, token, r, "a", access) == nil
+		return authz.Require(g.WithClientAddress(t.Context(), "10.0.0.1:4000"), g, token, r, "a", access) == nil
 	}
 	for _, c := range []struct {
 		phase                                        acl.Phase
@@ -47,16 +47,16 @@ func TestPhases(t *testing.T) {
 		if invalidated != int(c.phase) {
 			t.Errorf("%s: cached responses were dropped %d times, want once for each change of the phase", c.phase, invalidated)
 		}
-		if got := may("reader", authz.Key, authz.Read); got != c.read {
+		if got := allowed("reader", authz.Key, authz.Read); got != c.read {
 			t.Errorf("%s: a right: %t", c.phase, got)
 		}
-		if got := may("reader", authz.Key, authz.Write); got != c.write {
+		if got := allowed("reader", authz.Key, authz.Write); got != c.write {
 			t.Errorf("%s: a missing right: %t", c.phase, got)
 		}
-		if got := may("other", authz.Key, authz.Read); got != c.unknown {
+		if got := allowed("other", authz.Key, authz.Read); got != c.unknown {
 			t.Errorf("%s: an unknown token: %t", c.phase, got)
 		}
-		if got := may("reader", authz.ACL, authz.Read); got != c.readACL {
+		if got := allowed("reader", authz.ACL, authz.Read); got != c.readACL {
 			t.Errorf("%s: reading tokens: %t", c.phase, got)
 		}
 		if got := authz.RequirePrefix(t.Context(), g, "reader", authz.Key, "a", authz.Write) == nil; got != c.writePrefixed {
@@ -73,12 +73,12 @@ func TestPhases(t *testing.T) {
 		if !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("refusals without a token: %v, %v", resp, err)
 		}
-		for _, want := range []auth.Refused{
+		for _, want := range []auth.Denial{
 			{Client: "10.0.0.1", Accessor: "a", Resource: authz.Key, Access: authz.Write, Names: []string{"a"}, Requests: 1},
 			{Client: "10.0.0.1", Accessor: "an unknown token", Resource: authz.Key, Access: authz.Read, Names: []string{"a"}, Requests: 1},
 		} {
-			if !contains(g.Refused(), want) {
-				t.Errorf("%+v lacks %+v", g.Refused(), want)
+			if !containsDenial(g.Denials(), want) {
+				t.Errorf("%+v lacks %+v", g.Denials(), want)
 			}
 		}
 	}
@@ -94,7 +94,7 @@ func TestPhases(t *testing.T) {
 	}
 }
 
-func contains(list []auth.Refused, want auth.Refused) bool {
+func containsDenial(list []auth.Denial, want auth.Denial) bool {
 	for _, r := range list {
 		if r.Client == want.Client && r.Accessor == want.Accessor && r.Resource == want.Resource && r.Access == want.Access &&
 			r.Requests == want.Requests && len(r.Names) == len(want.Names) && r.Names[0] == want.Names[0] {

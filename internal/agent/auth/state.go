@@ -19,7 +19,7 @@ import (
 
 var errTokenNotFound = failure.New(failure.PermissionDenied, failure.TextACLNotFound)
 
-// stateTokens looks up tokens in the state of a server. A change has effect at once.
+// stateTokens looks up tokens in a server's state. Changes take effect immediately.
 type stateTokens struct {
 	cfg    *Config
 	db     *store.DB
@@ -33,11 +33,11 @@ type stateTokens struct {
 type stateEntry struct {
 	subject
 	parsed []rules.Policy // of the Set
-	// changed contains the channels that are closed when the token, or something from which it has its rules, changes.
+	// changed contains the channels that are closed when the token, or a source of its rules, changes.
 	changed []<-chan struct{}
 }
 
-func (e *stateEntry) valid(now time.Time) bool {
+func (e *stateEntry) isValid(now time.Time) bool {
 	for _, c := range e.changed {
 		select {
 		case <-c:
@@ -45,22 +45,22 @@ func (e *stateEntry) valid(now time.Time) bool {
 		default:
 		}
 	}
-	return !e.expired(now)
+	return !e.isExpired(now)
 }
 
-func (s *stateTokens) lookup(ctx context.Context, token string) (*subject, error) {
+func (s *stateTokens) lookupSubject(ctx context.Context, token string) (*subject, error) {
 	s.mu.RLock()
 	old := s.cached[token]
 	s.mu.RUnlock()
-	if old != nil && old.valid(time.Now()) {
+	if old != nil && old.isValid(time.Now()) {
 		return &old.subject, nil
 	}
-	e, err := s.load(token)
+	e, err := s.loadEntry(token)
 	if e == nil && err == nil {
 		// The token may have been created a moment ago on another server.
 		noop := func(store.WatchSet, *store.Txn) (query.Result, error) { return query.Result{}, nil }
 		if _, err = s.reader.Read(ctx, query.Options{}, noop); err == nil {
-			e, err = s.load(token)
+			e, err = s.loadEntry(token)
 		}
 	}
 	switch {
@@ -70,13 +70,13 @@ func (s *stateTokens) lookup(ctx context.Context, token string) (*subject, error
 	case e != nil && reflect.DeepEqual(old.parsed, e.parsed):
 		e.Set = old.Set // nothing changes for this token
 	default:
-		defer s.cfg.invalidate(token)
+		defer s.cfg.invalidateToken(token)
 	}
 	if e == nil {
 		s.mu.Lock()
 		delete(s.cached, token)
 		s.mu.Unlock()
-		return nil, s.notFound(token)
+		return nil, s.tokenNotFoundError(token)
 	}
 	s.mu.Lock()
 	full := len(s.cached) >= maxCached
@@ -91,9 +91,9 @@ func (s *stateTokens) lookup(ctx context.Context, token string) (*subject, error
 	return &e.subject, nil
 }
 
-// load returns the valid token with a secret, or nil. Until the leader has created the anonymous token, requests without
+// loadEntry returns the valid token with a secret, or nil. Until the leader has created the anonymous token, requests without
 // a token have no rules.
-func (s *stateTokens) load(token string) (*stateEntry, error) {
+func (s *stateTokens) loadEntry(token string) (*stateEntry, error) {
 	secret := cmp.Or(token, acl.AnonymousSecret)
 	tx, abandoned := s.db.Read()
 	ws := store.WatchSet{}
@@ -128,9 +128,9 @@ func (s *stateTokens) load(token string) (*stateEntry, error) {
 	return e, nil
 }
 
-// notFound returns the error for a secret without a valid token.
-func (s *stateTokens) notFound(token string) error {
-	done, err := s.bootstrapped()
+// tokenNotFoundError returns the error for a secret without a valid token.
+func (s *stateTokens) tokenNotFoundError(token string) error {
+	done, err := s.isBootstrapped()
 	switch {
 	case err != nil:
 		return err
@@ -141,8 +141,8 @@ func (s *stateTokens) notFound(token string) error {
 	}
 }
 
-// rules returns the policies that a token has in a datacenter.
-func (s *stateTokens) rules(ctx context.Context, token, datacenter string) (*aclapi.Rules, error) {
+// rulesForToken returns the policies that a token has in a datacenter.
+func (s *stateTokens) rulesForToken(ctx context.Context, token, datacenter string) (*aclapi.Rules, error) {
 	secret := cmp.Or(token, acl.AnonymousSecret)
 	var found aclapi.Rules
 	_, err := s.reader.Read(ctx, query.Options{Mode: query.Stale}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
@@ -166,23 +166,23 @@ func (s *stateTokens) rules(ctx context.Context, token, datacenter string) (*acl
 	return &found, err
 }
 
-// bootstrapped reports whether a management token was created. In a secondary datacenter, this fact is replicated after
+// isBootstrapped reports whether a management token was created. In a secondary datacenter, this fact is replicated after
 // the tokens.
-func (s *stateTokens) bootstrapped() (bool, error) {
+func (s *stateTokens) isBootstrapped() (bool, error) {
 	tx, _ := s.db.Read()
 	last, err := acl.LastBootstrapIndex(tx)
 	return last != 0, err
 }
 
-// isLocal reports whether a secret is that of a local token of this datacenter.
-func (s *stateTokens) isLocal(token string) (bool, error) {
+// isLocalToken reports whether a secret belongs to a local token of this datacenter.
+func (s *stateTokens) isLocalToken(token string) (bool, error) {
 	tx, _ := s.db.Read()
 	t, _, err := acl.TokenBySecret(nil, tx, token)
 	return t != nil && t.Local, err
 }
 
-// phase returns the phase in the state, or the strictest one if it cannot be read.
-func (s *stateTokens) phase() acl.Phase {
+// currentPhase returns the phase in the state, or the strictest one if it cannot be read.
+func (s *stateTokens) currentPhase() acl.Phase {
 	tx, _ := s.db.Read()
 	p, _, err := acl.CurrentPhase(nil, tx)
 	if err != nil {

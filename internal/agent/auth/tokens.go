@@ -16,7 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Tokens are the secrets of the tokens that an agent uses. Their names in JSON are those of the file.
+// Tokens are the secrets of the tokens that an agent uses. The JSON names are those in TokensFile.
 type Tokens struct {
 	Default       string `json:"default,omitempty"`
 	Agent         string `json:"agent,omitempty"`
@@ -26,9 +26,9 @@ type Tokens struct {
 	DNS           string `json:"dns,omitempty"`
 }
 
-// of returns the token with a name of the HTTP API, also with its names in older versions of Consul. It is nil for an
-// unknown name.
-func (t *Tokens) of(name string) *string {
+// fieldByName returns the token that has this name in the HTTP API, including the names in older Consul versions. It
+// returns nil for an unknown name.
+func (t *Tokens) fieldByName(name string) *string {
 	switch name {
 	case "default", "acl_token":
 		return &t.Default
@@ -47,25 +47,25 @@ func (t *Tokens) of(name string) *string {
 	}
 }
 
-// merge returns the tokens with those of over in place of their own.
-func (t Tokens) merge(over Tokens) Tokens {
+// withOverrides returns t with the nonempty tokens of overrides in place of its own.
+func (t Tokens) withOverrides(overrides Tokens) Tokens {
 	return Tokens{
-		cmp.Or(over.Default, t.Default), cmp.Or(over.Agent, t.Agent), cmp.Or(over.AgentRecovery, t.AgentRecovery),
-		cmp.Or(over.Replication, t.Replication), cmp.Or(over.ConfigFile, t.ConfigFile), cmp.Or(over.DNS, t.DNS),
+		cmp.Or(overrides.Default, t.Default), cmp.Or(overrides.Agent, t.Agent), cmp.Or(overrides.AgentRecovery, t.AgentRecovery),
+		cmp.Or(overrides.Replication, t.Replication), cmp.Or(overrides.ConfigFile, t.ConfigFile), cmp.Or(overrides.DNS, t.DNS),
 	}
 }
 
-// File is the file in the data directory with the tokens that were set through the API.
-const File = "acl-tokens"
+// TokensFile is the file in the data directory with the tokens that were set through the API.
+const TokensFile = "acl-tokens"
 
 // Store contains the tokens that an agent uses: those of its configuration, and those that were set through the API, which
 // have precedence. It may be used concurrently.
 type Store struct {
 	path string // "" if tokens are not stored
 
-	mu              sync.RWMutex
-	configured, set Tokens
-	changed         func() // may be nil
+	mu                    sync.RWMutex
+	configured, overrides Tokens
+	onChange              func() // may be nil
 }
 
 // OpenStore returns the tokens of the configuration and, if dir is not "", those that the data directory contains.
@@ -74,13 +74,13 @@ func OpenStore(configured Tokens, dir string) (*Store, error) {
 	if dir == "" {
 		return s, nil
 	}
-	s.path = filepath.Join(dir, File)
+	s.path = filepath.Join(dir, TokensFile)
 	b, err := durable.Read(s.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(b, &s.set)
+		err = json.Unmarshal(b, &s.overrides)
 	}
 	if err != nil {
 		return nil, failure.Newf(failure.Invalid, "read the tokens of the agent from %s: %w; correct or remove the file", s.path, err)
@@ -93,40 +93,40 @@ func (s *Store) Configure(t Tokens) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.configured = t
-	s.notify()
+	s.notifyChange()
 }
 
 // OnChange sets the function that is called after tokens were set. It must neither block nor use the Store.
 func (s *Store) OnChange(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.changed = f
+	s.onChange = f
 }
 
-func (s *Store) notify() {
-	if s.changed != nil {
-		s.changed()
+func (s *Store) notifyChange() {
+	if s.onChange != nil {
+		s.onChange()
 	}
 }
 
-// Get returns the tokens that have effect.
+// Get returns the effective tokens.
 func (s *Store) Get() Tokens {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.configured.merge(s.set)
+	return s.configured.withOverrides(s.overrides)
 }
 
-// Default returns the token of requests without one, or "".
-func (s *Store) Default() string { return s.Get().Default }
+// DefaultToken returns the token for requests without one, or "".
+func (s *Store) DefaultToken() string { return s.Get().Default }
 
-// Own returns the token for the work of the agent itself, or "".
-func (s *Store) Own() string {
+// AgentToken returns the token for the agent's own operations, or "".
+func (s *Store) AgentToken() string {
 	t := s.Get()
 	return cmp.Or(t.Agent, t.Default)
 }
 
-// DNS returns the token for answering DNS queries, or "".
-func (s *Store) DNS() string {
+// DNSToken returns the token for answering DNS queries, or "".
+func (s *Store) DNSToken() string {
 	t := s.Get()
 	return cmp.Or(t.DNS, t.Default)
 }
@@ -134,8 +134,8 @@ func (s *Store) DNS() string {
 // ReplicationToken returns the token for requests to the primary datacenter, or "".
 func (s *Store) ReplicationToken() string { return s.Get().Replication }
 
-// ConfigFile returns the token of services and checks in configuration files that have none, or "".
-func (s *Store) ConfigFile() string {
+// ConfigFileToken returns the token of services and checks in configuration files that have none, or "".
+func (s *Store) ConfigFileToken() string {
 	t := s.Get()
 	return cmp.Or(t.ConfigFile, t.Default)
 }
@@ -144,8 +144,8 @@ func (s *Store) ConfigFile() string {
 func (s *Store) Set(name, secret string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	changed := s.set
-	token := changed.of(name)
+	changed := s.overrides
+	token := changed.fieldByName(name)
 	if token == nil {
 		return failure.Newf(failure.NotFound, "Token %q is unknown", name)
 	}
@@ -159,8 +159,8 @@ func (s *Store) Set(name, secret string) error {
 			return failure.Newf(failure.NotStored, "store the token: %w", err)
 		}
 	}
-	s.set = changed
-	s.notify()
+	s.overrides = changed
+	s.notifyChange()
 	return nil
 }
 
@@ -179,7 +179,7 @@ func (s *Store) Routes(resolver *Resolver) []httpapi.Route {
 		}
 		err := s.Set(r.PathValue("name"), b.Token)
 		if err == nil {
-			resolver.refused.clear("@") // the agent lacked rights only until now
+			resolver.denials.clearForClient("@") // the agent may have the missing permissions now
 		}
 		return &httpapi.Response{}, err
 	}}}

@@ -24,17 +24,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Client keeps the automatic certificate of a client agent. All fields are required.
+// Client obtains and renews a client agent's auto-encrypt certificate. All fields are required.
 type Client struct {
-	// TLS receives the certificate and the authorities to trust.
+	// TLS receives the certificate and the CAs to trust.
 	TLS *tlsconf.Store
 	// Dial opens TCP connections to servers.
 	Dial rpc.Dialer
-	// Servers returns the cluster addresses of the living servers.
+	// Servers returns the RPC addresses of the live servers.
 	Servers func() []string
-	// Roots returns the roots of the cluster's authority.
+	// Roots provides the cluster's CA roots.
 	Roots *leafcert.Store
-	// Token returns the token of the agent, or "". With access control, it needs node:write for Node.
+	// Token returns the agent token, or "". With ACLs, it needs node:write for Node.
 	Token func() string
 	// Node is the agent's node name.
 	Node string
@@ -43,18 +43,18 @@ type Client struct {
 	Logger  *slog.Logger
 }
 
-// Run requests a certificate and renews it, long before it expires and when the active root changes,
-// until ctx ends. It returns nil.
+// Run requests a certificate and renews it, long before it expires and when the active root changes, until ctx is
+// canceled. It returns nil.
 func (c *Client) Run(ctx context.Context, ready func()) error {
 	ready()
 	pool := rpc.NewPool(rpc.PoolConfig{Dial: c.TLS.Dialer(tlsconf.ProtocolSign, tlsconf.Dial(c.Dial))})
 	defer func() { _ = pool.Close() }() // there are no pending requests
-	pause := backoff.New(minPause, maxPause)
+	retry := backoff.New(minBackoff, maxBackoff)
 	for ctx.Err() == nil {
-		got, err := c.request(ctx, pool)
+		got, err := c.requestCertificate(ctx, pool)
 		if err != nil {
 			if ctx.Err() == nil {
-				d := pause.Next()
+				d := retry.Next()
 				level := slog.LevelWarn
 				if errors.Is(err, errNoServer) {
 					level = slog.LevelDebug // the log lines about joining show the reason
@@ -64,7 +64,7 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 			}
 			continue
 		}
-		pause = backoff.New(minPause, maxPause)
+		retry = backoff.New(minBackoff, maxBackoff)
 		c.TLS.SetAutomatic(got.pair, got.trusted)
 		leaf := got.pair.Leaf
 		c.Logger.Info("received a certificate from the servers", "identity", leaf.URIs[0].String(), "until", leaf.NotAfter.UTC().Format(time.RFC3339))
@@ -73,39 +73,39 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// issued is a certificate with the roots that were returned with it.
-type issued struct {
-	pair    *tls.Certificate
-	trusted []*x509.Certificate
-	active  string // root that signed it
+// issuedCert is a certificate with the roots that were returned with it.
+type issuedCert struct {
+	pair          *tls.Certificate
+	trusted       []*x509.Certificate
+	signingRootID string // root that signed it
 }
 
 // awaitRenewal waits until the certificate must be renewed: after about two thirds of its validity, if it
 // is not valid yet, or shortly after another root has become active.
 // New roots are trusted immediately.
-func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
+func (c *Client) awaitRenewal(ctx context.Context, got *issuedCert) {
 	leaf := got.pair.Leaf
-	life := time.Until(leaf.NotAfter)
-	renew := time.NewTimer(life*60/100 + rand.N(max(life/10, 1)))
+	lifetime := time.Until(leaf.NotAfter)
+	renew := time.NewTimer(lifetime*60/100 + rand.N(max(lifetime/10, 1)))
 	defer renew.Stop()
 	watch, stop := context.WithCancel(ctx)
 	changed := make(chan struct{})
 	done := make(chan struct{})
-	go func() { // ends with watch, whose end is awaited
+	go func() { // exits when watch is canceled; awaited below
 		defer close(done)
 		var index uint64
 		for watch.Err() == nil {
 			roots, _, err := c.Roots.Roots(watch, index, time.Minute)
 			if err != nil {
-				backoff.SleepUntilSignal(watch, backoff.RetrySignal(watch), maxPause)
+				backoff.SleepUntilSignal(watch, backoff.RetrySignal(watch), maxBackoff)
 				continue
 			}
 			index = roots.Index
-			trusted, answer, err := authorities(roots.JSON)
+			trusted, resp, err := parseRoots(roots.JSON)
 			if err != nil {
 				continue
 			}
-			if answer.ActiveRootID != got.active {
+			if resp.ActiveRootID != got.signingRootID {
 				close(changed)
 				return
 			}
@@ -134,8 +134,8 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issued) {
 
 var errNoServer = errors.New("no server is known yet: this agent has not joined a cluster")
 
-// request sends the request to the servers in random order, until one returns a certificate.
-func (c *Client) request(ctx context.Context, pool *rpc.Pool) (*issued, error) {
+// requestCertificate sends the request to the servers in random order, until one returns a certificate.
+func (c *Client) requestCertificate(ctx context.Context, pool *rpc.Pool) (*issuedCert, error) {
 	addresses := c.Servers()
 	if len(addresses) == 0 {
 		return nil, errNoServer
@@ -143,7 +143,7 @@ func (c *Client) request(ctx context.Context, pool *rpc.Pool) (*issued, error) {
 	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
 	var errs []error
 	for _, addr := range addresses {
-		got, err := c.requestFrom(ctx, pool, addr)
+		got, err := c.requestCertificateFrom(ctx, pool, addr)
 		if err == nil {
 			return got, nil
 		}
@@ -155,12 +155,12 @@ func (c *Client) request(ctx context.Context, pool *rpc.Pool) (*issued, error) {
 // requestTimeout is the timeout for one server.
 const requestTimeout = 10 * time.Second
 
-func (c *Client) requestFrom(ctx context.Context, pool *rpc.Pool, addr string) (*issued, error) {
+func (c *Client) requestCertificateFrom(ctx context.Context, pool *rpc.Pool, addr string) (*issuedCert, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	defer pool.Drop(addr) // the next request is hours away
-	ask := func(verb, path string, body []byte) ([]byte, error) {
-		resp, err := rpc.Call(ctx, pool, addr, method, &httpapi.WireRequest{Method: verb, Path: path, Body: body, Token: c.Token()})
+	call := func(verb, path string, body []byte) ([]byte, error) {
+		resp, err := rpc.Call(ctx, pool, addr, certificateMethod, &httpapi.WireRequest{Method: verb, Path: path, Body: body, Token: c.Token()})
 		if err == nil && resp.Status != http.StatusOK {
 			err = fmt.Errorf("status %d: %s", resp.Status, strings.TrimSpace(string(resp.Body)))
 		}
@@ -169,11 +169,11 @@ func (c *Client) requestFrom(ctx context.Context, pool *rpc.Pool, addr string) (
 		}
 		return resp.Body, nil
 	}
-	body, err := ask(http.MethodGet, pathRoots, nil)
+	body, err := call(http.MethodGet, pathRoots, nil)
 	if err != nil {
 		return nil, err
 	}
-	trusted, answer, err := authorities(body)
+	trusted, roots, err := parseRoots(body)
 	if err != nil {
 		return nil, err
 	}
@@ -181,14 +181,14 @@ func (c *Client) requestFrom(ctx context.Context, pool *rpc.Pool, addr string) (
 	if err != nil {
 		return nil, err
 	}
-	csr, err := signer.NewRequest(c.Request(answer.TrustDomain), key)
+	csr, err := signer.NewRequest(c.Request(roots.TrustDomain), key)
 	if err != nil {
 		return nil, err
 	}
 	if body, err = json.Marshal(caapi.SignRequest{CSR: csr, Node: c.Node}); err != nil {
 		return nil, err
 	}
-	if body, err = ask(http.MethodPut, caapi.SignPath, body); err != nil {
+	if body, err = call(http.MethodPut, caapi.SignPath, body); err != nil {
 		return nil, err
 	}
 	var signed caapi.SignResponse
@@ -202,5 +202,5 @@ func (c *Client) requestFrom(ctx context.Context, pool *rpc.Pool, addr string) (
 	if now := time.Now(); now.After(pair.Leaf.NotAfter) || len(pair.Leaf.URIs) != 1 {
 		return nil, fmt.Errorf("the certificate from the server is not valid: it expires on %s; compare the clocks", pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
 	}
-	return &issued{pair: &pair, trusted: trusted, active: signed.RootID}, nil
+	return &issuedCert{pair: &pair, trusted: trusted, signingRootID: signed.RootID}, nil
 }

@@ -1,14 +1,14 @@
-// Package autoencrypt gives client agents certificates that the servers issue, so that only servers
-// need certificate files. It implements the setting auto_encrypt.
+// Package autoencrypt gives client agents certificates that the servers issue, so that only servers need certificate
+// files. It implements the setting auto_encrypt.
 //
-//	client agent                                  server
-//	    | TLS without a client certificate          |
-//	    |-- roots of the cluster's authority ------>|
-//	    |-- request for a certificate ------------->| signs it if it is for a client agent
-//	    | all other connections: TLS on both sides  |
+//	client agent                                server
+//	     |    TLS without a client certificate    |
+//	     |-- get the cluster's CA roots --------->|
+//	     |-- request a certificate -------------->| signs it if it is for a client agent
+//	     |    all other connections: mTLS         |
 //
-// The client verifies the server with its own ca_file. From agents without a certificate, servers
-// accept only these two requests.
+// The client verifies the server with its own ca_file. From agents without a certificate, servers accept only these two
+// requests.
 package autoencrypt
 
 import (
@@ -31,14 +31,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// method is the only call that agents without a certificate may use.
-var method = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "agent.certificate", Callers: rpc.Agents}
+// certificateMethod is the only RPC that agents without a certificate are allowed to use.
+var certificateMethod = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Name: "agent.certificate", Callers: rpc.Agents}
 
-// Handle returns the call by which a server receives the requests of agents without a certificate.
-// serve answers the permitted ones.
-func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse) rpc.Registration {
-	return rpc.Handle(method, func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-		if err := permitted(req); err != nil {
+// RegisterRPC returns the registration of the RPC through which a server receives requests from agents without a
+// certificate. serve handles the allowed ones.
+func RegisterRPC(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse) rpc.Registration {
+	return rpc.Handle(certificateMethod, func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+		if err := checkAllowedRequest(req); err != nil {
 			return nil, err
 		}
 		// Nothing else that a caller without a certificate claims is kept, such as Own, which lifts the rate limits.
@@ -54,8 +54,8 @@ func Handle(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireRespo
 
 const pathRoots = "/v1/connect/ca/roots"
 
-// permitted fails for all requests but those for the roots and for a client agent's certificate.
-func permitted(req *httpapi.WireRequest) error {
+// checkAllowedRequest fails for all requests but those for the roots and for a client agent's certificate.
+func checkAllowedRequest(req *httpapi.WireRequest) error {
 	switch {
 	case req.Method == http.MethodGet && req.Path == pathRoots && req.RawQuery == "":
 		return nil
@@ -77,57 +77,57 @@ func permitted(req *httpapi.WireRequest) error {
 	return nil
 }
 
-// Intervals between attempts.
+// Backoff between attempts.
 const (
-	minPause = 200 * time.Millisecond
-	maxPause = 15 * time.Second
+	minBackoff = 200 * time.Millisecond
+	maxBackoff = 15 * time.Second
 )
 
-// FollowRoots keeps the authorities that a server accepts for automatic certificates equal to the
-// cluster's roots, until ctx ends.
-func FollowRoots(ctx context.Context, store *tlsconf.Store, cluster *leafcert.Store) error {
-	pause := backoff.New(minPause, maxPause)
+// WatchRoots keeps the CAs that a server trusts for auto-encrypt certificates in sync with the cluster's roots, until
+// ctx is canceled.
+func WatchRoots(ctx context.Context, store *tlsconf.Store, cluster *leafcert.Store) error {
+	retry := backoff.New(minBackoff, maxBackoff)
 	var index uint64
 	for ctx.Err() == nil {
 		roots, _, err := cluster.Roots(ctx, index, time.Minute)
 		if err == nil && roots.Index != index {
 			var trusted []*x509.Certificate
-			if trusted, _, err = authorities(roots.JSON); err == nil {
+			if trusted, _, err = parseRoots(roots.JSON); err == nil {
 				index = roots.Index
 				store.SetTrusted(trusted)
-				pause = backoff.New(minPause, maxPause)
+				retry = backoff.New(minBackoff, maxBackoff)
 			}
 		}
 		if err != nil {
-			backoff.Sleep(ctx, pause.Next())
+			backoff.Sleep(ctx, retry.Next())
 		}
 	}
 	return nil
 }
 
-// authorities decodes the response of pathRoots.
-func authorities(body []byte) (trusted []*x509.Certificate, answer rootsAnswer, err error) {
-	if err := json.Unmarshal(body, &answer); err != nil {
-		return nil, answer, fmt.Errorf("decode the roots: %w", err)
+// parseRoots decodes the response of pathRoots.
+func parseRoots(body []byte) (trusted []*x509.Certificate, resp rootsResponse, err error) {
+	if err := json.Unmarshal(body, &resp); err != nil {
+		return nil, resp, fmt.Errorf("decode the roots: %w", err)
 	}
-	for _, r := range answer.Roots {
+	for _, r := range resp.Roots {
 		block, _ := pem.Decode([]byte(r.RootCert))
 		if block == nil {
-			return nil, answer, fmt.Errorf("the root %s is not a certificate in PEM format", r.ID)
+			return nil, resp, fmt.Errorf("the root %s is not a certificate in PEM format", r.ID)
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, answer, fmt.Errorf("parse the root %s: %w", r.ID, err)
+			return nil, resp, fmt.Errorf("parse the root %s: %w", r.ID, err)
 		}
 		trusted = append(trusted, c)
 	}
-	if answer.ActiveRootID == "" || len(trusted) == 0 {
-		return nil, answer, failure.New(failure.Unavailable, "the cluster's certificate authority has no root yet")
+	if resp.ActiveRootID == "" || len(trusted) == 0 {
+		return nil, resp, failure.New(failure.Unavailable, "the cluster's certificate authority has no root yet")
 	}
-	return trusted, answer, nil
+	return trusted, resp, nil
 }
 
-type rootsAnswer struct {
+type rootsResponse struct {
 	ActiveRootID string
 	TrustDomain  string
 	Roots        []struct{ ID, RootCert string }

@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// TestWithoutACertificate checks which requests an agent without a certificate may send.
+// TestWithoutACertificate checks which requests an agent without a certificate is allowed to send.
 func TestWithoutACertificate(t *testing.T) {
 	sign := func(id spiffe.ID, names ...string) []byte {
 		key, _, err := signer.NewKey(ca.KeyEC, 256)
@@ -52,7 +52,7 @@ func TestWithoutACertificate(t *testing.T) {
 		{"a path that is written otherwise", httpapi.WireRequest{Method: "GET", Path: "/v1/connect/ca/../../kv/secret"}, failure.PermissionDenied, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := permitted(&c.req)
+			err := checkAllowedRequest(&c.req)
 			if (err == nil) != c.ok || err != nil && failure.KindOf(err) != c.want {
 				t.Errorf("got %v of kind %s", err, failure.KindOf(err))
 			}

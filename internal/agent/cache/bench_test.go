@@ -7,22 +7,21 @@ import (
 	"testing"
 )
 
-// discard is a ResponseWriter without a connection.
-type discard struct{ h http.Header }
+// discardWriter is a ResponseWriter without a connection.
+type discardWriter struct{ h http.Header }
 
-func (d *discard) Header() http.Header         { return d.h }
-func (d *discard) WriteHeader(int)             {}
-func (d *discard) Write(b []byte) (int, error) { return len(b), nil }
+func (d *discardWriter) Header() http.Header         { return d.h }
+func (d *discardWriter) WriteHeader(int)             {}
+func (d *discardWriter) Write(b []byte) (int, error) { return len(b), nil }
 
-// BenchmarkHundredInstances reads a service with a hundred instances, with two checks each, through
-// a client agent. "forwarded" is the cost without a view, including that of the server but not of
-// the network.
+// BenchmarkHundredInstances reads a service with a hundred instances, with two checks each, through a client agent.
+// "forwarded" is the cost without the cache, including the server's but not the network's.
 func BenchmarkHundredInstances(b *testing.B) {
-	p := newPair(b, nil)
-	end := p.run()
+	p := newAgentPair(b, nil)
+	end := p.runCache()
 	defer end()
 	for i := range 100 {
-		p.register(fmt.Sprintf(`{"Node":"n%d","Address":"10.0.0.%d","Service":{"Service":"web","Tags":["v1"],"Port":80},"Checks":[{"CheckID":"serfHealth","Status":"passing"},{"CheckID":"tcp","ServiceID":"web","Status":"passing"}]}`, i, i))
+		p.registerAll(fmt.Sprintf(`{"Node":"n%d","Address":"10.0.0.%d","Service":{"Service":"web","Tags":["v1"],"Port":80},"Checks":[{"CheckID":"serfHealth","Status":"passing"},{"CheckID":"tcp","ServiceID":"web","Status":"passing"}]}`, i, i))
 	}
 	for _, c := range []struct{ name, target, encoding string }{
 		{"cached", "?cached", "identity"},
@@ -35,7 +34,7 @@ func BenchmarkHundredInstances(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			r := httptest.NewRequest(http.MethodGet, onWeb+c.target, nil)
 			r.Header.Set("Accept-Encoding", c.encoding)
-			w := &discard{}
+			w := &discardWriter{}
 			b.ReportAllocs()
 			for b.Loop() {
 				w.h = http.Header{}
@@ -48,12 +47,12 @@ func BenchmarkHundredInstances(b *testing.B) {
 	}
 }
 
-// BenchmarkLoad loads a service with a hundred instances, as a view does after each change: the
-// response of the server, without the network, and its conversion.
+// BenchmarkLoad loads a service with a hundred instances, as a cache entry does after each change: the server's
+// response, without the network, and its conversion.
 func BenchmarkLoad(b *testing.B) {
-	p := newPair(b, nil)
+	p := newAgentPair(b, nil)
 	for i := range 100 {
-		p.register(fmt.Sprintf(`{"Node":"n%d","Address":"10.0.0.%d","Service":{"Service":"web","Tags":["v1"],"Port":80},"Checks":[{"CheckID":"serfHealth","Status":"passing"},{"CheckID":"tcp","ServiceID":"web","Status":"passing"}]}`, i, i))
+		p.registerAll(fmt.Sprintf(`{"Node":"n%d","Address":"10.0.0.%d","Service":{"Service":"web","Tags":["v1"],"Port":80},"Checks":[{"CheckID":"serfHealth","Status":"passing"},{"CheckID":"tcp","ServiceID":"web","Status":"passing"}]}`, i, i))
 	}
 	b.ReportAllocs()
 	for b.Loop() {

@@ -15,10 +15,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/query"
 )
 
-// selection is the part of a view that a request reads.
-type selection struct {
+// cacheRequest describes which entry an HTTP request reads, and which part of it.
+type cacheRequest struct {
 	key
-	// body returns the response's body; nil means the whole view.
+	// body returns the response body; nil means the whole entry.
 	body func(*catalogapi.HealthResult) (*httpapi.SharedBody, error)
 	// cached is set if the route supports ?cached.
 	cached bool
@@ -28,16 +28,16 @@ type selection struct {
 
 const datacentersPath = "/v1/catalog/datacenters"
 
-// targets are the routes that read a service.
-var targets = []struct {
+// serviceRoutes are the routes that read a service.
+var serviceRoutes = []struct {
 	path   string
 	kind   kind
 	choose func(context.Context, *httpapi.Request) (func(*catalogapi.HealthResult) (*httpapi.SharedBody, error), error)
 }{
-	{"/v1/health/service/", services, catalogapi.NewHealthSelector},
-	{"/v1/health/connect/", connects, catalogapi.NewHealthSelector},
-	{"/v1/catalog/service/", services, catalogapi.NewInstanceSelector},
-	{"/v1/catalog/connect/", connects, catalogapi.NewInstanceSelector},
+	{"/v1/health/service/", kindService, catalogapi.NewHealthSelector},
+	{"/v1/health/connect/", kindConnect, catalogapi.NewHealthSelector},
+	{"/v1/catalog/service/", kindService, catalogapi.NewInstanceSelector},
+	{"/v1/catalog/connect/", kindConnect, catalogapi.NewInstanceSelector},
 }
 
 // Parameters that do not affect the content of the response, and those that filter the instances of
@@ -50,18 +50,18 @@ var (
 	filterParams = map[string]bool{"passing": true, "tag": true, "node-meta": true, "filter": true, httpapi.TranslateOutsideParam: true}
 )
 
-// parse returns the selection of r. It returns false if no view can answer r, or r is invalid.
-func (s *Store) parse(ctx context.Context, r *httpapi.Request) (selection, bool) {
-	q := selection{key: key{dc: s.other(r.Options.Datacenter), token: r.Options.Token}, indexed: true}
+// parseRequest returns the cacheRequest for r. It returns false if the cache cannot serve r, or r is invalid.
+func (s *Store) parseRequest(ctx context.Context, r *httpapi.Request) (cacheRequest, bool) {
+	q := cacheRequest{key: key{dc: s.remoteDatacenter(r.Options.Datacenter), token: r.Options.Token}, indexed: true}
 	whole := r.Path == datacentersPath || r.Path == "/v1/catalog/services" || r.Path == intentionapi.Path+"/match"
 	q.cached, q.indexed = whole, r.Path != datacentersPath
-	for _, t := range targets {
+	for _, t := range serviceRoutes {
 		name, ok := strings.CutPrefix(r.Path, t.path)
 		if !ok {
 			continue
 		}
 		q.cached = true
-		if name == "" || !onlyFilters(r.Query) || q.dc != "" && r.Has(httpapi.TranslateOutsideParam) {
+		if name == "" || !hasOnlyKnownParams(r.Query) || q.dc != "" && r.Has(httpapi.TranslateOutsideParam) {
 			break
 		}
 		choose, err := t.choose(ctx, r)
@@ -74,14 +74,13 @@ func (s *Store) parse(ctx context.Context, r *httpapi.Request) (selection, bool)
 			rest[param] = values
 		}
 	}
-	q.kind = answers
+	q.kind = kindRaw
 	q.name = (&url.URL{Path: r.Path}).EscapedPath() + "?" + rest.Encode()
 	// The order by distance changes without a change of the index.
 	return q, !rest.Has("near") || r.Options.Cached
 }
 
-// onlyFilters reports whether all parameters are known here.
-func onlyFilters(params url.Values) bool {
+func hasOnlyKnownParams(params url.Values) bool {
 	for param := range params {
 		if !otherParams[param] && !filterParams[param] {
 			return false
@@ -91,26 +90,26 @@ func onlyFilters(params url.Values) bool {
 }
 
 // Get implements httpapi.Cache.
-func (s *Store) Get(ctx context.Context, r *httpapi.Request, elsewhere bool) (*httpapi.Response, error) {
+func (s *Store) Get(ctx context.Context, r *httpapi.Request, remote bool) (*httpapi.Response, error) {
 	o := &r.Options
 	if o.Mode == query.Consistent || o.MaxStale > 0 {
 		return nil, nil
 	}
-	q, ok := s.parse(ctx, r)
+	q, ok := s.parseRequest(ctx, r)
 	if !ok || o.Cached && !q.cached {
 		return nil, nil
 	}
 	blocks := o.MinIndex > 0 && q.indexed
-	if !o.Cached && (!blocks || !elsewhere) {
+	if !o.Cached && (!blocks || !remote) {
 		return nil, nil
 	}
-	confirm := blocks && !o.Cached && o.Mode != query.Stale
-	e, here := s.begin(q.key, true, confirm)
+	linearizable := blocks && !o.Cached && o.Mode != query.Stale
+	e, cached := s.getOrCreateEntry(q.key, true, linearizable)
 	if e == nil || o.MustRevalidate && !blocks {
 		return nil, nil
 	}
-	if confirm {
-		e.confirm()
+	if linearizable {
+		e.requireLinearizable()
 	}
 	select {
 	case <-e.loaded:
@@ -121,52 +120,52 @@ func (s *Store) Get(ctx context.Context, r *httpapi.Request, elsewhere bool) (*h
 		return nil, nil
 	}
 	if blocks {
-		return s.await(ctx, r, q, e)
+		return s.serveBlockingQuery(ctx, r, q, e)
 	}
 	v := e.current.Load()
-	age := e.age(v)
-	if here && o.MaxAge > 0 && age > o.MaxAge {
+	age := e.versionAge(v)
+	if cached && o.MaxAge > 0 && age > o.MaxAge {
 		return nil, nil
 	}
-	e.use()
+	e.markUsed()
 	header := httpapi.CacheMissHeader()
-	if here {
-		header = hit(age)
+	if cached {
+		header = cacheHitHeader(age)
 	}
-	return q.respond(e, v, header, query.Stale)
+	return q.buildResponse(e, v, header, query.Stale)
 }
 
-func hit(age time.Duration) http.Header {
+func cacheHitHeader(age time.Duration) http.Header {
 	return httpapi.CacheHitHeader(strconv.FormatInt(int64(age/time.Second), 10))
 }
 
-// waiting is the state of a blocking read between two versions of a view.
-type waiting struct {
-	view         *entry
-	until        time.Time
-	least        uint64 // the read ends when the index is above
+// blockingState is the state of a blocking query between two versions of an entry.
+type blockingState struct {
+	entry        *entry
+	deadline     time.Time
+	minIndex     uint64 // the query returns when the index exceeds it
 	epoch        uint64
 	foundNothing bool // in the last version
 }
 
-// await answers a blocking read. It returns nil if the view cannot answer.
-func (s *Store) await(ctx context.Context, r *httpapi.Request, q selection, e *entry) (*httpapi.Response, error) {
-	e.use()
+// serveBlockingQuery serves a blocking query from e. It returns nil if the entry cannot serve it.
+func (s *Store) serveBlockingQuery(ctx context.Context, r *httpapi.Request, q cacheRequest, e *entry) (*httpapi.Response, error) {
+	e.markUsed()
 	o := &r.Options
 	mode := o.Mode
 	if o.Cached {
 		mode = query.Stale
 	}
 	p := query.TakeParking(ctx)
-	w, repeated := p.State.(waiting)
-	if !repeated || w.view != e {
-		w = waiting{view: e, until: time.Now().Add(s.wait(o.MaxWait)), least: o.MinIndex}
+	w, repeated := p.State.(blockingState)
+	if !repeated || w.entry != e {
+		w = blockingState{entry: e, deadline: time.Now().Add(s.jitteredWait(o.MaxWait)), minIndex: o.MinIndex}
 		if mode != query.Stale {
 			if ok, err := e.awaitConfirmed(ctx, s.cfg.LoadTimeout); !ok || err != nil {
 				return nil, err
 			}
 		}
-		if e.failing.Load() != 0 {
+		if e.failingSince.Load() != 0 {
 			return nil, nil
 		}
 		w.epoch = e.current.Load().epoch
@@ -177,12 +176,12 @@ func (s *Store) await(ctx context.Context, r *httpapi.Request, q selection, e *e
 	}
 	var header http.Header
 	if o.Cached {
-		header = hit(e.age(v))
+		header = cacheHitHeader(e.versionAge(v))
 	}
-	return q.respond(e, v, header, mode)
+	return q.buildResponse(e, v, header, mode)
 }
 
-// awaitConfirmed waits until the view is confirmed. It returns false if this takes longer than
+// awaitConfirmed waits until a linearizable read has confirmed the entry. It returns false if this takes longer than
 // limit or fails.
 func (e *entry) awaitConfirmed(ctx context.Context, limit time.Duration) (bool, error) {
 	timer := time.NewTimer(limit)
@@ -190,7 +189,7 @@ func (e *entry) awaitConfirmed(ctx context.Context, limit time.Duration) (bool, 
 	for {
 		v := e.current.Load()
 		switch {
-		case e.failing.Load() != 0, e.hasEnded():
+		case e.failingSince.Load() != 0, e.isClosed():
 			return false, nil
 		case v.confirmed:
 			return true, nil
@@ -205,10 +204,10 @@ func (e *entry) awaitConfirmed(ctx context.Context, limit time.Duration) (bool, 
 	}
 }
 
-// awaitIndex waits until the view's index is above w.least, or until the timeout, by the rules of a blocking read on a server
-// (package query). It also ends when updates start to fail: the client gets the error with its next request. It returns nil if
-// the view has ended. It may fail with *query.Parked if p allows it.
-func (e *entry) awaitIndex(ctx context.Context, w waiting, p query.Parking) (*version, error) {
+// awaitIndex waits until the entry's index is above w.minIndex, or until the timeout, like a blocking query on a server
+// (package query). It also returns when updates start to fail: the client gets the error with its next request. It
+// returns nil if the entry is closed. It may fail with *query.Parked if p allows it.
+func (e *entry) awaitIndex(ctx context.Context, w blockingState, p query.Parking) (*version, error) {
 	e.waiting.Add(1)
 	parked := false
 	defer func() {
@@ -216,33 +215,33 @@ func (e *entry) awaitIndex(ctx context.Context, w waiting, p query.Parking) (*ve
 			e.waiting.Add(-1)
 		}
 	}()
-	pause := time.Until(w.until)
+	delay := time.Until(w.deadline)
 	if p.Allowed {
-		pause = min(pause, p.After)
+		delay = min(delay, p.After)
 	}
-	timer := time.NewTimer(pause)
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	for {
 		v := e.current.Load()
-		if e.hasEnded() {
+		if e.isClosed() {
 			return nil, nil
 		}
 		if !v.exists && w.foundNothing {
-			w.least = max(w.least, v.index)
+			w.minIndex = max(w.minIndex, v.index)
 		}
-		if v.index > w.least || v.epoch != w.epoch || e.failing.Load() != 0 {
+		if v.index > w.minIndex || v.epoch != w.epoch || e.failingSince.Load() != 0 {
 			return v, nil
 		}
 		w.foundNothing = !v.exists
 		select {
 		case <-v.next:
 		case <-timer.C:
-			if !time.Now().Before(w.until) {
+			if !time.Now().Before(w.deadline) {
 				return e.current.Load(), nil
 			}
 			parked = true
 			return nil, &query.Parked{
-				Changes: map[<-chan struct{}]struct{}{v.next: {}}, Until: w.until, State: w,
+				Changes: map[<-chan struct{}]struct{}{v.next: {}}, Until: w.deadline, State: w,
 				End: func() { e.waiting.Add(-1) },
 			}
 		case <-ctx.Done():
@@ -251,8 +250,8 @@ func (e *entry) awaitIndex(ctx context.Context, w waiting, p query.Parking) (*ve
 	}
 }
 
-// respond returns the response for a version.
-func (q *selection) respond(e *entry, v *version, header http.Header, mode query.Mode) (*httpapi.Response, error) {
+// buildResponse returns the response for a version.
+func (q *cacheRequest) buildResponse(e *entry, v *version, header http.Header, mode query.Mode) (*httpapi.Response, error) {
 	resp := &httpapi.Response{Header: header, Shared: v.body}
 	if q.indexed {
 		failing := e.failingFor()
@@ -268,12 +267,12 @@ func (q *selection) respond(e *entry, v *version, header http.Header, mode query
 
 // GetStale implements httpapi.Cache.
 func (s *Store) GetStale(r *httpapi.Request) *httpapi.Response {
-	q, ok := s.parse(context.Background(), r)
+	q, ok := s.parseRequest(context.Background(), r)
 	if !ok || !q.cached {
 		return nil
 	}
 	s.mu.RLock()
-	e := s.views[q.key]
+	e := s.entries[q.key]
 	s.mu.RUnlock()
 	if e == nil {
 		return nil
@@ -285,12 +284,12 @@ func (s *Store) GetStale(r *httpapi.Request) *httpapi.Response {
 	if v == nil {
 		return nil
 	}
-	age := e.age(v)
+	age := e.versionAge(v)
 	if age > r.Options.StaleIfError {
 		return nil
 	}
-	e.use()
-	resp, err := q.respond(e, v, hit(age), query.Stale)
+	e.markUsed()
+	resp, err := q.buildResponse(e, v, cacheHitHeader(age), query.Stale)
 	if err != nil {
 		return nil
 	}

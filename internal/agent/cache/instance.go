@@ -115,7 +115,7 @@ func newInstance(node *Node, row *catalog.Health) Instance {
 		in.Tags = append(in.Tags, strings.ToLower(tag))
 	}
 	for _, c := range row.Checks {
-		in.Health = max(in.Health, healthOf(c.Status))
+		in.Health = max(in.Health, parseHealth(c.Status))
 	}
 	weights := s.Weights
 	if weights == (catalog.Weights{}) { // registered without weights
@@ -131,8 +131,8 @@ func newInstance(node *Node, row *catalog.Health) Instance {
 	return in
 }
 
-// healthOf converts the status of a check; an unknown one counts as critical.
-func healthOf(status string) Health {
+// parseHealth converts the status of a check; an unknown one counts as critical.
+func parseHealth(status string) Health {
 	switch status {
 	case catalog.Passing:
 		return Passing

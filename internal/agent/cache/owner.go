@@ -21,47 +21,47 @@ type Owner struct{ Node, Service string }
 // found soon, but lookups of random ones must not keep an agent with many services busy: reading
 // takes at most a tenth of the time.
 const (
-	believeFound   = 10 * time.Second
-	believeMissing = 50 * time.Millisecond
-	missingShare   = 10
+	foundTTL     = 10 * time.Second
+	missingTTL   = 50 * time.Millisecond
+	missingShare = 10
 )
 
-// ownerIndex contains the owner of each address in the own datacenter. No single blocking query
-// covers all of them, so it is read again if it is too old.
+// ownerIndex contains the owner of each address in the local datacenter. No single blocking query covers all of them,
+// so it is read again if it is too old.
 type ownerIndex struct {
 	current  atomic.Pointer[ownerState]
 	building chan struct{} // holds a token while the index is being read
 }
 
 type ownerState struct {
-	at   time.Time
-	took time.Duration // duration of the last read
-	byIP map[netip.Addr]Owner
+	builtAt   time.Time
+	buildTime time.Duration // duration of the last read
+	byIP      map[netip.Addr]Owner
 }
 
 func newOwnerIndex() ownerIndex { return ownerIndex{building: make(chan struct{}, 1)} }
 
-// find returns false if the index is too old for an answer.
-func (x *ownerIndex) find(ip netip.Addr) (Owner, bool) {
+// findOwner returns false if the index is too old to use.
+func (x *ownerIndex) findOwner(ip netip.Addr) (Owner, bool) {
 	st := x.current.Load()
 	if st == nil {
 		return Owner{}, false
 	}
 	owner, found := st.byIP[ip]
-	age := time.Since(st.at)
-	missing := min(max(believeMissing, missingShare*st.took), believeFound)
-	return owner, age < missing || found && age < believeFound
+	age := time.Since(st.builtAt)
+	missing := min(max(missingTTL, missingShare*st.buildTime), foundTTL)
+	return owner, age < missing || found && age < foundTTL
 }
 
-// Owner returns the owner of the address in the own datacenter, or the zero Owner if there is none.
-// The result may be some seconds old.
+// Owner returns the owner of the address in the local datacenter, or the zero Owner if there is none. The result may be
+// some seconds old.
 func (s *Store) Owner(ctx context.Context, ip netip.Addr, o Options) (Owner, error) {
 	ip = ip.Unmap()
-	if owner, ok := s.owners.find(ip); ok {
+	if owner, ok := s.owners.findOwner(ip); ok {
 		return owner, nil
 	}
 	if !o.Wait {
-		return Owner{}, ErrNotHere
+		return Owner{}, ErrNotCached
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.LoadTimeout)
 	defer cancel()
@@ -71,22 +71,22 @@ func (s *Store) Owner(ctx context.Context, ip netip.Addr, o Options) (Owner, err
 	case <-ctx.Done():
 		return Owner{}, failure.Wrap(failure.Timeout, context.Cause(ctx))
 	}
-	if owner, ok := s.owners.find(ip); ok { // another caller has read it in the meantime
+	if owner, ok := s.owners.findOwner(ip); ok { // another caller has read it in the meantime
 		return owner, nil
 	}
 	byIP := map[netip.Addr]Owner{}
 	at := time.Now()
-	if err := s.nodeOwners(ctx, byIP); err != nil {
+	if err := s.addNodeOwners(ctx, byIP); err != nil {
 		return Owner{}, err
 	}
-	if err := s.serviceOwners(ctx, byIP); err != nil {
+	if err := s.addServiceOwners(ctx, byIP); err != nil {
 		return Owner{}, err
 	}
 	s.owners.current.Store(&ownerState{at, time.Since(at), byIP})
 	return byIP[ip], nil
 }
 
-func (s *Store) nodeOwners(ctx context.Context, out map[netip.Addr]Owner) error {
+func (s *Store) addNodeOwners(ctx context.Context, out map[netip.Addr]Owner) error {
 	var rows []catalog.Node
 	if _, err := s.cfg.API.Get(ctx, "/v1/catalog/nodes", client.Options{Token: s.cfg.Token(), Stale: true}, &rows); err != nil {
 		return err
@@ -100,8 +100,8 @@ func (s *Store) nodeOwners(ctx context.Context, out map[netip.Addr]Owner) error 
 	return nil
 }
 
-// serviceOwners adds the addresses of services that are not addresses of nodes.
-func (s *Store) serviceOwners(ctx context.Context, out map[netip.Addr]Owner) error {
+// addServiceOwners adds the addresses of services that are not addresses of nodes.
+func (s *Store) addServiceOwners(ctx context.Context, out map[netip.Addr]Owner) error {
 	var names map[string][]string
 	if _, err := s.cfg.API.Get(ctx, "/v1/catalog/services", client.Options{Token: s.cfg.Token(), Stale: true}, &names); err != nil {
 		return err

@@ -13,27 +13,28 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Selection is the result of a prepared query.
-type Selection struct {
+// QueryResult is the result of a prepared query.
+type QueryResult struct {
 	// Name is the name of the service, and Datacenter the one that has the instances, or the peer with PeerSuffix.
 	Name, Datacenter string
 	// Service contains the instances in the order in which clients should use them.
 	Service *Service
-	// TTL is that of the query; negative if it has none.
+	// TTL is the query's DNS TTL; negative if it has none.
 	TTL time.Duration
 }
 
-// queryPatience is how long Query waits for the servers if it has an earlier result. Requests wait for seconds while
-// there is no server, and DNS clients give up after one or two.
-const queryPatience = 800 * time.Millisecond
+// queryFallbackTimeout is how long Query waits for the servers if it has a previous result. Requests wait for seconds
+// while there is no server, and DNS clients give up after one or two.
+const queryFallbackTimeout = 800 * time.Millisecond
 
 // lastResult is the newest result of a prepared query that had instances. It is guarded by the store's mu.
 type lastResult struct {
-	selection *Selection
-	bytes     int       // size of the response
-	at        time.Time // when it was received
-	used      time.Time
-	// overdue is closed when the newest execution that has exceeded queryPatience ends; nil if there was none.
+	result     *QueryResult
+	bytes      int // size of the response
+	receivedAt time.Time
+	lastUsed   time.Time
+	// overdue is closed when the newest execution that has exceeded queryFallbackTimeout finishes; nil if there was
+	// none.
 	overdue <-chan struct{}
 }
 
@@ -42,42 +43,42 @@ type lastResult struct {
 //
 // The result can differ each time, so every call needs a server. If none responds in time, Query returns the last result
 // of the query instead, whichever client it was for, unless o requires a newer one.
-func (s *Store) Query(ctx context.Context, dc, name string, from netip.Addr, o Options) (*Selection, error) {
+func (s *Store) Query(ctx context.Context, dc, name string, from netip.Addr, o Options) (*QueryResult, error) {
 	if !o.Wait {
-		return nil, ErrNotHere
+		return nil, ErrNotCached
 	}
-	k := key{dc: s.other(dc), name: name, token: s.cfg.Token()}
+	k := key{dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}
 	var (
-		found *Selection
+		found *QueryResult
 		err   error
 		done  = make(chan struct{})
 	)
 	s.mu.Lock()
 	last, running := s.results[k], s.running
-	if last == nil || running == nil || o.Fresh || o.MaxStale > 0 && time.Since(last.at) > o.MaxStale {
+	if last == nil || running == nil || o.Fresh || o.MaxStale > 0 && time.Since(last.receivedAt) > o.MaxStale {
 		s.mu.Unlock()
-		return s.executeAndKeep(ctx, k, from, o)
+		return s.executeAndCacheQuery(ctx, k, from, o)
 	}
-	last.used = time.Now()
+	last.lastUsed = time.Now()
 	if last.isOverdue() {
 		s.mu.Unlock()
-		return last.selection, nil
+		return last.result, nil
 	}
 	s.wg.Go(func() { // outlives this call, so that a slow query still replaces the last result
 		defer close(done)
 		ctx, cancel := context.WithTimeout(running, s.cfg.LoadTimeout)
 		defer cancel()
-		found, err = s.executeAndKeep(ctx, k, from, o)
+		found, err = s.executeAndCacheQuery(ctx, k, from, o)
 	})
 	s.mu.Unlock()
-	if !backoff.SleepUntilSignal(ctx, done, queryPatience) {
+	if !backoff.SleepUntilSignal(ctx, done, queryFallbackTimeout) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		last.overdue = done
-		return last.selection, nil
+		return last.result, nil
 	}
 	if isOutage(err) {
-		return last.selection, nil
+		return last.result, nil
 	}
 	return found, err
 }
@@ -101,39 +102,40 @@ func isOutage(err error) bool {
 	}
 }
 
-// executeAndKeep executes a query and updates its last result. The results have their own limits, as high as those of views.
-func (s *Store) executeAndKeep(ctx context.Context, k key, from netip.Addr, o Options) (*Selection, error) {
-	found, size, err := s.execute(ctx, k, from, o)
+// executeAndCacheQuery executes a query and updates its last result. The results have their own limits, equal to those
+// of the entries.
+func (s *Store) executeAndCacheQuery(ctx context.Context, k key, from netip.Addr, o Options) (*QueryResult, error) {
+	found, size, err := s.executeQuery(ctx, k, from, o)
 	if isOutage(err) {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dropResult(k)
-	if found != nil && len(found.Service.Instances) > 0 && len(s.results) < s.cfg.MaxViews && s.resultBytes+size <= s.cfg.MaxBytes {
+	s.removeResultLocked(k)
+	if found != nil && len(found.Service.Instances) > 0 && len(s.results) < s.cfg.MaxEntries && s.resultBytes+size <= s.cfg.MaxBytes {
 		now := time.Now()
 		s.results[k] = &lastResult{
-			selection: found,
-			bytes:     size,
-			at:        now,
-			used:      now,
+			result:     found,
+			bytes:      size,
+			receivedAt: now,
+			lastUsed:   now,
 		}
 		s.resultBytes += size
 	}
 	return found, err
 }
 
-// dropResult deletes the last result of a query, if there is one. mu is held.
-func (s *Store) dropResult(k key) {
+// removeResultLocked deletes a query's last result, if there is one. The caller holds mu.
+func (s *Store) removeResultLocked(k key) {
 	if r := s.results[k]; r != nil {
 		s.resultBytes -= r.bytes
 		delete(s.results, k)
 	}
 }
 
-// execute sends the request for a query, and also returns the size of its instances in the response.
-func (s *Store) execute(ctx context.Context, k key, from netip.Addr, o Options) (*Selection, int, error) {
-	var answer struct {
+// executeQuery sends the request for a query, and also returns the size of its instances in the response.
+func (s *Store) executeQuery(ctx context.Context, k key, from netip.Addr, o Options) (*QueryResult, int, error) {
+	var resp struct {
 		Service, Datacenter string
 		PeerName            string
 		Nodes               json.RawMessage
@@ -141,23 +143,23 @@ func (s *Store) execute(ctx context.Context, k key, from netip.Addr, o Options) 
 	}
 	_, err := s.cfg.API.Get(ctx, "/v1/query/"+url.PathEscape(k.name)+"/execute", client.Options{
 		Datacenter: k.dc, Token: k.token, Stale: !o.Fresh, Query: url.Values{"source": {from.String()}},
-	}, &answer)
+	}, &resp)
 	if failure.Is(err, failure.NotFound) {
 		return nil, 0, nil
 	}
 	if err != nil {
 		return nil, 0, err
 	}
-	found, err := catalogapi.ParseHealthResult(answer.Nodes, nil)
+	found, err := catalogapi.ParseHealthResult(resp.Nodes, nil)
 	if err != nil {
 		return nil, 0, failure.Newf(failure.Internal, "read the result of query %q: %w", k.name, err)
 	}
-	out := &Selection{Name: answer.Service, Datacenter: answer.Datacenter, Service: newService(found.Rows()), TTL: -1}
-	if answer.PeerName != "" {
-		out.Datacenter = answer.PeerName + PeerSuffix
+	out := &QueryResult{Name: resp.Service, Datacenter: resp.Datacenter, Service: newService(found.Rows()), TTL: -1}
+	if resp.PeerName != "" {
+		out.Datacenter = resp.PeerName + PeerSuffix
 	}
-	if ttl, err := time.ParseDuration(answer.DNS.TTL); err == nil {
+	if ttl, err := time.ParseDuration(resp.DNS.TTL); err == nil {
 		out.TTL = ttl
 	}
-	return out, len(answer.Nodes), nil
+	return out, len(resp.Nodes), nil
 }

@@ -18,7 +18,7 @@ import (
 const queryPath = "/v1/query/q/execute"
 
 func queryResult(addresses ...string) string {
-	return `{"Service":"web","Nodes":` + web(addresses...) + `}`
+	return `{"Service":"web","Nodes":` + webInstancesJSON(addresses...) + `}`
 }
 
 // wantQuery executes the query q. Without addresses, it expects no result.
@@ -37,12 +37,12 @@ func wantQuery(t *testing.T, s *Store, when string, o Options, addresses ...stri
 
 func TestLastResultOfAQueryOutlivesTheServers(t *testing.T) {
 	down := failure.New(failure.NoServer, "no server")
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		for _, address := range []string{"10.0.0.1", "10.0.0.2"} {
-			a.change(queryPath, queryResult(address), 10)
+			a.setBody(queryPath, queryResult(address), 10)
 			wantQuery(t, s, "with servers", Options{}, address)
 		}
-		a.fail(down, 0)
+		a.setFailure(down, 0)
 		for range 10 {
 			time.Sleep(4 * time.Minute)
 			wantQuery(t, s, "without servers", Options{}, "10.0.0.2")
@@ -51,20 +51,20 @@ func TestLastResultOfAQueryOutlivesTheServers(t *testing.T) {
 		wantQuery(t, s, "after max_stale", Options{MaxStale: time.Minute})
 
 		for name, end := range map[string]func(){
-			"deleted":      func() { a.change(queryPath, "", 10); wantQuery(t, s, "deleted", Options{}) },
-			"no instances": func() { a.change(queryPath, queryResult(), 10); wantQuery(t, s, "no instances", Options{}) },
+			"deleted":      func() { a.setBody(queryPath, "", 10); wantQuery(t, s, "deleted", Options{}) },
+			"no instances": func() { a.setBody(queryPath, queryResult(), 10); wantQuery(t, s, "no instances", Options{}) },
 			"denied": func() {
-				a.fail(failure.New(failure.PermissionDenied, "ACL not found"), 0)
+				a.setFailure(failure.New(failure.PermissionDenied, "ACL not found"), 0)
 				wantQuery(t, s, "denied", Options{})
 			},
-			"other permissions": func() { s.Forget(func(string) bool { return true }) },
+			"other permissions": func() { s.InvalidateTokens(func(string) bool { return true }) },
 			"unused":            func() { time.Sleep(7 * time.Minute) },
 		} {
-			a.fail(nil, 0)
-			a.change(queryPath, queryResult("10.0.0.3"), 10)
+			a.setFailure(nil, 0)
+			a.setBody(queryPath, queryResult("10.0.0.3"), 10)
 			wantQuery(t, s, "before "+name, Options{}, "10.0.0.3")
 			end()
-			a.fail(down, 0)
+			a.setFailure(down, 0)
 			wantQuery(t, s, "without servers after "+name, Options{})
 		}
 	})
@@ -81,19 +81,19 @@ func (a *slowAPI) Do(ctx context.Context, method, path string, query url.Values,
 	return a.fakeAPI.Do(ctx, method, path, query, body)
 }
 
-func TestSlowQueryAnswersInTimeAndStillUpdates(t *testing.T) {
+func TestSlowQueryRespondsInTimeAndStillUpdates(t *testing.T) {
 	slow := &slowAPI{fakeAPI: newAPI()}
-	inBubble(t, func(c *Config) { c.API = client.New(slow) }, func(t *testing.T, _ *fakeAPI, s *Store) {
-		slow.change(queryPath, queryResult("10.0.0.1"), 10)
+	runWithStore(t, func(c *Config) { c.API = client.New(slow) }, func(t *testing.T, _ *fakeAPI, s *Store) {
+		slow.setBody(queryPath, queryResult("10.0.0.1"), 10)
 		wantQuery(t, s, "at first", Options{}, "10.0.0.1")
 		slow.delay.Store(int64(3 * time.Second))
-		slow.change(queryPath, queryResult("10.0.0.2"), 10)
-		began := time.Now()
+		slow.setBody(queryPath, queryResult("10.0.0.2"), 10)
+		start := time.Now()
 		for range 10 {
 			wantQuery(t, s, "while the servers are slow", Options{}, "10.0.0.1")
 		}
-		if took := time.Since(began); took != queryPatience {
-			t.Errorf("ten lookups took %v, want %v", took, queryPatience)
+		if took := time.Since(start); took != queryFallbackTimeout {
+			t.Errorf("ten lookups took %v, want %v", took, queryFallbackTimeout)
 		}
 		time.Sleep(3 * time.Second)
 		wantQuery(t, s, "after the response", Options{}, "10.0.0.2")

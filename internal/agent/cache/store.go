@@ -23,53 +23,52 @@ import (
 // zero values use the defaults.
 type Config struct {
 	API *client.Client
-	// Token returns the token with which nodes and services are read for DNS; nil uses that of
-	// anonymous requests.
+	// Token returns the token with which nodes and services are read for DNS; nil reads anonymously.
 	Token func() string
-	// Datacenter is that of this agent.
+	// Datacenter is the local datacenter.
 	Datacenter string
 	Logger     *slog.Logger
-	// LoadTimeout is the maximum time for the first load of a view. Default 5s.
+	// LoadTimeout is the maximum time for the first load of an entry. Default 5s.
 	LoadTimeout time.Duration
 	// Wait is the maximum duration of a blocking query to the servers. Default 2m.
 	Wait time.Duration
 	// DefaultWait is the duration of a client's blocking read that does not specify one; MaxWait is
 	// the maximum. Default 5m and 10m.
 	DefaultWait, MaxWait time.Duration
-	// IdleAfter is the time after which an unused view is deleted. Default 5m.
+	// IdleAfter is the time after which an unused entry is evicted. Default 5m.
 	IdleAfter time.Duration
-	// MaxViews is the maximum number of views; further names are loaded at each use. Default 8192.
-	MaxViews int
-	// MaxBytes is the maximum total size of the responses in views. Their parsed form may use
-	// several times as much memory. Default 64 MiB.
+	// MaxEntries is the maximum number of entries; further names are loaded at each use. Default 8192.
+	MaxEntries int
+	// MaxBytes is the maximum total size of the cached responses. Their parsed form may use several times as much
+	// memory. Default 64 MiB.
 	MaxBytes int
 	// MaxLoads is the maximum number of concurrent loads; further ones wait. Default 64.
 	MaxLoads int
 }
 
-// Options define how current an answer must be.
+// Options define how fresh a result must be.
 type Options struct {
-	// Wait allows requests to servers. Without it, a lookup that needs them fails with ErrNotHere.
+	// Wait allows requests to servers. Without it, a lookup that needs them fails with ErrNotCached.
 	Wait bool
-	// Fresh reads from the leader, even if the answer is in memory.
+	// Fresh reads from the leader, even if the result is cached.
 	Fresh bool
-	// MaxStale is the maximum time for which a view is used after its updates have started to fail;
-	// then the leader is asked. 0 means no limit.
+	// MaxStale is the maximum time for which an entry is used after its updates have started to fail; then the leader
+	// is queried. 0 means no limit.
 	MaxStale time.Duration
 }
 
-// ErrNotHere is returned if the answer is not in memory and Wait is not set.
-var ErrNotHere = failure.New(failure.Unavailable, "not in memory")
+// ErrNotCached is returned if the result is not cached and Wait is not set.
+var ErrNotCached = failure.New(failure.Unavailable, "not in memory")
 
-// Store contains the views. Its methods may be called concurrently while Run runs; before and
-// afterwards, lookups that need servers fail with Unavailable.
+// Store is the cache. Its methods may be called concurrently while Run is running; before and afterwards, lookups that
+// need servers fail with Unavailable.
 type Store struct {
 	cfg    Config
 	loads  chan struct{}
 	owners ownerIndex
 
 	mu      sync.RWMutex
-	views   map[key]*entry
+	entries map[key]*entry
 	bytes   int             // total size of the responses
 	running context.Context //nolint:containedctx // for all views, which outlive the lookups that create them
 	wg      sync.WaitGroup
@@ -80,17 +79,17 @@ type Store struct {
 
 // New returns an empty Store.
 func New(c Config) *Store {
-	for value, usual := range map[*time.Duration]time.Duration{
+	for value, fallback := range map[*time.Duration]time.Duration{
 		&c.LoadTimeout: 5 * time.Second, &c.Wait: 2 * time.Minute, &c.IdleAfter: 5 * time.Minute,
 		&c.DefaultWait: 300 * time.Second, &c.MaxWait: 600 * time.Second,
 	} {
 		if *value <= 0 {
-			*value = usual
+			*value = fallback
 		}
 	}
-	for value, usual := range map[*int]int{&c.MaxViews: 8192, &c.MaxBytes: 64 << 20, &c.MaxLoads: 64} {
+	for value, fallback := range map[*int]int{&c.MaxEntries: 8192, &c.MaxBytes: 64 << 20, &c.MaxLoads: 64} {
 		if *value <= 0 {
-			*value = usual
+			*value = fallback
 		}
 	}
 	if c.Logger == nil {
@@ -99,10 +98,10 @@ func New(c Config) *Store {
 	if c.Token == nil {
 		c.Token = func() string { return "" }
 	}
-	return &Store{cfg: c, loads: make(chan struct{}, c.MaxLoads), views: map[key]*entry{}, results: map[key]*lastResult{}, owners: newOwnerIndex()}
+	return &Store{cfg: c, loads: make(chan struct{}, c.MaxLoads), entries: map[key]*entry{}, results: map[key]*lastResult{}, owners: newOwnerIndex()}
 }
 
-// Run keeps the views up to date until ctx ends; then it deletes them.
+// Run keeps the entries up to date until ctx is canceled; then it deletes them.
 func (s *Store) Run(ctx context.Context, ready func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.wg.Wait()
@@ -114,8 +113,8 @@ func (s *Store) Run(ctx context.Context, ready func()) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.running = nil
-		for k, e := range s.views {
-			s.drop(k, e)
+		for k, e := range s.entries {
+			s.removeEntryLocked(k, e)
 		}
 	}()
 	ready()
@@ -124,134 +123,135 @@ func (s *Store) Run(ctx context.Context, ready func()) error {
 	for {
 		select {
 		case <-sweep.C:
-			s.dropIdle()
+			s.evictIdle()
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// Forget deletes the views of the tokens that changed selects, because their permissions have changed.
-func (s *Store) Forget(changed func(token string) bool) {
+// InvalidateTokens evicts the entries of the tokens that changed selects, because their permissions have changed.
+func (s *Store) InvalidateTokens(changed func(token string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for k, e := range s.views {
+	for k, e := range s.entries {
 		if changed(k.token) {
-			s.drop(k, e)
+			s.removeEntryLocked(k, e)
 		}
 	}
 	for k := range s.results {
 		if changed(k.token) {
-			s.dropResult(k)
+			s.removeResultLocked(k)
 		}
 	}
 }
 
-// PeerSuffix ends the name of another cluster, where a method takes a datacenter: NAME.peer selects what the peer NAME
-// exports to this cluster. Names of datacenters have no dots.
+// PeerSuffix marks the name of a peer cluster where a method takes a datacenter: NAME.peer selects what the peer NAME
+// exports to this cluster. Datacenter names have no dots.
 const PeerSuffix = ".peer"
 
-// Service returns the instances of a service in dc, or nil if there are none. An empty dc is the
-// own datacenter, an unknown one fails with NoPath.
+// Service returns the instances of a service in dc, or nil if there are none. An empty dc is the local datacenter; an
+// unknown one fails with NoPath.
 func (s *Store) Service(ctx context.Context, dc, name string, o Options) (*Service, error) {
-	c, err := s.lookup(ctx, key{kind: services, dc: s.other(dc), name: name, token: s.cfg.Token()}, o)
-	return c.instances(), err
+	c, err := s.lookupContent(ctx, key{kind: kindService, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
+	return c.dnsService(), err
 }
 
 // Connect returns the endpoints through which the mesh reaches a service, or nil if there are none.
 func (s *Store) Connect(ctx context.Context, dc, name string, o Options) (*Service, error) {
-	c, err := s.lookup(ctx, key{kind: connects, dc: s.other(dc), name: name, token: s.cfg.Token()}, o)
-	return c.instances(), err
+	c, err := s.lookupContent(ctx, key{kind: kindConnect, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
+	return c.dnsService(), err
 }
 
 // Ingress returns the ingress gateways that lead to a service, or nil if there are none.
 func (s *Store) Ingress(ctx context.Context, dc, name string, o Options) (*Service, error) {
-	c, err := s.lookup(ctx, key{kind: ingresses, dc: s.other(dc), name: name, token: s.cfg.Token()}, o)
-	return c.instances(), err
+	c, err := s.lookupContent(ctx, key{kind: kindIngress, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
+	return c.dnsService(), err
 }
 
 // Virtual returns the virtual address of a service. It is not valid if the service has none.
 func (s *Store) Virtual(ctx context.Context, dc, name string, o Options) (netip.Addr, error) {
-	c, err := s.lookup(ctx, key{kind: virtuals, dc: s.other(dc), name: name, token: s.cfg.Token()}, o)
+	c, err := s.lookupContent(ctx, key{kind: kindVirtualIP, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
 	if c == nil {
 		return netip.Addr{}, err
 	}
-	return c.virtual, err
+	return c.virtualIP, err
 }
 
 // Node returns the node with the name, ignoring case, or nil if there is none.
 func (s *Store) Node(ctx context.Context, dc, name string, o Options) (*Node, error) {
-	c, err := s.lookup(ctx, key{kind: nodes, dc: s.other(dc), name: name, token: s.cfg.Token()}, o)
+	c, err := s.lookupContent(ctx, key{kind: kindNode, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
 	if c == nil {
 		return nil, err
 	}
 	return c.node, err
 }
 
-// Rules returns what decides about calls to a service, as the token may read it. Once they have been read, they are returned
-// even while no server can be reached.
-func (s *Store) Rules(ctx context.Context, token, service string) (*intention.Rules, error) {
-	c, err := s.lookup(ctx, key{kind: rules, name: service, token: token}, Options{Wait: true})
-	if err == nil && (c == nil || c.rules == nil) {
+// Intentions returns the intentions whose destination is service, as read with token. Once they have been read, they
+// are returned even while no server is reachable.
+func (s *Store) Intentions(ctx context.Context, token, service string) (*intention.Rules, error) {
+	c, err := s.lookupContent(ctx, key{kind: kindIntentions, name: service, token: token}, Options{Wait: true})
+	if err == nil && (c == nil || c.intentions == nil) {
 		err = failure.New(failure.Unavailable, "the servers are older than this agent and know no intentions")
 	}
 	if err != nil {
 		return nil, client.StripStatus(err)
 	}
-	return c.rules, nil
+	return c.intentions, nil
 }
 
-// other returns dc, or "" for the own datacenter.
-func (s *Store) other(dc string) string {
+// remoteDatacenter returns dc, or "" for the local datacenter.
+func (s *Store) remoteDatacenter(dc string) string {
 	if strings.EqualFold(dc, s.cfg.Datacenter) {
 		return ""
 	}
 	return dc
 }
 
-// kind is the kind of a view.
+// kind is the kind of a cache entry.
 type kind uint8
 
 const (
-	services kind = iota
-	connects
-	nodes
-	rules
-	ingresses
-	virtuals
-	// answers are responses that are not parsed: the name is a path with a query string.
-	answers
+	kindService kind = iota
+	kindConnect
+	kindNode
+	kindIntentions
+	kindIngress
+	kindVirtualIP
+	// kindRaw is a response that is not parsed: the name is a path with a query string.
+	kindRaw
 )
 
-// key identifies a view: an object, as a token sees it.
+// key identifies a cache entry: an object, as a token sees it.
 type key struct {
 	kind            kind
 	dc, name, token string
 }
 
-// strict reports whether a lagging server must not answer: it could allow calls that are denied by now.
-func (k key) strict() bool { return k.kind == rules }
+// requiresLeader reports whether stale reads are ruled out: a lagging server could allow connections that are denied by
+// now.
+func (k key) requiresLeader() bool { return k.kind == kindIntentions }
 
-// target returns the percent-encoded path of the request, and its options.
-func (k key) target() (path string, o client.Options) {
+// pathAndOptions returns the percent-encoded path of the request, and its options.
+func (k key) pathAndOptions() (path string, o client.Options) {
 	o = client.Options{Datacenter: k.dc, Token: k.token}
 	if peer, ok := strings.CutSuffix(k.dc, PeerSuffix); ok {
 		o.Datacenter, o.Query = "", url.Values{"peer": {peer}}
 	}
 	switch k.kind {
-	case services:
+	case kindService:
 		path = "/v1/health/service/" + url.PathEscape(k.name)
-	case connects:
+	case kindConnect:
 		path = "/v1/health/connect/" + url.PathEscape(k.name)
-	case ingresses:
+	case kindIngress:
 		path = "/v1/health/ingress/" + url.PathEscape(k.name)
-	case virtuals:
+	case kindVirtualIP:
 		path = "/v1/ctl/virtual-ip/" + url.PathEscape(k.name)
-	case nodes:
+	case kindNode:
 		path = "/v1/catalog/node/" + url.PathEscape(k.name)
-	case rules:
+	case kindIntentions:
 		path = intention.RulesPath + url.PathEscape(k.name)
-	case answers:
+	case kindRaw:
 		var selection string
 		path, selection, _ = strings.Cut(k.name, "?")
 		o.Query, _ = url.ParseQuery(selection) // it was created by url.Values.Encode
@@ -268,33 +268,33 @@ type reply struct {
 	lastContact time.Duration
 }
 
-// request sends one request for k. An index other than 0 blocks until it has passed. If the content
+// fetchReply sends one request for k. An index other than 0 blocks until it has passed. If the content
 // has not changed, the result contains old.
-func (s *Store) request(ctx context.Context, k key, index uint64, stale bool, old *content) (reply, error) {
-	path, o := k.target()
+func (s *Store) fetchReply(ctx context.Context, k key, index uint64, stale bool, old *content) (reply, error) {
+	path, o := k.pathAndOptions()
 	o.Stale, o.Index, o.Wait = stale, index, s.cfg.Wait
-	answer, err := s.cfg.API.Get(ctx, path, o, nil)
+	resp, err := s.cfg.API.Get(ctx, path, o, nil)
 	if err != nil {
-		if failure.Is(err, failure.NotFound) && k.kind != answers {
+		if failure.Is(err, failure.NotFound) && k.kind != kindRaw {
 			return reply{content: &content{}}, nil
 		}
 		return reply{}, err
 	}
-	r := reply{index: answer.Index, knownLeader: answer.KnownLeader, lastContact: answer.LastContact}
-	r.restored = answer.Header.Get("X-Ctl-Restore-Index")
-	r.content, err = decode(k, answer.Body, old)
+	r := reply{index: resp.Index, knownLeader: resp.KnownLeader, lastContact: resp.LastContact}
+	r.restored = resp.Header.Get("X-Ctl-Restore-Index")
+	r.content, err = decodeContent(k, resp.Body, old)
 	return r, err
 }
 
-// decode parses the body of a response.
-func decode(k key, body []byte, old *content) (*content, error) {
+// decodeContent parses the body of a response.
+func decodeContent(k key, body []byte, old *content) (*content, error) {
 	if old != nil && old.body != nil && string(old.body.Bytes()) == string(body) {
 		return old, nil
 	}
 	c := &content{body: httpapi.NewSharedBody(body)}
 	var err error
 	switch k.kind {
-	case services, connects, ingresses:
+	case kindService, kindConnect, kindIngress:
 		var was *catalogapi.HealthResult
 		if old != nil {
 			was = old.found
@@ -303,7 +303,7 @@ func decode(k key, body []byte, old *content) (*content, error) {
 			return nil, failure.Newf(failure.Internal, "read service %q: %w", k.name, err)
 		}
 		c.exists = len(c.found.Rows()) > 0
-	case nodes:
+	case kindNode:
 		var n *struct{ Node *catalog.Node }
 		if err = json.Unmarshal(body, &n); err != nil {
 			return nil, failure.Newf(failure.Internal, "read node %q: %w", k.name, err)
@@ -311,18 +311,18 @@ func decode(k key, body []byte, old *content) (*content, error) {
 		if n != nil && n.Node != nil {
 			c.node, c.exists = newNode(n.Node), true
 		}
-	case rules:
-		c.exists, c.rules = true, &intention.Rules{}
-		if err = json.Unmarshal(body, c.rules); err != nil {
+	case kindIntentions:
+		c.exists, c.intentions = true, &intention.Rules{}
+		if err = json.Unmarshal(body, c.intentions); err != nil {
 			return nil, failure.Newf(failure.Internal, "read the intentions of service %q: %w", k.name, err)
 		}
-	case virtuals:
+	case kindVirtualIP:
 		var addresses struct{ Automatic netip.Addr }
 		if err = json.Unmarshal(body, &addresses); err != nil {
 			return nil, failure.Newf(failure.Internal, "read the virtual address of %q: %w", k.name, err)
 		}
-		c.virtual, c.exists = addresses.Automatic, addresses.Automatic.IsValid()
-	case answers:
+		c.virtualIP, c.exists = addresses.Automatic, addresses.Automatic.IsValid()
+	case kindRaw:
 		text := string(body[:min(len(body), len(noNode)+1)])
 		c.exists = text != "null" && text != noNode
 	}
@@ -332,8 +332,8 @@ func decode(k key, body []byte, old *content) (*content, error) {
 // noNode is the body of catalog/node-services for a node that does not exist.
 const noNode = `{"Node":null,"Services":null}`
 
-// wait returns the duration of a blocking read that requested d, as on a server.
-func (s *Store) wait(d time.Duration) time.Duration {
+// jitteredWait returns how long a blocking query that requested d waits, as on a server.
+func (s *Store) jitteredWait(d time.Duration) time.Duration {
 	if d <= 0 {
 		d = s.cfg.DefaultWait
 	}

@@ -23,11 +23,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Views returns the number of views.
-func (s *Store) Views() int {
+// Len returns the number of entries.
+func (s *Store) Len() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return len(s.views)
+	return len(s.entries)
 }
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -35,15 +35,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // fakeAPI is an HTTP API in memory with a body per path, whose blocking queries wait for the next
 // change.
 type fakeAPI struct {
-	mu      sync.Mutex
-	index   uint64
-	bodies  map[string]string
-	err     error
-	status  int
-	asked   []string
-	changed chan struct{}
-	// behind is the index of a server without data that answers stale reads; 0 means that there is
-	// none. leaderless fails all other reads.
+	mu       sync.Mutex
+	index    uint64
+	bodies   map[string]string
+	err      error
+	status   int
+	received []string
+	changed  chan struct{}
+	// behind is the index of a server without data that serves stale reads; 0 means that there is none. leaderless
+	// fails all other reads.
 	behind     uint64
 	leaderless bool
 }
@@ -52,41 +52,41 @@ func newAPI() *fakeAPI {
 	return &fakeAPI{index: 10, bodies: map[string]string{}, changed: make(chan struct{})}
 }
 
-// change sets the body of a path; an empty one deletes it.
-func (a *fakeAPI) change(path, body string, index uint64) {
+// setBody sets the body of a path; an empty one deletes it.
+func (a *fakeAPI) setBody(path, body string, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.bodies[path], a.index = body, index
-	a.wake()
+	a.wakeQueries()
 }
 
-func (a *fakeAPI) fail(err error, status int) {
+func (a *fakeAPI) setFailure(err error, status int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.err, a.status = err, status
-	a.wake()
+	a.wakeQueries()
 }
 
-func (a *fakeAPI) wake() {
+func (a *fakeAPI) wakeQueries() {
 	close(a.changed)
 	a.changed = make(chan struct{})
 }
 
-func (a *fakeAPI) requests() []string {
+func (a *fakeAPI) takeRequests() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	list := a.asked
-	a.asked = nil
+	list := a.received
+	a.received = nil
 	return list
 }
 
 func (a *fakeAPI) Do(ctx context.Context, method, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
 	a.mu.Lock()
-	a.asked = append(a.asked, fmt.Sprintf("%s %s?%s", method, path, query.Encode()))
+	a.received = append(a.received, fmt.Sprintf("%s %s?%s", method, path, query.Encode()))
 	at, changed, fails := a.index, a.changed, a.err != nil || a.status != 0
 	behind := a.behind > 0 && query.Has("stale")
 	a.mu.Unlock()
-	if asked := query.Get("index"); !fails && asked != "" && (behind || asked == strconv.FormatUint(at, 10)) {
+	if index := query.Get("index"); !fails && index != "" && (behind || index == strconv.FormatUint(at, 10)) {
 		wait, _ := time.ParseDuration(query.Get("wait"))
 		timer := time.NewTimer(wait)
 		defer timer.Stop()
@@ -116,7 +116,7 @@ func (a *fakeAPI) Do(ctx context.Context, method, path string, query url.Values,
 
 const webPath = "/v1/health/service/web"
 
-func web(addresses ...string) string {
+func webInstancesJSON(addresses ...string) string {
 	body := "["
 	for i, a := range addresses {
 		if i > 0 {
@@ -137,8 +137,8 @@ func addressesOf(s *Service) []string {
 	return list
 }
 
-// inBubble runs a Store in fake time.
-func inBubble(t *testing.T, change func(*Config), test func(*testing.T, *fakeAPI, *Store)) {
+// runWithStore runs a Store in fake time.
+func runWithStore(t *testing.T, change func(*Config), test func(*testing.T, *fakeAPI, *Store)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI()
@@ -157,14 +157,14 @@ func inBubble(t *testing.T, change func(*Config), test func(*testing.T, *fakeAPI
 		if err := <-done; err != nil {
 			t.Errorf("Run: %v", err)
 		}
-		if n := s.Views(); n != 0 {
+		if n := s.Len(); n != 0 {
 			t.Errorf("%d views are left", n)
 		}
 	})
 }
 
-// want looks up the service and compares its addresses.
-func want(t *testing.T, s *Store, o Options, addresses ...string) {
+// expectAddresses looks up the service and compares its addresses.
+func expectAddresses(t *testing.T, s *Store, o Options, addresses ...string) {
 	t.Helper()
 	got, err := s.Service(t.Context(), "", "web", o)
 	if err != nil {
@@ -175,115 +175,115 @@ func want(t *testing.T, s *Store, o Options, addresses ...string) {
 	}
 }
 
-func TestViewIsLoadedOnceAndKeptCurrent(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change(webPath, web("10.0.0.1"), 10)
-		if _, err := s.Service(t.Context(), "", "web", Options{}); !errors.Is(err, ErrNotHere) {
+func TestEntryIsLoadedOnceAndKeptCurrent(t *testing.T) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody(webPath, webInstancesJSON("10.0.0.1"), 10)
+		if _, err := s.Service(t.Context(), "", "web", Options{}); !errors.Is(err, ErrNotCached) {
 			t.Fatalf("without waiting: %v", err)
 		}
-		want(t, s, Options{Wait: true}, "10.0.0.1")
+		expectAddresses(t, s, Options{Wait: true}, "10.0.0.1")
 		synctest.Wait()
 		for range 5 {
-			want(t, s, Options{}, "10.0.0.1")
+			expectAddresses(t, s, Options{}, "10.0.0.1")
 		}
-		if d := cmp.Diff(a.requests(), []string{"GET " + webPath + "?stale=", "GET " + webPath + "?index=10&stale=&wait=2m0s"}); d != "" {
+		if d := cmp.Diff(a.takeRequests(), []string{"GET " + webPath + "?stale=", "GET " + webPath + "?index=10&stale=&wait=2m0s"}); d != "" {
 			t.Errorf("requests, got - want +:\n%s", d)
 		}
-		a.change(webPath, web("10.0.0.1", "10.0.0.2"), 11)
+		a.setBody(webPath, webInstancesJSON("10.0.0.1", "10.0.0.2"), 11)
 		synctest.Wait()
-		want(t, s, Options{}, "10.0.0.1", "10.0.0.2")
-		a.change(webPath, "[]", 12)
+		expectAddresses(t, s, Options{}, "10.0.0.1", "10.0.0.2")
+		a.setBody(webPath, "[]", 12)
 		synctest.Wait()
-		want(t, s, Options{})
+		expectAddresses(t, s, Options{})
 	})
 }
 
 func TestManyFirstUsersLoadOnce(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change(webPath, web("10.0.0.1"), 10)
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody(webPath, webInstancesJSON("10.0.0.1"), 10)
 		var wg sync.WaitGroup
 		for range 20 {
-			wg.Go(func() { want(t, s, Options{Wait: true}, "10.0.0.1") })
+			wg.Go(func() { expectAddresses(t, s, Options{Wait: true}, "10.0.0.1") })
 		}
 		wg.Wait()
 		synctest.Wait()
-		if n := len(a.requests()); n != 2 {
+		if n := len(a.takeRequests()); n != 2 {
 			t.Errorf("%d requests", n)
 		}
 	})
 }
 
 func TestMissingNamesAreNotKept(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		want(t, s, Options{Wait: true})
-		a.change(webPath, "[]", 10)
-		want(t, s, Options{Wait: true})
-		if n := s.Views(); n != 0 {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		expectAddresses(t, s, Options{Wait: true})
+		a.setBody(webPath, "[]", 10)
+		expectAddresses(t, s, Options{Wait: true})
+		if n := s.Len(); n != 0 {
 			t.Errorf("%d views", n)
 		}
-		a.change(webPath, web("10.0.0.1"), 11)
-		want(t, s, Options{Wait: true}, "10.0.0.1")
+		a.setBody(webPath, webInstancesJSON("10.0.0.1"), 11)
+		expectAddresses(t, s, Options{Wait: true}, "10.0.0.1")
 	})
 }
 
-func TestUnusedViewsAreDropped(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change(webPath, web("10.0.0.1"), 10)
-		want(t, s, Options{Wait: true}, "10.0.0.1")
+func TestUnusedEntriesAreEvicted(t *testing.T) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody(webPath, webInstancesJSON("10.0.0.1"), 10)
+		expectAddresses(t, s, Options{Wait: true}, "10.0.0.1")
 		for range 10 { // used every minute
 			time.Sleep(time.Minute)
-			want(t, s, Options{}, "10.0.0.1")
+			expectAddresses(t, s, Options{}, "10.0.0.1")
 		}
 		time.Sleep(7 * time.Minute)
 		synctest.Wait()
-		if n := s.Views(); n != 0 {
+		if n := s.Len(); n != 0 {
 			t.Errorf("%d views", n)
 		}
-		a.requests()
+		a.takeRequests()
 		time.Sleep(time.Hour)
-		if list := a.requests(); len(list) > 0 {
+		if list := a.takeRequests(); len(list) > 0 {
 			t.Errorf("requests after the last use: %v", list)
 		}
 	})
 }
 
-func TestViewOutlivesFailures(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change(webPath, web("10.0.0.1"), 10)
-		want(t, s, Options{Wait: true}, "10.0.0.1")
-		a.fail(errors.New("no servers"), 0)
+func TestEntryOutlivesFailures(t *testing.T) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody(webPath, webInstancesJSON("10.0.0.1"), 10)
+		expectAddresses(t, s, Options{Wait: true}, "10.0.0.1")
+		a.setFailure(errors.New("no servers"), 0)
 		time.Sleep(time.Minute)
-		want(t, s, Options{MaxStale: time.Hour}, "10.0.0.1")
-		if _, err := s.Service(t.Context(), "", "web", Options{MaxStale: 30 * time.Second}); !errors.Is(err, ErrNotHere) {
+		expectAddresses(t, s, Options{MaxStale: time.Hour}, "10.0.0.1")
+		if _, err := s.Service(t.Context(), "", "web", Options{MaxStale: 30 * time.Second}); !errors.Is(err, ErrNotCached) {
 			t.Errorf("older than allowed: %v", err)
 		}
-		a.change(webPath, web("10.0.0.2"), 11)
-		a.fail(nil, 0)
+		a.setBody(webPath, webInstancesJSON("10.0.0.2"), 11)
+		a.setFailure(nil, 0)
 		time.Sleep(time.Minute)
-		want(t, s, Options{MaxStale: time.Second}, "10.0.0.2")
+		expectAddresses(t, s, Options{MaxStale: time.Second}, "10.0.0.2")
 	})
 }
 
 func TestLowerIndex(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change(webPath, web("10.0.0.1"), 10)
-		want(t, s, Options{Wait: true}, "10.0.0.1")
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody(webPath, webInstancesJSON("10.0.0.1"), 10)
+		expectAddresses(t, s, Options{Wait: true}, "10.0.0.1")
 		synctest.Wait()
-		a.change(webPath, web("10.0.0.2"), 3)
+		a.setBody(webPath, webInstancesJSON("10.0.0.2"), 3)
 		time.Sleep(2 * time.Second)
-		want(t, s, Options{}, "10.0.0.2")
-		a.change(webPath, web("10.0.0.3"), 4)
+		expectAddresses(t, s, Options{}, "10.0.0.2")
+		a.setBody(webPath, webInstancesJSON("10.0.0.3"), 4)
 		synctest.Wait()
-		want(t, s, Options{}, "10.0.0.3")
+		expectAddresses(t, s, Options{}, "10.0.0.3")
 	})
 }
 
 // A server that returns after a while has an old state until it has caught up.
-func TestLaggingServerEmptiesNoView(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change(webPath, web("10.0.0.1"), 10)
-		want(t, s, Options{Wait: true}, "10.0.0.1")
-		a.fail(errors.New("no servers"), 0)
+func TestLaggingServerDoesNotEmptyEntry(t *testing.T) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody(webPath, webInstancesJSON("10.0.0.1"), 10)
+		expectAddresses(t, s, Options{Wait: true}, "10.0.0.1")
+		a.setFailure(errors.New("no servers"), 0)
 		time.Sleep(time.Minute)
 		set := func(behind uint64, leaderless bool) {
 			a.mu.Lock()
@@ -292,14 +292,14 @@ func TestLaggingServerEmptiesNoView(t *testing.T) {
 		}
 		set(7, true)
 		time.Sleep(time.Minute)
-		want(t, s, Options{}, "10.0.0.1")
+		expectAddresses(t, s, Options{}, "10.0.0.1")
 		set(7, false)
 		time.Sleep(time.Minute)
-		want(t, s, Options{MaxStale: time.Second}, "10.0.0.1")
+		expectAddresses(t, s, Options{MaxStale: time.Second}, "10.0.0.1")
 		set(0, false)
-		a.change(webPath, web("10.0.0.2"), 11)
+		a.setBody(webPath, webInstancesJSON("10.0.0.2"), 11)
 		time.Sleep(time.Minute)
-		want(t, s, Options{MaxStale: time.Second}, "10.0.0.2")
+		expectAddresses(t, s, Options{MaxStale: time.Second}, "10.0.0.2")
 	})
 }
 
@@ -314,12 +314,12 @@ func TestFirstLoadThatFails(t *testing.T) {
 		{"no servers", failure.New(failure.Unavailable, "gone"), 0, failure.Unavailable},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-				a.fail(c.err, c.status)
+			runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+				a.setFailure(c.err, c.status)
 				if _, err := s.Service(t.Context(), "dc9", "web", Options{Wait: true}); failure.KindOf(err) != c.want {
 					t.Errorf("got %v, want the kind %v", err, c.want)
 				}
-				if list := a.requests(); len(list) != 1 || list[0] != "GET "+webPath+"?dc=dc9&stale=" {
+				if list := a.takeRequests(); len(list) != 1 || list[0] != "GET "+webPath+"?dc=dc9&stale=" {
 					t.Errorf("requests %v", list)
 				}
 			})
@@ -330,8 +330,8 @@ func TestFirstLoadThatFails(t *testing.T) {
 // TestServersAreUnreachable responds like an agent that reaches no server. For NoPath, DNS would respond
 // that the name does not exist.
 func TestServersAreUnreachable(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.fail(failure.New(failure.NoServer, failure.TextNoServers), 0)
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setFailure(failure.New(failure.NoServer, failure.TextNoServers), 0)
 		for _, o := range []Options{{Wait: true}, {Wait: true, Fresh: true}} {
 			if _, err := s.Service(t.Context(), "dc1", "web", o); failure.KindOf(err) != failure.NoServer {
 				t.Errorf("%+v: got %v of kind %v, want %v", o, err, failure.KindOf(err), failure.NoServer)
@@ -343,40 +343,40 @@ func TestServersAreUnreachable(t *testing.T) {
 	})
 }
 
-func TestFreshAsksTheLeaderEveryTime(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change(webPath, web("10.0.0.1"), 10)
-		if _, err := s.Service(t.Context(), "", "web", Options{Fresh: true}); !errors.Is(err, ErrNotHere) {
+func TestFreshQueriesTheLeaderEveryTime(t *testing.T) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody(webPath, webInstancesJSON("10.0.0.1"), 10)
+		if _, err := s.Service(t.Context(), "", "web", Options{Fresh: true}); !errors.Is(err, ErrNotCached) {
 			t.Errorf("without waiting: %v", err)
 		}
 		for range 2 {
-			want(t, s, Options{Wait: true, Fresh: true}, "10.0.0.1")
+			expectAddresses(t, s, Options{Wait: true, Fresh: true}, "10.0.0.1")
 		}
-		if d := cmp.Diff(a.requests(), []string{"GET " + webPath + "?", "GET " + webPath + "?"}); d != "" {
+		if d := cmp.Diff(a.takeRequests(), []string{"GET " + webPath + "?", "GET " + webPath + "?"}); d != "" {
 			t.Errorf("requests, got - want +:\n%s", d)
 		}
 	})
 }
 
-func TestViewsAreBounded(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxViews = 2 }, func(t *testing.T, a *fakeAPI, s *Store) {
+func TestEntriesAreBounded(t *testing.T) {
+	runWithStore(t, func(c *Config) { c.MaxEntries = 2 }, func(t *testing.T, a *fakeAPI, s *Store) {
 		for i := range 5 {
 			name := fmt.Sprintf("s%d", i)
-			a.change("/v1/health/service/"+name, web("10.0.0.1"), 10)
+			a.setBody("/v1/health/service/"+name, webInstancesJSON("10.0.0.1"), 10)
 			got, err := s.Service(t.Context(), "", name, Options{Wait: true})
 			if err != nil || len(got.Instances) != 1 {
 				t.Fatal(got, err)
 			}
 		}
-		if n := s.Views(); n != 2 {
+		if n := s.Len(); n != 2 {
 			t.Errorf("%d views", n)
 		}
 	})
 }
 
 func TestInstances(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change(webPath, `[
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody(webPath, `[
 			{"Node":{"Node":"n1","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":{"wan":"1.2.3.4"},"Meta":{"b":"2","a":"1"}},
 			 "Service":{"ID":"w1","Service":"web","Tags":["Blue"],"Address":"web.example","Port":80,"Weights":{"Passing":5,"Warning":2},"TaggedAddresses":{"wan":{"Address":"1.2.3.5","Port":81}}},
 			 "Checks":[{"Status":"passing"},{"Status":"warning"}]},
@@ -398,9 +398,9 @@ func TestInstances(t *testing.T) {
 }
 
 func TestNode(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change("/v1/catalog/node/n1", `{"Node":{"Node":"n1","Address":"10.0.0.1"},"Services":{}}`, 10)
-		a.change("/v1/catalog/node/n2", `null`, 10)
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody("/v1/catalog/node/n1", `{"Node":{"Node":"n1","Address":"10.0.0.1"},"Services":{}}`, 10)
+		a.setBody("/v1/catalog/node/n2", `null`, 10)
 		if n, err := s.Node(t.Context(), "", "n1", Options{Wait: true}); err != nil || n == nil || n.Address.Text != "10.0.0.1" {
 			t.Errorf("n1 is %v, %v", n, err)
 		}
@@ -411,11 +411,11 @@ func TestNode(t *testing.T) {
 }
 
 func TestOwner(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change("/v1/catalog/nodes", `[{"Node":"n1","Address":"10.0.0.1"}]`, 10)
-		a.change("/v1/catalog/services", `{"web":[],"db":[]}`, 10)
-		a.change("/v1/catalog/service/web", `[{"ServiceName":"web","ServiceAddress":"10.1.0.1"},{"ServiceName":"web","ServiceAddress":"10.0.0.1"},{"ServiceName":"web","ServiceAddress":""}]`, 10)
-		a.change("/v1/catalog/service/db", `[{"ServiceName":"db","ServiceAddress":"db.example"}]`, 10)
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody("/v1/catalog/nodes", `[{"Node":"n1","Address":"10.0.0.1"}]`, 10)
+		a.setBody("/v1/catalog/services", `{"web":[],"db":[]}`, 10)
+		a.setBody("/v1/catalog/service/web", `[{"ServiceName":"web","ServiceAddress":"10.1.0.1"},{"ServiceName":"web","ServiceAddress":"10.0.0.1"},{"ServiceName":"web","ServiceAddress":""}]`, 10)
+		a.setBody("/v1/catalog/service/db", `[{"ServiceName":"db","ServiceAddress":"db.example"}]`, 10)
 		owner := func(ip string) Owner {
 			o, err := s.Owner(t.Context(), netip.MustParseAddr(ip), Options{Wait: true})
 			if err != nil {
@@ -427,10 +427,10 @@ func TestOwner(t *testing.T) {
 		if d := cmp.Diff(got, []Owner{{Node: "n1"}, {Service: "web"}, {}, {Node: "n1"}}); d != "" {
 			t.Errorf("got - want +:\n%s", d)
 		}
-		if n := len(a.requests()); n != 4 {
+		if n := len(a.takeRequests()); n != 4 {
 			t.Errorf("%d requests for one lookup", n)
 		}
-		a.change("/v1/catalog/nodes", `[{"Node":"n9","Address":"10.9.9.9"}]`, 11)
+		a.setBody("/v1/catalog/nodes", `[{"Node":"n9","Address":"10.9.9.9"}]`, 11)
 		time.Sleep(2 * time.Second)
 		if _, err := s.Owner(t.Context(), netip.MustParseAddr("10.0.0.1"), Options{}); err != nil {
 			t.Errorf("lookup of a known address: %v", err)
@@ -446,27 +446,27 @@ func TestOwner(t *testing.T) {
 
 func TestLoadIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Config{API: client.New(stuck{}), Datacenter: "dc1"}) // not running: every lookup is a load
+		s := New(Config{API: client.New(hangingAPI{}), Datacenter: "dc1"}) // not running: every lookup is a load
 		if _, err := s.Service(t.Context(), "", "web", Options{Wait: true}); failure.KindOf(err) != failure.Timeout {
 			t.Errorf("got %v", err)
 		}
 	})
 }
 
-type stuck struct{}
+type hangingAPI struct{}
 
-func (stuck) Do(ctx context.Context, _, _ string, _ url.Values, _ []byte) (int, http.Header, []byte, error) {
+func (hangingAPI) Do(ctx context.Context, _, _ string, _ url.Values, _ []byte) (int, http.Header, []byte, error) {
 	<-ctx.Done()
 	return 0, nil, nil, ctx.Err()
 }
 
-// TestRulesOutliveServers uses the rules about calls to a service while no server can be reached.
-func TestRulesOutliveServers(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+// TestIntentionsOutliveServers uses a service's intentions while no server is reachable.
+func TestIntentionsOutliveServers(t *testing.T) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		const path = intention.RulesPath + "web"
 		decide := func(want string) {
 			t.Helper()
-			rules, err := s.Rules(t.Context(), "secret", "web")
+			rules, err := s.Intentions(t.Context(), "secret", "web")
 			got := "failed"
 			if err == nil {
 				got = strconv.FormatBool(rules.AuthorizeConnection("db").Allow)
@@ -475,20 +475,20 @@ func TestRulesOutliveServers(t *testing.T) {
 				t.Errorf("allowed: %s (%v), want %s", got, err, want)
 			}
 		}
-		decide("failed") // older servers know no rules
-		a.change(path, `{"Allow":true}`, 11)
+		decide("failed") // older servers know no intentions
+		a.setBody(path, `{"Allow":true}`, 11)
 		lag := func(index uint64) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			a.behind = index
 		}
-		lag(5) // a server that lags behind would answer a stale read
+		lag(5) // a lagging server would serve a stale read
 		decide("true")
 		lag(0)
-		a.change(path, `{"Allow":true,"Intentions":[{"SourceName":"*","Action":"deny"}]}`, 12)
+		a.setBody(path, `{"Allow":true,"Intentions":[{"SourceName":"*","Action":"deny"}]}`, 12)
 		synctest.Wait()
 		decide("false")
-		a.fail(errors.New("connection refused"), 0)
+		a.setFailure(errors.New("connection refused"), 0)
 		time.Sleep(20 * time.Hour)
 		decide("false")
 	})
@@ -496,10 +496,10 @@ func TestRulesOutliveServers(t *testing.T) {
 
 // TestMeshNames looks up the virtual address of a service and the gateways that lead to it.
 func TestMeshNames(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
-		a.change("/v1/ctl/virtual-ip/web", `{"Automatic":"240.0.0.1","Manual":null}`, 11)
-		a.change("/v1/ctl/virtual-ip/none", `null`, 12)
-		a.change("/v1/health/ingress/web", web("10.0.0.9"), 13)
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		a.setBody("/v1/ctl/virtual-ip/web", `{"Automatic":"240.0.0.1","Manual":null}`, 11)
+		a.setBody("/v1/ctl/virtual-ip/none", `null`, 12)
+		a.setBody("/v1/health/ingress/web", webInstancesJSON("10.0.0.9"), 13)
 		o := Options{Wait: true}
 		if ip, err := s.Virtual(t.Context(), "", "web", o); err != nil || ip.String() != "240.0.0.1" {
 			t.Errorf("virtual address of web: %v, %v, want 240.0.0.1", ip, err)

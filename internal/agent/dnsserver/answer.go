@@ -16,7 +16,7 @@ import (
 
 // Lookup finds nodes and services by name. If there are none, it returns nil without an error; an
 // unknown datacenter is NoPath. If the options do not allow waiting and the data is not in memory,
-// it fails with cache.ErrNotHere.
+// it fails with cache.ErrNotCached.
 type Lookup interface {
 	Service(ctx context.Context, dc, name string, o cache.Options) (*cache.Service, error)
 	Connect(ctx context.Context, dc, name string, o cache.Options) (*cache.Service, error)
@@ -24,7 +24,7 @@ type Lookup interface {
 	Virtual(ctx context.Context, dc, name string, o cache.Options) (netip.Addr, error)
 	Node(ctx context.Context, dc, name string, o cache.Options) (*cache.Node, error)
 	Owner(ctx context.Context, ip netip.Addr, o cache.Options) (cache.Owner, error)
-	Query(ctx context.Context, dc, name string, from netip.Addr, o cache.Options) (*cache.Selection, error)
+	Query(ctx context.Context, dc, name string, from netip.Addr, o cache.Options) (*cache.QueryResult, error)
 }
 
 // transport is the protocol of a query.
@@ -72,7 +72,7 @@ var errUnknown = errors.New("no such name")
 
 // answer returns the response to packet, or nil if there must be none. It is valid until the next
 // call. wait allows requests to other agents and recursors; without it, a query that needs them
-// fails with cache.ErrNotHere.
+// fails with cache.ErrNotCached.
 func (x *exchange) answer(ctx context.Context, packet []byte, via transport, wait bool) ([]byte, error) {
 	req, ok := dnswire.ParseQuery(packet)
 	if !ok {
@@ -88,7 +88,7 @@ func (x *exchange) answer(ctx context.Context, packet []byte, via transport, wai
 		start := time.Now()
 		serial := uint32(start.Unix()) //nolint:gosec // serial numbers wrap, RFC 1982
 		x.msg.SOA = dnswire.SOA{Serial: serial, Refresh: x.rules.SOA.Refresh, Retry: x.rules.SOA.Retry, Expire: x.rules.SOA.Expire, MinTTL: x.rules.SOA.MinTTL}
-		if err := x.route(); errors.Is(err, cache.ErrNotHere) {
+		if err := x.route(); errors.Is(err, cache.ErrNotCached) {
 			return nil, err
 		}
 		x.server.measure(&x.req, x.zone != nil, start)
@@ -118,7 +118,7 @@ func (x *exchange) limit() int {
 }
 
 // route selects the handler of a query and converts errors to the response code; it only returns
-// cache.ErrNotHere.
+// cache.ErrNotCached.
 func (x *exchange) route() error {
 	n := copy(x.folded[:], x.req.Name)
 	folded := x.folded[:n]
@@ -141,7 +141,7 @@ func (x *exchange) route() error {
 		err = x.inZone()
 	}
 	switch {
-	case err == nil, errors.Is(err, cache.ErrNotHere):
+	case err == nil, errors.Is(err, cache.ErrNotCached):
 		return err
 	case errors.Is(err, errUnknown), failure.Is(err, failure.NoPath):
 		x.fail(dns.RcodeNameError)

@@ -29,7 +29,7 @@ type fakeLookup struct {
 	services, connect map[string]*cache.Service
 	nodes             map[string]*cache.Node
 	owners            map[string]cache.Owner
-	queries           map[string]*cache.Selection
+	queries           map[string]*cache.QueryResult
 	err               error
 	notHere           bool // fail without Wait
 }
@@ -37,7 +37,7 @@ type fakeLookup struct {
 func (f *fakeLookup) check(dc string, o cache.Options) error {
 	switch {
 	case f.notHere && !o.Wait:
-		return cache.ErrNotHere
+		return cache.ErrNotCached
 	case f.err != nil:
 		return f.err
 	case dc != "" && dc != "dc1" && dc != "dc2" && !strings.HasSuffix(dc, cache.PeerSuffix):
@@ -83,7 +83,7 @@ func (f *fakeLookup) Owner(_ context.Context, ip netip.Addr, o cache.Options) (c
 	return f.owners[ip.String()], f.check("", o)
 }
 
-func (f *fakeLookup) Query(_ context.Context, dc, name string, from netip.Addr, o cache.Options) (*cache.Selection, error) {
+func (f *fakeLookup) Query(_ context.Context, dc, name string, from netip.Addr, o cache.Options) (*cache.QueryResult, error) {
 	if from.IsValid() {
 		name += " from " + from.String()
 	}
@@ -352,7 +352,7 @@ func TestNamesThatLeadInCirclesEnd(t *testing.T) {
 func TestPreparedQueries(t *testing.T) {
 	l := catalog()
 	n1, n2 := l.nodes["/n1"], l.nodes["/n2"]
-	l.queries = map[string]*cache.Selection{
+	l.queries = map[string]*cache.QueryResult{
 		"/db.main":             {Name: "Web", Datacenter: "dc1", TTL: 7 * time.Second, Service: instances(cache.Instance{Node: n2, Port: 5, Weight: 1}, cache.Instance{Node: n1, Port: 5, Weight: 1})},
 		"/far":                 {Name: "web", Datacenter: "dc2", TTL: -1, Service: instances(cache.Instance{Node: n1, Port: 5, Weight: 1, Health: cache.Critical})},
 		"/empty":               {Name: "web", Datacenter: "dc1", TTL: -1, Service: instances()},

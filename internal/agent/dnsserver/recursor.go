@@ -58,7 +58,7 @@ func (x *exchange) recurse() error {
 		return nil
 	}
 	if !x.opts.Wait {
-		return cache.ErrNotHere
+		return cache.ErrNotCached
 	}
 	answer, err := x.askRecursors(x.req.Forwarded(), x.via, x.limit())
 	if err != nil {
@@ -167,7 +167,7 @@ func (x *exchange) resolveElsewhere(owner dnswire.Name, host string, ttl uint32,
 		return nil
 	}
 	if !x.opts.Wait {
-		return cache.ErrNotHere
+		return cache.ErrNotCached
 	}
 	var q dns.Msg
 	q.SetQuestion(dns.Fqdn(host), dns.TypeA)

@@ -242,7 +242,7 @@ func (s *Server) servePackets(ctx context.Context, pc net.PacketConn) error {
 		}
 		failed = 0
 		answer, err := x.answer(ctx, buffer[:n], overUDP, false)
-		if errors.Is(err, cache.ErrNotHere) {
+		if errors.Is(err, cache.ErrNotCached) {
 			if !s.later(ctx, append([]byte(nil), buffer[:n]...), socket, from) {
 				x.fail(dns.RcodeServerFailure)
 				answer = x.msg.Pack(&x.req, plainUDPBytes)

@@ -157,7 +157,7 @@ func (b *blockingLookup) Service(ctx context.Context, dc, name string, o cache.O
 		return b.fakeLookup.Service(ctx, dc, name, o)
 	}
 	if !o.Wait {
-		return nil, cache.ErrNotHere
+		return nil, cache.ErrNotCached
 	}
 	b.entered <- struct{}{}
 	select {

@@ -165,7 +165,7 @@ func (d *datacenter) assemble() {
 		configentryapi.New(deps, configentryapi.Config{Writer: configentryapi.NewWriter(deps), Bootstrap: new(watchable.Value[[]entry.Entry])}),
 	}
 	leader := func(context.Context, *httpapi.Request) (*httpapi.Response, error) { return nil, nil }
-	routes := lineageapi.New(deps, lineageapi.Config{Guard: d.guard, API: inprocess.Transport(do), ResolvesInPrimary: resolver.AsksPrimary}).Routes
+	routes := lineageapi.New(deps, lineageapi.Config{Guard: d.guard, API: inprocess.Transport(do), ResolvesInPrimary: resolver.ResolvesInPrimary}).Routes
 	routes = append(routes, httpapi.Route{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: leader})
 	var shared []endpoint.Shared
 	for _, e := range d.edges {

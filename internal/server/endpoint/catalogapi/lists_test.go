@@ -105,7 +105,7 @@ func TestListsRecordMissingPermissions(t *testing.T) {
 			}
 		}
 		var missing []string
-		for _, r := range gate.Refused() {
+		for _, r := range gate.Denials() {
 			missing = append(missing, r.Names...)
 		}
 		if want := []string{"b"}[:n]; !slices.Equal(missing, want) {
