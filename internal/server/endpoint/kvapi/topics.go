@@ -47,13 +47,13 @@ type keyGuard struct {
 	access authz.Access
 }
 
-// Visible implements stream.Guard.
+// Visible implements endpoint.Guard.
 func (g keyGuard) Visible(auth authz.Authorizer) bool { return auth.Allow(authz.Key, g.key, g.access) }
 
 // prefixGuard shows a row to clients with this access to any key below a prefix.
 type prefixGuard keyGuard
 
-// Visible implements stream.Guard.
+// Visible implements endpoint.Guard.
 func (g prefixGuard) Visible(auth authz.Authorizer) bool {
 	if b, ok := auth.(authz.PrefixSearcher); ok {
 		return b.AllowBelow(authz.Key, g.key, g.access)

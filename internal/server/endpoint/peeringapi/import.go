@@ -34,8 +34,8 @@ const maxPendingBytes = 1 << 20
 // entry when a snapshot is restored, and so must an update that removes all its instances.
 const maxServiceBytes = 30 << 20
 
-// maxUpdatesPerService limits the updates of one service in a message, because merging each costs as much as all earlier ones. Senders
-// send one for each spelling of the name.
+// maxUpdatesPerService limits the updates of one service in a message, because merging each costs as much as all
+// previous ones. Senders send one for each spelling of the name.
 const maxUpdatesPerService = 8
 
 // peerLimits holds the rate limits for one peer, across connections.

@@ -66,7 +66,7 @@ func TestResponseDoesNotDependOnHiddenObjects(t *testing.T) {
 	}
 }
 
-func TestOperationsSeeEarlierOnes(t *testing.T) {
+func TestOperationsSeePrecedingOnes(t *testing.T) {
 	t.Parallel()
 	const service = `{"Service":{"Verb":"set","Node":"S1","Service":{"ID":"w","Service":"web"}}},`
 	for _, tt := range []struct {

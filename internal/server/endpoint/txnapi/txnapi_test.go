@@ -275,8 +275,8 @@ func TestCatalogVerbs(t *testing.T) {
 	}
 }
 
-// TestEarlierCommandsReplayAsBefore applies a delete-cas of a missing node, which succeeded before log format 6.
-func TestEarlierCommandsReplayAsBefore(t *testing.T) {
+// TestOldCommandsReplayAsBefore applies a delete-cas of a missing node, which succeeded before log format 6.
+func TestOldCommandsReplayAsBefore(t *testing.T) {
 	s := newTestCluster(t, authz.Open{})
 	old := txn.Txn{Ops: []*txn.Op{{On: txn.Node, Verb: txn.DeleteCAS, Index: 5, Node: &catalog.Node{Node: "gone"}}}}
 	s.mustApply(txn.TypeApply, &old)
