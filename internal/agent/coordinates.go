@@ -21,7 +21,7 @@ import (
 func (a *Agent) coordinateSyncComponent(rt *config.Runtime) lifecycle.Component {
 	s := coordinatesync.New(coordinatesync.Config{
 		Node:       rt.NodeName,
-		Here:       func() coordinate.Coordinate { return coordinate.Coordinate(a.lan.Coordinate()) },
+		Current:    func() coordinate.Coordinate { return coordinate.Coordinate(a.lan.Coordinate()) },
 		Nodes:      a.lan.Size,
 		RateTarget: rt.SyncCoordinateRateTarget, MinInterval: rt.SyncCoordinateIntervalMin,
 		Logger: a.log.With(logging.KeyComponent, "agent.coordinates"),

@@ -45,7 +45,7 @@ func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 		servers.Set(n[true])
 		clients.Set(n[false])
 		leaf.Set(math.NaN())
-		if n, remaining := a.leafCerts.Leaves(); n > 0 {
+		if n, remaining := a.leafCerts.LeafStats(); n > 0 {
 			leaf.Set(remaining.Seconds())
 		}
 		a.backend.updateGauges()

@@ -102,7 +102,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 		RPCHandlers: []rpc.Registration{
 			forward.NewRPCHandler(serve),
 			r.remoteOps.Handle(),
-			r.issuer.Handle(),
+			r.issuer.RegisterRPC(),
 			history.Handle(func() *history.Recorder { return r.history }),
 			rpc.HandleStream(streamapi.Stream, func(ctx context.Context, req *streamapi.Request, send func(*streamapi.Chunk) error) error {
 				return r.stream.ServeRPC(ctx, rpc.HostOf(ctx), req, func(lines []byte) error { return send(&streamapi.Chunk{Lines: lines}) })

@@ -38,15 +38,15 @@ import (
 type Config struct {
 	// Node is the name of this node.
 	Node string
-	// Here returns the current coordinate of this node. It must not block.
-	Here func() coordinate.Coordinate
+	// Current returns the current coordinate of this node. It must not block.
+	Current func() coordinate.Coordinate
 	// Nodes returns the number of nodes in the cluster. It must not block.
 	Nodes func() int
 	// RateTarget is the number of comparisons per second by all agents of the cluster together;
 	// MinInterval is the minimum interval of one agent.
 	RateTarget  float64
 	MinInterval time.Duration
-	// Logger; nil discards.
+	// Logger receives the log; nil discards it.
 	Logger *slog.Logger
 }
 
@@ -57,7 +57,7 @@ type Syncer struct {
 	log *slog.Logger
 }
 
-// New returns a Syncer that asks api.
+// New returns a Syncer that sends its requests to api.
 func New(cfg Config, api *client.Client) *Syncer {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -68,85 +68,85 @@ func New(cfg Config, api *client.Client) *Syncer {
 // errDisabled is returned if the servers do not accept coordinates.
 var errDisabled = errors.New("the servers do not accept coordinates because disable_coordinates is set on them; set it on this agent, too")
 
-// Run compares and sends the coordinate until ctx ends.
+// Run compares and sends the coordinate until ctx is canceled.
 func (s *Syncer) Run(ctx context.Context, ready func()) error {
 	ready()
 	limit := newThreshold(time.Now())
 	// The first probes take some time, and all agents of a cluster may start at once.
-	first := s.interval() / 5
-	timer := time.NewTimer(first + jitter(first))
+	first := s.syncInterval() / 5
+	timer := time.NewTimer(first + randomJitter(first))
 	defer timer.Stop()
-	saidDisabled := false
+	loggedDisabled := false
 	for {
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
 			return nil
 		}
-		err := s.sync(ctx, limit)
+		err := s.syncCoordinate(ctx, limit)
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, errDisabled):
-			if !saidDisabled {
+			if !loggedDisabled {
 				s.log.Info(err.Error())
 			}
-			saidDisabled = true
+			loggedDisabled = true
 		case err != nil:
 			s.log.Debug("could not send the network coordinate to the servers; will retry", logging.KeyError, err)
 		}
-		interval := s.interval()
-		timer.Reset(interval + jitter(interval))
+		interval := s.syncInterval()
+		timer.Reset(interval + randomJitter(interval))
 	}
 }
 
-// interval returns the time until the next comparison, without jitter.
-func (s *Syncer) interval() time.Duration {
+// syncInterval returns the time until the next comparison, without jitter.
+func (s *Syncer) syncInterval() time.Duration {
 	scaled := time.Duration(float64(s.cfg.Nodes()) / s.cfg.RateTarget * float64(time.Second))
 	return max(s.cfg.MinInterval, scaled)
 }
 
-func jitter(d time.Duration) time.Duration { return rand.N(max(d, 1)) }
+func randomJitter(d time.Duration) time.Duration { return rand.N(max(d, 1)) }
 
-// sync compares the coordinate with the stored one, and sends it if necessary.
-func (s *Syncer) sync(ctx context.Context, t *threshold) error {
-	known, err := s.known(ctx)
+// syncCoordinate compares the coordinate with the stored one, and sends it if necessary.
+func (s *Syncer) syncCoordinate(ctx context.Context, t *threshold) error {
+	stored, err := s.fetchStoredCoordinate(ctx)
 	if err != nil {
 		return err
 	}
-	here := s.cfg.Here()
-	if known != nil && !t.exceeded(time.Now(), known, &here) {
+	current := s.cfg.Current()
+	if stored != nil && !t.isExceeded(time.Now(), stored, &current) {
 		return nil
 	}
 	update := struct {
 		Node  string
 		Coord coordinate.Coordinate
-	}{s.cfg.Node, here}
+	}{s.cfg.Node, current}
 	if _, err := s.api.Put(ctx, "/v1/coordinate/update", client.Options{}, update, nil); err != nil {
-		return fmt.Errorf("send the coordinate of this node: %w", refusal(err))
+		return fmt.Errorf("send the coordinate of this node: %w", translateDisabledError(err))
 	}
-	t.sent(time.Now())
+	t.recordUpdate(time.Now())
 	return nil
 }
 
-// known returns the stored coordinate, or nil if there is none. It accepts a stale read.
-func (s *Syncer) known(ctx context.Context) (*coordinate.Coordinate, error) {
+// fetchStoredCoordinate returns the stored coordinate, or nil if there is none. It accepts a stale read.
+func (s *Syncer) fetchStoredCoordinate(ctx context.Context) (*coordinate.Coordinate, error) {
 	var entries []struct{ Coord *coordinate.Coordinate }
 	_, err := s.api.Get(ctx, "/v1/coordinate/node/"+url.PathEscape(s.cfg.Node), client.Options{Stale: true}, &entries)
 	switch {
 	case failure.Is(err, failure.NotFound):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("get the coordinate of this node: %w", refusal(err))
+		return nil, fmt.Errorf("get the coordinate of this node: %w", translateDisabledError(err))
 	case len(entries) == 0:
 		return nil, nil
 	}
 	return entries[0].Coord, nil
 }
 
-// refusal returns errDisabled for the answer of servers that take no coordinates, and any other err as it is.
-func refusal(err error) error {
-	if answer, ok := errors.AsType[*client.StatusError](err); ok && answer.Status == http.StatusUnauthorized {
+// translateDisabledError returns errDisabled if err says that the servers do not accept coordinates, and otherwise err.
+func translateDisabledError(err error) error {
+	if resp, ok := errors.AsType[*client.StatusError](err); ok && resp.Status == http.StatusUnauthorized {
 		return errDisabled
 	}
 	return err

@@ -30,7 +30,7 @@ type Definitions struct {
 	Orphans config.Problems
 }
 
-const errScripts = "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' to true"
+const errScriptsDisabled = "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' to true"
 
 const (
 	keyService = "service"
@@ -41,112 +41,112 @@ const (
 // problems in the order of the sources, those of services first. If several definitions have the
 // same id, the last one is used; if a check has several types, the first one is used, as in Consul.
 func Read(c *config.Config) (Definitions, error) {
-	r := reading{scripts: c.EnableLocalScriptChecks}
+	r := parser{allowScripts: c.EnableLocalScriptChecks}
 	services := r.parseServices(c.Services)
-	lone := r.parseChecks(c.Checks)
-	services = r.lastServices(services)
-	lone = r.lastChecks(services, lone)
+	standalone := r.parseChecks(c.Checks)
+	services = r.dedupeServices(services)
+	standalone = r.dedupeChecks(services, standalone)
 	for _, s := range services {
-		r.service(s)
+		r.validateAndAddService(s)
 	}
-	for _, c := range lone {
-		r.check(c)
+	for _, c := range standalone {
+		r.validateAndAddCheck(c)
 	}
 	if len(r.problems) > 0 {
 		return Definitions{}, r.problems
 	}
-	r.orphans(lone)
+	r.findOrphanChecks(standalone)
 	return r.definitions, nil
 }
 
-type reading struct {
-	scripts     bool // checks may run programs
-	definitions Definitions
-	problems    config.Problems
+type parser struct {
+	allowScripts bool // whether script checks are allowed
+	definitions  Definitions
+	problems     config.Problems
 }
 
-type declaredService struct {
+type locatedService struct {
 	at config.Origin
 	*local.ServiceDefinition
 }
 
-type declaredCheck struct {
+type locatedCheck struct {
 	at config.Origin
 	*checks.Definition
 }
 
-func (r *reading) problem(at config.Origin, key, what string) {
-	r.problems = append(r.problems, config.Problem{Where: at, Key: key, What: what})
+func (r *parser) addProblem(at config.Origin, key, message string) {
+	r.problems = append(r.problems, config.Problem{Where: at, Key: key, What: message})
 }
 
-func (r *reading) warn(at config.Origin, key, text string, args ...any) {
+func (r *parser) addWarning(at config.Origin, key, text string, args ...any) {
 	r.definitions.Warnings = append(r.definitions.Warnings, config.Warning{Where: at, Key: key, Text: fmt.Sprintf(text, args...)})
 }
 
-func (r *reading) parseServices(list []schema.Definition) []declaredService {
-	var services []declaredService
+func (r *parser) parseServices(list []schema.Definition) []locatedService {
+	var services []locatedService
 	for _, from := range list {
 		def, err := local.ParseService([]byte(from.JSON))
 		if err != nil {
-			r.problem(from.At, keyService, err.Error())
+			r.addProblem(from.At, keyService, err.Error())
 			continue
 		}
 		if def.Connect != nil && def.Connect.SidecarService != nil {
 			for _, c := range def.Connect.SidecarService.AllChecks() {
-				r.oneKind(from.At, keyService, c)
+				r.keepFirstCheckType(from.At, keyService, c)
 			}
 		}
 		if !local.KnownKind(def.Kind) {
-			r.warn(from.At, keyService, "unknown kind %q: it is treated as an ordinary service", def.Kind)
+			r.addWarning(from.At, keyService, "unknown kind %q: it is treated as an ordinary service", def.Kind)
 			def.Kind = ""
 		}
 		if ip, err := netip.ParseAddr(def.Address); err == nil && ip.IsUnspecified() {
-			r.warn(from.At, keyService, "the address %s cannot be reached: the agent's address is used", def.Address)
+			r.addWarning(from.At, keyService, "the address %s cannot be reached: the agent's address is used", def.Address)
 			def.Address = ""
 		}
 		if def.ID == "" {
 			def.ID = def.Name
 		}
-		services = append(services, declaredService{from.At, def})
+		services = append(services, locatedService{from.At, def})
 	}
 	return services
 }
 
-func (r *reading) parseChecks(list []schema.Definition) []declaredCheck {
-	var lone []declaredCheck
+func (r *parser) parseChecks(list []schema.Definition) []locatedCheck {
+	var standalone []locatedCheck
 	for _, from := range list {
 		def, err := local.ParseCheck([]byte(from.JSON))
 		if err != nil {
-			r.problem(from.At, keyCheck, err.Error())
+			r.addProblem(from.At, keyCheck, err.Error())
 			continue
 		}
 		if def.ID = def.Key(); def.ID == "" {
 			def.ID = def.Name
 		}
-		r.oneKind(from.At, keyCheck, def)
-		lone = append(lone, declaredCheck{from.At, def})
+		r.keepFirstCheckType(from.At, keyCheck, def)
+		standalone = append(standalone, locatedCheck{from.At, def})
 	}
-	return lone
+	return standalone
 }
 
-// lastServices removes services whose id is used again by a later one.
-func (r *reading) lastServices(services []declaredService) []declaredService {
+// dedupeServices removes services whose ID is reused by a later one.
+func (r *parser) dedupeServices(services []locatedService) []locatedService {
 	last := map[string]config.Origin{}
 	for _, s := range services {
 		last[s.ID] = s.at
 	}
-	return slices.DeleteFunc(services, func(s declaredService) bool {
-		again := s.ID != "" && last[s.ID] != s.at
-		if again {
-			r.warn(s.at, keyService, "service id %q is declared again at %s: this one has no effect", s.ID, last[s.ID])
+	return slices.DeleteFunc(services, func(s locatedService) bool {
+		overridden := s.ID != "" && last[s.ID] != s.at
+		if overridden {
+			r.addWarning(s.at, keyService, "service id %q is declared again at %s: this one has no effect", s.ID, last[s.ID])
 		}
-		return again
+		return overridden
 	})
 }
 
-// lastChecks removes checks whose id is used again by a later one, including checks in services.
-// Checks outside services count as later than those in services.
-func (r *reading) lastChecks(services []declaredService, lone []declaredCheck) []declaredCheck {
+// dedupeChecks removes checks whose ID is reused by a later one, including checks in services. Standalone checks count
+// as later than those in services.
+func (r *parser) dedupeChecks(services []locatedService, standalone []locatedCheck) []locatedCheck {
 	type place struct {
 		at config.Origin
 		n  int // index of the check in its service
@@ -157,22 +157,22 @@ func (r *reading) lastChecks(services []declaredService, lone []declaredCheck) [
 			last[id] = place{s.at, n}
 		}
 	}
-	for _, c := range lone {
+	for _, c := range standalone {
 		last[c.ID] = place{c.at, 0}
 	}
-	again := func(key, id string, at place) bool {
+	overridden := func(key, id string, at place) bool {
 		if id == "" || last[id] == at {
 			return false
 		}
-		r.warn(at.at, key, "check id %q is declared again at %s: this one has no effect", id, last[id].at)
+		r.addWarning(at.at, key, "check id %q is declared again at %s: this one has no effect", id, last[id].at)
 		return true
 	}
 	for _, s := range services {
 		ids, all := s.CheckIDs(), s.AllChecks()
 		var kept []*checks.Definition
 		for n, c := range all {
-			r.oneKind(s.at, keyService, c)
-			if !again(keyService, ids[n], place{s.at, n}) {
+			r.keepFirstCheckType(s.at, keyService, c)
+			if !overridden(keyService, ids[n], place{s.at, n}) {
 				kept = append(kept, c)
 			}
 		}
@@ -184,11 +184,11 @@ func (r *reading) lastChecks(services []declaredService, lone []declaredCheck) [
 		}
 		s.Check, s.Checks = nil, kept
 	}
-	return slices.DeleteFunc(lone, func(c declaredCheck) bool { return again(keyCheck, c.ID, place{c.at, 0}) })
+	return slices.DeleteFunc(standalone, func(c locatedCheck) bool { return overridden(keyCheck, c.ID, place{c.at, 0}) })
 }
 
-// oneKind removes all types of a check except the first.
-func (r *reading) oneKind(at config.Origin, key string, d *checks.Definition) {
+// keepFirstCheckType removes all types of a check except the first.
+func (r *parser) keepFirstCheckType(at config.Origin, key string, d *checks.Definition) {
 	kind := d.Kind()
 	for _, other := range []struct {
 		kind  checks.Kind
@@ -198,53 +198,53 @@ func (r *reading) oneKind(at config.Origin, key string, d *checks.Definition) {
 		{checks.OSService, &d.OSService}, {checks.H2Ping, &d.H2PING}, {checks.Alias, &d.AliasNode}, {checks.Alias, &d.AliasService},
 	} {
 		if other.kind != kind && *other.field != "" {
-			r.warn(at, key, "a check has one type, here %s: %s has no effect", kind, other.kind)
+			r.addWarning(at, key, "a check has one type, here %s: %s has no effect", kind, other.kind)
 			*other.field = ""
 		}
 	}
 	if len(d.ScriptArgs) > 0 && kind != checks.Script && kind != checks.Docker {
-		r.warn(at, key, "a check has one type, here %s: its program has no effect", kind)
+		r.addWarning(at, key, "a check has one type, here %s: its program has no effect", kind)
 		d.ScriptArgs = nil
 	}
 	if kind == checks.Alias && d.Interval != 0 {
-		r.warn(at, key, "an alias check is updated immediately: interval has no effect")
+		r.addWarning(at, key, "an alias check is updated immediately: interval has no effect")
 		d.Interval = 0
 	}
 }
 
-func (r *reading) service(s declaredService) {
-	if s.RunsProgram() && !r.scripts {
-		r.problem(s.at, keyService, errScripts)
+func (r *parser) validateAndAddService(s locatedService) {
+	if s.RunsProgram() && !r.allowScripts {
+		r.addProblem(s.at, keyService, errScriptsDisabled)
 		return
 	}
 	err := cmp.Or(s.Validate(), s.RestrictedSettings().Unenforced)
-	if broken, ok := errors.AsType[local.Violations](err); ok {
-		for _, rule := range broken {
-			r.problem(s.at, keyService, "Validation failed: "+rule)
+	if violations, ok := errors.AsType[local.Violations](err); ok {
+		for _, rule := range violations {
+			r.addProblem(s.at, keyService, "Validation failed: "+rule)
 		}
 		return
 	}
 	if err != nil {
-		r.problem(s.at, keyService, err.Error())
+		r.addProblem(s.at, keyService, err.Error())
 		return
 	}
 	r.definitions.Services = append(r.definitions.Services, s.ServiceDefinition)
 }
 
-func (r *reading) check(c declaredCheck) {
-	if c.Runs() && !r.scripts {
-		r.problem(c.at, keyCheck, errScripts)
+func (r *parser) validateAndAddCheck(c locatedCheck) {
+	if c.Runs() && !r.allowScripts {
+		r.addProblem(c.at, keyCheck, errScriptsDisabled)
 		return
 	}
 	if err := local.ValidateCheck(c.Definition); err != nil {
-		r.problem(c.at, keyCheck, err.Error())
+		r.addProblem(c.at, keyCheck, err.Error())
 		return
 	}
 	r.definitions.Checks = append(r.definitions.Checks, c.Definition)
 }
 
-func (r *reading) orphans(lone []declaredCheck) {
-	for _, c := range lone {
+func (r *parser) findOrphanChecks(standalone []locatedCheck) {
+	for _, c := range standalone {
 		known := slices.ContainsFunc(r.definitions.Services, func(s *local.ServiceDefinition) bool { return s.ID == c.ServiceID })
 		if c.ServiceID != "" && !known {
 			r.definitions.Orphans = append(r.definitions.Orphans, config.Problem{

@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
-// load returns the configuration of JSON files named a.json, b.json and so on.
-func load(t *testing.T, texts ...string) *config.Config {
+// loadConfig returns the configuration of JSON files named a.json, b.json and so on.
+func loadConfig(t *testing.T, texts ...string) *config.Config {
 	t.Helper()
 	var in config.Input
 	for i, text := range texts {
@@ -26,8 +26,8 @@ func load(t *testing.T, texts ...string) *config.Config {
 	return c
 }
 
-// TestProblemsNameTheirPlace reads invalid definitions together with a valid one.
-func TestProblemsNameTheirPlace(t *testing.T) {
+// TestProblemsIncludePosition reads invalid definitions together with a valid one.
+func TestProblemsIncludePosition(t *testing.T) {
 	t.Parallel()
 	const good = `{"service": {"name": "good", "check": {"id": "c", "ttl": "1s"}}}`
 	tests := []struct {
@@ -50,7 +50,7 @@ func TestProblemsNameTheirPlace(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			d, err := definitions.Read(load(t, good, tt.text))
+			d, err := definitions.Read(loadConfig(t, good, tt.text))
 			var problems config.Problems
 			if !errors.As(err, &problems) || len(problems) != len(tt.want) {
 				t.Fatalf("error %v, want %d problems", err, len(tt.want))
@@ -67,9 +67,9 @@ func TestProblemsNameTheirPlace(t *testing.T) {
 	}
 }
 
-// TestWhatHasNoEffect reads definitions that Consul's agent accepts although a part of them has no
+// TestIgnoredSettingsWarn reads definitions that Consul's agent accepts although a part of them has no
 // effect.
-func TestWhatHasNoEffect(t *testing.T) {
+func TestIgnoredSettingsWarn(t *testing.T) {
 	t.Parallel()
 	const good = `{"service": {"name": "good", "port": 1, "check": {"id": "c", "ttl": "1s"}}}`
 	tests := []struct{ name, text, want, services, checks string }{
@@ -88,7 +88,7 @@ func TestWhatHasNoEffect(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			d, err := definitions.Read(load(t, good, tt.text))
+			d, err := definitions.Read(loadConfig(t, good, tt.text))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -114,7 +114,7 @@ func TestWhatHasNoEffect(t *testing.T) {
 
 func TestOrphans(t *testing.T) {
 	t.Parallel()
-	d, err := definitions.Read(load(t, `{"service": {"name": "x"}, "checks": [{"name": "a", "ttl": "1s", "service_id": "x"}, {"name": "b", "ttl": "1s", "ServiceID": "y"}]}`))
+	d, err := definitions.Read(loadConfig(t, `{"service": {"name": "x"}, "checks": [{"name": "a", "ttl": "1s", "service_id": "x"}, {"name": "b", "ttl": "1s", "ServiceID": "y"}]}`))
 	if err != nil || len(d.Orphans) != 1 || !strings.Contains(d.Orphans[0].String(), `check: no file declares the service "y"`) {
 		t.Errorf("orphans %v, error %v, want one of y", d.Orphans, err)
 	}
@@ -123,7 +123,7 @@ func TestOrphans(t *testing.T) {
 // TestDefinitions reads definitions from several files. One of them has a sidecar.
 func TestDefinitions(t *testing.T) {
 	t.Parallel()
-	d, err := definitions.Read(load(t,
+	d, err := definitions.Read(loadConfig(t,
 		`{"service": {"name": "x", "checks": [{"ttl": "1s"}, {"ttl": "2s"}], "connect": {"sidecar_service": {"port": 20000}}}}`,
 		`{"enable_local_script_checks": true, "check": {"name": "c", "args": ["true"], "interval": "1s"}, "service": {"id": "x2", "name": "x"}}`))
 	if err != nil {
@@ -137,14 +137,14 @@ func TestDefinitions(t *testing.T) {
 func TestEntries(t *testing.T) {
 	t.Parallel()
 	const good = `{"config_entries": {"bootstrap": [{"kind": "proxy-defaults", "name": "global", "config": {"protocol": "http"}}]}}`
-	entries, err := definitions.Entries(load(t, good))
+	entries, err := definitions.Entries(loadConfig(t, good))
 	if err != nil || len(entries) != 1 {
 		t.Fatalf("%v, %v", entries, err)
 	}
 	if e, ok := entries[0].(*entry.ProxyDefaults); !ok || e.Config["protocol"] != "http" {
 		t.Errorf("got %+v", entries[0])
 	}
-	_, err = definitions.Entries(load(t, good, `{"config_entries": {"bootstrap": [{"kind": "service-defaults"}, {"kind": "mesh", "tsl": {}}]}}`))
+	_, err = definitions.Entries(loadConfig(t, good, `{"config_entries": {"bootstrap": [{"kind": "service-defaults"}, {"kind": "mesh", "tsl": {}}]}}`))
 	var problems config.Problems
 	if !errors.As(err, &problems) || len(problems) != 2 {
 		t.Fatalf("error %v, want 2 problems", err)

@@ -11,13 +11,13 @@ import (
 
 const keyEntries = "config_entries.bootstrap"
 
-// Entries returns the configuration entries of the files, in their order. Its error is of type config.Problems and
+// Entries returns the config entries in the configuration files, in order. Its error is of type config.Problems and
 // contains all problems.
 func Entries(c *config.Config) ([]entry.Entry, error) {
 	var entries []entry.Entry
 	var problems config.Problems
 	for _, from := range c.ConfigEntries.Bootstrap {
-		e, err := parse([]byte(from.JSON))
+		e, err := parseConfigEntry([]byte(from.JSON))
 		if err == nil {
 			entries = append(entries, e)
 			continue
@@ -39,7 +39,7 @@ func Entries(c *config.Config) ([]entry.Entry, error) {
 	return entries, nil
 }
 
-func parse(text []byte) (entry.Entry, error) {
+func parseConfigEntry(text []byte) (entry.Entry, error) {
 	var value any
 	if err := json.Unmarshal(text, &value); err != nil {
 		return nil, err

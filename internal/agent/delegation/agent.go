@@ -24,8 +24,8 @@ import (
 const (
 	// redeemTimeout is the timeout for the issuer of a credential, which has responded to the operator a moment ago.
 	redeemTimeout = 5 * time.Second
-	// recheckInterval is how often the token behind a stream is checked. More lets a deleted token read for longer;
-	// less costs more RPCs.
+	// recheckInterval is how often the token behind a stream is checked. Longer lets a deleted token read for longer;
+	// shorter costs more RPCs.
 	recheckInterval = 2 * time.Second
 )
 
@@ -44,7 +44,7 @@ type Agent struct {
 }
 
 // Exchange returns what to send with req in place of token: a credential, or "" if no token is needed. It returns a
-// credential unchanged. It fails as Unsupported if the server is of a version without credentials.
+// credential unchanged. It fails as Unsupported if the server's version does not support credentials.
 func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string, error) {
 	switch {
 	case IsCredential(token):
@@ -52,7 +52,7 @@ func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string
 	case token == "" || !a.ACLsEnabled():
 		return "", nil
 	}
-	var resp issued
+	var resp issueResponse
 	query := url.Values{"node": {req.Node}, "method": {req.Method}, "uri": {req.URI}}
 	_, err := client.New(a.API).Get(ctx, Path, client.Options{Token: token, Stale: true, Query: query}, &resp)
 	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusNotFound {
@@ -61,11 +61,11 @@ func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string
 	return resp.Credential, client.StripStatus(err)
 }
 
-// Serve calls handle for a request to this agent. If token is a credential, the context of handle makes the agent's
-// resolver return the permissions that the issuer grants, or the reason why there are none. For a stream, that context
-// ends when the permissions do.
+// Serve calls handle for a request to this agent. If token is a credential, handle's context makes the agent's resolver
+// return the permissions that the issuer grants, or the reason why there are none. For a stream, that context is
+// canceled when the permissions are revoked.
 func (a *Agent) Serve(ctx context.Context, token, method, uri string, handle func(context.Context)) {
-	a.serve(ctx, token, Request{a.Node, method, uri}, func(ctx context.Context, _ string) { handle(ctx) })
+	a.serveWithSecret(ctx, token, Request{a.Node, method, uri}, func(ctx context.Context, _ string) { handle(ctx) })
 }
 
 // Handler returns a handler that accepts credentials in the header X-Consul-Token, and then calls next.
@@ -77,7 +77,7 @@ func (a *Agent) Handler(next http.Handler) http.Handler {
 			return
 		}
 		req := Request{a.Node, r.Method, r.URL.RequestURI()}
-		a.serve(r.Context(), tokens[0], req, func(ctx context.Context, secret string) {
+		a.serveWithSecret(r.Context(), tokens[0], req, func(ctx context.Context, secret string) {
 			r := r.WithContext(ctx)
 			if secret != "" {
 				body, _ := json.Marshal(map[string]string{"Token": secret}) // strings cannot fail
@@ -88,8 +88,8 @@ func (a *Agent) Handler(next http.Handler) http.Handler {
 	})
 }
 
-// serve is Serve, and also passes Grant.Secret to handle.
-func (a *Agent) serve(ctx context.Context, token string, req Request, handle func(context.Context, string)) {
+// serveWithSecret is Serve, and also passes Grant.Secret to handle.
+func (a *Agent) serveWithSecret(ctx context.Context, token string, req Request, handle func(context.Context, string)) {
 	if !IsCredential(token) || !a.ACLsEnabled() {
 		handle(ctx, "")
 		return
@@ -103,7 +103,7 @@ func (a *Agent) serve(ctx context.Context, token string, req Request, handle fun
 	if p.op == setServiceMaintenance {
 		r.Service = a.ServiceName(p.serviceID)
 	}
-	g, err := a.redeem(ctx, &r)
+	g, err := a.redeemAtIssuer(ctx, &r)
 	if err != nil {
 		handle(auth.WithGrant(ctx, token, auth.Grant{Err: err}), "")
 		return
@@ -111,20 +111,20 @@ func (a *Agent) serve(ctx context.Context, token string, req Request, handle fun
 	if p.op == streamLog {
 		var watching sync.WaitGroup
 		defer watching.Wait()
-		stream, end := context.WithTimeout(ctx, MaxStreamTime)
-		defer end()
+		stream, cancel := context.WithTimeout(ctx, MaxStreamTime)
+		defer cancel()
 		watching.Go(func() {
 			a.awaitRevocation(stream, r)
-			end()
+			cancel()
 		})
 		ctx = stream
 	}
-	granted := auth.Grant{Accessor: g.Accessor, Description: g.Description, Rules: rulesOf(g.Permissions)}
+	granted := auth.Grant{Accessor: g.Accessor, Description: g.Description, Rules: permissionsToRules(g.Permissions)}
 	handle(auth.WithGrant(ctx, token, granted), g.Secret)
 }
 
-// redeem sends r to the issuer of its credential.
-func (a *Agent) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
+// redeemAtIssuer sends r to the issuer of its credential.
+func (a *Agent) redeemAtIssuer(ctx context.Context, r *Redemption) (*Grant, error) {
 	issuer, _, ok := splitCredential(r.Credential)
 	if !ok {
 		return nil, errInvalid
@@ -146,18 +146,18 @@ func (a *Agent) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
 	return g, err
 }
 
-// awaitRevocation returns when ctx ends or the issuer no longer permits a stream. The stream also ends if the issuer
-// is down, because no other server can check it; the reader then gets a new credential.
+// awaitRevocation returns when ctx is canceled or the issuer no longer permits a stream. The stream is also closed if
+// the issuer is down, because no other server can check it; the reader then gets a new credential.
 func (a *Agent) awaitRevocation(ctx context.Context, r Redemption) {
 	r.Streaming = true
 	for backoff.Sleep(ctx, recheckInterval) {
-		if g, err := a.redeem(ctx, &r); err != nil || len(g.Permissions) == 0 {
+		if g, err := a.redeemAtIssuer(ctx, &r); err != nil || len(g.Permissions) == 0 {
 			return
 		}
 	}
 }
 
-func rulesOf(permissions []Permission) []rules.Rule {
+func permissionsToRules(permissions []Permission) []rules.Rule {
 	list := make([]rules.Rule, len(permissions))
 	for i, p := range permissions {
 		list[i] = rules.Rule{Resource: authz.Resource(p.Resource), Name: p.Name, Prefix: p.Prefix, Level: rules.Read}

@@ -33,8 +33,8 @@ const (
 	setToken    = "/v1/agent/token/agent?accessor=a1"
 )
 
-// server is a server with an issuer, on a network in memory.
-type server struct {
+// fakeServer is a server with an issuer, on an in-memory network.
+type fakeServer struct {
 	httpapi.Dispatcher
 	mux *httpapi.Mux
 
@@ -44,16 +44,16 @@ type server struct {
 	off    bool
 }
 
-func (s *server) CanServeLocally(httpapi.Placement, string) bool { return true }
-func (s *server) Strict() authz.Resolver                         { return s }
+func (s *fakeServer) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (s *fakeServer) Strict() authz.Resolver                         { return s }
 
-func (s *server) Enabled() bool {
+func (s *fakeServer) Enabled() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.off
 }
 
-func (s *server) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
+func (s *fakeServer) Resolve(ctx context.Context, token string) (authz.Authorizer, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if resolver := s.tokens[token]; resolver != nil {
@@ -63,14 +63,14 @@ func (s *server) Resolve(ctx context.Context, token string) (authz.Authorizer, e
 	return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)
 }
 
-func (s *server) change(f func()) {
+func (s *fakeServer) withLock(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
 }
 
 // Do is the HTTP API of every agent. Only 10.0.0.1 is in the Raft configuration.
-func (s *server) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
+func (s *fakeServer) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
 	switch path {
 	case delegation.Path:
 		return inprocess.Transport(s.mux.Do).Do(ctx, method, path, q, body)
@@ -82,49 +82,49 @@ func (s *server) Do(ctx context.Context, method, path string, q url.Values, body
 	return http.StatusForbidden, nil, []byte(failure.TextACLNotFound), nil
 }
 
-func allowing(list ...rules.Rule) authz.Authorizer {
+func authorizerWithRules(list ...rules.Rule) authz.Authorizer {
 	return rules.NewSet([]rules.Policy{{Name: "p", Rules: list}}, false)
 }
 
 // cluster is a network with the server at 10.0.0.1.
 type cluster struct {
-	*server
+	*fakeServer
 	t    *testing.T
 	net  *simulation.Network
 	pool *rpc.Pool
 }
 
-func inCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
+func runWithCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, net: simulation.NewNetwork(1)}
-		c.server = c.startServer("10.0.0.1")
+		c.fakeServer = c.startServer("10.0.0.1")
 		c.pool = rpc.NewPool(rpc.PoolConfig{Dial: c.net.Host(netip.MustParseAddr("10.0.0.5")).Dial})
 		defer c.pool.Close()
 		test(t, c)
 	})
 }
 
-func (c *cluster) startServer(ip string) *server {
+func (c *cluster) startServer(ip string) *fakeServer {
 	all, _ := authz.Open{}.Resolve(c.t.Context(), "")
-	s := &server{tokens: map[string]authz.Authorizer{root: all}, caller: tlsconf.Peer{Node: "db"}}
+	s := &fakeServer{tokens: map[string]authz.Authorizer{root: all}, caller: tlsconf.Peer{Node: "db"}}
 	issuer, err := delegation.NewIssuer(delegation.IssuerConfig{
 		Address: ip + ":8300",
 		ACLs:    s,
 		API:     s,
 		Members: func() []string { return []string{"db", "web"} },
 		Caller: func(context.Context) (p tlsconf.Peer) {
-			s.change(func() { p = s.caller })
+			s.withLock(func() { p = s.caller })
 			return p
 		},
 	})
-	c.check(err)
+	c.requireNoError(err)
 	s.mux, err = httpapi.NewMux(httpapi.Config{Routes: issuer.Routes(), Dispatcher: s})
-	c.check(err)
+	c.requireNoError(err)
 	host := c.net.Host(netip.MustParseAddr(ip))
 	ln, err := host.Listen("tcp", ip+":8300")
-	c.check(err)
-	calls, err := rpc.NewServer(rpc.ServerConfig{Listener: ln}, issuer.Handle())
-	c.check(err)
+	c.requireNoError(err)
+	calls, err := rpc.NewServer(rpc.ServerConfig{Listener: ln}, issuer.RegisterRPC())
+	c.requireNoError(err)
 	var running sync.WaitGroup
 	running.Go(func() { _ = calls.Run(c.t.Context(), func() {}) })
 	c.t.Cleanup(func() {
@@ -134,14 +134,14 @@ func (c *cluster) startServer(ip string) *server {
 	return s
 }
 
-func (c *cluster) check(err error) {
+func (c *cluster) requireNoError(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *cluster) agent(node string, api client.Transport) *delegation.Agent {
+func (c *cluster) newAgent(node string, api client.Transport) *delegation.Agent {
 	return &delegation.Agent{
 		Node:        node,
 		ACLsEnabled: func() bool { return true },
@@ -151,22 +151,22 @@ func (c *cluster) agent(node string, api client.Transport) *delegation.Agent {
 	}
 }
 
-// issue returns a credential for a request to the node db.
-func (c *cluster) issue(token, method, uri string) string {
+// issueCredential returns a credential for a request to the node db.
+func (c *cluster) issueCredential(token, method, uri string) string {
 	c.t.Helper()
 	req := delegation.Request{Node: "db", Method: method, URI: uri}
-	credential, err := c.agent("s1", c).Exchange(c.t.Context(), token, req)
-	c.check(err)
+	credential, err := c.newAgent("s1", c).Exchange(c.t.Context(), token, req)
+	c.requireNoError(err)
 	return credential
 }
 
-// send sends a request to the agent of a node. It returns what the handler resolves the credential to, and the body.
-func (c *cluster) send(node, credential, method, uri string) (auth authz.Authorizer, body string, err error) {
+// sendRequest sends a request to the agent of a node. It returns what the handler resolves the credential to, and the body.
+func (c *cluster) sendRequest(node, credential, method, uri string) (auth authz.Authorizer, body string, err error) {
 	resolver, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Node: node, API: client.New(c)})
-	c.check(err)
+	c.requireNoError(err)
 	r := httptest.NewRequestWithContext(c.t.Context(), method, uri, nil)
 	r.Header.Set("X-Consul-Token", credential)
-	c.agent(node, c).Handler(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	c.newAgent(node, c).Handler(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		text, _ := io.ReadAll(r.Body)
 		body = string(text)
 		auth, err = resolver.Resolve(r.Context(), credential)
@@ -175,14 +175,14 @@ func (c *cluster) send(node, credential, method, uri string) (auth authz.Authori
 }
 
 func TestCredentialIsValidForOneRequestOnOneNode(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *cluster) {
-		credential := c.issue(root, "PUT", maintenance)
+	runWithCluster(t, func(t *testing.T, c *cluster) {
+		credential := c.issueCredential(root, "PUT", maintenance)
 		for part := range strings.SplitSeq(credential, ".") {
 			if decoded, _ := base64.RawURLEncoding.DecodeString(part); strings.Contains(part+string(decoded), root) {
 				t.Fatalf("the credential %q contains the token", credential)
 			}
 		}
-		resolver, _, err := c.send("DB", credential, "PUT", maintenance)
+		resolver, _, err := c.sendRequest("DB", credential, "PUT", maintenance)
 		if err != nil || !resolver.Allow(authz.Node, "db", authz.Write) {
 			t.Fatalf("the request that it is for: got %v, want node:write on db", err)
 		}
@@ -205,15 +205,15 @@ func TestCredentialIsValidForOneRequestOnOneNode(t *testing.T) {
 			{"not base64", "db", issuer + "!", "PUT", maintenance},
 			{"oversized", "db", issuer + strings.Repeat("A", 1<<20), "PUT", maintenance},
 		} {
-			if _, _, err := c.send(r.node, r.credential, r.method, r.uri); !failure.Is(err, failure.PermissionDenied) {
+			if _, _, err := c.sendRequest(r.node, r.credential, r.method, r.uri); !failure.Is(err, failure.PermissionDenied) {
 				t.Errorf("%s: got %v, want PermissionDenied", r.name, err)
 			}
 		}
-		time.Sleep(delegation.Lifetime) // fake
-		if _, _, err := c.send("db", credential, "PUT", maintenance); !failure.Is(err, failure.PermissionDenied) {
+		time.Sleep(delegation.Lifetime) // fake time
+		if _, _, err := c.sendRequest("db", credential, "PUT", maintenance); !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("after its lifetime: got %v, want PermissionDenied", err)
 		}
-		if got := c.issue(root, "PUT", "/v1/agent/leave"); got != "" {
+		if got := c.issueCredential(root, "PUT", "/v1/agent/leave"); got != "" {
 			t.Errorf("a request that cannot be delegated has the credential %q", got)
 		}
 	})
@@ -234,11 +234,11 @@ func TestCredentialHasOnlyPermissionsOfItsToken(t *testing.T) {
 		{"PUT", maintenance, rules.Rule{Resource: authz.Node, Name: "db", Level: rules.Write}, authz.Write},
 		{"PUT", "/v1/agent/service/maintenance/api-1", rules.Rule{Resource: authz.Service, Name: "api", Level: rules.Write}, authz.Write},
 	} {
-		inCluster(t, func(t *testing.T, c *cluster) {
-			c.tokens["enough"], c.tokens["nothing"] = allowing(r.rule), allowing()
+		runWithCluster(t, func(t *testing.T, c *cluster) {
+			c.tokens["enough"], c.tokens["nothing"] = authorizerWithRules(r.rule), authorizerWithRules()
 			for token, want := range map[string]bool{"enough": true, "nothing": false} {
-				resolver, _, err := c.send("db", c.issue(token, r.method, r.uri), r.method, r.uri)
-				c.check(err)
+				resolver, _, err := c.sendRequest("db", c.issueCredential(token, r.method, r.uri), r.method, r.uri)
+				c.requireNoError(err)
 				if got := resolver.Allow(r.rule.Resource, r.rule.Name, r.access); got != want {
 					t.Errorf("%s %s with the token %q: allowed = %t, want %t", r.method, r.uri, token, got, want)
 				}
@@ -248,16 +248,16 @@ func TestCredentialHasOnlyPermissionsOfItsToken(t *testing.T) {
 }
 
 func TestOnlyServersOfTheRaftConfigurationIssueCredentials(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *cluster) {
+	runWithCluster(t, func(t *testing.T, c *cluster) {
 		req := delegation.Request{Node: "db", Method: "PUT", URI: maintenance}
-		forged, err := c.agent("evil", c.startServer("10.0.0.66")).Exchange(t.Context(), root, req)
-		c.check(err)
-		if _, _, err := c.send("db", forged, "PUT", maintenance); !failure.Is(err, failure.PermissionDenied) {
+		forged, err := c.newAgent("evil", c.startServer("10.0.0.66")).Exchange(t.Context(), root, req)
+		c.requireNoError(err)
+		if _, _, err := c.sendRequest("db", forged, "PUT", maintenance); !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("a credential of another issuer: got %v, want PermissionDenied", err)
 		}
-		credential := c.issue(root, "PUT", maintenance)
-		c.change(func() { c.off = true })
-		if _, _, err := c.send("db", credential, "PUT", maintenance); err == nil {
+		credential := c.issueCredential(root, "PUT", maintenance)
+		c.withLock(func() { c.off = true })
+		if _, _, err := c.sendRequest("db", credential, "PUT", maintenance); err == nil {
 			t.Error("a server that checks no tokens has granted permissions")
 		}
 	})
@@ -276,10 +276,10 @@ func TestTokenOfANodeGoesOnlyToThatNode(t *testing.T) {
 		{"a certificate without a node", root, tlsconf.Peer{}, ""},
 		{"an operator without acl:write", "agent", tlsconf.Peer{Node: "db"}, ""},
 	} {
-		inCluster(t, func(t *testing.T, c *cluster) {
+		runWithCluster(t, func(t *testing.T, c *cluster) {
 			c.caller = r.caller
-			c.tokens["agent"] = allowing(rules.Rule{Resource: authz.Agent, Name: "db", Level: rules.Write})
-			_, body, err := c.send("db", c.issue(r.token, "PUT", setToken), "PUT", setToken)
+			c.tokens["agent"] = authorizerWithRules(rules.Rule{Resource: authz.Agent, Name: "db", Level: rules.Write})
+			_, body, err := c.sendRequest("db", c.issueCredential(r.token, "PUT", setToken), "PUT", setToken)
 			if body != r.want || (err == nil) != (r.want != "") {
 				t.Errorf("%s: got %q, %v, want %q", r.name, body, err, r.want)
 			}
@@ -287,17 +287,17 @@ func TestTokenOfANodeGoesOnlyToThatNode(t *testing.T) {
 	}
 }
 
-func TestStreamEndsWithItsToken(t *testing.T) {
+func TestStreamClosesWhenTokenIsDeleted(t *testing.T) {
 	for deleted, want := range map[time.Duration]time.Duration{
 		5 * delegation.Lifetime:      5 * delegation.Lifetime,
 		2 * delegation.MaxStreamTime: delegation.MaxStreamTime,
 	} {
-		inCluster(t, func(t *testing.T, c *cluster) {
+		runWithCluster(t, func(t *testing.T, c *cluster) {
 			const uri = "/v1/agent/monitor"
-			began := time.Now()
-			defer time.AfterFunc(deleted, func() { c.change(func() { delete(c.tokens, root) }) }).Stop()
-			c.agent("db", c).Serve(t.Context(), c.issue(root, "GET", uri), "GET", uri, func(ctx context.Context) { <-ctx.Done() })
-			if got := time.Since(began); (got - want).Abs() > 5*time.Second {
+			start := time.Now()
+			defer time.AfterFunc(deleted, func() { c.withLock(func() { delete(c.tokens, root) }) }).Stop()
+			c.newAgent("db", c).Serve(t.Context(), c.issueCredential(root, "GET", uri), "GET", uri, func(ctx context.Context) { <-ctx.Done() })
+			if got := time.Since(start); (got - want).Abs() > 5*time.Second {
 				t.Errorf("token deleted after %v: the stream ended after %v, want %v", deleted, got, want)
 			}
 		})

@@ -21,31 +21,31 @@ import (
 )
 
 const (
-	// Lifetime is the time in which a credential can be used. Less fails requests on a slow network; more gives a host
-	// that has received the credential of another node longer to replay the request there.
+	// Lifetime is the time in which a credential can be used. Shorter fails requests on a slow network; longer gives a
+	// host that has received another node's credential more time to replay the request there.
 	Lifetime = 30 * time.Second
-	// MaxStreamTime is the time after which a stream that was opened with a credential ends. Less makes readers of a
-	// log reconnect more often; more lets a replayed request read it for longer.
+	// MaxStreamTime is the time after which a stream that was opened with a credential is closed. Shorter makes log
+	// readers reconnect more often; longer lets a replayed request read the log for longer.
 	MaxStreamTime = time.Hour
 
 	// Path is the route that issues credentials.
 	Path = "/v1/ctl/credential"
-	// prefix begins every credential. The issuer's address and the encrypted token follow, separated by a dot.
-	prefix = "ctl-credential."
+	// credentialPrefix begins every credential. The issuer's address and the encrypted token follow, separated by a dot.
+	credentialPrefix = "ctl-credential."
 	// maxSize is the maximum size of a credential in bytes, and of the URI of its request. The longest URI contains
 	// a percent-encoded reason for maintenance of 4 KiB.
 	maxSize = 16 << 10
 )
 
 // IsCredential reports whether a token has the form of a credential.
-func IsCredential(token string) bool { return strings.HasPrefix(token, prefix) }
+func IsCredential(token string) bool { return strings.HasPrefix(token, credentialPrefix) }
 
 // splitCredential returns the parts of a credential, or false if it is malformed.
 func splitCredential(credential string) (issuer string, sealed []byte, ok bool) {
 	if len(credential) > maxSize || !IsCredential(credential) {
 		return "", nil, false
 	}
-	first, second, _ := strings.Cut(credential[len(prefix):], ".")
+	first, second, _ := strings.Cut(credential[len(credentialPrefix):], ".")
 	address, err := base64.RawURLEncoding.DecodeString(first)
 	if err != nil {
 		return "", nil, false
@@ -101,18 +101,18 @@ func NewIssuer(cfg IssuerConfig) (*Issuer, error) {
 
 // Routes returns the route that issues credentials. On a client agent, which forwards it, i is nil.
 func (i *Issuer) Routes() []httpapi.Route {
-	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: i.issue}}
+	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: i.handleIssueCredential}}
 }
 
-// issued is the response of Path.
-type issued struct {
+// issueResponse is the response of Path.
+type issueResponse struct {
 	// Credential is sent in place of the token. It is empty if there is no token, or if the request cannot be
 	// delegated.
 	Credential string
 }
 
-// issue needs no permission, because the token's permissions are checked when the credential is redeemed.
-func (i *Issuer) issue(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleIssueCredential needs no permission, because the token's permissions are checked when the credential is redeemed.
+func (i *Issuer) handleIssueCredential(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	token := r.Options.Token
 	if _, err := i.cfg.ACLs.Resolve(ctx, token); err != nil {
 		return nil, err
@@ -126,19 +126,21 @@ func (i *Issuer) issue(ctx context.Context, r *httpapi.Request) (*httpapi.Respon
 	}
 	p, ok := parseRequest(req)
 	if !ok || token == "" {
-		return &httpapi.Response{Body: issued{}}, nil
+		return &httpapi.Response{Body: issueResponse{}}, nil
 	}
 	plain := append(binary.BigEndian.AppendUint64(nil, uint64(time.Since(i.started))), token...)
 	encode := base64.RawURLEncoding.EncodeToString
-	credential := prefix + encode([]byte(i.cfg.Address)) + "." + encode(i.aead.Seal(nil, nil, plain, p.binding))
-	return &httpapi.Response{Body: issued{credential}}, nil
+	credential := credentialPrefix + encode([]byte(i.cfg.Address)) + "." + encode(i.aead.Seal(nil, nil, plain, p.binding))
+	return &httpapi.Response{Body: issueResponse{credential}}, nil
 }
 
-// Handle returns the RPC by which agents redeem credentials.
-func (i *Issuer) Handle() rpc.Registration { return rpc.Handle(redeemMethod, i.redeem) }
+// RegisterRPC returns the registration of the RPC through which agents redeem credentials.
+func (i *Issuer) RegisterRPC() rpc.Registration {
+	return rpc.Handle(redeemMethod, i.handleRedeemCredential)
+}
 
-func (i *Issuer) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
-	p, token, ok := i.decrypt(r)
+func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Grant, error) {
+	p, token, ok := i.decryptCredential(r)
 	if !ok {
 		return nil, errInvalid
 	}
@@ -146,18 +148,18 @@ func (i *Issuer) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
 		return nil, failure.New(failure.Unavailable, "the server that issued the credential does not check tokens yet")
 	}
 	resolver := authz.Resolver(i.cfg.ACLs)
-	if p.op == readRefused || p.op == setAgentToken { // as their routes do
+	if p.op == readDenials || p.op == setAgentToken { // as their routes do
 		resolver = i.cfg.ACLs.Strict()
 	}
 	auth, err := resolver.Resolve(ctx, token)
 	if failure.Is(err, failure.PermissionDenied) {
-		// Not the usual text, by which callers recognize an agent that does not know credentials.
+		// Not the usual message, by which callers recognize an agent that does not support credentials.
 		return nil, failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": the token of the credential does not exist")
 	}
 	if err != nil {
 		return nil, err
 	}
-	g := &Grant{Permissions: i.permissions(auth, p, r.Service)}
+	g := &Grant{Permissions: i.grantedPermissions(auth, p, r.Service)}
 	if s, ok := auth.(authz.Subject); ok {
 		g.Accessor = s.Subject()
 	}
@@ -175,8 +177,8 @@ func (i *Issuer) redeem(ctx context.Context, r *Redemption) (*Grant, error) {
 	return g, nil
 }
 
-// decrypt returns the request and the token of a credential, or false if it is not valid for the request now.
-func (i *Issuer) decrypt(r *Redemption) (p parsedRequest, token string, ok bool) {
+// decryptCredential returns the request and the token of a credential, or false if it is not valid for the request now.
+func (i *Issuer) decryptCredential(r *Redemption) (p parsedRequest, token string, ok bool) {
 	_, sealed, ok := splitCredential(r.Credential)
 	if !ok || len(r.Request.Node)+len(r.Request.URI) > maxSize {
 		return p, "", false
@@ -196,15 +198,15 @@ func (i *Issuer) decrypt(r *Redemption) (p parsedRequest, token string, ok bool)
 	return p, string(plain[8:]), age < limit
 }
 
-// permissions returns the permissions that a request needs and auth has.
-func (i *Issuer) permissions(auth authz.Authorizer, p parsedRequest, service string) (granted []Permission) {
+// grantedPermissions returns the permissions that a request needs and auth has.
+func (i *Issuer) grantedPermissions(auth authz.Authorizer, p parsedRequest, service string) (granted []Permission) {
 	grant := func(r authz.Resource, name string, a authz.Access) {
 		if auth.Allow(r, name, a) {
 			granted = append(granted, Permission{Resource: string(r), Name: name, Write: a == authz.Write})
 		}
 	}
 	switch p.op {
-	case readAgent, readRefused, streamLog:
+	case readAgent, readDenials, streamLog:
 		grant(authz.Agent, p.node, authz.Read)
 	case diagnose:
 		grant(authz.Operator, "", authz.Read)

@@ -12,7 +12,7 @@ type operation uint8
 
 const (
 	readAgent operation = iota + 1
-	readRefused
+	readDenials
 	listMembers
 	diagnose
 	streamLog
@@ -68,5 +68,5 @@ var readOperations = map[string]operation{
 	"/v1/agent/monitor":   streamLog,
 	"/v1/ctl/diagnose":    diagnose,
 	"/v1/ctl/blocked":     readAgent,
-	"/v1/ctl/acl/refused": readRefused,
+	"/v1/ctl/acl/refused": readDenials,
 }

@@ -24,7 +24,7 @@ type Redemption struct {
 
 // Grant is the response to a Redemption.
 type Grant struct {
-	// Accessor and Description are those of the operator's token, for errors and the audit log.
+	// Accessor and Description identify the operator's token, for errors and the audit log.
 	Accessor    string `msg:"a,omitempty"`
 	Description string `msg:"d,omitempty"`
 	// Permissions are those that the request needs and the token has.

@@ -23,12 +23,12 @@ type Leaf struct {
 	PrivateKeyPEM string
 	Service       string
 
-	made    time.Time
-	renewAt time.Time
+	createdAt time.Time
+	renewAt   time.Time
 }
 
-// holds reports whether the leaf has not expired.
-func (l *Leaf) holds(now time.Time) bool { return l != nil && now.Before(l.ValidBefore) }
+// isValid reports whether the leaf has not expired.
+func (l *Leaf) isValid(now time.Time) bool { return l != nil && now.Before(l.ValidBefore) }
 
 // key identifies a leaf. Tokens do not share leaves, because the servers check the token at every
 // signing.
@@ -39,9 +39,9 @@ type entry struct {
 	key   key
 	state watchable.Value[leafState]
 
-	asked   time.Time // time of the last request
-	waiting int
-	cancel  context.CancelFunc
+	lastRequest time.Time
+	waiting     int
+	cancel      context.CancelFunc
 }
 
 // leafState is the current state of a leaf.
@@ -60,16 +60,16 @@ func (s *Store) Leaf(ctx context.Context, token, service string, index uint64, w
 	if err := id.Validate(); err != nil {
 		return nil, Freshness{}, failure.Wrap(failure.BadRequest, err)
 	}
-	over := time.NewTimer(wait)
-	defer over.Stop()
+	deadline := time.NewTimer(wait)
+	defer deadline.Stop()
 	fresh := Freshness{Hit: true}
 	for {
-		e, err := s.enter(key{token, service})
+		e, err := s.acquireEntry(key{token, service})
 		if err != nil {
 			return nil, Freshness{}, err
 		}
-		leaf, err := s.await(ctx, e, index, over.C, &fresh)
-		s.leave(e)
+		leaf, err := s.awaitLeaf(ctx, e, index, deadline.C, &fresh)
+		s.releaseEntry(e)
 		if leaf != nil || err != nil {
 			return leaf, fresh, err
 		}
@@ -77,30 +77,30 @@ func (s *Store) Leaf(ctx context.Context, token, service string, index uint64, w
 	}
 }
 
-// await waits for a change of e. It returns neither leaf nor error if e was deleted.
-func (s *Store) await(ctx context.Context, e *entry, index uint64, over <-chan time.Time, fresh *Freshness) (*Leaf, error) {
+// awaitLeaf waits for a change of e. It returns neither leaf nor error if e was deleted.
+func (s *Store) awaitLeaf(ctx context.Context, e *entry, index uint64, deadline <-chan time.Time, fresh *Freshness) (*Leaf, error) {
 	for {
-		now, changed := e.state.Watch()
-		holds := now.leaf.holds(time.Now())
+		state, changed := e.state.Watch()
+		valid := state.leaf.isValid(time.Now())
 		switch {
-		case now.deleted:
+		case state.deleted:
 			return nil, nil
-		case holds && now.leaf.ModifyIndex > index:
-			return now.leaf, nil
-		case !holds && now.err != nil:
-			return nil, now.err
+		case valid && state.leaf.ModifyIndex > index:
+			return state.leaf, nil
+		case !valid && state.err != nil:
+			return nil, state.err
 		}
 		var timeout <-chan time.Time
-		if holds {
-			timeout = over
+		if valid {
+			timeout = deadline
 		} else {
 			fresh.Hit = false
 		}
 		select {
 		case <-changed:
 		case <-timeout:
-			if now.leaf.holds(time.Now()) {
-				return now.leaf, nil
+			if state.leaf.isValid(time.Now()) {
+				return state.leaf, nil
 			}
 			index = 0 // it expired meanwhile: wait for a new leaf or an error
 		case <-ctx.Done():
@@ -109,17 +109,17 @@ func (s *Store) await(ctx context.Context, e *entry, index uint64, over <-chan t
 	}
 }
 
-// enter returns the entry of k and counts another reader. It creates the entry if there is none.
-func (s *Store) enter(k key) (*entry, error) {
+// acquireEntry returns the entry of k and counts another reader. It creates the entry if there is none.
+func (s *Store) acquireEntry(k key) (*entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r, err := s.followedLocked()
+	r, err := s.ensureRootsWatchLocked()
 	if err != nil {
 		return nil, err
 	}
 	e := s.leaves[k]
 	if e == nil {
-		if len(s.leaves) >= s.cfg.MaxLeaves && !s.evict() {
+		if len(s.leaves) >= s.cfg.MaxLeaves && !s.evictOldestLocked() {
 			return nil, failure.Newf(failure.RateLimited, "this agent keeps %d certificates already, all of them in use", len(s.leaves))
 		}
 		ctx, cancel := context.WithCancel(s.running)
@@ -127,36 +127,36 @@ func (s *Store) enter(k key) (*entry, error) {
 		s.leaves[k] = e
 		s.wg.Go(func() {
 			defer cancel()
-			s.keep(ctx, e, r)
+			s.runRenewalLoop(ctx, e, r)
 		})
 	}
 	e.waiting++
-	e.asked = time.Now()
+	e.lastRequest = time.Now()
 	return e, nil
 }
 
-func (s *Store) leave(e *entry) {
+func (s *Store) releaseEntry(e *entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e.waiting--
 }
 
-// evict deletes the entry with the oldest request among those without readers, and reports whether
+// evictOldestLocked deletes the entry with the oldest request among those without readers, and reports whether
 // there was one. The caller holds the lock.
-func (s *Store) evict() bool {
+func (s *Store) evictOldestLocked() bool {
 	var oldest *entry
 	for _, e := range s.leaves {
-		if e.waiting == 0 && (oldest == nil || e.asked.Before(oldest.asked)) {
+		if e.waiting == 0 && (oldest == nil || e.lastRequest.Before(oldest.lastRequest)) {
 			oldest = e
 		}
 	}
 	if oldest != nil {
-		s.dropLocked(oldest)
+		s.removeEntryLocked(oldest)
 	}
 	return oldest != nil
 }
 
-func (s *Store) dropLocked(e *entry) {
+func (s *Store) removeEntryLocked(e *entry) {
 	if s.leaves[e.key] == e {
 		delete(s.leaves, e.key)
 	}
@@ -164,53 +164,53 @@ func (s *Store) dropLocked(e *entry) {
 	e.state.Update(func(l leafState) leafState { l.deleted = true; return l })
 }
 
-// dropUnless deletes e if it has no readers and no request after since.
-func (s *Store) dropUnless(e *entry, since time.Time) (dropped bool) {
+// removeIfUnusedSince deletes e if it has no readers and no request after since.
+func (s *Store) removeIfUnusedSince(e *entry, since time.Time) (dropped bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e.waiting > 0 || e.asked.After(since) {
+	if e.waiting > 0 || e.lastRequest.After(since) {
 		return false
 	}
-	s.dropLocked(e)
+	s.removeEntryLocked(e)
 	return true
 }
 
-// keep creates the leaf of e and renews it, until it is no longer needed.
-func (s *Store) keep(ctx context.Context, e *entry, r *roots) {
-	pause, short := backoff.New(minPause, maxPause), backoff.New(minPause, temporaryPause)
-	began := time.Now()
+// runRenewalLoop issues e's leaf and renews it, until it is no longer needed.
+func (s *Store) runRenewalLoop(ctx context.Context, e *entry, r *rootsWatch) {
+	retry, fastRetry := backoff.New(minBackoff, maxBackoff), backoff.New(minBackoff, maxTemporaryBackoff)
+	start := time.Now()
 	for {
-		leaf, err := s.make(ctx, e.key, r)
+		leaf, err := s.issueLeaf(ctx, e.key, r)
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
-			next := pause
-			if isTemporary(err) && time.Since(began) < temporaryWait {
-				next = short
+			next := retry
+			if isTemporary(err) && time.Since(start) < temporaryRetryPeriod {
+				next = fastRetry
 			}
-			if s.failed(e, err, began) || next.Wait(ctx) != nil {
+			if s.handleSignError(e, err, start) || next.Wait(ctx) != nil {
 				return
 			}
 			continue
 		}
-		pause.Reset()
-		short.Reset()
+		retry.Reset()
+		fastRetry.Reset()
 		e.state.Set(leafState{leaf: leaf})
 		s.cfg.Logger.Debug("created a certificate", logging.KeyService, e.key.service, "serial", leaf.SerialNumber, "until", leaf.ValidBefore)
 		if !s.awaitRenewal(ctx, e, leaf, r) {
 			return
 		}
-		began = time.Now()
+		start = time.Now()
 	}
 }
 
 const (
-	// temporaryWait is how long a temporary error is retried before the first reader receives it.
-	temporaryWait = 10 * time.Second
-	// temporaryPause is the maximum time between these attempts. Longer pauses would leave most of
-	// temporaryWait unused, and the servers' limit with it.
-	temporaryPause = time.Second
+	// temporaryRetryPeriod is how long a temporary error is retried before the first reader receives it.
+	temporaryRetryPeriod = 10 * time.Second
+	// maxTemporaryBackoff is the maximum time between these attempts. A longer backoff would leave most of
+	// temporaryRetryPeriod unused, and the servers' rate limit with it.
+	maxTemporaryBackoff = time.Second
 )
 
 // isTemporary reports whether err is temporary: too many requests at the servers, or a leader that
@@ -219,22 +219,22 @@ func isTemporary(err error) bool {
 	return failure.Is(err, failure.RateLimited) || failure.Is(err, failure.OutcomeUnknown)
 }
 
-// failed publishes an error. It reports whether the entry is no longer needed, because it has
+// handleSignError publishes an error. It reports whether the entry is no longer needed, because it has
 // neither a leaf nor readers.
-func (s *Store) failed(e *entry, err error, began time.Time) (done bool) {
+func (s *Store) handleSignError(e *entry, err error, start time.Time) (done bool) {
 	old := e.state.Get().leaf
 	now := time.Now()
-	if !old.holds(now) && isTemporary(err) && now.Sub(began) < temporaryWait {
+	if !old.isValid(now) && isTemporary(err) && now.Sub(start) < temporaryRetryPeriod {
 		return false
 	}
 	if old != nil {
 		level := s.cfg.Logger.Warn
-		if !old.holds(now) {
+		if !old.isValid(now) {
 			level = s.cfg.Logger.Error
 		}
 		level("cannot renew a certificate; will retry", logging.KeyService, e.key.service, "until", old.ValidBefore, logging.KeyError, err)
 		e.state.Set(leafState{leaf: old, err: err})
-		return !old.holds(now) && s.dropUnless(e, now.Add(-s.cfg.IdleAfter))
+		return !old.isValid(now) && s.removeIfUnusedSince(e, now.Add(-s.cfg.IdleAfter))
 	}
 	// Current readers receive the error. The next one creates a new entry.
 	s.mu.Lock()
@@ -249,21 +249,21 @@ func (s *Store) failed(e *entry, err error, began time.Time) (done bool) {
 // rootWait is how long a leaf waits for the first root of a cluster.
 const rootWait = 10 * time.Second
 
-// active waits until there is a root that signs.
-func (s *Store) active(ctx context.Context, r *roots) (*Roots, error) {
-	over := time.NewTimer(rootWait)
-	defer over.Stop()
+// awaitActiveRoot waits until there is an active root.
+func (s *Store) awaitActiveRoot(ctx context.Context, r *rootsWatch) (*Roots, error) {
+	deadline := time.NewTimer(rootWait)
+	defer deadline.Stop()
 	for {
-		now, changed := r.state.Watch()
+		state, changed := r.state.Watch()
 		switch {
-		case now.Roots != nil && now.ActiveID != "":
-			return now.Roots, nil
-		case now.Roots == nil && now.err != nil:
-			return nil, now.err
+		case state.Roots != nil && state.ActiveID != "":
+			return state.Roots, nil
+		case state.Roots == nil && state.err != nil:
+			return nil, state.err
 		}
 		select {
 		case <-changed:
-		case <-over.C:
+		case <-deadline.C:
 			return nil, failure.New(failure.Unavailable, "the cluster's certificate authority has no root yet")
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -271,13 +271,13 @@ func (s *Store) active(ctx context.Context, r *roots) (*Roots, error) {
 	}
 }
 
-// make creates a key, and has the servers sign a certificate for it.
-func (s *Store) make(ctx context.Context, k key, r *roots) (*Leaf, error) {
-	roots, err := s.active(ctx, r)
+// issueLeaf creates a key, and has the servers sign a certificate for it.
+func (s *Store) issueLeaf(ctx context.Context, k key, r *rootsWatch) (*Leaf, error) {
+	roots, err := s.awaitActiveRoot(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	private, text, err := signer.NewKey(ca.KeyEC, 256)
+	private, keyPEM, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
 		return nil, err
 	}
@@ -286,63 +286,63 @@ func (s *Store) make(ctx context.Context, k key, r *roots) (*Leaf, error) {
 	if err != nil {
 		return nil, err
 	}
-	leaf := &Leaf{PrivateKeyPEM: text, Service: k.service}
+	leaf := &Leaf{PrivateKeyPEM: keyPEM, Service: k.service}
 	if _, err := s.cfg.API.Put(ctx, caapi.SignPath, client.Options{Token: k.token}, caapi.SignRequest{CSR: csr}, &leaf.SignResponse); err != nil {
 		return nil, client.StripStatus(err)
 	}
 	now := time.Now()
-	leaf.made = now
-	if !leaf.holds(now) {
+	leaf.createdAt = now
+	if !leaf.isValid(now) {
 		return nil, failure.Newf(failure.Unavailable, "the servers signed a certificate that ended at %s: compare the clocks of this node and of the servers", leaf.ValidBefore.Format(time.RFC3339))
 	}
 	leaf.renewAt = now.Add(renewAfter(leaf.ValidBefore.Sub(now)))
 	return leaf, nil
 }
 
-// renewAfter returns the age at which a leaf is renewed: about two thirds of its life, with a
-// random part so that leaves of the same age are not renewed at once.
-func renewAfter(life time.Duration) time.Duration {
+// renewAfter returns the age at which a leaf is renewed: about two thirds of its lifetime, with jitter so that leaves
+// of the same age are not renewed at once.
+func renewAfter(lifetime time.Duration) time.Duration {
 	const from, spread = 0.6, 0.4 / 3
-	return time.Duration((from + spread*rand.Float64()) * float64(life))
+	return time.Duration((from + spread*rand.Float64()) * float64(lifetime))
 }
 
 // awaitRenewal waits until the leaf must be renewed, because of its age, because it is not valid yet, or because
-// another root signs now. It returns false if the leaf is no longer needed.
-func (s *Store) awaitRenewal(ctx context.Context, e *entry, leaf *Leaf, r *roots) bool {
+// another root has become active. It returns false if the leaf is no longer needed.
+func (s *Store) awaitRenewal(ctx context.Context, e *entry, leaf *Leaf, r *rootsWatch) bool {
 	age := time.NewTimer(time.Until(leaf.renewAt))
 	defer age.Stop()
 	clock := time.NewTicker(signer.PrematureCheckInterval)
 	defer clock.Stop()
 	for {
-		now, changed := r.state.Watch()
-		if now.replaces(leaf) {
-			if s.dropUnless(e, leaf.made) {
+		state, changed := r.state.Watch()
+		if state.supersedesLeaf(leaf) {
+			if s.removeIfUnusedSince(e, leaf.createdAt) {
 				return false
 			}
-			return s.spread(ctx, leaf)
+			return s.waitRotationJitter(ctx, leaf)
 		}
 		select {
 		case <-changed:
 		case <-clock.C:
 			if signer.Premature(leaf.ValidAfter, time.Now()) {
-				return !s.dropUnless(e, leaf.made)
+				return !s.removeIfUnusedSince(e, leaf.createdAt)
 			}
 		case <-age.C:
-			return !s.dropUnless(e, leaf.made)
+			return !s.removeIfUnusedSince(e, leaf.createdAt)
 		case <-ctx.Done():
 			return false
 		}
 	}
 }
 
-// lag is how long after the creation of a leaf the roots in memory may be older than it.
-const lag = 10 * time.Second
+// maxRootsLag is how long after a leaf's creation the cached roots may be older than it.
+const maxRootsLag = 10 * time.Second
 
-// replaces reports whether another root than that of leaf signs now. Roots that are older than the
+// supersedesLeaf reports whether the active root differs from the one that signed leaf. Roots that are older than the
 // leaf do not count.
-func (r rootState) replaces(leaf *Leaf) bool {
+func (r rootState) supersedesLeaf(leaf *Leaf) bool {
 	return r.Roots != nil && r.ActiveID != "" && r.ActiveID != leaf.RootID &&
-		(r.Index > leaf.ModifyIndex || r.at.Sub(leaf.made) > lag)
+		(r.Index > leaf.ModifyIndex || r.receivedAt.Sub(leaf.createdAt) > maxRootsLag)
 }
 
 // After a rotation, all agents together renew about signRate leaves per second. That is half of
@@ -352,9 +352,9 @@ const (
 	maxSpread = 10 * time.Minute
 )
 
-// spread waits for a random time after a rotation, but at most until the leaf must be renewed
+// waitRotationJitter waits for a random time after a rotation, but at most until the leaf must be renewed
 // anyway.
-func (s *Store) spread(ctx context.Context, leaf *Leaf) bool {
+func (s *Store) waitRotationJitter(ctx context.Context, leaf *Leaf) bool {
 	within := min(max(time.Second, time.Duration(s.cfg.Nodes())*time.Second/signRate), maxSpread)
 	t := time.NewTimer(min(rand.N(within), max(0, time.Until(leaf.renewAt))))
 	defer t.Stop()
@@ -366,8 +366,8 @@ func (s *Store) spread(ctx context.Context, leaf *Leaf) bool {
 	}
 }
 
-// Leaves returns the number of leaves, and the time until the first of them expires.
-func (s *Store) Leaves() (n int, first time.Duration) {
+// LeafStats returns the number of leaves, and the time until the first of them expires.
+func (s *Store) LeafStats() (n int, firstExpiry time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -376,10 +376,10 @@ func (s *Store) Leaves() (n int, first time.Duration) {
 		if leaf == nil {
 			continue
 		}
-		if left := leaf.ValidBefore.Sub(now); n == 0 || left < first {
-			first = left
+		if left := leaf.ValidBefore.Sub(now); n == 0 || left < firstExpiry {
+			firstExpiry = left
 		}
 		n++
 	}
-	return n, first
+	return n, firstExpiry
 }

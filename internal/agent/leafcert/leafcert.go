@@ -1,22 +1,20 @@
-// Package leafcert stores the certificates of the services on this agent, and the roots that verify
-// those of other services. Programs that use mutual TLS read them from the agent.
+// Package leafcert caches the certificates of the services on this agent, and the roots that verify those of other
+// services. Applications that use mTLS read them from the agent.
 //
-// The agent creates the private keys and returns them only to these programs; the servers sign the
-// certificates. A certificate (leaf) is in memory. It is renewed after about two thirds of its
-// validity. After a rotation of the root all are renewed, spread over some time. A blocked reader
-// then receives the new one. A leaf that was not requested since its creation is deleted instead.
-// While the servers are unavailable, leaves and roots are used until they expire.
+// The agent creates the private keys and returns them only to these applications; the servers sign the certificates. A
+// certificate (leaf) is held in memory. It is renewed after about two thirds of its validity. After a root rotation all
+// are renewed, spread over some time. A blocked reader then receives the new one. A leaf that was not requested since
+// its creation is deleted instead. While the servers are unavailable, leaves and roots are used until they expire.
 //
-// Rules:
+// Invariants:
 //
 //   - A response never contains an expired leaf.
-//   - One goroutine for each leaf and one for the roots query the servers, whatever the number of
+//   - One goroutine for each leaf and one for the roots query the servers, regardless of the number of
 //     readers.
 //   - The number of leaves is limited.
-//   - No key is logged or written to disk.
+//   - No private key is logged or written to disk.
 //
-// Source: the public documentation of the agent's CA routes, and of the cache for leaf
-// certificates.
+// Source: the public documentation of the agent's CA routes, and of the cache for leaf certificates.
 package leafcert
 
 import (
@@ -49,14 +47,14 @@ type Config struct {
 	MaxLeaves int
 }
 
-// Store holds the roots and the leaves. Any number of goroutines may call its methods. They fail
-// with Unavailable while Run does not run.
+// Store holds the roots and the leaves. Its methods may be called concurrently. They fail with Unavailable unless Run
+// is running.
 type Store struct {
 	cfg Config
 
 	mu      sync.Mutex
 	running context.Context //nolint:containedctx // context of the goroutines, which outlive the request that started them
-	roots   *roots          // nil while they are not needed
+	roots   *rootsWatch     // nil while they are not needed
 	leaves  map[key]*entry
 	wg      sync.WaitGroup
 }
@@ -81,7 +79,7 @@ func New(c Config) *Store {
 	return &Store{cfg: c, leaves: map[key]*entry{}}
 }
 
-// Run keeps the requested certificates current until ctx ends, and then deletes them.
+// Run keeps the requested certificates current until ctx is canceled, and then deletes them.
 func (s *Store) Run(ctx context.Context, ready func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.wg.Wait()
@@ -102,12 +100,11 @@ func (s *Store) Run(ctx context.Context, ready func()) error {
 
 var errStopped = failure.New(failure.Unavailable, "the agent is starting or stopping")
 
-// Roots are the roots of the cluster's authority.
+// Roots are the cluster's CA roots.
 type Roots struct {
 	// JSON is the body of /v1/connect/ca/roots. It must not be changed.
 	JSON []byte
-	// ActiveID is the root that signs, or "" before there is one. TrustDomain is that of the
-	// cluster.
+	// ActiveID is the active root, or "" before there is one. TrustDomain is the cluster's trust domain.
 	ActiveID    string
 	TrustDomain string
 	// Index increases with every change.
@@ -116,7 +113,7 @@ type Roots struct {
 
 // Freshness describes the age of a response.
 type Freshness struct {
-	// Hit is whether the data was already in memory.
+	// Hit is whether the data was already cached.
 	Hit bool
 	// Age is the time since the servers became unavailable, or zero while they are available.
 	Age time.Duration
@@ -125,137 +122,135 @@ type Freshness struct {
 // rootState is the current state of the roots. They are nil before the first response.
 type rootState struct {
 	*Roots
-	// err is the error of the last attempt, or nil. lost is the time of the first of the failed
-	// attempts.
-	err  error
-	lost time.Time
-	// at is the time at which the roots arrived.
-	at time.Time
+	// err is the error of the last attempt, or nil. failingSince is the time of the first failed attempt.
+	err          error
+	failingSince time.Time
+	receivedAt   time.Time
 }
 
-// roots keeps the roots current while they are needed.
-type roots struct {
+// rootsWatch keeps the roots current while they are needed.
+type rootsWatch struct {
 	state watchable.Value[rootState]
 
 	// Guarded by Store.mu.
-	used    time.Time // time of the last use
-	waiting int       // number of blocked readers
+	lastUsed time.Time
+	waiting  int // number of blocked readers
 }
 
-// followed returns the roots, and keeps them current at least until done is called.
-func (s *Store) followed() (*roots, error) {
+// acquireRoots returns the roots watch, which keeps running at least until releaseRoots is called.
+func (s *Store) acquireRoots() (*rootsWatch, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r, err := s.followedLocked()
+	r, err := s.ensureRootsWatchLocked()
 	if err == nil {
 		r.waiting++
 	}
 	return r, err
 }
 
-func (s *Store) done(r *roots) {
+func (s *Store) releaseRoots(r *rootsWatch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.waiting--
-	r.used = time.Now()
+	r.lastUsed = time.Now()
 }
 
-func (s *Store) followedLocked() (*roots, error) {
+func (s *Store) ensureRootsWatchLocked() (*rootsWatch, error) {
 	if s.running == nil || s.running.Err() != nil {
 		return nil, errStopped
 	}
 	if s.roots == nil {
-		r := &roots{}
+		r := &rootsWatch{}
 		s.roots = r
 		ctx := s.running
-		s.wg.Go(func() { s.follow(ctx, r) })
+		s.wg.Go(func() { s.watchRoots(ctx, r) })
 	}
-	s.roots.used = time.Now()
+	s.roots.lastUsed = time.Now()
 	return s.roots, nil
 }
 
-// Roots returns the roots. If index is not zero, it waits until theirs is higher, but at most for
-// wait. While the servers are unavailable, it returns the stored roots. It fails if there are none.
+// Roots returns the roots. If index is not zero, it blocks until their index is higher, but at most for wait. While the
+// servers are unavailable, it returns the cached roots. It fails if there are none.
 func (s *Store) Roots(ctx context.Context, index uint64, wait time.Duration) (*Roots, Freshness, error) {
-	r, err := s.followed()
+	r, err := s.acquireRoots()
 	if err != nil {
 		return nil, Freshness{}, err
 	}
-	defer s.done(r)
-	over := time.NewTimer(wait)
-	defer over.Stop()
+	defer s.releaseRoots(r)
+	deadline := time.NewTimer(wait)
+	defer deadline.Stop()
 	var fresh Freshness
 	for first := true; ; first = false {
-		now, changed := r.state.Watch()
+		state, changed := r.state.Watch()
 		if first {
-			fresh.Hit = now.Roots != nil
+			fresh.Hit = state.Roots != nil
 		}
-		if !now.lost.IsZero() {
-			fresh.Age = time.Since(now.lost)
+		if !state.failingSince.IsZero() {
+			fresh.Age = time.Since(state.failingSince)
 		}
 		switch {
-		case now.Roots == nil && now.err != nil:
-			return nil, fresh, now.err
-		case now.Roots != nil && now.Index > index:
-			return now.Roots, fresh, nil
+		case state.Roots == nil && state.err != nil:
+			return nil, fresh, state.err
+		case state.Roots != nil && state.Index > index:
+			return state.Roots, fresh, nil
 		}
 		var timeout <-chan time.Time
-		if now.Roots != nil { // the first response ends the wait, whatever its index
-			timeout = over.C
+		if state.Roots != nil { // the first response ends the wait, whatever its index
+			timeout = deadline.C
 		}
 		select {
 		case <-changed:
 		case <-timeout:
-			return now.Roots, fresh, nil
+			return state.Roots, fresh, nil
 		case <-ctx.Done():
 			return nil, fresh, ctx.Err()
 		}
 	}
 }
 
-// Pauses between attempts to reach the servers.
+// Backoff between attempts to reach the servers.
 const (
-	minPause = 200 * time.Millisecond
-	maxPause = 30 * time.Second
+	minBackoff = 200 * time.Millisecond
+	maxBackoff = 30 * time.Second
 )
 
-// follow keeps r current until it is no longer needed.
-func (s *Store) follow(ctx context.Context, r *roots) {
-	for fresh, err := range client.Watch(ctx, 0, backoff.New(minPause, maxPause), s.askRoots) {
-		now := rootState{Roots: fresh, at: time.Now()}
+// watchRoots keeps r current until it is no longer needed.
+func (s *Store) watchRoots(ctx context.Context, r *rootsWatch) {
+	for fresh, err := range client.Watch(ctx, 0, backoff.New(minBackoff, maxBackoff), s.fetchRoots) {
+		state := rootState{Roots: fresh, receivedAt: time.Now()}
 		if err != nil {
-			now = r.state.Get()
-			if now.err == nil {
+			state = r.state.Get()
+			if state.err == nil {
 				s.cfg.Logger.Warn("cannot query the roots of the certificate authority; will retry", logging.KeyError, err)
-				now.lost = time.Now()
+				state.failingSince = time.Now()
 			}
-			now.err = err
+			state.err = err
 		}
-		r.state.Set(now)
-		if s.dropRoots(r) {
+		r.state.Set(state)
+		if s.dropRootsIfIdle(r) {
 			return
 		}
 	}
 }
 
-// dropRoots deletes r if it is no longer needed.
-func (s *Store) dropRoots(r *roots) bool {
+// dropRootsIfIdle deletes r if it is no longer needed.
+func (s *Store) dropRootsIfIdle(r *rootsWatch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.leaves) > 0 || r.waiting > 0 || time.Since(r.used) < s.cfg.IdleAfter {
+	if len(s.leaves) > 0 || r.waiting > 0 || time.Since(r.lastUsed) < s.cfg.IdleAfter {
 		return false
 	}
 	s.roots = nil
 	return true
 }
 
-// askRoots queries a server once. If index is not zero, the query blocks until theirs is higher.
-func (s *Store) askRoots(ctx context.Context, index uint64) (*Roots, uint64, error) {
+// fetchRoots queries a server once. If index is not zero, the query blocks until the roots' index is higher.
+func (s *Store) fetchRoots(ctx context.Context, index uint64) (*Roots, uint64, error) {
 	var list struct{ ActiveRootID, TrustDomain string }
-	answer, err := s.cfg.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Index: index, Wait: s.cfg.Wait}, &list)
+	resp, err := s.cfg.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Index: index, Wait: s.cfg.Wait}, &list)
 	if err != nil {
 		return nil, 0, client.StripStatus(err)
 	}
-	at := max(answer.Index, 1)
-	return &Roots{JSON: answer.Body, ActiveID: list.ActiveRootID, TrustDomain: list.TrustDomain, Index: at}, at, nil
+	at := max(resp.Index, 1)
+	return &Roots{JSON: resp.Body, ActiveID: list.ActiveRootID, TrustDomain: list.TrustDomain, Index: at}, at, nil
 }

@@ -34,24 +34,24 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// fixture is a server without a log, and an agent that queries it. It runs in a bubble of fake time.
+// fixture is a server without a Raft log, and an agent that queries it. It runs in a synctest bubble.
 type fixture struct {
-	t     *testing.T
-	db    *store.DB
-	ca    caapi.Config
-	edge  endpoint.Endpoint
-	mux   *httpapi.Mux
-	store *leafcert.Store
-	log   *buffer
+	t        *testing.T
+	db       *store.DB
+	ca       caapi.Config
+	endpoint endpoint.Endpoint
+	mux      *httpapi.Mux
+	store    *leafcert.Store
+	log      *syncBuffer
 	// aheadUntil is the time until which leaves are dated in the future; set before the store runs.
 	aheadUntil time.Time
 
-	mu     sync.Mutex
-	index  uint64
-	away   bool
-	lost   int            // number of signed responses that get lost
-	lag    time.Duration  // longest delay of a response; set before the store runs
-	signed map[string]int // by token
+	mu          sync.Mutex
+	index       uint64
+	unreachable bool
+	lost        int            // number of signed responses that get lost
+	lag         time.Duration  // longest delay of a response; set before the store runs
+	signed      map[string]int // by token
 }
 
 func (w *fixture) ReadBarrier(context.Context) error              { return nil }
@@ -72,8 +72,8 @@ func (w *fixture) Apply(_ context.Context, typ uint8, body codec.Message) (any, 
 // Do implements client.Transport.
 func (w *fixture) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
 	w.mu.Lock()
-	away := w.away
-	if path == caapi.SignPath && !away {
+	unreachable := w.unreachable
+	if path == caapi.SignPath && !unreachable {
 		w.signed[q.Get("token")]++
 	}
 	lost := path == caapi.SignPath && w.lost > 0
@@ -87,7 +87,7 @@ func (w *fixture) Do(ctx context.Context, method, path string, q url.Values, bod
 	if w.lag > 0 {
 		time.Sleep(rand.N(w.lag))
 	}
-	if away {
+	if unreachable {
 		return http.StatusInternalServerError, nil, []byte("No known Consul servers"), nil
 	}
 	status, header, response, err := inprocess.Transport(w.mux.Do).Do(ctx, method, path, q, body)
@@ -97,13 +97,13 @@ func (w *fixture) Do(ctx context.Context, method, path string, q url.Values, bod
 	return status, header, response, err
 }
 
-func (w *fixture) setAway(away bool) {
+func (w *fixture) setUnreachable(unreachable bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.away = away
+	w.unreachable = unreachable
 }
 
-func (w *fixture) signings() (n int) {
+func (w *fixture) signCount() (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, m := range w.signed {
@@ -112,37 +112,37 @@ func (w *fixture) signings() (n int) {
 	return n
 }
 
-// buffer is a log that goroutines share.
-type buffer struct {
+// syncBuffer is a log that goroutines share.
+type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (b *buffer) Write(p []byte) (int, error) {
+func (b *syncBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.Write(p)
 }
 
-func (b *buffer) String() string {
+func (b *syncBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.String()
 }
 
-// only refuses everything to the token "bad".
-type only struct{ token string }
+// denyBadToken denies everything to the token "bad".
+type denyBadToken struct{ token string }
 
-func (only) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
-	return only{token}, nil
+func (denyBadToken) Resolve(_ context.Context, token string) (authz.Authorizer, error) {
+	return denyBadToken{token}, nil
 }
-func (o only) Allow(authz.Resource, string, authz.Access) bool       { return o.token != "bad" }
-func (o only) AllowPrefix(authz.Resource, string, authz.Access) bool { return o.token != "bad" }
+func (o denyBadToken) Allow(authz.Resource, string, authz.Access) bool       { return o.token != "bad" }
+func (o denyBadToken) AllowPrefix(authz.Resource, string, authz.Access) bool { return o.token != "bad" }
 
-// inBubble runs test with a fixture whose leader and agent run.
-func inBubble(t *testing.T, change func(*fixture, *leafcert.Config), test func(t *testing.T, w *fixture)) {
+// runWithFixture runs test with a fixture whose leader task and agent are running.
+func runWithFixture(t *testing.T, change func(*fixture, *leafcert.Config), test func(t *testing.T, w *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &fixture{t: t, db: storetest.Open(t, ca.Module()), index: 10, signed: map[string]int{}, log: &buffer{}}
+		w := &fixture{t: t, db: storetest.Open(t, ca.Module()), index: 10, signed: map[string]int{}, log: &syncBuffer{}}
 		log := slog.New(slog.NewTextHandler(w.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		w.ca.Initial.Settings = ca.DefaultSettings()
 		c := leafcert.Config{API: client.New(w), Datacenter: "dc1", Logger: log, Nodes: func() int { return 4 }}
@@ -150,16 +150,16 @@ func inBubble(t *testing.T, change func(*fixture, *leafcert.Config), test func(t
 			change(w, &c)
 		}
 		w.store = leafcert.New(c)
-		deps := endpoint.Deps{DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: only{}, Datacenter: "dc1", Logger: log}
-		w.edge = caapi.New(deps, w.ca)
+		deps := endpoint.Deps{DB: w.db, Reader: query.New(query.Config{DB: w.db, Freshness: w}), Applier: w, Authz: denyBadToken{}, Datacenter: "dc1", Logger: log}
+		w.endpoint = caapi.New(deps, w.ca)
 		var err error
-		if w.mux, err = httpapi.NewMux(httpapi.Config{Routes: w.edge.Routes, Dispatcher: w}); err != nil {
+		if w.mux, err = httpapi.NewMux(httpapi.Config{Routes: w.endpoint.Routes, Dispatcher: w}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		var running sync.WaitGroup
 		running.Go(func() {
-			if err := w.edge.Tasks[0].Run(ctx); err != nil {
+			if err := w.endpoint.Tasks[0].Run(ctx); err != nil {
 				t.Error(err)
 			}
 		})
@@ -178,7 +178,7 @@ func inBubble(t *testing.T, change func(*fixture, *leafcert.Config), test func(t
 	})
 }
 
-func (w *fixture) leaf(service string) *leafcert.Leaf {
+func (w *fixture) mustGetLeaf(service string) *leafcert.Leaf {
 	w.t.Helper()
 	l, _, err := w.store.Leaf(w.t.Context(), "", service, 0, 0)
 	if err != nil {
@@ -187,7 +187,7 @@ func (w *fixture) leaf(service string) *leafcert.Leaf {
 	return l
 }
 
-func (w *fixture) rotate() {
+func (w *fixture) rotateRoot() {
 	w.t.Helper()
 	resp := w.mux.Do(w.t.Context(), &httpapi.WireRequest{Method: "PUT", Path: "/v1/connect/ca/configuration", Body: []byte(`{"Provider":"consul","Rotate":true}`)})
 	if resp.Status != http.StatusOK {
@@ -195,27 +195,27 @@ func (w *fixture) rotate() {
 	}
 }
 
-// answer is the result of a reader in the background.
-type answer struct {
+// leafResult is the result of a background reader.
+type leafResult struct {
 	leaf *leafcert.Leaf
 	err  error
 	took time.Duration
 }
 
-func (w *fixture) wait(service string, index uint64, wait time.Duration) <-chan answer {
-	out := make(chan answer, 1)
-	began := time.Now()
+func (w *fixture) startBlockingRead(service string, index uint64, wait time.Duration) <-chan leafResult {
+	out := make(chan leafResult, 1)
+	start := time.Now()
 	go func() {
 		l, _, err := w.store.Leaf(w.t.Context(), "", service, index, wait)
-		out <- answer{l, err, time.Since(began)}
+		out <- leafResult{l, err, time.Since(start)}
 	}()
 	synctest.Wait()
 	return out
 }
 
-func TestLeafIsMadeOnceAndKept(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
-		first := w.leaf("web")
+func TestLeafIsIssuedOnceAndCached(t *testing.T) {
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
+		first := w.mustGetLeaf("web")
 		if _, err := tls.X509KeyPair([]byte(first.CertPEM), []byte(first.PrivateKeyPEM)); err != nil {
 			t.Fatal(err)
 		}
@@ -223,20 +223,20 @@ func TestLeafIsMadeOnceAndKept(t *testing.T) {
 			t.Errorf("the leaf is of %s, %s", first.URI, first.Service)
 		}
 		second, fresh, err := w.store.Leaf(t.Context(), "", "web", 0, 0)
-		if err != nil || second != first || !fresh.Hit || w.signings() != 1 {
-			t.Errorf("asked again: hit %v, %d signings, %v", fresh.Hit, w.signings(), err)
+		if err != nil || second != first || !fresh.Hit || w.signCount() != 1 {
+			t.Errorf("asked again: hit %v, %d signings, %v", fresh.Hit, w.signCount(), err)
 		}
-		if other := w.leaf("db"); other.URI == first.URI || w.signings() != 2 {
+		if other := w.mustGetLeaf("db"); other.URI == first.URI || w.signCount() != 2 {
 			t.Error("another service has the same leaf")
 		}
-		if n, left := w.store.Leaves(); n != 2 || left != 72*time.Hour {
+		if n, left := w.store.LeafStats(); n != 2 || left != 72*time.Hour {
 			t.Errorf("%d leaves for %v", n, left)
 		}
 	})
 }
 
-func TestManyWhoAskAtOnceGetOneLeaf(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
+func TestConcurrentReadersShareOneLeaf(t *testing.T) {
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
 		var all sync.WaitGroup
 		for range 50 {
 			all.Go(func() {
@@ -246,23 +246,23 @@ func TestManyWhoAskAtOnceGetOneLeaf(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if w.signings() != 1 {
-			t.Errorf("%d signings", w.signings())
+		if w.signCount() != 1 {
+			t.Errorf("%d signings", w.signCount())
 		}
 	})
 }
 
 func TestRenewalAtTwoThirdsOfLife(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
 		for range 20 {
-			leaf := w.leaf("web")
-			life := time.Until(leaf.ValidBefore) // up to a second less than 72 h, because certificates have no fractions of seconds
-			got := <-w.wait("web", leaf.ModifyIndex, 200*time.Hour)
+			leaf := w.mustGetLeaf("web")
+			lifetime := time.Until(leaf.ValidBefore) // up to a second less than 72 h, because certificates have no fractions of seconds
+			got := <-w.startBlockingRead("web", leaf.ModifyIndex, 200*time.Hour)
 			if got.err != nil || got.leaf.ModifyIndex <= leaf.ModifyIndex {
 				t.Fatalf("got %+v", got)
 			}
-			if got.took < life*6/10 || got.took > life*11/15 {
-				t.Errorf("renewed after %v of %v", got.took, life)
+			if got.took < lifetime*6/10 || got.took > lifetime*11/15 {
+				t.Errorf("renewed after %v of %v", got.took, lifetime)
 			}
 		}
 	})
@@ -270,37 +270,37 @@ func TestRenewalAtTwoThirdsOfLife(t *testing.T) {
 
 func TestLeafThatIsNotValidYetIsRenewed(t *testing.T) {
 	ahead := func(w *fixture, _ *leafcert.Config) { w.aheadUntil = time.Now().Add(time.Minute) }
-	inBubble(t, ahead, func(t *testing.T, w *fixture) {
-		first := w.leaf("web")
+	runWithFixture(t, ahead, func(t *testing.T, w *fixture) {
+		first := w.mustGetLeaf("web")
 		if !first.ValidAfter.After(time.Now()) {
 			t.Fatalf("the first leaf is valid from %v, want a time in the future", first.ValidAfter)
 		}
-		got := <-w.wait("web", first.ModifyIndex, 10*time.Minute)
+		got := <-w.startBlockingRead("web", first.ModifyIndex, 10*time.Minute)
 		if got.err != nil || got.leaf.ValidAfter.After(time.Now()) {
 			t.Errorf("after %v: %v, valid from %v; want a valid leaf", got.took, got.err, got.leaf.ValidAfter)
 		}
 	})
 }
 
-func TestLeafThatNobodyAsksForIsDropped(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
-		w.leaf("web")
+func TestUnusedLeafIsDropped(t *testing.T) {
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
+		w.mustGetLeaf("web")
 		time.Sleep(72 * time.Hour)
 		synctest.Wait()
-		if n, _ := w.store.Leaves(); n != 0 || w.signings() != 1 {
-			t.Errorf("%d leaves, %d signings", n, w.signings())
+		if n, _ := w.store.LeafStats(); n != 0 || w.signCount() != 1 {
+			t.Errorf("%d leaves, %d signings", n, w.signCount())
 		}
-		w.leaf("web")
-		if w.signings() != 2 {
-			t.Errorf("%d signings", w.signings())
+		w.mustGetLeaf("web")
+		if w.signCount() != 2 {
+			t.Errorf("%d signings", w.signCount())
 		}
 	})
 }
 
 func TestWaitIsBounded(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
-		l := w.leaf("web")
-		got := <-w.wait("web", l.ModifyIndex, time.Minute)
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
+		l := w.mustGetLeaf("web")
+		got := <-w.startBlockingRead("web", l.ModifyIndex, time.Minute)
 		if got.err != nil || got.leaf != l || got.took != time.Minute {
 			t.Errorf("got %+v", got)
 		}
@@ -312,16 +312,16 @@ func TestWaitIsBounded(t *testing.T) {
 	})
 }
 
-func TestRotationWakesWhoWaits(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
-		old := w.leaf("web")
+func TestRotationWakesBlockedReaders(t *testing.T) {
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
+		old := w.mustGetLeaf("web")
 		roots, _, err := w.store.Roots(t.Context(), 0, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.leaf("quiet")
-		waiting := w.wait("web", old.ModifyIndex, time.Hour)
-		w.rotate()
+		w.mustGetLeaf("quiet")
+		waiting := w.startBlockingRead("web", old.ModifyIndex, time.Hour)
+		w.rotateRoot()
 		got := <-waiting
 		if got.err != nil || got.leaf.RootID == old.RootID || got.took > time.Second {
 			t.Fatalf("got %+v", got)
@@ -337,24 +337,24 @@ func TestRotationWakesWhoWaits(t *testing.T) {
 		// A leaf without requests is not renewed.
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if n, _ := w.store.Leaves(); n != 1 || w.signings() != 3 {
-			t.Errorf("%d leaves, %d signings", n, w.signings())
+		if n, _ := w.store.LeafStats(); n != 1 || w.signCount() != 3 {
+			t.Errorf("%d leaves, %d signings", n, w.signCount())
 		}
-		if again := w.leaf("web"); again != got.leaf {
+		if again := w.mustGetLeaf("web"); again != got.leaf {
 			t.Error("the leaf was made anew once more")
 		}
 	})
 }
 
-// peer is a program that reads its certificates from its agent.
+// peer is an application that reads its certificates from its agent.
 type peer struct {
 	mu    sync.Mutex
 	roots *x509.CertPool
 	leaf  *tls.Certificate
 }
 
-// follow updates the program's certificates until ctx ends.
-func (p *peer) follow(ctx context.Context, t *testing.T, s *leafcert.Store, service string) (done func()) {
+// watchCertificates updates the application's certificates until ctx is canceled.
+func (p *peer) watchCertificates(ctx context.Context, t *testing.T, s *leafcert.Store, service string) (done func()) {
 	var both sync.WaitGroup
 	both.Go(func() {
 		for index := uint64(0); ctx.Err() == nil; {
@@ -393,8 +393,8 @@ func (p *peer) follow(ctx context.Context, t *testing.T, s *leafcert.Store, serv
 	return both.Wait
 }
 
-// config returns the configuration of a handshake at this moment.
-func (p *peer) config() *tls.Config {
+// tlsConfig returns the current configuration for a handshake.
+func (p *peer) tlsConfig() *tls.Config {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	roots := p.roots
@@ -411,30 +411,30 @@ func (p *peer) config() *tls.Config {
 	}
 }
 
-// handshake makes one handshake between two programs.
-func handshake(one, other *peer) error {
+// runHandshake performs one TLS handshake between two applications.
+func runHandshake(one, other *peer) error {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
 	served := make(chan error, 1)
 	go func() {
-		err := tls.Server(b, other.config()).Handshake()
+		err := tls.Server(b, other.tlsConfig()).Handshake()
 		if err != nil {
 			b.Close()
 		}
 		served <- err
 	}()
-	client := tls.Client(a, one.config())
+	client := tls.Client(a, one.tlsConfig())
 	err := client.Handshake()
 	return errors.Join(err, <-served)
 }
 
-// TestNoHandshakeFailsWhileTheRootIsRotated has two agents that receive every change up to three
-// seconds late, each with a program. The programs connect with each other repeatedly while the root
-// is rotated five times, twice of them before the previous rotation has reached both.
+// TestNoHandshakeFailsWhileTheRootIsRotated has two agents that receive every change up to three seconds late, each
+// with an application. The applications connect to each other repeatedly while the root is rotated five times, twice
+// before the previous rotation has reached both.
 func TestNoHandshakeFailsWhileTheRootIsRotated(t *testing.T) {
 	late := func(w *fixture, _ *leafcert.Config) { w.lag = 3 * time.Second }
-	inBubble(t, late, func(t *testing.T, w *fixture) {
+	runWithFixture(t, late, func(t *testing.T, w *fixture) {
 		ctx, cancel := context.WithCancel(context.Background())
 		second := leafcert.New(leafcert.Config{API: client.New(w), Datacenter: "dc1", Nodes: func() int { return 200 }})
 		var running sync.WaitGroup
@@ -445,13 +445,13 @@ func TestNoHandshakeFailsWhileTheRootIsRotated(t *testing.T) {
 		})
 		synctest.Wait()
 		var one, other peer
-		doneOne, doneOther := one.follow(ctx, t, w.store, "web"), other.follow(ctx, t, second, "db")
+		doneOne, doneOther := one.watchCertificates(ctx, t, w.store, "web"), other.watchCertificates(ctx, t, second, "db")
 		time.Sleep(20 * time.Second)
 		handshakes := 0
-		for _, pause := range []time.Duration{30 * time.Second, 0, 2 * time.Second, 20 * time.Second, 30 * time.Second} {
-			w.rotate()
-			for until := time.Now().Add(pause); time.Now().Before(until); time.Sleep(500 * time.Millisecond) {
-				if err := handshake(&one, &other); err != nil {
+		for _, interval := range []time.Duration{30 * time.Second, 0, 2 * time.Second, 20 * time.Second, 30 * time.Second} {
+			w.rotateRoot()
+			for until := time.Now().Add(interval); time.Now().Before(until); time.Sleep(500 * time.Millisecond) {
+				if err := runHandshake(&one, &other); err != nil {
 					t.Fatalf("after %d handshakes: %v", handshakes, err)
 				}
 				handshakes++
@@ -474,19 +474,19 @@ func TestNoHandshakeFailsWhileTheRootIsRotated(t *testing.T) {
 	})
 }
 
-func TestServersMayBeAway(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
-		l := w.leaf("web")
-		w.setAway(true)
-		if got := w.leaf("web"); got != l {
+func TestUnreachableServers(t *testing.T) {
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
+		l := w.mustGetLeaf("web")
+		w.setUnreachable(true)
+		if got := w.mustGetLeaf("web"); got != l {
 			t.Error("another leaf")
 		}
 		if _, _, err := w.store.Leaf(t.Context(), "", "db", 0, 0); err == nil || !strings.Contains(err.Error(), "No known Consul servers") {
 			t.Errorf("a first leaf: %v", err)
 		}
-		waiting := w.wait("web", l.ModifyIndex, 200*time.Hour)
+		waiting := w.startBlockingRead("web", l.ModifyIndex, 200*time.Hour)
 		time.Sleep(71 * time.Hour)
-		if got := w.leaf("web"); got != l {
+		if got := w.mustGetLeaf("web"); got != l {
 			t.Error("another leaf")
 		}
 		if _, fresh, err := w.store.Roots(t.Context(), 0, 0); err != nil || !fresh.Hit || fresh.Age < 70*time.Hour {
@@ -502,13 +502,13 @@ func TestServersMayBeAway(t *testing.T) {
 		if got := <-waiting; got.err == nil {
 			t.Errorf("who waited got a leaf that ended at %v", got.leaf.ValidBefore)
 		}
-		again := w.wait("web", l.ModifyIndex, time.Hour)
-		w.setAway(false)
+		again := w.startBlockingRead("web", l.ModifyIndex, time.Hour)
+		w.setUnreachable(false)
 		if got := <-again; got.err != nil && !strings.Contains(got.err.Error(), "No known") {
 			t.Error(got.err)
 		}
 		time.Sleep(time.Minute)
-		if got := w.leaf("web"); got == l || !got.ValidBefore.After(time.Now()) {
+		if got := w.mustGetLeaf("web"); got == l || !got.ValidBefore.After(time.Now()) {
 			t.Error("the servers are back and there is no new leaf")
 		}
 		if _, fresh, err := w.store.Roots(t.Context(), 0, 0); err != nil || fresh.Age != 0 {
@@ -517,8 +517,8 @@ func TestServersMayBeAway(t *testing.T) {
 	})
 }
 
-func TestRefusalsReachWhoAsks(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
+func TestRejectionsReachTheCaller(t *testing.T) {
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
 		for _, c := range []struct {
 			token, service string
 			kind           failure.Kind
@@ -532,23 +532,23 @@ func TestRefusalsReachWhoAsks(t *testing.T) {
 				t.Errorf("%q for %.20q: %v", c.service, c.token, err)
 			}
 		}
-		if n, _ := w.store.Leaves(); n != 0 {
+		if n, _ := w.store.LeafStats(); n != 0 {
 			t.Errorf("%d leaves", n)
 		}
 	})
 }
 
 func TestTokensShareNoLeaf(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
-		w.leaf("web")
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
+		w.mustGetLeaf("web")
 		if _, _, err := w.store.Leaf(t.Context(), "bad", "web", 0, 0); !failure.Is(err, failure.PermissionDenied) {
 			t.Errorf("a token without the right: %v", err)
 		}
 	})
 }
 
-func TestTooManyRequestsAreTriedAgain(t *testing.T) {
-	inBubble(t, func(w *fixture, _ *leafcert.Config) { w.ca.Initial.Settings.RequestsPerSecond = 1 }, func(t *testing.T, w *fixture) {
+func TestRateLimitedRequestsAreRetried(t *testing.T) {
+	runWithFixture(t, func(w *fixture, _ *leafcert.Config) { w.ca.Initial.Settings.RequestsPerSecond = 1 }, func(t *testing.T, w *fixture) {
 		var all sync.WaitGroup
 		for i := range 5 {
 			all.Go(func() {
@@ -559,41 +559,41 @@ func TestTooManyRequestsAreTriedAgain(t *testing.T) {
 		}
 		all.Wait()
 	})
-	inBubble(t, func(w *fixture, _ *leafcert.Config) { w.ca.Initial.Settings.RequestsPerSecond = 1e-9 }, func(t *testing.T, w *fixture) {
-		w.leaf("web")
-		began := time.Now()
-		if _, _, err := w.store.Leaf(t.Context(), "", "db", 0, 0); !failure.Is(err, failure.RateLimited) || time.Since(began) < 5*time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+	runWithFixture(t, func(w *fixture, _ *leafcert.Config) { w.ca.Initial.Settings.RequestsPerSecond = 1e-9 }, func(t *testing.T, w *fixture) {
+		w.mustGetLeaf("web")
+		start := time.Now()
+		if _, _, err := w.store.Leaf(t.Context(), "", "db", 0, 0); !failure.Is(err, failure.RateLimited) || time.Since(start) < 5*time.Second {
+			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 	})
 }
 
-func TestLeaderThatGoesAwayWhileItSigns(t *testing.T) {
-	inBubble(t, func(w *fixture, _ *leafcert.Config) { w.lost = 2 }, func(t *testing.T, w *fixture) {
-		w.leaf("web")
+func TestLeaderFailsWhileSigning(t *testing.T) {
+	runWithFixture(t, func(w *fixture, _ *leafcert.Config) { w.lost = 2 }, func(t *testing.T, w *fixture) {
+		w.mustGetLeaf("web")
 	})
-	inBubble(t, func(w *fixture, _ *leafcert.Config) { w.lost = 1 << 30 }, func(t *testing.T, w *fixture) {
-		began := time.Now()
-		if _, _, err := w.store.Leaf(t.Context(), "", "web", 0, 0); !failure.Is(err, failure.OutcomeUnknown) || time.Since(began) < 5*time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+	runWithFixture(t, func(w *fixture, _ *leafcert.Config) { w.lost = 1 << 30 }, func(t *testing.T, w *fixture) {
+		start := time.Now()
+		if _, _, err := w.store.Leaf(t.Context(), "", "web", 0, 0); !failure.Is(err, failure.OutcomeUnknown) || time.Since(start) < 5*time.Second {
+			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 	})
 }
 
 func TestLeavesAreBounded(t *testing.T) {
-	inBubble(t, func(_ *fixture, c *leafcert.Config) { c.MaxLeaves = 2 }, func(t *testing.T, w *fixture) {
-		a := w.leaf("a")
+	runWithFixture(t, func(_ *fixture, c *leafcert.Config) { c.MaxLeaves = 2 }, func(t *testing.T, w *fixture) {
+		a := w.mustGetLeaf("a")
 		time.Sleep(time.Second)
-		w.leaf("b")
+		w.mustGetLeaf("b")
 		time.Sleep(time.Second)
-		w.leaf("c") // replaces a
-		if n, _ := w.store.Leaves(); n != 2 {
+		w.mustGetLeaf("c") // replaces a
+		if n, _ := w.store.LeafStats(); n != 2 {
 			t.Errorf("%d leaves", n)
 		}
-		if again := w.leaf("a"); again == a {
+		if again := w.mustGetLeaf("a"); again == a {
 			t.Error("the oldest was kept")
 		}
-		waiting := []<-chan answer{w.wait("a", 1<<60, time.Hour), w.wait("c", 1<<60, time.Hour)}
+		waiting := []<-chan leafResult{w.startBlockingRead("a", 1<<60, time.Hour), w.startBlockingRead("c", 1<<60, time.Hour)}
 		if _, _, err := w.store.Leaf(t.Context(), "", "d", 0, 0); !failure.Is(err, failure.RateLimited) {
 			t.Errorf("one too many: %v", err)
 		}
@@ -605,8 +605,8 @@ func TestLeavesAreBounded(t *testing.T) {
 	})
 }
 
-func TestRootsAreFollowedWhileTheyAreNeeded(t *testing.T) {
-	inBubble(t, nil, func(t *testing.T, w *fixture) {
+func TestRootsAreWatchedWhileTheyAreNeeded(t *testing.T) {
+	runWithFixture(t, nil, func(t *testing.T, w *fixture) {
 		first, fresh, err := w.store.Roots(t.Context(), 0, 0)
 		if err != nil || fresh.Hit || first.ActiveID == "" {
 			t.Fatalf("roots %+v, hit %v, %v", first, fresh.Hit, err)
@@ -626,8 +626,8 @@ func TestRootsAreFollowedWhileTheyAreNeeded(t *testing.T) {
 	})
 }
 
-func TestDisabledAuthority(t *testing.T) {
-	inBubble(t, func(w *fixture, _ *leafcert.Config) { w.ca.Disabled = true }, func(t *testing.T, w *fixture) {
+func TestDisabledCA(t *testing.T) {
+	runWithFixture(t, func(w *fixture, _ *leafcert.Config) { w.ca.Disabled = true }, func(t *testing.T, w *fixture) {
 		if _, _, err := w.store.Roots(t.Context(), 0, 0); err == nil || !strings.Contains(err.Error(), "Connect must be enabled") {
 			t.Errorf("roots: %v", err)
 		}

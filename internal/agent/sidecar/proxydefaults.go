@@ -22,22 +22,23 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Times of queries.
+// Query timing.
 const (
-	wait     = 5 * time.Minute
-	minPause = time.Second
-	maxPause = 30 * time.Second
-	// settle is the shortest time between two changes of the followed entries. Each of many proxies that are registered one
-	// after the other changes them, and is already complete: see Refresh.
-	settle = time.Second
+	blockingQueryWait = 5 * time.Minute
+	minBackoff        = time.Second
+	maxBackoff        = 30 * time.Second
+	// debounceInterval is the minimum time between two changes to the set of watched entries. Each of many proxies that
+	// are registered in a row changes that set, and already has its defaults: see Refresh.
+	debounceInterval = time.Second
 )
 
-// DefaultsWatcher reads the entries. Create it with New and call Run.
+// DefaultsWatcher watches the config entries that provide proxy defaults. Create it with NewDefaultsWatcher and call
+// Run.
 //
-// Package local merges the entries into the registrations. This package reads them from a server, with one blocking query
-// for each token with which proxies are registered.
+// Package local merges the entries into the registrations. DefaultsWatcher reads them from a server, with one blocking
+// query for each token with which proxies are registered.
 //
-// Source: the public documentation of the configuration entries service-defaults and proxy-defaults.
+// Source: the public documentation of the config entries service-defaults and proxy-defaults.
 type DefaultsWatcher struct {
 	state *local.State
 	api   *client.Client
@@ -46,21 +47,21 @@ type DefaultsWatcher struct {
 	reported sync.Map
 }
 
-// NewDefaultsWatcher returns a Keeper for the proxies in state.
+// NewDefaultsWatcher returns a DefaultsWatcher for the proxies in state.
 func NewDefaultsWatcher(state *local.State, api *client.Client, log *slog.Logger) *DefaultsWatcher {
 	return &DefaultsWatcher{state: state, api: api, log: log}
 }
 
-// follower is a running query.
-type follower struct {
+// tokenWatch is the running blocking query for one token.
+type tokenWatch struct {
 	services []string
 	stop     context.CancelFunc
 }
 
-// Run follows the entries until ctx ends.
+// Run watches the entries until ctx is canceled.
 func (k *DefaultsWatcher) Run(ctx context.Context, ready func()) error {
 	ready()
-	followers := map[string]follower{} // by token
+	watches := map[string]tokenWatch{} // by token
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -68,21 +69,21 @@ func (k *DefaultsWatcher) Run(ctx context.Context, ready func()) error {
 	for {
 		_, changed := k.state.Proxies().Watch()
 		needed := k.state.DefaultsNeeded(false)
-		for token, f := range followers {
+		for token, f := range watches {
 			if !slices.Equal(needed[token], f.services) {
 				f.stop()
-				delete(followers, token)
+				delete(watches, token)
 			}
 		}
 		for token, services := range needed {
-			if followers[token].stop != nil {
+			if watches[token].stop != nil {
 				continue
 			}
-			of, stop := context.WithCancel(ctx)
-			followers[token] = follower{services: services, stop: stop}
-			running.Go(func() { k.follow(of, token, services) })
+			childCtx, stop := context.WithCancel(ctx)
+			watches[token] = tokenWatch{services: services, stop: stop}
+			running.Go(func() { k.watchEntries(childCtx, token, services) })
 		}
-		backoff.Sleep(ctx, settle)
+		backoff.Sleep(ctx, debounceInterval)
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -91,43 +92,43 @@ func (k *DefaultsWatcher) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// follow keeps the entries for one token current until ctx ends.
-func (k *DefaultsWatcher) follow(ctx context.Context, token string, services []string) {
-	ask := func(ctx context.Context, index uint64) (*proxydefaults.Entries, uint64, error) {
-		return k.read(ctx, token, services, index)
+// watchEntries keeps the entries for one token current until ctx is canceled.
+func (k *DefaultsWatcher) watchEntries(ctx context.Context, token string, services []string) {
+	fetch := func(ctx context.Context, index uint64) (*proxydefaults.Entries, uint64, error) {
+		return k.fetchEntries(ctx, token, services, index)
 	}
-	for entries, err := range client.Watch(ctx, 0, backoff.New(minPause, maxPause), ask) {
-		k.set(token, services, entries, err)
+	for entries, err := range client.Watch(ctx, 0, backoff.New(minBackoff, maxBackoff), fetch) {
+		k.applyQueryResult(token, services, entries, err)
 	}
 }
 
-// Refresh reads the entries for which proxies wait, so that they can be sent to the catalog.
+// Refresh reads the entries that proxies are waiting for, so that the proxies can be sent to the catalog.
 func (k *DefaultsWatcher) Refresh(ctx context.Context) {
 	for range 2 { // the entry of a service can name upstreams, whose entries are needed, too
 		for token, services := range k.state.DefaultsNeeded(true) {
-			entries, _, err := k.read(ctx, token, services, 0)
-			k.set(token, services, entries, err)
+			entries, _, err := k.fetchEntries(ctx, token, services, 0)
+			k.applyQueryResult(token, services, entries, err)
 		}
 	}
 }
 
-func (k *DefaultsWatcher) read(ctx context.Context, token string, services []string, index uint64) (*proxydefaults.Entries, uint64, error) {
-	answer, err := k.api.Get(ctx, "/v1/ctl/proxy-defaults", client.Options{
-		Token: token, Stale: true, Index: index, Wait: wait, Query: url.Values{"service": services},
+func (k *DefaultsWatcher) fetchEntries(ctx context.Context, token string, services []string, index uint64) (*proxydefaults.Entries, uint64, error) {
+	resp, err := k.api.Get(ctx, "/v1/ctl/proxy-defaults", client.Options{
+		Token: token, Stale: true, Index: index, Wait: blockingQueryWait, Query: url.Values{"service": services},
 	}, nil)
 	if err != nil {
-		return nil, answer.Index, err
+		return nil, resp.Index, err
 	}
-	return k.decode(answer.Body, services), answer.Index, nil
+	return k.decodeEntries(resp.Body, services), resp.Index, nil
 }
 
-// decode returns the entries in a response. Those that cannot be decoded are missing: another query would have the same
+// decodeEntries returns the entries in a response. Those that cannot be decoded are missing: another query would have the same
 // response, and proxies that wait for it would never be in the catalog.
-func (k *DefaultsWatcher) decode(body []byte, services []string) *proxydefaults.Entries {
+func (k *DefaultsWatcher) decodeEntries(body []byte, services []string) *proxydefaults.Entries {
 	found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 	d := json.NewDecoder(bytes.NewReader(body))
-	err := jsonutil.DecodeMembers(d, func(part string) error {
-		switch part {
+	err := jsonutil.DecodeMembers(d, func(field string) error {
+		switch field {
 		case "Proxy":
 			return decodeEntry(k, d, &found.Proxy, entry.KindProxyDefaults+"/"+entry.GlobalName, services)
 		case "Services":
@@ -141,12 +142,12 @@ func (k *DefaultsWatcher) decode(body []byte, services []string) *proxydefaults.
 			return d.Decode(&json.RawMessage{})
 		}
 	})
-	k.report("all", services, err)
+	k.logDecodeErrorOnce("all", services, err)
 	return found
 }
 
-// decodeEntry decodes the entry that follows in d. If that is not possible, it reports the error and leaves into unchanged.
-// It fails only if d cannot continue after the entry.
+// decodeEntry decodes the next entry in d. If that is not possible, it logs the error and leaves into unchanged. It
+// fails only if d cannot continue after the entry.
 func decodeEntry[T any](k *DefaultsWatcher, d *json.Decoder, into **T, name string, services []string) error {
 	var text json.RawMessage
 	if err := d.Decode(&text); err != nil {
@@ -162,12 +163,12 @@ func decodeEntry[T any](k *DefaultsWatcher, d *json.Decoder, into **T, name stri
 	if err == nil {
 		*into = e
 	}
-	k.report(name, services, err)
+	k.logDecodeErrorOnce(name, services, err)
 	return nil
 }
 
-// report logs that an entry cannot be decoded, once until it can be decoded again.
-func (k *DefaultsWatcher) report(name string, services []string, err error) {
+// logDecodeErrorOnce logs that an entry cannot be decoded, once until it can be decoded again.
+func (k *DefaultsWatcher) logDecodeErrorOnce(name string, services []string, err error) {
 	if err == nil {
 		k.reported.Delete(name)
 		return
@@ -178,12 +179,13 @@ func (k *DefaultsWatcher) report(name string, services []string, err error) {
 	}
 }
 
-// set stores the result of a query. If a server refuses the query, proxies keep the settings that they have, and new ones
-// are registered without the entries. Without a server they wait, because the catalog could not be reached either.
-func (k *DefaultsWatcher) set(token string, services []string, entries *proxydefaults.Entries, err error) {
+// applyQueryResult stores the result of a query. If a server rejects the query, proxies keep the settings that they
+// have, and new ones are registered without the entries. Without a server they wait, because the catalog would be
+// unreachable too.
+func (k *DefaultsWatcher) applyQueryResult(token string, services []string, entries *proxydefaults.Entries, err error) {
 	if err != nil {
-		var refused *client.StatusError
-		if !errors.As(err, &refused) || refused.Status >= 500 {
+		var statusErr *client.StatusError
+		if !errors.As(err, &statusErr) || statusErr.Status >= 500 {
 			k.log.Debug("cannot read the configuration entries for proxies", logging.KeyError, err)
 			return
 		}

@@ -19,17 +19,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
-// servers answers queries with the newest entries, or with an error status.
-type servers struct {
+// fakeServers responds to queries with the newest entries, or with an error status.
+type fakeServers struct {
 	mu      sync.Mutex
 	status  int
 	entries string
 	index   uint64
 	changed chan struct{}
-	asked   []string // the token and the services of each query
+	queries []string // the token and the services of each query
 }
 
-func (s *servers) set(status int, entries string) {
+func (s *fakeServers) setResponse(status int, entries string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status, s.entries = status, entries
@@ -39,11 +39,11 @@ func (s *servers) set(status int, entries string) {
 }
 
 // Do implements client.Transport.
-func (s *servers) Do(ctx context.Context, _, _ string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
+func (s *fakeServers) Do(ctx context.Context, _, _ string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
 	index, _ := strconv.ParseUint(q.Get("index"), 10, 64)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = append(s.asked, q.Get("token")+":"+q["service"][0])
+	s.queries = append(s.queries, q.Get("token")+":"+q["service"][0])
 	for s.index <= index {
 		changed := s.changed
 		s.mu.Unlock()
@@ -59,7 +59,7 @@ func (s *servers) Do(ctx context.Context, _, _ string, q url.Values, _ []byte) (
 	return s.status, http.Header{"X-Consul-Index": {strconv.FormatUint(s.index, 10)}}, []byte(s.entries), nil
 }
 
-func register(t *testing.T, state *local.State, name, token string) {
+func registerGateway(t *testing.T, state *local.State, name, token string) {
 	t.Helper()
 	d, err := local.ParseService([]byte(`{"Name":"` + name + `","Kind":"mesh-gateway","Token":"` + token + `"}`))
 	if err == nil {
@@ -75,7 +75,7 @@ func register(t *testing.T, state *local.State, name, token string) {
 
 func TestDefaultsWatcher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		from := &servers{status: http.StatusOK, index: 5, changed: make(chan struct{}), entries: `{"Proxy":{"Mode":"transparent"}}`}
+		from := &fakeServers{status: http.StatusOK, index: 5, changed: make(chan struct{}), entries: `{"Proxy":{"Mode":"transparent"}}`}
 		state := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
 		k := sidecar.NewDefaultsWatcher(state, client.New(from), slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -87,7 +87,7 @@ func TestDefaultsWatcher(t *testing.T) {
 		})
 		register := func(name, token string) {
 			t.Helper()
-			register(t, state, name, token)
+			registerGateway(t, state, name, token)
 		}
 		mode := func(when, name, want string) {
 			t.Helper()
@@ -103,27 +103,27 @@ func TestDefaultsWatcher(t *testing.T) {
 		}
 		register("a", "s")
 		mode("after the registration", "a", "transparent")
-		from.set(http.StatusOK, `{"Proxy":{"Mode":"direct"}}`)
+		from.setResponse(http.StatusOK, `{"Proxy":{"Mode":"direct"}}`)
 		mode("after a change of the entry", "a", "direct")
-		from.set(http.StatusForbidden, "")
+		from.setResponse(http.StatusForbidden, "")
 		mode("after the token has lost its rights", "a", "direct")
 		register("b", "refused")
 		mode("without rights", "b", "")
-		from.set(http.StatusOK, `{"Proxy":{"Mode":"direct"}}`)
+		from.setResponse(http.StatusOK, `{"Proxy":{"Mode":"direct"}}`)
 		register("c", "s")
 		k.Refresh(t.Context())
 		mode("with the token of another one", "c", "direct")
 		cancel()
 		running.Wait()
-		for _, asked := range from.asked {
-			if asked != "s:a" && asked != "refused:b" && asked != "s:c" {
-				t.Errorf("asked for %s", asked)
+		for _, query := range from.queries {
+			if query != "s:a" && query != "refused:b" && query != "s:c" {
+				t.Errorf("asked for %s", query)
 			}
 		}
 	})
 }
 
-// TestUndecodableEntries registers proxies while an entry cannot be decoded. The other entries still complete them.
+// TestUndecodableEntries registers proxies while an entry cannot be decoded. The other entries still apply.
 func TestUndecodableEntries(t *testing.T) {
 	t.Parallel()
 	const global = `"Proxy":{"Mode":"transparent"}`
@@ -136,11 +136,11 @@ func TestUndecodableEntries(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			from := &servers{status: http.StatusOK, index: 5, changed: make(chan struct{}), entries: c.entries}
+			from := &fakeServers{status: http.StatusOK, index: 5, changed: make(chan struct{}), entries: c.entries}
 			state := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
 			var log bytes.Buffer
 			k := sidecar.NewDefaultsWatcher(state, client.New(from), slog.New(slog.NewTextHandler(&log, nil)))
-			register(t, state, "a", "s")
+			registerGateway(t, state, "a", "s")
 			for range 2 { // the second time, the log already has the warning
 				k.Refresh(t.Context())
 				if waiting := state.DefaultsNeeded(true); len(waiting) > 0 {
@@ -149,7 +149,7 @@ func TestUndecodableEntries(t *testing.T) {
 				if p := state.Service("a").Proxy; p == nil || p.Mode != c.mode {
 					t.Errorf("settings %+v, want the mode %s", p, c.mode)
 				}
-				register(t, state, "b", "t")
+				registerGateway(t, state, "b", "t")
 			}
 			if got, want := log.String(), "service="+c.service+" entry="+c.entry+" "; strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, want) {
 				t.Errorf("log %s, want one warning with %s", got, want)

@@ -15,33 +15,32 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Runner runs the proxies. Create it with New and call Run.
+// Runner runs the built-in proxies. Create it with NewRunner and call Run.
 //
-// The proxies read their configuration from the agent's own API, each with the token of its registration. They end with the
-// agent; a proxy that must outlive it runs as a process of its own, with `ctl connect proxy`.
+// The proxies read their configuration from the agent's own API, each with its registration's token. They exit with the
+// agent; a proxy that must outlive it runs as a separate process, with `ctl connect proxy`.
 type Runner struct {
 	enabled bool
 	proxies *watchable.Value[map[string]local.RegisteredProxy]
 	api     *client.Client
 	log     *slog.Logger
-	// drain is that of the proxies.
-	drain time.Duration
+	// drainTimeout is the time that a stopped proxy drains its connections.
+	drainTimeout time.Duration
 }
 
-// NewRunner returns a Keeper for the proxies of a local.State. If it is not enabled, it runs none.
+// NewRunner returns a Runner for the proxies of a local.State. If it is not enabled, it runs none.
 func NewRunner(enabled bool, proxies *watchable.Value[map[string]local.RegisteredProxy], api *client.Client, log *slog.Logger) *Runner {
-	return &Runner{enabled: enabled, proxies: proxies, api: api, log: log, drain: proxy.DefaultDrain}
+	return &Runner{enabled: enabled, proxies: proxies, api: api, log: log, drainTimeout: proxy.DefaultDrain}
 }
 
-// running is a proxy that runs.
-type running struct {
+type runningProxy struct {
 	registered local.RegisteredProxy
 	stop       context.CancelFunc
 	// closed is closed when the proxy has closed its ports.
 	closed chan struct{}
 }
 
-// Run runs a proxy for each registered sidecar and gateway that the built-in proxy supports, until ctx ends.
+// Run runs a proxy for each registered sidecar and gateway that the built-in proxy supports, until ctx is canceled.
 func (k *Runner) Run(ctx context.Context, ready func()) error {
 	ready()
 	if !k.enabled {
@@ -52,7 +51,7 @@ func (k *Runner) Run(ctx context.Context, ready func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var cache proxycfg.Cache
-	current := map[string]*running{}
+	current := map[string]*runningProxy{}
 	for {
 		registered, changed := k.proxies.Watch()
 		for id, r := range current {
@@ -68,10 +67,10 @@ func (k *Runner) Run(ctx context.Context, ready func()) error {
 			if current[id] != nil || !proxy.Supports(p.Kind) {
 				continue
 			}
-			of, stop := context.WithCancel(ctx)
-			r := &running{registered: p, stop: stop, closed: make(chan struct{})}
+			childCtx, stop := context.WithCancel(ctx)
+			r := &runningProxy{registered: p, stop: stop, closed: make(chan struct{})}
 			current[id] = r
-			all.Go(func() { k.run(of, id, p.Token, &cache, func() { close(r.closed) }) })
+			all.Go(func() { k.runProxy(childCtx, id, p.Token, &cache, func() { close(r.closed) }) })
 		}
 		select {
 		case <-changed:
@@ -81,13 +80,13 @@ func (k *Runner) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// run runs a proxy until ctx ends. It calls closed when the ports are closed.
-func (k *Runner) run(ctx context.Context, id, token string, cache *proxycfg.Cache, closed func()) {
+// runProxy runs a proxy until ctx is canceled. It calls onClosed when the ports are closed.
+func (k *Runner) runProxy(ctx context.Context, id, token string, cache *proxycfg.Cache, onClosed func()) {
 	log := k.log.With("proxy", id)
 	w := proxycfg.New(proxycfg.Config{API: k.api, Token: token, ID: id, Connections: true, Cache: cache, Logger: log})
 	var watching sync.WaitGroup
-	watching.Go(func() { _ = w.Run(ctx) }) // has no errors
+	watching.Go(func() { _ = w.Run(ctx) }) // never fails
 	defer watching.Wait()
-	_ = proxy.New(proxy.Config{State: &w.State, Need: w.Need, Closed: closed, Drain: k.drain, Logger: log}).Run(ctx) // has no errors
+	_ = proxy.New(proxy.Config{State: &w.State, Need: w.Need, Closed: onClosed, Drain: k.drainTimeout, Logger: log}).Run(ctx) // never fails
 	log.Info("stopped a proxy")
 }

@@ -21,11 +21,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// patience limits every wait of the tests.
-const patience = 30 * time.Second
+// testTimeout limits every wait in the tests.
+const testTimeout = 30 * time.Second
 
-// agent is an HTTP API whose objects never change.
-type agent struct {
+// fakeAgent is an HTTP API whose objects never change.
+type fakeAgent struct {
 	// objects contains responses by path.
 	objects map[string]any
 	// renewed is closed by the first request with the token new.
@@ -34,7 +34,7 @@ type agent struct {
 }
 
 // Do implements client.Transport.
-func (a *agent) Do(ctx context.Context, _, path string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
+func (a *fakeAgent) Do(ctx context.Context, _, path string, q url.Values, _ []byte) (int, http.Header, []byte, error) {
 	if q.Get("token") == "new" {
 		a.once.Do(func() { close(a.renewed) })
 	}
@@ -50,29 +50,29 @@ func (a *agent) Do(ctx context.Context, _, path string, q url.Values, _ []byte) 
 	return http.StatusOK, http.Header{"X-Consul-Index": {"1"}, "X-Consul-Contenthash": {"1"}}, body, err
 }
 
-// log closes listening when a proxy logs that it accepts connections.
-type log struct {
+// logWatcher closes listening when a proxy logs that it accepts connections.
+type logWatcher struct {
 	listening chan struct{}
 	once      sync.Once
 }
 
 // Write implements io.Writer.
-func (l *log) Write(line []byte) (int, error) {
+func (l *logWatcher) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("the proxy accepts connections")) {
 		l.once.Do(func() { close(l.listening) })
 	}
 	return len(line), nil
 }
 
-// newAgent returns an agent with the proxy db-proxy at a port.
-func newAgent(t *testing.T, port int) *agent {
+// newFakeAgent returns an agent with the proxy db-proxy at a port.
+func newFakeAgent(t *testing.T, port int) *fakeAgent {
 	t.Helper()
 	const domain = "11111111-2222-3333-4444-555555555555.consul"
-	authority, err := certgen.NewCA(certgen.CAOptions{Domain: domain, Validity: time.Hour})
+	testCA, err := certgen.NewCA(certgen.CAOptions{Domain: domain, Validity: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := authority.IssueURI("spiffe://"+domain+"/ns/default/dc/dc1/svc/db", nil, time.Hour)
+	leaf, err := testCA.IssueURI("spiffe://"+domain+"/ns/default/dc/dc1/svc/db", nil, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,13 +84,13 @@ func newAgent(t *testing.T, port int) *agent {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 	}
 	type object = map[string]any
-	return &agent{renewed: make(chan struct{}), objects: object{
+	return &fakeAgent{renewed: make(chan struct{}), objects: object{
 		"/v1/agent/service/db-proxy": object{
 			"ID": "db-proxy", "Kind": proxycfg.Sidecar, "Address": "127.0.0.1", "Port": port, "Datacenter": "dc1",
 			"Proxy": object{"DestinationServiceName": "db", "Config": object{"handshake_timeout_ms": 1e7}},
 		},
 		"/v1/agent/connect/ca/roots": object{
-			"ActiveRootID": "a", "TrustDomain": domain, "Roots": []object{{"ID": "a", "RootCert": text("CERTIFICATE", authority.Cert.Raw)}},
+			"ActiveRootID": "a", "TrustDomain": domain, "Roots": []object{{"ID": "a", "RootCert": text("CERTIFICATE", testCA.Cert.Raw)}},
 		},
 		"/v1/agent/connect/ca/leaf/db": object{"CertPEM": text("CERTIFICATE", leaf.Certificate[0]), "PrivateKeyPEM": text("PRIVATE KEY", key)},
 		"/v1/ctl/intentions/db":        object{"Allow": true},
@@ -101,7 +101,7 @@ func awaitEvent(t *testing.T, event <-chan struct{}, problem string) {
 	t.Helper()
 	select {
 	case <-event:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal(problem)
 	}
 }
@@ -115,18 +115,18 @@ func TestNewTokenDoesNotWaitForConnections(t *testing.T) {
 	}
 	address := l.Addr().(*net.TCPAddr)
 	_ = l.Close() // the proxy gets its port
-	a := newAgent(t, address.Port)
+	a := newFakeAgent(t, address.Port)
 	var proxies watchable.Value[map[string]local.RegisteredProxy]
 	register := func(token string) {
 		proxies.Set(map[string]local.RegisteredProxy{"db-proxy": {Kind: proxycfg.Sidecar, Token: token}})
 	}
 	register("old")
-	lines := &log{listening: make(chan struct{})}
+	lines := &logWatcher{listening: make(chan struct{})}
 	k := NewRunner(true, &proxies, client.New(a), slog.New(slog.NewTextHandler(lines, nil)))
-	k.drain = time.Hour
+	k.drainTimeout = time.Hour
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { _ = k.Run(ctx, func() {}) }) // has no errors
+	running.Go(func() { _ = k.Run(ctx, func() {}) }) // never fails
 	defer running.Wait()
 	defer stop()
 	awaitEvent(t, lines.listening, "the proxy does not accept connections")

@@ -144,7 +144,7 @@ func (a *agent) run(ctx context.Context) {
 	work.Go(func() {
 		_ = coordinatesync.New(coordinatesync.Config{
 			Node: a.node.Name, Nodes: a.nodes, RateTarget: a.defaults.SyncCoordinateRateTarget, MinInterval: a.defaults.SyncCoordinateIntervalMin,
-			Here: func() coordinate.Coordinate { // each time far enough from the last one to be sent
+			Current: func() coordinate.Coordinate { // each time far enough from the last one to be sent
 				moves += 0.01
 				return coordinate.Coordinate{Vec: append([]float64{moves}, make([]float64, coordinate.Dimensions-1)...), Error: 0.1, Height: 1e-5}
 			},
