@@ -124,14 +124,14 @@ type backend interface {
 	components() (port, cluster []lifecycle.Component)
 	// Roster returns the servers of this datacenter as they describe themselves.
 	Roster() *roster.Roster
-	// leave removes this agent permanently from the cluster.
-	leave(ctx context.Context) error
-	// stats returns the role's groups of /v1/agent/self.
-	stats() map[string]map[string]string
+	// leaveCluster removes this agent permanently from the cluster.
+	leaveCluster(ctx context.Context) error
+	// selfStats returns the role's groups of /v1/agent/self.
+	selfStats() map[string]map[string]string
 	// rejoinAddresses returns the addresses to join after Run has failed with RestartError.
 	rejoinAddresses() []string
-	// reload applies the changed settings.
-	reload(rt *config.Runtime) error
+	// reloadConfig applies the changed settings.
+	reloadConfig(rt *config.Runtime) error
 	// updateGauges updates the role's gauges.
 	updateGauges()
 	// primaryForwarder returns a function that sends requests about replicated state to the primary datacenter. It is
@@ -140,8 +140,8 @@ type backend interface {
 	// lineageChecker returns a function that checks which cluster another datacenter expects to serve its request. It
 	// is nil on clients.
 	lineageChecker() func(context.Context, string) (http.Header, error)
-	// routes returns the routes of all resources. On a client their handlers never run.
-	routes() []httpapi.Route
+	// httpRoutes returns the routes of all resources. On a client their handlers never run.
+	httpRoutes() []httpapi.Route
 }
 
 // New creates an agent: it locks the data directory and opens every port, but starts nothing. If it
@@ -366,7 +366,7 @@ func (a *Agent) initHTTPServer(rt *config.Runtime, listeners, secure []net.Liste
 	mounts, home := webUIMounts(rt)
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, a.log.With(logging.KeyComponent, "agent.http"))
 	a.mux, err = httpapi.NewMux(httpapi.Config{
-		Routes: slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.backend.routes()), Dispatcher: a.backend, Logger: a.log.With(logging.KeyComponent, "agent.http"),
+		Routes: slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.backend.httpRoutes()), Dispatcher: a.backend, Logger: a.log.With(logging.KeyComponent, "agent.http"),
 		NodeName: rt.NodeName, Admit: a.limits.admitRequest, Primary: a.backend.primaryForwarder(), Lineage: a.backend.lineageChecker(), Audit: auditLog, Describe: audit.Describe, DefaultToken: a.acls.tokens.DefaultToken, Context: a.acls.WithClientAddress, PermissionsVersion: a.acls.PermissionsVersion, ACLs: a.acls, DefaultACLPolicy: rt.ACL.DefaultPolicy,
 		Metrics: routeMetrics{a.metrics}, ResponseHeaders: rt.Config.HTTP.ResponseHeaders, Pretty: rt.DevMode,
 		TranslateOutside: addressTranslationDatacenter(rt),
@@ -589,7 +589,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 	}
 	a.log.Info("leaving the cluster")
 	a.services.left.Store(true)
-	err := a.backend.leave(ctx)
+	err := a.backend.leaveCluster(ctx)
 	if failure.Is(err, failure.Conflict) {
 		a.services.left.Store(false)
 		return err
@@ -646,7 +646,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 		return nil, err
 	}
 	changed, ignored := config.Diff(a.rt.Load().Config, next.Config)
-	if err := a.backend.reload(next); err != nil {
+	if err := a.backend.reloadConfig(next); err != nil {
 		return nil, err
 	}
 	if err := a.cfg.Logs.SetLevel(next.LogLevel); err != nil {

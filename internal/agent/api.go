@@ -69,7 +69,7 @@ func (l apiAdapter) Self() agentapi.Self {
 		DebugConfig: rt.Redacted(),
 		Member:      a.lan.LocalMember(),
 		Meta:        catalogMeta(rt),
-		Stats:       a.backend.stats(),
+		Stats:       a.backend.selfStats(),
 		XDS:         describeXDSPorts(rt),
 	}
 	s.DebugConfig["NodeID"] = a.id

@@ -146,11 +146,11 @@ func (r *clientRole) components() (beforeGossip, afterGossip []lifecycle.Compone
 // Roster implements backend.
 func (r *clientRole) Roster() *roster.Roster { return r.roster }
 
-// leave implements backend.
-func (r *clientRole) leave(ctx context.Context) error { return r.lan.Leave(ctx) }
+// leaveCluster implements backend.
+func (r *clientRole) leaveCluster(ctx context.Context) error { return r.lan.Leave(ctx) }
 
-// stats implements backend.
-func (r *clientRole) stats() map[string]map[string]string {
+// selfStats implements backend.
+func (r *clientRole) selfStats() map[string]map[string]string {
 	return map[string]map[string]string{"consul": {
 		"server": "false", "known_servers": strconv.Itoa(len(r.Servers())),
 	}}
@@ -159,8 +159,8 @@ func (r *clientRole) stats() map[string]map[string]string {
 // rejoinAddresses implements backend: a client has no Raft log.
 func (r *clientRole) rejoinAddresses() []string { return nil }
 
-// reload implements backend.
-func (r *clientRole) reload(rt *config.Runtime) error {
+// reloadConfig implements backend.
+func (r *clientRole) reloadConfig(rt *config.Runtime) error {
 	limit, burst := requestRate(rt)
 	r.limiter.SetLimit(limit)
 	r.limiter.SetBurst(burst)
@@ -178,7 +178,7 @@ func (r *clientRole) primaryForwarder() func(context.Context, *httpapi.WireReque
 	return nil
 }
 
-// routes implements backend.
-func (r *clientRole) routes() []httpapi.Route {
+// httpRoutes implements backend.
+func (r *clientRole) httpRoutes() []httpapi.Route {
 	return slices.Concat(r.stream.Routes(), r.remoteOps.Routes(), history.Routes(nil), r.endpoints.routes(), (*delegation.Issuer)(nil).Routes())
 }

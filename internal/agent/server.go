@@ -166,17 +166,17 @@ func (r *serverRole) components() (beforeGossip, afterGossip []lifecycle.Compone
 		lifecycle.Component{Name: "history", Run: r.history.Run}, r.aclPhase)
 }
 
-// leave implements backend.
-func (r *serverRole) leave(ctx context.Context) error { return r.Leave(ctx) }
+// leaveCluster implements backend.
+func (r *serverRole) leaveCluster(ctx context.Context) error { return r.Leave(ctx) }
 
-// stats implements backend.
-func (r *serverRole) stats() map[string]map[string]string { return r.Stats() }
+// selfStats implements backend.
+func (r *serverRole) selfStats() map[string]map[string]string { return r.Stats() }
 
 // rejoinAddresses implements backend.
 func (r *serverRole) rejoinAddresses() []string { return r.NextJoinAddresses() }
 
-// reload implements backend.
-func (r *serverRole) reload(rt *config.Runtime) error {
+// reloadConfig implements backend.
+func (r *serverRole) reloadConfig(rt *config.Runtime) error {
 	if err := r.Raft().Reload(raftReloadable(rt)); err != nil {
 		return err
 	}
@@ -184,8 +184,8 @@ func (r *serverRole) reload(rt *config.Runtime) error {
 	return nil
 }
 
-// routes implements backend.
-func (r *serverRole) routes() []httpapi.Route {
+// httpRoutes implements backend.
+func (r *serverRole) httpRoutes() []httpapi.Route {
 	return slices.Concat(r.stream.Routes(), r.remoteOps.Routes(), history.Routes(r.history), r.endpoints.routes(), r.replication.Routes(), r.issuer.Routes())
 }
 

@@ -47,8 +47,8 @@ type fakeAgent struct {
 	// needRestart is the result of a reload.
 	needRestart []string
 
-	probes   []gossip.Probe
-	refusals []gossip.Refusal
+	probes     []gossip.Probe
+	rejections []gossip.Refusal
 	// conflicts are the name conflicts of the pool.
 	conflicts []gossip.NameConflict
 }
@@ -80,7 +80,7 @@ func (a *fakeAgent) Reload(ctx context.Context) ([]string, error) {
 }
 
 func (a *fakeAgent) Encrypted() bool            { return true }
-func (a *fakeAgent) Refusals() []gossip.Refusal { return a.refusals }
+func (a *fakeAgent) Refusals() []gossip.Refusal { return a.rejections }
 
 func (a *fakeAgent) NameConflicts() []gossip.NameConflict { return a.conflicts }
 func (a *fakeAgent) Probe(ctx context.Context, names ...string) ([]gossip.Probe, error) {

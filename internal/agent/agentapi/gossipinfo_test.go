@@ -29,7 +29,7 @@ func TestDiagnoseReportsGossip(t *testing.T) {
 		{Member: n2, PingError: errors.New("no answer"), StreamError: errors.New("refused")},
 		{Member: n3, RTT: 3 * time.Millisecond, Heard: time.Now().Add(time.Hour)}, // a clock that went back
 	}
-	f.agent.refusals = []gossip.Refusal{{Host: "10.0.0.9", Reason: gossip.RefusedOtherKey, Count: 3, Last: time.Now().Add(-time.Minute)}}
+	f.agent.rejections = []gossip.Refusal{{Host: "10.0.0.9", Reason: gossip.RefusedOtherKey, Count: 3, Last: time.Now().Add(-time.Minute)}}
 	f.agent.conflicts = []gossip.NameConflict{{Name: "n1", Holder: "10.0.0.1:8301", Refused: "10.0.0.7:8301", SameID: true, First: time.Now(), Last: time.Now()}}
 	f.api.Joins = func() []gossip.JoinProgress {
 		return []gossip.JoinProgress{{State: gossip.JoinTrying, Attempts: 2, Failures: []gossip.AddressError{{Addr: "10.0.0.8", Err: errors.New("no key"), Reason: gossip.RefusedNoKeyHere}}}}

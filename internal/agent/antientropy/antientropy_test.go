@@ -78,18 +78,18 @@ func (c *fakeCatalog) handleBatch(body []byte) (int, http.Header, []byte, error)
 		return 400, nil, []byte(err.Error()), nil
 	}
 	c.requests = append(c.requests, len(changes))
-	type refused struct {
+	type rejection struct {
 		Status int
 		Text   string
 	}
-	resp := make([]*refused, len(changes))
+	resp := make([]*rejection, len(changes))
 	for i, change := range changes {
 		path, body := "/v1/catalog/register", change.Register
 		if change.Deregister != nil {
 			path, body = "/v1/catalog/deregister", change.Deregister
 		}
 		if status, _, text, _ := c.handleWrite(path, body); status != 200 {
-			resp[i] = &refused{status, string(text)}
+			resp[i] = &rejection{status, string(text)}
 		}
 	}
 	b, err := json.Marshal(resp)
