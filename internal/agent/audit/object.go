@@ -256,7 +256,7 @@ var loggedParams = []string{
 	"replace-existing-checks", "source", "wan",
 }
 
-// formatQueryParams returns the parameters in shown that a request has.
+// formatQueryParams formats those of loggedParams that a request has.
 func formatQueryParams(q url.Values) string {
 	var list []string
 	for _, name := range loggedParams {
