@@ -189,8 +189,8 @@ func New(cfg Config) (_ *Agent, err error) {
 		KeepaliveInterval: rt.Performance.GRPCKeepaliveInterval, KeepaliveTimeout: rt.Performance.GRPCKeepaliveTimeout,
 		Metrics: rpc.PoolMetrics{Calls: a.metrics.Counter("client.rpc"), Failed: a.metrics.Counter("client.rpc.failed")},
 	})
-	a.leaderConfig.snapshots = backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, Scratch: rt.DataDir, Logger: a.log})
-	a.leaderConfig.snapshots.Set(snapshotSettings(rt))
+	a.leaderConfig.snapshots = backup.New(backup.Config{Datacenter: rt.Datacenter, Node: rt.NodeName, TempDir: rt.DataDir, Logger: a.log})
+	a.leaderConfig.snapshots.SetSettings(snapshotSettings(rt))
 	a.leaderConfig.mirrors = mirror.NewManager(a.guard.PinningTransport(a.agentAPI()), a.log)
 	a.leaderConfig.mirrors.SetSpecs(mirrorSpecs(rt))
 	entries, err := definitions.Entries(rt.Config)
@@ -670,7 +670,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	a.mux.SetMaxUnreadBytes(int64(next.Limits.HTTPMaxUnreadBytes))
 	a.http.SetMaxConnsPerClient(next.Limits.HTTPMaxConnsPerClient)
 	a.rt.Store(a.rt.Load().Reloaded(next))
-	a.leaderConfig.snapshots.Set(snapshotSettings(next))
+	a.leaderConfig.snapshots.SetSettings(snapshotSettings(next))
 	a.leaderConfig.mirrors.SetSpecs(mirrorSpecs(next))
 	a.leaderConfig.bootstrapEntries.Set(entries)
 	a.log.Info("configuration reloaded", "changed", changed)

@@ -108,7 +108,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 			Enabled: rt.ACL.Enabled, DefaultAllow: rt.AllowsRequests(), DownPolicy: rt.ACL.DownPolicy, InitialManagement: rt.ACL.Tokens.InitialManagement,
 			InitialAgents: rt.ACL.Tokens.InitialAgents,
 			NodeName:      rt.NodeName, DataDir: rt.DataDir, ReplicateTokens: rt.ACL.EnableTokenReplication,
-			ReplicationStatus: a.leaderConfig.replication.Copies, RulesFor: a.acls.RulesFor,
+			ReplicationStatus: a.leaderConfig.replication.Statuses, RulesFor: a.acls.RulesFor,
 		}),
 	}
 }

@@ -116,7 +116,7 @@ func (r *serverRole) updateGauges() {
 	tx, _ := r.DB().Read()
 	objects := objectGauges{}
 	objects.addPeerings(g.metrics, tx, r.Leadership().Get().IsLeader)
-	objects.addReplication(g.metrics, r.replication.Copies(), time.Now())
+	objects.addReplication(g.metrics, r.replication.Statuses(), time.Now())
 	objects.addMirrors(g.metrics, r.mirrors.States(), time.Now())
 	g.objects.replace(objects)
 	expiring := 0

@@ -221,7 +221,7 @@ func readSnapshot(t *testing.T, data []byte) ([]string, error) {
 	if err := m.Restore(io.NopCloser(bytes.NewReader(data))); err != nil {
 		return nil, err
 	}
-	fields := []string{fmt.Sprint("applied = ", m.Applied())}
+	fields := []string{fmt.Sprint("applied = ", m.AppliedIndex())}
 	names := []string{"indexes"} // the store's own table
 	for _, module := range allModules() {
 		for _, table := range module.Tables {

@@ -45,7 +45,7 @@ type serverRole struct {
 	stream      *streamapi.API
 	remoteOps   *remoteops.API
 	issuer      *delegation.Issuer
-	replication *replication.Replication
+	replication *replication.Replicator
 	aclPhase    lifecycle.Component
 	stateGauges *serverGauges
 	// snapshots saves the state on a schedule while this server is the leader.
@@ -103,7 +103,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 			forward.NewRPCHandler(serve),
 			r.remoteOps.Handle(),
 			r.issuer.RegisterRPC(),
-			history.Handle(func() *history.Recorder { return r.history }),
+			history.TransferHandler(func() *history.Recorder { return r.history }),
 			rpc.HandleStream(streamapi.Stream, func(ctx context.Context, req *streamapi.Request, send func(*streamapi.Chunk) error) error {
 				return r.stream.ServeRPC(ctx, rpc.HostOf(ctx), req, func(lines []byte) error { return send(&streamapi.Chunk{Lines: lines}) })
 			}),
@@ -121,7 +121,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	r.replication = replication.New(replication.Config{
 		Datacenter: rt.Datacenter, Primary: rt.PrimaryDatacenter, Shared: r.endpoints.replicatedState(), DB: r.DB(), Reader: r.Reader(),
 		Do:    func(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse { return a.mux.Do(ctx, req) },
-		Token: a.acls.tokens.ReplicationToken, Abroad: a.acls.TokenForRemoteDC, Progress: &a.leaderConfig.replication, Logger: log,
+		Token: a.acls.tokens.ReplicationToken, TokenForRemoteDC: a.acls.TokenForRemoteDC, Progress: &a.leaderConfig.replication, Logger: log,
 		Guard: a.guard,
 	})
 	r.hub = stream.New(stream.Config{DB: r.DB(), Logger: log})
@@ -158,7 +158,7 @@ func (r *serverRole) serverAddresses() (addrs []string) {
 
 // components implements backend.
 func (r *serverRole) components() (beforeGossip, afterGossip []lifecycle.Component) {
-	beforeGossip, afterGossip = r.Components(append(r.endpoints.leaderTasks(), r.replication.Duties()...)...)
+	beforeGossip, afterGossip = r.Components(append(r.endpoints.leaderTasks(), r.replication.LeaderTasks()...)...)
 	return beforeGossip, append(append(afterGossip, r.endpoints.components()...),
 		lifecycle.Component{Name: "routes to servers", Run: r.Forwarder.Run},
 		lifecycle.Component{Name: "remote acts", Run: r.remoteOps.Run},
@@ -191,7 +191,7 @@ func (r *serverRole) httpRoutes() []httpapi.Route {
 
 // primaryForwarder implements backend.
 func (r *serverRole) primaryForwarder() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-	return r.replication.Primary()
+	return r.replication.PrimaryForwarder()
 }
 
 // lineageChecker implements backend.

@@ -209,13 +209,13 @@ func snapshotSettings(rt *config.Runtime) backup.Settings {
 	s := backup.Settings{Interval: c.Snapshot.Interval, Retain: c.Snapshot.Retain}
 	switch {
 	case s3.Bucket != "":
-		s.Place = bucket.S3{
+		s.Storage = bucket.S3{
 			Name: s3.Bucket, Prefix: s3.KeyPrefix, Region: s3.Region, Endpoint: s3.Endpoint, PathStyle: s3.ForcePathStyle,
 			Encrypt: s3.ServerSideEncryption, KMS: s3.EnableKMS, KMSKey: s3.KMSKey,
 			AccessKeyID: s3.AccessKeyID, SecretAccessKey: s3.SecretAccessKey,
 		}
 	case c.LocalStorage.Path != "":
-		s.Place = backup.Directory(c.LocalStorage.Path)
+		s.Storage = backup.Directory(c.LocalStorage.Path)
 	}
 	return s
 }

@@ -456,7 +456,7 @@ func (s *Server) ForwardingInfo() *forward.Server {
 func (s *Server) Raft() *consensus.Node { return s.node }
 
 // AppliedIndex returns the index of the newest applied entry.
-func (s *Server) AppliedIndex() uint64 { return s.fsm.Applied() }
+func (s *Server) AppliedIndex() uint64 { return s.fsm.AppliedIndex() }
 
 // LastIndex returns the index of this server's newest log entry.
 func (s *Server) LastIndex() uint64 { return s.localProgress().LastIndex }

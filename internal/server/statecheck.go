@@ -76,7 +76,7 @@ func (c *stateChecker) run(ctx context.Context, ready func()) error {
 				c.hash.Set(stateHash{index: marked.Index, sum: sum.Sum(nil), took: time.Since(start)})
 				c.compareWithPeers(ctx)
 			}
-			c.fsm.Drop(marked.Index)
+			c.fsm.ReleaseMark(marked.Index)
 		}
 		select {
 		case <-changed:

@@ -14,7 +14,7 @@ func TestForeignServers(t *testing.T) {
 	}
 	alive, failed := gossip.StatusAlive, gossip.StatusFailed
 	lan := []gossip.Member{server("s1", "dc1", alive), server("S2", "dc1", failed)}
-	neighbours := []gossip.Member{server("s1.dc1", "dc1", alive), server("s2.dc1", "dc1", alive), server("s1.dc2", "dc2", alive)}
+	federated := []gossip.Member{server("s1.dc1", "dc1", alive), server("s2.dc1", "dc1", alive), server("s1.dc2", "dc2", alive)}
 	start := time.Now()
 	for _, c := range []struct {
 		name  string
@@ -30,7 +30,7 @@ func TestForeignServers(t *testing.T) {
 		{"before the pool starts", nil, server("x1.dc1", "dc1", alive), wanJoinInterval, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			wan := append(slices.Clone(neighbours), c.other)
+			wan := append(slices.Clone(federated), c.other)
 			foreign := foreignServers{}
 			if got := foreign.update(c.lan, wan, start); len(got) > 0 {
 				t.Errorf("at first: %q", got)
@@ -38,7 +38,7 @@ func TestForeignServers(t *testing.T) {
 			if got := foreign.update(c.lan, wan, start.Add(c.after)); !slices.Equal(got, c.want) {
 				t.Errorf("after %v: %q, want %q", c.after, got, c.want)
 			}
-			if got := foreign.update(c.lan, neighbours, start.Add(c.after)); len(got)+len(foreign) > 0 {
+			if got := foreign.update(c.lan, federated, start.Add(c.after)); len(got)+len(foreign) > 0 {
 				t.Errorf("after they left: %q, %v", got, foreign)
 			}
 		})

@@ -123,7 +123,7 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issuedCert) {
 		case <-changed:
 			backoff.Sleep(ctx, rand.N(2*time.Second)) // so that not all agents renew at once
 		case <-clock.C:
-			waiting = !signer.Premature(leaf.NotBefore, time.Now())
+			waiting = !signer.IsPremature(leaf.NotBefore, time.Now())
 		case <-renew.C:
 		case <-ctx.Done():
 		}

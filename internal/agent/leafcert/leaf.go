@@ -324,7 +324,7 @@ func (s *Store) awaitRenewal(ctx context.Context, e *entry, leaf *Leaf, r *roots
 		select {
 		case <-changed:
 		case <-clock.C:
-			if signer.Premature(leaf.ValidAfter, time.Now()) {
+			if signer.IsPremature(leaf.ValidAfter, time.Now()) {
 				return !s.removeIfUnusedSince(e, leaf.createdAt)
 			}
 		case <-age.C:

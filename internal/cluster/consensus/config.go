@@ -23,7 +23,7 @@ import (
 //     package snapshot.
 type StateMachine interface {
 	raft.BatchingFSM
-	Applied() uint64
+	AppliedIndex() uint64
 	WaitApplied(ctx context.Context, index uint64) error
 }
 

@@ -41,7 +41,7 @@ func (m *machine) completed() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.noting = true
-	m.note(m.Applied())
+	m.note(m.AppliedIndex())
 	m.complete.Store(true)
 }
 

@@ -177,7 +177,7 @@ func (n *Node) Stats() map[string]string {
 		return map[string]string{}
 	}
 	s := maps.Clone(r.raft.Stats())
-	s["applied_index"] = strconv.FormatUint(n.cfg.Machine.Applied(), 10)
+	s["applied_index"] = strconv.FormatUint(n.cfg.Machine.AppliedIndex(), 10)
 	if at := r.recovery.restored; at != nil && s["last_snapshot_index"] == strconv.FormatUint(at.Index, 10) {
 		s["last_snapshot_index"] = strconv.FormatUint(r.recovery.snapshot.Index, 10)
 		s["last_snapshot_term"] = strconv.FormatUint(r.recovery.snapshot.Term, 10)

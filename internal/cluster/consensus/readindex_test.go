@@ -286,7 +286,7 @@ func chaos(t *testing.T, seed int64, faulty bool) (stale, reads, writes int64) {
 					done()
 					if err == nil {
 						nReads.Add(1)
-						if index < floor || s.machine.Applied() < floor {
+						if index < floor || s.machine.AppliedIndex() < floor {
 							nStale.Add(1)
 						}
 					}

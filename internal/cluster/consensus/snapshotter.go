@@ -92,7 +92,7 @@ func (s *snapshotter) run(ctx context.Context) {
 
 // takeDue takes a snapshot if one is due. Only one goroutine may call it.
 func (s *snapshotter) takeDue(ctx context.Context) {
-	if s.replayed > 0 && s.cfg.Machine.Applied() >= s.replayed {
+	if s.replayed > 0 && s.cfg.Machine.AppliedIndex() >= s.replayed {
 		s.replayed = 0
 		s.try(ctx)
 	}

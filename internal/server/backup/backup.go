@@ -1,15 +1,15 @@
-// Package backup saves snapshots of a cluster's state on a schedule, in a directory or another place, and removes old
+// Package backup saves snapshots of a cluster's state on a schedule, to a directory or other storage, and prunes old
 // ones.
 //
 // A snapshot is written to a temporary file and verified. Only then is it stored under its name, so every file with
-// such a name is complete. Old snapshots are removed only after a new one is stored. The time of the next snapshot
-// follows from the newest stored one: a restart or a new leader neither repeats a snapshot nor misses one.
+// such a name is complete. Old snapshots are removed only after a new one is stored. The time of the next snapshot is
+// derived from the newest stored one: a restart or a new leader neither repeats a snapshot nor misses one.
 //
-// The name contains the cluster's ID, and a cluster removes only its own snapshots. A datacenter that is rebuilt therefore
-// keeps those of the lost cluster, also after one of them was restored.
+// The name contains the cluster's ID, and a cluster removes only its own snapshots. A datacenter that is rebuilt
+// therefore keeps those of the lost cluster, even after one of them was restored.
 //
-// The package does not read the state itself. The servers run it as a duty of their leader; see package snapshotapi.
-// Package bucket stores snapshots in S3. The settings follow the public documentation of Consul's snapshot agent.
+// The package does not read the state itself. The servers run it as a leader task; see package snapshotapi. Package
+// bucket stores snapshots in S3. The settings are based on the public documentation of Consul's snapshot agent.
 package backup
 
 import (
@@ -29,21 +29,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Pauses after a failed attempt, which are never longer than the interval.
+// Backoff bounds after a failed attempt. The delay never exceeds the interval.
 const (
-	minPause = 10 * time.Second
-	maxPause = 10 * time.Minute
+	minBackoff = 10 * time.Second
+	maxBackoff = 10 * time.Minute
 )
 
-// Config are the properties of a Scheduler that never change.
+// Config holds the properties of a Scheduler that never change.
 type Config struct {
-	// Datacenter is part of the snapshots' names, so that datacenters may share a place.
+	// Datacenter is part of the snapshots' names, so that datacenters may share storage.
 	Datacenter string
 	// Node is the name of this node. It is part of the temporary file's name, so that servers may share a directory.
 	Node string
-	// Scratch is the directory for unfinished snapshots whose place is no directory; empty is the system's
-	// directory for temporary files.
-	Scratch string
+	// TempDir is the directory for unfinished snapshots if the storage is not a directory; empty means the system's
+	// temporary directory.
+	TempDir string
 	Logger  *slog.Logger
 }
 
@@ -51,14 +51,14 @@ type Config struct {
 type Settings struct {
 	Interval time.Duration // greater than 0
 	Retain   int           // number of snapshots to keep, at least 1
-	Place    Place         // where snapshots are stored; nil saves none
+	Storage  Storage       // where snapshots are stored; nil saves none
 }
 
-// Place contains snapshots. Values of its type can be compared with ==.
-type Place interface {
-	// String returns the place as operators know it, without secrets.
+// Storage holds snapshots. Its values can be compared with ==.
+type Storage interface {
+	// String returns the location as operators know it, without secrets.
 	String() string
-	// List returns the files of the place, in any order. It creates a directory that does not exist.
+	// List returns the stored files, in any order. It creates a directory that does not exist.
 	List(ctx context.Context) ([]File, error)
 	// Put stores the complete file at path under a name. If it fails, there is no such file.
 	Put(ctx context.Context, path, name string) error
@@ -66,7 +66,7 @@ type Place interface {
 	Remove(ctx context.Context, name string) error
 }
 
-// File is a file in a place.
+// File is a file in a Storage.
 type File struct {
 	Name string
 	Size int64 // in bytes
@@ -74,23 +74,23 @@ type File struct {
 
 // Status is the state of the schedule. The zero Status means that this process saves no snapshots.
 type Status struct {
-	// Place is the text of Settings.Place.
-	Place    string
+	// Location is Settings.Storage as a string.
+	Location string
 	Interval time.Duration
-	// Since is the time at which this process began to be responsible for the snapshots.
+	// Since is the time at which this process became responsible for the snapshots.
 	Since time.Time
 	// Last is the newest stored snapshot of this cluster, whichever process saved it; the zero Snapshot if there is none or if it
 	// is not known yet.
 	Last Snapshot
-	// Took is the duration of the last successful attempt of this process; 0 if there was none.
+	// Took is the duration of this process's last successful attempt; 0 if there was none.
 	Took time.Duration
 	// Failed is the time of the last failure, and Err its reason until an attempt succeeds.
 	Failed time.Time
 	Err    error
 }
 
-// Save writes an archive of the current state to w.
-type Save func(ctx context.Context, w io.Writer) error
+// SaveFunc writes an archive of the current state to w.
+type SaveFunc func(ctx context.Context, w io.Writer) error
 
 // Scheduler saves snapshots on a schedule. Its methods may be called concurrently, except for Run.
 type Scheduler struct {
@@ -99,14 +99,14 @@ type Scheduler struct {
 	status   watchable.Value[Status]
 }
 
-// New returns a Scheduler that saves nothing before Set enables it.
+// New returns a Scheduler that saves nothing until SetSettings enables it.
 func New(c Config) *Scheduler {
 	c.Logger = c.Logger.With(logging.KeyComponent, "agent.snapshots")
 	return &Scheduler{Config: c}
 }
 
-// Set replaces the settings. If they differ, an unfinished snapshot is begun again with the new ones.
-func (s *Scheduler) Set(n Settings) {
+// SetSettings replaces the settings. If they differ, an unfinished snapshot is restarted with the new ones.
+func (s *Scheduler) SetSettings(n Settings) {
 	if s.settings.Get() != n {
 		s.settings.Set(n)
 	}
@@ -119,19 +119,19 @@ func (s *Scheduler) Status() (Status, <-chan struct{}) { return s.status.Watch()
 type Cluster struct {
 	// ID is its UUID, or "" while it has none; until then no snapshot is removed.
 	ID string
-	// MinIndex is the lowest index of a snapshot that has the cluster's data. If the newest is below, the next is due at
-	// once: a rebuilt cluster has saved its empty state before it was restored.
+	// MinIndex is the lowest index of a snapshot that has the cluster's data. If the newest is below it, the next is
+	// due immediately: a rebuilt cluster has saved its empty state before it was restored.
 	MinIndex uint64
 }
 
-// Run saves snapshots until ctx ends. It retries after a failure, and always returns nil.
-func (s *Scheduler) Run(ctx context.Context, cluster func() Cluster, save Save) error {
+// Run saves snapshots until ctx is canceled. It retries after a failure, and always returns nil.
+func (s *Scheduler) Run(ctx context.Context, cluster func() Cluster, save SaveFunc) error {
 	defer s.status.Set(Status{})
 	for ctx.Err() == nil {
 		settings, changed := s.settings.Watch()
 		current, cancel := context.WithCancel(ctx)
 		var running sync.WaitGroup
-		running.Go(func() { s.follow(current, settings, cluster, save) })
+		running.Go(func() { s.runSchedule(current, settings, cluster, save) })
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -142,109 +142,109 @@ func (s *Scheduler) Run(ctx context.Context, cluster func() Cluster, save Save) 
 	return nil
 }
 
-// follow saves snapshots with the same settings until ctx ends.
-func (s *Scheduler) follow(ctx context.Context, settings Settings, cluster func() Cluster, save Save) {
-	if settings.Place == nil {
+// runSchedule saves snapshots with fixed settings until ctx is canceled.
+func (s *Scheduler) runSchedule(ctx context.Context, settings Settings, cluster func() Cluster, save SaveFunc) {
+	if settings.Storage == nil {
 		s.status.Set(Status{})
 		return
 	}
-	r := &run{Scheduler: s, Settings: settings, cluster: cluster, save: save}
-	s.status.Set(Status{Place: r.Place.String(), Interval: settings.Interval, Since: time.Now()})
-	pauses := backoff.New(min(minPause, settings.Interval), min(maxPause, settings.Interval))
+	r := &snapshotJob{Scheduler: s, Settings: settings, cluster: cluster, save: save}
+	s.status.Set(Status{Location: r.Storage.String(), Interval: settings.Interval, Since: time.Now()})
+	retry := backoff.New(min(minBackoff, settings.Interval), min(maxBackoff, settings.Interval))
 	for {
-		pause, err := r.next(ctx)
+		delay, err := r.saveIfDue(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		if err == nil {
-			pauses.Reset()
-			s.status.Update(func(now Status) Status { now.Err = nil; return now })
+			retry.Reset()
+			s.status.Update(func(status Status) Status { status.Err = nil; return status })
 		} else {
-			pause = pauses.Next()
-			s.Logger.Warn("could not save a snapshot; will retry", "place", r.Place.String(), logging.KeyError, err, "pause", pause)
-			s.status.Update(func(now Status) Status { now.Err, now.Failed = err, time.Now(); return now })
+			delay = retry.Next()
+			s.Logger.Warn("could not save a snapshot; will retry", "place", r.Storage.String(), logging.KeyError, err, "pause", delay)
+			s.status.Update(func(status Status) Status { status.Err, status.Failed = err, time.Now(); return status })
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, delay) {
 			return
 		}
 	}
 }
 
-// run saves snapshots with fixed settings.
-type run struct {
+// snapshotJob saves snapshots with fixed settings.
+type snapshotJob struct {
 	*Scheduler
 	Settings
 	cluster func() Cluster
-	save    Save
-	// reported is set once the snapshots of other clusters have been logged.
-	reported bool
+	save    SaveFunc
+	// foreignLogged is set once the snapshots of other clusters have been logged.
+	foreignLogged bool
 }
 
-// next saves a snapshot if one is due, and returns the time until the next one.
-func (r *run) next(ctx context.Context) (time.Duration, error) {
-	own := r.cluster()
-	cluster := own.ID[:min(len(own.ID), clusterDigits)]
-	stored, others, err := r.stored(ctx, cluster)
+// saveIfDue saves a snapshot if one is due, and returns the time until the next one.
+func (r *snapshotJob) saveIfDue(ctx context.Context) (time.Duration, error) {
+	info := r.cluster()
+	cluster := info.ID[:min(len(info.ID), clusterDigits)]
+	stored, others, err := r.listSnapshots(ctx, cluster)
 	if err != nil {
 		return 0, err
 	}
-	if others > 0 && !r.reported {
-		r.reported = true
+	if others > 0 && !r.foreignLogged {
+		r.foreignLogged = true
 		r.Logger.Warn("found snapshots that another cluster or an older version saved for this datacenter; they are kept until you delete them",
-			"place", r.Place.String(), "number", others, "cluster", cluster)
+			"place", r.Storage.String(), "number", others, "cluster", cluster)
 	}
-	begun := time.Now()
-	if last := newest(stored, begun); !last.Time.IsZero() {
-		r.status.Update(func(now Status) Status { now.Last = last; return now })
-		if wait := last.Time.Add(r.Interval).Sub(begun); wait > 0 && last.Index >= own.MinIndex {
+	start := time.Now()
+	if last := newestSnapshot(stored, start); !last.Time.IsZero() {
+		r.status.Update(func(status Status) Status { status.Last = last; return status })
+		if wait := last.Time.Add(r.Interval).Sub(start); wait > 0 && last.Index >= info.MinIndex {
 			return wait, nil
 		}
 	}
-	path, index, err := r.write(ctx)
+	path, index, err := r.writeTempSnapshot(ctx)
 	defer os.Remove(path) // fails if Put has renamed it
 	if err != nil {
-		return 0, r.explained(err)
+		return 0, r.addDiskFullHint(err)
 	}
-	name := nameOf(r.Datacenter, cluster, begun, index)
-	if err := r.Place.Put(ctx, path, name); err != nil {
-		return 0, r.explained(err)
+	name := formatSnapshotName(r.Datacenter, cluster, start, index)
+	if err := r.Storage.Put(ctx, path, name); err != nil {
+		return 0, r.addDiskFullHint(err)
 	}
-	if stored, _, err = r.stored(ctx, cluster); err != nil {
+	if stored, _, err = r.listSnapshots(ctx, cluster); err != nil {
 		return 0, err
 	}
-	saved, ok := find(stored, name)
+	saved, ok := findSnapshot(stored, name)
 	if !ok {
-		return 0, fmt.Errorf("%s does not contain %s, which was just stored there", r.Place, name)
+		return 0, fmt.Errorf("%s does not contain %s, which was just stored there", r.Storage, name)
 	}
-	took := time.Since(begun)
-	r.status.Update(func(now Status) Status { now.Last, now.Took = saved, took; return now })
-	r.Logger.Info("saved a snapshot", "place", r.Place.String(), "name", name, "index", index, "bytes", saved.Size, "duration", took)
+	took := time.Since(start)
+	r.status.Update(func(status Status) Status { status.Last, status.Took = saved, took; return status })
+	r.Logger.Info("saved a snapshot", "place", r.Storage.String(), "name", name, "index", index, "bytes", saved.Size, "duration", took)
 	if cluster == "" {
 		stored = nil // any cluster may have saved them
 	}
-	for _, old := range excess(stored, saved, r.Retain) {
-		if err := r.Place.Remove(ctx, old.Name); err != nil {
+	for _, old := range snapshotsToPrune(stored, saved, r.Retain) {
+		if err := r.Storage.Remove(ctx, old.Name); err != nil {
 			// A bucket may forbid it on purpose, and remove old snapshots itself.
-			r.Logger.Warn("could not remove an old snapshot", "place", r.Place.String(), "name", old.Name, logging.KeyError, err)
+			r.Logger.Warn("could not remove an old snapshot", "place", r.Storage.String(), "name", old.Name, logging.KeyError, err)
 			break
 		}
 	}
-	return max(0, r.Interval-time.Since(begun)), nil
+	return max(0, r.Interval-time.Since(start)), nil
 }
 
-// write saves the state to a temporary file and verifies it. The caller removes the file.
-func (r *run) write(ctx context.Context) (path string, index uint64, err error) {
-	dir := cmp.Or(r.Scratch, os.TempDir())
-	if d, ok := r.Place.(Directory); ok {
+// writeTempSnapshot saves the state to a temporary file and verifies it. The caller removes the file.
+func (r *snapshotJob) writeTempSnapshot(ctx context.Context) (path string, index uint64, err error) {
+	dir := cmp.Or(r.TempDir, os.TempDir())
+	if d, ok := r.Storage.(Directory); ok {
 		dir = string(d) // so that it can be renamed
 	}
-	path = partial(dir, r.Datacenter, r.Node)
+	path = tempSnapshotPath(dir, r.Datacenter, r.Node)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return path, 0, err
 	}
 	defer f.Close() // its data is synced
-	if err := r.save(ctx, ending{ctx, f}); err != nil {
+	if err := r.save(ctx, contextWriter{ctx, f}); err != nil {
 		return path, 0, err
 	}
 	if err := f.Sync(); err != nil {
@@ -260,21 +260,21 @@ func (r *run) write(ctx context.Context) (path string, index uint64, err error) 
 	return path, meta.Index, nil
 }
 
-// ending is a writer that fails when its context has ended.
-type ending struct {
+// contextWriter is a writer that fails once its context is canceled.
+type contextWriter struct {
 	ctx context.Context
 	io.Writer
 }
 
-func (e ending) Write(b []byte) (int, error) {
+func (e contextWriter) Write(b []byte) (int, error) {
 	if e.ctx.Err() != nil {
 		return 0, e.ctx.Err()
 	}
 	return e.Writer.Write(b)
 }
 
-// explained adds advice to the error of a full disk.
-func (r *run) explained(err error) error {
+// addDiskFullHint adds advice to a disk-full error.
+func (r *snapshotJob) addDiskFullHint(err error) error {
 	if disk.Full(err) {
 		return fmt.Errorf("%w: free space on this disk; the earlier snapshots are kept", err)
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
-// Directory is a place on this machine: the path of a directory.
+// Directory is a Storage on the local host: the path of a directory.
 type Directory string
 
-// String implements Place.
+// String implements Storage.
 func (d Directory) String() string { return string(d) }
 
-// List implements Place.
+// List implements Storage.
 func (d Directory) List(context.Context) ([]File, error) {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return nil, err
@@ -40,8 +40,8 @@ func (d Directory) List(context.Context) ([]File, error) {
 	return files, nil
 }
 
-// Put implements Place. The file must be in the directory already: Put renames it, and syncs the directory, so that the
-// name survives a power failure.
+// Put implements Storage. The file must be in the directory already: Put renames it and fsyncs the directory, so that
+// the name survives a power failure.
 func (d Directory) Put(_ context.Context, path, name string) error {
 	if err := os.Rename(path, filepath.Join(string(d), name)); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (d Directory) Put(_ context.Context, path, name string) error {
 	return durable.SyncDir(string(d))
 }
 
-// Remove implements Place.
+// Remove implements Storage.
 func (d Directory) Remove(_ context.Context, name string) error {
 	err := os.Remove(filepath.Join(string(d), name))
 	if errors.Is(err, os.ErrNotExist) {

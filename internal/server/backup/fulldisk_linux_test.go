@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestFullDisk saves a snapshot that does not fit on the disk: the earlier one remains, and the next one is saved once
+// TestFullDisk saves a snapshot that does not fit on the disk: the previous one remains, and the next one is saved once
 // there is space.
 func TestFullDisk(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
@@ -26,26 +26,26 @@ func TestFullDisk(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	state := &saver{state: "x"}
-	r := &run{Scheduler: scheduler(), cluster: clusterA, Settings: Settings{Interval: time.Nanosecond, Retain: 1, Place: Directory(dir)}, save: state.save}
-	if _, err := r.next(t.Context()); err != nil {
+	state := &fakeSaver{state: "x"}
+	r := &snapshotJob{Scheduler: newScheduler(), cluster: clusterA, Settings: Settings{Interval: time.Nanosecond, Retain: 1, Storage: Directory(dir)}, save: state.save}
+	if _, err := r.saveIfDue(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	kept := files(t, dir)
+	kept := listFileNames(t, dir)
 	random := make([]byte, 2<<20)
 	_, _ = rand.Read(random) // never fails
 	state.state = string(random)
-	if _, err := r.next(t.Context()); err == nil || !strings.Contains(err.Error(), "no space left on device: free space on this disk") {
+	if _, err := r.saveIfDue(t.Context()); err == nil || !strings.Contains(err.Error(), "no space left on device: free space on this disk") {
 		t.Errorf("on a full disk: got %v", err)
 	}
-	if got := files(t, dir); !slices.Equal(got, kept) || len(got) != 1 {
+	if got := listFileNames(t, dir); !slices.Equal(got, kept) || len(got) != 1 {
 		t.Errorf("after the failure there are %q, want %q", got, kept)
 	}
 	state.state = "y"
-	if _, err := r.next(t.Context()); err != nil {
+	if _, err := r.saveIfDue(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if got := files(t, dir); len(got) != 1 || !strings.HasSuffix(got[0], "-3-aaaaaaaa.snap") {
+	if got := listFileNames(t, dir); len(got) != 1 || !strings.HasSuffix(got[0], "-3-aaaaaaaa.snap") {
 		t.Errorf("with space again there are %q, want only the third one", got)
 	}
 }

@@ -15,13 +15,13 @@ import (
 // Snapshot is a stored snapshot.
 type Snapshot struct {
 	Name string
-	// Time is the time at which it was begun, in whole seconds.
+	// Time is the time at which the snapshot was started, in whole seconds.
 	Time time.Time
 	// Index is the index of the newest log entry in it.
 	Index uint64
 	// Size is the size of the file in bytes.
 	Size int64
-	// Cluster is the beginning of the ID of the cluster that saved it; empty if an older version did.
+	// Cluster is the ID prefix of the cluster that saved it; empty if an older version did.
 	Cluster string
 }
 
@@ -34,42 +34,43 @@ const (
 	clusterDigits = 8
 )
 
-func nameOf(datacenter, cluster string, t time.Time, index uint64) string {
+func formatSnapshotName(datacenter, cluster string, t time.Time, index uint64) string {
 	if cluster != "" {
 		cluster = "-" + cluster
 	}
 	return fmt.Sprintf("%s%s-%s-%d%s%s", namePrefix, datacenter, t.UTC().Format(timeLayout), index, cluster, nameSuffix)
 }
 
-// parse returns the snapshot of a datacenter that a file contains. It reports false for every other file.
-func parse(datacenter string, f File) (Snapshot, bool) {
-	rest, mine := strings.CutPrefix(f.Name, namePrefix+datacenter+"-")
+// parseSnapshotName returns the snapshot that f's name describes. It reports false unless f is a snapshot of
+// datacenter.
+func parseSnapshotName(datacenter string, f File) (Snapshot, bool) {
+	rest, hasPrefix := strings.CutPrefix(f.Name, namePrefix+datacenter+"-")
 	rest, complete := strings.CutSuffix(rest, nameSuffix)
 	stamp, number, _ := strings.Cut(rest, "-")
 	number, cluster, tagged := strings.Cut(number, "-")
 	t, err := time.Parse(timeLayout, stamp)
-	if !mine || !complete || err != nil || tagged && len(cluster) != clusterDigits {
+	if !hasPrefix || !complete || err != nil || tagged && len(cluster) != clusterDigits {
 		return Snapshot{}, false
 	}
 	index, err := strconv.ParseUint(number, 10, 64)
 	return Snapshot{Name: f.Name, Time: t, Index: index, Size: f.Size, Cluster: cluster}, err == nil
 }
 
-// partial returns the path of an unfinished snapshot. It is always the same, so that those of killed processes do
+// tempSnapshotPath returns the path of an unfinished snapshot. It is always the same, so that those of killed processes do
 // not accumulate.
-func partial(dir, datacenter, node string) string {
+func tempSnapshotPath(dir, datacenter, node string) string {
 	return filepath.Join(dir, "."+namePrefix+datacenter+"-"+url.PathEscape(node)+".partial")
 }
 
-// stored returns the snapshots that a cluster has saved for this datacenter, the oldest first, and the number of those that
-// others have saved for it.
-func (r *run) stored(ctx context.Context, cluster string) (list []Snapshot, others int, err error) {
-	files, err := r.Place.List(ctx)
+// listSnapshots returns the snapshots that cluster has saved for this datacenter, oldest first, and the number that
+// other clusters have saved for it.
+func (r *snapshotJob) listSnapshots(ctx context.Context, cluster string) (list []Snapshot, others int, err error) {
+	files, err := r.Storage.List(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
 	for _, f := range files {
-		if s, ok := parse(r.Datacenter, f); ok && s.Cluster == cluster {
+		if s, ok := parseSnapshotName(r.Datacenter, f); ok && s.Cluster == cluster {
 			list = append(list, s)
 		} else if ok {
 			others++
@@ -81,9 +82,9 @@ func (r *run) stored(ctx context.Context, cluster string) (list []Snapshot, othe
 	return list, others, nil
 }
 
-// newest returns the newest snapshot, or the zero Snapshot. It ignores those that a server with a wrong clock saved
+// newestSnapshot returns the newest snapshot, or the zero Snapshot. It ignores those that a server with a wrong clock saved
 // in the future: there would be no new ones until then.
-func newest(sorted []Snapshot, now time.Time) Snapshot {
+func newestSnapshot(sorted []Snapshot, now time.Time) Snapshot {
 	for _, s := range slices.Backward(sorted) {
 		if !s.Time.After(now.Add(time.Minute)) {
 			return s
@@ -92,7 +93,7 @@ func newest(sorted []Snapshot, now time.Time) Snapshot {
 	return Snapshot{}
 }
 
-func find(list []Snapshot, name string) (Snapshot, bool) {
+func findSnapshot(list []Snapshot, name string) (Snapshot, bool) {
 	i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == name })
 	if i < 0 {
 		return Snapshot{}, false
@@ -100,8 +101,8 @@ func find(list []Snapshot, name string) (Snapshot, bool) {
 	return list[i], true
 }
 
-// excess returns the snapshots to remove, so that retain remain. The one that was just saved always remains.
-func excess(sorted []Snapshot, saved Snapshot, retain int) []Snapshot {
+// snapshotsToPrune returns the snapshots to remove, so that retain remain. The one that was just saved always remains.
+func snapshotsToPrune(sorted []Snapshot, saved Snapshot, retain int) []Snapshot {
 	old := slices.Clone(sorted[:max(0, len(sorted)-retain)])
 	return slices.DeleteFunc(old, func(s Snapshot) bool { return s.Name == saved.Name })
 }

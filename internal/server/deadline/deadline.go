@@ -1,4 +1,4 @@
-// Package deadline contains a queue of deadlines of objects that the leader ends, such as sessions.
+// Package deadline provides a priority queue of deadlines for objects that the leader expires, such as sessions.
 package deadline
 
 import (
@@ -6,38 +6,37 @@ import (
 	"time"
 )
 
-// Queue contains at most one deadline for each key. The zero value is empty. It must not be used by
-// several goroutines at the same time.
+// Queue holds at most one deadline for each key. The zero value is empty. It is not safe for concurrent use.
 type Queue[K comparable, V any] struct {
-	of   map[K]*item[K, V]
-	heap items[K, V]
+	byKey map[K]*item[K, V]
+	heap  itemHeap[K, V]
 }
 
 type item[K comparable, V any] struct {
-	at    time.Time
-	key   K
-	value V
-	place int // index in the heap
+	deadline time.Time
+	key      K
+	value    V
+	index    int // index in the heap
 }
 
-// Set adds the deadline of a key, with a value, or replaces it.
+// Set adds or replaces the deadline and value of a key.
 func (q *Queue[K, V]) Set(key K, at time.Time, value V) {
-	if x := q.of[key]; x != nil {
-		x.at, x.value = at, value
-		heap.Fix(&q.heap, x.place)
+	if x := q.byKey[key]; x != nil {
+		x.deadline, x.value = at, value
+		heap.Fix(&q.heap, x.index)
 		return
 	}
-	if q.of == nil {
-		q.of = map[K]*item[K, V]{}
+	if q.byKey == nil {
+		q.byKey = map[K]*item[K, V]{}
 	}
-	x := &item[K, V]{at: at, key: key, value: value}
-	q.of[key] = x
+	x := &item[K, V]{deadline: at, key: key, value: value}
+	q.byKey[key] = x
 	heap.Push(&q.heap, x)
 }
 
 // Get returns the value of a key; ok is false if it has no deadline.
 func (q *Queue[K, V]) Get(key K) (value V, ok bool) {
-	if x := q.of[key]; x != nil {
+	if x := q.byKey[key]; x != nil {
 		return x.value, true
 	}
 	return value, false
@@ -45,9 +44,9 @@ func (q *Queue[K, V]) Get(key K) (value V, ok bool) {
 
 // Remove removes the deadline of a key, if there is one.
 func (q *Queue[K, V]) Remove(key K) {
-	if x := q.of[key]; x != nil {
-		delete(q.of, key)
-		heap.Remove(&q.heap, x.place)
+	if x := q.byKey[key]; x != nil {
+		delete(q.byKey, key)
+		heap.Remove(&q.heap, x.index)
 	}
 }
 
@@ -56,36 +55,36 @@ func (q *Queue[K, V]) Next() (at time.Time, ok bool) {
 	if len(q.heap) == 0 {
 		return time.Time{}, false
 	}
-	return q.heap[0].at, true
+	return q.heap[0].deadline, true
 }
 
-// Pop removes and returns the value with the earliest deadline if it is not after now.
-func (q *Queue[K, V]) Pop(now time.Time) (key K, value V, ok bool) {
-	if len(q.heap) == 0 || q.heap[0].at.After(now) {
+// PopExpired removes and returns the value with the earliest deadline if it is not after now.
+func (q *Queue[K, V]) PopExpired(now time.Time) (key K, value V, ok bool) {
+	if len(q.heap) == 0 || q.heap[0].deadline.After(now) {
 		return key, value, false
 	}
 	x := heap.Pop(&q.heap).(*item[K, V])
-	delete(q.of, x.key)
+	delete(q.byKey, x.key)
 	return x.key, x.value, true
 }
 
-// items implements heap.Interface.
-type items[K comparable, V any] []*item[K, V]
+// itemHeap implements heap.Interface.
+type itemHeap[K comparable, V any] []*item[K, V]
 
-func (h items[K, V]) Len() int           { return len(h) }
-func (h items[K, V]) Less(i, j int) bool { return h[i].at.Before(h[j].at) }
-func (h items[K, V]) Swap(i, j int) {
+func (h itemHeap[K, V]) Len() int           { return len(h) }
+func (h itemHeap[K, V]) Less(i, j int) bool { return h[i].deadline.Before(h[j].deadline) }
+func (h itemHeap[K, V]) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].place, h[j].place = i, j
+	h[i].index, h[j].index = i, j
 }
 
-func (h *items[K, V]) Push(x any) {
+func (h *itemHeap[K, V]) Push(x any) {
 	i := x.(*item[K, V])
-	i.place = len(*h)
+	i.index = len(*h)
 	*h = append(*h, i)
 }
 
-func (h *items[K, V]) Pop() any {
+func (h *itemHeap[K, V]) Pop() any {
 	old := *h
 	last := old[len(old)-1]
 	old[len(old)-1] = nil

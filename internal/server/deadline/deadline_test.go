@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestQueueEqualsASearch compares the queue with a search over all deadlines.
-func TestQueueEqualsASearch(t *testing.T) {
+// TestQueueMatchesLinearSearch compares the queue with a search over all deadlines.
+func TestQueueMatchesLinearSearch(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var q Queue[int, int]
 	all := map[int]time.Time{}
@@ -35,7 +35,7 @@ func TestQueueEqualsASearch(t *testing.T) {
 				if next, ok := q.Next(); ok != (len(all) > 0) || ok && !next.Equal(first) {
 					t.Fatalf("step %d: next is %v, %t; want %v", step, next, ok, first)
 				}
-				key, value, ok := q.Pop(now)
+				key, value, ok := q.PopExpired(now)
 				if ok != (len(all) > 0 && !first.After(now)) || ok && (!all[key].Equal(first) || value != key*2) {
 					t.Fatalf("step %d: popped %d, %d, %t", step, key, value, ok)
 				}

@@ -17,7 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-func command(t *testing.T, index uint64, c kv.Change) *raft.Log {
+func newCommandLog(t *testing.T, index uint64, c kv.Change) *raft.Log {
 	t.Helper()
 	data, err := codec.EncodeEntry(kv.TypeChange, &c)
 	if err != nil {
@@ -26,7 +26,7 @@ func command(t *testing.T, index uint64, c kv.Change) *raft.Log {
 	return &raft.Log{Index: index, Type: raft.LogCommand, Data: data}
 }
 
-func value(t *testing.T, db *store.DB, key string) string {
+func readValue(t *testing.T, db *store.DB, key string) string {
 	t.Helper()
 	tx, _ := db.Read()
 	e, _, err := kv.Get(nil, tx, key)
@@ -45,10 +45,10 @@ func TestApplyBatch(t *testing.T) {
 	got := m.ApplyBatch([]*raft.Log{
 		{Index: 3, Type: raft.LogConfiguration, Data: []byte("not for us")},
 		{Index: 4, Type: raft.LogCommand, Data: []byte{fsm.TypeNoop}},
-		command(t, 5, kv.Change{Op: kv.Set, Key: "a", Value: []byte("1")}),
+		newCommandLog(t, 5, kv.Change{Op: kv.Set, Key: "a", Value: []byte("1")}),
 		{Index: 6, Type: raft.LogCommand},
 		{Index: 7, Type: raft.LogCommand, Data: []byte{200, 1, 2}},
-		command(t, 8, kv.Change{Op: kv.SetCAS, Key: "a", Index: 99}),
+		newCommandLog(t, 8, kv.Change{Op: kv.SetCAS, Key: "a", Index: 99}),
 		{Index: 9, Type: raft.LogConfiguration},
 	})
 	for i, want := range []string{"nil", "nil", "true", "error", "error", "false", "nil"} {
@@ -63,8 +63,8 @@ func TestApplyBatch(t *testing.T) {
 			t.Errorf("entry %d gave %v, want %s", i, got[i], want)
 		}
 	}
-	if m.Applied() != 9 || value(t, db, "a") != "1" {
-		t.Errorf("applied %d, a is %q", m.Applied(), value(t, db, "a"))
+	if m.AppliedIndex() != 9 || readValue(t, db, "a") != "1" {
+		t.Errorf("applied %d, a is %q", m.AppliedIndex(), readValue(t, db, "a"))
 	}
 }
 
@@ -100,8 +100,8 @@ func TestWaitApplied(t *testing.T) {
 // sink is a snapshot sink in memory that can fail.
 type sink struct {
 	bytes.Buffer
-	err               error
-	closed, cancelled bool
+	err              error
+	closed, canceled bool
 }
 
 func (s *sink) Write(b []byte) (int, error) {
@@ -111,19 +111,19 @@ func (s *sink) Write(b []byte) (int, error) {
 	return s.Buffer.Write(b)
 }
 func (s *sink) Close() error  { s.closed = true; return nil }
-func (s *sink) Cancel() error { s.cancelled = true; return nil }
+func (s *sink) Cancel() error { s.canceled = true; return nil }
 func (s *sink) ID() string    { return "test" }
 
 func TestSnapshotAndRestore(t *testing.T) {
 	db := storetest.Open(t, kv.Module())
 	m := fsm.New(db)
-	m.Apply(command(t, 5, kv.Change{Op: kv.Set, Key: "a", Value: []byte("1")}))
+	m.Apply(newCommandLog(t, 5, kv.Change{Op: kv.Set, Key: "a", Value: []byte("1")}))
 	snap, err := m.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Later entries are not part of the snapshot.
-	m.Apply(command(t, 6, kv.Change{Op: kv.Set, Key: "a", Value: []byte("2")}))
+	m.Apply(newCommandLog(t, 6, kv.Change{Op: kv.Set, Key: "a", Value: []byte("2")}))
 	var s sink
 	if err := snap.Persist(&s); err != nil || !s.closed {
 		t.Fatalf("persist: %v, closed %v", err, s.closed)
@@ -137,18 +137,18 @@ func TestSnapshotAndRestore(t *testing.T) {
 			t.Fatalf("cut at byte %d of %d: no error", n, len(good))
 		}
 	}
-	if m2.Applied() != 0 {
-		t.Errorf("a refused restore moved the applied index to %d", m2.Applied())
+	if m2.AppliedIndex() != 0 {
+		t.Errorf("a refused restore moved the applied index to %d", m2.AppliedIndex())
 	}
 	if err := m2.Restore(io.NopCloser(bytes.NewReader(good))); err != nil {
 		t.Fatal(err)
 	}
-	if m2.Applied() != 5 || value(t, db2, "a") != "1" {
-		t.Errorf("applied %d, a is %q", m2.Applied(), value(t, db2, "a"))
+	if m2.AppliedIndex() != 5 || readValue(t, db2, "a") != "1" {
+		t.Errorf("applied %d, a is %q", m2.AppliedIndex(), readValue(t, db2, "a"))
 	}
 	full := &sink{err: errors.New("disk full")}
-	if err := snap.Persist(full); !errors.Is(err, full.err) || !full.cancelled {
-		t.Errorf("a full disk gave %v, cancelled %v", err, full.cancelled)
+	if err := snap.Persist(full); !errors.Is(err, full.err) || !full.canceled {
+		t.Errorf("a full disk gave %v, cancelled %v", err, full.canceled)
 	}
 }
 
@@ -157,12 +157,12 @@ func TestMarkEndsItsBatch(t *testing.T) {
 	db := storetest.Open(t, kv.Module())
 	m := fsm.New(db)
 	got := m.ApplyBatch([]*raft.Log{
-		command(t, 5, kv.Change{Op: kv.Set, Key: "a", Value: []byte("1")}),
+		newCommandLog(t, 5, kv.Change{Op: kv.Set, Key: "a", Value: []byte("1")}),
 		{Index: 6, Type: raft.LogCommand, Data: fsm.MarkEntry()},
-		command(t, 7, kv.Change{Op: kv.Set, Key: "a", Value: []byte("2")}),
+		newCommandLog(t, 7, kv.Change{Op: kv.Set, Key: "a", Value: []byte("2")}),
 	})
-	if got[0] != true || got[1] != nil || got[2] != true || value(t, db, "a") != "2" {
-		t.Errorf("responses %v, a is %q; want true, nil, true and 2", got, value(t, db, "a"))
+	if got[0] != true || got[1] != nil || got[2] != true || readValue(t, db, "a") != "2" {
+		t.Errorf("responses %v, a is %q; want true, nil, true and 2", got, readValue(t, db, "a"))
 	}
 	marked := m.Marked().Get()
 	if marked.Index != 6 {
@@ -171,10 +171,10 @@ func TestMarkEndsItsBatch(t *testing.T) {
 	if e, _, err := kv.Get(nil, marked.Tx, "a"); err != nil || string(e.Value) != "1" {
 		t.Errorf("at the mark a is %+v, %v; want 1", e, err)
 	}
-	if m.Drop(5); m.Marked().Get().Tx == nil {
+	if m.ReleaseMark(5); m.Marked().Get().Tx == nil {
 		t.Error("an older mark dropped the state of a newer one")
 	}
-	if m.Drop(6); m.Marked().Get().Tx != nil {
+	if m.ReleaseMark(6); m.Marked().Get().Tx != nil {
 		t.Error("the state is still held after Drop")
 	}
 }

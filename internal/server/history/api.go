@@ -16,69 +16,68 @@ import (
 // Path is the path of the route.
 const Path = "/v1/ctl/changes"
 
-// answer is the response body.
-type answer struct {
-	// Begin is the time at which the history begins; nothing is known of the time before.
+type changesResponse struct {
+	// Begin is the time at which the history begins; nothing is known about the time before.
 	Begin time.Time
 	// Now is the time of the response. With it, clients whose clock differs convert the other times.
 	Now time.Time
-	// Changes are sorted by time, the oldest first.
+	// Changes are sorted by time, oldest first.
 	Changes []Change
 }
 
-// Routes returns the route that reads the history. On a client agent r is nil: a server answers.
+// Routes returns the route that reads the history. On a client agent r is nil: a server handles the request.
 func Routes(r *Recorder) []httpapi.Route {
-	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: r.read}}
+	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: r.handleChanges}}
 }
 
-// The limits of a blocking read, as for the other routes.
+// Wait limits of a blocking query, as for the other routes.
 const (
 	defaultWait = 5 * time.Minute
 	maxWait     = 10 * time.Minute
 )
 
-// gatherTime is the time for which a blocking read waits for more changes after the first one, so
-// that many changes at once cause few responses.
-const gatherTime = 200 * time.Millisecond
+// batchDelay is how long a blocking query waits for more changes after the first one, so that a burst of changes causes
+// few responses.
+const batchDelay = 200 * time.Millisecond
 
-func (r *Recorder) read(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
+func (r *Recorder) handleChanges(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := r.cfg.Authz.Resolve(ctx, req.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	want, err := selection(req)
+	match, err := parseFilter(req)
 	if err != nil {
 		return nil, err
 	}
-	since, err := sinceOf(req.Query.Get("since"), time.Now())
+	since, err := parseSince(req.Query.Get("since"), time.Now())
 	if err != nil {
 		return nil, err
 	}
-	r.drain()
-	index, changed := r.newest.Watch()
-	// An index of another server is never equal: the client has not seen this history.
+	r.drainQueue()
+	index, changed := r.version.Watch()
+	// Another server's index is never equal: the client has not seen this history.
 	if index == req.Options.MinIndex {
 		wait := req.Options.MaxWait
 		if wait == 0 {
 			wait = defaultWait
 		}
 		if backoff.SleepUntilSignal(ctx, changed, min(wait, maxWait)) {
-			backoff.Sleep(ctx, gatherTime)
+			backoff.Sleep(ctx, batchDelay)
 		}
-		index = r.newest.Get()
+		index = r.version.Get()
 	}
-	begin, changes := r.between(since, time.Time{}, func(c *Change) bool { return req.Visible(c.visible(auth)) && want(c) })
+	begin, changes := r.changesBetween(since, time.Time{}, func(c *Change) bool { return req.Visible(c.isVisibleTo(auth)) && match(c) })
 	return &httpapi.Response{
 		Meta: &query.Meta{Index: index, KnownLeader: r.cfg.Raft.Leadership().Get().LeaderID != ""},
-		Body: answer{Begin: begin.UTC(), Now: time.Now().UTC().Truncate(time.Millisecond), Changes: changes},
+		Body: changesResponse{Begin: begin.UTC(), Now: time.Now().UTC().Truncate(time.Millisecond), Changes: changes},
 	}, nil
 }
 
 // kinds lists the valid values of ?kind.
 var kinds = []string{Health, Service, Member, Leader, Configuration}
 
-// selection returns the filter that the parameters kind, node and service describe.
-func selection(req *httpapi.Request) (func(*Change) bool, error) {
+// parseFilter returns the filter that the parameters kind, node and service describe.
+func parseFilter(req *httpapi.Request) (func(*Change) bool, error) {
 	var wanted []string
 	for _, list := range req.Query["kind"] {
 		wanted = append(wanted, strings.Split(list, ",")...)
@@ -96,8 +95,8 @@ func selection(req *httpapi.Request) (func(*Change) bool, error) {
 	}, nil
 }
 
-// sinceOf parses a duration before now or a time; "" is the zero time.
-func sinceOf(text string, now time.Time) (time.Time, error) {
+// parseSince parses a duration before now or a time; "" is the zero time.
+func parseSince(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}

@@ -19,10 +19,9 @@ const (
 	Service = "service"
 	// Member is a change of a member of the gossip pool: alive, leaving, left or failed.
 	Member = "member"
-	// Leader is a server that became the leader, or stopped leading.
+	// Leader is a server that gained or lost leadership.
 	Leader = "leader"
-	// Configuration is a server that was added to the Raft configuration, removed from it, or
-	// gained or lost its vote.
+	// Configuration is a server that was added to the Raft configuration, removed from it, promoted or demoted.
 	Configuration = "configuration"
 )
 
@@ -44,8 +43,8 @@ type Change struct {
 	Reason string `msg:"r,omitempty" json:",omitempty"`
 }
 
-// object returns the key of the object that changed.
-func (c *Change) object() string {
+// objectKey returns the key of the object that changed.
+func (c *Change) objectKey() string {
 	id := c.Check
 	if c.Kind == Service {
 		id = c.ServiceID
@@ -53,26 +52,26 @@ func (c *Change) object() string {
 	return strings.ToLower(c.Node) + "/" + id
 }
 
-// visible reports whether a token may see the change.
-func (c *Change) visible(auth authz.Authorizer) bool {
+// isVisibleTo reports whether auth is allowed to read the change.
+func (c *Change) isVisibleTo(auth authz.Authorizer) bool {
 	if c.Kind == Configuration {
 		return auth.Allow(authz.Operator, "", authz.Read)
 	}
 	return auth.Allow(authz.Node, c.Node, authz.Read) && (c.Service == "" || auth.Allow(authz.Service, c.Service, authz.Read))
 }
 
-// request is the request of a server for the history of another one.
-type request struct {
+// transferRequest requests another server's history.
+type transferRequest struct {
 	// From and To limit the time of the changes; a zero From has no limit.
 	From time.Time `msg:"f"`
 	To   time.Time `msg:"t"`
 }
 
-// part is a part of the response. The first one has no changes.
-type part struct {
+// transferChunk is one message of the response. The first one has no changes.
+type transferChunk struct {
 	// Begin is the time at which the server's history begins.
 	Begin   time.Time `msg:"b"`
 	Changes []Change  `msg:"c"`
 }
 
-var transfer = rpc.Stream[request, part]{Name: "history.read"}
+var transferStream = rpc.Stream[transferRequest, transferChunk]{Name: "history.read"}

@@ -179,7 +179,7 @@ func (z *Change) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *part) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *transferChunk) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
 	// string "b"
@@ -199,7 +199,7 @@ func (z *part) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *part) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *transferChunk) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -254,7 +254,7 @@ func (z *part) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *part) Msgsize() (s int) {
+func (z *transferChunk) Msgsize() (s int) {
 	s = 1 + 2 + msgp.TimeSize + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Changes {
 		s += z.Changes[za0001].Msgsize()
@@ -263,7 +263,7 @@ func (z *part) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z request) MarshalMsg(b []byte) (o []byte, err error) {
+func (z transferRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
 	// string "f"
@@ -276,7 +276,7 @@ func (z request) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *request) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *transferRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -318,7 +318,7 @@ func (z *request) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z request) Msgsize() (s int) {
+func (z transferRequest) Msgsize() (s int) {
 	s = 1 + 2 + msgp.TimeSize + 2 + msgp.TimeSize
 	return
 }

@@ -12,7 +12,7 @@ import (
 const (
 	// MaxAge is the age at which changes are deleted.
 	MaxAge = 24 * time.Hour
-	// MaxHealth is the number of changes of checks, and MaxOther that of each other kind.
+	// MaxHealth is the maximum number of check changes, and MaxOther that of each other kind.
 	MaxHealth = 16384
 	MaxOther  = 4096
 )
@@ -22,21 +22,21 @@ const maxReason = 240
 
 // history contains the changes that a server knows. All methods may be called concurrently.
 type history struct {
-	// newest changes with every change. It begins with the time of the start, so that the indexes of
-	// two servers differ: a client that waits for a change may ask another server each time.
-	newest watchable.Value[uint64]
+	// version increases with every change. It is initialized from the start time, so that the indexes of two servers
+	// differ: a client that waits for a change may query a different server each time.
+	version watchable.Value[uint64]
 
 	mu    sync.Mutex
 	begin time.Time
-	kinds map[string]*log
+	kinds map[string]*changeLog
 }
 
 func newHistory(now time.Time) *history {
-	h := &history{begin: now, kinds: map[string]*log{Health: newLog(MaxHealth)}}
+	h := &history{begin: now, kinds: map[string]*changeLog{Health: newChangeLog(MaxHealth)}}
 	for _, kind := range []string{Service, Member, Leader, Configuration} {
-		h.kinds[kind] = newLog(MaxOther)
+		h.kinds[kind] = newChangeLog(MaxOther)
 	}
-	h.newest.Set(uint64(now.UnixMicro()))
+	h.version.Set(uint64(now.UnixMicro()))
 	return h
 }
 
@@ -53,20 +53,20 @@ func (h *history) add(changes ...Change) {
 		}
 	}
 	if added {
-		h.newest.Update(func(n uint64) uint64 { return n + 1 })
+		h.version.Update(func(n uint64) uint64 { return n + 1 })
 	}
 }
 
-// merge adds changes that another server recorded, the oldest first, to those of this server.
+// merge adds changes that another server recorded, given oldest first, to those of this server.
 func (h *history) merge(changes []Change) {
-	// The newest first: a change is a duplicate if its neighbour has the same state, so the changes
-	// after it must already be present.
+	// Newest first: a change is a duplicate if its neighbor has the same state, so the changes after it must already be
+	// present.
 	slices.Reverse(changes)
 	h.add(changes...)
 }
 
-// extend records that the history begins earlier, because another server's was added.
-func (h *history) extend(begin time.Time) {
+// extendBegin moves the start of the history back to begin, after another server's history was merged.
+func (h *history) extendBegin(begin time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if begin.Before(h.begin) {
@@ -74,21 +74,20 @@ func (h *history) extend(begin time.Time) {
 	}
 }
 
-// expire deletes changes before a time.
-func (h *history) expire(before time.Time) {
+func (h *history) deleteBefore(before time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, l := range h.kinds {
-		l.expire(before)
+		l.deleteBefore(before)
 	}
 	if h.begin.Before(before) {
 		h.begin = before
 	}
 }
 
-// between returns the changes from one time to another for which want returns true, the oldest
-// first, and the time at which the history begins. A zero to has no limit.
-func (h *history) between(from, to time.Time, want func(*Change) bool) (begin time.Time, found []Change) {
+// changesBetween returns the matching changes in a time range, oldest first, and the time at which the history begins.
+// A zero to means no limit.
+func (h *history) changesBetween(from, to time.Time, match func(*Change) bool) (begin time.Time, found []Change) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	found = []Change{}
@@ -96,7 +95,7 @@ func (h *history) between(from, to time.Time, want func(*Change) bool) (begin ti
 		for _, o := range l.objects {
 			for i := range o.changes {
 				c := &o.changes[i]
-				if !c.Time.Before(from) && (to.IsZero() || !c.Time.After(to)) && want(c) {
+				if !c.Time.Before(from) && (to.IsZero() || !c.Time.After(to)) && match(c) {
 					found = append(found, *c)
 				}
 			}

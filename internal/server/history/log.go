@@ -6,34 +6,36 @@ import (
 	"time"
 )
 
-// log contains the changes of one kind. If there are more than limit, it removes the oldest change
+// changeLog contains the changes of one kind. If there are more than limit, it removes the oldest change
 // of the object that has the most: thousands of changes of flapping checks never replace the only
 // change of another check.
-type log struct {
+type changeLog struct {
 	limit   int
 	total   int
-	objects map[string]*object
-	most    byCount
+	objects map[string]*objectHistory
+	byCount objectHeap
 }
 
-// object contains the changes of one object, the oldest first.
-type object struct {
-	key     string
-	changes []Change
-	place   int // in log.most
+// objectHistory contains the changes of one object, oldest first.
+type objectHistory struct {
+	key       string
+	changes   []Change
+	heapIndex int // in changeLog.byCount
 }
 
-func newLog(limit int) *log { return &log{limit: limit, objects: map[string]*object{}} }
+func newChangeLog(limit int) *changeLog {
+	return &changeLog{limit: limit, objects: map[string]*objectHistory{}}
+}
 
 // add inserts c at its time. It returns false if c is a duplicate: the object already had the state
 // c.After at that time, because two servers recorded the same change.
-func (l *log) add(c Change) bool {
-	key := c.object()
+func (l *changeLog) add(c Change) bool {
+	key := c.objectKey()
 	o := l.objects[key]
 	if o == nil {
-		o = &object{key: key}
+		o = &objectHistory{key: key}
 		l.objects[key] = o
-		heap.Push(&l.most, o)
+		heap.Push(&l.byCount, o)
 	}
 	i := len(o.changes)
 	for i > 0 && o.changes[i-1].Time.After(c.Time) {
@@ -48,48 +50,47 @@ func (l *log) add(c Change) bool {
 		o.changes = slices.Insert(o.changes, i, c)
 		l.total++
 	}
-	heap.Fix(&l.most, o.place)
+	heap.Fix(&l.byCount, o.heapIndex)
 	for l.total > l.limit {
-		l.drop(l.most[0], 1)
+		l.dropOldest(l.byCount[0], 1)
 	}
 	return true
 }
 
-// drop removes the n oldest changes of o.
-func (l *log) drop(o *object, n int) {
+// dropOldest removes the n oldest changes of o.
+func (l *changeLog) dropOldest(o *objectHistory, n int) {
 	l.total -= n
 	if n == len(o.changes) {
-		heap.Remove(&l.most, o.place)
+		heap.Remove(&l.byCount, o.heapIndex)
 		delete(l.objects, o.key)
 		return
 	}
 	clear(o.changes[:n])
 	o.changes = o.changes[n:] // appending copies them to a new array now and then
-	heap.Fix(&l.most, o.place)
+	heap.Fix(&l.byCount, o.heapIndex)
 }
 
-// expire removes the changes before a time.
-func (l *log) expire(before time.Time) {
+func (l *changeLog) deleteBefore(before time.Time) {
 	for _, o := range l.objects {
 		n := 0
 		for n < len(o.changes) && o.changes[n].Time.Before(before) {
 			n++
 		}
 		if n > 0 {
-			l.drop(o, n)
+			l.dropOldest(o, n)
 		}
 	}
 }
 
-// byCount is a heap of objects: the one with the most changes first, and among equals the one with
+// objectHeap is a heap of objects: the one with the most changes first, and among equals the one with
 // the oldest change.
-type byCount []*object
+type objectHeap []*objectHistory
 
 // Len implements heap.Interface.
-func (b byCount) Len() int { return len(b) }
+func (b objectHeap) Len() int { return len(b) }
 
 // Less implements heap.Interface.
-func (b byCount) Less(i, j int) bool {
+func (b objectHeap) Less(i, j int) bool {
 	x, y := b[i].changes, b[j].changes
 	if len(x) != len(y) || len(x) == 0 {
 		return len(x) > len(y)
@@ -98,20 +99,20 @@ func (b byCount) Less(i, j int) bool {
 }
 
 // Swap implements heap.Interface.
-func (b byCount) Swap(i, j int) {
+func (b objectHeap) Swap(i, j int) {
 	b[i], b[j] = b[j], b[i]
-	b[i].place, b[j].place = i, j
+	b[i].heapIndex, b[j].heapIndex = i, j
 }
 
 // Push implements heap.Interface.
-func (b *byCount) Push(x any) {
-	o := x.(*object)
-	o.place = len(*b)
+func (b *objectHeap) Push(x any) {
+	o := x.(*objectHistory)
+	o.heapIndex = len(*b)
 	*b = append(*b, o)
 }
 
 // Pop implements heap.Interface.
-func (b *byCount) Pop() any {
+func (b *objectHeap) Pop() any {
 	last := len(*b) - 1
 	o := (*b)[last]
 	(*b)[last] = nil

@@ -9,13 +9,13 @@ import (
 
 var start = time.Date(2026, 1, 31, 8, 0, 0, 0, time.UTC)
 
-// check returns a change of a check, some seconds after start.
-func check(name string, second int, after string) Change {
+// checkChange returns a change of a check, some seconds after start.
+func checkChange(name string, second int, after string) Change {
 	return Change{Time: start.Add(time.Duration(second) * time.Second), Kind: Health, Node: "n1", Check: name, After: after}
 }
 
-func states(h *history) (list []string) {
-	_, changes := h.between(time.Time{}, time.Time{}, func(*Change) bool { return true })
+func formatStates(h *history) (list []string) {
+	_, changes := h.changesBetween(time.Time{}, time.Time{}, func(*Change) bool { return true })
 	for _, c := range changes {
 		list = append(list, fmt.Sprintf("%d %s %s", int(c.Time.Sub(start).Seconds()), c.Check, c.After))
 	}
@@ -26,14 +26,14 @@ func states(h *history) (list []string) {
 // far more changes of flapping checks than there is room for.
 func TestFlappingChecksReplaceNothingElse(t *testing.T) {
 	h := newHistory(start)
-	h.add(check("calm", 0, "critical"), Change{Time: start, Kind: Member, Node: "n2", After: "failed"})
+	h.add(checkChange("calm", 0, "critical"), Change{Time: start, Kind: Member, Node: "n2", After: "failed"})
 	const flapping = 5000
 	for second := 1; second <= 10; second++ {
 		for i := range flapping {
-			h.add(check(fmt.Sprint("flapping", i), second, []string{"passing", "critical"}[second%2]))
+			h.add(checkChange(fmt.Sprint("flapping", i), second, []string{"passing", "critical"}[second%2]))
 		}
 	}
-	_, changes := h.between(time.Time{}, time.Time{}, func(*Change) bool { return true })
+	_, changes := h.changesBetween(time.Time{}, time.Time{}, func(*Change) bool { return true })
 	if len(changes) != MaxHealth+1 {
 		t.Errorf("%d changes are kept, want %d and that of the member", len(changes), MaxHealth)
 	}
@@ -57,8 +57,8 @@ func TestFlappingChecksReplaceNothingElse(t *testing.T) {
 // TestChangesOfTwoServersAreMerged adds the same changes as two servers recorded them, with clocks that
 // differ by a second: the other server's before or after its own.
 func TestChangesOfTwoServersAreMerged(t *testing.T) {
-	own := []Change{check("a", 10, "critical"), check("a", 20, "passing")}
-	other := []Change{check("a", 1, "critical"), check("a", 5, "passing"), check("a", 11, "critical"), check("a", 21, "passing")}
+	own := []Change{checkChange("a", 10, "critical"), checkChange("a", 20, "passing")}
+	other := []Change{checkChange("a", 1, "critical"), checkChange("a", 5, "passing"), checkChange("a", 11, "critical"), checkChange("a", 21, "passing")}
 	want := []string{"1 a critical", "5 a passing", "10 a critical", "20 a passing"}
 	for _, ownFirst := range []bool{true, false} {
 		h := newHistory(start)
@@ -69,7 +69,7 @@ func TestChangesOfTwoServersAreMerged(t *testing.T) {
 		if !ownFirst {
 			h.add(own...)
 		}
-		if got := states(h); !slices.Equal(got, want) {
+		if got := formatStates(h); !slices.Equal(got, want) {
 			t.Errorf("own changes first: %t: got %q, want %q", ownFirst, got, want)
 		}
 	}
@@ -77,15 +77,15 @@ func TestChangesOfTwoServersAreMerged(t *testing.T) {
 
 func TestExpire(t *testing.T) {
 	h := newHistory(start)
-	h.add(check("old", 1, "critical"), check("both", 1, "critical"), check("both", 3, "passing"))
-	h.expire(start.Add(2 * time.Second))
-	if got, want := states(h), []string{"3 both passing"}; !slices.Equal(got, want) {
+	h.add(checkChange("old", 1, "critical"), checkChange("both", 1, "critical"), checkChange("both", 3, "passing"))
+	h.deleteBefore(start.Add(2 * time.Second))
+	if got, want := formatStates(h), []string{"3 both passing"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if want := start.Add(2 * time.Second); h.begin != want {
 		t.Errorf("the history begins at %v, want %v", h.begin, want)
 	}
-	if l := h.kinds[Health]; l.total != 1 || len(l.objects) != 1 || len(l.most) != 1 {
-		t.Errorf("%d changes of %d objects, %d in the heap, want one each", l.total, len(l.objects), len(l.most))
+	if l := h.kinds[Health]; l.total != 1 || len(l.objects) != 1 || len(l.byCount) != 1 {
+		t.Errorf("%d changes of %d objects, %d in the heap, want one each", l.total, len(l.objects), len(l.byCount))
 	}
 }

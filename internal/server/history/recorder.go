@@ -37,8 +37,8 @@ type Config struct {
 	Authz  authz.Resolver
 	Logger *slog.Logger
 	State  State
-	// ReadBarrier waits until the state contains all writes that were acknowledged before the call.
-	// It fails without a leader.
+	// ReadBarrier waits until the state contains all writes that were acknowledged before the call. It fails without a
+	// leader.
 	ReadBarrier func(ctx context.Context) error
 	Raft        Raft
 	// Members returns the members of the LAN pool, and a channel that is closed when they change.
@@ -52,10 +52,10 @@ type Recorder struct {
 	*history
 	started time.Time
 	missed  gap
-	queue   queue
-	// ask requests the history of the server at addr and calls receive with each part.
-	ask     func(ctx context.Context, addr string, req *request, receive func(*part) error) error
-	applied time.Time // when the last commit was applied; only for committed
+	queue   changeQueue
+	// fetchHistory requests the history of the server at addr and calls receive with each chunk.
+	fetchHistory func(ctx context.Context, addr string, req *transferRequest, receive func(*transferChunk) error) error
+	lastApplied  time.Time // when the last commit was applied; used only by onCommit
 }
 
 // New returns a Recorder that is not running yet.
@@ -63,85 +63,85 @@ func New(cfg Config) *Recorder {
 	now := time.Now()
 	r := &Recorder{cfg: cfg, history: newHistory(now), started: now, missed: gap{wake: make(chan struct{}, 1)}}
 	r.queue.wake = make(chan struct{}, 1)
-	r.ask = func(ctx context.Context, addr string, req *request, receive func(*part) error) error {
-		return rpc.Open(ctx, cfg.Pool, addr, transfer, req, receive)
+	r.fetchHistory = func(ctx context.Context, addr string, req *transferRequest, receive func(*transferChunk) error) error {
+		return rpc.Open(ctx, cfg.Pool, addr, transferStream, req, receive)
 	}
-	r.missed.add(time.Time{}, now)
+	r.missed.extendAndSignal(time.Time{}, now)
 	return r
 }
 
-// pause is the interval at which the Raft configuration is read, which has no signal, and the
-// interval between attempts to obtain the history of another server.
-const pause = 2 * time.Second
+// pollInterval is the interval at which the Raft configuration, which cannot be watched, is polled, and the interval
+// between attempts to fetch another server's history.
+const pollInterval = 2 * time.Second
 
-// barrierPause is the interval between attempts to complete the state while there is no leader. Changes
-// in this time are missing if all servers have just started.
-const barrierPause = 100 * time.Millisecond
+// barrierRetryInterval is the interval between read barrier attempts while there is no leader. Changes in this time are
+// missing if all servers have just started.
+const barrierRetryInterval = 100 * time.Millisecond
 
-// expirePause is the interval at which old changes are deleted.
-const expirePause = 10 * time.Minute
+// expireInterval is the interval at which old changes are deleted.
+const expireInterval = 10 * time.Minute
 
-// Run records changes until ctx ends. It returns nil.
+// Run records changes until ctx is canceled. It returns nil.
 func (r *Recorder) Run(ctx context.Context, ready func()) error {
 	ready()
-	var parts sync.WaitGroup
-	defer parts.Wait()
-	parts.Go(func() { r.followState(ctx) })
-	parts.Go(func() { r.followMembers(ctx) })
-	parts.Go(func() { r.followLeader(ctx) })
-	parts.Go(func() { r.obtain(ctx) })
-	parts.Go(func() {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { r.watchState(ctx) })
+	wg.Go(func() { r.watchMembers(ctx) })
+	wg.Go(func() { r.watchLeader(ctx) })
+	wg.Go(func() { r.backfillGaps(ctx) })
+	wg.Go(func() {
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-r.queue.wake:
-				r.drain()
+				r.drainQueue()
 			}
 		}
 	})
-	for backoff.Sleep(ctx, expirePause) {
-		r.expire(time.Now().Add(-MaxAge))
+	for backoff.Sleep(ctx, expireInterval) {
+		r.deleteBefore(time.Now().Add(-MaxAge))
 	}
 	return nil
 }
 
-// followState records changes of the state and of the Raft configuration as soon as they are
-// complete: while a server starts, it applies entries of its log that are old.
-func (r *Recorder) followState(ctx context.Context) {
+// watchState records changes of the state and of the Raft configuration once the server has caught up: while it starts,
+// it replays old log entries.
+func (r *Recorder) watchState(ctx context.Context) {
 	for r.cfg.ReadBarrier(ctx) != nil {
-		if !backoff.Sleep(ctx, barrierPause) {
+		if !backoff.Sleep(ctx, barrierRetryInterval) {
 			return
 		}
 	}
-	r.applied = time.Now()
-	_, stop := r.cfg.State.Subscribe(r.committed)
+	r.lastApplied = time.Now()
+	_, stop := r.cfg.State.Subscribe(r.onCommit)
 	defer stop()
-	r.missed.add(r.started, time.Now())
-	r.followConfiguration(ctx)
+	r.missed.extendAndSignal(r.started, time.Now())
+	r.watchConfiguration(ctx)
 }
 
-// committed is called by the goroutine that applies the log.
-func (r *Recorder) committed(c store.Commit) {
+// onCommit is called by the goroutine that applies the log.
+func (r *Recorder) onCommit(c store.Commit) {
 	now := time.Now()
 	if c.Restored {
 		// The server was so far behind that the leader sent a snapshot instead of the log.
-		r.missed.add(r.applied, now)
+		r.missed.extendAndSignal(r.lastApplied, now)
 	}
-	r.applied = now
+	r.lastApplied = now
 	var list []Change
 	for _, change := range c.Changes {
 		switch change.Table {
 		case catalog.TableChecks:
 			before, _ := change.Before.(*catalog.Check)
 			after, _ := change.After.(*catalog.Check)
-			if found, ok := ofCheck(before, after, now); ok {
+			if found, ok := diffCheck(before, after, now); ok {
 				list = append(list, found)
 			}
 		case catalog.TableServices:
 			before, _ := change.Before.(*catalog.Service)
 			after, _ := change.After.(*catalog.Service)
-			if found, ok := ofService(before, after, now); ok {
+			if found, ok := diffService(before, after, now); ok {
 				list = append(list, found)
 			}
 		}
@@ -151,9 +151,9 @@ func (r *Recorder) committed(c store.Commit) {
 	}
 }
 
-// queue contains changes of the state that are not in the history yet: the goroutine that applies the
+// changeQueue contains changes of the state that are not in the history yet: the goroutine that applies the
 // log must not wait until a request has read the history.
-type queue struct {
+type changeQueue struct {
 	wake     chan struct{}
 	draining sync.Mutex // held while changes are moved, so that they keep their order
 
@@ -161,7 +161,7 @@ type queue struct {
 	changes []Change
 }
 
-func (q *queue) add(changes []Change) {
+func (q *changeQueue) add(changes []Change) {
 	q.mu.Lock()
 	q.changes = append(q.changes, changes...)
 	q.mu.Unlock()
@@ -171,8 +171,8 @@ func (q *queue) add(changes []Change) {
 	}
 }
 
-// drain moves all changes of the queue into the history.
-func (r *Recorder) drain() {
+// drainQueue moves all queued changes into the history.
+func (r *Recorder) drainQueue() {
 	q := &r.queue
 	q.draining.Lock()
 	defer q.draining.Unlock()
@@ -187,19 +187,19 @@ func (r *Recorder) drain() {
 
 // The states of objects other than checks.
 const (
-	registered  = "registered"
-	leads       = "leader"
-	voter       = "voter"
-	nonVoter    = "non-voter"
-	maintenance = "maintenance"
+	stateRegistered  = "registered"
+	stateLeader      = "leader"
+	stateVoter       = "voter"
+	stateNonVoter    = "non-voter"
+	stateMaintenance = "maintenance"
 )
 
-// maxLate is the time after which a commit counts as late: the server was cut off from the leader. Its
+// maxCommitDelay is the delay after which a commit counts as late: the server was partitioned from the leader. Its
 // changes then have the time at which the leader recorded them.
-const maxLate = 5 * time.Second
+const maxCommitDelay = 5 * time.Second
 
-// ofCheck returns the change between two versions of a check, of which one may be nil.
-func ofCheck(before, after *catalog.Check, now time.Time) (Change, bool) {
+// diffCheck returns the change between two versions of a check, of which one may be nil.
+func diffCheck(before, after *catalog.Check, now time.Time) (Change, bool) {
 	c := after
 	if c == nil {
 		c = before
@@ -212,12 +212,12 @@ func ofCheck(before, after *catalog.Check, now time.Time) (Change, bool) {
 		// because a server that restarts finds all members as if they were new.
 		return Change{Time: now, Kind: Member, Node: c.Node, After: gossip.StatusAlive.String()}, before == nil && after.Status == catalog.Passing
 	}
-	was, is := stateOf(before), stateOf(after)
+	was, is := checkState(before), checkState(after)
 	if was == is || was == "" && is == catalog.Passing || was == catalog.Passing && is == "" {
 		return Change{}, false
 	}
 	if after != nil && after.Since > 0 {
-		if since := time.Unix(after.Since, 0); now.Sub(since) > maxLate {
+		if since := time.Unix(after.Since, 0); now.Sub(since) > maxCommitDelay {
 			now = since
 		}
 	}
@@ -235,28 +235,28 @@ func ofCheck(before, after *catalog.Check, now time.Time) (Change, bool) {
 	switch {
 	case after == nil:
 	case after.IsMaintenance():
-		found.Reason = reason(after.Notes)
+		found.Reason = truncateReason(after.Notes)
 	default:
-		found.Reason = reason(after.Output)
+		found.Reason = truncateReason(after.Output)
 	}
 	return found, true
 }
 
-// stateOf returns the state of a check, or "" for nil.
-func stateOf(c *catalog.Check) string {
+// checkState returns the state of a check, or "" for nil.
+func checkState(c *catalog.Check) string {
 	switch {
 	case c == nil:
 		return ""
 	case c.IsMaintenance() && c.Status != catalog.Passing:
-		return maintenance
+		return stateMaintenance
 	default:
 		return c.Status
 	}
 }
 
-// reason returns the first line of text that is not empty, with at most maxReason bytes. It is a copy, so
+// truncateReason returns the first line of text that is not empty, with at most maxReason bytes. It is a copy, so
 // that the history does not keep the whole text in memory.
-func reason(text string) string {
+func truncateReason(text string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if len(line) > maxReason {
 		end := maxReason
@@ -268,20 +268,20 @@ func reason(text string) string {
 	return strings.Clone(strings.TrimSpace(line))
 }
 
-// ofService returns the change between two versions of an instance, of which one may be nil.
-func ofService(before, after *catalog.Service, now time.Time) (Change, bool) {
+// diffService returns the change between two versions of an instance, of which one may be nil.
+func diffService(before, after *catalog.Service, now time.Time) (Change, bool) {
 	switch {
 	case before == nil && after != nil:
-		return Change{Time: now, Kind: Service, Node: after.Node, Service: after.Service, ServiceID: after.ID, After: registered}, true
+		return Change{Time: now, Kind: Service, Node: after.Node, Service: after.Service, ServiceID: after.ID, After: stateRegistered}, true
 	case before != nil && after == nil:
-		return Change{Time: now, Kind: Service, Node: before.Node, Service: before.Service, ServiceID: before.ID, Before: registered}, true
+		return Change{Time: now, Kind: Service, Node: before.Node, Service: before.Service, ServiceID: before.ID, Before: stateRegistered}, true
 	}
 	return Change{}, false
 }
 
-// followMembers records changes of members. A member that this server sees for the first time is no
-// change: see ofCheck.
-func (r *Recorder) followMembers(ctx context.Context) {
+// watchMembers records member changes. A member that this server sees for the first time is not a change: see
+// diffCheck.
+func (r *Recorder) watchMembers(ctx context.Context) {
 	states := map[string]gossip.Status{}
 	for {
 		members, changed := r.cfg.Members()
@@ -306,8 +306,7 @@ func (r *Recorder) followMembers(ctx context.Context) {
 	}
 }
 
-// names returns the node names of servers by their Raft id.
-func (r *Recorder) names() map[string]string {
+func (r *Recorder) serverNamesByRaftID() map[string]string {
 	names := map[string]string{}
 	members, _ := r.cfg.Members()
 	for _, m := range members {
@@ -318,28 +317,27 @@ func (r *Recorder) names() map[string]string {
 	return names
 }
 
-// followLeader records changes of the leader. A leader that was elected before this server started is
-// no change.
-func (r *Recorder) followLeader(ctx context.Context) {
+// watchLeader records leader changes. A leader that was elected before this server started is not a change.
+func (r *Recorder) watchLeader(ctx context.Context) {
 	last, first := "", true
 	for {
 		l, changed := r.cfg.Raft.Leadership().Watch()
 		name := ""
 		if l.LeaderID != "" {
-			name = r.names()[l.LeaderID]
+			name = r.serverNamesByRaftID()[l.LeaderID]
 		}
 		if name != last && (name != "" || l.LeaderID == "") {
 			if last != "" {
-				r.add(Change{Time: l.Since, Kind: Leader, Node: last, Before: leads})
+				r.add(Change{Time: l.Since, Kind: Leader, Node: last, Before: stateLeader})
 			}
 			if name != "" && (!first || l.IsLeader) {
-				r.add(Change{Time: l.Since, Kind: Leader, Node: name, After: leads})
+				r.add(Change{Time: l.Since, Kind: Leader, Node: name, After: stateLeader})
 			}
 			last, first = name, false
 		}
-		wait := expirePause
+		wait := expireInterval
 		if l.LeaderID != "" && name == "" {
-			wait = pause // gossip does not know the leader yet
+			wait = pollInterval // gossip does not know the leader yet
 		}
 		if backoff.SleepUntilSignal(ctx, changed, wait); ctx.Err() != nil {
 			return
@@ -347,20 +345,20 @@ func (r *Recorder) followLeader(ctx context.Context) {
 	}
 }
 
-// followConfiguration records changes of the Raft configuration. The first one is no change.
-func (r *Recorder) followConfiguration(ctx context.Context) {
+// watchConfiguration records changes of the Raft configuration. The initial configuration is not a change.
+func (r *Recorder) watchConfiguration(ctx context.Context) {
 	type server struct{ name, vote string }
 	var last map[string]server
 	for {
 		servers, _, err := r.cfg.Raft.Configuration()
 		if err == nil && len(servers) > 0 {
-			now, names := time.Now(), r.names()
+			now, names := time.Now(), r.serverNamesByRaftID()
 			current := make(map[string]server, len(servers))
 			for _, s := range servers {
 				was := last[s.ID]
-				is := server{name: cmp.Or(names[s.ID], was.name, s.Address), vote: nonVoter}
+				is := server{name: cmp.Or(names[s.ID], was.name, s.Address), vote: stateNonVoter}
 				if s.Voter {
-					is.vote = voter
+					is.vote = stateVoter
 				}
 				current[s.ID] = is
 				if last != nil && was.vote != is.vote {
@@ -374,7 +372,7 @@ func (r *Recorder) followConfiguration(ctx context.Context) {
 			}
 			last = current
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return
 		}
 	}

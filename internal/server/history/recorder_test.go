@@ -27,8 +27,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// cluster is the environment of a recorder: a state, a Raft configuration and a gossip pool.
-type cluster struct {
+// fakeCluster is the environment of a recorder: a state, a Raft configuration and a gossip pool.
+type fakeCluster struct {
 	t       *testing.T
 	db      *store.DB
 	index   store.Index
@@ -41,54 +41,54 @@ type cluster struct {
 	others map[string]*Recorder
 }
 
-// ask is Recorder.ask without a network.
-func (c *cluster) ask(ctx context.Context, addr string, req *request, receive func(*part) error) error {
+// fetchHistory is Recorder.fetchHistory without a network.
+func (c *fakeCluster) fetchHistory(ctx context.Context, addr string, req *transferRequest, receive func(*transferChunk) error) error {
 	c.mu.Lock()
 	other := c.others[addr]
 	c.mu.Unlock()
 	if other == nil {
 		return errors.New("connection refused")
 	}
-	return other.send(ctx, req, receive)
+	return other.sendHistory(ctx, req, receive)
 }
 
-func (c *cluster) Leadership() *watchable.Value[consensus.Leadership] { return &c.leader }
+func (c *fakeCluster) Leadership() *watchable.Value[consensus.Leadership] { return &c.leader }
 
-func (c *cluster) Configuration() ([]consensus.Server, uint64, error) {
+func (c *fakeCluster) Configuration() ([]consensus.Server, uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.servers, 1, nil
 }
 
-func (c *cluster) configure(servers ...consensus.Server) {
+func (c *fakeCluster) setConfiguration(servers ...consensus.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.servers = servers
 }
 
-func (c *cluster) register(r *catalog.Registration) {
+func (c *fakeCluster) applyRegistration(r *catalog.Registration) {
 	c.t.Helper()
 	c.index++
 	storetest.Apply(c.t, c.db, c.index, catalog.TypeRegister, r)
 }
 
-func (c *cluster) deregister(r *catalog.Removal) {
+func (c *fakeCluster) applyRemoval(r *catalog.Removal) {
 	c.t.Helper()
 	c.index++
 	storetest.Apply(c.t, c.db, c.index, catalog.TypeDeregister, r)
 }
 
-func member(name string, status gossip.Status) gossip.Member {
+func newMember(name string, status gossip.Status) gossip.Member {
 	return gossip.Member{Name: name, Addr: "10.0.0.1", Status: status, Tags: map[string]string{"role": "consul", "port": "8300", "id": "id-" + name}}
 }
 
-// play runs a recorder while f runs, in fake time.
-func play(t *testing.T, auth authz.Resolver, f func(c *cluster, r *Recorder)) {
+// withRecorder runs a recorder while f runs, in fake time.
+func withRecorder(t *testing.T, auth authz.Resolver, f func(c *fakeCluster, r *Recorder)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, db: storetest.Open(t, catalog.Module())}
-		c.members.Set([]gossip.Member{member("s1", gossip.StatusAlive), member("s2", gossip.StatusFailed)})
-		c.configure(consensus.Server{ID: "id-s1", Voter: true})
+		c := &fakeCluster{t: t, db: storetest.Open(t, catalog.Module())}
+		c.members.Set([]gossip.Member{newMember("s1", gossip.StatusAlive), newMember("s2", gossip.StatusFailed)})
+		c.setConfiguration(consensus.Server{ID: "id-s1", Voter: true})
 		c.leader.Set(consensus.Leadership{LeaderID: "id-s1", IsLeader: true, Since: time.Now()})
 		r := New(Config{
 			Name: "s1", Authz: auth, Logger: slog.New(slog.DiscardHandler), State: c.db, Raft: c,
@@ -97,7 +97,7 @@ func play(t *testing.T, auth authz.Resolver, f func(c *cluster, r *Recorder)) {
 				return c.members.Watch()
 			},
 		})
-		r.ask = c.ask
+		r.fetchHistory = c.fetchHistory
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { _ = r.Run(ctx, func() {}) })
@@ -109,9 +109,9 @@ func play(t *testing.T, auth authz.Resolver, f func(c *cluster, r *Recorder)) {
 	})
 }
 
-// lines returns the changes of a recorder as text.
-func lines(r *Recorder) (list []string) {
-	_, changes := r.between(time.Time{}, time.Time{}, func(*Change) bool { return true })
+// formatChanges returns the changes of a recorder as text.
+func formatChanges(r *Recorder) (list []string) {
+	_, changes := r.changesBetween(time.Time{}, time.Time{}, func(*Change) bool { return true })
 	for _, c := range changes {
 		list = append(list, strings.Join([]string{c.Kind, c.Node, c.Service, c.Check, c.Before + ">" + c.After, c.Reason}, " "))
 	}
@@ -119,40 +119,40 @@ func lines(r *Recorder) (list []string) {
 }
 
 func TestSources(t *testing.T) {
-	play(t, authz.Open{}, func(c *cluster, r *Recorder) {
+	withRecorder(t, authz.Open{}, func(c *fakeCluster, r *Recorder) {
 		node := catalog.Node{Node: "c1", Address: "10.0.0.9"}
 		checks := func(list ...*catalog.Check) {
 			c.t.Helper()
-			c.register(&catalog.Registration{Node: node, Checks: list})
+			c.applyRegistration(&catalog.Registration{Node: node, Checks: list})
 			time.Sleep(time.Second)
 		}
 		web := func(status, output string) *catalog.Check {
 			return &catalog.Check{Node: "c1", CheckID: "http", ServiceID: "web1", Status: status, Output: output}
 		}
 		checks(&catalog.Check{Node: "c1", CheckID: catalog.SerfHealth, Status: catalog.Passing})
-		c.register(&catalog.Registration{Node: node, Service: &catalog.Service{Node: "c1", ID: "web1", Service: "web"}})
+		c.applyRegistration(&catalog.Registration{Node: node, Service: &catalog.Service{Node: "c1", ID: "web1", Service: "web"}})
 		time.Sleep(time.Second)
 		checks(web(catalog.Passing, ""))
 		checks(web(catalog.Critical, "\n500 out of connections \nmore"))
 		checks(web(catalog.Critical, "another output is no change"))
 		checks(&catalog.Check{Node: "c1", CheckID: catalog.NodeMaintenance, Status: catalog.Critical, Notes: "new disk"})
-		c.deregister(&catalog.Removal{Node: "c1", CheckID: catalog.NodeMaintenance})
+		c.applyRemoval(&catalog.Removal{Node: "c1", CheckID: catalog.NodeMaintenance})
 		time.Sleep(time.Second)
-		c.deregister(&catalog.Removal{Node: "c1", ServiceID: "web1"})
+		c.applyRemoval(&catalog.Removal{Node: "c1", ServiceID: "web1"})
 		time.Sleep(time.Second)
 
-		c.members.Set([]gossip.Member{member("s1", gossip.StatusAlive), member("s2", gossip.StatusAlive), member("s3", gossip.StatusAlive)})
+		c.members.Set([]gossip.Member{newMember("s1", gossip.StatusAlive), newMember("s2", gossip.StatusAlive), newMember("s3", gossip.StatusAlive)})
 		synctest.Wait()
-		c.members.Set([]gossip.Member{member("s1", gossip.StatusAlive), member("s2", gossip.StatusFailed), member("s3", gossip.StatusLeft)})
+		c.members.Set([]gossip.Member{newMember("s1", gossip.StatusAlive), newMember("s2", gossip.StatusFailed), newMember("s3", gossip.StatusLeft)})
 		time.Sleep(time.Second)
 		c.leader.Set(consensus.Leadership{Since: time.Now()})
 		time.Sleep(time.Second)
 		c.leader.Set(consensus.Leadership{LeaderID: "id-s2", Since: time.Now()})
 		time.Sleep(time.Second)
-		c.configure(consensus.Server{ID: "id-s2", Voter: true}, consensus.Server{ID: "id-s3"})
-		time.Sleep(2 * pause)
+		c.setConfiguration(consensus.Server{ID: "id-s2", Voter: true}, consensus.Server{ID: "id-s3"})
+		time.Sleep(2 * pollInterval)
 
-		got := lines(r)
+		got := formatChanges(r)
 		want := []string{
 			"leader s1   >leader ",
 			"member c1   >alive ",
@@ -171,7 +171,7 @@ func TestSources(t *testing.T) {
 			"configuration s2   >voter ",
 			"configuration s3   >non-voter ",
 		}
-		// Changes of one moment have no order.
+		// Simultaneous changes have no order.
 		slices.Sort(got)
 		slices.Sort(want)
 		if d := cmp.Diff(want, got); d != "" {
@@ -185,49 +185,49 @@ func TestLateChangesHaveTheirTime(t *testing.T) {
 	now := start.Add(time.Hour)
 	before := &catalog.Check{Node: "c1", CheckID: "http", Status: catalog.Passing}
 	after := &catalog.Check{Node: "c1", CheckID: "http", Status: catalog.Critical, Since: start.Unix()}
-	if got, ok := ofCheck(before, after, now); !ok || !got.Time.Equal(start) {
+	if got, ok := diffCheck(before, after, now); !ok || !got.Time.Equal(start) {
 		t.Errorf("time %v, %t, want %v", got.Time, ok, start)
 	}
 	after.Since = now.Unix()
-	if got, ok := ofCheck(before, after, now.Add(time.Millisecond)); !ok || got.Time.Equal(now) {
+	if got, ok := diffCheck(before, after, now.Add(time.Millisecond)); !ok || got.Time.Equal(now) {
 		t.Errorf("time %v, %t, want the time with milliseconds", got.Time, ok)
 	}
 }
 
-// TestHistoryOfOtherServers starts a server while two others run, of which one has just started, too,
-// and the other one answers later.
+// TestHistoryOfOtherServers starts a server while two others run, of which one has just started, too, and the other one
+// responds later.
 func TestHistoryOfOtherServers(t *testing.T) {
-	play(t, authz.Open{}, func(c *cluster, r *Recorder) {
-		const n = partSize + 10
+	withRecorder(t, authz.Open{}, func(c *fakeCluster, r *Recorder) {
+		const n = chunkSize + 10
 		first := r.begin.Add(-10 * time.Hour)
 		old := &Recorder{cfg: r.cfg, history: newHistory(first)}
 		for i := range n {
 			old.add(Change{Time: first.Add(time.Duration(i) * time.Second), Kind: Health, Node: "n", After: []string{"critical", "passing"}[i%2]})
 		}
 		young := &Recorder{cfg: r.cfg, history: newHistory(r.begin.Add(-time.Second))}
-		own := len(lines(r))
+		own := len(formatChanges(r))
 
-		two, three := member("s2", gossip.StatusAlive), member("s3", gossip.StatusAlive)
+		two, three := newMember("s2", gossip.StatusAlive), newMember("s3", gossip.StatusAlive)
 		two.Addr, three.Addr = "10.0.0.2", "10.0.0.3"
-		c.members.Set([]gossip.Member{member("s1", gossip.StatusAlive), two, three})
+		c.members.Set([]gossip.Member{newMember("s1", gossip.StatusAlive), two, three})
 		time.Sleep(time.Minute)
-		if got := len(lines(r)); got != own+1 { // s2 has returned
+		if got := len(formatChanges(r)); got != own+1 { // s2 has returned
 			t.Errorf("%d changes although no server answers, want %d", got, own+1)
 		}
 		c.mu.Lock()
 		c.others = map[string]*Recorder{"10.0.0.2:8300": young, "10.0.0.3:8300": old}
 		c.mu.Unlock()
-		time.Sleep(2 * pause)
-		if got := len(lines(r)); got != own+1+n || !r.begin.Equal(first) {
+		time.Sleep(2 * pollInterval)
+		if got := len(formatChanges(r)); got != own+1+n || !r.begin.Equal(first) {
 			t.Errorf("%d changes since %v, want %d since %v", got, r.begin, own+1+n, first)
 		}
 
 		// After a snapshot was restored, the changes since the last commit are requested.
 		old.add(
-			Change{Time: time.Now().Add(-time.Hour), Kind: Service, Node: "n", ServiceID: "long ago", After: registered},
-			Change{Time: time.Now(), Kind: Service, Node: "n", ServiceID: "missed", After: registered},
+			Change{Time: time.Now().Add(-time.Hour), Kind: Service, Node: "n", ServiceID: "long ago", After: stateRegistered},
+			Change{Time: time.Now(), Kind: Service, Node: "n", ServiceID: "missed", After: stateRegistered},
 		)
-		c.register(&catalog.Registration{Node: catalog.Node{Node: "c1", Address: "10.0.0.9"}})
+		c.applyRegistration(&catalog.Registration{Node: catalog.Node{Node: "c1", Address: "10.0.0.9"}})
 		tx, _ := c.db.Read()
 		var snapshot bytes.Buffer
 		if err := c.db.Persist(tx, &snapshot); err != nil {
@@ -236,8 +236,8 @@ func TestHistoryOfOtherServers(t *testing.T) {
 		if err := c.db.Load(&snapshot); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(pause)
-		if got := len(lines(r)); got != own+2+n {
+		time.Sleep(pollInterval)
+		if got := len(formatChanges(r)); got != own+2+n {
 			t.Errorf("%d changes after a restore, want %d", got, own+2+n)
 		}
 	})
@@ -245,46 +245,46 @@ func TestHistoryOfOtherServers(t *testing.T) {
 
 // TestHistoryOfNewCluster starts three servers together: only the leader has recorded its election.
 func TestHistoryOfNewCluster(t *testing.T) {
-	play(t, authz.Open{}, func(c *cluster, r *Recorder) {
+	withRecorder(t, authz.Open{}, func(c *fakeCluster, r *Recorder) {
 		follower := &Recorder{cfg: r.cfg, history: newHistory(r.begin.Add(-time.Second))}
 		leader := &Recorder{cfg: r.cfg, history: newHistory(r.begin)}
-		leader.add(Change{Time: r.begin.Add(time.Second), Kind: Leader, Node: "s3", After: leads})
-		two, three := member("s2", gossip.StatusAlive), member("s3", gossip.StatusAlive)
+		leader.add(Change{Time: r.begin.Add(time.Second), Kind: Leader, Node: "s3", After: stateLeader})
+		two, three := newMember("s2", gossip.StatusAlive), newMember("s3", gossip.StatusAlive)
 		two.Addr, three.Addr = "10.0.0.2", "10.0.0.3"
 		c.mu.Lock()
 		c.others = map[string]*Recorder{"10.0.0.2:8300": follower, "10.0.0.3:8300": leader}
 		c.mu.Unlock()
-		c.members.Set([]gossip.Member{member("s1", gossip.StatusAlive), two, three})
-		time.Sleep(2 * pause)
-		if got := lines(r); !slices.Contains(got, "leader s3   >leader ") {
+		c.members.Set([]gossip.Member{newMember("s1", gossip.StatusAlive), two, three})
+		time.Sleep(2 * pollInterval)
+		if got := formatChanges(r); !slices.Contains(got, "leader s3   >leader ") {
 			t.Errorf("the election of s3 is missing in %q", got)
 		}
 	})
 }
 
-// viewer may read the node c1 and nothing else.
-type viewer struct{}
+// nodeReadAuthorizer is allowed to read the node c1 and nothing else.
+type nodeReadAuthorizer struct{}
 
-func (v viewer) Resolve(context.Context, string) (authz.Authorizer, error) { return v, nil }
-func (viewer) Allow(r authz.Resource, name string, _ authz.Access) bool {
+func (v nodeReadAuthorizer) Resolve(context.Context, string) (authz.Authorizer, error) { return v, nil }
+func (nodeReadAuthorizer) Allow(r authz.Resource, name string, _ authz.Access) bool {
 	return r == authz.Node && name == "c1"
 }
-func (viewer) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
+func (nodeReadAuthorizer) AllowPrefix(authz.Resource, string, authz.Access) bool { return false }
 
-// server is the Dispatcher of a single server.
-type server struct{ httpapi.Dispatcher }
+// localDispatcher is the Dispatcher of a single server.
+type localDispatcher struct{ httpapi.Dispatcher }
 
-func (server) CanServeLocally(httpapi.Placement, string) bool { return true }
+func (localDispatcher) CanServeLocally(httpapi.Placement, string) bool { return true }
 
-func get(t *testing.T, r *Recorder, query string) (*httptest.ResponseRecorder, answer) {
+func getChanges(t *testing.T, r *Recorder, query string) (*httptest.ResponseRecorder, changesResponse) {
 	t.Helper()
-	m, err := httpapi.NewMux(httpapi.Config{Routes: Routes(r), Dispatcher: server{}})
+	m, err := httpapi.NewMux(httpapi.Config{Routes: Routes(r), Dispatcher: localDispatcher{}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w := httptest.NewRecorder()
 	m.ServeHTTP(w, httptest.NewRequest(http.MethodGet, Path+query, nil))
-	var a answer
+	var a changesResponse
 	if w.Code == http.StatusOK {
 		if err := json.Unmarshal(w.Body.Bytes(), &a); err != nil {
 			t.Fatalf("%s: %v", w.Body, err)
@@ -295,34 +295,34 @@ func get(t *testing.T, r *Recorder, query string) (*httptest.ResponseRecorder, a
 
 func TestRoute(t *testing.T) {
 	add := func(r *Recorder) {
-		now, earlier := time.Now(), time.Now().Add(-45*time.Second)
+		now, before := time.Now(), time.Now().Add(-45*time.Second)
 		r.add(
-			Change{Time: earlier, Kind: Health, Node: "c1", Check: "disk", After: "critical"},
-			Change{Time: earlier, Kind: Health, Node: "c1", Check: "http", Service: "web", After: "critical"},
-			Change{Time: earlier, Kind: Member, Node: "c2", After: "failed"},
-			Change{Time: earlier, Kind: Configuration, Node: "c1", After: "voter"},
+			Change{Time: before, Kind: Health, Node: "c1", Check: "disk", After: "critical"},
+			Change{Time: before, Kind: Health, Node: "c1", Check: "http", Service: "web", After: "critical"},
+			Change{Time: before, Kind: Member, Node: "c2", After: "failed"},
+			Change{Time: before, Kind: Configuration, Node: "c1", After: "voter"},
 			Change{Time: now, Kind: Health, Node: "c1", Check: "disk", After: "passing"},
 		)
 	}
-	play(t, authz.Open{}, func(_ *cluster, r *Recorder) {
+	withRecorder(t, authz.Open{}, func(_ *fakeCluster, r *Recorder) {
 		add(r)
 		for query, want := range map[string]int{
 			"": 6, "?since=30s": 1, "?since=1h": 6, "?since=2000-01-01T00:00:00Z&kind=member": 1, "?kind=health,member": 4,
 			"?kind=health&kind=leader": 4, "?node=C1": 4, "?service=WEB": 1, "?service=none": 0,
 		} {
-			if w, a := get(t, r, query); w.Code != http.StatusOK || len(a.Changes) != want || a.Changes == nil || a.Begin.IsZero() {
+			if w, a := getChanges(t, r, query); w.Code != http.StatusOK || len(a.Changes) != want || a.Changes == nil || a.Begin.IsZero() {
 				t.Errorf("%s: %d changes, want %d: %d %s", query, len(a.Changes), want, w.Code, w.Body)
 			}
 		}
 		for _, query := range []string{"?kind=weather", "?since=yesterday", "?since=-1h"} {
-			if w, _ := get(t, r, query); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), ": use ") {
+			if w, _ := getChanges(t, r, query); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), ": use ") {
 				t.Errorf("%s: got %d %s, want 400 and what to use", query, w.Code, w.Body)
 			}
 		}
 	})
-	play(t, viewer{}, func(_ *cluster, r *Recorder) {
+	withRecorder(t, nodeReadAuthorizer{}, func(_ *fakeCluster, r *Recorder) {
 		add(r)
-		w, a := get(t, r, "?token=secret")
+		w, a := getChanges(t, r, "?token=secret")
 		for _, c := range a.Changes {
 			if c.Node != "c1" || c.Check != "disk" {
 				t.Errorf("the token may not read %+v", c)
@@ -335,26 +335,26 @@ func TestRoute(t *testing.T) {
 }
 
 func TestRouteBlocks(t *testing.T) {
-	play(t, authz.Open{}, func(_ *cluster, r *Recorder) {
-		w, _ := get(t, r, "")
+	withRecorder(t, authz.Open{}, func(_ *fakeCluster, r *Recorder) {
+		w, _ := getChanges(t, r, "")
 		index := w.Header().Get("X-Consul-Index")
-		begun := time.Now()
+		started := time.Now()
 		go func() {
 			time.Sleep(time.Minute)
 			r.add(Change{Time: time.Now(), Kind: Member, Node: "c1", After: "failed"})
 			r.add(Change{Time: time.Now(), Kind: Member, Node: "c2", After: "failed"})
 		}()
-		w, a := get(t, r, "?kind=member&index="+index)
-		if took := time.Since(begun); took != time.Minute+gatherTime || len(a.Changes) != 2 || w.Header().Get("X-Consul-Index") == index {
+		w, a := getChanges(t, r, "?kind=member&index="+index)
+		if took := time.Since(started); took != time.Minute+batchDelay || len(a.Changes) != 2 || w.Header().Get("X-Consul-Index") == index {
 			t.Errorf("after %v: %d changes, index %s, before %s", took, len(a.Changes), w.Header().Get("X-Consul-Index"), index)
 		}
-		begun = time.Now()
-		if get(t, r, "?index=7"); time.Since(begun) != 0 {
-			t.Errorf("the index of another server blocked for %v", time.Since(begun))
+		started = time.Now()
+		if getChanges(t, r, "?index=7"); time.Since(started) != 0 {
+			t.Errorf("the index of another server blocked for %v", time.Since(started))
 		}
-		begun = time.Now()
-		if get(t, r, "?wait=10s&index="+w.Header().Get("X-Consul-Index")); time.Since(begun) != 10*time.Second {
-			t.Errorf("wait=10s blocked for %v", time.Since(begun))
+		started = time.Now()
+		if getChanges(t, r, "?wait=10s&index="+w.Header().Get("X-Consul-Index")); time.Since(started) != 10*time.Second {
+			t.Errorf("wait=10s blocked for %v", time.Since(started))
 		}
 	})
 }

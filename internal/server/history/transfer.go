@@ -12,35 +12,34 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// maxSkew is the difference between the clocks of two servers for which no change is lost in a transfer.
+// maxSkew is the clock skew between two servers up to which no change is lost in a transfer.
 const maxSkew = 2 * time.Second
 
-// partSize is the number of changes in a part of a response.
-const partSize = 1024
+// chunkSize is the number of changes in a transferChunk.
+const chunkSize = 1024
 
-// transferTime limits the transfer from one server.
-const transferTime = 30 * time.Second
+// transferTimeout limits the transfer from one server.
+const transferTimeout = 30 * time.Second
 
-// gap is the time of which this server has no history and must request it. All methods may be called
+// gap is the time range for which this server has no history and must request it. All methods may be called
 // concurrently.
 type gap struct {
-	wake chan struct{} // signals an add
+	wake chan struct{} // signaled by extendAndSignal
 
 	mu       sync.Mutex
 	open     bool
 	from, to time.Time
 }
 
-// add extends the gap.
-func (g *gap) add(from, to time.Time) {
-	g.extend(from, to)
+func (g *gap) extendAndSignal(from, to time.Time) {
+	g.extendRange(from, to)
 	select {
 	case g.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (g *gap) extend(from, to time.Time) {
+func (g *gap) extendRange(from, to time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.open || from.Before(g.from) {
@@ -52,24 +51,24 @@ func (g *gap) extend(from, to time.Time) {
 	g.open = true
 }
 
-// take closes the gap and returns it, or false if there is none.
-func (g *gap) take() (from, to time.Time, ok bool) {
+// takeRange closes the gap and returns it, or false if there is none.
+func (g *gap) takeRange() (from, to time.Time, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	ok, g.open = g.open, false
 	return g.from, g.to, ok
 }
 
-// obtain requests what this server missed from the others, until ctx ends.
-func (r *Recorder) obtain(ctx context.Context) {
+// backfillGaps fetches the changes that this server missed from the others, until ctx is canceled.
+func (r *Recorder) backfillGaps(ctx context.Context) {
 	for {
 		members, changed := r.cfg.Members()
-		others := r.others(members)
-		wait := expirePause
-		if from, to, ok := r.missed.take(); ok && (len(others) == 0 || !r.request(ctx, others, from, to)) {
-			r.missed.extend(from, to)
+		others := r.otherServerAddresses(members)
+		wait := expireInterval
+		if from, to, ok := r.missed.takeRange(); ok && (len(others) == 0 || !r.backfillFrom(ctx, others, from, to)) {
+			r.missed.extendRange(from, to)
 			if len(others) > 0 {
-				wait = pause
+				wait = pollInterval
 			}
 		}
 		timer := time.NewTimer(wait)
@@ -86,8 +85,8 @@ func (r *Recorder) obtain(ctx context.Context) {
 	}
 }
 
-// others returns the addresses of the other servers that are alive.
-func (r *Recorder) others(members []gossip.Member) (addrs []string) {
+// otherServerAddresses returns the addresses of the other servers that are alive.
+func (r *Recorder) otherServerAddresses(members []gossip.Member) (addrs []string) {
 	for _, m := range members {
 		if s, ok := gossip.ServerOf(m); ok && s.Name != r.cfg.Name && s.Status == gossip.StatusAlive {
 			addrs = append(addrs, s.Addr)
@@ -96,17 +95,17 @@ func (r *Recorder) others(members []gossip.Member) (addrs []string) {
 	return addrs
 }
 
-// errShorter ends a transfer from a server whose history begins later than that of another one.
-var errShorter = errors.New("another server has a longer history")
+// errShorterHistory aborts a transfer from a server whose history begins later than another one's.
+var errShorterHistory = errors.New("another server has a longer history")
 
-// together is the maximum difference between the start of two servers for which both histories are needed:
-// only the first leader of a new cluster records its election, for example.
-const together = time.Minute
+// concurrentStartWindow is the maximum difference between the start times of two servers for which both histories are
+// needed: only the first leader of a new cluster records its election, for example.
+const concurrentStartWindow = time.Minute
 
-// request adds the changes of a time from the server whose history begins first, and from those whose
-// history begins at about the same time. It returns false if no server answered.
-func (r *Recorder) request(ctx context.Context, addrs []string, from, to time.Time) (answered bool) {
-	req := &request{To: to.Add(maxSkew)}
+// backfillFrom merges the changes in a time range from the server whose history begins first, and from those whose
+// history begins at about the same time. It returns false if no server responded.
+func (r *Recorder) backfillFrom(ctx context.Context, addrs []string, from, to time.Time) (responded bool) {
+	req := &transferRequest{To: to.Add(maxSkew)}
 	if !from.IsZero() {
 		req.From = from.Add(-maxSkew)
 	}
@@ -114,12 +113,12 @@ func (r *Recorder) request(ctx context.Context, addrs []string, from, to time.Ti
 	for _, addr := range addrs {
 		begin, changes := best, []Change(nil)
 		err := func() error {
-			ctx, cancel := context.WithTimeout(ctx, transferTime)
+			ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 			defer cancel()
-			return r.ask(ctx, addr, req, func(p *part) error {
+			return r.fetchHistory(ctx, addr, req, func(p *transferChunk) error {
 				if !p.Begin.IsZero() {
-					if p.Begin.After(best.Add(together)) {
-						return errShorter
+					if p.Begin.After(best.Add(concurrentStartWindow)) {
+						return errShorterHistory
 					}
 					begin = p.Begin
 				}
@@ -129,44 +128,44 @@ func (r *Recorder) request(ctx context.Context, addrs []string, from, to time.Ti
 		}()
 		switch {
 		case err == nil:
-			answered = true
+			responded = true
 			if begin.Before(best) {
 				best = begin
 			}
 			r.merge(changes)
-		case errors.Is(err, errShorter):
-			answered = true
+		case errors.Is(err, errShorterHistory):
+			responded = true
 		default:
 			r.cfg.Logger.Debug("could not read the history of another server", logging.KeyAddress, addr, logging.KeyError, err)
 		}
 	}
 	if from.IsZero() {
-		r.extend(best)
+		r.extendBegin(best)
 	}
-	return answered
+	return responded
 }
 
-// Handle returns the handler that sends the history of this server to other servers. recorder is called
+// TransferHandler returns the handler that sends the history of this server to other servers. recorder is called
 // for each request.
-func Handle(recorder func() *Recorder) rpc.Registration {
-	return rpc.HandleStream(transfer, func(ctx context.Context, req *request, send func(*part) error) error {
-		return recorder().send(ctx, req, send)
+func TransferHandler(recorder func() *Recorder) rpc.Registration {
+	return rpc.HandleStream(transferStream, func(ctx context.Context, req *transferRequest, send func(*transferChunk) error) error {
+		return recorder().sendHistory(ctx, req, send)
 	})
 }
 
-func (r *Recorder) send(ctx context.Context, req *request, send func(*part) error) error {
+func (r *Recorder) sendHistory(ctx context.Context, req *transferRequest, send func(*transferChunk) error) error {
 	// The other server has applied entries that this one may not have yet. Without a leader there are no
 	// new ones, so that an error does not matter.
-	barrier, cancel := context.WithTimeout(ctx, pause)
+	barrier, cancel := context.WithTimeout(ctx, pollInterval)
 	_ = r.cfg.ReadBarrier(barrier)
 	cancel()
-	r.drain()
-	begin, changes := r.between(req.From, req.To, func(*Change) bool { return true })
-	if err := send(&part{Begin: begin}); err != nil {
+	r.drainQueue()
+	begin, changes := r.changesBetween(req.From, req.To, func(*Change) bool { return true })
+	if err := send(&transferChunk{Begin: begin}); err != nil {
 		return err
 	}
-	for p := range slices.Chunk(changes, partSize) {
-		if err := send(&part{Changes: p}); err != nil {
+	for p := range slices.Chunk(changes, chunkSize) {
+		if err := send(&transferChunk{Changes: p}); err != nil {
 			return err
 		}
 	}

@@ -1,9 +1,9 @@
 // Package peerlink connects the servers of two clusters that trust each other only for exported services.
 //
-// The connections use TLS on the port ports.grpc_tls, with a protocol name of their own (ALPN), so that other protocols can
-// share the port. Both sides show a certificate of their own cluster, and each accepts only roots of the other one: those
-// of the peering token at first, later the ones that the other cluster has sent over the connection. A connection begins
-// with a Hello and a Welcome; each later message is a Message.
+// The connections use TLS on ports.grpc_tls, with their own ALPN protocol, so that other protocols can share the port.
+// Both sides present a certificate of their own cluster, and each accepts only the other's roots: at first those in the
+// peering token, later the ones that the other cluster has sent over the connection. A connection begins with a Hello
+// and a Welcome; each later message is a Message.
 //
 // The package does not know what is exported; package peeringapi decides that.
 package peerlink
@@ -26,25 +26,25 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Protocol is the name of the protocol in TLS handshakes (ALPN).
+// Protocol is the ALPN protocol name.
 const Protocol = "ctl-peering/1"
 
-// The size of messages is limited, so that other clusters cannot exhaust the memory of this one. Most have less than
-// 256 KiB, but one may contain the names of all exported services. A Hello arrives before its sender has proved anything; it
-// contains some root certificates.
+// Message sizes are limited, so that other clusters cannot exhaust this one's memory. Most are below 256 KiB, but one
+// may contain the names of all exported services. A Hello arrives before its sender is authenticated; it contains some
+// root certificates.
 const (
 	maxMessageBytes = 8 << 20
 	maxHelloBytes   = 128 << 10
 )
 
-// Life signs are sent at an interval of Heartbeat. A connection without any message for the time Silence has failed.
+// Heartbeats are sent every HeartbeatInterval. A connection without any message for IdleTimeout has failed.
 const (
-	Heartbeat = 3 * time.Second
-	Silence   = 10 * time.Second
+	HeartbeatInterval = 3 * time.Second
+	IdleTimeout       = 10 * time.Second
 )
 
-// handshakeTime limits connecting, the TLS handshake, and the exchange of Hello and Welcome.
-const handshakeTime = 5 * time.Second
+// handshakeTimeout limits connecting, the TLS handshake, and the exchange of Hello and Welcome.
+const handshakeTimeout = 5 * time.Second
 
 // Conn is a connection to a server of another cluster. One goroutine may receive while others send.
 type Conn struct {
@@ -55,13 +55,13 @@ type Conn struct {
 
 func newConn(c *tls.Conn) *Conn { return &Conn{tls: c, reader: bufio.NewReader(c)} }
 
-// Close ends the connection.
+// Close closes the connection.
 func (c *Conn) Close() error { return c.tls.Close() }
 
 // RemoteAddr returns the address of the other server.
 func (c *Conn) RemoteAddr() string { return c.tls.RemoteAddr().String() }
 
-// Send sends a message. It fails if the other side does not read for the time Silence; the connection is unusable then.
+// Send sends a message. It fails if the peer does not read for IdleTimeout; the connection is then unusable.
 func (c *Conn) Send(m codec.Message) error {
 	b, err := codec.Append(make([]byte, 4, 4+m.Msgsize()), m)
 	if err != nil {
@@ -73,16 +73,16 @@ func (c *Conn) Send(m codec.Message) error {
 	binary.BigEndian.PutUint32(b, uint32(len(b)-4)) //nolint:gosec // checked above
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.tls.SetWriteDeadline(time.Now().Add(Silence)); err != nil {
+	if err := c.tls.SetWriteDeadline(time.Now().Add(IdleTimeout)); err != nil {
 		return err
 	}
 	_, err = c.tls.Write(b)
 	return err
 }
 
-// Receive reads the next message into m. It fails if none arrives for the time Silence.
+// Receive reads the next message into m. It fails if none arrives within IdleTimeout.
 func (c *Conn) Receive(m *Message) error {
-	if err := c.tls.SetReadDeadline(time.Now().Add(Silence)); err != nil {
+	if err := c.tls.SetReadDeadline(time.Now().Add(IdleTimeout)); err != nil {
 		return err
 	}
 	return readMessage(c.reader, m)
@@ -90,7 +90,7 @@ func (c *Conn) Receive(m *Message) error {
 
 // receiveGreeting reads a Hello or a Welcome into m.
 func (c *Conn) receiveGreeting(m codec.Message) error {
-	if err := c.tls.SetReadDeadline(time.Now().Add(handshakeTime)); err != nil {
+	if err := c.tls.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return err
 	}
 	return readGreeting(c.reader, m)
@@ -115,13 +115,13 @@ func readGreeting(r io.Reader, m codec.Message) error {
 	if err != nil {
 		return err
 	}
-	if err := checkStructure(b, greetingElements(len(b))); err != nil {
+	if err := checkStructure(b, maxGreetingElements(len(b))); err != nil {
 		return err
 	}
 	return codec.Decode(b, m)
 }
 
-// readFrame reads a message with its size. It allocates memory as the bytes arrive, not when they are announced.
+// readFrame reads a length-prefixed message. It allocates memory as the bytes arrive, not when they are announced.
 func readFrame(r io.Reader, maxBytes uint32) ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
@@ -138,19 +138,19 @@ func readFrame(r io.Reader, maxBytes uint32) ([]byte, error) {
 	return b, err
 }
 
-// Verify fails unless the other side is a server of the cluster.
-func (c *Conn) Verify(of peering.Cluster) error {
-	return verify(c.tls.ConnectionState().PeerCertificates, of, time.Now())
+// VerifyPeer fails unless the peer is a server of cluster.
+func (c *Conn) VerifyPeer(cluster peering.Cluster) error {
+	return verifyServerChain(c.tls.ConnectionState().PeerCertificates, cluster, time.Now())
 }
 
-// Accept completes the TLS handshake of an incoming connection and reads the Hello. The certificate of the caller is not
-// verified yet, because only the Hello contains the ID of the peering: the caller of Accept must call Verify.
+// Accept completes the TLS handshake of an incoming connection and reads the Hello. The client certificate is not
+// verified yet, because only the Hello contains the peering ID: the caller must call VerifyPeer.
 func Accept(ctx context.Context, raw net.Conn, id *Identity) (*Conn, *Hello, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	conn := tls.Server(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol}, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true,
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.certificate(time.Now()) },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.currentCertificate(time.Now()) },
 	})
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, nil, err
@@ -174,62 +174,62 @@ const maxNameBytes = 255
 // Dialer opens a TCP connection to host:port.
 type Dialer func(ctx context.Context, address string) (net.Conn, error)
 
-// RefusedError is the error for a connection that the other cluster has refused.
-type RefusedError struct {
+// RejectedError is the error for a connection that the other cluster has rejected.
+type RejectedError struct {
 	Reason string
-	// Denied is true if a new token is necessary, Ended if the other cluster has deleted the peering.
-	Denied, Ended bool
+	// Denied is true if a new token is necessary, Deleted if the other cluster has deleted the peering.
+	Denied, Deleted bool
 }
 
 // Error implements error.
-func (e *RefusedError) Error() string { return e.Reason }
+func (e *RejectedError) Error() string { return e.Reason }
 
 // Target is a cluster to connect to.
 type Target struct {
 	peering.Cluster
-	// Addresses are its servers. If Given is true, an operator has specified them, and there are no other ways to the cluster:
-	// they may be those of load balancers.
+	// Addresses are its servers. If Explicit is true, an operator has specified them, and the cluster cannot be reached
+	// otherwise: they may be load balancers.
 	Addresses []string
-	Given     bool
+	Explicit  bool
 }
 
-// balancedTries is the number of connections through the same address to find the leader behind a load balancer.
-const balancedTries = 10
+// loadBalancerAttempts is the number of connections to the same address to find the leader behind a load balancer.
+const loadBalancerAttempts = 10
 
-// maxRedirects limits how often Connect follows a server that names another one as the leader.
+// maxRedirects limits how many redirects to the leader Connect follows.
 const maxRedirects = 16
 
-// Connect opens a connection to the leader of another cluster and sends h. It tries the addresses in order, and the leader
-// as soon as a server has named it. It fails with a RefusedError if the leader refuses the connection.
+// Connect opens a connection to the leader of another cluster and sends h. It tries the addresses in order, and the
+// leader as soon as a server has named it. It fails with a RejectedError if the leader rejects the connection.
 func Connect(ctx context.Context, dial Dialer, id *Identity, to Target, h Hello) (*Conn, *Welcome, error) {
-	waiting, tried, tries := slices.Clone(to.Addresses), map[string]int{}, 1
-	if to.Given {
-		tries = balancedTries
+	queue, tried, tries := slices.Clone(to.Addresses), map[string]int{}, 1
+	if to.Explicit {
+		tries = loadBalancerAttempts
 	}
 	var reasons []error
 	redirects := 0
-	for len(waiting) > 0 && ctx.Err() == nil {
-		address := waiting[0]
-		waiting = waiting[1:]
+	for len(queue) > 0 && ctx.Err() == nil {
+		address := queue[0]
+		queue = queue[1:]
 		if tried[address] == tries {
 			continue
 		}
 		tried[address]++
-		c, w, err := greet(ctx, dial, id, to.Cluster, address, h)
+		c, w, err := dialAndHandshake(ctx, dial, id, to.Cluster, address, h)
 		switch {
 		case err != nil:
 			reasons = append(reasons, fmt.Errorf("%s: %w", address, err))
 			continue
 		case w.Refused != "":
-			err = &RefusedError{Reason: w.Refused, Denied: w.Denied, Ended: w.Ended}
+			err = &RejectedError{Reason: w.Refused, Denied: w.Denied, Deleted: w.Ended}
 		case w.Follower:
 			if tried[address] == tries {
 				reasons = append(reasons, fmt.Errorf("%s: it does not lead its cluster", address))
 			}
-			if to.Given {
-				waiting = append(waiting, address)
+			if to.Explicit {
+				queue = append(queue, address)
 			} else if redirects++; w.Leader != "" && redirects <= maxRedirects {
-				waiting = append([]string{w.Leader}, waiting...)
+				queue = append([]string{w.Leader}, queue...)
 			}
 			_ = c.Close() // the next connection matters
 			continue
@@ -245,9 +245,9 @@ func Connect(ctx context.Context, dial Dialer, id *Identity, to Target, h Hello)
 	return nil, nil, failure.Newf(failure.Unavailable, "no server of the other cluster can be reached: %w", errors.Join(reasons...))
 }
 
-// greet connects to one server.
-func greet(ctx context.Context, dial Dialer, id *Identity, to peering.Cluster, address string, h Hello) (*Conn, *Welcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
+// dialAndHandshake connects to one server and exchanges Hello and Welcome.
+func dialAndHandshake(ctx context.Context, dial Dialer, id *Identity, to peering.Cluster, address string, h Hello) (*Conn, *Welcome, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	raw, err := dial(ctx, address)
 	if err != nil {
@@ -258,9 +258,9 @@ func greet(ctx context.Context, dial Dialer, id *Identity, to peering.Cluster, a
 		MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol, "h2"}, ServerName: to.ServerName,
 		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection verifies the certificate, tolerating other clocks
 		VerifyConnection: func(s tls.ConnectionState) error {
-			return verify(s.PeerCertificates, to, time.Now())
+			return verifyServerChain(s.PeerCertificates, to, time.Now())
 		},
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.certificate(time.Now()) },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.currentCertificate(time.Now()) },
 	})
 	c, w := newConn(conn), &Welcome{}
 	if err = conn.HandshakeContext(ctx); err == nil {

@@ -18,24 +18,24 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Identity creates the certificate with which this server proves its cluster to others. Every server creates its own from
-// the replicated authority, so that it needs no leader. It may be used concurrently.
+// Identity creates the certificate with which this server authenticates to other clusters. Every server creates its own
+// from the replicated CA, so that it needs no leader. It is safe for concurrent use.
 type Identity struct {
 	// DB is the state of this server.
 	DB         *store.DB
 	Datacenter string
 
-	mu    sync.Mutex
-	cert  *tls.Certificate
-	root  *ca.Root  // the root that signed cert
-	from  time.Time // when cert becomes valid
-	renew time.Time // when cert must be replaced
+	mu        sync.Mutex
+	cert      *tls.Certificate
+	root      *ca.Root  // the root that signed cert
+	notBefore time.Time // when cert becomes valid
+	renewAt   time.Time // when cert must be replaced
 }
 
-// ErrNoAuthority is the error while the cluster has no certificate authority.
-var ErrNoAuthority = failure.New(failure.Unavailable, "the certificate authority has no root yet, which peerings need: a new leader is about to create it")
+// ErrNoCA is the error while the cluster has no CA.
+var ErrNoCA = failure.New(failure.Unavailable, "the certificate authority has no root yet, which peerings need: a new leader is about to create it")
 
-// ServerName returns the DNS name in the certificates of the servers of a cluster.
+// ServerName returns the DNS name in a cluster's server certificates.
 func ServerName(datacenter, trustDomain string) string {
 	return "server." + datacenter + ".peering." + trustDomain
 }
@@ -43,7 +43,7 @@ func ServerName(datacenter, trustDomain string) string {
 // Cluster describes this cluster to others. ws receives the channels to wait for a change; it may be nil.
 func (i *Identity) Cluster(ws store.WatchSet) (peering.Cluster, error) {
 	tx, _ := i.DB.Read()
-	authority, _, err := ca.GetConfig(ws, tx)
+	caState, _, err := ca.GetConfig(ws, tx)
 	if err != nil {
 		return peering.Cluster{}, err
 	}
@@ -51,10 +51,10 @@ func (i *Identity) Cluster(ws store.WatchSet) (peering.Cluster, error) {
 	if err != nil {
 		return peering.Cluster{}, err
 	}
-	if authority == nil || len(roots) == 0 {
-		return peering.Cluster{}, ErrNoAuthority
+	if caState == nil || len(roots) == 0 {
+		return peering.Cluster{}, ErrNoCA
 	}
-	c := peering.Cluster{Datacenter: i.Datacenter, ServerName: ServerName(i.Datacenter, spiffe.TrustDomainFor(authority.ClusterID))}
+	c := peering.Cluster{Datacenter: i.Datacenter, ServerName: ServerName(i.Datacenter, spiffe.TrustDomainFor(caState.ClusterID))}
 	for _, r := range roots {
 		c.Roots = append(c.Roots, r.Cert)
 	}
@@ -62,16 +62,16 @@ func (i *Identity) Cluster(ws store.WatchSet) (peering.Cluster, error) {
 	return c, err
 }
 
-// clockTolerance is the difference between the clocks of two clusters that certificates allow.
-const clockTolerance = 2 * time.Hour
+// maxClockSkew is the clock skew between two clusters that certificate verification tolerates.
+const maxClockSkew = 2 * time.Hour
 
-// certificate returns the certificate of this server. It is replaced at half of its life, when another root signs, and when
-// the clock was set back to before its beginning.
-func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
+// currentCertificate returns this server's certificate. It is replaced after half its lifetime, when another root
+// becomes active, and when the clock was set back to before its NotBefore.
+func (i *Identity) currentCertificate(now time.Time) (*tls.Certificate, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	tx, _ := i.DB.Read()
-	authority, _, err := ca.GetConfig(nil, tx)
+	caState, _, err := ca.GetConfig(nil, tx)
 	if err != nil {
 		return nil, err
 	}
@@ -79,10 +79,10 @@ func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	if authority == nil || root == nil {
-		return nil, ErrNoAuthority
+	if caState == nil || root == nil {
+		return nil, ErrNoCA
 	}
-	if i.cert != nil && i.root == root && now.Before(i.renew) && !now.Before(i.from) {
+	if i.cert != nil && i.root == root && now.Before(i.renewAt) && !now.Before(i.notBefore) {
 		return i.cert, nil
 	}
 	signing, err := ca.SigningKey(tx)
@@ -90,7 +90,7 @@ func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 		return nil, err
 	}
 	if signing == nil {
-		return nil, ErrNoAuthority
+		return nil, ErrNoCA
 	}
 	signer, err := issue.NewSigner(root, signing.PEM)
 	if err != nil {
@@ -100,11 +100,11 @@ func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	domain := spiffe.TrustDomainFor(authority.ClusterID)
-	leaf, err := signer.Leaf(&issue.Request{
+	domain := spiffe.TrustDomainFor(caState.ClusterID)
+	leaf, err := signer.SignLeaf(&issue.Request{
 		Identity: spiffe.ID{Kind: spiffe.Server, TrustDomain: domain, Datacenter: i.Datacenter},
 		DNSNames: []string{ServerName(i.Datacenter, domain)}, Key: key.Public(),
-	}, serial(), now, authority.Settings.LeafTTL)
+	}, randomSerial(), now, caState.Settings.LeafTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -112,59 +112,59 @@ func (i *Identity) certificate(now time.Time) (*tls.Certificate, error) {
 	for block, rest := pem.Decode([]byte(leaf.PEM)); block != nil; block, rest = pem.Decode(rest) {
 		cert.Certificate = append(cert.Certificate, block.Bytes)
 	}
-	i.cert, i.root, i.from, i.renew = cert, root, leaf.NotBefore, now.Add(leaf.NotAfter.Sub(now)/2)
+	i.cert, i.root, i.notBefore, i.renewAt = cert, root, leaf.NotBefore, now.Add(leaf.NotAfter.Sub(now)/2)
 	return cert, nil
 }
 
-// serial returns a random serial number. Those that the authority assigns in its log are small, so they never meet.
-func serial() uint64 {
+// randomSerial returns a random serial number. Those that the CA assigns in its log are small, so they never collide.
+func randomSerial() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails, since Go 1.24
 	return binary.BigEndian.Uint64(b[:]) | 1<<63
 }
 
-// verify fails unless the first certificate belongs to a server of the cluster.
-func verify(certs []*x509.Certificate, of peering.Cluster, now time.Time) error {
+// verifyServerChain fails unless the first certificate belongs to a server of the cluster.
+func verifyServerChain(certs []*x509.Certificate, cluster peering.Cluster, now time.Time) error {
 	if len(certs) == 0 {
 		return failure.New(failure.PermissionDenied, "it has no certificate")
 	}
 	leaf := certs[0]
 	options := x509.VerifyOptions{
-		Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(), DNSName: of.ServerName,
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: withinLife(leaf, now),
+		Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(), DNSName: cluster.ServerName,
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: skewAdjustedTime(leaf, now),
 	}
-	for _, text := range of.Roots {
+	for _, text := range cluster.Roots {
 		options.Roots.AppendCertsFromPEM([]byte(text))
 	}
 	for _, c := range certs[1:] {
 		options.Intermediates.AddCert(c)
 	}
 	if _, err := leaf.Verify(options); err != nil {
-		return failure.Newf(failure.PermissionDenied, "its certificate does not belong to %s: %w", of.ServerName, err)
+		return failure.Newf(failure.PermissionDenied, "its certificate does not belong to %s: %w", cluster.ServerName, err)
 	}
-	// Agents may have any DNS names in their certificates. Only the authority itself signs for servers.
+	// Agents may have any DNS names in their certificates. Only the CA itself signs for servers.
 	if len(leaf.URIs) == 1 {
 		id, err := spiffe.Parse(leaf.URIs[0].String())
-		if err == nil && id.Kind == spiffe.Server && ServerName(id.Datacenter, id.TrustDomain) == of.ServerName {
+		if err == nil && id.Kind == spiffe.Server && ServerName(id.Datacenter, id.TrustDomain) == cluster.ServerName {
 			return nil
 		}
 	}
-	return failure.Newf(failure.PermissionDenied, "its certificate is not that of a server of %s", of.ServerName)
+	return failure.Newf(failure.PermissionDenied, "its certificate is not that of a server of %s", cluster.ServerName)
 }
 
-// withinLife returns now, or the nearest time at which the certificate is valid if the clock of the other cluster may be
-// the reason why it is not.
-func withinLife(c *x509.Certificate, now time.Time) time.Time {
+// skewAdjustedTime returns now, or the nearest time at which the certificate is valid if clock skew may be the reason
+// why it is not.
+func skewAdjustedTime(c *x509.Certificate, now time.Time) time.Time {
 	switch {
-	case now.Before(c.NotBefore) && c.NotBefore.Sub(now) <= clockTolerance:
+	case now.Before(c.NotBefore) && c.NotBefore.Sub(now) <= maxClockSkew:
 		return c.NotBefore
-	case now.After(c.NotAfter) && now.Sub(c.NotAfter) <= clockTolerance:
+	case now.After(c.NotAfter) && now.Sub(c.NotAfter) <= maxClockSkew:
 		return c.NotAfter
 	}
 	return now
 }
 
-// CheckRoots fails as Invalid unless every text is a certificate, and one of them has not expired.
+// CheckRoots fails with Invalid unless every root is a certificate, and at least one has not expired.
 func CheckRoots(roots []string, now time.Time) error {
 	var last time.Time
 	for _, text := range roots {
@@ -176,7 +176,7 @@ func CheckRoots(roots []string, now time.Time) error {
 			last = cert.NotAfter
 		}
 	}
-	if now.After(last.Add(clockTolerance)) {
+	if now.After(last.Add(maxClockSkew)) {
 		return failure.Newf(failure.Invalid, "the root certificates of the other cluster have expired (%s)", last.UTC().Format(time.RFC3339))
 	}
 	return nil

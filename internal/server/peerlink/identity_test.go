@@ -39,7 +39,7 @@ func newIdentity(t *testing.T, id string, now time.Time) (*Identity, *signer.Sig
 	return &Identity{DB: db, Datacenter: "dc1"}, issuer
 }
 
-func parse(t *testing.T, c *tls.Certificate) []*x509.Certificate {
+func parseChain(t *testing.T, c *tls.Certificate) []*x509.Certificate {
 	t.Helper()
 	var all []*x509.Certificate
 	for _, der := range c.Certificate {
@@ -60,12 +60,12 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := id.certificate(now)
+	own, err := id.currentCertificate(now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	twin, _ := newIdentity(t, clusterID, now) // the same names, but another root
-	foreign, err := twin.certificate(now)
+	foreign, err := twin.currentCertificate(now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := issuer.Leaf(&signer.Request{
+	leaf, err := issuer.SignLeaf(&signer.Request{
 		Identity: spiffe.ID{Kind: spiffe.Agent, TrustDomain: spiffe.TrustDomainFor(clusterID), Datacenter: "dc1", Name: "n1"},
 		DNSNames: []string{cluster.ServerName}, Key: key.Public(),
 	}, 7, now, time.Hour)
@@ -92,17 +92,17 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 		at    time.Time
 		want  string // part of the error; "" for none
 	}{
-		{"its server", parse(t, own), cluster, now, ""},
-		{"with a clock that is an hour behind", parse(t, own), cluster, now.Add(-time.Hour), ""},
-		{"with a clock that is an hour ahead, at the end of the certificate", parse(t, own), cluster, now.Add(73 * time.Hour), ""},
-		{"with an expired certificate", parse(t, own), cluster, now.Add(75 * time.Hour), "expired"},
-		{"of a cluster with the same name", parse(t, foreign), cluster, now, "does not belong to"},
-		{"of another datacenter", parse(t, own), peering.Cluster{ServerName: ServerName("dc2", spiffe.TrustDomainFor(clusterID)), Roots: cluster.Roots}, now, "does not belong to"},
+		{"its server", parseChain(t, own), cluster, now, ""},
+		{"with a clock that is an hour behind", parseChain(t, own), cluster, now.Add(-time.Hour), ""},
+		{"with a clock that is an hour ahead, at the end of the certificate", parseChain(t, own), cluster, now.Add(73 * time.Hour), ""},
+		{"with an expired certificate", parseChain(t, own), cluster, now.Add(75 * time.Hour), "expired"},
+		{"of a cluster with the same name", parseChain(t, foreign), cluster, now, "does not belong to"},
+		{"of another datacenter", parseChain(t, own), peering.Cluster{ServerName: ServerName("dc2", spiffe.TrustDomainFor(clusterID)), Roots: cluster.Roots}, now, "does not belong to"},
 		{"an agent with the name of the servers", []*x509.Certificate{agent}, cluster, now, "not that of a server"},
 		{"without a certificate", nil, cluster, now, "no certificate"},
-		{"without known roots", parse(t, own), peering.Cluster{ServerName: cluster.ServerName}, now, "does not belong to"},
+		{"without known roots", parseChain(t, own), peering.Cluster{ServerName: cluster.ServerName}, now, "does not belong to"},
 	} {
-		err := verify(c.certs, c.of, c.at)
+		err := verifyServerChain(c.certs, c.of, c.at)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
 		}
@@ -113,43 +113,42 @@ func TestCertificatesAreRenewed(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	id, _ := newIdentity(t, clusterID, now)
-	first, err := id.certificate(now)
+	first, err := id.currentCertificate(now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := id.certificate(now.Add(35 * time.Hour)); err != nil || again != first {
+	if again, err := id.currentCertificate(now.Add(35 * time.Hour)); err != nil || again != first {
 		t.Errorf("replaced in the first half of its life (%v)", err)
 	}
-	if later, err := id.certificate(now.Add(37 * time.Hour)); err != nil || later == first {
+	if later, err := id.currentCertificate(now.Add(37 * time.Hour)); err != nil || later == first {
 		t.Errorf("not replaced in the second half of its life (%v)", err)
 	}
 }
 
-// TestServersOfOtherPrograms connects to a server that knows only gRPC, as Consul does.
 func TestCertificateIsReplacedWhenTheClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	id, _ := newIdentity(t, clusterID, now)
-	if _, err := id.certificate(now.Add(100 * 24 * time.Hour)); err != nil {
+	if _, err := id.currentCertificate(now.Add(100 * 24 * time.Hour)); err != nil {
 		t.Fatal(err)
 	}
-	cert, err := id.certificate(now)
+	cert, err := id.currentCertificate(now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if from := parse(t, cert)[0].NotBefore; from.After(now) {
+	if from := parseChain(t, cert)[0].NotBefore; from.After(now) {
 		t.Errorf("at %v the certificate is valid from %v", now, from)
 	}
 }
 
-func TestServersOfOtherPrograms(t *testing.T) {
+func TestNonCtlServerIsRejected(t *testing.T) {
 	t.Parallel()
 	id, _ := newIdentity(t, clusterID, time.Now())
 	cluster, err := id.Cluster(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := id.certificate(time.Now())
+	own, err := id.currentCertificate(time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

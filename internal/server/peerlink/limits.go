@@ -6,22 +6,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Limits of the structure of a message. An element of one byte can need a hundred bytes of memory, so the size of a
+// Limits on the structure of a message. An element of one byte can need a hundred bytes of memory, so the size of a
 // message does not limit what decoding it costs.
 const (
-	// maxElements limits the elements of all arrays and maps together. It has room for the keys of all instances that
-	// may be imported.
+	// maxElements limits the elements of all arrays and maps together. It is large enough for the keys of all instances
+	// that may be imported.
 	maxElements = 1 << 18
 	// maxInstances limits Put of all services together. A sender's message of 256 KiB has at most a third of that.
 	maxInstances = 1 << 14
 	maxDepth     = 16
-	// smallMap is the size up to which the entries of a map, which is then usually a struct, are not counted.
-	smallMap = 8
+	// smallMapSize is the size up to which the entries of a map, which is then usually a struct, are not counted.
+	smallMapSize = 8
 )
 
-// greetingElements returns the limit of the elements of a Hello or Welcome with a size. Anyone can send a Hello, so its
-// cost must be proportional to its size. Real elements are addresses and certificates.
-func greetingElements(size int) int { return 16 + size/4 }
+// maxGreetingElements returns the element limit for a Hello or Welcome of the given size. Anyone can send a Hello, so
+// its cost must be proportional to its size. Real elements are addresses and certificates.
+func maxGreetingElements(size int) int { return 16 + size/4 }
 
 // checkStructure fails if the MessagePack value in b is nested too deeply, or has more than limit elements. It
 // allocates nothing, and covers every field, also unknown ones and those that are added later.
@@ -41,7 +41,7 @@ func checkStructure(b []byte, limit int) error {
 			b, err = msgp.Skip(b)
 			return err
 		}
-		if values == 1 || n > smallMap {
+		if values == 1 || n > smallMapSize {
 			remaining -= int64(n)
 		}
 		if remaining < 0 || depth > maxDepth {

@@ -14,41 +14,43 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-func member(name string, value []byte) []byte {
+func encodeMapEntry(name string, value []byte) []byte {
 	return append(msgp.AppendString([]byte{0x81}, name), value...)
 }
 
-func array(n int, element ...byte) []byte {
+func encodeArray(n int, element ...byte) []byte {
 	return append(msgp.AppendArrayHeader(nil, uint32(n)), bytes.Repeat(element, n)...)
 }
 
-func framed(body []byte) []byte {
+func withLengthPrefix(body []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
 
 func TestHostileStructuresCostLittle(t *testing.T) {
 	const many, some = 1 << 20, 100_000
-	service := func(name string, value []byte) []byte { return member("s", array(1, member(name, value)...)) }
+	service := func(name string, value []byte) []byte {
+		return encodeMapEntry("s", encodeArray(1, encodeMapEntry(name, value)...))
+	}
 	for _, c := range []struct {
 		name  string
 		hello bool
 		frame []byte
 	}{
-		{"keys", false, framed(service("k", array(many, 0x80)))},
-		{"removed keys", false, framed(service("r", array(many, 0x80)))},
-		{"instances", false, framed(service("i", array(many, 0x80)))},
-		{"names", false, framed(member("n", array(many, 0xa0)))},
-		{"servers", false, framed(member("a", array(many, 0xa0)))},
-		{"roots", false, framed(member("f", member("r", array(many, 0xa0))))},
-		{"gateways", false, framed(member("f", member("g", array(many, 0x80))))},
-		{"short lists of many services", false, framed(member("s", array(1000, member("k", array(1000, 0x80))...)))},
-		{"tags of an instance", false, framed(service("i", array(1, member("s", member("t", array(many, 0xa0)))...)))},
-		{"large map", false, framed(member("?", slices.Concat(msgp.AppendMapHeader(nil, many), bytes.Repeat([]byte{0xa0}, 2*many))))},
-		{"announced count", false, framed(member("n", msgp.AppendArrayHeader(nil, 200_000)))},
+		{"keys", false, withLengthPrefix(service("k", encodeArray(many, 0x80)))},
+		{"removed keys", false, withLengthPrefix(service("r", encodeArray(many, 0x80)))},
+		{"instances", false, withLengthPrefix(service("i", encodeArray(many, 0x80)))},
+		{"names", false, withLengthPrefix(encodeMapEntry("n", encodeArray(many, 0xa0)))},
+		{"servers", false, withLengthPrefix(encodeMapEntry("a", encodeArray(many, 0xa0)))},
+		{"roots", false, withLengthPrefix(encodeMapEntry("f", encodeMapEntry("r", encodeArray(many, 0xa0))))},
+		{"gateways", false, withLengthPrefix(encodeMapEntry("f", encodeMapEntry("g", encodeArray(many, 0x80))))},
+		{"short lists of many services", false, withLengthPrefix(encodeMapEntry("s", encodeArray(1000, encodeMapEntry("k", encodeArray(1000, 0x80))...)))},
+		{"tags of an instance", false, withLengthPrefix(service("i", encodeArray(1, encodeMapEntry("s", encodeMapEntry("t", encodeArray(many, 0xa0)))...)))},
+		{"large map", false, withLengthPrefix(encodeMapEntry("?", slices.Concat(msgp.AppendMapHeader(nil, many), bytes.Repeat([]byte{0xa0}, 2*many))))},
+		{"announced count", false, withLengthPrefix(encodeMapEntry("n", msgp.AppendArrayHeader(nil, 200_000)))},
 		{"announced size", false, binary.BigEndian.AppendUint32(nil, maxMessageBytes)},
-		{"gateways of a stranger", true, framed(member("f", member("g", array(some, 0x80))))},
-		{"nesting of a stranger", true, framed(member("?", append(bytes.Repeat([]byte{0x91}, 20), 0x80)))},
-		{"announced count of a stranger", true, framed(member("f", member("g", msgp.AppendArrayHeader(nil, 1<<31))))},
+		{"gateways of a stranger", true, withLengthPrefix(encodeMapEntry("f", encodeMapEntry("g", encodeArray(some, 0x80))))},
+		{"nesting of a stranger", true, withLengthPrefix(encodeMapEntry("?", append(bytes.Repeat([]byte{0x91}, 20), 0x80)))},
+		{"announced count of a stranger", true, withLengthPrefix(encodeMapEntry("f", encodeMapEntry("g", msgp.AppendArrayHeader(nil, 1<<31))))},
 	} {
 		var before, after runtime.MemStats
 		var err error
@@ -84,7 +86,7 @@ func TestLimitsOfDecodedMessages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := readMessage(bytes.NewReader(framed(body)), &Message{}); (err == nil) != c.valid {
+		if err := readMessage(bytes.NewReader(withLengthPrefix(body)), &Message{}); (err == nil) != c.valid {
 			t.Errorf("%s: error %v, want valid: %t", c.name, err, c.valid)
 		}
 	}

@@ -22,8 +22,8 @@ const (
 
 	accept        = "PUT ctl/replication/accept/dc1"
 	acceptCommand = "ctl operator replication accept -datacenter dc2 dc1"
-	// resumeTime is the time within which replication resumes.
-	resumeTime = 2 * time.Second
+	// resumeTimeout is the time within which replication resumes.
+	resumeTimeout = 2 * time.Second
 )
 
 // logBuffer is a log that goroutines share.
@@ -44,20 +44,20 @@ func (b *logBuffer) count(text string) int {
 	return strings.Count(b.text.String(), text)
 }
 
-// fill writes an ACL policy and a configuration entry, and waits until they are replicated.
-func (d *datacenter) fill(name string) {
+// writeSharedState writes an ACL policy and a configuration entry, and waits until they are replicated.
+func (d *datacenter) writeSharedState(name string) {
 	d.t.Helper()
-	d.want(`PUT acl/policy {"Name":"`+name+`","Rules":"acl = \"read\""}`, "200 {")
-	d.want(`PUT config {"Kind":"service-defaults","Name":"`+name+`"}`, "200 true")
+	d.wantResponse(`PUT acl/policy {"Name":"`+name+`","Rules":"acl = \"read\""}`, "200 {")
+	d.wantResponse(`PUT config {"Kind":"service-defaults","Name":"`+name+`"}`, "200 true")
 	time.Sleep(time.Second)
 }
 
-// rebuild replaces the datacenter with an empty cluster, and waits until the blocking queries at the old one have ended.
-func (d *datacenter) rebuild(s settings) *datacenter {
+// replaceWithEmptyCluster rebuilds the datacenter, and waits until the blocking queries to the old one have returned.
+func (d *datacenter) replaceWithEmptyCluster(s settings) *datacenter {
 	d.stop()
 	d.lost.Store(true)
-	fresh := start(d.t, d.name, d.others, s)
-	fresh.lead()
+	fresh := startDatacenter(d.t, d.name, d.others, s)
+	fresh.startLeaderTasks()
 	time.Sleep(2 * time.Minute)
 	return fresh
 }
@@ -66,12 +66,12 @@ func (d *datacenter) rebuild(s settings) *datacenter {
 func (d *datacenter) restart() {
 	d.stop()
 	synctest.Wait()
-	d.assemble()
-	d.lead()
+	d.initComponents()
+	d.startLeaderTasks()
 }
 
-// restore restores a snapshot, and waits for resumeTime.
-func (d *datacenter) restore(snapshot []byte) {
+// restoreSnapshot restores a snapshot, and waits for resumeTimeout.
+func (d *datacenter) restoreSnapshot(snapshot []byte) {
 	d.t.Helper()
 	d.mu.Lock()
 	d.writes++
@@ -80,13 +80,13 @@ func (d *datacenter) restore(snapshot []byte) {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	time.Sleep(resumeTime)
+	time.Sleep(resumeTimeout)
 }
 
 // wantSuspended checks that the secondary has the state want, and reports why.
 func (d *datacenter) wantSuspended(want string) {
 	d.t.Helper()
-	if got := d.state(); got != want {
+	if got := d.dumpSharedState(); got != want {
 		d.t.Errorf("the replicas have changed:\n%s\nwant\n%s", got, want)
 	}
 	for _, request := range []string{"GET acl/replication", "GET ctl/replication/suspended"} {
@@ -96,10 +96,10 @@ func (d *datacenter) wantSuspended(want string) {
 	}
 }
 
-// wantFollows checks that the secondary has the state of the primary, and reports no problem.
-func (d *datacenter) wantFollows(primary *datacenter) {
+// wantInSyncWith checks that the secondary has the state of the primary, and reports no problem.
+func (d *datacenter) wantInSyncWith(primary *datacenter) {
 	d.t.Helper()
-	if got, want := d.state(), primary.state(); got != want {
+	if got, want := d.dumpSharedState(), primary.dumpSharedState(); got != want {
 		d.t.Errorf("the replicas differ:\n%s\nwant\n%s", got, want)
 	}
 	if got := d.doAs("", "GET ctl/replication/suspended"); got != "200 []" {
@@ -107,7 +107,7 @@ func (d *datacenter) wantFollows(primary *datacenter) {
 	}
 }
 
-func TestForeignPrimaryIsNotFollowed(t *testing.T) {
+func TestForeignPrimaryIsNotReplicated(t *testing.T) {
 	for name, c := range map[string]struct{ rebuilt, secondary settings }{
 		"it knows the replication token":   {},
 		"it rejects the replication token": {rebuilt: settings{management: newRoot}},
@@ -117,16 +117,16 @@ func TestForeignPrimaryIsNotFollowed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				dc1, dc2 := startBoth(t, settings{}, c.secondary)
-				dc1.fill("old")
-				kept := dc2.state()
-				dc1 = dc1.rebuild(c.rebuilt)
+				dc1.writeSharedState("old")
+				kept := dc2.dumpSharedState()
+				dc1 = dc1.replaceWithEmptyCluster(c.rebuilt)
 				dc2.wantSuspended(kept)
 				if n := dc2.logged.count("replication is suspended"); n != 1 {
 					t.Errorf("logged %d times, want once", n)
 				}
-				before := dc1.log()
-				dc2.want(`PUT config {"Kind":"service-defaults","Name":"new"}`, "409 datacenter dc1 is now ")
-				if dc1.log() != before {
+				before := dc1.logEntryCount()
+				dc2.wantResponse(`PUT config {"Kind":"service-defaults","Name":"new"}`, "409 datacenter dc1 is now ")
+				if dc1.logEntryCount() != before {
 					t.Error("the foreign primary has executed a forwarded write")
 				}
 				if !c.secondary.olderServers {
@@ -139,13 +139,13 @@ func TestForeignPrimaryIsNotFollowed(t *testing.T) {
 	}
 }
 
-func TestRestoredPrimaryIsFollowed(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		dc1.fill("first")
+func TestRestoredPrimaryIsReplicated(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		dc1.writeSharedState("first")
 		ancestor := storetest.Dump(t, dc1.db)
-		dc1.fill("second")
-		dc1.restore(ancestor)
-		dc2.wantFollows(dc1)
+		dc1.writeSharedState("second")
+		dc1.restoreSnapshot(ancestor)
+		dc2.wantInSyncWith(dc1)
 
 		// Each new cluster gets a snapshot of its predecessor, except for the last, which gets that of the first cluster.
 		for generation := range 3 {
@@ -153,63 +153,63 @@ func TestRestoredPrimaryIsFollowed(t *testing.T) {
 			if generation == 2 {
 				snapshot = ancestor
 			}
-			kept := dc2.state()
-			dc1 = dc1.rebuild(settings{management: newRoot})
+			kept := dc2.dumpSharedState()
+			dc1 = dc1.replaceWithEmptyCluster(settings{management: newRoot})
 			dc2.wantSuspended(kept)
-			dc1.restore(snapshot)
-			dc2.wantFollows(dc1)
-			dc2.fill(fmt.Sprint("generation", generation))
-			dc2.wantFollows(dc1)
+			dc1.restoreSnapshot(snapshot)
+			dc2.wantInSyncWith(dc1)
+			dc2.writeSharedState(fmt.Sprint("generation", generation))
+			dc2.wantInSyncWith(dc1)
 		}
 	})
 }
 
-func TestSnapshotOfAnUnrelatedClusterIsNotFollowed(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		dc1.fill("old")
-		kept := dc2.state()
-		unrelated := dc1.rebuild(settings{})
-		unrelated.rebuild(settings{}).restore(storetest.Dump(t, unrelated.db))
+func TestSnapshotOfAnUnrelatedClusterIsNotReplicated(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		dc1.writeSharedState("old")
+		kept := dc2.dumpSharedState()
+		unrelated := dc1.replaceWithEmptyCluster(settings{})
+		unrelated.replaceWithEmptyCluster(settings{}).restoreSnapshot(storetest.Dump(t, unrelated.db))
 		dc2.wantSuspended(kept)
 	})
 }
 
-func TestAcceptedPrimaryIsFollowed(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		dc1.fill("old")
-		dc1.want(`PUT acl/policy {"Name":"operator","Rules":"operator = \"write\""}`, "200 {")
-		dc1.want(`PUT acl/token {"SecretID":"`+other+`","Policies":[{"Name":"operator"}]}`, "200 {")
+func TestAcceptedPrimaryIsReplicated(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		dc1.writeSharedState("old")
+		dc1.wantResponse(`PUT acl/policy {"Name":"operator","Rules":"operator = \"write\""}`, "200 {")
+		dc1.wantResponse(`PUT acl/token {"SecretID":"`+other+`","Policies":[{"Name":"operator"}]}`, "200 {")
 		time.Sleep(time.Second)
-		kept, snapshot := dc2.state(), storetest.Dump(t, dc2.db)
-		dc1 = dc1.rebuild(settings{})
-		dc1.want(`PUT acl/token {"SecretID":"`+newRoot+`","Policies":[{"Name":"global-management"}]}`, "200 {")
+		kept, snapshot := dc2.dumpSharedState(), storetest.Dump(t, dc2.db)
+		dc1 = dc1.replaceWithEmptyCluster(settings{})
+		dc1.wantResponse(`PUT acl/token {"SecretID":"`+newRoot+`","Policies":[{"Name":"global-management"}]}`, "200 {")
 		for _, token := range []string{"", other, newRoot} {
 			if got := dc2.doAs(token, accept); !strings.HasPrefix(got, "403 ") {
 				t.Errorf("accept with the token %q: got %s, want 403", token, got)
 			}
 		}
-		dc2.want("PUT ctl/replication/accept/dc2", "400 ")
-		dc2.want("PUT ctl/replication/accept/typo", "500 read the cluster ID of datacenter typo: No path")
+		dc2.wantResponse("PUT ctl/replication/accept/dc2", "400 ")
+		dc2.wantResponse("PUT ctl/replication/accept/typo", "500 read the cluster ID of datacenter typo: No path")
 		dc2.wantSuspended(kept)
 
-		dc2.want("PUT ctl/replication/accept/DC1", `200 {"Cluster":"`)
-		time.Sleep(resumeTime)
-		dc2.wantFollows(dc1)
+		dc2.wantResponse("PUT ctl/replication/accept/DC1", `200 {"Cluster":"`)
+		time.Sleep(resumeTimeout)
+		dc2.wantInSyncWith(dc1)
 
-		// The operator takes it back with a snapshot of the secondary.
-		dc2.restore(snapshot)
+		// The operator undoes it with a snapshot of the secondary.
+		dc2.restoreSnapshot(snapshot)
 		dc2.wantSuspended(kept)
 	})
 }
 
 func TestRebuiltSecondary(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		dc1.fill("old")
-		kept, snapshot := dc2.state(), storetest.Dump(t, dc2.db)
-		dc1 = dc1.rebuild(settings{})
-		dc2 = dc2.rebuild(settings{})
-		dc2.wantFollows(dc1) // it has nothing to lose
-		dc2.restore(snapshot)
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		dc1.writeSharedState("old")
+		kept, snapshot := dc2.dumpSharedState(), storetest.Dump(t, dc2.db)
+		dc1 = dc1.replaceWithEmptyCluster(settings{})
+		dc2 = dc2.replaceWithEmptyCluster(settings{})
+		dc2.wantInSyncWith(dc1) // it has nothing to lose
+		dc2.restoreSnapshot(snapshot)
 		dc2.wantSuspended(kept)
 	})
 }
@@ -217,10 +217,10 @@ func TestRebuiltSecondary(t *testing.T) {
 func TestForeignPrimaryResolvesNoTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dc1, dc2 := startBoth(t, settings{}, settings{noTokens: true})
-		dc2.want("GET acl/policies", "200 [")
-		dc1 = dc1.rebuild(settings{management: newRoot})
-		dc2.want("GET acl/policies", "200 [") // from the cache, as while the primary is down
-		dc2.want("GET acl/tokens", "409 datacenter dc1 is now ")
+		dc2.wantResponse("GET acl/policies", "200 [")
+		dc1 = dc1.replaceWithEmptyCluster(settings{management: newRoot})
+		dc2.wantResponse("GET acl/policies", "200 [") // from the cache, as while the primary is down
+		dc2.wantResponse("GET acl/tokens", "409 datacenter dc1 is now ")
 		if got := dc2.doAs(newRoot, "GET acl/policies"); !strings.HasPrefix(got, "403 ") {
 			t.Errorf("with a token of the foreign primary: got %s, want 403", got)
 		}
@@ -245,22 +245,22 @@ func TestForeignPrimaryResolvesNoTokens(t *testing.T) {
 
 // TestPrimaryChangesWithinARound replaces the primary between the list of hashes and the request for the contents.
 func TestPrimaryChangesWithinARound(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		const entry = `PUT config {"Kind":"service-defaults","Name":"web","Protocol":"%s"}`
-		dc1.want(fmt.Sprintf(entry, "http"), "200 true")
+		dc1.wantResponse(fmt.Sprintf(entry, "http"), "200 true")
 		snapshot := storetest.Dump(t, dc1.db)
-		dc1.want(fmt.Sprintf(entry, "tcp"), "200 true")
-		foreign := start(t, "dc1", new(sync.Map), settings{})
-		foreign.lead()
-		foreign.want(fmt.Sprintf(entry, "grpc"), "200 true")
+		dc1.wantResponse(fmt.Sprintf(entry, "tcp"), "200 true")
+		foreign := startDatacenter(t, "dc1", new(sync.Map), settings{})
+		foreign.startLeaderTasks()
+		foreign.wantResponse(fmt.Sprintf(entry, "grpc"), "200 true")
 		time.Sleep(time.Second)
-		kept := dc2.state()
+		kept := dc2.dumpSharedState()
 		dc1.afterResponse.Store(new(func(r *httpapi.WireRequest) {
 			if r.Method == http.MethodGet && strings.Contains(r.Path, "entries") {
 				dc1.others.Store("dc1", foreign)
 			}
 		}))
-		dc1.restore(snapshot) // the list omits the contents of restored rows
+		dc1.restoreSnapshot(snapshot) // the list omits the contents of restored rows
 		time.Sleep(2 * time.Minute)
 		dc2.wantSuspended(kept)
 	})
@@ -271,8 +271,8 @@ func TestPrimaryIsUpgraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dc1, dc2 := startBoth(t, settings{olderServers: true, olderVersion: true}, settings{})
 		for i := range 3 {
-			dc2.fill(fmt.Sprint("step", i))
-			dc2.wantFollows(dc1)
+			dc2.writeSharedState(fmt.Sprint("step", i))
+			dc2.wantInSyncWith(dc1)
 			dc1.olderVersion = !dc1.olderVersion
 			dc1.restart()
 		}
@@ -282,23 +282,23 @@ func TestPrimaryIsUpgraded(t *testing.T) {
 func TestLocalTokensKeepLinksToDeletedObjects(t *testing.T) {
 	for link, deleted := range map[string]string{`"Policies":[{"Name":"p"}]`: "policy", `"Roles":[{"Name":"p"}]`: "role"} {
 		t.Run(deleted, func(t *testing.T) {
-			federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+			withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 				const accessor = "77777777-7777-4777-8777-777777777777"
-				dc2.fill("p")
-				dc2.want(`PUT acl/role {"Name":"p","Policies":[{"Name":"p"}]}`, "200 {")
-				dc2.want(`PUT acl/token {"AccessorID":"`+accessor+`","SecretID":"`+other+`","Local":true,`+link+`}`, "200 {")
-				snapshot, id := storetest.Dump(t, dc1.db), dc1.id("acl/"+deleted+"/name/p")
-				dc2.want("DELETE acl/"+deleted+"/"+id, "200 true")
+				dc2.writeSharedState("p")
+				dc2.wantResponse(`PUT acl/role {"Name":"p","Policies":[{"Name":"p"}]}`, "200 {")
+				dc2.wantResponse(`PUT acl/token {"AccessorID":"`+accessor+`","SecretID":"`+other+`","Local":true,`+link+`}`, "200 {")
+				snapshot, id := storetest.Dump(t, dc1.db), dc1.lookupID("acl/"+deleted+"/name/p")
+				dc2.wantResponse("DELETE acl/"+deleted+"/"+id, "200 true")
 				if got := dc2.doAs(other, "GET acl/policies"); !strings.HasPrefix(got, "403 ") {
 					t.Errorf("without the %s: got %s, want 403", deleted, got)
 				}
-				dc2.want("GET acl/tokens?"+deleted+"="+id, "200 []")
+				dc2.wantResponse("GET acl/tokens?"+deleted+"="+id, "200 []")
 				for _, request := range []string{"GET acl/token/" + accessor, "PUT acl/token/" + accessor + "/clone {}"} {
 					if got := dc2.do(request); !strings.HasPrefix(got, "200 ") || strings.Contains(got, id) {
 						t.Errorf("%s: got %s, want a token without the link", request, got)
 					}
 				}
-				dc1.restore(snapshot)
+				dc1.restoreSnapshot(snapshot)
 				if got := dc2.doAs(other, "GET acl/policies"); !strings.HasPrefix(got, "200 ") {
 					t.Errorf("after the restore: got %s, want 200", got)
 				}
@@ -308,18 +308,18 @@ func TestLocalTokensKeepLinksToDeletedObjects(t *testing.T) {
 }
 
 func TestLargeDeletionsAreLogged(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		const line = `msg="deleting what the primary datacenter does not have"`
 		empty := storetest.Dump(t, dc1.db)
 		for i := range 13 {
-			dc1.fill(fmt.Sprint("p", i))
+			dc1.writeSharedState(fmt.Sprint("p", i))
 		}
 		before := dc2.logged.count(line)
-		dc2.want("DELETE config/service-defaults/p0", "200 ")
+		dc2.wantResponse("DELETE config/service-defaults/p0", "200 ")
 		if dc2.logged.count(line) != before {
 			t.Error("the deletion of one entry was logged")
 		}
-		dc1.restore(empty)
+		dc1.restoreSnapshot(empty)
 		for _, want := range []string{" table=config-entries number=12 ", " table=acl-policies number=13 "} {
 			if n := dc2.logged.count(line + want); n != 1 {
 				t.Errorf("%s was logged %d times, want once", want, n)

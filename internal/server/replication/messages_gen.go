@@ -7,7 +7,7 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
-func (z *listing) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *tableListing) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
 	// string "t"
@@ -24,7 +24,7 @@ func (z *listing) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *listing) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *tableListing) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -51,7 +51,7 @@ func (z *listing) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.Tables) >= int(zb0002) {
 				z.Tables = (z.Tables)[:zb0002]
 			} else {
-				z.Tables = make([]table, zb0002)
+				z.Tables = make([]listedTable, zb0002)
 			}
 			for za0001 := range z.Tables {
 				bts, err = z.Tables[za0001].UnmarshalMsg(bts)
@@ -73,7 +73,7 @@ func (z *listing) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *listing) Msgsize() (s int) {
+func (z *tableListing) Msgsize() (s int) {
 	s = 1 + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Tables {
 		s += z.Tables[za0001].Msgsize()
@@ -82,7 +82,7 @@ func (z *listing) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *passed) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *forwardedResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(2)
@@ -114,7 +114,7 @@ func (z *passed) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *passed) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *forwardedResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -178,7 +178,7 @@ func (z *passed) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *passed) Msgsize() (s int) {
+func (z *forwardedResponse) Msgsize() (s int) {
 	s = 1 + 2 + msgp.BytesPrefixSize + len(z.Response) + 2 + msgp.MapHeaderSize
 	if z.Tables != nil {
 		for za0001, za0002 := range z.Tables {
@@ -190,7 +190,7 @@ func (z *passed) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *row) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *listedRow) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(3)
@@ -227,7 +227,7 @@ func (z *row) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *row) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *listedRow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -275,13 +275,13 @@ func (z *row) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *row) Msgsize() (s int) {
+func (z *listedRow) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Key) + 2 + msgp.BytesPrefixSize + len(z.Hash) + 2 + msgp.BytesPrefixSize + len(z.Body)
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *table) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *listedTable) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(3)
@@ -345,7 +345,7 @@ func (z *table) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *table) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *listedTable) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -384,7 +384,7 @@ func (z *table) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.Rows) >= int(zb0002) {
 				z.Rows = (z.Rows)[:zb0002]
 			} else {
-				z.Rows = make([]row, zb0002)
+				z.Rows = make([]listedRow, zb0002)
 			}
 			for za0001 := range z.Rows {
 				var zb0003 uint32
@@ -441,7 +441,7 @@ func (z *table) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *table) Msgsize() (s int) {
+func (z *listedTable) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Name) + 2 + msgp.Uint64Size + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Rows {
 		s += 1 + 2 + msgp.StringPrefixSize + len(z.Rows[za0001].Key) + 2 + msgp.BytesPrefixSize + len(z.Rows[za0001].Hash) + 2 + msgp.BytesPrefixSize + len(z.Rows[za0001].Body)

@@ -14,12 +14,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// maxContents is the size in bytes of the contents that one response contains, apart from its last row. More needs more memory
-// on both sides; less needs more requests for the first copy.
-const maxContents = 512 << 10
+// maxResponseBodyBytes limits the total size of the row bodies in one response, apart from its last row. More needs
+// more memory on both sides; less needs more requests for the initial replication.
+const maxResponseBodyBytes = 512 << 10
 
-// named returns the shared state that a request is about.
-func (r *Replication) named(name string) (*endpoint.Shared, error) {
+func (r *Replicator) sharedStateByName(name string) (*endpoint.Shared, error) {
 	for i := range r.cfg.Shared {
 		if r.cfg.Shared[i].Name == name {
 			return &r.cfg.Shared[i], nil
@@ -28,12 +27,12 @@ func (r *Replication) named(name string) (*endpoint.Shared, error) {
 	return nil, failure.Newf(failure.NotFound, "datacenter %s does not share %s", r.cfg.Datacenter, name)
 }
 
-// readable returns the shared state that a request is about, if its token may read some tables.
-func (r *Replication) readable(ctx context.Context, req *httpapi.Request, tables ...string) (*endpoint.Shared, error) {
+// authorizeTableRead returns the shared state that a request names, if its token is allowed to read tables.
+func (r *Replicator) authorizeTableRead(ctx context.Context, req *httpapi.Request, tables ...string) (*endpoint.Shared, error) {
 	if err := r.requirePrimary(); err != nil {
 		return nil, err
 	}
-	s, err := r.named(req.PathValue("name"))
+	s, err := r.sharedStateByName(req.PathValue("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -45,21 +44,21 @@ func (r *Replication) readable(ctx context.Context, req *httpapi.Request, tables
 	return s, nil
 }
 
-// list answers a read that waits for changes of some tables.
-func (r *Replication) list(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
+// handleListTables serves a blocking query that lists the rows of some tables.
+func (r *Replicator) handleListTables(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
 	names := req.Query["table"]
-	s, err := r.readable(ctx, req, names...)
+	s, err := r.authorizeTableRead(ctx, req, names...)
 	if err != nil {
 		return nil, err
 	}
 	since, _ := strconv.ParseUint(req.Query.Get("since"), 10, 64) // 0 returns the contents of all rows
-	var all listing
+	var all tableListing
 	meta, err := r.cfg.Reader.Read(ctx, req.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		all = listing{}
-		room := maxContents
+		all = tableListing{}
+		budget := maxResponseBodyBytes
 		for _, name := range names {
 			if !slices.Contains(s.Tables, name) {
-				continue // the other datacenter has a later version, and would delete its rows for an empty list
+				continue // the other datacenter runs a newer version, and would delete its rows for an empty list
 			}
 			rows, err := s.Rows(ws, tx, name)
 			if err != nil {
@@ -69,12 +68,12 @@ func (r *Replication) list(ctx context.Context, req *httpapi.Request) (*httpapi.
 			if err != nil {
 				return res, err
 			}
-			t := table{Name: name, Index: index, Rows: make([]row, 0, len(rows))}
+			t := listedTable{Name: name, Index: index, Rows: make([]listedRow, 0, len(rows))}
 			for i := range rows {
-				listed := row{Key: rows[i].Key, Hash: hash(rows[i].Body)}
-				if rows[i].Index > since && room > 0 {
+				listed := listedRow{Key: rows[i].Key, Hash: hashRow(rows[i].Body)}
+				if rows[i].Index > since && budget > 0 {
 					listed.Body = rows[i].Body
-					room -= len(listed.Body)
+					budget -= len(listed.Body)
 				}
 				t.Rows = append(t.Rows, listed)
 			}
@@ -85,13 +84,13 @@ func (r *Replication) list(ctx context.Context, req *httpapi.Request) (*httpapi.
 		return res, nil
 	})
 	if err == nil {
-		_, err = r.readable(ctx, req, names...) // the rows, or the rights, may have changed while the request waited
+		_, err = r.authorizeTableRead(ctx, req, names...) // the rows, or the permissions, may have changed while the request waited
 	}
-	return encoded(&all, &meta, err)
+	return encodeResponse(&all, &meta, err)
 }
 
-// encoded returns a message as the response.
-func encoded(m codec.Message, meta *query.Meta, err error) (*httpapi.Response, error) {
+// encodeResponse returns m as a MessagePack response.
+func encodeResponse(m codec.Message, meta *query.Meta, err error) (*httpapi.Response, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -99,19 +98,20 @@ func encoded(m codec.Message, meta *query.Meta, err error) (*httpapi.Response, e
 	return &httpapi.Response{Meta: meta, Raw: body, ContentType: "application/msgpack"}, err
 }
 
-// wanted is the body of a request for the contents of rows.
-type wanted struct {
+// fetchRowsRequest is the body of a request for the contents of rows.
+type fetchRowsRequest struct {
 	Table string
 	Keys  []string
 }
 
-// contents answers a request for the contents of rows. Those that do not fit into the response are asked for again.
-func (r *Replication) contents(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
-	var w wanted
+// handleFetchRows serves a request for the contents of rows. Those that do not fit into the response are requested
+// again.
+func (r *Replicator) handleFetchRows(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
+	var w fetchRowsRequest
 	if err := req.DecodeBody(&w, true); err != nil {
 		return nil, err
 	}
-	s, err := r.readable(ctx, req, w.Table)
+	s, err := r.authorizeTableRead(ctx, req, w.Table)
 	if err != nil {
 		return nil, err
 	}
@@ -119,24 +119,24 @@ func (r *Replication) contents(ctx context.Context, req *httpapi.Request) (*http
 	for _, k := range w.Keys {
 		keys[k] = true
 	}
-	t := table{Name: w.Table}
+	t := listedTable{Name: w.Table}
 	_, err = r.cfg.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		t.Rows = nil
 		rows, err := s.Rows(ws, tx, w.Table)
-		room := maxContents
+		budget := maxResponseBodyBytes
 		for i := range rows {
-			if keys[rows[i].Key] && room > 0 {
-				t.Rows = append(t.Rows, row{Key: rows[i].Key, Body: rows[i].Body})
-				room -= len(rows[i].Body)
+			if keys[rows[i].Key] && budget > 0 {
+				t.Rows = append(t.Rows, listedRow{Key: rows[i].Key, Body: rows[i].Body})
+				budget -= len(rows[i].Body)
 			}
 		}
 		return query.Result{Found: true}, err
 	})
-	return encoded(&t, nil, err)
+	return encodeResponse(&t, nil, err)
 }
 
-// passed answers a request that another datacenter has passed on.
-func (r *Replication) passed(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
+// handleForwarded serves a request that another datacenter has forwarded.
+func (r *Replicator) handleForwarded(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
 	if err := r.requirePrimary(); err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (r *Replication) passed(ctx context.Context, req *httpapi.Request) (*httpap
 	if err := codec.DecodeUntrusted(req.Body, &inner); err != nil {
 		return nil, err
 	}
-	if inner.Token != "" && r.cfg.Abroad(inner.Token) == "" {
+	if inner.Token != "" && r.cfg.TokenForRemoteDC(inner.Token) == "" {
 		return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound) // a local token does not exist for other datacenters
 	}
 	inner.From = httpapi.FromSecondary // which excludes this route, so requests cannot nest
@@ -153,7 +153,7 @@ func (r *Replication) passed(ctx context.Context, req *httpapi.Request) (*httpap
 	if err != nil {
 		return nil, err
 	}
-	p := &passed{Response: response, Tables: map[string]uint64{}}
+	p := &forwardedResponse{Response: response, Tables: map[string]uint64{}}
 	tx, _ := r.cfg.DB.Read()
 	for _, s := range r.cfg.Shared {
 		for _, name := range s.Tables {
@@ -162,5 +162,5 @@ func (r *Replication) passed(ctx context.Context, req *httpapi.Request) (*httpap
 			}
 		}
 	}
-	return encoded(p, nil, nil)
+	return encodeResponse(p, nil, nil)
 }

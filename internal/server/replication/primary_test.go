@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-func TestPassedRequestsOnlyChangeSharedState(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+func TestForwardedRequestsOnlyChangeSharedState(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		wrap := func(inner *httpapi.WireRequest) *httpapi.WireRequest {
 			body, err := codec.Encode(inner)
 			if err != nil {

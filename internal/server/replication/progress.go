@@ -10,31 +10,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Progress contains the state of the copies that this server makes while it leads. The zero value is ready to use, and all
+// Progress tracks the replication status while this server is the leader. The zero value is ready to use, and all
 // methods may be called concurrently.
 type Progress struct {
-	copies watchable.Value[map[string]endpoint.ReplicationStatus] // by name; replaced, never changed
-	// reached counts responses of the primary datacenter to requests that were passed on.
-	reached watchable.Value[uint64]
+	statuses watchable.Value[map[string]endpoint.ReplicationStatus] // by name; replaced, never modified
+	// primaryResponses counts the primary datacenter's responses to forwarded requests.
+	primaryResponses watchable.Value[uint64]
 }
 
-// Copies returns the state of the copies by name. It is empty on servers that do not lead and in the primary datacenter.
-func (p *Progress) Copies() map[string]endpoint.ReplicationStatus { return p.copies.Get() }
+// Statuses returns the replication status by name. It is empty on followers and in the primary datacenter.
+func (p *Progress) Statuses() map[string]endpoint.ReplicationStatus { return p.statuses.Get() }
 
-func (p *Progress) change(name string, f func(*endpoint.ReplicationStatus)) {
-	p.copies.Update(func(old map[string]endpoint.ReplicationStatus) map[string]endpoint.ReplicationStatus {
-		copies := make(map[string]endpoint.ReplicationStatus, len(old)+1)
-		maps.Copy(copies, old)
-		c := copies[name]
+func (p *Progress) updateStatus(name string, f func(*endpoint.ReplicationStatus)) {
+	p.statuses.Update(func(old map[string]endpoint.ReplicationStatus) map[string]endpoint.ReplicationStatus {
+		statuses := make(map[string]endpoint.ReplicationStatus, len(old)+1)
+		maps.Copy(statuses, old)
+		c := statuses[name]
 		f(&c)
-		copies[name] = c
-		return copies
+		statuses[name] = c
+		return statuses
 	})
 }
 
-// note records the result of an attempt to complete a copy.
-func (p *Progress) note(name string, began time.Time, tables map[string]store.Index, err error) {
-	p.change(name, func(c *endpoint.ReplicationStatus) {
+// recordAttempt records the result of a replication attempt.
+func (p *Progress) recordAttempt(name string, began time.Time, tables map[string]store.Index, err error) {
+	p.updateStatus(name, func(c *endpoint.ReplicationStatus) {
 		c.Began = began
 		if err != nil {
 			c.Failed, c.Message = time.Now(), err.Error()
@@ -44,30 +44,31 @@ func (p *Progress) note(name string, began time.Time, tables map[string]store.In
 	})
 }
 
-// forget removes a copy that this server no longer makes.
-func (p *Progress) forget(name string) {
-	p.copies.Update(func(old map[string]endpoint.ReplicationStatus) map[string]endpoint.ReplicationStatus {
-		copies := maps.Clone(old)
-		delete(copies, name)
-		return copies
+// removeStatus removes the status of state that this server no longer replicates.
+func (p *Progress) removeStatus(name string) {
+	p.statuses.Update(func(old map[string]endpoint.ReplicationStatus) map[string]endpoint.ReplicationStatus {
+		statuses := maps.Clone(old)
+		delete(statuses, name)
+		return statuses
 	})
 }
 
-// awaitTime is the maximum time for which a response waits for the copy. The primary datacenter has the change in any case.
-const awaitTime = 10 * time.Second
+// replicationWaitTimeout bounds how long a response waits for replication. The primary datacenter has the change in any
+// case.
+const replicationWaitTimeout = 10 * time.Second
 
-// await waits until the copies contain the tables with these indexes, which the primary datacenter has just sent. Copies that
-// pause after a failure are tried again at once. await returns earlier if that takes too long, or if such an attempt fails,
-// too.
-func (p *Progress) await(ctx context.Context, tables map[string]store.Index) {
-	ctx, cancel := context.WithTimeout(ctx, awaitTime)
+// waitForIndexes waits until the replicas have reached the table indexes that the primary datacenter has just sent.
+// Replication that is backing off after a failure is retried immediately. The wait stops early if it takes too long, or
+// if such a retry fails, too.
+func (p *Progress) waitForIndexes(ctx context.Context, tables map[string]store.Index) {
+	ctx, cancel := context.WithTimeout(ctx, replicationWaitTimeout)
 	defer cancel()
 	received := time.Now()
-	p.reached.Update(func(n uint64) uint64 { return n + 1 })
+	p.primaryResponses.Update(func(n uint64) uint64 { return n + 1 })
 	for {
-		copies, changed := p.copies.Watch()
-		behind := len(copies) == 0 // the copies have not begun
-		for _, c := range copies {
+		statuses, changed := p.statuses.Watch()
+		behind := len(statuses) == 0 // replication has not started
+		for _, c := range statuses {
 			if c.IsFailing() && !c.Began.Before(received) {
 				continue
 			}

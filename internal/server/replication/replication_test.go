@@ -40,29 +40,29 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// root is the secret of the management token, with which the datacenters copy.
+// root is the secret of the management token, which is also the replication token.
 const root = "22222222-2222-4222-8222-222222222222"
 
 // datacenter is a datacenter with one server.
 type datacenter struct {
-	t        testing.TB
-	name     string
-	others   *sync.Map // *datacenter by name
-	db       *store.DB
-	mux      *httpapi.Mux
-	edges    []endpoint.Endpoint
-	copies   *replication.Replication
-	progress replication.Progress
-	guard    *lineageapi.Guard
-	logged   logBuffer
-	stop     context.CancelFunc // ends the leader tasks
+	t          testing.TB
+	name       string
+	others     *sync.Map // *datacenter by name
+	db         *store.DB
+	mux        *httpapi.Mux
+	endpoints  []endpoint.Endpoint
+	replicator *replication.Replicator
+	progress   replication.Progress
+	guard      *lineageapi.Guard
+	logged     logBuffer
+	stop       context.CancelFunc // stops the leader tasks
 	settings
 
-	mu      sync.Mutex
-	writes  int // log entries
-	largest int // bytes of the largest entry
-	away    atomic.Bool
-	lost    atomic.Bool // pending requests get no response
+	mu          sync.Mutex
+	writes      int // log entries
+	largest     int // bytes of the largest entry
+	unreachable atomic.Bool
+	lost        atomic.Bool // pending requests get no response
 	// afterResponse is called when a request of another datacenter has been served.
 	afterResponse atomic.Pointer[func(*httpapi.WireRequest)]
 }
@@ -86,8 +86,8 @@ func (d *datacenter) Apply(_ context.Context, typ uint8, body codec.Message) (an
 	return storetest.TryApply(d.t, d.db, uint64(d.writes), typ, body)
 }
 
-// log returns the number of log entries.
-func (d *datacenter) log() int {
+// logEntryCount returns the number of log entries.
+func (d *datacenter) logEntryCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.writes
@@ -101,18 +101,18 @@ func (d *datacenter) Forward(ctx context.Context, _ httpapi.Placement, dc string
 	if !ok {
 		return nil, failure.New(failure.NoPath, failure.TextNoPath)
 	}
-	there := found.(*datacenter)
-	if there.away.Load() {
+	remote := found.(*datacenter)
+	if remote.unreachable.Load() {
 		return nil, failure.New(failure.NoServer, failure.TextNoRemoteServer)
 	}
-	resp := there.mux.ServeWire(ctx, r)
+	resp := remote.mux.ServeWire(ctx, r)
 	if _, _, sent := resp.Segments(); sent != nil {
 		sent()
 	}
-	if there.lost.Load() {
+	if remote.lost.Load() {
 		return nil, failure.New(failure.NoServer, failure.TextNoRemoteServer)
 	}
-	if after := there.afterResponse.Load(); after != nil {
+	if after := remote.afterResponse.Load(); after != nil {
 		(*after)(r)
 	}
 	return resp, nil
@@ -121,8 +121,8 @@ func (*datacenter) ReadBarrier(context.Context) error { return nil }
 func (*datacenter) Contact() (bool, time.Duration)    { return true, 0 }
 func (*datacenter) Complete() bool                    { return true }
 
-// start returns a new cluster for a datacenter whose primary one is dc1.
-func start(t testing.TB, name string, others *sync.Map, s settings) *datacenter {
+// startDatacenter returns a new cluster for a datacenter whose primary is dc1.
+func startDatacenter(t testing.TB, name string, others *sync.Map, s settings) *datacenter {
 	t.Helper()
 	db := storetest.Open(t, acl.Module(), configentry.Module(), clusterinfo.Module(), lineage.Module())
 	d := &datacenter{t: t, name: name, others: others, db: db, settings: s}
@@ -133,12 +133,12 @@ func start(t testing.TB, name string, others *sync.Map, s settings) *datacenter 
 	if _, err := d.Apply(t.Context(), clusterinfo.TypeChange, info); err != nil {
 		t.Fatal(err)
 	}
-	d.assemble()
+	d.initComponents()
 	return d
 }
 
-// assemble creates everything that a server has in memory, except for its state, and makes the server reachable.
-func (d *datacenter) assemble() {
+// initComponents creates everything that a server has in memory, except for its state, and makes the server reachable.
+func (d *datacenter) initComponents() {
 	t, name := d.t, d.name
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(&d.logged, nil))
@@ -158,9 +158,9 @@ func (d *datacenter) assemble() {
 		Datacenter: name, Primary: "dc1", DB: d.db, Reader: reader, Applier: d, Logger: log,
 		Authz: resolver,
 	}
-	d.edges = []endpoint.Endpoint{
+	d.endpoints = []endpoint.Endpoint{
 		aclapi.New(deps, aclapi.Config{
-			Enabled: true, ReplicateTokens: !d.noTokens, InitialManagement: cmp.Or(d.management, root), ReplicationStatus: d.progress.Copies, RulesFor: resolver.RulesFor,
+			Enabled: true, ReplicateTokens: !d.noTokens, InitialManagement: cmp.Or(d.management, root), ReplicationStatus: d.progress.Statuses, RulesFor: resolver.RulesFor,
 		}),
 		configentryapi.New(deps, configentryapi.Config{Writer: configentryapi.NewWriter(deps), Bootstrap: new(watchable.Value[[]entry.Entry])}),
 	}
@@ -168,15 +168,15 @@ func (d *datacenter) assemble() {
 	routes := lineageapi.New(deps, lineageapi.Config{Guard: d.guard, API: inprocess.Transport(do), ResolvesInPrimary: resolver.ResolvesInPrimary}).Routes
 	routes = append(routes, httpapi.Route{Method: http.MethodGet, Pattern: "/v1/status/leader", Where: httpapi.Server, Handle: leader})
 	var shared []endpoint.Shared
-	for _, e := range d.edges {
+	for _, e := range d.endpoints {
 		routes, shared = append(routes, e.Routes...), append(shared, e.Shared)
 	}
-	d.copies = replication.New(replication.Config{
+	d.replicator = replication.New(replication.Config{
 		Datacenter: name, Primary: "dc1", Shared: shared, DB: d.db, Reader: reader, Progress: &d.progress, Logger: deps.Logger,
 		Do: do, Guard: d.guard,
-		Token: func() string { return root }, Abroad: resolver.TokenForRemoteDC,
+		Token: func() string { return root }, TokenForRemoteDC: resolver.TokenForRemoteDC,
 	})
-	config := httpapi.Config{Routes: append(routes, d.copies.Routes()...), Dispatcher: d, Primary: d.copies.Primary()}
+	config := httpapi.Config{Routes: append(routes, d.replicator.Routes()...), Dispatcher: d, Primary: d.replicator.PrimaryForwarder()}
 	if !d.olderVersion {
 		config.Lineage = lineageapi.Precondition(d.db, d.ReadBarrier)
 	}
@@ -186,17 +186,17 @@ func (d *datacenter) assemble() {
 	d.others.Store(name, d)
 }
 
-// lead performs the duties of the leader until the end of the test.
-func (d *datacenter) lead() {
+// startLeaderTasks runs the leader tasks until the end of the test.
+func (d *datacenter) startLeaderTasks() {
 	var ctx context.Context
 	ctx, d.stop = context.WithCancel(d.t.Context())
-	for _, e := range d.edges {
-		for _, duty := range e.Tasks {
-			go func() { _ = duty.Run(ctx) }()
+	for _, e := range d.endpoints {
+		for _, task := range e.Tasks {
+			go func() { _ = task.Run(ctx) }()
 		}
 	}
-	for _, duty := range d.copies.Duties() {
-		go func() { _ = duty.Run(ctx) }()
+	for _, task := range d.replicator.LeaderTasks() {
+		go func() { _ = task.Run(ctx) }()
 	}
 	synctest.Wait()
 }
@@ -217,19 +217,19 @@ func (d *datacenter) doAs(token, request string) string {
 	return strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body.String()))
 }
 
-func (d *datacenter) want(request, begin string) {
+func (d *datacenter) wantResponse(request, begin string) {
 	d.t.Helper()
 	if got := d.do(request); !strings.HasPrefix(got, begin) {
 		d.t.Errorf("%s: %s: got %s, want %s", d.name, request, got, begin)
 	}
 }
 
-// state returns what the datacenters share.
-func (d *datacenter) state() string {
+// dumpSharedState returns what the datacenters share.
+func (d *datacenter) dumpSharedState() string {
 	d.t.Helper()
 	tx, _ := d.db.Read()
 	var all strings.Builder
-	for _, e := range d.edges {
+	for _, e := range d.endpoints {
 		for _, table := range e.Shared.Tables {
 			rows, err := e.Shared.Rows(nil, tx, table)
 			if err != nil {
@@ -243,8 +243,8 @@ func (d *datacenter) state() string {
 	return all.String()
 }
 
-// federation runs f with a primary datacenter dc1 and a secondary one dc2, whose leaders work.
-func federation(t *testing.T, f func(t *testing.T, dc1, dc2 *datacenter)) {
+// withFederation runs f with a primary datacenter dc1 and a secondary dc2, whose leader tasks are running.
+func withFederation(t *testing.T, f func(t *testing.T, dc1, dc2 *datacenter)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dc1, dc2 := startBoth(t, settings{}, settings{})
@@ -255,14 +255,14 @@ func federation(t *testing.T, f func(t *testing.T, dc1, dc2 *datacenter)) {
 // startBoth starts dc1 and dc2, and their leader tasks.
 func startBoth(t *testing.T, primary, secondary settings) (dc1, dc2 *datacenter) {
 	all := new(sync.Map)
-	dc1, dc2 = start(t, "dc1", all, primary), start(t, "dc2", all, secondary)
-	dc1.lead()
-	dc2.lead()
+	dc1, dc2 = startDatacenter(t, "dc1", all, primary), startDatacenter(t, "dc2", all, secondary)
+	dc1.startLeaderTasks()
+	dc2.startLeaderTasks()
 	return dc1, dc2
 }
 
-// id returns the ID of a named object.
-func (d *datacenter) id(path string) string {
+// lookupID returns the ID of a named object.
+func (d *datacenter) lookupID(path string) string {
 	d.t.Helper()
 	var found struct{ ID string }
 	if err := json.Unmarshal([]byte(d.do("GET " + path)[4:]), &found); err != nil {
@@ -272,9 +272,9 @@ func (d *datacenter) id(path string) string {
 }
 
 func TestLocalTokenOfPrimaryCannotWriteThroughSecondary(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		const local = "33333333-3333-4333-8333-333333333333"
-		dc1.want(`PUT acl/token {"Local":true,"SecretID":"`+local+`","Policies":[{"Name":"global-management"}]}`, "200 {")
+		dc1.wantResponse(`PUT acl/token {"Local":true,"SecretID":"`+local+`","Policies":[{"Name":"global-management"}]}`, "200 {")
 		for _, request := range []string{`PUT acl/policy {"Name":"p"}`, `PUT config {"Kind":"service-defaults","Name":"web"}`} {
 			if got := dc2.doAs(local, request); !strings.HasPrefix(got, "403 ACL not found") {
 				t.Errorf("dc2: %s: got %s, want 403 ACL not found", request, got)
@@ -286,56 +286,56 @@ func TestLocalTokenOfPrimaryCannotWriteThroughSecondary(t *testing.T) {
 	})
 }
 
-func TestAnswerWaitsForTheCopy(t *testing.T) {
-	federation(t, func(_ *testing.T, dc1, dc2 *datacenter) {
-		dc2.want(`PUT acl/policy {"Name":"p"}`, "200 {")
-		dc2.want("GET acl/policy/name/p", "200 {")
-		dc2.want(`PUT acl/role {"Name":"r","Policies":[{"Name":"p"}]}`, "200 {")
-		dc2.want("GET acl/role/name/r", "200 {")
-		dc2.want(`PUT acl/policy/`+dc2.id("acl/policy/name/p")+` {"Name":"q"}`, "200 {")
-		dc2.want("GET acl/policy/name/p", "404")
-		dc2.want("GET acl/policy/name/q", "200 {")
-		dc2.want("DELETE acl/policy/"+dc2.id("acl/policy/name/q"), "200 true")
-		dc2.want("GET acl/policy/name/q", "404")
-		dc2.want(`PUT config {"Kind":"service-defaults","Name":"web","Protocol":"http"}`, "200 true")
-		dc2.want("GET config/service-defaults/web", "200 {")
-		dc2.want(`PUT config {"Kind":"service-defaults","Name":"Web"}`, "200 true")
-		dc2.want("GET config/service-defaults/Web", `200 {"Kind":"service-defaults","Name":"Web"`)
-		dc2.want(`PUT config {"Kind":"service-router","Name":"web","Routes":[{}]}`, "500 ") // refused there
-		dc2.want("DELETE config/service-defaults/web", "200 {}")
-		dc2.want("GET config/service-defaults/web", "404")
-		if dc1.state() != dc2.state() {
-			t.Errorf("the copy differs:\n%s\nfrom\n%s", dc2.state(), dc1.state())
+func TestResponseWaitsForReplication(t *testing.T) {
+	withFederation(t, func(_ *testing.T, dc1, dc2 *datacenter) {
+		dc2.wantResponse(`PUT acl/policy {"Name":"p"}`, "200 {")
+		dc2.wantResponse("GET acl/policy/name/p", "200 {")
+		dc2.wantResponse(`PUT acl/role {"Name":"r","Policies":[{"Name":"p"}]}`, "200 {")
+		dc2.wantResponse("GET acl/role/name/r", "200 {")
+		dc2.wantResponse(`PUT acl/policy/`+dc2.lookupID("acl/policy/name/p")+` {"Name":"q"}`, "200 {")
+		dc2.wantResponse("GET acl/policy/name/p", "404")
+		dc2.wantResponse("GET acl/policy/name/q", "200 {")
+		dc2.wantResponse("DELETE acl/policy/"+dc2.lookupID("acl/policy/name/q"), "200 true")
+		dc2.wantResponse("GET acl/policy/name/q", "404")
+		dc2.wantResponse(`PUT config {"Kind":"service-defaults","Name":"web","Protocol":"http"}`, "200 true")
+		dc2.wantResponse("GET config/service-defaults/web", "200 {")
+		dc2.wantResponse(`PUT config {"Kind":"service-defaults","Name":"Web"}`, "200 true")
+		dc2.wantResponse("GET config/service-defaults/Web", `200 {"Kind":"service-defaults","Name":"Web"`)
+		dc2.wantResponse(`PUT config {"Kind":"service-router","Name":"web","Routes":[{}]}`, "500 ") // rejected by the primary
+		dc2.wantResponse("DELETE config/service-defaults/web", "200 {}")
+		dc2.wantResponse("GET config/service-defaults/web", "404")
+		if dc1.dumpSharedState() != dc2.dumpSharedState() {
+			t.Errorf("the copy differs:\n%s\nfrom\n%s", dc2.dumpSharedState(), dc1.dumpSharedState())
 		}
 	})
 }
 
 func TestNothingIsWrittenWhileNothingDiffers(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		dc1.want(`PUT acl/policy {"Name":"p"}`, "200 {")
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		dc1.wantResponse(`PUT acl/policy {"Name":"p"}`, "200 {")
 		synctest.Wait()
-		copied := dc2.log()
-		dc1.want(`PUT acl/token {"Local":true}`, "200 {") // is not shared
+		replicated := dc2.logEntryCount()
+		dc1.wantResponse(`PUT acl/token {"Local":true}`, "200 {") // is not shared
 		time.Sleep(time.Hour)
-		if written := dc2.log() - copied; written != 0 {
+		if written := dc2.logEntryCount() - replicated; written != 0 {
 			t.Errorf("%d log entries in an hour without changes", written)
 		}
-		if c := dc2.progress.Copies()["acl"]; time.Since(c.Succeeded) > 2*time.Minute || c.IsFailing() {
+		if c := dc2.progress.Statuses()["acl"]; time.Since(c.Succeeded) > 2*time.Minute || c.IsFailing() {
 			t.Errorf("the copy was not compared: %+v", c)
 		}
 	})
 }
 
-func TestLargeStateIsCopiedInParts(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		dc1.away.Store(true)
+func TestLargeStateIsReplicatedInBatches(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		dc1.unreachable.Store(true)
 		time.Sleep(time.Minute)
 		for i := range 300 {
-			dc1.want(fmt.Sprintf(`PUT acl/policy {"Name":"p%d","Description":%q}`, i, strings.Repeat("x", 10_000)), "200 {")
+			dc1.wantResponse(fmt.Sprintf(`PUT acl/policy {"Name":"p%d","Description":%q}`, i, strings.Repeat("x", 10_000)), "200 {")
 		}
-		dc1.away.Store(false)
+		dc1.unreachable.Store(false)
 		time.Sleep(time.Minute)
-		if dc1.state() != dc2.state() {
+		if dc1.dumpSharedState() != dc2.dumpSharedState() {
 			t.Error("the copy differs")
 		}
 		if dc2.largest > 512<<10 {
@@ -344,19 +344,19 @@ func TestLargeStateIsCopiedInParts(t *testing.T) {
 	})
 }
 
-// TestLongNamesAreReplicatedInParts creates and deletes entries whose names together exceed a request and a batch.
-func TestLongNamesAreReplicatedInParts(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+// TestLongNamesAreReplicatedInBatches creates and deletes entries whose names together exceed a request and a batch.
+func TestLongNamesAreReplicatedInBatches(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		for _, request := range []string{`PUT config {"Kind":"service-defaults","Name":"%s"}`, "DELETE config/service-defaults/%s"} {
-			dc1.away.Store(true)
-			dc1.want(`PUT config {"Kind":"service-defaults","Name":"wake","Meta":{"a":"`+request[:3]+`"}}`, "200")
+			dc1.unreachable.Store(true)
+			dc1.wantResponse(`PUT config {"Kind":"service-defaults","Name":"wake","Meta":{"a":"`+request[:3]+`"}}`, "200")
 			synctest.Wait()
 			for i := range 40 {
-				dc1.want(fmt.Sprintf(request, fmt.Sprint(i, strings.Repeat("x", 65000))), "200")
+				dc1.wantResponse(fmt.Sprintf(request, fmt.Sprint(i, strings.Repeat("x", 65000))), "200")
 			}
-			dc1.away.Store(false)
+			dc1.unreachable.Store(false)
 			time.Sleep(time.Minute)
-			if got, want := dc2.state(), dc1.state(); got != want {
+			if got, want := dc2.dumpSharedState(), dc1.dumpSharedState(); got != want {
 				t.Fatalf("%s: the replica has %d bytes, want %d", request, len(got), len(want))
 			}
 		}
@@ -368,89 +368,89 @@ func TestLongNamesAreReplicatedInParts(t *testing.T) {
 	})
 }
 
-func TestNamesMayChangePlaces(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		dc1.want(`PUT acl/policy {"Name":"a"}`, "200 {")
-		dc1.want(`PUT acl/policy {"Name":"b"}`, "200 {")
+func TestNamesCanBeSwapped(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		dc1.wantResponse(`PUT acl/policy {"Name":"a"}`, "200 {")
+		dc1.wantResponse(`PUT acl/policy {"Name":"b"}`, "200 {")
 		synctest.Wait()
-		a, b := dc1.id("acl/policy/name/a"), dc1.id("acl/policy/name/b")
-		dc1.away.Store(true)
+		a, b := dc1.lookupID("acl/policy/name/a"), dc1.lookupID("acl/policy/name/b")
+		dc1.unreachable.Store(true)
 		time.Sleep(2 * time.Minute)
-		dc1.want(`PUT acl/policy/`+a+` {"Name":"c"}`, "200 {")
-		dc1.want(`PUT acl/policy/`+b+` {"Name":"a"}`, "200 {")
-		dc1.want(`PUT acl/policy/`+a+` {"Name":"b"}`, "200 {")
-		dc1.away.Store(false)
+		dc1.wantResponse(`PUT acl/policy/`+a+` {"Name":"c"}`, "200 {")
+		dc1.wantResponse(`PUT acl/policy/`+b+` {"Name":"a"}`, "200 {")
+		dc1.wantResponse(`PUT acl/policy/`+a+` {"Name":"b"}`, "200 {")
+		dc1.unreachable.Store(false)
 		time.Sleep(time.Minute)
-		if dc2.id("acl/policy/name/a") != b || dc2.id("acl/policy/name/b") != a || dc1.state() != dc2.state() {
-			t.Errorf("the copy differs:\n%s\nfrom\n%s", dc2.state(), dc1.state())
+		if dc2.lookupID("acl/policy/name/a") != b || dc2.lookupID("acl/policy/name/b") != a || dc1.dumpSharedState() != dc2.dumpSharedState() {
+			t.Errorf("the copy differs:\n%s\nfrom\n%s", dc2.dumpSharedState(), dc1.dumpSharedState())
 		}
 	})
 }
 
-func TestRestoredCopyIsCorrected(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+func TestRestoredReplicaIsCorrected(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		old := storetest.Dump(t, dc2.db)
-		dc1.want(`PUT acl/policy {"Name":"p"}`, "200 {")
+		dc1.wantResponse(`PUT acl/policy {"Name":"p"}`, "200 {")
 		synctest.Wait()
 		if err := dc2.db.Load(bytes.NewReader(old)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		dc2.want("GET acl/policy/name/p", "200 {")
+		dc2.wantResponse("GET acl/policy/name/p", "200 {")
 	})
 }
 
-func TestPrimaryIsAway(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		dc1.away.Store(true)
+func TestPrimaryIsUnreachable(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+		dc1.unreachable.Store(true)
 		time.Sleep(2 * time.Minute)
-		dc2.want(`PUT acl/policy {"Name":"p"}`, "500 "+failure.TextNoRemoteServer+" (only the primary datacenter dc1 can answer this request)")
-		dc2.want("GET acl/policies", "200 [")
-		dc2.want(`PUT acl/token {"Local":true}`, "200 {")
-		dc2.want(`PUT acl/token {}`, "500 ")
-		dc2.want("GET acl/replication", `200 {"Enabled":true,"Running":true,"SourceDatacenter":"dc1","ReplicationType":"tokens"`)
-		if c := dc2.progress.Copies()["acl"]; !c.IsFailing() || c.Message != failure.TextNoRemoteServer {
+		dc2.wantResponse(`PUT acl/policy {"Name":"p"}`, "500 "+failure.TextNoRemoteServer+" (only the primary datacenter dc1 can answer this request)")
+		dc2.wantResponse("GET acl/policies", "200 [")
+		dc2.wantResponse(`PUT acl/token {"Local":true}`, "200 {")
+		dc2.wantResponse(`PUT acl/token {}`, "500 ")
+		dc2.wantResponse("GET acl/replication", `200 {"Enabled":true,"Running":true,"SourceDatacenter":"dc1","ReplicationType":"tokens"`)
+		if c := dc2.progress.Statuses()["acl"]; !c.IsFailing() || c.Message != failure.TextNoRemoteServer {
 			t.Errorf("the failure is not reported: %+v", c)
 		}
-		dc1.away.Store(false)
-		dc2.want(`PUT acl/policy {"Name":"p"}`, "200 {")
-		dc2.want("GET acl/policy/name/p", "200 {")
-		if c := dc2.progress.Copies()["acl"]; c.IsFailing() {
+		dc1.unreachable.Store(false)
+		dc2.wantResponse(`PUT acl/policy {"Name":"p"}`, "200 {")
+		dc2.wantResponse("GET acl/policy/name/p", "200 {")
+		if c := dc2.progress.Statuses()["acl"]; c.IsFailing() {
 			t.Errorf("the copy was not tried again: %+v", c)
 		}
 	})
 }
 
 func TestTokens(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		const id, local = "33333333-3333-4333-8333-333333333333", "44444444-4444-4444-8444-444444444444"
-		dc2.want(`PUT acl/token {"AccessorID":"`+id+`"}`, "200 {")
-		dc2.want(`PUT acl/token {"AccessorID":"`+local+`","Local":true}`, "200 {")
-		dc1.want("GET acl/token/"+id, "200 {")
-		dc1.want("GET acl/token/"+local, "403 ")
+		dc2.wantResponse(`PUT acl/token {"AccessorID":"`+id+`"}`, "200 {")
+		dc2.wantResponse(`PUT acl/token {"AccessorID":"`+local+`","Local":true}`, "200 {")
+		dc1.wantResponse("GET acl/token/"+id, "200 {")
+		dc1.wantResponse("GET acl/token/"+local, "403 ")
 		for _, accessor := range []string{id, local} {
 			same := fmt.Sprintf(`{"Description":"d","Local":%v}`, accessor == local)
-			dc2.want("PUT acl/token/"+accessor+" "+same, "200 {")
-			dc2.want("PUT acl/token/"+accessor+"/clone {}", "200 {")
-			dc2.want("DELETE acl/token/"+accessor, "200 true")
-			dc2.want("GET acl/token/"+accessor, "403 ")
+			dc2.wantResponse("PUT acl/token/"+accessor+" "+same, "200 {")
+			dc2.wantResponse("PUT acl/token/"+accessor+"/clone {}", "200 {")
+			dc2.wantResponse("DELETE acl/token/"+accessor, "200 true")
+			dc2.wantResponse("GET acl/token/"+accessor, "403 ")
 		}
-		dc1.want("GET acl/token/"+id, "403 ")
-		dc2.want("PUT acl/bootstrap", "500 "+failure.TextACLDisabled)
-		dc2.want(`PUT acl/auth-method {"Name":"m","Type":"jwt","TokenLocality":"global"}`, "500 Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter")
+		dc1.wantResponse("GET acl/token/"+id, "403 ")
+		dc2.wantResponse("PUT acl/bootstrap", "500 "+failure.TextACLDisabled)
+		dc2.wantResponse(`PUT acl/auth-method {"Name":"m","Type":"jwt","TokenLocality":"global"}`, "500 Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter")
 	})
 }
 
 func TestAuthMethodsOfBothDatacenters(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, dc2 *datacenter) {
+	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		const config = `"Type":"jwt","Config":{"JWKSURL":"http://127.0.0.1:1"}`
-		dc1.want(`PUT acl/auth-method {"Name":"everywhere","TokenLocality":"global",`+config+`}`, "200 {")
-		dc1.want(`PUT acl/auth-method {"Name":"here",`+config+`}`, "200 {")
-		dc2.want(`PUT acl/auth-method {"Name":"here","Description":"own",`+config+`}`, "200 {")
-		dc1.want(`PUT acl/binding-rule {"AuthMethod":"everywhere","BindType":"service","BindName":"x"}`, "200 {")
+		dc1.wantResponse(`PUT acl/auth-method {"Name":"everywhere","TokenLocality":"global",`+config+`}`, "200 {")
+		dc1.wantResponse(`PUT acl/auth-method {"Name":"here",`+config+`}`, "200 {")
+		dc2.wantResponse(`PUT acl/auth-method {"Name":"here","Description":"own",`+config+`}`, "200 {")
+		dc1.wantResponse(`PUT acl/binding-rule {"AuthMethod":"everywhere","BindType":"service","BindName":"x"}`, "200 {")
 		synctest.Wait()
-		dc2.want(`PUT acl/binding-rule {"AuthMethod":"everywhere","BindType":"service","BindName":"y"}`, "200 {")
-		dc2.want(`PUT acl/binding-rule {"AuthMethod":"here","BindType":"service","BindName":"z"}`, "200 {")
+		dc2.wantResponse(`PUT acl/binding-rule {"AuthMethod":"everywhere","BindType":"service","BindName":"y"}`, "200 {")
+		dc2.wantResponse(`PUT acl/binding-rule {"AuthMethod":"here","BindType":"service","BindName":"z"}`, "200 {")
 		count := func(d *datacenter, want int) {
 			t.Helper()
 			if n := strings.Count(d.do("GET acl/binding-rules"), "BindName"); n != want {
@@ -459,17 +459,17 @@ func TestAuthMethodsOfBothDatacenters(t *testing.T) {
 		}
 		count(dc1, 2)
 		count(dc2, 3)
-		dc2.want("GET acl/auth-method/here", `200 {"Name":"here","Type":"jwt","Description":"own"`)
-		dc2.want("DELETE acl/auth-method/everywhere", "200 true")
+		dc2.wantResponse("GET acl/auth-method/here", `200 {"Name":"here","Type":"jwt","Description":"own"`)
+		dc2.wantResponse("DELETE acl/auth-method/everywhere", "200 true")
 		count(dc1, 0)
 		count(dc2, 1)
 	})
 }
 
-// TestTablesOfALaterVersionAreNotListed requests a table that the primary datacenter does not know. An empty list of it would
-// delete the rows of the copy.
+// TestTablesOfALaterVersionAreNotListed requests a table that the primary datacenter does not know. An empty list of it
+// would delete the replica's rows.
 func TestTablesOfALaterVersionAreNotListed(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, _ *datacenter) {
+	withFederation(t, func(t *testing.T, dc1, _ *datacenter) {
 		list := func(query string) string {
 			resp := dc1.mux.ServeWire(t.Context(), &httpapi.WireRequest{
 				Method: http.MethodGet, Path: "/v1/internal/ctl/shared/acl", RawQuery: query, Token: root, Hops: 1,
@@ -487,9 +487,10 @@ func TestTablesOfALaterVersionAreNotListed(t *testing.T) {
 	})
 }
 
-// TestRightsAreCheckedAgainAfterTheWait lets a token wait that may read all entries only as long as there are none.
-func TestRightsAreCheckedAgainAfterTheWait(t *testing.T) {
-	federation(t, func(t *testing.T, dc1, _ *datacenter) {
+// TestPermissionsAreRecheckedAfterTheWait blocks with a token that is allowed to read all entries only as long as there
+// are none.
+func TestPermissionsAreRecheckedAfterTheWait(t *testing.T) {
+	withFederation(t, func(t *testing.T, dc1, _ *datacenter) {
 		list := func(index string) *httpapi.WireResponse {
 			resp := dc1.mux.ServeWire(t.Context(), &httpapi.WireRequest{
 				Method: http.MethodGet, Path: "/v1/internal/ctl/shared/configuration%20entries", RawQuery: "table=config-entries&wait=1m&index=" + index, Hops: 1,
@@ -505,7 +506,7 @@ func TestRightsAreCheckedAgainAfterTheWait(t *testing.T) {
 		waiting := make(chan *httpapi.WireResponse, 1)
 		go func() { waiting <- list("1") }()
 		synctest.Wait()
-		dc1.want(`PUT config {"Kind":"service-defaults","Name":"secret"}`, "200 true")
+		dc1.wantResponse(`PUT config {"Kind":"service-defaults","Name":"secret"}`, "200 true")
 		if resp := <-waiting; resp.Status != http.StatusForbidden || strings.Contains(string(resp.Body), "Kind") {
 			t.Errorf("with an entry that the token may not read: %d %q", resp.Status, resp.Body)
 		}

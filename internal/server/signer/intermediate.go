@@ -14,20 +14,19 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// maxBackdate is subtracted from the start of an intermediate's validity, but at most a tenth of the
-// validity. It is long, because servers whose clock is behind that of the primary datacenter would
-// otherwise refuse all certificates of their own.
+// maxBackdate is subtracted from an intermediate's NotBefore, but at most a tenth of its lifetime. It is long, because
+// servers whose clock is behind the primary datacenter's would otherwise reject all of their own certificates.
 const maxBackdate = 24 * time.Hour
 
-// NewIntermediateRequest creates a request for the intermediate certificate of a secondary datacenter,
-// in PEM format, signed by key.
+// NewIntermediateRequest creates a PEM-encoded CSR, signed by key, for a secondary datacenter's intermediate
+// certificate.
 func NewIntermediateRequest(trustDomain string, key crypto.Signer) (string, error) {
 	return NewRequest(Request{Identity: spiffe.ID{Kind: spiffe.TrustDomain, TrustDomain: trustDomain}}, key)
 }
 
-// ParseIntermediateRequest parses a request for an intermediate certificate and returns its public key.
-// The request must be signed by its own key, whose type and size must be allowed by ParseRequest; all
-// its other content is ignored. It fails as BadRequest with the reason.
+// ParseIntermediateRequest parses a CSR for an intermediate certificate and returns its public key. The CSR must be
+// signed by its own key, whose type and size must be allowed by ParseRequest; all its other content is ignored. It
+// fails with BadRequest and the reason.
 func ParseIntermediateRequest(text []byte) (crypto.PublicKey, error) {
 	csr, err := parseCSR(text)
 	if err != nil {
@@ -39,40 +38,40 @@ func ParseIntermediateRequest(text []byte) (crypto.PublicKey, error) {
 // parseCSR parses a signing request in PEM format, and checks its key and its signature.
 func parseCSR(text []byte) (*x509.CertificateRequest, error) {
 	if len(text) > maxRequestBytes {
-		return nil, refused("it has %d bytes, the limit is %d", len(text), maxRequestBytes)
+		return nil, badRequestf("it has %d bytes, the limit is %d", len(text), maxRequestBytes)
 	}
 	block, rest := pem.Decode(text)
 	switch {
 	case block == nil:
-		return nil, refused("it is not in PEM format")
+		return nil, badRequestf("it is not in PEM format")
 	case block.Type != "CERTIFICATE REQUEST":
-		return nil, refused("it is a PEM block of type %.60q, not CERTIFICATE REQUEST", block.Type)
+		return nil, badRequestf("it is a PEM block of type %.60q, not CERTIFICATE REQUEST", block.Type)
 	case len(bytes.TrimSpace(rest)) > 0:
-		return nil, refused("there is additional data after it")
+		return nil, badRequestf("there is additional data after it")
 	}
 	csr, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
-		return nil, refused("it cannot be parsed: %w", err)
+		return nil, badRequestf("it cannot be parsed: %w", err)
 	}
 	if err := csr.CheckSignature(); err != nil {
-		return nil, refused("it is not signed by its own key: %w", err)
+		return nil, badRequestf("it is not signed by its own key: %w", err)
 	}
 	return csr, checkPublicKey(csr.PublicKey)
 }
 
-// Intermediate signs the intermediate certificate of a datacenter, with which it signs its leaves. The
-// result, in PEM format, is valid for ttl, but not longer than the root. The length of the path is not
-// limited: if the datacenter becomes the primary one, the intermediate signs its root. It fails as
-// Unavailable if the root has expired, and as Invalid if it does not allow intermediates.
-func (s *Signer) Intermediate(key crypto.PublicKey, datacenter, trustDomain string, serial uint64, now time.Time, ttl time.Duration) (string, error) {
+// SignIntermediate signs the intermediate certificate with which a datacenter signs its leaves. The result, in PEM
+// format, is valid for ttl, but not longer than the root. The path length is not limited: if the datacenter becomes the
+// primary, the intermediate signs its root. It fails with Unavailable if the root has expired, and with Invalid if it
+// does not allow intermediates.
+func (s *Signer) SignIntermediate(key crypto.PublicKey, datacenter, trustDomain string, serial uint64, now time.Time, ttl time.Duration) (string, error) {
 	if s.cert.MaxPathLen == 0 && s.cert.MaxPathLenZero {
 		return "", failure.New(failure.Invalid, "the root certificate does not allow intermediate certificates (pathlen:0), which other datacenters need: set a RootCert without this limit")
 	}
-	end, err := s.end(now, ttl)
+	end, err := s.clampedNotAfter(now, ttl)
 	if err != nil {
 		return "", err
 	}
-	template, err := authority("sec", trustDomain, key, serial)
+	template, err := newCATemplate("sec", trustDomain, key, serial)
 	if err != nil {
 		return "", err
 	}

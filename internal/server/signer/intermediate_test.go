@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// secondary returns the signer of a datacenter whose intermediate s has signed.
-func secondary(t testing.TB, s *signer.Signer, datacenter string) *signer.Signer {
+// newSecondarySigner returns the signer of a datacenter whose intermediate s has signed.
+func newSecondarySigner(t testing.TB, s *signer.Signer, datacenter string) *signer.Signer {
 	t.Helper()
 	key, text := mustKey(t, ca.KeyEC, 256)
 	csr, err := signer.NewIntermediateRequest(domain, key)
@@ -27,7 +27,7 @@ func secondary(t testing.TB, s *signer.Signer, datacenter string) *signer.Signer
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, err := s.Intermediate(public, datacenter, domain, 7, now, 1000*time.Hour)
+	cert, err := s.SignIntermediate(public, datacenter, domain, 7, now, 1000*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,12 +42,12 @@ func secondary(t testing.TB, s *signer.Signer, datacenter string) *signer.Signer
 
 func TestIntermediate(t *testing.T) {
 	root := mustSigner(t, ca.KeyEC, 256)
-	s := secondary(t, root, "dc2")
+	s := newSecondarySigner(t, root, "dc2")
 	_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 9)
 	if len(chain) != 2 {
 		t.Fatalf("the leaf is followed by %d certificates, want the intermediate", len(chain)-1)
 	}
-	if err := verify(chain, pool(t, root.Root), now); err != nil {
+	if err := verifyChain(chain, newRootPool(t, root.Root), now); err != nil {
 		t.Error(err)
 	}
 	c := chain[1]
@@ -75,17 +75,17 @@ func TestIntermediate(t *testing.T) {
 // TestIntermediateSignsTheRootOfANewPrimaryDatacenter also has that root sign the intermediate of a third datacenter.
 func TestIntermediateSignsTheRootOfANewPrimaryDatacenter(t *testing.T) {
 	lost := mustSigner(t, ca.KeyEC, 256)
-	promoted := secondary(t, lost, "dc2")
+	promoted := newSecondarySigner(t, lost, "dc2")
 	root := mustSigner(t, ca.KeyEC, 384)
-	cross, err := promoted.Vouch(root.Root, 8, now)
+	cross, err := promoted.CrossSign(root.Root, 8, now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	root.Root.Intermediates = append([]string{cross}, promoted.Root.Chain()...)
-	for _, s := range []*signer.Signer{root, secondary(t, root, "dc3")} {
+	for _, s := range []*signer.Signer{root, newSecondarySigner(t, root, "dc3")} {
 		_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 9)
 		for _, trusted := range []*ca.Root{lost.Root, root.Root} {
-			if err := verify(chain, pool(t, trusted), now); err != nil {
+			if err := verifyChain(chain, newRootPool(t, trusted), now); err != nil {
 				t.Errorf("a program that trusts only %s: %v", trusted.ID, err)
 			}
 		}
@@ -106,11 +106,11 @@ func TestRootsThatCannotSignIntermediates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := short.Intermediate(key.Public(), "dc2", domain, 6, now, time.Hour); !failure.Is(err, failure.Invalid) || !strings.Contains(err.Error(), "pathlen:0") {
+	if _, err := short.SignIntermediate(key.Public(), "dc2", domain, 6, now, time.Hour); !failure.Is(err, failure.Invalid) || !strings.Contains(err.Error(), "pathlen:0") {
 		t.Errorf("a root with pathlen:0: %v", err)
 	}
 	s := mustSigner(t, ca.KeyEC, 256)
-	if _, err := s.Intermediate(key.Public(), "dc2", domain, 6, now.Add(90000*time.Hour), time.Hour); !failure.Is(err, failure.Unavailable) || !strings.Contains(err.Error(), "the root certificate expired") {
+	if _, err := s.SignIntermediate(key.Public(), "dc2", domain, 6, now.Add(90000*time.Hour), time.Hour); !failure.Is(err, failure.Unavailable) || !strings.Contains(err.Error(), "the root certificate expired") {
 		t.Errorf("an expired root: %v", err)
 	}
 }

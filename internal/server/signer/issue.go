@@ -1,21 +1,19 @@
-// Package signer creates keys and certificates for package ca: roots, cross certificates that one
-// root signs for the next, and leaves.
+// Package signer creates keys and certificates for package ca: roots, cross-signed certificates that one root signs for
+// the next, and leaves.
 //
-// It has no state and no clock: the caller passes the time and the serial number. It does not
-// validate its input: requests have been checked by ParseRequest, and settings by
-// ca.Settings.Check. The profiles:
+// It has no state and no clock: the caller passes the time and the serial number. It does not validate its input:
+// requests have been checked by ParseRequest, and settings by ca.Settings.Check. The profiles:
 //
-//	root   self-signed, CA:TRUE, URI spiffe://<trust domain>, key usage
-//	       digital signature, certificate and CRL signing
-//	cross  the same subject, key and URI, signed by the root before
-//	intermediate  like a root, but signed by the root of the primary datacenter; it
-//	       signs the leaves of a secondary datacenter
-//	leaf   empty subject, the identity as a critical URI SAN, CA:FALSE, key usage
-//	       digital signature, key and data encipherment, key agreement, for
-//	       TLS clients and servers; an agent's also has host names and addresses
+//	root          self-signed, CA:TRUE, URI spiffe://<trust domain>, key usage
+//	              digital signature, certificate and CRL signing
+//	cross         the same subject, key and URI, signed by the previous root
+//	intermediate  like a root, but signed by the primary datacenter's root; it
+//	              signs the leaves of a secondary datacenter
+//	leaf          empty subject, the identity as a critical URI SAN, CA:FALSE, key usage
+//	              digital signature, key and data encipherment, key agreement, for
+//	              TLS clients and servers; an agent's also has host names and addresses
 //
-// Source: the public documentation of Consul's certificate authority, RFC 5280
-// and the SPIFFE X.509-SVID standard.
+// Source: the public documentation of Consul's CA, RFC 5280 and the SPIFFE X.509-SVID standard.
 package signer
 
 import (
@@ -40,8 +38,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// backdate is subtracted from the start of a certificate's validity, for machines whose clock is
-// slightly behind.
+// backdate is subtracted from a certificate's NotBefore, for hosts whose clock is slightly behind.
 const backdate = time.Minute
 
 // NewKey creates a private key of the given type and size, and returns it with its PEM form.
@@ -51,7 +48,7 @@ func NewKey(keyType string, bits int) (crypto.Signer, string, error) {
 		if err != nil {
 			return nil, "", fmt.Errorf("create an RSA key: %w", err)
 		}
-		return key, encode("RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key)), nil
+		return key, encodePEM("RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key)), nil
 	}
 	curve := map[int]elliptic.Curve{224: elliptic.P224(), 256: elliptic.P256(), 384: elliptic.P384(), 521: elliptic.P521()}[bits]
 	if keyType != ca.KeyEC || curve == nil {
@@ -65,11 +62,11 @@ func NewKey(keyType string, bits int) (crypto.Signer, string, error) {
 	if err != nil {
 		return nil, "", fmt.Errorf("encode an EC key: %w", err)
 	}
-	return key, encode("EC PRIVATE KEY", der), nil
+	return key, encodePEM("EC PRIVATE KEY", der), nil
 }
 
-func encode(kind string, der []byte) string {
-	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+func encodePEM(blockType string, der []byte) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der}))
 }
 
 // ParseKey parses a private key in PEM format: PKCS #8, or the older formats of EC and RSA keys. It
@@ -107,8 +104,7 @@ func ParseKey(text string) (crypto.Signer, error) {
 	return nil, failure.New(failure.Invalid, "the private key is neither EC nor RSA")
 }
 
-// ParseCertificate reads one certificate in PEM, with nothing behind it. It fails as
-// Invalid.
+// ParseCertificate parses one PEM certificate without trailing data. It fails with Invalid.
 func ParseCertificate(text string) (*x509.Certificate, error) {
 	der, err := ca.DecodeCertificate(text)
 	if err != nil {
@@ -121,8 +117,7 @@ func ParseCertificate(text string) (*x509.Certificate, error) {
 	return cert, nil
 }
 
-// keyKind returns the type and size of a key.
-func keyKind(key crypto.PublicKey) (keyType string, bits int) {
+func keyTypeAndBits(key crypto.PublicKey) (keyType string, bits int) {
 	switch k := key.(type) {
 	case *ecdsa.PublicKey:
 		return ca.KeyEC, k.Curve.Params().BitSize
@@ -142,15 +137,15 @@ func subjectKeyID(key crypto.PublicKey) ([]byte, error) {
 	return sum[:], nil
 }
 
-// authorityUsage is the key usage of a root.
-const authorityUsage = x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+// caKeyUsage is the key usage of a root.
+const caKeyUsage = x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 
 // rootName is the common name of every root.
 const rootName = "Consul CA Primary Cert"
 
 // NewRoot creates a self-signed root of the cluster that is valid for ttl.
 func NewRoot(clusterID string, key crypto.Signer, serial uint64, now time.Time, ttl time.Duration) (*ca.Root, error) {
-	template, err := authority("pri", spiffe.TrustDomainFor(clusterID), key.Public(), serial)
+	template, err := newCATemplate("pri", spiffe.TrustDomainFor(clusterID), key.Public(), serial)
 	if err != nil {
 		return nil, err
 	}
@@ -164,11 +159,11 @@ func NewRoot(clusterID string, key crypto.Signer, serial uint64, now time.Time, 
 	if err != nil {
 		return nil, fmt.Errorf("parse the new root: %w", err)
 	}
-	return describe(cert), nil
+	return rootFromCertificate(cert), nil
 }
 
-// authority returns a certificate without a validity for a key that signs others. kind begins its name.
-func authority(kind, trustDomain string, key crypto.PublicKey, serial uint64) (*x509.Certificate, error) {
+// newCATemplate returns a CA certificate template without a validity period. namePrefix starts its common name.
+func newCATemplate(namePrefix, trustDomain string, key crypto.PublicKey, serial uint64) (*x509.Certificate, error) {
 	id, err := subjectKeyID(key)
 	if err != nil {
 		return nil, err
@@ -178,18 +173,18 @@ func authority(kind, trustDomain string, key crypto.PublicKey, serial uint64) (*
 	short := strings.ReplaceAll(strings.TrimSuffix(trustDomain, ".consul"), "-", "")
 	return &x509.Certificate{
 		SerialNumber:          new(big.Int).SetUint64(serial),
-		Subject:               pkix.Name{CommonName: fmt.Sprintf("%s-%x.consul.ca.%.8s.consul", kind, random, short)},
+		Subject:               pkix.Name{CommonName: fmt.Sprintf("%s-%x.consul.ca.%.8s.consul", namePrefix, random, short)},
 		URIs:                  []*url.URL{spiffe.ID{Kind: spiffe.TrustDomain, TrustDomain: trustDomain}.URI()},
 		BasicConstraintsValid: true,
 		IsCA:                  true,
-		KeyUsage:              authorityUsage,
+		KeyUsage:              caKeyUsage,
 		SubjectKeyId:          id,
 	}, nil
 }
 
-// describe returns the row for a root certificate.
-func describe(cert *x509.Certificate) *ca.Root {
-	keyType, bits := keyKind(cert.PublicKey)
+// rootFromCertificate returns the row for a root certificate.
+func rootFromCertificate(cert *x509.Certificate) *ca.Root {
+	keyType, bits := keyTypeAndBits(cert.PublicKey)
 	return &ca.Root{
 		ID: ca.Fingerprint(cert.Raw), Name: rootName, Serial: cert.SerialNumber.Uint64(), SigningKeyID: ca.KeyID(cert.SubjectKeyId),
 		NotBefore: cert.NotBefore.Unix(), NotAfter: cert.NotAfter.Unix(), Cert: ca.EncodeCertificate(cert.Raw),
@@ -197,9 +192,9 @@ func describe(cert *x509.Certificate) *ca.Root {
 	}
 }
 
-// TakeRoot validates a root given by an operator, certificate and key as PEM, and returns its row.
-// The rules are those of ReadRoot; it must also match the key, and be valid now. It fails as Invalid.
-func TakeRoot(certText, keyText, domain string, now time.Time) (*ca.Root, error) {
+// ImportRoot validates an operator-supplied root, certificate and key as PEM, and returns its row. The rules are those
+// of ParseRoot; it must also match the key, and be valid now. It fails with Invalid.
+func ImportRoot(certText, keyText, domain string, now time.Time) (*ca.Root, error) {
 	cert, err := ParseCertificate(certText)
 	if err != nil {
 		return nil, failure.Newf(failure.Invalid, "RootCert: %w", err)
@@ -217,13 +212,13 @@ func TakeRoot(certText, keyText, domain string, now time.Time) (*ca.Root, error)
 	if err != nil {
 		return nil, failure.Newf(failure.Invalid, "RootCert: %w", err)
 	}
-	return describe(cert), nil
+	return rootFromCertificate(cert), nil
 }
 
-// ReadRoot validates a root of another datacenter of the trust domain, and returns its row. It must be
-// an authority that may sign certificates, and contain no trust domain other than domain. Whether it
-// is valid now is not checked. It fails as Invalid.
-func ReadRoot(certText, domain string) (*ca.Root, error) {
+// ParseRoot validates a root from another datacenter in the trust domain, and returns its row. It must be a CA that is
+// allowed to sign certificates, and contain no trust domain other than domain. Its validity period is not checked. It
+// fails with Invalid.
+func ParseRoot(certText, domain string) (*ca.Root, error) {
 	cert, err := ParseCertificate(certText)
 	if err != nil {
 		return nil, err
@@ -231,10 +226,10 @@ func ReadRoot(certText, domain string) (*ca.Root, error) {
 	if err := checkRoot(cert, domain); err != nil {
 		return nil, err
 	}
-	return describe(cert), nil
+	return rootFromCertificate(cert), nil
 }
 
-// CheckValidity fails as Invalid if the certificate is not valid yet, or no longer.
+// CheckValidity fails with Invalid if the certificate is not yet valid or has expired.
 func CheckValidity(cert *x509.Certificate, now time.Time) error {
 	switch {
 	case now.Before(cert.NotBefore):
@@ -246,8 +241,8 @@ func CheckValidity(cert *x509.Certificate, now time.Time) error {
 }
 
 func checkRoot(cert *x509.Certificate, domain string) error {
-	keyType, _ := keyKind(cert.PublicKey)
-	named, err := DomainOf(cert)
+	keyType, _ := keyTypeAndBits(cert.PublicKey)
+	certDomain, err := TrustDomainOf(cert)
 	switch {
 	case keyType == "":
 		return failure.New(failure.Invalid, "its key is neither EC nor RSA")
@@ -261,14 +256,14 @@ func checkRoot(cert *x509.Certificate, domain string) error {
 		return failure.New(failure.Invalid, "it has no subject key identifier")
 	case err != nil:
 		return err
-	case domain != "" && named != "" && named != domain:
-		return failure.Newf(failure.Invalid, "its trust domain is %q, this cluster's is %q", named, domain)
+	case domain != "" && certDomain != "" && certDomain != domain:
+		return failure.Newf(failure.Invalid, "its trust domain is %q, this cluster's is %q", certDomain, domain)
 	}
 	return nil
 }
 
-// DomainOf returns the trust domain in a root certificate, or "" if there is none.
-func DomainOf(cert *x509.Certificate) (string, error) {
+// TrustDomainOf returns the trust domain in a root certificate, or "" if there is none.
+func TrustDomainOf(cert *x509.Certificate) (string, error) {
 	if len(cert.URIs) == 0 {
 		return "", nil
 	}
@@ -300,12 +295,12 @@ func NewSigner(root *ca.Root, key string) (*Signer, error) {
 	return &Signer{Root: root, cert: cert, key: k}, nil
 }
 
-// NotAfter returns the end of the validity of the certificate that signs.
+// NotAfter returns the expiration time of the signing certificate.
 func (s *Signer) NotAfter() time.Time { return s.cert.NotAfter }
 
-// Vouch signs a cross certificate for another root, so that clients that trust only this root can
-// verify the leaves of the other. The result, in PEM format, is valid while both roots are.
-func (s *Signer) Vouch(other *ca.Root, serial uint64, now time.Time) (string, error) {
+// CrossSign cross-signs another root, so that clients that trust only this root can verify the other's leaves. The
+// result, in PEM format, is valid while both roots are.
+func (s *Signer) CrossSign(other *ca.Root, serial uint64, now time.Time) (string, error) {
 	cert, err := ParseCertificate(other.Cert)
 	if err != nil {
 		return "", fmt.Errorf("root %s: %w", other.ID, err)
@@ -316,7 +311,7 @@ func (s *Signer) Vouch(other *ca.Root, serial uint64, now time.Time) (string, er
 	}
 	template := &x509.Certificate{
 		SerialNumber: new(big.Int).SetUint64(serial), Subject: cert.Subject, RawSubject: cert.RawSubject, URIs: cert.URIs,
-		BasicConstraintsValid: true, IsCA: true, KeyUsage: authorityUsage,
+		BasicConstraintsValid: true, IsCA: true, KeyUsage: caKeyUsage,
 		NotBefore: now.Add(-backdate), NotAfter: end, SubjectKeyId: cert.SubjectKeyId,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, s.cert, cert.PublicKey, s.key)
@@ -326,12 +321,12 @@ func (s *Signer) Vouch(other *ca.Root, serial uint64, now time.Time) (string, er
 	return ca.EncodeCertificate(der), nil
 }
 
-// end returns the end of the validity of a certificate that is signed now: after ttl, but not after that of the certificate
-// that signs. It fails as Unavailable if that has expired or is Premature: the holder would keep an unusable chain after the
-// CA has replaced its certificate.
-func (s *Signer) end(now time.Time, ttl time.Duration) (time.Time, error) {
+// clampedNotAfter returns the expiration time of a certificate that is signed now: after ttl, but no later than the
+// signing certificate's. It fails with Unavailable if the signing certificate has expired or is premature (see
+// IsPremature): the holder would keep an unusable chain after the CA has replaced its certificate.
+func (s *Signer) clampedNotAfter(now time.Time, ttl time.Duration) (time.Time, error) {
 	end := now.Add(ttl)
-	if Premature(s.cert.NotBefore, now) {
+	if IsPremature(s.cert.NotBefore, now) {
 		return end, failure.Newf(failure.Unavailable, "the signing certificate of the CA is not valid before %s: compare the clocks of the servers",
 			s.cert.NotBefore.UTC().Format(time.RFC3339))
 	}
@@ -350,21 +345,21 @@ func (s *Signer) end(now time.Time, ttl time.Duration) (time.Time, error) {
 
 // Leaf is a signed leaf certificate.
 type Leaf struct {
-	// PEM is the certificate, followed by the chain of the root.
+	// PEM is the certificate, followed by the root's chain.
 	PEM string
 	// Serial is the serial number, in hexadecimal with colons.
 	Serial              string
 	NotBefore, NotAfter time.Time
 }
 
-// Leaf signs a request. The certificate expires no later than the root. It fails as Unavailable if
+// SignLeaf signs a request. The certificate expires no later than the root. It fails as Unavailable if
 // the root has expired.
-func (s *Signer) Leaf(r *Request, serial uint64, now time.Time, ttl time.Duration) (*Leaf, error) {
+func (s *Signer) SignLeaf(r *Request, serial uint64, now time.Time, ttl time.Duration) (*Leaf, error) {
 	id, err := subjectKeyID(r.Key)
 	if err != nil {
 		return nil, err
 	}
-	end, err := s.end(now, ttl)
+	end, err := s.clampedNotAfter(now, ttl)
 	if err != nil {
 		return nil, err
 	}
@@ -400,13 +395,13 @@ func NewRequest(r Request, key crypto.Signer) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("create a request for %s: %w", r.Identity, err)
 	}
-	return encode("CERTIFICATE REQUEST", der), nil
+	return encodePEM("CERTIFICATE REQUEST", der), nil
 }
 
-// PrematureCheckInterval is the interval at which holders of a leaf call Premature.
+// PrematureCheckInterval is the interval at which holders of a leaf call IsPremature.
 const PrematureCheckInterval = 5 * time.Minute
 
-// Premature reports whether a certificate that is valid from notBefore must be replaced because it was signed while a clock
+// IsPremature reports whether a certificate that is valid from notBefore must be replaced because it was signed while a clock
 // ran ahead. One that becomes valid within an hour is kept: if the signer's clock is still ahead, its successors would never
 // become valid.
-func Premature(notBefore, now time.Time) bool { return notBefore.Sub(now) > time.Hour }
+func IsPremature(notBefore, now time.Time) bool { return notBefore.Sub(now) > time.Hour }

@@ -65,7 +65,7 @@ func mustLeaf(t testing.TB, s *signer.Signer, r signer.Request, serial uint64) (
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := s.Leaf(parsed, serial, now, 72*time.Hour)
+	leaf, err := s.SignLeaf(parsed, serial, now, 72*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func mustLeaf(t testing.TB, s *signer.Signer, r signer.Request, serial uint64) (
 	return leaf, chain
 }
 
-func pool(t testing.TB, roots ...*ca.Root) *x509.CertPool {
+func newRootPool(t testing.TB, roots ...*ca.Root) *x509.CertPool {
 	t.Helper()
 	p := x509.NewCertPool()
 	for _, r := range roots {
@@ -92,13 +92,13 @@ func pool(t testing.TB, roots ...*ca.Root) *x509.CertPool {
 	return p
 }
 
-// verify verifies a chain like a client that trusts roots.
-func verify(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) error {
-	between := x509.NewCertPool()
+// verifyChain verifies a chain like a client that trusts roots.
+func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) error {
+	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	return err
 }
 
@@ -134,7 +134,7 @@ func TestProfiles(t *testing.T) {
 	if !critical || len(c.URIs) != 1 || c.URIs[0].String() != web.String() {
 		t.Errorf("the leaf's identity is %v, critical %v", c.URIs, critical)
 	}
-	if err := verify(chain, pool(t, s.Root), now); err != nil {
+	if err := verifyChain(chain, newRootPool(t, s.Root), now); err != nil {
 		t.Error(err)
 	}
 	_, chain = mustLeaf(t, s, signer.Request{Identity: agent, DNSNames: []string{"localhost"}, Addresses: []net.IP{net.IPv6loopback}}, 1<<40)
@@ -153,7 +153,7 @@ func TestEveryKeyTypeSigns(t *testing.T) {
 			t.Errorf("%s %d is described as %s %d", c.keyType, c.bits, s.Root.KeyType, s.Root.KeyBits)
 		}
 		_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 2)
-		if err := verify(chain, pool(t, s.Root), now); err != nil {
+		if err := verifyChain(chain, newRootPool(t, s.Root), now); err != nil {
 			t.Errorf("%s %d: %v", c.keyType, c.bits, err)
 		}
 	}
@@ -162,13 +162,13 @@ func TestEveryKeyTypeSigns(t *testing.T) {
 	}
 }
 
-// TestWhoTrustsAnyRootVerifies rotates twice and checks that a leaf of the last root can be
+// TestLeafVerifiesWithAnyRoot rotates twice and checks that a leaf of the last root can be
 // verified with any one of the three roots.
-func TestWhoTrustsAnyRootVerifies(t *testing.T) {
+func TestLeafVerifiesWithAnyRoot(t *testing.T) {
 	signers := []*signer.Signer{mustSigner(t, ca.KeyEC, 256), mustSigner(t, ca.KeyRSA, 2048), mustSigner(t, ca.KeyEC, 384)}
 	for i, s := range signers[1:] {
 		old := signers[i]
-		cross, err := old.Vouch(s.Root, uint64(i+5), now)
+		cross, err := old.CrossSign(s.Root, uint64(i+5), now)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -179,19 +179,19 @@ func TestWhoTrustsAnyRootVerifies(t *testing.T) {
 		t.Fatalf("%d certificates are sent", len(chain))
 	}
 	for i, s := range signers {
-		if err := verify(chain, pool(t, s.Root), now); err != nil {
+		if err := verifyChain(chain, newRootPool(t, s.Root), now); err != nil {
 			t.Errorf("who trusts root %d alone: %v", i, err)
 		}
 	}
-	if err := verify(chain, pool(t, mustSigner(t, ca.KeyEC, 256).Root), now); err == nil {
+	if err := verifyChain(chain, newRootPool(t, mustSigner(t, ca.KeyEC, 256).Root), now); err == nil {
 		t.Error("who trusts another root verifies, too")
 	}
-	if err := verify(chain, pool(t, signers[2].Root), now.Add(73*time.Hour)); err == nil {
+	if err := verifyChain(chain, newRootPool(t, signers[2].Root), now.Add(73*time.Hour)); err == nil {
 		t.Error("a leaf holds after its end")
 	}
 }
 
-func TestLeafEndsWithItsRoot(t *testing.T) {
+func TestLeafExpiresWithItsRoot(t *testing.T) {
 	key, text := mustKey(t, ca.KeyEC, 256)
 	root, err := signer.NewRoot(clusterID, key, 1, now, time.Hour)
 	if err != nil {
@@ -206,12 +206,12 @@ func TestLeafEndsWithItsRoot(t *testing.T) {
 		t.Errorf("the leaf ends at %v, its root at %v", leaf.NotAfter, now.Add(time.Hour))
 	}
 	r := &signer.Request{Identity: web, Key: key.Public()}
-	if _, err := s.Leaf(r, 3, now.Add(2*time.Hour), time.Hour); !failure.Is(err, failure.Unavailable) {
+	if _, err := s.SignLeaf(r, 3, now.Add(2*time.Hour), time.Hour); !failure.Is(err, failure.Unavailable) {
 		t.Errorf("a root that expired signs: %v", err)
 	}
 }
 
-func TestRootsOfOperators(t *testing.T) {
+func TestImportRoot(t *testing.T) {
 	key, text := mustKey(t, ca.KeyEC, 384)
 	root, err := signer.NewRoot(clusterID, key, 77, now, time.Hour)
 	if err != nil {
@@ -219,7 +219,7 @@ func TestRootsOfOperators(t *testing.T) {
 	}
 	_, other := mustKey(t, ca.KeyEC, 384)
 	s := mustSigner(t, ca.KeyEC, 256)
-	cross, err := s.Vouch(root, 3, now)
+	cross, err := s.CrossSign(root, 3, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +243,7 @@ func TestRootsOfOperators(t *testing.T) {
 		{"a certificate for a key", root.Cert, root.Cert, domain, now, "type \"CERTIFICATE\""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := signer.TakeRoot(c.cert, c.key, c.domain, c.at)
+			got, err := signer.ImportRoot(c.cert, c.key, c.domain, c.at)
 			switch {
 			case c.want == "" && (err != nil || got.ID != root.ID || got.Serial != 77 || got.KeyBits != 384):
 				t.Errorf("taken as %+v, %v", got, err)
@@ -264,7 +264,7 @@ func TestOpenSSLAgrees(t *testing.T) {
 		t.Fatal("openssl is needed: scripts/test-deps.sh installs it")
 	}
 	old, s := mustSigner(t, ca.KeyEC, 256), mustSigner(t, ca.KeyEC, 256)
-	cross, err := old.Vouch(s.Root, 3, now)
+	cross, err := old.CrossSign(s.Root, 3, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -299,11 +299,11 @@ func TestIdentityOfARootCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := signer.DomainOf(cert); err != nil || got != spiffe.TrustDomainFor(clusterID) {
+	if got, err := signer.TrustDomainOf(cert); err != nil || got != spiffe.TrustDomainFor(clusterID) {
 		t.Errorf("domain %q, %v", got, err)
 	}
 	_, chain := mustLeaf(t, s, signer.Request{Identity: web}, 9)
-	if got, err := signer.DomainOf(chain[0]); err == nil {
+	if got, err := signer.TrustDomainOf(chain[0]); err == nil {
 		t.Errorf("a service's certificate names the domain %q", got)
 	}
 }

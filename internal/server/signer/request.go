@@ -15,8 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Request is a validated request for a certificate. It contains everything that is copied from the
-// client's request to the certificate.
+// Request is a validated CSR. It contains everything that is copied from the client's request to the certificate.
 type Request struct {
 	Identity spiffe.ID
 	Key      crypto.PublicKey
@@ -39,19 +38,18 @@ var (
 	oidBasicConstraints = asn1.ObjectIdentifier{2, 5, 29, 19}
 )
 
-// The tags of names in the extension. Source: RFC 5280, section 4.2.1.6.
+// Tags of the names in the SAN extension. Source: RFC 5280, section 4.2.1.6.
 const (
 	tagDNS = 2
 	tagURI = 6
 	tagIP  = 7
 )
 
-// ParseRequest parses a certificate signing request in PEM format and validates its content. It
-// must be signed by its own key, which must be EC (P-256, P-384, P-521) or RSA (2048 to 4096 bits),
-// and its alternative names must contain exactly one URI, the identity of a service or an agent. A
-// service may have no other name. An agent may have host names and addresses, but no wildcard and
-// no name that identifies a server. Requests for an authority (CA:TRUE) are refused. The subject
-// and all other fields are ignored. It fails as BadRequest with the reason.
+// ParseRequest parses a CSR in PEM format and validates its content. It must be signed by its own key, which must be EC
+// (P-256, P-384, P-521) or RSA (2048 to 4096 bits), and its SANs must contain exactly one URI, the identity of a
+// service or an agent. A service may have no other name. An agent may have host names and addresses, but no wildcard
+// and no name that identifies a server. Requests for a CA certificate (CA:TRUE) are rejected. The subject and all other
+// fields are ignored. It fails with BadRequest and the reason.
 func ParseRequest(text []byte) (*Request, error) {
 	r, err := parseRequest(text)
 	if err != nil {
@@ -60,7 +58,7 @@ func ParseRequest(text []byte) (*Request, error) {
 	return r, nil
 }
 
-func refused(format string, args ...any) error {
+func badRequestf(format string, args ...any) error {
 	return failure.Newf(failure.BadRequest, format, args...)
 }
 
@@ -70,7 +68,7 @@ func parseRequest(text []byte) (*Request, error) {
 		return nil, err
 	}
 	r := &Request{Key: csr.PublicKey}
-	return r, r.takeNames(csr)
+	return r, r.parseSANs(csr)
 }
 
 func checkPublicKey(key crypto.PublicKey) error {
@@ -80,35 +78,35 @@ func checkPublicKey(key crypto.PublicKey) error {
 		case elliptic.P256(), elliptic.P384(), elliptic.P521():
 			return nil
 		}
-		return refused("its key is on the curve %s; allowed are P-256, P-384 and P-521", k.Curve.Params().Name)
+		return badRequestf("its key is on the curve %s; allowed are P-256, P-384 and P-521", k.Curve.Params().Name)
 	case *rsa.PublicKey:
 		if n := k.N.BitLen(); n < 2048 || n > 4096 {
-			return refused("its RSA key has %d bits; allowed are 2048 to 4096", n)
+			return badRequestf("its RSA key has %d bits; allowed are 2048 to 4096", n)
 		}
 		return nil
 	}
-	return refused("its key is neither EC nor RSA")
+	return badRequestf("its key is neither EC nor RSA")
 }
 
-// takeNames sets the identity and the other names from the extensions. The library's lists omit
+// parseSANs sets the identity and the other names from the extensions. The library's lists omit
 // unknown kinds of names and, if an extension occurs twice, all but the last one; therefore the
 // extension is parsed here.
-func (r *Request) takeNames(csr *x509.CertificateRequest) error {
+func (r *Request) parseSANs(csr *x509.CertificateRequest) error {
 	var names []byte
 	for _, e := range csr.Extensions {
 		switch {
 		case e.Id.Equal(oidBasicConstraints):
-			if err := checkNoAuthority(e.Value); err != nil {
+			if err := checkNotCA(e.Value); err != nil {
 				return err
 			}
 		case e.Id.Equal(oidSubjectAltName) && names != nil:
-			return refused("it has two lists of alternative names")
+			return badRequestf("it has two lists of alternative names")
 		case e.Id.Equal(oidSubjectAltName):
 			names = e.Value
 		}
 	}
 	var uris []string
-	err := eachName(names, func(tag int, value []byte) error {
+	err := forEachSAN(names, func(tag int, value []byte) error {
 		switch tag {
 		case tagURI:
 			uris = append(uris, string(value))
@@ -116,11 +114,11 @@ func (r *Request) takeNames(csr *x509.CertificateRequest) error {
 			r.DNSNames = append(r.DNSNames, string(value))
 		case tagIP:
 			if len(value) != net.IPv4len && len(value) != net.IPv6len {
-				return refused("an address among its names has %d bytes", len(value))
+				return badRequestf("an address among its names has %d bytes", len(value))
 			}
 			r.Addresses = append(r.Addresses, bytes.Clone(value))
 		default:
-			return refused("it has an alternative name of the unsupported kind %d", tag)
+			return badRequestf("it has an alternative name of the unsupported kind %d", tag)
 		}
 		return nil
 	})
@@ -128,27 +126,27 @@ func (r *Request) takeNames(csr *x509.CertificateRequest) error {
 		return err
 	}
 	if len(uris) != 1 {
-		return refused("it has %d URIs among its alternative names; it must have exactly one, the identity", len(uris))
+		return badRequestf("it has %d URIs among its alternative names; it must have exactly one, the identity", len(uris))
 	}
 	if r.Identity, err = spiffe.Parse(uris[0]); err != nil {
 		return err
 	}
-	return r.checkNames()
+	return r.checkSANs()
 }
 
-func eachName(list []byte, yield func(tag int, value []byte) error) error {
+func forEachSAN(list []byte, yield func(tag int, value []byte) error) error {
 	if list == nil {
 		return nil
 	}
 	var seq asn1.RawValue
 	rest, err := asn1.Unmarshal(list, &seq)
 	if err != nil || len(rest) > 0 || !seq.IsCompound || seq.Tag != asn1.TagSequence || seq.Class != asn1.ClassUniversal {
-		return refused("its alternative names cannot be parsed")
+		return badRequestf("its alternative names cannot be parsed")
 	}
 	for rest := seq.Bytes; len(rest) > 0; {
 		var name asn1.RawValue
 		if rest, err = asn1.Unmarshal(rest, &name); err != nil || name.Class != asn1.ClassContextSpecific {
-			return refused("its alternative names cannot be parsed")
+			return badRequestf("its alternative names cannot be parsed")
 		}
 		if err := yield(name.Tag, name.Bytes); err != nil {
 			return err
@@ -157,39 +155,39 @@ func eachName(list []byte, yield func(tag int, value []byte) error) error {
 	return nil
 }
 
-func checkNoAuthority(value []byte) error {
+func checkNotCA(value []byte) error {
 	var c struct {
 		IsCA       bool `asn1:"optional"`
 		MaxPathLen int  `asn1:"optional,default:-1"`
 	}
 	rest, err := asn1.Unmarshal(value, &c)
 	if err != nil || len(rest) > 0 {
-		return refused("its basic constraints cannot be parsed")
+		return badRequestf("its basic constraints cannot be parsed")
 	}
 	if c.IsCA {
-		return refused("it requests an authority (CA:TRUE)")
+		return badRequestf("it requests an authority (CA:TRUE)")
 	}
 	return nil
 }
 
-// checkNames refuses names that are not allowed for the kind of identity.
-func (r *Request) checkNames() error {
+// checkSANs rejects names that are not allowed for the kind of identity.
+func (r *Request) checkSANs() error {
 	switch r.Identity.Kind {
 	case spiffe.Service:
 		if n := len(r.DNSNames) + len(r.Addresses); n > 0 {
-			return refused("it has %d host names and addresses; a service may have no name besides its identity", n)
+			return badRequestf("it has %d host names and addresses; a service may have no name besides its identity", n)
 		}
 		return nil
 	case spiffe.Agent:
 	default:
-		return refused("its identity %q is neither a service nor an agent", r.Identity)
+		return badRequestf("its identity %q is neither a service nor an agent", r.Identity)
 	}
 	if n := len(r.DNSNames) + len(r.Addresses); n > maxAgentNames {
-		return refused("it has %d host names and addresses, the limit is %d", n, maxAgentNames)
+		return badRequestf("it has %d host names and addresses, the limit is %d", n, maxAgentNames)
 	}
 	for _, name := range r.DNSNames {
 		if err := tlsissue.ValidateClientHostname(name); err != nil {
-			return refused("among its names: %w", err)
+			return badRequestf("among its names: %w", err)
 		}
 	}
 	return nil

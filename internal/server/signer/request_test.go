@@ -41,7 +41,7 @@ func ecKey(t testing.TB, c elliptic.Curve) crypto.Signer {
 	return k
 }
 
-func csr(t testing.TB, template *x509.CertificateRequest, key crypto.Signer) string {
+func encodeCSR(t testing.TB, template *x509.CertificateRequest, key crypto.Signer) string {
 	t.Helper()
 	der, err := x509.CreateCertificateRequest(rand.Reader, template, key)
 	if err != nil {
@@ -50,7 +50,7 @@ func csr(t testing.TB, template *x509.CertificateRequest, key crypto.Signer) str
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
 }
 
-func san(t testing.TB, names ...asn1.RawValue) pkix.Extension {
+func sanExtension(t testing.TB, names ...asn1.RawValue) pkix.Extension {
 	t.Helper()
 	der, err := asn1.Marshal(names)
 	if err != nil {
@@ -59,11 +59,11 @@ func san(t testing.TB, names ...asn1.RawValue) pkix.Extension {
 	return pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: der}
 }
 
-func name(tag int, text string) asn1.RawValue {
+func generalName(tag int, text string) asn1.RawValue {
 	return asn1.RawValue{Class: asn1.ClassContextSpecific, Tag: tag, Bytes: []byte(text)}
 }
 
-func TestRequestsThatAreTaken(t *testing.T) {
+func TestAcceptedRequests(t *testing.T) {
 	key := ecKey(t, elliptic.P256())
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -84,7 +84,7 @@ func TestRequestsThatAreTaken(t *testing.T) {
 		{"CA:FALSE", &x509.CertificateRequest{URIs: []*url.URL{web.URI()}, ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Value: []byte{0x30, 0}}}}, key, web, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r, err := signer.ParseRequest([]byte(csr(t, c.template, c.key)))
+			r, err := signer.ParseRequest([]byte(encodeCSR(t, c.template, c.key)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -98,7 +98,7 @@ func TestRequestsThatAreTaken(t *testing.T) {
 	}
 }
 
-func TestRequestsThatAreRefused(t *testing.T) {
+func TestRejectedRequests(t *testing.T) {
 	key := ecKey(t, elliptic.P256())
 	short, err := rsa.GenerateKey(rand.Reader, 1024)
 	if err != nil {
@@ -117,16 +117,18 @@ func TestRequestsThatAreRefused(t *testing.T) {
 	other := web
 	other.Name = "db"
 	server := spiffe.ID{Kind: spiffe.Server, TrustDomain: domain, Datacenter: "dc1"}
-	good := csr(t, &x509.CertificateRequest{URIs: uris(web)}, key)
+	good := encodeCSR(t, &x509.CertificateRequest{URIs: uris(web)}, key)
 	block, _ := pem.Decode([]byte(good))
-	damaged := append([]byte(nil), block.Bytes...)
-	damaged[len(damaged)-1] ^= 1
+	corrupt := append([]byte(nil), block.Bytes...)
+	corrupt[len(corrupt)-1] ^= 1
 	asPEM := func(kind string, der []byte) string {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 	}
-	ext := func(e ...pkix.Extension) string { return csr(t, &x509.CertificateRequest{ExtraExtensions: e}, key) }
+	ext := func(e ...pkix.Extension) string {
+		return encodeCSR(t, &x509.CertificateRequest{ExtraExtensions: e}, key)
+	}
 	agentWith := func(names ...string) string {
-		return csr(t, &x509.CertificateRequest{URIs: uris(agent), DNSNames: names}, key)
+		return encodeCSR(t, &x509.CertificateRequest{URIs: uris(agent), DNSNames: names}, key)
 	}
 	for _, c := range []struct{ name, csr, want string }{
 		{"nothing", "", "not in PEM format"},
@@ -134,26 +136,26 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		{"a certificate", asPEM("CERTIFICATE", block.Bytes), "not CERTIFICATE REQUEST"},
 		{"two requests", good + good, "additional data"},
 		{"not DER", asPEM("CERTIFICATE REQUEST", []byte("x")), "cannot be parsed"},
-		{"a signature by another key", asPEM("CERTIFICATE REQUEST", damaged), "not signed by its own key"},
-		{"a short RSA key", csr(t, &x509.CertificateRequest{URIs: uris(web)}, short), "1024 bits"},
-		{"a key on P-224", csr(t, &x509.CertificateRequest{URIs: uris(web)}, ecKey(t, elliptic.P224())), "P-224"},
-		{"an Ed25519 key", csr(t, &x509.CertificateRequest{URIs: uris(web)}, edKey), "neither EC nor RSA"},
-		{"no URI", csr(t, &x509.CertificateRequest{}, key), "0 URIs"},
-		{"two URIs", csr(t, &x509.CertificateRequest{URIs: uris(web, other)}, key), "2 URIs"},
-		{"the same URI twice", csr(t, &x509.CertificateRequest{URIs: uris(web, web)}, key), "2 URIs"},
-		{"two lists of names", ext(san(t, name(6, web.String())), san(t, name(6, other.String()))), "duplicate"},
-		{"a service with a host name", csr(t, &x509.CertificateRequest{URIs: uris(web), DNSNames: []string{"a"}}, key), "no name besides its identity"},
-		{"a service with an address", csr(t, &x509.CertificateRequest{URIs: uris(web), IPAddresses: []net.IP{{1, 2, 3, 4}}}, key), "no name besides its identity"},
-		{"an e-mail address", csr(t, &x509.CertificateRequest{URIs: uris(web), EmailAddresses: []string{"a@b"}}, key), "kind 1"},
-		{"a name of a kind the library leaves out", ext(san(t, name(6, web.String()), name(8, "\x2a\x03"))), "kind 8"},
-		{"an address of a wrong length", ext(san(t, name(6, agent.String()), name(7, "abc"))), "cannot parse IP"},
-		{"CA:TRUE", ext(san(t, name(6, web.String())), pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Value: []byte{0x30, 3, 1, 1, 0xff}}), "CA:TRUE"},
-		{"basic constraints that cannot be read", ext(san(t, name(6, web.String())), pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Value: []byte{1}}), "basic constraints"},
-		{"a server's identity", csr(t, &x509.CertificateRequest{URIs: uris(server)}, key), "neither a service nor an agent"},
-		{"the authority's identity", csr(t, &x509.CertificateRequest{URIs: []*url.URL{{Scheme: "spiffe", Host: domain}}}, key), "neither a service nor an agent"},
-		{"a URL", csr(t, &x509.CertificateRequest{URIs: []*url.URL{{Scheme: "https", Host: "x"}}}, key), "spiffe://"},
-		{"a URI in another spelling", ext(san(t, name(6, "spiffe://"+domain+"/ns/default/dc/dc1/svc/%77eb"))), "must be written as"},
-		{"a wildcard service", ext(san(t, name(6, "spiffe://"+domain+"/ns/default/dc/dc1/svc/*"))), "cannot"},
+		{"a signature by another key", asPEM("CERTIFICATE REQUEST", corrupt), "not signed by its own key"},
+		{"a short RSA key", encodeCSR(t, &x509.CertificateRequest{URIs: uris(web)}, short), "1024 bits"},
+		{"a key on P-224", encodeCSR(t, &x509.CertificateRequest{URIs: uris(web)}, ecKey(t, elliptic.P224())), "P-224"},
+		{"an Ed25519 key", encodeCSR(t, &x509.CertificateRequest{URIs: uris(web)}, edKey), "neither EC nor RSA"},
+		{"no URI", encodeCSR(t, &x509.CertificateRequest{}, key), "0 URIs"},
+		{"two URIs", encodeCSR(t, &x509.CertificateRequest{URIs: uris(web, other)}, key), "2 URIs"},
+		{"the same URI twice", encodeCSR(t, &x509.CertificateRequest{URIs: uris(web, web)}, key), "2 URIs"},
+		{"two lists of names", ext(sanExtension(t, generalName(6, web.String())), sanExtension(t, generalName(6, other.String()))), "duplicate"},
+		{"a service with a host name", encodeCSR(t, &x509.CertificateRequest{URIs: uris(web), DNSNames: []string{"a"}}, key), "no name besides its identity"},
+		{"a service with an address", encodeCSR(t, &x509.CertificateRequest{URIs: uris(web), IPAddresses: []net.IP{{1, 2, 3, 4}}}, key), "no name besides its identity"},
+		{"an e-mail address", encodeCSR(t, &x509.CertificateRequest{URIs: uris(web), EmailAddresses: []string{"a@b"}}, key), "kind 1"},
+		{"a name of a kind the library leaves out", ext(sanExtension(t, generalName(6, web.String()), generalName(8, "\x2a\x03"))), "kind 8"},
+		{"an address of a wrong length", ext(sanExtension(t, generalName(6, agent.String()), generalName(7, "abc"))), "cannot parse IP"},
+		{"CA:TRUE", ext(sanExtension(t, generalName(6, web.String())), pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Value: []byte{0x30, 3, 1, 1, 0xff}}), "CA:TRUE"},
+		{"basic constraints that cannot be read", ext(sanExtension(t, generalName(6, web.String())), pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Value: []byte{1}}), "basic constraints"},
+		{"a server's identity", encodeCSR(t, &x509.CertificateRequest{URIs: uris(server)}, key), "neither a service nor an agent"},
+		{"the authority's identity", encodeCSR(t, &x509.CertificateRequest{URIs: []*url.URL{{Scheme: "spiffe", Host: domain}}}, key), "neither a service nor an agent"},
+		{"a URL", encodeCSR(t, &x509.CertificateRequest{URIs: []*url.URL{{Scheme: "https", Host: "x"}}}, key), "spiffe://"},
+		{"a URI in another spelling", ext(sanExtension(t, generalName(6, "spiffe://"+domain+"/ns/default/dc/dc1/svc/%77eb"))), "must be written as"},
+		{"a wildcard service", ext(sanExtension(t, generalName(6, "spiffe://"+domain+"/ns/default/dc/dc1/svc/*"))), "cannot"},
 		{"an agent with a wildcard", agentWith("*.example"), "wildcards"},
 		{"an agent with a server's name", agentWith("server.dc1.consul"), "identifies a server"},
 		{"an agent with a server's name in capitals", agentWith("Server.dc1.consul"), "identifies a server"},
@@ -191,12 +193,12 @@ func FuzzParseRequest(f *testing.F) {
 
 // FuzzRequestNames varies the extensions of requests with a valid signature.
 func FuzzRequestNames(f *testing.F) {
-	uri := func(id spiffe.ID) asn1.RawValue { return name(6, id.String()) }
+	uri := func(id spiffe.ID) asn1.RawValue { return generalName(6, id.String()) }
 	for _, names := range [][]asn1.RawValue{
-		{uri(web)}, {uri(agent), name(2, "localhost"), name(7, "\x7f\x00\x00\x01")}, {uri(web), uri(agent)}, {uri(web), name(8, "\x2a\x03")}, {uri(web), name(1, "a@b")},
+		{uri(web)}, {uri(agent), generalName(2, "localhost"), generalName(7, "\x7f\x00\x00\x01")}, {uri(web), uri(agent)}, {uri(web), generalName(8, "\x2a\x03")}, {uri(web), generalName(1, "a@b")},
 	} {
-		f.Add(san(f, names...).Value, []byte{0x30, 0}, []byte{})
-		f.Add(san(f, names...).Value, []byte{0x30, 3, 1, 1, 0xff}, san(f, uri(agent)).Value)
+		f.Add(sanExtension(f, names...).Value, []byte{0x30, 0}, []byte{})
+		f.Add(sanExtension(f, names...).Value, []byte{0x30, 3, 1, 1, 0xff}, sanExtension(f, uri(agent)).Value)
 	}
 	issuer, key := mustSigner(f, ca.KeyEC, 256), ecKey(f, elliptic.P256())
 	f.Fuzz(func(t *testing.T, names, constraints, more []byte) {
@@ -215,15 +217,15 @@ func FuzzRequestNames(f *testing.F) {
 	})
 }
 
-// checkRequest checks that every accepted request leads to a certificate with exactly its one
-// identity, which is not an authority and has no other permissions.
+// checkRequest checks that every accepted request leads to a certificate with exactly its one identity, which is not a
+// CA and has no other permissions.
 func checkRequest(t *testing.T, issuer *signer.Signer, text []byte) {
 	t.Helper()
 	r, err := signer.ParseRequest(text)
 	if err != nil {
 		return
 	}
-	leaf, err := issuer.Leaf(r, 7, now, ca.DefaultSettings().LeafTTL)
+	leaf, err := issuer.SignLeaf(r, 7, now, ca.DefaultSettings().LeafTTL)
 	if err != nil {
 		t.Fatal(err)
 	}

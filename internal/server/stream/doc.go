@@ -1,8 +1,7 @@
-// Package stream converts commits to the state into streams of changed rows, for readers that
-// follow a topic, such as all services or the keys below a prefix.
+// Package stream converts state commits into streams of changed rows, for readers that subscribe to a topic, such as
+// all services or the KV keys below a prefix.
 //
-// It does not know nouns or transports: a [Topic] defines how its rows are read from the state.
-// Rules:
+// It does not know resources or transports: a [Topic] defines how its rows are read from the state. Invariants:
 //
 //   - A commit produces one batch of events, which is created and encoded once for all readers. The
 //     cost of a reader grows with the changes, not with the size of the state.

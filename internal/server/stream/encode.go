@@ -14,27 +14,27 @@ type Appender interface {
 	AppendJSON(dst []byte) []byte
 }
 
-// Append encodes f and a newline. The output equals that of encoding/json; package appendjson explains
-// why it is not used.
+// Append encodes f and a newline. The output equals that of encoding/json; package jsonutil explains why that is not
+// used.
 func (f *Frame) Append(dst []byte) []byte {
 	dst = append(dst, `{"type":`...)
 	dst = jsonutil.AppendString(dst, f.Type)
-	dst = appendText(dst, `,"topic":`, f.Topic)
-	dst = appendText(dst, `,"key":`, f.Key)
+	dst = appendNonEmptyField(dst, `,"topic":`, f.Topic)
+	dst = appendNonEmptyField(dst, `,"key":`, f.Key)
 	if f.Index != 0 {
 		dst = strconv.AppendUint(append(dst, `,"index":`...), f.Index, 10)
 	}
 	if len(f.Row) > 0 {
 		dst = append(append(dst, `,"row":`...), f.Row...)
 	}
-	dst = appendText(dst, `,"reason":`, f.Reason)
-	dst = appendText(dst, `,"position":`, f.Position)
-	dst = appendText(dst, `,"kind":`, f.Kind)
-	dst = appendText(dst, `,"text":`, f.Text)
+	dst = appendNonEmptyField(dst, `,"reason":`, f.Reason)
+	dst = appendNonEmptyField(dst, `,"position":`, f.Position)
+	dst = appendNonEmptyField(dst, `,"kind":`, f.Kind)
+	dst = appendNonEmptyField(dst, `,"text":`, f.Text)
 	if f.Version != 0 {
 		dst = strconv.AppendInt(append(dst, `,"version":`...), int64(f.Version), 10)
 	}
-	dst = appendText(dst, `,"node":`, f.Node)
+	dst = appendNonEmptyField(dst, `,"node":`, f.Node)
 	if f.Time != nil {
 		b, err := f.Time.MarshalJSON()
 		if err != nil {
@@ -45,8 +45,7 @@ func (f *Frame) Append(dst []byte) []byte {
 	return append(dst, '}', '\n')
 }
 
-// appendText appends a field unless its value is empty.
-func appendText(dst []byte, name, value string) []byte {
+func appendNonEmptyField(dst []byte, name, value string) []byte {
 	if value == "" {
 		return dst
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// DB is the part of the state's database that a Hub needs.
+// DB is the subset of the state store that a Hub needs.
 type DB interface {
 	Subscribe(f func(store.Commit)) (tx *store.Txn, stop func())
 }
@@ -39,36 +39,36 @@ type Hub struct {
 	log   *slog.Logger
 	epoch string
 	work  chan struct{} // signals a commit
-	done  chan struct{} // closed when Run ends
+	done  chan struct{} // closed when Run returns
 
-	pendingMu sync.Mutex
-	pending   []store.Commit
-	waiting   int  // number of changes in pending
-	overflow  bool // pending was discarded
+	pendingMu      sync.Mutex
+	pending        []store.Commit
+	pendingChanges int  // number of changes in pending
+	overflow       bool // pending was discarded
 
-	// working is held while topics are changed or events are created. It is locked before mu.
-	working sync.Mutex
-	topics  map[string]*topic
+	// workMu is held while topics are changed or events are created. It is locked before mu.
+	workMu sync.Mutex
+	topics map[string]*topic
 
-	mu       sync.Mutex
-	tx       *store.Txn // the state at index; nil without readers
-	index    store.Index
-	unfollow func() // stops the calls of committed
+	mu          sync.Mutex
+	tx          *store.Txn // the state at index; nil without readers
+	index       store.Index
+	unsubscribe func() // stops the calls to onCommit
 
-	encoded uint64 // number of rows encoded for events, for tests; guarded by working
+	encoded uint64 // number of rows encoded for events, for tests; guarded by workMu
 }
 
 // topic is a Topic that has readers, or had some recently. It is guarded by Hub.mu, except Topic
 // and keys.
 type topic struct {
 	Topic
-	readers map[*reader]struct{}
-	idle    time.Time // when the last reader left
-	floor   store.Index
-	first   uint64 // sequence number of events[0]
-	events  []event
-	bytes   int
-	reason  string // why its log was last cleared
+	readers   map[*reader]struct{}
+	idleSince time.Time // when the last reader left
+	floor     store.Index
+	first     uint64 // sequence number of events[0]
+	events    []event
+	bytes     int
+	reason    string // why its log was last cleared
 }
 
 // event is an encoded change of a row.
@@ -101,7 +101,7 @@ func New(cfg Config) *Hub {
 	}
 }
 
-// Run processes commits until ctx ends, and then ends all reads. It returns nil.
+// Run processes commits until ctx is canceled, and then stops all reads. It returns nil.
 func (h *Hub) Run(ctx context.Context, ready func()) error {
 	ready()
 	defer close(h.done)
@@ -113,18 +113,18 @@ func (h *Hub) Run(ctx context.Context, ready func()) error {
 		case <-ctx.Done():
 			return nil
 		case <-h.work:
-			h.take()
+			h.processPending()
 		case now := <-sweep.C:
-			h.sweep(now)
+			h.removeIdleTopics(now)
 		}
 	}
 }
 
-// committed is called by the goroutine that applies the log.
-func (h *Hub) committed(c store.Commit) {
+// onCommit is called by the goroutine that applies the log.
+func (h *Hub) onCommit(c store.Commit) {
 	h.pendingMu.Lock()
-	h.waiting += len(c.Changes)
-	if h.waiting > h.cfg.MaxPending {
+	h.pendingChanges += len(c.Changes)
+	if h.pendingChanges > h.cfg.MaxPending {
 		h.overflow = true
 		h.pending = h.pending[:0]
 		c.Changes = nil
@@ -137,18 +137,18 @@ func (h *Hub) committed(c store.Commit) {
 	}
 }
 
-// take processes all waiting commits.
-func (h *Hub) take() {
-	h.working.Lock()
-	defer h.working.Unlock()
-	h.drain()
+// processPending processes all pending commits.
+func (h *Hub) processPending() {
+	h.workMu.Lock()
+	defer h.workMu.Unlock()
+	h.processPendingLocked()
 }
 
-// drain is take for callers that hold working.
-func (h *Hub) drain() {
+// processPendingLocked is processPending for callers that hold workMu.
+func (h *Hub) processPendingLocked() {
 	h.pendingMu.Lock()
 	commits, overflow := h.pending, h.overflow
-	h.pending, h.waiting, h.overflow = nil, 0, false
+	h.pending, h.pendingChanges, h.overflow = nil, 0, false
 	h.pendingMu.Unlock()
 	if len(commits) == 0 || h.tx == nil {
 		return
@@ -166,44 +166,44 @@ func (h *Hub) drain() {
 	if overflow {
 		reason = ReasonSlow
 	}
-	fresh := make(map[*topic][]event, len(h.topics))
+	newEvents := make(map[*topic][]event, len(h.topics))
 	for _, t := range h.topics {
 		if reason != "" {
 			continue
 		}
-		events, err := h.events(t, commits, last.Tx, index)
+		events, err := h.buildEvents(t, commits, last.Tx, index)
 		if err != nil {
 			h.log.Error("restarting a topic of the change stream", "topic", t.Name, "error", err)
 			reason = ReasonSlow
 			continue
 		}
-		fresh[t] = events
+		newEvents[t] = events
 	}
-	h.publish(last.Tx, index, fresh, reason)
+	h.publishEvents(last.Tx, index, newEvents, reason)
 }
 
-// publish makes the events of a batch visible to readers.
-func (h *Hub) publish(tx *store.Txn, index store.Index, fresh map[*topic][]event, reset string) {
+// publishEvents makes the events of a batch visible to readers.
+func (h *Hub) publishEvents(tx *store.Txn, index store.Index, newEvents map[*topic][]event, resetReason string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.tx, h.index = tx, index
 	for _, t := range h.topics {
-		if reset != "" {
-			t.forget(index, reset)
+		if resetReason != "" {
+			t.clearEvents(index, resetReason)
 		}
-		for _, e := range fresh[t] {
-			t.add(e, h.cfg.MaxEvents, h.cfg.MaxBytes)
+		for _, e := range newEvents[t] {
+			t.appendEvent(e, h.cfg.MaxEvents, h.cfg.MaxBytes)
 		}
-		if reset != "" || len(fresh[t]) > 0 {
+		if resetReason != "" || len(newEvents[t]) > 0 {
 			for r := range t.readers {
-				r.poke()
+				r.notify()
 			}
 		}
 	}
 }
 
-// events returns the changes of t's rows in commits. h.tx is the state before them.
-func (h *Hub) events(t *topic, commits []store.Commit, tx *store.Txn, index store.Index) ([]event, error) {
+// buildEvents returns the changes of t's rows in commits. h.tx is the state before them.
+func (h *Hub) buildEvents(t *topic, commits []store.Commit, tx *store.Txn, index store.Index) ([]event, error) {
 	var keys []string
 	seen := map[string]struct{}{}
 	add := func(key string) {
@@ -214,14 +214,14 @@ func (h *Hub) events(t *topic, commits []store.Commit, tx *store.Txn, index stor
 	}
 	for _, c := range commits {
 		for _, change := range c.Changes {
-			if err := t.Touch(c.Tx, change, add); err != nil {
+			if err := t.AffectedKeys(c.Tx, change, add); err != nil {
 				return nil, err
 			}
 		}
 	}
 	var out []event
 	for _, key := range keys {
-		e, err := h.event(t, key, tx, index)
+		e, err := h.buildRowEvent(t, key, tx, index)
 		if err != nil {
 			return nil, err
 		}
@@ -232,8 +232,8 @@ func (h *Hub) events(t *topic, commits []store.Commit, tx *store.Txn, index stor
 	return out, nil
 }
 
-// event compares a row before and after a commit; its line is nil if the row has not changed.
-func (h *Hub) event(t *topic, key string, tx *store.Txn, index store.Index) (event, error) {
+// buildRowEvent compares a row before and after a commit; its line is nil if the row has not changed.
+func (h *Hub) buildRowEvent(t *topic, key string, tx *store.Txn, index store.Index) (event, error) {
 	was, before, err := t.Row(h.tx, key)
 	if err != nil {
 		return event{}, err
@@ -269,8 +269,8 @@ func (h *Hub) event(t *topic, key string, tx *store.Txn, index store.Index) (eve
 	return event{index: index, guard: is.Guard, line: f.Append(nil)}, nil
 }
 
-// add appends e and removes the oldest events above the limits.
-func (t *topic) add(e event, maxEvents, maxBytes int) {
+// appendEvent appends e and removes the oldest events above the limits.
+func (t *topic) appendEvent(e event, maxEvents, maxBytes int) {
 	t.events = append(t.events, e)
 	t.bytes += len(e.line)
 	drop := 0
@@ -285,69 +285,68 @@ func (t *topic) add(e event, maxEvents, maxBytes int) {
 	t.events = t.events[drop:]
 }
 
-// forget clears the log: readers that have not read all of it start again.
-func (t *topic) forget(index store.Index, reason string) {
+// clearEvents clears the log: readers that have not read all of it start again.
+func (t *topic) clearEvents(index store.Index, reason string) {
 	t.reason = reason
 	t.first += uint64(len(t.events)) + 1 // higher than every reader's position
 	t.events, t.bytes, t.floor = nil, 0, index
 }
 
-// end returns the position after the newest event.
-func (t *topic) end() uint64 { return t.first + uint64(len(t.events)) }
+// nextSeq returns the sequence number after the newest event.
+func (t *topic) nextSeq() uint64 { return t.first + uint64(len(t.events)) }
 
-// sweep removes topics without readers, and the state if no topic remains.
-func (h *Hub) sweep(now time.Time) {
-	h.working.Lock()
-	defer h.working.Unlock()
+// removeIdleTopics removes topics without readers, and the state if no topic remains.
+func (h *Hub) removeIdleTopics(now time.Time) {
+	h.workMu.Lock()
+	defer h.workMu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, t := range h.topics {
-		if len(t.readers) == 0 && now.Sub(t.idle) >= h.cfg.Linger {
+		if len(t.readers) == 0 && now.Sub(t.idleSince) >= h.cfg.Linger {
 			delete(h.topics, name)
 		}
 	}
 	if len(h.topics) == 0 && h.tx != nil {
-		h.rest()
+		h.unsubscribeLocked()
 	}
 }
 
-// rest stops following the state. Both locks must be held.
-func (h *Hub) rest() {
-	h.unfollow()
+// unsubscribeLocked stops receiving commits. workMu and mu must be held.
+func (h *Hub) unsubscribeLocked() {
+	h.unsubscribe()
 	h.tx = nil
 	h.pendingMu.Lock()
-	h.pending, h.waiting, h.overflow = nil, 0, false
+	h.pending, h.pendingChanges, h.overflow = nil, 0, false
 	h.pendingMu.Unlock()
 }
 
 func (h *Hub) close() {
-	h.working.Lock()
-	defer h.working.Unlock()
+	h.workMu.Lock()
+	defer h.workMu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.tx != nil {
-		h.rest()
+		h.unsubscribeLocked()
 	}
 }
 
-// join adds a reader to the topics of r and returns them. Each call must be followed by one of
-// leave.
-func (h *Hub) join(r *reader, want []Want) []*topic {
-	h.working.Lock()
-	defer h.working.Unlock()
+// addReader subscribes r to the topics in subs and returns them. Each call must be paired with removeReader.
+func (h *Hub) addReader(r *reader, subs []Subscription) []*topic {
+	h.workMu.Lock()
+	defer h.workMu.Unlock()
 	if h.tx == nil {
-		tx, stop := h.cfg.DB.Subscribe(h.committed)
+		tx, stop := h.cfg.DB.Subscribe(h.onCommit)
 		h.mu.Lock()
-		h.tx, h.index, h.unfollow = tx, store.LatestIndex(tx), stop
+		h.tx, h.index, h.unsubscribe = tx, store.LatestIndex(tx), stop
 		h.mu.Unlock()
 	}
-	// Earlier commits do not affect a new topic. Process them first, so that the topic's log starts
-	// at the current state.
-	h.drain()
+	// Previous commits do not affect a new topic. Process them first, so that the topic's log starts at the current
+	// state.
+	h.processPendingLocked()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := make([]*topic, 0, len(want))
-	for _, w := range want {
+	out := make([]*topic, 0, len(subs))
+	for _, w := range subs {
 		t := h.topics[w.Topic.Name]
 		if t == nil {
 			t = &topic{Topic: w.Topic, floor: h.index, first: 1, readers: map[*reader]struct{}{}}
@@ -359,26 +358,27 @@ func (h *Hub) join(r *reader, want []Want) []*topic {
 	return out
 }
 
-func (h *Hub) leave(r *reader, topics []*topic) {
+func (h *Hub) removeReader(r *reader, topics []*topic) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, t := range topics {
 		if delete(t.readers, r); len(t.readers) == 0 {
-			t.idle = time.Now()
+			t.idleSince = time.Now()
 		}
 	}
 }
 
-// position encodes an index together with the id of this hub and the rights of the reader.
-func (h *Hub) position(index store.Index, rights uint64) string {
-	return h.epoch + "." + strconv.FormatUint(index, 10) + "." + strconv.FormatUint(rights, 10)
+// formatPosition encodes an index together with this hub's ID and the reader's permissions.
+func (h *Hub) formatPosition(index store.Index, permissions uint64) string {
+	return h.epoch + "." + strconv.FormatUint(index, 10) + "." + strconv.FormatUint(permissions, 10)
 }
 
-// parse returns the index of a position, or false if it is from another hub or from a reader with other rights.
-func (h *Hub) parse(position string, rights uint64) (store.Index, bool) {
+// parsePosition returns the index of a position, or false if it is from another hub or from a reader with other
+// permissions.
+func (h *Hub) parsePosition(position string, permissions uint64) (store.Index, bool) {
 	epoch, rest, _ := strings.Cut(position, ".")
-	number, of, _ := strings.Cut(rest, ".")
-	if epoch != h.epoch || of != strconv.FormatUint(rights, 10) {
+	number, perms, _ := strings.Cut(rest, ".")
+	if epoch != h.epoch || perms != strconv.FormatUint(permissions, 10) {
 		return 0, false
 	}
 	index, err := strconv.ParseUint(number, 10, 64)

@@ -24,14 +24,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// below returns the topic of the keys below a prefix.
-func below(prefix string) stream.Topic {
+// kvPrefixTopic returns the topic of the keys below a prefix.
+func kvPrefixTopic(prefix string) stream.Topic {
 	row := func(e *kv.Entry) stream.Row {
 		return stream.Row{Key: e.Key, Value: string(e.Value), Guard: e.Key, Same: e}
 	}
 	return stream.Topic{
 		Name: "kv:" + prefix,
-		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			for _, r := range []any{c.Before, c.After} {
 				if e, ok := r.(*kv.Entry); ok && strings.HasPrefix(e.Key, prefix) {
 					add(e.Key)
@@ -46,7 +46,7 @@ func below(prefix string) stream.Topic {
 			}
 			return row(e), true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := kv.List(context.Background(), nil, tx, prefix)
 			for _, e := range all {
 				if err := visit(row(e)); err != nil {
@@ -60,9 +60,9 @@ func below(prefix string) stream.Topic {
 
 // reader is a client of a stream: it stores the rows of the frames. Its fields are guarded by mu.
 type reader struct {
-	hide string // a key that it may not see
-	// rights must change with hide.
-	rights uint64
+	hide string // a key that it is not allowed to see
+	// permissions must change with hide.
+	permissions uint64
 	// stall, if not nil, blocks every Write.
 	stall chan struct{}
 
@@ -78,9 +78,9 @@ type reader struct {
 	done     chan struct{}
 }
 
-func (r *reader) See(guard any) bool { return r.hide == "" || guard != r.hide }
-func (r *reader) Rights() uint64     { return r.rights }
-func (r *reader) Flush() error       { return nil }
+func (r *reader) CanSee(guard any) bool { return r.hide == "" || guard != r.hide }
+func (r *reader) PermissionsID() uint64 { return r.permissions }
+func (r *reader) Flush() error          { return nil }
 func (r *reader) Write(lines []byte) error {
 	if r.stall != nil {
 		<-r.stall
@@ -140,7 +140,7 @@ func (r *reader) start(h *stream.Hub, topic stream.Topic) {
 	r.done = make(chan struct{})
 	go func() {
 		defer close(r.done)
-		r.err = h.Read(ctx, r.position, []stream.Want{{Topic: topic, Have: r.position != ""}}, r)
+		r.err = h.Read(ctx, r.position, []stream.Subscription{{Topic: topic, HasRows: r.position != ""}}, r)
 	}()
 }
 
@@ -153,7 +153,7 @@ func (r *reader) stop(t *testing.T) {
 	}
 }
 
-func (r *reader) holds(t *testing.T, who string, want map[string]string) {
+func (r *reader) wantRows(t *testing.T, who string, want map[string]string) {
 	t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -165,8 +165,8 @@ func (r *reader) holds(t *testing.T, who string, want map[string]string) {
 	}
 }
 
-// run runs the hub until the end of the test.
-func run(t *testing.T, cfg stream.Config) *stream.Hub {
+// startHub runs the hub until the end of the test.
+func startHub(t *testing.T, cfg stream.Config) *stream.Hub {
 	t.Helper()
 	h := stream.New(cfg)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -181,8 +181,8 @@ func run(t *testing.T, cfg stream.Config) *stream.Hub {
 	return h
 }
 
-// random applies a random change to the state and to its model.
-func random(t *testing.T, rnd *rand.Rand, db *store.DB, index uint64, model map[string]string) {
+// applyRandomChange applies a random change to the state and to its model.
+func applyRandomChange(t *testing.T, rnd *rand.Rand, db *store.DB, index uint64, model map[string]string) {
 	t.Helper()
 	key := fmt.Sprintf("%c/%d", 'a'+rune(rnd.IntN(2)), rnd.IntN(12))
 	c := kv.Change{Op: kv.Set, Key: key, Value: fmt.Append(nil, rnd.IntN(4))}
@@ -204,7 +204,7 @@ func random(t *testing.T, rnd *rand.Rand, db *store.DB, index uint64, model map[
 	}
 }
 
-func only(model map[string]string, prefix string) map[string]string {
+func filterByPrefix(model map[string]string, prefix string) map[string]string {
 	out := map[string]string{}
 	for k, v := range model {
 		if strings.HasPrefix(k, prefix) {
@@ -222,24 +222,24 @@ func TestNoChangeIsMissed(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rnd := rand.New(rand.NewPCG(seed, 7))
 				db := storetest.Open(t, kv.Module())
-				h := run(t, stream.Config{DB: db, MaxEvents: 8 + rnd.IntN(30)})
+				h := startHub(t, stream.Config{DB: db, MaxEvents: 8 + rnd.IntN(30)})
 				model := map[string]string{}
 				index := uint64(10)
-				stay, everything, comes := &reader{}, &reader{}, &reader{}
+				steady, everything, flapping := &reader{}, &reader{}, &reader{}
 				slow := &reader{stall: make(chan struct{})}
-				stay.start(h, below("a/"))
-				everything.start(h, below(""))
-				slow.start(h, below("a/"))
-				there := false
+				steady.start(h, kvPrefixTopic("a/"))
+				everything.start(h, kvPrefixTopic(""))
+				slow.start(h, kvPrefixTopic("a/"))
+				connected := false
 				for range 300 {
 					switch n := rnd.IntN(20); {
-					case n == 0 && there:
+					case n == 0 && connected:
 						synctest.Wait()
-						comes.stop(t)
-						there = false
-					case n <= 1 && !there:
-						comes.start(h, below("a/"))
-						there = true
+						flapping.stop(t)
+						connected = false
+					case n <= 1 && !connected:
+						flapping.start(h, kvPrefixTopic("a/"))
+						connected = true
 					case n == 2: // the slow reader reads one chunk
 						select {
 						case slow.stall <- struct{}{}:
@@ -257,23 +257,23 @@ func TestNoChangeIsMissed(t *testing.T) {
 					default:
 						for range rnd.IntN(6) {
 							index++
-							random(t, rnd, db, index, model)
+							applyRandomChange(t, rnd, db, index, model)
 						}
 						if rnd.IntN(2) == 0 {
 							synctest.Wait()
 						}
 					}
 				}
-				if !there {
-					comes.start(h, below("a/"))
+				if !connected {
+					flapping.start(h, kvPrefixTopic("a/"))
 				}
 				close(slow.stall)
 				synctest.Wait()
-				stay.holds(t, "one that stays", only(model, "a/"))
-				everything.holds(t, "one that sees everything", model)
-				comes.holds(t, "one that comes and goes", only(model, "a/"))
-				slow.holds(t, "a slow one", only(model, "a/"))
-				for _, r := range []*reader{stay, everything, comes, slow} {
+				steady.wantRows(t, "one that stays", filterByPrefix(model, "a/"))
+				everything.wantRows(t, "one that sees everything", model)
+				flapping.wantRows(t, "one that comes and goes", filterByPrefix(model, "a/"))
+				slow.wantRows(t, "a slow one", filterByPrefix(model, "a/"))
+				for _, r := range []*reader{steady, everything, flapping, slow} {
 					r.stop(t)
 				}
 			})
@@ -281,7 +281,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 	}
 }
 
-func put(t *testing.T, db *store.DB, index uint64, key, value string) {
+func putKey(t *testing.T, db *store.DB, index uint64, key, value string) {
 	t.Helper()
 	storetest.Apply(t, db, index, kv.TypeChange, &kv.Change{Op: kv.Set, Key: key, Value: []byte(value)})
 }
@@ -289,13 +289,13 @@ func put(t *testing.T, db *store.DB, index uint64, key, value string) {
 func TestPositions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, kv.Module())
-		put(t, db, 5, "a", "0")
-		h := run(t, stream.Config{DB: db, MaxEvents: 4, Linger: 10 * time.Second})
+		putKey(t, db, 5, "a", "0")
+		h := startHub(t, stream.Config{DB: db, MaxEvents: 4, Linger: 10 * time.Second})
 		r := &reader{}
 		again := func(what string, reasons ...string) {
 			t.Helper()
 			r.resets = nil
-			r.start(h, below(""))
+			r.start(h, kvPrefixTopic(""))
 			synctest.Wait()
 			r.stop(t)
 			if diff := cmp.Diff(reasons, r.resets); diff != "" {
@@ -304,24 +304,24 @@ func TestPositions(t *testing.T) {
 		}
 		again("the first time", stream.ReasonStart)
 		again("where nothing changed")
-		put(t, db, 6, "a", "1")
-		put(t, db, 7, "b", "1")
+		putKey(t, db, 6, "a", "1")
+		putKey(t, db, 7, "b", "1")
 		again("two changes later")
-		r.holds(t, "it", map[string]string{"a": "1", "b": "1"})
+		r.wantRows(t, "it", map[string]string{"a": "1", "b": "1"})
 		for i := range uint64(6) {
-			put(t, db, 8+i, "a", fmt.Sprint(i))
+			putKey(t, db, 8+i, "a", fmt.Sprint(i))
 			synctest.Wait() // otherwise all changes would be one event
 		}
 		again("more changes later than are kept", stream.ReasonPosition)
 		time.Sleep(5 * time.Second)
 		again("a pause later")
 		time.Sleep(30 * time.Second)
-		put(t, db, 20, "b", "2")
+		putKey(t, db, 20, "b", "2")
 		again("longer away than a topic is kept", stream.ReasonPosition)
-		r.holds(t, "it", map[string]string{"a": "5", "b": "2"})
-		r.hide, r.rights = "b", 1
+		r.wantRows(t, "it", map[string]string{"a": "5", "b": "2"})
+		r.hide, r.permissions = "b", 1
 		again("with fewer rights", stream.ReasonPosition)
-		r.holds(t, "it", map[string]string{"a": "5"})
+		r.wantRows(t, "it", map[string]string{"a": "5"})
 		again("with the same rights")
 		r.position = "other.7"
 		again("another server's position", stream.ReasonPosition)
@@ -330,22 +330,22 @@ func TestPositions(t *testing.T) {
 	})
 }
 
-func TestASlowReaderBeginsAnew(t *testing.T) {
+func TestSlowReaderIsReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, kv.Module())
-		h := run(t, stream.Config{DB: db, MaxEvents: 10})
+		h := startHub(t, stream.Config{DB: db, MaxEvents: 10})
 		slow, quick := &reader{stall: make(chan struct{})}, &reader{}
-		slow.start(h, below(""))
-		quick.start(h, below(""))
+		slow.start(h, kvPrefixTopic(""))
+		quick.start(h, kvPrefixTopic(""))
 		synctest.Wait()
 		for i := range uint64(100) {
-			put(t, db, 10+i, "a", fmt.Sprint(i))
+			putKey(t, db, 10+i, "a", fmt.Sprint(i))
 			synctest.Wait()
 		}
 		close(slow.stall)
 		synctest.Wait()
 		for _, r := range []*reader{slow, quick} {
-			r.holds(t, "a reader", map[string]string{"a": "99"})
+			r.wantRows(t, "a reader", map[string]string{"a": "99"})
 			r.stop(t)
 		}
 		if diff := cmp.Diff([]string{stream.ReasonStart, stream.ReasonSlow}, slow.resets); diff != "" {
@@ -357,24 +357,24 @@ func TestASlowReaderBeginsAnew(t *testing.T) {
 	})
 }
 
-func TestWhatMayNotBeSeen(t *testing.T) {
+func TestHiddenRowsAreFiltered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, kv.Module())
-		put(t, db, 5, "secret", "0")
-		h := run(t, stream.Config{DB: db})
+		putKey(t, db, 5, "secret", "0")
+		h := startHub(t, stream.Config{DB: db})
 		r := &reader{hide: "secret"}
-		r.start(h, below(""))
+		r.start(h, kvPrefixTopic(""))
 		synctest.Wait()
-		put(t, db, 6, "secret", "1")
-		put(t, db, 7, "open", "1")
+		putKey(t, db, 6, "secret", "1")
+		putKey(t, db, 7, "open", "1")
 		storetest.Apply(t, db, 8, kv.TypeChange, &kv.Change{Op: kv.Delete, Key: "secret"})
 		synctest.Wait()
-		r.holds(t, "it", map[string]string{"open": "1"})
+		r.wantRows(t, "it", map[string]string{"open": "1"})
 		r.stop(t)
 	})
 }
 
-func TestTheHubsEndEndsReads(t *testing.T) {
+func TestStoppingHubEndsReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storetest.Open(t, kv.Module())
 		h := stream.New(stream.Config{DB: db})
@@ -382,7 +382,7 @@ func TestTheHubsEndEndsReads(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- h.Run(ctx, func() {}) }()
 		r := &reader{}
-		r.start(h, below(""))
+		r.start(h, kvPrefixTopic(""))
 		synctest.Wait()
 		cancel()
 		<-r.done
@@ -405,7 +405,7 @@ func BenchmarkCommit(b *testing.B) {
 			wg.Go(func() { _ = h.Run(ctx, func() {}) })
 			for range readers {
 				wg.Go(func() {
-					_ = h.Read(ctx, "", []stream.Want{{Topic: below("")}}, discard{})
+					_ = h.Read(ctx, "", []stream.Subscription{{Topic: kvPrefixTopic("")}}, discardSink{})
 				})
 			}
 			body := &kv.Change{Op: kv.Set, Key: "a", Value: []byte("value")}
@@ -420,9 +420,9 @@ func BenchmarkCommit(b *testing.B) {
 	}
 }
 
-type discard struct{}
+type discardSink struct{}
 
-func (discard) See(any) bool       { return true }
-func (discard) Write([]byte) error { return nil }
-func (discard) Rights() uint64     { return 0 }
-func (discard) Flush() error       { return nil }
+func (discardSink) CanSee(any) bool       { return true }
+func (discardSink) Write([]byte) error    { return nil }
+func (discardSink) PermissionsID() uint64 { return 0 }
+func (discardSink) Flush() error          { return nil }

@@ -13,13 +13,13 @@ import (
 type Topic struct {
 	// Name identifies the topic, for example "services" or "kv:app/".
 	Name string
-	// Touch calls add with the keys of all rows that a change may have changed, created or deleted.
+	// AffectedKeys calls add with the keys of all rows that a change may have changed, created or deleted.
 	// Superfluous keys cost time, missing keys lose changes. tx is the state after the change.
-	Touch func(tx *store.Txn, c store.Change, add func(key string)) error
+	AffectedKeys func(tx *store.Txn, c store.Change, add func(key string)) error
 	// Row returns the row for a key, or false if there is none.
 	Row func(tx *store.Txn, key string) (Row, bool, error)
-	// Each calls visit with every row, until visit fails or ctx ends.
-	Each func(ctx context.Context, tx *store.Txn, visit func(Row) error) error
+	// ForEachRow calls visit with every row, until visit fails or ctx is canceled.
+	ForEachRow func(ctx context.Context, tx *store.Txn, visit func(Row) error) error
 }
 
 // Row is a row of a topic.
@@ -54,7 +54,7 @@ type Frame struct {
 	// Kind and Text describe an error.
 	Kind string `json:"kind,omitempty"`
 	Text string `json:"text,omitempty"`
-	// Version and Node are the versions of the stream and the agent's name, in hello.
+	// Version and Node are the stream format version and the agent's name, in hello.
 	Version int    `json:"version,omitempty"`
 	Node    string `json:"node,omitempty"`
 	// Time is the agent's time, in hello and beat.
@@ -70,15 +70,15 @@ const (
 	FrameReady = "ready" // the rows of the topic are complete
 	FrameAt    = "at"    // everything up to this position was sent
 	FrameBeat  = "beat"  // no other frame was sent for some time
-	FrameError = "error" // the topic cannot be followed
+	FrameError = "error" // the topic cannot be watched
 	FrameLine  = "line"  // a line of the log
-	FrameEnd   = "end"   // the agent ends the stream
+	FrameEnd   = "end"   // the agent closes the stream
 )
 
-// The reasons of a reset.
+// The reasons for a reset.
 const (
 	ReasonStart    = "start"    // the reader has no rows yet
-	ReasonPosition = "position" // the position is too old, from another server, or from before a change of the reader's rights
+	ReasonPosition = "position" // the position is too old, from another server, or from before a change of the reader's permissions
 	ReasonSlow     = "slow"     // the reader fell behind
 	ReasonRestore  = "restore"  // the whole state was replaced
 )

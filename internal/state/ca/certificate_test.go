@@ -39,7 +39,7 @@ func TestPruneRemovesCrossSignedCerts(t *testing.T) {
 	for i := range uint64(3) {
 		s, key := getConfig(t, i+1)
 		if i > 0 {
-			signature, err := signers[i-1].Vouch(s.Root, 10+i, time.Unix(1e9, 0))
+			signature, err := signers[i-1].CrossSign(s.Root, 10+i, time.Unix(1e9, 0))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -73,8 +73,8 @@ func (m *Machine) Commands() []string {
 	return append([]string(nil), m.state.Commands...)
 }
 
-// Applied returns the index of the newest applied entry.
-func (m *Machine) Applied() uint64 {
+// AppliedIndex returns the index of the newest applied entry.
+func (m *Machine) AppliedIndex() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.Applied

@@ -1,7 +1,7 @@
-// Package bucket stores scheduled snapshots in Amazon S3, or in a server with the same API.
+// Package bucket stores scheduled snapshots in Amazon S3 or an S3-compatible server.
 //
-// It has no part in the schedule; see package backup. The client library is separate from the rest of that package,
-// because it is larger than all of it.
+// It does no scheduling; see package backup. It is separate from that package because the client library is larger than
+// all of it.
 package bucket
 
 import (
@@ -27,35 +27,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/backup"
 )
 
-// S3 is a bucket of Amazon S3, or of a server with the same API. It implements backup.Place.
+// S3 is a bucket in Amazon S3 or an S3-compatible server. It implements backup.Storage.
 type S3 struct {
 	Name string
-	// Prefix is the beginning of the objects' names, without the slash after it.
+	// Prefix is the object key prefix, without a trailing slash.
 	Prefix string
-	// Region and Endpoint may be empty: then they are those of AWS's environment variables, files or instance
-	// metadata. Endpoint is a URL.
+	// Region and Endpoint may be empty: then they come from AWS's environment variables, files or instance metadata.
+	// Endpoint is a URL.
 	Region, Endpoint string
-	// PathStyle sends the name of the bucket in the path instead of the host name.
+	// PathStyle sends the bucket name in the path instead of the host name.
 	PathStyle bool
-	// Encrypt lets the server encrypt the objects with its keys; KMS with KMSKey or, if that is empty, the
-	// account's default key.
+	// Encrypt enables server-side encryption with the server's keys; KMS enables it with KMSKey or, if that is empty,
+	// the account's default key.
 	Encrypt, KMS bool
 	KMSKey       string
 	// AccessKeyID and SecretAccessKey may be empty: then the credentials are those that AWS's own tools use.
 	AccessKeyID, SecretAccessKey string
 }
 
-// idle is the time without any progress after which a request to a bucket fails.
-const idle = 2 * time.Minute
+// idleTimeout is the time without any progress after which a request to a bucket fails.
+const idleTimeout = 2 * time.Minute
 
-// String implements backup.Place.
+// String implements backup.Storage.
 func (b S3) String() string { return strings.TrimSuffix("s3://"+b.Name+"/"+b.Prefix, "/") }
 
-func (b S3) key(name string) string { return strings.TrimPrefix(b.Prefix+"/"+name, "/") }
+func (b S3) objectKey(name string) string { return strings.TrimPrefix(b.Prefix+"/"+name, "/") }
 
-// client returns a new client, so that changed credentials in AWS's files apply.
-func (b S3) client(ctx context.Context) (*s3.Client, error) {
-	// A connection for each request is no burden at one snapshot an hour, and none is left open in between.
+// newClient returns a new client, so that changed credentials in AWS's files apply.
+func (b S3) newClient(ctx context.Context) (*s3.Client, error) {
+	// One connection per request is cheap at one snapshot an hour, and none is left open in between.
 	connections := awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.DisableKeepAlives = true })
 	options := []func(*config.LoadOptions) error{
 		config.WithHTTPClient(connections),
@@ -64,7 +64,7 @@ func (b S3) client(ctx context.Context) (*s3.Client, error) {
 	}
 	region := b.Region
 	if region == "" && b.Endpoint != "" {
-		region = "us-east-1" // other servers than Amazon's usually have none, and accept this one
+		region = "us-east-1" // servers other than Amazon's usually have none, and accept this one
 	}
 	if region != "" {
 		options = append(options, config.WithRegion(region))
@@ -90,15 +90,16 @@ func (b S3) client(ctx context.Context) (*s3.Client, error) {
 	}), nil
 }
 
-// request calls do with a client. The context that do receives ends if progress is not called for a while.
-func (b S3) request(ctx context.Context, do func(ctx context.Context, c *s3.Client, progress func()) error) error {
+// withClient calls do with a new client. The context that do receives is canceled if progress is not called for
+// idleTimeout.
+func (b S3) withClient(ctx context.Context, do func(ctx context.Context, c *s3.Client, progress func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(idle, func() { cancel(fmt.Errorf("%s did not answer for %v", b, idle)) })
+	timer := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("%s did not answer for %v", b, idleTimeout)) })
 	defer timer.Stop()
-	c, err := b.client(ctx)
+	c, err := b.newClient(ctx)
 	if err == nil {
-		err = b.explained(do(ctx, c, func() { timer.Reset(idle) }))
+		err = b.simplifyError(do(ctx, c, func() { timer.Reset(idleTimeout) }))
 	}
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -106,22 +107,22 @@ func (b S3) request(ctx context.Context, do func(ctx context.Context, c *s3.Clie
 	return err
 }
 
-// explained returns the cause of an error without the details of the client library.
-func (b S3) explained(err error) error {
-	if refusal, ok := errors.AsType[smithy.APIError](err); ok {
-		return fmt.Errorf("%s: %s: %s", b, refusal.ErrorCode(), refusal.ErrorMessage())
+// simplifyError returns the cause of an error without the details of the client library.
+func (b S3) simplifyError(err error) error {
+	if apiErr, ok := errors.AsType[smithy.APIError](err); ok {
+		return fmt.Errorf("%s: %s: %s", b, apiErr.ErrorCode(), apiErr.ErrorMessage())
 	}
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		return failed
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		return urlErr
 	}
 	return err
 }
 
-// List implements backup.Place.
+// List implements backup.Storage.
 func (b S3) List(ctx context.Context) ([]backup.File, error) {
 	var files []backup.File
-	err := b.request(ctx, func(ctx context.Context, c *s3.Client, progress func()) error {
-		prefix := b.key("")
+	err := b.withClient(ctx, func(ctx context.Context, c *s3.Client, progress func()) error {
+		prefix := b.objectKey("")
 		pages := s3.NewListObjectsV2Paginator(c, &s3.ListObjectsV2Input{Bucket: &b.Name, Prefix: &prefix})
 		for pages.HasMorePages() {
 			page, err := pages.NextPage(ctx)
@@ -138,17 +139,17 @@ func (b S3) List(ctx context.Context) ([]backup.File, error) {
 	return files, err
 }
 
-// Put implements backup.Place. It sends the file in one request, for which S3 has a limit of 5 GB: the server stores all
-// of it or nothing.
+// Put implements backup.Storage. It sends the file in one request, for which S3 has a limit of 5 GB: the server stores
+// all of it or nothing.
 func (b S3) Put(ctx context.Context, path, name string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return b.request(ctx, func(ctx context.Context, c *s3.Client, progress func()) error {
-		key := b.key(name)
-		in := &s3.PutObjectInput{Bucket: &b.Name, Key: &key, Body: watched{f, progress}, ContentType: aws.String("application/x-gzip")}
+	return b.withClient(ctx, func(ctx context.Context, c *s3.Client, progress func()) error {
+		key := b.objectKey(name)
+		in := &s3.PutObjectInput{Bucket: &b.Name, Key: &key, Body: progressReader{f, progress}, ContentType: aws.String("application/x-gzip")}
 		switch {
 		case b.KMS:
 			in.ServerSideEncryption = types.ServerSideEncryptionAwsKms
@@ -163,21 +164,21 @@ func (b S3) Put(ctx context.Context, path, name string) error {
 	})
 }
 
-// watched reports each read.
-type watched struct {
+// progressReader reports each read.
+type progressReader struct {
 	io.ReadSeeker
 	progress func()
 }
 
-func (w watched) Read(b []byte) (int, error) {
+func (w progressReader) Read(b []byte) (int, error) {
 	w.progress()
 	return w.ReadSeeker.Read(b)
 }
 
-// Remove implements backup.Place.
+// Remove implements backup.Storage.
 func (b S3) Remove(ctx context.Context, name string) error {
-	return b.request(ctx, func(ctx context.Context, c *s3.Client, _ func()) error {
-		key := b.key(name)
+	return b.withClient(ctx, func(ctx context.Context, c *s3.Client, _ func()) error {
+		key := b.objectKey(name)
 		_, err := c.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.Name, Key: &key})
 		return err
 	})

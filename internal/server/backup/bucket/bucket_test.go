@@ -24,21 +24,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/backup/bucket"
 )
 
-// cutter is a TCP proxy that can close connections after some bytes of a request.
-type cutter struct {
+// faultyProxy is a TCP proxy that can close connections after some bytes of a request.
+type faultyProxy struct {
 	net.Listener
-	to    string
-	after atomic.Int64 // 0 does not cut
-	cuts  atomic.Int64
+	to       string
+	cutAfter atomic.Int64 // 0 does not cut
+	cuts     atomic.Int64
 }
 
-func newCutter(t *testing.T, to string) *cutter {
+func newFaultyProxy(t *testing.T, to string) *faultyProxy {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cutter{Listener: ln, to: to}
+	c := &faultyProxy{Listener: ln, to: to}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for {
@@ -46,25 +46,25 @@ func newCutter(t *testing.T, to string) *cutter {
 			if err != nil {
 				return // closed
 			}
-			running.Go(func() { c.serve(conn) })
+			running.Go(func() { c.proxyConn(conn) })
 		}
 	})
 	t.Cleanup(func() { _ = ln.Close(); running.Wait() })
 	return c
 }
 
-func (c *cutter) serve(from net.Conn) {
+func (c *faultyProxy) proxyConn(from net.Conn) {
 	defer from.Close()
 	to, err := net.Dial("tcp", c.to)
 	if err != nil {
 		return
 	}
 	defer to.Close()
-	var answers sync.WaitGroup
-	answers.Go(func() { _, _ = io.Copy(from, to); _ = from.Close() })
-	defer answers.Wait()
+	var responses sync.WaitGroup
+	responses.Go(func() { _, _ = io.Copy(from, to); _ = from.Close() })
+	defer responses.Wait()
 	defer to.Close()
-	if limit := c.after.Load(); limit > 0 {
+	if limit := c.cutAfter.Load(); limit > 0 {
 		if n, _ := io.CopyN(to, from, limit); n == limit {
 			c.cuts.Add(1)
 		}
@@ -73,28 +73,28 @@ func (c *cutter) serve(from net.Conn) {
 	_, _ = io.Copy(to, from)
 }
 
-// storage is an S3 server behind a cutter.
-type storage struct {
+// fakeS3 is an S3 server behind a faultyProxy.
+type fakeS3 struct {
 	backend gofakes3.Backend
-	cutter  *cutter
+	proxy   *faultyProxy
 	bucket.S3
 }
 
-func newStorage(t *testing.T) *storage {
+func newFakeS3(t *testing.T) *fakeS3 {
 	t.Helper()
-	s := &storage{backend: s3mem.New()}
+	s := &fakeS3{backend: s3mem.New()}
 	if err := s.backend.CreateBucket("backups"); err != nil {
 		t.Fatal(err)
 	}
 	srv := httptest.NewServer(gofakes3.New(s.backend).Server())
 	t.Cleanup(srv.Close)
-	s.cutter = newCutter(t, strings.TrimPrefix(srv.URL, "http://"))
-	s.S3 = bucket.S3{Name: "backups", Prefix: "prod", Endpoint: "http://" + s.cutter.Addr().String(), PathStyle: true}
+	s.proxy = newFaultyProxy(t, strings.TrimPrefix(srv.URL, "http://"))
+	s.S3 = bucket.S3{Name: "backups", Prefix: "prod", Endpoint: "http://" + s.proxy.Addr().String(), PathStyle: true}
 	return s
 }
 
-// objects returns all objects with their contents.
-func (s *storage) objects(t *testing.T) map[string][]byte {
+// readAllObjects returns all objects with their contents.
+func (s *fakeS3) readAllObjects(t *testing.T) map[string][]byte {
 	t.Helper()
 	list, err := s.backend.ListBucket("backups", nil, gofakes3.ListBucketPage{})
 	if err != nil {
@@ -114,21 +114,21 @@ func (s *storage) objects(t *testing.T) map[string][]byte {
 	return all
 }
 
-// TestCutUpload saves snapshots to an S3 server while the connections to it break in the middle of the upload. No
-// part of a snapshot appears, the earlier one remains, and the next one is saved once the connections hold.
-func TestCutUpload(t *testing.T) {
+// TestInterruptedUpload saves snapshots to an S3 server while the connections to it break in the middle of the upload.
+// No partial snapshot appears, the previous one remains, and the next one is saved once the connections hold.
+func TestInterruptedUpload(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "very secret")
-	t.Setenv("AWS_MAX_ATTEMPTS", "1") // the scheduler repeats it, too
-	s3 := newStorage(t)
+	t.Setenv("AWS_MAX_ATTEMPTS", "1") // the scheduler retries, too
+	s3 := newFakeS3(t)
 	random := make([]byte, 4<<20)
 	_, _ = rand.Read(random) // never fails
 	var index atomic.Uint64
 	save := func(_ context.Context, w io.Writer) error {
 		return snapshot.Write(w, snapshot.Meta{Version: 1, Index: index.Add(1)}, func(w io.Writer) error { _, err := w.Write(random); return err })
 	}
-	s := backup.New(backup.Config{Datacenter: "dc1", Node: "s1", Scratch: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
-	s.Set(backup.Settings{Interval: time.Second, Retain: 2, Place: s3.S3})
+	s := backup.New(backup.Config{Datacenter: "dc1", Node: "s1", TempDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	s.SetSettings(backup.Settings{Interval: time.Second, Retain: 2, Storage: s3.S3})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	done := make(chan error, 1)
 	cluster := func() backup.Cluster { return backup.Cluster{ID: "aaaaaaaa-1111-4111-8111-111111111111"} }
@@ -150,19 +150,19 @@ func TestCutUpload(t *testing.T) {
 		}
 	}
 	first := await("the first snapshot", func(n backup.Status) bool { return n.Took > 0 })
-	s3.cutter.after.Store(2 << 20)
-	broken := await("a cut upload", func(n backup.Status) bool { return n.Err != nil && s3.cutter.cuts.Load() > 1 })
+	s3.proxy.cutAfter.Store(2 << 20)
+	broken := await("a cut upload", func(n backup.Status) bool { return n.Err != nil && s3.proxy.cuts.Load() > 1 })
 	if text := broken.Err.Error(); !strings.Contains(text, s3.Endpoint) || strings.Contains(text, "secret") {
 		t.Errorf("the reason of the failure is %q", text)
 	}
-	if _, ok := s3.objects(t)["prod/"+broken.Last.Name]; !ok || broken.Last.Time.Before(first.Last.Time) {
+	if _, ok := s3.readAllObjects(t)["prod/"+broken.Last.Name]; !ok || broken.Last.Time.Before(first.Last.Time) {
 		t.Errorf("the last good snapshot, %+v, is not stored", broken.Last)
 	}
-	s3.cutter.after.Store(0)
+	s3.proxy.cutAfter.Store(0)
 	await("a snapshot after the failures", func(n backup.Status) bool { return n.Err == nil && n.Last.Index > broken.Last.Index+1 })
 	stop()
 
-	all := s3.objects(t)
+	all := s3.readAllObjects(t)
 	if len(all) == 0 || len(all) > 3 { // one more if it was stopped before it removed the old one
 		t.Errorf("%d snapshots are stored, want 2", len(all))
 	}
@@ -172,13 +172,13 @@ func TestCutUpload(t *testing.T) {
 			t.Errorf("%s, %d bytes: %v", name, len(object), err)
 		}
 	}
-	if left, err := os.ReadDir(s.Scratch); len(left) > 0 || err != nil {
+	if left, err := os.ReadDir(s.TempDir); len(left) > 0 || err != nil {
 		t.Errorf("the directory for unfinished snapshots contains %v, %v", left, err)
 	}
 }
 
-// TestRefusals checks that the reason of an S3 server is reported.
-func TestRefusals(t *testing.T) {
+// TestServerErrorsAreReported checks that an S3 server's reason for a rejection is reported.
+func TestServerErrorsAreReported(t *testing.T) {
 	t.Setenv("AWS_MAX_ATTEMPTS", "1")
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusForbidden)

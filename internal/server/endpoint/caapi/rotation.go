@@ -61,7 +61,7 @@ func (a *api) ensurePrimaryRoot(ctx context.Context) error {
 	if cert := a.Initial.Settings.RootCert; cert != "" {
 		// The trust domain of a provided root determines the cluster ID.
 		if parsed, err := signer.ParseCertificate(cert); err == nil {
-			if domain, err := signer.DomainOf(parsed); err == nil && domain != "" {
+			if domain, err := signer.TrustDomainOf(parsed); err == nil && domain != "" {
 				clusterID = strings.TrimSuffix(domain, ".consul")
 			}
 		}
@@ -127,7 +127,7 @@ func (a *api) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.Ro
 	if err != nil {
 		return err
 	}
-	cross, err := old.Vouch(root, serial.Serial, now)
+	cross, err := old.CrossSign(root, serial.Serial, now)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (a *api) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.Ro
 func (a *api) newRoot(ctx context.Context, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, string, error) {
 	now, s := time.Now(), caConfig.Settings
 	if s.RootCert != "" {
-		root, err := signer.TakeRoot(s.RootCert, caConfig.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
+		root, err := signer.ImportRoot(s.RootCert, caConfig.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
 		return root, caConfig.PrivateKey, err
 	}
 	serial, err := a.allocateSerial(ctx, "")

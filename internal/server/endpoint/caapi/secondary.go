@@ -60,7 +60,7 @@ func (a *api) handleSignIntermediate(ctx context.Context, r *httpapi.Request) (*
 		return nil, err
 	}
 	now := time.Now()
-	cert, err := signer.Intermediate(key, body.Datacenter, spiffe.TrustDomainFor(caState.ClusterID), serial.Serial, now, caState.Settings.IntermediateTTL)
+	cert, err := signer.SignIntermediate(key, body.Datacenter, spiffe.TrustDomainFor(caState.ClusterID), serial.Serial, now, caState.Settings.IntermediateTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -250,7 +250,7 @@ func (l *rootList) parseRoots() ([]ca.Root, error) {
 	rows := make([]ca.Root, 0, len(l.Roots))
 	hasActive := false
 	for _, r := range l.Roots {
-		row, err := signer.ReadRoot(r.RootCert, "")
+		row, err := signer.ParseRoot(r.RootCert, "")
 		if err != nil {
 			return nil, fmt.Errorf("root %.60s: %w", r.ID, err)
 		}
@@ -361,7 +361,7 @@ func (a *api) crossSignPrimaryRoot(ctx context.Context, c *rootSync) error {
 	if err != nil {
 		return err
 	}
-	cross, err := signer.Vouch(c.active, serial.Serial, c.now)
+	cross, err := signer.CrossSign(c.active, serial.Serial, c.now)
 	if err != nil {
 		return err
 	}

@@ -132,7 +132,7 @@ func (a *api) signLeaf(ctx context.Context, req *signer.Request) (*SignResponse,
 	if err != nil {
 		return nil, err
 	}
-	leaf, err := signer.Leaf(req, serial.Serial, time.Now(), caState.Settings.LeafTTL)
+	leaf, err := signer.SignLeaf(req, serial.Serial, time.Now(), caState.Settings.LeafTTL)
 	if err != nil {
 		return nil, err
 	}

@@ -126,7 +126,7 @@ func servicesTopic() stream.Topic {
 	}
 	return stream.Topic{
 		Name: "services",
-		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			visitChangedNames(c, catalog.HeadService, add)
 			return nil
 		},
@@ -137,7 +137,7 @@ func servicesTopic() stream.Topic {
 			}
 			return row(s), true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			return catalog.ForEachServiceSummary(nil, tx, nil, func(s *catalog.ServiceSummary) error { return visit(row(s)) })
 		},
 	}
@@ -223,7 +223,7 @@ func serviceTopic(topic, name string) stream.Topic {
 	}
 	return stream.Topic{
 		Name: topic,
-		Touch: func(tx *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(tx *store.Txn, c store.Change, add func(string)) error {
 			node := ""
 			for _, row := range []any{c.Before, c.After} {
 				switch r := row.(type) {
@@ -260,7 +260,7 @@ func serviceTopic(topic, name string) stream.Topic {
 			}
 			return row(h), true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			return each(tx, func(h *catalog.Health) error { return visit(row(h)) })
 		},
 	}
@@ -300,13 +300,13 @@ func nodesTopic() stream.Topic {
 	}
 	return stream.Topic{
 		Name: "nodes",
-		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			visitChangedNames(c, catalog.HeadNode, add)
 			visitChangedNames(c, catalog.HeadChecks, add)
 			return nil
 		},
 		Row: rowOf,
-		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := catalog.Nodes(nil, tx)
 			if err != nil {
 				return err
@@ -343,7 +343,7 @@ func nodeTopic(topic, name string) stream.Topic {
 	}
 	return stream.Topic{
 		Name: topic,
-		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			for _, row := range []any{c.Before, c.After} {
 				switch r := row.(type) {
 				case *catalog.Node:
@@ -383,7 +383,7 @@ func nodeTopic(topic, name string) stream.Topic {
 			}
 			return stream.Row{Key: nodeKey, Value: n, Same: n, Guard: rowGuard{node: n.Node}}, true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			n, err := catalog.NodeByName(tx, name)
 			if err != nil || n == nil {
 				return err
@@ -416,7 +416,7 @@ func checksTopic(topic string, include func(*catalog.Check) bool) stream.Topic {
 	}
 	return stream.Topic{
 		Name: topic,
-		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			for _, row := range []any{c.Before, c.After} {
 				if r, ok := row.(*catalog.Check); ok {
 					add(joinRowKey(strings.ToLower(r.Node), r.CheckID))
@@ -432,7 +432,7 @@ func checksTopic(topic string, include func(*catalog.Check) bool) stream.Topic {
 			}
 			return rowOf(c), true, nil
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := catalog.ChecksInState(nil, tx, "any")
 			if err != nil {
 				return err

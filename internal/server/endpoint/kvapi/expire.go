@@ -118,7 +118,7 @@ func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.Expired, next t
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for bytes := 0; !batch.LogEntry().Reached(len(keys), bytes); {
-		key, index, ok := x.keys.Pop(now)
+		key, index, ok := x.keys.PopExpired(now)
 		if !ok {
 			break
 		}

@@ -85,7 +85,7 @@ func readKeyRow(tx *store.Txn, key string, access authz.Access) (stream.Row, boo
 func newPrefixTopic(topic, prefix string, access authz.Access) stream.Topic {
 	return stream.Topic{
 		Name: topic,
-		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			forEachChangedEntry(c, func(e *kv.Entry) {
 				if strings.HasPrefix(e.Key, prefix) {
 					add(e.Key)
@@ -94,7 +94,7 @@ func newPrefixTopic(topic, prefix string, access authz.Access) stream.Topic {
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return readKeyRow(tx, key, access) },
-		Each: func(ctx context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(ctx context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			all, _, err := kv.List(ctx, nil, tx, prefix)
 			if err != nil {
 				return err
@@ -112,7 +112,7 @@ func newPrefixTopic(topic, prefix string, access authz.Access) stream.Topic {
 func newKeyTopic(topic, name string) stream.Topic {
 	return stream.Topic{
 		Name: topic,
-		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			forEachChangedEntry(c, func(e *kv.Entry) {
 				if e.Key == name {
 					add(name)
@@ -121,7 +121,7 @@ func newKeyTopic(topic, name string) stream.Topic {
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return readKeyRow(tx, key, authz.Read) },
-		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			row, ok, err := readKeyRow(tx, name, authz.Read)
 			if err != nil || !ok {
 				return err
@@ -150,7 +150,7 @@ func newLevelTopic(topic, prefix string, access authz.Access) stream.Topic {
 	}
 	return stream.Topic{
 		Name: topic,
-		Touch: func(_ *store.Txn, c store.Change, add func(string)) error {
+		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			if c.Before != nil && c.After != nil {
 				return nil // a changed value does not change the list of names
 			}
@@ -165,7 +165,7 @@ func newLevelTopic(topic, prefix string, access authz.Access) stream.Topic {
 			ok, err := kv.IsChild(tx, child, separator)
 			return rowOf(child), ok, err
 		},
-		Each: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
+		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
 			return kv.Children(tx, prefix, separator, func(child string) error { return visit(rowOf(child)) })
 		},
 	}

@@ -142,7 +142,7 @@ func (a *api) maintainConnection(ctx context.Context, p *peering.Peering) {
 				delays.Reset() // it was a working connection
 			}
 		}
-		if rejected, ok := errors.AsType[*peerlink.RefusedError](err); errors.Is(err, errPeeringDeleted) || ok && rejected.Ended {
+		if rejected, ok := errors.AsType[*peerlink.RejectedError](err); errors.Is(err, errPeeringDeleted) || ok && rejected.Deleted {
 			a.setPeeringState(ctx, p, peering.Terminated, nil)
 			return
 		}
@@ -290,8 +290,8 @@ func (a *api) recordDisconnect(ctx context.Context, p *peering.Peering, err erro
 // newRejectionWelcome returns the response to a connection that is rejected because of err.
 func newRejectionWelcome(err error) *peerlink.Welcome {
 	w := &peerlink.Welcome{Refused: fmt.Sprintf("%.1000s", err)} // errors may quote certificates of the other cluster
-	if rejected, ok := errors.AsType[*peerlink.RefusedError](err); ok {
-		w.Denied, w.Ended = rejected.Denied, rejected.Ended
+	if rejected, ok := errors.AsType[*peerlink.RejectedError](err); ok {
+		w.Denied, w.Ended = rejected.Denied, rejected.Deleted
 	}
 	return w
 }
@@ -318,13 +318,13 @@ func (a *api) authenticatePeer(ctx context.Context, conn *peerlink.Conn, h *peer
 	case p == nil && (table.Index == 0 || store.RestoreIndex(tx) > 0):
 		return nil, errUnknownPeering
 	case p == nil || p.State == peering.Deleting || p.State == peering.Terminated:
-		return nil, &peerlink.RefusedError{Reason: "the peering was deleted", Ended: true}
+		return nil, &peerlink.RejectedError{Reason: "the peering was deleted", Deleted: true}
 	case h.Secret != "":
 		return a.redeemToken(ctx, conn, p, h)
 	case p.Remote.ServerName != h.From.ServerName:
-		return nil, &peerlink.RefusedError{Reason: "another cluster uses the peering now", Ended: true}
+		return nil, &peerlink.RejectedError{Reason: "another cluster uses the peering now", Deleted: true}
 	}
-	if err := conn.Verify(p.Remote); err != nil {
+	if err := conn.VerifyPeer(p.Remote); err != nil {
 		return nil, err
 	}
 	return p, nil
@@ -336,7 +336,7 @@ func (a *api) redeemToken(ctx context.Context, conn *peerlink.Conn, p *peering.P
 		return nil, err
 	}
 	// The certificate proves that the caller has the keys for the roots that it names.
-	if err := conn.Verify(h.From); err != nil {
+	if err := conn.VerifyPeer(h.From); err != nil {
 		return nil, err
 	}
 	accepted, isNewCluster := false, false
@@ -358,7 +358,7 @@ func (a *api) redeemToken(ctx context.Context, conn *peerlink.Conn, p *peering.P
 	case err != nil:
 		return nil, err
 	case !accepted:
-		return nil, &peerlink.RefusedError{Reason: "invalid peering establishment secret", Denied: true}
+		return nil, &peerlink.RejectedError{Reason: "invalid peering establishment secret", Denied: true}
 	}
 	if old := a.links.get(p.ID); old != nil && isNewCluster {
 		old.cancelAndWait(errReplaced)

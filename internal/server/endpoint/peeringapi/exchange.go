@@ -40,7 +40,7 @@ func (a *api) exchangeServices(ctx context.Context, p *peering.Peering, l *link)
 // sendHeartbeats sends heartbeats, with the server addresses if they have changed.
 func (a *api) sendHeartbeats(ctx context.Context, l *link) error {
 	sent := l.addresses
-	for backoff.Sleep(ctx, peerlink.Heartbeat) {
+	for backoff.Sleep(ctx, peerlink.HeartbeatInterval) {
 		m := &peerlink.Message{}
 		if current, _ := a.advertisedAddresses(); !slices.Equal(current, sent) {
 			m.Addresses, sent = current, current

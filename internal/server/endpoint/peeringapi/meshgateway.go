@@ -88,7 +88,7 @@ func (a *api) dialGateway(ctx context.Context) (net.Conn, error) {
 // dialTarget returns the cluster that a peering connects to.
 func (a *api) dialTarget(p *peering.Peering) peerlink.Target {
 	// A gateway selects one of the addresses, as a load balancer does.
-	return peerlink.Target{Cluster: p.Remote, Addresses: p.Addresses, Given: p.Given || a.peersThroughGateways()}
+	return peerlink.Target{Cluster: p.Remote, Addresses: p.Addresses, Explicit: p.Given || a.peersThroughGateways()}
 }
 
 // gatewayTimeout is how long the first connection to a cluster waits for the mesh gateways to learn its server

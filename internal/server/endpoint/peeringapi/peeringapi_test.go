@@ -92,7 +92,7 @@ func (c *cluster) rotateRoot(id string) {
 	}
 	change := &ca.InstallRoot{Key: text, ClusterID: id, Settings: ca.Settings{LeafTTL: time.Hour, KeyType: ca.KeyEC, KeyBits: 256}, At: time.Now().Unix()}
 	if c.root != nil {
-		cross, err := c.root.Vouch(root, 2, time.Now())
+		cross, err := c.root.CrossSign(root, 2, time.Now())
 		if err != nil {
 			c.t.Fatal(err)
 		}

@@ -260,8 +260,8 @@ func (a *api) handleEstablishPeering(ctx context.Context, r *httpapi.Request) (*
 	}
 	hello := peerlink.Hello{PeerID: t.PeerID, Secret: t.EstablishmentSecret, From: localCluster}
 	conn, welcome, err := a.dialWithToken(ctx, row, hello)
-	if rejected, ok := errors.AsType[*peerlink.RefusedError](err); ok {
-		if rejected.Denied || rejected.Ended {
+	if rejected, ok := errors.AsType[*peerlink.RejectedError](err); ok {
+		if rejected.Denied || rejected.Deleted {
 			return nil, failure.Newf(failure.PermissionDenied, "a new peering token must be generated: %s", rejected.Reason)
 		}
 		return nil, failure.Newf(failure.Invalid, "the other cluster refused the token: %s", rejected.Reason)

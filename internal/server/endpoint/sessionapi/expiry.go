@@ -145,7 +145,7 @@ func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, dela
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for bytes := 0; !batch.LogEntry().Reached(len(sessions), bytes); {
-		id, ttl, ok := e.sessions.Pop(now)
+		id, ttl, ok := e.sessions.PopExpired(now)
 		if !ok {
 			break
 		}
@@ -155,7 +155,7 @@ func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, dela
 		bytes += len(id)
 	}
 	for bytes := 0; !batch.LogEntry().Reached(len(delays), bytes); {
-		key, d, ok := e.delays.Pop(now)
+		key, d, ok := e.delays.PopExpired(now)
 		if !ok {
 			break
 		}

@@ -39,11 +39,11 @@ func (a *api) handleGetSchedule(ctx context.Context, r *httpapi.Request) (*httpa
 	}
 	s, _ := a.Schedule.Status()
 	now := time.Now()
-	if s.Place == "" {
+	if s.Location == "" {
 		return &httpapi.Response{Body: scheduleStatus{}}, nil
 	}
 	body := scheduleStatus{
-		Enabled: true, Place: s.Place, Node: a.Schedule.Node, Interval: s.Interval.Seconds(), Running: now.Sub(s.Since).Seconds(),
+		Enabled: true, Place: s.Location, Node: a.Schedule.Node, Interval: s.Interval.Seconds(), Running: now.Sub(s.Since).Seconds(),
 	}
 	if !s.Last.Time.IsZero() {
 		age := now.Sub(s.Last.Time).Seconds()

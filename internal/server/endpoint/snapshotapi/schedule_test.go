@@ -37,7 +37,7 @@ func TestScheduledSnapshots(t *testing.T) {
 	}
 	s.putKey("a", "1")
 	dir := filepath.Join(t.TempDir(), "snapshots")
-	s.schedule.Set(backup.Settings{Interval: time.Hour, Retain: 2, Place: backup.Directory(dir)})
+	s.schedule.SetSettings(backup.Settings{Interval: time.Hour, Retain: 2, Storage: backup.Directory(dir)})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	done := make(chan error, len(s.tasks))
 	for _, d := range s.tasks {
@@ -83,7 +83,7 @@ func TestScheduledSnapshots(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.schedule.Set(backup.Settings{Interval: time.Hour, Retain: 2, Place: backup.Directory(file)})
+	s.schedule.SetSettings(backup.Settings{Interval: time.Hour, Retain: 2, Storage: backup.Directory(file)})
 	await(func(now backup.Status) bool { return now.Err != nil })
 	if got := state(); !got.Enabled || got.Last != nil || !strings.Contains(got.Error, file+": not a directory") {
 		t.Errorf("with a file in place of the directory: %+v", got)

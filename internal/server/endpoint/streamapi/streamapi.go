@@ -327,7 +327,7 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 	if req.Datacenter != "" {
 		group.Go(func() error { return a.sendHeartbeats(ctx, req, o) }) // so that the agent in the other datacenter gets frames
 	}
-	var want []stream.Want
+	var want []stream.Subscription
 	hidden := authz.CanReadNone(auth, authz.Key, authz.Node, authz.Service)
 	for _, name := range req.Topics {
 		if a.isLocalTopic(name) {
@@ -342,7 +342,7 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 		if err != nil {
 			return err
 		}
-		want = append(want, stream.Want{Topic: t, Have: slices.Contains(req.Have, name), Hidden: hidden})
+		want = append(want, stream.Subscription{Topic: t, HasRows: slices.Contains(req.Have, name), Hidden: hidden})
 	}
 	if len(want) > 0 {
 		group.Go(func() error {
@@ -361,14 +361,14 @@ type sink struct {
 	auth authz.Authorizer
 }
 
-// See implements stream.Sink.
-func (s *sink) See(g any) bool {
+// CanSee implements stream.Sink.
+func (s *sink) CanSee(g any) bool {
 	guard, ok := g.(endpoint.Guard)
 	return ok && guard.Visible(s.auth)
 }
 
-// Rights implements stream.Sink.
-func (s *sink) Rights() uint64 {
+// PermissionsID implements stream.Sink.
+func (s *sink) PermissionsID() uint64 {
 	if set, ok := s.auth.(interface{ Revision() uint64 }); ok {
 		return set.Revision()
 	}

@@ -83,7 +83,7 @@ func readAllRows(t *testing.T, db *store.DB, name string) map[string]string {
 	}
 	rows := map[string]string{}
 	tx, _ := db.Read()
-	err = topic.Each(t.Context(), tx, func(r stream.Row) error {
+	err = topic.ForEachRow(t.Context(), tx, func(r stream.Row) error {
 		b, err := json.Marshal(r.Value)
 		rows[r.Key] = string(b)
 		one, ok, rowErr := topic.Row(tx, r.Key)
