@@ -22,7 +22,7 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 			TLS: a.tls, Dial: newTCPDialer(rt), Roots: a.leafCerts, Node: rt.NodeName, Token: a.acls.tokens.AgentToken, Logger: a.log.With(logging.KeyComponent, "agent.auto_encrypt"),
 			Request: func(trustDomain string) signer.Request { return certificateRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
-				servers := a.backend.Roster().Responding()
+				servers := a.backend.Roster().RespondingServers()
 				if len(servers) == 0 {
 					servers = a.lan.Servers() // confirming a server needs a certificate
 				}

@@ -61,7 +61,7 @@ func (a *Agent) newClient(rt *config.Runtime) backend {
 		NodeName: rt.NodeName, Authz: a.acls, Local: streamAdapter{a}, StateTopics: r.endpoints.streamTopics(), CheckReachable: newDatacenterProbe(a.clientAPI()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			return r.StreamToServer(ctx, func(ctx context.Context, addr string) error {
-				return rpc.Open(ctx, a.pool, addr, streamapi.Stream, req, func(c *streamapi.Chunk) error { return receive(c.Lines) })
+				return rpc.OpenStream(ctx, a.pool, addr, streamapi.Stream, req, func(c *streamapi.Chunk) error { return receive(c.Lines) })
 			})
 		},
 	}
@@ -83,7 +83,7 @@ func (a *Agent) remoteOpsConfig(rt *config.Runtime) remoteops.Config {
 
 // routingSources returns this agent's sources of server addresses.
 func (a *Agent) routingSources(lan *roster.Roster) []routing.Source {
-	pools := []routing.Source{lan.Routes()}
+	pools := []routing.Source{lan.RoutingSource()}
 	if a.wan != nil {
 		pools = append(pools, a.wan)
 	}
@@ -104,7 +104,7 @@ type clientIdentity struct{ a *Agent }
 
 // Hello implements rpc.Identity.
 func (c clientIdentity) Hello() identity.Peer {
-	if cluster := c.a.backend.Roster().Cluster(); cluster != "" {
+	if cluster := c.a.backend.Roster().ClusterID(); cluster != "" {
 		return identity.Peer{Cluster: cluster}
 	}
 	for _, s := range c.a.lan.Servers() {

@@ -132,7 +132,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 			remoteReq := *req
 			remoteReq.Token = a.acls.TokenForRemoteDC(req.Token)
 			return r.StreamToDatacenter(ctx, req.Datacenter, func(ctx context.Context, pool *rpc.Pool, addr string) error {
-				return rpc.Open(ctx, pool, addr, streamapi.Stream, &remoteReq, func(c *streamapi.Chunk) error { return receive(c.Lines) })
+				return rpc.OpenStream(ctx, pool, addr, streamapi.Stream, &remoteReq, func(c *streamapi.Chunk) error { return receive(c.Lines) })
 			})
 		},
 	}

@@ -124,7 +124,7 @@ func New(cfg Config) (*Server, error) {
 	cfg.Raft.Machine = s.fsm
 	cfg.Raft.Stream = rpc.NewRaftLayer[raft.ServerAddress](cfg.Mux)
 	cfg.Raft.Peers = peerClient{cfg.Pool}
-	cfg.Raft.Address = s.roster.Address
+	cfg.Raft.Address = s.roster.ConfirmedAddress
 	cfg.Raft.Logger = cfg.Logger
 	if s.node, err = consensus.New(cfg.Raft); err != nil {
 		return nil, err
@@ -135,19 +135,19 @@ func New(cfg Config) (*Server, error) {
 	s.reconciler = &reconciler{
 		id: identity.NodeOf(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.watchMembers, observeDuration: cfg.ObserveReconcile,
 		apply: s.Apply, addPeer: s.autopilot.addPeer, removePeer: s.autopilot.removePeer, removeReplacedPeer: s.autopilot.removeReplacedPeer,
-		forceLeave: s.forceLeave, rosterComplete: s.roster.Complete, raftPeers: s.autopilot.peers, responds: cfg.LAN.Responds,
+		forceLeave: s.forceLeave, rosterComplete: s.roster.AllPeersProbed, raftPeers: s.autopilot.peers, responds: cfg.LAN.Responds,
 	}
 	s.format.node, s.format.fetchProgress = s.node, s.autopilot.fetchProgress
 	s.stateChecker = &stateChecker{
 		id: s.id, interval: cfg.CompareInterval, log: s.log, db: db, fsm: s.fsm, node: s.node, servers: s.Servers, pool: cfg.Pool,
 	}
 	s.leaver = &leaver{id: s.id, log: s.log, node: s.node, lan: cfg.LAN, wan: cfg.WAN, servers: s.raftServers, isResponsive: s.isResponsive}
-	cfg.RPC.Listener = cfg.Mux.GRPC()
+	cfg.RPC.Listener = cfg.Mux.GRPCListener()
 	if s.rpc, err = rpc.NewServer(cfg.RPC, s.rpcHandlers()...); err != nil {
 		return nil, fmt.Errorf("prepare calls: %w", err)
 	}
 	if len(cfg.RPCHandlersWithoutCert) > 0 {
-		cfg.RPC.Listener = cfg.Mux.Sign()
+		cfg.RPC.Listener = cfg.Mux.SignListener()
 		// Anyone on the network can connect here. An agent sends one small request at a time.
 		cfg.RPC.MaxRequestBytes, cfg.RPC.MaxConcurrentStreams = 32<<10, 4
 		if s.signServer, err = rpc.NewServer(cfg.RPC, cfg.RPCHandlersWithoutCert...); err != nil {
@@ -170,12 +170,12 @@ func (s *Server) newRoster() *roster.Roster {
 			}
 			return peers
 		},
-		Legacy: func(ctx context.Context, pool *rpc.Pool, addr string) (roster.Proof, error) {
+		Legacy: func(ctx context.Context, pool *rpc.Pool, addr string) (roster.LegacyProof, error) {
 			p, err := rpc.Call(ctx, pool, addr, methodProgress, &emptyRequest{})
 			if err != nil {
-				return roster.Proof{}, err
+				return roster.LegacyProof{}, err
 			}
-			return roster.Proof{RaftID: p.ID}, nil
+			return roster.LegacyProof{RaftID: p.ID}, nil
 		},
 		Logger: s.log,
 	})
@@ -251,7 +251,7 @@ func (s *Server) isResponsive(id raft.ServerID) bool {
 	defer cancel()
 	for _, p := range servers {
 		if p.ID == string(id) {
-			reply, err := peerClient{s.cfg.Pool}.Term(ctx, cmp.Or(s.roster.Address(p.ID), p.Address), consensus.TermRequest{})
+			reply, err := peerClient{s.cfg.Pool}.Term(ctx, cmp.Or(s.roster.ConfirmedAddress(p.ID), p.Address), consensus.TermRequest{})
 			return err == nil && reply.ID == p.ID // another server may have the address
 		}
 	}
@@ -260,7 +260,7 @@ func (s *Server) isResponsive(id raft.ServerID) bool {
 
 // isActiveMember reports whether the server with the given Raft ID responds and has not reported that it has left.
 func (s *Server) isActiveMember(id raft.ServerID) bool {
-	for _, server := range s.roster.Responding() {
+	for _, server := range s.roster.RespondingServers() {
 		if server.RaftID == string(id) {
 			return server.Status != gossip.StatusLeft
 		}
@@ -305,7 +305,7 @@ func (s *Server) rpcHandlers() []rpc.Registration {
 		rpc.Handle(methodBootstrap, func(_ context.Context, req *bootstrapRequest) (*bootstrapResponse, error) {
 			return s.bootstrap.handleProposal(req), nil
 		}),
-		s.roster.Handle(),
+		s.roster.DescribeHandler(),
 		rpc.Handle(methodHash, s.stateChecker.handleHashRequest),
 		rpc.Handle(methodProgress, func(context.Context, *emptyRequest) (*logProgress, error) { return s.localProgress(), nil }),
 	}, s.cfg.RPCHandlers...)

@@ -86,7 +86,7 @@ func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (ret
 // queryOtherCluster requests the state of a server that gossip reports in another cluster. The connection names that
 // cluster, so a server rejects it if the report is false.
 func (s *Server) queryOtherCluster(ctx context.Context, other gossip.Server) (*bootstrapResponse, error) {
-	pool := s.cfg.Pool.As(identity.Peer{Server: s.id, Cluster: other.ClusterID, Strict: true})
+	pool := s.cfg.Pool.WithIdentity(identity.Peer{Server: s.id, Cluster: other.ClusterID, Strict: true})
 	defer func() { _ = pool.Close() }() // there are no pending calls
 	return rpc.Call(ctx, pool, other.Addr, methodBootstrap, &bootstrapRequest{Proposer: s.id})
 }

@@ -30,7 +30,7 @@ func TestForgedOtherClusterIsNotConfirmed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	calls, err := rpc.NewServer(rpc.ServerConfig{Listener: mux.GRPC()},
+	calls, err := rpc.NewServer(rpc.ServerConfig{Listener: mux.GRPCListener()},
 		rpc.Handle(methodBootstrap, func(context.Context, *bootstrapRequest) (*bootstrapResponse, error) {
 			return &bootstrapResponse{HasState: true}, nil
 		}))

@@ -158,7 +158,7 @@ const requestTimeout = 10 * time.Second
 func (c *Client) requestCertificateFrom(ctx context.Context, pool *rpc.Pool, addr string) (*issuedCert, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	defer pool.Drop(addr) // the next request is hours away
+	defer pool.CloseAddress(addr) // the next request is hours away
 	call := func(verb, path string, body []byte) ([]byte, error) {
 		resp, err := rpc.Call(ctx, pool, addr, certificateMethod, &httpapi.WireRequest{Method: verb, Path: path, Body: body, Token: c.Token()})
 		if err == nil && resp.Status != http.StatusOK {

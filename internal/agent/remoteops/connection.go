@@ -58,12 +58,12 @@ func (a *API) connect(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := a.cfg.ToServer(ctx, func(ctx context.Context, addr string) error {
-			return rpc.Answer(ctx, a.cfg.Pool, addr, nodeOf(a.cfg.Gossip.LocalMember()), cfg, a.Handle())
+			return rpc.ServeReverse(ctx, a.cfg.Pool, addr, nodeOf(a.cfg.Gossip.LocalMember()), cfg, a.Handle())
 		})
 		if time.Since(began) > reconnectMax {
 			pause.Reset()
 		}
-		if _, refused := errors.AsType[*rpc.RefusedError](err); refused {
+		if _, refused := errors.AsType[*rpc.RejectedError](err); refused {
 			warnings.Do(func() { a.cfg.Logger.Warn("a server refused the connection for remote_acts", logging.KeyError, err) })
 		}
 		a.cfg.Logger.Debug("no connection for remote_acts", logging.KeyError, err)
@@ -119,7 +119,7 @@ func (a *API) distrustCaller(next handler) handler {
 // callees contains the agents that are connected to this server.
 type callees struct {
 	mu     sync.Mutex
-	byNode map[rpc.Node]*rpc.Callee
+	byNode map[rpc.Node]*rpc.ReverseConn
 }
 
 // accept accepts connections of agents until ctx ends, and then closes them.
@@ -129,7 +129,7 @@ func (a *API) accept(ctx context.Context) {
 	var connected sync.WaitGroup
 	defer connected.Wait()
 	for {
-		c, err := a.cfg.Port.AcceptCallee()
+		c, err := a.cfg.Port.AcceptReverse()
 		if err != nil {
 			return // the port is closed
 		}
@@ -145,11 +145,11 @@ func (a *API) accept(ctx context.Context) {
 }
 
 // add stores c instead of an older connection of the same agent, which is closed.
-func (l *callees) add(c *rpc.Callee) {
+func (l *callees) add(c *rpc.ReverseConn) {
 	l.mu.Lock()
 	old := l.byNode[c.Node]
 	if l.byNode == nil {
-		l.byNode = map[rpc.Node]*rpc.Callee{}
+		l.byNode = map[rpc.Node]*rpc.ReverseConn{}
 	}
 	l.byNode[c.Node] = c
 	l.mu.Unlock()
@@ -158,7 +158,7 @@ func (l *callees) add(c *rpc.Callee) {
 	}
 }
 
-func (l *callees) remove(c *rpc.Callee) {
+func (l *callees) remove(c *rpc.ReverseConn) {
 	l.mu.Lock()
 	if l.byNode[c.Node] == c {
 		delete(l.byNode, c.Node)
@@ -167,7 +167,7 @@ func (l *callees) remove(c *rpc.Callee) {
 	c.Close()
 }
 
-func (l *callees) get(n rpc.Node) *rpc.Callee {
+func (l *callees) get(n rpc.Node) *rpc.ReverseConn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.byNode[n]

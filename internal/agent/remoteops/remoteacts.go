@@ -267,7 +267,7 @@ func open(ctx context.Context, pool *rpc.Pool, addr string, within time.Duration
 	defer cancel(nil)
 	timer := time.AfterFunc(within, func() { cancel(silent) })
 	defer timer.Stop()
-	err := rpc.Open(ctx, pool, addr, method, req, func(p *Part) error {
+	err := rpc.OpenStream(ctx, pool, addr, method, req, func(p *Part) error {
 		timer.Stop()
 		if p.Absent {
 			return errAbsent

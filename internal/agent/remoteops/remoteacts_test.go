@@ -149,7 +149,7 @@ func (c *cluster) start(name, id string, host byte, allowed, joins bool) *agent 
 		}
 		a.api = remoteops.New(cfg)
 		probed := func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse { return &httpapi.WireResponse{} }
-		calls, err := rpc.NewServer(rpc.ServerConfig{Listener: cfg.Port.GRPC()}, a.api.Handle(), forward.NewRPCHandler(probed))
+		calls, err := rpc.NewServer(rpc.ServerConfig{Listener: cfg.Port.GRPCListener()}, a.api.Handle(), forward.NewRPCHandler(probed))
 		if err != nil {
 			c.t.Fatal(err)
 		}

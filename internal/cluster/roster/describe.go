@@ -12,22 +12,22 @@ import (
 )
 
 // methodDescribe needs no token: every agent already has the same data from gossip and /v1/status/peers.
-var methodDescribe = rpc.Method[request, description]{Name: "server.describe", Callers: rpc.Agents}
+var methodDescribe = rpc.Method[describeRequest, description]{Name: "server.describe", Callers: rpc.Agents}
 
-// Handle returns the RPC method by which this server describes itself.
-func (r *Roster) Handle() rpc.Registration {
-	return rpc.Handle(methodDescribe, func(context.Context, *request) (*description, error) {
+// DescribeHandler returns the RPC handler by which this server describes itself.
+func (r *Roster) DescribeHandler() rpc.Registration {
+	return rpc.Handle(methodDescribe, func(context.Context, *describeRequest) (*description, error) {
 		m := r.cfg.Gossip.LocalMember()
 		if m.Name == "" {
 			return nil, failure.New(failure.Unavailable, "this server is still starting")
 		}
-		d := descriptionOf(m)
+		d := descriptionFromMember(m)
 		d.Peers = r.cfg.Peers()
 		return d, nil
 	})
 }
 
-func descriptionOf(m gossip.Member) *description {
+func descriptionFromMember(m gossip.Member) *description {
 	return &description{
 		Name:        m.Name,
 		Addr:        m.Addr,
@@ -40,7 +40,7 @@ func descriptionOf(m gossip.Member) *description {
 	}
 }
 
-func (d *description) member() gossip.Member {
+func (d *description) toMember() gossip.Member {
 	return gossip.Member{
 		Name:        d.Name,
 		Addr:        d.Addr,
@@ -58,10 +58,10 @@ func (r *Roster) requestDescription(ctx context.Context, addr string, old confir
 	pool := r.cfg.Pool
 	if !old.responds {
 		// The shared pool would keep reconnecting to every address that anybody has ever proposed.
-		pool = pool.As(r.hello())
+		pool = pool.WithIdentity(r.helloIdentity())
 		defer func() { _ = pool.Close() }() // no call is pending
 	}
-	d, err := rpc.Call(ctx, pool, addr, methodDescribe, &request{})
+	d, err := rpc.Call(ctx, pool, addr, methodDescribe, &describeRequest{})
 	if !failure.Is(err, failure.Unsupported) {
 		return d, err
 	}
@@ -72,16 +72,16 @@ func (r *Roster) requestDescription(ctx context.Context, addr string, old confir
 	return legacyDescription(addr, proof, old.member, r.cfg.Gossip.Members())
 }
 
-// hello returns the identity for connections to unconfirmed addresses. Servers of other clusters reject it.
-func (r *Roster) hello() identity.Peer {
+// helloIdentity returns the identity for connections to unconfirmed addresses. Servers of other clusters reject it.
+func (r *Roster) helloIdentity() identity.Peer {
 	if r.cfg.Identity != nil {
 		return r.cfg.Identity.Hello()
 	}
-	return identity.Peer{Cluster: r.Cluster()}
+	return identity.Peer{Cluster: r.ClusterID()}
 }
 
-// Proof is what a server has confirmed whose version cannot describe itself.
-type Proof struct {
+// LegacyProof is what an older server, which cannot describe itself, has confirmed.
+type LegacyProof struct {
 	// RaftID is empty if the caller cannot find it out.
 	RaftID string
 	// ACLPhase is as in gossip.Server. It is empty if the caller does not need it.
@@ -89,9 +89,9 @@ type Proof struct {
 }
 
 // legacyDescription describes an older server by the gossip member that agrees with its proof, or else by previous, its
-// last description. Such a server cannot report that it is leaving, and a cluster of two would lose its quorum if it were
-// removed only after it has stopped. So gossip is believed about that, until the server is upgraded.
-func legacyDescription(addr string, proof Proof, previous gossip.Member, members []gossip.Member) (*description, error) {
+// last description. Such a server cannot report that it is leaving, and a cluster of two would lose its quorum if it
+// were removed only after it has stopped. So gossip is trusted about that, until the server is upgraded.
+func legacyDescription(addr string, proof LegacyProof, previous gossip.Member, members []gossip.Member) (*description, error) {
 	agrees := func(m gossip.Member) bool {
 		s, ok := gossip.ServerOf(m)
 		return ok && s.Addr == addr && s.ID == identity.NodeOf(s.RaftID) && (proof.RaftID == "" || proof.RaftID == s.RaftID)
@@ -119,12 +119,12 @@ func legacyDescription(addr string, proof Proof, previous gossip.Member, members
 	if best.Status == gossip.StatusFailed {
 		best.Status = gossip.StatusAlive
 	}
-	return descriptionOf(best.WithACLPhase(proof.ACLPhase)), nil
+	return descriptionFromMember(best.WithACLPhase(proof.ACLPhase)), nil
 }
 
 // checkDescription returns the server that d describes, if it is the one that belongs at addr.
 func (r *Roster) checkDescription(addr string, t *target, d *description) (gossip.Server, error) {
-	s, ok := gossip.ServerOf(d.member())
+	s, ok := gossip.ServerOf(d.toMember())
 	switch {
 	case !ok || s.Datacenter != r.cfg.Datacenter:
 		return s, fmt.Errorf("it is not a server of datacenter %q", r.cfg.Datacenter)
@@ -136,7 +136,7 @@ func (r *Roster) checkDescription(addr string, t *target, d *description) (gossi
 		return s, nil
 	}
 	for _, h := range t.hints {
-		if r.proposes(h) && h.RaftID == s.RaftID {
+		if r.shouldProbe(h) && h.RaftID == s.RaftID {
 			return s, nil
 		}
 	}

@@ -15,48 +15,48 @@ type snapshot struct {
 	confirmed []confirmation // in order of precedence
 	peers     []Peer
 	probed    map[string]bool   // whether an address has had a probe
-	addresses map[string]string // of the confirmed, alive servers by Raft ID
+	addresses map[string]string // addresses of the confirmed, alive servers by Raft ID
 }
 
-// level is how well a server is confirmed.
-type level int
+// confirmationLevel is how well a server is confirmed.
+type confirmationLevel int
 
 const (
-	unconfirmed level = iota // only gossip reports it
-	inRaft                   // its ID and address are in the Raft configuration; the rest is from gossip
-	silent                   // it has described itself, but no longer responds; its status is from gossip
-	disputed                 // like silent, but gossip is known to be wrong about it and is ignored
-	responding               // everything is from the server itself
+	levelUnconfirmed  confirmationLevel = iota // only gossip reports it
+	levelInRaft                                // its ID and address are in the Raft configuration; the rest is from gossip
+	levelUnresponsive                          // it has described itself, but no longer responds; its status is from gossip
+	levelDisputed                              // like levelUnresponsive, but gossip is known to be wrong about it and is ignored
+	levelResponding                            // everything is from the server itself
 )
 
-// listed is a server in the roster.
-type listed struct {
+// listedServer is a server in the roster.
+type listedServer struct {
 	gossip.Server
-	level  level
-	member gossip.Member // its description, from the level silent up
+	level  confirmationLevel
+	member gossip.Member // its description, from levelUnresponsive up
 }
 
-// claims contains the names and IDs that belong to a server.
-type claims map[[2]string]bool
+// claimSet contains the names and IDs that belong to a server.
+type claimSet map[[2]string]bool
 
-func keysOf(name, nodeID, raftID string) [3][2]string {
+func claimKeys(name, nodeID, raftID string) [3][2]string {
 	// The catalog compares names and node IDs in lower case.
 	return [3][2]string{{"name", strings.ToLower(name)}, {"id", strings.ToLower(nodeID)}, {"raft", raftID}}
 }
 
-func (c claims) add(s gossip.Server) {
-	for _, key := range keysOf(s.Name, s.ID, s.RaftID) {
+func (c claimSet) addServer(s gossip.Server) {
+	for _, key := range claimKeys(s.Name, s.ID, s.RaftID) {
 		c[key] = key[1] != ""
 	}
 }
 
-func (c claims) has(name, nodeID, raftID string) bool {
-	keys := keysOf(name, nodeID, raftID)
+func (c claimSet) containsAny(name, nodeID, raftID string) bool {
+	keys := claimKeys(name, nodeID, raftID)
 	return c[keys[0]] || c[keys[1]] || c[keys[2]]
 }
 
-// hintFor returns the member that gossip has for a confirmed server.
-func hintFor(s gossip.Server, hints []gossip.Server) (gossip.Server, bool) {
+// findGossipEntry returns the member that gossip has for a confirmed server.
+func findGossipEntry(s gossip.Server, hints []gossip.Server) (gossip.Server, bool) {
 	for _, h := range hints {
 		if h.Name == s.Name && h.RaftID == s.RaftID && h.Addr == s.Addr {
 			return h, true
@@ -65,8 +65,8 @@ func hintFor(s gossip.Server, hints []gossip.Server) (gossip.Server, bool) {
 	return gossip.Server{}, false
 }
 
-// sortConfirmed decides between real servers with the same name or ID, such as a server and a copy of its machine. The one
-// in the Raft configuration comes first, then the one in gossip, then the one that responded first.
+// sortConfirmed decides between real servers with the same name or ID, such as a server and a clone of its host. The
+// one in the Raft configuration comes first, then the one in gossip, then the one that responded first.
 func (n *snapshot) sortConfirmed(hints []gossip.Server) {
 	score := func(c confirmation) (score int) {
 		if c.responds {
@@ -75,7 +75,7 @@ func (n *snapshot) sortConfirmed(hints []gossip.Server) {
 		if slices.Contains(n.peers, Peer{c.server.RaftID, c.server.Addr}) {
 			score += 2
 		}
-		if h, ok := hintFor(c.server, hints); ok && isAlive(h.Status) {
+		if h, ok := findGossipEntry(c.server, hints); ok && isAlive(h.Status) {
 			score++
 		}
 		return score
@@ -85,61 +85,61 @@ func (n *snapshot) sortConfirmed(hints []gossip.Server) {
 	})
 }
 
-// list returns this agent if it is a server, the confirmed servers, and the hints that do not claim the name or an ID of a
+// listServers returns this agent if it is a server, the confirmed servers, and the hints that do not claim the name or an ID of a
 // server that responds. It is sorted by name.
-func (n *snapshot) list(local gossip.Member, hints []gossip.Server) []listed {
-	var all []listed
-	taken, addrs, names := claims{}, map[string]bool{}, map[string]bool{}
-	add := func(s listed) {
+func (n *snapshot) listServers(local gossip.Member, hints []gossip.Server) []listedServer {
+	var all []listedServer
+	taken, addrs, names := claimSet{}, map[string]bool{}, map[string]bool{}
+	add := func(s listedServer) {
 		all = append(all, s)
-		taken.add(s.Server)
+		taken.addServer(s.Server)
 		addrs[s.Addr], names[s.Name] = true, true
 	}
 	if self, ok := gossip.ServerOf(local); ok {
-		add(listed{self, responding, local})
+		add(listedServer{self, levelResponding, local})
 	}
 	for _, c := range n.confirmed {
 		s := c.server
-		if taken.has(s.Name, s.ID, s.RaftID) {
+		if taken.containsAny(s.Name, s.ID, s.RaftID) {
 			continue
 		}
 		if c.responds {
-			add(listed{s, responding, c.member})
+			add(listedServer{s, levelResponding, c.member})
 		} else if c.disputed {
-			add(listed{s, disputed, c.member})
-		} else if h, ok := hintFor(s, hints); ok {
+			add(listedServer{s, levelDisputed, c.member})
+		} else if h, ok := findGossipEntry(s, hints); ok {
 			s.Status = h.Status
-			add(listed{s, silent, c.member})
+			add(listedServer{s, levelUnresponsive, c.member})
 		}
 	}
-	protected := claimsOf(all)
+	protected := protectedClaims(all)
 	for _, h := range hints {
 		h.ACLPhase, h.Restored = "", 0
 		switch {
-		case names[h.Name] || protected.has(h.Name, h.ID, h.RaftID):
-		case slices.Contains(n.peers, Peer{h.RaftID, h.Addr}) && !addrs[h.Addr] && !taken.has(h.Name, h.ID, h.RaftID):
-			add(listed{Server: h, level: inRaft})
+		case names[h.Name] || protected.containsAny(h.Name, h.ID, h.RaftID):
+		case slices.Contains(n.peers, Peer{h.RaftID, h.Addr}) && !addrs[h.Addr] && !taken.containsAny(h.Name, h.ID, h.RaftID):
+			add(listedServer{Server: h, level: levelInRaft})
 		default:
-			all = append(all, listed{Server: h})
+			all = append(all, listedServer{Server: h})
 		}
 	}
-	slices.SortFunc(all, func(a, b listed) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(all, func(a, b listedServer) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
 
-// claimsOf returns the names and IDs of the servers about which gossip is ignored.
-func claimsOf(servers []listed) claims {
-	c := claims{}
+// protectedClaims returns the names and IDs of the servers about which gossip is ignored.
+func protectedClaims(servers []listedServer) claimSet {
+	c := claimSet{}
 	for _, s := range servers {
-		if s.level >= disputed {
-			c.add(s.Server)
+		if s.level >= levelDisputed {
+			c.addServer(s.Server)
 		}
 	}
 	return c
 }
 
-func (r *Roster) list() []listed {
-	return r.current.Load().list(r.cfg.Gossip.LocalMember(), r.cfg.Gossip.Servers())
+func (r *Roster) listServers() []listedServer {
+	return r.current.Load().listServers(r.cfg.Gossip.LocalMember(), r.cfg.Gossip.Servers())
 }
 
 // Servers returns the servers that have described themselves, and those whose ID and address are in the Raft
@@ -151,8 +151,8 @@ func (r *Roster) Servers() []gossip.Server {
 
 // ServersAndUnconfirmed returns [Roster.Servers], and the servers at other addresses that only gossip reports.
 func (r *Roster) ServersAndUnconfirmed() (known, others []gossip.Server) {
-	for _, s := range r.list() {
-		if s.level == unconfirmed {
+	for _, s := range r.listServers() {
+		if s.level == levelUnconfirmed {
 			others = append(others, s.Server)
 		} else {
 			known = append(known, s.Server)
@@ -166,13 +166,13 @@ func (r *Roster) ServersAndUnconfirmed() (known, others []gossip.Server) {
 // Members returns the members of the pool, sorted by name, without those that claim the name or node ID of a server that
 // responds. A server is alive or leaving only if it responds: if only gossip reports that, it has gossip.StatusNone.
 func (r *Roster) Members() []gossip.Member {
-	members, _ := r.members(gossip.StatusNone)
+	members, _ := r.membersWithStatus(gossip.StatusNone)
 	return members
 }
 
-// members returns the members with the status doubted for servers that are alive in gossip but do not respond, and whether
-// any server responds.
-func (r *Roster) members(doubted gossip.Status) (members []gossip.Member, anyResponds bool) {
+// membersWithStatus returns the members, with unconfirmedStatus for servers that are alive in gossip but do not
+// respond, and whether any server responds.
+func (r *Roster) membersWithStatus(unconfirmedStatus gossip.Status) (members []gossip.Member, anyResponds bool) {
 	all := r.cfg.Gossip.Members()
 	var hints []gossip.Server
 	hinted := map[string]gossip.Member{}
@@ -181,64 +181,64 @@ func (r *Roster) members(doubted gossip.Status) (members []gossip.Member, anyRes
 			hints, hinted[m.Name] = append(hints, s), m
 		}
 	}
-	servers := r.current.Load().list(r.cfg.Gossip.LocalMember(), hints)
-	protected := claimsOf(servers)
+	servers := r.current.Load().listServers(r.cfg.Gossip.LocalMember(), hints)
+	protected := protectedClaims(servers)
 	members = slices.DeleteFunc(slices.Clone(all), func(m gossip.Member) bool {
 		_, isServer := hinted[m.Name]
-		return isServer || protected.has(m.Name, m.Tags["id"], "")
+		return isServer || protected.containsAny(m.Name, m.Tags["id"], "")
 	})
 	for _, s := range servers {
 		m := s.member
-		if s.level < silent {
+		if s.level < levelUnresponsive {
 			m = hinted[s.Name]
 		}
-		if m.Status = s.Status; s.level != responding && isAlive(s.Status) {
-			m.Status = doubted
+		if m.Status = s.Status; s.level != levelResponding && isAlive(s.Status) {
+			m.Status = unconfirmedStatus
 		}
-		members, anyResponds = append(members, m), anyResponds || s.level == responding
+		members, anyResponds = append(members, m), anyResponds || s.level == levelResponding
 	}
 	slices.SortFunc(members, func(a, b gossip.Member) int { return strings.Compare(a.Name, b.Name) })
 	return members, anyResponds
 }
 
-// Routes is the roster as a routing.Source.
-type Routes struct{ roster *Roster }
+// RoutingSource is the roster as a routing.Source.
+type RoutingSource struct{ roster *Roster }
 
-// Routes returns the members for package routing.
-func (r *Roster) Routes() Routes { return Routes{r} }
+// RoutingSource returns the members for package routing.
+func (r *Roster) RoutingSource() RoutingSource { return RoutingSource{r} }
 
 // Members is like [Roster.Members], but servers that do not respond count as failed, so that they are tried last. While no
 // server responds, it returns what gossip reports: a request then does not wait for a probe, and its error shows what is wrong
 // with the connection. TLS keeps it from reaching a host that is not a server.
-func (s Routes) Members() []gossip.Member {
-	if members, anyResponds := s.roster.members(gossip.StatusFailed); anyResponds {
+func (s RoutingSource) Members() []gossip.Member {
+	if members, anyResponds := s.roster.membersWithStatus(gossip.StatusFailed); anyResponds {
 		return members
 	}
 	return s.roster.cfg.Gossip.Members()
 }
 
 // Changes is [Roster.Changes].
-func (s Routes) Changes() *watchable.Value[uint64] { return s.roster.Changes() }
+func (s RoutingSource) Changes() *watchable.Value[uint64] { return s.roster.Changes() }
 
-// Address returns the confirmed address, host:port, of the alive server with a Raft ID, or "". It is fast enough to be
-// called for each Raft message.
-func (r *Roster) Address(raftID string) string { return r.current.Load().addresses[raftID] }
+// ConfirmedAddress returns the address, host:port, of the alive server with the given Raft ID, or "". It is fast enough
+// to be called for each Raft message.
+func (r *Roster) ConfirmedAddress(raftID string) string { return r.current.Load().addresses[raftID] }
 
-// Responding returns the servers that responded to their last probe, including this one. Its cost does not depend on the
+// RespondingServers returns the servers that responded to their last probe, including this one. Its cost does not depend on the
 // number of members.
-func (r *Roster) Responding() []gossip.Server {
+func (r *Roster) RespondingServers() []gossip.Server {
 	var servers []gossip.Server
-	for _, s := range r.current.Load().list(r.cfg.Gossip.LocalMember(), nil) {
-		if s.level == responding {
+	for _, s := range r.current.Load().listServers(r.cfg.Gossip.LocalMember(), nil) {
+		if s.level == levelResponding {
 			servers = append(servers, s.Server)
 		}
 	}
 	return servers
 }
 
-// Cluster returns the cluster ID of the servers that respond, or "".
-func (r *Roster) Cluster() string {
-	for _, s := range r.Responding() {
+// ClusterID returns the cluster ID of the servers that respond, or "".
+func (r *Roster) ClusterID() string {
+	for _, s := range r.RespondingServers() {
 		if s.ClusterID != "" && s.Status == gossip.StatusAlive {
 			return s.ClusterID
 		}
@@ -246,9 +246,9 @@ func (r *Roster) Cluster() string {
 	return ""
 }
 
-// Complete reports whether every server in this server's Raft configuration has had a probe. Until then, the lists repeat
+// AllPeersProbed reports whether every server in this server's Raft configuration has had a probe. Until then, the lists repeat
 // what gossip reports about servers that may well respond. [Roster.Changes] signals when the result may have changed.
-func (r *Roster) Complete() bool {
+func (r *Roster) AllPeersProbed() bool {
 	self, _ := gossip.ServerOf(r.cfg.Gossip.LocalMember())
 	probed := r.current.Load().probed
 	for _, p := range r.cfg.Peers() {

@@ -2,8 +2,8 @@ package roster
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file messages.go -unexported -o messages_gen.go -io=false -tests=false
 
-// request requests the description of a server.
-type request struct{}
+// describeRequest requests a server's description.
+type describeRequest struct{}
 
 // description is a server's own gossip member, which the other members cannot change.
 type description struct {

@@ -294,7 +294,7 @@ func (z *description) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z request) MarshalMsg(b []byte) (o []byte, err error) {
+func (z describeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 0
 	_ = z
@@ -303,7 +303,7 @@ func (z request) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *request) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *describeRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -333,7 +333,7 @@ func (z *request) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z request) Msgsize() (s int) {
+func (z describeRequest) Msgsize() (s int) {
 	s = 1
 	return
 }

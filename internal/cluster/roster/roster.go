@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// probeTimeout is the time in which a server must respond. With less, forged gossip is believed about a server that is
-	// only busy; with more, a server that has lost its network is reported later.
+	// probeTimeout is the time in which a server must respond. With less, forged gossip is trusted about a server that
+	// is only busy; with more, a server that has lost its network is reported later.
 	probeTimeout = 3 * time.Second
 	// serverInterval and clientInterval are the times between two probes of a server while gossip reports no change. They
 	// bound how long forged gossip can hide a change. intervalPerMember extends the interval of client agents, so that a
@@ -27,17 +27,18 @@ const (
 	intervalPerMember = 10 * time.Millisecond
 	// probesPerInterval limits the probes that changes in gossip can cause.
 	probesPerInterval = 20
-	// minRetry is the least time before a failed probe is repeated. The time grows to the interval of client agents.
-	minRetry = 100 * time.Millisecond
+	// minRetryDelay is the minimum delay before a failed probe is retried. The delay grows to the interval of client
+	// agents.
+	minRetryDelay = 100 * time.Millisecond
 	// maxUnconfirmedProbes limits the concurrent probes of addresses that only gossip knows, which can be any number.
 	maxUnconfirmedProbes = 64
-	// disputeTime is how long gossip is still ignored about a server that has stopped responding, if gossip was wrong about
+	// disputeTimeout is how long gossip is still ignored about a server that has stopped responding, if gossip was wrong about
 	// it until then. With less, a forgery that was placed in advance removes a server that restarts; with more, a server that
 	// dies right after a restart is removed later.
-	disputeTime = 30 * time.Second
-	// returnTime is how long a server still probes another one that has stopped without leaving, also after its removal from
+	disputeTimeout = 30 * time.Second
+	// rejoinWindow is how long a server still probes another one that has stopped without leaving, also after its removal from
 	// Raft. With less, forged gossip keeps out a server that reboots; with more, retired addresses are probed for longer.
-	returnTime = 15 * time.Minute
+	rejoinWindow = 15 * time.Minute
 	// warnAfter is how long an address may fail before that is logged as a warning: a starting server needs a moment.
 	warnAfter = 10 * time.Second
 )
@@ -55,14 +56,14 @@ type Gossip interface {
 type Config struct {
 	Datacenter string
 	Gossip     Gossip
-	// Pool has the agent's connections to servers.
+	// Pool holds the agent's connections to servers.
 	Pool *rpc.Pool
-	// Identity is that of this server.
+	// Identity is this server's identity.
 	Identity rpc.Identity
 	// Peers returns this server's Raft configuration. It must not block.
 	Peers func() []Peer
 	// Legacy confirms the server at addr with a method that older versions have.
-	Legacy func(ctx context.Context, pool *rpc.Pool, addr string) (Proof, error)
+	Legacy func(ctx context.Context, pool *rpc.Pool, addr string) (LegacyProof, error)
 	Logger *slog.Logger
 }
 
@@ -89,22 +90,22 @@ type confirmation struct {
 	// responds is whether the last probe succeeded. since is when that last changed, and zero before the first result.
 	responds bool
 	since    time.Time
-	// disputed is whether gossip did not report the server as alive when it last did so itself; see disputeTime.
+	// disputed is whether gossip did not report the server as alive when it last did so itself; see disputeTimeout.
 	disputed bool
 }
 
 // target is an address at which there may be a server.
 type target struct {
 	confirmation
-	peers   []Peer          // of the last description
-	hints   []gossip.Server // the servers that gossip reports at the address
-	inRaft  bool
-	awaited bool // its server has stopped without leaving; see returnTime
-	stale   bool // the hints have changed since the last probe began
-	probing bool
-	began   time.Time // of the last probe
-	due     time.Time // of the next probe, unless the hints change
-	warned  bool
+	peers     []Peer          // from the last description
+	hints     []gossip.Server // the servers that gossip reports at the address
+	inRaft    bool
+	awaited   bool // its server has stopped without leaving; see rejoinWindow
+	stale     bool // the hints have changed since the last probe began
+	probing   bool
+	lastProbe time.Time // start time
+	nextProbe time.Time // unless the hints change
+	warned    bool
 }
 
 type probeResult struct {
@@ -124,30 +125,30 @@ func New(cfg Config) *Roster {
 // Changes counts the changes of the gossip pool and of the confirmed servers. Read it before the lists.
 func (r *Roster) Changes() *watchable.Value[uint64] { return &r.changes }
 
-// Run probes servers until ctx ends, and returns nil.
+// Run probes servers until ctx is canceled, and returns nil.
 func (r *Roster) Run(ctx context.Context, ready func()) error {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	results := make(chan probeResult)
 	start := func(addr string, old confirmation) {
 		probes.Go(func() {
-			call, cancel := context.WithTimeout(ctx, probeTimeout)
+			callCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			d, err := r.describe(call, addr, old)
+			d, err := r.describe(callCtx, addr, old)
 			select {
 			case results <- probeResult{addr, d, err}:
 			case <-ctx.Done():
 			}
 		})
 	}
-	_, gossiped := r.cfg.Gossip.Changes().Watch()
+	_, gossipChanged := r.cfg.Gossip.Changes().Watch()
 	hints := r.cfg.Gossip.Servers()
 	ready()
 	for changed := true; ; {
 		changed = r.updatePeers() || changed
 		r.updateTargets(hints)
 		if changed {
-			r.publish(hints)
+			r.publishSnapshot(hints)
 		}
 		changed = false
 		select {
@@ -155,8 +156,8 @@ func (r *Roster) Run(ctx context.Context, ready func()) error {
 		case <-r.wake:
 		case result := <-results:
 			changed = r.recordProbe(result)
-		case <-gossiped:
-			_, gossiped = r.cfg.Gossip.Changes().Watch()
+		case <-gossipChanged:
+			_, gossipChanged = r.cfg.Gossip.Changes().Watch()
 			hints, changed = r.cfg.Gossip.Servers(), true
 		case <-ctx.Done():
 			return nil
@@ -204,22 +205,22 @@ func (r *Roster) updateTargets(hints []gossip.Server) {
 	for addr, t := range r.targets {
 		t.stale = t.stale || !slices.Equal(t.hints, byAddr[addr])
 		t.hints, t.inRaft = byAddr[addr], inRaft[addr]
-		if len(t.hints) == 0 && !t.trusted() && !t.probing {
+		if len(t.hints) == 0 && !t.isTrusted() && !t.probing {
 			delete(r.targets, addr)
 		}
 	}
 }
 
-// trusted reports whether more than gossip indicates that there is a server at the address.
-func (t *target) trusted() bool { return t.responds || t.disputed || t.inRaft || t.awaited }
+// isTrusted reports whether more than gossip indicates that there is a server at the address.
+func (t *target) isTrusted() bool { return t.responds || t.disputed || t.inRaft || t.awaited }
 
-// proposes reports whether a hint is a reason to probe and accept a server. A client agent that has not reached any server
-// yet also tries those that have failed or left, because that may be forged and it has no other source.
-func (r *Roster) proposes(h gossip.Server) bool {
+// shouldProbe reports whether a hint is a reason to probe and accept a server. A client agent that has not reached any
+// server yet also tries those that have failed or left, because that may be forged and it has no other source.
+func (r *Roster) shouldProbe(h gossip.Server) bool {
 	return isAlive(h.Status) || r.cfg.Peers == nil && len(r.peers) == 0
 }
 
-func (r *Roster) interval() time.Duration {
+func (r *Roster) probeInterval() time.Duration {
 	if r.cfg.Peers != nil {
 		return serverInterval
 	}
@@ -228,34 +229,34 @@ func (r *Roster) interval() time.Duration {
 
 // startProbes starts the probes that are due, and returns the time until the next one is.
 func (r *Roster) startProbes(start func(addr string, old confirmation)) time.Duration {
-	interval := r.interval()
+	interval := r.probeInterval()
 	wait, unconfirmed := interval, 0
 	var due []string
 	for addr, t := range r.targets {
-		left := time.Until(t.due)
+		left := time.Until(t.nextProbe)
 		if t.stale {
-			left = min(left, time.Until(t.began.Add(interval/probesPerInterval)))
+			left = min(left, time.Until(t.lastProbe.Add(interval/probesPerInterval)))
 		}
 		switch {
-		case t.probing && !t.trusted():
+		case t.probing && !t.isTrusted():
 			unconfirmed++
-		case t.probing || !t.trusted() && !slices.ContainsFunc(t.hints, r.proposes):
+		case t.probing || !t.isTrusted() && !slices.ContainsFunc(t.hints, r.shouldProbe):
 		case left > 0:
 			wait = min(wait, left)
 		default:
 			due = append(due, addr)
 		}
 	}
-	// Each address gets its turn, also if there are too many.
-	slices.SortFunc(due, func(a, b string) int { return r.targets[a].began.Compare(r.targets[b].began) })
+	// Each address gets its turn, even if there are too many.
+	slices.SortFunc(due, func(a, b string) int { return r.targets[a].lastProbe.Compare(r.targets[b].lastProbe) })
 	for _, addr := range due {
 		t := r.targets[addr]
-		if !t.trusted() {
+		if !t.isTrusted() {
 			if unconfirmed++; unconfirmed > maxUnconfirmedProbes {
 				continue
 			}
 		}
-		t.probing, t.stale, t.began = true, false, time.Now()
+		t.probing, t.stale, t.lastProbe = true, false, time.Now()
 		start(addr, t.confirmation)
 	}
 	return wait
@@ -274,18 +275,18 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 	}
 	if err == nil {
 		changed = changed || server != t.server
-		t.member, t.server, t.peers = result.desc.member(), server, result.desc.Peers
-		hint, ok := hintFor(server, t.hints)
+		t.member, t.server, t.peers = result.desc.toMember(), server, result.desc.Peers
+		hint, ok := findGossipEntry(server, t.hints)
 		t.disputed = server.Status == gossip.StatusAlive && (!ok || !isAlive(hint.Status))
-		t.due = now.Add(r.interval())
+		t.nextProbe = now.Add(r.probeInterval())
 		return changed
 	}
 	failing := now.Sub(t.since)
-	t.awaited = r.cfg.Peers != nil && t.server.Status == gossip.StatusAlive && failing < returnTime
-	if t.disputed && failing >= disputeTime {
+	t.awaited = r.cfg.Peers != nil && t.server.Status == gossip.StatusAlive && failing < rejoinWindow
+	if t.disputed && failing >= disputeTimeout {
 		t.disputed, changed = false, true
 	}
-	t.due = now.Add(min(max(minRetry, failing/4), max(clientInterval, r.interval())))
+	t.nextProbe = now.Add(min(max(minRetryDelay, failing/4), max(clientInterval, r.probeInterval())))
 	alive := slices.ContainsFunc(t.hints, func(h gossip.Server) bool { return isAlive(h.Status) })
 	if alive && failing >= warnAfter && !t.warned {
 		t.warned = true
@@ -295,8 +296,8 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 	return changed
 }
 
-// publish replaces the snapshot that readers see.
-func (r *Roster) publish(hints []gossip.Server) {
+// publishSnapshot replaces the snapshot that readers see.
+func (r *Roster) publishSnapshot(hints []gossip.Server) {
 	next := &snapshot{peers: r.peers, probed: map[string]bool{}, addresses: map[string]string{}}
 	for addr, t := range r.targets {
 		next.probed[addr] = !t.since.IsZero()
@@ -305,8 +306,8 @@ func (r *Roster) publish(hints []gossip.Server) {
 		}
 	}
 	next.sortConfirmed(hints)
-	for _, s := range next.list(r.cfg.Gossip.LocalMember(), hints) {
-		if s.level >= silent && s.Status == gossip.StatusAlive {
+	for _, s := range next.listServers(r.cfg.Gossip.LocalMember(), hints) {
+		if s.level >= levelUnresponsive && s.Status == gossip.StatusAlive {
 			next.addresses[s.RaftID] = s.Addr
 		}
 	}

@@ -24,13 +24,13 @@ type endpoint struct{ datacenter, addr string }
 
 func endpointOf(s gossip.Server) endpoint { return endpoint{s.Datacenter, s.Addr} }
 
-// remote is what is known about an endpoint.
-type remote struct {
-	server   gossip.Server // as gossip last reported it alive
-	disputed bool          // gossip no longer reports a server as alive there
-	responds bool          // the last probe succeeded
-	probing  bool
-	began    time.Time // of the last probe
+// remoteServer is what is known about an endpoint.
+type remoteServer struct {
+	server    gossip.Server // as gossip last reported it alive
+	disputed  bool          // gossip no longer reports a server as alive there
+	responds  bool          // the last probe succeeded
+	probing   bool
+	lastProbe time.Time // start time
 }
 
 type probeResult struct {
@@ -38,18 +38,18 @@ type probeResult struct {
 	responds bool
 }
 
-// remotes probes the servers of other datacenters, so that forged gossip cannot hide one that responds. It belongs to
+// remoteProber probes the servers of other datacenters, so that forged gossip cannot hide one that responds. It belongs to
 // [Router.Run].
-type remotes struct {
+type remoteProber struct {
 	probe   func(context.Context, gossip.Server) bool // nil confirms nothing
-	known   map[endpoint]*remote
+	known   map[endpoint]*remoteServer
 	results chan probeResult
 	probes  sync.WaitGroup
 }
 
-// correct records the servers that gossip reports outside the local datacenter, and adds to found those that respond
+// correctGossip records the servers that gossip reports outside the local datacenter, and adds to found those that respond
 // although gossip reports otherwise. It returns the endpoints that respond.
-func (rs *remotes) correct(found map[string]map[key]gossip.Server, local string) map[endpoint]bool {
+func (rs *remoteProber) correctGossip(found map[string]map[serverKey]gossip.Server, local string) map[endpoint]bool {
 	if rs.probe == nil {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (rs *remotes) correct(found map[string]map[key]gossip.Server, local string)
 			}
 			r := rs.known[endpointOf(s)]
 			if r == nil {
-				r = &remote{}
+				r = &remoteServer{}
 				rs.known[endpointOf(s)] = r
 			}
 			r.server, r.disputed = s, false
@@ -75,7 +75,7 @@ func (rs *remotes) correct(found map[string]map[key]gossip.Server, local string)
 		case r.responds:
 			responding[e] = true
 			if r.disputed {
-				restore(found, r.server)
+				reinsertServer(found, r.server)
 			}
 		case r.disputed && !r.probing:
 			delete(rs.known, e)
@@ -84,32 +84,32 @@ func (rs *remotes) correct(found map[string]map[key]gossip.Server, local string)
 	return responding
 }
 
-// restore adds s to found, in place of the failed servers at its address.
-func restore(found map[string]map[key]gossip.Server, s gossip.Server) {
+// reinsertServer adds s to found, in place of the failed servers at its address.
+func reinsertServer(found map[string]map[serverKey]gossip.Server, s gossip.Server) {
 	servers := found[s.Datacenter]
 	if servers == nil {
-		servers = map[key]gossip.Server{}
+		servers = map[serverKey]gossip.Server{}
 		found[s.Datacenter] = servers
 	}
-	maps.DeleteFunc(servers, func(_ key, other gossip.Server) bool { return other.Addr == s.Addr })
-	if _, taken := servers[keyOf(s)]; taken { // the server may really have moved, so both addresses are listed
+	maps.DeleteFunc(servers, func(_ serverKey, other gossip.Server) bool { return other.Addr == s.Addr })
+	if _, taken := servers[serverKeyOf(s)]; taken { // the server may really have moved, so both addresses are listed
 		s.ID = ""
 		s.Name += "@" + s.Addr
 	}
-	servers[keyOf(s)] = s
+	servers[serverKeyOf(s)] = s
 }
 
 // startProbes starts the probes that are due. It returns a channel that delivers when the next one is, or nil.
-func (rs *remotes) startProbes(ctx context.Context) <-chan time.Time {
+func (rs *remoteProber) startProbes(ctx context.Context) <-chan time.Time {
 	if len(rs.known) == 0 {
 		return nil
 	}
 	wait, unconfirmed := probeInterval, 0
-	var due []*remote
+	var due []*remoteServer
 	for _, r := range rs.known {
-		left := probeInterval - time.Since(r.began)
+		left := probeInterval - time.Since(r.lastProbe)
 		if r.disputed {
-			left = disputedInterval - time.Since(r.began)
+			left = disputedInterval - time.Since(r.lastProbe)
 		}
 		switch {
 		case r.probing && !r.responds:
@@ -121,14 +121,14 @@ func (rs *remotes) startProbes(ctx context.Context) <-chan time.Time {
 			due = append(due, r)
 		}
 	}
-	slices.SortFunc(due, func(a, b *remote) int { return a.began.Compare(b.began) }) // each gets its turn
+	slices.SortFunc(due, func(a, b *remoteServer) int { return a.lastProbe.Compare(b.lastProbe) }) // each gets its turn
 	for _, r := range due {
 		if !r.responds {
 			if unconfirmed++; unconfirmed > maxUnconfirmedProbes {
 				continue
 			}
 		}
-		r.probing, r.began = true, time.Now()
+		r.probing, r.lastProbe = true, time.Now()
 		s := r.server
 		rs.probes.Go(func() {
 			select {
@@ -141,15 +141,15 @@ func (rs *remotes) startProbes(ctx context.Context) <-chan time.Time {
 }
 
 // recordProbe stores the result of a probe, and reports whether the servers must be read again.
-func (rs *remotes) recordProbe(result probeResult) bool {
+func (rs *remoteProber) recordProbe(result probeResult) bool {
 	r := rs.known[result.endpoint]
 	changed := r.responds != result.responds || r.disputed && !result.responds
 	r.probing, r.responds = false, result.responds
 	return changed
 }
 
-// respondingFirst moves the servers that respond before all others, which anybody with the gossip key can invent.
-func (t *table) respondingFirst() {
+// sortRespondingFirst moves the servers that respond before all others, which anybody with the gossip key can forge.
+func (t *serverTable) sortRespondingFirst() {
 	order := func(a, b gossip.Server) int {
 		switch first := t.responding[endpointOf(a)]; {
 		case first == t.responding[endpointOf(b)]:

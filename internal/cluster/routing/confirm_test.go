@@ -14,13 +14,13 @@ import (
 func TestForgedGossipDoesNotHideRespondingDatacenter(t *testing.T) {
 	const addr = "10.0.0.1:8300"
 	withTag := func(name, value string) []gossip.Member {
-		m := server("dc2", 1, gossip.StatusAlive)
+		m := serverMember("dc2", 1, gossip.StatusAlive)
 		m.Tags[name] = value
 		return []gossip.Member{m}
 	}
-	crowd := []gossip.Member{server("dc2", 1, gossip.StatusAlive)}
+	crowd := []gossip.Member{serverMember("dc2", 1, gossip.StatusAlive)}
 	for n := 2; n < 200; n++ {
-		crowd = append(crowd, server("dc2", n, gossip.StatusAlive))
+		crowd = append(crowd, serverMember("dc2", n, gossip.StatusAlive))
 	}
 	for _, c := range []struct {
 		name   string
@@ -30,25 +30,25 @@ func TestForgedGossipDoesNotHideRespondingDatacenter(t *testing.T) {
 		{"another port", withTag("port", "1"), false},
 		{"another datacenter", withTag("dc", "dc3"), false},
 		{"another role", withTag("role", "node"), false},
-		{"failed", []gossip.Member{server("dc2", 1, gossip.StatusFailed), server("dc2", 2, gossip.StatusAlive)}, true},
-		{"left", []gossip.Member{server("dc2", 1, gossip.StatusLeft)}, false},
+		{"failed", []gossip.Member{serverMember("dc2", 1, gossip.StatusFailed), serverMember("dc2", 2, gossip.StatusAlive)}, true},
+		{"left", []gossip.Member{serverMember("dc2", 1, gossip.StatusLeft)}, false},
 		{"removed", nil, false},
 		{"invented servers that are nearer", crowd, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var wan pool
+				var wan fakeSource
 				var stopped atomic.Bool
-				wan.set(server("dc2", 1, gossip.StatusAlive))
-				r := run(t, Config{
-					Sources:  []Source{&pool{}, &wan},
+				wan.setMembers(serverMember("dc2", 1, gossip.StatusAlive))
+				r := startRouter(t, Config{
+					Sources:  []Source{&fakeSource{}, &wan},
 					Distance: func(s gossip.Server) (time.Duration, bool) { return time.Millisecond, s.Addr != addr },
 					Probe: func(_ context.Context, s gossip.Server) bool {
 						return s.Datacenter == "dc2" && s.Addr == addr && !stopped.Load()
 					},
 				})
 				synctest.Wait()
-				wan.set(c.forged...)
+				wan.setMembers(c.forged...)
 				for _, later := range []time.Duration{0, rebalanceMin + rebalanceSpread} {
 					time.Sleep(later)
 					synctest.Wait()

@@ -8,36 +8,36 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 )
 
-// refresh updates the table from the sources and keeps the order of known servers.
-func (r *Router) refresh() {
-	found, members := r.read()
-	responding := r.remotes.correct(found, r.cfg.Datacenter)
-	r.update(func(t *table) bool {
+// refreshTable updates the table from the sources and keeps the order of known servers.
+func (r *Router) refreshTable() {
+	found, members := r.readSources()
+	responding := r.prober.correctGossip(found, r.cfg.Datacenter)
+	r.updateTable(func(t *serverTable) bool {
 		next := make(map[string][]gossip.Server, len(found))
 		for dc, servers := range found {
-			next[dc] = merge(t.byDC[dc], servers)
+			next[dc] = mergeKeepingOrder(t.byDC[dc], servers)
 		}
 		before := t.byDC
 		changed := t.members != members || !maps.Equal(t.responding, responding)
 		t.byDC, t.members, t.responding = next, members, responding
-		r.nearestFirst(t)
+		r.sortNearestFirst(t)
 		return changed || !maps.EqualFunc(before, t.byDC, slices.Equal)
 	})
 }
 
-// key identifies a server: by its node id or, if it has none, by its name.
-type key struct{ id, name string }
+// serverKey identifies a server by its node ID or, if it has none, by its name.
+type serverKey struct{ id, name string }
 
-func keyOf(s gossip.Server) key {
+func serverKeyOf(s gossip.Server) serverKey {
 	if s.ID != "" {
-		return key{id: s.ID}
+		return serverKey{id: s.ID}
 	}
-	return key{name: s.Name}
+	return serverKey{name: s.Name}
 }
 
-// read returns the servers of all sources by datacenter, and the number of members.
-func (r *Router) read() (found map[string]map[key]gossip.Server, members int) {
-	found = make(map[string]map[key]gossip.Server)
+// readSources returns the servers of all sources by datacenter, and the number of members.
+func (r *Router) readSources() (found map[string]map[serverKey]gossip.Server, members int) {
+	found = make(map[string]map[serverKey]gossip.Server)
 	// owner is the source whose servers of a datacenter count. Without it, a server that left the LAN pool
 	// would return with its WAN address, because the WAN pool still knows it.
 	owner := map[string]int{r.cfg.Datacenter: 0}
@@ -52,43 +52,43 @@ func (r *Router) read() (found map[string]map[key]gossip.Server, members int) {
 				owner[s.Datacenter] = i
 			}
 			if owner[s.Datacenter] == i && s.Status != gossip.StatusLeft && s.Status != gossip.StatusNone {
-				add(found, s)
+				addServer(found, s)
 			}
 		}
 	}
 	return found, members
 }
 
-func add(found map[string]map[key]gossip.Server, s gossip.Server) {
+func addServer(found map[string]map[serverKey]gossip.Server, s gossip.Server) {
 	dc := found[s.Datacenter]
 	if dc == nil {
-		dc = make(map[key]gossip.Server)
+		dc = make(map[serverKey]gossip.Server)
 		found[s.Datacenter] = dc
 	}
 	// Gossip reports a renamed server under both names for some time: the alive member counts.
-	if old, ok := dc[keyOf(s)]; !ok || rank(s) < rank(old) {
-		dc[keyOf(s)] = s
+	if old, ok := dc[serverKeyOf(s)]; !ok || statusRank(s) < statusRank(old) {
+		dc[serverKeyOf(s)] = s
 	}
 }
 
-// merge returns the found servers in the order of old. New servers get random positions after the first, so
+// mergeKeepingOrder returns the found servers in the order of old. New servers get random positions after the first, so
 // that the current server stays the same.
-func merge(old []gossip.Server, found map[key]gossip.Server) []gossip.Server {
+func mergeKeepingOrder(old []gossip.Server, found map[serverKey]gossip.Server) []gossip.Server {
 	next := make([]gossip.Server, 0, len(found))
-	placed := make(map[key]bool, len(found))
+	placed := make(map[serverKey]bool, len(found))
 	for _, o := range old {
-		if s, ok := found[keyOf(o)]; ok {
+		if s, ok := found[serverKeyOf(o)]; ok {
 			next = append(next, s)
-			placed[keyOf(o)] = true
+			placed[serverKeyOf(o)] = true
 		}
 	}
 	if len(next) == 0 {
-		return shuffled(slices.Collect(maps.Values(found)))
+		return shuffledCopy(slices.Collect(maps.Values(found)))
 	}
 	for k, s := range found {
 		if !placed[k] {
 			next = slices.Insert(next, 1+rand.IntN(len(next)), s)
 		}
 	}
-	return aliveFirst(next)
+	return sortAliveFirst(next)
 }

@@ -32,11 +32,11 @@ type Source interface {
 	Changes() *watchable.Value[uint64]
 }
 
-// Config describes a [Router].
+// Config configures a [Router].
 type Config struct {
 	// Datacenter is this agent's datacenter, which an empty name refers to.
 	Datacenter string
-	// SelfID is this agent's node id if it is a server; Pick never returns it.
+	// SelfID is this agent's node ID if it is a server; Pick never returns it.
 	SelfID string
 	// Sources are the pools that report servers. Servers of this datacenter come only from the first
 	// one, those of another datacenter only from the first source that knows one of them.
@@ -44,8 +44,8 @@ type Config struct {
 	// Distance returns the round-trip time to a server of another datacenter, or false if it is unknown. Nil
 	// means that all are unknown. It must not block.
 	Distance func(gossip.Server) (time.Duration, bool)
-	// Probe reports whether a server of s.Datacenter responds at s.Addr; it must time out. Servers of other datacenters that
-	// respond are preferred, and stay listed whatever gossip reports. Nil believes gossip.
+	// Probe reports whether a server of s.Datacenter responds at s.Addr; it must time out. Servers of other datacenters
+	// that respond are preferred, and stay listed whatever gossip reports. If nil, gossip is trusted.
 	Probe func(ctx context.Context, s gossip.Server) bool
 	// Logger receives changes of the server list; nil discards them.
 	Logger *slog.Logger
@@ -57,15 +57,15 @@ type Router struct {
 	cfg     Config
 	log     *slog.Logger
 	changes watchable.Value[uint64]
-	remotes remotes
+	prober  remoteProber
 
 	// table is read without a lock and replaced as a whole, never changed.
-	table atomic.Pointer[table]
+	table atomic.Pointer[serverTable]
 	mu    sync.Mutex // held while a new table is built from the old one
 }
 
-// table contains the known servers. It is immutable.
-type table struct {
+// serverTable contains the known servers. It is immutable.
+type serverTable struct {
 	byDC       map[string][]gossip.Server // in order of preference
 	members    int                        // of all sources; determines the time between shuffles
 	responding map[endpoint]bool          // in other datacenters
@@ -77,49 +77,49 @@ func New(cfg Config) *Router {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	r := &Router{cfg: cfg, log: cfg.Logger}
-	r.remotes = remotes{probe: cfg.Probe, known: map[endpoint]*remote{}, results: make(chan probeResult)}
-	r.table.Store(&table{})
+	r.prober = remoteProber{probe: cfg.Probe, known: map[endpoint]*remoteServer{}, results: make(chan probeResult)}
+	r.table.Store(&serverTable{})
 	return r
 }
 
-// Run reads the sources, calls ready, and updates the router from them until ctx ends. It returns nil.
+// Run reads the sources, calls ready, and updates the router from them until ctx is canceled. It returns nil.
 func (r *Router) Run(ctx context.Context, ready func()) error {
 	changed := make(chan struct{}, 1)
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
-	defer r.remotes.probes.Wait()
+	defer r.prober.probes.Wait()
 	for _, s := range r.cfg.Sources {
 		_, next := s.Changes().Watch() // before the first read, to miss no change
-		watchers.Go(func() { follow(ctx, s, next, changed) })
+		watchers.Go(func() { watchSource(ctx, s, next, changed) })
 	}
-	r.refresh()
+	r.refreshTable()
 	ready()
-	rebalance := time.NewTimer(r.rebalanceAfter())
+	rebalance := time.NewTimer(r.nextRebalanceDelay())
 	defer rebalance.Stop()
-	measure := time.NewTicker(measureEvery)
+	measure := time.NewTicker(resortInterval)
 	defer measure.Stop()
 	for {
 		select {
 		case <-changed:
-			r.refresh()
-		case <-r.remotes.startProbes(ctx):
-		case result := <-r.remotes.results:
-			if r.remotes.recordProbe(result) {
-				r.refresh()
+			r.refreshTable()
+		case <-r.prober.startProbes(ctx):
+		case result := <-r.prober.results:
+			if r.prober.recordProbe(result) {
+				r.refreshTable()
 			}
 		case <-rebalance.C:
-			r.rebalance()
-			rebalance.Reset(r.rebalanceAfter())
+			r.shuffleServers()
+			rebalance.Reset(r.nextRebalanceDelay())
 		case <-measure.C:
-			r.update(r.nearestFirst)
+			r.updateTable(r.sortNearestFirst)
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// follow sends to changed when the source changes.
-func follow(ctx context.Context, s Source, next <-chan struct{}, changed chan<- struct{}) {
+// watchSource sends to changed when the source changes.
+func watchSource(ctx context.Context, s Source, next <-chan struct{}, changed chan<- struct{}) {
 	for {
 		select {
 		case <-next:
@@ -138,7 +138,7 @@ func follow(ctx context.Context, s Source, next <-chan struct{}, changed chan<- 
 // NoPath if the datacenter is unknown, and with NoServer if this agent's has no other server; the texts are
 // those of the HTTP API. To wait for a server, watch [Router.Changes] from before the pick.
 func (r *Router) Pick(datacenter string) (gossip.Server, error) {
-	dc := r.datacenter(datacenter)
+	dc := r.datacenterOrLocal(datacenter)
 	servers := r.table.Load().byDC[dc]
 	for _, s := range servers {
 		if self := dc == r.cfg.Datacenter && s.ID != "" && s.ID == r.cfg.SelfID; !self {
@@ -151,16 +151,16 @@ func (r *Router) Pick(datacenter string) (gossip.Server, error) {
 	return gossip.Server{}, failure.New(failure.NoServer, failure.TextNoServers)
 }
 
-func (r *Router) datacenter(dc string) string {
+func (r *Router) datacenterOrLocal(dc string) string {
 	if dc == "" {
 		return r.cfg.Datacenter
 	}
 	return dc
 }
 
-// NotifyFailed reports that the server at an RPC address did not answer. It becomes the last choice.
+// NotifyFailed reports that the server at an RPC address did not respond. It becomes the last choice.
 func (r *Router) NotifyFailed(addr string) {
-	r.update(func(t *table) bool {
+	r.updateTable(func(t *serverTable) bool {
 		found := false
 		for dc, servers := range t.byDC {
 			i := slices.IndexFunc(servers, func(s gossip.Server) bool { return s.Addr == addr })
@@ -170,7 +170,7 @@ func (r *Router) NotifyFailed(addr string) {
 			found = true
 			failed := servers[i]
 			servers = append(slices.Delete(slices.Clone(servers), i, i+1), failed)
-			t.byDC[dc] = aliveFirst(servers)
+			t.byDC[dc] = sortAliveFirst(servers)
 		}
 		return found
 	})
@@ -182,7 +182,7 @@ func (r *Router) Changes() *watchable.Value[uint64] { return &r.changes }
 // Servers returns the servers of a datacenter (empty is this agent's) in order of preference, including this
 // agent and failed servers. The slice is shared: callers must not change it.
 func (r *Router) Servers(datacenter string) []gossip.Server {
-	return r.table.Load().byDC[r.datacenter(datacenter)]
+	return r.table.Load().byDC[r.datacenterOrLocal(datacenter)]
 }
 
 // Datacenters returns the datacenters with a known server: this agent's first, the others sorted by name.
@@ -204,21 +204,21 @@ func (r *Router) Datacenters() []string {
 	return dcs
 }
 
-// update calls change with a copy of the table and stores the copy if change returns true. The slices in the
+// updateTable calls change with a copy of the table and stores the copy if change returns true. The slices in the
 // copy are those of the old table, so change must replace them instead of modifying them.
-func (r *Router) update(change func(*table) bool) {
+func (r *Router) updateTable(change func(*serverTable) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := r.table.Load().clone()
 	if change(next) {
-		next.respondingFirst()
+		next.sortRespondingFirst()
 		r.table.Store(next)
 		r.changes.Update(func(n uint64) uint64 { return n + 1 })
 	}
 }
 
-func (t *table) clone() *table {
-	c := &table{
+func (t *serverTable) clone() *serverTable {
+	c := &serverTable{
 		byDC:       make(map[string][]gossip.Server, len(t.byDC)),
 		members:    t.members,
 		responding: t.responding,
@@ -227,45 +227,45 @@ func (t *table) clone() *table {
 	return c
 }
 
-// rebalanceAfter returns the time until the next shuffle.
-func (r *Router) rebalanceAfter() time.Duration {
+// nextRebalanceDelay returns the time until the next shuffle.
+func (r *Router) nextRebalanceDelay() time.Duration {
 	t := r.table.Load()
 	return rebalanceInterval(t.members, len(t.byDC[r.cfg.Datacenter]))
 }
 
 func rebalanceInterval(members, servers int) time.Duration {
-	least := rebalanceMin + rand.N(rebalanceSpread)
+	base := rebalanceMin + rand.N(rebalanceSpread)
 	scaled := time.Duration(members) * time.Second / time.Duration(shufflesPerSecond*max(servers, 1))
-	return max(least, scaled)
+	return max(base, scaled)
 }
 
-// rebalance shuffles the servers, so that restarted servers receive requests again.
-func (r *Router) rebalance() {
-	r.update(func(t *table) bool {
+// shuffleServers shuffles the servers, so that restarted servers receive requests again.
+func (r *Router) shuffleServers() {
+	r.updateTable(func(t *serverTable) bool {
 		for dc, servers := range t.byDC {
-			t.byDC[dc] = shuffled(servers)
+			t.byDC[dc] = shuffledCopy(servers)
 		}
-		r.nearestFirst(t)
+		r.sortNearestFirst(t)
 		return true
 	})
 	r.log.Debug("server list shuffled")
 }
 
-func shuffled(servers []gossip.Server) []gossip.Server {
+func shuffledCopy(servers []gossip.Server) []gossip.Server {
 	servers = slices.Clone(servers)
 	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
-	return aliveFirst(servers)
+	return sortAliveFirst(servers)
 }
 
-// aliveFirst sorts the servers in place: those that gossip reports as failed come last.
-func aliveFirst(servers []gossip.Server) []gossip.Server {
+// sortAliveFirst sorts the servers in place: those that gossip reports as failed come last.
+func sortAliveFirst(servers []gossip.Server) []gossip.Server {
 	slices.SortStableFunc(servers, func(a, b gossip.Server) int {
-		return rank(a) - rank(b)
+		return statusRank(a) - statusRank(b)
 	})
 	return servers
 }
 
-func rank(s gossip.Server) int {
+func statusRank(s gossip.Server) int {
 	if s.Status == gossip.StatusFailed {
 		return 1
 	}

@@ -18,45 +18,45 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// pool is a source whose members a test sets.
-type pool struct {
+// fakeSource is a source whose members a test sets.
+type fakeSource struct {
 	mu      sync.Mutex
 	members []gossip.Member
 	changes watchable.Value[uint64]
 }
 
-func (p *pool) Members() []gossip.Member {
+func (p *fakeSource) Members() []gossip.Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.members)
 }
 
-func (p *pool) Changes() *watchable.Value[uint64] { return &p.changes }
+func (p *fakeSource) Changes() *watchable.Value[uint64] { return &p.changes }
 
-func (p *pool) set(members ...gossip.Member) {
+func (p *fakeSource) setMembers(members ...gossip.Member) {
 	p.mu.Lock()
 	p.members = members
 	p.mu.Unlock()
 	p.changes.Update(func(n uint64) uint64 { return n + 1 })
 }
 
-// server returns a server member n of dc.
-func server(dc string, n int, status gossip.Status) gossip.Member {
+// serverMember returns a server member n of dc.
+func serverMember(dc string, n int, status gossip.Status) gossip.Member {
 	return gossip.Member{
 		Name: fmt.Sprintf("s%d", n), Addr: fmt.Sprintf("10.0.0.%d", n), Port: 8301, Status: status,
 		Tags: map[string]string{"role": "consul", "dc": dc, "id": fmt.Sprintf("id-%s-%d", dc, n), "port": "8300"},
 	}
 }
 
-func client(n int) gossip.Member {
+func clientMember(n int) gossip.Member {
 	return gossip.Member{
 		Name: fmt.Sprintf("c%d", n), Addr: fmt.Sprintf("10.0.1.%d", n), Port: 8301, Status: gossip.StatusAlive,
 		Tags: map[string]string{"role": "node", "dc": "dc1", "id": fmt.Sprintf("id-c-%d", n)},
 	}
 }
 
-// run starts a router, inside synctest.
-func run(t *testing.T, cfg Config) *Router {
+// startRouter starts a router, inside synctest.
+func startRouter(t *testing.T, cfg Config) *Router {
 	t.Helper()
 	if cfg.Datacenter == "" {
 		cfg.Datacenter = "dc1"
@@ -87,9 +87,9 @@ func mustPick(t *testing.T, r *Router) string {
 
 func TestPickIsSticky(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{}
-		p.set(server("dc1", 1, gossip.StatusAlive), server("dc1", 2, gossip.StatusAlive), client(1))
-		r := run(t, Config{Sources: []Source{p}})
+		p := &fakeSource{}
+		p.setMembers(serverMember("dc1", 1, gossip.StatusAlive), serverMember("dc1", 2, gossip.StatusAlive), clientMember(1))
+		r := startRouter(t, Config{Sources: []Source{p}})
 		first := mustPick(t, r)
 		for range 100 {
 			if got := mustPick(t, r); got != first {
@@ -97,7 +97,7 @@ func TestPickIsSticky(t *testing.T) {
 			}
 		}
 		// New servers do not change the choice either.
-		p.set(append(p.Members(), server("dc1", 3, gossip.StatusAlive), server("dc1", 4, gossip.StatusAlive))...)
+		p.setMembers(append(p.Members(), serverMember("dc1", 3, gossip.StatusAlive), serverMember("dc1", 4, gossip.StatusAlive))...)
 		synctest.Wait()
 		if got := mustPick(t, r); got != first || len(r.Servers("")) != 4 {
 			t.Errorf("moved from %s to %s among %v", first, got, r.Servers(""))
@@ -107,9 +107,9 @@ func TestPickIsSticky(t *testing.T) {
 
 func TestFailedServersBecomeTheLastChoice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{}
-		p.set(server("dc1", 1, gossip.StatusAlive), server("dc1", 2, gossip.StatusAlive), server("dc1", 3, gossip.StatusAlive))
-		r := run(t, Config{Sources: []Source{p}})
+		p := &fakeSource{}
+		p.setMembers(serverMember("dc1", 1, gossip.StatusAlive), serverMember("dc1", 2, gossip.StatusAlive), serverMember("dc1", 3, gossip.StatusAlive))
+		r := startRouter(t, Config{Sources: []Source{p}})
 		var seen []string
 		for range 6 {
 			a := mustPick(t, r)
@@ -138,22 +138,22 @@ func TestPick(t *testing.T) {
 		kind    failure.Kind
 		text    string
 	}{
-		{name: "only server", members: []gossip.Member{server("dc1", 1, alive)}, want: "10.0.0.1:8300"},
-		{name: "named datacenter", members: []gossip.Member{server("dc1", 1, alive)}, dc: "dc1", want: "10.0.0.1:8300"},
+		{name: "only server", members: []gossip.Member{serverMember("dc1", 1, alive)}, want: "10.0.0.1:8300"},
+		{name: "named datacenter", members: []gossip.Member{serverMember("dc1", 1, alive)}, dc: "dc1", want: "10.0.0.1:8300"},
 		{name: "no members", kind: failure.NoServer, text: "No known Consul servers"},
-		{name: "only clients", members: []gossip.Member{client(1)}, kind: failure.NoServer, text: "No known Consul servers"},
-		{name: "unknown datacenter", members: []gossip.Member{server("dc1", 1, alive)}, dc: "dc9", kind: failure.NoPath, text: "No path to datacenter"},
-		{name: "other datacenter", members: []gossip.Member{server("dc1", 1, alive), server("dc2", 2, alive)}, dc: "dc2", want: "10.0.0.2:8300"},
-		{name: "not this server", members: []gossip.Member{server("dc1", 1, alive), server("dc1", 2, alive)}, self: "id-dc1-1", want: "10.0.0.2:8300"},
-		{name: "failed ones last", members: []gossip.Member{server("dc1", 1, failed), server("dc1", 2, alive)}, want: "10.0.0.2:8300"},
-		{name: "failed one if there is no other", members: []gossip.Member{server("dc1", 1, failed)}, want: "10.0.0.1:8300"},
-		{name: "not one that left", members: []gossip.Member{server("dc1", 1, gossip.StatusLeft)}, kind: failure.NoServer, text: "No known Consul servers"},
+		{name: "only clients", members: []gossip.Member{clientMember(1)}, kind: failure.NoServer, text: "No known Consul servers"},
+		{name: "unknown datacenter", members: []gossip.Member{serverMember("dc1", 1, alive)}, dc: "dc9", kind: failure.NoPath, text: "No path to datacenter"},
+		{name: "other datacenter", members: []gossip.Member{serverMember("dc1", 1, alive), serverMember("dc2", 2, alive)}, dc: "dc2", want: "10.0.0.2:8300"},
+		{name: "not this server", members: []gossip.Member{serverMember("dc1", 1, alive), serverMember("dc1", 2, alive)}, self: "id-dc1-1", want: "10.0.0.2:8300"},
+		{name: "failed ones last", members: []gossip.Member{serverMember("dc1", 1, failed), serverMember("dc1", 2, alive)}, want: "10.0.0.2:8300"},
+		{name: "failed one if there is no other", members: []gossip.Member{serverMember("dc1", 1, failed)}, want: "10.0.0.1:8300"},
+		{name: "not one that left", members: []gossip.Member{serverMember("dc1", 1, gossip.StatusLeft)}, kind: failure.NoServer, text: "No known Consul servers"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &pool{}
-				p.set(c.members...)
-				r := run(t, Config{Sources: []Source{p}, SelfID: c.self})
+				p := &fakeSource{}
+				p.setMembers(c.members...)
+				r := startRouter(t, Config{Sources: []Source{p}, SelfID: c.self})
 				s, err := r.Pick(c.dc)
 				if s.Addr != c.want {
 					t.Errorf("got %q, want %q", s.Addr, c.want)
@@ -168,14 +168,14 @@ func TestPick(t *testing.T) {
 
 func TestRebalance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{}
+		p := &fakeSource{}
 		var members []gossip.Member
 		for n := 1; n <= 7; n++ {
-			members = append(members, server("dc1", n, gossip.StatusAlive))
+			members = append(members, serverMember("dc1", n, gossip.StatusAlive))
 		}
-		members = append(members, server("dc1", 8, gossip.StatusFailed))
-		p.set(members...)
-		r := run(t, Config{Sources: []Source{p}})
+		members = append(members, serverMember("dc1", 8, gossip.StatusFailed))
+		p.setMembers(members...)
+		r := startRouter(t, Config{Sources: []Source{p}})
 		firsts := map[string]bool{}
 		for range 60 {
 			start := r.Changes().Get()
@@ -220,23 +220,23 @@ func TestRebalanceInterval(t *testing.T) {
 	}
 }
 
-func TestServersFollowTheSources(t *testing.T) {
+func TestServersTrackTheSources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		lan, wan := &pool{}, &pool{}
-		r := run(t, Config{Sources: []Source{lan, wan}})
+		lan, wan := &fakeSource{}, &fakeSource{}
+		r := startRouter(t, Config{Sources: []Source{lan, wan}})
 		_, changed := r.Changes().Watch()
 		if _, err := r.Pick(""); err == nil {
 			t.Fatal("picked a server although there is none")
 		}
-		lan.set(server("dc1", 1, gossip.StatusAlive), server("dc1", 2, gossip.StatusAlive))
+		lan.setMembers(serverMember("dc1", 1, gossip.StatusAlive), serverMember("dc1", 2, gossip.StatusAlive))
 		<-changed
 		first := mustPick(t, r)
 
-		wanMember := server("dc1", 1, gossip.StatusAlive)
+		wanMember := serverMember("dc1", 1, gossip.StatusAlive)
 		wanMember.Name, wanMember.Addr = "s1.dc1", "192.0.2.1"
-		wanOther := server("dc1", 2, gossip.StatusAlive)
+		wanOther := serverMember("dc1", 2, gossip.StatusAlive)
 		wanOther.Name, wanOther.Addr = "s2.dc1", "192.0.2.2"
-		wan.set(wanMember, wanOther, server("dc3", 5, gossip.StatusAlive), server("dc2", 6, gossip.StatusAlive))
+		wan.setMembers(wanMember, wanOther, serverMember("dc3", 5, gossip.StatusAlive), serverMember("dc2", 6, gossip.StatusAlive))
 		synctest.Wait()
 		if diff := cmp.Diff([]string{"dc1", "dc2", "dc3"}, r.Datacenters()); diff != "" {
 			t.Error(diff)
@@ -253,14 +253,14 @@ func TestServersFollowTheSources(t *testing.T) {
 		if first == "10.0.0.2:8300" {
 			which = 2
 		}
-		lan.set(server("dc1", which, gossip.StatusFailed), server("dc1", 3-which, gossip.StatusAlive))
+		lan.setMembers(serverMember("dc1", which, gossip.StatusFailed), serverMember("dc1", 3-which, gossip.StatusAlive))
 		synctest.Wait()
 		if got := mustPick(t, r); got == first {
 			t.Errorf("still picks %s, which failed", got)
 		}
-		back := server("dc1", which, gossip.StatusAlive)
+		back := serverMember("dc1", which, gossip.StatusAlive)
 		back.Addr = "10.0.0.99"
-		lan.set(back, server("dc1", 3-which, gossip.StatusLeft))
+		lan.setMembers(back, serverMember("dc1", 3-which, gossip.StatusLeft))
 		synctest.Wait()
 		if got := mustPick(t, r); got != "10.0.0.99:8300" || len(r.Servers("")) != 1 {
 			t.Errorf("got %s among %v", got, r.Servers(""))
@@ -270,11 +270,11 @@ func TestServersFollowTheSources(t *testing.T) {
 
 func TestRenamedServerIsListedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{}
-		renamed := server("dc1", 1, gossip.StatusAlive)
+		p := &fakeSource{}
+		renamed := serverMember("dc1", 1, gossip.StatusAlive)
 		renamed.Name, renamed.Addr = "z", "10.0.0.50"
-		p.set(server("dc1", 1, gossip.StatusFailed), renamed)
-		r := run(t, Config{Sources: []Source{p}})
+		p.setMembers(serverMember("dc1", 1, gossip.StatusFailed), renamed)
+		r := startRouter(t, Config{Sources: []Source{p}})
 		if got := r.Servers(""); len(got) != 1 || got[0].Addr != "10.0.0.50:8300" {
 			t.Errorf("got %+v", got)
 		}
@@ -284,9 +284,9 @@ func TestRenamedServerIsListedOnce(t *testing.T) {
 // TestNearestServerOfAnotherDatacenter has servers in dc2 at distances in milliseconds. Server 9 has failed.
 func TestNearestServerOfAnotherDatacenter(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		far   map[string]int // by address
-		first []string       // the possible ones
+		name      string
+		distances map[string]int // by address
+		first     []string       // the possible ones
 	}{
 		{"unknown distances", nil, []string{"10.0.0.1:8300", "10.0.0.2:8300", "10.0.0.3:8300"}},
 		{"one is nearer", map[string]int{"10.0.0.1:8300": 90, "10.0.0.2:8300": 20, "10.0.0.3:8300": 40, "10.0.0.9:8300": 1}, []string{"10.0.0.2:8300"}},
@@ -296,20 +296,20 @@ func TestNearestServerOfAnotherDatacenter(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var mu sync.Mutex
-				var far map[string]int
-				p := &pool{}
-				p.set(server("dc1", 7, gossip.StatusAlive), server("dc2", 1, gossip.StatusAlive), server("dc2", 2, gossip.StatusAlive),
-					server("dc2", 3, gossip.StatusAlive), server("dc2", 9, gossip.StatusFailed))
-				r := run(t, Config{Sources: []Source{p}, Distance: func(s gossip.Server) (time.Duration, bool) {
+				var distances map[string]int
+				p := &fakeSource{}
+				p.setMembers(serverMember("dc1", 7, gossip.StatusAlive), serverMember("dc2", 1, gossip.StatusAlive), serverMember("dc2", 2, gossip.StatusAlive),
+					serverMember("dc2", 3, gossip.StatusAlive), serverMember("dc2", 9, gossip.StatusFailed))
+				r := startRouter(t, Config{Sources: []Source{p}, Distance: func(s gossip.Server) (time.Duration, bool) {
 					mu.Lock()
 					defer mu.Unlock()
-					d, ok := far[s.Addr]
+					d, ok := distances[s.Addr]
 					return time.Duration(d) * time.Millisecond, ok
 				}})
 				mu.Lock()
-				far = c.far // are measured after the first members were found
+				distances = c.distances // measured after the first members were found
 				mu.Unlock()
-				time.Sleep(measureEvery)
+				time.Sleep(resortInterval)
 				synctest.Wait()
 				seen := map[string]bool{}
 				for range 60 {
@@ -332,12 +332,12 @@ func TestNearestServerOfAnotherDatacenter(t *testing.T) {
 }
 
 func BenchmarkPick(b *testing.B) {
-	p := &pool{}
+	p := &fakeSource{}
 	for n := 1; n <= 5; n++ {
-		p.members = append(p.members, server("dc1", n, gossip.StatusAlive))
+		p.members = append(p.members, serverMember("dc1", n, gossip.StatusAlive))
 	}
 	r := New(Config{Datacenter: "dc1", Sources: []Source{p}})
-	r.refresh()
+	r.refreshTable()
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := r.Pick(""); err != nil {

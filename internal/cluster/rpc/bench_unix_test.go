@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 )
 
-// cpu returns the processor time this process has used.
-func cpu() time.Duration {
+// cpuTime returns the CPU time this process has used.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
@@ -31,8 +31,8 @@ func BenchmarkCall(b *testing.B) {
 		{"c=1", 1, 1, 128}, {"c=64", 64, 1, 128}, {"c=64/2conns", 64, 2, 128}, {"c=8/64KiB", 8, 1, 64 << 10},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			addr, _ := serve(b, ServerConfig{}, Handle(echo, echoHandler))
-			measure(b, newPool(b, PoolConfig{ConnsPerServer: c.conns}), addr, c.callers, c.size)
+			addr, _ := startServer(b, ServerConfig{}, Handle(echo, echoHandler))
+			benchmarkEcho(b, newPool(b, PoolConfig{ConnsPerServer: c.conns}), addr, c.callers, c.size)
 		})
 	}
 }
@@ -45,24 +45,24 @@ func BenchmarkCallAtThePort(b *testing.B) {
 			var own *tlsconf.Store
 			var cfg PoolConfig
 			if secure {
-				own = newPKI(b).store(slog.New(slog.DiscardHandler), nil)
-				cfg.Dial = own.Dialer(tlsconf.ProtocolRPC, tcp)
+				own = newPKI(b).newTLSStore(slog.New(slog.DiscardHandler), nil)
+				cfg.Dial = own.Dialer(tlsconf.ProtocolRPC, dialTCP)
 			}
 			p := startPort(b, own, slog.New(slog.DiscardHandler), nil)
-			measure(b, newPool(b, cfg), p.addr, 64, 128)
+			benchmarkEcho(b, newPool(b, cfg), p.addr, 64, 128)
 		})
 	}
 }
 
-// measure divides b.N echoes of size bytes among the callers.
-func measure(b *testing.B, p *Pool, addr string, callers, size int) {
-	req := &note{ID: 1, Body: make([]byte, size)}
+// benchmarkEcho divides b.N echoes of size bytes among the callers.
+func benchmarkEcho(b *testing.B, p *Pool, addr string, callers, size int) {
+	req := &testMessage{ID: 1, Body: make([]byte, size)}
 	if _, err := Call(b.Context(), p, addr, echo, req); err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
 	b.ResetTimer()
-	before := cpu()
+	before := cpuTime()
 	var wg sync.WaitGroup
 	for i := range callers {
 		wg.Go(func() {
@@ -75,5 +75,5 @@ func measure(b *testing.B, p *Pool, addr string, callers, size int) {
 		})
 	}
 	wg.Wait()
-	b.ReportMetric(float64((cpu()-before).Microseconds())/float64(b.N), "cpu-µs/op")
+	b.ReportMetric(float64((cpuTime()-before).Microseconds())/float64(b.N), "cpu-µs/op")
 }

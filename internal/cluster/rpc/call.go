@@ -16,17 +16,16 @@ type callInfo struct {
 	waits      bool
 }
 
-// Call calls m on the server at addr (host:port) and returns the answer. It blocks until the answer
-// arrives, ctx ends, or the connection fails. It never retries. req must not be changed before Call
-// returns.
+// Call calls m on the server at addr (host:port) and returns the response. It blocks until the response arrives, ctx is
+// done, or the connection fails. It never retries. req must not be changed before Call returns.
 //
 // An error has the kind that the handler gave it, or one of these:
 //
 //   - failure.Unavailable: the call was certainly not run, or it is a read.
-//   - failure.OutcomeUnknown: m.Write is set, and the request may have been sent, but no answer
-//     arrived; also if ctx ended.
+//   - failure.OutcomeUnknown: m.Write is set, and the request may have been sent, but no response
+//     arrived; also if ctx is done.
 //   - failure.Timeout: the deadline of a read has passed.
-//   - failure.TooLarge: the request or the answer is above a limit.
+//   - failure.TooLarge: the request or the response exceeds a limit.
 //   - failure.Unsupported: the server does not know m.
 func Call[Req, Resp any, PReq interface {
 	*Req
@@ -47,13 +46,13 @@ func Call[Req, Resp any, PReq interface {
 
 func (p *Pool) invoke(ctx context.Context, c callInfo, req, resp codec.Message) error {
 	p.cfg.Metrics.Calls.Inc()
-	n, err := p.conn(c.addr)
+	n, err := p.connFor(c.addr)
 	switch {
 	case err != nil:
 	case c.waits:
-		err = n.callAlone(ctx, c, req, resp)
+		err = n.callUnary(ctx, c, req, resp)
 	default:
-		err = n.call(ctx, c, req, resp)
+		err = n.callOnStream(ctx, c, req, resp)
 	}
 	if err != nil {
 		p.cfg.Metrics.Failed.Inc()
@@ -61,8 +60,8 @@ func (p *Pool) invoke(ctx context.Context, c callInfo, req, resp codec.Message) 
 	return err
 }
 
-// callAlone calls a method on a gRPC stream of its own.
-func (n *connection) callAlone(ctx context.Context, c callInfo, req, resp codec.Message) error {
+// callUnary makes a unary gRPC call, which has a stream of its own.
+func (n *connection) callUnary(ctx context.Context, c callInfo, req, resp codec.Message) error {
 	// gRPC sets the peer once the last attempt has a stream on a connection, that is, once
 	// its header is queued for sending. gRPC itself retries a stream that the server refused
 	// without processing it.

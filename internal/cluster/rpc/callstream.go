@@ -16,92 +16,92 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Opening and closing a gRPC stream takes three quarters of the processor time of a small call
-// (BenchmarkCall). A call stream therefore carries many calls of one method, one after the other. If a
-// call fails or is cancelled, its stream is closed, which also cancels the call on the server.
+// Opening and closing a gRPC stream takes three quarters of the CPU time of a small call (BenchmarkCall). A call stream
+// therefore carries many calls of one method, one after the other. If a call fails or is canceled, its stream is
+// closed, which also cancels the call on the server.
 
-// callStreams is the service name in the HTTP/2 path of call streams.
-const callStreams = serviceName + ".calls"
+// callStreamService is the service name in the HTTP/2 path of call streams.
+const callStreamService = serviceName + ".calls"
 
-// idleTime is how long a call stream without calls stays open. It needs some KiB on both sides.
-const idleTime = time.Second
+// streamIdleTimeout is how long a call stream without calls stays open. It needs some KiB on both sides.
+const streamIdleTimeout = time.Second
 
 // callStream is the caller's side of a call stream. It has one call at a time.
 type callStream struct {
 	grpc.ClientStream
-	close context.CancelFunc
-	used  time.Time // the end of its last call
+	close    context.CancelFunc
+	lastUsed time.Time // when its last call returned
 }
 
 // connection is an HTTP/2 connection with its idle call streams.
 type connection struct {
 	*grpc.ClientConn
-	large *semaphore.Weighted // bytes of large requests in flight, up to poolBytes
+	largeRequestBytes *semaphore.Weighted // bytes of large requests in flight, up to maxPoolBytes
 
 	mu       sync.Mutex
-	idle     map[string][]*callStream // by method, the last used one at the end
-	sweeping bool                     // a timer will call sweep
+	idle     map[string][]*callStream // by method, most recently used last
+	sweeping bool                     // a timer will call closeIdleStreams
 }
 
-// call calls a method on a call stream.
-func (n *connection) call(ctx context.Context, c callInfo, req, resp codec.Message) error {
+// callOnStream calls a method on a call stream.
+func (n *connection) callOnStream(ctx context.Context, c callInfo, req, resp codec.Message) error {
 	if err := ctx.Err(); err != nil { // an idle stream would send req before it is closed
 		return fromStatus(ctx, c, status.FromContextError(err).Err(), false)
 	}
-	if size := min(int64(req.Msgsize()), poolBytes); size > largeRequest {
-		if err := n.large.Acquire(ctx, size); err != nil {
+	if size := min(int64(req.Msgsize()), maxPoolBytes); size > largeRequestSize {
+		if err := n.largeRequestBytes.Acquire(ctx, size); err != nil {
 			return fromStatus(ctx, c, status.FromContextError(err).Err(), false)
 		}
-		defer n.large.Release(size)
+		defer n.largeRequestBytes.Release(size)
 	}
 	timed := &timedRequest{Message: req}
-	if end, ok := ctx.Deadline(); ok {
-		timed.Left = max(time.Until(end), 1)
+	if deadline, ok := ctx.Deadline(); ok {
+		timed.Left = max(time.Until(deadline), 1)
 	}
 	for {
-		s := n.take(c.name)
+		s := n.takeIdleStream(c.name)
 		reused := s != nil
 		if !reused {
 			var err error
-			if s, err = n.open(ctx, c.name); err != nil {
+			if s, err = n.openCallStream(ctx, c.name); err != nil {
 				return fromStatus(ctx, c, err, false)
 			}
 		}
 		stop := context.AfterFunc(ctx, s.close)
-		sent, err := s.exchange(timed, resp)
+		sent, err := s.roundTrip(timed, resp)
 		if stop() && err == nil {
-			n.put(c.name, s)
+			n.putIdleStream(c.name, s)
 			return nil
 		}
 		s.close()
 		if err == nil {
-			return nil // ctx ended after the response had arrived
+			return nil // ctx was canceled after the response had arrived
 		}
-		if unimplemented(err) {
-			return n.callAlone(ctx, c, req, resp) // an older server has no call streams
+		if isUnimplemented(err) {
+			return n.callUnary(ctx, c, req, resp) // an older server has no call streams
 		}
 		if sent || !reused || ctx.Err() != nil {
 			return fromStatus(ctx, c, err, sent)
 		}
-		// The stream has ended since its last call, for instance because the server was restarted.
+		// The stream was closed since its last call, for instance because the server was restarted.
 	}
 }
 
-// open opens a call stream. It fails if ctx ends before.
-func (n *connection) open(ctx context.Context, method string) (*callStream, error) {
-	life, end := context.WithCancel(context.Background())
-	stop := context.AfterFunc(ctx, end)
+// openCallStream opens a call stream. It fails if ctx is done first.
+func (n *connection) openCallStream(ctx context.Context, method string) (*callStream, error) {
+	streamCtx, cancel := context.WithCancel(context.Background())
+	stop := context.AfterFunc(ctx, cancel)
 	defer stop()
-	s, err := n.NewStream(life, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+callStreams+"/"+method)
+	s, err := n.NewStream(streamCtx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+callStreamService+"/"+method)
 	if err != nil {
-		end()
+		cancel()
 		return nil, err
 	}
-	return &callStream{ClientStream: s, close: end}, nil
+	return &callStream{ClientStream: s, close: cancel}, nil
 }
 
-// exchange sends req and waits for resp. It returns whether any part of req may have been sent.
-func (s *callStream) exchange(req, resp codec.Message) (sent bool, err error) {
+// roundTrip sends req and waits for resp. It returns whether any part of req may have been sent.
+func (s *callStream) roundTrip(req, resp codec.Message) (sent bool, err error) {
 	if err := s.SendMsg(req); err != nil {
 		if errors.Is(err, io.EOF) {
 			err = s.RecvMsg(resp) // returns the reason
@@ -111,8 +111,8 @@ func (s *callStream) exchange(req, resp codec.Message) (sent bool, err error) {
 	return true, s.RecvMsg(resp)
 }
 
-// take returns the idle call stream of the method that was used last, or nil.
-func (n *connection) take(method string) *callStream {
+// takeIdleStream returns the method's most recently used idle call stream, or nil.
+func (n *connection) takeIdleStream(method string) *callStream {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	idle := n.idle[method]
@@ -124,9 +124,9 @@ func (n *connection) take(method string) *callStream {
 	return s
 }
 
-// put keeps s for the next call of the method.
-func (n *connection) put(method string, s *callStream) {
-	s.used = time.Now()
+// putIdleStream keeps s for the next call of the method.
+func (n *connection) putIdleStream(method string, s *callStream) {
+	s.lastUsed = time.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.idle == nil {
@@ -135,17 +135,17 @@ func (n *connection) put(method string, s *callStream) {
 	n.idle[method] = append(n.idle[method], s)
 	if !n.sweeping {
 		n.sweeping = true
-		time.AfterFunc(idleTime, n.sweep)
+		time.AfterFunc(streamIdleTimeout, n.closeIdleStreams)
 	}
 }
 
-// sweep closes the call streams that were not used for idleTime.
-func (n *connection) sweep() {
+// closeIdleStreams closes the call streams that were not used for streamIdleTimeout.
+func (n *connection) closeIdleStreams() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for method, idle := range n.idle {
 		idle = slices.DeleteFunc(idle, func(s *callStream) bool {
-			unused := time.Since(s.used) >= idleTime
+			unused := time.Since(s.lastUsed) >= streamIdleTimeout
 			if unused {
 				s.close()
 			}
@@ -158,7 +158,7 @@ func (n *connection) sweep() {
 	}
 	n.sweeping = len(n.idle) > 0
 	if n.sweeping {
-		time.AfterFunc(idleTime, n.sweep)
+		time.AfterFunc(streamIdleTimeout, n.closeIdleStreams)
 	}
 }
 
@@ -193,8 +193,8 @@ func (r *timedRequest) UnmarshalMsg(b []byte) ([]byte, error) {
 	return r.Message.UnmarshalMsg(b)
 }
 
-// within returns the context of the call, which ends before ctx if the caller has a deadline.
-func (r *timedRequest) within(ctx context.Context) (context.Context, context.CancelFunc) {
+// withCallerTimeout returns the context of the call: ctx with the caller's deadline, if there is one.
+func (r *timedRequest) withCallerTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if r.Left == 0 {
 		return context.WithCancel(ctx)
 	}
@@ -207,13 +207,13 @@ func (r Registration) callStreamDesc(s *Server) grpc.StreamDesc {
 		StreamName:    r.name,
 		ServerStreams: true,
 		ClientStreams: true,
-		Handler:       func(_ any, stream grpc.ServerStream) error { return s.answerCalls(r, stream) },
+		Handler:       func(_ any, stream grpc.ServerStream) error { return s.serveCallStream(r, stream) },
 	}
 }
 
-// answerCalls answers the calls on a call stream until the caller closes it, a call fails, or the server
-// stops. A stopping server finishes the current call and runs no further one.
-func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
+// serveCallStream serves the calls on a call stream until the caller closes it, a call fails, or the server stops. A
+// stopping server finishes the current call and runs no further one.
+func (s *Server) serveCallStream(r Registration, stream grpc.ServerStream) error {
 	conn, err := s.admitStream(stream.Context(), r)
 	if err != nil {
 		return err
@@ -221,14 +221,14 @@ func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
 	defer conn.closeStream()
 	var busy sync.Mutex // held during a call
 	var stopped bool    // guarded by busy
-	ended := make(chan error, 1)
-	// gRPC can only end a stream by the return of its handler, and that also ends RecvMsg.
-	s.answering.Go(func() {
+	done := make(chan error, 1)
+	// gRPC closes a stream only when its handler returns, which also unblocks RecvMsg.
+	s.callStreamWorkers.Go(func() {
 		for {
-			req := &timedRequest{Message: r.request()}
+			req := &timedRequest{Message: r.newRequest()}
 			sized := &sizedRequest{Message: req}
 			if err := stream.RecvMsg(sized); err != nil {
-				ended <- nil // the caller has closed the stream, or gRPC has sent it the error
+				done <- nil // the caller has closed the stream, or gRPC has sent it the error
 				return
 			}
 			busy.Lock()
@@ -236,10 +236,10 @@ func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
 				busy.Unlock()
 				return
 			}
-			err := s.answerTimed(r, stream, req)
-			conn.release(sized)
+			err := s.serveTimedCall(r, stream, req)
+			conn.releaseBytes(sized)
 			if err != nil {
-				ended <- err
+				done <- err
 			}
 			busy.Unlock()
 			if err != nil {
@@ -248,7 +248,7 @@ func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
 		}
 	})
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
 	case <-s.stopping:
 	}
@@ -256,18 +256,18 @@ func (s *Server) answerCalls(r Registration, stream grpc.ServerStream) error {
 	defer busy.Unlock()
 	stopped = true
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
 	default:
 		return toStatus(failure.Newf(failure.Unavailable, "%s: the server is stopping", r.name))
 	}
 }
 
-// answerTimed answers one call on a call stream.
-func (s *Server) answerTimed(r Registration, stream grpc.ServerStream, req *timedRequest) error {
-	ctx, cancel := req.within(stream.Context())
+// serveTimedCall serves one call on a call stream.
+func (s *Server) serveTimedCall(r Registration, stream grpc.ServerStream, req *timedRequest) error {
+	ctx, cancel := req.withCallerTimeout(stream.Context())
 	defer cancel()
-	resp, err := s.answer(ctx, r, req.Message)
+	resp, err := s.runHandler(ctx, r, req.Message)
 	if err != nil {
 		return err
 	}

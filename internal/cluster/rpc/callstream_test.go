@@ -13,10 +13,10 @@ import (
 	"google.golang.org/grpc"
 )
 
-// idleStreams returns the number of idle call streams to addr.
-func idleStreams(t *testing.T, p *Pool, addr string) int {
+// countIdleStreams returns the number of idle call streams to addr.
+func countIdleStreams(t *testing.T, p *Pool, addr string) int {
 	t.Helper()
-	n, err := p.conn(addr)
+	n, err := p.connFor(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func idleStreams(t *testing.T, p *Pool, addr string) int {
 }
 
 func TestCallStreamsAreReused(t *testing.T) {
-	addr, _ := serve(t, ServerConfig{}, Handle(echo, func(_ context.Context, n *note) (*note, error) {
+	addr, _ := startServer(t, ServerConfig{}, Handle(echo, func(_ context.Context, n *testMessage) (*testMessage, error) {
 		if n.ID == 0 {
 			return nil, failure.New(failure.Invalid, "no id")
 		}
@@ -38,7 +38,7 @@ func TestCallStreamsAreReused(t *testing.T) {
 	}))
 	p := newPool(t, PoolConfig{})
 	call := func(id uint64) error {
-		got, err := Call(t.Context(), p, addr, echo, &note{ID: id})
+		got, err := Call(t.Context(), p, addr, echo, &testMessage{ID: id})
 		if err == nil && got.ID != id {
 			t.Errorf("the response to %d is %d", id, got.ID)
 		}
@@ -49,7 +49,7 @@ func TestCallStreamsAreReused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := idleStreams(t, p, addr); got > 1 {
+	if got := countIdleStreams(t, p, addr); got > 1 {
 		t.Errorf("10 calls, one after the other, left %d streams, want 1", got)
 	}
 	var callers sync.WaitGroup
@@ -63,7 +63,7 @@ func TestCallStreamsAreReused(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	if got := idleStreams(t, p, addr); got > 20 {
+	if got := countIdleStreams(t, p, addr); got > 20 {
 		t.Errorf("20 callers left %d streams, want at most 20", got)
 	}
 	if err := call(0); !failure.Is(err, failure.Invalid) {
@@ -86,41 +86,41 @@ func TestUnusedCallStreamsAreClosed(t *testing.T) {
 		start := time.Now()
 		put := func(name string) *callStream {
 			s := &callStream{close: func() { closed[name] = time.Since(start) }}
-			n.put("test.echo", s)
+			n.putIdleStream("test.echo", s)
 			return s
 		}
 		put("unused")
 		busy := put("busy")
 		for range 50 {
-			time.Sleep(idleTime / 10)
-			if got := n.take("test.echo"); got != busy {
+			time.Sleep(streamIdleTimeout / 10)
+			if got := n.takeIdleStream("test.echo"); got != busy {
 				t.Fatal("the stream that was used last is not taken first")
 			}
-			n.put("test.echo", busy)
+			n.putIdleStream("test.echo", busy)
 		}
 		got := now()
-		if at, ok := got["unused"]; len(got) != 1 || !ok || at > 2*idleTime {
-			t.Errorf("closed: %v, want only the unused stream, within %v", got, 2*idleTime)
+		if at, ok := got["unused"]; len(got) != 1 || !ok || at > 2*streamIdleTimeout {
+			t.Errorf("closed: %v, want only the unused stream, within %v", got, 2*streamIdleTimeout)
 		}
-		time.Sleep(2 * idleTime)
+		time.Sleep(2 * streamIdleTimeout)
 		synctest.Wait()
-		if got := now(); len(got) != 2 || n.take("test.echo") != nil {
+		if got := now(); len(got) != 2 || n.takeIdleStream("test.echo") != nil {
 			t.Errorf("closed after a pause: %v, want both", got)
 		}
 	})
 }
 
-// A stopping server ends idle call streams. Otherwise its stop would last until the drain timeout, and it
-// would be unknown whether a write that was sent meanwhile was applied.
-func TestServerStopEndsIdleCallStreams(t *testing.T) {
-	addr, stop := serve(t, ServerConfig{DrainTimeout: time.Hour}, Handle(echoWrite, echoHandler))
+// A stopping server closes idle call streams. Otherwise its stop would last until the drain timeout, and it would be
+// unknown whether a write that was sent meanwhile was applied.
+func TestServerStopClosesIdleCallStreams(t *testing.T) {
+	addr, stop := startServer(t, ServerConfig{DrainTimeout: time.Hour}, Handle(echoWrite, echoHandler))
 	p := newPool(t, PoolConfig{})
 	var callers sync.WaitGroup
 	called := make(chan struct{}, 8)
 	for range cap(called) {
 		callers.Go(func() {
 			for i := 0; ; i++ {
-				_, err := Call(t.Context(), p, addr, echoWrite, &note{ID: 1})
+				_, err := Call(t.Context(), p, addr, echoWrite, &testMessage{ID: 1})
 				if err != nil {
 					if !failure.Is(err, failure.Unavailable) {
 						t.Errorf("a write to a stopping server: %v (%v), want Unavailable", err, failure.KindOf(err))
@@ -142,43 +142,43 @@ func TestServerStopEndsIdleCallStreams(t *testing.T) {
 
 // During an upgrade, agents call servers of a version that has no call streams.
 func TestCallsReachAServerWithoutCallStreams(t *testing.T) {
-	s, err := NewServer(ServerConfig{Listener: listen(t)})
+	s, err := NewServer(ServerConfig{Listener: listenLoopback(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.grpc = grpc.NewServer(serverOptions(s.cfg)...)
-	methods := []grpc.MethodDesc{Handle(echoWrite, echoHandler).desc(s)}
+	methods := []grpc.MethodDesc{Handle(echoWrite, echoHandler).methodDesc(s)}
 	s.grpc.RegisterService(&grpc.ServiceDesc{ServiceName: serviceName, Methods: methods}, nil)
-	run(t, s.Run)
-	got, err := Call(t.Context(), newPool(t, PoolConfig{}), s.cfg.Listener.Addr().String(), echoWrite, &note{ID: 7})
+	startComponent(t, s.Run)
+	got, err := Call(t.Context(), newPool(t, PoolConfig{}), s.cfg.Listener.Addr().String(), echoWrite, &testMessage{ID: 7})
 	if err != nil || got.ID != 7 {
 		t.Errorf("echo of id 7 = %+v, %v, want id 7", got, err)
 	}
 }
 
-func TestWriteThatIsRefusedAsUnsupportedRunsOnce(t *testing.T) {
+func TestWriteRejectedAsUnsupportedRunsOnce(t *testing.T) {
 	var runs atomic.Int32
-	addr, _ := serve(t, ServerConfig{}, Handle(echoWrite, func(context.Context, *note) (*note, error) {
+	addr, _ := startServer(t, ServerConfig{}, Handle(echoWrite, func(context.Context, *testMessage) (*testMessage, error) {
 		runs.Add(1)
 		return nil, failure.New(failure.Unsupported, "unknown command")
 	}))
-	_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echoWrite, &note{})
+	_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echoWrite, &testMessage{})
 	if !failure.Is(err, failure.Unsupported) || runs.Load() != 1 {
 		t.Errorf("got %v after %d runs of the handler, want Unsupported after 1", err, runs.Load())
 	}
 }
 
-func TestWriteIsNotSentAfterItsContextHasEnded(t *testing.T) {
-	onBothStreams(t, echoWrite, func(t *testing.T, m Method[note, note]) {
-		addr, _ := serve(t, ServerConfig{}, Handle(m, echoHandler))
+func TestWriteIsNotSentAfterCancellation(t *testing.T) {
+	onBothStreams(t, echoWrite, func(t *testing.T, m Method[testMessage, testMessage]) {
+		addr, _ := startServer(t, ServerConfig{}, Handle(m, echoHandler))
 		p := newPool(t, PoolConfig{})
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		for range 20 {
-			if _, err := Call(t.Context(), p, addr, m, &note{}); err != nil { // leaves an idle stream
+			if _, err := Call(t.Context(), p, addr, m, &testMessage{}); err != nil { // leaves an idle stream
 				t.Fatal(err)
 			}
-			if _, err := Call(ended, p, addr, m, &note{}); !failure.Is(err, failure.Timeout) {
+			if _, err := Call(ended, p, addr, m, &testMessage{}); !failure.Is(err, failure.Timeout) {
 				t.Fatalf("write with a cancelled context = %v (%v), want Timeout", err, failure.KindOf(err))
 			}
 		}

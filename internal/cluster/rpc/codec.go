@@ -106,8 +106,8 @@ func (c wireCodec) Unmarshal(data mem.BufferSlice, v any) error {
 // pool it does not clear buffers, because the encoding overwrites every byte.
 type bufferPool struct{ tiers [6]sync.Pool }
 
-// tier returns the smallest tier whose buffers have at least n bytes.
-func tier(n int) (index, size int) {
+// tierForSize returns the smallest tier whose buffers have at least n bytes.
+func tierForSize(n int) (index, size int) {
 	size = minPooled
 	for size < n {
 		size *= 4
@@ -122,7 +122,7 @@ func (p *bufferPool) Get(n int) *[]byte {
 		b := make([]byte, n)
 		return &b
 	}
-	i, size := tier(n)
+	i, size := tierForSize(n)
 	if b, ok := p.tiers[i].Get().(*[]byte); ok {
 		*b = (*b)[:n]
 		return b
@@ -137,7 +137,7 @@ func (p *bufferPool) Put(b *[]byte) {
 	if c < minPooled || c > maxPooled {
 		return
 	}
-	i, size := tier(c)
+	i, size := tierForSize(c)
 	if size > c {
 		i-- // append made a buffer with a size between two tiers
 	}

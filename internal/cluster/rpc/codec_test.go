@@ -33,18 +33,18 @@ func TestPooledBuffersAreLargeEnough(t *testing.T) {
 	}
 }
 
-func TestDamagedBodiesAreErrors(t *testing.T) {
-	good, err := (&note{ID: 1, Body: []byte("x")}).MarshalMsg(nil)
+func TestCorruptBodiesAreErrors(t *testing.T) {
+	good, err := (&testMessage{ID: 1, Body: []byte("x")}).MarshalMsg(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := newCodec()
 	for n := range good {
-		if err := c.Unmarshal(sliceOf(good[:n]), new(note)); !failure.Is(err, failure.Invalid) {
+		if err := c.Unmarshal(newBufferSlice(good[:n]), new(testMessage)); !failure.Is(err, failure.Invalid) {
 			t.Errorf("cut to %d bytes: %v", n, err)
 		}
 	}
-	if err := c.Unmarshal(sliceOf(append(good, 0)), new(note)); !failure.Is(err, failure.Invalid) {
+	if err := c.Unmarshal(newBufferSlice(append(good, 0)), new(testMessage)); !failure.Is(err, failure.Invalid) {
 		t.Errorf("with a byte more: %v", err)
 	}
 	if _, err := c.Marshal("text"); err == nil {

@@ -15,22 +15,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// A connection between agents begins with a hello: the identity of the dialling agent, its cluster,
-// and the server that it wants to reach. The other side answers with its own identity, or with the
-// reason why it refuses. Versions without hellos close such a connection at once.
+// A connection between agents begins with a hello: the identity of the dialing agent, its cluster, and the server that
+// it wants to reach. The other side responds with its own identity, or with the reason why it rejects the connection.
+// Versions without hellos close such a connection immediately.
 //
-//	dialler:  0x02, length (2 bytes, big endian), hello as JSON
-//	listener: length, answer as JSON
-//	dialler:  Raft's messages, or the HTTP/2 preface, which the listener sends on a reverse connection
+//
+//	dialer:   0x02, length (2 bytes, big endian), hello as JSON
+//	listener: length, response as JSON
+//	dialer:   Raft's messages, or the HTTP/2 preface, which the listener sends on a reverse connection
 
 // firstByteHello begins a hello.
 const firstByteHello = 0x02
 
-// maxHelloBytes is the largest size of a hello and of its answer.
+// maxHelloBytes is the maximum size of a hello and of its response.
 const maxHelloBytes = 4096
 
-// Identity has the identity of this agent and accepts those of others. Servers use an
-// identity.Store.
+// Identity provides this agent's identity and checks those of others. Servers use an identity.Store.
 type Identity interface {
 	// Hello returns the identity of this agent.
 	Hello() identity.Peer
@@ -44,17 +44,17 @@ type Identity interface {
 type hello struct {
 	identity.Peer
 	Speaks byte `json:"speaks"` // firstByteRaft, firstByteGRPC or firstByteReverse
-	Node        // the dialler of a reverse connection
+	Node        // the dialer of a reverse connection
 }
 
-type answer struct {
+type helloResponse struct {
 	identity.Peer
 	Refused string `json:"refused,omitempty"`
 }
 
-// RefusedError is the error for a connection that the other side refused because of this agent's
-// identity. Its kind is failure.Conflict.
-type RefusedError struct {
+// RejectedError is the error for a connection that the other side rejected because of this agent's identity. Its kind
+// is failure.Conflict.
+type RejectedError struct {
 	Addr   string
 	Peer   identity.Peer // the other side
 	Reason string
@@ -63,45 +63,45 @@ type RefusedError struct {
 }
 
 // Error implements error.
-func (e *RefusedError) Error() string { return e.Addr + " refused the connection: " + e.Reason }
+func (e *RejectedError) Error() string { return e.Addr + " refused the connection: " + e.Reason }
 
-// errNoHello is the error for a connection that ended before its hello was answered.
-type errNoHello struct{ err error }
+// noHelloError is the error for a connection that was closed before the response to its hello.
+type noHelloError struct{ err error }
 
-func (e *errNoHello) Error() string {
+func (e *noHelloError) Error() string {
 	return fmt.Sprintf("connection closed before the other side identified itself: %v", e.err)
 }
-func (e *errNoHello) Unwrap() error { return e.err }
+func (e *noHelloError) Unwrap() error { return e.err }
 
-// greet opens a connection to addr for a protocol and sends a hello. speaks is the first byte of
-// the protocol. want is the server to reach; empty means any. If the server's version does not know
-// hellos, greet connects again without one, unless all servers of this agent's cluster know them.
-func greet(ctx context.Context, dial Dialer, id Identity, speaks byte, want, addr string) (net.Conn, error) {
+// dialWithHello opens a connection to addr and sends a hello. protocol is the protocol's first byte. wantServer is the
+// server to reach; empty means any. If the server's version does not know hellos, it connects again without one, unless
+// all servers of this agent's cluster know them.
+func dialWithHello(ctx context.Context, dial Dialer, id Identity, protocol byte, wantServer, addr string) (net.Conn, error) {
 	if id == nil {
-		return dialUnnamed(ctx, dial, speaks, addr)
+		return dialWithoutHello(ctx, dial, protocol, addr)
 	}
 	c, err := dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	me := id.Hello()
-	me.Want = want
-	err = sayHello(ctx, c, hello{Peer: me, Speaks: speaks}, addr)
+	local := id.Hello()
+	local.Want = wantServer
+	err = exchangeHello(ctx, c, hello{Peer: local, Speaks: protocol}, addr)
 	if err == nil {
 		return c, nil
 	}
 	_ = c.Close() // the error that matters is err
-	if ended := new(errNoHello); !errors.As(err, &ended) || me.Strict || ctx.Err() != nil {
+	if noHello := new(noHelloError); !errors.As(err, &noHello) || local.Strict || ctx.Err() != nil {
 		return nil, err
 	}
-	return dialUnnamed(ctx, dial, speaks, addr)
+	return dialWithoutHello(ctx, dial, protocol, addr)
 }
 
-// dialUnnamed opens a connection without a hello, for older versions: a connection for Raft begins
+// dialWithoutHello opens a connection without a hello, for older versions: a connection for Raft begins
 // with Raft's byte, one for gRPC with the HTTP/2 preface.
-func dialUnnamed(ctx context.Context, dial Dialer, speaks byte, addr string) (net.Conn, error) {
+func dialWithoutHello(ctx context.Context, dial Dialer, protocol byte, addr string) (net.Conn, error) {
 	c, err := dial(ctx, addr)
-	if err != nil || speaks != firstByteRaft {
+	if err != nil || protocol != firstByteRaft {
 		return c, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
@@ -112,20 +112,20 @@ func dialUnnamed(ctx context.Context, dial Dialer, speaks byte, addr string) (ne
 	return c, nil
 }
 
-func sayHello(ctx context.Context, c net.Conn, h hello, addr string) error {
-	// The exchange ends when ctx is cancelled, also if ctx has no deadline.
+func exchangeHello(ctx context.Context, c net.Conn, h hello, addr string) error {
+	// The exchange is aborted when ctx is canceled, even if ctx has no deadline.
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	if err := writeJSON(c, []byte{firstByteHello}, h); err != nil {
-		return &errNoHello{err}
+		return &noHelloError{err}
 	}
-	var a answer
+	var a helloResponse
 	if err := readJSON(c, &a); err != nil {
-		return &errNoHello{err}
+		return &noHelloError{err}
 	}
 	if a.Refused != "" {
 		other := h.Datacenter == "" && h.Cluster != "" && a.Cluster != "" && a.Cluster != h.Cluster
-		return failure.Wrap(failure.Conflict, &RefusedError{Addr: addr, Peer: a.Peer, Reason: a.Refused, OtherCluster: other})
+		return failure.Wrap(failure.Conflict, &RejectedError{Addr: addr, Peer: a.Peer, Reason: a.Refused, OtherCluster: other})
 	}
 	if !stop() {
 		return ctx.Err() // the deadline may have been set to the past
@@ -133,13 +133,13 @@ func sayHello(ctx context.Context, c net.Conn, h hello, addr string) error {
 	return nil
 }
 
-// answerHello reads a hello after its first byte, and answers it. cert is the certificate of the other
-// side, and announced its protocol in the TLS handshake.
-func (m *Mux) answerHello(c net.Conn, cert tlsconf.Peer, announced string) (h hello, err error) {
+// handleHello reads a hello after its first byte, and responds to it. cert is the peer's certificate, and announced its
+// ALPN protocol.
+func (m *Mux) handleHello(c net.Conn, cert tlsconf.Peer, announced string) (h hello, err error) {
 	if err := readJSON(c, &h); err != nil {
 		return h, fmt.Errorf("hello: %w", err)
 	}
-	a := answer{}
+	a := helloResponse{}
 	err = checkProtocol(h.Speaks, announced, cert)
 	if err == nil && m.cfg.Identity != nil {
 		a.Peer = m.cfg.Identity.Hello()
@@ -151,11 +151,11 @@ func (m *Mux) answerHello(c net.Conn, cert tlsconf.Peer, announced string) (h he
 		}
 	}
 	if err == nil && h.Speaks == firstByteReverse {
-		err = checkReverse(h, cert)
+		err = checkReverseHello(h, cert)
 	}
 	if err != nil {
 		a.Refused = err.Error()
-		return h, errors.Join(&refusal{err}, writeJSON(c, nil, a))
+		return h, errors.Join(&rejection{err}, writeJSON(c, nil, a))
 	}
 	return h, writeJSON(c, nil, a)
 }

@@ -5,13 +5,13 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// note is the message in the tests of this package. Its methods are like those that msgp generates.
-type note struct {
+// testMessage is the message in the tests of this package. Its methods are like those that msgp generates.
+type testMessage struct {
 	ID   uint64
 	Body []byte
 }
 
-func (n *note) MarshalMsg(b []byte) ([]byte, error) {
+func (n *testMessage) MarshalMsg(b []byte) ([]byte, error) {
 	b = msgp.AppendMapHeader(b, 2)
 	b = msgp.AppendString(b, "i")
 	b = msgp.AppendUint64(b, n.ID)
@@ -19,7 +19,7 @@ func (n *note) MarshalMsg(b []byte) ([]byte, error) {
 	return msgp.AppendBytes(b, n.Body), nil
 }
 
-func (n *note) UnmarshalMsg(b []byte) ([]byte, error) {
+func (n *testMessage) UnmarshalMsg(b []byte) ([]byte, error) {
 	fields, b, err := msgp.ReadMapHeaderBytes(b)
 	for ; err == nil && fields > 0; fields-- {
 		var field []byte
@@ -38,6 +38,6 @@ func (n *note) UnmarshalMsg(b []byte) ([]byte, error) {
 	return b, err
 }
 
-func (n *note) Msgsize() int { return 32 + len(n.Body) }
+func (n *testMessage) Msgsize() int { return 32 + len(n.Body) }
 
-func sliceOf(b []byte) mem.BufferSlice { return mem.BufferSlice{mem.SliceBuffer(b)} }
+func newBufferSlice(b []byte) mem.BufferSlice { return mem.BufferSlice{mem.SliceBuffer(b)} }

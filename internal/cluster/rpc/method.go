@@ -17,36 +17,35 @@ const serviceName = "ctl.v1"
 // Method is the name of a call and the types of its request and response. It is a value, so a
 // caller may copy it and change Write for one call.
 type Method[Req, Resp any] struct {
-	// Name is noun.verb, for instance "kv.apply". A name is never reused with other types.
+	// Name is resource.verb, for instance "kv.apply". A name is never reused with other types.
 	Name string
-	// Write marks calls that must not run twice: if the answer is lost, they fail as
-	// failure.OutcomeUnknown.
+	// Write marks calls that must not run twice: if the response is lost, they fail with failure.OutcomeUnknown.
 	Write bool
-	// Callers is who may call the method. The zero value allows only servers.
+	// Callers declares who is allowed to call the method. The zero value allows only servers.
 	Callers Callers
-	// Waits marks calls that may wait for minutes, such as blocking queries. Each has a gRPC stream
-	// of its own, which costs more processor time but less memory than a call stream.
+	// Waits marks calls that may wait for minutes, such as blocking queries. Each has a gRPC stream of its own, which
+	// costs more CPU time but less memory than a call stream.
 	Waits bool
 }
 
 // Registration is a method with its handler, for [NewServer].
 type Registration struct {
-	name    string
-	write   bool
-	callers Callers
-	request func() codec.Message // returns an empty request
-	run     func(context.Context, codec.Message) (codec.Message, error)
-	// For a Stream, stream is set instead of run.
-	stream func(grpc.ServerStream, codec.Message) error
+	name         string
+	write        bool
+	callers      Callers
+	newRequest   func() codec.Message // returns an empty request
+	unaryHandler func(context.Context, codec.Message) (codec.Message, error)
+	// For a Stream, streamHandler is set instead of unaryHandler.
+	streamHandler func(grpc.ServerStream, codec.Message) error
 }
 
 // Name returns the method's name.
 func (r Registration) Name() string { return r.name }
 
-// Handle binds the handler fn to m. Each call runs fn on its own goroutine. The context of fn ends
-// at the caller's deadline, or when the caller cancels the call or the server stops. A nil response
-// stands for the zero Resp. The caller gets the kind and the text of an error. If fn panics, the
-// stack is logged, and the caller gets failure.Internal, or failure.OutcomeUnknown for a write.
+// Handle binds the handler fn to m. Each call runs fn on its own goroutine. fn's context is canceled at the caller's
+// deadline, or when the caller cancels the call or the server stops. A nil response stands for the zero Resp. The
+// caller gets the kind and the text of an error. If fn panics, the stack is logged, and the caller gets
+// failure.Internal, or failure.OutcomeUnknown for a write.
 func Handle[Req, Resp any, PReq interface {
 	*Req
 	codec.Message
@@ -55,11 +54,11 @@ func Handle[Req, Resp any, PReq interface {
 	codec.Message
 }](m Method[Req, Resp], fn func(context.Context, *Req) (*Resp, error)) Registration {
 	return Registration{
-		name:    m.Name,
-		write:   m.Write,
-		callers: m.Callers,
-		request: func() codec.Message { return PReq(new(Req)) },
-		run: func(ctx context.Context, req codec.Message) (codec.Message, error) {
+		name:       m.Name,
+		write:      m.Write,
+		callers:    m.Callers,
+		newRequest: func() codec.Message { return PReq(new(Req)) },
+		unaryHandler: func(ctx context.Context, req codec.Message) (codec.Message, error) {
 			resp, err := fn(ctx, (*Req)(req.(PReq)))
 			if err != nil {
 				return nil, err
@@ -72,8 +71,8 @@ func Handle[Req, Resp any, PReq interface {
 	}
 }
 
-// desc returns gRPC's description of the method, for calls with a stream of their own.
-func (r Registration) desc(s *Server) grpc.MethodDesc {
+// methodDesc returns gRPC's description of the method, for calls with a stream of their own.
+func (r Registration) methodDesc(s *Server) grpc.MethodDesc {
 	return grpc.MethodDesc{
 		MethodName: r.name,
 		Handler: func(_ any, ctx context.Context, dec func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
@@ -81,20 +80,20 @@ func (r Registration) desc(s *Server) grpc.MethodDesc {
 			if err != nil {
 				return nil, err
 			}
-			req := &sizedRequest{Message: r.request()}
-			defer conn.release(req)
+			req := &sizedRequest{Message: r.newRequest()}
+			defer conn.releaseBytes(req)
 			err = dec(req)
 			conn.closeStream() // an agent may have any number of blocking queries; the HTTP API limits them
 			if err != nil {
 				return nil, toStatus(failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err))
 			}
-			return s.answer(ctx, r, req.Message)
+			return s.runHandler(ctx, r, req.Message)
 		},
 	}
 }
 
-// answer runs the handler of r. It counts the call and recovers from panics. The error is a gRPC status.
-func (s *Server) answer(ctx context.Context, r Registration, req codec.Message) (resp codec.Message, err error) {
+// runHandler runs the handler of r. It counts the call and recovers from panics. The error is a gRPC status.
+func (s *Server) runHandler(ctx context.Context, r Registration, req codec.Message) (resp codec.Message, err error) {
 	s.metrics.Requests.Inc()
 	defer func() {
 		if p := recover(); p != nil {
@@ -106,7 +105,7 @@ func (s *Server) answer(ctx context.Context, r Registration, req codec.Message) 
 			err = toStatus(err)
 		}
 	}()
-	return r.run(ctx, req)
+	return r.unaryHandler(ctx, req)
 }
 
 func (r Registration) panicError(p any) error {

@@ -25,7 +25,7 @@ const (
 	firstByteTLS  = 0x16
 )
 
-// Security has the TLS settings of the shared port. A tlsconf.Store implements it.
+// Security provides the TLS settings of the shared port. A tlsconf.Store implements it.
 type Security interface {
 	// Incoming returns the configuration for a TLS connection; nil refuses it.
 	Incoming() *tls.Config
@@ -38,15 +38,15 @@ type Security interface {
 	Journal() *tlsconf.Journal
 }
 
-// plain is the Security of a port without TLS: every caller has all permissions.
-type plain struct{ journal *tlsconf.Journal }
+// noTLS is the Security of a port without TLS: every caller has all permissions.
+type noTLS struct{ journal *tlsconf.Journal }
 
-func (plain) Incoming() *tls.Config                  { return nil }
-func (plain) Required() bool                         { return false }
-func (plain) Peer(*tls.ConnectionState) tlsconf.Peer { return tlsconf.Peer{Server: true} }
-func (p plain) Journal() *tlsconf.Journal            { return p.journal }
+func (noTLS) Incoming() *tls.Config                  { return nil }
+func (noTLS) Required() bool                         { return false }
+func (noTLS) Peer(*tls.ConnectionState) tlsconf.Peer { return tlsconf.Peer{Server: true} }
+func (p noTLS) Journal() *tlsconf.Journal            { return p.journal }
 
-// MuxMetrics has the counters of a mux. Nil counters are ignored.
+// MuxMetrics holds the counters of a mux. Nil counters are ignored.
 type MuxMetrics struct {
 	Accepted Counter // connections accepted
 	Raft     Counter // connections handed to Raft
@@ -65,7 +65,7 @@ type MuxConfig struct {
 	Advertise net.Addr
 	// Dial opens connections for Raft to other servers; nil means TCP without TLS.
 	Dial Dialer
-	// Security has the TLS settings of the port; nil means no TLS.
+	// Security provides the TLS settings of the port; nil means no TLS.
 	Security Security
 	// Identity decides which agents may connect; nil accepts all.
 	Identity Identity
@@ -99,13 +99,13 @@ func (c MuxConfig) withDefaults() MuxConfig {
 		c.MaxSilent = 512
 	}
 	if c.Security == nil {
-		c.Security = plain{tlsconf.NewJournal(c.Logger)}
+		c.Security = noTLS{tlsconf.NewJournal(c.Logger)}
 	}
 	c.Dial = PoolConfig{Dial: c.Dial}.withDefaults().Dial
-	c.Metrics.Accepted = counterOr(c.Metrics.Accepted)
-	c.Metrics.Raft = counterOr(c.Metrics.Raft)
-	c.Metrics.Refused = counterOr(c.Metrics.Refused)
-	c.Metrics.Unknown = counterOr(c.Metrics.Unknown)
+	c.Metrics.Accepted = counterOrNop(c.Metrics.Accepted)
+	c.Metrics.Raft = counterOrNop(c.Metrics.Raft)
+	c.Metrics.Refused = counterOrNop(c.Metrics.Refused)
+	c.Metrics.Unknown = counterOrNop(c.Metrics.Unknown)
 	return c
 }
 
@@ -113,18 +113,18 @@ func (c MuxConfig) withDefaults() MuxConfig {
 // connection, and with TLS also by the protocol that the client announces (ALPN). Raft and gRPC
 // close the connections that they accept.
 type Mux struct {
-	cfg     MuxConfig
-	log     *slog.Logger
-	limiter *connlimit.Limiter
-	silent  chan struct{} // has an element for each connection being classified
-	reserve chan struct{} // the same for connections from servers that do not fit into silent
-	raft    *queue
-	grpc    *queue
-	sign    *queue
-	reverse *queue
+	cfg         MuxConfig
+	log         *slog.Logger
+	limiter     *connlimit.Limiter
+	silentSlots chan struct{} // has an element for each connection whose protocol is not known yet
+	serverSlots chan struct{} // the same for connections from servers that do not fit into silentSlots
+	raft        *connQueue
+	grpc        *connQueue
+	sign        *connQueue
+	reverse     *connQueue
 
 	mu      sync.Mutex
-	pending map[net.Conn]struct{} // connections being classified; the stop closes them
+	pending map[net.Conn]struct{} // connections whose protocol is not known yet; closed on shutdown
 }
 
 // NewMux returns a mux for cfg.Listener. The mux accepts connections in Run.
@@ -134,55 +134,55 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 	}
 	cfg = cfg.withDefaults()
 	return &Mux{
-		cfg:     cfg,
-		log:     cfg.Logger,
-		limiter: connlimit.New(cfg.MaxConnsPerClient),
-		silent:  make(chan struct{}, cfg.MaxSilent),
-		reserve: make(chan struct{}, cfg.MaxSilent),
-		raft:    newQueue(cfg.Advertise),
-		grpc:    newQueue(cfg.Listener.Addr()),
-		sign:    newQueue(cfg.Listener.Addr()),
-		reverse: newQueue(cfg.Listener.Addr()),
-		pending: make(map[net.Conn]struct{}),
+		cfg:         cfg,
+		log:         cfg.Logger,
+		limiter:     connlimit.New(cfg.MaxConnsPerClient),
+		silentSlots: make(chan struct{}, cfg.MaxSilent),
+		serverSlots: make(chan struct{}, cfg.MaxSilent),
+		raft:        newConnQueue(cfg.Advertise),
+		grpc:        newConnQueue(cfg.Listener.Addr()),
+		sign:        newConnQueue(cfg.Listener.Addr()),
+		reverse:     newConnQueue(cfg.Listener.Addr()),
+		pending:     make(map[net.Conn]struct{}),
 	}, nil
 }
 
-// GRPC returns the listener for gRPC connections.
-func (m *Mux) GRPC() net.Listener { return m.grpc }
+// GRPCListener returns the listener for gRPC connections.
+func (m *Mux) GRPCListener() net.Listener { return m.grpc }
 
-// Sign returns the listener for connections of agents that have no certificate and may only request
+// SignListener returns the listener for connections of agents that have no certificate and are only allowed to request
 // one. If Security allows such connections, the caller must accept them.
-func (m *Mux) Sign() net.Listener { return m.sign }
+func (m *Mux) SignListener() net.Listener { return m.sign }
 
 // SetMaxConnsPerClient changes the limit for new connections.
 func (m *Mux) SetMaxConnsPerClient(n int) { m.limiter.SetLimit(n) }
 
-// Run accepts connections until ctx ends or the listener fails. Before it returns, it closes the
-// listener, those for Raft and gRPC, and every connection that neither of them has accepted.
+// Run accepts connections until ctx is canceled or the listener fails. Before it returns, it closes the listener, those
+// for Raft and gRPC, and every connection that neither of them has accepted.
 func (m *Mux) Run(ctx context.Context, ready func()) error {
 	var classifying sync.WaitGroup
 	stop := context.AfterFunc(ctx, func() { m.cfg.Listener.Close() })
 	defer stop()
 	ready()
-	err := m.accept(ctx, &classifying)
+	err := m.acceptLoop(ctx, &classifying)
 	m.cfg.Listener.Close()
 	for _, l := range []net.Listener{m.raft, m.grpc, m.sign, m.reverse} {
 		l.Close()
 	}
 	m.closePending()
 	classifying.Wait()
-	m.raft.discard()
-	m.grpc.discard()
-	m.sign.discard()
-	m.reverse.discard()
+	m.raft.closeUnaccepted()
+	m.grpc.closeUnaccepted()
+	m.sign.closeUnaccepted()
+	m.reverse.closeUnaccepted()
 	if ctx.Err() != nil {
 		return nil
 	}
 	return fmt.Errorf("rpc mux: %w", err)
 }
 
-func (m *Mux) accept(ctx context.Context, classifying *sync.WaitGroup) error {
-	var pause time.Duration
+func (m *Mux) acceptLoop(ctx context.Context, classifying *sync.WaitGroup) error {
+	var delay time.Duration
 	for {
 		c, err := m.cfg.Listener.Accept()
 		if err != nil {
@@ -192,19 +192,19 @@ func (m *Mux) accept(ctx context.Context, classifying *sync.WaitGroup) error {
 			}
 			// The process may have no free file descriptors until other connections are
 			// closed.
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			m.log.Warn("accept failed, pausing", "error", err, "pause", pause)
-			backoff.Sleep(ctx, pause)
+			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
+			m.log.Warn("accept failed, pausing", "error", err, "pause", delay)
+			backoff.Sleep(ctx, delay)
 			continue
 		}
-		pause = 0
+		delay = 0
 		m.cfg.Metrics.Accepted.Inc()
-		m.admit(ctx, c, classifying)
+		m.admitConn(ctx, c, classifying)
 	}
 }
 
-// admit applies the limits and starts the classification of c.
-func (m *Mux) admit(ctx context.Context, c net.Conn, classifying *sync.WaitGroup) {
+// admitConn applies the limits and starts protocol detection for c.
+func (m *Mux) admitConn(ctx context.Context, c net.Conn, classifying *sync.WaitGroup) {
 	release, ok := m.limiter.Acquire(c.RemoteAddr())
 	if !ok {
 		m.cfg.Metrics.Refused.Inc()
@@ -213,9 +213,9 @@ func (m *Mux) admit(ctx context.Context, c net.Conn, classifying *sync.WaitGroup
 		return
 	}
 	c = connlimit.NewConn(c, release)
-	slots := m.silent
-	if len(slots) == cap(slots) && m.fromServer(c) {
-		slots = m.reserve
+	slots := m.silentSlots
+	if len(slots) == cap(slots) && m.isFromServer(c) {
+		slots = m.serverSlots
 	}
 	select {
 	case slots <- struct{}{}:
@@ -229,12 +229,12 @@ func (m *Mux) admit(ctx context.Context, c net.Conn, classifying *sync.WaitGroup
 	m.mu.Unlock()
 	classifying.Go(func() {
 		defer func() { <-slots }()
-		m.handOver(ctx, c)
+		m.dispatchConn(ctx, c)
 	})
 }
 
-// fromServer reports whether c comes from the host of a server.
-func (m *Mux) fromServer(c net.Conn) bool {
+// isFromServer reports whether c comes from the host of a server.
+func (m *Mux) isFromServer(c net.Conn) bool {
 	from, _, err := net.SplitHostPort(c.RemoteAddr().String())
 	return err == nil && m.cfg.Servers != nil && slices.ContainsFunc(m.cfg.Servers(), func(addr string) bool {
 		host, _, _ := net.SplitHostPort(addr) // an invalid address matches no host
@@ -250,16 +250,16 @@ func (m *Mux) closePending() {
 	}
 }
 
-// handOver determines the protocol of c and passes c to the listener for that protocol.
-func (m *Mux) handOver(ctx context.Context, c net.Conn) {
-	to, conn, err := m.classify(ctx, c)
+// dispatchConn determines the protocol of c and passes c to the listener for that protocol.
+func (m *Mux) dispatchConn(ctx context.Context, c net.Conn) {
+	to, conn, err := m.detectProtocol(ctx, c)
 	m.mu.Lock()
 	delete(m.pending, c)
 	m.mu.Unlock()
 	if err != nil {
 		if ctx.Err() == nil {
 			m.cfg.Metrics.Unknown.Inc()
-			m.complain(c, err)
+			m.logRejectedConn(c, err)
 		}
 		c.Close()
 		return
@@ -272,57 +272,56 @@ func (m *Mux) handOver(ctx context.Context, c net.Conn) {
 	}
 }
 
-// refusal is the reason to refuse a connection that operators should know of, such as a wrong or
-// missing certificate.
-type refusal struct{ err error }
+// rejection is a reason to reject a connection that operators should know of, such as a wrong or missing certificate.
+type rejection struct{ err error }
 
-func (r *refusal) Error() string { return r.err.Error() }
-func (r *refusal) Unwrap() error { return r.err }
+func (r *rejection) Error() string { return r.err.Error() }
+func (r *rejection) Unwrap() error { return r.err }
 
-func (m *Mux) complain(c net.Conn, err error) {
-	if r, ok := errors.AsType[*refusal](err); ok {
+func (m *Mux) logRejectedConn(c net.Conn, err error) {
+	if r, ok := errors.AsType[*rejection](err); ok {
 		m.cfg.Security.Journal().Refused("a connection to the cluster port was refused", c.RemoteAddr(), r.err)
 		return
 	}
 	m.log.Debug("connection closed before its protocol was known", "from", c.RemoteAddr().String(), "error", err)
 }
 
-// classify determines the protocol of c by its first byte, with TLS by the first byte inside it. It
+// detectProtocol determines the protocol of c by its first byte, with TLS by the first byte inside it. It
 // returns the queue of that protocol, and the connection without Raft's first byte but with gRPC's.
-func (m *Mux) classify(ctx context.Context, c net.Conn) (*queue, net.Conn, error) {
+func (m *Mux) detectProtocol(ctx context.Context, c net.Conn) (*connQueue, net.Conn, error) {
 	if err := c.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)); err != nil {
 		return nil, nil, err
 	}
-	first, err := firstByte(c)
+	first, err := readFirstByte(c)
 	if err != nil {
 		return nil, nil, err
 	}
 	if first == firstByteTLS {
-		to, conn, err := m.classifyTLS(ctx, &unreadConn{Conn: c, first: first, unread: true})
+		to, conn, err := m.detectProtocolTLS(ctx, &unreadConn{Conn: c, first: first, unread: true})
 		if err != nil {
 			return nil, nil, err
 		}
 		return to, conn, c.SetDeadline(time.Time{})
 	}
-	if speakers[first] != "" && m.cfg.Security.Required() {
-		return nil, nil, &refusal{fmt.Errorf("it uses %s without TLS, which tls.internal_rpc.verify_incoming requires: set verify_outgoing there", speakers[first])}
+	if protocolNames[first] != "" && m.cfg.Security.Required() {
+		return nil, nil, &rejection{fmt.Errorf("it uses %s without TLS, which tls.internal_rpc.verify_incoming requires: set verify_outgoing there", protocolNames[first])}
 	}
-	to, conn, err := m.identify(c, first, m.cfg.Security.Peer(nil), "")
+	to, conn, err := m.identifyPeer(c, first, m.cfg.Security.Peer(nil), "")
 	if err != nil {
 		return nil, nil, err
 	}
 	return to, conn, c.SetDeadline(time.Time{})
 }
 
-var speakers = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC", firstByteHello: "to agents"}
+var protocolNames = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC", firstByteHello: "to agents"}
 
-// identify determines the identity of the other side of c, whose first byte was read, and the
+// identifyPeer determines the identity of the other side of c, whose first byte was read, and the
 // protocol. announced is the protocol of the TLS handshake (ALPN), or "" without TLS.
-func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer, announced string) (*queue, net.Conn, error) {
+func (m *Mux) identifyPeer(c net.Conn, first byte, peer tlsconf.Peer, announced string) (*connQueue, net.Conn, error) {
 	if first == firstByteHello {
 		id := m.cfg.Identity
 		undecided := id != nil && id.Hello().Cluster == ""
-		h, err := m.answerHello(c, peer, announced)
+		h, err := m.handleHello(c, peer, announced)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -346,12 +345,12 @@ func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer, announced stri
 		return nil, nil, fmt.Errorf("unknown first byte 0x%02x", first)
 	}
 	if err := checkProtocol(first, announced, peer); err != nil {
-		return nil, nil, &refusal{err}
+		return nil, nil, &rejection{err}
 	}
 	if m.cfg.Identity != nil {
 		if err := m.cfg.Identity.WelcomeUnnamed(to == m.raft); err != nil {
 			if to == m.raft {
-				return nil, nil, &refusal{err}
+				return nil, nil, &rejection{err}
 			}
 			peer.Server = false // an older client agent: it may call only the methods for clients
 		}
@@ -362,10 +361,10 @@ func (m *Mux) identify(c net.Conn, first byte, peer tlsconf.Peer, announced stri
 	return to, &peerConn{c, peer, Node{}}, nil
 }
 
-// checkProtocol returns the reason why peer must not speak a protocol, or nil. It has to run before the Identity is asked,
-// because a server without a cluster joins that of the first Raft connection that it welcomes.
-func checkProtocol(speaks byte, announced string, peer tlsconf.Peer) error {
-	raft := speaks == firstByteRaft
+// checkProtocol returns the reason why peer must not use a protocol, or nil. It has to run before the Identity is
+// consulted, because a server without a cluster joins that of the first Raft connection that it accepts.
+func checkProtocol(protocol byte, announced string, peer tlsconf.Peer) error {
+	raft := protocol == firstByteRaft
 	switch {
 	case announced != "" && raft != (announced == tlsconf.ProtocolRaft):
 		return failure.Newf(failure.Conflict, "it announced %s but uses another protocol", announced)
@@ -376,7 +375,7 @@ func checkProtocol(speaks byte, announced string, peer tlsconf.Peer) error {
 }
 
 // queueFor returns the queue for connections with this first byte, nil for an unknown byte.
-func (m *Mux) queueFor(first byte) *queue {
+func (m *Mux) queueFor(first byte) *connQueue {
 	switch first {
 	case firstByteRaft:
 		return m.raft
@@ -386,23 +385,23 @@ func (m *Mux) queueFor(first byte) *queue {
 	return nil
 }
 
-func firstByte(c net.Conn) (byte, error) {
+func readFirstByte(c net.Conn) (byte, error) {
 	var first [1]byte
 	_, err := c.Read(first[:])
 	return first[0], err
 }
 
-// classifyTLS completes the TLS handshake and determines the protocol. The announced protocol must
+// detectProtocolTLS completes the TLS handshake and determines the protocol. The announced protocol must
 // match the first byte inside TLS, because the roles allowed for the certificate depend on the
 // announced one.
-func (m *Mux) classifyTLS(ctx context.Context, c net.Conn) (*queue, net.Conn, error) {
+func (m *Mux) detectProtocolTLS(ctx context.Context, c net.Conn) (*connQueue, net.Conn, error) {
 	conf := m.cfg.Security.Incoming()
 	if conf == nil {
-		return nil, nil, &refusal{errors.New("it uses TLS, but this server has no certificate: set tls.internal_rpc.cert_file and key_file here, or disable verify_outgoing on that agent")}
+		return nil, nil, &rejection{errors.New("it uses TLS, but this server has no certificate: set tls.internal_rpc.cert_file and key_file here, or disable verify_outgoing on that agent")}
 	}
 	conn := tls.Server(c, conf)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, nil, &refusal{err}
+		return nil, nil, &rejection{err}
 	}
 	state := conn.ConnectionState()
 	switch state.NegotiatedProtocol {
@@ -410,13 +409,13 @@ func (m *Mux) classifyTLS(ctx context.Context, c net.Conn) (*queue, net.Conn, er
 	case tlsconf.ProtocolSign:
 		return m.sign, &peerConn{Conn: conn}, nil
 	default:
-		return nil, nil, &refusal{errors.New("it uses TLS, but none of the protocols of agents (ALPN)")}
+		return nil, nil, &rejection{errors.New("it uses TLS, but none of the protocols of agents (ALPN)")}
 	}
-	first, err := firstByte(conn)
+	first, err := readFirstByte(conn)
 	if err != nil {
 		return nil, nil, err
 	}
-	return m.identify(conn, first, m.cfg.Security.Peer(&state), state.NegotiatedProtocol)
+	return m.identifyPeer(conn, first, m.cfg.Security.Peer(&state), state.NegotiatedProtocol)
 }
 
 // peerConn is a connection with the identity of its other side.
@@ -459,21 +458,21 @@ func (c *unreadConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// queue is a net.Listener that returns connections from the mux.
-type queue struct {
+// connQueue is a net.Listener that returns connections from the mux.
+type connQueue struct {
 	addr   net.Addr
 	conns  chan net.Conn // size 1, so that push need not wait for the next Accept
 	closed chan struct{}
 	once   sync.Once
 }
 
-func newQueue(addr net.Addr) *queue {
-	return &queue{addr: addr, conns: make(chan net.Conn, 1), closed: make(chan struct{})}
+func newConnQueue(addr net.Addr) *connQueue {
+	return &connQueue{addr: addr, conns: make(chan net.Conn, 1), closed: make(chan struct{})}
 }
 
 // push passes c to Accept. It blocks while the queue is full, and returns false if the queue is
 // closed.
-func (q *queue) push(c net.Conn) bool {
+func (q *connQueue) push(c net.Conn) bool {
 	select {
 	case <-q.closed:
 		return false
@@ -488,7 +487,7 @@ func (q *queue) push(c net.Conn) bool {
 }
 
 // Accept implements net.Listener.
-func (q *queue) Accept() (net.Conn, error) {
+func (q *connQueue) Accept() (net.Conn, error) {
 	select {
 	case <-q.closed:
 		return nil, net.ErrClosed
@@ -503,16 +502,16 @@ func (q *queue) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener. The shared listener stays open.
-func (q *queue) Close() error {
+func (q *connQueue) Close() error {
 	q.once.Do(func() { close(q.closed) })
 	return nil
 }
 
 // Addr implements net.Listener.
-func (q *queue) Addr() net.Addr { return q.addr }
+func (q *connQueue) Addr() net.Addr { return q.addr }
 
-// discard closes a connection that was pushed but not accepted.
-func (q *queue) discard() {
+// closeUnaccepted closes a connection that was pushed but not accepted.
+func (q *connQueue) closeUnaccepted() {
 	for {
 		select {
 		case c := <-q.conns:

@@ -26,25 +26,25 @@ func (c signalCounter) Inc() { close(c) }
 
 func startMux(t testing.TB, cfg MuxConfig) (*Mux, func()) {
 	t.Helper()
-	cfg.Listener = listen(t)
+	cfg.Listener = listenLoopback(t)
 	m, err := NewMux(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return m, run(t, m.Run)
+	return m, startComponent(t, m.Run)
 }
 
 func TestOnePortForRaftAndGRPC(t *testing.T) {
 	m, _ := startMux(t, MuxConfig{})
-	s, err := NewServer(ServerConfig{Listener: m.GRPC()}, Handle(echo, echoHandler))
+	s, err := NewServer(ServerConfig{Listener: m.GRPCListener()}, Handle(echo, echoHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(t, s.Run)
+	startComponent(t, s.Run)
 	layer := NewRaftLayer[raft.ServerAddress](m)
 	addr := m.cfg.Listener.Addr().String()
 
-	if got, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echo, &note{ID: 3}); err != nil || got.ID != 3 {
+	if got, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echo, &testMessage{ID: 3}); err != nil || got.ID != 3 {
 		t.Fatalf("gRPC over the shared port: %+v, %v", got, err)
 	}
 	out, err := layer.Dial(raft.ServerAddress(addr), time.Minute)
@@ -69,7 +69,7 @@ func TestOnePortForRaftAndGRPC(t *testing.T) {
 	}
 }
 
-func TestRaftConnectionClosedHereEnds(t *testing.T) {
+func TestLocallyClosedRaftConnectionReturnsEOF(t *testing.T) {
 	m, _ := startMux(t, MuxConfig{})
 	layer := NewRaftLayer[raft.ServerAddress](m)
 	out, err := layer.Dial(raft.ServerAddress(m.cfg.Listener.Addr().String()), time.Minute)
@@ -87,7 +87,7 @@ func TestRaftConnectionClosedHereEnds(t *testing.T) {
 	}
 }
 
-func TestRefusedDialStaysReachable(t *testing.T) {
+func TestRefusedDialKeepsItsCause(t *testing.T) {
 	m, stop := startMux(t, MuxConfig{})
 	addr := m.cfg.Listener.Addr().String()
 	stop()
@@ -97,8 +97,8 @@ func TestRefusedDialStaysReachable(t *testing.T) {
 	}
 }
 
-// ended waits for the other side to close c.
-func ended(t *testing.T, c net.Conn) {
+// wantClosedByPeer waits for the other side to close c.
+func wantClosedByPeer(t *testing.T, c net.Conn) {
 	t.Helper()
 	c.SetReadDeadline(time.Now().Add(time.Minute))
 	var ne net.Error
@@ -107,7 +107,7 @@ func ended(t *testing.T, c net.Conn) {
 	}
 }
 
-func dial(t *testing.T, addr string) net.Conn {
+func mustDial(t *testing.T, addr string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -129,11 +129,11 @@ func TestUnwantedConnectionsAreClosed(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var unknown counter
 			m, stop := startMux(t, MuxConfig{HandshakeTimeout: 20 * time.Millisecond, Metrics: MuxMetrics{Unknown: &unknown}})
-			conn := dial(t, m.cfg.Listener.Addr().String())
+			conn := mustDial(t, m.cfg.Listener.Addr().String())
 			if _, err := conn.Write([]byte(c.bytes)); err != nil {
 				t.Fatal(err)
 			}
-			ended(t, conn)
+			wantClosedByPeer(t, conn)
 			stop()
 			if got := unknown.n.Load(); got != 1 {
 				t.Errorf("counted %d, want 1", got)
@@ -146,8 +146,8 @@ func TestUnwantedConnectionsAreClosed(t *testing.T) {
 }
 
 func TestConnectionsPerClientAreBounded(t *testing.T) {
-	var refused counter
-	m, _ := startMux(t, MuxConfig{MaxConnsPerClient: 1, Metrics: MuxMetrics{Refused: &refused}})
+	var rejected counter
+	m, _ := startMux(t, MuxConfig{MaxConnsPerClient: 1, Metrics: MuxMetrics{Refused: &rejected}})
 	addr := m.cfg.Listener.Addr().String()
 	layer := NewRaftLayer[raft.ServerAddress](m)
 	if _, err := layer.Dial(raft.ServerAddress(addr), time.Minute); err != nil {
@@ -157,12 +157,12 @@ func TestConnectionsPerClientAreBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended(t, dial(t, addr))
-	if got := refused.n.Load(); got != 1 {
+	wantClosedByPeer(t, mustDial(t, addr))
+	if got := rejected.n.Load(); got != 1 {
 		t.Errorf("refused %d, want 1", got)
 	}
 	m.SetMaxConnsPerClient(2)
-	second := dial(t, addr)
+	second := mustDial(t, addr)
 	second.Write([]byte{firstByteRaft})
 	in, err := layer.Accept()
 	if err != nil {
@@ -178,8 +178,8 @@ func TestConnectionsPerClientAreBounded(t *testing.T) {
 func TestSilentConnectionsAreBounded(t *testing.T) {
 	m, _ := startMux(t, MuxConfig{MaxSilent: 1})
 	addr := m.cfg.Listener.Addr().String()
-	silent := dial(t, addr)
-	ended(t, dial(t, addr))
+	silent := mustDial(t, addr)
+	wantClosedByPeer(t, mustDial(t, addr))
 	silent.Write([]byte{firstByteRaft})
 	in, err := m.raft.Accept()
 	if err != nil {
@@ -193,12 +193,12 @@ func TestServersConnectBesideSilentConnections(t *testing.T) {
 	server.Store("192.0.2.1:8300")
 	m, _ := startMux(t, MuxConfig{MaxSilent: 1, Servers: func() []string { return []string{server.Load().(string)} }})
 	addr := m.cfg.Listener.Addr().String()
-	dial(t, addr)
-	ended(t, dial(t, addr)) // from another host than the server's
+	mustDial(t, addr)
+	wantClosedByPeer(t, mustDial(t, addr)) // from another host than the server's
 
 	server.Store(addr)
-	fromServer := dial(t, addr)
-	ended(t, dial(t, addr)) // the reserve is bounded, too
+	fromServer := mustDial(t, addr)
+	wantClosedByPeer(t, mustDial(t, addr)) // the reserve is bounded, too
 	fromServer.Write([]byte{firstByteRaft})
 	in, err := m.raft.Accept()
 	if err != nil {
@@ -211,16 +211,16 @@ func TestStopClosesConnectionsThatWereNotAccepted(t *testing.T) {
 	handedOver := make(signalCounter)
 	m, stop := startMux(t, MuxConfig{Metrics: MuxMetrics{Raft: handedOver}})
 	addr := m.cfg.Listener.Addr().String()
-	silent, unaccepted := dial(t, addr), dial(t, addr)
+	silent, unaccepted := mustDial(t, addr), mustDial(t, addr)
 	unaccepted.Write([]byte{firstByteRaft})
 	<-handedOver // the connection waits in the queue, because the test does not accept it
 	stop()
-	ended(t, silent)
-	ended(t, unaccepted)
+	wantClosedByPeer(t, silent)
+	wantClosedByPeer(t, unaccepted)
 	if _, err := m.raft.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept after the stop: %v", err)
 	}
-	if _, err := Call(context.Background(), newPool(t, PoolConfig{}), addr, echo, &note{}); !failure.Is(err, failure.Unavailable) {
+	if _, err := Call(context.Background(), newPool(t, PoolConfig{}), addr, echo, &testMessage{}); !failure.Is(err, failure.Unavailable) {
 		t.Errorf("call after the stop: %v", err)
 	}
 }

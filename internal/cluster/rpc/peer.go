@@ -34,7 +34,7 @@ func (pc peerCredentials) ServerHandshake(c net.Conn) (net.Conn, credentials.Aut
 		c, info.Peer = p.Conn, p.peer
 	}
 	if !info.Server && !info.RemoteServer {
-		info.conn = pc.quotas.meter(c, info.Node)
+		info.conn = pc.quotas.meterConn(c, info.Node)
 		c = info.conn
 	}
 	return c, info, nil
@@ -56,8 +56,8 @@ func (pc peerCredentials) Clone() credentials.TransportCredentials { return pc }
 // OverrideServerName implements credentials.TransportCredentials.
 func (peerCredentials) OverrideServerName(string) error { return nil }
 
-// Callers declares who may call a method or open a stream. Other callers get failure.PermissionDenied before their
-// request is read.
+// Callers declares who is allowed to call a method or open a stream. Other callers get failure.PermissionDenied before
+// their request is read.
 type Callers uint8
 
 const (
@@ -90,8 +90,8 @@ func HostOf(ctx context.Context) string {
 	return ""
 }
 
-// admitStream decides about a new gRPC stream for r, before its request is read. It returns the connection, whose
-// closeStream must be called, or a gRPC status.
+// admitStream checks the caller and quota of a new gRPC stream for r, before its request is read. It returns the
+// connection, whose closeStream must be called, or a gRPC status.
 func (s *Server) admitStream(ctx context.Context, r Registration) (*meteredConn, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -110,7 +110,7 @@ func (s *Server) admitStream(ctx context.Context, r Registration) (*meteredConn,
 		})
 		err = failure.Newf(failure.PermissionDenied, "%s: only servers may send this request, the caller is %s", r.name, name)
 	case !info.conn.openStream():
-		err = failure.Newf(failure.RateLimited, "%s: this host has too many open streams at the server (limit %d)", r.name, hostStreams)
+		err = failure.Newf(failure.RateLimited, "%s: this host has too many open streams at the server (limit %d)", r.name, maxHostStreams)
 	default:
 		return info.conn, nil
 	}

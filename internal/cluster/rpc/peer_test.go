@@ -12,17 +12,17 @@ import (
 
 func TestOnlyServersMayCallByDefault(t *testing.T) {
 	p := newPKI(t)
-	m, _ := startMux(t, MuxConfig{Security: p.store(nil, nil), Datacenter: "dc1"})
-	noMessages := func(context.Context, *note, func(*note) error) error { return nil }
-	s, err := NewServer(ServerConfig{Listener: m.GRPC()},
-		Handle(Method[note, note]{Name: "default.call"}, echoHandler),
-		Handle(Method[note, note]{Name: "agents.call", Callers: Agents}, echoHandler),
-		HandleStream(Stream[note, note]{Name: "default.stream"}, noMessages),
-		HandleStream(Stream[note, note]{Name: "agents.stream", Callers: Agents}, noMessages))
+	m, _ := startMux(t, MuxConfig{Security: p.newTLSStore(nil, nil), Datacenter: "dc1"})
+	noMessages := func(context.Context, *testMessage, func(*testMessage) error) error { return nil }
+	s, err := NewServer(ServerConfig{Listener: m.GRPCListener()},
+		Handle(Method[testMessage, testMessage]{Name: "default.call"}, echoHandler),
+		Handle(Method[testMessage, testMessage]{Name: "agents.call", Callers: Agents}, echoHandler),
+		HandleStream(Stream[testMessage, testMessage]{Name: "default.stream"}, noMessages),
+		HandleStream(Stream[testMessage, testMessage]{Name: "agents.stream", Callers: Agents}, noMessages))
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(t, s.Run)
+	startComponent(t, s.Run)
 	addr := m.cfg.Listener.Addr().String()
 	for _, c := range []struct {
 		name   string
@@ -35,16 +35,16 @@ func TestOnlyServersMayCallByDefault(t *testing.T) {
 		{"server of another datacenter", certgen.Options{Role: certgen.Server, Datacenter: "dc2"}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			pool := newPool(t, PoolConfig{Dial: overTLS(tlsconf.ProtocolRPC, p.pair("caller", c.cert))})
+			pool := newPool(t, PoolConfig{Dial: overTLS(tlsconf.ProtocolRPC, p.issueKeyPair("caller", c.cert))})
 			for prefix, allowed := range map[string]bool{"default": c.server, "agents": true} {
 				// The declaration of the server counts, not that of the caller.
-				call := Method[note, note]{Name: prefix + ".call", Callers: Agents}
+				call := Method[testMessage, testMessage]{Name: prefix + ".call", Callers: Agents}
 				errs := map[string]error{}
-				_, errs["call stream"] = Call(t.Context(), pool, addr, call, &note{})
+				_, errs["call stream"] = Call(t.Context(), pool, addr, call, &testMessage{})
 				call.Waits = true
-				_, errs["call"] = Call(t.Context(), pool, addr, call, &note{})
-				stream := Stream[note, note]{Name: prefix + ".stream", Callers: Agents}
-				errs["stream"] = Open(t.Context(), pool, addr, stream, &note{}, func(*note) error { return nil })
+				_, errs["call"] = Call(t.Context(), pool, addr, call, &testMessage{})
+				stream := Stream[testMessage, testMessage]{Name: prefix + ".stream", Callers: Agents}
+				errs["stream"] = OpenStream(t.Context(), pool, addr, stream, &testMessage{}, func(*testMessage) error { return nil })
 				for form, err := range errs {
 					if allowed && err != nil || !allowed && !failure.Is(err, failure.PermissionDenied) {
 						t.Errorf("%s with callers %q: got %v, want allowed = %v", form, prefix, err, allowed)
@@ -55,8 +55,8 @@ func TestOnlyServersMayCallByDefault(t *testing.T) {
 	}
 }
 
-// A server without a cluster joins that of the first Raft connection that it welcomes, so a connection that must be
-// refused must not get that far.
+// A server without a cluster joins that of the first Raft connection that it accepts, so a connection that must be
+// rejected must not get that far.
 func TestClientCannotAssignAClusterToANewServer(t *testing.T) {
 	p := newPKI(t)
 	for name, cert := range map[string]certgen.Options{
@@ -73,10 +73,10 @@ func TestClientCannotAssignAClusterToANewServer(t *testing.T) {
 					t.Fatal(err)
 				}
 				before := own.Get()
-				m, _ := startMux(t, MuxConfig{Security: p.store(nil, nil), Identity: own, Datacenter: "dc1"})
-				dial := overTLS(tlsconf.ProtocolRPC, p.pair("caller", cert))
-				if c, err := greet(t.Context(), dial, caller, firstByteRaft, "", m.cfg.Listener.Addr().String()); err == nil {
-					ended(t, c)
+				m, _ := startMux(t, MuxConfig{Security: p.newTLSStore(nil, nil), Identity: own, Datacenter: "dc1"})
+				dial := overTLS(tlsconf.ProtocolRPC, p.issueKeyPair("caller", cert))
+				if c, err := dialWithHello(t.Context(), dial, caller, firstByteRaft, "", m.cfg.Listener.Addr().String()); err == nil {
+					wantClosedByPeer(t, c)
 					c.Close()
 				}
 				if got := own.Get(); got != before {

@@ -19,9 +19,9 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// Transport settings of clients and servers. Fixed windows above 64 KiB disable gRPC's bandwidth
-// estimation, whose pings cost more than they gain in a local network. The stream window has room
-// for the largest value, the connection window for several large answers at once.
+// Transport settings of clients and servers. Fixed windows above 64 KiB disable gRPC's bandwidth estimation, whose
+// pings cost more than they gain in a local network. The stream window fits the largest value, the connection window
+// several large responses at once.
 const (
 	streamWindow     = 1 << 20
 	connWindow       = 8 << 20
@@ -30,13 +30,13 @@ const (
 	keepaliveTimeout = 5 * time.Second
 )
 
-// Dialer opens a connection to addr, host:port. It fails when ctx ends.
+// Dialer opens a connection to addr, host:port. It fails when ctx is done.
 type Dialer func(ctx context.Context, addr string) (net.Conn, error)
 
-// PoolMetrics has the counters of a pool. Nil counters are ignored.
+// PoolMetrics holds the counters of a pool. Nil counters are ignored.
 type PoolMetrics struct {
 	Calls  Counter // started calls
-	Failed Counter // calls that ended with an error of either side
+	Failed Counter // calls that failed on either side
 }
 
 // PoolConfig configures a [Pool].
@@ -54,17 +54,15 @@ type PoolConfig struct {
 	Metrics      PoolMetrics
 	// ConnsPerServer is the number of HTTP/2 connections to one address; zero means 1.
 	ConnsPerServer int
-	// MaxResponseBytes bounds one answer; zero means 256 MiB, because lists have no other
-	// limit.
+	// MaxResponseBytes bounds one response; zero means 256 MiB, because lists have no other limit.
 	MaxResponseBytes int
 	// MaxRequestBytes bounds one request before it is sent. It should equal the limit of the
 	// servers; zero means their default.
 	MaxRequestBytes int
 	// DialTimeout bounds one attempt to connect; zero means 5 s.
 	DialTimeout time.Duration
-	// KeepaliveInterval is how long a connection may be idle before it is probed; the minimum
-	// and default is 10 s. KeepaliveTimeout is how long the answer to a probe may take; the
-	// default is 5 s.
+	// KeepaliveInterval is how long a connection may be idle before it is probed; the minimum and default is 10 s.
+	// KeepaliveTimeout is how long the response to a probe may take; the default is 5 s.
 	KeepaliveInterval, KeepaliveTimeout time.Duration
 }
 
@@ -87,8 +85,8 @@ func (c PoolConfig) withDefaults() PoolConfig {
 	if c.DialTimeout == 0 {
 		c.DialTimeout = 5 * time.Second
 	}
-	c.Metrics.Calls = counterOr(c.Metrics.Calls)
-	c.Metrics.Failed = counterOr(c.Metrics.Failed)
+	c.Metrics.Calls = counterOrNop(c.Metrics.Calls)
+	c.Metrics.Failed = counterOrNop(c.Metrics.Failed)
 	c.KeepaliveInterval = max(c.KeepaliveInterval, keepaliveTime)
 	if c.KeepaliveTimeout == 0 {
 		c.KeepaliveTimeout = keepaliveTimeout
@@ -96,19 +94,19 @@ func (c PoolConfig) withDefaults() PoolConfig {
 	return c
 }
 
-// Pool has the connections to other servers. It opens them when they are first used. Any number of
-// goroutines may call its methods. Close it after the last call.
+// Pool holds the connections to other servers. It opens them when they are first used. It is safe for concurrent use.
+// Close it after the last call.
 type Pool struct {
 	cfg     PoolConfig
 	options []grpc.DialOption
 
-	mu      sync.RWMutex
-	closed  bool
-	servers map[string]*serverConns
-	others  map[string]*Pool // by datacenter; see Datacenter
+	mu        sync.RWMutex
+	closed    bool
+	servers   map[string]*serverConns
+	remoteDCs map[string]*Pool // by datacenter; see ForDatacenter
 }
 
-// serverConns are the connections to one address, used in turn.
+// serverConns are the connections to one address, used round-robin.
 type serverConns struct {
 	next  atomic.Uint32
 	conns []*connection
@@ -120,24 +118,24 @@ func NewPool(cfg PoolConfig) *Pool {
 	return &Pool{cfg: cfg, options: dialOptions(cfg), servers: make(map[string]*serverConns)}
 }
 
-// As returns a pool without connections that identifies itself as who instead of this agent. The
-// caller closes it.
-func (p *Pool) As(who identity.Peer) *Pool {
+// WithIdentity returns a pool without connections that identifies itself as self instead of this agent. The caller
+// closes it.
+func (p *Pool) WithIdentity(self identity.Peer) *Pool {
 	cfg := p.cfg
-	cfg.Identity = fixedIdentity(who)
+	cfg.Identity = fixedIdentity(self)
 	return NewPool(cfg)
 }
 
 // Clone returns a pool with the configuration of p and without connections. The caller closes it.
 func (p *Pool) Clone() *Pool { return NewPool(p.cfg) }
 
-// Datacenter returns the pool of connections to the servers of another datacenter. It is created by
-// the first call and closed with p. A server of a different datacenter refuses its connections, so
-// that a request never reaches the wrong data after an address has been reused.
-func (p *Pool) Datacenter(name string) *Pool {
+// ForDatacenter returns the pool of connections to the servers of another datacenter. It is created by the first call
+// and closed with p. A server of a different datacenter rejects its connections, so that a request never reaches the
+// wrong data after an address has been reused.
+func (p *Pool) ForDatacenter(name string) *Pool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	other := p.others[name]
+	other := p.remoteDCs[name]
 	if other != nil {
 		return other
 	}
@@ -146,25 +144,25 @@ func (p *Pool) Datacenter(name string) *Pool {
 		cfg.Dial = cfg.DialDatacenter(name)
 	}
 	if cfg.Identity != nil {
-		cfg.Identity = visitor{cfg.Identity, name}
+		cfg.Identity = remoteDCIdentity{cfg.Identity, name}
 	}
 	other = NewPool(cfg)
 	other.closed = p.closed
-	if p.others == nil {
-		p.others = map[string]*Pool{}
+	if p.remoteDCs == nil {
+		p.remoteDCs = map[string]*Pool{}
 	}
-	p.others[name] = other
+	p.remoteDCs[name] = other
 	return other
 }
 
-// visitor is an agent's identity on connections to another datacenter.
-type visitor struct {
+// remoteDCIdentity is an agent's identity on connections to another datacenter.
+type remoteDCIdentity struct {
 	Identity
 	datacenter string // the other one
 }
 
 // Hello implements Identity.
-func (v visitor) Hello() identity.Peer {
+func (v remoteDCIdentity) Hello() identity.Peer {
 	p := v.Identity.Hello()
 	p.Datacenter = v.datacenter
 	return p
@@ -186,8 +184,8 @@ func dialOptions(cfg PoolConfig) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			conn, err := greet(ctx, cfg.Dial, cfg.Identity, firstByteGRPC, "", addr)
-			if refused, ok := errors.AsType[*RefusedError](err); ok && refused.OtherCluster && cfg.OtherCluster != nil {
+			conn, err := dialWithHello(ctx, cfg.Dial, cfg.Identity, firstByteGRPC, "", addr)
+			if rejected, ok := errors.AsType[*RejectedError](err); ok && rejected.OtherCluster && cfg.OtherCluster != nil {
 				cfg.OtherCluster(addr)
 			}
 			return conn, err
@@ -204,8 +202,7 @@ func dialOptions(cfg PoolConfig) []grpc.DialOption {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout, PermitWithoutStream: true,
 		}),
-		// Connect to a restarted server at once. gRPC's default pause between attempts
-		// grows to two minutes.
+		// Reconnect to a restarted server quickly. gRPC's default backoff grows to two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.3, MaxDelay: time.Second},
 			MinConnectTimeout: cfg.DialTimeout,
@@ -216,14 +213,14 @@ func dialOptions(cfg PoolConfig) []grpc.DialOption {
 	}
 }
 
-// conn returns a connection to addr, which may not be established yet.
-func (p *Pool) conn(addr string) (*connection, error) {
+// connFor returns a connection to addr, which may not be established yet.
+func (p *Pool) connFor(addr string) (*connection, error) {
 	p.mu.RLock()
 	s := p.servers[addr]
 	p.mu.RUnlock()
 	if s == nil {
 		var err error
-		if s, err = p.add(addr); err != nil {
+		if s, err = p.addServer(addr); err != nil {
 			return nil, err
 		}
 	}
@@ -233,7 +230,7 @@ func (p *Pool) conn(addr string) (*connection, error) {
 	return s.conns[int(s.next.Add(1))%len(s.conns)], nil
 }
 
-func (p *Pool) add(addr string) (*serverConns, error) {
+func (p *Pool) addServer(addr string) (*serverConns, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -248,7 +245,7 @@ func (p *Pool) add(addr string) (*serverConns, error) {
 		if err != nil {
 			return nil, errors.Join(failure.Newf(failure.Unavailable, "connect to %s: %w", addr, err), s.close())
 		}
-		s.conns = append(s.conns, &connection{ClientConn: cc, large: semaphore.NewWeighted(poolBytes)})
+		s.conns = append(s.conns, &connection{ClientConn: cc, largeRequestBytes: semaphore.NewWeighted(maxPoolBytes)})
 	}
 	p.servers[addr] = s
 	return s, nil
@@ -265,7 +262,7 @@ func (s *serverConns) close() error {
 // Ready reports whether a connection to addr is established. If not, it starts to open one, unless
 // the last attempt was a moment ago. It does not block.
 func (p *Pool) Ready(addr string) bool {
-	cc, err := p.conn(addr)
+	cc, err := p.connFor(addr)
 	if err != nil {
 		return false
 	}
@@ -273,9 +270,9 @@ func (p *Pool) Ready(addr string) bool {
 	return cc.GetState() == connectivity.Ready
 }
 
-// Drop closes the connections to addr; calls in progress on them fail. The next call opens a new
+// CloseAddress closes the connections to addr; calls in progress on them fail. The next call opens a new
 // connection.
-func (p *Pool) Drop(addr string) {
+func (p *Pool) CloseAddress(addr string) {
 	p.mu.Lock()
 	s := p.servers[addr]
 	delete(p.servers, addr)
@@ -285,28 +282,28 @@ func (p *Pool) Drop(addr string) {
 	}
 }
 
-// Retain closes the connections to all addresses that are not in addrs, because the servers have
+// RetainOnly closes the connections to all addresses that are not in addrs, because the servers have
 // left.
-func (p *Pool) Retain(addrs []string) {
+func (p *Pool) RetainOnly(addrs []string) {
 	p.mu.Lock()
-	var gone []*serverConns
+	var removed []*serverConns
 	for addr, s := range p.servers {
 		if !slices.Contains(addrs, addr) {
-			gone = append(gone, s)
+			removed = append(removed, s)
 			delete(p.servers, addr)
 		}
 	}
 	p.mu.Unlock()
-	for _, s := range gone {
+	for _, s := range removed {
 		_ = s.close() // fails only if it was closed before
 	}
 }
 
-// Close closes all connections; later calls fail as failure.Unavailable.
+// Close closes all connections; later calls fail with failure.Unavailable.
 func (p *Pool) Close() error {
 	p.mu.Lock()
 	p.closed = true
-	servers, others := p.servers, p.others
+	servers, others := p.servers, p.remoteDCs
 	p.servers = make(map[string]*serverConns)
 	p.mu.Unlock()
 	var errs []error

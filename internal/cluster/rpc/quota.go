@@ -14,20 +14,20 @@ import (
 
 // Quotas of a host that is not a server, over all its connections. They apply before any token is known.
 const (
-	// hostBytes bounds the requests that a host has sent, completely or in part, and that are not answered yet. It
-	// leaves room for poolBytes and for the small requests of all blocking queries of an agent.
-	hostBytes = 48 << 20
-	// hostStreams bounds call streams, streams, and calls whose request has not arrived. A client agent needs one for
+	// maxHostBytes bounds the requests that a host has sent, completely or in part, and that have no response yet. It
+	// is large enough for maxPoolBytes and for the small requests of all blocking queries of an agent.
+	maxHostBytes = 48 << 20
+	// maxHostStreams bounds call streams, streams, and calls whose request has not arrived. A client agent needs one for
 	// each concurrent call that does not wait, and up to 1024 for change streams.
-	hostStreams = 4096
-	// stallTimeout is how long a connection is not read while its host is above hostBytes. Then it is closed.
+	maxHostStreams = 4096
+	// stallTimeout is how long a connection is not read while its host is above maxHostBytes. Then it is closed.
 	stallTimeout = 2 * time.Second
 )
 
-// A pool keeps below the quota: requests above largeRequest wait while poolBytes of them are in flight on a connection.
+// A pool keeps below the quota: requests above largeRequestSize wait while maxPoolBytes of them are in flight on a connection.
 const (
-	largeRequest = 4 << 10
-	poolBytes    = 16 << 20
+	largeRequestSize = 4 << 10
+	maxPoolBytes     = 16 << 20
 )
 
 var errHostBytes = errors.New("the host has too many bytes of requests in flight")
@@ -40,7 +40,7 @@ type hostQuota struct {
 	conns   int // guarded by hostQuotas.mu
 }
 
-// hostQuotas has the quotas of the hosts that have a connection.
+// hostQuotas holds the quotas of the hosts that have a connection.
 type hostQuotas struct {
 	maxBytes int64
 
@@ -49,11 +49,11 @@ type hostQuotas struct {
 }
 
 func newHostQuotas(maxRequestBytes int) *hostQuotas {
-	return &hostQuotas{maxBytes: max(hostBytes, 4*int64(maxRequestBytes)), hosts: map[string]*hostQuota{}}
+	return &hostQuotas{maxBytes: max(maxHostBytes, 4*int64(maxRequestBytes)), hosts: map[string]*hostQuota{}}
 }
 
-// meter returns c, the server's side of an HTTP/2 connection that was not read yet, under the quota of its host.
-func (q *hostQuotas) meter(c net.Conn, node string) *meteredConn {
+// meterConn returns c, the server's side of an HTTP/2 connection that was not read yet, under the quota of its host.
+func (q *hostQuotas) meterConn(c net.Conn, node string) *meteredConn {
 	ip, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // addresses without a port share one quota
 	key := node + "@" + ip                                 // the node separates agents behind one NAT gateway
 	q.mu.Lock()
@@ -64,28 +64,28 @@ func (q *hostQuotas) meter(c net.Conn, node string) *meteredConn {
 		q.hosts[key] = host
 	}
 	host.conns++
-	leave := func() {
+	onClose := func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if host.conns--; host.conns == 0 {
 			delete(q.hosts, key)
 		}
 	}
-	return &meteredConn{Conn: c, host: host, leave: leave, frames: frameScanner{left: prefaceBytes}}
+	return &meteredConn{Conn: c, host: host, onClose: onClose, frames: frameScanner{left: prefaceBytes}}
 }
 
 // meteredConn charges the bytes of requests to a host as they arrive. Handlers cannot do that: gRPC buffers data for
 // every open stream before a handler sees it.
 //
-// The bytes are released when their call ends. Those that never reach a handler, such as half of a canceled request, stay
-// charged until the connection is closed. An agent that accumulates too many of them has to reconnect.
+// The bytes are released when their call returns. Those that never reach a handler, such as half of a canceled request,
+// stay charged until the connection is closed. An agent that accumulates too many of them has to reconnect.
 //
 // The methods for handlers accept a nil receiver, which is a connection without quotas.
 type meteredConn struct {
 	net.Conn
-	host   *hostQuota
-	leave  func()
-	frames frameScanner // only Read uses it
+	host    *hostQuota
+	onClose func()
+	frames  frameScanner // only Read uses it
 
 	mu     sync.Mutex
 	held   int64
@@ -96,14 +96,14 @@ type meteredConn struct {
 func (c *meteredConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if data := c.frames.countData(b[:n]); data > 0 {
-		if err := c.charge(int64(data)); err != nil {
+		if err := c.chargeBytes(int64(data)); err != nil {
 			return 0, err
 		}
 	}
 	return n, err
 }
 
-func (c *meteredConn) charge(n int64) error {
+func (c *meteredConn) chargeBytes(n int64) error {
 	if !c.host.bytes.TryAcquire(n) {
 		ctx, cancel := context.WithTimeout(context.Background(), stallTimeout)
 		defer cancel()
@@ -121,8 +121,8 @@ func (c *meteredConn) charge(n int64) error {
 	return nil
 }
 
-// release returns the bytes of a request to the quota.
-func (c *meteredConn) release(req *sizedRequest) {
+// releaseBytes returns the bytes of a request to the quota.
+func (c *meteredConn) releaseBytes(req *sizedRequest) {
 	if c == nil {
 		return
 	}
@@ -135,7 +135,7 @@ func (c *meteredConn) release(req *sizedRequest) {
 
 // openStream counts a stream, unless the host has too many. closeStream must follow if it reports true.
 func (c *meteredConn) openStream() bool {
-	if c != nil && c.host.streams.Add(1) > hostStreams {
+	if c != nil && c.host.streams.Add(1) > maxHostStreams {
 		c.closeStream()
 		return false
 	}
@@ -156,7 +156,7 @@ func (c *meteredConn) Close() error {
 	c.held, c.closed = 0, true
 	c.mu.Unlock()
 	if first {
-		c.leave()
+		c.onClose()
 	}
 	return c.Conn.Close()
 }

@@ -16,14 +16,14 @@ import (
 	"google.golang.org/grpc"
 )
 
-// frame returns an HTTP/2 frame with a payload of zeros.
-func frame(kind byte, size int) []byte {
+// newFrame returns an HTTP/2 frame with a payload of zeros.
+func newFrame(kind byte, size int) []byte {
 	return append([]byte{byte(size >> 16), byte(size >> 8), byte(size), kind, 0, 0, 0, 0, 1}, make([]byte, size)...)
 }
 
 func TestFrameScannerCountsOnlyData(t *testing.T) {
 	input := make([]byte, prefaceBytes)
-	for _, f := range [][]byte{frame(4, 0), frame(1, 30), frame(frameTypeData, 300), frame(6, 8), frame(frameTypeData, 70000)} {
+	for _, f := range [][]byte{newFrame(4, 0), newFrame(1, 30), newFrame(frameTypeData, 300), newFrame(6, 8), newFrame(frameTypeData, 70000)} {
 		input = append(input, f...)
 	}
 	for _, step := range []int{1, 4, 9, 1000, len(input)} {
@@ -45,11 +45,11 @@ func TestBytesInFlightAreBoundedPerHost(t *testing.T) {
 		// send opens a connection of a node and reads a DATA frame from it.
 		send := func(node string, size int) (*meteredConn, error) {
 			near, far := net.Pipe()
-			c := quotas.meter(near, node)
+			c := quotas.meterConn(near, node)
 			t.Cleanup(func() { c.Close() })
-			go func() { // ends when the connection is read or closed
+			go func() { // exits when the connection is read or closed
 				defer far.Close()
-				_, _ = far.Write(append(make([]byte, prefaceBytes), frame(frameTypeData, size)...))
+				_, _ = far.Write(append(make([]byte, prefaceBytes), newFrame(frameTypeData, size)...))
 			}()
 			_, err := io.Copy(io.Discard, c)
 			return c, err
@@ -64,7 +64,7 @@ func TestBytesInFlightAreBoundedPerHost(t *testing.T) {
 		if _, err := send("db", 800); err != nil {
 			t.Errorf("another host: %v", err)
 		}
-		go first.release(&sizedRequest{size: 700})
+		go first.releaseBytes(&sizedRequest{size: 700})
 		second, err := send("web", 800)
 		if err != nil {
 			t.Errorf("after a call has ended: %v", err)
@@ -80,29 +80,29 @@ func TestBytesInFlightAreBoundedPerHost(t *testing.T) {
 func serveClients(t *testing.T, regs ...Registration) (addr string, poolOf func(node string) *Pool) {
 	t.Helper()
 	p := newPKI(t)
-	m, _ := startMux(t, MuxConfig{Security: p.store(nil, nil)})
-	s, err := NewServer(ServerConfig{Listener: m.GRPC()}, regs...)
+	m, _ := startMux(t, MuxConfig{Security: p.newTLSStore(nil, nil)})
+	s, err := NewServer(ServerConfig{Listener: m.GRPCListener()}, regs...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(t, s.Run)
+	startComponent(t, s.Run)
 	certs := map[string]*tls.Certificate{}
 	return m.cfg.Listener.Addr().String(), func(node string) *Pool {
 		if certs[node] == nil {
-			certs[node] = p.pair(node, certgen.Options{Role: certgen.Client, Node: node})
+			certs[node] = p.issueKeyPair(node, certgen.Options{Role: certgen.Client, Node: node})
 		}
 		return newPool(t, PoolConfig{Dial: overTLS(tlsconf.ProtocolRPC, certs[node])})
 	}
 }
 
 func TestClientAgentStaysWithinItsBytes(t *testing.T) {
-	stream := Stream[note, note]{Name: "test.stream", Callers: Agents}
+	stream := Stream[testMessage, testMessage]{Name: "test.stream", Callers: Agents}
 	addr, poolOf := serveClients(t,
-		Handle(echo, func(context.Context, *note) (*note, error) { return nil, nil }),
-		HandleStream(stream, func(context.Context, *note, func(*note) error) error { return nil }))
-	pool, req, waits := poolOf("web"), &note{Body: make([]byte, 1<<20)}, echo
+		Handle(echo, func(context.Context, *testMessage) (*testMessage, error) { return nil, nil }),
+		HandleStream(stream, func(context.Context, *testMessage, func(*testMessage) error) error { return nil }))
+	pool, req, waits := poolOf("web"), &testMessage{Body: make([]byte, 1<<20)}, echo
 	waits.Waits = true
-	const requests = hostBytes>>20 + 8 // of each form
+	const requests = maxHostBytes>>20 + 8 // of each form
 	var burst sync.WaitGroup
 	for range requests {
 		burst.Go(func() {
@@ -114,7 +114,7 @@ func TestClientAgentStaysWithinItsBytes(t *testing.T) {
 	burst.Wait()
 	for range requests {
 		_, err := Call(t.Context(), pool, addr, waits, req)
-		if err = errors.Join(err, Open(t.Context(), pool, addr, stream, req, nil)); err != nil {
+		if err = errors.Join(err, OpenStream(t.Context(), pool, addr, stream, req, nil)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -122,34 +122,34 @@ func TestClientAgentStaysWithinItsBytes(t *testing.T) {
 
 func TestStreamsAreBoundedPerHost(t *testing.T) {
 	addr, poolOf := serveClients(t, Handle(echo, echoHandler))
-	conn, err := poolOf("web").conn(addr)
+	conn, err := poolOf("web").connFor(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var last grpc.ClientStream
-	for range hostStreams {
-		s, err := conn.open(t.Context(), echo.Name)
+	for range maxHostStreams {
+		s, err := conn.openCallStream(t.Context(), echo.Name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.close()
-		if _, err := s.exchange(&timedRequest{Message: &note{}}, &note{}); err != nil {
+		if _, err := s.roundTrip(&timedRequest{Message: &testMessage{}}, &testMessage{}); err != nil {
 			t.Fatal(err)
 		}
 		last = s
 	}
-	onBothStreams(t, echo, func(t *testing.T, m Method[note, note]) {
-		if _, err := Call(t.Context(), poolOf("web"), addr, m, &note{}); !failure.Is(err, failure.RateLimited) {
+	onBothStreams(t, echo, func(t *testing.T, m Method[testMessage, testMessage]) {
+		if _, err := Call(t.Context(), poolOf("web"), addr, m, &testMessage{}); !failure.Is(err, failure.RateLimited) {
 			t.Errorf("another connection of the host: got %v, want rate limited", err)
 		}
-		if _, err := Call(t.Context(), poolOf("db"), addr, m, &note{}); err != nil {
+		if _, err := Call(t.Context(), poolOf("db"), addr, m, &testMessage{}); err != nil {
 			t.Errorf("another host: %v", err)
 		}
 	})
-	if err := errors.Join(last.CloseSend(), last.RecvMsg(&note{})); !errors.Is(err, io.EOF) {
+	if err := errors.Join(last.CloseSend(), last.RecvMsg(&testMessage{})); !errors.Is(err, io.EOF) {
 		t.Fatalf("end of a stream: %v", err)
 	}
-	if _, err := Call(t.Context(), poolOf("web"), addr, echo, &note{}); err != nil {
+	if _, err := Call(t.Context(), poolOf("web"), addr, echo, &testMessage{}); err != nil {
 		t.Errorf("after a stream has ended: %v", err)
 	}
 }

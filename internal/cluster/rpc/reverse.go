@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc"
 )
 
-// On a reverse connection the roles are exchanged: a client agent opens it to a server, and then answers
-// the calls that the server sends over it. The agent therefore needs no port that servers can reach. Its
-// hello contains the node, so that the server calls the right agent.
+// On a reverse connection the roles are swapped: a client agent opens it to a server, and then serves the calls that
+// the server sends over it. The agent therefore needs no port that servers can reach. Its hello contains the node, so
+// that the server calls the right agent.
 
 // firstByteReverse announces a reverse connection in a hello. No connection begins with this byte.
 const firstByteReverse = 0x03
@@ -26,20 +26,19 @@ const (
 	reverseBuffer = 4 << 10
 )
 
-// Node identifies the agent that answers the calls on a reverse connection. The certificate of the agent
-// proves the name, unless the port lets everyone act as a server. The other fields are only claims.
+// Node identifies the agent that serves the calls on a reverse connection. The agent's certificate proves the name,
+// unless the port lets everyone act as a server. The other fields are only claims.
 type Node struct {
 	Name string `json:"node,omitempty"`
 	ID   string `json:"node_id,omitempty"`
 	Addr string `json:"gossip,omitempty"` // gossip address, host:port
 }
 
-// Answer opens a reverse connection to the server at addr, with the settings of p, and answers the
-// server's calls to the methods in regs until ctx or the connection ends. It returns nil if ctx ended. If
-// the server refused the connection, the error is a [RefusedError], and otherwise Unavailable. The
-// Listener of cfg is ignored.
-func Answer(ctx context.Context, p *Pool, addr string, who Node, cfg ServerConfig, regs ...Registration) error {
-	c, err := p.openReverse(ctx, addr, who)
+// ServeReverse opens a reverse connection to the server at addr, with the settings of p, and serves the server's calls
+// to the methods in regs until ctx is canceled or the connection is closed. It returns nil if ctx was canceled. If the
+// server rejected the connection, the error is a [RejectedError], and otherwise Unavailable. cfg.Listener is ignored.
+func ServeReverse(ctx context.Context, p *Pool, addr string, self Node, cfg ServerConfig, regs ...Registration) error {
+	c, err := p.openReverse(ctx, addr, self)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -50,7 +49,7 @@ func Answer(ctx context.Context, p *Pool, addr string, who Node, cfg ServerConfi
 		return err
 	}
 	defer func() { _ = c.Close() }() // the server may have closed it
-	cfg.Listener = &oneConn{conn: c, closed: make(chan struct{})}
+	cfg.Listener = &singleConnListener{conn: c, closed: make(chan struct{})}
 	s, err := NewServer(cfg, regs...)
 	if err != nil {
 		return err
@@ -61,76 +60,76 @@ func Answer(ctx context.Context, p *Pool, addr string, who Node, cfg ServerConfi
 	return nil
 }
 
-func (p *Pool) openReverse(ctx context.Context, addr string, who Node) (*closingConn, error) {
+func (p *Pool) openReverse(ctx context.Context, addr string, self Node) (*closingConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.DialTimeout)
 	defer cancel()
 	c, err := p.cfg.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	h := hello{Speaks: firstByteReverse, Node: who}
+	h := hello{Speaks: firstByteReverse, Node: self}
 	if p.cfg.Identity != nil {
 		h.Peer = p.cfg.Identity.Hello()
 	}
-	if err := sayHello(ctx, c, h, addr); err != nil {
+	if err := exchangeHello(ctx, c, h, addr); err != nil {
 		_ = c.Close() // the error that matters is err
 		return nil, err
 	}
 	return newClosingConn(c), nil
 }
 
-// Callee is an agent that has opened a reverse connection to this server.
-type Callee struct {
+// ReverseConn is a reverse connection that an agent has opened to this server.
+type ReverseConn struct {
 	Node Node
 	pool *Pool
 	conn *closingConn
 }
 
-// AcceptCallee returns the next agent that has opened a reverse connection. The caller closes it. It
-// fails after the mux or [Mux.CloseReverse] has stopped accepting them.
-func (m *Mux) AcceptCallee() (*Callee, error) {
+// AcceptReverse returns the next reverse connection. The caller closes it. It fails after the mux has stopped or
+// [Mux.CloseReverse] was called.
+func (m *Mux) AcceptReverse() (*ReverseConn, error) {
 	c, err := m.reverse.Accept()
 	if err != nil {
 		return nil, err
 	}
 	conn := newClosingConn(c)
-	pool := NewPool(PoolConfig{Dial: conn.once, MaxRequestBytes: reverseWindow, MaxResponseBytes: reverseWindow})
+	pool := NewPool(PoolConfig{Dial: conn.dialOnce, MaxRequestBytes: reverseWindow, MaxResponseBytes: reverseWindow})
 	pool.options = append(pool.options,
 		grpc.WithStaticStreamWindowSize(reverseWindow), grpc.WithStaticConnWindowSize(reverseWindow),
 		grpc.WithReadBufferSize(reverseBuffer), grpc.WithWriteBufferSize(reverseBuffer),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(newUntrustedCodec())), grpc.WithMaxHeaderListSize(reverseWindow),
 		grpc.WithIdleTimeout(0))
-	callee := &Callee{pool: pool, conn: conn}
+	reverse := &ReverseConn{pool: pool, conn: conn}
 	if p, ok := c.(*peerConn); ok {
-		callee.Node = p.node
+		reverse.Node = p.node
 	}
-	pool.Ready(callee.Addr()) // begins HTTP/2, which detects the end of the connection
-	return callee, nil
+	pool.Ready(reverse.Addr()) // starts HTTP/2, which detects when the connection is closed
+	return reverse, nil
 }
 
 // CloseReverse stops accepting reverse connections.
 func (m *Mux) CloseReverse() { _ = m.reverse.Close() }
 
 // Pool returns the pool for calls to the agent. It has no other connection.
-func (c *Callee) Pool() *Pool { return c.pool }
+func (c *ReverseConn) Pool() *Pool { return c.pool }
 
 // Addr returns the address of the agent for calls with its pool.
-func (c *Callee) Addr() string { return c.conn.RemoteAddr().String() }
+func (c *ReverseConn) Addr() string { return c.conn.RemoteAddr().String() }
 
-// Closed returns a channel that is closed when the connection has ended.
-func (c *Callee) Closed() <-chan struct{} { return c.conn.closed }
+// Closed returns a channel that is closed when the connection is.
+func (c *ReverseConn) Closed() <-chan struct{} { return c.conn.closed }
 
-// Close ends the connection; calls in progress fail.
-func (c *Callee) Close() {
+// Close closes the connection; calls in progress fail.
+func (c *ReverseConn) Close() {
 	_ = c.pool.Close()
-	_ = c.conn.Close() // is closed already if it was used
+	_ = c.conn.Close() // already closed if it was used
 }
 
 const reissueAdvice = "reissue it with `ctl init -renew DIR` or `ctl tls cert create -client -node NAME`, " +
 	"or restart the agent if it uses auto_encrypt"
 
-// checkReverse returns the reason to refuse a reverse connection, or nil.
-func checkReverse(h hello, cert tlsconf.Peer) error {
+// checkReverseHello returns the reason to refuse a reverse connection, or nil.
+func checkReverseHello(h hello, cert tlsconf.Peer) error {
 	switch {
 	case h.Datacenter != "":
 		return failure.New(failure.Conflict, "agents of other datacenters cannot answer calls here")
@@ -142,11 +141,11 @@ func checkReverse(h hello, cert tlsconf.Peer) error {
 	return nil
 }
 
-// closingConn is a connection that signals its end.
+// closingConn is a connection that signals when it is closed.
 type closingConn struct {
 	net.Conn
-	end    sync.Once
-	closed chan struct{}
+	closeOnce sync.Once
+	closed    chan struct{}
 
 	mu   sync.Mutex
 	used bool
@@ -158,12 +157,12 @@ func newClosingConn(c net.Conn) *closingConn {
 
 // Close implements net.Conn.
 func (c *closingConn) Close() error {
-	defer c.end.Do(func() { close(c.closed) })
+	defer c.closeOnce.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
-// once is the Dialer of a pool for this connection: it succeeds once.
-func (c *closingConn) once(context.Context, string) (net.Conn, error) {
+// dialOnce is the Dialer of a pool for this connection: it succeeds once.
+func (c *closingConn) dialOnce(context.Context, string) (net.Conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.used {
@@ -173,16 +172,16 @@ func (c *closingConn) once(context.Context, string) (net.Conn, error) {
 	return c, nil
 }
 
-// oneConn is a listener that accepts one connection and ends with it.
-type oneConn struct {
-	conn     *closingConn
-	accepted bool // only Accept uses it
-	close    sync.Once
-	closed   chan struct{}
+// singleConnListener is a listener that accepts one connection and closes with it.
+type singleConnListener struct {
+	conn      *closingConn
+	accepted  bool // only Accept uses it
+	closeOnce sync.Once
+	closed    chan struct{}
 }
 
 // Accept implements net.Listener.
-func (l *oneConn) Accept() (net.Conn, error) {
+func (l *singleConnListener) Accept() (net.Conn, error) {
 	if !l.accepted {
 		l.accepted = true
 		return l.conn, nil
@@ -195,10 +194,10 @@ func (l *oneConn) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener. The connection stays open.
-func (l *oneConn) Close() error {
-	l.close.Do(func() { close(l.closed) })
+func (l *singleConnListener) Close() error {
+	l.closeOnce.Do(func() { close(l.closed) })
 	return nil
 }
 
 // Addr implements net.Listener.
-func (l *oneConn) Addr() net.Addr { return l.conn.LocalAddr() }
+func (l *singleConnListener) Addr() net.Addr { return l.conn.LocalAddr() }

@@ -16,13 +16,13 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var (
-	echo      = Method[note, note]{Name: "test.echo", Callers: Agents}
-	echoWrite = Method[note, note]{Name: "test.echo", Write: true}
-	unknown   = Method[note, note]{Name: "test.unknown"}
+	echo      = Method[testMessage, testMessage]{Name: "test.echo", Callers: Agents}
+	echoWrite = Method[testMessage, testMessage]{Name: "test.echo", Write: true}
+	unknown   = Method[testMessage, testMessage]{Name: "test.unknown"}
 )
 
-// listen opens a loopback port and closes it after the test.
-func listen(t testing.TB) net.Listener {
+// listenLoopback opens a loopback port and closes it after the test.
+func listenLoopback(t testing.TB) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -32,13 +32,13 @@ func listen(t testing.TB) net.Listener {
 	return l
 }
 
-// run starts part and returns a function that stops it and waits for its end.
-func run(t testing.TB, part func(context.Context, func()) error) (stop func()) {
+// startComponent starts component and returns a function that stops it and waits for it to return.
+func startComponent(t testing.TB, component func(context.Context, func()) error) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	ready := make(chan struct{})
 	done := make(chan error, 1)
-	go func() { done <- part(ctx, func() { close(ready) }) }()
+	go func() { done <- component(ctx, func() { close(ready) }) }()
 	<-ready
 	stopped := false
 	stop = func() {
@@ -55,15 +55,15 @@ func run(t testing.TB, part func(context.Context, func()) error) (stop func()) {
 	return stop
 }
 
-// serve starts a server with these handlers. It returns its address and a function that stops it.
-func serve(t testing.TB, cfg ServerConfig, regs ...Registration) (addr string, stop func()) {
+// startServer starts a server with these handlers. It returns its address and a function that stops it.
+func startServer(t testing.TB, cfg ServerConfig, regs ...Registration) (addr string, stop func()) {
 	t.Helper()
-	cfg.Listener = listen(t)
+	cfg.Listener = listenLoopback(t)
 	s, err := NewServer(cfg, regs...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cfg.Listener.Addr().String(), run(t, s.Run)
+	return cfg.Listener.Addr().String(), startComponent(t, s.Run)
 }
 
 func newPool(t testing.TB, cfg PoolConfig) *Pool {
@@ -74,17 +74,17 @@ func newPool(t testing.TB, cfg PoolConfig) *Pool {
 }
 
 // onBothStreams runs test with m on call streams, and on a stream of its own for each call.
-func onBothStreams(t *testing.T, m Method[note, note], test func(*testing.T, Method[note, note])) {
+func onBothStreams(t *testing.T, m Method[testMessage, testMessage], test func(*testing.T, Method[testMessage, testMessage])) {
 	t.Helper()
 	t.Run("call stream", func(t *testing.T) { test(t, m) })
 	m.Waits = true
 	t.Run("own stream", func(t *testing.T) { test(t, m) })
 }
 
-func echoHandler(_ context.Context, n *note) (*note, error) { return n, nil }
+func echoHandler(_ context.Context, n *testMessage) (*testMessage, error) { return n, nil }
 
 func TestCallCarriesTheMessage(t *testing.T) {
-	addr, _ := serve(t, ServerConfig{}, Handle(echo, echoHandler))
+	addr, _ := startServer(t, ServerConfig{}, Handle(echo, echoHandler))
 	p := newPool(t, PoolConfig{})
 	for _, c := range []struct {
 		name string
@@ -94,7 +94,7 @@ func TestCallCarriesTheMessage(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			body := bytes.Repeat([]byte{'x'}, c.size)
-			got, err := Call(t.Context(), p, addr, echo, &note{ID: 7, Body: body})
+			got, err := Call(t.Context(), p, addr, echo, &testMessage{ID: 7, Body: body})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -106,8 +106,8 @@ func TestCallCarriesTheMessage(t *testing.T) {
 }
 
 func TestNilResponseIsTheZeroValue(t *testing.T) {
-	addr, _ := serve(t, ServerConfig{}, Handle(echo, func(context.Context, *note) (*note, error) { return nil, nil }))
-	got, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echo, &note{ID: 1})
+	addr, _ := startServer(t, ServerConfig{}, Handle(echo, func(context.Context, *testMessage) (*testMessage, error) { return nil, nil }))
+	got, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echo, &testMessage{ID: 1})
 	if err != nil || got.ID != 0 {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -116,10 +116,10 @@ func TestNilResponseIsTheZeroValue(t *testing.T) {
 func TestFailureCrossesTheWire(t *testing.T) {
 	for k := failure.Internal; k <= failure.Unsupported; k++ {
 		t.Run(k.String(), func(t *testing.T) {
-			addr, _ := serve(t, ServerConfig{}, Handle(echo, func(context.Context, *note) (*note, error) {
+			addr, _ := startServer(t, ServerConfig{}, Handle(echo, func(context.Context, *testMessage) (*testMessage, error) {
 				return nil, failure.New(k, "key \"ç\" 100%\nnot so\xff")
 			}))
-			_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echoWrite, &note{})
+			_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echoWrite, &testMessage{})
 			if got := failure.KindOf(err); got != k {
 				t.Errorf("kind %v, want %v", got, k)
 			}
@@ -134,29 +134,29 @@ func TestFailureCrossesTheWire(t *testing.T) {
 }
 
 func TestLongErrorTextIsCut(t *testing.T) {
-	addr, _ := serve(t, ServerConfig{}, Handle(echo, func(context.Context, *note) (*note, error) {
+	addr, _ := startServer(t, ServerConfig{}, Handle(echo, func(context.Context, *testMessage) (*testMessage, error) {
 		return nil, failure.New(failure.Invalid, strings.Repeat("x", 1<<20))
 	}))
-	_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echo, &note{})
+	_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echo, &testMessage{})
 	if got := len(err.Error()); got > maxErrorText+100 || !failure.Is(err, failure.Invalid) {
 		t.Errorf("got %d bytes of kind %v", got, failure.KindOf(err))
 	}
 }
 
-func TestHandlerPanicBecomesAnAnswer(t *testing.T) {
-	boom := func(context.Context, *note) (*note, error) { panic("boom") }
+func TestHandlerPanicBecomesAnError(t *testing.T) {
+	boom := func(context.Context, *testMessage) (*testMessage, error) { panic("boom") }
 	for _, c := range []struct {
 		name string
-		m    Method[note, note]
+		m    Method[testMessage, testMessage]
 		want failure.Kind
 	}{
 		{"read", echo, failure.Internal},
 		{"write", echoWrite, failure.OutcomeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			onBothStreams(t, c.m, func(t *testing.T, m Method[note, note]) {
-				addr, _ := serve(t, ServerConfig{}, Handle(m, boom))
-				_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, m, &note{})
+			onBothStreams(t, c.m, func(t *testing.T, m Method[testMessage, testMessage]) {
+				addr, _ := startServer(t, ServerConfig{}, Handle(m, boom))
+				_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, m, &testMessage{})
 				if got := failure.KindOf(err); got != c.want || !strings.Contains(err.Error(), "boom") {
 					t.Errorf("got %v %v, want %v", got, err, c.want)
 				}
@@ -166,14 +166,14 @@ func TestHandlerPanicBecomesAnAnswer(t *testing.T) {
 }
 
 func TestErrorsOfTheTransport(t *testing.T) {
-	addr, _ := serve(t, ServerConfig{}, Handle(echo, echoHandler))
-	closed := listen(t)
+	addr, _ := startServer(t, ServerConfig{}, Handle(echo, echoHandler))
+	closed := listenLoopback(t)
 	closed.Close()
 	for _, c := range []struct {
 		name string
 		pool PoolConfig
 		addr string
-		m    Method[note, note]
+		m    Method[testMessage, testMessage]
 		body int
 		want failure.Kind
 	}{
@@ -185,8 +185,8 @@ func TestErrorsOfTheTransport(t *testing.T) {
 		{"answer of a write over our limit", PoolConfig{MaxResponseBytes: 1000}, addr, echoWrite, 2000, failure.OutcomeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			onBothStreams(t, c.m, func(t *testing.T, m Method[note, note]) {
-				_, err := Call(t.Context(), newPool(t, c.pool), c.addr, m, &note{Body: make([]byte, c.body)})
+			onBothStreams(t, c.m, func(t *testing.T, m Method[testMessage, testMessage]) {
+				_, err := Call(t.Context(), newPool(t, c.pool), c.addr, m, &testMessage{Body: make([]byte, c.body)})
 				if got := failure.KindOf(err); got != c.want {
 					t.Errorf("got %v (%v), want %v", got, err, c.want)
 				}
@@ -195,37 +195,37 @@ func TestErrorsOfTheTransport(t *testing.T) {
 	}
 }
 
-// blocking returns a handler that reports its start on a channel and ends with its context.
-func blocking() (started chan struct{}, h func(context.Context, *note) (*note, error)) {
+// newBlockingHandler returns a handler that reports its start on a channel and returns when its context is canceled.
+func newBlockingHandler() (started chan struct{}, h func(context.Context, *testMessage) (*testMessage, error)) {
 	started = make(chan struct{}, 10)
-	return started, func(ctx context.Context, _ *note) (*note, error) {
+	return started, func(ctx context.Context, _ *testMessage) (*testMessage, error) {
 		started <- struct{}{}
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
 }
 
-func TestCancelledWhileTheServerWorks(t *testing.T) {
+func TestCanceledWhileTheServerWorks(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		m    Method[note, note]
+		m    Method[testMessage, testMessage]
 		want failure.Kind
 	}{
 		{"read", echo, failure.Timeout},
 		{"write may have been applied", echoWrite, failure.OutcomeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			onBothStreams(t, c.m, func(t *testing.T, m Method[note, note]) {
-				started, h := blocking()
+			onBothStreams(t, c.m, func(t *testing.T, m Method[testMessage, testMessage]) {
+				started, h := newBlockingHandler()
 				ended := make(chan error, 1)
-				addr, _ := serve(t, ServerConfig{}, Handle(m, func(ctx context.Context, n *note) (*note, error) {
+				addr, _ := startServer(t, ServerConfig{}, Handle(m, func(ctx context.Context, n *testMessage) (*testMessage, error) {
 					resp, err := h(ctx, n)
 					ended <- err
 					return resp, err
 				}))
 				ctx, cancel := context.WithCancel(t.Context())
 				go func() { <-started; cancel() }()
-				_, err := Call(ctx, newPool(t, PoolConfig{}), addr, m, &note{})
+				_, err := Call(ctx, newPool(t, PoolConfig{}), addr, m, &testMessage{})
 				if got := failure.KindOf(err); got != c.want {
 					t.Errorf("got %v (%v), want %v", got, err, c.want)
 				}
@@ -241,9 +241,9 @@ func TestCancelledWhileTheServerWorks(t *testing.T) {
 }
 
 func TestHandlersHaveTheCallersDeadline(t *testing.T) {
-	onBothStreams(t, echo, func(t *testing.T, m Method[note, note]) {
+	onBothStreams(t, echo, func(t *testing.T, m Method[testMessage, testMessage]) {
 		left := make(chan time.Duration, 1)
-		addr, _ := serve(t, ServerConfig{}, Handle(m, func(ctx context.Context, n *note) (*note, error) {
+		addr, _ := startServer(t, ServerConfig{}, Handle(m, func(ctx context.Context, n *testMessage) (*testMessage, error) {
 			end, ok := ctx.Deadline()
 			if !ok {
 				end = time.Time{}
@@ -253,7 +253,7 @@ func TestHandlersHaveTheCallersDeadline(t *testing.T) {
 		}))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		if _, err := Call(ctx, newPool(t, PoolConfig{}), addr, m, &note{}); err != nil {
+		if _, err := Call(ctx, newPool(t, PoolConfig{}), addr, m, &testMessage{}); err != nil {
 			t.Fatal(err)
 		}
 		if got := <-left; got > time.Hour || got < 30*time.Minute {
@@ -262,10 +262,10 @@ func TestHandlersHaveTheCallersDeadline(t *testing.T) {
 	})
 }
 
-func TestCallCancelledBeforeItWasSent(t *testing.T) {
+func TestCallCanceledBeforeItWasSent(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := Call(ctx, newPool(t, PoolConfig{}), "127.0.0.1:1", echoWrite, &note{})
+	_, err := Call(ctx, newPool(t, PoolConfig{}), "127.0.0.1:1", echoWrite, &testMessage{})
 	if got := failure.KindOf(err); got != failure.Timeout {
 		t.Errorf("got %v (%v), want a timeout: nothing was sent", got, err)
 	}
@@ -274,16 +274,16 @@ func TestCallCancelledBeforeItWasSent(t *testing.T) {
 func TestConnectionLostMidCall(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		m    Method[note, note]
+		m    Method[testMessage, testMessage]
 		want failure.Kind
 	}{
 		{"read", echo, failure.Unavailable},
 		{"write", echoWrite, failure.OutcomeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			onBothStreams(t, c.m, func(t *testing.T, m Method[note, note]) {
-				started, h := blocking()
-				addr, _ := serve(t, ServerConfig{}, Handle(m, h))
+			onBothStreams(t, c.m, func(t *testing.T, m Method[testMessage, testMessage]) {
+				started, h := newBlockingHandler()
+				addr, _ := startServer(t, ServerConfig{}, Handle(m, h))
 				conns := make(chan net.Conn, 1)
 				p := newPool(t, PoolConfig{Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 					var d net.Dialer
@@ -300,7 +300,7 @@ func TestConnectionLostMidCall(t *testing.T) {
 					<-started
 					(<-conns).Close()
 				}()
-				_, err := Call(t.Context(), p, addr, m, &note{})
+				_, err := Call(t.Context(), p, addr, m, &testMessage{})
 				if got := failure.KindOf(err); got != c.want {
 					t.Errorf("got %v (%v), want %v", got, err, c.want)
 				}
@@ -310,10 +310,10 @@ func TestConnectionLostMidCall(t *testing.T) {
 }
 
 func TestServerStopCancelsCalls(t *testing.T) {
-	started, h := blocking()
-	addr, stop := serve(t, ServerConfig{DrainTimeout: time.Millisecond}, Handle(echo, h))
+	started, h := newBlockingHandler()
+	addr, stop := startServer(t, ServerConfig{DrainTimeout: time.Millisecond}, Handle(echo, h))
 	go func() { <-started; stop() }()
-	_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echo, &note{})
+	_, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echo, &testMessage{})
 	if err == nil {
 		t.Fatal("a call did not end when its server stopped")
 	}
@@ -322,7 +322,7 @@ func TestServerStopCancelsCalls(t *testing.T) {
 
 func TestServerStopLetsCallsFinish(t *testing.T) {
 	started, release := make(chan struct{}), make(chan struct{})
-	addr, stop := serve(t, ServerConfig{DrainTimeout: time.Minute}, Handle(echoWrite, func(_ context.Context, n *note) (*note, error) {
+	addr, stop := startServer(t, ServerConfig{DrainTimeout: time.Minute}, Handle(echoWrite, func(_ context.Context, n *testMessage) (*testMessage, error) {
 		close(started)
 		<-release
 		return n, nil
@@ -333,15 +333,15 @@ func TestServerStopLetsCallsFinish(t *testing.T) {
 		go func() { stop(); close(stopped) }()
 		close(release)
 	}()
-	if _, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echoWrite, &note{}); err != nil {
+	if _, err := Call(t.Context(), newPool(t, PoolConfig{}), addr, echoWrite, &testMessage{}); err != nil {
 		t.Errorf("the stop interrupted a write: %v", err)
 	}
 	<-stopped
 }
 
 func TestPoolClosesConnectionsToRemovedServers(t *testing.T) {
-	addr, _ := serve(t, ServerConfig{}, Handle(echo, echoHandler))
-	other, _ := serve(t, ServerConfig{}, Handle(echo, echoHandler))
+	addr, _ := startServer(t, ServerConfig{}, Handle(echo, echoHandler))
+	other, _ := startServer(t, ServerConfig{}, Handle(echo, echoHandler))
 	p := newPool(t, PoolConfig{ConnsPerServer: 2})
 	held := func() int {
 		p.mu.RLock()
@@ -350,31 +350,31 @@ func TestPoolClosesConnectionsToRemovedServers(t *testing.T) {
 	}
 	call := func(addr string) {
 		t.Helper()
-		if _, err := Call(t.Context(), p, addr, echo, &note{}); err != nil {
+		if _, err := Call(t.Context(), p, addr, echo, &testMessage{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	call(addr)
 	call(other)
-	p.Retain([]string{other})
+	p.RetainOnly([]string{other})
 	if held() != 1 {
 		t.Errorf("%d servers held, want 1", held())
 	}
 	call(addr) // opens a new connection
-	p.Drop(addr)
-	p.Drop(addr)
+	p.CloseAddress(addr)
+	p.CloseAddress(addr)
 	if held() != 1 {
 		t.Errorf("%d servers held, want 1", held())
 	}
 	p.Close()
-	_, err := Call(t.Context(), p, addr, echo, &note{})
+	_, err := Call(t.Context(), p, addr, echo, &testMessage{})
 	if !failure.Is(err, failure.Unavailable) {
 		t.Errorf("call on a closed pool: %v", err)
 	}
 }
 
 func TestMethodsAreRegisteredOnce(t *testing.T) {
-	_, err := NewServer(ServerConfig{Listener: listen(t)}, Handle(echo, echoHandler), Handle(echo, echoHandler))
+	_, err := NewServer(ServerConfig{Listener: listenLoopback(t)}, Handle(echo, echoHandler), Handle(echo, echoHandler))
 	if err == nil {
 		t.Error("a method was registered twice")
 	}

@@ -17,26 +17,26 @@ import (
 // Counter is a metric that counts events.
 type Counter interface{ Inc() }
 
-type noCounter struct{}
+type nopCounter struct{}
 
-func (noCounter) Inc() {}
+func (nopCounter) Inc() {}
 
-func counterOr(c Counter) Counter {
+func counterOrNop(c Counter) Counter {
 	if c == nil {
-		return noCounter{}
+		return nopCounter{}
 	}
 	return c
 }
 
-// ServerMetrics has the counters of a server. Nil counters are ignored.
+// ServerMetrics holds the counters of a server. Nil counters are ignored.
 type ServerMetrics struct {
 	Requests Counter // started calls
-	Errors   Counter // calls answered with an error
+	Errors   Counter // calls that returned an error
 }
 
 // ServerConfig configures a [Server]. Limits that are zero get the values of [DefaultServerConfig].
 type ServerConfig struct {
-	// Listener accepts gRPC connections only: [Mux.GRPC], or any listener in tests. The
+	// Listener accepts gRPC connections only: [Mux.GRPCListener], or any listener in tests. The
 	// server closes it.
 	Listener net.Listener
 	Logger   *slog.Logger
@@ -52,8 +52,7 @@ type ServerConfig struct {
 	KeepaliveInterval time.Duration
 	// HandshakeTimeout bounds the duration of the HTTP/2 handshake.
 	HandshakeTimeout time.Duration
-	// DrainTimeout is how long a stopping server waits for calls to end before it cancels
-	// them.
+	// DrainTimeout is how long a stopping server waits for calls to finish before it cancels them.
 	DrainTimeout time.Duration
 }
 
@@ -88,12 +87,12 @@ func (c ServerConfig) withDefaults() ServerConfig {
 	if c.DrainTimeout == 0 {
 		c.DrainTimeout = d.DrainTimeout
 	}
-	c.Metrics.Requests = counterOr(c.Metrics.Requests)
-	c.Metrics.Errors = counterOr(c.Metrics.Errors)
+	c.Metrics.Requests = counterOrNop(c.Metrics.Requests)
+	c.Metrics.Errors = counterOrNop(c.Metrics.Errors)
 	return c
 }
 
-// Server answers calls. Create it with [NewServer] and start it with Run.
+// Server serves calls. Create it with [NewServer] and start it with Run.
 type Server struct {
 	cfg     ServerConfig
 	log     *slog.Logger
@@ -101,8 +100,8 @@ type Server struct {
 	grpc    *grpc.Server
 	denials rate.Sometimes // limits the log lines that a denied caller can cause
 
-	stopping  chan struct{}  // closed when Run begins to stop
-	answering sync.WaitGroup // the goroutines of call streams
+	stopping          chan struct{}  // closed when Run begins to stop
+	callStreamWorkers sync.WaitGroup // the goroutines of call streams
 }
 
 // NewServer returns a server for these methods. It fails if a method is registered twice. The
@@ -115,18 +114,18 @@ func NewServer(cfg ServerConfig, regs ...Registration) (*Server, error) {
 	s := &Server{cfg: cfg, log: cfg.Logger, metrics: cfg.Metrics, stopping: make(chan struct{})}
 	s.denials = rate.Sometimes{First: 32, Interval: 10 * time.Second}
 	desc := &grpc.ServiceDesc{ServiceName: serviceName}
-	calls := &grpc.ServiceDesc{ServiceName: callStreams}
+	calls := &grpc.ServiceDesc{ServiceName: callStreamService}
 	seen := make(map[string]bool, len(regs))
 	for _, r := range regs {
 		if r.name == "" || seen[r.name] {
 			return nil, fmt.Errorf("rpc server: method %q is registered twice or has no name", r.name)
 		}
 		seen[r.name] = true
-		if r.stream != nil {
+		if r.streamHandler != nil {
 			desc.Streams = append(desc.Streams, r.streamDesc(s))
 			continue
 		}
-		desc.Methods = append(desc.Methods, r.desc(s))
+		desc.Methods = append(desc.Methods, r.methodDesc(s))
 		calls.Streams = append(calls.Streams, r.callStreamDesc(s))
 	}
 	s.grpc = grpc.NewServer(serverOptions(cfg)...)
@@ -156,11 +155,11 @@ func serverOptions(cfg ServerConfig) []grpc.ServerOption {
 	}
 }
 
-// Run answers calls until ctx ends. It then accepts no more calls, waits for the others for the
-// drain timeout, cancels the rest, and returns after every handler has returned. It returns nil
-// after a stop, and the error of the listener otherwise.
+// Run serves calls until ctx is canceled. It then accepts no more calls, waits up to the drain timeout for those in
+// flight, cancels the rest, and returns after every handler has returned. It returns nil after a stop, and the
+// listener's error otherwise.
 func (s *Server) Run(ctx context.Context, ready func()) error {
-	defer s.answering.Wait()
+	defer s.callStreamWorkers.Wait()
 	served := make(chan error, 1)
 	go func() { served <- s.grpc.Serve(s.cfg.Listener) }()
 	ready()
@@ -171,14 +170,14 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	case <-ctx.Done():
 	}
 	close(s.stopping)
-	s.drain()
+	s.stopGracefully()
 	if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 		s.log.Debug("listener ended", "error", err)
 	}
 	return nil
 }
 
-func (s *Server) drain() {
+func (s *Server) stopGracefully() {
 	drained := make(chan struct{})
 	go func() {
 		defer close(drained)

@@ -10,8 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// maxErrorText bounds the text of an error in an answer. Errors are sent in HTTP/2 headers, whose
-// size is limited.
+// maxErrorText bounds the text of an error in a response. Errors are sent in HTTP/2 headers, whose size is limited.
 const maxErrorText = 16 << 10
 
 // toStatus encodes err as a gRPC status: the text, the kind as a detail, and the most similar gRPC
@@ -22,14 +21,14 @@ func toStatus(err error) error {
 	if len(text) > maxErrorText {
 		text = text[:maxErrorText] + " (cut)"
 	}
-	s := status.New(codeOf(kind), strings.ToValidUTF8(text, "\uFFFD"))
+	s := status.New(grpcCodeForKind(kind), strings.ToValidUTF8(text, "\uFFFD"))
 	if d, derr := s.WithDetails(wrapperspb.UInt32(uint32(kind))); derr == nil {
 		s = d
 	}
 	return s.Err()
 }
 
-func codeOf(k failure.Kind) codes.Code {
+func grpcCodeForKind(k failure.Kind) codes.Code {
 	switch k {
 	case failure.BadRequest, failure.Invalid:
 		return codes.InvalidArgument
@@ -67,8 +66,8 @@ func remoteKind(s *status.Status) (failure.Kind, bool) {
 	return failure.Internal, false
 }
 
-// unimplemented reports whether the server does not know the path of a call, so that no handler has run.
-func unimplemented(err error) bool {
+// isUnimplemented reports whether the server does not know the path of a call, so that no handler has run.
+func isUnimplemented(err error) bool {
 	s := status.Convert(err)
 	_, handled := remoteKind(s)
 	return s.Code() == codes.Unimplemented && !handled
@@ -104,7 +103,7 @@ func localKind(ctx context.Context, code codes.Code, write, sent bool) failure.K
 	case code == codes.DeadlineExceeded, code == codes.Canceled && ctx.Err() != nil:
 		return failure.Timeout
 	case code == codes.ResourceExhausted:
-		return failure.TooLarge // the answer of a read is above our limit
+		return failure.TooLarge // the response to a read exceeds our limit
 	case code == codes.Unavailable, code == codes.Canceled:
 		return failure.Unavailable
 	case !sent:

@@ -13,19 +13,19 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// Stream is the name of a call that is answered with any number of messages, until either side ends
-// it, and the types of its request and messages. Streams are only for reads.
+// Stream names a server-streaming call, which returns any number of messages until either side closes it, and defines
+// its request and message types. Streams are only for reads.
 type Stream[Req, Msg any] struct {
-	// Name is noun.verb. A name is never reused with other types.
+	// Name is resource.verb. A name is never reused with other types.
 	Name string
-	// Callers is who may open the stream. The zero value allows only servers.
+	// Callers declares who is allowed to open the stream. The zero value allows only servers.
 	Callers Callers
 }
 
-// HandleStream binds the handler fn to m. Each call runs fn on its own goroutine, with a context
-// that ends when the caller ends the call or the server stops. send blocks while the caller is
-// slow, and fails after the caller has ended the call; it does not keep the message. fn returns nil
-// to end the stream. If it returns an error, the caller gets its kind and text.
+// HandleStream binds the handler fn to m. Each call runs fn on its own goroutine, with a context that is canceled when
+// the caller cancels the call or the server stops. send blocks while the caller is slow, and fails after the caller has
+// canceled the call; it does not keep the message. fn returns nil to close the stream. If it returns an error, the
+// caller gets its kind and text.
 func HandleStream[Req, Msg any, PReq interface {
 	*Req
 	codec.Message
@@ -34,10 +34,10 @@ func HandleStream[Req, Msg any, PReq interface {
 	codec.Message
 }](m Stream[Req, Msg], fn func(ctx context.Context, req *Req, send func(*Msg) error) error) Registration {
 	return Registration{
-		name:    m.Name,
-		callers: m.Callers,
-		request: func() codec.Message { return PReq(new(Req)) },
-		stream: func(s grpc.ServerStream, req codec.Message) error {
+		name:       m.Name,
+		callers:    m.Callers,
+		newRequest: func() codec.Message { return PReq(new(Req)) },
+		streamHandler: func(s grpc.ServerStream, req codec.Message) error {
 			return fn(s.Context(), (*Req)(req.(PReq)), func(msg *Msg) error { return s.SendMsg(PMsg(msg)) })
 		},
 	}
@@ -65,21 +65,20 @@ func (r Registration) streamDesc(s *Server) grpc.StreamDesc {
 					err = toStatus(err)
 				}
 			}()
-			req := &sizedRequest{Message: r.request()}
-			defer conn.release(req)
+			req := &sizedRequest{Message: r.newRequest()}
+			defer conn.releaseBytes(req)
 			if err := stream.RecvMsg(req); err != nil {
 				return failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err)
 			}
-			return r.stream(stream, req.Message)
+			return r.streamHandler(stream, req.Message)
 		},
 	}
 }
 
-// Open opens a stream from the server at addr and calls receive with each message, until the server
-// ends the stream, ctx ends, receive fails or the connection fails. A message is valid only during
-// the call of receive. Open returns nil if the server ended the stream, the unchanged error of
-// receive, and otherwise the same errors as Call.
-func Open[Req, Msg any, PReq interface {
+// OpenStream opens a stream from the server at addr and calls receive with each message, until the server closes the
+// stream, ctx is done, receive fails or the connection fails. A message is valid only during the call to receive. It
+// returns nil if the server closed the stream, receive's error unchanged, and otherwise the same errors as Call.
+func OpenStream[Req, Msg any, PReq interface {
 	*Req
 	codec.Message
 }, PMsg interface {
@@ -88,13 +87,13 @@ func Open[Req, Msg any, PReq interface {
 }](ctx context.Context, p *Pool, addr string, m Stream[Req, Msg], req *Req, receive func(*Msg) error) error {
 	p.cfg.Metrics.Calls.Inc()
 	c := callInfo{name: m.Name, addr: addr}
-	cc, err := p.conn(addr)
+	cc, err := p.connFor(addr)
 	if err != nil {
 		p.cfg.Metrics.Failed.Inc()
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream if receive failed
+	defer cancel() // closes the stream if receive failed
 	var to peer.Peer
 	fail := func(err error) error {
 		p.cfg.Metrics.Failed.Inc()

@@ -10,16 +10,16 @@ import (
 )
 
 var (
-	count    = Stream[note, note]{Name: "test.count"}
-	unserved = Stream[note, note]{Name: "test.unserved"}
+	count    = Stream[testMessage, testMessage]{Name: "test.count"}
+	unserved = Stream[testMessage, testMessage]{Name: "test.unserved"}
 )
 
 func TestStream(t *testing.T) {
 	errEnough := errors.New("enough")
 	ended := make(chan error, 1)
-	addr, stop := serve(t, ServerConfig{}, HandleStream(count, func(ctx context.Context, req *note, send func(*note) error) error {
+	addr, stop := startServer(t, ServerConfig{}, HandleStream(count, func(ctx context.Context, req *testMessage, send func(*testMessage) error) error {
 		for i := range req.ID {
-			if err := send(&note{ID: i, Body: req.Body}); err != nil {
+			if err := send(&testMessage{ID: i, Body: req.Body}); err != nil {
 				ended <- err
 				return err
 			}
@@ -38,9 +38,9 @@ func TestStream(t *testing.T) {
 	}))
 	pool := NewPool(PoolConfig{})
 	t.Cleanup(func() { pool.Close() })
-	open := func(ctx context.Context, m Stream[note, note], n uint64, body string, stopAt uint64) (uint64, error) {
+	open := func(ctx context.Context, m Stream[testMessage, testMessage], n uint64, body string, stopAt uint64) (uint64, error) {
 		var got uint64
-		err := Open(ctx, pool, addr, m, &note{ID: n, Body: []byte(body)}, func(msg *note) error {
+		err := OpenStream(ctx, pool, addr, m, &testMessage{ID: n, Body: []byte(body)}, func(msg *testMessage) error {
 			if msg.ID != got || string(msg.Body) != body {
 				t.Errorf("message %d is %+v", got, msg)
 			}
@@ -82,7 +82,7 @@ func TestStream(t *testing.T) {
 	lost := make(chan error, 1)
 	began := make(chan struct{})
 	go func() {
-		lost <- Open(context.WithoutCancel(t.Context()), pool, addr, count, &note{ID: 1, Body: []byte("wait")}, func(*note) error { close(began); return nil })
+		lost <- OpenStream(context.WithoutCancel(t.Context()), pool, addr, count, &testMessage{ID: 1, Body: []byte("wait")}, func(*testMessage) error { close(began); return nil })
 	}()
 	<-began
 	stop()

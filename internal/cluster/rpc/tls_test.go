@@ -19,7 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pki is a certificate authority and the files with its certificates.
+// pki is a CA and the files with its certificates.
 type pki struct {
 	t   testing.TB
 	dir string
@@ -33,11 +33,11 @@ func newPKI(t testing.TB) *pki {
 		t.Fatal(err)
 	}
 	p := &pki{t, t.TempDir(), ca}
-	p.write("ca.pem", ca.CertPEM)
+	p.writeFile("ca.pem", ca.CertPEM)
 	return p
 }
 
-func (p *pki) write(name string, data []byte) string {
+func (p *pki) writeFile(name string, data []byte) string {
 	path := filepath.Join(p.dir, name)
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		p.t.Fatal(err)
@@ -45,8 +45,8 @@ func (p *pki) write(name string, data []byte) string {
 	return path
 }
 
-// files issues a certificate and returns its files.
-func (p *pki) files(name string, o certgen.Options) (cert, key string) {
+// issueCertFiles issues a certificate and returns its files.
+func (p *pki) issueCertFiles(name string, o certgen.Options) (cert, key string) {
 	p.t.Helper()
 	o.Domain = "consul"
 	if o.Validity == 0 {
@@ -59,11 +59,11 @@ func (p *pki) files(name string, o certgen.Options) (cert, key string) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	return p.write(name+".pem", c), p.write(name+"-key.pem", k)
+	return p.writeFile(name+".pem", c), p.writeFile(name+"-key.pem", k)
 }
 
-func (p *pki) pair(name string, o certgen.Options) *tls.Certificate {
-	cert, key := p.files(name, o)
+func (p *pki) issueKeyPair(name string, o certgen.Options) *tls.Certificate {
+	cert, key := p.issueCertFiles(name, o)
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
 		p.t.Fatal(err)
@@ -71,10 +71,10 @@ func (p *pki) pair(name string, o certgen.Options) *tls.Certificate {
 	return &pair
 }
 
-// store returns the TLS settings of one agent, with full verification.
-func (p *pki) store(log *slog.Logger, change func(*tlsconf.Config)) *tlsconf.Store {
+// newTLSStore returns the TLS settings of one agent, with full verification.
+func (p *pki) newTLSStore(log *slog.Logger, change func(*tlsconf.Config)) *tlsconf.Store {
 	p.t.Helper()
-	cert, key := p.files("own", certgen.Options{Role: certgen.Server})
+	cert, key := p.issueCertFiles("own", certgen.Options{Role: certgen.Server})
 	c := tlsconf.Config{
 		InternalRPC: tlsconf.Settings{
 			CAFile: filepath.Join(p.dir, "ca.pem"), CertFile: cert, KeyFile: key,
@@ -92,18 +92,18 @@ func (p *pki) store(log *slog.Logger, change func(*tlsconf.Config)) *tlsconf.Sto
 	return s
 }
 
-// lines is a log whose lines a test can wait for.
-type lines chan string
+// logLines is a log whose lines a test can wait for.
+type logLines chan string
 
-func newLines() (lines, *slog.Logger) {
-	l := make(lines, 1000)
+func newLogLines() (logLines, *slog.Logger) {
+	l := make(logLines, 1000)
 	return l, slog.New(slog.NewTextHandler(l, nil))
 }
 
-func (l lines) Write(b []byte) (int, error) { l <- string(b); return len(b), nil }
+func (l logLines) Write(b []byte) (int, error) { l <- string(b); return len(b), nil }
 
-// await waits for a line that contains all texts.
-func (l lines) await(t *testing.T, texts ...string) {
+// waitForLine waits for a line that contains all texts.
+func (l logLines) waitForLine(t *testing.T, texts ...string) {
 	t.Helper()
 	late := time.NewTimer(time.Minute)
 	defer late.Stop()
@@ -125,42 +125,42 @@ func (l lines) await(t *testing.T, texts ...string) {
 	}
 }
 
-func tcp(ctx context.Context, addr string) (net.Conn, error) {
+func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 }
 
-var forServers = Method[note, note]{Name: "test.servers"}
+var forServers = Method[testMessage, testMessage]{Name: "test.servers"}
 
 // port is a shared port with its listeners for Raft and gRPC.
 type port struct {
 	addr string
 	raft *RaftLayer[raft.ServerAddress]
-	log  lines
+	log  logLines
 }
 
-func startPort(t testing.TB, s *tlsconf.Store, log *slog.Logger, l lines) *port {
+func startPort(t testing.TB, s *tlsconf.Store, log *slog.Logger, l logLines) *port {
 	t.Helper()
 	cfg := MuxConfig{Logger: log, HandshakeTimeout: time.Minute}
 	if s != nil {
 		cfg.Security = s
 	}
 	m, _ := startMux(t, cfg)
-	srv, err := NewServer(ServerConfig{Listener: m.GRPC(), Logger: log}, Handle(echo, echoHandler), Handle(forServers, echoHandler))
+	srv, err := NewServer(ServerConfig{Listener: m.GRPCListener(), Logger: log}, Handle(echo, echoHandler), Handle(forServers, echoHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(t, srv.Run)
+	startComponent(t, srv.Run)
 	return &port{m.cfg.Listener.Addr().String(), NewRaftLayer[raft.ServerAddress](m), l}
 }
 
-// speak opens a connection for Raft or makes a call, and returns an error if the other side
+// tryProtocol opens a connection for Raft or makes a call, and returns an error if the other side
 // refuses.
-func (p *port) speak(t *testing.T, protocol string, dial Dialer, method Method[note, note]) error {
+func (p *port) tryProtocol(t *testing.T, protocol string, dial Dialer, method Method[testMessage, testMessage]) error {
 	t.Helper()
 	if protocol == "RPC" {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		got, err := Call(ctx, newPool(t, PoolConfig{Dial: dial}), p.addr, method, &note{ID: 7})
+		got, err := Call(ctx, newPool(t, PoolConfig{Dial: dial}), p.addr, method, &testMessage{ID: 7})
 		if err == nil && got.ID != 7 {
 			t.Errorf("got %+v", got)
 		}
@@ -172,16 +172,16 @@ func (p *port) speak(t *testing.T, protocol string, dial Dialer, method Method[n
 		return err
 	}
 	defer c.Close()
-	// Only an answer proves that the connection was accepted: the TLS handshake of a client ends
-	// before the server verifies its certificate.
+	// Only a response proves that the connection was accepted: a client's TLS handshake completes before the server
+	// verifies its certificate.
 	in := make(chan net.Conn, 1)
-	go func() { // ends when the mux stops
+	go func() { // exits when the mux stops
 		if c, err := p.raft.Accept(); err == nil {
 			in <- c
 		}
 	}()
 	read := make(chan error, 1)
-	go func() { // ends when the connection is closed
+	go func() { // exits when the connection is closed
 		_, err := c.Read(make([]byte, 1))
 		read <- err
 	}()
@@ -209,39 +209,39 @@ func overTLS(protocol string, cert *tls.Certificate) Dialer {
 	}
 }
 
-// wrong returns certificates that must be refused.
-func wrong(t *testing.T, p *pki) map[string]*tls.Certificate {
+// invalidCerts returns certificates that must be rejected.
+func invalidCerts(t *testing.T, p *pki) map[string]*tls.Certificate {
 	other := newPKI(t)
 	return map[string]*tls.Certificate{
-		"expired":              p.pair("expired", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(-2 * time.Hour)}),
-		"not yet valid":        p.pair("early", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(time.Hour)}),
-		"of another authority": other.pair("foreign", certgen.Options{Role: certgen.Server}),
-		"for another host":     p.pair("dc2", certgen.Options{Role: certgen.Server, Datacenter: "dc2"}),
-		"of a client":          p.pair("client", certgen.Options{Role: certgen.Client}),
-		"of the command line":  p.pair("cli", certgen.Options{Role: certgen.CLI}),
+		"expired":              p.issueKeyPair("expired", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(-2 * time.Hour)}),
+		"not yet valid":        p.issueKeyPair("early", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(time.Hour)}),
+		"of another authority": other.issueKeyPair("foreign", certgen.Options{Role: certgen.Server}),
+		"for another host":     p.issueKeyPair("dc2", certgen.Options{Role: certgen.Server, Datacenter: "dc2"}),
+		"of a client":          p.issueKeyPair("client", certgen.Options{Role: certgen.Client}),
+		"of the command line":  p.issueKeyPair("cli", certgen.Options{Role: certgen.CLI}),
 	}
 }
 
-// TestWrongPeersAreRefused connects with every wrong certificate, for both protocols of the port.
+// TestWrongPeersAreRejected connects with every wrong certificate, for both protocols of the port.
 // The log must contain the peer and the reason.
-func TestWrongPeersAreRefused(t *testing.T) {
+func TestWrongPeersAreRejected(t *testing.T) {
 	p := newPKI(t)
-	log, logger := newLines()
-	port := startPort(t, p.store(logger, nil), logger, log)
-	bad := wrong(t, p)
+	log, logger := newLogLines()
+	port := startPort(t, p.newTLSStore(logger, nil), logger, log)
+	bad := invalidCerts(t, p)
 	why := map[string]string{
 		"expired": "expired", "not yet valid": "not yet valid", "of another authority": "does not trust",
 		"for another host": "server.dc2.consul, localhost, 127.0.0.1, not for server.dc1.consul", "of a client": "client.dc1.consul", "of the command line": "cli.dc1.consul",
 	}
 	for name, protocol := range map[string]string{"Raft": tlsconf.ProtocolRaft, "RPC": tlsconf.ProtocolRPC} {
 		t.Run(name+" with the right certificate", func(t *testing.T) {
-			if err := port.speak(t, name, p.store(logger, nil).Dialer(protocol, tcp), forServers); err != nil {
+			if err := port.tryProtocol(t, name, p.newTLSStore(logger, nil).Dialer(protocol, dialTCP), forServers); err != nil {
 				t.Error(err)
 			}
 		})
 		for what, cert := range bad {
 			t.Run(name+" with a certificate "+what, func(t *testing.T) {
-				err := port.speak(t, name, overTLS(protocol, cert), forServers)
+				err := port.tryProtocol(t, name, overTLS(protocol, cert), forServers)
 				if err == nil {
 					t.Fatal("the connection was accepted")
 				}
@@ -250,54 +250,54 @@ func TestWrongPeersAreRefused(t *testing.T) {
 					if !failure.Is(err, failure.PermissionDenied) {
 						t.Errorf("got %v", err)
 					}
-					log.await(t, "only servers may send", "127.0.0.1:", cert.Leaf.DNSNames[0])
-					if err := port.speak(t, name, overTLS(protocol, cert), echo); err != nil {
+					log.waitForLine(t, "only servers may send", "127.0.0.1:", cert.Leaf.DNSNames[0])
+					if err := port.tryProtocol(t, name, overTLS(protocol, cert), echo); err != nil {
 						t.Errorf("a method for all agents: %v", err)
 					}
 					return
 				}
-				log.await(t, "a connection to the cluster port was refused", "peer=127.0.0.1:", why[what])
+				log.waitForLine(t, "a connection to the cluster port was refused", "peer=127.0.0.1:", why[what])
 			})
 		}
 		t.Run(name+" without a certificate", func(t *testing.T) {
-			if err := port.speak(t, name, overTLS(protocol, nil), echo); err == nil {
+			if err := port.tryProtocol(t, name, overTLS(protocol, nil), echo); err == nil {
 				t.Error("the connection was accepted")
 			}
-			log.await(t, "refused", "peer=127.0.0.1:", "it presents no certificate")
+			log.waitForLine(t, "refused", "peer=127.0.0.1:", "it presents no certificate")
 		})
 		t.Run(name+" in plain text", func(t *testing.T) {
-			if err := port.speak(t, name, tcp, echo); err == nil {
+			if err := port.tryProtocol(t, name, dialTCP, echo); err == nil {
 				t.Error("the connection was accepted")
 			}
-			log.await(t, "refused", "peer=127.0.0.1:", "it uses "+name+" without TLS")
+			log.waitForLine(t, "refused", "peer=127.0.0.1:", "it uses "+name+" without TLS")
 		})
 		t.Run(name+" announced as the other protocol", func(t *testing.T) {
 			lie := map[string]string{"Raft": tlsconf.ProtocolRPC, "RPC": tlsconf.ProtocolRaft}[name]
-			if err := port.speak(t, name, overTLS(lie, p.pair("s", certgen.Options{Role: certgen.Server})), echo); err == nil {
+			if err := port.tryProtocol(t, name, overTLS(lie, p.issueKeyPair("s", certgen.Options{Role: certgen.Server})), echo); err == nil {
 				t.Error("the connection was accepted")
 			}
-			log.await(t, "refused", "announced "+lie)
+			log.waitForLine(t, "refused", "announced "+lie)
 		})
 		t.Run(name+" over TLS without a protocol", func(t *testing.T) {
 			dial := func(ctx context.Context, addr string) (net.Conn, error) {
-				return (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*p.pair("s", certgen.Options{Role: certgen.Server})}}}).DialContext(ctx, "tcp", addr) //nolint:gosec // a test
+				return (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*p.issueKeyPair("s", certgen.Options{Role: certgen.Server})}}}).DialContext(ctx, "tcp", addr) //nolint:gosec // a test
 			}
-			if err := port.speak(t, name, dial, echo); err == nil {
+			if err := port.tryProtocol(t, name, dial, echo); err == nil {
 				t.Error("the connection was accepted")
 			}
-			log.await(t, "refused", "none of the protocols")
+			log.waitForLine(t, "refused", "none of the protocols")
 		})
 	}
 	t.Run("signing while it is disabled", func(t *testing.T) {
-		if err := port.speak(t, "RPC", overTLS(tlsconf.ProtocolSign, nil), echo); err == nil {
+		if err := port.tryProtocol(t, "RPC", overTLS(tlsconf.ProtocolSign, nil), echo); err == nil {
 			t.Error("the connection was accepted")
 		}
-		log.await(t, "refused", "do not use the same protocol")
+		log.waitForLine(t, "refused", "do not use the same protocol")
 	})
 }
 
-// impostor accepts connections like a server, with any certificate.
-func impostor(t *testing.T, cert *tls.Certificate, protocol string) string {
+// startImpostor accepts connections like a server, with any certificate.
+func startImpostor(t *testing.T, cert *tls.Certificate, protocol string) string {
 	t.Helper()
 	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{*cert}, NextProtos: []string{protocol}}) //nolint:gosec // a test
 	if err != nil {
@@ -319,58 +319,58 @@ func impostor(t *testing.T, cert *tls.Certificate, protocol string) string {
 	return l.Addr().String()
 }
 
-// TestWrongServersAreRefused connects to servers with every wrong certificate.
-func TestWrongServersAreRefused(t *testing.T) {
+// TestWrongServersAreRejected connects to servers with every wrong certificate.
+func TestWrongServersAreRejected(t *testing.T) {
 	p := newPKI(t)
 	why := map[string]string{
 		"expired": "expired on", "not yet valid": "not yet valid", "of another authority": "does not trust",
 		"for another host": "not for server.dc1.consul", "of a client": "not for server.dc1.consul", "of the command line": "not for server.dc1.consul",
 	}
-	log, logger := newLines()
-	s := p.store(logger, nil)
+	log, logger := newLogLines()
+	s := p.newTLSStore(logger, nil)
 	for name, protocol := range map[string]string{"Raft": tlsconf.ProtocolRaft, "RPC": tlsconf.ProtocolRPC} {
-		for what, cert := range wrong(t, p) {
+		for what, cert := range invalidCerts(t, p) {
 			t.Run(name+" to a server with a certificate "+what, func(t *testing.T) {
-				addr := impostor(t, cert, protocol)
-				_, err := s.Dialer(protocol, tcp)(t.Context(), addr)
+				addr := startImpostor(t, cert, protocol)
+				_, err := s.Dialer(protocol, dialTCP)(t.Context(), addr)
 				if err == nil || !strings.Contains(err.Error(), addr) || !strings.Contains(err.Error(), why[what]) {
 					t.Errorf("got %v", err)
 				}
-				log.await(t, "could not open a TLS connection to a server", "peer="+addr, why[what])
+				log.waitForLine(t, "could not open a TLS connection to a server", "peer="+addr, why[what])
 			})
 		}
 		t.Run(name+" to a port of another program", func(t *testing.T) {
-			addr := impostor(t, p.pair("web", certgen.Options{Role: certgen.Server}), "h2")
-			if _, err := s.Dialer(protocol, tcp)(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "do not use the same protocol") {
+			addr := startImpostor(t, p.issueKeyPair("web", certgen.Options{Role: certgen.Server}), "h2")
+			if _, err := s.Dialer(protocol, dialTCP)(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "do not use the same protocol") {
 				t.Errorf("got %v", err)
 			}
 		})
 		t.Run(name+" over TLS to a port in plain text", func(t *testing.T) {
-			theirs, theirLogger := newLines()
+			theirs, theirLogger := newLogLines()
 			plainPort := startPort(t, nil, theirLogger, theirs)
-			err := plainPort.speak(t, name, s.Dialer(protocol, tcp), echo)
+			err := plainPort.tryProtocol(t, name, s.Dialer(protocol, dialTCP), echo)
 			if err == nil || !strings.Contains(err.Error(), "it may not use TLS on this port") {
 				t.Errorf("got %v", err)
 			}
-			theirs.await(t, "refused", "peer=127.0.0.1:", "it uses TLS, but this server has no certificate")
+			theirs.waitForLine(t, "refused", "peer=127.0.0.1:", "it uses TLS, but this server has no certificate")
 		})
 	}
 }
 
 func TestTLSIsOptionalWhileItIsIntroduced(t *testing.T) {
 	p := newPKI(t)
-	log, logger := newLines()
-	mixed := p.store(logger, func(c *tlsconf.Config) { c.InternalRPC.VerifyIncoming = false })
+	log, logger := newLogLines()
+	mixed := p.newTLSStore(logger, func(c *tlsconf.Config) { c.InternalRPC.VerifyIncoming = false })
 	port := startPort(t, mixed, logger, log)
 	for name, protocol := range map[string]string{"Raft": tlsconf.ProtocolRaft, "RPC": tlsconf.ProtocolRPC} {
 		for how, dial := range map[string]Dialer{
-			"plain text": p.store(logger, func(c *tlsconf.Config) {
+			"plain text": p.newTLSStore(logger, func(c *tlsconf.Config) {
 				c.InternalRPC.VerifyIncoming, c.InternalRPC.VerifyOutgoing, c.InternalRPC.VerifyServerHostname = false, false, false
-			}).Dialer(protocol, tcp),
-			"TLS": p.store(logger, nil).Dialer(protocol, tcp),
+			}).Dialer(protocol, dialTCP),
+			"TLS": p.newTLSStore(logger, nil).Dialer(protocol, dialTCP),
 		} {
 			t.Run(name+" in "+how, func(t *testing.T) {
-				if err := port.speak(t, name, dial, forServers); err != nil {
+				if err := port.tryProtocol(t, name, dial, forServers); err != nil {
 					t.Error(err)
 				}
 			})
@@ -378,68 +378,68 @@ func TestTLSIsOptionalWhileItIsIntroduced(t *testing.T) {
 	}
 }
 
-// TestRefusedAgentLogsTheReason requires that a refused agent also logs the refusal, although its
-// own part of the handshake had succeeded.
-func TestRefusedAgentLogsTheReason(t *testing.T) {
+// TestRejectedAgentLogsTheReason requires that a rejected agent also logs the rejection, although its side of the
+// handshake had succeeded.
+func TestRejectedAgentLogsTheReason(t *testing.T) {
 	p := newPKI(t)
-	theirs, theirLogger := newLines()
-	port := startPort(t, p.store(theirLogger, nil), theirLogger, theirs)
-	log, logger := newLines()
-	bare := p.store(logger, func(c *tlsconf.Config) {
+	theirs, theirLogger := newLogLines()
+	port := startPort(t, p.newTLSStore(theirLogger, nil), theirLogger, theirs)
+	log, logger := newLogLines()
+	bare := p.newTLSStore(logger, func(c *tlsconf.Config) {
 		c.Server, c.InternalRPC.CertFile, c.InternalRPC.KeyFile = false, "", ""
 	})
 	for name, protocol := range map[string]string{"Raft": tlsconf.ProtocolRaft, "RPC": tlsconf.ProtocolRPC} {
-		if err := port.speak(t, name, bare.Dialer(protocol, tcp), echo); err == nil {
+		if err := port.tryProtocol(t, name, bare.Dialer(protocol, dialTCP), echo); err == nil {
 			t.Errorf("the connection for %s was accepted", name)
 		}
-		log.await(t, "a server refused this agent", "peer="+port.addr, "it requires a certificate from this agent")
+		log.waitForLine(t, "a server refused this agent", "peer="+port.addr, "it requires a certificate from this agent")
 	}
 }
 
-// TestPlainTextToAPortWithTLS connects without TLS to a server that requires it. The server only
-// closes the connection, so the error of the dialling agent must name the possible cause.
+// TestPlainTextToAPortWithTLS connects without TLS to a server that requires it. The server only closes the connection,
+// so the dialing agent's error must name the possible cause.
 func TestPlainTextToAPortWithTLS(t *testing.T) {
 	p := newPKI(t)
-	log, logger := newLines()
-	port := startPort(t, p.store(logger, nil), logger, log)
-	plain := p.store(slog.New(slog.DiscardHandler), func(c *tlsconf.Config) {
+	log, logger := newLogLines()
+	port := startPort(t, p.newTLSStore(logger, nil), logger, log)
+	plain := p.newTLSStore(slog.New(slog.DiscardHandler), func(c *tlsconf.Config) {
 		c.Server, c.InternalRPC = false, tlsconf.Settings{}
 	})
 	for name, protocol := range map[string]string{"Raft": tlsconf.ProtocolRaft, "RPC": tlsconf.ProtocolRPC} {
-		err := port.speak(t, name, plain.Dialer(protocol, tcp), echo)
+		err := port.tryProtocol(t, name, plain.Dialer(protocol, dialTCP), echo)
 		if err == nil || !strings.Contains(err.Error(), "it may require TLS, which this agent does not use (tls.internal_rpc.verify_outgoing)") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	open := startPort(t, plain, logger, log)
-	if err := open.speak(t, "RPC", plain.Dialer(tlsconf.ProtocolRPC, tcp), echo); err != nil {
+	if err := open.tryProtocol(t, "RPC", plain.Dialer(tlsconf.ProtocolRPC, dialTCP), echo); err != nil {
 		t.Errorf("in plain text on both sides: %v", err)
 	}
 }
 
 func TestTLSHandshakeIsBounded(t *testing.T) {
 	p := newPKI(t)
-	log, logger := newLines()
-	cfg := MuxConfig{Logger: logger, HandshakeTimeout: 50 * time.Millisecond, Security: p.store(logger, nil)}
+	log, logger := newLogLines()
+	cfg := MuxConfig{Logger: logger, HandshakeTimeout: 50 * time.Millisecond, Security: p.newTLSStore(logger, nil)}
 	m, _ := startMux(t, cfg)
-	c := dial(t, m.cfg.Listener.Addr().String())
+	c := mustDial(t, m.cfg.Listener.Addr().String())
 	if _, err := c.Write([]byte{firstByteTLS, 3, 1}); err != nil { // the rest of the handshake never follows
 		t.Fatal(err)
 	}
-	ended(t, c)
-	log.await(t, "refused", "timed out")
+	wantClosedByPeer(t, c)
+	log.waitForLine(t, "refused", "timed out")
 }
 
 func TestExplainedErrorsKeepTheirCause(t *testing.T) {
 	p := newPKI(t)
-	addr := impostor(t, newPKI(t).pair("x", certgen.Options{Role: certgen.Server}), tlsconf.ProtocolRPC)
-	_, err := p.store(nil, nil).Dialer(tlsconf.ProtocolRPC, tcp)(t.Context(), addr)
+	addr := startImpostor(t, newPKI(t).issueKeyPair("x", certgen.Options{Role: certgen.Server}), tlsconf.ProtocolRPC)
+	_, err := p.newTLSStore(nil, nil).Dialer(tlsconf.ProtocolRPC, dialTCP)(t.Context(), addr)
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); !ok {
 		t.Errorf("got %v", err)
 	}
-	l := listen(t)
+	l := listenLoopback(t)
 	l.Close()
-	_, err = p.store(nil, nil).Dialer(tlsconf.ProtocolRPC, tcp)(t.Context(), l.Addr().String())
+	_, err = p.newTLSStore(nil, nil).Dialer(tlsconf.ProtocolRPC, dialTCP)(t.Context(), l.Addr().String())
 	if _, ok := errors.AsType[*net.OpError](err); !ok {
 		t.Errorf("got %v", err)
 	}

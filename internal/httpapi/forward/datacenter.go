@@ -49,7 +49,7 @@ func (f *Forwarder) sendToDatacenter(ctx context.Context, dc string, req *httpap
 		}
 		f.suspects.add(server.Addr)
 		if errors.Is(err, errUnresponsive) {
-			pool.Drop(server.Addr) // a new connection shows when the server is reachable again
+			pool.CloseAddress(server.Addr) // a new connection shows when the server is reachable again
 		}
 		if !failure.Is(err, failure.Unavailable) || ctx.Err() != nil {
 			return nil, err // the server may have received the request
@@ -78,7 +78,7 @@ func (f *Forwarder) markUnresponsiveServers(ctx context.Context, pool *rpc.Pool,
 		probes.Go(func() {
 			if !f.respondsToProbe(ctx, pool, server.Addr, wanProbe.timeout) && ctx.Err() == nil {
 				f.suspects.add(server.Addr)
-				pool.Drop(server.Addr)
+				pool.CloseAddress(server.Addr)
 			}
 		})
 	}
@@ -89,10 +89,10 @@ const confirmTimeout = 3 * time.Second
 
 // confirmRemote reports whether a server of another datacenter responds. The handshake proves its datacenter.
 func (f *Forwarder) confirmRemote(ctx context.Context, s gossip.Server) bool {
-	pool := f.probes.Datacenter(s.Datacenter)
+	pool := f.probes.ForDatacenter(s.Datacenter)
 	responds := f.respondsToProbe(ctx, pool, s.Addr, confirmTimeout)
 	if !responds {
-		pool.Drop(s.Addr) // the pool would keep reconnecting
+		pool.CloseAddress(s.Addr) // the pool would keep reconnecting
 	}
 	return responds
 }

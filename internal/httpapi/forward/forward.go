@@ -149,7 +149,7 @@ func (f *Forwarder) pruneConnections(dc string, servers []gossip.Server) {
 	if local && f.cfg.Server != nil {
 		return // servers also dial addresses that only Raft knows
 	}
-	f.poolForDC(dc).Retain(addrs)
+	f.poolForDC(dc).RetainOnly(addrs)
 }
 
 func (f *Forwarder) isLocalDC(dc string) bool {
@@ -161,7 +161,7 @@ func (f *Forwarder) poolForDC(dc string) *rpc.Pool {
 	if f.isLocalDC(dc) {
 		return f.cfg.Pool
 	}
-	return f.cfg.Pool.Datacenter(dc)
+	return f.cfg.Pool.ForDatacenter(dc)
 }
 
 // CanServeLocally implements httpapi.Dispatcher. A client agent serves only requests about itself.

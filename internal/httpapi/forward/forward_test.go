@@ -188,7 +188,7 @@ func TestServerForwards(t *testing.T) {
 			f.send = func(_ context.Context, p *rpc.Pool, addr string, _ *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 				to = addr
 				if want := pool; c.pool != "" {
-					want = pool.Datacenter(c.pool)
+					want = pool.ForDatacenter(c.pool)
 					if p != want {
 						t.Error("the connection does not name the datacenter")
 					}

@@ -64,7 +64,7 @@ func New(cfg Config) *Recorder {
 	r := &Recorder{cfg: cfg, history: newHistory(now), started: now, missed: gap{wake: make(chan struct{}, 1)}}
 	r.queue.wake = make(chan struct{}, 1)
 	r.fetchHistory = func(ctx context.Context, addr string, req *transferRequest, receive func(*transferChunk) error) error {
-		return rpc.Open(ctx, cfg.Pool, addr, transferStream, req, receive)
+		return rpc.OpenStream(ctx, cfg.Pool, addr, transferStream, req, receive)
 	}
 	r.missed.extendAndSignal(time.Time{}, now)
 	return r

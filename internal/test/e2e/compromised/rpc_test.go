@@ -118,7 +118,7 @@ func (a *rpcAttacker) call(pool *rpc.Pool, server, name string, req *rawMessage)
 	defer cancel()
 	errComplete := errors.New("the stream has sent its current state")
 	// The path of a stream is also that of a call without a call stream.
-	err := rpc.Open(ctx, pool, a.rpcAddr(server), rpc.Stream[rawMessage, rawMessage]{Name: name}, req, func(m *rawMessage) error {
+	err := rpc.OpenStream(ctx, pool, a.rpcAddr(server), rpc.Stream[rawMessage, rawMessage]{Name: name}, req, func(m *rawMessage) error {
 		a.record(*m)
 		if bytes.Contains(*m, []byte(`"ready"`)) || bytes.Contains(*m, []byte(`"error"`)) {
 			return errComplete
@@ -301,7 +301,7 @@ func (a *rpcAttacker) keepStreamsOpen() {
 			req, began, end := a.message(s.request), make(chan struct{}, 1), make(chan error, 1)
 			ended[what] = end
 			go func() { // ends with ctx
-				end <- rpc.Open(ctx, pool, a.rpcAddr("s1"), rpc.Stream[rawMessage, rawMessage]{Name: s.name}, req, func(*rawMessage) error {
+				end <- rpc.OpenStream(ctx, pool, a.rpcAddr("s1"), rpc.Stream[rawMessage, rawMessage]{Name: s.name}, req, func(*rawMessage) error {
 					select {
 					case began <- struct{}{}:
 					default:
