@@ -274,19 +274,19 @@ func (a *Agent) lockDataDirAndLoadID(rt *config.Runtime) (err error) {
 		}
 	}
 	if rt.Server {
-		a.id, a.identity, err = datadir.ServerIdentity(dir, rt.NodeID, raftSettings(rt).OnDamage, a.log)
+		a.id, a.identity, err = datadir.OpenServerIdentity(dir, rt.NodeID, raftSettings(rt).OnCorruption, a.log)
 	} else {
-		a.id, err = datadir.NodeID(dir, rt.NodeID)
+		a.id, err = datadir.LoadOrCreateNodeID(dir, rt.NodeID)
 	}
 	if err != nil {
 		return err
 	}
 	if rt.Server && dir != "" {
 		now := time.Now()
-		if err := datadir.CheckAge(dir, rt.ServerRejoinAgeMax, now); err != nil {
+		if err := datadir.CheckRejoinAge(dir, rt.ServerRejoinAgeMax, now); err != nil {
 			return err
 		}
-		if err := datadir.MarkSeen(dir, now); err != nil {
+		if err := datadir.RecordLastSeen(dir, now); err != nil {
 			return fmt.Errorf("write server metadata: %w", err)
 		}
 	}
@@ -520,9 +520,9 @@ func (a *Agent) runLastSeenUpdater(ctx context.Context, ready func()) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return datadir.MarkSeen(dir, time.Now())
+			return datadir.RecordLastSeen(dir, time.Now())
 		}
-		if err := datadir.MarkSeen(dir, time.Now()); err != nil {
+		if err := datadir.RecordLastSeen(dir, time.Now()); err != nil {
 			a.log.Warn("could not record the time at which this server was last seen", logging.KeyError, err)
 		}
 	}

@@ -102,8 +102,8 @@ func (a *Agent) rpcIdentity() rpc.Identity {
 // another cluster's server at a reused address rejects it.
 type clientIdentity struct{ a *Agent }
 
-// Hello implements rpc.Identity.
-func (c clientIdentity) Hello() identity.Peer {
+// LocalPeer implements rpc.Identity.
+func (c clientIdentity) LocalPeer() identity.Peer {
 	if cluster := c.a.backend.Roster().ClusterID(); cluster != "" {
 		return identity.Peer{Cluster: cluster}
 	}
@@ -115,11 +115,11 @@ func (c clientIdentity) Hello() identity.Peer {
 	return identity.Peer{}
 }
 
-// Welcome implements rpc.Identity. It always fails, because no agent connects to a client.
-func (clientIdentity) Welcome(identity.Peer, bool) error { return errNoServer }
+// AdmitPeer implements rpc.Identity. It always fails, because no agent connects to a client.
+func (clientIdentity) AdmitPeer(identity.Peer, bool) error { return errNoServer }
 
-// WelcomeUnnamed implements rpc.Identity.
-func (clientIdentity) WelcomeUnnamed(bool) error { return errNoServer }
+// AdmitLegacyPeer implements rpc.Identity.
+func (clientIdentity) AdmitLegacyPeer(bool) error { return errNoServer }
 
 var errNoServer = failure.New(failure.Unsupported, "this agent is not a server")
 

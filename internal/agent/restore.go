@@ -35,7 +35,7 @@ func (a *Agent) watchRestores(ctx context.Context, ready func()) error {
 }
 
 // clusterID returns the ID of the cluster to which this agent belongs, or "" while it knows none.
-func (a *Agent) clusterID() string { return a.rpcIdentity().Hello().Cluster }
+func (a *Agent) clusterID() string { return a.rpcIdentity().LocalPeer().Cluster }
 
 func lastRestoreIndex(servers []gossip.Server) (index uint64) {
 	for _, s := range servers {

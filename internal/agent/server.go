@@ -91,7 +91,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	}
 	raft := raftSettings(rt)
 	if a.identity.Get().Peers {
-		raft.OnDamage = consensus.Resync // it was started alone, but the cluster has other servers now
+		raft.OnCorruption = consensus.Resync // it was started alone, but the cluster has other servers now
 	}
 	r.Server, err = server.New(server.Config{
 		Modules: a.newEndpoints(rt, nil).storeModules(), Identity: a.identity, NodeName: rt.NodeName, Datacenter: rt.Datacenter, Advertise: rt.RPC.Advertise.String(),

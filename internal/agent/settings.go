@@ -133,11 +133,11 @@ func raftSettings(rt *config.Runtime) consensus.Config {
 	// The agent that received the request waits for a leader.
 	c.HoldTimeout = leaderWaitPerAttempt
 	if !rt.DevMode {
-		c.Dir = filepath.Join(rt.DataDir, datadir.Raft)
+		c.Dir = filepath.Join(rt.DataDir, datadir.RaftDirName)
 	}
 	if rt.Expect == 1 && len(rt.Discover) == 0 && !mayJoinOtherAgents(rt.RetryJoin, rt.SerfLAN) {
 		// A single server has no peer to restore corrupt data from.
-		c.OnDamage = consensus.Refuse
+		c.OnCorruption = consensus.FailStart
 	}
 	return c
 }

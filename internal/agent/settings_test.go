@@ -36,7 +36,7 @@ func TestSingleServerRejectsCorruptData(t *testing.T) {
 			rt := &config.Runtime{Config: &config.Config{}, SerfLAN: tt.at}
 			rt.Expect, rt.RetryJoin = tt.expect, tt.join
 			rt.Performance.RaftMultiplier = 1
-			if got := raftSettings(rt).OnDamage == consensus.Refuse; got != tt.reject {
+			if got := raftSettings(rt).OnCorruption == consensus.FailStart; got != tt.reject {
 				t.Errorf("refuses a damaged disk: %t, want %t", got, tt.reject)
 			}
 		})

@@ -74,7 +74,7 @@ func appendUnconfirmedServers(known, unconfirmed []gossip.Server) []gossip.Serve
 // run bootstraps the cluster, or returns once this server belongs to one.
 func (b *bootstrapper) run(ctx context.Context) error {
 	start := time.Now()
-	id := identity.NewCluster()
+	id := identity.NewClusterID()
 	for logged := ""; ; {
 		missing := b.unreachableAddresses(ctx) // before servers, because it may find some
 		servers, changed := b.servers()
@@ -109,7 +109,7 @@ func (b *bootstrapper) run(ctx context.Context) error {
 // cannot yet.
 func (b *bootstrapper) selectCandidates(servers []gossip.Server) (found []gossip.Server, waitReason string) {
 	if id := b.identity.Get(); id.Cluster != "" && !id.Founding {
-		return nil, fmt.Sprintf("this server joined cluster %s, whose leader sends it the log", identity.Short(id.Cluster))
+		return nil, fmt.Sprintf("this server joined cluster %s, whose leader sends it the log", identity.ShortClusterID(id.Cluster))
 	}
 	for _, s := range servers {
 		expect := s.Expect
@@ -119,7 +119,7 @@ func (b *bootstrapper) selectCandidates(servers []gossip.Server) (found []gossip
 		switch {
 		case s.Datacenter != b.dc || s.Status != gossip.StatusAlive:
 		case s.ClusterID != "" && s.RaftID != b.id:
-			return nil, fmt.Sprintf("server %s belongs to cluster %s, whose leader adds this one", s.Name, identity.Short(s.ClusterID))
+			return nil, fmt.Sprintf("server %s belongs to cluster %s, whose leader adds this one", s.Name, identity.ShortClusterID(s.ClusterID))
 		case s.NonVoter || expect == 0:
 			// It takes no part in bootstrapping: the leader adds it later.
 		case expect == b.expect:
@@ -270,7 +270,7 @@ func (b *bootstrapper) handleProposal(req *bootstrapRequest) *bootstrapResponse 
 		return &bootstrapResponse{Reason: "the proposal does not contain this server"}
 	}
 	// Older versions send no cluster ID.
-	if err := b.identity.Promise(cmp.Or(req.Cluster, "of server "+req.Proposer), promiseTTL); err != nil {
+	if err := b.identity.ReserveForCluster(cmp.Or(req.Cluster, "of server "+req.Proposer), promiseTTL); err != nil {
 		return &bootstrapResponse{Reason: err.Error()}
 	}
 	return &bootstrapResponse{Promised: true, Format: b.format}

@@ -62,7 +62,7 @@ func (w *network) addServer(id string, expect int) *bootstrapper {
 					return fmt.Errorf("server %s is in the clusters of %s and %s", s.ID, old, id)
 				}
 				w.state[s.ID] = id
-				if err := w.all[s.ID].identity.Welcome(own.Hello(), true); err != nil && s.ID != id {
+				if err := w.all[s.ID].identity.AdmitPeer(own.LocalPeer(), true); err != nil && s.ID != id {
 					return err // the leader's first message is rejected
 				}
 			}

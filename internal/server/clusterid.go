@@ -66,7 +66,7 @@ func (s *Server) updateIdentity(clusterID string) error {
 	if err != nil || len(peers) == 0 {
 		return nil // Raft is starting
 	}
-	return s.cfg.Identity.SetPeers(len(peers) > 1)
+	return s.cfg.Identity.SetHasPeers(len(peers) > 1)
 }
 
 // votersInterval is how often the leader compares the number of voters with the recorded one.

@@ -104,7 +104,7 @@ func (f *logFormatManager) raiseFormat(ctx context.Context) error {
 		if common > info.Format {
 			id := info.ID
 			if id == "" {
-				id = identity.NewCluster()
+				id = identity.NewClusterID()
 			}
 			if _, err := f.apply(ctx, clusterinfo.TypeChange, &clusterinfo.Change{ID: id, Format: common}); err != nil {
 				return err

@@ -164,7 +164,7 @@ func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Memb
 	}
 	r.peerIDs = map[string]bool{}
 	for _, p := range peers {
-		r.peerIDs[strings.ToLower(identity.NodeOf(p.ID))] = true
+		r.peerIDs[strings.ToLower(identity.NodeIDFromRaftID(p.ID))] = true
 	}
 	members = filterLocalCluster(members, r.id)
 	known := map[string]bool{}

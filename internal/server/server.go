@@ -120,7 +120,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, id: cfg.Identity.Get().Server, log: cfg.Logger.With("component", "server"), db: db, fsm: fsm.New(db)}
 	s.roster = s.newRoster()
 	s.format = &logFormatManager{db: db, log: s.log, identity: cfg.Identity, servers: s.watchServers, apply: s.Apply}
-	cfg.Raft.ID, cfg.Raft.Keep, cfg.Raft.Claim = s.id, cfg.Identity.WriteTo, s.format.firstCommandOfTerm
+	cfg.Raft.ID, cfg.Raft.PreserveFiles, cfg.Raft.FirstCommand = s.id, cfg.Identity.CopyToDir, s.format.firstCommandOfTerm
 	cfg.Raft.Machine = s.fsm
 	cfg.Raft.Stream = rpc.NewRaftLayer[raft.ServerAddress](cfg.Mux)
 	cfg.Raft.Peers = peerClient{cfg.Pool}
@@ -133,7 +133,7 @@ func New(cfg Config) (*Server, error) {
 	s.bootstrap = s.newBootstrapper()
 	s.autopilot = s.newAutopilotDelegate()
 	s.reconciler = &reconciler{
-		id: identity.NodeOf(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.watchMembers, observeDuration: cfg.ObserveReconcile,
+		id: identity.NodeIDFromRaftID(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.watchMembers, observeDuration: cfg.ObserveReconcile,
 		apply: s.Apply, addPeer: s.autopilot.addPeer, removePeer: s.autopilot.removePeer, removeReplacedPeer: s.autopilot.removeReplacedPeer,
 		forceLeave: s.forceLeave, rosterComplete: s.roster.AllPeersProbed, raftPeers: s.autopilot.peers, responds: cfg.LAN.Responds,
 	}
@@ -436,7 +436,7 @@ func (s *Server) Contact() (known bool, last time.Duration) {
 }
 
 // Complete implements query.Freshness.
-func (s *Server) Complete() bool { return s.node.Complete() }
+func (s *Server) Complete() bool { return s.node.HasCompleteState() }
 
 // DB returns the state store.
 func (s *Server) DB() *store.DB { return s.db }
@@ -446,7 +446,7 @@ func (s *Server) Reader() *query.Engine { return s.engine }
 
 // ForwardingInfo returns this server's identity and view of the leader, which determine where requests run.
 func (s *Server) ForwardingInfo() *forward.Server {
-	return &forward.Server{ID: s.id, NodeID: identity.NodeOf(s.id), IsLagging: s.node.Lags, Leader: func() (id, addr string, ready bool) {
+	return &forward.Server{ID: s.id, NodeID: identity.NodeIDFromRaftID(s.id), IsLagging: s.node.IsLaggingOnFullDisk, Leader: func() (id, addr string, ready bool) {
 		l := s.node.Leadership().Get()
 		return l.LeaderID, l.LeaderAddr, !l.IsLeader || l.Ready
 	}}

@@ -33,7 +33,7 @@ func (s *Server) watchOtherClusters(ctx context.Context, ready func()) error {
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
 			s.log.Warn("found another cluster; both clusters stay separate", "server", others[0].Name, "address", others[0].Addr,
-				"cluster", identity.Short(others[0].ClusterID), "error", err)
+				"cluster", identity.ShortClusterID(others[0].ClusterID), "error", err)
 		}
 		if retry {
 			backoff.SleepUntilSignal(ctx, changed, otherClusterRetryInterval)
@@ -76,7 +76,7 @@ func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (ret
 			return false, nil // the other server abandons its cluster
 		}
 		s.log.Warn("this server's cluster has no data and no other server: the server abandons it and joins the other cluster",
-			"cluster", identity.Short(localCluster), "other_cluster", identity.Short(other.ClusterID), "address", other.Addr)
+			"cluster", identity.ShortClusterID(localCluster), "other_cluster", identity.ShortClusterID(other.ClusterID), "address", other.Addr)
 		s.nextJoinAddress.Store(&other.GossipAddr)
 		return false, s.node.Abandon(ctx, "abandoned", s.checkClusterEmpty)
 	}

@@ -7,46 +7,46 @@ import (
 	"time"
 )
 
-// ErrAbandoned is the result of Run after [Node.Abandon]. The server has no log any more, and can
-// be restarted as a new one.
+// ErrAbandoned is returned by Run after [Node.Abandon]. The server no longer has a log and can be restarted as a new
+// server.
 var ErrAbandoned = errors.New("this server has moved its log away and restarts as a new server")
 
-// abandoned is the error that ends Run, after which the log's directory is renamed.
-type abandoned struct{ why string }
+// abandonError makes Run return and then rename the log directory.
+type abandonError struct{ reason string }
 
-func (a *abandoned) Error() string { return "log " + a.why }
+func (a *abandonError) Error() string { return "log " + a.reason }
 
-// Abandon removes this server's log, so that the server can join another cluster or copy the log
-// from a leader. It refuses new writes, waits for those in progress, and then calls still. If that
-// returns nil, Run renames the log's directory to <dir>.<why>-<time> and returns [ErrAbandoned].
-// Otherwise Abandon returns the error, and the server continues. Abandon returns before Run does.
-func (n *Node) Abandon(ctx context.Context, why string, still func() error) error {
-	r, err := n.started()
+// Abandon discards this server's log so that the server can join another cluster or replicate the log from a leader. It
+// rejects new writes, waits for those in flight, and then calls confirm. If confirm returns nil, Run renames the log
+// directory to <dir>.<reason>-<time> and returns [ErrAbandoned]. Otherwise Abandon returns the error and the server
+// keeps running. Abandon returns before Run does.
+func (n *Node) Abandon(ctx context.Context, reason string, confirm func() error) error {
+	r, err := n.currentRunState()
 	if err != nil {
 		return err
 	}
 	r.writes.closed.Store(true)
-	r.writes.drain(ctx, time.Millisecond)
+	r.writes.waitForInFlight(ctx, time.Millisecond)
 	if err = ctx.Err(); err == nil {
-		err = still()
+		err = confirm()
 	}
 	if err != nil {
 		r.writes.closed.Store(false)
 		return err
 	}
-	r.watchdog.fail(&abandoned{why})
+	r.watchdog.reportFatalError(&abandonError{reason})
 	return nil
 }
 
-// setAside renames the log's directory after the Node has stopped.
-func (n *Node) setAside(a *abandoned) error {
+// archiveLogDir renames the log directory after the Node has stopped.
+func (n *Node) archiveLogDir(a *abandonError) error {
 	if n.cfg.Dir == "" {
 		return ErrAbandoned
 	}
-	aside, err := SetAside(n.cfg.Dir, a.why)
+	archived, err := ArchiveDir(n.cfg.Dir, a.reason)
 	if err != nil {
 		return fmt.Errorf("remove the log of this server: %w", err)
 	}
-	n.log.Warn("moved the log of this server away; it restarts as a new server", "set_aside_as", aside, "reason", a.why)
+	n.log.Warn("moved the log of this server away; it restarts as a new server", "set_aside_as", archived, "reason", a.reason)
 	return ErrAbandoned
 }

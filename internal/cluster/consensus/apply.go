@@ -15,86 +15,84 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Apply writes a command to the log. It returns after a majority has stored the entry on disk and
-// this server has applied it, with the response of the state machine and the index of the entry. If
-// the response is an error, Apply returns it as err.
+// Apply writes a command to the log. Once a majority has stored the entry on disk and this server has applied it, Apply
+// returns the state machine's response and the entry's index. A response that is an error is returned as the error.
 //
-// If Apply fails as NoLeader, Unavailable, RateLimited, NotStored (disks are full) or TooLarge (see
-// raftlog.MaxEntryBytes), the command was not applied and never will be. If it fails as
-// OutcomeUnknown, because leadership was lost or ctx ended, the command may have been applied or may
-// be applied later. If the leader's disk stalls, only the end of ctx ends Apply. The caller must not
-// change data afterwards. Any number of goroutines may call Apply.
+// If Apply fails with NoLeader, Unavailable, RateLimited, NotStored (disks are full) or TooLarge (see
+// raftlog.MaxEntryBytes), the command was not applied and never will be. If it fails with OutcomeUnknown, because
+// leadership was lost or ctx is done, the command may have been applied or may be applied later. If the leader's disk
+// stalls, Apply blocks until ctx is done. The caller must not modify data afterwards. Apply is safe for concurrent use.
 func (n *Node) Apply(ctx context.Context, data []byte) (any, uint64, error) {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return nil, 0, err
 	}
 	return r.writes.apply(ctx, data)
 }
 
-// writes appends commands to the log while this server leads, and limits the size of those that
-// wait for their result. Safe for any number of goroutines.
-type writes struct {
-	cfg     *Config
-	raft    *raft.Raft
-	stalled func() bool  // reports that the disk does not respond
-	refuse  func() error // returns an error while the disks are full
-	ended   <-chan struct{}
+// proposer appends commands to the log while this server is the leader, and limits the total size of those in flight.
+// It is safe for concurrent use.
+type proposer struct {
+	cfg        *Config
+	raft       *raft.Raft
+	stalled    func() bool  // reports whether the disk has stalled
+	checkSpace func() error // returns an error while the disks are full
+	raftDone   <-chan struct{}
 
-	closed  atomic.Bool  // new commands are refused
-	bytes   atomic.Int64 // total size of the commands that wait for their result
-	waiting atomic.Int64 // number of the commands that wait for their result
+	closed        atomic.Bool  // new commands are rejected
+	inFlightBytes atomic.Int64 // total size of the commands in flight
+	inFlight      atomic.Int64 // number of commands in flight
 }
 
 // apply implements [Node.Apply].
-func (w *writes) apply(ctx context.Context, data []byte) (any, uint64, error) {
+func (w *proposer) apply(ctx context.Context, data []byte) (any, uint64, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, 0, failure.Wrap(failure.Unavailable, err)
 	}
 	// A leader steps down if its log store rejects an entry.
-	if err := raftlog.CheckSize(len(data)); err != nil {
+	if err := raftlog.CheckEntrySize(len(data)); err != nil {
 		return nil, 0, err
 	}
 	if w.raft.State() != raft.Leader || w.stalled() {
 		// While the leader's disk is stalled, the other servers elect a new leader.
 		return nil, 0, failure.New(failure.NoLeader, failure.TextNoLeader)
 	}
-	if err := w.refuse(); err != nil {
+	if err := w.checkSpace(); err != nil {
 		return nil, 0, err
 	}
-	done, err := w.admit(len(data))
+	done, err := w.reserveInFlight(len(data))
 	if err != nil {
 		return nil, 0, err
 	}
 	f := w.raft.Apply(data, enqueueTimeout(ctx, w.cfg.EnqueueTimeout))
-	if err := awaitThen(ctx, w.ended, f, done); err != nil {
-		return nil, 0, applyError(err, f)
+	if err := awaitFutureThen(ctx, w.raftDone, f, done); err != nil {
+		return nil, 0, classifyApplyError(err, f)
 	}
-	if err, refused := f.Response().(error); refused {
+	if err, rejected := f.Response().(error); rejected {
 		return nil, f.Index(), err
 	}
 	return f.Response(), f.Index(), nil
 }
 
-// admit counts a command as waiting, until the returned function is called.
-func (w *writes) admit(size int) (func(), error) {
+// reserveInFlight counts a command as in flight until the returned function is called.
+func (w *proposer) reserveInFlight(size int) (func(), error) {
 	if w.closed.Load() {
 		return nil, failure.New(failure.Unavailable, "server is shutting down")
 	}
-	if w.bytes.Add(int64(size)) > w.cfg.MaxInFlightBytes {
-		w.bytes.Add(-int64(size))
+	if w.inFlightBytes.Add(int64(size)) > w.cfg.MaxInFlightBytes {
+		w.inFlightBytes.Add(-int64(size))
 		return nil, failure.Newf(failure.RateLimited, "over %d bytes of writes are waiting for the log", w.cfg.MaxInFlightBytes)
 	}
-	w.waiting.Add(1)
+	w.inFlight.Add(1)
 	return func() {
-		w.bytes.Add(-int64(size))
-		w.waiting.Add(-1)
+		w.inFlightBytes.Add(-int64(size))
+		w.inFlight.Add(-1)
 	}, nil
 }
 
-// drain returns when all commands have their result, or ctx ends. It checks after each pause.
-func (w *writes) drain(ctx context.Context, pause time.Duration) {
-	for w.waiting.Load() > 0 && backoff.Sleep(ctx, pause) {
+// waitForInFlight polls at the given interval until no command is in flight or ctx is done.
+func (w *proposer) waitForInFlight(ctx context.Context, interval time.Duration) {
+	for w.inFlight.Load() > 0 && backoff.Sleep(ctx, interval) {
 	}
 }
 
@@ -108,44 +106,43 @@ func enqueueTimeout(ctx context.Context, limit time.Duration) time.Duration {
 	return max(limit, time.Millisecond)
 }
 
-// errWait is the error of a wait that ended before its future resolved.
-type errWait struct{ cause error }
+// waitAbortedError reports that a wait was aborted before its future resolved.
+type waitAbortedError struct{ cause error }
 
-func (e *errWait) Error() string { return e.cause.Error() }
-func (e *errWait) Unwrap() error { return e.cause }
+func (e *waitAbortedError) Error() string { return e.cause.Error() }
+func (e *waitAbortedError) Unwrap() error { return e.cause }
 
-var errEnded = errors.New("server was shut down")
+var errShutDown = errors.New("server was shut down")
 
-// await waits for a raft future or the end of ctx.
-func await(ctx context.Context, f raft.Future) error {
-	return awaitThen(ctx, nil, f, func() {})
+// awaitFuture waits until f resolves or ctx is done.
+func awaitFuture(ctx context.Context, f raft.Future) error {
+	return awaitFutureThen(ctx, nil, f, func() {})
 }
 
-// awaitThen waits until f resolves, ctx ends, or ended is closed. It calls then as soon as f
-// resolves, also if awaitThen has returned before. Each future needs a goroutine, because it cannot
-// be part of a select. raft resolves every accepted future, except for some when it stops; ended is
-// for those.
-func awaitThen(ctx context.Context, ended <-chan struct{}, f raft.Future, then func()) error {
+// awaitFutureThen waits until f resolves, ctx is done, or stopped is closed. It calls onResolved as soon as f resolves,
+// even if awaitFutureThen has already returned. Each future needs a goroutine, because it cannot be used in a select.
+// raft resolves every accepted future except for some during shutdown; stopped covers those.
+func awaitFutureThen(ctx context.Context, stopped <-chan struct{}, f raft.Future, onResolved func()) error {
 	resolved := make(chan error, 1)
 	go func() {
 		err := f.Error()
-		then()
+		onResolved()
 		resolved <- err
 	}()
 	select {
 	case err := <-resolved:
 		return err
 	case <-ctx.Done():
-		return &errWait{ctx.Err()}
-	case <-ended:
-		return &errWait{errEnded}
+		return &waitAbortedError{ctx.Err()}
+	case <-stopped:
+		return &waitAbortedError{errShutDown}
 	}
 }
 
-// applyError converts an error of raft to one with a kind. The command was certainly not applied if
-// raft refused it before it added the entry to the log. Otherwise the outcome is unknown.
-func applyError(err error, f raft.ApplyFuture) error {
-	var w *errWait
+// classifyApplyError gives a raft error a failure kind. The command was definitely not applied if raft rejected it
+// before appending the entry to the log. Otherwise the outcome is unknown.
+func classifyApplyError(err error, f raft.ApplyFuture) error {
+	var w *waitAbortedError
 	switch {
 	case errors.As(err, &w):
 		return failure.Newf(failure.OutcomeUnknown, "result of the write is unknown: %w", err)
@@ -166,12 +163,12 @@ func applyError(err error, f raft.ApplyFuture) error {
 	}
 }
 
-// changeError converts an error of a membership change to one with a kind.
-func changeError(what string, err error) error {
+// classifyMembershipError gives the error from a membership change a failure kind.
+func classifyMembershipError(operation string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var w *errWait
+	var w *waitAbortedError
 	kind := failure.Invalid
 	switch {
 	case errors.As(err, &w), errors.Is(err, raft.ErrLeadershipLost):
@@ -181,5 +178,5 @@ func changeError(what string, err error) error {
 	case errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrRaftShutdown):
 		kind = failure.Unavailable
 	}
-	return failure.Wrap(kind, fmt.Errorf("%s: %w", what, err))
+	return failure.Wrap(kind, fmt.Errorf("%s: %w", operation, err))
 }

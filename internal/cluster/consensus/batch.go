@@ -2,16 +2,16 @@ package consensus
 
 import "github.com/hashicorp/raft"
 
-// maxMessage bounds the size of the entries in one message to a follower, in bytes. raft bounds
-// only their number: 512 large entries would delay the heartbeats after them, and may not fit on a
-// nearly full disk. A lower limit costs the follower more flushes.
-const maxMessage = 2 << 20
+// maxMessageBytes limits the size of the entries in one message to a follower. raft limits only their number: 512 large
+// entries would delay the heartbeats behind them, and may not fit on a nearly full disk. A lower limit costs the
+// follower more fsyncs.
+const maxMessageBytes = 2 << 20
 
-// firstBatch returns how many of the entries fit in one message, at least one.
-func firstBatch(entries []*raft.Log) int {
+// firstBatchLen returns how many of the entries fit in one message, at least one.
+func firstBatchLen(entries []*raft.Log) int {
 	size := 0
 	for i, l := range entries {
-		if size += len(l.Data) + len(l.Extensions); size > maxMessage && i > 0 {
+		if size += len(l.Data) + len(l.Extensions); size > maxMessageBytes && i > 0 {
 			return i
 		}
 	}
@@ -21,10 +21,10 @@ func firstBatch(entries []*raft.Log) int {
 // appendInBatches sends the entries of req in as many messages as necessary. Afterwards req has
 // only the last of these batches.
 func appendInBatches(p raft.AppendPipeline, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	for n := firstBatch(req.Entries); n < len(req.Entries); n = firstBatch(req.Entries) {
-		part := *req
-		part.Entries = req.Entries[:n]
-		if _, err := p.AppendEntries(&part, new(raft.AppendEntriesResponse)); err != nil {
+	for n := firstBatchLen(req.Entries); n < len(req.Entries); n = firstBatchLen(req.Entries) {
+		batch := *req
+		batch.Entries = req.Entries[:n]
+		if _, err := p.AppendEntries(&batch, new(raft.AppendEntriesResponse)); err != nil {
 			return nil, err
 		}
 		last := req.Entries[n-1]

@@ -20,8 +20,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// TestMain ignores goroutines that wait for a future of raft. If raft stops just after it has queued a
-// command, the future never resolves, and raft gives no way to end the wait.
+// TestMain ignores goroutines that wait for a raft future. If raft stops just after queuing a command, the future never
+// resolves, and raft offers no way to cancel the wait.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
@@ -30,12 +30,12 @@ func TestMain(m *testing.M) {
 type server struct {
 	*consensus.Node
 	id      string
-	machine *consensustest.Machine
+	machine *consensustest.FSM
 	stop    func() error // stops the Node and returns the error of Run
-	wait    func() error // waits until Run ends by itself
+	wait    func() error // waits until Run returns on its own
 }
 
-// cluster has several servers on a network in memory.
+// cluster is a set of servers on an in-memory network.
 type cluster struct {
 	t       testing.TB
 	net     *consensustest.Network
@@ -52,19 +52,19 @@ func newCluster(t testing.TB) *cluster {
 	return &cluster{t: t, net: consensustest.NewNetwork(), servers: map[string]*server{}, logger: slog.New(slog.NewTextHandler(w, nil))}
 }
 
-// start runs a server and waits until it is ready.
-func (c *cluster) start(id string, change ...func(*consensus.Config)) *server {
+// startServer runs a server and waits until it is ready.
+func (c *cluster) startServer(id string, change ...func(*consensus.Config)) *server {
 	c.t.Helper()
-	s, err := c.tryStart(id, change...)
+	s, err := c.tryStartServer(id, change...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	return s
 }
 
-func (c *cluster) tryStart(id string, change ...func(*consensus.Config)) (*server, error) {
+func (c *cluster) tryStartServer(id string, change ...func(*consensus.Config)) (*server, error) {
 	c.t.Helper()
-	s := &server{id: id, machine: &consensustest.Machine{}}
+	s := &server{id: id, machine: &consensustest.FSM{}}
 	cfg := consensus.DefaultConfig()
 	cfg.ID, cfg.Machine = id, s.machine
 	cfg.Logger = c.logger.With("server", id)
@@ -107,18 +107,18 @@ func (c *cluster) stopAll() {
 		}
 		time.Sleep(time.Second) // fake time: the others notice that the server has stopped
 	}
-	time.Sleep(time.Minute) // fake time: raft's transport in memory waits for missing answers
+	time.Sleep(time.Minute) // fake time: raft's in-memory transport waits for missing responses
 }
 
-// three starts and bootstraps s1, s2, s3.
-func three(t testing.TB, change ...func(*consensus.Config)) *cluster {
+// newThreeServerCluster starts and bootstraps s1, s2, s3.
+func newThreeServerCluster(t testing.TB, change ...func(*consensus.Config)) *cluster {
 	t.Helper()
 	c := newCluster(t)
-	bootstrap3(t, c, change...)
+	bootstrapThree(t, c, change...)
 	return c
 }
 
-func bootstrap3(t testing.TB, c *cluster, change ...func(*consensus.Config)) {
+func bootstrapThree(t testing.TB, c *cluster, change ...func(*consensus.Config)) {
 	t.Helper()
 	c.bootstrap(3, change...)
 }
@@ -129,7 +129,7 @@ func (c *cluster) bootstrap(n int, change ...func(*consensus.Config)) {
 	var list []consensus.Server
 	for i := range n {
 		id := fmt.Sprint("s", i+1)
-		c.start(id, change...)
+		c.startServer(id, change...)
 		list = append(list, consensus.Server{ID: id, Address: id, Voter: true})
 	}
 	for _, s := range c.servers {
@@ -139,16 +139,16 @@ func (c *cluster) bootstrap(n int, change ...func(*consensus.Config)) {
 	}
 }
 
-// patience bounds how long tests wait for an expected state, mostly in fake time.
-const patience = time.Minute
+// waitTimeout bounds how long tests wait for an expected state, mostly in fake time.
+const waitTimeout = time.Minute
 
-// leader waits until a server is a ready leader, and returns it. It ignores the servers in not.
-func (c *cluster) leader(not ...string) *server {
+// waitForLeader waits until a server not in exclude is a ready leader, and returns it.
+func (c *cluster) waitForLeader(exclude ...string) *server {
 	c.t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for time.Now().Before(deadline) {
 		for id, s := range c.servers {
-			if l := s.Leadership().Get(); l.Ready && !slices.Contains(not, id) {
+			if l := s.Leadership().Get(); l.Ready && !slices.Contains(exclude, id) {
 				return s
 			}
 		}
@@ -162,11 +162,11 @@ func (c *cluster) leader(not ...string) *server {
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
-	c.t.Fatalf("no leader within %s", patience)
+	c.t.Fatalf("no leader within %s", waitTimeout)
 	return nil
 }
 
-func (c *cluster) others(of *server) []*server {
+func (c *cluster) otherServers(of *server) []*server {
 	var out []*server
 	for _, s := range c.servers {
 		if s != of {
@@ -177,7 +177,7 @@ func (c *cluster) others(of *server) []*server {
 	return out
 }
 
-func (s *server) apply(t testing.TB, cmd string) uint64 {
+func (s *server) mustApply(t testing.TB, cmd string) uint64 {
 	t.Helper()
 	_, index, err := s.Apply(t.Context(), []byte(cmd))
 	if err != nil {
@@ -186,9 +186,9 @@ func (s *server) apply(t testing.TB, cmd string) uint64 {
 	return index
 }
 
-func (s *server) mustSee(t testing.TB, want ...string) {
+func (s *server) assertCommands(t testing.TB, want ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if _, err := s.ReadBarrier(ctx); err != nil {
 		t.Errorf("read on %s: %v", s.id, err)
@@ -201,9 +201,9 @@ func (s *server) mustSee(t testing.TB, want ...string) {
 func TestElectsReplicatesAndSurvivesItsLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		if took := time.Since(start); took > 200*time.Millisecond {
 			t.Errorf("the first election took %s", took)
 		}
@@ -211,19 +211,19 @@ func TestElectsReplicatesAndSurvivesItsLeader(t *testing.T) {
 			t.Errorf("%s leads, want the lowest ID", l.id)
 		}
 		for i := range 10 {
-			l.apply(t, fmt.Sprint(i))
+			l.mustApply(t, fmt.Sprint(i))
 		}
 		want := l.machine.Commands()
 		for _, s := range c.servers {
-			s.mustSee(t, want...)
+			s.assertCommands(t, want...)
 		}
 		c.net.Isolate(l.id, true)
-		n := c.leader(l.id)
-		n.apply(t, "after")
+		n := c.waitForLeader(l.id)
+		n.mustApply(t, "after")
 		want = append(want, "after")
 		c.net.Isolate(l.id, false)
 		for _, s := range c.servers {
-			s.mustSee(t, want...)
+			s.assertCommands(t, want...)
 		}
 		if l.Leadership().Get().IsLeader {
 			t.Error("the old leader still leads")
@@ -235,7 +235,7 @@ func TestSoleServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.stopAll()
-		s := c.start("s1")
+		s := c.startServer("s1")
 		if s.HasState() {
 			t.Error("an empty server has state")
 		}
@@ -243,13 +243,13 @@ func TestSoleServer(t *testing.T) {
 		if err := s.Bootstrap([]consensus.Server{{ID: "s1", Address: "s1", Voter: true}}); err != nil {
 			t.Fatal(err)
 		}
-		c.leader()
+		c.waitForLeader()
 		if took := time.Since(start); took > 20*time.Millisecond {
 			t.Errorf("led after %s", took)
 		}
-		s.apply(t, "x")
-		s.mustSee(t, "x")
-		if _, _, err := s.Apply(t.Context(), []byte("!")); !errors.Is(err, consensustest.ErrRefused) {
+		s.mustApply(t, "x")
+		s.assertCommands(t, "x")
+		if _, _, err := s.Apply(t.Context(), []byte("!")); !errors.Is(err, consensustest.ErrRejected) {
 			t.Errorf("Apply of a refused command = %v", err)
 		}
 		if err := s.Bootstrap([]consensus.Server{{ID: "s1", Address: "s1", Voter: true}}); !failure.Is(err, failure.Conflict) {
@@ -263,10 +263,10 @@ func TestSoleServer(t *testing.T) {
 
 func TestApplyErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
-		for _, s := range c.others(l) {
+		l := c.waitForLeader()
+		for _, s := range c.otherServers(l) {
 			if _, _, err := s.Apply(t.Context(), []byte("x")); !failure.Is(err, failure.NoLeader) {
 				t.Errorf("Apply on a follower = %v", err)
 			}
@@ -285,23 +285,23 @@ func TestApplyErrors(t *testing.T) {
 		if _, _, err := l.Apply(t.Context(), []byte("x")); !failure.Is(err, failure.NoLeader) {
 			t.Errorf("Apply after that = %v", err)
 		}
-		c.leader(l.id)
+		c.waitForLeader(l.id)
 		c.net.Isolate(l.id, false)
-		l.mustSee(t)
+		l.assertCommands(t)
 	})
 }
 
 // TestOversizedCommandKeepsTheLeader proposes an entry that the log store would reject, which makes Raft step down.
 func TestOversizedCommandKeepsTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		before := l.Leadership().Get().Term
 		if _, _, err := l.Apply(t.Context(), make([]byte, 64<<20-10)); !failure.Is(err, failure.TooLarge) {
 			t.Errorf("got the error %v, want TooLarge", err)
 		}
-		l.apply(t, "x")
+		l.mustApply(t, "x")
 		if now := l.Leadership().Get(); !now.IsLeader || now.Term != before {
 			t.Errorf("got the leadership %+v, want the leader of term %d", now, before)
 		}
@@ -310,9 +310,9 @@ func TestOversizedCommandKeepsTheLeader(t *testing.T) {
 
 func TestStoppedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
-		l := c.leader()
-		l.apply(t, "x")
+		c := newThreeServerCluster(t)
+		l := c.waitForLeader()
+		l.mustApply(t, "x")
 		start := time.Now()
 		if err := l.stop(); err != nil {
 			t.Error(err)
@@ -320,11 +320,11 @@ func TestStoppedNode(t *testing.T) {
 		if took := time.Since(start); took > 500*time.Millisecond {
 			t.Errorf("the leader's stop took %s", took)
 		}
-		next := c.leader(l.id)
+		next := c.waitForLeader(l.id)
 		if took := time.Since(start); took > 500*time.Millisecond {
 			t.Errorf("the next leader was elected %s after the stop", took)
 		}
-		next.apply(t, "y")
+		next.mustApply(t, "y")
 		if _, _, err := l.Apply(t.Context(), []byte("z")); !failure.Is(err, failure.Unavailable) {
 			t.Errorf("Apply on a stopped node = %v", err)
 		}
@@ -340,43 +340,43 @@ func TestStoppedNode(t *testing.T) {
 
 func TestMembership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
-		l.apply(t, "x")
-		c.start("s4")
+		l := c.waitForLeader()
+		l.mustApply(t, "x")
+		c.startServer("s4")
 		if err := l.AddNonvoter(t.Context(), "s4", "s4"); err != nil {
 			t.Fatal(err)
 		}
-		c.servers["s4"].mustSee(t, "x")
+		c.servers["s4"].assertCommands(t, "x")
 		if err := l.AddVoter(t.Context(), "s4", "s4"); err != nil {
 			t.Fatal(err)
 		}
-		mustHave(t, l, "s1+ s2+ s3+ s4+")
+		assertConfiguration(t, l, "s1+ s2+ s3+ s4+")
 		if err := l.DemoteVoter(t.Context(), "s4"); err != nil {
 			t.Fatal(err)
 		}
-		mustHave(t, l, "s1+ s2+ s3+ s4-")
+		assertConfiguration(t, l, "s1+ s2+ s3+ s4-")
 		if err := l.RemoveServer(t.Context(), "s4"); err != nil {
 			t.Fatal(err)
 		}
-		mustHave(t, l, "s1+ s2+ s3+")
+		assertConfiguration(t, l, "s1+ s2+ s3+")
 		if err := l.TransferLeadership(t.Context(), "s3"); err != nil {
 			t.Fatal(err)
 		}
-		if n := c.leader(l.id); n.id != "s3" {
+		if n := c.waitForLeader(l.id); n.id != "s3" {
 			t.Errorf("%s leads, want s3", n.id)
 		}
 		if err := l.RemoveServer(t.Context(), "s2"); !failure.Is(err, failure.NoLeader) {
 			t.Errorf("change on a follower = %v", err)
 		}
-		if err := c.leader().TransferLeadership(t.Context(), "s9"); !failure.Is(err, failure.Invalid) {
+		if err := c.waitForLeader().TransferLeadership(t.Context(), "s9"); !failure.Is(err, failure.Invalid) {
 			t.Errorf("transfer to an unknown server = %v", err)
 		}
 	})
 }
 
-func mustHave(t *testing.T, s *server, want string) {
+func assertConfiguration(t *testing.T, s *server, want string) {
 	t.Helper()
 	list, index, err := s.Configuration()
 	if err != nil || index == 0 {
@@ -394,37 +394,37 @@ func mustHave(t *testing.T, s *server, want string) {
 // A follower gets a snapshot if the leader's log no longer has the entries that it needs.
 func TestSnapshotCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t, func(c *consensus.Config) { c.Reloadable.TrailingLogs = 4 })
+		c := newThreeServerCluster(t, func(c *consensus.Config) { c.Reloadable.TrailingLogs = 4 })
 		defer c.stopAll()
-		l := c.leader()
-		away := c.others(l)[0]
-		c.net.Isolate(away.id, true)
+		l := c.waitForLeader()
+		lagging := c.otherServers(l)[0]
+		c.net.Isolate(lagging.id, true)
 		for i := range 50 {
-			l.apply(t, fmt.Sprint(i))
+			l.mustApply(t, fmt.Sprint(i))
 		}
 		if err := l.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if index := lastSnapshot(l); index < 40 {
+		if index := lastSnapshotIndex(l); index < 40 {
 			t.Fatalf("the snapshot covers %d", index)
 		}
 		want := l.machine.Commands()
-		c.net.Isolate(away.id, false)
-		away.mustSee(t, want...)
+		c.net.Isolate(lagging.id, false)
+		lagging.assertCommands(t, want...)
 	})
 }
 
-func lastSnapshot(s *server) (index uint64) {
+func lastSnapshotIndex(s *server) (index uint64) {
 	fmt.Sscan(s.Stats()["last_snapshot_index"], &index)
 	return index
 }
 
 func TestStats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
-		l.apply(t, "x")
+		l := c.waitForLeader()
+		l.mustApply(t, "x")
 		st := l.Stats()
 		for _, k := range []string{
 			"applied_index", "commit_index", "fsm_pending", "last_contact", "last_log_index", "last_log_term",
@@ -440,17 +440,17 @@ func TestStats(t *testing.T) {
 			t.Errorf("stats %v", st)
 		}
 		time.Sleep(time.Second) // until both followers have a message from the leader
-		if l.LastContact() != 0 || c.others(l)[0].LastContact() > time.Second {
-			t.Errorf("last contact: %s on the leader, %s on a follower", l.LastContact(), c.others(l)[0].LastContact())
+		if l.LastContact() != 0 || c.otherServers(l)[0].LastContact() > time.Second {
+			t.Errorf("last contact: %s on the leader, %s on a follower", l.LastContact(), c.otherServers(l)[0].LastContact())
 		}
 	})
 }
 
 func TestReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		r := consensus.DefaultConfig().Reloadable
 		r.SnapshotThreshold, r.HeartbeatTimeout, r.ElectionTimeout = 7, 3*time.Second, 3*time.Second
 		if err := l.Reload(r); err != nil {
@@ -466,36 +466,35 @@ func TestReload(t *testing.T) {
 	})
 }
 
-// A log in memory is shortened automatically. A server that is added later still gets the whole
-// state.
+// An in-memory log is compacted automatically. A server that is added later still gets the whole state.
 func TestMemoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.stopAll()
-		s := c.start("s1")
+		s := c.startServer("s1")
 		if err := s.Bootstrap([]consensus.Server{{ID: "s1", Address: "s1", Voter: true}}); err != nil {
 			t.Fatal(err)
 		}
-		c.leader()
+		c.waitForLeader()
 		for range 20 {
-			_, _, _ = s.Apply(t.Context(), append([]byte{'!'}, make([]byte, 1<<20)...)) // the state machine does not store refused commands
+			_, _, _ = s.Apply(t.Context(), append([]byte{'!'}, make([]byte, 1<<20)...)) // the state machine does not store rejected commands
 		}
 		time.Sleep(3 * time.Second)
-		if index := lastSnapshot(s); index == 0 {
+		if index := lastSnapshotIndex(s); index == 0 {
 			t.Error("20 MiB of log and no snapshot")
 		}
 		for range 600 { // more than the trailing entries
-			s.apply(t, "x")
+			s.mustApply(t, "x")
 		}
 		if err := s.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.start("s2")
+		c.startServer("s2")
 		if err := s.AddVoter(t.Context(), "s2", "s2"); err != nil {
 			t.Fatal(err)
 		}
-		c.servers["s2"].mustSee(t, s.machine.Commands()...)
+		c.servers["s2"].assertCommands(t, s.machine.Commands()...)
 	})
 }
 
-var _ raft.BatchingFSM = (*consensustest.Machine)(nil)
+var _ raft.BatchingFSM = (*consensustest.FSM)(nil)

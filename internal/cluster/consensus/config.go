@@ -10,16 +10,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// StateMachine applies the entries of the log. In addition to raft's contract:
+// StateMachine applies log entries. In addition to raft's contract:
 //
-//   - ApplyBatch also gets configuration entries, and Applied counts them.
-//   - Applied returns the index of the newest entry whose changes are visible to readers.
-//     WaitApplied blocks until Applied is at least index, or ctx ends. Any goroutine may call
-//     both.
-//   - A response that is an error means that the command was refused. If its kind is
+//   - ApplyBatch also receives configuration entries, and Applied counts them.
+//   - Applied returns the index of the latest entry whose changes are visible to readers.
+//     WaitApplied blocks until Applied is at least index or ctx is done. Both are safe for
+//     concurrent use.
+//   - A response that is an error means that the command was rejected. If its kind is
 //     failure.Unsupported, this version does not know the command, and Run fails before further
 //     entries are applied.
-//   - Restore gets verified bytes. The stream of a snapshot must not begin with the magic of
+//   - Restore receives verified bytes. A snapshot stream must not begin with the magic bytes of
 //     package snapshot.
 type StateMachine interface {
 	raft.BatchingFSM
@@ -27,8 +27,7 @@ type StateMachine interface {
 	WaitApplied(ctx context.Context, index uint64) error
 }
 
-// Peers calls other servers. Any number of goroutines may call its methods. Calls end when ctx
-// ends.
+// Peers sends RPCs to other servers. Its methods are safe for concurrent use and return when ctx is done.
 type Peers interface {
 	// ReadIndex calls [Node.HandleReadIndex] on the server at leaderAddr.
 	ReadIndex(ctx context.Context, leaderAddr string, r ReadIndexRequest) (ReadIndexResponse, error)
@@ -44,16 +43,15 @@ type Transport interface {
 	raft.WithPreVote
 }
 
-// DamagePolicy decides how a server starts whose stored state is damaged.
-type DamagePolicy uint8
+// CorruptionPolicy determines how a server starts if its stored state is corrupt.
+type CorruptionPolicy uint8
 
 const (
-	// Resync renames the damaged directory and starts with an empty one. The server neither votes
-	// nor becomes a candidate until it has all entries again that it had before. It needs other
-	// servers with the data.
-	Resync DamagePolicy = iota
-	// Refuse ends Run with the damage. It is for a server without others.
-	Refuse
+	// Resync renames the corrupt directory and starts with an empty one. The server neither votes nor becomes a
+	// candidate until it has recovered all entries that it had before. This requires other servers that have the data.
+	Resync CorruptionPolicy = iota
+	// FailStart makes Run return the corruption error. It is meant for a single-server cluster.
+	FailStart
 )
 
 // Config configures a Node. Start with DefaultConfig.
@@ -63,41 +61,38 @@ type Config struct {
 	// Dir is the directory for the log and the snapshots. Run creates it if it is missing. No other
 	// process may use it. If Dir is empty, everything is in memory.
 	Dir string
-	// OnDamage is the policy for damaged files in Dir.
-	OnDamage DamagePolicy
+	// OnCorruption is the policy for corrupt files in Dir.
+	OnCorruption CorruptionPolicy
 
-	// Stream opens and accepts the connections for raft's messages. Run closes it. Its address must
-	// be the one at which other servers reach this one. Dial gets an address of the form
-	// id@host:port, and must fail if another server answers.
+	// Stream dials and accepts the connections for raft's messages. Run closes it. Its address must be the one at which
+	// other servers reach this one. Dial receives an address of the form id@host:port, and must fail if a different
+	// server responds.
 	Stream raft.StreamLayer
 	// Transport replaces Stream in tests.
 	Transport Transport
-	// Peers may be nil for a server without others.
+	// Peers may be nil in a single-server cluster.
 	Peers Peers
-	// Address, if set, returns the current address of the server id, "" if it is unknown. The
-	// address in the Raft configuration may be outdated. Without Address, a majority of servers
-	// whose addresses have changed could never elect a leader, which would correct the
-	// configuration.
+	// Address, if set, returns the current address of the server id, or "" if it is unknown. The address in the Raft
+	// configuration may be stale. Without Address, a majority of servers whose addresses have changed could never elect
+	// the leader needed to correct the configuration.
 	Address func(id string) string
 	// Machine applies the log. Only the Node may change it until Run returns.
 	Machine StateMachine
 	// Logger must be set.
 	Logger *slog.Logger
 
-	// Keep, if set, writes files that must not be lost to the new directory that replaces a damaged
-	// Dir.
-	Keep func(dir string) error
+	// PreserveFiles, if set, writes files that must not be lost to the new directory that replaces a corrupt Dir.
+	PreserveFiles func(dir string) error
 
 	// NoOp is the command that a new leader applies first. It changes nothing.
 	NoOp []byte
-	// Claim, if set, returns the command that a new leader applies instead of NoOp. Applying it
-	// more than once must have no further effect.
-	Claim func() []byte
+	// FirstCommand, if set, returns the command that a new leader applies instead of NoOp. It must be idempotent.
+	FirstCommand func() []byte
 
 	// Reloadable has the settings that [Node.Reload] can change.
 	Reloadable Reloadable
-	// LeaderLease is how long a server remains leader without answers from a majority. It is at
-	// most the heartbeat timeout. Reads do not rely on it.
+	// LeaderLease is how long a server remains leader without responses from a majority. It is at most the heartbeat
+	// timeout. Reads do not rely on it.
 	LeaderLease time.Duration
 	// CommitTimeout is how often the leader sends the commit index while there are no writes.
 	CommitTimeout time.Duration
@@ -114,11 +109,11 @@ type Config struct {
 	HoldTimeout time.Duration
 	// EnqueueTimeout is how long Apply waits until a busy leader accepts the command.
 	EnqueueTimeout time.Duration
-	// StallLimit is how long a write to the log may take before this server stops being the leader.
+	// StallLimit is how long a log write may take before this server steps down as leader.
 	StallLimit time.Duration
-	// MaxInFlightBytes bounds the total size of the commands that wait for their result.
+	// MaxInFlightBytes limits the total size of the commands in flight.
 	MaxInFlightBytes int64
-	// StopTimeout bounds the stop, including the transfer of leadership.
+	// StopTimeout bounds shutdown, including the leadership transfer.
 	StopTimeout time.Duration
 }
 
@@ -180,14 +175,14 @@ func (c *Config) Validate() error {
 	case len(c.NoOp) == 0:
 		return errors.New("consensus: no command that changes nothing")
 	}
-	if err := raft.ValidateConfig(c.raft()); err != nil {
+	if err := raft.ValidateConfig(c.raftConfig()); err != nil {
 		return fmt.Errorf("consensus: %w", err)
 	}
 	return nil
 }
 
-// raft returns the configuration for hashicorp/raft, without a logger.
-func (c *Config) raft() *raft.Config {
+// raftConfig returns the configuration for hashicorp/raft, without a logger.
+func (c *Config) raftConfig() *raft.Config {
 	r := raft.DefaultConfig()
 	r.LocalID = raft.ServerID(c.ID)
 	r.HeartbeatTimeout = c.Reloadable.HeartbeatTimeout

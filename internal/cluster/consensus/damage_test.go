@@ -31,15 +31,15 @@ func onDisk(root string) func(*consensus.Config) {
 	}
 }
 
-func soleOnDisk(t testing.TB, c *cluster, root string, change ...func(*consensus.Config)) *server {
+func startSingleOnDisk(t testing.TB, c *cluster, root string, change ...func(*consensus.Config)) *server {
 	t.Helper()
-	s := c.start("s1", append([]func(*consensus.Config){onDisk(root)}, change...)...)
+	s := c.startServer("s1", append([]func(*consensus.Config){onDisk(root)}, change...)...)
 	if !s.HasState() {
 		if err := s.Bootstrap([]consensus.Server{{ID: "s1", Address: "s1", Voter: true}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.leader()
+	c.waitForLeader()
 	return s
 }
 
@@ -49,11 +49,11 @@ func TestRestartKeepsEverything(t *testing.T) {
 		var want []string
 		for round := range 4 {
 			c := newCluster(t)
-			s := soleOnDisk(t, c, root)
-			s.mustSee(t, want...)
+			s := startSingleOnDisk(t, c, root)
+			s.assertCommands(t, want...)
 			for i := range 60 {
 				cmd := fmt.Sprintf("%d-%d", round, i)
-				s.apply(t, cmd)
+				s.mustApply(t, cmd)
 				want = append(want, cmd)
 			}
 			if round%2 == 0 {
@@ -85,9 +85,9 @@ func mustBePrivate(t *testing.T, root string) {
 	}
 }
 
-// TestDamagedStateIsNotServed flips bits in the files of a stopped server, and truncates them. The
-// server must then report damage, or return exactly the state that it had.
-func TestDamagedStateIsNotServed(t *testing.T) {
+// TestCorruptStateIsNotServed flips bits in the files of a stopped server, and truncates them. The server must then
+// report corruption, or return exactly the state that it had.
+func TestCorruptStateIsNotServed(t *testing.T) {
 	trials := 300
 	if testing.Short() {
 		trials = 40
@@ -96,10 +96,10 @@ func TestDamagedStateIsNotServed(t *testing.T) {
 	var want []string
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		s := soleOnDisk(t, c, root)
+		s := startSingleOnDisk(t, c, root)
 		for i := range 260 {
 			cmd := fmt.Sprintf("command %d %s", i, strings.Repeat("y", i%150))
-			s.apply(t, cmd)
+			s.mustApply(t, cmd)
 			want = append(want, cmd)
 			if i == 80 || i == 160 {
 				if err := s.Snapshot(t.Context()); err != nil {
@@ -114,8 +114,8 @@ func TestDamagedStateIsNotServed(t *testing.T) {
 	detected, harmless := 0, map[string]int{}
 	for i := range trials {
 		path := files[i%len(files)]
-		where := damageCopy(t, r, root, path)
-		got, err := serveAlone(t, where.root)
+		where := copyAndCorrupt(t, r, root, path)
+		got, err := commandsAfterRestart(t, where.root)
 		switch {
 		case durable.IsDamage(err):
 			detected++
@@ -150,14 +150,14 @@ func stateFiles(t *testing.T, root string) []string {
 	return files
 }
 
-type damagePlace struct {
+type corruptionSite struct {
 	root, file, what string
 }
 
-func (p damagePlace) String() string { return p.file + ", " + p.what }
+func (p corruptionSite) String() string { return p.file + ", " + p.what }
 
-// damageCopy copies the state and flips a bit of the file, or truncates it.
-func damageCopy(t *testing.T, r *rand.Rand, root, file string) damagePlace {
+// copyAndCorrupt copies the state and flips a bit of the file, or truncates it.
+func copyAndCorrupt(t *testing.T, r *rand.Rand, root, file string) corruptionSite {
 	t.Helper()
 	to, err := os.MkdirTemp(t.TempDir(), "") //nolint:usetesting // each copy needs its own directory
 	if err != nil {
@@ -171,32 +171,32 @@ func damageCopy(t *testing.T, r *rand.Rand, root, file string) damagePlace {
 	if err != nil {
 		t.Fatal(err)
 	}
-	what := ""
+	operation := ""
 	if r.Intn(4) == 0 {
 		n := r.Intn(len(b))
-		b, what = b[:n], fmt.Sprintf("cut to %d bytes", n)
+		b, operation = b[:n], fmt.Sprintf("cut to %d bytes", n)
 	} else {
 		bit := r.Intn(len(b) * 8)
 		b[bit/8] ^= 1 << (bit % 8)
-		what = fmt.Sprintf("bit %d of byte %d", bit%8, bit/8)
+		operation = fmt.Sprintf("bit %d of byte %d", bit%8, bit/8)
 	}
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return damagePlace{to, file, what}
+	return corruptionSite{to, file, operation}
 }
 
-// serveAlone starts a server with the state in root and returns its commands.
-func serveAlone(t *testing.T, root string) (got []string, err error) {
+// commandsAfterRestart starts a server with the state in root and returns its commands.
+func commandsAfterRestart(t *testing.T, root string) (got []string, err error) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		var s *server
-		s, err = c.tryStart("s1", onDisk(root), func(c *consensus.Config) { c.OnDamage = consensus.Refuse })
+		s, err = c.tryStartServer("s1", onDisk(root), func(c *consensus.Config) { c.OnCorruption = consensus.FailStart })
 		if err != nil {
 			return
 		}
 		defer c.stopAll()
-		c.leader()
+		c.waitForLeader()
 		if _, e := s.ReadBarrier(t.Context()); e != nil {
 			t.Error(e)
 		}
@@ -205,15 +205,15 @@ func serveAlone(t *testing.T, root string) (got []string, err error) {
 	return got, err
 }
 
-func TestRefusalNamesTheNextStep(t *testing.T) {
+func TestCorruptionErrorNamesTheNextStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
 		c := newCluster(t)
-		s := soleOnDisk(t, c, root)
-		s.apply(t, "x")
+		s := startSingleOnDisk(t, c, root)
+		s.mustApply(t, "x")
 		c.stopAll()
-		spoil(t, root, "s1")
-		_, err := c.tryStart("s1", onDisk(root), func(c *consensus.Config) { c.OnDamage = consensus.Refuse })
+		corruptLastEntry(t, root, "s1")
+		_, err := c.tryStartServer("s1", onDisk(root), func(c *consensus.Config) { c.OnCorruption = consensus.FailStart })
 		if !durable.IsDamage(err) {
 			t.Fatalf("start = %v", err)
 		}
@@ -228,8 +228,8 @@ func TestRefusalNamesTheNextStep(t *testing.T) {
 	})
 }
 
-// spoil flips a bit in the newest entry of a stopped server's log.
-func spoil(t *testing.T, root, id string) {
+// corruptLastEntry flips a bit in the newest entry of a stopped server's log.
+func corruptLastEntry(t *testing.T, root, id string) {
 	t.Helper()
 	logs, err := filepath.Glob(filepath.Join(root, id, "raft", "wal", "*.wal"))
 	if err != nil || len(logs) == 0 {
@@ -250,31 +250,31 @@ func spoil(t *testing.T, root, id string) {
 	}
 }
 
-func TestDamagedFollowerStartsEmptyAndCatchesUp(t *testing.T) {
+func TestCorruptFollowerStartsEmptyAndCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		c := three(t, onDisk(root))
+		c := newThreeServerCluster(t, onDisk(root))
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		for i := range 50 {
-			l.apply(t, fmt.Sprint(i))
+			l.mustApply(t, fmt.Sprint(i))
 		}
-		f := c.others(l)[0]
+		f := c.otherServers(l)[0]
 		if err := f.stop(); err != nil {
 			t.Fatal(err)
 		}
-		spoil(t, root, f.id)
-		f = c.start(f.id, onDisk(root))
+		corruptLastEntry(t, root, f.id)
+		f = c.startServer(f.id, onDisk(root))
 		if !f.HasState() {
 			t.Error("HasState = false after the state was lost, want true")
 		}
 		if err := f.Bootstrap(nil); !failure.Is(err, failure.Conflict) {
 			t.Errorf("Bootstrap on probation = %v", err)
 		}
-		if aside, _ := filepath.Glob(filepath.Join(root, f.id, "raft.damaged-*")); len(aside) != 1 {
-			t.Errorf("damaged directories: %q", aside)
+		if archived, _ := filepath.Glob(filepath.Join(root, f.id, "raft.damaged-*")); len(archived) != 1 {
+			t.Errorf("damaged directories: %q", archived)
 		}
-		f.mustSee(t, l.machine.Commands()...)
+		f.assertCommands(t, l.machine.Commands()...)
 		time.Sleep(3 * time.Second)
 		if f.OnProbation() {
 			t.Error("still on probation after it caught up")
@@ -291,28 +291,28 @@ func TestNoVoteWithoutAcknowledgedEntries(t *testing.T) {
 		forgets bool // an injected fault: the probation is deleted
 	}{{"on probation", false}, {"probation removed", true}} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { amnesia(t, c.forgets) })
+			synctest.Test(t, func(t *testing.T) { testVoteAfterStateLoss(t, c.forgets) })
 		})
 	}
 }
 
-func amnesia(t *testing.T, forgets bool) {
+func testVoteAfterStateLoss(t *testing.T, forgets bool) {
 	root := t.TempDir()
-	c := three(t, onDisk(root))
-	c.leader().apply(t, "everywhere")
-	if l := c.leader(); l.id != "s1" {
+	c := newThreeServerCluster(t, onDisk(root))
+	c.waitForLeader().mustApply(t, "everywhere")
+	if l := c.waitForLeader(); l.id != "s1" {
 		t.Fatalf("%s leads", l.id)
 	}
 	time.Sleep(time.Second)
 	c.net.Isolate("s2", true)
-	c.servers["s1"].apply(t, "on s1 and s3")
-	c.servers["s3"].mustSee(t, "everywhere", "on s1 and s3")
+	c.servers["s1"].mustApply(t, "on s1 and s3")
+	c.servers["s3"].assertCommands(t, "everywhere", "on s1 and s3")
 	c.stopAll()
 	c.net.Isolate("s2", false)
-	spoil(t, root, "s3")
+	corruptLastEntry(t, root, "s3")
 	if forgets {
-		// The server finds the damage, and is stopped before it gets any entries.
-		c.start("s3", onDisk(root))
+		// The server detects the corruption and is stopped before it gets any entries.
+		c.startServer("s3", onDisk(root))
 		if err := c.servers["s3"].stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -321,15 +321,15 @@ func amnesia(t *testing.T, forgets bool) {
 		}
 	}
 	delete(c.servers, "s1")
-	c.start("s2", onDisk(root))
-	c.start("s3", onDisk(root))
+	c.startServer("s2", onDisk(root))
+	c.startServer("s3", onDisk(root))
 	defer c.stopAll()
 	time.Sleep(20 * time.Second)
 	if !forgets { // the probation must survive a restart
 		if err := c.servers["s3"].stop(); err != nil {
 			t.Fatal(err)
 		}
-		c.start("s3", onDisk(root))
+		c.startServer("s3", onDisk(root))
 		time.Sleep(20 * time.Second)
 	}
 	elected := c.servers["s2"].Leadership().Get().Ready || c.servers["s3"].Leadership().Get().Ready
@@ -342,10 +342,10 @@ func amnesia(t *testing.T, forgets bool) {
 	if !c.servers["s3"].OnProbation() {
 		t.Error("the probation did not survive a restart")
 	}
-	c.start("s1", onDisk(root))
-	c.leader()
+	c.startServer("s1", onDisk(root))
+	c.waitForLeader()
 	for _, s := range c.servers {
-		s.mustSee(t, "everywhere", "on s1 and s3")
+		s.assertCommands(t, "everywhere", "on s1 and s3")
 	}
 	time.Sleep(3 * time.Second)
 	if c.servers["s3"].OnProbation() {
@@ -357,18 +357,18 @@ func amnesia(t *testing.T, forgets bool) {
 func TestQuarantineSurvivesACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		c := three(t, onDisk(root))
+		c := newThreeServerCluster(t, onDisk(root))
 		defer c.stopAll()
-		l := c.leader()
-		l.apply(t, "x")
-		f := c.others(l)[0]
+		l := c.waitForLeader()
+		l.mustApply(t, "x")
+		f := c.otherServers(l)[0]
 		if err := f.stop(); err != nil {
 			t.Fatal(err)
 		}
-		spoil(t, root, f.id)
+		corruptLastEntry(t, root, f.id)
 		isolated := onDisk(root)
 		c.net.Isolate(f.id, true)
-		f = c.start(f.id, isolated)
+		f = c.startServer(f.id, isolated)
 		if err := f.stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -376,24 +376,24 @@ func TestQuarantineSurvivesACrash(t *testing.T) {
 		if err := os.Rename(dir, dir+".new"); err != nil {
 			t.Fatal(err)
 		}
-		f = c.start(f.id, isolated)
+		f = c.startServer(f.id, isolated)
 		if !f.OnProbation() {
 			t.Error("the probation was lost")
 		}
 		c.net.Isolate(f.id, false)
-		f.mustSee(t, "x")
+		f.assertCommands(t, "x")
 	})
 }
 
-// If the newest snapshot is damaged, the older one and the log restore the state.
-func TestOlderSnapshotReplacesDamagedOne(t *testing.T) {
+// If the newest snapshot is corrupt, the older one and the log restore the state.
+func TestOlderSnapshotReplacesCorruptOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
 		keepAll := func(c *consensus.Config) { c.Reloadable.TrailingLogs = 10240 }
 		c := newCluster(t)
-		s := soleOnDisk(t, c, root, keepAll)
+		s := startSingleOnDisk(t, c, root, keepAll)
 		for i := range 100 {
-			s.apply(t, fmt.Sprint(i))
+			s.mustApply(t, fmt.Sprint(i))
 			if i == 30 || i == 60 {
 				if err := s.Snapshot(t.Context()); err != nil {
 					t.Fatal(err)
@@ -411,10 +411,10 @@ func TestOlderSnapshotReplacesDamagedOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		c = newCluster(t)
-		s = soleOnDisk(t, c, root, keepAll, func(c *consensus.Config) { c.OnDamage = consensus.Refuse })
+		s = startSingleOnDisk(t, c, root, keepAll, func(c *consensus.Config) { c.OnCorruption = consensus.FailStart })
 		defer c.stopAll()
-		s.mustSee(t, want...)
-		time.Sleep(3 * time.Second) // until a new snapshot replaces the damaged one
+		s.assertCommands(t, want...)
+		time.Sleep(3 * time.Second) // until a new snapshot replaces the corrupt one
 		if left, _ := filepath.Glob(filepath.Join(root, "s1", "raft", "snapshots", "*")); len(left) != 2 {
 			t.Errorf("snapshots are now %q", left)
 		}
@@ -439,13 +439,13 @@ func TestSnapshotOfALongLogAfterTheStart(t *testing.T) {
 					c.Reloadable.SnapshotThreshold, c.Reloadable.SnapshotInterval = 40, time.Hour
 				}
 				first := newCluster(t)
-				s := soleOnDisk(t, first, root, threshold)
+				s := startSingleOnDisk(t, first, root, threshold)
 				for i := range c.entries {
-					s.apply(t, fmt.Sprint(i))
+					s.mustApply(t, fmt.Sprint(i))
 				}
 				first.stopAll()
 				second := newCluster(t)
-				s = soleOnDisk(t, second, root, threshold)
+				s = startSingleOnDisk(t, second, root, threshold)
 				time.Sleep(3 * time.Second)
 				synctest.Wait()
 				if got := s.Stats()["last_snapshot_index"] != "0"; got != c.want {
@@ -462,31 +462,31 @@ func TestNewServerCatchesUpWithARestartedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
 		first := newCluster(t)
-		s := soleOnDisk(t, first, root, func(c *consensus.Config) { c.Reloadable.TrailingLogs = 0 })
-		s.apply(t, "in the snapshot")
+		s := startSingleOnDisk(t, first, root, func(c *consensus.Config) { c.Reloadable.TrailingLogs = 0 })
+		s.mustApply(t, "in the snapshot")
 		if err := s.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		s.apply(t, "in the log")
+		s.mustApply(t, "in the log")
 		first.stopAll()
 		second := newCluster(t)
 		defer second.stopAll()
-		s = soleOnDisk(t, second, root)
+		s = startSingleOnDisk(t, second, root)
 		time.Sleep(3 * time.Second)
-		added := second.start("s2", onDisk(root))
+		added := second.startServer("s2", onDisk(root))
 		if err := s.AddNonvoter(t.Context(), "s2", "s2"); err != nil {
 			t.Fatal(err)
 		}
-		s.apply(t, "new")
-		added.mustSee(t, "in the snapshot", "in the log", "new")
+		s.mustApply(t, "new")
+		added.assertCommands(t, "in the snapshot", "in the log", "new")
 	})
 }
 
-// slowMachine takes a while to apply an entry.
-type slowMachine struct{ consensus.StateMachine }
+// slowFSM takes a while to apply an entry.
+type slowFSM struct{ consensus.StateMachine }
 
 // ApplyBatch implements raft.BatchingFSM.
-func (m slowMachine) ApplyBatch(logs []*raft.Log) []any {
+func (m slowFSM) ApplyBatch(logs []*raft.Log) []any {
 	time.Sleep(time.Duration(len(logs)) * 10 * time.Millisecond)
 	return m.StateMachine.ApplyBatch(logs)
 }
@@ -495,8 +495,8 @@ func (m slowMachine) ApplyBatch(logs []*raft.Log) []any {
 func TestSnapshotBeforeAReplayIsLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		s := soleOnDisk(t, c, t.TempDir(), func(c *consensus.Config) { c.Machine = slowMachine{c.Machine} })
-		time.Sleep(time.Second) // until the start is complete: fake time stands still while it waits for a slow batch
+		s := startSingleOnDisk(t, c, t.TempDir(), func(c *consensus.Config) { c.Machine = slowFSM{c.Machine} })
+		time.Sleep(time.Second) // until startup is complete: fake time stands still while it waits for a slow batch
 		covered := func() int {
 			time.Sleep(2 * time.Second) // until the next check
 			synctest.Wait()
@@ -508,7 +508,7 @@ func TestSnapshotBeforeAReplayIsLong(t *testing.T) {
 		}
 		apply := func(n int) {
 			for i := range n {
-				s.apply(t, fmt.Sprint(i))
+				s.mustApply(t, fmt.Sprint(i))
 			}
 		}
 		apply(30)
@@ -528,31 +528,31 @@ func TestSnapshotBeforeAReplayIsLong(t *testing.T) {
 	})
 }
 
-// unsavedMachine counts its snapshots, all of which fail.
-type unsavedMachine struct {
-	slowMachine
+// failingSnapshotFSM counts its snapshots, all of which fail.
+type failingSnapshotFSM struct {
+	slowFSM
 	attempts *atomic.Int32
 }
 
 // Snapshot implements raft.FSM.
-func (m unsavedMachine) Snapshot() (raft.FSMSnapshot, error) {
+func (m failingSnapshotFSM) Snapshot() (raft.FSMSnapshot, error) {
 	m.attempts.Add(1)
 	return nil, syscall.ENOSPC
 }
 
 // Each attempt to write a snapshot that does not fit fills the disk, which the log needs.
-func TestFailedEarlySnapshotIsRetriedAfterAPause(t *testing.T) {
+func TestFailedEarlySnapshotIsRetriedAfterADelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.stopAll()
 		var attempts atomic.Int32
-		s := soleOnDisk(t, c, t.TempDir(), func(c *consensus.Config) {
-			c.Machine = unsavedMachine{slowMachine{c.Machine}, &attempts}
+		s := startSingleOnDisk(t, c, t.TempDir(), func(c *consensus.Config) {
+			c.Machine = failingSnapshotFSM{slowFSM{c.Machine}, &attempts}
 		})
-		time.Sleep(time.Second) // until the start is complete: fake time stands still while it waits for a slow batch
+		time.Sleep(time.Second) // until startup is complete: fake time stands still while it waits for a slow batch
 		work := func() {
 			for range 60 {
-				s.apply(t, "x")
+				s.mustApply(t, "x")
 			}
 			time.Sleep(5 * time.Second)
 		}

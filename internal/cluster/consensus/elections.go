@@ -12,70 +12,69 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// elections decides whether this server may vote and become a candidate. A server on probation may
-// do neither, and one whose disk is full does not become a candidate for a while. The gate and the
-// watchdog use it, so it exists before raft starts. Safe for any number of goroutines.
-type elections struct {
+// electionPolicy decides whether this server is allowed to vote and to become a candidate. A server on probation can do
+// neither, and one whose disk is full does not become a candidate for a while. The transport and the watchdog use it,
+// so it exists before raft starts. It is safe for concurrent use.
+type electionPolicy struct {
 	id        string
 	log       *slog.Logger
-	heartbeat time.Duration    // the heartbeat timeout
-	full      func() *fullDisk // nil while the disk has room
+	heartbeat time.Duration         // the heartbeat timeout
+	full      func() *diskFullState // nil while the disk has free space
 
 	raft atomic.Pointer[raft.Raft] // nil until it has started
-	// probation is nil when this server may vote.
+	// probation is nil when this server is allowed to vote.
 	probation atomic.Pointer[probation]
 }
 
-func newElections(c *Config, p *probation, full func() *fullDisk) *elections {
-	e := &elections{id: c.ID, log: c.Logger, heartbeat: c.Reloadable.HeartbeatTimeout, full: full}
+func newElectionPolicy(c *Config, p *probation, full func() *diskFullState) *electionPolicy {
+	e := &electionPolicy{id: c.ID, log: c.Logger, heartbeat: c.Reloadable.HeartbeatTimeout, full: full}
 	e.probation.Store(p)
 	return e
 }
 
-// servers returns the servers of the newest known configuration, nil before raft has started.
-func (e *elections) servers() []raft.Server {
+// configuredServers returns the servers of the newest known configuration, nil before raft has started.
+func (e *electionPolicy) configuredServers() []raft.Server {
 	if r := e.raft.Load(); r != nil {
 		return r.GetConfiguration().Configuration().Servers
 	}
 	return nil
 }
 
-// mayVote reports whether this server may vote in term. On probation, it may have voted already in
-// terms up to the probation's. And until it has the log up to the probation's index, its vote could
-// elect a leader without entries that it had acknowledged.
-func (e *elections) mayVote(term uint64) bool {
+// canVoteInTerm reports whether this server is allowed to vote in term. On probation, it may already have voted in
+// terms up to the probation's. And until it has the log up to the probation's index, its vote could elect a leader that
+// lacks entries it had acknowledged.
+func (e *electionPolicy) canVoteInTerm(term uint64) bool {
 	p := e.probation.Load()
-	return p == nil || failpoint.On(failpoint.EarlyVote) || term > p.Term && e.reached(p)
+	return p == nil || failpoint.On(failpoint.EarlyVote) || term > p.Term && e.hasCaughtUp(p)
 }
 
-// reached reports whether this server has applied the log up to the index of p.
-func (e *elections) reached(p *probation) bool {
+// hasCaughtUp reports whether this server has applied the log up to p.Index.
+func (e *electionPolicy) hasCaughtUp(p *probation) bool {
 	r := e.raft.Load()
 	return r != nil && r.AppliedIndex() >= p.Index
 }
 
-// mayWin reports whether this server could win an election.
-func (e *elections) mayWin() bool {
-	return e.probation.Load() == nil && slices.ContainsFunc(e.servers(), func(s raft.Server) bool {
+// canWinElection reports whether this server is a voter and not on probation.
+func (e *electionPolicy) canWinElection() bool {
+	return e.probation.Load() == nil && slices.ContainsFunc(e.configuredServers(), func(s raft.Server) bool {
 		return string(s.ID) == e.id && s.Suffrage == raft.Voter
 	})
 }
 
-// alone reports whether this server is the only voter.
-func (e *elections) alone() bool {
+func (e *electionPolicy) isOnlyVoter() bool {
 	voters := 0
-	for _, s := range e.servers() {
+	for _, s := range e.configuredServers() {
 		if s.Suffrage == raft.Voter {
 			voters++
 		}
 	}
-	return voters == 1 && e.mayWin()
+	return voters == 1 && e.canWinElection()
 }
 
-// abstains reports whether this server should not become a candidate because its disk is full. If
-// no other server takes over for some time, a server that can store at least small entries becomes
-// a candidate, so that reads have a leader.
-func (e *elections) abstains() bool {
+// abstainsOnFullDisk reports whether this server should not become a candidate because its disk is full. If no other
+// server takes over for some time, a server that can store at least small entries does become a candidate, so that
+// reads have a leader.
+func (e *electionPolicy) abstainsOnFullDisk() bool {
 	f := e.full()
 	if f == nil {
 		return false
@@ -84,13 +83,13 @@ func (e *elections) abstains() bool {
 	return r == nil || f.stuck.Load() || time.Since(r.LastContact()) < 5*e.heartbeat
 }
 
-// review ends the probation if this server has the log up to the probation's index, and cannot vote
+// endProbationIfCaughtUp ends the probation if this server has the log up to the probation's index, and cannot vote
 // twice in one term. That is certain in a term above the probation's. It is also certain if the
 // last entry has the probation's term, because no candidate of that term or an earlier one has a
 // newer log.
-func (e *elections) review(logs raft.LogStore) {
+func (e *electionPolicy) endProbationIfCaughtUp(logs raft.LogStore) {
 	p := e.probation.Load()
-	if p == nil || !e.reached(p) {
+	if p == nil || !e.hasCaughtUp(p) {
 		return
 	}
 	var last raft.Log
@@ -99,7 +98,7 @@ func (e *elections) review(logs raft.LogStore) {
 			return
 		}
 	}
-	if err := p.end(); err != nil {
+	if err := p.removeFile(); err != nil {
 		e.log.Warn("could not end the probation", logging.KeyError, err)
 		return
 	}

@@ -9,18 +9,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// noState is a state machine without state.
-type noState struct{ raft.FSM }
+// nopFSM is a state machine without state.
+type nopFSM struct{ raft.FSM }
 
-func (noState) Apply(*raft.Log) any { return nil }
+func (nopFSM) Apply(*raft.Log) any { return nil }
 
-// voter and nonvoter are servers of a configuration whose ID is their address.
-func voter(id string) raft.Server {
+// newVoter and newNonvoter return servers whose ID is also their address.
+func newVoter(id string) raft.Server {
 	return raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id), Suffrage: raft.Voter}
 }
 
-func nonvoter(id string) raft.Server {
-	s := voter(id)
+func newNonvoter(id string) raft.Server {
+	s := newVoter(id)
 	s.Suffrage = raft.Nonvoter
 	return s
 }
@@ -35,7 +35,7 @@ func startRaft(t *testing.T, servers ...raft.Server) *raft.Raft {
 	if err := raft.BootstrapCluster(c, store, store, snaps, transport, raft.Configuration{Servers: servers}); err != nil {
 		t.Fatal(err)
 	}
-	r, err := raft.NewRaft(c, noState{}, store, store, snaps, transport)
+	r, err := raft.NewRaft(c, nopFSM{}, store, store, snaps, transport)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,15 +47,15 @@ func startRaft(t *testing.T, servers ...raft.Server) *raft.Raft {
 	return r
 }
 
-// testElections returns the elections of s1, before raft has started.
-func testElections(p *probation, full *fullDisk) *elections {
+// newTestElectionPolicy returns the election policy of s1 before raft has started.
+func newTestElectionPolicy(p *probation, full *diskFullState) *electionPolicy {
 	c := DefaultConfig()
 	c.ID, c.Logger = "s1", slog.New(slog.DiscardHandler)
-	return newElections(&c, p, func() *fullDisk { return full })
+	return newElectionPolicy(&c, p, func() *diskFullState { return full })
 }
 
 func TestVotesOnProbation(t *testing.T) {
-	r := startRaft(t, voter("s1"), voter("s2"))
+	r := startRaft(t, newVoter("s1"), newVoter("s2"))
 	for _, c := range []struct {
 		name      string
 		probation *probation
@@ -70,11 +70,11 @@ func TestVotesOnProbation(t *testing.T) {
 		{"before raft has started", &probation{Term: 7}, false, 8, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			e := testElections(c.probation, nil)
+			e := newTestElectionPolicy(c.probation, nil)
 			if c.started {
 				e.raft.Store(r)
 			}
-			if got := e.mayVote(c.term); got != c.want {
+			if got := e.canVoteInTerm(c.term); got != c.want {
 				t.Errorf("mayVote(%d) = %t with probation %+v, want %t", c.term, got, c.probation, c.want)
 			}
 		})
@@ -88,20 +88,20 @@ func TestCandidates(t *testing.T) {
 		probation     *probation
 		mayWin, alone bool
 	}{
-		{"the only server", []raft.Server{voter("s1")}, nil, true, true},
-		{"the only voter", []raft.Server{voter("s1"), nonvoter("s2")}, nil, true, true},
-		{"one of two voters", []raft.Server{voter("s1"), voter("s2")}, nil, true, false},
-		{"a server without a vote", []raft.Server{nonvoter("s1"), voter("s2")}, nil, false, false},
-		{"a server that was removed", []raft.Server{voter("s2")}, nil, false, false},
-		{"the only server, on probation", []raft.Server{voter("s1")}, &probation{}, false, false},
+		{"the only server", []raft.Server{newVoter("s1")}, nil, true, true},
+		{"the only voter", []raft.Server{newVoter("s1"), newNonvoter("s2")}, nil, true, true},
+		{"one of two voters", []raft.Server{newVoter("s1"), newVoter("s2")}, nil, true, false},
+		{"a server without a vote", []raft.Server{newNonvoter("s1"), newVoter("s2")}, nil, false, false},
+		{"a server that was removed", []raft.Server{newVoter("s2")}, nil, false, false},
+		{"the only server, on probation", []raft.Server{newVoter("s1")}, &probation{}, false, false},
 		{"before raft has started", nil, nil, false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			e := testElections(c.probation, nil)
+			e := newTestElectionPolicy(c.probation, nil)
 			if c.servers != nil {
 				e.raft.Store(startRaft(t, c.servers...))
 			}
-			if mayWin, alone := e.mayWin(), e.alone(); mayWin != c.mayWin || alone != c.alone {
+			if mayWin, alone := e.canWinElection(), e.isOnlyVoter(); mayWin != c.mayWin || alone != c.alone {
 				t.Errorf("mayWin() = %t, alone() = %t; want %t, %t", mayWin, alone, c.mayWin, c.alone)
 			}
 		})
@@ -109,33 +109,33 @@ func TestCandidates(t *testing.T) {
 }
 
 func TestAFullDiskAbstains(t *testing.T) {
-	r := startRaft(t, voter("s1"), voter("s2")) // it has never heard from a leader
-	stuck := &fullDisk{}
+	r := startRaft(t, newVoter("s1"), newVoter("s2")) // it has never heard from a leader
+	stuck := &diskFullState{}
 	stuck.stuck.Store(true)
 	for _, c := range []struct {
 		name string
-		full *fullDisk
+		full *diskFullState
 		want bool
 	}{
 		{"a disk with room", nil, false},
-		{"a full disk, and no other server leads", &fullDisk{}, false},
+		{"a full disk, and no other server leads", &diskFullState{}, false},
 		{"a disk without room for one entry", stuck, true},
 	} {
-		e := testElections(nil, c.full)
+		e := newTestElectionPolicy(nil, c.full)
 		e.raft.Store(r)
-		if got := e.abstains(); got != c.want {
+		if got := e.abstainsOnFullDisk(); got != c.want {
 			t.Errorf("%s: abstains() = %t, want %t", c.name, got, c.want)
 		}
 	}
 }
 
 func TestVotersTakeTurnsAfterALeaderDied(t *testing.T) {
-	servers := []raft.Server{voter("s3"), voter("s1"), nonvoter("s0"), voter("s2"), voter("s4")}
+	servers := []raft.Server{newVoter("s3"), newVoter("s1"), newNonvoter("s0"), newVoter("s2"), newVoter("s4")}
 	for _, c := range []struct {
 		own  raft.ServerID
 		want time.Duration
-	}{{"s1", 0}, {"s3", campaignTurn}, {"s4", 2 * campaignTurn}} {
-		if got := turn(servers, "s2", c.own); got != c.want {
+	}{{"s1", 0}, {"s3", campaignStagger}, {"s4", 2 * campaignStagger}} {
+		if got := campaignDelay(servers, "s2", c.own); got != c.want {
 			t.Errorf("turn of %s after s2 died = %s, want %s", c.own, got, c.want)
 		}
 	}
@@ -167,12 +167,12 @@ func TestVotersAgreeToOneCandidate(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &silence{cfg: &Config{ID: "s1"}}
-				if !s.favour(c.first, limit) {
+				s := &leaderMonitor{cfg: &Config{ID: "s1"}}
+				if !s.supportCandidate(c.first, limit) {
 					t.Fatalf("favour(%+v) = false for the first candidate", c.first)
 				}
 				time.Sleep(c.later)
-				if got := s.favour(c.then, limit); got != c.want {
+				if got := s.supportCandidate(c.then, limit); got != c.want {
 					t.Errorf("favour(%+v) = %t after %+v, want %t", c.then, got, c.first, c.want)
 				}
 			})

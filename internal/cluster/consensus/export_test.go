@@ -8,14 +8,14 @@ import (
 
 // ReadIndex returns the index for which ReadBarrier waits.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return 0, err
 	}
-	return r.reads.index(ctx)
+	return r.reads.waitForReadIndex(ctx)
 }
 
-// TrustLeadership injects a fault: the leader answers reads without asking other servers.
+// TrustLeadership injects a fault: the leader serves reads without confirming its leadership.
 func (n *Node) TrustLeadership() { n.trustLeadership = true }
 
 // OnProbation reports whether the Node is on probation.

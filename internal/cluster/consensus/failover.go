@@ -17,60 +17,58 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// The pauses before a follower becomes a candidate after the leader has died. The voters take
-// turns, in the order of their ids, because two simultaneous candidates would split the votes and
-// then wait for an election timeout.
+// Delays before a follower becomes a candidate after the leader has crashed. The voters are staggered in ID order,
+// because two simultaneous candidates would split the vote and then wait for an election timeout.
 const (
-	campaignTurn   = 150 * time.Millisecond // between one voter's turn and the next
-	campaignJitter = 20 * time.Millisecond
-	campaignGrace  = 150 * time.Millisecond // for an election that another server has started
+	campaignStagger = 150 * time.Millisecond // between consecutive voters
+	campaignJitter  = 20 * time.Millisecond
+	campaignGrace   = 150 * time.Millisecond // for an election that another server has started
 )
 
-// When a process is killed, the system closes its connections one after the other, and its listener
-// may be the last. So a successful dial does not prove that the leader still runs, and is repeated.
+// When a process is killed, the OS closes its sockets one by one, and the listener may be the last. So a successful
+// dial does not prove that the leader is still running, and is repeated.
 const (
-	dialAgain    = 20 * time.Millisecond
-	dialAttempts = 10
+	redialInterval = 20 * time.Millisecond
+	dialAttempts   = 10
 )
 
-// failover detects that the leader's process has ended, and starts an election before the timers of
-// raft do.
-type failover struct {
-	cfg       *Config
-	raft      *raft.Raft
-	elections *elections
-	addresses *addresses
-	dial      func(raft.ServerAddress, time.Duration) (net.Conn, error)
-	campaign  func(id string, done <-chan struct{}) // see gate.campaign
+// crashDetector detects that the leader's process has exited, and starts an election before raft's timers do.
+type crashDetector struct {
+	cfg           *Config
+	raft          *raft.Raft
+	elections     *electionPolicy
+	addresses     *addressResolver
+	dial          func(raft.ServerAddress, time.Duration) (net.Conn, error)
+	startElection func(id string, done <-chan struct{}) // see guardedTransport.startElection
 }
 
-// run checks the leader whenever a connection from another server ends, and starts an election if
-// the leader's machine refuses connections to its port. This shortens an election after a crash
-// from more than a second to about a tenth. If the leader is unreachable, raft's timers decide.
-func (f *failover) run(ctx context.Context, ended <-chan struct{}) {
+// run checks the leader whenever an inbound connection is closed, and starts an election if the leader's host refuses
+// connections to its port. This shortens failover after a crash from more than a second to about 100 ms. If the leader
+// is unreachable, raft's timers decide.
+func (f *crashDetector) run(ctx context.Context, connClosed <-chan struct{}) {
 	for {
 		select {
-		case <-ended:
-			f.checkLeader(ctx)
+		case <-connClosed:
+			f.campaignIfLeaderCrashed(ctx)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// connectionLost reports whether the other side accepted a connection and then closed it, as
-// happens during the TLS handshake with a process that is being killed.
-func connectionLost(err error) bool {
+// isConnectionLost reports whether the peer accepted a connection and then closed it, as happens during the TLS
+// handshake with a process that is being killed.
+func isConnectionLost(err error) bool {
 	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, io.EOF)
 }
 
-func (f *failover) checkLeader(ctx context.Context) {
+func (f *crashDetector) campaignIfLeaderCrashed(ctx context.Context) {
 	addr, id := f.raft.LeaderWithID()
-	if f.raft.State() != raft.Follower || id == "" || !f.elections.mayWin() || f.elections.abstains() {
+	if f.raft.State() != raft.Follower || id == "" || !f.elections.canWinElection() || f.elections.abstainsOnFullDisk() {
 		return
 	}
-	asked := time.Now()
-	if !f.processEnded(ctx, id, addr, asked) || !backoff.Sleep(ctx, turn(f.elections.servers(), id, raft.ServerID(f.cfg.ID))+rand.N(campaignJitter)) {
+	since := time.Now()
+	if !f.leaderProcessExited(ctx, id, addr, since) || !backoff.Sleep(ctx, campaignDelay(f.elections.configuredServers(), id, raft.ServerID(f.cfg.ID))+rand.N(campaignJitter)) {
 		return
 	}
 	if _, now := f.raft.LeaderWithID(); now == "" {
@@ -82,42 +80,42 @@ func (f *failover) checkLeader(ctx context.Context) {
 		if _, now := f.raft.LeaderWithID(); now != "" {
 			return
 		}
-	} else if now != id || f.raft.LastContact().After(asked) {
+	} else if now != id || f.raft.LastContact().After(since) {
 		return
 	}
 	if f.raft.State() != raft.Follower {
 		return
 	}
 	f.cfg.Logger.Info("the leader's process has ended; starting an election", logging.KeyLeader, id, logging.KeyAddress, addr)
-	f.campaign(f.cfg.ID, ctx.Done())
+	f.startElection(f.cfg.ID, ctx.Done())
 }
 
-// processEnded reports whether the leader's address refuses connections. It returns false if the
+// leaderProcessExited reports whether the leader's address refuses connections. It returns false if the
 // leader sends a message, or accepts connections in all attempts.
-func (f *failover) processEnded(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, asked time.Time) bool {
+func (f *crashDetector) leaderProcessExited(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, since time.Time) bool {
 	for range dialAttempts {
-		c, err := f.dial(f.addresses.dial(id, addr), f.cfg.Reloadable.HeartbeatTimeout)
+		c, err := f.dial(f.addresses.dialAddress(id, addr), f.cfg.Reloadable.HeartbeatTimeout)
 		switch {
 		case err == nil:
-			_ = c.Close() // it was only a test
-		case !connectionLost(err):
-			// If another server has the address, the leader's process has ended as well.
+			_ = c.Close() // it was only a probe
+		case !isConnectionLost(err):
+			// If another server has the address, the leader's process has exited as well.
 			return netutil.IsConnRefused(err) || failure.Is(err, failure.Conflict)
 		}
-		if !backoff.Sleep(ctx, dialAgain) || f.raft.LastContact().After(asked) {
+		if !backoff.Sleep(ctx, redialInterval) || f.raft.LastContact().After(since) {
 			return false
 		}
 	}
 	return false
 }
 
-// turn returns how long the server own waits for voters with lower ids.
-func turn(servers []raft.Server, dead, own raft.ServerID) time.Duration {
+// campaignDelay returns how long the server self waits for voters with lower IDs.
+func campaignDelay(servers []raft.Server, deadLeader, self raft.ServerID) time.Duration {
 	before := 0
 	for _, s := range servers {
-		if s.Suffrage == raft.Voter && s.ID != dead && s.ID < own {
+		if s.Suffrage == raft.Voter && s.ID != deadLeader && s.ID < self {
 			before++
 		}
 	}
-	return time.Duration(before) * campaignTurn
+	return time.Duration(before) * campaignStagger
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 )
 
-// layer is a TCP stream layer on loopback that can simulate the end of its process.
-type layer struct {
+// killableStreamLayer is a loopback TCP stream layer that can simulate a process crash.
+type killableStreamLayer struct {
 	net.Listener
 
 	mu    sync.Mutex
@@ -26,23 +26,23 @@ type layer struct {
 	dead  bool
 }
 
-func listen(t testing.TB) *layer {
+func newStreamLayer(t testing.TB) *killableStreamLayer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &layer{Listener: l}
+	return &killableStreamLayer{Listener: l}
 }
 
-func (l *layer) Accept() (net.Conn, error) { return l.keep(l.Listener.Accept()) }
+func (l *killableStreamLayer) Accept() (net.Conn, error) { return l.trackConn(l.Listener.Accept()) }
 
-func (l *layer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (l *killableStreamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	_, addr, _ := strings.Cut(string(to), "@")
-	return l.keep(net.DialTimeout("tcp", addr, timeout))
+	return l.trackConn(net.DialTimeout("tcp", addr, timeout))
 }
 
-func (l *layer) keep(c net.Conn, err error) (net.Conn, error) {
+func (l *killableStreamLayer) trackConn(c net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (l *layer) keep(c net.Conn, err error) (net.Conn, error) {
 }
 
 // kill closes the listener and all connections, like kill -9.
-func (l *layer) kill() {
+func (l *killableStreamLayer) kill() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.dead = true
@@ -66,18 +66,18 @@ func (l *layer) kill() {
 	}
 }
 
-// overTCP starts three servers that are connected over loopback.
-func overTCP(t testing.TB, change func(*consensus.Config)) (*cluster, map[string]*layer) {
+// newTCPCluster starts three servers that are connected over loopback.
+func newTCPCluster(t testing.TB, change func(*consensus.Config)) (*cluster, map[string]*killableStreamLayer) {
 	t.Helper()
 	c := newCluster(t)
-	layers := map[string]*layer{}
+	layers := map[string]*killableStreamLayer{}
 	var list []consensus.Server
 	for i := range 3 {
 		id := fmt.Sprint("s", i+1)
-		l := listen(t)
+		l := newStreamLayer(t)
 		layers[id] = l
 		addr := l.Addr().String()
-		s := c.start(id, func(cfg *consensus.Config) {
+		s := c.startServer(id, func(cfg *consensus.Config) {
 			cfg.Stream = l
 			_, cfg.Peers = c.net.Join(addr)
 			change(cfg)
@@ -91,7 +91,7 @@ func overTCP(t testing.TB, change func(*consensus.Config)) (*cluster, map[string
 	return c, layers
 }
 
-func (c *cluster) stopForReal() {
+func (c *cluster) stopAllRealTime() {
 	c.t.Helper()
 	for id, s := range c.servers {
 		if err := s.stop(); err != nil {
@@ -106,27 +106,27 @@ func slowTimers(cfg *consensus.Config) {
 }
 
 func TestElectionAfterTheLeadersPortIsClosed(t *testing.T) {
-	c, layers := overTCP(t, slowTimers)
-	defer c.stopForReal()
-	l := c.leader()
-	l.apply(t, "x")
-	for _, s := range c.others(l) {
-		s.mustSee(t, "x")
+	c, layers := newTCPCluster(t, slowTimers)
+	defer c.stopAllRealTime()
+	l := c.waitForLeader()
+	l.mustApply(t, "x")
+	for _, s := range c.otherServers(l) {
+		s.assertCommands(t, "x")
 	}
 	start := time.Now()
 	layers[l.id].kill()
-	next := c.leader(l.id)
+	next := c.waitForLeader(l.id)
 	t.Logf("new leader after %s", time.Since(start))
-	next.apply(t, "y")
-	next.mustSee(t, "x", "y")
+	next.mustApply(t, "y")
+	next.assertCommands(t, "x", "y")
 }
 
-// If a connection ends while the leader still runs, there is no election.
+// If a connection is closed while the leader is still running, there is no election.
 func TestNoElectionAfterALostConnection(t *testing.T) {
-	c, layers := overTCP(t, slowTimers)
-	defer c.stopForReal()
-	l := c.leader()
-	l.apply(t, "x")
+	c, layers := newTCPCluster(t, slowTimers)
+	defer c.stopAllRealTime()
+	l := c.waitForLeader()
+	l.mustApply(t, "x")
 	term := l.Leadership().Get().Term
 	for range 5 {
 		layers[l.id].mu.Lock()
@@ -134,7 +134,7 @@ func TestNoElectionAfterALostConnection(t *testing.T) {
 			_ = conn.Close()
 		}
 		layers[l.id].mu.Unlock()
-		l.apply(t, "again")
+		l.mustApply(t, "again")
 	}
 	if now := l.Leadership().Get(); !now.IsLeader || now.Term != term {
 		t.Errorf("leadership changed: %+v", now)
@@ -146,19 +146,19 @@ func BenchmarkApply(b *testing.B) {
 		for _, max := range []int{64, 512} {
 			b.Run(fmt.Sprintf("clients=%d/batch=%d", clients, max), func(b *testing.B) {
 				root := b.TempDir()
-				c, _ := overTCP(b, func(cfg *consensus.Config) {
+				c, _ := newTCPCluster(b, func(cfg *consensus.Config) {
 					cfg.Dir, cfg.MaxAppendEntries = filepath.Join(root, cfg.ID), max
 				})
-				l := c.leader()
-				cmd := append([]byte{'!'}, make([]byte, 128)...) // refused, so that the state machine does not store it
+				l := c.waitForLeader()
+				cmd := append([]byte{'!'}, make([]byte, 128)...) // rejected, so that the state machine does not store it
 				b.ReportAllocs()
-				inParallel(b, clients, func() {
+				runInParallel(b, clients, func() {
 					if _, index, err := l.Apply(b.Context(), cmd); index == 0 {
 						b.Error(err)
 					}
 				})
 				b.StopTimer()
-				c.stopForReal()
+				c.stopAllRealTime()
 			})
 		}
 	}
@@ -170,7 +170,7 @@ func BenchmarkRestart(b *testing.B) {
 	root := b.TempDir()
 	run := func() *cluster {
 		c := newCluster(b)
-		c.start("s1", func(cfg *consensus.Config) {
+		c.startServer("s1", func(cfg *consensus.Config) {
 			cfg.Dir, cfg.Reloadable.SnapshotThreshold = filepath.Join(root, "raft"), 1<<40
 		})
 		return c
@@ -180,38 +180,38 @@ func BenchmarkRestart(b *testing.B) {
 	if err := s.Bootstrap([]consensus.Server{{ID: "s1", Address: "s1", Voter: true}}); err != nil {
 		b.Fatal(err)
 	}
-	c.leader()
+	c.waitForLeader()
 	var wg sync.WaitGroup
 	for range 200 {
 		wg.Go(func() {
 			for range 500 {
-				s.apply(b, string(make([]byte, 128)))
+				s.mustApply(b, string(make([]byte, 128)))
 			}
 		})
 	}
 	wg.Wait()
-	c.stopForReal()
+	c.stopAllRealTime()
 	for b.Loop() {
 		c := run()
-		c.leader()
+		c.waitForLeader()
 		b.StopTimer()
 		if n := len(c.servers["s1"].machine.Commands()); n != 100_000 {
 			b.Fatal(n)
 		}
-		c.stopForReal()
+		c.stopAllRealTime()
 		b.StartTimer()
 	}
 }
 
 func BenchmarkReadIndex(b *testing.B) {
-	c, _ := overTCP(b, func(*consensus.Config) {})
-	l := c.leader()
-	l.apply(b, "x")
-	for name, s := range map[string]*server{"leader": l, "follower": c.others(l)[0]} {
+	c, _ := newTCPCluster(b, func(*consensus.Config) {})
+	l := c.waitForLeader()
+	l.mustApply(b, "x")
+	for name, s := range map[string]*server{"leader": l, "follower": c.otherServers(l)[0]} {
 		for _, clients := range []int{1, 64} {
 			b.Run(fmt.Sprintf("%s/clients=%d", name, clients), func(b *testing.B) {
 				b.ReportAllocs()
-				inParallel(b, clients, func() {
+				runInParallel(b, clients, func() {
 					if _, err := s.ReadBarrier(context.Background()); err != nil {
 						b.Error(err)
 					}
@@ -219,11 +219,11 @@ func BenchmarkReadIndex(b *testing.B) {
 			})
 		}
 	}
-	c.stopForReal()
+	c.stopAllRealTime()
 }
 
-// inParallel divides b.N calls among the clients.
-func inParallel(b *testing.B, clients int, call func()) {
+// runInParallel divides b.N calls among the clients.
+func runInParallel(b *testing.B, clients int, call func()) {
 	b.Helper()
 	var left atomic.Int64
 	left.Store(int64(b.N))

@@ -14,76 +14,74 @@ import (
 )
 
 const (
-	// fullPause is the time between two checks of the free space.
-	fullPause = time.Second
-	// offerPause is how long a leader with a full disk waits before it tries again to transfer
-	// leadership.
-	offerPause = 10 * time.Second
-	// While the disk is nearly full, snapshots replace old entries of the log. shrinkPause is the
-	// pause after a failed snapshot. After a successful one, the pause is shrinkShare times the
-	// duration of the snapshot. shrinkTrailing is the number of entries that remain.
-	shrinkPause    = 30 * time.Second
-	shrinkShare    = 5
-	shrinkTrailing = 16
-	// smallEntries is the size in bytes of the entries that a new leader must be able to write.
-	smallEntries = 1024
+	// spaceCheckInterval is the interval between checks for free space.
+	spaceCheckInterval = time.Second
+	// transferRetryInterval is how long a leader with a full disk waits before retrying a leadership transfer.
+	transferRetryInterval = 10 * time.Second
+	// While the disk is nearly full, snapshots replace old log entries. shrinkRetryInterval is the delay after a failed
+	// snapshot. After a successful one, the delay is shrinkDelayFactor times the snapshot's duration. shrinkTrailing is
+	// the number of entries that remain.
+	shrinkRetryInterval = 30 * time.Second
+	shrinkDelayFactor   = 5
+	shrinkTrailing      = 16
+	// smallEntriesBytes is the size of the entries that a new leader must be able to write.
+	smallEntriesBytes = 1024
 )
 
 var (
-	errFullDisk = logged{errors.New("this server's disk is full: it does not become a candidate")}
-	errNoRoom   = errors.New("the log has no room for another file")
+	errFullDisk = loggedError{errors.New("this server's disk is full: it does not become a candidate")}
+	errNoSpace  = errors.New("the log has no room for another file")
 )
 
-// room has the methods of a log on disk that concern free space. See raftlog.Disk.
-type room interface {
-	Short() bool
-	Crowded() bool
-	MakeRoom() error
+// diskSpaceReporter is the part of raftlog.Disk that deals with free space.
+type diskSpaceReporter interface {
+	IsLowOnSpace() bool
+	NeedsCompaction() bool
+	ReserveSpace() error
 }
 
-// fullDisk is the state of a server whose disk has no space for new entries. The server refuses
-// writes, transfers its leadership, and does not become a candidate for a while. Reads still work.
-type fullDisk struct {
+// diskFullState is the state of a server whose disk has no space for new entries. The server rejects writes, transfers
+// its leadership, and does not become a candidate for a while. Reads still work.
+type diskFullState struct {
 	since time.Time
 	err   error
 	// stuck reports that even a small entry could not be stored.
 	stuck atomic.Bool
-	// offered is the time of the last failed attempt to transfer leadership.
-	offered atomic.Pointer[time.Time]
+	// transferFailedAt is the time of the last failed leadership transfer.
+	transferFailedAt atomic.Pointer[time.Time]
 }
 
-func (f *fullDisk) noteFailed(logs []*raft.Log) {
+func (f *diskFullState) recordFailedAppend(logs []*raft.Log) {
 	size := 0
 	for _, l := range logs {
 		size += len(l.Data)
 	}
-	if size <= smallEntries {
+	if size <= smallEntriesBytes {
 		f.stuck.Store(true)
 	}
 }
 
-// commits detects that a majority does not store the leader's entries. Followers with full disks
-// still answer heartbeats, so the leader remains the leader.
-type commits struct {
-	index uint64                    // the last commit index
-	since time.Time                 // when index last changed
-	stuck atomic.Pointer[time.Time] // the value of since, if entries wait for longer than the limit
+// commitMonitor detects that a majority is not storing the leader's entries. Followers with full disks still respond to
+// heartbeats, so the leader stays in place.
+type commitMonitor struct {
+	index      uint64                    // the last commit index
+	since      time.Time                 // when index last changed
+	stuckSince atomic.Pointer[time.Time] // the value of since, if entries wait for longer than the limit
 }
 
-func (c *commits) look(r *raft.Raft, limit time.Duration) {
+func (c *commitMonitor) checkProgress(r *raft.Raft, limit time.Duration) {
 	index := r.CommitIndex()
 	if r.State() != raft.Leader || index != c.index || index >= r.LastIndex() {
 		c.index, c.since = index, time.Now()
-		c.stuck.Store(nil)
+		c.stuckSince.Store(nil)
 	} else if since := c.since; time.Since(since) > limit {
-		c.stuck.Store(&since)
+		c.stuckSince.Store(&since)
 	}
 }
 
-// runFull records that the disk is full, and logs it the first time. It returns the state of the
-// full disk.
-func (w *watchdog) runFull(err error) *fullDisk {
-	f := &fullDisk{since: time.Now(), err: err}
+// markDiskFull records that the disk is full, logs it the first time, and returns the resulting state.
+func (w *diskWatchdog) markDiskFull(err error) *diskFullState {
+	f := &diskFullState{since: time.Now(), err: err}
 	if w.full.CompareAndSwap(nil, f) {
 		w.log.Error("the disk is full: this server accepts no writes until space is freed; reads continue", logging.KeyError, err)
 		return f
@@ -94,39 +92,39 @@ func (w *watchdog) runFull(err error) *fullDisk {
 	return f
 }
 
-// fullness returns the state of a full disk, nil while there is free space.
-func (w *watchdog) fullness() *fullDisk {
-	if f := w.full.Load(); f != nil || w.room == nil || !w.room.Short() {
+// currentDiskFullState returns nil while the disk has free space.
+func (w *diskWatchdog) currentDiskFullState() *diskFullState {
+	if f := w.full.Load(); f != nil || w.diskSpace == nil || !w.diskSpace.IsLowOnSpace() {
 		return f
 	}
-	return w.runFull(errNoRoom)
+	return w.markDiskFull(errNoSpace)
 }
 
-// Lags reports whether this server is a follower whose disk is full. It stores no entries, so its
-// state becomes outdated. Lags never blocks.
-func (n *Node) Lags() bool {
+// IsLaggingOnFullDisk reports whether this server is a follower whose disk is full. It stores no entries, so its state
+// becomes stale. It never blocks.
+func (n *Node) IsLaggingOnFullDisk() bool {
 	r := n.run.Load()
-	return r != nil && (r.watchdog.fullness() != nil || r.watchdog.snapshotFailed.Load()) && !n.leadership.Get().IsLeader
+	return r != nil && (r.watchdog.currentDiskFullState() != nil || r.watchdog.snapshotFailed.Load()) && !n.leadership.Get().IsLeader
 }
 
-// space monitors the free space on the disk. It shortens the log while the disk is nearly full.
-// While the disk is full, it refuses writes and transfers leadership to a server that can write.
-type space struct {
+// spaceMonitor monitors free disk space. While the disk is nearly full, it compacts the log. While the disk is full, it
+// rejects writes and transfers leadership to a server that can write.
+type spaceMonitor struct {
 	cfg       *Config
 	raft      *raft.Raft
-	watchdog  *watchdog
+	watchdog  *diskWatchdog
 	store     *storage
-	elections *elections
+	elections *electionPolicy
 	snapshots *snapshotter
-	transfer  func(ctx context.Context, id string) error // of leadership
-	address   raft.ServerAddress                         // of this server
+	transfer  func(ctx context.Context, id string) error // transfers leadership
+	address   raft.ServerAddress                         // this server's address
 
-	commits commits
+	commits commitMonitor
 }
 
-// watch checks every second whether the disk is full, until ctx ends.
-func (s *space) watch(ctx context.Context) {
-	t := time.NewTicker(fullPause)
+// run checks every second whether the disk is full, until ctx is done.
+func (s *spaceMonitor) run(ctx context.Context) {
+	t := time.NewTicker(spaceCheckInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -134,62 +132,62 @@ func (s *space) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		s.commits.look(s.raft, s.cfg.StallLimit)
+		s.commits.checkProgress(s.raft, s.cfg.StallLimit)
 		var err error
-		if s.watchdog.room != nil {
-			err = s.watchdog.room.MakeRoom()
+		if s.watchdog.diskSpace != nil {
+			err = s.watchdog.diskSpace.ReserveSpace()
 		}
-		f := s.watchdog.fullness()
+		f := s.watchdog.currentDiskFullState()
 		switch {
 		case f == nil:
 		case err == nil:
 			s.watchdog.full.Store(nil)
 			s.cfg.Logger.Info("the disk has free space again: this server accepts writes", logging.KeyDuration, time.Since(f.since))
 		default:
-			s.offerLeadership(ctx, f)
+			s.tryTransferLeadership(ctx, f)
 		}
 	}
 }
 
-// offerLeadership transfers leadership to a server that can write. If this fails, this server
+// tryTransferLeadership transfers leadership to a server that can write. If this fails, this server
 // remains the leader, for reads.
-func (s *space) offerLeadership(ctx context.Context, f *fullDisk) {
-	last := f.offered.Load()
-	if s.raft.State() != raft.Leader || s.elections.alone() || last != nil && time.Since(*last) < offerPause {
+func (s *spaceMonitor) tryTransferLeadership(ctx context.Context, f *diskFullState) {
+	last := f.transferFailedAt.Load()
+	if s.raft.State() != raft.Leader || s.elections.isOnlyVoter() || last != nil && time.Since(*last) < transferRetryInterval {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, offerPause)
+	ctx, cancel := context.WithTimeout(ctx, transferRetryInterval)
 	defer cancel()
 	if err := s.transfer(ctx, ""); err != nil {
 		if last == nil {
 			s.cfg.Logger.Warn("could not transfer leadership from this server, whose disk is full", logging.KeyError, err)
 		}
 		now := time.Now()
-		f.offered.Store(&now)
+		f.transferFailedAt.Store(&now)
 	}
 }
 
-// shrinkLogs shortens the log while the disk is nearly full, until ctx ends. It has its own
-// goroutine, because a snapshot waits for raft, and raft may wait for free space.
-func (s *space) shrinkLogs(ctx context.Context) {
-	for backoff.Sleep(ctx, fullPause) {
-		if s.watchdog.room == nil || !s.watchdog.room.Crowded() {
+// shrinkLogs compacts the log while the disk is nearly full, until ctx is done. It has its own goroutine, because a
+// snapshot waits for raft, and raft may wait for free space.
+func (s *spaceMonitor) shrinkLogs(ctx context.Context) {
+	for backoff.Sleep(ctx, spaceCheckInterval) {
+		if s.watchdog.diskSpace == nil || !s.watchdog.diskSpace.NeedsCompaction() {
 			continue
 		}
-		s.compact() // needs no free space, unlike a snapshot
+		s.compactLog() // needs no free space, unlike a snapshot
 		began := time.Now()
-		pause := shrinkPause
-		if s.snapshots.try(ctx) {
-			s.compact()
-			pause = shrinkShare * time.Since(began)
+		delay := shrinkRetryInterval
+		if s.snapshots.trySnapshot(ctx) {
+			s.compactLog()
+			delay = shrinkDelayFactor * time.Since(began)
 		}
-		backoff.Sleep(ctx, pause)
+		backoff.Sleep(ctx, delay)
 	}
 }
 
-// compact deletes the entries that the newest snapshot covers, except the last few. Followers that
+// compactLog deletes the entries that the newest snapshot covers, except the last few. Followers that
 // need the deleted entries get the snapshot.
-func (s *space) compact() {
+func (s *spaceMonitor) compactLog() {
 	snaps, err := s.store.snaps.List()
 	if err != nil || len(snaps) == 0 || snaps[0].Index <= shrinkTrailing {
 		return
@@ -203,18 +201,17 @@ func (s *space) compact() {
 	}
 }
 
-// refuseWrite returns an error while this server cannot store writes, nil otherwise. A refused
-// write was certainly not applied.
-func (s *space) refuseWrite() error {
-	f := s.watchdog.fullness()
+// checkWritable returns an error while this server cannot store writes. A rejected write was definitely not applied.
+func (s *spaceMonitor) checkWritable() error {
+	f := s.watchdog.currentDiskFullState()
 	if f == nil {
-		if since := s.commits.stuck.Load(); since != nil {
+		if since := s.commits.stuckSince.Load(); since != nil {
 			return failure.Newf(failure.NotStored, "nothing was written: no majority of the servers has stored anything since %s; `ctl doctor` shows their disks",
 				since.Format(time.RFC3339))
 		}
 		return nil
 	}
-	if f.offered.Load() == nil && !s.elections.alone() {
+	if f.transferFailedAt.Load() == nil && !s.elections.isOnlyVoter() {
 		return failure.Newf(failure.NoLeader, "%s: %w", failure.TextNoLeader, errFullDisk) // another server takes over
 	}
 	return failure.Newf(failure.NotStored, "nothing was written: the disk of the leader, %s, has been full since %s: %w",

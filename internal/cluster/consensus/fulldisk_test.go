@@ -13,78 +13,78 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Short, Crowded and MakeRoom let the Node detect that the disk is full.
-func (d *disk) Short() bool {
+// IsLowOnSpace, NeedsCompaction and ReserveSpace let the Node detect that the disk is full.
+func (d *faultyLogStore) IsLowOnSpace() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.short
+	return d.lowOnSpace
 }
 
-func (d *disk) Crowded() bool {
+func (d *faultyLogStore) NeedsCompaction() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.crowded
+	return d.needsCompaction
 }
 
-func (d *disk) MakeRoom() error {
+func (d *faultyLogStore) ReserveSpace() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.short {
+	if d.lowOnSpace {
 		return syscall.ENOSPC
 	}
 	return d.err
 }
 
-func (d *disk) runShort(short bool) {
+func (d *faultyLogStore) setLowOnSpace(low bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.short = short
+	d.lowOnSpace = low
 }
 
 // A server with a full disk remains a follower, also after the leader has died.
 func TestFullDiskDoesNotBecomeLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, disks := threeOnDisks(t)
+		c, disks := newFaultyDiskCluster(t)
 		defer c.stopAll()
-		full := c.leader()
-		full.apply(t, "before")
-		disks[full.id].fail(syscall.ENOSPC)
+		full := c.waitForLeader()
+		full.mustApply(t, "before")
+		disks[full.id].failAppends(syscall.ENOSPC)
 		if _, _, err := full.Apply(t.Context(), []byte("x")); !failure.Is(err, failure.OutcomeUnknown) {
 			t.Errorf("the write that found the disk full: %v", err)
 		}
-		next := c.leader(full.id)
-		next.apply(t, "during")
+		next := c.waitForLeader(full.id)
+		next.mustApply(t, "during")
 		for range 5 {
 			if err := next.TransferLeadership(t.Context(), full.id); err == nil {
 				t.Error("the server with the full disk took the leadership")
 			}
 			time.Sleep(3 * time.Second)
-			if l := c.leader(); l == full {
+			if l := c.waitForLeader(); l == full {
 				t.Error("the server with the full disk leads")
 			}
 		}
-		disks[full.id].fail(nil)
+		disks[full.id].failAppends(nil)
 		start := time.Now()
-		full.mustSee(t, "before", "during")
+		full.assertCommands(t, "before", "during")
 		if took := time.Since(start); took > 15*time.Second {
 			t.Errorf("caught up %s after there was free space", took)
 		}
 	})
 }
 
-// A server without others, whose disk has no space for a single entry, keeps running and refuses
-// writes at once. It does not start one election after the other.
+// A single server whose disk has no space for even one entry keeps running and rejects writes immediately. It does not
+// start one election after another.
 func TestFullDiskOfTheOnlyServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		disks := onDisks(c)
-		s := c.start("s1")
+		disks := useFaultyLogStores(c)
+		s := c.startServer("s1")
 		defer c.stopAll()
 		if err := s.Bootstrap([]consensus.Server{{ID: "s1", Address: "s1", Voter: true}}); err != nil {
 			t.Fatal(err)
 		}
-		c.leader().apply(t, "before")
-		disks["s1"].fail(syscall.EDQUOT)
+		c.waitForLeader().mustApply(t, "before")
+		disks["s1"].failAppends(syscall.EDQUOT)
 		if _, _, err := s.Apply(t.Context(), []byte("x")); !failure.Is(err, failure.OutcomeUnknown) {
 			t.Errorf("the write that found the disk full: %v", err)
 		}
@@ -94,30 +94,30 @@ func TestFullDiskOfTheOnlyServer(t *testing.T) {
 		if now := s.Leadership().Get().Term; now != term {
 			t.Errorf("the term went from %d to %d within a minute", term, now)
 		}
-		disks["s1"].fail(nil)
+		disks["s1"].failAppends(nil)
 		start := time.Now()
-		c.leader().apply(t, "after")
+		c.waitForLeader().mustApply(t, "after")
 		if took := time.Since(start); took > 10*time.Second {
 			t.Errorf("writes succeeded again after %s", took)
 		}
-		s.mustSee(t, "before", "after")
+		s.assertCommands(t, "before", "after")
 	})
 }
 
 // While the disk is nearly full, snapshots replace the old entries of the log.
-func TestCrowdedDisk(t *testing.T) {
+func TestNearlyFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, disks := threeOnDisks(t)
+		c, disks := newFaultyDiskCluster(t)
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		var want []string
 		for i := range 100 {
 			want = append(want, fmt.Sprint(i))
-			l.apply(t, want[i])
+			l.mustApply(t, want[i])
 		}
 		for _, d := range disks {
 			d.mu.Lock()
-			d.crowded = true
+			d.needsCompaction = true
 			d.mu.Unlock()
 		}
 		time.Sleep(5 * time.Second)
@@ -126,23 +126,23 @@ func TestCrowdedDisk(t *testing.T) {
 				t.Errorf("the log of %s begins at %d, %v", id, first, err)
 			}
 		}
-		l.apply(t, "after")
+		l.mustApply(t, "after")
 		for _, s := range c.servers {
-			s.mustSee(t, append(want, "after")...)
+			s.assertCommands(t, append(want, "after")...)
 		}
 	})
 }
 
-// Followers with full disks answer heartbeats, so the leader remains the leader. It must report
-// that writes have no majority.
+// Followers with full disks respond to heartbeats, so the leader stays in place. It must report that writes have no
+// quorum.
 func TestFullDisksOfAMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, disks := threeOnDisks(t)
+		c, disks := newFaultyDiskCluster(t)
 		defer c.stopAll()
-		l := c.leader()
-		l.apply(t, "before")
-		for _, s := range c.others(l) {
-			disks[s.id].fail(syscall.ENOSPC)
+		l := c.waitForLeader()
+		l.mustApply(t, "before")
+		for _, s := range c.otherServers(l) {
+			disks[s.id].failAppends(syscall.ENOSPC)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
@@ -154,61 +154,61 @@ func TestFullDisksOfAMajority(t *testing.T) {
 		if !failure.Is(err, failure.NotStored) || !strings.Contains(err.Error(), "no majority") || time.Since(start) > 0 {
 			t.Errorf("a write after %s: %v", time.Since(start), err)
 		}
-		l.mustSee(t, "before")
-		for _, s := range c.others(l) {
-			disks[s.id].fail(nil)
+		l.assertCommands(t, "before")
+		for _, s := range c.otherServers(l) {
+			disks[s.id].failAppends(nil)
 		}
 		time.Sleep(15 * time.Second)
-		if now := c.leader(); now != l {
+		if now := c.waitForLeader(); now != l {
 			t.Errorf("%s leads, want %s", now.id, l.id)
 		}
-		l.apply(t, "after")
+		l.mustApply(t, "after")
 		for _, s := range c.servers {
-			s.mustSee(t, "before", "x", "after")
+			s.assertCommands(t, "before", "x", "after")
 		}
 	})
 }
 
-// If all disks are full, there is still a leader for reads. It refuses writes and names the reason.
-func TestFullDisksRefuseWritesAndServeReads(t *testing.T) {
+// If all disks are full, there is still a leader for reads. It rejects writes and names the reason.
+func TestFullDisksRejectWritesAndServeReads(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		writing bool // the leader's disk becomes full during a write, so that another server becomes leader
 	}{{"without writes", false}, {"during a write", true}} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { fullDisks(t, c.writing) })
+			synctest.Test(t, func(t *testing.T) { testAllDisksFull(t, c.writing) })
 		})
 	}
 }
 
-func fullDisks(t *testing.T, writing bool) {
-	c, disks := threeOnDisks(t)
+func testAllDisksFull(t *testing.T, writing bool) {
+	c, disks := newFaultyDiskCluster(t)
 	defer c.stopAll()
-	l := c.leader()
-	l.apply(t, "before")
+	l := c.waitForLeader()
+	l.mustApply(t, "before")
 	if writing {
-		disks[l.id].fail(syscall.ENOSPC)
+		disks[l.id].failAppends(syscall.ENOSPC)
 		if _, _, err := l.Apply(t.Context(), []byte("x")); !failure.Is(err, failure.OutcomeUnknown) {
 			t.Errorf("the write that found the disk full: %v", err)
 		}
-		disks[l.id].fail(nil)
+		disks[l.id].failAppends(nil)
 	}
 	for _, d := range disks {
-		d.runShort(true)
+		d.setLowOnSpace(true)
 	}
 	time.Sleep(30 * time.Second)
-	l = c.leader()
+	l = c.waitForLeader()
 	start := time.Now()
 	_, _, err := l.Apply(t.Context(), []byte("x"))
 	if !failure.Is(err, failure.NotStored) || !strings.Contains(err.Error(), "full since") || time.Since(start) > 0 {
 		t.Errorf("Apply after %s: %v", time.Since(start), err)
 	}
 	for _, s := range c.servers {
-		s.mustSee(t, "before")
+		s.assertCommands(t, "before")
 	}
 	for _, d := range disks {
-		d.runShort(false)
+		d.setLowOnSpace(false)
 	}
 	time.Sleep(2 * time.Second)
-	c.leader().apply(t, "after")
+	c.waitForLeader().mustApply(t, "after")
 }

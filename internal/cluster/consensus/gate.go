@@ -19,53 +19,52 @@ var (
 	errProbation = errors.New("this server lost its state and has no vote until it has caught up")
 )
 
-// gate is the transport of raft. It wraps the transport to other servers, and adds rules that raft
-// lacks: a leader whose disk has stalled sends nothing, so that the other servers elect a new one;
-// a server on probation neither votes nor becomes a candidate; invalid messages are refused. The
-// Node also uses the gate to start an election.
-type gate struct {
+// guardedTransport wraps raft's transport and adds rules that raft lacks: a leader whose disk has stalled sends
+// nothing, so that the other servers elect a new one; a server on probation neither votes nor becomes a candidate;
+// invalid messages are rejected. The Node also uses it to start an election.
+type guardedTransport struct {
 	Transport
 	stalled func() bool
-	// wanted is replicatesTo; tests replace it.
-	wanted func(term uint64, id raft.ServerID, at raft.ServerAddress) bool
+	// shouldRetry is replicatesTo; tests replace it.
+	shouldRetry func(term uint64, id raft.ServerID, addr raft.ServerAddress) bool
 
-	// lives, if set, returns the known address of the server id, "" if it is unknown.
-	lives func(id string) string
-	// refusal is the last refusal that was logged.
-	refusal struct {
+	// knownAddress, if set, returns the address of the server id, or "" if it is unknown.
+	knownAddress func(id string) string
+	// lastRejection is the last rejection that was logged.
+	lastRejection struct {
 		sync.Mutex
 		reason string
 		logged time.Time
 	}
 
-	elections *elections
+	elections *electionPolicy
 
 	in   chan raft.RPC
 	log  *slog.Logger
 	raft atomic.Pointer[raft.Raft] // nil until it has started
 }
 
-func newGate(inner Transport, e *elections, stalled func() bool, log *slog.Logger) *gate {
-	g := &gate{Transport: inner, elections: e, stalled: stalled, in: make(chan raft.RPC), log: log}
-	g.wanted = g.replicatesTo
+func newGuardedTransport(inner Transport, e *electionPolicy, stalled func() bool, log *slog.Logger) *guardedTransport {
+	g := &guardedTransport{Transport: inner, elections: e, stalled: stalled, in: make(chan raft.RPC), log: log}
+	g.shouldRetry = g.replicatesTo
 	return g
 }
 
 // replicatesTo reports whether this server leads in term, and the configuration still has the
 // follower at that address.
-func (g *gate) replicatesTo(term uint64, id raft.ServerID, at raft.ServerAddress) bool {
+func (g *guardedTransport) replicatesTo(term uint64, id raft.ServerID, addr raft.ServerAddress) bool {
 	r := g.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
-		slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id && s.Address == at })
+		slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id && s.Address == addr })
 }
 
-// forward passes the messages of other servers to raft, until done is closed.
-func (g *gate) forward(done <-chan struct{}) {
+// forwardInboundRPCs passes messages from other servers to raft until done is closed.
+func (g *guardedTransport) forwardInboundRPCs(done <-chan struct{}) {
 	for {
 		select {
 		case rpc := <-g.Transport.Consumer():
-			err := g.check(rpc)
-			if err == nil && g.refused(rpc) {
+			err := g.validateRPC(rpc)
+			if err == nil && g.isBlockedByProbation(rpc) {
 				err = errProbation
 			}
 			if err != nil {
@@ -75,7 +74,7 @@ func (g *gate) forward(done <-chan struct{}) {
 				respondError(rpc, err)
 				continue
 			}
-			if _, candidacy := rpc.Command.(*raft.TimeoutNowRequest); candidacy && g.elections.abstains() {
+			if _, candidacy := rpc.Command.(*raft.TimeoutNowRequest); candidacy && g.elections.abstainsOnFullDisk() {
 				respondError(rpc, errFullDisk)
 				continue
 			}
@@ -83,7 +82,7 @@ func (g *gate) forward(done <-chan struct{}) {
 			select {
 			case g.in <- rpc:
 			case <-done:
-				return // the transport is closed next, which ends the call
+				return // the transport is closed next, which aborts the RPC
 			}
 		case <-done:
 			return
@@ -92,13 +91,13 @@ func (g *gate) forward(done <-chan struct{}) {
 }
 
 // SetHeartbeatHandler implements raft.Transport. Heartbeats do not wait in raft's queue.
-func (g *gate) SetHeartbeatHandler(handle func(raft.RPC)) {
+func (g *guardedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	if handle == nil {
 		g.Transport.SetHeartbeatHandler(nil)
 		return
 	}
 	g.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if err := g.check(rpc); err != nil {
+		if err := g.validateRPC(rpc); err != nil {
 			respondError(rpc, err)
 			return
 		}
@@ -106,22 +105,22 @@ func (g *gate) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// refused reports whether a message asks for a vote that this server must not give.
-func (g *gate) refused(rpc raft.RPC) bool {
+// isBlockedByProbation reports whether rpc requests a vote or a candidacy that the probation forbids.
+func (g *guardedTransport) isBlockedByProbation(rpc raft.RPC) bool {
 	switch r := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
-		return !g.elections.mayVote(r.Term)
+		return !g.elections.canVoteInTerm(r.Term)
 	case *raft.RequestPreVoteRequest:
-		return !g.elections.mayVote(r.Term)
+		return !g.elections.canVoteInTerm(r.Term)
 	case *raft.TimeoutNowRequest:
 		return g.elections.probation.Load() != nil
 	}
 	return false
 }
 
-// campaign makes raft start an election at once, without a pre-vote, and even if other servers
-// still have a leader. It blocks until raft accepts the message or done is closed.
-func (g *gate) campaign(id string, done <-chan struct{}) {
+// startElection makes raft start an election immediately, without a pre-vote, even if other servers still have a
+// leader. It blocks until raft accepts the message or done is closed.
+func (g *guardedTransport) startElection(id string, done <-chan struct{}) {
 	rpc := raft.RPC{
 		Command: &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte(g.LocalAddr()),
@@ -135,46 +134,45 @@ func (g *gate) campaign(id string, done <-chan struct{}) {
 }
 
 // Consumer implements raft.Transport.
-func (g *gate) Consumer() <-chan raft.RPC { return g.in }
+func (g *guardedTransport) Consumer() <-chan raft.RPC { return g.in }
 
-// AppendEntries retries for reachTime, with a pause of reachPause.
+// AppendEntries retries every appendRetryInterval for up to appendRetryTimeout.
 const (
-	reachTime  = 30 * time.Second
-	reachPause = 50 * time.Millisecond
-	// otherPause is the pause if another server answers at the address. The follower was replaced,
-	// and is unlikely to return.
-	otherPause = time.Second
+	appendRetryTimeout  = 30 * time.Second
+	appendRetryInterval = 50 * time.Millisecond
+	// wrongServerRetryInterval applies if a different server responds at the address. The follower was replaced and is
+	// unlikely to return.
+	wrongServerRetryInterval = time.Second
 )
 
-// AppendEntries implements raft.Transport. It retries until the follower answers, because raft
-// doubles its own pause after every failure, up to ten seconds, and a restarted follower would wait
-// for that long. It does not retry heartbeats, because raft needs their result to decide whether
-// this server still leads.
-func (g *gate) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+// AppendEntries implements raft.Transport. It retries until the follower responds, because raft doubles its own backoff
+// after every failure, up to ten seconds, and a restarted follower would wait that long. It does not retry heartbeats,
+// because raft needs their result to decide whether this server is still the leader.
+func (g *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
-	if n := firstBatch(req.Entries); n < len(req.Entries) {
+	if n := firstBatchLen(req.Entries); n < len(req.Entries) {
 		req.Entries = req.Entries[:n] // raft continues after the last entry that req has afterwards
 	}
-	pause := reachPause
-	for until := time.Now().Add(reachTime); ; time.Sleep(pause) {
+	delay := appendRetryInterval
+	for until := time.Now().Add(appendRetryTimeout); ; time.Sleep(delay) {
 		if g.stalled() {
 			return errStalled
 		}
 		err := g.Transport.AppendEntries(id, to, req, resp)
 		if err == nil {
-			err = g.checkReply(to, resp.Term)
+			err = g.validateReplyTerm(to, resp.Term)
 		}
 		if failure.Is(err, failure.Conflict) {
-			pause = otherPause
+			delay = wrongServerRetryInterval
 		}
-		if err == nil || heartbeat || !g.wanted(req.Term, id, to) || time.Now().After(until) {
+		if err == nil || heartbeat || !g.shouldRetry(req.Term, id, to) || time.Now().After(until) {
 			return err
 		}
 	}
 }
 
 // AppendEntriesPipeline implements raft.Transport.
-func (g *gate) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+func (g *guardedTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	if g.stalled() {
 		return nil, errStalled
 	}
@@ -182,70 +180,70 @@ func (g *gate) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (r
 	if err != nil {
 		return nil, err
 	}
-	late := time.AfterFunc(pipelineTime, func() { _ = p.Close() }) // fails only if it was closed before
-	late.Stop()
-	return gatedPipeline{p, g, late}, nil
+	timeout := time.AfterFunc(pipelineSendTimeout, func() { _ = p.Close() }) // fails only if it was closed before
+	timeout.Stop()
+	return guardedPipeline{p, g, timeout}, nil
 }
 
-// pipelineTime is how long a full pipeline may take to accept a message. It then waits for its
-// reader. That may have ended after the follower refused a message; without this limit, the
-// follower would get no more entries, and raft could not stop.
-const pipelineTime = 2 * time.Second
+// pipelineSendTimeout is how long a full pipeline may take to accept a message. A full pipeline waits for its reader,
+// which may have exited after the follower rejected a message. Without this timeout, the follower would get no more
+// entries and raft could not stop.
+const pipelineSendTimeout = 2 * time.Second
 
-type gatedPipeline struct {
+type guardedPipeline struct {
 	raft.AppendPipeline
-	gate *gate
-	late *time.Timer // closes the pipeline; runs only during a call
+	transport *guardedTransport
+	timeout   *time.Timer // closes the pipeline; runs only during a call
 }
 
 // AppendEntries implements raft.AppendPipeline.
-func (p gatedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if p.gate.stalled() {
+func (p guardedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.transport.stalled() {
 		return nil, errStalled
 	}
-	p.late.Reset(pipelineTime)
-	defer p.late.Stop()
+	p.timeout.Reset(pipelineSendTimeout)
+	defer p.timeout.Stop()
 	return appendInBatches(p.AppendPipeline, req, resp)
 }
 
 // RequestVote implements raft.Transport.
-func (g *gate) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if !g.elections.mayVote(req.Term) {
+func (g *guardedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if !g.elections.canVoteInTerm(req.Term) {
 		return errProbation
 	}
-	if g.elections.abstains() {
+	if g.elections.abstainsOnFullDisk() {
 		return errFullDisk
 	}
 	if err := g.Transport.RequestVote(id, to, req, resp); err != nil {
 		return err
 	}
-	return g.checkReply(to, resp.Term)
+	return g.validateReplyTerm(to, resp.Term)
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (g *gate) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if !g.elections.mayVote(req.Term) {
+func (g *guardedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if !g.elections.canVoteInTerm(req.Term) {
 		return errProbation
 	}
-	if g.elections.abstains() {
+	if g.elections.abstainsOnFullDisk() {
 		return errFullDisk
 	}
 	if err := g.Transport.RequestPreVote(id, to, req, resp); err != nil {
 		return err
 	}
-	return g.checkReply(to, resp.Term)
+	return g.validateReplyTerm(to, resp.Term)
 }
 
 // Close implements raft.WithClose.
-func (g *gate) Close() error {
+func (g *guardedTransport) Close() error {
 	if c, ok := g.Transport.(io.Closer); ok {
 		return c.Close()
 	}
 	return nil
 }
 
-// respondError answers a message with an error. The answer to AppendEntries also has a response of
-// the right type, because raft's pipeline in memory expects one.
+// respondError responds to rpc with an error. For AppendEntries it also sends a response of the right type, because
+// raft's in-memory pipeline expects one.
 func respondError(rpc raft.RPC, err error) {
 	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
 		rpc.Respond(&raft.AppendEntriesResponse{}, err)

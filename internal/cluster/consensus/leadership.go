@@ -25,66 +25,64 @@ type Leadership struct {
 	Since time.Time // when the leader or the term last changed
 }
 
-func (l Leadership) same(o Leadership) bool {
+func (l Leadership) sameLeaderAndTerm(o Leadership) bool {
 	return l.LeaderID == o.LeaderID && l.LeaderAddr == o.LeaderAddr && l.IsLeader == o.IsLeader && l.Term == o.Term
 }
 
-// Leadership returns the value that always has the current leader.
+// Leadership returns a watchable value that holds the current leader.
 func (n *Node) Leadership() *watchable.Value[Leadership] { return &n.leadership }
 
-// TransferLeadership transfers leadership to the server id, or to any other voter if id is empty.
-// It does not try voters that do not respond, because raft would block writes meanwhile. It returns
-// after this server has stopped leading. It fails as NoLeader if this server does not lead, and as
-// Invalid if no voter accepts.
+// TransferLeadership transfers leadership to the server id, or to any other voter if id is empty. It skips unresponsive
+// voters, because raft would block writes in the meantime. It returns after this server has stepped down. It fails with
+// NoLeader if this server is not the leader, and with Invalid if no voter accepts.
 func (n *Node) TransferLeadership(ctx context.Context, id string) error {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return err
 	}
-	return r.tracker.transfer(ctx, id)
+	return r.tracker.transferLeadership(ctx, id)
 }
 
-// tracker follows who leads: it publishes every change, commits the first entry
-// of each term in which this server leads, and hands leadership to another server.
-type tracker struct {
-	cfg     *Config
-	raft    *raft.Raft
-	value   *watchable.Value[Leadership]
-	stalled func() bool // reports that the disk does not respond, so that this server must not lead
-	ended   <-chan struct{}
-	wg      *sync.WaitGroup
+// leaderTracker publishes every leadership change, commits the first entry of each term in which this server is the
+// leader, and transfers leadership to other servers.
+type leaderTracker struct {
+	cfg      *Config
+	raft     *raft.Raft
+	value    *watchable.Value[Leadership]
+	stalled  func() bool // reports whether the disk has stalled, in which case this server must not lead
+	raftDone <-chan struct{}
+	wg       *sync.WaitGroup
 
-	changed chan struct{} // size one: leadership may have changed
-	silent  sync.Map      // IDs of servers that do not answer this leader
+	changed      chan struct{} // buffer of one: leadership may have changed
+	unresponsive sync.Map      // IDs of servers that do not respond to this leader
 }
 
-// reviewStall publishes leadership again after the disk has stalled or recovered, which raft does
+// republishIfStallChanged publishes leadership again after the disk has stalled or recovered, which raft does
 // not notice.
-func (t *tracker) reviewStall() {
+func (t *leaderTracker) republishIfStallChanged() {
 	if t.stalled() == t.value.Get().IsLeader {
-		wake(t.changed)
+		trySignal(t.changed)
 	}
 }
 
-// run publishes every change until ctx ends. raft calls the observer's filter on its own goroutine.
-// The filter only wakes run, which then reads the state of raft, so raft never waits and run misses
-// no change.
-func (t *tracker) run(ctx context.Context) {
+// run publishes every change until ctx is done. raft calls the observer's filter on its own goroutine. The filter only
+// wakes run, which then reads raft's state, so raft never waits and run misses no change.
+func (t *leaderTracker) run(ctx context.Context) {
 	o := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch d := o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
-			wake(t.changed)
+			trySignal(t.changed)
 		case raft.FailedHeartbeatObservation:
-			t.silent.Store(d.PeerID, struct{}{})
+			t.unresponsive.Store(d.PeerID, struct{}{})
 		case raft.ResumedHeartbeatObservation:
-			t.silent.Delete(d.PeerID)
+			t.unresponsive.Delete(d.PeerID)
 		}
 		return false
 	})
 	t.raft.RegisterObserver(o)
 	defer t.raft.DeregisterObserver(o)
 	for {
-		t.publish(ctx)
+		t.publishLeadership(ctx)
 		select {
 		case <-t.changed:
 		case <-t.raft.LeaderCh():
@@ -95,22 +93,22 @@ func (t *tracker) run(ctx context.Context) {
 	}
 }
 
-func (t *tracker) publish(ctx context.Context) {
-	now := observe(t.raft)
+func (t *leaderTracker) publishLeadership(ctx context.Context) {
+	now := readLeadership(t.raft)
 	if t.stalled() && now.IsLeader {
 		now.IsLeader, now.LeaderID, now.LeaderAddr = false, "", ""
 	}
 	was := t.value.Get()
-	if was.same(now) {
+	if was.sameLeaderAndTerm(now) {
 		return
 	}
 	now.Since = time.Now()
 	t.value.Set(now)
 	switch {
 	case now.IsLeader:
-		t.silent.Clear() // these are from an earlier term
+		t.unresponsive.Clear() // these are from an earlier term
 		t.cfg.Logger.Info("this server is the leader", logging.KeyTerm, now.Term)
-		t.wg.Go(func() { t.claim(ctx, now.Term) })
+		t.wg.Go(func() { t.commitFirstEntry(ctx, now.Term) })
 	case was.IsLeader:
 		t.cfg.Logger.Info("this server is no longer the leader", logging.KeyTerm, now.Term, logging.KeyLeader, now.LeaderID)
 	case now.LeaderID != "" && now.LeaderID != was.LeaderID:
@@ -118,8 +116,8 @@ func (t *tracker) publish(ctx context.Context) {
 	}
 }
 
-// observe returns a consistent view of raft's state, whose parts change one after the other.
-func observe(r *raft.Raft) Leadership {
+// readLeadership returns a consistent reading of raft's state, whose fields do not change atomically.
+func readLeadership(r *raft.Raft) Leadership {
 	for {
 		term := r.CurrentTerm()
 		addr, id := r.LeaderWithID()
@@ -131,19 +129,19 @@ func observe(r *raft.Raft) Leadership {
 	}
 }
 
-// claim commits an entry of this server's own term, which also commits all entries before it, and
-// then sets Leadership.Ready. It returns after that, or when the term has ended.
-func (t *tracker) claim(ctx context.Context, term uint64) {
+// commitFirstEntry commits an entry of this server's own term, which also commits all entries before it, and then sets
+// Leadership.Ready. It returns early if the term is over.
+func (t *leaderTracker) commitFirstEntry(ctx context.Context, term uint64) {
 	for ctx.Err() == nil {
 		if l := t.value.Get(); !l.IsLeader || l.Term != term {
 			return
 		}
 		command := t.cfg.NoOp
-		if t.cfg.Claim != nil {
-			command = t.cfg.Claim()
+		if t.cfg.FirstCommand != nil {
+			command = t.cfg.FirstCommand()
 		}
 		f := t.raft.Apply(command, t.cfg.EnqueueTimeout)
-		if err := await(ctx, f); err != nil {
+		if err := awaitFuture(ctx, f); err != nil {
 			t.cfg.Logger.Debug("could not commit the first entry of the term", logging.KeyTerm, term, logging.KeyError, err)
 			backoff.Sleep(ctx, 10*time.Millisecond)
 			continue
@@ -156,22 +154,22 @@ func (t *tracker) claim(ctx context.Context, term uint64) {
 	}
 }
 
-// transfer implements [Node.TransferLeadership].
-func (t *tracker) transfer(ctx context.Context, id string) error {
+// transferLeadership implements [Node.TransferLeadership].
+func (t *leaderTracker) transferLeadership(ctx context.Context, id string) error {
 	if t.raft.State() != raft.Leader {
 		return errNoLeader()
 	}
 	err := failure.Newf(failure.Invalid, "transfer leadership: no voter %q answers", id)
 	for _, s := range t.raft.GetConfiguration().Configuration().Servers {
-		_, silent := t.silent.Load(s.ID)
+		_, silent := t.unresponsive.Load(s.ID)
 		if s.Suffrage != raft.Voter || string(s.ID) == t.cfg.ID || silent || id != "" && id != string(s.ID) {
 			continue
 		}
-		err = awaitThen(ctx, t.ended, t.raft.LeadershipTransferToServer(s.ID, s.Address), func() {})
+		err = awaitFutureThen(ctx, t.raftDone, t.raft.LeadershipTransferToServer(s.ID, s.Address), func() {})
 		if err == nil || t.raft.State() != raft.Leader {
 			return nil
 		}
-		err = changeError("transfer leadership", err)
+		err = classifyMembershipError("transfer leadership", err)
 		t.cfg.Logger.Debug("the server did not take over leadership", logging.KeyServer, s.ID, logging.KeyError, err)
 		if ctx.Err() != nil {
 			break

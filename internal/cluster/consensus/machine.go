@@ -13,44 +13,43 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// machine wraps the StateMachine. It removes the frame from snapshots, keeps the index of the
-// applied configuration, and records on disk the last applied index of a complete state.
-type machine struct {
+// fsmWrapper wraps the StateMachine. It strips the frame from snapshots, tracks the index of the applied configuration,
+// and persists the last applied index of a complete state.
+type fsmWrapper struct {
 	StateMachine
 	configurationIndex atomic.Uint64
-	// end stops the Node after an unknown command; it is nil before raft runs. unknown is the
-	// error for that command.
-	end      func(error) error
-	unknown  error
-	complete atomic.Bool // see Node.Complete
+	// stopNode stops the Node after an unknown command; it is nil before raft runs. unknownCommandErr is the error for
+	// that command.
+	stopNode          func(error) error
+	unknownCommandErr error
+	complete          atomic.Bool // see Node.HasCompleteState
 
-	// note records on disk the index up to which entries are about to be applied. It is called
-	// only after the state was complete once, because after a restart this index counts as the
-	// whole state of this server.
-	note   func(index uint64)
-	mu     sync.Mutex // held while a batch is applied
-	noting bool
+	// recordApplied persists the index up to which entries are about to be applied. It is called only once the state
+	// has been complete, because after a restart this index counts as the server's whole state.
+	recordApplied func(index uint64)
+	mu            sync.Mutex // held while a batch is applied
+	recording     bool
 
-	// replay is the time that applying the entries after the newest snapshot has taken, in nanoseconds. After a restart, it takes
-	// about as long again.
-	replay atomic.Int64
+	// replayNanos is the time spent applying the entries after the newest snapshot. Replaying them after a restart
+	// takes about as long.
+	replayNanos atomic.Int64
 }
 
-// completed marks the state as complete, because it has caught up with the leader.
-func (m *machine) completed() {
+// markComplete marks the state as complete, because it has caught up with the leader.
+func (m *fsmWrapper) markComplete() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.noting = true
-	m.note(m.AppliedIndex())
+	m.recording = true
+	m.recordApplied(m.AppliedIndex())
 	m.complete.Store(true)
 }
 
 // ApplyBatch implements raft.BatchingFSM.
-func (m *machine) ApplyBatch(logs []*raft.Log) []any {
+func (m *fsmWrapper) ApplyBatch(logs []*raft.Log) []any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.noting {
-		m.note(logs[len(logs)-1].Index)
+	if m.recording {
+		m.recordApplied(logs[len(logs)-1].Index)
 	}
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
@@ -59,13 +58,13 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	}
 	begun := time.Now()
 	responses := m.StateMachine.ApplyBatch(logs)
-	m.replay.Add(int64(time.Since(begun)))
+	m.replayNanos.Add(int64(time.Since(begun)))
 	for i, r := range responses {
-		if err, refused := r.(error); refused && failure.Is(err, failure.Unsupported) {
+		if err, rejected := r.(error); rejected && failure.Is(err, failure.Unsupported) {
 			// Newer servers have applied it, so without it the state would differ.
-			m.unknown = fmt.Errorf("apply log entry %d: %w: upgrade this server", logs[i].Index, err)
-			if m.end != nil {
-				_ = m.end(m.unknown) // returns after the Node has stopped
+			m.unknownCommandErr = fmt.Errorf("apply log entry %d: %w: upgrade this server", logs[i].Index, err)
+			if m.stopNode != nil {
+				_ = m.stopNode(m.unknownCommandErr) // returns after the Node has stopped
 			}
 			return responses
 		}
@@ -74,19 +73,19 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 }
 
 // Snapshot implements raft.FSM.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
-	m.replay.Store(0)
+func (m *fsmWrapper) Snapshot() (raft.FSMSnapshot, error) {
+	m.replayNanos.Store(0)
 	return m.StateMachine.Snapshot()
 }
 
 // Restore implements raft.FSM.
-func (m *machine) Restore(rc io.ReadCloser) error {
+func (m *fsmWrapper) Restore(rc io.ReadCloser) error {
 	h, state, err := snapshot.NewReader(rc)
 	if err != nil {
 		return err
 	}
 	m.configurationIndex.Store(h.ConfigurationIndex)
-	m.replay.Store(0)
+	m.replayNanos.Store(0)
 	return m.StateMachine.Restore(struct {
 		io.Reader
 		io.Closer

@@ -28,31 +28,31 @@ func (n *Node) HasState() bool {
 	return r != nil && (r.raft.LastIndex() > 0 || r.elections.probation.Load() != nil)
 }
 
-// Bootstrap starts a cluster with these servers, which must include this one. It may be called on
-// each of them, with the same list. The voter with the lowest ID starts an election at once, so
-// that the servers do not compete. Bootstrap fails as Conflict on a server that has state.
+// Bootstrap starts a cluster with these servers, which must include this one. It may be called on each of them with the
+// same list. The voter with the lowest ID starts an election immediately, so that the servers do not compete. Bootstrap
+// fails with Conflict on a server that has state.
 func (n *Node) Bootstrap(servers []Server) error {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return err
 	}
 	if r.elections.probation.Load() != nil {
 		return failure.Newf(failure.Conflict, "bootstrap: %w", errProbation)
 	}
-	if err := r.raft.BootstrapCluster(configurationOf(servers)).Error(); err != nil {
+	if err := r.raft.BootstrapCluster(toRaftConfiguration(servers)).Error(); err != nil {
 		kind := failure.Invalid
 		if errors.Is(err, raft.ErrCantBootstrap) {
 			kind = failure.Conflict
 		}
 		return failure.Newf(kind, "bootstrap: %w", err)
 	}
-	if n.cfg.ID == lowestVoter(servers) {
-		r.gate.campaign(n.cfg.ID, n.stopped)
+	if n.cfg.ID == lowestVoterID(servers) {
+		r.transport.startElection(n.cfg.ID, n.stopped)
 	}
 	return nil
 }
 
-func lowestVoter(servers []Server) string {
+func lowestVoterID(servers []Server) string {
 	lowest := ""
 	for _, s := range servers {
 		if s.Voter && (lowest == "" || s.ID < lowest) {
@@ -65,7 +65,7 @@ func lowestVoter(servers []Server) string {
 // Configuration returns the newest configuration that this server knows, in raft's order, and the
 // index of the newest configuration that it has applied. During a change the two may differ.
 func (n *Node) Configuration() ([]Server, uint64, error) {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return nil, 0, err
 	}
@@ -73,13 +73,13 @@ func (n *Node) Configuration() ([]Server, uint64, error) {
 	if err := f.Error(); err != nil {
 		return nil, 0, err
 	}
-	return serversOf(f.Configuration()), r.machine.configurationIndex.Load(), nil
+	return serversFromRaft(f.Configuration()), r.machine.configurationIndex.Load(), nil
 }
 
 // AddVoter adds a server as a voter, makes an existing server a voter, or changes its address. It
 // works only on the leader, and returns after the change was committed.
 func (n *Node) AddVoter(ctx context.Context, id, address string) error {
-	return n.change(ctx, "add voter "+id, func(r *raft.Raft, limit time.Duration) raft.Future {
+	return n.changeMembership(ctx, "add voter "+id, func(r *raft.Raft, limit time.Duration) raft.Future {
 		return r.AddVoter(raft.ServerID(id), raft.ServerAddress(address), 0, limit)
 	})
 }
@@ -87,7 +87,7 @@ func (n *Node) AddVoter(ctx context.Context, id, address string) error {
 // AddNonvoter adds a server that receives the log but has no vote, or changes its address. It works
 // only on the leader, and returns after the change was committed.
 func (n *Node) AddNonvoter(ctx context.Context, id, address string) error {
-	return n.change(ctx, "add non-voter "+id, func(r *raft.Raft, limit time.Duration) raft.Future {
+	return n.changeMembership(ctx, "add non-voter "+id, func(r *raft.Raft, limit time.Duration) raft.Future {
 		return r.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, limit)
 	})
 }
@@ -95,7 +95,7 @@ func (n *Node) AddNonvoter(ctx context.Context, id, address string) error {
 // DemoteVoter removes the vote of a server. It works only on the leader, and returns after the
 // change was committed.
 func (n *Node) DemoteVoter(ctx context.Context, id string) error {
-	return n.change(ctx, "demote voter "+id, func(r *raft.Raft, limit time.Duration) raft.Future {
+	return n.changeMembership(ctx, "demote voter "+id, func(r *raft.Raft, limit time.Duration) raft.Future {
 		return r.DemoteVoter(raft.ServerID(id), 0, limit)
 	})
 }
@@ -103,36 +103,36 @@ func (n *Node) DemoteVoter(ctx context.Context, id string) error {
 // RemoveServer removes a server. A leader that removes itself steps down. RemoveServer works only
 // on the leader, and returns after the change was committed.
 func (n *Node) RemoveServer(ctx context.Context, id string) error {
-	return n.change(ctx, "remove server "+id, func(r *raft.Raft, limit time.Duration) raft.Future {
+	return n.changeMembership(ctx, "remove server "+id, func(r *raft.Raft, limit time.Duration) raft.Future {
 		return r.RemoveServer(raft.ServerID(id), 0, limit)
 	})
 }
 
-func (n *Node) change(ctx context.Context, what string, do func(*raft.Raft, time.Duration) raft.Future) error {
-	r, err := n.started()
+func (n *Node) changeMembership(ctx context.Context, operation string, do func(*raft.Raft, time.Duration) raft.Future) error {
+	r, err := n.currentRunState()
 	if err != nil {
 		return err
 	}
-	return changeError(what, awaitThen(ctx, r.ended, do(r.raft, enqueueTimeout(ctx, n.cfg.EnqueueTimeout)), func() {}))
+	return classifyMembershipError(operation, awaitFutureThen(ctx, r.raftDone, do(r.raft, enqueueTimeout(ctx, n.cfg.EnqueueTimeout)), func() {}))
 }
 
 // Snapshot takes a snapshot now. If nothing has changed since the last one, it does nothing.
 func (n *Node) Snapshot(ctx context.Context) error {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return err
 	}
-	err = r.snapshots.take(ctx)
+	err = r.snapshots.takeSnapshot(ctx)
 	if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}
 	return fmt.Errorf("take snapshot: %w", err)
 }
 
-// Reload changes the settings that may change at run time. If they contradict each other or the
-// leader lease, which only a restart changes, it fails as Invalid and changes nothing.
+// Reload changes the settings that can change at run time. If they contradict each other or the leader lease, which
+// only a restart changes, it fails with Invalid and changes nothing.
 func (n *Node) Reload(c Reloadable) error {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return err
 	}

@@ -20,57 +20,57 @@ const (
 	maxIndexStep = 1 << 40
 )
 
-// invalidReason returns the reason why a message cannot come from a correct server, or "". term and
+// invalidMessageReason returns why a message cannot have come from a correct server, or "" if it is valid. term and
 // last are this server's current term and last log index.
-func invalidReason(message any, term, last uint64) string {
+func invalidMessageReason(message any, term, last uint64) string {
 	switch m := message.(type) {
 	case *raft.RequestVoteRequest:
-		return farTerm(m.Term, term)
+		return termJumpReason(m.Term, term)
 	case *raft.RequestPreVoteRequest:
-		return farTerm(m.Term, term)
+		return termJumpReason(m.Term, term)
 	case *raft.InstallSnapshotRequest:
 		if m.LastLogIndex > last+maxIndexStep || m.LastLogTerm > m.Term {
 			return fmt.Sprintf("snapshot ends at index %d in term %d", m.LastLogIndex, m.LastLogTerm)
 		}
-		return farTerm(m.Term, term)
+		return termJumpReason(m.Term, term)
 	case *raft.AppendEntriesRequest:
 		for i, e := range m.Entries {
 			if e == nil || e.Index != m.PrevLogEntry+1+uint64(i) || e.Term > m.Term {
 				return fmt.Sprintf("entry %d does not follow entry %d of term %d", i+1, m.PrevLogEntry, m.PrevLogTerm)
 			}
 		}
-		return farTerm(m.Term, term)
+		return termJumpReason(m.Term, term)
 	}
 	return ""
 }
 
-func farTerm(got, own uint64) string {
-	if got <= own+maxTermStep {
+func termJumpReason(got, current uint64) string {
+	if got <= current+maxTermStep {
 		return ""
 	}
-	return fmt.Sprintf("term %d is far beyond this server's term %d", got, own)
+	return fmt.Sprintf("term %d is far beyond this server's term %d", got, current)
 }
 
-// refusedAgain is the minimum time between two log lines for the same reason, because a leader
-// sends many messages per second.
-const refusedAgain = 10 * time.Second
+// rejectionLogInterval is the minimum time between two log lines for the same reason, because a leader sends many
+// messages per second.
+const rejectionLogInterval = 10 * time.Second
 
-// reject logs the reason why a message is refused, and returns the error for its sender.
-func (g *gate) reject(from []byte, reason string) error {
-	g.refusal.Lock()
-	again := reason == g.refusal.reason && time.Since(g.refusal.logged) < refusedAgain
-	if !again {
-		g.refusal.reason, g.refusal.logged = reason, time.Now()
+// logAndReject logs why a message is rejected, and returns the error for its sender.
+func (g *guardedTransport) logAndReject(from []byte, reason string) error {
+	g.lastRejection.Lock()
+	repeated := reason == g.lastRejection.reason && time.Since(g.lastRejection.logged) < rejectionLogInterval
+	if !repeated {
+		g.lastRejection.reason, g.lastRejection.logged = reason, time.Now()
 	}
-	g.refusal.Unlock()
-	if !again {
+	g.lastRejection.Unlock()
+	if !repeated {
 		g.log.Warn("message to Raft refused", "from", string(from), "reason", reason)
 	}
 	return failure.Newf(failure.Conflict, "message refused: %s", reason)
 }
 
-// check returns an error if a message from another server must be refused.
-func (g *gate) check(rpc raft.RPC) error {
+// validateRPC returns an error if a message from another server must be rejected.
+func (g *guardedTransport) validateRPC(rpc raft.RPC) error {
 	r := g.raft.Load()
 	if r == nil {
 		return failure.New(failure.Unavailable, "raft is starting")
@@ -79,30 +79,30 @@ func (g *gate) check(rpc raft.RPC) error {
 	if m, ok := rpc.Command.(raft.WithRPCHeader); ok {
 		from = m.GetRPCHeader()
 	}
-	reason := invalidReason(rpc.Command, r.CurrentTerm(), r.LastIndex())
+	reason := invalidMessageReason(rpc.Command, r.CurrentTerm(), r.LastIndex())
 	if reason == "" {
-		reason = g.copyReason(from)
+		reason = g.clonedServerReason(from)
 	}
 	if reason != "" {
-		return g.reject(from.Addr, reason)
+		return g.logAndReject(from.Addr, reason)
 	}
 	return nil
 }
 
-// copyReason returns a reason if a message comes from a copy of a server, "" otherwise. If the
-// machines of a majority are cloned, for instance for a test, the copies elect a leader with a
-// valid id, cluster and term. This server would replace its log by that leader's, or stop because
-// of it. Only the address distinguishes a copy from the original.
-func (g *gate) copyReason(from raft.RPCHeader) string {
-	if g.lives == nil || len(from.ID) == 0 {
+// clonedServerReason returns a rejection reason if a message comes from a clone of a server, and "" otherwise. If a
+// majority of the hosts are cloned, for instance for a test, the clones elect a leader with a valid ID, cluster and
+// term. This server would replace its log with that leader's, or stop because of it. Only the address distinguishes a
+// clone from the original.
+func (g *guardedTransport) clonedServerReason(from raft.RPCHeader) string {
+	if g.knownAddress == nil || len(from.ID) == 0 {
 		return ""
 	}
-	at := g.lives(string(from.ID))
-	if at == "" || sameAddress(at, string(from.Addr)) {
+	addr := g.knownAddress(string(from.ID))
+	if addr == "" || sameAddress(addr, string(from.Addr)) {
 		return ""
 	}
 	return fmt.Sprintf("server %s is known at %s: if it moved, this ends once gossip knows the new address; "+
-		"if it still runs there, the sender is a copy of it: stop that one", from.ID, at)
+		"if it still runs there, the sender is a copy of it: stop that one", from.ID, addr)
 }
 
 // sameAddress reports whether two addresses, host:port, are equal. It ignores IPv6 zones, which
@@ -116,11 +116,11 @@ func sameAddress(a, b string) bool {
 	return x.Port() == y.Port() && x.Addr().Unmap().WithZone("") == y.Addr().Unmap().WithZone("")
 }
 
-// checkReply checks the term in another server's answer, which raft would adopt.
-func (g *gate) checkReply(from raft.ServerAddress, term uint64) error {
+// validateReplyTerm checks the term in another server's response, which raft would adopt.
+func (g *guardedTransport) validateReplyTerm(from raft.ServerAddress, term uint64) error {
 	if r := g.raft.Load(); r != nil {
-		if reason := farTerm(term, r.CurrentTerm()); reason != "" {
-			return g.reject([]byte(from), reason)
+		if reason := termJumpReason(term, r.CurrentTerm()); reason != "" {
+			return g.logAndReject([]byte(from), reason)
 		}
 	}
 	return nil

@@ -17,9 +17,9 @@ import (
 func TestInvalidMessages(t *testing.T) {
 	entry := func(index, term uint64) *raft.Log { return &raft.Log{Index: index, Term: term} }
 	for _, c := range []struct {
-		name    string
-		message any
-		refused bool
+		name     string
+		message  any
+		rejected bool
 	}{
 		{"the next term", &raft.RequestVoteRequest{Term: 8}, false},
 		{"a term after a month away", &raft.RequestVoteRequest{Term: 3_000_000}, false},
@@ -34,20 +34,20 @@ func TestInvalidMessages(t *testing.T) {
 		{"a snapshot with the highest index", &raft.InstallSnapshotRequest{Term: 7, LastLogIndex: math.MaxUint64, LastLogTerm: 6}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if reason := invalidReason(c.message, 7, 100); (reason != "") != c.refused {
-				t.Errorf("invalidReason(%+v) = %q, want refused %v", c.message, reason, c.refused)
+			if reason := invalidMessageReason(c.message, 7, 100); (reason != "") != c.rejected {
+				t.Errorf("invalidReason(%+v) = %q, want refused %v", c.message, reason, c.rejected)
 			}
 		})
 	}
 }
 
-func TestMessagesOfACopyAreRefused(t *testing.T) {
-	g := &gate{lives: func(id string) string {
+func TestMessagesFromClonedServerAreRejected(t *testing.T) {
+	g := &guardedTransport{knownAddress: func(id string) string {
 		return map[string]string{"b": "10.0.0.2:8300", "c": "[fe80::3]:8300"}[id]
 	}}
 	for _, c := range []struct {
 		name, id, at string
-		refused      bool
+		rejected     bool
 	}{
 		{"the server itself", "b", "10.0.0.2:8300", false},
 		{"a copy on another machine", "b", "10.0.0.5:8300", true},
@@ -56,8 +56,8 @@ func TestMessagesOfACopyAreRefused(t *testing.T) {
 		{"an address written with its zone", "c", "[fe80::3%eth0]:8300", false},
 		{"a version that sends no id", "", "10.0.0.5:8300", false},
 	} {
-		if reason := g.copyReason(raft.RPCHeader{ID: []byte(c.id), Addr: []byte(c.at)}); (reason != "") != c.refused {
-			t.Errorf("%s: %q, want refused %v", c.name, reason, c.refused)
+		if reason := g.clonedServerReason(raft.RPCHeader{ID: []byte(c.id), Addr: []byte(c.at)}); (reason != "") != c.rejected {
+			t.Errorf("%s: %q, want refused %v", c.name, reason, c.rejected)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func TestCommittedEntriesAreNotDeleted(t *testing.T) {
 			log := &deletedLog{}
 			g := &truncationGuard{
 				LogStore: log, snapshots: snapshotsTo(c.covers), committed: func() uint64 { return c.committed },
-				end: func(err error) error { return errors.Join(stopped, err) },
+				stopNode: func(err error) error { return errors.Join(stopped, err) },
 			}
 			err := g.DeleteRange(c.from, c.to)
 			if errors.Is(err, stopped) != c.stopped || log.deleted == c.stopped {
@@ -109,13 +109,13 @@ func TestCommittedEntriesAreNotDeleted(t *testing.T) {
 	}
 }
 
-// TestRefusalsAreLoggedRarely refuses as many messages as a leader sends in half a minute.
-func TestRefusalsAreLoggedRarely(t *testing.T) {
+// TestRejectionLogsAreRateLimited rejects as many messages as a leader sends in half a minute.
+func TestRejectionLogsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		g := &gate{log: slog.New(slog.NewTextHandler(&out, nil))}
+		g := &guardedTransport{log: slog.New(slog.NewTextHandler(&out, nil))}
 		for range 300 {
-			if err := g.reject([]byte("10.0.0.5:8300"), "a copy"); !failure.Is(err, failure.Conflict) {
+			if err := g.logAndReject([]byte("10.0.0.5:8300"), "a copy"); !failure.Is(err, failure.Conflict) {
 				t.Fatal(err)
 			}
 			time.Sleep(100 * time.Millisecond)

@@ -2,47 +2,45 @@ package consensus
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file messages.go -o messages_gen.go -tests=false -io=false
 
-// ReadIndexRequest asks the leader for the index that the waiting reads of a server need.
+// ReadIndexRequest requests the read index for a server's pending reads from the leader.
 type ReadIndexRequest struct {
-	// ID is the asking server.
+	// ID is the requesting server.
 	ID string `msg:"i"`
-	// Term is the current term of the asking server, observed after the last of the waiting reads
-	// arrived.
+	// Term is the requester's current term, observed after the last pending read arrived.
 	Term uint64 `msg:"t"`
-	// NoEvidence means that the leader must not count Term, because the asking server has lost its
-	// state and its term may have been higher.
+	// NoEvidence means that the leader must not count Term, because the requester has lost its state and its term may
+	// have been higher.
 	NoEvidence bool `msg:"n"`
 }
 
-// ReadIndexResponse is the leader's answer. Every write that was acknowledged before the request
-// has an index up to Index.
+// ReadIndexResponse is the leader's response. Every write that was acknowledged before the request has an index of at
+// most Index.
 type ReadIndexResponse struct {
 	Index uint64 `msg:"x"`
 	Term  uint64 `msg:"t"` // the leader's term
 }
 
-// TermRequest asks a server for its current term.
+// TermRequest requests a server's current term.
 type TermRequest struct{}
 
 // TermReply has the current term of the server ID, observed after the request arrived.
 type TermReply struct {
 	ID   string `msg:"i"`
 	Term uint64 `msg:"t"`
-	// Leads reports that the server leads in this term, and its disk responds.
+	// Leads reports that the server is the leader in this term and its disk has not stalled.
 	Leads bool `msg:"l"`
 }
 
-// ReplaceRequest asks a voter whether it agrees that the server ID becomes a candidate, because the
-// leader is silent.
+// ReplaceRequest requests a voter's agreement that the server ID becomes a candidate, because the leader is silent.
 type ReplaceRequest struct {
 	ID   string `msg:"i"`
 	Term uint64 `msg:"t"` // the current term, that of the silent leader
-	// LastTerm and LastIndex are those of the last entry in the log of the server ID.
+	// LastTerm and LastIndex identify the requester's last log entry.
 	LastTerm  uint64 `msg:"g"`
 	LastIndex uint64 `msg:"x"`
 }
 
-// ReplaceReply is the answer of the voter ID.
+// ReplaceReply is the response from the voter ID.
 type ReplaceReply struct {
 	ID     string `msg:"i"`
 	Agrees bool   `msg:"a"`

@@ -27,7 +27,7 @@ var ErrNoLog = errors.New("this server has no Raft data to recover")
 // All servers of the new configuration need the same override, and must no longer exchange Raft messages with others.
 // Until a leader is elected, another call replaces the override, so that it can be repeated after a crash.
 func OverrideServers(c Config, choose func(known []Server, generation uint64) ([]Server, error)) (err error) {
-	s, err := openDisk(&c, c.Logger)
+	s, err := openDiskStorage(&c, c.Logger)
 	if err != nil {
 		return err
 	}
@@ -35,14 +35,14 @@ func OverrideServers(c Config, choose func(known []Server, generation uint64) ([
 	if s.probation != nil {
 		return fmt.Errorf("%w: it has not caught up since its log was corrupt", ErrNoLog)
 	}
-	end, known, err := s.endBeforeOverride()
+	end, known, err := s.lastEntryBeforeOverride()
 	if err != nil {
 		return err
 	}
 	if end.Index == 0 {
 		return ErrNoLog
 	}
-	servers, err := choose(serversOf(known), end.Term/(2*termBand)+1)
+	servers, err := choose(serversFromRaft(known), end.Term/(2*termBand)+1)
 	if err != nil {
 		return err
 	}
@@ -64,20 +64,20 @@ func OverrideServers(c Config, choose func(known []Server, generation uint64) ([
 		Index:      end.Index + 1,
 		Term:       end.Term + termBand,
 		Type:       raft.LogConfiguration,
-		Data:       raft.EncodeConfiguration(configurationOf(servers)),
+		Data:       raft.EncodeConfiguration(toRaftConfiguration(servers)),
 		AppendedAt: time.Now(),
 	})
 }
 
-// endBeforeOverride returns the last entry of the log or the snapshot, and the configuration at that entry. It ignores
+// lastEntryBeforeOverride returns the last entry of the log or the snapshot, and the configuration at that entry. It ignores
 // an override at the end of the log that has not been applied.
-func (s *storage) endBeforeOverride() (end raftlog.Point, known raft.Configuration, err error) {
+func (s *storage) lastEntryBeforeOverride() (end raftlog.EntryID, known raft.Configuration, err error) {
 	snaps, err := s.snaps.List()
 	if err != nil {
 		return end, known, err
 	}
 	if len(snaps) > 0 {
-		end, known = raftlog.Point{Index: snaps[0].Index, Term: snaps[0].Term}, snaps[0].Configuration
+		end, known = raftlog.EntryID{Index: snaps[0].Index, Term: snaps[0].Term}, snaps[0].Configuration
 	}
 	last, err := s.disk.LastIndex()
 	for err == nil && end.Index < last {
@@ -91,19 +91,19 @@ func (s *storage) endBeforeOverride() (end raftlog.Point, known raft.Configurati
 			}
 			known = raft.DecodeConfiguration(l.Data)
 		}
-		end = raftlog.Point{Index: l.Index, Term: l.Term}
+		end = raftlog.EntryID{Index: l.Index, Term: l.Term}
 	}
 	return end, known, err
 }
 
-func serversOf(c raft.Configuration) (servers []Server) {
+func serversFromRaft(c raft.Configuration) (servers []Server) {
 	for _, s := range c.Servers {
 		servers = append(servers, Server{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
 	}
 	return servers
 }
 
-func configurationOf(servers []Server) (c raft.Configuration) {
+func toRaftConfiguration(servers []Server) (c raft.Configuration) {
 	for _, s := range servers {
 		suffrage := raft.Nonvoter
 		if s.Voter {

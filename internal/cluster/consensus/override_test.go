@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 )
 
-// override makes voters the configuration of the stopped server id, and returns the generation.
-func override(root, id string, voters ...string) (generation uint64, err error) {
+// overrideVoters makes voters the configuration of the stopped server id, and returns the generation.
+func overrideVoters(root, id string, voters ...string) (generation uint64, err error) {
 	c := consensus.DefaultConfig()
 	c.ID, c.Logger = id, slog.New(slog.DiscardHandler)
 	onDisk(root)(&c)
@@ -41,13 +41,13 @@ func TestSurvivorsConvergeOnTheNewestLog(t *testing.T) {
 func testSurvivors(t *testing.T, missed, repeats int) {
 	root, c := t.TempDir(), newCluster(t)
 	c.bootstrap(5, onDisk(root))
-	ahead := c.leader()
-	behind := c.others(ahead)[0]
-	ahead.apply(t, "first")
-	behind.mustSee(t, "first")
+	ahead := c.waitForLeader()
+	behind := c.otherServers(ahead)[0]
+	ahead.mustApply(t, "first")
+	behind.assertCommands(t, "first")
 	c.net.Isolate(behind.id, true)
 	for i := range missed {
-		ahead.apply(t, fmt.Sprint(i))
+		ahead.mustApply(t, fmt.Sprint(i))
 	}
 	if err := ahead.Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
@@ -60,21 +60,21 @@ func testSurvivors(t *testing.T, missed, repeats int) {
 
 	for generation := uint64(1); generation <= 2; generation++ {
 		for range repeats { // as after a crash or a wrong list; it must not make the old log look newer
-			if _, err := override(root, behind.id, behind.id, "typo"); err != nil {
+			if _, err := overrideVoters(root, behind.id, behind.id, "typo"); err != nil {
 				t.Fatal(err)
 			}
 		}
 		c = newCluster(t)
 		for _, id := range []string{behind.id, ahead.id} {
-			if got, err := override(root, id, ahead.id, behind.id); err != nil || got != generation {
+			if got, err := overrideVoters(root, id, ahead.id, behind.id); err != nil || got != generation {
 				t.Fatalf("override on %s: got generation %d (%v), want %d", id, got, err, generation)
 			}
-			c.start(id, onDisk(root))
+			c.startServer(id, onDisk(root))
 		}
-		c.leader().apply(t, "after")
+		c.waitForLeader().mustApply(t, "after")
 		want = append(want, "after")
 		for _, s := range c.servers {
-			s.mustSee(t, want...)
+			s.assertCommands(t, want...)
 		}
 		c.stopAll()
 	}
@@ -83,22 +83,22 @@ func testSurvivors(t *testing.T, missed, repeats int) {
 func TestSoleSurvivorGrowsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		c := three(t, onDisk(root))
-		c.leader().apply(t, "old")
-		c.servers["s2"].mustSee(t, "old")
+		c := newThreeServerCluster(t, onDisk(root))
+		c.waitForLeader().mustApply(t, "old")
+		c.servers["s2"].assertCommands(t, "old")
 		c.stopAll()
-		if _, err := override(root, "s2", "s2"); err != nil {
+		if _, err := overrideVoters(root, "s2", "s2"); err != nil {
 			t.Fatal(err)
 		}
 		c = newCluster(t)
 		defer c.stopAll()
-		c.start("s2", onDisk(root))
-		leader, fresh := c.leader(), c.start("s4", onDisk(root))
+		c.startServer("s2", onDisk(root))
+		leader, fresh := c.waitForLeader(), c.startServer("s4", onDisk(root))
 		if err := leader.AddVoter(t.Context(), "s4", "s4"); err != nil {
 			t.Fatal(err)
 		}
-		leader.apply(t, "new")
-		fresh.mustSee(t, "old", "new")
+		leader.mustApply(t, "new")
+		fresh.assertCommands(t, "old", "new")
 		time.Sleep(time.Second)
 		want := []consensus.Server{{ID: "s2", Address: "s2", Voter: true}, {ID: "s4", Address: "s4", Voter: true}}
 		if got, _, err := fresh.Configuration(); !slices.Equal(got, want) {
@@ -108,7 +108,7 @@ func TestSoleSurvivorGrowsAgain(t *testing.T) {
 }
 
 func TestOverrideNeedsALog(t *testing.T) {
-	if _, err := override(t.TempDir(), "s1", "s1"); !errors.Is(err, consensus.ErrNoLog) {
+	if _, err := overrideVoters(t.TempDir(), "s1", "s1"); !errors.Is(err, consensus.ErrNoLog) {
 		t.Errorf("got %v, want %v", err, consensus.ErrNoLog)
 	}
 }

@@ -10,35 +10,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// full is a transport whose pipelines accept no message and block until they are closed, as if
-// their reader had ended.
-type full struct{ Transport }
+// blockedTransport has pipelines that accept no message and block until they are closed, as if their reader had exited.
+type blockedTransport struct{ Transport }
 
-type fullPipeline struct {
+type blockedPipeline struct {
 	raft.AppendPipeline
 	closed chan struct{}
 }
 
-func (full) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
-	return fullPipeline{closed: make(chan struct{})}, nil
+func (blockedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return blockedPipeline{closed: make(chan struct{})}, nil
 }
 
-func (p fullPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p blockedPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	<-p.closed
 	return nil, raft.ErrPipelineShutdown
 }
 
-func (p fullPipeline) Close() error { close(p.closed); return nil }
+func (p blockedPipeline) Close() error { close(p.closed); return nil }
 
-func TestAPipelineWithoutReaderEnds(t *testing.T) {
+func TestPipelineWithoutReaderIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGate(full{}, nil, func() bool { return false }, slog.New(slog.DiscardHandler))
+		g := newGuardedTransport(blockedTransport{}, nil, func() bool { return false }, slog.New(slog.DiscardHandler))
 		p, err := g.AppendEntriesPipeline("b", "b:8300")
 		if err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if _, err := p.AppendEntries(&raft.AppendEntriesRequest{}, nil); !errors.Is(err, raft.ErrPipelineShutdown) || time.Since(began) != pipelineTime {
+		if _, err := p.AppendEntries(&raft.AppendEntriesRequest{}, nil); !errors.Is(err, raft.ErrPipelineShutdown) || time.Since(began) != pipelineSendTimeout {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 	})

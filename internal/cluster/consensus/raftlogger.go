@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// logged is an error that the Node has already logged.
-type logged struct{ error }
+// loggedError is an error that the Node has already logged.
+type loggedError struct{ error }
 
-func (l logged) Unwrap() error { return l.error }
+func (l loggedError) Unwrap() error { return l.error }
 
-// raftLogger is the logger for raft. When the Node stops, it closes its connections, and raft logs
-// errors for the calls in progress. raftLogger logs these at debug level, because a normal stop is
-// no error. Safe for concurrent use.
+// raftLogger is raft's logger. When the Node stops, it closes its connections, and raft logs errors for the RPCs in
+// flight. raftLogger logs these at debug level, because a normal shutdown is not an error. It is safe for concurrent
+// use.
 type raftLogger struct {
 	hclog.Logger
 	closed atomic.Bool
@@ -24,7 +24,7 @@ type raftLogger struct {
 
 // Error implements hclog.Logger.
 func (p *raftLogger) Error(msg string, args ...any) {
-	if p.expected(args) {
+	if p.hasExpectedError(args) {
 		p.Debug(msg, args...)
 		return
 	}
@@ -41,15 +41,15 @@ func (p *raftLogger) Warn(msg string, args ...any) {
 	p.Logger.Warn(msg, args...)
 }
 
-// expected reports whether the Node itself caused the error in args, or has already logged it. It
+// hasExpectedError reports whether the Node itself caused the error in args, or has already logged it. It
 // compares the text of net.ErrClosed, because raft's transport does not keep the type of the error.
-func (p *raftLogger) expected(args []any) bool {
+func (p *raftLogger) hasExpectedError(args []any) bool {
 	for _, a := range args {
 		err, ok := a.(error)
 		if !ok {
 			continue
 		}
-		if _, known := errors.AsType[logged](err); known || p.closed.Load() && strings.Contains(err.Error(), net.ErrClosed.Error()) {
+		if _, known := errors.AsType[loggedError](err); known || p.closed.Load() && strings.Contains(err.Error(), net.ErrClosed.Error()) {
 			return true
 		}
 	}

@@ -19,7 +19,7 @@ func TestExpectedErrorsAreLoggedForDebugging(t *testing.T) {
 	}{
 		{"a connection breaks", false, cut, "[ERROR]"},
 		{"a connection breaks because the node closed it", true, cut, "[DEBUG]"},
-		{"a full disk, which the node has logged", false, logged{errors.New("no space left on device")}, "[DEBUG]"},
+		{"a full disk, which the node has logged", false, loggedError{errors.New("no space left on device")}, "[DEBUG]"},
 		{"another error while the node stops", true, errors.New("no space left on device"), "[ERROR]"},
 	} {
 		var out strings.Builder

@@ -16,36 +16,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// ReadBarrier blocks until this server may answer a linearizable read from its own state: until it
-// has applied every write that any server acknowledged before the call. It returns the index for
-// which it waited.
+// ReadBarrier blocks until this server can serve a linearizable read from its local state, that is, until it has
+// applied every write that any server acknowledged before the call. It returns the index it waited for.
 //
-// It works on any server. Concurrent callers share one request to the leader. While there is no
-// leader, ReadBarrier retries until ctx ends or the hold timeout has passed, and then fails as
-// NoLeader. DESIGN.md has the proof. Any number of goroutines may call ReadBarrier.
+// It works on any server. Concurrent callers share one request to the leader. While there is no leader, ReadBarrier
+// retries until ctx is done or the hold timeout has passed, and then fails with NoLeader. DESIGN.md has the proof.
+// ReadBarrier is safe for concurrent use.
 func (n *Node) ReadBarrier(ctx context.Context) (uint64, error) {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return 0, err
 	}
-	return r.reads.barrier(ctx)
+	return r.reads.readBarrier(ctx)
 }
 
-// HandleReadIndex answers the request of another server for the index of its reads. It fails as
-// NoLeader if this server does not lead, or cannot prove it.
+// HandleReadIndex serves another server's request for a read index. It fails with NoLeader if this server is not the
+// leader or cannot prove that it is.
 func (n *Node) HandleReadIndex(ctx context.Context, req ReadIndexRequest) (ReadIndexResponse, error) {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return ReadIndexResponse{}, err
 	}
-	return r.reads.handle(ctx, req)
+	return r.reads.handleReadIndex(ctx, req)
 }
 
 // HandleTerm returns the current term of this server, which proves to the leader that this server
 // knows no newer one. It fails on a server that has lost its state, because its term may have been
 // higher.
 func (n *Node) HandleTerm(_ context.Context, _ TermRequest) (TermReply, error) {
-	r, err := n.started()
+	r, err := n.currentRunState()
 	if err != nil {
 		return TermReply{}, err
 	}
@@ -56,40 +55,41 @@ func (n *Node) HandleTerm(_ context.Context, _ TermRequest) (TermReply, error) {
 	return TermReply{ID: n.cfg.ID, Term: term, Leads: r.raft.State() == raft.Leader && !r.tracker.stalled()}, nil
 }
 
-// reads determines the index for linearizable reads, on followers and on the leader. DESIGN.md has
-// the proof. Safe for any number of goroutines.
-type reads struct {
+// linearizableReader determines the read index, on followers and on the leader. DESIGN.md has the proof. It is safe for
+// concurrent use.
+type linearizableReader struct {
 	cfg        *Config
 	raft       *raft.Raft
 	leadership *watchable.Value[Leadership]
-	elections  *elections
-	addresses  *addresses
+	elections  *electionPolicy
+	addresses  *addressResolver
 	stopped    <-chan struct{} // closed when the Node stops
 	wg         *sync.WaitGroup
 
-	local    *sharedQuery[uint64]            // for reads on this server: asks the leader for the index
+	local    *sharedQuery[uint64]            // for local reads: requests the index from the leader
 	confirms *sharedQuery[ReadIndexResponse] // on the leader: confirms its leadership
 
-	// silent contains voters that have not answered confirm in time. Only confirm uses it.
-	silent map[string]bool
+	// unresponsive contains the voters that did not respond to confirmLeadership in time. Only confirmLeadership uses
+	// it.
+	unresponsive map[string]bool
 
-	trustLeadership bool // a fault for tests, see Node
+	trustLeadership bool // an injected fault for tests, see Node
 }
 
-// run executes the shared queries until ctx ends.
-func (s *reads) run(ctx context.Context) {
+// run executes the shared queries until ctx is done.
+func (s *linearizableReader) run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { s.local.run(ctx, s.ask) })
-	s.confirms.run(ctx, s.confirm)
+	wg.Go(func() { s.local.run(ctx, s.requestReadIndex) })
+	s.confirms.run(ctx, s.confirmLeadership)
 	wg.Wait()
 }
 
-// index returns the index for a linearizable read: a server that has applied the log up to it has
+// waitForReadIndex returns the index for a linearizable read: a server that has applied the log up to it has
 // every write that any server acknowledged before the call.
-func (s *reads) index(ctx context.Context) (uint64, error) {
+func (s *linearizableReader) waitForReadIndex(ctx context.Context) (uint64, error) {
 	began := time.Now()
 	for {
-		index, err := s.local.join(ctx, s.stopped)
+		index, err := s.local.awaitNextResult(ctx, s.stopped)
 		if err == nil {
 			return index, nil
 		}
@@ -108,7 +108,7 @@ func (s *reads) index(ctx context.Context) (uint64, error) {
 }
 
 // waitForLeader returns when leadership changes, but after d at the latest.
-func (s *reads) waitForLeader(ctx context.Context, d time.Duration) error {
+func (s *linearizableReader) waitForLeader(ctx context.Context, d time.Duration) error {
 	_, changed := s.leadership.Watch()
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -123,9 +123,9 @@ func (s *reads) waitForLeader(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// barrier implements [Node.ReadBarrier].
-func (s *reads) barrier(ctx context.Context) (uint64, error) {
-	index, err := s.index(ctx)
+// readBarrier implements [Node.ReadBarrier].
+func (s *linearizableReader) readBarrier(ctx context.Context) (uint64, error) {
+	index, err := s.waitForReadIndex(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -138,11 +138,11 @@ func (s *reads) barrier(ctx context.Context) (uint64, error) {
 	return index, nil
 }
 
-// ask requests the index from the leader, for all reads that wait on this server.
-func (s *reads) ask(ctx context.Context) (uint64, error) {
+// requestReadIndex requests the index from the leader for all reads pending on this server.
+func (s *linearizableReader) requestReadIndex(ctx context.Context) (uint64, error) {
 	l, changed := s.leadership.Watch()
-	// The timeout is long, because the leader may be far away and has to ask other servers. If the
-	// leader changes, the request ends at once.
+	// The timeout is long, because the leader may be far away and has to query other servers. If the leader changes,
+	// the request is canceled immediately.
 	ctx, cancel := context.WithTimeout(ctx, 3*s.confirmTimeout())
 	defer cancel()
 	go func() {
@@ -154,14 +154,14 @@ func (s *reads) ask(ctx context.Context) (uint64, error) {
 	}()
 	switch {
 	case l.IsLeader:
-		resp, err := s.confirms.join(ctx, s.stopped)
+		resp, err := s.confirms.awaitNextResult(ctx, s.stopped)
 		return resp.Index, err
 	case l.LeaderID == "":
 		return 0, errNoLeader()
 	case s.cfg.Peers == nil:
 		return 0, failure.New(failure.Internal, "consensus: no way to ask the leader")
 	}
-	resp, err := s.cfg.Peers.ReadIndex(ctx, string(s.addresses.of(raft.ServerID(l.LeaderID), raft.ServerAddress(l.LeaderAddr))), ReadIndexRequest{
+	resp, err := s.cfg.Peers.ReadIndex(ctx, string(s.addresses.currentAddress(raft.ServerID(l.LeaderID), raft.ServerAddress(l.LeaderAddr))), ReadIndexRequest{
 		ID:         s.cfg.ID,
 		Term:       s.raft.CurrentTerm(),
 		NoEvidence: s.elections.probation.Load() != nil,
@@ -173,44 +173,43 @@ func errNoLeader() error { return failure.New(failure.NoLeader, failure.TextNoLe
 
 // confirmTimeout returns how long the leader waits for the terms of other servers: long enough for
 // a busy server, but no longer than an election takes.
-func (s *reads) confirmTimeout() time.Duration { return s.cfg.Reloadable.ElectionTimeout }
+func (s *linearizableReader) confirmTimeout() time.Duration { return s.cfg.Reloadable.ElectionTimeout }
 
-// handle implements [Node.HandleReadIndex].
-func (s *reads) handle(ctx context.Context, req ReadIndexRequest) (ReadIndexResponse, error) {
-	resp, voters, err := s.propose()
+// handleReadIndex implements [Node.HandleReadIndex].
+func (s *linearizableReader) handleReadIndex(ctx context.Context, req ReadIndexRequest) (ReadIndexResponse, error) {
+	resp, voters, err := s.unconfirmedReadIndex()
 	if err != nil {
 		return ReadIndexResponse{}, err
 	}
 	if req.Term > resp.Term {
 		return ReadIndexResponse{}, errNoLeader() // a newer leader may have been elected
 	}
-	agree := voters.count(s.cfg.ID)
+	agree := voters.votesOf(s.cfg.ID)
 	if !req.NoEvidence && req.ID != s.cfg.ID {
-		agree += voters.count(req.ID)
+		agree += voters.votesOf(req.ID)
 	}
-	if agree >= voters.quorum() {
+	if agree >= voters.quorumSize() {
 		return resp, nil
 	}
-	return s.confirms.join(ctx, s.stopped)
+	return s.confirms.awaitNextResult(ctx, s.stopped)
 }
 
-// voters maps the IDs of the voters in the newest configuration to addresses.
-type voters map[string]string
+// voterSet maps the ID of each voter in the latest configuration to its address.
+type voterSet map[string]string
 
-func (v voters) quorum() int { return len(v)/2 + 1 }
+func (v voterSet) quorumSize() int { return len(v)/2 + 1 }
 
-func (v voters) count(id string) int {
+func (v voterSet) votesOf(id string) int {
 	if _, ok := v[id]; ok {
 		return 1
 	}
 	return 0
 }
 
-// propose returns the commit index, the term and the voters. A read may use the index if terms that
-// are observed after the read began confirm this server as leader. propose fails unless this server
-// leads and has committed an entry of its term, because only then it knows all commits of earlier
-// leaders.
-func (s *reads) propose() (ReadIndexResponse, voters, error) {
+// unconfirmedReadIndex returns the commit index, the term and the voters. A read can use the index if terms observed
+// after the read began confirm this server as leader. It fails unless this server is the leader and has committed an
+// entry of its term, because only then does it know all commits of earlier leaders.
+func (s *linearizableReader) unconfirmedReadIndex() (ReadIndexResponse, voterSet, error) {
 	l := s.leadership.Get()
 	if !l.IsLeader || !l.Ready {
 		return ReadIndexResponse{}, nil, errNoLeader()
@@ -219,26 +218,26 @@ func (s *reads) propose() (ReadIndexResponse, voters, error) {
 	if s.raft.State() != raft.Leader || s.raft.CurrentTerm() != l.Term {
 		return ReadIndexResponse{}, nil, errNoLeader()
 	}
-	v := voters{}
+	v := voterSet{}
 	for _, peer := range s.raft.GetConfiguration().Configuration().Servers {
 		if peer.Suffrage == raft.Voter {
-			v[string(peer.ID)] = string(s.addresses.of(peer.ID, peer.Address))
+			v[string(peer.ID)] = string(s.addresses.currentAddress(peer.ID, peer.Address))
 		}
 	}
 	return resp, v, nil
 }
 
-// confirm proves that this server still leads, for all reads that wait for it, by asking the other
-// voters for their terms.
-func (s *reads) confirm(ctx context.Context) (ReadIndexResponse, error) {
-	resp, voters, err := s.propose()
+// confirmLeadership proves for all pending reads that this server is still the leader, by requesting the other voters'
+// terms.
+func (s *linearizableReader) confirmLeadership(ctx context.Context) (ReadIndexResponse, error) {
+	resp, voters, err := s.unconfirmedReadIndex()
 	if err != nil {
 		return ReadIndexResponse{}, err
 	}
 	if s.trustLeadership || failpoint.On(failpoint.TrustedLeader) {
 		return resp, nil
 	}
-	missing := voters.quorum() - voters.count(s.cfg.ID)
+	missing := voters.quorumSize() - voters.votesOf(s.cfg.ID)
 	if missing <= 0 {
 		return resp, nil
 	}
@@ -248,34 +247,34 @@ func (s *reads) confirm(ctx context.Context) (ReadIndexResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.confirmTimeout())
 	defer cancel()
 	delete(voters, s.cfg.ID)
-	answers := make(chan termAnswer, len(voters)) // has space for late answers that are not read
-	waiting := s.order(voters)
-	asked := map[string]bool{}
-	ask := func(n int) {
+	results := make(chan termResult, len(voters)) // buffered for late responses that are never read
+	waiting := s.shuffleVoters(voters)
+	requested := map[string]bool{}
+	query := func(n int) {
 		for _, id := range waiting[:n] {
-			asked[id] = true
-			s.wg.Go(func() { answers <- s.askTerm(ctx, id, voters[id]) })
+			requested[id] = true
+			s.wg.Go(func() { results <- s.requestTerm(ctx, id, voters[id]) })
 		}
 		waiting = waiting[n:]
 	}
-	ask(missing)
-	late := time.NewTimer(askOthersAfter)
+	query(missing)
+	late := time.NewTimer(hedgeDelay)
 	defer late.Stop()
 	for range voters {
-		var a termAnswer
+		var a termResult
 		select {
-		case a = <-answers:
+		case a = <-results:
 		case <-late.C:
-			maps.Copy(s.silent, asked)
-			ask(len(waiting))
-			a = <-answers
+			maps.Copy(s.unresponsive, requested)
+			query(len(waiting))
+			a = <-results
 		}
-		delete(asked, a.id)
-		delete(s.silent, a.id)
+		delete(requested, a.id)
+		delete(s.unresponsive, a.id)
 		switch {
 		case !a.known:
-			s.silent[a.id] = true
-			ask(min(1, len(waiting)))
+			s.unresponsive[a.id] = true
+			query(min(1, len(waiting)))
 		case a.term > resp.Term:
 			return ReadIndexResponse{}, errNoLeader()
 		default:
@@ -288,14 +287,14 @@ func (s *reads) confirm(ctx context.Context) (ReadIndexResponse, error) {
 	return ReadIndexResponse{}, errNoLeader()
 }
 
-// askOthersAfter is how long confirm waits for as many voters as it needs before it asks the others, too.
-const askOthersAfter = 20 * time.Millisecond
+// hedgeDelay is how long confirmLeadership waits for a minimal quorum before it queries the other voters too.
+const hedgeDelay = 20 * time.Millisecond
 
-// order returns the IDs of voters in a random order, those that did not answer last.
-func (s *reads) order(v voters) []string {
+// shuffleVoters returns the voter IDs in random order, with unresponsive voters last.
+func (s *linearizableReader) shuffleVoters(v voterSet) []string {
 	var first, last []string
 	for id := range v { // in a random order
-		if s.silent[id] {
+		if s.unresponsive[id] {
 			last = append(last, id)
 		} else {
 			first = append(first, id)
@@ -304,14 +303,14 @@ func (s *reads) order(v voters) []string {
 	return append(first, last...)
 }
 
-// termAnswer is the term of a voter.
-type termAnswer struct {
+// termResult is a voter's response to a TermRequest.
+type termResult struct {
 	id    string
 	term  uint64
-	known bool // false if the voter did not answer, or another server has its address
+	known bool // false if the voter did not respond, or another server has its address
 }
 
-func (s *reads) askTerm(ctx context.Context, id, addr string) termAnswer {
+func (s *linearizableReader) requestTerm(ctx context.Context, id, addr string) termResult {
 	reply, err := s.cfg.Peers.Term(ctx, addr, TermRequest{})
-	return termAnswer{id, reply.Term, err == nil && reply.ID == id}
+	return termResult{id, reply.Term, err == nil && reply.ID == id}
 }

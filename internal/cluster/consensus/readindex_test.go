@@ -14,31 +14,31 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// slowToDoubt sets timeouts with which s1 considers itself the leader long after the others have
+// slowTimersForS1 sets timeouts with which s1 considers itself the leader long after the others have
 // elected a new one, like a process that was paused.
-func slowToDoubt(c *consensus.Config) {
+func slowTimersForS1(c *consensus.Config) {
 	if c.ID == "s1" {
 		c.Reloadable.HeartbeatTimeout, c.Reloadable.ElectionTimeout, c.LeaderLease = 100*time.Second, 100*time.Second, 100*time.Second
 	}
 }
 
-// staleRead elects a new leader without s1, the old leader, and reports whether s1 then answers a
-// read with an index before the new leader's write.
-func staleRead(t *testing.T, faulty bool) bool {
+// servesStaleRead elects a new leader without s1, the old leader, and reports whether s1 then serves a read with an
+// index before the new leader's write.
+func servesStaleRead(t *testing.T, faulty bool) bool {
 	c := newCluster(t)
 	if faulty {
 		c.prepare = func(s *server) { s.TrustLeadership() }
 	}
 	defer c.stopAll()
-	bootstrap3(t, c, slowToDoubt)
-	old := c.leader()
+	bootstrapThree(t, c, slowTimersForS1)
+	old := c.waitForLeader()
 	if old.id != "s1" {
 		t.Fatalf("%s leads, want s1", old.id)
 	}
-	old.apply(t, "before")
+	old.mustApply(t, "before")
 	c.net.Isolate("s1", true)
-	next := c.leader("s1")
-	written := next.apply(t, "after")
+	next := c.waitForLeader("s1")
+	written := next.mustApply(t, "after")
 	if !old.Leadership().Get().IsLeader {
 		t.Fatal("the old leader noticed the new one, so the test proves nothing")
 	}
@@ -52,9 +52,9 @@ func staleRead(t *testing.T, faulty bool) bool {
 	return index < written
 }
 
-func TestDeposedLeaderAnswersNoRead(t *testing.T) {
+func TestDeposedLeaderServesNoRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if staleRead(t, false) {
+		if servesStaleRead(t, false) {
 			t.Error("a deposed leader answered a read with an old index")
 		}
 	})
@@ -62,7 +62,7 @@ func TestDeposedLeaderAnswersNoRead(t *testing.T) {
 
 func TestInjectedStaleReadIsFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if !staleRead(t, true) {
+		if !servesStaleRead(t, true) {
 			t.Error("the test did not detect the injected fault")
 		}
 	})
@@ -70,9 +70,9 @@ func TestInjectedStaleReadIsFound(t *testing.T) {
 
 func TestHandleReadIndexCountsOnlyCurrentTerms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		term := l.Leadership().Get().Term
 		c.net.Isolate(l.id, true) // so that only the term in the request can confirm the leader
 		for _, q := range []struct {
@@ -94,7 +94,7 @@ func TestHandleReadIndexCountsOnlyCurrentTerms(t *testing.T) {
 				t.Errorf("%s: %+v, %v", q.name, resp, err)
 			}
 		}
-		if _, err := c.others(l)[0].HandleReadIndex(t.Context(), consensus.ReadIndexRequest{ID: "s3"}); !failure.Is(err, failure.NoLeader) {
+		if _, err := c.otherServers(l)[0].HandleReadIndex(t.Context(), consensus.ReadIndexRequest{ID: "s3"}); !failure.Is(err, failure.NoLeader) {
 			t.Errorf("a follower answered: %v", err)
 		}
 	})
@@ -102,13 +102,13 @@ func TestHandleReadIndexCountsOnlyCurrentTerms(t *testing.T) {
 
 func TestReadIndexWaitsForALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
-		l.apply(t, "x")
+		l := c.waitForLeader()
+		l.mustApply(t, "x")
 		c.net.Isolate(l.id, true)
 		start := time.Now()
-		if _, err := c.others(l)[0].ReadBarrier(t.Context()); err != nil {
+		if _, err := c.otherServers(l)[0].ReadBarrier(t.Context()); err != nil {
 			t.Errorf("a read during an election failed: %v", err)
 		}
 		t.Log("read answered after", time.Since(start))
@@ -125,14 +125,14 @@ func TestReadsShareRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.stopAll()
-		var asked atomic.Int64
-		bootstrap3(t, c, func(cfg *consensus.Config) { cfg.Peers = slowPeers{cfg.Peers, &asked} })
-		l := c.leader()
-		l.apply(t, "x")
+		var requested atomic.Int64
+		bootstrapThree(t, c, func(cfg *consensus.Config) { cfg.Peers = slowPeers{cfg.Peers, &requested} })
+		l := c.waitForLeader()
+		l.mustApply(t, "x")
 		var numbers []int64
 		for range 5 { // requests are repeated while the leader changes
-			asked.Store(0)
-			f := c.others(c.leader())[0]
+			requested.Store(0)
+			f := c.otherServers(c.waitForLeader())[0]
 			var wg sync.WaitGroup
 			for range 1000 {
 				wg.Go(func() {
@@ -142,7 +142,7 @@ func TestReadsShareRequests(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			if numbers = append(numbers, asked.Load()); numbers[len(numbers)-1] <= 2 {
+			if numbers = append(numbers, requested.Load()); numbers[len(numbers)-1] <= 2 {
 				return
 			}
 		}
@@ -150,17 +150,16 @@ func TestReadsShareRequests(t *testing.T) {
 	})
 }
 
-// A request to a leader whose answer takes longer than an election must not be cancelled and
-// repeated.
-func TestADistantLeaderAnswersReads(t *testing.T) {
+// A request to a leader whose response takes longer than an election must not be canceled and retried.
+func TestDistantLeaderServesReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.stopAll()
-		bootstrap3(t, c, func(cfg *consensus.Config) {
+		bootstrapThree(t, c, func(cfg *consensus.Config) {
 			cfg.Peers = distantPeers{cfg.Peers, 2 * cfg.Reloadable.ElectionTimeout}
 		})
-		l := c.leader()
-		if _, err := c.others(l)[0].ReadIndex(t.Context()); err != nil {
+		l := c.waitForLeader()
+		if _, err := c.otherServers(l)[0].ReadIndex(t.Context()); err != nil {
 			t.Error(err)
 		}
 	})
@@ -168,12 +167,12 @@ func TestADistantLeaderAnswersReads(t *testing.T) {
 
 type distantPeers struct {
 	consensus.Peers
-	away time.Duration
+	latency time.Duration
 }
 
 func (p distantPeers) ReadIndex(ctx context.Context, addr string, r consensus.ReadIndexRequest) (consensus.ReadIndexResponse, error) {
 	select {
-	case <-time.After(p.away):
+	case <-time.After(p.latency):
 		return p.Peers.ReadIndex(ctx, addr, r)
 	case <-ctx.Done():
 		return consensus.ReadIndexResponse{}, ctx.Err()
@@ -182,38 +181,38 @@ func (p distantPeers) ReadIndex(ctx context.Context, addr string, r consensus.Re
 
 type slowPeers struct {
 	consensus.Peers
-	asked *atomic.Int64
+	requests *atomic.Int64
 }
 
 func (p slowPeers) ReadIndex(ctx context.Context, addr string, r consensus.ReadIndexRequest) (consensus.ReadIndexResponse, error) {
-	p.asked.Add(1)
+	p.requests.Add(1)
 	time.Sleep(time.Millisecond)
 	return p.Peers.ReadIndex(ctx, addr, r)
 }
 
-// TestLeaderAsksFewVoters reads on the leader of three servers, which needs the term of one other.
-func TestLeaderAsksFewVoters(t *testing.T) {
+// TestLeaderQueriesFewVoters reads on the leader of three servers, which needs the term of one other.
+func TestLeaderQueriesFewVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.stopAll()
 		p := &termPeers{}
-		bootstrap3(t, c, func(cfg *consensus.Config) { cfg.Peers = countingPeers{cfg.Peers, p} })
-		l := c.leader()
-		l.apply(t, "x")
+		bootstrapThree(t, c, func(cfg *consensus.Config) { cfg.Peers = countingPeers{cfg.Peers, p} })
+		l := c.waitForLeader()
+		l.mustApply(t, "x")
 		time.Sleep(time.Second)
-		read := func() (asked int64, took time.Duration) {
-			before, began := p.asked.Load(), time.Now()
+		read := func() (requested int64, took time.Duration) {
+			before, began := p.requests.Load(), time.Now()
 			if _, err := l.ReadIndex(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			return p.asked.Load() - before, time.Since(began)
+			return p.requests.Load() - before, time.Since(began)
 		}
 		for range 10 {
-			if asked, _ := read(); asked != 1 {
-				t.Errorf("a read asked %d voters, want 1", asked)
+			if requested, _ := read(); requested != 1 {
+				t.Errorf("a read asked %d voters, want 1", requested)
 			}
 		}
-		p.silent.Store(c.others(l)[0].id)
+		p.silent.Store(c.otherServers(l)[0].id)
 		slow := 0
 		for range 20 {
 			if _, took := read(); took > 100*time.Millisecond {
@@ -228,10 +227,10 @@ func TestLeaderAsksFewVoters(t *testing.T) {
 	})
 }
 
-// termPeers counts requests for terms. The server silent does not answer.
+// termPeers counts term requests. The server named by silent does not respond.
 type termPeers struct {
-	asked  atomic.Int64
-	silent atomic.Value // of type string
+	requests atomic.Int64
+	silent   atomic.Value // of type string
 }
 
 type countingPeers struct {
@@ -240,7 +239,7 @@ type countingPeers struct {
 }
 
 func (p countingPeers) Term(ctx context.Context, addr string, r consensus.TermRequest) (consensus.TermReply, error) {
-	p.asked.Add(1)
+	p.requests.Add(1)
 	if p.silent.Load() == addr {
 		<-ctx.Done()
 		return consensus.TermReply{}, ctx.Err()
@@ -248,16 +247,16 @@ func (p countingPeers) Term(ctx context.Context, addr string, r consensus.TermRe
 	return p.Peers.Term(ctx, addr, r)
 }
 
-// chaos writes and reads on all servers while random links fail, and counts reads that miss a write
+// runUnderPartitions writes and reads on all servers while random links fail, and counts reads that miss a write
 // acknowledged before they began.
-func chaos(t *testing.T, seed int64, faulty bool) (stale, reads, writes int64) {
+func runUnderPartitions(t *testing.T, seed int64, faulty bool) (stale, reads, writes int64) {
 	c := newCluster(t)
 	if faulty {
 		c.prepare = func(s *server) { s.TrustLeadership() }
 	}
 	defer c.stopAll()
-	bootstrap3(t, c, slowToDoubt)
-	c.leader()
+	bootstrapThree(t, c, slowTimersForS1)
+	c.waitForLeader()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	var acked atomic.Uint64
@@ -295,12 +294,12 @@ func chaos(t *testing.T, seed int64, faulty bool) (stale, reads, writes int64) {
 			})
 		}
 	}
-	wg.Go(func() { cutAndMend(ctx, c, rand.New(rand.NewSource(seed))) })
+	wg.Go(func() { partitionRandomly(ctx, c, rand.New(rand.NewSource(seed))) })
 	wg.Wait()
 	return nStale.Load(), nReads.Load(), nWrites.Load()
 }
 
-func cutAndMend(ctx context.Context, c *cluster, r *rand.Rand) {
+func partitionRandomly(ctx context.Context, c *cluster, r *rand.Rand) {
 	ids := []string{"s1", "s2", "s3"}
 	for ctx.Err() == nil {
 		a, b := ids[r.Intn(3)], ids[r.Intn(3)]
@@ -324,7 +323,7 @@ func cutAndMend(ctx context.Context, c *cluster, r *rand.Rand) {
 func TestReadsAreFreshUnderPartitions(t *testing.T) {
 	for seed := range int64(4) {
 		synctest.Test(t, func(t *testing.T) {
-			stale, reads, writes := chaos(t, seed, false)
+			stale, reads, writes := runUnderPartitions(t, seed, false)
 			t.Logf("seed %d: %d reads, %d writes", seed, reads, writes)
 			if stale > 0 || reads < 1000 || writes < 500 {
 				t.Errorf("seed %d: %d of %d reads were stale, %d writes", seed, stale, reads, writes)
@@ -335,7 +334,7 @@ func TestReadsAreFreshUnderPartitions(t *testing.T) {
 
 func TestInjectedStaleReadIsFoundUnderPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		stale, reads, writes := chaos(t, 1, true)
+		stale, reads, writes := runUnderPartitions(t, 1, true)
 		t.Logf("%d stale of %d reads, %d writes", stale, reads, writes)
 		if stale == 0 {
 			t.Error("the test did not detect the injected fault")

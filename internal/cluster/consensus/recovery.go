@@ -14,39 +14,37 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Complete reports whether a read may use the state machine without asking a leader. Before the
-// state is complete, this server would report data as missing that other servers have.
+// HasCompleteState reports whether a read can use the state machine without contacting a leader. Until the state is
+// complete, this server would report data as missing that other servers have.
 //
-// The state is complete after it has caught up with the leader once, and remains so while the Node
-// runs. Without a leader, a restored state counts as complete after the heartbeat timeout, because
-// a leader would have sent entries by then. Complete never blocks. Any number of goroutines may
-// call it.
-func (n *Node) Complete() bool {
+// The state is complete once it has caught up with the leader, and remains so while the Node runs. Without a leader, a
+// restored state counts as complete after the heartbeat timeout, because a leader would have sent entries by then.
+// HasCompleteState never blocks and is safe for concurrent use.
+func (n *Node) HasCompleteState() bool {
 	r := n.run.Load()
-	return r != nil && r.recovery.complete(n.leadership.Get())
+	return r != nil && r.recovery.isStateComplete(n.leadership.Get())
 }
 
-// recovery restores the state machine at the start, and records whether it has caught up with the
-// leader.
-type recovery struct {
+// stateRestorer restores the state machine at startup, and records whether it has caught up with the leader.
+type stateRestorer struct {
 	cfg     *Config
 	store   *storage
-	machine *machine
+	machine *fsmWrapper
 
-	// restored describes the state after restore, nil if restore left everything to raft. snapshot
-	// is the one on disk with which restore began.
+	// restored describes the state after restoreState, and is nil if restoreState left everything to raft. snapshot is
+	// the on-disk snapshot that restoreState began with.
 	restored *raft.SnapshotMeta
 	snapshot raft.SnapshotMeta
 	ready    time.Time // when raft was started
 }
 
-// complete implements [Node.Complete].
-func (c *recovery) complete(l Leadership) bool {
+// isStateComplete implements [Node.HasCompleteState].
+func (c *stateRestorer) isStateComplete(l Leadership) bool {
 	return c.machine.complete.Load() || c.restored != nil && l.LeaderID == "" && time.Since(c.ready) > c.cfg.Reloadable.HeartbeatTimeout
 }
 
-// catchUp waits until barrier succeeds for a read, and then marks the state as complete.
-func (c *recovery) catchUp(ctx context.Context, leadership *watchable.Value[Leadership], barrier func(context.Context) (uint64, error)) {
+// waitForCatchUp waits until barrier succeeds for a read, and then marks the state as complete.
+func (c *stateRestorer) waitForCatchUp(ctx context.Context, leadership *watchable.Value[Leadership], barrier func(context.Context) (uint64, error)) {
 	for ctx.Err() == nil {
 		l, changed := leadership.Watch()
 		if l.LeaderID == "" {
@@ -57,22 +55,21 @@ func (c *recovery) catchUp(ctx context.Context, leadership *watchable.Value[Lead
 			continue
 		}
 		if _, err := barrier(ctx); err == nil {
-			c.machine.completed()
+			c.machine.markComplete()
 			return
 		}
 		backoff.Sleep(ctx, 20*time.Millisecond)
 	}
 }
 
-// restore restores the state that this server had when it stopped: it loads the newest snapshot and
-// applies the entries after it that had been applied before. raft alone would apply entries only
-// after a leader has sent the commit index. Its option RestoreCommittedLogs loses the
-// configuration, and blocks if there are more than 128 batches.
+// restoreState restores the state that this server had when it stopped: it loads the newest snapshot and replays the
+// later entries that had been applied before. raft alone would apply entries only after a leader has sent the commit
+// index. Its RestoreCommittedLogs option loses the configuration, and blocks if there are more than 128 batches.
 //
-// It returns the snapshot store for raft, with which raft starts after the last restored entry. If
-// it is unknown how many entries had been applied, restore leaves everything to raft.
-func (c *recovery) restore() (raft.SnapshotStore, error) {
-	if c.store.disk == nil || c.store.disk.Applied() == 0 {
+// It returns the snapshot store that makes raft start after the last restored entry. If the applied index is unknown,
+// restoreState leaves everything to raft.
+func (c *stateRestorer) restoreState() (raft.SnapshotStore, error) {
+	if c.store.disk == nil || c.store.disk.AppliedIndex() == 0 {
 		return c.store.snaps, nil
 	}
 	began := time.Now()
@@ -82,34 +79,34 @@ func (c *recovery) restore() (raft.SnapshotStore, error) {
 		return nil, err
 	}
 	if len(snaps) > 0 {
-		if err := c.load(snaps[0].ID); err != nil {
+		if err := c.loadSnapshot(snaps[0].ID); err != nil {
 			c.cfg.Logger.Warn("could not restore the newest snapshot", logging.KeyError, err)
 			return c.store.snaps, nil // raft tries older snapshots
 		}
 		*to, c.snapshot = *snaps[0], *snaps[0]
 	}
-	if err := c.replay(to, c.store.disk.Applied(), c.cfg.MaxAppendEntries); err != nil {
+	if err := c.replayLog(to, c.store.disk.AppliedIndex(), c.cfg.MaxAppendEntries); err != nil {
 		return nil, fmt.Errorf("apply the log: %w", err)
 	}
-	c.restored, c.machine.noting = to, true
+	c.restored, c.machine.recording = to, true
 	c.cfg.Logger.Info("state restored", logging.KeyIndex, to.Index, "snapshot", c.snapshot.Index, logging.KeyDuration, time.Since(began))
-	s := &startingPoint{SnapshotStore: c.store.snaps}
+	s := &restoredSnapshotStore{SnapshotStore: c.store.snaps}
 	s.first.Store(to)
 	return s, nil
 }
 
-// load replaces the state by a snapshot that openDisk has verified.
-func (c *recovery) load(id string) error {
+// loadSnapshot replaces the state with a snapshot that openDiskStorage has verified.
+func (c *stateRestorer) loadSnapshot(id string) error {
 	frame, err := c.store.files.OpenVerified(id)
 	if err != nil {
 		return err
 	}
-	defer frame.Close() // only read
+	defer frame.Close() // read-only
 	return c.machine.Restore(io.NopCloser(frame))
 }
 
-// replay applies the entries after at up to last, in batches of size entries, and updates at.
-func (c *recovery) replay(at *raft.SnapshotMeta, last uint64, size int) error {
+// replayLog applies the entries after at up to last, in batches of batchSize, and updates at.
+func (c *stateRestorer) replayLog(at *raft.SnapshotMeta, last uint64, batchSize int) error {
 	var batch []*raft.Log
 	for at.Index < last {
 		l := new(raft.Log)
@@ -125,10 +122,10 @@ func (c *recovery) replay(at *raft.SnapshotMeta, last uint64, size int) error {
 			batch = append(batch, l)
 		default: // entries for raft itself
 		}
-		if len(batch) == size || at.Index == last && len(batch) > 0 {
+		if len(batch) == batchSize || at.Index == last && len(batch) > 0 {
 			c.machine.ApplyBatch(batch)
-			if c.machine.unknown != nil {
-				return c.machine.unknown
+			if c.machine.unknownCommandErr != nil {
+				return c.machine.unknownCommandErr
 			}
 			batch = batch[:0]
 		}
@@ -136,15 +133,15 @@ func (c *recovery) replay(at *raft.SnapshotMeta, last uint64, size int) error {
 	return nil
 }
 
-// startingPoint is a SnapshotStore whose first List returns one snapshot, which describes the
+// restoredSnapshotStore is a SnapshotStore whose first List returns one snapshot, which describes the
 // restored state. raft calls List when it starts, and does not open that snapshot.
-type startingPoint struct {
+type restoredSnapshotStore struct {
 	raft.SnapshotStore
 	first atomic.Pointer[raft.SnapshotMeta]
 }
 
 // List implements raft.SnapshotStore.
-func (s *startingPoint) List() ([]*raft.SnapshotMeta, error) {
+func (s *restoredSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	if m := s.first.Swap(nil); m != nil {
 		return []*raft.SnapshotMeta{m}, nil
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 )
 
-// crash copies the files of running servers, as if they were killed, and returns the new directory.
-// It lets running writes finish first: the record of the applied entries is hidden during a flush.
-func crash(t *testing.T, root string) string {
+// copyAsCrashed copies the files of running servers, as if they were killed, and returns the new directory. It lets
+// writes in flight finish first, because the applied index is hidden during an fsync.
+func copyAsCrashed(t *testing.T, root string) string {
 	t.Helper()
 	synctest.Wait()
 	to := t.TempDir()
@@ -24,11 +24,11 @@ func crash(t *testing.T, root string) string {
 	return to
 }
 
-// alone starts one server of a cluster without the others.
-func alone(t *testing.T, id, root string) (*cluster, *server) {
+// startWithoutPeers starts one server of a cluster without the others.
+func startWithoutPeers(t *testing.T, id, root string) (*cluster, *server) {
 	t.Helper()
 	c := newCluster(t)
-	return c, c.start(id, onDisk(root))
+	return c, c.startServer(id, onDisk(root))
 }
 
 func TestStateIsRestoredBeforeThereIsALeader(t *testing.T) {
@@ -45,37 +45,37 @@ func TestStateIsRestoredBeforeThereIsALeader(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				root := t.TempDir()
 				small := func(c *consensus.Config) { c.MaxAppendEntries = 4 }
-				all := three(t, onDisk(root), small)
+				all := newThreeServerCluster(t, onDisk(root), small)
 				for i := range c.entries {
-					all.leader().apply(t, fmt.Sprint(i))
+					all.waitForLeader().mustApply(t, fmt.Sprint(i))
 				}
 				if c.snapshot {
 					if err := all.servers["s3"].Snapshot(t.Context()); err != nil {
 						t.Fatal(err)
 					}
 				}
-				all.leader().apply(t, "last")
-				want := all.leader().machine.Commands()
+				all.waitForLeader().mustApply(t, "last")
+				want := all.waitForLeader().machine.Commands()
 				time.Sleep(time.Second) // until the followers have the commit index
-				left := crash(t, root)
+				left := copyAsCrashed(t, root)
 				all.stopAll()
 
 				one := newCluster(t)
-				s := one.start("s3", onDisk(left), small)
+				s := one.startServer("s3", onDisk(left), small)
 				if got := s.machine.Commands(); !slices.Equal(got, want) {
 					t.Errorf("restored %d commands, want %d", len(got), len(want))
 				}
-				if s.Complete() {
+				if s.HasCompleteState() {
 					t.Error("complete before a leader could have sent anything")
 				}
-				mustHave(t, s, "s1+ s2+ s3+")
+				assertConfiguration(t, s, "s1+ s2+ s3+")
 				time.Sleep(2 * time.Second)
-				if !s.Complete() {
+				if !s.HasCompleteState() {
 					t.Error("not complete without a leader")
 				}
-				one.start("s1", onDisk(left), small)
-				one.leader().apply(t, "after")
-				s.mustSee(t, append(want, "after")...)
+				one.startServer("s1", onDisk(left), small)
+				one.waitForLeader().mustApply(t, "after")
+				s.assertCommands(t, append(want, "after")...)
 				if err := s.Snapshot(t.Context()); err != nil {
 					t.Error(err)
 				}
@@ -89,24 +89,24 @@ func TestStateIsRestoredBeforeThereIsALeader(t *testing.T) {
 func TestOnlyCommittedEntriesAreRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		c := three(t, onDisk(root))
-		l := c.leader()
-		l.apply(t, "kept")
+		c := newThreeServerCluster(t, onDisk(root))
+		l := c.waitForLeader()
+		l.mustApply(t, "kept")
 		time.Sleep(time.Second) // until the leader has marked its state as complete
 		c.net.Isolate(l.id, true)
 		if _, _, err := l.Apply(t.Context(), []byte("cut off")); err == nil {
 			t.Fatal("a leader without followers committed an entry")
 		}
-		left := crash(t, root)
-		c.leader(l.id).apply(t, "instead")
+		left := copyAsCrashed(t, root)
+		c.waitForLeader(l.id).mustApply(t, "instead")
 		time.Sleep(time.Second)
 		c.stopAll()
 
-		one, s := alone(t, l.id, left)
+		one, s := startWithoutPeers(t, l.id, left)
 		defer one.stopAll()
 		time.Sleep(2 * time.Second)
-		if got := s.machine.Commands(); !slices.Equal(got, []string{"kept"}) || !s.Complete() {
-			t.Errorf("restored %q, complete: %t; want what was committed", got, s.Complete())
+		if got := s.machine.Commands(); !slices.Equal(got, []string{"kept"}) || !s.HasCompleteState() {
+			t.Errorf("restored %q, complete: %t; want what was committed", got, s.HasCompleteState())
 		}
 	})
 }
@@ -114,29 +114,29 @@ func TestOnlyCommittedEntriesAreRestored(t *testing.T) {
 func TestAServerThatNeverCaughtUpIsNotComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		c := three(t, onDisk(root))
+		c := newThreeServerCluster(t, onDisk(root))
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		for i := range 100 {
-			l.apply(t, fmt.Sprint(i))
+			l.mustApply(t, fmt.Sprint(i))
 		}
-		// s4 gets entries, but cannot ask the leader for the commit index.
-		c.start("s4", onDisk(root), func(c *consensus.Config) { c.Peers = nil })
-		if c.servers["s4"].Complete() {
+		// s4 gets entries, but cannot request the commit index from the leader.
+		c.startServer("s4", onDisk(root), func(c *consensus.Config) { c.Peers = nil })
+		if c.servers["s4"].HasCompleteState() {
 			t.Error("an empty server is complete")
 		}
 		if err := l.AddNonvoter(t.Context(), "s4", "s4"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
-		if s := c.servers["s4"]; s.Complete() || len(s.machine.Commands()) != 100 {
-			t.Errorf("complete: %t, with %d commands", s.Complete(), len(s.machine.Commands()))
+		if s := c.servers["s4"]; s.HasCompleteState() || len(s.machine.Commands()) != 100 {
+			t.Errorf("complete: %t, with %d commands", s.HasCompleteState(), len(s.machine.Commands()))
 		}
-		left := crash(t, root)
+		left := copyAsCrashed(t, root)
 
-		one, s := alone(t, "s4", left)
+		one, s := startWithoutPeers(t, "s4", left)
 		time.Sleep(10 * time.Second)
-		if s.Complete() {
+		if s.HasCompleteState() {
 			t.Error("a restart made it complete")
 		}
 		one.stopAll()
@@ -144,25 +144,25 @@ func TestAServerThatNeverCaughtUpIsNotComplete(t *testing.T) {
 		if err := c.servers["s4"].stop(); err != nil {
 			t.Fatal(err)
 		}
-		s = c.start("s4", onDisk(root))
+		s = c.startServer("s4", onDisk(root))
 		time.Sleep(time.Second)
-		if !s.Complete() {
+		if !s.HasCompleteState() {
 			t.Error("not complete after it caught up")
 		}
 	})
 }
 
-// After a power cut, the mark may have an older applied index than readers had seen. The state must
-// then not count as complete.
+// After a power failure, the mark may have an older applied index than readers had seen. The state must then not count
+// as complete.
 func TestStateAfterAPowerCutIsNotComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		c := three(t, onDisk(root))
-		time.Sleep(1500 * time.Millisecond) // the mark is flushed once a second
-		flushed := crash(t, root)
-		c.leader().apply(t, "in the last second")
+		c := newThreeServerCluster(t, onDisk(root))
+		time.Sleep(1500 * time.Millisecond) // the mark is fsynced once a second
+		flushed := copyAsCrashed(t, root)
+		c.waitForLeader().mustApply(t, "in the last second")
 		time.Sleep(100 * time.Millisecond)
-		left := crash(t, root)
+		left := copyAsCrashed(t, root)
 		c.stopAll()
 		const mark = "s3/raft/mark"
 		old, err := os.ReadFile(filepath.Join(flushed, mark))
@@ -173,10 +173,10 @@ func TestStateAfterAPowerCutIsNotComplete(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		one, s := alone(t, "s3", left)
+		one, s := startWithoutPeers(t, "s3", left)
 		defer one.stopAll()
 		time.Sleep(10 * time.Second)
-		if s.Complete() {
+		if s.HasCompleteState() {
 			t.Errorf("complete with %q", s.machine.Commands())
 		}
 	})

@@ -10,13 +10,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// unreachable is a transport whose first calls fail.
-type unreachable struct {
+// flakyTransport is a transport whose first calls fail.
+type flakyTransport struct {
 	Transport
 	left, calls int
 }
 
-func (u *unreachable) AppendEntries(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error {
+func (u *flakyTransport) AppendEntries(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error {
 	u.calls++
 	if u.left--; u.left >= 0 {
 		return errors.New("connection refused")
@@ -24,7 +24,7 @@ func (u *unreachable) AppendEntries(raft.ServerID, raft.ServerAddress, *raft.App
 	return nil
 }
 
-func TestEntriesAreRetriedUntilTheFollowerAnswers(t *testing.T) {
+func TestEntriesAreRetriedUntilTheFollowerResponds(t *testing.T) {
 	entries := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, PrevLogTerm: 3, LeaderCommitIndex: 7}
 	for _, c := range []struct {
 		name      string
@@ -43,9 +43,9 @@ func TestEntriesAreRetriedUntilTheFollowerAnswers(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
-				u := &unreachable{left: c.failures}
-				g := newGate(u, nil, func() bool { return false }, slog.New(slog.DiscardHandler))
-				g.wanted = func(term uint64, id raft.ServerID, at raft.ServerAddress) bool {
+				u := &flakyTransport{left: c.failures}
+				g := newGuardedTransport(u, nil, func() bool { return false }, slog.New(slog.DiscardHandler))
+				g.shouldRetry = func(term uint64, id raft.ServerID, at raft.ServerAddress) bool {
 					return term == 3 && id == "b" && at == "b:8300" && time.Since(began) < c.wantedFor
 				}
 				err := g.AppendEntries("b", "b:8300", c.req, new(raft.AppendEntriesResponse))

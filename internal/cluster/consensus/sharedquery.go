@@ -7,17 +7,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// sharedQuery answers many callers with one query. Only one query runs at a time. Callers that
-// arrive meanwhile share the next one, so each caller gets the result of a query that began after
-// its call.
+// sharedQuery serves many callers with one query. Only one query runs at a time. Callers that arrive meanwhile share
+// the next one, so each caller gets the result of a query that began after its call.
 type sharedQuery[T any] struct {
-	wake chan struct{} // size one
+	wake chan struct{} // buffer of one
 
 	mu   sync.Mutex
-	next *round[T] // the next query; nil while no caller waits for one
+	next *queryRound[T] // the next query; nil while no caller waits for one
 }
 
-type round[T any] struct {
+type queryRound[T any] struct {
 	done  chan struct{} // closed when value and err are set
 	value T
 	err   error
@@ -25,12 +24,12 @@ type round[T any] struct {
 
 func newSharedQuery[T any]() *sharedQuery[T] { return &sharedQuery[T]{wake: make(chan struct{}, 1)} }
 
-// join waits for the result of a query that has not begun yet.
-func (s *sharedQuery[T]) join(ctx context.Context, stopped <-chan struct{}) (T, error) {
+// awaitNextResult waits for the result of a query that has not begun yet.
+func (s *sharedQuery[T]) awaitNextResult(ctx context.Context, stopped <-chan struct{}) (T, error) {
 	s.mu.Lock()
 	if s.next == nil {
-		s.next = &round[T]{done: make(chan struct{})}
-		wake(s.wake)
+		s.next = &queryRound[T]{done: make(chan struct{})}
+		trySignal(s.wake)
 	}
 	r := s.next
 	s.mu.Unlock()
@@ -45,8 +44,8 @@ func (s *sharedQuery[T]) join(ctx context.Context, stopped <-chan struct{}) (T, 
 	}
 }
 
-// run executes the queries with ask, one after the other, until ctx ends.
-func (s *sharedQuery[T]) run(ctx context.Context, ask func(context.Context) (T, error)) {
+// run calls query for one round at a time until ctx is done.
+func (s *sharedQuery[T]) run(ctx context.Context, query func(context.Context) (T, error)) {
 	for {
 		select {
 		case <-s.wake:
@@ -57,7 +56,7 @@ func (s *sharedQuery[T]) run(ctx context.Context, ask func(context.Context) (T, 
 		r := s.next
 		s.next = nil
 		s.mu.Unlock()
-		r.value, r.err = ask(ctx)
+		r.value, r.err = query(ctx)
 		close(r.done)
 	}
 }

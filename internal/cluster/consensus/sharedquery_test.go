@@ -12,11 +12,11 @@ import (
 func TestCallersShareOnlyLaterQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharedQuery[int]()
-		asked, answer := 0, make(chan struct{})
+		requested, release := 0, make(chan struct{})
 		go s.run(t.Context(), func(ctx context.Context) (int, error) {
-			asked++
-			n := asked
-			<-answer
+			requested++
+			n := requested
+			<-release
 			return n, nil
 		})
 		got := make([]int, 3)
@@ -24,7 +24,7 @@ func TestCallersShareOnlyLaterQueries(t *testing.T) {
 		join := func(caller int) {
 			wg.Go(func() {
 				var err error
-				if got[caller], err = s.join(t.Context(), nil); err != nil {
+				if got[caller], err = s.awaitNextResult(t.Context(), nil); err != nil {
 					t.Error(err)
 				}
 			})
@@ -33,7 +33,7 @@ func TestCallersShareOnlyLaterQueries(t *testing.T) {
 		join(0) // the first query is running
 		join(1)
 		join(2)
-		close(answer)
+		close(release)
 		wg.Wait()
 		if want := []int{1, 2, 2}; !slices.Equal(got, want) {
 			t.Errorf("the callers got the results of queries %v, want %v", got, want)

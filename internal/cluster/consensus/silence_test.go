@@ -18,8 +18,8 @@ import (
 
 var silences = flag.Int("silences", 100, "how often TestSilentLeaderIsReplaced silences the leader of each cluster")
 
-// silenceTime is the time in which a silent leader must be replaced.
-const silenceTime = 1200 * time.Millisecond
+// failoverDeadline is the time in which a silent leader must be replaced.
+const failoverDeadline = 1200 * time.Millisecond
 
 // TestSilentLeaderIsReplaced silences leader after leader at random times during writes.
 func TestSilentLeaderIsReplaced(t *testing.T) {
@@ -44,7 +44,7 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 				cl.watchLeaders(ctx, &watchers)
 				var worst time.Duration
 				for n := range *silences {
-					worst = max(worst, cl.silence(n, c.loss))
+					worst = max(worst, cl.silenceLeader(n, c.loss))
 				}
 				t.Logf("%d leaders were replaced, after %s at most", *silences, worst)
 			})
@@ -58,22 +58,22 @@ type loss struct {
 	follower bool // another server
 }
 
-// silence silences the leader, returns the time until another server accepts a write, and checks that the old leader
-// and other cut servers return without an election.
-func (c *cluster) silence(n int, also loss) time.Duration {
+// silenceLeader isolates the leader, returns the time until another server accepts a write, and checks that the old
+// leader and other partitioned servers rejoin without an election.
+func (c *cluster) silenceLeader(n int, also loss) time.Duration {
 	c.t.Helper()
-	old := c.leader()
+	old := c.waitForLeader()
 	time.Sleep(rand.N(time.Second))
 	writes, stop := context.WithCancel(c.t.Context())
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		for writes.Err() == nil {
-			_, _, _ = old.Apply(writes, []byte("!")) // refused, so that the state machine does not store it
+			_, _, _ = old.Apply(writes, []byte("!")) // rejected, so that the state machine does not store it
 			time.Sleep(5 * time.Millisecond)
 		}
 	})
 	time.Sleep(20 * time.Millisecond)
-	f := c.others(old)[rand.IntN(len(c.servers)-1)]
+	f := c.otherServers(old)[rand.IntN(len(c.servers)-1)]
 	if also.entries {
 		c.net.Cut(old.id, f.id)
 		time.Sleep(rand.N(200 * time.Millisecond))
@@ -85,11 +85,11 @@ func (c *cluster) silence(n int, also loss) time.Duration {
 	start := time.Now()
 	stop()
 	writer.Wait()
-	next := c.leader(old.id)
-	next.apply(c.t, "x")
+	next := c.waitForLeader(old.id)
+	next.mustApply(c.t, "x")
 	took := time.Since(start)
-	if took > silenceTime {
-		c.t.Errorf("silence %d: a write was accepted after %s, want at most %s", n, took, silenceTime)
+	if took > failoverDeadline {
+		c.t.Errorf("silence %d: a write was accepted after %s, want at most %s", n, took, failoverDeadline)
 	}
 	term := next.Leadership().Get().Term
 	c.net.Isolate(old.id, false)
@@ -126,8 +126,8 @@ func (c *cluster) watchLeaders(ctx context.Context, watchers *sync.WaitGroup) {
 	}
 }
 
-// mustKeep fails the test unless leader has led since the given term began.
-func (c *cluster) mustKeep(leader *server, term uint64) {
+// assertLeaderUnchanged fails the test unless leader has led since the given term began.
+func (c *cluster) assertLeaderUnchanged(leader *server, term uint64) {
 	c.t.Helper()
 	for _, s := range c.servers {
 		if l := s.Leadership().Get(); l.Term != term {
@@ -142,9 +142,9 @@ func (c *cluster) mustKeep(leader *server, term uint64) {
 // A leader that is silent for half a second remains the leader.
 func TestShortSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		term := l.Leadership().Get().Term
 		for range 50 {
 			time.Sleep(rand.N(time.Second))
@@ -153,25 +153,25 @@ func TestShortSilence(t *testing.T) {
 			c.net.Isolate(l.id, false)
 			time.Sleep(time.Second)
 		}
-		c.mustKeep(l, term)
+		c.assertLeaderUnchanged(l, term)
 	})
 }
 
 // A follower that cannot reach the leader does not replace it while the other one can.
 func TestOneFollowerWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		term := l.Leadership().Get().Term
-		f := c.others(l)[0]
+		f := c.otherServers(l)[0]
 		c.net.Cut(l.id, f.id)
 		c.net.Cut(f.id, l.id)
 		time.Sleep(time.Minute)
-		c.mustKeep(l, term)
+		c.assertLeaderUnchanged(l, term)
 		c.net.Isolate(f.id, false)
 		time.Sleep(time.Minute)
-		c.mustKeep(l, term)
+		c.assertLeaderUnchanged(l, term)
 	})
 }
 
@@ -190,37 +190,37 @@ func (slowTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (r
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// A leader whose heartbeats are late remains the leader if it answers other calls. raft's own timers need a silence
-// of a second.
+// A leader whose heartbeats are late remains the leader if it responds to other RPCs. raft's own timers need a full
+// second of silence.
 func TestSlowLeaderIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var until atomic.Int64
-		c := three(t, func(cfg *consensus.Config) { cfg.Transport = slowTransport{cfg.Transport, &until} })
+		c := newThreeServerCluster(t, func(cfg *consensus.Config) { cfg.Transport = slowTransport{cfg.Transport, &until} })
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		time.Sleep(time.Second)
 		term := l.Leadership().Get().Term
 		for range 50 {
 			until.Store(time.Now().Add(790 * time.Millisecond).UnixNano())
 			time.Sleep(time.Second + rand.N(200*time.Millisecond))
 		}
-		c.mustKeep(l, term)
+		c.assertLeaderUnchanged(l, term)
 	})
 }
 
 // A higher raft multiplier keeps its meaning: the leader of such a cluster may be silent for longer.
-func TestSilenceFollowsTheHeartbeatTimeout(t *testing.T) {
+func TestSilenceScalesWithHeartbeatTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t, func(cfg *consensus.Config) {
+		c := newThreeServerCluster(t, func(cfg *consensus.Config) {
 			cfg.Reloadable.HeartbeatTimeout, cfg.Reloadable.ElectionTimeout = 5*time.Second, 5*time.Second
 		})
 		defer c.stopAll()
-		l := c.leader()
+		l := c.waitForLeader()
 		time.Sleep(2 * time.Second)
 		start := time.Now()
 		c.net.Isolate(l.id, true)
-		c.leader(l.id)
-		if took := time.Since(start); took < 3*time.Second || took > 5*silenceTime {
+		c.waitForLeader(l.id)
+		if took := time.Since(start); took < 3*time.Second || took > 5*failoverDeadline {
 			t.Errorf("a silent leader was replaced after %s, want five times the usual time", took)
 		}
 		fmt.Fprintln(t.Output(), time.Since(start))

@@ -16,24 +16,24 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// disk is a log store whose appends can block or fail.
-type disk struct {
+// faultyLogStore is a log store whose appends can block or fail.
+type faultyLogStore struct {
 	raft.LogStore
 
-	mu    sync.Mutex
-	held  chan struct{}
-	err   error
-	short bool // there is space only for small entries
+	mu         sync.Mutex
+	held       chan struct{}
+	err        error
+	lowOnSpace bool // there is space only for small entries
 
-	crowded bool
+	needsCompaction bool
 }
 
-func (d *disk) IsMonotonic() bool { return true }
+func (d *faultyLogStore) IsMonotonic() bool { return true }
 
-func (d *disk) StoreLogs(logs []*raft.Log) error {
+func (d *faultyLogStore) StoreLogs(logs []*raft.Log) error {
 	d.mu.Lock()
 	held, err := d.held, d.err
-	if err == nil && d.short && len(logs[0].Data) > 1000 {
+	if err == nil && d.lowOnSpace && len(logs[0].Data) > 1000 {
 		err = syscall.ENOSPC
 	}
 	d.mu.Unlock()
@@ -46,7 +46,7 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 	return d.LogStore.StoreLogs(logs)
 }
 
-func (d *disk) hold() (release func()) {
+func (d *faultyLogStore) blockAppends() (release func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	held := make(chan struct{})
@@ -59,36 +59,36 @@ func (d *disk) hold() (release func()) {
 	}
 }
 
-func (d *disk) fail(err error) {
+func (d *faultyLogStore) failAppends(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.err = err
 }
 
-func onDisks(c *cluster) map[string]*disk {
-	disks := map[string]*disk{}
+func useFaultyLogStores(c *cluster) map[string]*faultyLogStore {
+	disks := map[string]*faultyLogStore{}
 	c.prepare = func(s *server) {
-		d := &disk{}
+		d := &faultyLogStore{}
 		disks[s.id] = d
 		s.WrapLogs(func(l raft.LogStore) raft.LogStore { d.LogStore = l; return d })
 	}
 	return disks
 }
 
-func threeOnDisks(t *testing.T) (*cluster, map[string]*disk) {
+func newFaultyDiskCluster(t *testing.T) (*cluster, map[string]*faultyLogStore) {
 	c := newCluster(t)
-	disks := onDisks(c)
-	bootstrap3(t, c)
+	disks := useFaultyLogStores(c)
+	bootstrapThree(t, c)
 	return c, disks
 }
 
 func TestStalledLeaderIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, disks := threeOnDisks(t)
+		c, disks := newFaultyDiskCluster(t)
 		defer c.stopAll()
-		old := c.leader()
-		old.apply(t, "before")
-		release := disks[old.id].hold()
+		old := c.waitForLeader()
+		old.mustApply(t, "before")
+		release := disks[old.id].blockAppends()
 		start := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -101,11 +101,11 @@ func TestStalledLeaderIsReplaced(t *testing.T) {
 		if !old.Leadership().Get().IsLeader {
 			t.Error("a pause within the limit cost the leadership")
 		}
-		next := c.leader(old.id)
+		next := c.waitForLeader(old.id)
 		if took := time.Since(start); took > 10*time.Second {
 			t.Errorf("a stalled leader was replaced after %s", took)
 		}
-		next.apply(t, "after")
+		next.mustApply(t, "after")
 		time.Sleep(2 * time.Second)
 		if l := old.Leadership().Get(); l.IsLeader {
 			t.Errorf("leadership on the stalled server: %+v", l)
@@ -115,7 +115,7 @@ func TestStalledLeaderIsReplaced(t *testing.T) {
 			t.Errorf("the held write ended with %v", err)
 		}
 		for _, s := range c.servers {
-			s.mustSee(t, "before", "after")
+			s.assertCommands(t, "before", "after")
 		}
 	})
 }
@@ -125,16 +125,16 @@ func TestStallIsNoticedDuringASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.stopAll()
-		disks := onDisks(c)
-		c.bootstrap(1, func(c *consensus.Config) { c.Machine = slowMachine{c.Machine} })
-		s := c.leader()
-		time.Sleep(time.Second) // until the start is complete: fake time stands still while it waits for a slow batch
+		disks := useFaultyLogStores(c)
+		c.bootstrap(1, func(c *consensus.Config) { c.Machine = slowFSM{c.Machine} })
+		s := c.waitForLeader()
+		time.Sleep(time.Second) // until startup is complete: fake time stands still while it waits for a slow batch
 		for range 60 {          // a snapshot is due at the next check
-			s.apply(t, "x")
+			s.mustApply(t, "x")
 		}
 		var writing sync.WaitGroup
 		defer writing.Wait()
-		defer disks[s.id].hold()()
+		defer disks[s.id].blockAppends()()
 		writing.Go(func() { _, _, _ = s.Apply(t.Context(), []byte("held")) })
 		time.Sleep(10 * time.Second)
 		if l := s.Leadership().Get(); l.IsLeader {
@@ -145,33 +145,33 @@ func TestStallIsNoticedDuringASnapshot(t *testing.T) {
 
 func TestStalledFollowerCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, disks := threeOnDisks(t)
+		c, disks := newFaultyDiskCluster(t)
 		defer c.stopAll()
-		l := c.leader()
-		l.apply(t, "0")
-		f := c.others(l)[0]
-		release := disks[f.id].hold()
+		l := c.waitForLeader()
+		l.mustApply(t, "0")
+		f := c.otherServers(l)[0]
+		release := disks[f.id].blockAppends()
 		for i := range 60 {
-			l.apply(t, fmt.Sprint(i+1))
+			l.mustApply(t, fmt.Sprint(i+1))
 			time.Sleep(time.Second)
 		}
-		if now := c.leader(); now != l {
+		if now := c.waitForLeader(); now != l {
 			t.Errorf("%s became leader because of a stalled follower", now.id)
 		}
 		release()
 		start := time.Now()
-		f.mustSee(t, l.machine.Commands()...)
+		f.assertCommands(t, l.machine.Commands()...)
 		if took := time.Since(start); took > 30*time.Second {
 			t.Errorf("caught up after %s", took)
 		}
 	})
 }
 
-func TestFailingDiskEndsTheNode(t *testing.T) {
+func TestFailingDiskStopsTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, disks := threeOnDisks(t)
-		l := c.leader()
-		disks[l.id].fail(syscall.EIO)
+		c, disks := newFaultyDiskCluster(t)
+		l := c.waitForLeader()
+		disks[l.id].failAppends(syscall.EIO)
 		if _, _, err := l.Apply(t.Context(), []byte("x")); !failure.Is(err, failure.OutcomeUnknown) {
 			t.Errorf("Apply = %v", err)
 		}
@@ -179,7 +179,7 @@ func TestFailingDiskEndsTheNode(t *testing.T) {
 			t.Errorf("Run ended with %v", err)
 		}
 		delete(c.servers, l.id)
-		c.leader().apply(t, "y")
+		c.waitForLeader().mustApply(t, "y")
 		c.stopAll()
 	})
 }

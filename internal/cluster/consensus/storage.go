@@ -19,8 +19,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Limits for a log in memory. It is much shorter than one on disk, because it uses memory and only
-// has to serve followers that were down for a short time.
+// Limits for an in-memory log. It is much shorter than an on-disk one, because it costs memory and only has to serve
+// followers that were down briefly.
 const (
 	memoryTrailing = 512
 	memoryEntries  = 16384
@@ -33,48 +33,48 @@ type storage struct {
 	stable raft.StableStore
 	snaps  raft.SnapshotStore
 
-	disk      *raftlog.Disk   // nil in memory
-	files     *snapshot.Store // snaps on disk; nil in memory
-	memory    *raftlog.Memory // nil on disk
-	probation *probation      // nil when this server may vote
-	log       *slog.Logger
-	again     chan struct{} // size one: a snapshot was damaged, take another
-	noRoom    atomic.Bool   // the disk had no space for a snapshot, and no entry was appended since
+	disk            *raftlog.Disk   // nil in memory
+	files           *snapshot.Store // snaps on disk; nil in memory
+	memory          *raftlog.Memory // nil on disk
+	probation       *probation      // nil when this server is allowed to vote
+	log             *slog.Logger
+	retakeSnapshot  chan struct{} // buffer of one: a snapshot was corrupt, take another
+	snapshotNoSpace atomic.Bool   // the disk had no space for a snapshot, and no entry was appended since
 }
 
 func openStorage(c *Config, log *slog.Logger) (*storage, error) {
 	if c.Dir == "" {
 		m := &raftlog.Memory{}
-		return &storage{log: log, logs: m, stable: m, snaps: snapshot.NewMemory(), memory: m, again: make(chan struct{}, 1)}, nil
+		return &storage{log: log, logs: m, stable: m, snaps: snapshot.NewMemory(), memory: m, retakeSnapshot: make(chan struct{}, 1)}, nil
 	}
 	if err := finishQuarantine(c.Dir); err != nil {
 		return nil, err
 	}
-	s, err := openDisk(c, log)
+	s, err := openDiskStorage(c, log)
 	var d *durable.Damage
 	if !errors.As(err, &d) {
 		return s, err
 	}
-	if c.OnDamage == Refuse {
+	if c.OnCorruption == FailStart {
 		return nil, fmt.Errorf("%w; this server has no others to copy from and does not start: "+
 			"restore the directory from a backup, or move %s away to start empty", err, c.Dir)
 	}
-	aside, err := quarantine(c.Dir, d, c.Keep)
+	archived, err := quarantineCorruptDir(c.Dir, d, c.PreserveFiles)
 	if err != nil {
 		return nil, err
 	}
 	log.Error("stored raft state is damaged; starting empty, without a vote until caught up with the leader",
-		logging.KeyError, d, "set_aside_as", aside)
-	return openDisk(c, log)
+		logging.KeyError, d, "set_aside_as", archived)
+	return openDiskStorage(c, log)
 }
 
-// openDisk opens and verifies the stores, before raft uses them.
-func openDisk(c *Config, log *slog.Logger) (_ *storage, err error) {
+// openDiskStorage opens and verifies the stores, before raft uses them.
+func openDiskStorage(c *Config, log *slog.Logger) (_ *storage, err error) {
 	start := time.Now()
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	s := &storage{log: log, again: make(chan struct{}, 1)}
+	s := &storage{log: log, retakeSnapshot: make(chan struct{}, 1)}
 	if s.probation, err = loadProbation(c.Dir); err != nil {
 		return nil, err
 	}
@@ -88,23 +88,23 @@ func openDisk(c *Config, log *slog.Logger) (_ *storage, err error) {
 		}
 	}()
 	snaps, err := snapshot.Open(snapshot.Config{
-		Dir: c.Dir, Retain: c.RetainSnapshots, Logger: log, Stored: s.disk.NoteSnapshot,
-		Full: func() { s.noRoom.Store(true) },
-		Damaged: func(d *durable.Damage) {
+		Dir: c.Dir, Retain: c.RetainSnapshots, Logger: log, OnStored: s.disk.RecordSnapshot,
+		OnDiskFull: func() { s.snapshotNoSpace.Store(true) },
+		OnCorrupt: func(d *durable.Damage) {
 			log.Error("moved a damaged snapshot away", logging.KeyError, d)
-			wake(s.again)
+			trySignal(s.retakeSnapshot)
 		},
 	})
 	if err != nil {
 		return nil, err
 	}
-	var newest raftlog.Point
+	var newest raftlog.EntryID
 	meta, err := snaps.Verify()
 	if err != nil {
 		return nil, err
 	}
 	if meta != nil {
-		newest = raftlog.Point{Index: meta.Index, Term: meta.Term}
+		newest = raftlog.EntryID{Index: meta.Index, Term: meta.Term}
 	}
 	report, err := s.disk.Check(newest)
 	if err != nil {
@@ -126,7 +126,7 @@ func (s *storage) close() error {
 	return s.disk.Close()
 }
 
-// syncMark flushes the mark of a log on disk.
+// syncMark fsyncs the mark of an on-disk log.
 func (s *storage) syncMark() {
 	if s.disk == nil {
 		return
@@ -136,19 +136,19 @@ func (s *storage) syncMark() {
 	}
 }
 
-// noteApplied records on disk that entries up to index are about to be applied.
-func (s *storage) noteApplied(index uint64) {
+// recordApplied records on disk that entries up to index are about to be applied.
+func (s *storage) recordApplied(index uint64) {
 	if s.disk == nil {
 		return
 	}
-	if err := s.disk.NoteApplied(index); err != nil {
+	if err := s.disk.RecordApplied(index); err != nil {
 		s.log.Warn("could not record the progress of the state", logging.KeyIndex, index, logging.KeyError, err)
 	}
 }
 
-// wantsSnapshot reports whether a log in memory needs a snapshot: because the log has grown too
-// large, or because another server was added and there is no snapshot for it.
-func (s *storage) wantsSnapshot(r *raft.Raft) bool {
+// memoryLogNeedsSnapshot reports whether an in-memory log has grown too large, or another server was added and there is
+// no snapshot for it.
+func (s *storage) memoryLogNeedsSnapshot(r *raft.Raft) bool {
 	if s.memory == nil {
 		return false
 	}
@@ -162,16 +162,16 @@ func (s *storage) wantsSnapshot(r *raft.Raft) bool {
 	return err == nil && len(kept) == 0
 }
 
-// wake sends to ch, a channel of size one, unless it is full.
-func wake(ch chan<- struct{}) {
+// trySignal does a non-blocking send on ch, which has a buffer of one.
+func trySignal(ch chan<- struct{}) {
 	select {
 	case ch <- struct{}{}:
 	default:
 	}
 }
 
-// probation is the condition under which a server that has lost its state may vote again. It is
-// stored in a file, so that a restart does not end it.
+// probation is the condition under which a server that has lost its state is allowed to vote again. It is stored in a
+// file so that it survives a restart.
 type probation struct {
 	Index  uint64 // the log had entries up to this index, or more
 	Term   uint64 // the server may have voted in terms up to this one
@@ -192,26 +192,25 @@ func loadProbation(dir string) (*probation, error) {
 		err = json.Unmarshal(b, p)
 	}
 	if err != nil {
-		// This is not a Damage, because a new quarantine would lose the Index and Term in this
-		// file.
+		// This is not reported as corruption, because a new quarantine would lose the Index and Term in this file.
 		return nil, fmt.Errorf("cannot determine when this server may vote again: %s; "+
 			"remove the server from the cluster, move %s away, and restart it to join again", err, dir)
 	}
 	return p, nil
 }
 
-// end ends the probation by deleting its file.
-func (p *probation) end() error {
+// removeFile ends the probation.
+func (p *probation) removeFile() error {
 	if err := os.Remove(p.path); err != nil {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(p.path))
 }
 
-// quarantine renames the damaged directory and replaces it by an empty one with a probation. It
-// returns the new name of the damaged directory.
-func quarantine(dir string, d *durable.Damage, keep func(dir string) error) (string, error) {
-	m := raftlog.Salvage(dir)
+// quarantineCorruptDir renames the corrupt directory and replaces it with an empty one that contains a probation. It
+// returns the corrupt directory's new name.
+func quarantineCorruptDir(dir string, d *durable.Damage, preserveFiles func(dir string) error) (string, error) {
+	m := raftlog.SalvageMark(dir)
 	p := probation{Index: m.Index(), Term: max(m.Term, m.LogTerm, m.SnapTerm), Reason: d.Error()}
 	if old, err := loadProbation(dir); err != nil {
 		return "", err
@@ -229,40 +228,39 @@ func quarantine(dir string, d *durable.Damage, keep func(dir string) error) (str
 	if err := durable.Write(filepath.Join(next, probationName), b); err != nil {
 		return "", err
 	}
-	if keep != nil {
-		if err := keep(next); err != nil {
+	if preserveFiles != nil {
+		if err := preserveFiles(next); err != nil {
 			return "", err
 		}
 	}
-	aside, err := SetAside(dir, "damaged")
+	archived, err := ArchiveDir(dir, "damaged")
 	if err != nil {
 		return "", err
 	}
-	return aside, finishQuarantine(dir)
+	return archived, finishQuarantine(dir)
 }
 
-// SetAside renames dir, the directory of a Node that does not run, to dir.<why>-<time>, and returns
-// the new name.
-func SetAside(dir, why string) (string, error) {
-	aside, err := freeName(dir + "." + why + "-" + time.Now().UTC().Format("20060102T150405Z"))
+// ArchiveDir renames dir, the directory of a stopped Node, to dir.<reason>-<time>, and returns the new name.
+func ArchiveDir(dir, reason string) (string, error) {
+	archived, err := unusedPath(dir + "." + reason + "-" + time.Now().UTC().Format("20060102T150405Z"))
 	if err != nil {
 		return "", err
 	}
-	if err := os.Rename(dir, aside); err != nil {
+	if err := os.Rename(dir, archived); err != nil {
 		return "", fmt.Errorf("move the raft directory away: %w", err)
 	}
-	return aside, nil
+	return archived, nil
 }
 
-// finishQuarantine renames the prepared directory to dir after the damaged one was renamed. It also
-// completes a quarantine that a crash interrupted.
+// finishQuarantine renames the prepared directory to dir after the corrupt one was renamed. It also completes a
+// quarantine that a crash interrupted.
 func finishQuarantine(dir string) error {
 	next := dir + ".new"
 	if _, err := os.Stat(next); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if _, err := os.Stat(dir); err == nil {
-		return os.RemoveAll(next) // crash before the damaged directory was renamed: its damage is found again
+		return os.RemoveAll(next) // crashed before the corrupt directory was renamed: the corruption is detected again
 	}
 	if err := os.Rename(next, dir); err != nil {
 		return err
@@ -270,7 +268,7 @@ func finishQuarantine(dir string) error {
 	return durable.SyncDir(filepath.Dir(dir))
 }
 
-func freeName(name string) (string, error) {
+func unusedPath(name string) (string, error) {
 	try := name
 	for n := 2; ; n++ {
 		_, err := os.Lstat(try)

@@ -6,16 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// truncationGuard is a log store that stops the Node before it deletes committed entries that no
-// snapshot covers. In one cluster, Raft never deletes such entries. If it does, the leader belongs
-// to another cluster or has an old copy of the data, and acknowledged writes would be lost.
+// truncationGuard is a log store that stops the Node before it deletes committed entries that no snapshot covers.
+// Within one cluster, Raft never deletes such entries. If it tries to, the leader belongs to another cluster or has
+// stale data, and acknowledged writes would be lost.
 type truncationGuard struct {
 	raft.LogStore
 	snapshots interface {
 		List() ([]*raft.SnapshotMeta, error) // newest first
 	}
 	committed func() uint64
-	end       func(error) error // stops the Node and returns the error
+	stopNode  func(error) error // stops the Node and returns the error
 }
 
 // IsMonotonic implements raft.MonotonicLogStore if the wrapped store does.
@@ -44,7 +44,7 @@ func (g *truncationGuard) DeleteRange(from, to uint64) error {
 		covered = kept[0].Index
 	}
 	if lost := min(to, committed); lost > covered {
-		return g.end(fmt.Errorf("another server's log contradicts entries %d to %d, which are committed: this server stops "+
+		return g.stopNode(fmt.Errorf("another server's log contradicts entries %d to %d, which are committed: this server stops "+
 			"before it loses them; the servers have data of two clusters, or one was restored from an old copy "+
 			"(compare `ctl operator raft list-peers` on all of them; before a data_dir is moved away, read "+
 			"\"Writes that only the stopped server has\" in docs/how-to/recover.md)",

@@ -7,11 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// acceptUnknownVoter lets this server vote for a candidate that is not a voter in this server's
-// configuration. The entry that made it a voter may be only in the candidate's newer log, and Raft
-// compares only the logs of candidates. hashicorp/raft always refuses such a candidate, so if only
-// these two servers are left, they would never elect a leader. acceptUnknownVoter replaces the ID
-// in the request with that of a known voter.
+// acceptUnknownVoter lets this server vote for a candidate that is not a voter in this server's configuration. The
+// entry that made it a voter may be only in the candidate's newer log, and Raft compares only the logs of candidates.
+// hashicorp/raft always rejects such a candidate, so if only these two servers are left, they would never elect a
+// leader. acceptUnknownVoter replaces the ID in the request with that of a known voter.
 func acceptUnknownVoter(r *raft.Raft, command any) {
 	var header *raft.RPCHeader
 	var term, index uint64
@@ -30,9 +29,9 @@ func acceptUnknownVoter(r *raft.Raft, command any) {
 	if known || voter < 0 {
 		return
 	}
-	own := r.LastIndex()
-	ownTerm, err := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64)
-	if err == nil && (term > ownTerm || term == ownTerm && index > own) {
+	lastIndex := r.LastIndex()
+	lastTerm, err := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64)
+	if err == nil && (term > lastTerm || term == lastTerm && index > lastIndex) {
 		header.ID = []byte(servers[voter].ID)
 	}
 }

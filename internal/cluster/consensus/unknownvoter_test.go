@@ -9,12 +9,12 @@ import (
 // that the third is a voter now. The third must still get its vote.
 func TestNewVoterBecomesLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := newThreeServerCluster(t)
 		defer c.stopAll()
-		first := c.leader()
-		last := c.others(first)[0]
-		removed := c.others(first)[1]
-		s4 := c.start("s4")
+		first := c.waitForLeader()
+		last := c.otherServers(first)[0]
+		removed := c.otherServers(first)[1]
+		s4 := c.startServer("s4")
 		if err := first.AddNonvoter(t.Context(), "s4", "s4"); err != nil {
 			t.Fatal(err)
 		}
@@ -22,21 +22,21 @@ func TestNewVoterBecomesLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.net.Isolate(removed.id, true)
-		first.apply(t, "x")
-		last.mustSee(t, "x")
+		first.mustApply(t, "x")
+		last.assertCommands(t, "x")
 		c.net.Isolate(last.id, true)
 		if err := first.AddVoter(t.Context(), "s4", "s4"); err != nil {
 			t.Fatal(err)
 		}
-		s4.mustSee(t, "x")
+		s4.assertCommands(t, "x")
 		c.net.Isolate(first.id, true)
 		c.net.Isolate(last.id, false)
 		c.net.Isolate(first.id, true)
-		l := c.leader(first.id)
+		l := c.waitForLeader(first.id)
 		if l != s4 {
 			t.Errorf("%s leads without the newest entry", l.id)
 		}
-		l.apply(t, "y")
-		last.mustSee(t, "x", "y")
+		l.mustApply(t, "y")
+		last.assertCommands(t, "x", "y")
 	})
 }

@@ -15,89 +15,87 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
-// watchdog wraps the stores of raft. It measures how long the current append takes, detects a full
-// disk, and stops the Node after disk errors after which a retry could lose data.
-type watchdog struct {
+// diskWatchdog wraps raft's stores. It times the current append, detects a full disk, and stops the Node after disk
+// errors for which a retry could lose data.
+type diskWatchdog struct {
 	raft.LogStore
 	raft.StableStore
-	room room // nil in memory
+	diskSpace diskSpaceReporter // nil for an in-memory log
 	// snapshotFailed reports that the disk had no space for a snapshot. If the leader sent that
 	// snapshot, the state of this server is outdated until it gets entries again.
 	snapshotFailed *atomic.Bool
 	log            *slog.Logger
 
-	epoch   time.Time
-	begun   atomic.Int64 // start of the current append, as time since epoch; 0 if there is none
-	failure chan error   // size one: the first error that stops the Node
-	stopped chan struct{}
+	epoch       time.Time
+	appendStart atomic.Int64 // start of the current append, as time since epoch; 0 if there is none
+	failure     chan error   // buffer of one: the first error that stops the Node
+	stopped     chan struct{}
 
-	full atomic.Pointer[fullDisk]
-	// alone reports whether this server is the only voter.
-	alone func() bool
+	full        atomic.Pointer[diskFullState]
+	isOnlyVoter func() bool
 }
 
-func newWatchdog(s *storage, log *slog.Logger) *watchdog {
-	room, _ := s.logs.(room)
-	return &watchdog{
-		LogStore: s.logs, StableStore: s.stable, room: room, snapshotFailed: &s.noRoom, log: log,
+func newDiskWatchdog(s *storage, log *slog.Logger) *diskWatchdog {
+	diskSpace, _ := s.logs.(diskSpaceReporter)
+	return &diskWatchdog{
+		LogStore: s.logs, StableStore: s.stable, diskSpace: diskSpace, snapshotFailed: &s.snapshotNoSpace, log: log,
 		epoch: time.Now(), failure: make(chan error, 1), stopped: make(chan struct{}),
 	}
 }
 
 // IsMonotonic implements raft.MonotonicLogStore if the wrapped store does. After it has installed a
 // snapshot, raft deletes the log of such a store.
-func (w *watchdog) IsMonotonic() bool {
+func (w *diskWatchdog) IsMonotonic() bool {
 	m, ok := w.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
 }
 
 // StoreLog implements raft.LogStore.
-func (w *watchdog) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
+func (w *diskWatchdog) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements raft.LogStore.
-func (w *watchdog) StoreLogs(logs []*raft.Log) error {
+func (w *diskWatchdog) StoreLogs(logs []*raft.Log) error {
 	select {
 	case <-w.stopped:
-		return errEnded // the term of these entries may not have been stored
+		return errShutDown // the term of these entries may not have been stored
 	default:
 	}
-	w.begun.Store(max(int64(time.Since(w.epoch)), 1))
+	w.appendStart.Store(max(int64(time.Since(w.epoch)), 1))
 	err := w.LogStore.StoreLogs(logs)
-	w.begun.Store(0)
+	w.appendStart.Store(0)
 	switch {
 	case err == nil:
 		if w.snapshotFailed.Load() {
 			w.snapshotFailed.Store(false)
 		}
 	case errors.Is(err, raftlog.ErrHalfReplaced), durable.IsDamage(err):
-		return w.end(fmt.Errorf("append to raft log: %w", err))
+		return w.stopNodeAndWait(fmt.Errorf("append to raft log: %w", err))
 	case disk.Full(err):
-		w.runFull(err).noteFailed(logs)
-		return logged{err}
+		w.markDiskFull(err).recordFailedAppend(logs)
+		return loggedError{err}
 	case errors.Is(err, syscall.EIO):
-		// The operating system may have dropped the data, so that a second flush would succeed
-		// without them.
-		w.fail(fmt.Errorf("append to raft log: %w", err))
+		// The OS may have dropped the data, so a second fsync would succeed without it.
+		w.reportFatalError(fmt.Errorf("append to raft log: %w", err))
 	}
 	return err
 }
 
 // Set implements raft.StableStore.
-func (w *watchdog) Set(key, value []byte) error {
-	return w.stored(key, w.StableStore.Set(key, value))
+func (w *diskWatchdog) Set(key, value []byte) error {
+	return w.handleStableStoreError(key, w.StableStore.Set(key, value))
 }
 
 // SetUint64 implements raft.StableStore. raft panics if it cannot store its term, and cannot work
 // without it, so on a full disk SetUint64 blocks until there is free space.
-func (w *watchdog) SetUint64(key []byte, value uint64) error {
+func (w *diskWatchdog) SetUint64(key []byte, value uint64) error {
 	if string(key) != raftlog.KeyCurrentTerm {
-		return w.stored(key, w.StableStore.SetUint64(key, value))
+		return w.handleStableStoreError(key, w.StableStore.SetUint64(key, value))
 	}
 	for {
 		// The only voter wins every election. If it could not store a single entry, it would lose
 		// leadership at once and start another election.
-		if f := w.full.Load(); f == nil || !f.stuck.Load() || !w.alone() {
-			err := w.stored(key, w.StableStore.SetUint64(key, value))
+		if f := w.full.Load(); f == nil || !f.stuck.Load() || !w.isOnlyVoter() {
+			err := w.handleStableStoreError(key, w.StableStore.SetUint64(key, value))
 			if !disk.Full(err) {
 				return nil // any other error has stopped the Node
 			}
@@ -105,42 +103,42 @@ func (w *watchdog) SetUint64(key []byte, value uint64) error {
 		select {
 		case <-w.stopped:
 			return nil // the Node has stopped and sends nothing
-		case <-time.After(fullPause):
+		case <-time.After(spaceCheckInterval):
 		}
 	}
 }
 
-// stored handles the error of storing a term or a vote.
-func (w *watchdog) stored(key []byte, err error) error {
+// handleStableStoreError handles the error of storing a term or a vote.
+func (w *diskWatchdog) handleStableStoreError(key []byte, err error) error {
 	if err == nil {
 		return nil
 	}
 	err = fmt.Errorf("store raft's %s: %w", key, err)
 	if disk.Full(err) {
-		w.runFull(err)
+		w.markDiskFull(err)
 		return err
 	}
-	return w.end(err)
+	return w.stopNodeAndWait(err)
 }
 
-// end stops the Node and blocks raft's goroutine until then. Otherwise raft would panic, or
-// continue without the data that it failed to store.
-func (w *watchdog) end(err error) error {
-	w.fail(err)
+// stopNodeAndWait blocks raft's goroutine until the Node has stopped. Otherwise raft would panic, or continue without
+// the data that it failed to store.
+func (w *diskWatchdog) stopNodeAndWait(err error) error {
+	w.reportFatalError(err)
 	<-w.stopped
 	return err
 }
 
-func (w *watchdog) fail(err error) {
+func (w *diskWatchdog) reportFatalError(err error) {
 	select {
 	case w.failure <- err:
 	default:
 	}
 }
 
-// running returns how long the current append has taken so far, 0 if there is none.
-func (w *watchdog) running() time.Duration {
-	begun := w.begun.Load()
+// currentAppendDuration returns how long the current append has taken so far, 0 if there is none.
+func (w *diskWatchdog) currentAppendDuration() time.Duration {
+	begun := w.appendStart.Load()
 	if begun == 0 {
 		return 0
 	}

@@ -38,7 +38,7 @@ func TestStoringTheTermWaitsForFreeSpace(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &fullStable{}
-				w := newWatchdog(&storage{logs: &s.Memory, stable: s}, slog.New(slog.DiscardHandler))
+				w := newDiskWatchdog(&storage{logs: &s.Memory, stable: s}, slog.New(slog.DiscardHandler))
 				s.full.Store(true)
 				if err := w.SetUint64([]byte("LastVoteTerm"), 7); !errors.Is(err, syscall.ENOSPC) {
 					t.Errorf("a vote that cannot be stored: %v", err)

@@ -1,5 +1,5 @@
-// Package datadir contains the rules for the data directory of an agent: which agent may use it, which node it belongs to,
-// and for how long a server may have been stopped.
+// Package datadir manages an agent's data directory: which agent holds its lock, which node it belongs to, and how long
+// a server is allowed to have been down.
 package datadir
 
 import (
@@ -24,8 +24,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Raft is the name of the directory with the Raft log of a server.
-const Raft = "raft"
+// RaftDirName is the name of the directory that holds a server's Raft log.
+const RaftDirName = "raft"
 
 // Files in the data directory.
 const (
@@ -48,9 +48,9 @@ func Open(dir string) (*dirlock.Lock, error) {
 	return lock, nil
 }
 
-// NodeID returns the configured id, the one stored in dir, or a new random one, and stores it in
+// LoadOrCreateNodeID returns the configured id, the one stored in dir, or a new random one, and stores it in
 // dir. If dir is empty, nothing is stored.
-func NodeID(dir, configured string) (string, error) {
+func LoadOrCreateNodeID(dir, configured string) (string, error) {
 	if dir == "" {
 		if configured != "" {
 			return strings.ToLower(configured), nil
@@ -58,12 +58,12 @@ func NodeID(dir, configured string) (string, error) {
 		return uuid.NewString(), nil
 	}
 	path := filepath.Join(dir, fileNodeID)
-	kept, err := os.ReadFile(path)
+	stored, err := os.ReadFile(path)
 	switch {
-	case err == nil && configured != "" && strings.EqualFold(strings.TrimSpace(string(kept)), configured):
-		return strings.ToLower(configured), nil // an error does not matter: the disk may be full
+	case err == nil && configured != "" && strings.EqualFold(strings.TrimSpace(string(stored)), configured):
+		return strings.ToLower(configured), nil // already stored; a write could fail on a full disk
 	case err == nil && configured == "":
-		id := strings.ToLower(strings.TrimSpace(string(kept)))
+		id := strings.ToLower(strings.TrimSpace(string(stored)))
 		if _, err := uuid.Parse(id); err != nil {
 			return "", fmt.Errorf("%s does not contain a node id (a UUID): %w; restore it, or remove the file to become a new node", path, err)
 		}
@@ -75,25 +75,24 @@ func NodeID(dir, configured string) (string, error) {
 	if id == "" {
 		id = uuid.NewString()
 	}
-	return id, writeFile(path, []byte(id))
+	return id, writeFileAtomic(path, []byte(id))
 }
 
-// ServerIdentity returns a server's node id and its Raft identity, which is stored beside its log
-// in dir. If dir is empty, neither is stored.
+// OpenServerIdentity returns a server's node ID and its Raft identity, which is stored next to its log in dir. If dir
+// is empty, neither is stored.
 //
-// A server whose log is missing although it ran here before is a new server and gets a new node id.
-// If the id was set in the configuration, or by a file in a new dir, it is kept, and only the Raft
-// id is new.
-func ServerIdentity(dir, configured string, policy consensus.DamagePolicy, log *slog.Logger) (string, *identity.Store, error) {
+// A server whose log is missing although it ran here before is a new server and gets a new node ID. If the ID was set
+// in the configuration, or by a file in a new dir, it is kept, and only the Raft ID is new.
+func OpenServerIdentity(dir, configured string, policy consensus.CorruptionPolicy, log *slog.Logger) (string, *identity.Store, error) {
 	if dir == "" {
-		id, err := NodeID(dir, configured)
+		id, err := LoadOrCreateNodeID(dir, configured)
 		if err != nil {
 			return "", nil, err
 		}
 		ids, err := identity.Open("", id, configured != "")
 		return id, ids, err
 	}
-	logDir := filepath.Join(dir, Raft)
+	logDir := filepath.Join(dir, RaftDirName)
 	known, err := identity.Exists(logDir)
 	if err != nil {
 		return "", nil, err
@@ -112,7 +111,7 @@ func ServerIdentity(dir, configured string, policy consensus.DamagePolicy, log *
 			chosen = true
 		}
 	}
-	id, err := NodeID(dir, configured)
+	id, err := LoadOrCreateNodeID(dir, configured)
 	if err != nil {
 		return "", nil, err
 	}
@@ -120,19 +119,19 @@ func ServerIdentity(dir, configured string, policy consensus.DamagePolicy, log *
 	if err == nil && ids.Get().Recovering {
 		return "", nil, fmt.Errorf("a recovery from %s was interrupted: write the file again to complete it", filepath.Join(logDir, filePeers))
 	}
-	if !durable.IsDamage(err) || policy == consensus.Refuse {
+	if !durable.IsDamage(err) || policy == consensus.FailStart {
 		return id, ids, err
 	}
-	aside, failed := consensus.SetAside(logDir, "damaged")
+	archived, failed := consensus.ArchiveDir(logDir, "damaged")
 	if failed != nil {
 		return "", nil, errors.Join(err, failed)
 	}
-	log.Error("the identity of this server is damaged; it joins as a new server", logging.KeyError, err, "set_aside_as", aside)
-	return ServerIdentity(dir, configured, policy, log)
+	log.Error("the identity of this server is damaged; it joins as a new server", logging.KeyError, err, "set_aside_as", archived)
+	return OpenServerIdentity(dir, configured, policy, log)
 }
 
-// writeFile replaces a file atomically; only the owner can read it.
-func writeFile(path string, data []byte) error {
+// writeFileAtomic replaces a file atomically; only the owner can read it.
+func writeFileAtomic(path string, data []byte) error {
 	tmp := path + ".tmp"
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -148,14 +147,14 @@ func writeFile(path string, data []byte) error {
 	return os.Rename(tmp, path)
 }
 
-// metadata records when a server was last running.
-type metadata struct {
+// serverMetadata records when a server was last running.
+type serverMetadata struct {
 	LastSeenUnix int64 `json:"last_seen_unix"`
 }
 
-// CheckAge refuses to start a server that was stopped for so long that the cluster has removed it:
-// the cluster may have continued without its log.
-func CheckAge(dir string, limit time.Duration, now time.Time) error {
+// CheckRejoinAge returns an error if the server was down for so long that the cluster has removed it and may have moved
+// on without its log.
+func CheckRejoinAge(dir string, maxAge time.Duration, now time.Time) error {
 	path := filepath.Join(dir, fileMetadata)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -164,24 +163,24 @@ func CheckAge(dir string, limit time.Duration, now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("read server metadata: %w", err)
 	}
-	var m metadata
+	var m serverMetadata
 	if err := json.Unmarshal(b, &m); err != nil {
-		return fmt.Errorf("%s is damaged: %w; remove the file if this server was stopped less than %v ago", path, err, limit)
+		return fmt.Errorf("%s is damaged: %w; remove the file if this server was stopped less than %v ago", path, err, maxAge)
 	}
-	if away := now.Sub(time.Unix(m.LastSeenUnix, 0)); away > limit {
+	if downtime := now.Sub(time.Unix(m.LastSeenUnix, 0)); downtime > maxAge {
 		return fmt.Errorf("this server was last seen %v ago, longer than server_rejoin_age_max (%v): the cluster may have replaced it; "+
-			"move data_dir away to join as a new server, or remove %s if it is still the same cluster", away.Round(time.Minute), limit, path)
+			"move data_dir away to join as a new server, or remove %s if it is still the same cluster", downtime.Round(time.Minute), maxAge, path)
 	}
 	return nil
 }
 
-// MarkSeen records that this server is running. If the disk is full, the previous time is kept.
-func MarkSeen(dir string, now time.Time) error {
-	b, err := json.Marshal(metadata{LastSeenUnix: now.Unix()})
+// RecordLastSeen records that this server is running. If the disk is full, the previous time is kept.
+func RecordLastSeen(dir string, now time.Time) error {
+	b, err := json.Marshal(serverMetadata{LastSeenUnix: now.Unix()})
 	if err != nil {
 		return err
 	}
-	if err := writeFile(filepath.Join(dir, fileMetadata), b); !disk.Full(err) {
+	if err := writeFileAtomic(filepath.Join(dir, fileMetadata), b); !disk.Full(err) {
 		return err
 	}
 	return nil

@@ -23,7 +23,7 @@ import (
 // filePeers is the file in the Raft directory with which an operator replaces the servers of a cluster without quorum.
 const filePeers = "peers.json"
 
-// Limits of filePeers. The IDs of all servers must fit into the hello of a connection.
+// Limits for filePeers. The IDs of all servers must fit into a connection's handshake.
 const (
 	maxPeersBytes = 64 << 10
 	maxPeers      = 32
@@ -32,7 +32,7 @@ const (
 const peersFormat = `[{"id": "NODE-ID", "address": "10.0.0.1:8300", "non_voter": false}]`
 
 // RecoverPeers applies peers.json in c.Dir, the Raft directory of a server that is not running, and deletes the file.
-// Without the file it does nothing. It must be called before [ServerIdentity], with the data directory locked.
+// Without the file it does nothing. It must be called before [OpenServerIdentity], with the data directory locked.
 //
 // An error names the file, which is kept. If the file is invalid or the server has no complete log, the server's log and
 // identity are unchanged. After any other error or a crash, the next call completes the recovery.
@@ -41,14 +41,14 @@ func RecoverPeers(c consensus.Config) error {
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := recoverPeers(c, path); err != nil {
+	if err := applyPeersFile(c, path); err != nil {
 		return fmt.Errorf("recover from %s: %w; correct that, or delete the file if no recovery is needed", path, err)
 	}
 	return nil
 }
 
-func recoverPeers(c consensus.Config, path string) error {
-	servers, err := readPeers(path)
+func applyPeersFile(c consensus.Config, path string) error {
+	servers, err := readPeersFile(path)
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func recoverPeers(c consensus.Config, path string) error {
 		return err
 	}
 	err = consensus.OverrideServers(c, func(known []consensus.Server, generation uint64) ([]consensus.Server, error) {
-		unknown, err := resolveIDs(servers, known, self.Get().Server)
+		unknown, err := resolveRaftIDs(servers, known, self.Get().Server)
 		if err != nil {
 			return nil, err
 		}
@@ -76,7 +76,7 @@ func recoverPeers(c consensus.Config, path string) error {
 				"ids", unknown)
 		}
 		// The identity is written first: a recovered log must never be open to the servers that were removed.
-		return servers, self.SetRecovery(recoveryOf(servers, generation), false)
+		return servers, self.SetRecovery(newRecovery(servers, generation), false)
 	})
 	if err != nil {
 		return err
@@ -92,8 +92,8 @@ func recoverPeers(c consensus.Config, path string) error {
 	return durable.SyncDir(c.Dir)
 }
 
-// readPeers parses and validates the file. IDs are in lower case and addresses in canonical form.
-func readPeers(path string) ([]consensus.Server, error) {
+// readPeersFile parses and validates the file. IDs are in lower case and addresses in canonical form.
+func readPeersFile(path string) ([]consensus.Server, error) {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
@@ -139,9 +139,9 @@ func readPeers(path string) ([]consensus.Server, error) {
 		if err != nil || address.Port() == 0 || address.Addr().IsUnspecified() {
 			return nil, fmt.Errorf("entry %d: address %.64q is not a server's IP address and RPC port, such as 10.0.0.1:8300", i+1, e.Address)
 		}
-		for _, earlier := range servers {
-			if identity.NodeOf(earlier.ID) == identity.NodeOf(id) || earlier.Address == address.String() {
-				return nil, fmt.Errorf("entry %d repeats the id or the address of %s at %s", i+1, earlier.ID, earlier.Address)
+		for _, prev := range servers {
+			if identity.NodeIDFromRaftID(prev.ID) == identity.NodeIDFromRaftID(id) || prev.Address == address.String() {
+				return nil, fmt.Errorf("entry %d repeats the id or the address of %s at %s", i+1, prev.ID, prev.Address)
 			}
 		}
 		servers = append(servers, consensus.Server{ID: id, Address: address.String(), Voter: !e.NonVoter})
@@ -152,18 +152,18 @@ func readPeers(path string) ([]consensus.Server, error) {
 	return servers, nil
 }
 
-// resolveIDs replaces the node IDs in servers with the Raft IDs of self and of the known servers, and sorts servers by
+// resolveRaftIDs replaces the node IDs in servers with the Raft IDs of self and of the known servers, and sorts servers by
 // ID. It returns the IDs that match none: this server's log may be older than their addition.
-func resolveIDs(servers, known []consensus.Server, self string) (unknown []string, err error) {
+func resolveRaftIDs(servers, known []consensus.Server, self string) (unknown []string, err error) {
 	for i, s := range servers {
 		var matches []string
 		for _, k := range known {
-			if s.ID == k.ID || s.ID == identity.NodeOf(k.ID) {
+			if s.ID == k.ID || s.ID == identity.NodeIDFromRaftID(k.ID) {
 				matches = append(matches, k.ID)
 			}
 		}
 		switch {
-		case s.ID == self || s.ID == identity.NodeOf(self):
+		case s.ID == self || s.ID == identity.NodeIDFromRaftID(self):
 			servers[i].ID = self
 		case len(matches) == 0:
 			unknown = append(unknown, s.ID)
@@ -180,8 +180,8 @@ func resolveIDs(servers, known []consensus.Server, self string) (unknown []strin
 	return unknown, nil
 }
 
-// recoveryOf returns the recovery with servers, which are sorted by ID.
-func recoveryOf(servers []consensus.Server, generation uint64) identity.Recovery {
+// newRecovery returns the recovery with servers, which are sorted by ID.
+func newRecovery(servers []consensus.Server, generation uint64) identity.Recovery {
 	ids := map[bool][]string{} // by whether they vote
 	for _, s := range servers {
 		ids[s.Voter] = append(ids[s.Voter], s.ID)

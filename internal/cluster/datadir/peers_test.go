@@ -42,14 +42,14 @@ type server struct {
 
 func emptyServer(t *testing.T) *server {
 	s := &server{Config: consensus.DefaultConfig(), dir: t.TempDir()}
-	s.Dir, s.SegmentBytes, s.Logger = filepath.Join(s.dir, datadir.Raft), 16<<10, slog.New(slog.DiscardHandler)
+	s.Dir, s.SegmentBytes, s.Logger = filepath.Join(s.dir, datadir.RaftDirName), 16<<10, slog.New(slog.DiscardHandler)
 	must(t, os.Mkdir(s.Dir, 0o700))
 	return s
 }
 
 func serverWithLog(t *testing.T) *server {
 	s := emptyServer(t)
-	s.raftID = s.identity(t).Get().Server
+	s.raftID = s.openIdentity(t).Get().Server
 	var c raft.Configuration
 	for _, id := range []string{s.raftID, other + ":00000001", replaced + ":00000001", replaced + ":00000002"} {
 		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
@@ -62,55 +62,55 @@ func serverWithLog(t *testing.T) *server {
 	return s
 }
 
-func (s *server) identity(t *testing.T) *identity.Store {
-	_, ids, err := datadir.ServerIdentity(s.dir, self, consensus.Resync, s.Logger)
+func (s *server) openIdentity(t *testing.T) *identity.Store {
+	_, ids, err := datadir.OpenServerIdentity(s.dir, self, consensus.Resync, s.Logger)
 	must(t, err)
 	return ids
 }
 
-func (s *server) file() string { return filepath.Join(s.Dir, "peers.json") }
+func (s *server) peersPath() string { return filepath.Join(s.Dir, "peers.json") }
 
 func (s *server) recoverFrom(t *testing.T, text string) error {
-	must(t, os.WriteFile(s.file(), []byte(text), 0o600))
+	must(t, os.WriteFile(s.peersPath(), []byte(text), 0o600))
 	return datadir.RecoverPeers(s.Config)
 }
 
-func peer(id string, host int, more string) string {
+func peerJSON(id string, host int, more string) string {
 	return fmt.Sprintf(`{"id":%q,"address":"10.0.0.%d:8300"%s}`, id, host, more)
 }
 
-func list(peers ...string) string { return "[" + strings.Join(peers, ",") + "]" }
+func jsonList(peers ...string) string { return "[" + strings.Join(peers, ",") + "]" }
 
 func TestInvalidPeersChangeNothing(t *testing.T) {
-	own := peer(self, 1, "")
+	own := peerJSON(self, 1, "")
 	s := serverWithLog(t)
-	mark, id := raftlog.Salvage(s.Dir), s.identity(t).Get()
+	mark, id := raftlog.SalvageMark(s.Dir), s.openIdentity(t).Get()
 	for _, c := range []struct{ text, want string }{
 		{"", "lists no servers"},
 		{"[]", "lists no servers"},
 		{"null", "lists no servers"},
 		{"[" + own, "the format is"},
 		{own, "the format is"},
-		{list(own) + list(own), "text after"},
+		{jsonList(own) + jsonList(own), "text after"},
 		{`["10.0.0.1:8300"]`, "Raft protocol 2"},
-		{list(own) + strings.Repeat(" ", 64<<10), "larger than"},
-		{list(slices.Repeat([]string{own}, 33)...), "more than 32"},
-		{list(own, "null"), "entry 2: id"},
-		{list(own, peer("server02", 2, "")), "entry 2: id"},
+		{jsonList(own) + strings.Repeat(" ", 64<<10), "larger than"},
+		{jsonList(slices.Repeat([]string{own}, 33)...), "more than 32"},
+		{jsonList(own, "null"), "entry 2: id"},
+		{jsonList(own, peerJSON("server02", 2, "")), "entry 2: id"},
 		{`[{"id":"` + self + `","address":"10.0.0.1"}]`, "entry 1: address"},
-		{list(peer(self, 1, `,"nonvoter":true`)), "nonvoter"},
-		{list(peer(self, 1, `,"non_voter":true`)), "none can become the leader"},
-		{list(own, peer(s.raftID, 2, "")), "entry 2 repeats"},
-		{list(own, peer(other, 1, "")), "entry 2 repeats"},
-		{list(peer(other, 2, "")), "does not list this server, whose id is " + s.raftID},
-		{list(peer(self+":00000009", 1, "")), "does not list this server"},
-		{list(own, peer(replaced, 2, "")), "entry 2: the node has the Raft IDs"},
+		{jsonList(peerJSON(self, 1, `,"nonvoter":true`)), "nonvoter"},
+		{jsonList(peerJSON(self, 1, `,"non_voter":true`)), "none can become the leader"},
+		{jsonList(own, peerJSON(s.raftID, 2, "")), "entry 2 repeats"},
+		{jsonList(own, peerJSON(other, 1, "")), "entry 2 repeats"},
+		{jsonList(peerJSON(other, 2, "")), "does not list this server, whose id is " + s.raftID},
+		{jsonList(peerJSON(self+":00000009", 1, "")), "does not list this server"},
+		{jsonList(own, peerJSON(replaced, 2, "")), "entry 2: the node has the Raft IDs"},
 	} {
 		err := s.recoverFrom(t, c.text)
-		if err == nil || !strings.Contains(err.Error(), s.file()) || !strings.Contains(err.Error(), c.want) {
+		if err == nil || !strings.Contains(err.Error(), s.peersPath()) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.100q: got %v, want an error with the file and %q", c.text, err, c.want)
 		}
-		if _, err := os.Stat(s.file()); err != nil || raftlog.Salvage(s.Dir) != mark || s.identity(t).Get() != id {
+		if _, err := os.Stat(s.peersPath()); err != nil || raftlog.SalvageMark(s.Dir) != mark || s.openIdentity(t).Get() != id {
 			t.Fatalf("%.100q: the file (%v), the log or the identity has changed", c.text, err)
 		}
 	}
@@ -118,7 +118,7 @@ func TestInvalidPeersChangeNothing(t *testing.T) {
 
 func TestPeersOnAServerWithoutData(t *testing.T) {
 	s := emptyServer(t)
-	if err := s.recoverFrom(t, list(peer(self, 1, ""))); !errors.Is(err, consensus.ErrNoLog) {
+	if err := s.recoverFrom(t, jsonList(peerJSON(self, 1, ""))); !errors.Is(err, consensus.ErrNoLog) {
 		t.Errorf("got %v, want %v", err, consensus.ErrNoLog)
 	}
 	if files, _ := os.ReadDir(s.Dir); len(files) != 1 {
@@ -128,7 +128,7 @@ func TestPeersOnAServerWithoutData(t *testing.T) {
 
 func TestPeersAreResolvedAndConsumed(t *testing.T) {
 	s := serverWithLog(t)
-	text := list(peer(unknown, 4, ""), peer(replaced+":00000002", 3, `,"non_voter":true`), peer(strings.ToUpper(other), 2, ""), peer(self, 1, ""))
+	text := jsonList(peerJSON(unknown, 4, ""), peerJSON(replaced+":00000002", 3, `,"non_voter":true`), peerJSON(strings.ToUpper(other), 2, ""), peerJSON(self, 1, ""))
 	want := identity.Recovery{
 		Generation: 1,
 		Voters:     s.raftID + " " + other + ":00000001 " + unknown,
@@ -136,8 +136,8 @@ func TestPeersAreResolvedAndConsumed(t *testing.T) {
 	}
 	for range 2 { // the second time as after a crash before the file was deleted
 		must(t, s.recoverFrom(t, text))
-		_, err := os.Stat(s.file())
-		if got, last := s.identity(t).Get().Recovery, raftlog.Salvage(s.Dir).Index(); got != want || last != 2 || !errors.Is(err, fs.ErrNotExist) {
+		_, err := os.Stat(s.peersPath())
+		if got, last := s.openIdentity(t).Get().Recovery, raftlog.SalvageMark(s.Dir).Index(); got != want || last != 2 || !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("got %+v, last index %d and file %v, want %+v, 2 and no file", got, last, err, want)
 		}
 	}
@@ -145,10 +145,10 @@ func TestPeersAreResolvedAndConsumed(t *testing.T) {
 
 func TestInterruptedRecoveryMustBeCompleted(t *testing.T) {
 	s := serverWithLog(t)
-	must(t, s.identity(t).SetRecovery(identity.Recovery{Generation: 1, Voters: s.raftID}, false))
-	if _, _, err := datadir.ServerIdentity(s.dir, self, consensus.Resync, s.Logger); err == nil || !strings.Contains(err.Error(), s.file()) {
+	must(t, s.openIdentity(t).SetRecovery(identity.Recovery{Generation: 1, Voters: s.raftID}, false))
+	if _, _, err := datadir.OpenServerIdentity(s.dir, self, consensus.Resync, s.Logger); err == nil || !strings.Contains(err.Error(), s.peersPath()) {
 		t.Errorf("a start without the file: got %v, want an error that names it", err)
 	}
-	must(t, s.recoverFrom(t, list(peer(self, 1, ""))))
-	s.identity(t)
+	must(t, s.recoverFrom(t, jsonList(peerJSON(self, 1, ""))))
+	s.openIdentity(t)
 }

@@ -1,13 +1,11 @@
-// Package identity stores the cluster of a server and the id of its log, and decides whether two
-// agents may communicate.
+// Package identity stores a server's cluster ID and Raft ID, and decides whether two agents are allowed to communicate.
 //
-// The id of a server in Raft belongs to the directory of its log. A server that lost its log is a
-// new server, because it does not know the votes and acknowledged entries of the old one. A server
-// joins a cluster once; only an empty log directory can join another.
+// A server's Raft ID belongs to its log directory. A server that lost its log is a new server, because it does not know
+// the old one's votes and acknowledged entries. A server joins a cluster once; only an empty log directory can join
+// another.
 //
-// The package does not open connections (rpc does). The rules of [Identity.Check] protect against
-// mistakes, not against attackers: ids are public, and only TLS proves the identity of the other
-// side.
+// The package does not open connections (rpc does). [Identity.CheckPeer] protects against mistakes, not against
+// attackers: IDs are public, and only TLS authenticates the peer.
 package identity
 
 import (
@@ -29,16 +27,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Identity is the identity of a server, as stored in the directory of its log.
+// Identity is a server's identity, as stored in its log directory.
 type Identity struct {
 	// Server is the id in the Raft configuration. It is the node id, with a suffix if an earlier
-	// log may have used that id (see [NodeOf]).
+	// log may have used that id (see [NodeIDFromRaftID]).
 	Server string `json:"server"`
 	// Cluster is the cluster's id, a UUID. It is empty before the server has joined a cluster, and
 	// in a cluster with servers that do not support cluster ids yet.
 	Cluster string `json:"cluster,omitempty"`
-	// Strict is whether every server of the cluster identifies itself on each connection, so that a
-	// connection without an identity is refused.
+	// Strict is whether every server in the cluster identifies itself on each connection, so that a connection without
+	// an identity is refused.
 	Strict bool `json:"strict,omitempty"`
 	// Peers is whether the cluster has other servers, from which a lost log can be restored.
 	Peers bool `json:"peers,omitempty"`
@@ -48,27 +46,27 @@ type Identity struct {
 	// ByLog is whether the log contains entries of a cluster without an id. The server then takes
 	// the id from the log, not from a connection.
 	ByLog bool `json:"by_log,omitempty"`
-	// Recovery is that of the cluster. A server gets it from raft/peers.json, or when it joins with an empty log.
+	// Recovery is the cluster's last recovery. A server gets it from raft/peers.json, or when it joins with an empty
+	// log.
 	Recovery Recovery `json:"recovery,omitzero"`
 	// Recovering is whether the log may not have the configuration of Recovery yet. The server must not run then.
 	Recovering bool `json:"recovering,omitempty"`
 }
 
-// fileName is the name of the file in the directory of the log.
+// fileName is the name of the identity file in the log directory.
 const fileName = "identity"
 
-// Store holds the identity of this server in memory and on disk. Any number of goroutines may call
-// its methods.
+// Store holds this server's identity in memory and on disk. It is safe for concurrent use.
 type Store struct {
-	dir string // directory of the log; empty keeps the identity in memory
-	now watchable.Value[Identity]
+	dir     string // log directory; if empty, the identity is kept in memory
+	current watchable.Value[Identity]
 
 	superseded chan struct{}
 	supersede  func() // closes superseded once
 
-	mu       sync.Mutex // orders changes
-	promised string     // cluster that this server has promised to join
-	until    time.Time  // end of the promise
+	mu            sync.Mutex // serializes changes
+	reservedFor   string     // the cluster that this server is reserved for
+	reservedUntil time.Time  // when the reservation expires
 }
 
 // Exists reports whether dir, the directory of a server's log, already belongs to a server: it has
@@ -86,13 +84,13 @@ func Exists(dir string) (bool, error) {
 	return false, nil
 }
 
-// Open reads the identity in dir, the directory of the server's log, or creates one. If dir is
-// empty, the identity is only in memory.
+// Open reads the identity in dir, the server's log directory, or creates one. If dir is empty, the identity is kept
+// only in memory.
 //
-// node is the node id. fixed is whether the node id comes from the configuration. A lost log may
-// have used it then, so a new server gets an id with a suffix. A log written by a version without
-// identities keeps the node id. Open fails with a durable.Damage if the file is damaged.
-func Open(dir, node string, fixed bool) (*Store, error) {
+// node is the node ID, and configured reports whether it comes from the configuration. In that case a lost log may have
+// used it, so a new server gets an ID with a suffix. A log written by a version without identities keeps the node ID.
+// Open fails with a durable.Damage if the file is corrupt.
+func Open(dir, node string, configured bool) (*Store, error) {
 	superseded := make(chan struct{})
 	s := &Store{dir: dir, superseded: superseded, supersede: sync.OnceFunc(func() { close(superseded) })}
 	id := Identity{Server: node}
@@ -102,7 +100,7 @@ func Open(dir, node string, fixed bool) (*Store, error) {
 			if err := json.Unmarshal(b, &id); err != nil || id.Server == "" {
 				return nil, &durable.Damage{Path: s.path(), What: "does not decode", Err: err}
 			}
-			s.now.Set(id)
+			s.current.Set(id)
 			return s, nil
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -115,26 +113,26 @@ func Open(dir, node string, fixed bool) (*Store, error) {
 			return nil, err
 		}
 	}
-	if fixed && !id.ByLog {
+	if configured && !id.ByLog {
 		id.Server = node + separator + uuid.NewString()[:8]
 	}
-	return s, s.set(id)
+	return s, s.save(id)
 }
 
 func (s *Store) path() string { return filepath.Join(s.dir, fileName) }
 
-// set stores id on disk, then in memory.
-func (s *Store) set(id Identity) error {
+// save stores id on disk, then in memory.
+func (s *Store) save(id Identity) error {
 	if s.dir != "" {
-		if err := write(s.dir, id); err != nil {
+		if err := writeIdentityFile(s.dir, id); err != nil {
 			return err
 		}
 	}
-	s.now.Set(id)
+	s.current.Set(id)
 	return nil
 }
 
-func write(dir string, id Identity) error {
+func writeIdentityFile(dir string, id Identity) error {
 	b, err := json.Marshal(id)
 	if err != nil {
 		return err
@@ -145,57 +143,56 @@ func write(dir string, id Identity) error {
 	return durable.Write(filepath.Join(dir, fileName), b)
 }
 
-// Value holds the identity and signals its changes.
-func (s *Store) Value() *watchable.Value[Identity] { return &s.now }
+// Value returns the identity as a watchable value.
+func (s *Store) Value() *watchable.Value[Identity] { return &s.current }
 
 // Get returns the identity.
-func (s *Store) Get() Identity { return s.now.Get() }
+func (s *Store) Get() Identity { return s.current.Get() }
 
-// Join records the cluster of this server. strict is [Identity.Strict], which never becomes false
-// again. Join returns when the identity is on disk. If the server belongs to another cluster, it
-// fails as Conflict and changes nothing.
+// Join records this server's cluster. strict is [Identity.Strict], which never becomes false again. Join returns when
+// the identity is on disk. If the server belongs to another cluster, it fails with Conflict and changes nothing.
 func (s *Store) Join(cluster string, strict bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.joinLocked(cluster, strict, s.now.Get().Recovery)
+	return s.joinLocked(cluster, strict, s.current.Get().Recovery)
 }
 
 func (s *Store) joinLocked(cluster string, strict bool, recovery Recovery) error {
-	id := s.now.Get()
+	id := s.current.Get()
 	if id.Cluster != "" && id.Cluster != cluster {
 		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot join cluster %s: %s",
-			Short(id.Cluster), Short(cluster), advice)
+			ShortClusterID(id.Cluster), ShortClusterID(cluster), moveClusterHint)
 	}
 	next := Identity{Server: id.Server, Cluster: cluster, Strict: id.Strict || strict, Peers: id.Peers, Recovery: recovery}
 	if next == id {
 		return nil
 	}
-	return s.set(next)
+	return s.save(next)
 }
 
-// BeginCluster records that this server has begun to create a cluster; [Store.ConfirmCluster] must
-// follow. An empty id stands for a cluster with servers that do not support ids. BeginCluster fails
-// as Conflict if the server belongs to a cluster.
+// BeginCluster records that this server has begun to create a cluster; [Store.ConfirmCluster] must follow. An empty ID
+// stands for a cluster with servers that do not support IDs. BeginCluster fails with Conflict if the server belongs to
+// a cluster.
 func (s *Store) BeginCluster(cluster string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := s.now.Get()
+	id := s.current.Get()
 	if id.Cluster != "" && !id.Founding {
-		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot create another: %s", Short(id.Cluster), advice)
+		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot create another: %s", ShortClusterID(id.Cluster), moveClusterHint)
 	}
-	return s.set(Identity{Server: id.Server, Cluster: cluster, Strict: cluster != "", ByLog: cluster == "", Founding: true})
+	return s.save(Identity{Server: id.Server, Cluster: cluster, Strict: cluster != "", ByLog: cluster == "", Founding: true})
 }
 
 // ConfirmCluster records that the cluster of [Store.BeginCluster] has been created.
 func (s *Store) ConfirmCluster() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := s.now.Get()
+	id := s.current.Get()
 	if !id.Founding {
 		return nil
 	}
 	id.Founding = false
-	return s.set(id)
+	return s.save(id)
 }
 
 // CancelCluster deletes the record of [Store.BeginCluster]. The caller has checked that the log is
@@ -203,66 +200,66 @@ func (s *Store) ConfirmCluster() error {
 func (s *Store) CancelCluster() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := s.now.Get()
+	id := s.current.Get()
 	if !id.Founding {
 		return nil
 	}
-	return s.set(Identity{Server: id.Server})
+	return s.save(Identity{Server: id.Server})
 }
 
-// SetPeers records whether the cluster has other servers.
-func (s *Store) SetPeers(has bool) error {
+// SetHasPeers records whether the cluster has other servers.
+func (s *Store) SetHasPeers(has bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := s.now.Get()
+	id := s.current.Get()
 	if id.Peers == has {
 		return nil
 	}
 	id.Peers = has
-	return s.set(id)
+	return s.save(id)
 }
 
-// Promise reserves this server, which has no cluster yet, for a cluster during d. It fails as
+// ReserveForCluster reserves this server, which has no cluster yet, for cluster for the duration d. It fails with
 // Conflict if the server belongs to another cluster or is reserved for one.
-func (s *Store) Promise(cluster string, d time.Duration) error {
+func (s *Store) ReserveForCluster(cluster string, d time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if id := s.now.Get(); id.Cluster != "" && id.Cluster != cluster {
-		return failure.Newf(failure.Conflict, "it belongs to cluster %s", Short(id.Cluster))
+	if id := s.current.Get(); id.Cluster != "" && id.Cluster != cluster {
+		return failure.Newf(failure.Conflict, "it belongs to cluster %s", ShortClusterID(id.Cluster))
 	}
-	if err := s.freeLocked(cluster); err != nil {
+	if err := s.checkReservationLocked(cluster); err != nil {
 		return err
 	}
-	s.promised, s.until = cluster, time.Now().Add(d)
+	s.reservedFor, s.reservedUntil = cluster, time.Now().Add(d)
 	return nil
 }
 
-func (s *Store) freeLocked(cluster string) error {
-	if s.promised != "" && s.promised != cluster && time.Now().Before(s.until) {
-		return failure.Newf(failure.Conflict, "it has promised to join the new cluster %s", Short(s.promised))
+func (s *Store) checkReservationLocked(cluster string) error {
+	if s.reservedFor != "" && s.reservedFor != cluster && time.Now().Before(s.reservedUntil) {
+		return failure.Newf(failure.Conflict, "it has promised to join the new cluster %s", ShortClusterID(s.reservedFor))
 	}
 	return nil
 }
 
-const advice = "to move a server to another cluster, stop it, move its data_dir away and restart it"
+const moveClusterHint = "to move a server to another cluster, stop it, move its data_dir away and restart it"
 
 // separator separates a node id from the suffix that distinguishes its logs.
 const separator = ":"
 
-// NodeOf returns the node id in a server's Raft id.
-func NodeOf(server string) string {
+// NodeIDFromRaftID returns the node id in a server's Raft id.
+func NodeIDFromRaftID(server string) string {
 	node, _, _ := strings.Cut(server, separator)
 	return node
 }
 
-// Short returns the first part of a cluster id, for texts.
-func Short(cluster string) string {
+// ShortClusterID returns the first part of a cluster ID, for use in messages.
+func ShortClusterID(cluster string) string {
 	first, _, _ := strings.Cut(cluster, "-")
 	return first
 }
 
-// NewCluster returns the id of a new cluster.
-func NewCluster() string { return uuid.NewString() }
+// NewClusterID returns a random cluster ID.
+func NewClusterID() string { return uuid.NewString() }
 
 // Peer is the identity that one side of a connection sends.
 type Peer struct {
@@ -276,57 +273,55 @@ type Peer struct {
 	Strict bool `json:"strict,omitempty"`
 	// Recovery is [Identity.Recovery].
 	Recovery Recovery `json:"recovery,omitzero"`
-	// Datacenter is the datacenter that the caller wants to reach if it is not its own. Such a
-	// caller belongs to another cluster; see [Peer.CheckDatacenter].
+	// Datacenter is the datacenter that the caller wants to reach, if that is not its local one. Such a caller belongs
+	// to another cluster; see [Peer.CheckDatacenter].
 	Datacenter string `json:"datacenter,omitempty"`
 }
 
-// CheckDatacenter decides about a connection from another datacenter to a server in datacenter own.
-// raft means that the connection carries Raft messages, not calls. It fails as Conflict with the
-// reason.
-func (p Peer) CheckDatacenter(own string, raft bool) error {
+// CheckDatacenter validates a connection from another datacenter to a server in localDC. isRaft means that the
+// connection carries Raft messages rather than RPCs. It fails with Conflict and the reason.
+func (p Peer) CheckDatacenter(localDC string, isRaft bool) error {
 	switch {
-	case !strings.EqualFold(p.Datacenter, own):
-		return failure.Newf(failure.Conflict, "this server is in datacenter %q, not %q", own, p.Datacenter)
-	case raft:
+	case !strings.EqualFold(p.Datacenter, localDC):
+		return failure.Newf(failure.Conflict, "this server is in datacenter %q, not %q", localDC, p.Datacenter)
+	case isRaft:
 		return failure.New(failure.Conflict, "Raft messages come from another datacenter")
 	}
 	return nil
 }
 
-// Check decides whether to accept a connection from p. raft is whether it carries Raft messages
-// instead of calls. Check fails as Conflict, with the reason. It does not record a cluster;
-// [Store.Welcome] does.
-func (id Identity) Check(p Peer, raft bool) error {
+// CheckPeer decides whether to accept a connection from p. isRaft means that it carries Raft messages rather than RPCs.
+// CheckPeer fails with Conflict and the reason. It does not record a cluster; [Store.AdmitPeer] does.
+func (id Identity) CheckPeer(p Peer, isRaft bool) error {
 	switch {
 	case p.Want != "" && p.Want != id.Server:
 		return failure.Newf(failure.Conflict, "this is server %s, not %s", id.Server, p.Want)
 	case p.Cluster != "" && id.Cluster != "" && p.Cluster != id.Cluster:
 		return failure.Newf(failure.Conflict, "this server belongs to cluster %s, the other side to cluster %s: %s",
-			Short(id.Cluster), Short(p.Cluster), advice)
-	case raft && p.Server == "":
+			ShortClusterID(id.Cluster), ShortClusterID(p.Cluster), moveClusterHint)
+	case isRaft && p.Server == "":
 		return failure.New(failure.Conflict, "the sender of Raft messages did not send its server id")
-	case raft && id.Strict && p.Cluster == "":
+	case isRaft && id.Strict && p.Cluster == "":
 		return failure.Newf(failure.Conflict, "server %s belongs to no cluster yet and sends Raft messages", p.Server)
 	}
 	return nil
 }
 
-// Welcome decides about a connection from p like [Identity.Check]. A server without a cluster joins
-// the cluster of the first server that sends it Raft messages. Others also reject Raft messages from a server with
-// another [Recovery].
-func (s *Store) Welcome(p Peer, raft bool) error {
+// AdmitPeer checks a connection from p like [Identity.CheckPeer]. A server without a cluster joins the cluster of the
+// first server that sends it Raft messages. Other servers also reject Raft messages from a server with a different
+// [Recovery].
+func (s *Store) AdmitPeer(p Peer, isRaft bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := s.now.Get()
+	id := s.current.Get()
 	if failpoint.On(failpoint.AnyCluster) {
 		return nil
 	}
-	if err := id.Check(p, raft); err != nil {
+	if err := id.CheckPeer(p, isRaft); err != nil {
 		return err
 	}
 	switch {
-	case !raft:
+	case !isRaft:
 		return nil
 	case id.Cluster != "" || id.ByLog:
 		return s.checkRecoveryLocked(p)
@@ -336,43 +331,43 @@ func (s *Store) Welcome(p Peer, raft bool) error {
 		return nil
 	case p.Cluster == "": // a cluster without an ID
 		id.Recovery = p.Recovery
-		return s.set(id)
+		return s.save(id)
 	}
-	if err := s.freeLocked(p.Cluster); err != nil {
+	if err := s.checkReservationLocked(p.Cluster); err != nil {
 		return err
 	}
 	return s.joinLocked(p.Cluster, p.Strict, p.Recovery)
 }
 
-// WelcomeUnnamed decides about a connection whose other side sends no identity, as versions without
-// identities do. It fails as Conflict once every server of the cluster sends one.
-func (s *Store) WelcomeUnnamed(raft bool) error {
+// AdmitLegacyPeer checks a connection whose peer sends no identity, as versions without identities do. It fails with
+// Conflict once every server in the cluster sends one.
+func (s *Store) AdmitLegacyPeer(isRaft bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := s.now.Get()
+	id := s.current.Get()
 	switch {
 	case id.Strict:
-		return failure.Newf(failure.Conflict, "it does not identify itself, as all servers of cluster %s do: upgrade it", Short(id.Cluster))
-	case raft && id.Recovery != Recovery{}:
+		return failure.Newf(failure.Conflict, "it does not identify itself, as all servers of cluster %s do: upgrade it", ShortClusterID(id.Cluster))
+	case isRaft && id.Recovery != Recovery{}:
 		return failure.New(failure.Conflict, "its version does not support raft/peers.json, from which this cluster was recovered: upgrade it")
-	case raft && id.Cluster == "" && !id.ByLog:
+	case isRaft && id.Cluster == "" && !id.ByLog:
 		id.ByLog = true
-		return s.set(id)
+		return s.save(id)
 	}
 	return nil
 }
 
-// Hello returns the identity that this server sends on a connection.
-func (s *Store) Hello() Peer {
-	id := s.now.Get()
+// LocalPeer returns the identity that this server sends on a connection.
+func (s *Store) LocalPeer() Peer {
+	id := s.current.Get()
 	return Peer{Cluster: id.Cluster, Server: id.Server, Strict: id.Strict, Recovery: id.Recovery}
 }
 
-// WriteTo stores a copy of the identity in dir, which will replace the directory of the log.
-func (s *Store) WriteTo(dir string) error {
+// CopyToDir stores a copy of the identity in dir, which will replace the log directory.
+func (s *Store) CopyToDir(dir string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return write(dir, s.now.Get())
+	return writeIdentityFile(dir, s.current.Get())
 }
 
 // String returns the identity for logs.

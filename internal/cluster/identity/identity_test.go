@@ -14,9 +14,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func open(t testing.TB, dir, node string, fixed bool) *identity.Store {
+func mustOpen(t testing.TB, dir, node string, configured bool) *identity.Store {
 	t.Helper()
-	s, err := identity.Open(dir, node, fixed)
+	s, err := identity.Open(dir, node, configured)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,18 +25,18 @@ func open(t testing.TB, dir, node string, fixed bool) *identity.Store {
 
 func TestIdentityIsBoundToTheLog(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
-	first := open(t, dir, "n1", false).Get()
+	first := mustOpen(t, dir, "n1", false).Get()
 	if first != (identity.Identity{Server: "n1"}) {
 		t.Errorf("new server is %+v, want the node id and no cluster", first)
 	}
-	if again := open(t, dir, "n2", true).Get(); again != first {
+	if again := mustOpen(t, dir, "n2", true).Get(); again != first {
 		t.Errorf("after a restart with another node id: %+v, want %+v", again, first)
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	one, two := open(t, dir, "n1", true).Get(), open(t, "", "n1", true).Get()
-	if one.Server == two.Server || identity.NodeOf(one.Server) != "n1" || !strings.HasPrefix(one.Server, "n1:") {
+	one, two := mustOpen(t, dir, "n1", true).Get(), mustOpen(t, "", "n1", true).Get()
+	if one.Server == two.Server || identity.NodeIDFromRaftID(one.Server) != "n1" || !strings.HasPrefix(one.Server, "n1:") {
 		t.Errorf("two logs of one configured node id are %q and %q, want different ids of node n1", one.Server, two.Server)
 	}
 }
@@ -46,14 +46,14 @@ func TestLogOfAnEarlierVersionKeepsItsID(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "wal"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if id := open(t, dir, "n1", true).Get(); id.Server != "n1" || !id.ByLog {
+	if id := mustOpen(t, dir, "n1", true).Get(); id.Server != "n1" || !id.ByLog {
 		t.Errorf("identity %+v, want server n1 that learns its cluster from the log", id)
 	}
 }
 
-func TestDamagedIdentityIsNoNewOne(t *testing.T) {
+func TestCorruptIdentityIsNotReplaced(t *testing.T) {
 	dir := t.TempDir()
-	open(t, dir, "n1", false)
+	mustOpen(t, dir, "n1", false)
 	if err := os.WriteFile(filepath.Join(dir, "identity"), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -62,14 +62,14 @@ func TestDamagedIdentityIsNoNewOne(t *testing.T) {
 	}
 }
 
-func TestWelcome(t *testing.T) {
+func TestAdmitPeer(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		own     string // cluster
-		peer    identity.Peer
-		raft    bool
-		refused bool
-		joined  string
+		name     string
+		own      string // cluster
+		peer     identity.Peer
+		raft     bool
+		rejected bool
+		joined   string
 	}{
 		{"a leader of the cluster", "a", identity.Peer{Cluster: "a", Server: "n2", Want: "n1"}, true, false, "a"},
 		{"it wants another server", "a", identity.Peer{Cluster: "a", Server: "n2", Want: "n3"}, true, true, "a"},
@@ -82,15 +82,15 @@ func TestWelcome(t *testing.T) {
 		{"Raft messages without a sender", "", identity.Peer{Cluster: "b"}, true, true, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := open(t, "", "n1", false)
+			s := mustOpen(t, "", "n1", false)
 			if c.own != "" {
 				if err := s.Join(c.own, true); err != nil {
 					t.Fatal(err)
 				}
 			}
-			err := s.Welcome(c.peer, c.raft)
-			if (err != nil) != c.refused || err != nil && !failure.Is(err, failure.Conflict) {
-				t.Errorf("Welcome(%+v, %v) = %v, want refused %v", c.peer, c.raft, err, c.refused)
+			err := s.AdmitPeer(c.peer, c.raft)
+			if (err != nil) != c.rejected || err != nil && !failure.Is(err, failure.Conflict) {
+				t.Errorf("Welcome(%+v, %v) = %v, want refused %v", c.peer, c.raft, err, c.rejected)
 			}
 			if got := s.Get().Cluster; got != c.joined {
 				t.Errorf("then in cluster %q, want %q", got, c.joined)
@@ -99,37 +99,37 @@ func TestWelcome(t *testing.T) {
 	}
 }
 
-func TestUnnamedConnectionsEndWithTheUpgrade(t *testing.T) {
-	s := open(t, t.TempDir(), "n1", false)
-	if err := s.WelcomeUnnamed(true); err != nil {
+func TestLegacyPeersAreRejectedAfterUpgrade(t *testing.T) {
+	s := mustOpen(t, t.TempDir(), "n1", false)
+	if err := s.AdmitLegacyPeer(true); err != nil {
 		t.Errorf("before: %v", err)
 	}
-	if err := s.Welcome(identity.Peer{Cluster: "b", Server: "n2"}, true); err != nil || s.Get().Cluster != "" {
+	if err := s.AdmitPeer(identity.Peer{Cluster: "b", Server: "n2"}, true); err != nil || s.Get().Cluster != "" {
 		t.Errorf("with a log without an id: %v, cluster %q; want it from the log only", err, s.Get().Cluster)
 	}
 	if err := s.Join("a", true); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.WelcomeUnnamed(true); !failure.Is(err, failure.Conflict) {
+	if err := s.AdmitLegacyPeer(true); !failure.Is(err, failure.Conflict) {
 		t.Errorf("after: %v, want it refused", err)
 	}
 }
 
-func TestPromiseBindsForAWhile(t *testing.T) {
+func TestReservationExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := open(t, "", "n1", false)
-		if err := s.Promise("a", time.Second); err != nil {
+		s := mustOpen(t, "", "n1", false)
+		if err := s.ReserveForCluster("a", time.Second); err != nil {
 			t.Fatal(err)
 		}
 		other := identity.Peer{Cluster: "b", Server: "n2"}
-		if s.Promise("b", time.Second) == nil || s.Welcome(other, true) == nil {
+		if s.ReserveForCluster("b", time.Second) == nil || s.AdmitPeer(other, true) == nil {
 			t.Error("another cluster took a server that is bound")
 		}
 		time.Sleep(2 * time.Second)
-		if err := s.Welcome(other, true); err != nil {
+		if err := s.AdmitPeer(other, true); err != nil {
 			t.Errorf("after the promise ended: %v", err)
 		}
-		if s.Promise("a", time.Second) == nil {
+		if s.ReserveForCluster("a", time.Second) == nil {
 			t.Error("a server of a cluster promised to join another")
 		}
 	})
@@ -139,10 +139,10 @@ func TestPromiseBindsForAWhile(t *testing.T) {
 // and must not create a second one.
 func TestCrashWhileAClusterIsMade(t *testing.T) {
 	dir := t.TempDir()
-	if err := open(t, dir, "n1", false).BeginCluster("a"); err != nil {
+	if err := mustOpen(t, dir, "n1", false).BeginCluster("a"); err != nil {
 		t.Fatal(err)
 	}
-	s := open(t, dir, "n1", false)
+	s := mustOpen(t, dir, "n1", false)
 	if err := s.CancelCluster(); err != nil || s.Get() != (identity.Identity{Server: "n1"}) {
 		t.Errorf("with an empty log: %+v, %v; want no cluster", s.Get(), err)
 	}

@@ -18,7 +18,7 @@ type Recovery struct {
 	NonVoters string `json:"non_voters,omitempty"`
 }
 
-func (r Recovery) lists(server string) bool {
+func (r Recovery) includesServer(server string) bool {
 	return slices.Contains(strings.Fields(r.Voters+" "+r.NonVoters), server)
 }
 
@@ -27,25 +27,25 @@ func (r Recovery) lists(server string) bool {
 func (s *Store) SetRecovery(r Recovery, complete bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := s.now.Get()
+	id := s.current.Get()
 	id.Recovery, id.Recovering = r, !complete
-	return s.set(id)
+	return s.save(id)
 }
 
 // Superseded is closed when the leader of a cluster that was recovered without this server has contacted it. The
 // server's log may then contradict the cluster's, and it can only continue as a new server.
 func (s *Store) Superseded() <-chan struct{} { return s.superseded }
 
-// checkRecoveryLocked fails as Conflict unless this server may accept Raft messages from p, which is in its cluster.
+// checkRecoveryLocked fails with Conflict unless this server can accept Raft messages from p, which is in its cluster.
 func (s *Store) checkRecoveryLocked(p Peer) error {
-	id := s.now.Get()
+	id := s.current.Get()
 	const advice = "stop the listed servers, write the same raft/peers.json on each, and start them"
 	switch {
 	case p.Recovery == id.Recovery:
 		return nil
-	case p.Recovery.Generation < id.Recovery.Generation && !id.Recovery.lists(p.Server):
+	case p.Recovery.Generation < id.Recovery.Generation && !id.Recovery.includesServer(p.Server):
 		return failure.Newf(failure.Conflict, "raft/peers.json has removed server %s from the cluster", p.Server)
-	case p.Recovery.Generation > id.Recovery.Generation && !p.Recovery.lists(id.Server):
+	case p.Recovery.Generation > id.Recovery.Generation && !p.Recovery.includesServer(id.Server):
 		// Only a leader sends Raft messages to a server that is not in the file, so the recovery has succeeded.
 		if p.Cluster == id.Cluster {
 			s.supersede()

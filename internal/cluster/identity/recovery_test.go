@@ -32,15 +32,15 @@ func TestRaftMessagesNeedTheSameRecovery(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
-			s := open(t, dir, "a", false)
+			s := mustOpen(t, dir, "a", false)
 			if err := s.SetRecovery(c.own, true); err != nil {
 				t.Fatal(err)
 			}
 			if err := s.Join("c", true); err != nil {
 				t.Fatal(err)
 			}
-			s = open(t, dir, "a", false)
-			err := s.Welcome(identity.Peer{Cluster: c.cluster, Server: "b", Recovery: c.sender}, c.raft)
+			s = mustOpen(t, dir, "a", false)
+			err := s.AdmitPeer(identity.Peer{Cluster: c.cluster, Server: "b", Recovery: c.sender}, c.raft)
 			superseded := false
 			select {
 			case <-s.Superseded():
@@ -57,11 +57,11 @@ func TestRaftMessagesNeedTheSameRecovery(t *testing.T) {
 func TestNewServerAdoptsTheRecovery(t *testing.T) {
 	for _, cluster := range []string{"c", ""} {
 		leader := identity.Peer{Cluster: cluster, Server: "b", Recovery: identity.Recovery{Generation: 1, Voters: "b"}}
-		s := open(t, t.TempDir(), "a", false)
-		if err := s.Welcome(leader, true); err != nil || s.Hello().Recovery != leader.Recovery {
-			t.Errorf("cluster %q: got %+v (%v), want %+v", cluster, s.Hello().Recovery, err, leader.Recovery)
+		s := mustOpen(t, t.TempDir(), "a", false)
+		if err := s.AdmitPeer(leader, true); err != nil || s.LocalPeer().Recovery != leader.Recovery {
+			t.Errorf("cluster %q: got %+v (%v), want %+v", cluster, s.LocalPeer().Recovery, err, leader.Recovery)
 		}
-		if err := s.Welcome(identity.Peer{Cluster: cluster, Server: "removed"}, true); err == nil {
+		if err := s.AdmitPeer(identity.Peer{Cluster: cluster, Server: "removed"}, true); err == nil {
 			t.Errorf("cluster %q: the new server accepts Raft messages of a removed one", cluster)
 		}
 	}

@@ -75,7 +75,7 @@ func (r *Roster) requestDescription(ctx context.Context, addr string, old confir
 // helloIdentity returns the identity for connections to unconfirmed addresses. Servers of other clusters reject it.
 func (r *Roster) helloIdentity() identity.Peer {
 	if r.cfg.Identity != nil {
-		return r.cfg.Identity.Hello()
+		return r.cfg.Identity.LocalPeer()
 	}
 	return identity.Peer{Cluster: r.ClusterID()}
 }
@@ -94,7 +94,7 @@ type LegacyProof struct {
 func legacyDescription(addr string, proof LegacyProof, previous gossip.Member, members []gossip.Member) (*description, error) {
 	agrees := func(m gossip.Member) bool {
 		s, ok := gossip.ServerOf(m)
-		return ok && s.Addr == addr && s.ID == identity.NodeOf(s.RaftID) && (proof.RaftID == "" || proof.RaftID == s.RaftID)
+		return ok && s.Addr == addr && s.ID == identity.NodeIDFromRaftID(s.RaftID) && (proof.RaftID == "" || proof.RaftID == s.RaftID)
 	}
 	var best gossip.Member
 	bestScore := 0

@@ -32,13 +32,13 @@ const maxHelloBytes = 4096
 
 // Identity provides this agent's identity and checks those of others. Servers use an identity.Store.
 type Identity interface {
-	// Hello returns the identity of this agent.
-	Hello() identity.Peer
-	// Welcome returns the reason to refuse a connection from p, or nil. raft is true if the
+	// LocalPeer returns the identity of this agent.
+	LocalPeer() identity.Peer
+	// AdmitPeer returns the reason to refuse a connection from p, or nil. raft is true if the
 	// connection is for Raft's messages.
-	Welcome(p identity.Peer, raft bool) error
-	// WelcomeUnnamed returns the reason to refuse a connection without a hello, or nil.
-	WelcomeUnnamed(raft bool) error
+	AdmitPeer(p identity.Peer, raft bool) error
+	// AdmitLegacyPeer returns the reason to refuse a connection without a hello, or nil.
+	AdmitLegacyPeer(raft bool) error
 }
 
 type hello struct {
@@ -84,7 +84,7 @@ func dialWithHello(ctx context.Context, dial Dialer, id Identity, protocol byte,
 	if err != nil {
 		return nil, err
 	}
-	local := id.Hello()
+	local := id.LocalPeer()
 	local.Want = wantServer
 	err = exchangeHello(ctx, c, hello{Peer: local, Speaks: protocol}, addr)
 	if err == nil {
@@ -142,12 +142,12 @@ func (m *Mux) handleHello(c net.Conn, cert tlsconf.Peer, announced string) (h he
 	a := helloResponse{}
 	err = checkProtocol(h.Speaks, announced, cert)
 	if err == nil && m.cfg.Identity != nil {
-		a.Peer = m.cfg.Identity.Hello()
+		a.Peer = m.cfg.Identity.LocalPeer()
 		raft := h.Speaks == firstByteRaft
 		if h.Datacenter != "" {
 			err = h.CheckDatacenter(m.cfg.Datacenter, raft)
 		} else {
-			err = m.cfg.Identity.Welcome(h.Peer, raft)
+			err = m.cfg.Identity.AdmitPeer(h.Peer, raft)
 		}
 	}
 	if err == nil && h.Speaks == firstByteReverse {

@@ -320,7 +320,7 @@ var protocolNames = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC",
 func (m *Mux) identifyPeer(c net.Conn, first byte, peer tlsconf.Peer, announced string) (*connQueue, net.Conn, error) {
 	if first == firstByteHello {
 		id := m.cfg.Identity
-		undecided := id != nil && id.Hello().Cluster == ""
+		undecided := id != nil && id.LocalPeer().Cluster == ""
 		h, err := m.handleHello(c, peer, announced)
 		if err != nil {
 			return nil, nil, err
@@ -336,7 +336,7 @@ func (m *Mux) identifyPeer(c net.Conn, first byte, peer tlsconf.Peer, announced 
 			peer.Server, peer.RemoteServer = false, true
 		}
 		if undecided && to == m.grpc && h.Cluster != "" && h.Datacenter == "" {
-			c = &provisionalConn{c, func() error { return id.Welcome(h.Peer, false) }}
+			c = &provisionalConn{c, func() error { return id.AdmitPeer(h.Peer, false) }}
 		}
 		return to, &peerConn{c, peer, h.Node}, nil
 	}
@@ -348,7 +348,7 @@ func (m *Mux) identifyPeer(c net.Conn, first byte, peer tlsconf.Peer, announced 
 		return nil, nil, &rejection{err}
 	}
 	if m.cfg.Identity != nil {
-		if err := m.cfg.Identity.WelcomeUnnamed(to == m.raft); err != nil {
+		if err := m.cfg.Identity.AdmitLegacyPeer(to == m.raft); err != nil {
 			if to == m.raft {
 				return nil, nil, &rejection{err}
 			}

@@ -161,9 +161,9 @@ type remoteDCIdentity struct {
 	datacenter string // the other one
 }
 
-// Hello implements Identity.
-func (v remoteDCIdentity) Hello() identity.Peer {
-	p := v.Identity.Hello()
+// LocalPeer implements Identity.
+func (v remoteDCIdentity) LocalPeer() identity.Peer {
+	p := v.Identity.LocalPeer()
 	p.Datacenter = v.datacenter
 	return p
 }
@@ -171,14 +171,14 @@ func (v remoteDCIdentity) Hello() identity.Peer {
 // fixedIdentity is the Identity of an agent that only opens connections.
 type fixedIdentity identity.Peer
 
-// Hello implements Identity.
-func (f fixedIdentity) Hello() identity.Peer { return identity.Peer(f) }
+// LocalPeer implements Identity.
+func (f fixedIdentity) LocalPeer() identity.Peer { return identity.Peer(f) }
 
-// Welcome implements Identity.
-func (fixedIdentity) Welcome(identity.Peer, bool) error { return nil }
+// AdmitPeer implements Identity.
+func (fixedIdentity) AdmitPeer(identity.Peer, bool) error { return nil }
 
-// WelcomeUnnamed implements Identity.
-func (fixedIdentity) WelcomeUnnamed(bool) error { return nil }
+// AdmitLegacyPeer implements Identity.
+func (fixedIdentity) AdmitLegacyPeer(bool) error { return nil }
 
 func dialOptions(cfg PoolConfig) []grpc.DialOption {
 	return []grpc.DialOption{

@@ -69,7 +69,7 @@ func (p *Pool) openReverse(ctx context.Context, addr string, self Node) (*closin
 	}
 	h := hello{Speaks: firstByteReverse, Node: self}
 	if p.cfg.Identity != nil {
-		h.Peer = p.cfg.Identity.Hello()
+		h.Peer = p.cfg.Identity.LocalPeer()
 	}
 	if err := exchangeHello(ctx, c, h, addr); err != nil {
 		_ = c.Close() // the error that matters is err

@@ -87,7 +87,7 @@ func TestBatchesAtTheLimits(t *testing.T) {
 func entrySizes(t *testing.T, dataDir string, command uint8) (sizes []int) {
 	t.Helper()
 	log, err := raftlog.Open(raftlog.Config{
-		Dir:          filepath.Join(dataDir, datadir.Raft),
+		Dir:          filepath.Join(dataDir, datadir.RaftDirName),
 		SegmentBytes: 1 << 20,
 		Logger:       slog.New(slog.DiscardHandler),
 	})

@@ -1,5 +1,5 @@
-// Package consensustest has a state machine and a network in memory, for tests of
-// packages that use package consensus. Both work in a testing/synctest bubble.
+// Package consensustest provides an in-memory state machine and network for testing packages that use package
+// consensus. Both work in a testing/synctest bubble.
 package consensustest
 
 import (
@@ -14,12 +14,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Machine is a state machine that stores every command in order. It implements
-// consensus.StateMachine. The response to a command is the number of commands before it. A
-// command that begins with '!' is refused with an error, one that begins with '?' as a
-// command of a newer version. A command of one zero byte changes nothing. The zero Machine is
+// FSM is a state machine that stores every command in order. It implements consensus.StateMachine. The response to a
+// command is the number of commands before it. A command that begins with '!' is rejected with an error, and one that
+// begins with '?' is rejected as a command from a newer version. A command of one zero byte is a no-op. The zero FSM is
 // ready to use.
-type Machine struct {
+type FSM struct {
 	mu      sync.Mutex
 	state   state
 	changed chan struct{}
@@ -30,14 +29,14 @@ type state struct {
 	Applied  uint64
 }
 
-// ErrRefused is the response to a command that begins with '!'.
-var ErrRefused = errors.New("command refused")
+// ErrRejected is the response to a command that begins with '!'.
+var ErrRejected = errors.New("command refused")
 
 // Apply implements raft.FSM.
-func (m *Machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
+func (m *FSM) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
 // ApplyBatch implements raft.BatchingFSM.
-func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
+func (m *FSM) ApplyBatch(logs []*raft.Log) []any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := make([]any, len(logs))
@@ -46,7 +45,7 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 		switch {
 		case l.Type != raft.LogCommand || string(l.Data) == "\x00":
 		case len(l.Data) > 0 && l.Data[0] == '!':
-			out[i] = ErrRefused
+			out[i] = ErrRejected
 		case len(l.Data) > 0 && l.Data[0] == '?':
 			out[i] = failure.New(failure.Unsupported, "unknown command")
 		default:
@@ -54,12 +53,12 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 			m.state.Commands = append(m.state.Commands, string(l.Data))
 		}
 	}
-	m.wake()
+	m.notifyWaitersLocked()
 	return out
 }
 
-// wake wakes the callers of WaitApplied. mu is held.
-func (m *Machine) wake() {
+// notifyWaitersLocked wakes the callers of WaitApplied.
+func (m *FSM) notifyWaitersLocked() {
 	if m.changed != nil {
 		close(m.changed)
 		m.changed = nil
@@ -67,21 +66,21 @@ func (m *Machine) wake() {
 }
 
 // Commands returns the applied commands in order.
-func (m *Machine) Commands() []string {
+func (m *FSM) Commands() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return append([]string(nil), m.state.Commands...)
 }
 
 // AppliedIndex returns the index of the newest applied entry.
-func (m *Machine) AppliedIndex() uint64 {
+func (m *FSM) AppliedIndex() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.Applied
 }
 
-// WaitApplied blocks until Applied is at least index or ctx ends.
-func (m *Machine) WaitApplied(ctx context.Context, index uint64) error {
+// WaitApplied blocks until Applied is at least index or ctx is done.
+func (m *FSM) WaitApplied(ctx context.Context, index uint64) error {
 	for {
 		m.mu.Lock()
 		if m.state.Applied >= index {
@@ -102,7 +101,7 @@ func (m *Machine) WaitApplied(ctx context.Context, index uint64) error {
 }
 
 // Snapshot implements raft.FSM.
-func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	b, err := json.Marshal(m.state)
@@ -121,7 +120,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 func (s snapshot) Release() {}
 
 // Restore implements raft.FSM.
-func (m *Machine) Restore(r io.ReadCloser) error {
+func (m *FSM) Restore(r io.ReadCloser) error {
 	var next state
 	if err := json.NewDecoder(r).Decode(&next); err != nil {
 		return errors.Join(err, r.Close())
@@ -129,6 +128,6 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.state = next
-	m.wake()
+	m.notifyWaitersLocked()
 	return r.Close()
 }

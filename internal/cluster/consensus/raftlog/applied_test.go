@@ -10,14 +10,14 @@ func TestAppliedIndexAfterARestart(t *testing.T) {
 	t.Parallel()
 	note := func(t *testing.T, d *Disk, index uint64) {
 		t.Helper()
-		if err := d.NoteApplied(index); err != nil {
+		if err := d.RecordApplied(index); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, c := range []struct {
 		name string
 		do   func(t *testing.T, d *Disk)
-		// cut simulates a power cut: the newest slot of the mark is lost.
+		// cut simulates a power failure: the mark's newest slot is lost.
 		cut  bool
 		want uint64
 	}{
@@ -25,10 +25,10 @@ func TestAppliedIndexAfterARestart(t *testing.T) {
 		{"all of the log", func(t *testing.T, d *Disk) { note(t, d, 20) }, false, 20},
 		{"part of the log", func(t *testing.T, d *Disk) { note(t, d, 17) }, false, 17},
 		{"the index never falls", func(t *testing.T, d *Disk) { note(t, d, 17); note(t, d, 3) }, false, 17},
-		{"more was stored", func(t *testing.T, d *Disk) { note(t, d, 20); fill(t, d, 21, 30, 1) }, false, 20},
+		{"more was stored", func(t *testing.T, d *Disk) { note(t, d, 20); appendEntries(t, d, 21, 30, 1) }, false, 20},
 		{"behind a snapshot", func(t *testing.T, d *Disk) {
 			note(t, d, 20)
-			if err := d.NoteSnapshot(500, 1); err != nil {
+			if err := d.RecordSnapshot(500, 1); err != nil {
 				t.Fatal(err)
 			}
 			if err := d.DeleteRange(1, 20); err != nil {
@@ -47,14 +47,14 @@ func TestAppliedIndexAfterARestart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, true, 0},
-		{"a power cut before an entry's flush", func(t *testing.T, d *Disk) { note(t, d, 20); fill(t, d, 21, 21, 1) }, true, 0},
+		{"a power cut before an entry's flush", func(t *testing.T, d *Disk) { note(t, d, 20); appendEntries(t, d, 21, 21, 1) }, true, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			d := open(t, dir)
+			d := mustOpen(t, dir)
 			setTerm(t, d, 1)
-			fill(t, d, 1, 20, 1)
+			appendEntries(t, d, 1, 20, 1)
 			c.do(t, d)
 			newest := int64(d.mark.seq%2) * markSlotGap
 			left := t.TempDir() // the files after kill -9
@@ -74,9 +74,9 @@ func TestAppliedIndexAfterARestart(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			again := open(t, left)
+			again := mustOpen(t, left)
 			defer closeDisk(t, again)
-			if got := again.Applied(); got != c.want {
+			if got := again.AppliedIndex(); got != c.want {
 				t.Errorf("applied up to %d, want %d", got, c.want)
 			}
 		})

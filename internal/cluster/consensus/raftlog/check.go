@@ -9,35 +9,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failpoint"
 )
 
-// Point is the index and the term of an entry.
-type Point struct{ Index, Term uint64 }
+// EntryID is the index and the term of an entry.
+type EntryID struct{ Index, Term uint64 }
 
-// Report describes the log after Check.
-type Report struct {
+// CheckReport describes the log after Check.
+type CheckReport struct {
 	First, Last uint64 // the first and the last index; 0 if the log is empty
 	Trimmed     uint64 // number of entries that were deleted because the snapshot covers them
 	MarkMissing bool   // the mark was missing and was created again
 }
 
-// Check verifies every entry, and compares the log with the mark and with snap, the newest
-// intact snapshot (zero if there is none). It fails with a durable.Damage if log and snapshot
-// together lack anything that was stored.
+// Check verifies every entry, and compares the log with the mark and with snap, the newest intact snapshot (zero if
+// there is none). It fails with a durable.Damage if the log and the snapshot together lack anything that was stored.
 //
-// If a crash interrupted the installation of a snapshot, the old log ends before the snapshot or
-// contradicts it; Check deletes that log. It also deletes damaged entries that the snapshot
-// covers, with all entries before them. Call Check before raft starts, because raft panics if it
-// cannot read an entry.
-func (d *Disk) Check(snap Point) (Report, error) {
-	r := Report{MarkMissing: d.markMissing}
+// If a crash interrupted a snapshot installation, the old log ends before the snapshot or contradicts it; Check deletes
+// that log. It also deletes corrupt entries that the snapshot covers, along with all entries before them. Call Check
+// before raft starts, because raft panics if it cannot read an entry.
+func (d *Disk) Check(snap EntryID) (CheckReport, error) {
+	r := CheckReport{MarkMissing: d.markMissing}
 	mark := d.mark.get()
 	if err := d.checkTerm(mark); err != nil {
 		return r, err
 	}
-	v, err := d.scan(snap, mark)
+	v, err := d.scanEntries(snap, mark)
 	if err != nil {
 		return r, err
 	}
-	if err := v.held(d, snap, mark); err != nil {
+	if err := v.checkNothingLost(d, snap, mark); err != nil {
 		return r, err
 	}
 	if v.drop > 0 {
@@ -47,7 +45,7 @@ func (d *Disk) Check(snap Point) (Report, error) {
 		}
 	}
 	if d.markMissing {
-		err := d.mark.setFlushed(func(m *Mark) {
+		err := d.mark.updateAndSync(func(m *Mark) {
 			*m = Mark{v.last, v.lastTerm, v.lastSum, snap.Index, snap.Term, v.term, 0}
 		})
 		if err != nil {
@@ -72,9 +70,9 @@ func (d *Disk) checkTerm(mark Mark) error {
 	return nil
 }
 
-// view describes the log that scan has read.
-type view struct {
-	first, last uint64 // first > last: see scan
+// scanResult describes the log that scanEntries has read.
+type scanResult struct {
+	first, last uint64 // first > last: see scanEntries
 	lastTerm    uint64
 	lastSum     uint32
 	term        uint64 // stored current term
@@ -82,7 +80,7 @@ type view struct {
 	reachesMark bool   // the log has the entry in the mark, with the same checksum
 }
 
-func (d *Disk) scan(snap Point, mark Mark) (v view, err error) {
+func (d *Disk) scanEntries(snap EntryID, mark Mark) (v scanResult, err error) {
 	if v.first, err = d.log.FirstIndex(); err != nil {
 		return v, err
 	}
@@ -96,27 +94,27 @@ func (d *Disk) scan(snap Point, mark Mark) (v view, err error) {
 		return v, nil
 	}
 	if v.first > v.last {
-		// The beginning of the only segment was deleted, and is damaged. raft-wal reads a segment
-		// up to the first damage, so nothing is left.
+		// The only segment's deleted prefix is corrupt. raft-wal reads a segment up to the first corruption, so nothing
+		// is left.
 		v.drop = v.first
 		return v, nil
 	}
 	for i := v.first; i <= v.last; i++ {
 		var l raft.Log
-		s, err := d.read(i, &l)
+		s, err := d.readEntry(i, &l)
 		switch {
 		case err == nil && l.Term >= v.lastTerm && l.Term <= v.term:
 			v.lastTerm, v.lastSum = l.Term, s
 		case err == nil:
-			return v, &durable.Damage{Path: d.segmentOf(i), Index: i,
+			return v, &durable.Damage{Path: d.segmentPathFor(i), Index: i,
 				What: fmt.Sprintf("term %d follows term %d, current term %d", l.Term, v.lastTerm, v.term)}
 		case i < snap.Index && durable.IsDamage(err):
 			v.drop = i
 			continue
-		case durable.IsDamage(err) || environmental(err):
+		case durable.IsDamage(err) || isEnvironmentError(err):
 			return v, err
 		default:
-			return v, &durable.Damage{Path: d.segmentOf(i), Index: i, What: "entry is missing", Err: err}
+			return v, &durable.Damage{Path: d.segmentPathFor(i), Index: i, What: "entry is missing", Err: err}
 		}
 		if i == snap.Index && l.Term != snap.Term {
 			v.drop = v.last // a snapshot from the leader replaced this log
@@ -132,8 +130,8 @@ func (d *Disk) scan(snap Point, mark Mark) (v view, err error) {
 	return v, nil
 }
 
-// held returns a durable.Damage if log and snapshot together end before the mark.
-func (v view) held(d *Disk, snap Point, mark Mark) error {
+// checkNothingLost returns a durable.Damage if log and snapshot together end before the mark.
+func (v scanResult) checkNothingLost(d *Disk, snap EntryID, mark Mark) error {
 	if failpoint.On(failpoint.LostEnd) {
 		return nil
 	}
@@ -145,7 +143,7 @@ func (v view) held(d *Disk, snap Point, mark Mark) error {
 		first, last = 0, 0
 	}
 	lost := func(index uint64, format string, args ...any) error {
-		return &durable.Damage{Path: d.segmentOf(index), Index: index, What: fmt.Sprintf(format, args...)}
+		return &durable.Damage{Path: d.segmentPathFor(index), Index: index, What: fmt.Sprintf(format, args...)}
 	}
 	switch {
 	case v.first > v.last && v.first > snap.Index+1:

@@ -44,51 +44,50 @@ const (
 // restart it reads the log again.
 var ErrHalfReplaced = errors.New("the end of the log was deleted but not replaced")
 
-// errBusy is the error of MakeRoom during a write to the log.
+// errBusy is returned by ReserveSpace during a write to the log.
 var errBusy = errors.New("the log is being written to")
 
 // Config configures a Disk.
 type Config struct {
 	Dir          string       // the directory of the log, its meta file and the mark; must exist
 	SegmentBytes int          // size of a log file, allocated in advance; 0 means 64 MiB
-	Logger       *slog.Logger // for the messages of raft-wal; must be set
+	Logger       *slog.Logger // for raft-wal's messages; must be set
 
 	// Files is the file system of Dir; nil means the operating system's.
 	Files durable.Files
 }
 
-// Disk is a raft.LogStore and raft.StableStore with checksums. Any number of goroutines may read
-// while one writes. The log has no gaps.
+// Disk is a raft.LogStore and raft.StableStore with checksums. It supports concurrent readers and one writer. The log
+// has no gaps.
 //
-// Reading a damaged entry fails with a durable.Damage. Appends return after the entries are
-// flushed.
+// Reading a corrupt entry fails with a durable.Damage. Appends return after the entries are fsynced.
 //
-// On a full disk, writes change nothing and fail with an error that disk.Full recognizes; reads
-// still work. Writes succeed again once there is free space: see MakeRoom.
+// On a full disk, writes change nothing and fail with an error that disk.Full recognizes; reads still work. Writes
+// succeed again once there is free space: see ReserveSpace.
 type Disk struct {
 	Config
-	space  *space
+	space  *spaceReserve
 	meta   *metaFile
 	mark   *markFile
-	recent recent
+	recent entryCache
 
 	// markMissing reports that there was a log without a mark: an operator removed the mark to
 	// accept the log without its check.
 	markMissing bool
 
-	mu        sync.Mutex // one writer
-	sealer    sealer
-	held      []*raft.Log            // only for an injected fault: entries acknowledged before they are stored
-	before    *types.PersistentState // raft-wal's list of segments, to restore after a failure
-	replacing bool                   // the end of the log was deleted, and no entry was stored since
+	mu            sync.Mutex // one writer
+	checksummer   checksummer
+	unstored      []*raft.Log            // only for an injected fault: entries acknowledged before they are stored
+	rollbackState *types.PersistentState // raft-wal's list of segments, to restore after a failure
+	replacing     bool                   // the end of the log was deleted, and no entry was stored since
 
-	opened sync.RWMutex // readers hold it to read; the writer, which also holds mu, to change log
-	log    *openLog
+	logMu sync.RWMutex // guards log; the writer also holds mu when it replaces log
+	log   *walHandle
 }
 
-// Open opens the log in c.Dir, or creates it. It fails with a durable.Damage if the files are
-// damaged, and with another error if they cannot be read (permissions, no space). It deletes
-// nothing from a damaged directory. Call Check before any other method.
+// Open opens the log in c.Dir, or creates it. It fails with a durable.Damage if the files are corrupt, and with another
+// error if they cannot be read (permissions, no space). It deletes nothing from a corrupt directory. Call Check before
+// any other method.
 func Open(c Config) (*Disk, error) {
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = wal.DefaultSegmentSize
@@ -96,7 +95,7 @@ func Open(c Config) (*Disk, error) {
 	if c.Files == nil {
 		c.Files = durable.OS{}
 	}
-	d := &Disk{Config: c, space: newSpace(c.Files, filepath.Join(c.Dir, reserveName), c.SegmentBytes)}
+	d := &Disk{Config: c, space: newSpaceReserve(c.Files, filepath.Join(c.Dir, reserveName), c.SegmentBytes)}
 	if err := os.MkdirAll(d.logPath(), 0o700); err != nil {
 		return nil, err
 	}
@@ -104,7 +103,7 @@ func Open(c Config) (*Disk, error) {
 	if d.meta, err = openMeta(d.space, filepath.Join(d.logPath(), metaName)); err != nil {
 		return nil, err
 	}
-	if err := d.refuseOrphans(); err != nil {
+	if err := d.checkOrphanSegments(); err != nil {
 		return nil, err
 	}
 	if err := d.openMark(); err != nil {
@@ -114,15 +113,15 @@ func Open(c Config) (*Disk, error) {
 		_ = d.mark.close() // nothing was written
 		return nil, err
 	}
-	err = d.MakeRoom()
-	if disk.Full(err) && d.neverUsed() {
+	err = d.ReserveSpace()
+	if disk.Full(err) && d.isUnused() {
 		return nil, errors.Join(fmt.Errorf("no room for a new log in %s: %w", c.Dir, err), d.Close())
 	}
 	return d, nil // on a full disk the log uses the space it has
 }
 
-// neverUsed reports whether raft has not stored anything yet.
-func (d *Disk) neverUsed() bool {
+// isUnused reports whether raft has not stored anything yet.
+func (d *Disk) isUnused() bool {
 	last, err := d.LastIndex()
 	term, _ := d.GetUint64([]byte(KeyCurrentTerm)) // Check reports the error
 	return err == nil && last == 0 && term == 0
@@ -136,7 +135,7 @@ func (d *Disk) openMark() error {
 	}
 	found, err := open()
 	if durable.IsDamage(err) && !d.meta.found {
-		// The first start ended while it created the mark, before it created the log.
+		// The first start crashed while creating the mark, before it created the log.
 		if err = d.space.Remove(path); err == nil {
 			found, err = open()
 		}
@@ -147,10 +146,10 @@ func (d *Disk) openMark() error {
 
 func (d *Disk) logPath() string { return filepath.Join(d.Dir, logDir) }
 
-// segmentOf returns the path of the segment with the entry at index: the last segment that
+// segmentPathFor returns the path of the segment with the entry at index: the last segment that
 // begins at or before it. File names begin with the first index. Without such a segment it returns
 // the directory.
-func (d *Disk) segmentOf(index uint64) string {
+func (d *Disk) segmentPathFor(index uint64) string {
 	files, err := filepath.Glob(filepath.Join(d.logPath(), "*.wal"))
 	if err != nil {
 		return d.logPath()
@@ -165,8 +164,8 @@ func (d *Disk) segmentOf(index uint64) string {
 	return found
 }
 
-// refuseOrphans fails if there are segments but no meta file, because raft-wal would delete them.
-func (d *Disk) refuseOrphans() error {
+// checkOrphanSegments fails if there are segments but no meta file, because raft-wal would delete them.
+func (d *Disk) checkOrphanSegments() error {
 	if d.meta.found {
 		return nil
 	}
@@ -180,20 +179,20 @@ func (d *Disk) refuseOrphans() error {
 			return lost
 		}
 	}
-	if Salvage(d.Dir) != (Mark{}) {
+	if SalvageMark(d.Dir) != (Mark{}) {
 		return lost
 	}
 	return nil
 }
 
-// environmental reports whether err comes from the system (permissions, space, open files), so that
-// the content may be intact.
-func environmental(err error) bool {
-	var no syscall.Errno
-	if !errors.As(err, &no) {
+// isEnvironmentError reports whether err comes from the OS (permissions, space, open files), in which case the content
+// may be intact.
+func isEnvironmentError(err error) bool {
+	var errno syscall.Errno
+	if !errors.As(err, &errno) {
 		return false
 	}
-	return !errors.Is(err, fs.ErrNotExist) && no != syscall.EIO
+	return !errors.Is(err, fs.ErrNotExist) && errno != syscall.EIO
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
@@ -201,8 +200,8 @@ func (d *Disk) IsMonotonic() bool { return true }
 
 // FirstIndex implements raft.LogStore.
 func (d *Disk) FirstIndex() (uint64, error) {
-	d.opened.RLock()
-	defer d.opened.RUnlock()
+	d.logMu.RLock()
+	defer d.logMu.RUnlock()
 	return d.log.FirstIndex()
 }
 
@@ -211,12 +210,12 @@ func (d *Disk) LastIndex() (uint64, error) {
 	if failpoint.Enabled {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if n := len(d.held); n > 0 {
-			return d.held[n-1].Index, nil
+		if n := len(d.unstored); n > 0 {
+			return d.unstored[n-1].Index, nil
 		}
 	}
-	d.opened.RLock()
-	defer d.opened.RUnlock()
+	d.logMu.RLock()
+	defer d.logMu.RUnlock()
 	return d.log.LastIndex()
 }
 
@@ -226,33 +225,33 @@ func (d *Disk) GetLog(index uint64, out *raft.Log) error {
 	if d.recent.get(index, out) {
 		return nil
 	}
-	_, err := d.read(index, out)
+	_, err := d.readEntry(index, out)
 	return err
 }
 
-// read reads an entry from disk and returns its checksum.
-func (d *Disk) read(index uint64, out *raft.Log) (uint32, error) {
-	d.opened.RLock()
-	defer d.opened.RUnlock()
-	return d.readFrom(d.log, index, out)
+// readEntry reads an entry from disk and returns its checksum.
+func (d *Disk) readEntry(index uint64, out *raft.Log) (uint32, error) {
+	d.logMu.RLock()
+	defer d.logMu.RUnlock()
+	return d.readEntryFrom(d.log, index, out)
 }
 
-func (d *Disk) readFrom(log *openLog, index uint64, out *raft.Log) (s uint32, err error) {
+func (d *Disk) readEntryFrom(log *walHandle, index uint64, out *raft.Log) (s uint32, err error) {
 	defer func() {
-		// raft-wal panics if a length on disk is damaged.
+		// raft-wal panics if a length on disk is corrupt.
 		if r := recover(); r != nil {
-			err = &durable.Damage{Path: d.segmentOf(index), Index: index, What: fmt.Sprint("entry does not decode: ", r)}
+			err = &durable.Damage{Path: d.segmentPathFor(index), Index: index, What: fmt.Sprint("entry does not decode: ", r)}
 		}
 	}()
 	if err := log.GetLog(index, out); err != nil {
-		if err == raft.ErrLogNotFound || errors.Is(err, wal.ErrClosed) || environmental(err) { //nolint:errorlint // raft compares by identity
+		if err == raft.ErrLogNotFound || errors.Is(err, wal.ErrClosed) || isEnvironmentError(err) { //nolint:errorlint // raft compares by identity
 			return 0, err
 		}
-		return 0, &durable.Damage{Path: d.segmentOf(index), Index: index, What: "entry does not decode", Err: err}
+		return 0, &durable.Damage{Path: d.segmentPathFor(index), Index: index, What: "entry does not decode", Err: err}
 	}
-	s, wrong := unseal(index, out)
-	if wrong != "" {
-		return 0, &durable.Damage{Path: d.segmentOf(index), Index: index, What: wrong}
+	s, problem := verifyAndStripChecksum(index, out)
+	if problem != "" {
+		return 0, &durable.Damage{Path: d.segmentPathFor(index), Index: index, What: problem}
 	}
 	return s, nil
 }
@@ -268,35 +267,34 @@ func (d *Disk) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	for _, l := range logs {
-		if err := CheckSize(entryBytes(l)); err != nil {
+		if err := CheckEntrySize(entryBytes(l)); err != nil {
 			return fmt.Errorf("store entry %d: %w", l.Index, err)
 		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if failpoint.On(failpoint.EarlyAck) {
-		late := d.held
-		d.held = append([]*raft.Log(nil), logs...)
+		late := d.unstored
+		d.unstored = append([]*raft.Log(nil), logs...)
 		d.recent.add(logs)
-		return d.store(late)
+		return d.storeEntriesLocked(late)
 	}
-	if err := d.store(logs); err != nil {
+	if err := d.storeEntriesLocked(logs); err != nil {
 		return err
 	}
 	d.recent.add(logs)
 	return nil
 }
 
-// store stores logs. mu is held.
-func (d *Disk) store(logs []*raft.Log) error {
+func (d *Disk) storeEntriesLocked(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	sealed, s := d.sealer.seal(logs)
-	defer d.sealer.release()
-	if err := d.append(sealed); err != nil {
+	sealed, s := d.checksummer.addChecksums(logs)
+	defer d.checksummer.releaseEntries()
+	if err := d.appendWithRetry(sealed); err != nil {
 		if disk.Full(err) {
-			d.space.short.Store(true)
+			d.space.low.Store(true)
 		}
 		if d.replacing {
 			err = fmt.Errorf("%w: %w", ErrHalfReplaced, err)
@@ -305,11 +303,11 @@ func (d *Disk) store(logs []*raft.Log) error {
 	}
 	d.replacing = false
 	last := logs[len(logs)-1]
-	return d.raise(func(m *Mark) { m.LogIndex, m.LogTerm, m.LogSum = last.Index, last.Term, s })
+	return d.advanceMark(func(m *Mark) { m.LogIndex, m.LogTerm, m.LogSum = last.Index, last.Term, s })
 }
 
-func (d *Disk) append(logs []*raft.Log) error {
-	if err := d.mend(); err != nil {
+func (d *Disk) appendWithRetry(logs []*raft.Log) error {
+	if err := d.reopenIfBroken(); err != nil {
 		return err
 	}
 	err := d.log.StoreLogs(logs)
@@ -317,36 +315,36 @@ func (d *Disk) append(logs []*raft.Log) error {
 		// The last segment is full, and the next could not be added to the list.
 		d.log.broken = err
 	}
-	if err == nil || d.log.failure() == nil {
+	if err == nil || d.log.appendError() == nil {
 		return err
 	}
-	if err := d.mend(); err != nil {
+	if err := d.reopenIfBroken(); err != nil {
 		return err
 	}
 	return d.log.StoreLogs(logs)
 }
 
-// raise raises a value of the mark. A mark that is too low is correct as well, so a full disk is
-// not an error: the next change raises the value.
-func (d *Disk) raise(change func(*Mark)) error {
-	err := d.mark.set(change)
+// advanceMark raises a value in the mark. A mark that is too low is still correct, so a full disk is not an error: the
+// next change raises the value.
+func (d *Disk) advanceMark(change func(*Mark)) error {
+	err := d.mark.update(change)
 	if disk.Full(err) {
 		return nil
 	}
 	return err
 }
 
-// DeleteRange implements raft.LogStore for a range at either end of the log. It lowers and flushes
-// the mark before it deletes entries at the end. When it fails, the log has not changed.
+// DeleteRange implements raft.LogStore for a range at either end of the log. It lowers and fsyncs the mark before it
+// deletes entries at the end. When it fails, the log has not changed.
 func (d *Disk) DeleteRange(from, to uint64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.store(d.held); err != nil {
+	if err := d.storeEntriesLocked(d.unstored); err != nil {
 		return err
 	}
-	d.held = nil
+	d.unstored = nil
 	d.recent.reset()
-	if err := d.mend(); err != nil {
+	if err := d.reopenIfBroken(); err != nil {
 		return err
 	}
 	first, err := d.log.FirstIndex()
@@ -361,7 +359,7 @@ func (d *Disk) DeleteRange(from, to uint64) error {
 	if atEnd {
 		if from > first {
 			// raft stores other entries in their place next, which must have space.
-			if err := d.space.fill(); err != nil {
+			if err := d.space.refill(); err != nil {
 				return fmt.Errorf("reserve space for the entries that replace them: %w", err)
 			}
 		}
@@ -371,7 +369,7 @@ func (d *Disk) DeleteRange(from, to uint64) error {
 	}
 	before, _ := d.meta.Load("") // never fails
 	if err := d.log.DeleteRange(from, to); err != nil {
-		d.log.broken, d.before = err, &before
+		d.log.broken, d.rollbackState = err, &before
 		return err
 	}
 	d.replacing = d.replacing || atEnd && from > first
@@ -383,13 +381,13 @@ func (d *Disk) lowerMark(first, index uint64) error {
 	var m Mark
 	if index > first {
 		var l raft.Log
-		s, err := d.read(index-1, &l)
+		s, err := d.readEntry(index-1, &l)
 		if err != nil {
 			return err
 		}
 		m.LogIndex, m.LogTerm, m.LogSum = l.Index, l.Term, s
 	}
-	return d.mark.setFlushed(func(cur *Mark) { cur.LogIndex, cur.LogTerm, cur.LogSum = m.LogIndex, m.LogTerm, m.LogSum })
+	return d.mark.updateAndSync(func(cur *Mark) { cur.LogIndex, cur.LogTerm, cur.LogSum = m.LogIndex, m.LogTerm, m.LogSum })
 }
 
 // Set implements raft.StableStore.
@@ -406,8 +404,8 @@ func (d *Disk) SetUint64(key []byte, value uint64) error {
 	if string(key) != KeyCurrentTerm || value <= d.mark.get().Term {
 		return nil
 	}
-	// The mark follows the stored term: a mark above the term would count as damage.
-	return d.raise(func(m *Mark) { m.Term = max(m.Term, value) })
+	// The mark is updated after the term is stored: a mark above the term would count as corruption.
+	return d.advanceMark(func(m *Mark) { m.Term = max(m.Term, value) })
 }
 
 // GetUint64 implements raft.StableStore; the value of a missing key is 0.
@@ -422,15 +420,15 @@ func (d *Disk) GetUint64(key []byte) (uint64, error) {
 	return binary.LittleEndian.Uint64(b), nil
 }
 
-// NoteSnapshot raises the mark to a snapshot that was flushed, and flushes the mark, because raft
-// may then delete the entries that the snapshot covers.
-func (d *Disk) NoteSnapshot(index, term uint64) error {
+// RecordSnapshot advances the mark to an fsynced snapshot and fsyncs the mark, because raft may then delete the entries
+// that the snapshot covers.
+func (d *Disk) RecordSnapshot(index, term uint64) error {
 	if index <= d.mark.get().SnapIndex {
 		return nil
 	}
-	err := d.mark.setFlushed(func(m *Mark) { m.SnapIndex, m.SnapTerm = index, term })
+	err := d.mark.updateAndSync(func(m *Mark) { m.SnapIndex, m.SnapTerm = index, term })
 	if disk.Full(err) {
-		return nil // a mark that is too low is correct, see raise
+		return nil // a mark that is too low is correct, see advanceMark
 	}
 	return err
 }
@@ -438,57 +436,56 @@ func (d *Disk) NoteSnapshot(index, term uint64) error {
 // Mark returns the current mark.
 func (d *Disk) Mark() Mark { return d.mark.get() }
 
-// Sync flushes the mark. If it is called about once a second, a power cut loses at most the last
-// second of the mark. The log itself is always flushed.
+// Sync fsyncs the mark. If it is called about once a second, a power failure loses at most the last second of the mark.
+// The log itself is always fsynced.
 func (d *Disk) Sync() error { return d.mark.sync() }
 
-// Close flushes the mark and closes all files.
+// Close fsyncs the mark and closes all files.
 func (d *Disk) Close() error {
-	d.opened.Lock() // waits for readers; writers have ended
-	defer d.opened.Unlock()
+	d.logMu.Lock() // waits for readers; writers have finished
+	defer d.logMu.Unlock()
 	return errors.Join(d.log.Close(), d.mark.close())
 }
 
-// Short reports whether the disk is so full that the log has no more free space than the reserve.
-// The server should then refuse new entries. Short returns true until MakeRoom succeeds. It never
-// blocks.
-func (d *Disk) Short() bool { return d.space.short.Load() }
+// IsLowOnSpace reports whether the disk is so full that the log has no free space beyond the reserve. The server should
+// then reject new entries. It returns true until ReserveSpace succeeds, and never blocks.
+func (d *Disk) IsLowOnSpace() bool { return d.space.low.Load() }
 
-// Crowded reports whether the disk has no space for two more segments while the log has old ones,
-// which a snapshot could replace. It never blocks for long.
-func (d *Disk) Crowded() bool {
+// NeedsCompaction reports whether the disk has no space for two more segments while the log has old ones that a
+// snapshot could replace. It never blocks for long.
+func (d *Disk) NeedsCompaction() bool {
 	state, _ := d.meta.Load("") // never fails
-	return len(state.Segments) > 1 && crowded(d.Dir, int64(d.SegmentBytes))
+	return len(state.Segments) > 1 && isNearlyFull(d.Dir, int64(d.SegmentBytes))
 }
 
-// MakeRoom prepares the log for new entries after the disk was full, and restores the reserve. It
+// ReserveSpace prepares the log for new entries after the disk was full, and restores the reserve. It
 // fails while there is not enough free space for both, and during a write to the log. Call it about
 // once a second, so that the server accepts writes soon after space was freed.
-func (d *Disk) MakeRoom() error {
+func (d *Disk) ReserveSpace() error {
 	if !d.mu.TryLock() {
 		return errBusy
 	}
 	defer d.mu.Unlock()
 	// A segment that is created meanwhile may set it again.
-	if !d.space.short.Swap(false) {
-		return d.space.fill()
+	if !d.space.low.Swap(false) {
+		return d.space.refill()
 	}
-	err := d.mend()
+	err := d.reopenIfBroken()
 	if err == nil {
-		err = d.log.files.allocate()
+		err = d.log.files.allocateTail()
 	}
 	if err == nil {
-		err = d.space.fill()
+		err = d.space.refill()
 	}
 	if err != nil {
-		d.space.short.Store(true)
+		d.space.low.Store(true)
 	}
 	return err
 }
 
-// Salvage reads the mark of a damaged directory, so that a new, empty directory can replace it. It
-// changes nothing. Values that cannot be read are zero.
-func Salvage(dir string) Mark {
+// SalvageMark reads the mark of a corrupt directory, so that a new, empty directory can replace it. It changes nothing.
+// Values that cannot be read are zero.
+func SalvageMark(dir string) Mark {
 	var m Mark
 	path := filepath.Join(dir, markName)
 	if f, err := (durable.OS{}).OpenFile(path, os.O_RDONLY); err == nil {

@@ -20,7 +20,7 @@ import (
 // testSegment is so small that a short log has several segments.
 const testSegment = 16 << 10
 
-func open(t testing.TB, dir string) *Disk {
+func mustOpen(t testing.TB, dir string) *Disk {
 	t.Helper()
 	d, err := tryOpen(dir)
 	if err != nil {
@@ -33,17 +33,17 @@ func tryOpen(dir string) (*Disk, error) {
 	return Open(Config{Dir: dir, SegmentBytes: testSegment, Logger: slog.New(slog.DiscardHandler)})
 }
 
-func entry(index, term uint64, data string) *raft.Log {
+func newEntry(index, term uint64, data string) *raft.Log {
 	return &raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: []byte(data), AppendedAt: time.Unix(1700000000, int64(index))}
 }
 
-// fill stores entries from..to of the term in batches of seven.
-func fill(t testing.TB, s raft.LogStore, from, to, term uint64) {
+// appendEntries stores entries from..to of the term in batches of seven.
+func appendEntries(t testing.TB, s raft.LogStore, from, to, term uint64) {
 	t.Helper()
 	for from <= to {
 		var batch []*raft.Log
 		for ; from <= to && len(batch) < 7; from++ {
-			batch = append(batch, entry(from, term, content(from)))
+			batch = append(batch, newEntry(from, term, entryData(from)))
 		}
 		if err := s.StoreLogs(batch); err != nil {
 			t.Fatal(err)
@@ -51,7 +51,7 @@ func fill(t testing.TB, s raft.LogStore, from, to, term uint64) {
 	}
 }
 
-func content(i uint64) string {
+func entryData(i uint64) string {
 	return fmt.Sprintf("entry %d %s", i, bytes.Repeat([]byte{'x'}, int(i*37%300)))
 }
 
@@ -72,30 +72,30 @@ func closeDisk(t testing.TB, d *Disk) {
 func TestReopenedLogHasAllEntries(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	d := open(t, dir)
+	d := mustOpen(t, dir)
 	setTerm(t, d, 3)
 	if err := d.Set([]byte("LastVoteCand"), []byte("10.0.0.1:8300")); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, d, 1, 400, 3)
-	ext := entry(401, 3, "with extensions")
+	appendEntries(t, d, 1, 400, 3)
+	ext := newEntry(401, 3, "with extensions")
 	ext.Extensions = []byte("chunk 1/2")
-	exact := entry(402, 3, string(make([]byte, guessSize-24))) // frame of exactly guessSize around here
-	big := entry(403, 3, string(make([]byte, 3*guessSize)))
+	exact := newEntry(402, 3, string(make([]byte, guessSize-24))) // frame of exactly guessSize around here
+	big := newEntry(403, 3, string(make([]byte, 3*guessSize)))
 	if err := d.StoreLogs([]*raft.Log{ext, exact, big}); err != nil {
 		t.Fatal(err)
 	}
 	closeDisk(t, d)
 
-	d = open(t, dir)
+	d = mustOpen(t, dir)
 	defer closeDisk(t, d)
-	r, err := d.Check(Point{})
+	r, err := d.Check(EntryID{})
 	if err != nil || r.First != 1 || r.Last != 403 || r.MarkMissing {
 		t.Fatalf("Check = %+v, %v", r, err)
 	}
 	for i := uint64(1); i <= 400; i++ {
 		var l raft.Log
-		if err := d.GetLog(i, &l); err != nil || string(l.Data) != content(i) || l.Extensions != nil {
+		if err := d.GetLog(i, &l); err != nil || string(l.Data) != entryData(i) || l.Extensions != nil {
 			t.Fatalf("entry %d = %+v, %v", i, l, err)
 		}
 	}
@@ -119,19 +119,19 @@ func TestReopenedLogHasAllEntries(t *testing.T) {
 func TestSizesAroundTheGuess(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	d := open(t, dir)
+	d := mustOpen(t, dir)
 	setTerm(t, d, 1)
 	var i uint64
 	for n := guessSize - 80; n < guessSize+16; n++ {
 		i++
-		if err := d.StoreLog(entry(i, 1, string(bytes.Repeat([]byte{byte(n)}, n)))); err != nil {
+		if err := d.StoreLog(newEntry(i, 1, string(bytes.Repeat([]byte{byte(n)}, n)))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	closeDisk(t, d)
-	d = open(t, dir)
+	d = mustOpen(t, dir)
 	defer closeDisk(t, d)
-	if r, err := d.Check(Point{}); err != nil || r.Last != i {
+	if r, err := d.Check(EntryID{}); err != nil || r.Last != i {
 		t.Errorf("Check = %+v, %v", r, err)
 	}
 }
@@ -153,9 +153,9 @@ func TestTruncations(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			d := open(t, dir)
+			d := mustOpen(t, dir)
 			setTerm(t, d, 2)
-			fill(t, d, 1, 400, 2)
+			appendEntries(t, d, 1, 400, 2)
 			if err := d.DeleteRange(c.from, c.to); err != nil {
 				t.Fatal(err)
 			}
@@ -166,8 +166,8 @@ func TestTruncations(t *testing.T) {
 					t.Errorf("log %d..%d, mark %d; want %d..%d, %d", first, last, d.Mark().LogIndex, c.first, c.last, c.mark)
 				}
 				closeDisk(t, d)
-				d = open(t, dir)
-				if _, err := d.Check(Point{Index: c.first - min(c.first, 1), Term: 2}); err != nil {
+				d = mustOpen(t, dir)
+				if _, err := d.Check(EntryID{Index: c.first - min(c.first, 1), Term: 2}); err != nil {
 					t.Errorf("Check: %v", err)
 				}
 			}
@@ -175,7 +175,7 @@ func TestTruncations(t *testing.T) {
 			if err := d.GetLog(c.last+1, &l); err != raft.ErrLogNotFound {
 				t.Errorf("GetLog behind the end = %v", err)
 			}
-			fill(t, d, c.last+1, c.last+20, 2)
+			appendEntries(t, d, c.last+1, c.last+20, 2)
 			closeDisk(t, d)
 		})
 	}
@@ -184,44 +184,44 @@ func TestTruncations(t *testing.T) {
 func TestCheckAgainstSnapshot(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name   string
-		snap   Point
-		change func(t *testing.T, d *Disk)
-		damage bool
-		first  uint64
-		last   uint64
+		name    string
+		snap    EntryID
+		change  func(t *testing.T, d *Disk)
+		corrupt bool
+		first   uint64
+		last    uint64
 	}{
-		{name: "log and snapshot overlap", snap: Point{200, 2}, first: 1, last: 400},
-		{name: "log begins behind the snapshot", snap: Point{200, 2}, first: 201, last: 400,
+		{name: "log and snapshot overlap", snap: EntryID{200, 2}, first: 1, last: 400},
+		{name: "log begins behind the snapshot", snap: EntryID{200, 2}, first: 201, last: 400,
 			change: func(t *testing.T, d *Disk) { mustDelete(t, d, 1, 200) }},
-		{name: "gap between snapshot and log", snap: Point{199, 2}, damage: true,
+		{name: "gap between snapshot and log", snap: EntryID{199, 2}, corrupt: true,
 			change: func(t *testing.T, d *Disk) { mustDelete(t, d, 1, 200) }},
-		{name: "no snapshot where one was needed", damage: true,
+		{name: "no snapshot where one was needed", corrupt: true,
 			change: func(t *testing.T, d *Disk) { mustDelete(t, d, 1, 200) }},
-		{name: "log ends before the snapshot", snap: Point{900, 5}},
-		{name: "log contradicts the snapshot", snap: Point{300, 9}},
-		{name: "newest snapshot is missing, log is empty", damage: true,
-			change: func(t *testing.T, d *Disk) { mustNote(t, d, 400, 2); mustDelete(t, d, 1, 400) }},
-		{name: "newest snapshot is missing, an older one and the log reach as far", snap: Point{100, 2}, first: 101, last: 400,
-			change: func(t *testing.T, d *Disk) { mustNote(t, d, 400, 2); mustDelete(t, d, 1, 100) }},
-		{name: "newest snapshot is missing, the older one is too old", snap: Point{100, 2}, damage: true,
-			change: func(t *testing.T, d *Disk) { mustNote(t, d, 400, 2); mustDelete(t, d, 1, 150) }},
-		{name: "current term below a term of the log", damage: true,
-			change: func(t *testing.T, d *Disk) { fill(t, d, 401, 401, 7) }},
-		{name: "terms that fall", damage: true, change: func(t *testing.T, d *Disk) { fill(t, d, 401, 401, 1) }},
+		{name: "log ends before the snapshot", snap: EntryID{900, 5}},
+		{name: "log contradicts the snapshot", snap: EntryID{300, 9}},
+		{name: "newest snapshot is missing, log is empty", corrupt: true,
+			change: func(t *testing.T, d *Disk) { mustRecordSnapshot(t, d, 400, 2); mustDelete(t, d, 1, 400) }},
+		{name: "newest snapshot is missing, an older one and the log reach as far", snap: EntryID{100, 2}, first: 101, last: 400,
+			change: func(t *testing.T, d *Disk) { mustRecordSnapshot(t, d, 400, 2); mustDelete(t, d, 1, 100) }},
+		{name: "newest snapshot is missing, the older one is too old", snap: EntryID{100, 2}, corrupt: true,
+			change: func(t *testing.T, d *Disk) { mustRecordSnapshot(t, d, 400, 2); mustDelete(t, d, 1, 150) }},
+		{name: "current term below a term of the log", corrupt: true,
+			change: func(t *testing.T, d *Disk) { appendEntries(t, d, 401, 401, 7) }},
+		{name: "terms that fall", corrupt: true, change: func(t *testing.T, d *Disk) { appendEntries(t, d, 401, 401, 1) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			d := open(t, t.TempDir())
+			d := mustOpen(t, t.TempDir())
 			defer closeDisk(t, d)
 			setTerm(t, d, 2)
-			fill(t, d, 1, 400, 2)
+			appendEntries(t, d, 1, 400, 2)
 			if c.change != nil {
 				c.change(t, d)
 			}
 			r, err := d.Check(c.snap)
-			if durable.IsDamage(err) != c.damage || err != nil && !c.damage {
-				t.Fatalf("Check = %v, want damage %v", err, c.damage)
+			if durable.IsDamage(err) != c.corrupt || err != nil && !c.corrupt {
+				t.Fatalf("Check = %v, want damage %v", err, c.corrupt)
 			}
 			if err == nil && (r.First != c.first || r.Last != c.last) {
 				t.Errorf("log %d..%d, want %d..%d", r.First, r.Last, c.first, c.last)
@@ -237,9 +237,9 @@ func mustDelete(t *testing.T, d *Disk, from, to uint64) {
 	}
 }
 
-func mustNote(t *testing.T, d *Disk, index, term uint64) {
+func mustRecordSnapshot(t *testing.T, d *Disk, index, term uint64) {
 	t.Helper()
-	if err := d.NoteSnapshot(index, term); err != nil {
+	if err := d.RecordSnapshot(index, term); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -247,50 +247,50 @@ func mustNote(t *testing.T, d *Disk, index, term uint64) {
 func TestMissingMarkIsCreated(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	d := open(t, dir)
+	d := mustOpen(t, dir)
 	setTerm(t, d, 2)
-	fill(t, d, 1, 50, 2)
+	appendEntries(t, d, 1, 50, 2)
 	closeDisk(t, d)
 	if err := os.Remove(filepath.Join(dir, markName)); err != nil {
 		t.Fatal(err)
 	}
-	d = open(t, dir)
-	if r, err := d.Check(Point{}); err != nil || !r.MarkMissing {
+	d = mustOpen(t, dir)
+	if r, err := d.Check(EntryID{}); err != nil || !r.MarkMissing {
 		t.Fatalf("Check = %+v, %v", r, err)
 	}
 	if m := d.Mark(); m.LogIndex != 50 || m.LogTerm != 2 || m.Term != 2 {
 		t.Errorf("mark = %+v", m)
 	}
 	closeDisk(t, d)
-	d = open(t, dir)
+	d = mustOpen(t, dir)
 	defer closeDisk(t, d)
-	if r, err := d.Check(Point{}); err != nil || r.MarkMissing {
+	if r, err := d.Check(EntryID{}); err != nil || r.MarkMissing {
 		t.Errorf("second Check = %+v, %v", r, err)
 	}
 }
 
-// A damaged entry that the snapshot covers is deleted.
-func TestDamageBelowTheSnapshotIsTrimmed(t *testing.T) {
+// A corrupt entry that the snapshot covers is deleted.
+func TestCorruptionBelowTheSnapshotIsTrimmed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	d := open(t, dir)
+	d := mustOpen(t, dir)
 	setTerm(t, d, 2)
-	fill(t, d, 1, 400, 2)
+	appendEntries(t, d, 1, 400, 2)
 	closeDisk(t, d)
 	segments, err := filepath.Glob(filepath.Join(dir, logDir, "*.wal"))
 	if err != nil || len(segments) < 3 {
 		t.Fatalf("segments %v, %v", segments, err)
 	}
-	flip(t, segments[0], bytes.Index(read(t, segments[0]), []byte("entry 5 "))*8)
-	d = open(t, dir)
+	flipBit(t, segments[0], bytes.Index(mustReadFile(t, segments[0]), []byte("entry 5 "))*8)
+	d = mustOpen(t, dir)
 	defer closeDisk(t, d)
-	r, err := d.Check(Point{Index: 100, Term: 2})
+	r, err := d.Check(EntryID{Index: 100, Term: 2})
 	if err != nil || r.First != 6 || r.Last != 400 || r.Trimmed != 5 {
 		t.Errorf("Check = %+v, %v; want the log to begin at 6", r, err)
 	}
 }
 
-func read(t testing.TB, path string) []byte {
+func mustReadFile(t testing.TB, path string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -299,16 +299,16 @@ func read(t testing.TB, path string) []byte {
 	return b
 }
 
-func flip(t testing.TB, path string, bit int) {
+func flipBit(t testing.TB, path string, bit int) {
 	t.Helper()
-	b := read(t, path)
+	b := mustReadFile(t, path)
 	b[bit/8] ^= 1 << (bit % 8)
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestEnvironmentIsNotDamage(t *testing.T) {
+func TestEnvironmentErrorIsNotCorruption(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() == 0 {
 		// Root may open any file, but not a directory that has the file's name.
@@ -340,7 +340,7 @@ func BenchmarkCheck(b *testing.B) {
 	for i := uint64(1); i <= 100_000; {
 		var batch []*raft.Log
 		for range 500 {
-			batch = append(batch, entry(i, 1, string(make([]byte, 128))))
+			batch = append(batch, newEntry(i, 1, string(make([]byte, 128))))
 			i++
 		}
 		if err := d.StoreLogs(batch); err != nil {
@@ -353,7 +353,7 @@ func BenchmarkCheck(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if r, err := d.Check(Point{}); err != nil || r.Last != 100_000 {
+		if r, err := d.Check(EntryID{}); err != nil || r.Last != 100_000 {
 			b.Fatal(r, err)
 		}
 		closeDisk(b, d)
@@ -373,7 +373,7 @@ func BenchmarkStoreLogs(b *testing.B) {
 				var batch []*raft.Log
 				for range n {
 					i++
-					batch = append(batch, entry(i, 1, string(make([]byte, 128))))
+					batch = append(batch, newEntry(i, 1, string(make([]byte, 128))))
 				}
 				if err := d.StoreLogs(batch); err != nil {
 					b.Fatal(err)
@@ -398,10 +398,10 @@ func tempFile(t testing.TB, content []byte) durable.File {
 	return f
 }
 
-// TestDamageOfADeletedBeginning damages the only segment of a log whose beginning was deleted.
-// raft-wal reads a segment up to the first damage, so the log may end before it begins. The
-// snapshot covers all entries: the log must open, have only readable entries, and take new ones.
-func TestDamageOfADeletedBeginning(t *testing.T) {
+// TestCorruptionInDeletedPrefix corrupts the only segment of a log whose prefix was deleted. raft-wal reads a segment
+// up to the first corruption, so the log may end before it begins. The snapshot covers all entries: the log must open,
+// have only readable entries, and accept new ones.
+func TestCorruptionInDeletedPrefix(t *testing.T) {
 	t.Parallel()
 	const size = 1 << 20
 	config := Config{Dir: t.TempDir(), SegmentBytes: size, Logger: slog.New(slog.DiscardHandler)}
@@ -410,15 +410,15 @@ func TestDamageOfADeletedBeginning(t *testing.T) {
 		t.Fatal(err)
 	}
 	setTerm(t, first, 2)
-	fill(t, first, 1, 400, 2)
-	mustNote(t, first, 400, 2)
+	appendEntries(t, first, 1, 400, 2)
+	mustRecordSnapshot(t, first, 400, 2)
 	mustDelete(t, first, 1, 350)
 	closeDisk(t, first)
 	segments, err := filepath.Glob(filepath.Join(config.Dir, logDir, "*.wal"))
 	if err != nil || len(segments) != 1 {
 		t.Fatalf("segments %v, %v", segments, err)
 	}
-	used := len(bytes.TrimRight(read(t, segments[0]), "\x00"))
+	used := len(bytes.TrimRight(mustReadFile(t, segments[0]), "\x00"))
 	emptied := 0
 	for bit := 0; bit < used*8; bit += used / 8 {
 		c := config
@@ -426,20 +426,20 @@ func TestDamageOfADeletedBeginning(t *testing.T) {
 		if err := os.CopyFS(c.Dir, os.DirFS(config.Dir)); err != nil {
 			t.Fatal(err)
 		}
-		flip(t, filepath.Join(c.Dir, logDir, filepath.Base(segments[0])), bit)
+		flipBit(t, filepath.Join(c.Dir, logDir, filepath.Base(segments[0])), bit)
 		d, err := Open(c)
 		if durable.IsDamage(err) {
-			continue // the beginning of the file is damaged
+			continue // the beginning of the file is corrupt
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		if last, _ := d.LastIndex(); last < 351 {
-			if _, err := d.Check(Point{Index: 349, Term: 2}); !durable.IsDamage(err) {
+			if _, err := d.Check(EntryID{Index: 349, Term: 2}); !durable.IsDamage(err) {
 				t.Errorf("bit %d: Check with a gap behind the snapshot = %v, want damage", bit, err)
 			}
 		}
-		r, err := d.Check(Point{Index: 400, Term: 2})
+		r, err := d.Check(EntryID{Index: 400, Term: 2})
 		if err != nil {
 			t.Fatalf("bit %d: %v", bit, err)
 		}
@@ -454,7 +454,7 @@ func TestDamageOfADeletedBeginning(t *testing.T) {
 		if r.First > r.Last {
 			t.Fatalf("bit %d: the log is %d..%d", bit, r.First, r.Last)
 		}
-		fill(t, d, 401, 410, 2)
+		appendEntries(t, d, 401, 410, 2)
 		closeDisk(t, d)
 	}
 	if emptied == 0 {
@@ -478,11 +478,11 @@ func TestStoredEntriesCanBeReadBack(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			const first, term = math.MaxInt64, math.MaxUint64
 			dir := t.TempDir()
-			d := open(t, dir)
-			fill(t, d, first, first, term)
-			large := entry(first+2, term, "")
+			d := mustOpen(t, dir)
+			appendEntries(t, d, first, first, term)
+			large := newEntry(first+2, term, "")
 			large.Data, large.Extensions = data[:c.data], data[:c.extensions]
-			err := d.StoreLogs([]*raft.Log{entry(first+1, term, "small"), large})
+			err := d.StoreLogs([]*raft.Log{newEntry(first+1, term, "small"), large})
 			want := uint64(first)
 			if c.stored {
 				want = large.Index
@@ -493,7 +493,7 @@ func TestStoredEntriesCanBeReadBack(t *testing.T) {
 			if err := d.Close(); err != nil {
 				t.Fatal(err)
 			}
-			d = open(t, dir)
+			d = mustOpen(t, dir)
 			defer d.Close()
 			if last, err := d.LastIndex(); err != nil || last != want {
 				t.Errorf("got the last index %d, %v, want %d", last, err, want)

@@ -16,21 +16,21 @@ import (
 // which take less than 100 bytes.
 const MaxEntryBytes = segment.MaxEntrySize - 1<<10
 
-// CheckSize fails with failure.TooLarge if an entry of this size could not be read back.
-func CheckSize(bytes int) error {
+// CheckEntrySize fails with failure.TooLarge if an entry of this size could not be read back.
+func CheckEntrySize(bytes int) error {
 	if bytes > MaxEntryBytes {
 		return failure.Newf(failure.TooLarge, "log entry of %d bytes exceeds the limit of %d", bytes, MaxEntryBytes)
 	}
 	return nil
 }
 
-// sumSize is the size of the checksum in the Extensions of a stored entry.
-const sumSize = 4
+// checksumSize is the size of the checksum in the Extensions of a stored entry.
+const checksumSize = 4
 
-// sum returns the CRC-32C of an entry. It covers the lengths of Data and Extensions, so that no
+// entryChecksum returns the CRC-32C of an entry. It covers the lengths of Data and Extensions, so that no
 // byte can move from one to the other, and index and term, so that an entry in the wrong place is
 // detected.
-func sum(l *raft.Log) uint32 {
+func entryChecksum(l *raft.Log) uint32 {
 	var h [8 + 8 + 1 + 8 + 8 + 4]byte
 	binary.LittleEndian.PutUint64(h[0:], l.Index)
 	binary.LittleEndian.PutUint64(h[8:], l.Term)
@@ -43,22 +43,21 @@ func sum(l *raft.Log) uint32 {
 	return crc32.Update(s, durable.Castagnoli(), l.Extensions)
 }
 
-// sealer adds checksums to copies of entries. It does not change the originals, because the leader
-// sends them to followers at the same time. Only one goroutine may use a sealer, because it reuses
-// its buffers.
-type sealer struct {
+// checksummer adds checksums to copies of entries. It does not change the originals, because the leader is sending them
+// to followers at the same time. It is not safe for concurrent use, because it reuses its buffers.
+type checksummer struct {
 	logs  []raft.Log
 	ptrs  []*raft.Log
 	tails []byte
 }
 
-// seal returns the entries with their checksums and the last entry's checksum.
+// addChecksums returns the entries with their checksums and the last entry's checksum.
 // The result is valid until the next call.
-func (s *sealer) seal(logs []*raft.Log) ([]*raft.Log, uint32) {
+func (s *checksummer) addChecksums(logs []*raft.Log) ([]*raft.Log, uint32) {
 	s.logs, s.ptrs, s.tails = s.logs[:0], s.ptrs[:0], s.tails[:0]
 	var last uint32
 	for _, l := range logs {
-		last = sum(l)
+		last = entryChecksum(l)
 		at := len(s.tails)
 		s.tails = append(s.tails, l.Extensions...)
 		s.tails = binary.LittleEndian.AppendUint32(s.tails, last)
@@ -71,13 +70,13 @@ func (s *sealer) seal(logs []*raft.Log) ([]*raft.Log, uint32) {
 	return s.ptrs, last
 }
 
-// release removes the references to the entries' data.
-func (s *sealer) release() { clear(s.logs) }
+// releaseEntries removes the references to the entries' data.
+func (s *checksummer) releaseEntries() { clear(s.logs) }
 
-// unseal verifies a stored entry and removes the checksum from its Extensions. It returns the
-// checksum, and a description of the damage, "" if there is none.
-func unseal(index uint64, l *raft.Log) (uint32, string) {
-	n := len(l.Extensions) - sumSize
+// verifyAndStripChecksum verifies a stored entry and removes the checksum from its Extensions. It returns the checksum
+// and a description of the corruption, or "" if there is none.
+func verifyAndStripChecksum(index uint64, l *raft.Log) (uint32, string) {
+	n := len(l.Extensions) - checksumSize
 	if n < 0 {
 		return 0, "entry has no checksum"
 	}
@@ -89,7 +88,7 @@ func unseal(index uint64, l *raft.Log) (uint32, string) {
 	switch {
 	case l.Index != index:
 		return 0, "there is another entry in its place"
-	case sum(l) != stored:
+	case entryChecksum(l) != stored:
 		return 0, "entry checksum does not match"
 	}
 	return stored, ""

@@ -25,7 +25,7 @@ type smallDisk struct {
 	mu    sync.Mutex
 	left  int64
 	taken map[string]*int64 // allocated size of each file
-	most  int64             // bytes in use at once
+	peak  int64             // bytes in use at once
 	used  int64
 }
 
@@ -33,16 +33,16 @@ const nameBytes = 100
 
 func newSmallDisk(size int64) *smallDisk { return &smallDisk{left: size, taken: map[string]*int64{}} }
 
-// take allocates space for a file up to an offset, or as much as is free if part is set. It returns
-// the offset up to which the file has space.
-func (s *smallDisk) take(file *int64, to int64, part bool) (int64, error) {
+// allocateSpace allocates space for a file up to an offset, or as much as is free if partial is set. It returns the
+// offset up to which the file has space.
+func (s *smallDisk) allocateSpace(file *int64, to int64, partial bool) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	need := to - *file
 	var err error
 	if need > s.left {
 		need, err = s.left, syscall.ENOSPC
-		if !part {
+		if !partial {
 			return *file, err
 		}
 	}
@@ -50,23 +50,23 @@ func (s *smallDisk) take(file *int64, to int64, part bool) (int64, error) {
 		*file += need
 		s.left -= need
 		s.used += need
-		s.most = max(s.most, s.used)
+		s.peak = max(s.peak, s.used)
 	}
 	return *file, err
 }
 
-func (s *smallDisk) give(file *int64, keep int64) {
+func (s *smallDisk) releaseSpace(file *int64, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if back := *file - keep; back > 0 {
+	if back := *file - size; back > 0 {
 		*file -= back
 		s.left += back
 		s.used -= back
 	}
 }
 
-// free removes the limit of the disk.
-func (s *smallDisk) free() {
+// removeLimit removes the limit of the disk.
+func (s *smallDisk) removeLimit() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.left = 1 << 40
@@ -78,7 +78,7 @@ func (s *smallDisk) OpenFile(path string, flag int) (durable.File, error) {
 	s.mu.Unlock()
 	if file == nil && flag&os.O_CREATE != 0 {
 		file = new(int64)
-		if _, err := s.take(file, nameBytes, false); err != nil {
+		if _, err := s.allocateSpace(file, nameBytes, false); err != nil {
 			return nil, &os.PathError{Op: "open", Path: path, Err: err}
 		}
 		s.mu.Lock()
@@ -90,7 +90,7 @@ func (s *smallDisk) OpenFile(path string, flag int) (durable.File, error) {
 		return nil, err
 	}
 	if flag&os.O_TRUNC != 0 {
-		s.give(file, nameBytes)
+		s.releaseSpace(file, nameBytes)
 	}
 	return &smallFile{f, s, file}, nil
 }
@@ -108,7 +108,7 @@ func (s *smallDisk) Replace(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	s.forget(to)
+	s.releaseFile(to)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.taken[to] = s.taken[from]
@@ -120,21 +120,21 @@ func (s *smallDisk) Remove(path string) error {
 	if err := s.OS.Remove(path); err != nil {
 		return err
 	}
-	s.forget(path)
+	s.releaseFile(path)
 	return nil
 }
 
-func (s *smallDisk) forget(path string) {
+func (s *smallDisk) releaseFile(path string) {
 	s.mu.Lock()
 	file := s.taken[path]
 	delete(s.taken, path)
 	s.mu.Unlock()
 	if file != nil {
-		s.give(file, 0)
+		s.releaseSpace(file, 0)
 	}
 }
 
-// SyncDir does nothing, like Sync: these tests have no power cuts.
+// SyncDir does nothing, like Sync: these tests have no power failures.
 func (*smallDisk) SyncDir(string) error { return nil }
 
 type smallFile struct {
@@ -146,7 +146,7 @@ type smallFile struct {
 func (*smallFile) Sync() error { return nil }
 
 func (f *smallFile) WriteAt(b []byte, off int64) (int, error) {
-	has, full := f.disk.take(f.taken, nameBytes+off+int64(len(b)), true)
+	has, full := f.disk.allocateSpace(f.taken, nameBytes+off+int64(len(b)), true)
 	if full == nil {
 		return f.File.WriteAt(b, off)
 	}
@@ -156,12 +156,12 @@ func (f *smallFile) WriteAt(b []byte, off int64) (int, error) {
 
 func (f *smallFile) Truncate(size int64) error {
 	const block = 512 // a truncated file keeps its last block
-	f.disk.give(f.taken, nameBytes+(size+block-1)/block*block)
+	f.disk.releaseSpace(f.taken, nameBytes+(size+block-1)/block*block)
 	return f.File.Truncate(size)
 }
 
 func (f *smallFile) Allocate(from, size int64) error {
-	_, err := f.disk.take(f.taken, nameBytes+from+size, false)
+	_, err := f.disk.allocateSpace(f.taken, nameBytes+from+size, false)
 	return err
 }
 
@@ -194,7 +194,7 @@ type logOnSmallDisk struct {
 	vote    string
 }
 
-// restart opens the log again, as after the end of the process.
+// restart reopens the log, as after a process crash.
 func (l *logOnSmallDisk) restart() error {
 	l.t.Helper()
 	if l.Disk != nil {
@@ -207,21 +207,21 @@ func (l *logOnSmallDisk) restart() error {
 		return err
 	}
 	l.Disk = d
-	r, err := d.Check(Point{Index: l.first - 1, Term: l.term})
+	r, err := d.Check(EntryID{Index: l.first - 1, Term: l.term})
 	if err != nil {
 		l.t.Fatalf("Check after a restart: %v", err)
 	}
-	if more := int(r.Last) - int(l.last()); r.Last > 0 && more > 0 && more <= len(l.tried) {
+	if more := int(r.Last) - int(l.lastIndex()); r.Last > 0 && more > 0 && more <= len(l.tried) {
 		l.entries = append(l.entries, l.tried[:more]...)
 	}
 	l.tried = nil
 	return nil
 }
 
-func (l *logOnSmallDisk) last() uint64 { return l.first + uint64(len(l.entries)) - 1 }
+func (l *logOnSmallDisk) lastIndex() uint64 { return l.first + uint64(len(l.entries)) - 1 }
 
-// verify compares the whole content with the expected one.
-func (l *logOnSmallDisk) verify(when string) {
+// verifyContent compares the whole content with the expected one.
+func (l *logOnSmallDisk) verifyContent(when string) {
 	l.t.Helper()
 	first, err := l.FirstIndex()
 	if err != nil {
@@ -235,8 +235,8 @@ func (l *logOnSmallDisk) verify(when string) {
 		if last != 0 {
 			l.t.Fatalf("%s: log has entries %d to %d, want none", when, first, last)
 		}
-	} else if first != l.first || last != l.last() {
-		l.t.Fatalf("%s: log has entries %d to %d, want %d to %d", when, first, last, l.first, l.last())
+	} else if first != l.first || last != l.lastIndex() {
+		l.t.Fatalf("%s: log has entries %d to %d, want %d to %d", when, first, last, l.first, l.lastIndex())
 	}
 	l.recent.reset() // so that the entries are read from disk
 	for i, want := range l.entries {
@@ -253,13 +253,13 @@ func (l *logOnSmallDisk) verify(when string) {
 	}
 }
 
-func (l *logOnSmallDisk) store(step int) error {
-	from := l.last() + 1
+func (l *logOnSmallDisk) appendBatch(step int) error {
+	from := l.lastIndex() + 1
 	var batch []*raft.Log
 	var content []string
 	for i := range step%4 + 1 {
 		content = append(content, fmt.Sprintf("%d of step %d %s", i, step, strings.Repeat("x", (step*131+i*37)%700)))
-		batch = append(batch, entry(from+uint64(i), l.term, content[i]))
+		batch = append(batch, newEntry(from+uint64(i), l.term, content[i]))
 	}
 	if err := l.StoreLogs(batch); err != nil {
 		l.tried = content
@@ -269,8 +269,8 @@ func (l *logOnSmallDisk) store(step int) error {
 	return nil
 }
 
-// act performs one of raft's operations. If it fails, the content must not have changed.
-func (l *logOnSmallDisk) act(step int) error {
+// runOperation performs one of raft's operations. If it fails, the content must not have changed.
+func (l *logOnSmallDisk) runOperation(step int) error {
 	n := uint64(len(l.entries))
 	switch {
 	case step%9 == 4: // a vote
@@ -294,16 +294,16 @@ func (l *logOnSmallDisk) act(step int) error {
 		l.entries, l.first = l.entries[n/2+1:], l.first+n/2+1
 		return nil
 	case step%13 == 10 && n > 5: // a new leader has other entries
-		if err := l.DeleteRange(l.last()-3, l.last()); err != nil {
+		if err := l.DeleteRange(l.lastIndex()-3, l.lastIndex()); err != nil {
 			return err
 		}
 		l.entries = l.entries[:n-4]
 	}
-	return l.store(step)
+	return l.appendBatch(step)
 }
 
-// If the file system can exchange files, storing terms and votes needs no free space. Another
-// program may use the space that the reserve frees.
+// If the file system can exchange files, storing terms and votes needs no free space. Another process may use the space
+// that the reserve frees.
 func TestTermsWithoutAByteLeft(t *testing.T) {
 	t.Parallel()
 	l := &logOnSmallDisk{t: t, dir: memoryDir(t), disk: newSmallDisk(1 << 40), first: 1}
@@ -313,16 +313,16 @@ func TestTermsWithoutAByteLeft(t *testing.T) {
 	}
 	for step := range 100 {
 		if step == 20 {
-			l.space.give(0)
+			l.space.shrinkTo(0)
 			l.disk.mu.Lock()
 			l.disk.left = 0
 			l.disk.mu.Unlock()
 		}
-		if err := l.act(4 + 9*step); err != nil {
+		if err := l.runOperation(4 + 9*step); err != nil {
 			t.Fatalf("vote %d: %v", step, err)
 		}
 	}
-	l.verify("after 100 votes")
+	l.verifyContent("after 100 votes")
 	closeDisk(t, l.Disk)
 }
 
@@ -338,14 +338,14 @@ func TestFullAtAnyByte(t *testing.T) {
 			if !disk.Full(err) {
 				t.Fatalf("Open on a full disk: %v", err)
 			}
-			l.disk.free()
+			l.disk.removeLimit()
 			if err := l.restart(); err != nil {
 				t.Fatalf("Open after there is room: %v", err)
 			}
 		}
 		failed := 0
 		for step := range steps {
-			err := l.act(step)
+			err := l.runOperation(step)
 			if err == nil {
 				continue
 			}
@@ -357,7 +357,7 @@ func TestFullAtAnyByte(t *testing.T) {
 					t.Fatalf("restart on a full disk: %v", err)
 				}
 			}
-			l.verify("on a full disk")
+			l.verifyContent("on a full disk")
 			if failed++; failed < 4 {
 				continue // try further operations on the full disk
 			}
@@ -365,27 +365,27 @@ func TestFullAtAnyByte(t *testing.T) {
 				if err := l.restart(); err != nil {
 					t.Fatalf("restart on a full disk: %v", err)
 				}
-				l.verify("after a restart on a full disk")
+				l.verifyContent("after a restart on a full disk")
 			}
-			l.disk.free()
-			if err := l.MakeRoom(); err != nil || l.Short() {
-				t.Fatalf("MakeRoom after there is room: %v, short: %v", err, l.Short())
+			l.disk.removeLimit()
+			if err := l.ReserveSpace(); err != nil || l.IsLowOnSpace() {
+				t.Fatalf("MakeRoom after there is room: %v, short: %v", err, l.IsLowOnSpace())
 			}
 		}
-		l.verify("at the end")
+		l.verifyContent("at the end")
 		if err := l.restart(); err != nil {
 			t.Fatal(err)
 		}
-		l.verify("after a restart")
+		l.verifyContent("after a restart")
 		closeDisk(t, l.Disk)
-		return l.disk.most
+		return l.disk.peak
 	}
-	most := play(t, 1<<40)
-	// On disks smaller than smallBytes there is no reserve, and the size matters only up to
+	limit := play(t, 1<<40)
+	// On disks smaller than smallFileBytes there is no reserve, and the size matters only up to
 	// what the log needs without one.
-	for size := int64(0); size < most; size += 701 {
-		if size > most-smallBytes && size < smallBytes {
-			size = smallBytes
+	for size := int64(0); size < limit; size += 701 {
+		if size > limit-smallFileBytes && size < smallFileBytes {
+			size = smallFileBytes
 		}
 		if !t.Run(fmt.Sprint(size), func(t *testing.T) { play(t, size) }) {
 			return

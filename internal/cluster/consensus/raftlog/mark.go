@@ -14,8 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
-// Mark has lower bounds for the log, the snapshot and the term of a server. If the state on disk is
-// below them, it has lost data.
+// Mark is a high-water mark: it holds lower bounds for a server's log, snapshot and term. If the state on disk is below
+// them, it has lost data.
 type Mark struct {
 	LogIndex  uint64 // the last entry of the log; 0 if the log was empty
 	LogTerm   uint64
@@ -23,15 +23,15 @@ type Mark struct {
 	SnapIndex uint64 // the last entry in the newest snapshot; 0 if there was none
 	SnapTerm  uint64
 	Term      uint64 // the highest stored term
-	Applied   uint64 // see NoteApplied; 0 if unknown
+	Applied   uint64 // see RecordApplied; 0 if unknown
 }
 
 // Index returns the highest index in the log or the snapshot.
 func (m Mark) Index() uint64 { return max(m.LogIndex, m.SnapIndex) }
 
-// The file has two slots, one page apart, each with its own checksum. Writes alternate between
-// them, so that a power cut during a write leaves the other slot intact. That slot is at most one
-// batch older, and never above the log, because the mark is always lowered in both slots.
+// The file has two slots, one page apart, each with its own checksum. Writes alternate between them, so that a power
+// failure during a write leaves the other slot intact. That slot is at most one batch older, and never ahead of the
+// log, because the mark is always lowered in both slots.
 const (
 	markMagic    = 0x6b72614d // "Mark"
 	markSlotSize = 64
@@ -46,7 +46,7 @@ type markFile struct {
 	mu    sync.Mutex
 	cur   Mark
 	seq   uint64
-	dirty bool // written but not flushed
+	dirty bool // written but not fsynced
 }
 
 // openMark opens or creates the file. found reports whether it existed.
@@ -72,12 +72,12 @@ func createMark(files durable.Files, path string) (*markFile, error) {
 		return nil, err
 	}
 	m := &markFile{path: path, f: f}
-	err = m.setFlushed(func(*Mark) {})
+	err = m.updateAndSync(func(*Mark) {})
 	if err == nil {
 		err = files.SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close(), files.Remove(path)) // an incomplete file would count as damage
+		return nil, errors.Join(err, f.Close(), files.Remove(path)) // an incomplete file would count as corruption
 	}
 	return m, nil
 }
@@ -105,43 +105,43 @@ func (m *markFile) get() Mark {
 	return m.cur
 }
 
-// set changes the mark and writes it without a flush: the change survives the end of the process,
-// but possibly not a power cut.
-func (m *markFile) set(change func(*Mark)) error {
+// update changes the mark and writes it without an fsync: the change survives a process crash, but possibly not a power
+// failure.
+func (m *markFile) update(change func(*Mark)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.write(change)
+	return m.writeSlotLocked(change)
 }
 
-// setFlushed changes the mark in both slots and flushes them, so that no older mark remains.
-func (m *markFile) setFlushed(change func(*Mark)) error {
+// updateAndSync changes the mark in both slots and fsyncs them, so that no older mark remains.
+func (m *markFile) updateAndSync(change func(*Mark)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.write(change); err != nil {
+	if err := m.writeSlotLocked(change); err != nil {
 		return err
 	}
-	if err := m.write(func(*Mark) {}); err != nil {
+	if err := m.writeSlotLocked(func(*Mark) {}); err != nil {
 		return err
 	}
-	return m.flush()
+	return m.syncLocked()
 }
 
-// sync flushes the changes of set.
+// sync fsyncs the changes made by update.
 func (m *markFile) sync() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.dirty {
 		return nil
 	}
-	return m.flush()
+	return m.syncLocked()
 }
 
 func (m *markFile) close() error {
 	return errors.Join(m.sync(), m.f.Close())
 }
 
-// write changes the mark and writes it to the next slot. mu is held.
-func (m *markFile) write(change func(*Mark)) error {
+// writeSlotLocked changes the mark and writes it to the next slot.
+func (m *markFile) writeSlotLocked(change func(*Mark)) error {
 	next := m.cur
 	change(&next)
 	seq := m.seq + 1
@@ -152,8 +152,7 @@ func (m *markFile) write(change func(*Mark)) error {
 	return nil
 }
 
-// flush flushes the file. mu is held.
-func (m *markFile) flush() error {
+func (m *markFile) syncLocked() error {
 	applied, err := m.hideApplied()
 	if err != nil {
 		return err
@@ -161,7 +160,7 @@ func (m *markFile) flush() error {
 	if err := m.f.Sync(); err != nil {
 		return fmt.Errorf("flush %s: %w", m.path, err)
 	}
-	if err := m.showApplied(applied); err != nil {
+	if err := m.restoreApplied(applied); err != nil {
 		return err
 	}
 	m.dirty = false
@@ -178,7 +177,7 @@ func encodeMark(m Mark, seq uint64) []byte {
 	b = binary.LittleEndian.AppendUint64(b, m.SnapIndex)
 	b = binary.LittleEndian.AppendUint64(b, m.SnapTerm)
 	b = binary.LittleEndian.AppendUint64(b, m.Term)
-	b = binary.LittleEndian.AppendUint32(b, m.behind())
+	b = binary.LittleEndian.AppendUint32(b, m.encodeAppliedLag())
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, durable.Castagnoli()))
 }
 
@@ -195,6 +194,6 @@ func decodeMark(b []byte) (m Mark, seq uint64, ok bool) {
 		SnapTerm:  binary.LittleEndian.Uint64(b[40:]),
 		Term:      binary.LittleEndian.Uint64(b[48:]),
 	}
-	m.Applied = m.appliedAt(binary.LittleEndian.Uint32(b[56:]))
+	m.Applied = m.decodeAppliedLag(binary.LittleEndian.Uint32(b[56:]))
 	return m, binary.LittleEndian.Uint64(b[4:]), true
 }

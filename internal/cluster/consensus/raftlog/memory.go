@@ -9,9 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Memory is a raft.LogStore and raft.StableStore in memory, for a server in development mode. Like
-// that of Disk, its log has no gaps. The zero Memory is empty and ready to use. Any number of
-// goroutines may call its methods.
+// Memory is an in-memory raft.LogStore and raft.StableStore for a server in development mode. As with Disk, the log has
+// no gaps. The zero Memory is empty and ready to use. It is safe for concurrent use.
 type Memory struct {
 	mu      sync.RWMutex
 	entries []raft.Log // without gaps
@@ -26,25 +25,25 @@ func (m *Memory) IsMonotonic() bool { return true }
 func (m *Memory) FirstIndex() (uint64, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.first(), nil
+	return m.firstIndexLocked(), nil
 }
 
 // LastIndex implements raft.LogStore.
 func (m *Memory) LastIndex() (uint64, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.last(), nil
+	return m.lastIndexLocked(), nil
 }
 
-// first returns the first index, 0 if the log is empty. mu is held for first and last.
-func (m *Memory) first() uint64 {
+// firstIndexLocked returns 0 if the log is empty.
+func (m *Memory) firstIndexLocked() uint64 {
 	if len(m.entries) == 0 {
 		return 0
 	}
 	return m.entries[0].Index
 }
 
-func (m *Memory) last() uint64 {
+func (m *Memory) lastIndexLocked() uint64 {
 	if len(m.entries) == 0 {
 		return 0
 	}
@@ -55,10 +54,10 @@ func (m *Memory) last() uint64 {
 func (m *Memory) GetLog(index uint64, out *raft.Log) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	if len(m.entries) == 0 || index < m.first() || index > m.last() {
+	if len(m.entries) == 0 || index < m.firstIndexLocked() || index > m.lastIndexLocked() {
 		return raft.ErrLogNotFound
 	}
-	*out = m.entries[index-m.first()]
+	*out = m.entries[index-m.firstIndexLocked()]
 	return nil
 }
 
@@ -70,7 +69,7 @@ func (m *Memory) StoreLogs(logs []*raft.Log) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range logs {
-		if last := m.last(); last > 0 && l.Index != last+1 {
+		if last := m.lastIndexLocked(); last > 0 && l.Index != last+1 {
 			return fmt.Errorf("log entry %d does not follow %d", l.Index, last)
 		}
 		m.entries = append(m.entries, *l)
@@ -83,7 +82,7 @@ func (m *Memory) StoreLogs(logs []*raft.Log) error {
 func (m *Memory) DeleteRange(from, to uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	first, last := m.first(), m.last()
+	first, last := m.firstIndexLocked(), m.lastIndexLocked()
 	var keep []raft.Log
 	switch {
 	case last == 0 || to < first || from > last || from > to:

@@ -23,7 +23,7 @@ const metaFormat = 1
 // waits without limit for its lock.
 type metaFile struct {
 	path  string
-	space *space
+	space *spaceReserve
 
 	mu      sync.Mutex
 	found   bool // the file existed when it was opened
@@ -36,7 +36,7 @@ type metaContent struct {
 	Stable map[string][]byte
 }
 
-func openMeta(s *space, path string) (*metaFile, error) {
+func openMeta(s *spaceReserve, path string) (*metaFile, error) {
 	m := &metaFile{path: path, space: s, content: metaContent{Format: metaFormat}}
 	b, err := durable.Read(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -69,7 +69,7 @@ func (m *metaFile) CommitState(s types.PersistentState) error {
 	defer m.mu.Unlock()
 	next := m.content
 	next.Log = s
-	return m.replace(next)
+	return m.replaceContentLocked(next)
 }
 
 // GetStable implements types.MetaStore; it returns nil for a missing key.
@@ -98,19 +98,18 @@ func (m *metaFile) SetStable(key, value []byte) error {
 		// count as the vote in this term.
 		delete(next.Stable, keyLastVoteCand)
 	}
-	return m.replace(next)
+	return m.replaceContentLocked(next)
 }
 
 // Close implements io.Closer. It does nothing, because the file is open only while it is written.
 func (m *metaFile) Close() error { return nil }
 
-// replace writes the new content. mu is held.
-func (m *metaFile) replace(next metaContent) error {
+func (m *metaFile) replaceContentLocked(next metaContent) error {
 	b, err := json.Marshal(next)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", m.path, err)
 	}
-	if err := m.space.write(func() error { return durable.WriteTo(m.space, m.path, b) }); err != nil {
+	if err := m.space.retryWithReserve(func() error { return durable.WriteTo(m.space, m.path, b) }); err != nil {
 		return err
 	}
 	m.content = next

@@ -21,15 +21,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// openLog is raft-wal's log with its open files.
-type openLog struct {
+// walHandle is raft-wal's log with its open files.
+type walHandle struct {
 	*wal.WAL
-	files  *files
+	files  *segmentFS
 	broken error // the reason why the log must be reopened before it accepts entries
 }
 
-// failure returns the reason why the log accepts no entries, or nil.
-func (l *openLog) failure() error {
+// appendError returns the reason why the log accepts no entries, or nil.
+func (l *walHandle) appendError() error {
 	if l.broken != nil {
 		return l.broken
 	}
@@ -38,24 +38,24 @@ func (l *openLog) failure() error {
 	return l.files.full
 }
 
-// openLog opens the log. On a full disk the log may be read-only.
-func (d *Disk) openLog() (*openLog, error) {
-	log, err := d.tryLog(false)
+// walHandle opens the log. On a full disk the log may be read-only.
+func (d *Disk) openLog() (*walHandle, error) {
+	log, err := d.tryOpenLog(false)
 	if !errors.Is(err, errSealed) {
 		return log, err
 	}
-	full := d.endTail()
+	full := d.repairSealedTail()
 	if full != nil && !disk.Full(full) {
 		return nil, full
 	}
-	if log, err = d.tryLog(full != nil); err == nil {
+	if log, err = d.tryOpenLog(full != nil); err == nil {
 		log.broken = full
 	}
 	return log, err
 }
 
-func (d *Disk) tryLog(sealed bool) (log *openLog, err error) {
-	files := newFiles(d.space)
+func (d *Disk) tryOpenLog(allowSealedTail bool) (log *walHandle, err error) {
+	files := newSegmentFS(d.space)
 	defer func() {
 		// raft-wal slices by lengths it read from disk.
 		if r := recover(); r != nil {
@@ -66,11 +66,11 @@ func (d *Disk) tryLog(sealed bool) (log *openLog, err error) {
 		}
 	}()
 	w, err := wal.Open(d.logPath(), wal.WithLogger(logging.HCLog(d.Logger)), wal.WithSegmentSize(d.SegmentBytes),
-		wal.WithMetaStore(d.meta), wal.WithSegmentFiler(filer{segment.NewFiler(d.logPath(), files), sealed}))
+		wal.WithMetaStore(d.meta), wal.WithSegmentFiler(segmentFiler{segment.NewFiler(d.logPath(), files), allowSealedTail}))
 	if err == nil {
-		return &openLog{WAL: w, files: files}, nil
+		return &walHandle{WAL: w, files: files}, nil
 	}
-	if environmental(err) || errors.Is(err, errSealed) {
+	if isEnvironmentError(err) || errors.Is(err, errSealed) {
 		return nil, err
 	}
 	return nil, &durable.Damage{Path: d.logPath(), What: "log does not open", Err: err}
@@ -78,26 +78,26 @@ func (d *Disk) tryLog(sealed bool) (log *openLog, err error) {
 
 var errSealed = errors.New("the newest segment is full")
 
-// filer creates and opens segments. Unlike raft-wal's own, it handles a full disk and a newest
+// segmentFiler creates and opens segments. Unlike raft-wal's own, it handles a full disk and a newest
 // segment that is already sealed.
-type filer struct {
+type segmentFiler struct {
 	*segment.Filer
 	sealed bool // accept a sealed segment as the newest, for a read-only log
 }
 
 // Create implements types.SegmentFiler. If the disk has no space for another file, it returns a
 // segment that accepts no entries, so that the log can still be opened and read.
-func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
+func (f segmentFiler) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := f.Filer.Create(info)
 	if disk.Full(err) {
-		return noSegment{err}, nil
+		return failedSegment{err}, nil
 	}
 	return w, err
 }
 
-// RecoverTail implements types.SegmentFiler. It refuses a sealed segment, which raft-wal would open
-// as the newest and then accept no entries.
-func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
+// RecoverTail implements types.SegmentFiler. It rejects a sealed segment, which raft-wal would open as the tail and
+// then accept no entries.
+func (f segmentFiler) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := f.Filer.RecoverTail(info)
 	if err != nil {
 		return nil, err
@@ -108,20 +108,20 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	return w, nil
 }
 
-// noSegment replaces a segment that could not be created.
-type noSegment struct{ err error }
+// failedSegment replaces a segment that could not be created.
+type failedSegment struct{ err error }
 
-func (n noSegment) Append([]types.LogEntry) error            { return n.err }
-func (n noSegment) ForceSeal() (uint64, error)               { return 0, n.err }
-func (noSegment) Sealed() (bool, uint64, error)              { return false, 0, nil }
-func (noSegment) LastIndex() uint64                          { return 0 }
-func (noSegment) GetLog(uint64) (*types.PooledBuffer, error) { return nil, types.ErrNotFound }
-func (noSegment) Close() error                               { return nil }
+func (n failedSegment) Append([]types.LogEntry) error            { return n.err }
+func (n failedSegment) ForceSeal() (uint64, error)               { return 0, n.err }
+func (failedSegment) Sealed() (bool, uint64, error)              { return false, 0, nil }
+func (failedSegment) LastIndex() uint64                          { return 0 }
+func (failedSegment) GetLog(uint64) (*types.PooledBuffer, error) { return nil, types.ErrNotFound }
+func (failedSegment) Close() error                               { return nil }
 
-// endTail repairs the log if its newest segment is sealed. If the process ended or the disk was
-// full before the next segment was created, endTail adds it to the list. If the seal is part of an
-// incomplete batch, endTail removes it.
-func (d *Disk) endTail() error {
+// repairSealedTail repairs the log if its newest segment is sealed. If the process crashed or the disk was full before
+// the next segment was created, it adds that segment to the list. If the seal is part of an incomplete batch, it
+// removes the seal.
+func (d *Disk) repairSealedTail() error {
 	state, _ := d.meta.Load("") // never fails
 	state.Segments = slices.Clone(state.Segments)
 	tail := &state.Segments[len(state.Segments)-1]
@@ -129,7 +129,7 @@ func (d *Disk) endTail() error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() // changes are flushed before
+	defer f.Close() // changes are fsynced first
 	whole, err := readBatches(f)
 	if err != nil {
 		return err
@@ -151,11 +151,11 @@ func (d *Disk) endTail() error {
 	return d.meta.CommitState(state)
 }
 
-// batches describes the complete batches of a segment.
-type batches struct {
+// batchSummary describes the complete batches of a segment.
+type batchSummary struct {
 	end     int64 // the end of the last complete batch
 	entries uint64
-	index   int64 // of the index, with which the last batch sealed the segment; 0: it is not sealed
+	index   int64 // offset of the index frame that sealed the segment; 0 if it is not sealed
 }
 
 // fileHeader is the size of a segment's header, which is part of its first batch.
@@ -163,8 +163,8 @@ const fileHeader = 32
 
 // readBatches reads a segment up to its last complete batch. A batch has a frame for each entry, in
 // the last batch a frame with the index, and a frame with the checksum of the others.
-func readBatches(f io.ReaderAt) (batches, error) {
-	found := batches{end: fileHeader}
+func readBatches(f io.ReaderAt) (batchSummary, error) {
+	found := batchSummary{end: fileHeader}
 	now := found
 	sum := crc32.New(durable.Castagnoli())
 	r := io.NewSectionReader(f, 0, 1<<62)
@@ -174,7 +174,7 @@ func readBatches(f io.ReaderAt) (batches, error) {
 	header := make([]byte, frameHeader)
 	for {
 		if _, err := io.ReadFull(r, header); err != nil {
-			return found, endOfFile(err)
+			return found, ignoreEOF(err)
 		}
 		now.end += frameHeader
 		switch header[0] {
@@ -195,51 +195,51 @@ func readBatches(f io.ReaderAt) (batches, error) {
 		size := (int64(binary.LittleEndian.Uint32(header[4:])) + frameHeader - 1) / frameHeader * frameHeader
 		sum.Write(header) // a hash never fails
 		if _, err := io.CopyN(sum, r, size); err != nil {
-			return found, endOfFile(err)
+			return found, ignoreEOF(err)
 		}
 		now.end += size
 	}
 }
 
-func endOfFile(err error) error {
+func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil
 	}
 	return err
 }
 
-// mend reopens the log if raft-wal cannot continue after a failure. Readers use the old one until
-// the new one was compared with it. mu is held.
-func (d *Disk) mend() error {
-	if d.log.failure() == nil {
+// reopenIfBroken reopens the log if raft-wal cannot continue after a failure. Readers use the old one until the new one
+// has been verified against it. mu must be held.
+func (d *Disk) reopenIfBroken() error {
+	if d.log.appendError() == nil {
 		return nil
 	}
-	if d.before != nil {
-		if err := d.meta.CommitState(*d.before); err != nil {
+	if d.rollbackState != nil {
+		if err := d.meta.CommitState(*d.rollbackState); err != nil {
 			return err
 		}
-		d.before = nil
+		d.rollbackState = nil
 	}
 	next, err := d.openLog()
 	if err != nil {
 		return fmt.Errorf("reopen the log: %w", err)
 	}
-	if err = next.failure(); err == nil {
-		err = d.compare(next)
+	if err = next.appendError(); err == nil {
+		err = d.verifyReopenedLog(next)
 	}
 	if err != nil {
 		return errors.Join(err, next.Close())
 	}
-	d.opened.Lock()
-	defer d.opened.Unlock()
+	d.logMu.Lock()
+	defer d.logMu.Unlock()
 	old := d.log
 	d.log = next
 	return old.Close()
 }
 
-// compare fails with a durable.Damage if next lacks entries of the open log or ends before the
+// verifyReopenedLog fails with a durable.Damage if next lacks entries of the open log or ends before the
 // mark. It deletes further entries at the end: they belong to a batch whose failure was reported.
-func (d *Disk) compare(next *openLog) error {
+func (d *Disk) verifyReopenedLog(next *walHandle) error {
 	first, _ := d.log.FirstIndex() // fails only on a closed log, as the calls below
 	last, _ := d.log.LastIndex()
 	newFirst, _ := next.FirstIndex()
@@ -259,16 +259,16 @@ func (d *Disk) compare(next *openLog) error {
 		return nil
 	}
 	var was, is raft.Log
-	want, err := d.readFrom(d.log, last, &was)
+	want, err := d.readEntryFrom(d.log, last, &was)
 	if err != nil {
 		return err
 	}
-	got, err := d.readFrom(next, last, &is)
+	got, err := d.readEntryFrom(next, last, &is)
 	if err != nil {
 		return err
 	}
 	if mark := d.mark.get(); got != want || mark.LogIndex == last && got != mark.LogSum {
-		return &durable.Damage{Path: d.segmentOf(last), Index: last, What: "entry has changed after the log was reopened"}
+		return &durable.Damage{Path: d.segmentPathFor(last), Index: last, What: "entry has changed after the log was reopened"}
 	}
 	return nil
 }

@@ -14,26 +14,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
-// mustGoOn opens the log, which must end at last and accept further entries.
-func mustGoOn(t *testing.T, dir string, last uint64) {
+// assertAppendableAfterReopen opens the log, which must end at last and accept further entries.
+func assertAppendableAfterReopen(t *testing.T, dir string, last uint64) {
 	t.Helper()
-	d := open(t, dir)
-	if r, err := d.Check(Point{}); err != nil || r.Last != last {
+	d := mustOpen(t, dir)
+	if r, err := d.Check(EntryID{}); err != nil || r.Last != last {
 		t.Fatalf("Check = %+v, %v, want the last entry to be %d", r, err, last)
 	}
-	fill(t, d, last+1, last+200, 1)
+	appendEntries(t, d, last+1, last+200, 1)
 	closeDisk(t, d)
-	d = open(t, dir)
+	d = mustOpen(t, dir)
 	defer closeDisk(t, d)
-	if r, err := d.Check(Point{}); err != nil || r.Last != last+200 {
+	if r, err := d.Check(EntryID{}); err != nil || r.Last != last+200 {
 		t.Errorf("Check after 200 more = %+v, %v", r, err)
 	}
 }
 
-// newest returns the list of segments, and the path of the newest one with entries.
-func newest(t *testing.T, dir string) (*metaFile, types.PersistentState, string) {
+// loadTailSegment returns the list of segments, and the path of the newest one with entries.
+func loadTailSegment(t *testing.T, dir string) (*metaFile, types.PersistentState, string) {
 	t.Helper()
-	m, err := openMeta(newSpace(durable.OS{}, filepath.Join(dir, reserveName), testSegment), filepath.Join(dir, logDir, metaName))
+	m, err := openMeta(newSpaceReserve(durable.OS{}, filepath.Join(dir, reserveName), testSegment), filepath.Join(dir, logDir, metaName))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,25 +44,25 @@ func newest(t *testing.T, dir string) (*metaFile, types.PersistentState, string)
 	return m, state, filepath.Join(dir, logDir, segment.FileName(state.Segments[len(state.Segments)-1]))
 }
 
-// TestEndsBeforeTheNextSegment ends the process after an entry has filled a segment, before the
-// next segment is created.
-func TestEndsBeforeTheNextSegment(t *testing.T) {
+// TestCrashBeforeTheNextSegment simulates a crash after an entry has filled a segment, before the next segment is
+// created.
+func TestCrashBeforeTheNextSegment(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	d := open(t, dir)
+	d := mustOpen(t, dir)
 	setTerm(t, d, 1)
 	last := uint64(300)
-	fill(t, d, 1, last, 1)
+	appendEntries(t, d, 1, last, 1)
 	for {
 		mustDelete(t, d, last+1, last+1) // deletes nothing, but waits until the next segment exists
 		if state, _ := d.meta.Load(""); state.Segments[len(state.Segments)-1].BaseIndex == last+1 {
 			break
 		}
 		last++
-		fill(t, d, last, last, 1)
+		appendEntries(t, d, last, last, 1)
 	}
 	closeDisk(t, d)
-	m, state, file := newest(t, dir)
+	m, state, file := loadTailSegment(t, dir)
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
@@ -73,20 +73,20 @@ func TestEndsBeforeTheNextSegment(t *testing.T) {
 	if err := m.CommitState(state); err != nil {
 		t.Fatal(err)
 	}
-	mustGoOn(t, dir, last)
+	assertAppendableAfterReopen(t, dir, last)
 }
 
-// TestTornSealIsNoSeal cuts the power during the write that fills a segment: the end of the batch
-// is missing or damaged.
+// TestTornSealIsNoSeal simulates a power failure during the write that fills a segment: the end of the batch is missing
+// or corrupt.
 func TestTornSealIsNoSeal(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []uint8{0, frameCommit} {
 		dir := t.TempDir()
-		d := open(t, dir)
+		d := mustOpen(t, dir)
 		setTerm(t, d, 1)
-		fill(t, d, 1, 10, 1)
+		appendEntries(t, d, 1, 10, 1)
 		closeDisk(t, d)
-		_, _, path := newest(t, dir)
+		_, _, path := loadTailSegment(t, dir)
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -108,7 +108,7 @@ func TestTornSealIsNoSeal(t *testing.T) {
 		if err := f.Close(); err != nil {
 			t.Fatal(err)
 		}
-		mustGoOn(t, dir, 10)
+		assertAppendableAfterReopen(t, dir, 10)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestEndOfABatchIsSeen(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "1.wal"), bytes.Repeat([]byte{frameEntry}, 100), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f, err := newFiles(newSpace(durable.OS{}, filepath.Join(dir, reserveName), testSegment)).OpenWriter(dir, "1.wal")
+	f, err := newSegmentFS(newSpaceReserve(durable.OS{}, filepath.Join(dir, reserveName), testSegment)).OpenWriter(dir, "1.wal")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,20 +130,20 @@ func TestEndOfABatchIsSeen(t *testing.T) {
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if got := string(read(t, filepath.Join(dir, "1.wal"))[32:48]); got != "batch 2."+string(make([]byte, frameHeader)) {
+	if got := string(mustReadFile(t, filepath.Join(dir, "1.wal"))[32:48]); got != "batch 2."+string(make([]byte, frameHeader)) {
 		t.Errorf("file continues with %q", got)
 	}
 }
 
-// TestFirstStartEndsEarly cuts the power during the first start, before the log exists.
-func TestFirstStartEndsEarly(t *testing.T) {
+// TestCrashDuringFirstStart simulates a power failure during the first start, before the log exists.
+func TestCrashDuringFirstStart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, markName), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d := open(t, dir)
+	d := mustOpen(t, dir)
 	setTerm(t, d, 1)
 	closeDisk(t, d)
-	mustGoOn(t, dir, 0)
+	assertAppendableAfterReopen(t, dir, 0)
 }

@@ -18,7 +18,7 @@ type store interface {
 	raft.StableStore
 }
 
-// TestSuite tests the rules on which raft relies, for every store.
+// TestSuite tests the contract on which raft relies, for every store.
 func TestSuite(t *testing.T) {
 	t.Parallel()
 	for _, s := range []struct {
@@ -26,7 +26,7 @@ func TestSuite(t *testing.T) {
 		open func(t *testing.T) store
 	}{
 		{"disk", func(t *testing.T) store {
-			d := open(t, t.TempDir())
+			d := mustOpen(t, t.TempDir())
 			t.Cleanup(func() { closeDisk(t, d) })
 			return d
 		}},
@@ -59,7 +59,7 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-func mustSpan(t *testing.T, s store, first, last uint64) {
+func assertIndexRange(t *testing.T, s store, first, last uint64) {
 	t.Helper()
 	f, err1 := s.FirstIndex()
 	l, err2 := s.LastIndex()
@@ -68,7 +68,7 @@ func mustSpan(t *testing.T, s store, first, last uint64) {
 	}
 }
 
-func mustHold(t *testing.T, s store, index, term uint64, data string) {
+func assertEntry(t *testing.T, s store, index, term uint64, data string) {
 	t.Helper()
 	var l raft.Log
 	if err := s.GetLog(index, &l); err != nil || l.Index != index || l.Term != term || string(l.Data) != data || l.Extensions != nil {
@@ -76,7 +76,7 @@ func mustHold(t *testing.T, s store, index, term uint64, data string) {
 	}
 }
 
-func mustMiss(t *testing.T, s store, index uint64) {
+func assertNoEntry(t *testing.T, s store, index uint64) {
 	t.Helper()
 	if err := s.GetLog(index, new(raft.Log)); err != raft.ErrLogNotFound {
 		t.Fatalf("entry %d: %v, want ErrLogNotFound itself", index, err)
@@ -84,9 +84,9 @@ func mustMiss(t *testing.T, s store, index uint64) {
 }
 
 func suiteEmpty(t *testing.T, s store) {
-	mustSpan(t, s, 0, 0)
-	mustMiss(t, s, 0)
-	mustMiss(t, s, 1)
+	assertIndexRange(t, s, 0, 0)
+	assertNoEntry(t, s, 0)
+	assertNoEntry(t, s, 1)
 	if !s.IsMonotonic() {
 		t.Error("not monotonic")
 	}
@@ -99,22 +99,22 @@ func suiteEmpty(t *testing.T, s store) {
 }
 
 func suiteAppend(t *testing.T, s store) {
-	fill(t, s, 1, 200, 3)
-	mustSpan(t, s, 1, 200)
+	appendEntries(t, s, 1, 200, 3)
+	assertIndexRange(t, s, 1, 200)
 	for i := uint64(1); i <= 200; i++ {
-		mustHold(t, s, i, 3, content(i))
+		assertEntry(t, s, i, 3, entryData(i))
 	}
-	mustMiss(t, s, 0)
-	mustMiss(t, s, 201)
+	assertNoEntry(t, s, 0)
+	assertNoEntry(t, s, 201)
 }
 
 func suiteExtensions(t *testing.T, s store) {
-	l := entry(1, 1, "")
+	l := newEntry(1, 1, "")
 	l.Extensions, l.Type = []byte("abc"), raft.LogConfiguration
 	if err := s.StoreLog(l); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, s, 2, 2*recentEntries, 1) // so that the first entry is read from disk
+	appendEntries(t, s, 2, 2*recentEntries, 1) // so that the first entry is read from disk
 	var got raft.Log
 	if err := s.GetLog(1, &got); err != nil || string(got.Extensions) != "abc" || got.Type != raft.LogConfiguration {
 		t.Errorf("entry = %+v, %v", got, err)
@@ -122,7 +122,7 @@ func suiteExtensions(t *testing.T, s store) {
 }
 
 func suiteUntouched(t *testing.T, s store) {
-	l := entry(1, 1, "data")
+	l := newEntry(1, 1, "data")
 	l.Extensions = append(make([]byte, 0, 64), "ext"...)
 	before := *l
 	if err := s.StoreLogs([]*raft.Log{l}); err != nil {
@@ -134,54 +134,54 @@ func suiteUntouched(t *testing.T, s store) {
 }
 
 func suiteGap(t *testing.T, s store) {
-	fill(t, s, 1, 10, 1)
-	if err := s.StoreLog(entry(12, 1, "x")); err == nil {
+	appendEntries(t, s, 1, 10, 1)
+	if err := s.StoreLog(newEntry(12, 1, "x")); err == nil {
 		t.Error("a gap was stored")
 	}
-	mustSpan(t, s, 1, 10)
-	fill(t, s, 11, 12, 1)
+	assertIndexRange(t, s, 1, 10)
+	appendEntries(t, s, 11, 12, 1)
 }
 
 func suiteBeginsAnywhere(t *testing.T, s store) {
-	fill(t, s, 500, 520, 4)
-	mustSpan(t, s, 500, 520)
+	appendEntries(t, s, 500, 520, 4)
+	assertIndexRange(t, s, 500, 520)
 	if err := s.DeleteRange(500, 520); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, s, 900, 910, 4)
-	mustSpan(t, s, 900, 910)
-	mustHold(t, s, 905, 4, content(905))
+	appendEntries(t, s, 900, 910, 4)
+	assertIndexRange(t, s, 900, 910)
+	assertEntry(t, s, 905, 4, entryData(905))
 }
 
 func suiteDelete(from, to, first, last uint64) func(*testing.T, store) {
 	return func(t *testing.T, s store) {
-		fill(t, s, 1, 200, 1)
+		appendEntries(t, s, 1, 200, 1)
 		if err := s.DeleteRange(from, to); err != nil {
 			t.Fatal(err)
 		}
-		mustSpan(t, s, first, last)
+		assertIndexRange(t, s, first, last)
 		if last > 0 {
-			mustHold(t, s, first, 1, content(first))
-			mustHold(t, s, last, 1, content(last))
+			assertEntry(t, s, first, 1, entryData(first))
+			assertEntry(t, s, last, 1, entryData(last))
 		}
-		mustMiss(t, s, first-min(first, 1))
-		mustMiss(t, s, last+1)
+		assertNoEntry(t, s, first-min(first, 1))
+		assertNoEntry(t, s, last+1)
 	}
 }
 
 func suiteRewrite(t *testing.T, s store) {
-	fill(t, s, 1, 100, 1)
+	appendEntries(t, s, 1, 100, 1)
 	if err := s.DeleteRange(51, 100); err != nil {
 		t.Fatal(err)
 	}
 	for i := uint64(51); i <= 70; i++ {
-		if err := s.StoreLog(entry(i, 2, "new")); err != nil {
+		if err := s.StoreLog(newEntry(i, 2, "new")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	mustSpan(t, s, 1, 70)
-	mustHold(t, s, 50, 1, content(50))
-	mustHold(t, s, 51, 2, "new")
+	assertIndexRange(t, s, 1, 70)
+	assertEntry(t, s, 50, 1, entryData(50))
+	assertEntry(t, s, 51, 2, "new")
 }
 
 func suiteConcurrent(t *testing.T, s store) {
@@ -198,7 +198,7 @@ func suiteConcurrent(t *testing.T, s store) {
 				last, _ := s.LastIndex()
 				var l raft.Log
 				if last > 0 {
-					if err := s.GetLog(last, &l); err != nil || string(l.Data) != content(last) {
+					if err := s.GetLog(last, &l); err != nil || string(l.Data) != entryData(last) {
 						t.Errorf("entry %d = %q, %v", last, l.Data, err)
 						return
 					}
@@ -206,7 +206,7 @@ func suiteConcurrent(t *testing.T, s store) {
 			}
 		})
 	}
-	fill(t, s, 1, 300, 1)
+	appendEntries(t, s, 1, 300, 1)
 	close(done)
 	wg.Wait()
 }
@@ -240,11 +240,11 @@ func suiteStable(t *testing.T, s store) {
 	}
 }
 
-func TestRecentIsBoundedByBytes(t *testing.T) {
+func TestEntryCacheIsBoundedByBytes(t *testing.T) {
 	t.Parallel()
-	var r recent
+	var r entryCache
 	for i := uint64(1); i <= 40; i++ {
-		r.add([]*raft.Log{entry(i, 1, string(make([]byte, 1<<20)))})
+		r.add([]*raft.Log{newEntry(i, 1, string(make([]byte, 1<<20)))})
 	}
 	held := 0
 	for i := uint64(1); i <= 40; i++ {
@@ -260,13 +260,13 @@ func TestRecentIsBoundedByBytes(t *testing.T) {
 	if !r.get(40, &l) {
 		t.Error("the newest entry is missing")
 	}
-	r.add([]*raft.Log{entry(99, 1, "behind a gap")})
+	r.add([]*raft.Log{newEntry(99, 1, "behind a gap")})
 	if r.get(40, &l) || !r.get(99, &l) {
 		t.Error("a gap did not remove the older entries")
 	}
 }
 
-// If a power cut interrupts a write of the mark, the previous mark remains.
+// If a power failure interrupts a write of the mark, the previous mark remains.
 func TestMarkSurvivesATornWrite(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir() + "/mark"
@@ -275,7 +275,7 @@ func TestMarkSurvivesATornWrite(t *testing.T) {
 		t.Fatal(found, err)
 	}
 	for i := range uint64(5) {
-		if err := m.set(func(x *Mark) { x.LogIndex, x.LogTerm = 10+i, 2 }); err != nil {
+		if err := m.update(func(x *Mark) { x.LogIndex, x.LogTerm = 10+i, 2 }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -283,7 +283,7 @@ func TestMarkSurvivesATornWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, slot := range []int64{0, markSlotGap} {
-		b := read(t, path)
+		b := mustReadFile(t, path)
 		copy(b[slot+20:], "torn")
 		m := &markFile{path: path, f: tempFile(t, b)}
 		if err := m.load(); err != nil || m.cur.LogIndex < 13 {
@@ -295,14 +295,14 @@ func TestMarkSurvivesATornWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := m.setFlushed(func(x *Mark) { x.LogIndex = 3 }); err != nil {
+	if err := m.updateAndSync(func(x *Mark) { x.LogIndex = 3 }); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.close(); err != nil {
 		t.Fatal(err)
 	}
 	for _, slot := range []int64{0, markSlotGap} {
-		b := read(t, path)
+		b := mustReadFile(t, path)
 		copy(b[slot+20:], "torn")
 		m := &markFile{path: path, f: tempFile(t, b)}
 		if err := m.load(); err != nil || m.cur.LogIndex != 3 {
@@ -311,21 +311,21 @@ func TestMarkSurvivesATornWrite(t *testing.T) {
 	}
 }
 
-func TestDamagedStableStoreIsDetected(t *testing.T) {
+func TestCorruptStableStoreIsDetected(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	d := open(t, dir)
+	d := mustOpen(t, dir)
 	setTerm(t, d, 5)
 	closeDisk(t, d)
 	path := fmt.Sprintf("%s/%s/%s", dir, logDir, metaName)
-	whole := read(t, path)
+	whole := mustReadFile(t, path)
 	for bit := 0; bit < len(whole)*8; bit += 7 {
-		flip(t, path, bit)
+		flipBit(t, path, bit)
 		if d, err := tryOpen(dir); err == nil {
 			closeDisk(t, d)
 			t.Fatalf("the flip of bit %d was not detected", bit)
 		}
-		flip(t, path, bit)
+		flipBit(t, path, bit)
 	}
-	closeDisk(t, open(t, dir))
+	closeDisk(t, mustOpen(t, dir))
 }

@@ -14,17 +14,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/durable"
 )
 
-// files is the file system with the segments of raft-wal. It differs from raft-wal's own in three
-// ways:
+// segmentFS is the file system for raft-wal's segments. It differs from raft-wal's own in three ways:
 //
-//   - A new segment gets as much disk space in advance as possible, at least that of the reserve, because
+//   - A new segment preallocates as much disk space as possible, at least that of the reserve, because
 //     raft-wal cannot continue if it fails to create a segment.
-//   - The rest of an interrupted write is never read as a part of the log.
+//   - The remains of a torn write are never read as part of the log.
 //   - Reading all entries is fast. raft-wal reads 64 KiB for every entry, whatever its size, and each frame
-//     separately when it recovers; with 100,000 entries this copies for over a second. files answers these
-//     reads from a part of the file that it keeps in memory.
-type files struct {
-	space *space
+//     separately when it recovers; with 100,000 entries this copies for over a second. segmentFS serves these
+//     reads from a window of the file that it keeps in memory.
+type segmentFS struct {
+	space *spaceReserve
 
 	mu   sync.Mutex
 	open map[*segmentFile]struct{} // to close files that raft-wal leaves open after a failure
@@ -32,8 +31,8 @@ type files struct {
 	full error                     // why there is no space for another segment
 }
 
-func newFiles(s *space) *files {
-	return &files{space: s, open: map[*segmentFile]struct{}{}}
+func newSegmentFS(s *spaceReserve) *segmentFS {
+	return &segmentFS{space: s, open: map[*segmentFile]struct{}{}}
 }
 
 const (
@@ -54,7 +53,7 @@ const (
 )
 
 // ListDir implements types.VFS.
-func (f *files) ListDir(dir string) ([]string, error) {
+func (f *segmentFS) ListDir(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
@@ -70,16 +69,16 @@ func (f *files) ListDir(dir string) ([]string, error) {
 
 // Create implements types.VFS. On a full disk the segment gets space from the reserve, and grows
 // with the writes.
-func (f *files) Create(dir, name string, size uint64) (types.WritableFile, error) {
+func (f *segmentFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	path := filepath.Join(dir, name)
 	var h durable.File
-	err := f.space.write(func() (err error) {
+	err := f.space.retryWithReserve(func() (err error) {
 		h, err = f.space.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL)
 		return err
 	})
 	if err != nil {
 		if disk.Full(err) {
-			f.space.short.Store(true)
+			f.space.low.Store(true)
 			f.mu.Lock()
 			f.full = err
 			f.mu.Unlock()
@@ -87,23 +86,23 @@ func (f *files) Create(dir, name string, size uint64) (types.WritableFile, error
 		return nil, err
 	}
 	s := &segmentFile{File: h, files: f, dir: dir, size: int64(size)}
-	if crowded(dir, s.size) {
+	if isNearlyFull(dir, s.size) {
 		s.size /= 2 // the file can grow; a snapshot needs space before old segments can be deleted
 	}
-	if s.allocate() != nil {
-		f.space.short.Store(true)
-		if f.space.give(smallBytes) && h.Allocate(0, f.space.log) == nil {
-			s.room = f.space.log
+	if s.preallocate() != nil {
+		f.space.low.Store(true)
+		if f.space.shrinkTo(smallFileBytes) && h.Allocate(0, f.space.minSegmentFree) == nil {
+			s.allocated = f.space.minSegmentFree
 		}
 	}
-	if err := h.Truncate(max(int64(size), s.room)); err != nil {
+	if err := h.Truncate(max(int64(size), s.allocated)); err != nil {
 		return nil, errors.Join(err, h.Close(), f.space.Remove(path))
 	}
-	return f.track(s, true), nil
+	return f.trackFile(s, true), nil
 }
 
 // OpenWriter implements types.VFS.
-func (f *files) OpenWriter(dir, name string) (types.WritableFile, error) {
+func (f *segmentFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	path := filepath.Join(dir, name)
 	h, err := f.space.OpenFile(path, os.O_RDWR)
 	if err != nil {
@@ -113,32 +112,32 @@ func (f *files) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, errors.Join(err, h.Close())
 	}
-	room, err := h.Allocated()
+	allocated, err := h.Allocated()
 	if err != nil {
 		return nil, errors.Join(err, h.Close())
 	}
 	// A crash may have left an incomplete batch.
-	return f.track(&segmentFile{File: h, files: f, dir: dir, size: info.Size(), room: room, torn: true}, true), nil
+	return f.trackFile(&segmentFile{File: h, files: f, dir: dir, size: info.Size(), allocated: allocated, torn: true}, true), nil
 }
 
 // OpenReader implements types.VFS.
-func (f *files) OpenReader(dir, name string) (types.ReadableFile, error) {
+func (f *segmentFS) OpenReader(dir, name string) (types.ReadableFile, error) {
 	h, err := f.space.OpenFile(filepath.Join(dir, name), os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}
-	return f.track(&segmentFile{File: h, files: f, dir: dir}, false), nil
+	return f.trackFile(&segmentFile{File: h, files: f, dir: dir}, false), nil
 }
 
 // Delete implements types.VFS.
-func (f *files) Delete(dir, name string) error {
+func (f *segmentFS) Delete(dir, name string) error {
 	if err := f.space.Remove(filepath.Join(dir, name)); err != nil {
 		return err
 	}
 	return f.space.SyncDir(dir)
 }
 
-func (f *files) track(s *segmentFile, tail bool) *segmentFile {
+func (f *segmentFS) trackFile(s *segmentFile, tail bool) *segmentFile {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.open[s] = struct{}{}
@@ -148,16 +147,16 @@ func (f *files) track(s *segmentFile, tail bool) *segmentFile {
 	return s
 }
 
-// allocate allocates disk space for the newest segment.
-func (f *files) allocate() error {
+// allocateTail allocates disk space for the newest segment.
+func (f *segmentFS) allocateTail() error {
 	f.mu.Lock()
 	tail := f.tail
 	f.mu.Unlock()
-	return tail.allocate()
+	return tail.preallocate()
 }
 
 // closeAll closes the files that raft-wal left open.
-func (f *files) closeAll() {
+func (f *segmentFS) closeAll() {
 	f.mu.Lock()
 	left := f.open
 	f.open = map[*segmentFile]struct{}{}
@@ -167,34 +166,34 @@ func (f *files) closeAll() {
 	}
 }
 
-// segmentFile is an open segment. One goroutine may write while any number of others read.
+// segmentFile is an open segment. It supports one writer and concurrent readers.
 type segmentFile struct {
 	durable.File
-	files *files
+	files *segmentFS
 	dir   string
 
 	// For the writer:
-	size  int64 // approximate final size
-	room  int64 // the file has disk space up to this offset
-	end   int64 // the end of the newest batch
-	need  int64 // size of the next batch, if there was no space for it
-	named bool  // the file name was flushed
-	torn  bool  // the rest of an incomplete batch may follow the newest one
+	size      int64 // approximate final size
+	allocated int64 // the file has disk space up to this offset
+	end       int64 // the end of the newest batch
+	need      int64 // size of the next batch, if there was no space for it
+	dirSynced bool  // the directory entry was fsynced
+	torn      bool  // the rest of an incomplete batch may follow the newest one
 
 	mu sync.Mutex
 	// Reads of entries and of the index alternate, so each has a window of its own.
-	entries, index window
+	entries, index readWindow
 }
 
-// window is a part of a file in memory. The zero value is empty.
-type window struct {
+// readWindow is a part of a file in memory. The zero value is empty.
+type readWindow struct {
 	bytes []byte
 	start int64 // offset of bytes in the file
 }
 
 // read returns n bytes from off, or as many as the file has. If they are outside the window, it first reads size bytes from off.
 // The result is valid until the next call.
-func (w *window) read(file io.ReaderAt, off int64, n, size int) ([]byte, error) {
+func (w *readWindow) read(file io.ReaderAt, off int64, n, size int) ([]byte, error) {
 	if off < w.start || off+int64(n) > w.start+int64(len(w.bytes)) {
 		if w.bytes == nil {
 			w.bytes = make([]byte, size)
@@ -210,41 +209,41 @@ func (w *window) read(file io.ReaderAt, off int64, n, size int) ([]byte, error) 
 	return rest[:min(n, len(rest))], nil
 }
 
-// allocate allocates disk space for the whole segment, or as much as is free. It fails if that is
+// preallocate allocates disk space for the whole segment, or as much as is free. It fails if that is
 // less than the minimum of the log.
-func (s *segmentFile) allocate() error {
-	least := s.end + max(s.files.space.log, s.need+s.files.space.last) - s.room
-	for size := max(s.size-s.room, least); size > 0; size = max(size/2, least) {
-		err := s.Allocate(s.room, size)
+func (s *segmentFile) preallocate() error {
+	minSize := s.end + max(s.files.space.minSegmentFree, s.need+s.files.space.smallBatchBytes) - s.allocated
+	for size := max(s.size-s.allocated, minSize); size > 0; size = max(size/2, minSize) {
+		err := s.Allocate(s.allocated, size)
 		if err == nil {
-			s.room += size
+			s.allocated += size
 			return nil
 		}
-		if size <= least {
+		if size <= minSize {
 			return err
 		}
 	}
 	return nil
 }
 
-// extend allocates disk space for a batch that ends at end, beyond the space of the file. A large
+// allocateForBatch allocates disk space for a batch that ends at end, beyond the space of the file. A large
 // batch must leave the space for entries of elections and for the small files.
-func (s *segmentFile) extend(end int64, large bool) error {
+func (s *segmentFile) allocateForBatch(end int64, large bool) error {
 	if large {
-		end += s.files.space.last
+		end += s.files.space.smallBatchBytes
 	}
-	if end <= s.room {
+	if end <= s.allocated {
 		return nil
 	}
 	if large {
-		if err := s.files.space.fillTo(smallBytes); err != nil {
+		if err := s.files.space.growTo(smallFileBytes); err != nil {
 			return err
 		}
 	}
-	if err := s.Allocate(s.room, end-s.room); err != nil {
+	if err := s.Allocate(s.allocated, end-s.allocated); err != nil {
 		return err
 	}
-	s.room = end
+	s.allocated = end
 	return nil
 }
 
@@ -262,7 +261,7 @@ func (s *segmentFile) ReadAt(p []byte, off int64) (int, error) {
 		from, size = &s.index, indexWindowSize
 	case guessSize:
 		var err error
-		if want, err = s.entryAt(off); err != nil {
+		if want, err = s.entrySizeAt(off); err != nil {
 			return 0, err
 		}
 	}
@@ -277,11 +276,11 @@ func (s *segmentFile) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// entryAt returns the size of the entry's frame at off, or guessSize if there is no frame or a
+// entrySizeAt returns the size of the entry's frame at off, or guessSize if there is no frame or a
 // longer one. For an entry of exactly guessSize, raft-wal reads a second time, after the frame
 // header. These bytes begin with the index of the entry. They would look like a frame only if the
 // index was 1, and no entry of that size has it.
-func (s *segmentFile) entryAt(off int64) (int, error) {
+func (s *segmentFile) entrySizeAt(off int64) (int, error) {
 	h, err := s.entries.read(s.File, off, frameHeader, windowSize)
 	if err != nil {
 		return 0, err
@@ -294,9 +293,9 @@ func (s *segmentFile) entryAt(off int64) (int, error) {
 
 // WriteAt implements io.WriterAt. Each write of raft-wal is one batch.
 func (s *segmentFile) WriteAt(p []byte, off int64) (int, error) {
-	defer s.forget()
+	defer s.dropReadWindows()
 	s.end, s.need = off, int64(len(p)+frameHeader)
-	if err := s.extend(s.end+s.need, len(p) > smallBatch); err != nil {
+	if err := s.allocateForBatch(s.end+s.need, len(p) > smallBatch); err != nil {
 		return 0, err
 	}
 	if s.torn {
@@ -315,19 +314,19 @@ func (s *segmentFile) WriteAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// forget removes the windows after a write and frees their memory: recent has the newest entries.
-func (s *segmentFile) forget() {
+// dropReadWindows discards the windows after a write and frees their memory; entryCache has the newest entries.
+func (s *segmentFile) dropReadWindows() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.entries, s.index = window{}, window{}
+	s.entries, s.index = readWindow{}, readWindow{}
 }
 
-// Sync implements types.WritableFile. The first call also flushes the file name.
+// Sync implements types.WritableFile. The first call also fsyncs the directory.
 func (s *segmentFile) Sync() error {
 	err := s.File.Sync()
-	if err == nil && !s.named {
+	if err == nil && !s.dirSynced {
 		err = s.files.space.SyncDir(s.dir)
-		s.named = err == nil
+		s.dirSynced = err == nil
 	}
 	s.torn = s.torn || err != nil // raft-wal writes the next batch at the same offset
 	return err

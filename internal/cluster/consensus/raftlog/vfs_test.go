@@ -47,7 +47,7 @@ func TestFullSegmentsAreReadOnce(t *testing.T) {
 	for first := uint64(1); first <= entries; first += 100 {
 		var batch []*raft.Log
 		for i := range uint64(100) {
-			batch = append(batch, entry(first+i, 1, string(make([]byte, 1000))))
+			batch = append(batch, newEntry(first+i, 1, string(make([]byte, 1000))))
 		}
 		if err := d.StoreLogs(batch); err != nil {
 			t.Fatal(err)
@@ -65,7 +65,7 @@ func TestFullSegmentsAreReadOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got, most := read.Load(), int64(4*segment); got > most {
-		t.Errorf("reading three segments of 1 MiB in order read %d bytes, want at most %d", got, most)
+	if got, limit := read.Load(), int64(4*segment); got > limit {
+		t.Errorf("reading three segments of 1 MiB in order read %d bytes, want at most %d", got, limit)
 	}
 }

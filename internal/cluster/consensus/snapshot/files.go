@@ -26,7 +26,7 @@ type fileSink struct {
 // Write implements io.Writer.
 func (f fileSink) Write(b []byte) (int, error) {
 	n, err := f.SnapshotSink.Write(b)
-	return n, f.store.looked(err)
+	return n, f.store.reportIfDiskFull(err)
 }
 
 // Close implements io.Closer. If it returns an error, it has removed the snapshot, which would
@@ -34,62 +34,62 @@ func (f fileSink) Write(b []byte) (int, error) {
 func (f fileSink) Close() error {
 	err := f.SnapshotSink.Close()
 	if err != nil {
-		if _, missing := os.Stat(f.path()); missing == nil && durable.SyncDir(f.store.dir) == nil {
+		if _, missing := os.Stat(f.dirPath()); missing == nil && durable.SyncDir(f.store.dir) == nil {
 			err = nil // only the removal of older snapshots failed, which the next snapshot repeats
 		}
 	}
 	if err != nil {
-		err = errors.Join(err, f.state.Truncate(0), os.RemoveAll(f.path()))
+		err = errors.Join(err, f.state.Truncate(0), os.RemoveAll(f.dirPath()))
 	}
-	return f.store.looked(errors.Join(err, f.end()))
+	return f.store.reportIfDiskFull(errors.Join(err, f.cleanUp()))
 }
 
 // Cancel implements raft.SnapshotSink.
 func (f fileSink) Cancel() error {
-	_ = f.SnapshotSink.Cancel() // end removes the files that are left
-	return errors.Join(f.state.Truncate(0), f.end())
+	_ = f.SnapshotSink.Cancel() // cleanUp removes the remaining files
+	return errors.Join(f.state.Truncate(0), f.cleanUp())
 }
 
-// end removes the files of an unfinished snapshot.
-func (f fileSink) end() error {
+// cleanUp removes the files of an unfinished snapshot.
+func (f fileSink) cleanUp() error {
 	s := f.store
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.writing, f.ID()+tmpSuffix)
-	return errors.Join(f.state.Close(), s.sweep())
+	return errors.Join(f.state.Close(), s.removeUnfinished())
 }
 
-func (f fileSink) path() string { return filepath.Join(f.store.dir, f.ID()) }
+func (f fileSink) dirPath() string { return filepath.Join(f.store.dir, f.ID()) }
 
-// looked returns err. If the reason is a full disk, it calls Config.Full.
-func (s *Store) looked(err error) error {
-	if s.c.Full != nil && disk.Full(err) {
-		s.c.Full()
+// reportIfDiskFull calls Config.OnDiskFull if err is caused by a full disk, and returns err.
+func (s *Store) reportIfDiskFull(err error) error {
+	if s.c.OnDiskFull != nil && disk.Full(err) {
+		s.c.OnDiskFull()
 	}
 	return err
 }
 
-// create creates a sink of raft's store.
-func (s *Store) create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
+// createFileSink creates a sink in raft's store.
+func (s *Store) createFileSink(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	inner, err := s.inner.Create(version, index, term, conf, confIndex, trans)
 	if err != nil {
-		return nil, s.looked(errors.Join(err, s.sweep()))
+		return nil, s.reportIfDiskFull(errors.Join(err, s.removeUnfinished()))
 	}
 	name := inner.ID() + tmpSuffix
 	state, err := os.OpenFile(filepath.Join(s.dir, name, stateName), os.O_WRONLY, 0)
 	if err != nil {
-		return nil, errors.Join(err, inner.Cancel(), s.sweep())
+		return nil, errors.Join(err, inner.Cancel(), s.removeUnfinished())
 	}
 	s.writing[name] = true
 	return fileSink{inner, s, state}, nil
 }
 
-// sweep removes unfinished snapshots that are not being written. mu is held, or no other
+// removeUnfinished removes unfinished snapshots that are not being written. mu is held, or no other
 // goroutine uses the Store yet.
-func (s *Store) sweep() error {
+func (s *Store) removeUnfinished() error {
 	names, err := os.ReadDir(s.dir)
 	if err != nil {
 		return err

@@ -1,14 +1,12 @@
-// Package snapshot stores the snapshots of a Raft server and detects damaged ones before they are
-// used.
+// Package snapshot stores a Raft server's snapshots and detects corrupt ones before they are used.
 //
-// The files are those of raft's FileSnapshotStore, whose meta.json has no checksum. This package
-// puts the state into a frame: a header with index, term and configuration, the bytes of the state
-// machine, and a SHA-256 of both. Before the state machine or another server gets any byte, the
-// frame is compared with meta.json and its hash. Servers send each other the whole frame, so the
-// receiver verifies it again.
+// The files are those of raft's FileSnapshotStore, whose meta.json has no checksum. This package wraps the state in a
+// frame: a header with index, term and configuration, the state machine's bytes, and a SHA-256 of both. Before the
+// state machine or another server gets any byte, the frame is checked against meta.json and its hash. Servers send each
+// other the whole frame, so the receiver verifies it again.
 //
-// The state of a state machine must not begin with the magic of a frame. DESIGN.md of package
-// consensus describes the format.
+// A state machine's state must not begin with the frame's magic bytes. DESIGN.md in package consensus describes the
+// format.
 package snapshot
 
 import (
@@ -28,10 +26,10 @@ import (
 // A frame consists of magic, the length of the header (4 bytes, little endian), the header as JSON,
 // the state, and the SHA-256 of everything before it.
 const (
-	magic     = "\x9bctlsnap"
-	preamble  = len(magic) + 4
-	sumSize   = sha256.Size
-	maxHeader = 1 << 20 // enough for a configuration of thousands of servers
+	magic        = "\x9bctlsnap"
+	preambleSize = len(magic) + 4
+	sumSize      = sha256.Size
+	maxHeader    = 1 << 20 // enough for a configuration of thousands of servers
 )
 
 // Header describes a snapshot.
@@ -42,7 +40,7 @@ type Header struct {
 	ConfigurationIndex uint64
 }
 
-func headerOf(m *raft.SnapshotMeta) Header {
+func headerFromMeta(m *raft.SnapshotMeta) Header {
 	return Header{m.Version, m.Index, m.Term, m.Configuration, m.ConfigurationIndex}
 }
 
@@ -58,28 +56,28 @@ func (h Header) encode() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode snapshot header: %w", err)
 	}
-	b := append(make([]byte, 0, preamble+len(j)), magic...)
+	b := append(make([]byte, 0, preambleSize+len(j)), magic...)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(j)))
 	return append(b, j...), nil
 }
 
 var errFrame = errors.New("not a snapshot frame, or truncated")
 
-// reader returns the state from a frame.
-type reader struct {
-	src   io.Reader
-	hash  hash.Hash
-	space []byte
-	buf   []byte // the part of space that was read but not returned; its last sumSize bytes may be the hash
-	eof   bool
+// frameReader reads the state from a frame.
+type frameReader struct {
+	src     io.Reader
+	hash    hash.Hash
+	storage []byte
+	buf     []byte // the part of storage that was read but not returned; its last sumSize bytes may be the hash
+	eof     bool
 }
 
 // NewReader reads the header of a frame from src and returns it with a reader for the state. If the
 // hash does not match, that reader returns an error instead of io.EOF at the end.
 func NewReader(src io.Reader) (Header, io.Reader, error) {
 	var h Header
-	r := &reader{src: src, hash: sha256.New(), space: make([]byte, chunk+sumSize)}
-	head := make([]byte, preamble)
+	r := &frameReader{src: src, hash: sha256.New(), storage: make([]byte, chunkSize+sumSize)}
+	head := make([]byte, preambleSize)
 	if _, err := io.ReadFull(src, head); err != nil {
 		return h, nil, errors.Join(errFrame, err)
 	}
@@ -99,15 +97,15 @@ func NewReader(src io.Reader) (Header, io.Reader, error) {
 	return h, r, nil
 }
 
-const chunk = 64 << 10
+const chunkSize = 64 << 10
 
 // Read implements io.Reader.
-func (r *reader) Read(p []byte) (int, error) {
+func (r *frameReader) Read(p []byte) (int, error) {
 	for len(r.buf) <= sumSize {
 		if r.eof {
-			return 0, r.end()
+			return 0, r.verifyTrailer()
 		}
-		if err := r.more(); err != nil {
+		if err := r.fillBuffer(); err != nil {
 			return 0, err
 		}
 	}
@@ -117,17 +115,17 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (r *reader) more() error {
-	held := copy(r.space, r.buf)
-	n, err := r.src.Read(r.space[held:])
-	r.buf = r.space[:held+n]
+func (r *frameReader) fillBuffer() error {
+	held := copy(r.storage, r.buf)
+	n, err := r.src.Read(r.storage[held:])
+	r.buf = r.storage[:held+n]
 	if errors.Is(err, io.EOF) {
 		r.eof, err = true, nil
 	}
 	return err
 }
 
-func (r *reader) end() error {
+func (r *frameReader) verifyTrailer() error {
 	if len(r.buf) < sumSize {
 		return errFrame
 	}
@@ -137,8 +135,8 @@ func (r *reader) end() error {
 	return io.EOF
 }
 
-// verify reads a whole frame and returns an error if it is damaged or its header is not want.
-func verify(src io.Reader, want Header) error {
+// verifyFrame reads a whole frame and returns an error if it is corrupt or its header is not want.
+func verifyFrame(src io.Reader, want Header) error {
 	h, r, err := NewReader(src)
 	if err != nil {
 		return err

@@ -31,11 +31,11 @@ func TestFullDisk(t *testing.T) {
 		}
 	})
 	full := 0
-	s, err := Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), Full: func() { full++ }})
+	s, err := Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), OnDiskFull: func() { full++ }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	save(t, s, 5, "good")
+	mustSaveSnapshot(t, s, 5, "good")
 	ballast := filepath.Join(dir, "ballast")
 	free := func() int64 {
 		u, err := disk.UsageOf(dir)
@@ -45,14 +45,14 @@ func TestFullDisk(t *testing.T) {
 		return int64(u.Free)
 	}
 	before := free()
-	for room := int64(0); room < 10*4096; room += 4096 { // fails in Create, in Write, in Close, or not at all
-		if err := os.WriteFile(ballast, make([]byte, before-room), 0o600); err != nil {
+	for freeBytes := int64(0); freeBytes < 10*4096; freeBytes += 4096 { // fails in Create, in Write, in Close, or not at all
+		if err := os.WriteFile(ballast, make([]byte, before-freeBytes), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		full = 0
-		err := write(s, 10, make([]byte, 20000))
-		if err == nil && room < 20000 || err != nil && !disk.Full(err) {
-			t.Errorf("with room for %d bytes: %v", room, err)
+		err := writeSnapshot(s, 10, make([]byte, 20000))
+		if err == nil && freeBytes < 20000 || err != nil && !disk.Full(err) {
+			t.Errorf("with room for %d bytes: %v", freeBytes, err)
 		}
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestFullDisk(t *testing.T) {
 			break
 		}
 		if left, _ := os.ReadDir(filepath.Join(dir, snapshotsDir)); len(left) != 1 || free() != before || full == 0 {
-			t.Errorf("with room for %d bytes: left %v and %d bytes, and reported a full disk %d times", room, left, before-free(), full)
+			t.Errorf("with room for %d bytes: left %v and %d bytes, and reported a full disk %d times", freeBytes, left, before-free(), full)
 		}
 	}
 	if kept, err := s.List(); err != nil || len(kept) != 2 || kept[0].Index != 10 {
@@ -75,9 +75,9 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// write stores a snapshot in the same way as raft.
-func write(s raft.SnapshotStore, index uint64, state []byte) error {
-	sink, err := s.Create(1, index, 2, servers, 1, trans())
+// writeSnapshot stores a snapshot in the same way as raft.
+func writeSnapshot(s raft.SnapshotStore, index uint64, state []byte) error {
+	sink, err := s.Create(1, index, 2, servers, 1, newTransport())
 	if err != nil {
 		return err
 	}

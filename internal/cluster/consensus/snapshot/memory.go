@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Memory is a raft.SnapshotStore that keeps the newest snapshot in memory. If the configuration has
-// only one server, it discards the snapshot, because no server would read it; raft shortens the log
-// all the same. After a second server was added, a new snapshot must be taken.
+// Memory is a raft.SnapshotStore that keeps the newest snapshot in memory. If the configuration has only one server, it
+// discards the snapshot, because no server would read it; raft still compacts the log. After a second server is added,
+// a new snapshot must be taken.
 type Memory struct {
 	mu    sync.Mutex
 	meta  *raft.SnapshotMeta
@@ -26,13 +26,13 @@ func (m *Memory) Create(version raft.SnapshotVersion, index, term uint64, conf r
 	confIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	h := Header{version, index, term, conf, confIndex}
 	inner := &memorySink{id: fmt.Sprintf("%d-%d", term, index), keep: len(conf.Servers) > 1}
-	return newSink(inner, h, func(h Header) error {
-		m.store(h, inner)
+	return newFramingSink(inner, h, func(h Header) error {
+		m.setSnapshot(h, inner)
 		return nil
 	}), nil
 }
 
-func (m *Memory) store(h Header, s *memorySink) {
+func (m *Memory) setSnapshot(h Header, s *memorySink) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.meta, m.frame = nil, nil

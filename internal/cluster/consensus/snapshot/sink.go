@@ -11,12 +11,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sink stores a snapshot. It puts bytes from the state machine into a frame, and verifies a frame
+// framingSink stores a snapshot. It puts bytes from the state machine into a frame, and verifies a frame
 // from the leader.
-type sink struct {
+type framingSink struct {
 	raft.SnapshotSink
-	header Header
-	stored func(Header) error // called after the snapshot was flushed
+	header   Header
+	onStored func(Header) error // called after the snapshot was fsynced
 
 	first   []byte    // the first bytes, until they show the origin
 	hash    hash.Hash // from the state machine: hash of the bytes so far
@@ -26,12 +26,12 @@ type sink struct {
 	closed  bool
 }
 
-func newSink(inner raft.SnapshotSink, h Header, stored func(Header) error) *sink {
-	return &sink{SnapshotSink: inner, header: h, stored: stored}
+func newFramingSink(inner raft.SnapshotSink, h Header, onStored func(Header) error) *framingSink {
+	return &framingSink{SnapshotSink: inner, header: h, onStored: onStored}
 }
 
 // Write implements io.Writer.
-func (s *sink) Write(p []byte) (int, error) {
+func (s *framingSink) Write(p []byte) (int, error) {
 	if s.failed != nil {
 		return 0, s.failed
 	}
@@ -40,38 +40,38 @@ func (s *sink) Write(p []byte) (int, error) {
 		if len(s.first) < len(magic) {
 			return len(p), nil
 		}
-		return len(p), s.begin()
+		return len(p), s.startFrame()
 	}
-	return len(p), s.put(p)
+	return len(p), s.writeAndHash(p)
 }
 
-// begin determines by the first bytes whether they come from the state machine or the leader.
-func (s *sink) begin() error {
+// startFrame uses the first bytes to determine whether they come from the state machine or the leader.
+func (s *framingSink) startFrame() error {
 	first := s.first
 	s.first = nil
 	if bytes.HasPrefix(first, []byte(magic)) {
 		var r *io.PipeReader
 		r, s.check = io.Pipe()
 		s.checked = make(chan error, 1)
-		go func() { // ends when Close or Cancel closes the pipe
-			err := verify(r, s.header)
+		go func() { // exits when Close or Cancel closes the pipe
+			err := verifyFrame(r, s.header)
 			_ = r.CloseWithError(errors.Join(err, io.ErrClosedPipe)) // further writes fail instead of blocking
 			s.checked <- err
 		}()
-		return s.put(first)
+		return s.writeAndHash(first)
 	}
 	s.hash = sha256.New()
 	head, err := s.header.encode()
 	if err == nil {
-		err = s.put(head)
+		err = s.writeAndHash(head)
 	}
 	if err == nil {
-		err = s.put(first)
+		err = s.writeAndHash(first)
 	}
 	return err
 }
 
-func (s *sink) put(p []byte) error {
+func (s *framingSink) writeAndHash(p []byte) error {
 	if len(p) == 0 {
 		return nil
 	}
@@ -89,23 +89,23 @@ func (s *sink) put(p []byte) error {
 
 // Close implements io.Closer. It stores the snapshot. If the snapshot is incomplete, Close removes
 // it and fails.
-func (s *sink) Close() error {
+func (s *framingSink) Close() error {
 	if s.closed {
 		return nil
 	}
 	s.closed = true
-	if err := s.finish(); err != nil {
+	if err := s.finishFrame(); err != nil {
 		return errors.Join(fmt.Errorf("snapshot of index %d: %w", s.header.Index, err), s.SnapshotSink.Cancel())
 	}
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	return s.stored(s.header)
+	return s.onStored(s.header)
 }
 
-func (s *sink) finish() error {
+func (s *framingSink) finishFrame() error {
 	if s.failed == nil && s.hash == nil && s.check == nil {
-		s.failed = s.begin()
+		s.failed = s.startFrame()
 	}
 	if s.check != nil {
 		_ = s.check.Close() // never fails
@@ -119,7 +119,7 @@ func (s *sink) finish() error {
 }
 
 // Cancel implements raft.SnapshotSink.
-func (s *sink) Cancel() error {
+func (s *framingSink) Cancel() error {
 	if s.closed {
 		return nil
 	}

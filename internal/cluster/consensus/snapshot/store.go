@@ -21,8 +21,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// The names of raft's FileSnapshotStore inside its directory, and the directory for damaged
-// snapshots.
+// The file names used by raft's FileSnapshotStore, and the directory for corrupt snapshots.
 const (
 	snapshotsDir = "snapshots"
 	stateName    = "state.bin"
@@ -30,30 +29,29 @@ const (
 	tmpSuffix    = ".tmp"
 	// raft creates and removes a file with this name when it opens the store. One is kept for this
 	// purpose, because a full disk may have no space for another file.
-	testName = "permTest"
-	asideDir = "damaged-snapshots"
+	testName      = "permTest"
+	quarantineDir = "damaged-snapshots"
 )
 
 // Config configures a Store.
 type Config struct {
 	Dir    string       // must exist; the snapshots are in a directory inside
 	Retain int          // number of snapshots to keep; at least 1
-	Logger *slog.Logger // for the messages of raft; must be set
+	Logger *slog.Logger // for raft's messages; must be set
 
-	// Stored is called after a snapshot was flushed, before raft deletes the entries that it
-	// covers. If it returns an error, the snapshot fails. It may be nil.
-	Stored func(index, term uint64) error
+	// OnStored is called after a snapshot was fsynced, before raft deletes the entries that it covers. If it returns an
+	// error, the snapshot fails. It may be nil.
+	OnStored func(index, term uint64) error
 
-	// Full is called when the disk has no space for a snapshot. It must not block. It may be nil.
-	Full func()
+	// OnDiskFull is called when the disk has no space for a snapshot. It must not block. It may be nil.
+	OnDiskFull func()
 
-	// Damaged is called after a damaged snapshot was moved away. It must not block, and may be called
-	// concurrently. It may be nil.
-	Damaged func(*durable.Damage)
+	// OnCorrupt is called after a corrupt snapshot was quarantined. It must not block, and may be called concurrently.
+	// It may be nil.
+	OnCorrupt func(*durable.Damage)
 }
 
-// Store is a raft.SnapshotStore on disk with checksums. Any number of goroutines may call its
-// methods.
+// Store is an on-disk raft.SnapshotStore with checksums. It is safe for concurrent use.
 type Store struct {
 	c     Config
 	inner *raft.FileSnapshotStore
@@ -69,7 +67,7 @@ func Open(c Config) (*Store, error) {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return nil, err
 	}
-	if err := s.sweep(); err != nil {
+	if err := s.removeUnfinished(); err != nil {
 		return nil, err
 	}
 	spare := filepath.Join(c.Dir, testName)
@@ -82,8 +80,8 @@ func Open(c Config) (*Store, error) {
 	return s, err
 }
 
-// Verify reads all snapshots to their ends, at the same time, and moves damaged ones away. It returns the newest intact
-// one, nil if there is none.
+// Verify reads all snapshots in full, concurrently, and quarantines corrupt ones. It returns the newest intact one, or
+// nil if there is none.
 func (s *Store) Verify() (*raft.SnapshotMeta, error) {
 	names, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -93,7 +91,7 @@ func (s *Store) Verify() (*raft.SnapshotMeta, error) {
 	for _, n := range names {
 		if n.IsDir() {
 			checks.Go(func() error {
-				_, err := s.checked(n.Name())
+				_, err := s.verifyOrQuarantine(n.Name())
 				return err
 			})
 		}
@@ -108,79 +106,78 @@ func (s *Store) Verify() (*raft.SnapshotMeta, error) {
 	return metas[0], nil
 }
 
-// checked verifies a snapshot. If it is damaged, checked moves it away and returns the damage. The
-// error is for other failures.
-func (s *Store) checked(id string) (*durable.Damage, error) {
-	err := s.verify(id)
+// verifyOrQuarantine verifies a snapshot. If it is corrupt, it is quarantined and the corruption is returned. The error
+// is for other failures.
+func (s *Store) verifyOrQuarantine(id string) (*durable.Damage, error) {
+	err := s.verifySnapshot(id)
 	var d *durable.Damage
 	if !errors.As(err, &d) {
 		return nil, err
 	}
-	return d, s.setAside(id, d)
+	return d, s.quarantineSnapshot(id, d)
 }
 
-func (s *Store) setAside(id string, d *durable.Damage) error {
-	aside := filepath.Join(s.c.Dir, asideDir)
-	if err := os.MkdirAll(aside, 0o700); err != nil {
+func (s *Store) quarantineSnapshot(id string, d *durable.Damage) error {
+	quarantined := filepath.Join(s.c.Dir, quarantineDir)
+	if err := os.MkdirAll(quarantined, 0o700); err != nil {
 		return err
 	}
-	to := filepath.Join(aside, id)
+	to := filepath.Join(quarantined, id)
 	if err := os.RemoveAll(to); err != nil {
 		return err
 	}
 	if err := os.Rename(filepath.Join(s.dir, id), to); err != nil {
 		return fmt.Errorf("move damaged snapshot away: %w", err)
 	}
-	if s.c.Damaged != nil {
-		s.c.Damaged(d)
+	if s.c.OnCorrupt != nil {
+		s.c.OnCorrupt(d)
 	}
 	return nil
 }
 
-// verify returns a durable.Damage if the snapshot is damaged, and another error if it cannot be
-// read.
-func (s *Store) verify(id string) error {
+// verifySnapshot returns a durable.Damage if the snapshot is corrupt, and another error if it cannot be read.
+func (s *Store) verifySnapshot(id string) error {
 	path := filepath.Join(s.dir, id, metaName)
-	damage := func(what string, err error) error {
-		var no syscall.Errno
-		if errors.As(err, &no) && !errors.Is(err, fs.ErrNotExist) && no != syscall.EIO {
-			return err // an error of the system: the content may be intact
+	corruption := func(what string, err error) error {
+		var errno syscall.Errno
+		if errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist) && errno != syscall.EIO {
+			return err // an OS error: the content may be intact
 		}
 		return &durable.Damage{Path: path, What: what, Err: err}
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return damage("not readable", err)
+		return corruption("not readable", err)
 	}
 	var meta struct {
 		raft.SnapshotMeta
 		CRC []byte // raft's own checksum of the state
 	}
 	if err := json.Unmarshal(b, &meta); err != nil {
-		return damage("does not decode", err)
+		return corruption("does not decode", err)
 	}
 	if meta.ID != id {
-		return damage(fmt.Sprintf("names another snapshot, %q", meta.ID), nil)
+		return corruption(fmt.Sprintf("names another snapshot, %q", meta.ID), nil)
 	}
 	path = filepath.Join(s.dir, id, stateName)
 	f, err := os.Open(path)
 	if err != nil {
-		return damage("not readable", err)
+		return corruption("not readable", err)
 	}
-	defer f.Close() // only read
+	defer f.Close() // read-only
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
 	if info.Size() != meta.Size {
-		return damage(fmt.Sprintf("has %d bytes, but %d according to meta.json", info.Size(), meta.Size), nil)
+		return corruption(fmt.Sprintf("has %d bytes, but %d according to meta.json", info.Size(), meta.Size), nil)
 	}
 	crc := crc64.New(crc64.MakeTable(crc64.ECMA))
-	if err := verify(io.TeeReader(f, crc), headerOf(&meta.SnapshotMeta)); err != nil {
-		return damage("snapshot differs from what was written", err)
+	if err := verifyFrame(io.TeeReader(f, crc), headerFromMeta(&meta.SnapshotMeta)); err != nil {
+		return corruption("snapshot differs from what was written", err)
 	}
 	if !bytes.Equal(crc.Sum(nil), meta.CRC) {
-		return damage("checksum in meta.json is not that of the state", nil)
+		return corruption("checksum in meta.json is not that of the state", nil)
 	}
 	return nil
 }
@@ -189,7 +186,7 @@ func (s *Store) verify(id string) error {
 // removed.
 func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
-	inner, err := s.create(version, index, term, conf, confIndex, trans)
+	inner, err := s.createFileSink(version, index, term, conf, confIndex, trans)
 	if err != nil {
 		return nil, err
 	}
@@ -200,14 +197,14 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 			return nil, errors.Join(err, inner.Cancel())
 		}
 	}
-	return newSink(inner, Header{version, index, term, conf, confIndex}, s.stored), nil
+	return newFramingSink(inner, Header{version, index, term, conf, confIndex}, s.notifyStored), nil
 }
 
-func (s *Store) stored(h Header) error {
-	if s.c.Stored == nil {
+func (s *Store) notifyStored(h Header) error {
+	if s.c.OnStored == nil {
 		return nil
 	}
-	return s.c.Stored(h.Index, h.Term)
+	return s.c.OnStored(h.Index, h.Term)
 }
 
 // List implements raft.SnapshotStore. The newest snapshot is first. List reads only the headers;
@@ -223,7 +220,7 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 			good = append(good, m)
 			continue
 		}
-		if _, err := s.checked(m.ID); err != nil {
+		if _, err := s.verifyOrQuarantine(m.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -235,15 +232,15 @@ func (s *Store) headerMatches(m *raft.SnapshotMeta) bool {
 	if err != nil {
 		return false
 	}
-	defer f.Close() // only read
+	defer f.Close() // read-only
 	h, _, err := NewReader(f)
-	return err == nil && h.equal(headerOf(m))
+	return err == nil && h.equal(headerFromMeta(m))
 }
 
-// Open implements raft.SnapshotStore. It reads the snapshot twice, the first time to verify it. If
-// the snapshot is damaged, Open moves it away and fails with a durable.Damage.
+// Open implements raft.SnapshotStore. It reads the snapshot twice, the first time to verify it. If the snapshot is
+// corrupt, Open quarantines it and fails with a durable.Damage.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	d, err := s.checked(id)
+	d, err := s.verifyOrQuarantine(id)
 	if err != nil {
 		return nil, nil, err
 	}

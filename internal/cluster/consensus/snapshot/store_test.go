@@ -18,14 +18,14 @@ import (
 
 var servers = raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a:1"}, {ID: "b", Address: "b:1"}}}
 
-func openStore(t *testing.T, dir string, damaged *[]*durable.Damage) *Store {
+func openStore(t *testing.T, dir string, corrupt *[]*durable.Damage) *Store {
 	t.Helper()
 	var mu sync.Mutex
-	s, err := Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), Damaged: func(d *durable.Damage) {
+	s, err := Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), OnCorrupt: func(d *durable.Damage) {
 		mu.Lock()
 		defer mu.Unlock()
-		if damaged != nil {
-			*damaged = append(*damaged, d)
+		if corrupt != nil {
+			*corrupt = append(*corrupt, d)
 		}
 	}})
 	if err != nil {
@@ -34,14 +34,14 @@ func openStore(t *testing.T, dir string, damaged *[]*durable.Damage) *Store {
 	return s
 }
 
-func trans() raft.Transport {
+func newTransport() raft.Transport {
 	_, t := raft.NewInmemTransport("")
 	return t
 }
 
-func save(t *testing.T, s raft.SnapshotStore, index uint64, content string) string {
+func mustSaveSnapshot(t *testing.T, s raft.SnapshotStore, index uint64, content string) string {
 	t.Helper()
-	sink, err := s.Create(1, index, 2, servers, 1, trans())
+	sink, err := s.Create(1, index, 2, servers, 1, newTransport())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,8 +56,8 @@ func save(t *testing.T, s raft.SnapshotStore, index uint64, content string) stri
 	return sink.ID()
 }
 
-// load returns the header and the state of a snapshot.
-func load(s raft.SnapshotStore, id string) (Header, string, error) {
+// loadSnapshot returns the header and the state of a snapshot.
+func loadSnapshot(s raft.SnapshotStore, id string) (Header, string, error) {
 	_, rc, err := s.Open(id)
 	if err != nil {
 		return Header{}, "", err
@@ -76,8 +76,8 @@ func TestRoundTrip(t *testing.T) {
 	for name, s := range map[string]raft.SnapshotStore{"disk": openStore(t, t.TempDir(), nil), "memory": NewMemory()} {
 		for i, content := range []string{"", "x", "short\nlines\n", strings.Repeat("a longer state\n", 20_000)} {
 			index := uint64(10 + i)
-			id := save(t, s, index, content)
-			h, got, err := load(s, id)
+			id := mustSaveSnapshot(t, s, index, content)
+			h, got, err := loadSnapshot(s, id)
 			if err != nil || got != content || h.Index != index || h.Term != 2 || !h.equal(Header{1, index, 2, servers, 1}) {
 				t.Errorf("%s: %d bytes came back as %d, %+v, %v", name, len(content), len(got), h, err)
 			}
@@ -91,7 +91,7 @@ func TestInstall(t *testing.T) {
 	t.Parallel()
 	state := strings.Repeat("state\n", 10_000)
 	from := openStore(t, t.TempDir(), nil)
-	id := save(t, from, 10, state)
+	id := mustSaveSnapshot(t, from, 10, state)
 	meta, rc, err := from.Open(id)
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +115,7 @@ func TestInstall(t *testing.T) {
 		{"too long", 10, func(b []byte) []byte { return append(b, 0) }, false},
 	} {
 		for name, s := range map[string]raft.SnapshotStore{"disk": openStore(t, t.TempDir(), nil), "memory": NewMemory()} {
-			sink, err := s.Create(1, c.index, 2, servers, 1, trans())
+			sink, err := s.Create(1, c.index, 2, servers, 1, newTransport())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -133,7 +133,7 @@ func TestInstall(t *testing.T) {
 				t.Errorf("%s, %s: %d kept, %v", name, c.name, len(kept), e)
 			}
 			if c.ok {
-				if _, got, err := load(s, sink.ID()); got != state || err != nil {
+				if _, got, err := loadSnapshot(s, sink.ID()); got != state || err != nil {
 					t.Errorf("%s, %s: another state, %v", name, c.name, err)
 				}
 			}
@@ -141,14 +141,14 @@ func TestInstall(t *testing.T) {
 	}
 }
 
-// TestDamageIsSetAside flips every fifth bit of meta.json and of the state. Each flip must be
+// TestCorruptSnapshotIsQuarantined flips every fifth bit of meta.json and of the state. Each flip must be
 // detected, so that the older snapshot is used, or must change nothing.
-func TestDamageIsSetAside(t *testing.T) {
+func TestCorruptSnapshotIsQuarantined(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	old := openStore(t, dir, nil)
-	older := save(t, old, 10, "older state")
-	newest := save(t, old, 20, "newest state")
+	older := mustSaveSnapshot(t, old, 10, "older state")
+	newest := mustSaveSnapshot(t, old, 20, "newest state")
 	found := 0
 	for _, name := range []string{metaName, stateName} {
 		path := filepath.Join(dir, snapshotsDir, newest, name)
@@ -162,27 +162,27 @@ func TestDamageIsSetAside(t *testing.T) {
 			if err := os.WriteFile(path, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			var damaged []*durable.Damage
-			s := openStore(t, dir, &damaged)
+			var corrupt []*durable.Damage
+			s := openStore(t, dir, &corrupt)
 			meta, err := s.Verify()
 			if err != nil || meta == nil {
 				t.Fatalf("%s bit %d: %v, %v", name, bit, meta, err)
 			}
-			h, got, err := load(s, meta.ID)
+			h, got, err := loadSnapshot(s, meta.ID)
 			switch {
 			case err != nil:
 				t.Errorf("%s bit %d: %v", name, bit, err)
-			case meta.ID == older && got == "older state" && h.Index == 10 && len(damaged) == 1:
+			case meta.ID == older && got == "older state" && h.Index == 10 && len(corrupt) == 1:
 				found++
-				if message := damaged[0].Error(); !strings.Contains(message, name) {
+				if message := corrupt[0].Error(); !strings.Contains(message, name) {
 					t.Errorf("%s bit %d: %q does not name the file", name, bit, message)
 				}
 			case meta.ID != newest || got != "newest state" || meta.Index != 20 || meta.Term != 2 || meta.Configuration.Servers[1].Address != "b:1":
 				t.Errorf("%s bit %d: served %+v %q", name, bit, meta, got)
 			}
-			if meta.ID == older { // move the damaged one back
-				aside := filepath.Join(dir, asideDir, newest)
-				if err := os.Rename(aside, filepath.Join(dir, snapshotsDir, newest)); err != nil {
+			if meta.ID == older { // move the corrupt one back
+				quarantined := filepath.Join(dir, quarantineDir, newest)
+				if err := os.Rename(quarantined, filepath.Join(dir, snapshotsDir, newest)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -196,16 +196,16 @@ func TestDamageIsSetAside(t *testing.T) {
 	}
 }
 
-func TestDamageFoundWhileRunning(t *testing.T) {
+func TestCorruptionFoundWhileRunning(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	var damaged []*durable.Damage
-	s := openStore(t, dir, &damaged)
-	save(t, s, 10, "older state")
-	newest := save(t, s, 20, "newest state")
-	flipState(t, dir, newest)
-	if _, _, err := s.Open(newest); !durable.IsDamage(err) || len(damaged) != 1 {
-		t.Errorf("Open = %v, reported %v", err, damaged)
+	var corrupt []*durable.Damage
+	s := openStore(t, dir, &corrupt)
+	mustSaveSnapshot(t, s, 10, "older state")
+	newest := mustSaveSnapshot(t, s, 20, "newest state")
+	corruptState(t, dir, newest)
+	if _, _, err := s.Open(newest); !durable.IsDamage(err) || len(corrupt) != 1 {
+		t.Errorf("Open = %v, reported %v", err, corrupt)
 	}
 	kept, err := s.List()
 	if err != nil || len(kept) != 1 || kept[0].Index != 10 {
@@ -213,8 +213,8 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 	}
 }
 
-// flipState changes a bit near the end of the state in a snapshot.
-func flipState(t *testing.T, dir, id string) {
+// corruptState changes a bit near the end of the state in a snapshot.
+func corruptState(t *testing.T, dir, id string) {
 	t.Helper()
 	path := filepath.Join(dir, snapshotsDir, id, stateName)
 	b, err := os.ReadFile(path)
@@ -227,27 +227,27 @@ func flipState(t *testing.T, dir, id string) {
 	}
 }
 
-func TestVerifyFindsTwoDamagedSnapshots(t *testing.T) {
+func TestVerifyFindsTwoCorruptSnapshots(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	var damaged []*durable.Damage
-	s := openStore(t, dir, &damaged)
-	flipState(t, dir, save(t, s, 10, "older state"))
-	flipState(t, dir, save(t, s, 20, "newest state"))
-	if newest, err := s.Verify(); newest != nil || err != nil || len(damaged) != 2 {
-		t.Errorf("Verify = %v, %v, and reported %v; want no snapshot and two reports", newest, err, damaged)
+	var corrupt []*durable.Damage
+	s := openStore(t, dir, &corrupt)
+	corruptState(t, dir, mustSaveSnapshot(t, s, 10, "older state"))
+	corruptState(t, dir, mustSaveSnapshot(t, s, 20, "newest state"))
+	if newest, err := s.Verify(); newest != nil || err != nil || len(corrupt) != 2 {
+		t.Errorf("Verify = %v, %v, and reported %v; want no snapshot and two reports", newest, err, corrupt)
 	}
 }
 
-func TestDamageAfterVerifyIsFoundByTheReader(t *testing.T) {
+func TestCorruptionAfterVerifyIsFoundByTheReader(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := openStore(t, dir, nil)
-	id := save(t, s, 10, "a state of the server")
+	id := mustSaveSnapshot(t, s, 10, "a state of the server")
 	if _, err := s.Verify(); err != nil {
 		t.Fatal(err)
 	}
-	flipState(t, dir, id)
+	corruptState(t, dir, id)
 	frame, err := s.OpenVerified(id)
 	if err != nil {
 		t.Fatal(err)
@@ -266,7 +266,7 @@ func TestLeftoversAndFailures(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := openStore(t, dir, nil)
-	sink, err := s.Create(1, 5, 2, servers, 1, trans())
+	sink, err := s.Create(1, 5, 2, servers, 1, newTransport())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,11 +278,11 @@ func TestLeftoversAndFailures(t *testing.T) {
 		t.Errorf("left over: %v", left)
 	}
 	failed := errors.New("mark not written")
-	s, err = Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), Stored: func(uint64, uint64) error { return failed }})
+	s, err = Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), OnStored: func(uint64, uint64) error { return failed }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	sink, err = s.Create(1, 5, 2, servers, 1, trans())
+	sink, err = s.Create(1, 5, 2, servers, 1, newTransport())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,11 +291,11 @@ func TestLeftoversAndFailures(t *testing.T) {
 	}
 }
 
-// A server without others keeps no snapshot in memory.
+// A single server keeps no snapshot in memory.
 func TestMemoryKeepsNoSnapshotForOneServer(t *testing.T) {
 	t.Parallel()
 	m := NewMemory()
-	sink, err := m.Create(1, 5, 2, raft.Configuration{Servers: servers.Servers[:1]}, 1, trans())
+	sink, err := m.Create(1, 5, 2, raft.Configuration{Servers: servers.Servers[:1]}, 1, newTransport())
 	if err != nil {
 		t.Fatal(err)
 	}

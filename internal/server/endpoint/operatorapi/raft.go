@@ -164,12 +164,12 @@ func (a *api) reduceExpectedVoters(ctx context.Context) error {
 func publicIDsByRaftID(ids []string) map[string]string {
 	logs := map[string]int{}
 	for _, id := range ids {
-		logs[identity.NodeOf(id)]++
+		logs[identity.NodeIDFromRaftID(id)]++
 	}
 	public := make(map[string]string, len(ids))
 	for _, id := range ids {
 		public[id] = id
-		if node := identity.NodeOf(id); logs[node] == 1 {
+		if node := identity.NodeIDFromRaftID(id); logs[node] == 1 {
 			public[id] = node
 		}
 	}

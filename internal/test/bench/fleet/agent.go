@@ -44,14 +44,14 @@ type agent struct {
 // peer is the identity of a client agent on its connections.
 type peer struct{ cluster string }
 
-// Hello implements rpc.Identity.
-func (p peer) Hello() identity.Peer { return identity.Peer{Cluster: p.cluster} }
+// LocalPeer implements rpc.Identity.
+func (p peer) LocalPeer() identity.Peer { return identity.Peer{Cluster: p.cluster} }
 
-// Welcome implements rpc.Identity.
-func (peer) Welcome(identity.Peer, bool) error { return errNoServer }
+// AdmitPeer implements rpc.Identity.
+func (peer) AdmitPeer(identity.Peer, bool) error { return errNoServer }
 
-// WelcomeUnnamed implements rpc.Identity.
-func (peer) WelcomeUnnamed(bool) error { return errNoServer }
+// AdmitLegacyPeer implements rpc.Identity.
+func (peer) AdmitLegacyPeer(bool) error { return errNoServer }
 
 var errNoServer = errors.New("this agent is not a server")
 
