@@ -185,7 +185,7 @@ func New(cfg Config) (_ *Agent, err error) {
 		DialDatacenter: func(dc string) rpc.Dialer {
 			return rpc.Dialer(a.tls.DialerTo(dc, tlsconf.ProtocolRPC, a.rpcDialer(rt)))
 		},
-		OtherCluster:      a.lan.ServerReplaced,
+		OtherCluster:      a.lan.MarkServerReplaced,
 		KeepaliveInterval: rt.Performance.GRPCKeepaliveInterval, KeepaliveTimeout: rt.Performance.GRPCKeepaliveTimeout,
 		Metrics: rpc.PoolMetrics{Calls: a.metrics.Counter("client.rpc"), Failed: a.metrics.Counter("client.rpc.failed")},
 	})

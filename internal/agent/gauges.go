@@ -38,7 +38,7 @@ func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 		n := map[bool]float64{}
 		for _, m := range a.lan.Members() {
 			if m.Status == gossip.StatusAlive {
-				_, isServer := gossip.ServerOf(m)
+				_, isServer := gossip.ServerFromMember(m)
 				n[isServer]++
 			}
 		}

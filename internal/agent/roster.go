@@ -46,5 +46,5 @@ func (l apiAdapter) Holder(name string) (id, address string, alive bool) {
 			return s.ID, host, true
 		}
 	}
-	return l.a.lan.Holder(name)
+	return l.a.lan.LookupNameHolder(name)
 }

@@ -95,7 +95,7 @@ func (a *Agent) newServer(rt *config.Runtime, ln net.Listener) (backend, error) 
 	}
 	r.Server, err = server.New(server.Config{
 		Modules: a.newEndpoints(rt, nil).storeModules(), Identity: a.identity, NodeName: rt.NodeName, Datacenter: rt.Datacenter, Advertise: rt.RPC.Advertise.String(),
-		BootstrapExpect: rt.Expect, JoinAddresses: func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.Previous()) },
+		BootstrapExpect: rt.Expect, JoinAddresses: func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.PreviousMembers()) },
 		JoinSources: a.joinSources, LAN: a.lan, WAN: a.wan, Mux: port, RPC: rpcConfig, Pool: a.pool,
 		Raft: raft, CompareInterval: stateCompareInterval, Autopilot: autopilotSettings(rt),
 		DefaultWait: rt.DefaultQueryTime, MaxWait: rt.MaxQueryTime, LeaderHold: rt.Performance.RPCHoldTimeout,

@@ -76,7 +76,7 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 		ExposedPorts:  local.PortRange{Min: rt.Ports.ExposeMin, Max: rt.Ports.ExposeMax},
 	}, s.runner)
 	s.sync = antientropy.New(antientropy.Config{
-		Nodes: a.lan.Size, NameTaken: a.lan.Yield, ServiceToken: a.acls.tokens.ConfigFileToken, Logger: log,
+		Nodes: a.lan.Size, NameTaken: a.lan.YieldName, ServiceToken: a.acls.tokens.ConfigFileToken, Logger: log,
 	}, s.state, client.New(leaveAwareTransport{registrationAPI(a), &s.left}))
 	a.acls.tokens.OnChange(s.sync.Recheck) // to repeat rejected writes
 	if rt.EnableCentralServiceConfig {

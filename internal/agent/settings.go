@@ -28,11 +28,11 @@ import (
 //
 // A server that published its cluster only later could join another cluster in the meantime, or
 // accept members of another one.
-func gossipIdentity(rt *config.Runtime, kind gossip.Kind, id string, server identity.Identity) gossip.Identity {
+func gossipIdentity(rt *config.Runtime, kind gossip.PoolKind, id string, server identity.Identity) gossip.Identity {
 	ident := gossip.Identity{
 		ACLs: rt.ACL.Enabled,
 		ID:   id, RaftID: server.Server, Datacenter: rt.Datacenter, Build: buildinfo.ConsulCompat + ":ctl" + buildinfo.Get().Version,
-		Server: rt.Server, ReconnectTimeout: rt.AdvertiseReconnectTimeout, RemoteActs: rt.RemoteActs,
+		Server: rt.Server, ReconnectTimeout: rt.AdvertiseReconnectTimeout, RemoteOperations: rt.RemoteActs,
 	}
 	if !rt.Server {
 		return ident
@@ -70,7 +70,7 @@ func (a *Agent) newLANPool(rt *config.Runtime) (*gossip.Pool, error) {
 		SuspicionMult: g.SuspicionMult, RetransmitMult: g.RetransmitMult,
 	}
 	c.ReconnectTimeout, c.OnUserEvent = rt.ReconnectTimeout, a.handleUserEvent
-	c.Joins = len(rt.RetryJoin)+len(rt.Discover)+len(a.cfg.Join) > 0
+	c.HasJoinAddrs = len(rt.RetryJoin)+len(rt.Discover)+len(a.cfg.Join) > 0
 	return a.configureGossipPool(c, rt, rt.SerfLAN, rt.SerfLANAllowedCIDRs)
 }
 

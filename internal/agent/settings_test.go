@@ -49,7 +49,7 @@ func TestServersPublishClusterIDFromTheStart(t *testing.T) {
 	tests := []struct {
 		name   string
 		server bool
-		kind   gossip.Kind
+		kind   gossip.PoolKind
 		own    identity.Identity
 		want   string
 	}{

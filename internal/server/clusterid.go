@@ -33,17 +33,17 @@ func (s *Server) syncClusterInfo(ctx context.Context, ready func()) error {
 			s.log.Warn("could not write the identity of this server; will retry", "error", err)
 		}
 		id, changed := s.cfg.Identity.Value().Watch()
-		if err := s.cfg.LAN.SetCluster(id.Cluster); err != nil {
+		if err := s.cfg.LAN.SetClusterID(id.Cluster); err != nil {
 			s.log.Debug("could not publish the cluster's id yet; will retry", "error", err)
 		}
 		if err := s.cfg.LAN.SetVoters(info.Voters); err != nil {
 			s.log.Debug("could not publish the number of voters yet; will retry", "error", err)
 		}
-		if err := s.cfg.LAN.SetRestored(store.RestoreIndex(tx)); err != nil {
+		if err := s.cfg.LAN.SetRestoredIndex(store.RestoreIndex(tx)); err != nil {
 			s.log.Debug("could not publish the last restore yet; will retry", "error", err)
 		}
 		if s.cfg.WAN != nil {
-			if err := s.cfg.WAN.SetCluster(id.Cluster); err != nil {
+			if err := s.cfg.WAN.SetClusterID(id.Cluster); err != nil {
 				s.log.Debug("could not publish the cluster's id to other datacenters yet; will retry", "error", err)
 			}
 		}

@@ -281,7 +281,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 	if err != nil {
 		return err
 	}
-	server, isServer := gossip.ServerOf(m)
+	server, isServer := gossip.ServerFromMember(m)
 	if m.Status == gossip.StatusNone {
 		return nil // gossip does not know the status yet, or a server has not confirmed it
 	}
@@ -361,7 +361,7 @@ func (r *reconciler) checkUnconfirmedMember(tx *store.Txn, m *gossip.Member, nam
 		}
 		nodes = append(nodes, renamed)
 	}
-	_, isServer := gossip.ServerOf(*m)
+	_, isServer := gossip.ServerFromMember(*m)
 	for _, n := range nodes {
 		if n == nil {
 			continue
@@ -447,7 +447,7 @@ func (r *reconciler) replaceNode(ctx context.Context, m gossip.Member, node *cat
 	if otherHost && health != nil && health.Status != catalog.Critical && r.hasNameConflict(node, since) {
 		return nameConflictError(node, &m)
 	}
-	_, isServer := gossip.ServerOf(m)
+	_, isServer := gossip.ServerFromMember(m)
 	if err := r.removeReplacedServer(ctx, node, m, isServer); err != nil {
 		return err
 	}
@@ -580,7 +580,7 @@ func memberRegistration(m gossip.Member, dc, status, output string) *catalog.Reg
 		},
 		Checks: []*catalog.Check{newSerfCheck(status, output)},
 	}
-	if s, ok := gossip.ServerOf(m); ok {
+	if s, ok := gossip.ServerFromMember(m); ok {
 		reg.Service = newServerService(m, s)
 	}
 	return reg

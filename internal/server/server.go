@@ -135,7 +135,7 @@ func New(cfg Config) (*Server, error) {
 	s.reconciler = &reconciler{
 		id: identity.NodeIDFromRaftID(s.id), dc: cfg.Datacenter, db: db, log: s.log, members: s.watchMembers, observeDuration: cfg.ObserveReconcile,
 		apply: s.Apply, addPeer: s.autopilot.addPeer, removePeer: s.autopilot.removePeer, removeReplacedPeer: s.autopilot.removeReplacedPeer,
-		forceLeave: s.forceLeave, rosterComplete: s.roster.AllPeersProbed, raftPeers: s.autopilot.peers, responds: cfg.LAN.Responds,
+		forceLeave: s.forceLeave, rosterComplete: s.roster.AllPeersProbed, raftPeers: s.autopilot.peers, responds: cfg.LAN.IsAgentListening,
 	}
 	s.format.node, s.format.fetchProgress = s.node, s.autopilot.fetchProgress
 	s.stateChecker = &stateChecker{
@@ -187,7 +187,7 @@ func (s *Server) newBootstrapper() *bootstrapper {
 		raftRunning: func() bool { return s.node.Raft() != nil },
 		hasState:    s.node.HasState, bootstrap: s.node.Bootstrap, checkClusterEmpty: s.checkClusterEmpty,
 		unreachableAddresses: func(ctx context.Context) []string {
-			return s.cfg.LAN.Missing(ctx, s.cfg.JoinAddresses(), s.cfg.JoinSources)
+			return s.cfg.LAN.JoinMissing(ctx, s.cfg.JoinAddresses(), s.cfg.JoinSources)
 		},
 		servers: func() ([]gossip.Server, <-chan struct{}) {
 			_, changed := s.roster.Changes().Watch()
@@ -574,7 +574,7 @@ func (s *Server) Roster() *roster.Roster { return s.roster }
 func filterServers(members []gossip.Member) []gossip.Server {
 	var out []gossip.Server
 	for _, m := range members {
-		if server, ok := gossip.ServerOf(m); ok {
+		if server, ok := gossip.ServerFromMember(m); ok {
 			out = append(out, server)
 		}
 	}

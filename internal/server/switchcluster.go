@@ -28,7 +28,7 @@ const otherClusterRetryInterval = 5 * time.Second
 func (s *Server) watchOtherClusters(ctx context.Context, ready func()) error {
 	ready()
 	for logged := ""; ctx.Err() == nil; {
-		others, changed := s.cfg.LAN.OtherCluster().Watch()
+		others, changed := s.cfg.LAN.ForeignServers().Watch()
 		retry, err := s.switchCluster(ctx, others)
 		if err != nil && err.Error() != logged {
 			logged = err.Error()

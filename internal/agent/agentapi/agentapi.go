@@ -49,8 +49,8 @@ type Gossip interface {
 	Encrypted() bool
 	// Probe probes the members with these names or, without names, a sample. It fails as Unavailable if the pool is not
 	// running.
-	Probe(ctx context.Context, names ...string) ([]gossip.Probe, error)
-	Refusals() []gossip.Refusal
+	Probe(ctx context.Context, names ...string) ([]gossip.ProbeResult, error)
+	Rejections() []gossip.Rejection
 	NameConflicts() []gossip.NameConflict
 }
 

@@ -47,8 +47,8 @@ type fakeAgent struct {
 	// needRestart is the result of a reload.
 	needRestart []string
 
-	probes     []gossip.Probe
-	rejections []gossip.Refusal
+	probes     []gossip.ProbeResult
+	rejections []gossip.Rejection
 	// conflicts are the name conflicts of the pool.
 	conflicts []gossip.NameConflict
 }
@@ -79,11 +79,11 @@ func (a *fakeAgent) Reload(ctx context.Context) ([]string, error) {
 	return a.needRestart, a.recordCall(ctx, "reload")
 }
 
-func (a *fakeAgent) Encrypted() bool            { return true }
-func (a *fakeAgent) Refusals() []gossip.Refusal { return a.rejections }
+func (a *fakeAgent) Encrypted() bool                { return true }
+func (a *fakeAgent) Rejections() []gossip.Rejection { return a.rejections }
 
 func (a *fakeAgent) NameConflicts() []gossip.NameConflict { return a.conflicts }
-func (a *fakeAgent) Probe(ctx context.Context, names ...string) ([]gossip.Probe, error) {
+func (a *fakeAgent) Probe(ctx context.Context, names ...string) ([]gossip.ProbeResult, error) {
 	return a.probes, a.recordCall(ctx, "probe %q", names)
 }
 

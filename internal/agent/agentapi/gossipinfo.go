@@ -84,12 +84,12 @@ func (a *API) describeGossip(ctx context.Context, members []string) (*gossipInfo
 	for _, p := range probes {
 		info.Probes = append(info.Probes, newProbeInfo(p, now))
 	}
-	for _, r := range a.Gossip.Refusals() {
+	for _, r := range a.Gossip.Rejections() {
 		info.Refused = append(info.Refused, rejectionInfo{r.Host, r.Reason, r.Count, now.Sub(r.Last).Seconds()})
 	}
 	for _, c := range a.Gossip.NameConflicts() {
 		info.NameConflicts = append(info.NameConflicts, nameConflictInfo{
-			Name: c.Name, Holder: c.Holder, Refused: c.Refused, SameNodeID: c.SameID,
+			Name: c.Name, Holder: c.Holder, Refused: c.Rejected, SameNodeID: c.SameID,
 			FirstSecondsAgo: now.Sub(c.First).Seconds(), SecondsAgo: now.Sub(c.Last).Seconds(),
 		})
 	}
@@ -105,7 +105,7 @@ func (a *API) describeGossip(ctx context.Context, members []string) (*gossipInfo
 	return info, nil
 }
 
-func newProbeInfo(p gossip.Probe, now time.Time) probeInfo {
+func newProbeInfo(p gossip.ProbeResult, now time.Time) probeInfo {
 	m := p.Member
 	info := probeInfo{Member: m.Name, Address: net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port))), Status: int(m.Status)}
 	if p.PingError != nil {
@@ -117,8 +117,8 @@ func newProbeInfo(p gossip.Probe, now time.Time) probeInfo {
 	if p.StreamError != nil {
 		info.StreamError = p.StreamError.Error()
 	}
-	if !p.Heard.IsZero() {
-		ago := max(0, now.Sub(p.Heard).Seconds())
+	if !p.LastPacket.IsZero() {
+		ago := max(0, now.Sub(p.LastPacket).Seconds())
 		info.HeardSecondsAgo = &ago
 	}
 	return info

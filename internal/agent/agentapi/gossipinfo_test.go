@@ -25,14 +25,14 @@ func (f *fixture) getDiagnostics(t *testing.T, query string) (int, string) {
 func TestDiagnoseReportsGossip(t *testing.T) {
 	f := newFixture(t)
 	n2, n3 := f.agent.lan[1], gossip.Member{Name: "n3", Addr: "fd00::3", Port: 8301, Status: gossip.StatusAlive}
-	f.agent.probes = []gossip.Probe{
+	f.agent.probes = []gossip.ProbeResult{
 		{Member: n2, PingError: errors.New("no answer"), StreamError: errors.New("refused")},
-		{Member: n3, RTT: 3 * time.Millisecond, Heard: time.Now().Add(time.Hour)}, // a clock that went back
+		{Member: n3, RTT: 3 * time.Millisecond, LastPacket: time.Now().Add(time.Hour)}, // a clock that went back
 	}
-	f.agent.rejections = []gossip.Refusal{{Host: "10.0.0.9", Reason: gossip.RefusedOtherKey, Count: 3, Last: time.Now().Add(-time.Minute)}}
-	f.agent.conflicts = []gossip.NameConflict{{Name: "n1", Holder: "10.0.0.1:8301", Refused: "10.0.0.7:8301", SameID: true, First: time.Now(), Last: time.Now()}}
+	f.agent.rejections = []gossip.Rejection{{Host: "10.0.0.9", Reason: gossip.RejectedOtherKey, Count: 3, Last: time.Now().Add(-time.Minute)}}
+	f.agent.conflicts = []gossip.NameConflict{{Name: "n1", Holder: "10.0.0.1:8301", Rejected: "10.0.0.7:8301", SameID: true, First: time.Now(), Last: time.Now()}}
 	f.api.Joins = func() []gossip.JoinProgress {
-		return []gossip.JoinProgress{{State: gossip.JoinTrying, Attempts: 2, Failures: []gossip.AddressError{{Addr: "10.0.0.8", Err: errors.New("no key"), Reason: gossip.RefusedNoKeyHere}}}}
+		return []gossip.JoinProgress{{State: gossip.JoinTrying, Attempts: 2, Failures: []gossip.AddressError{{Addr: "10.0.0.8", Err: errors.New("no key"), Reason: gossip.RejectedNoLocalKey}}}}
 	}
 	code, body := f.getDiagnostics(t, "?member=n2&member=n3")
 	var got struct{ Gossip json.RawMessage }

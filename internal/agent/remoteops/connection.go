@@ -179,7 +179,7 @@ func (a *API) fromServer(ctx context.Context, m gossip.Member, req *Request, rec
 	direct := *req
 	direct.Direct = true
 	// Forged gossip can give the member the address of another server, which must not relay the request again.
-	if s, ok := gossip.ServerOf(m); ok && !req.Direct {
+	if s, ok := gossip.ServerFromMember(m); ok && !req.Direct {
 		return open(ctx, a.cfg.Pool, s.Addr, answerTime, &direct, receive)
 	}
 	if c := a.callees.get(nodeOf(m)); c != nil {
@@ -193,7 +193,7 @@ func (a *API) fromServer(ctx context.Context, m gossip.Member, req *Request, rec
 		return errAbsent
 	}
 	for _, other := range a.cfg.Gossip.Members() {
-		s, ok := gossip.ServerOf(other)
+		s, ok := gossip.ServerFromMember(other)
 		if !ok || other.Status != gossip.StatusAlive || a.isOwn(other.Name) {
 			continue
 		}

@@ -199,7 +199,7 @@ func (a *API) member(node string) (gossip.Member, error) {
 		case !strings.EqualFold(m.Name, node):
 		case m.Status != gossip.StatusAlive:
 			return m, failure.Newf(failure.Conflict, "the agent of node %s does not run: its state is %s", m.Name, m.Status)
-		case !m.RemoteActs():
+		case !m.AcceptsRemoteOperations():
 			return m, refusal(m.Name)
 		default:
 			return m, nil

@@ -8,28 +8,28 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// clusterTag publishes the cluster of a client agent, so that members can distinguish it from the
-// clients of another cluster.
-type clusterTag struct {
+// clusterTagPublisher publishes a client agent's cluster ID, so that members can distinguish it from the clients of
+// another cluster.
+type clusterTagPublisher struct {
 	members   *membership
 	admission *admission
-	tags      *tags
+	tags      *localTags
 	join      *joiner
 	log       *slog.Logger
 }
 
 // run sets the tag to the cluster of the alive servers whenever that changes. Without such a
 // server the tag is empty, so that a cluster that was rebuilt admits this agent.
-func (c *clusterTag) run(ctx context.Context) {
+func (c *clusterTagPublisher) run(ctx context.Context) {
 	for last := ""; ctx.Err() == nil; {
 		_, changed := c.members.changes.Watch()
-		cluster := c.admission.confirmedCluster()
+		cluster := c.admission.confirmedClusterID()
 		if err := c.tags.set(map[string]string{tagCluster: cluster}); err != nil {
 			c.log.Debug("could not publish the cluster of this agent yet; will retry", logging.KeyError, err)
 		}
 		if cluster != "" {
 			if last != "" && cluster != last {
-				c.visitServers(ctx)
+				c.pushPullWithServers(ctx)
 			}
 			last = cluster
 		}
@@ -40,14 +40,14 @@ func (c *clusterTag) run(ctx context.Context) {
 	}
 }
 
-// visitServers exchanges members with some servers. They refused this agent while it was in
-// another cluster, and drop its packets for a while after that.
-func (c *clusterTag) visitServers(ctx context.Context) {
+// pushPullWithServers does a push/pull with a few servers. They rejected this agent while it was in another cluster,
+// and drop its packets for a while after that.
+func (c *clusterTagPublisher) pushPullWithServers(ctx context.Context) {
 	const enough = 3
 	visited := 0
-	for _, m := range c.members.all() {
+	for _, m := range c.members.sortedMembers() {
 		if m.Tags[tagRole] == roleServer && m.Status == StatusAlive && visited < enough {
-			c.join.visit(ctx, hostPort(net.ParseIP(m.Addr), m.Port))
+			c.join.tryPushPull(ctx, hostPort(net.ParseIP(m.Addr), m.Port))
 			visited++
 		}
 	}

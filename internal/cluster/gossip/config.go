@@ -18,18 +18,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Kind is the kind of a pool.
-type Kind uint8
+// PoolKind distinguishes the LAN pool from the WAN pool.
+type PoolKind uint8
 
 const (
 	// LAN is the pool of all agents of one datacenter.
-	LAN Kind = iota
+	LAN PoolKind = iota
 	// WAN is the pool of the servers of all datacenters.
 	WAN
 )
 
 // String returns "lan" or "wan".
-func (k Kind) String() string {
+func (k PoolKind) String() string {
 	if k == WAN {
 		return "wan"
 	}
@@ -54,7 +54,7 @@ type Timing struct {
 	GossipInterval time.Duration
 	// ProbeInterval is the time between two probes of the failure detector.
 	ProbeInterval time.Duration
-	// ProbeTimeout is how long a probed member may take to answer.
+	// ProbeTimeout is how long a probed member may take to respond.
 	ProbeTimeout time.Duration
 	// SuspicionMult scales the time in which a silent member can prove that it is alive. Higher
 	// means fewer false alarms, but failures are detected later.
@@ -65,7 +65,7 @@ type Timing struct {
 }
 
 // DefaultTiming returns the defaults of gossip_lan or gossip_wan.
-func DefaultTiming(kind Kind) Timing {
+func DefaultTiming(kind PoolKind) Timing {
 	if kind == WAN {
 		return Timing{
 			GossipNodes: 3, GossipInterval: 500 * time.Millisecond,
@@ -83,7 +83,7 @@ func DefaultTiming(kind Kind) Timing {
 // Config describes one pool. Start from [DefaultConfig].
 type Config struct {
 	// Kind is the pool.
-	Kind Kind
+	Kind PoolKind
 	// NodeName is the agent's name; in the WAN pool the datacenter is appended. It is UTF-8 without
 	// control characters, up to 255 bytes.
 	NodeName string
@@ -92,14 +92,14 @@ type Config struct {
 
 	// BindAddr is the IP address to listen on; empty is 0.0.0.0.
 	BindAddr string
-	// BindPort is the TCP and UDP port to listen on; 0 asks the system.
+	// BindPort is the TCP and UDP port to listen on; 0 picks a free one.
 	BindPort int
-	// AdvertiseAddr is the IP address at which other agents reach this one; empty is the bind
-	// address, or a private address of this machine.
+	// AdvertiseAddr is the IP address at which other agents reach this one; empty means the bind address, or a private
+	// address of this host.
 	AdvertiseAddr string
 	// AdvertisePort is the port at which other agents reach this one; 0 is the bind port.
 	AdvertisePort int
-	// AllowedCIDRs are the networks in which members may be; empty allows all.
+	// AllowedCIDRs are the networks from which members are accepted; empty allows all.
 	AllowedCIDRs []netip.Prefix
 
 	// Timing holds the gossip settings.
@@ -123,14 +123,14 @@ type Config struct {
 	EncryptKey string
 	// DisableKeyringFile neither reads nor writes the keyring file.
 	DisableKeyringFile bool
-	// VerifyIncoming refuses messages that are not encrypted with a known key.
+	// VerifyIncoming rejects messages that are not encrypted with a known key.
 	VerifyIncoming bool
 	// VerifyOutgoing encrypts the messages of this agent.
 	VerifyOutgoing bool
 
-	// Joins is whether this agent has addresses to join. If so, it refuses joins by agents of a
-	// cluster for a minute, or until it has joined one of its addresses.
-	Joins bool
+	// HasJoinAddrs is whether this agent has addresses to join. If so, it rejects inbound joins from agents that belong
+	// to a cluster for a minute, or until it has joined one of its addresses.
+	HasJoinAddrs bool
 
 	// DisableCoordinates turns off the estimate of network coordinates.
 	DisableCoordinates bool
@@ -138,7 +138,7 @@ type Config struct {
 	// Transport carries the messages; nil listens on BindAddr. The pool
 	// shuts it down.
 	Transport transport.Carrier
-	// LookupIP resolves host names of join addresses; nil asks the system.
+	// LookupIP resolves the host names in join addresses; nil uses the system resolver.
 	LookupIP LookupIP
 	// OnUserEvent, if set, is called for every user event, one at a time. It must not block,
 	// because gossip waits for it.
@@ -148,7 +148,7 @@ type Config struct {
 }
 
 // DefaultConfig returns the defaults of a pool. Names, identity, addresses and directory have none.
-func DefaultConfig(kind Kind) Config {
+func DefaultConfig(kind PoolKind) Config {
 	port := DefaultLANPort
 	if kind == WAN {
 		port = DefaultWANPort
@@ -167,7 +167,7 @@ func DefaultConfig(kind Kind) Config {
 
 // Validate returns an error for the first invalid field. It uses neither network nor disk.
 func (c Config) Validate() error {
-	if err := checkName(c.memberName()); err != nil {
+	if err := validateMemberName(c.memberName()); err != nil {
 		return failure.Newf(failure.Invalid, "node_name: %w", err)
 	}
 	if c.Identity.Datacenter == "" {
@@ -188,14 +188,14 @@ func (c Config) Validate() error {
 		return err
 	}
 	if c.EncryptKey != "" {
-		if _, err := keyring.Decode(c.EncryptKey); err != nil {
+		if _, err := keyring.DecodeKey(c.EncryptKey); err != nil {
 			return failure.Newf(failure.Invalid, "encrypt: %w", err)
 		}
 	}
 	return nil
 }
 
-func (t Timing) validate(kind Kind) error {
+func (t Timing) validate(kind PoolKind) error {
 	for _, v := range []struct {
 		key  string
 		good bool
@@ -222,8 +222,8 @@ func (c Config) memberName() string {
 	return c.NodeName
 }
 
-// otherPort returns the usual port of the servers' other pool, or "" if this pool has it.
-func (c Config) otherPort() string {
+// otherPoolPort returns the usual port of the servers' other pool, or "" if this pool has it.
+func (c Config) otherPoolPort() string {
 	port := cmp.Or(c.Identity.WANJoinPort, DefaultWANPort)
 	if c.Kind == WAN || port == c.BindPort {
 		return ""
@@ -231,36 +231,35 @@ func (c Config) otherPort() string {
 	return strconv.Itoa(port)
 }
 
-// keyringFile returns the path of the keyring file, or "" if there is to be none.
-func (c Config) keyringFile() string {
+// keyringPath returns the path of the keyring file, or "" if there is to be none.
+func (c Config) keyringPath() string {
 	if c.Dir == "" || c.DisableKeyringFile {
 		return ""
 	}
-	return c.file("keyring")
+	return c.filePath("keyring")
 }
 
 // Encrypted reports whether a pool with this configuration encrypts its messages: it has a key,
 // or the keyring file of an earlier run.
 func (c Config) Encrypted() bool {
-	if c.EncryptKey != "" || c.keyringFile() == "" {
+	if c.EncryptKey != "" || c.keyringPath() == "" {
 		return c.EncryptKey != ""
 	}
-	_, err := os.Stat(c.keyringFile())
+	_, err := os.Stat(c.keyringPath())
 	return err == nil
 }
 
-// file returns the path of a file of this pool below the data directory.
-func (c Config) file(kind string) string {
+// filePath returns the path of a file of this pool below the data directory.
+func (c Config) filePath(kind string) string {
 	if c.Kind == WAN {
 		return filepath.Join(c.Dir, "serf", "remote."+kind)
 	}
 	return filepath.Join(c.Dir, "serf", "local."+kind)
 }
 
-// checkName refuses names that cannot be sent or that would damage the snapshot file, which has one
-// name per line. Serf's own check is stricter and does not allow underscores and dots, which names
-// of Consul agents have.
-func checkName(name string) error {
+// validateMemberName rejects names that cannot be sent or that would corrupt the snapshot file, which has one name per
+// line. Serf's own check is stricter and does not allow underscores and dots, which Consul agent names contain.
+func validateMemberName(name string) error {
 	switch {
 	case name == "":
 		return fmt.Errorf("must not be empty")

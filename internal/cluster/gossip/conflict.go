@@ -15,17 +15,17 @@ import (
 const (
 	// maxConflicts limits the number of conflicts, because any host can claim a name.
 	maxConflicts = 64
-	// conflictKept is how long a conflict counts after it last occurred. A refused agent tries
-	// again within retry_interval.
-	conflictKept = 2 * time.Minute
+	// conflictTTL is how long a conflict is kept after it last occurred. A rejected agent retries within
+	// retry_interval.
+	conflictTTL = 2 * time.Minute
 )
 
 // NameConflict is the use of one name, in any letter case, by two agents. The first one keeps it.
 type NameConflict struct {
-	// Name is the name of the refused agent.
+	// Name is the rejected agent's name.
 	Name string
-	// Holder and Refused are the gossip addresses, host:port.
-	Holder, Refused string
+	// Holder and Rejected are the gossip addresses, host:port.
+	Holder, Rejected string
 	// SameID is whether both have the same node id. That happens if an agent moved and its old
 	// address is still in the list of members, or if a data_dir was copied.
 	SameID bool
@@ -39,33 +39,33 @@ func (c NameConflict) Error() string {
 		return fmt.Sprintf("the agent at %s is refused: the agent at %s has the same name %q and node id, "+
 			"and is marked as alive: "+
 			"if its address changed, this resolves within seconds; if both are running, one data_dir is a copy: "+
-			"stop the copy, empty its whole data_dir, set another node_name there, and restart it", c.Refused, c.Holder, c.Name)
+			"stop the copy, empty its whole data_dir, set another node_name there, and restart it", c.Rejected, c.Holder, c.Name)
 	}
 	return fmt.Sprintf("the agent at %s is refused: the name %q belongs to the agent at %s, "+
 		"which is marked as alive: "+
-		"if both are running, set another node_name on one of them and restart it", c.Refused, c.Name, c.Holder)
+		"if both are running, set another node_name on one of them and restart it", c.Rejected, c.Name, c.Holder)
 }
 
-// conflicts holds the recent name conflicts, and logs each once.
-type conflicts struct {
+// conflictTracker holds the recent name conflicts, and logs each once.
+type conflictTracker struct {
 	log *slog.Logger
 
 	mu  sync.Mutex
 	all map[conflictKey]NameConflict
 }
 
-type conflictKey struct{ holder, refused string }
+type conflictKey struct{ holder, rejected string }
 
-func newConflicts(log *slog.Logger) *conflicts {
-	return &conflicts{log: log, all: make(map[conflictKey]NameConflict)}
+func newConflictTracker(log *slog.Logger) *conflictTracker {
+	return &conflictTracker{log: log, all: make(map[conflictKey]NameConflict)}
 }
 
-func (s *conflicts) record(c NameConflict) {
+func (s *conflictTracker) record(c NameConflict) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.forgetLocked()
-	delete(s.all, conflictKey{c.Refused, c.Holder}) // the agents have swapped roles
-	key := conflictKey{c.Holder, c.Refused}
+	s.expireLocked()
+	delete(s.all, conflictKey{c.Rejected, c.Holder}) // the agents have swapped roles
+	key := conflictKey{c.Holder, c.Rejected}
 	c.First, c.Last = time.Now(), time.Now()
 	if old, ok := s.all[key]; ok {
 		c.First = old.First
@@ -77,40 +77,40 @@ func (s *conflicts) record(c NameConflict) {
 	s.all[key] = c
 }
 
-// resolve deletes the conflicts in which the agent at addr was refused, because it was admitted.
-func (s *conflicts) resolve(addr string) {
+// clearRejected deletes the conflicts in which the agent at addr was rejected, now that it has been admitted.
+func (s *conflictTracker) clearRejected(addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.all, func(key conflictKey, _ NameConflict) bool { return key.refused == addr })
+	maps.DeleteFunc(s.all, func(key conflictKey, _ NameConflict) bool { return key.rejected == addr })
 }
 
-// yield records a conflict, and deletes those in which the agent that is refused now had the name.
-func (s *conflicts) yield(c NameConflict) {
+// recordYield records a conflict, and deletes those in which the newly rejected agent held the name.
+func (s *conflictTracker) recordYield(c NameConflict) {
 	s.mu.Lock()
-	maps.DeleteFunc(s.all, func(key conflictKey, _ NameConflict) bool { return key.holder == c.Refused })
+	maps.DeleteFunc(s.all, func(key conflictKey, _ NameConflict) bool { return key.holder == c.Rejected })
 	s.mu.Unlock()
 	s.record(c)
 }
 
-func (s *conflicts) forgetLocked() {
+func (s *conflictTracker) expireLocked() {
 	for key, c := range s.all {
-		if time.Since(c.Last) > conflictKept {
+		if time.Since(c.Last) > conflictTTL {
 			delete(s.all, key)
 		}
 	}
 }
 
 // list returns the recent conflicts, sorted by name.
-func (s *conflicts) list() []NameConflict {
+func (s *conflictTracker) list() []NameConflict {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.forgetLocked()
+	s.expireLocked()
 	list := make([]NameConflict, 0, len(s.all))
 	for _, c := range s.all {
 		list = append(list, c)
 	}
 	slices.SortFunc(list, func(a, b NameConflict) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Refused, b.Refused), cmp.Compare(a.Holder, b.Holder))
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Rejected, b.Rejected), cmp.Compare(a.Holder, b.Holder))
 	})
 	return list
 }

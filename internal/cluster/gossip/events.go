@@ -15,35 +15,36 @@ type UserEvent struct {
 	Coalesce bool
 }
 
-// pausePerMember, times the number of members, is the least time between two signals about client agents. Each reader of
-// [Pool.Changes] goes through all members, so without it the start of n agents costs n² on every one of them. Lower costs
-// processor time while many agents start or fail; higher delays the catalog. 5,000 members make it one second.
-const pausePerMember = 200 * time.Microsecond
+// signalDelayPerMember, times the number of members, is the minimum interval between two signals about client agents.
+// Each reader of [Pool.Changes] scans all members, so without it starting n agents costs n² on every one of them. A
+// lower value costs CPU time while many agents start or fail; a higher one delays the catalog. 5,000 members make it
+// one second.
+const signalDelayPerMember = 200 * time.Microsecond
 
-// drain receives serf's events until done is closed. It must be fast, because serf drops events
-// when its buffer is full.
-func (p *Pool) drain(done <-chan struct{}) {
-	signals := &pacer{signal: p.members.changed}
+// consumeSerfEvents receives Serf's events until done is closed. It must be fast, because Serf drops events when its
+// buffer is full.
+func (p *Pool) consumeSerfEvents(done <-chan struct{}) {
+	signals := &changeCoalescer{signal: p.members.notifyChanged}
 	for {
 		select {
 		case e := <-p.events:
-			p.handle(e, signals)
+			p.handleSerfEvent(e, signals)
 		case <-signals.due:
-			signals.flush()
+			signals.signalNow()
 		case <-done:
 			return
 		}
 	}
 }
 
-func (p *Pool) handle(e serf.Event, signals *pacer) {
+func (p *Pool) handleSerfEvent(e serf.Event, signals *changeCoalescer) {
 	switch e := e.(type) {
 	case serf.MemberEvent:
 		for i := range e.Members {
-			p.admission.observe(e.Type, &e.Members[i])
+			p.admission.applyMemberEvent(e.Type, &e.Members[i])
 		}
-		// Serf is not asked for the size, because it sends events while it holds the lock of its members.
-		signals.changed(slices.ContainsFunc(e.Members, isServer), time.Duration(p.admission.size())*pausePerMember)
+		// The count does not come from Serf, because Serf holds its member lock while it sends events.
+		signals.recordChange(slices.ContainsFunc(e.Members, isServer), time.Duration(p.admission.memberCount())*signalDelayPerMember)
 	case serf.UserEvent:
 		if p.cfg.OnUserEvent != nil {
 			p.cfg.OnUserEvent(UserEvent{
@@ -55,24 +56,25 @@ func (p *Pool) handle(e serf.Event, signals *pacer) {
 
 func isServer(m serf.Member) bool { return m.Tags[tagRole] == roleServer }
 
-// pacer combines changes that follow each other closely into one signal. It belongs to one goroutine, which calls flush when
-// due delivers.
-type pacer struct {
+// changeCoalescer combines changes in quick succession into one signal. It belongs to one goroutine, which calls
+// signalNow when due fires.
+type changeCoalescer struct {
 	signal func()
-	last   time.Time        // of the last signal
+	last   time.Time        // time of the last signal
 	due    <-chan time.Time // nil unless a change waits for its signal
 }
 
-// changed signals a change at once if it is urgent or the last signal is older than pause, and otherwise at the end of the pause.
-func (p *pacer) changed(urgent bool, pause time.Duration) {
-	if left := pause - time.Since(p.last); urgent || left <= 0 {
-		p.flush()
+// recordChange signals immediately if the change is urgent or the last signal is older than minInterval, and otherwise
+// once minInterval has passed.
+func (p *changeCoalescer) recordChange(urgent bool, minInterval time.Duration) {
+	if left := minInterval - time.Since(p.last); urgent || left <= 0 {
+		p.signalNow()
 	} else if p.due == nil {
 		p.due = time.After(left)
 	}
 }
 
-func (p *pacer) flush() {
+func (p *changeCoalescer) signalNow() {
 	p.last, p.due = time.Now(), nil
 	p.signal()
 }

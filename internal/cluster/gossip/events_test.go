@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-func TestChangesOfClientsAreSignalledTogether(t *testing.T) {
+func TestClientChangesAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &Pool{
 			events:    make(chan serf.Event),
 			members:   &membership{},
 			admission: &admission{byName: map[string]memberEntry{}},
 		}
-		go p.drain(t.Context().Done())
+		go p.consumeSerfEvents(t.Context().Done())
 		join := func(name, role string) {
 			p.events <- serf.MemberEvent{Type: serf.EventMemberJoin, Members: []serf.Member{{Name: name, Tags: map[string]string{tagRole: role}}}}
 			synctest.Wait()

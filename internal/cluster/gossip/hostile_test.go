@@ -21,8 +21,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 )
 
-// message returns a message of memberlist from its type and pairs of field names and values.
-func message(typ byte, fields ...any) []byte {
+// encodeMessage returns a message of memberlist from its type and pairs of field names and values.
+func encodeMessage(typ byte, fields ...any) []byte {
 	b := msgp.AppendMapHeader([]byte{typ}, uint32(len(fields)/2))
 	for _, f := range fields {
 		b, _ = msgp.AppendIntf(b, f) // only basic types are passed
@@ -30,19 +30,19 @@ func message(typ byte, fields ...any) []byte {
 	return b
 }
 
-func compressed(b []byte) []byte {
+func wrapCompressed(b []byte) []byte {
 	var out bytes.Buffer
 	w := lzw.NewWriter(&out, lzw.LSB, 8)
 	_, _ = w.Write(b) // writing to memory cannot fail
 	_ = w.Close()
-	return message(9, "Algo", 0, "Buf", out.Bytes())
+	return encodeMessage(9, "Algo", 0, "Buf", out.Bytes())
 }
 
-func checksummed(b []byte) []byte {
+func wrapChecksummed(b []byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{12}, crc32.ChecksumIEEE(b)), b...)
 }
 
-func compound(part []byte) []byte {
+func wrapCompound(part []byte) []byte {
 	return append(binary.BigEndian.AppendUint16([]byte{7, 1}, uint16(len(part))), part...)
 }
 
@@ -71,7 +71,7 @@ func newHostileSender(t *testing.T, key string, verify bool) hostileSender {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cancel(); <-done })
-	s := hostileSender{T: t, pool: p, addr: "127.0.0.1:" + port(p.LocalMember())}
+	s := hostileSender{T: t, pool: p, addr: "127.0.0.1:" + portString(p.LocalMember())}
 	if key != "" {
 		raw, _ := base64.StdEncoding.DecodeString(key) // the pool has accepted the key
 		block, _ := aes.NewCipher(raw)
@@ -80,14 +80,14 @@ func newHostileSender(t *testing.T, key string, verify bool) hostileSender {
 	return s
 }
 
-func (s hostileSender) packet(version byte, b []byte) []byte {
+func (s hostileSender) encryptPacket(version byte, b []byte) []byte {
 	if s.gcm == nil {
 		return b
 	}
 	return s.gcm.Seal(append([]byte{version}, make([]byte, 12)...), make([]byte, 12), b, nil)
 }
 
-func (s hostileSender) stream(version byte, b []byte) []byte {
+func (s hostileSender) encryptStream(version byte, b []byte) []byte {
 	if s.gcm == nil {
 		return b
 	}
@@ -125,7 +125,7 @@ func (s hostileSender) respondsToPacket(b []byte) bool {
 	if _, err := conn.WriteTo(b, marker.RemoteAddr()); err != nil {
 		s.Fatal(err)
 	}
-	_, _ = marker.Write(s.packet(1, message(0, "SeqNo", 1))) // a failure shows in the read
+	_, _ = marker.Write(s.encryptPacket(1, encodeMessage(0, "SeqNo", 1))) // a failure shows in the read
 	if _, err := marker.Read(buf); err != nil {
 		s.Fatalf("the pool no longer responds: %v", err)
 	}
@@ -155,13 +155,13 @@ func (s hostileSender) joinResponder(b []byte) error {
 }
 
 func TestHostileMessagesAreDropped(t *testing.T) {
-	ping := message(0, "SeqNo", 7)
+	ping := encodeMessage(0, "SeqNo", 7)
 	state := func(members int, rest []byte, serf ...byte) []byte {
-		return slices.Concat(message(6, "Nodes", members, "UserStateLen", len(serf), "Join", false), rest, serf)
+		return slices.Concat(encodeMessage(6, "Nodes", members, "UserStateLen", len(serf), "Join", false), rest, serf)
 	}
 	events := func(n int) []byte {
 		list := msgp.AppendArrayHeader([]byte("\x02\x81\xa6Events"), uint32(n))
-		return compressed(state(0, nil, append(list, bytes.Repeat([]byte{0x80}, n)...)...))
+		return wrapCompressed(state(0, nil, append(list, bytes.Repeat([]byte{0x80}, n)...)...))
 	}
 	type testCase struct {
 		name     string
@@ -169,17 +169,17 @@ func TestHostileMessagesAreDropped(t *testing.T) {
 		accepted bool
 	}
 	packets := []testCase{
-		{"a compressed compound message", compressed(compound(ping)), true},
-		{"nested compound messages", compound(compound(ping)), false},
-		{"nested compression", compressed(compressed(ping)), false},
-		{"nested compression behind a checksum", checksummed(compressed(compressed(ping))), false},
-		{"compression in a compound message", compound(compressed(ping)), false},
-		{"a decompression bomb", compressed(slices.Concat(ping, make([]byte, 1<<20))), false},
-		{"empty compressed content", compressed(nil), false},
+		{"a compressed compound message", wrapCompressed(wrapCompound(ping)), true},
+		{"nested compound messages", wrapCompound(wrapCompound(ping)), false},
+		{"nested compression", wrapCompressed(wrapCompressed(ping)), false},
+		{"nested compression behind a checksum", wrapChecksummed(wrapCompressed(wrapCompressed(ping))), false},
+		{"compression in a compound message", wrapCompound(wrapCompressed(ping)), false},
+		{"a decompression bomb", wrapCompressed(slices.Concat(ping, make([]byte, 1<<20))), false},
+		{"empty compressed content", wrapCompressed(nil), false},
 		{"an empty compound message", []byte{7}, false},
 		{"a truncated compound message", []byte{7, 1, 0, 9}, false},
 		{"an empty user message", []byte{8}, false},
-		{"short versions", message(4, "Node", "x", "Addr", []byte{1}, "Vsn", []byte{1, 5, 2}), false},
+		{"short versions", encodeMessage(4, "Node", "x", "Addr", []byte{1}, "Vsn", []byte{1, 5, 2}), false},
 	}
 	streams := []testCase{
 		{"a ping", ping, true},
@@ -187,12 +187,12 @@ func TestHostileMessagesAreDropped(t *testing.T) {
 		{"a second large state", events(100_000), true},
 		{"a third large state, which needs a released slot", events(100_000), true},
 		{"an empty message", nil, false},
-		{"empty compressed content", compressed(nil), false},
+		{"empty compressed content", wrapCompressed(nil), false},
 		{"too many events", events(1 << 20), false},
-		{"too many members", compressed(state(1<<17, bytes.Repeat([]byte{0x80}, 1<<17))), false},
-		{"a decompression bomb", compressed(slices.Concat(ping, make([]byte, 1<<20))), false},
-		{"nested extensions", compressed(append([]byte("\x00\x81\xa1z"), bytes.Repeat([]byte{0xc7, 0, 9}, 2<<20)...)), false},
-		{"a user message", append(message(8, "UserMsgLen", 1), 0), false},
+		{"too many members", wrapCompressed(state(1<<17, bytes.Repeat([]byte{0x80}, 1<<17))), false},
+		{"a decompression bomb", wrapCompressed(slices.Concat(ping, make([]byte, 1<<20))), false},
+		{"nested extensions", wrapCompressed(append([]byte("\x00\x81\xa1z"), bytes.Repeat([]byte{0xc7, 0, 9}, 2<<20)...)), false},
+		{"a user message", append(encodeMessage(8, "UserMsgLen", 1), 0), false},
 	}
 	for _, mode := range []struct {
 		name, key string
@@ -201,12 +201,12 @@ func TestHostileMessagesAreDropped(t *testing.T) {
 		t.Run(mode.name, func(t *testing.T) {
 			s := newHostileSender(t, mode.key, mode.verify)
 			for _, c := range packets {
-				if got := s.respondsToPacket(s.packet(1, c.message)); got != c.accepted {
+				if got := s.respondsToPacket(s.encryptPacket(1, c.message)); got != c.accepted {
 					t.Errorf("packet with %s: response %t, want %t", c.name, got, c.accepted)
 				}
 			}
 			for _, c := range streams {
-				if got := s.respondsToStream(s.stream(1, c.message)); got != c.accepted {
+				if got := s.respondsToStream(s.encryptStream(1, c.message)); got != c.accepted {
 					t.Errorf("stream with %s: response %t, want %t", c.name, got, c.accepted)
 				}
 			}
@@ -214,10 +214,10 @@ func TestHostileMessagesAreDropped(t *testing.T) {
 				return
 			}
 			badPadding := bytes.Repeat([]byte{0xff}, 16)
-			if s.respondsToPacket(s.packet(0, badPadding)) || s.respondsToStream(s.stream(0, badPadding)) {
+			if s.respondsToPacket(s.encryptPacket(0, badPadding)) || s.respondsToStream(s.encryptStream(0, badPadding)) {
 				t.Error("got a response to a message with invalid padding")
 			}
-			for _, response := range [][]byte{s.stream(1, nil), s.stream(0, badPadding)} {
+			for _, response := range [][]byte{s.encryptStream(1, nil), s.encryptStream(0, badPadding)} {
 				if err := s.joinResponder(response); err == nil || !strings.Contains(err.Error(), "malformed") {
 					t.Errorf("join with a malformed response: got %v", err)
 				}

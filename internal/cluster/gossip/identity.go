@@ -11,42 +11,42 @@ import (
 // Names of the tags in which agents describe themselves. Agents of Consul and the output of `ctl
 // members -detailed` have the same names: never rename one.
 const (
-	tagRole        = "role"
-	tagDatacenter  = "dc"
-	tagID          = "id"
-	tagRaftID      = "raft_id"
-	tagPort        = "port"
-	tagVersion     = "vsn"
-	tagVersionMin  = "vsn_min"
-	tagVersionMax  = "vsn_max"
-	tagRaftVersion = "raft_vsn"
-	tagBuild       = "build"
-	tagACLs        = "acls"
-	tagSegment     = "segment"
-	tagFeatureFS   = "ft_fs"
-	tagFeatureSI   = "ft_si"
-	tagGRPCPort    = "grpc_port"
-	tagGRPCTLSPort = "grpc_tls_port"
-	tagWANJoinPort = "wan_join_port"
-	tagBootstrap   = "bootstrap"
-	tagExpect      = "expect"
-	tagUseTLS      = "use_tls"
-	tagNonVoter    = "nonvoter"
-	tagReadReplica = "read_replica"
-	tagReconnect   = "rc_tm"
-	tagCluster     = "cluster"
-	tagRemoteActs  = "remote_acts"
-	tagVoters      = "voters"
-	tagACLPhase    = "acl_phase"
-	tagRestored    = "restored"
-	roleServer     = "consul"
-	roleClient     = "node"
-	protocolSpoken = 2
-	protocolMin    = 2
-	protocolMax    = 3
-	raftProtocol   = 3
-	enabled        = "1"
-	disabled       = "0"
+	tagRole             = "role"
+	tagDatacenter       = "dc"
+	tagID               = "id"
+	tagRaftID           = "raft_id"
+	tagPort             = "port"
+	tagVersion          = "vsn"
+	tagVersionMin       = "vsn_min"
+	tagVersionMax       = "vsn_max"
+	tagRaftVersion      = "raft_vsn"
+	tagBuild            = "build"
+	tagACLs             = "acls"
+	tagSegment          = "segment"
+	tagFeatureFS        = "ft_fs"
+	tagFeatureSI        = "ft_si"
+	tagGRPCPort         = "grpc_port"
+	tagGRPCTLSPort      = "grpc_tls_port"
+	tagWANJoinPort      = "wan_join_port"
+	tagBootstrap        = "bootstrap"
+	tagExpect           = "expect"
+	tagUseTLS           = "use_tls"
+	tagNonVoter         = "nonvoter"
+	tagReadReplica      = "read_replica"
+	tagReconnect        = "rc_tm"
+	tagCluster          = "cluster"
+	tagRemoteOperations = "remote_acts"
+	tagVoters           = "voters"
+	tagACLPhase         = "acl_phase"
+	tagRestored         = "restored"
+	roleServer          = "consul"
+	roleClient          = "node"
+	protocolSpoken      = 2
+	protocolMin         = 2
+	protocolMax         = 3
+	raftProtocol        = 3
+	enabled             = "1"
+	disabled            = "0"
 )
 
 // Identity has the values that an agent publishes in its gossip tags.
@@ -61,8 +61,8 @@ type Identity struct {
 	Build string
 	// Segment is the network segment; empty is the default one.
 	Segment string
-	// Server is whether the agent is a server. Only servers publish the fields below, except
-	// ReconnectTimeout, ClusterID and RemoteActs.
+	// Server is whether the agent is a server. Only servers publish the fields below, except ReconnectTimeout,
+	// ClusterID and RemoteOperations.
 	Server bool
 	// RPCPort is the port of RPC and Raft.
 	RPCPort int
@@ -76,7 +76,7 @@ type Identity struct {
 	Bootstrap bool
 	// NonVoter is whether the server never votes.
 	NonVoter bool
-	// ACLs is whether access control is enabled.
+	// ACLs is whether ACLs are enabled.
 	ACLs bool
 	// UseTLS is whether RPC uses TLS.
 	UseTLS bool
@@ -86,12 +86,12 @@ type Identity struct {
 	// ClusterID is the cluster, once it is known. Agents of different clusters do not admit each
 	// other; empty matches any.
 	ClusterID string
-	// RemoteActs is whether the agent accepts requests to act on it from other agents.
-	RemoteActs bool
+	// RemoteOperations is whether the agent accepts remote operations from other agents.
+	RemoteOperations bool
 }
 
-// tags returns the tags of the agent in a pool of the kind.
-func (id Identity) tags(kind Kind) map[string]string {
+// gossipTags returns the agent's tags for a pool of the given kind.
+func (id Identity) gossipTags(kind PoolKind) map[string]string {
 	t := map[string]string{
 		tagRole:       roleClient,
 		tagDatacenter: id.Datacenter,
@@ -108,8 +108,8 @@ func (id Identity) tags(kind Kind) map[string]string {
 	if id.ClusterID != "" {
 		t[tagCluster] = id.ClusterID
 	}
-	if id.RemoteActs && kind == LAN {
-		t[tagRemoteActs] = enabled
+	if id.RemoteOperations && kind == LAN {
+		t[tagRemoteOperations] = enabled
 	}
 	if id.Server {
 		maps.Copy(t, id.serverTags(kind))
@@ -117,7 +117,7 @@ func (id Identity) tags(kind Kind) map[string]string {
 	return t
 }
 
-func (id Identity) serverTags(kind Kind) map[string]string {
+func (id Identity) serverTags(kind PoolKind) map[string]string {
 	t := map[string]string{
 		tagRole:        roleServer,
 		tagPort:        strconv.Itoa(id.RPCPort),
@@ -165,7 +165,7 @@ type Server struct {
 	Datacenter string
 	// Addr is host:port of RPC and Raft.
 	Addr string
-	// GossipAddr is host:port in the pool of which this value comes.
+	// GossipAddr is its host:port in the pool that this value comes from.
 	GossipAddr string
 	// WANAddr is host:port of its WAN pool, or empty.
 	WANAddr string
@@ -185,10 +185,10 @@ type Server struct {
 	Bootstrap bool
 	// NonVoter is whether the server never votes.
 	NonVoter bool
-	// ACLs is whether access control is enabled.
+	// ACLs is whether ACLs are enabled.
 	ACLs bool
-	// ACLPhase is how far the cluster has introduced access control: "permissive", "enforcing", or "" if it is off or
-	// enabled by the configuration.
+	// ACLPhase is the cluster's ACL rollout phase: "permissive", "enforcing", or "" if ACLs are off or enabled by the
+	// configuration.
 	ACLPhase string
 	// Restored is the index of the last snapshot restore that the server has applied, or 0.
 	Restored uint64
@@ -200,9 +200,9 @@ type Server struct {
 	Status Status
 }
 
-// ServerOf decodes the tags of a server. It returns false if the member is not a server or has no
+// ServerFromMember decodes the tags of a server. It returns false if the member is not a server or has no
 // valid RPC port. Other invalid numbers become 0.
-func ServerOf(m Member) (Server, bool) {
+func ServerFromMember(m Member) (Server, bool) {
 	if m.Tags[tagRole] != roleServer {
 		return Server{}, false
 	}
@@ -220,26 +220,26 @@ func ServerOf(m Member) (Server, bool) {
 		Build:       m.Tags[tagBuild],
 		Segment:     m.Tags[tagSegment],
 		ClusterID:   m.Tags[tagCluster],
-		Version:     numberTag(m, tagVersion),
-		RaftVersion: numberTag(m, tagRaftVersion),
-		Expect:      numberTag(m, tagExpect),
+		Version:     parseNumberTag(m, tagVersion),
+		RaftVersion: parseNumberTag(m, tagRaftVersion),
+		Expect:      parseNumberTag(m, tagExpect),
 		Bootstrap:   m.Tags[tagBootstrap] == enabled,
 		NonVoter:    m.Tags[tagNonVoter] == enabled || m.Tags[tagReadReplica] == enabled,
 		ACLs:        m.Tags[tagACLs] == enabled,
 		ACLPhase:    m.Tags[tagACLPhase],
 		UseTLS:      m.Tags[tagUseTLS] == enabled,
-		GRPCPort:    numberTag(m, tagGRPCPort),
-		GRPCTLSPort: numberTag(m, tagGRPCTLSPort),
+		GRPCPort:    parseNumberTag(m, tagGRPCPort),
+		GRPCTLSPort: parseNumberTag(m, tagGRPCTLSPort),
 		Status:      m.Status,
 	}
 	s.Restored, _ = strconv.ParseUint(m.Tags[tagRestored], 10, 64)
-	if n := numberTag(m, tagWANJoinPort); n > 0 {
+	if n := parseNumberTag(m, tagWANJoinPort); n > 0 {
 		s.WANAddr = net.JoinHostPort(m.Addr, strconv.Itoa(n))
 	}
 	return s, true
 }
 
-func numberTag(m Member, tag string) int {
+func parseNumberTag(m Member, tag string) int {
 	n, err := strconv.Atoi(m.Tags[tag])
 	if err != nil || n < 0 {
 		return 0

@@ -27,16 +27,16 @@ func TestTagsAreThoseOfConsul(t *testing.T) {
 			"vsn_max": "3", "raft_vsn": "3", "build": "1.21.4:ctl", "acls": "0", "segment": "", "ft_fs": "1",
 			"ft_si": "1", "grpc_tls_port": "8503", "wan_join_port": "8302", "expect": "3",
 		}},
-		{"client", gossip.Identity{ID: "i", Datacenter: "dc1", Build: "b", ReconnectTimeout: 3600e9, RemoteActs: true}, map[string]string{
+		{"client", gossip.Identity{ID: "i", Datacenter: "dc1", Build: "b", ReconnectTimeout: 3600e9, RemoteOperations: true}, map[string]string{
 			"role": "node", "dc": "dc1", "id": "i", "vsn": "2", "vsn_min": "2", "vsn_max": "3", "build": "b",
 			"segment": "", "rc_tm": "1h0m0s", "remote_acts": "1",
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				conf := l.config(1)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				conf := l.clientConfig(1)
 				conf.Identity = c.id
-				a := l.start(conf)
+				a := l.startAgent(conf)
 				if diff := cmp.Diff(c.want, a.LocalMember().Tags); diff != "" {
 					t.Error(diff)
 				}
@@ -46,15 +46,15 @@ func TestTagsAreThoseOfConsul(t *testing.T) {
 }
 
 func TestRaftID(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		conf := l.config(1)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		conf := l.clientConfig(1)
 		conf.Identity.Server, conf.Identity.RPCPort = true, 8300
 		for i, c := range []struct{ id, tag string }{{"new-log", "new-log"}, {conf.Identity.ID, ""}} {
 			conf.Identity.RaftID = c.id
-			next := l.config(i + 1)
+			next := l.clientConfig(i + 1)
 			next.Identity = conf.Identity
-			m := l.start(next).LocalMember()
-			if s, _ := gossip.ServerOf(m); s.RaftID != c.id || m.Tags["raft_id"] != c.tag {
+			m := l.startAgent(next).LocalMember()
+			if s, _ := gossip.ServerFromMember(m); s.RaftID != c.id || m.Tags["raft_id"] != c.tag {
 				t.Errorf("with Raft id %q: RaftID %q, tag %q, want tag %q", c.id, s.RaftID, m.Tags["raft_id"], c.tag)
 			}
 		}
@@ -62,8 +62,8 @@ func TestRaftID(t *testing.T) {
 }
 
 func TestMemberJSON(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a := l.start(l.config(1))
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a := l.startAgent(l.clientConfig(1))
 		synctest.Wait()
 		got, err := json.Marshal(a.Members())
 		if err != nil {
@@ -124,7 +124,7 @@ func TestServerOf(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := gossip.Member{Name: "n", Addr: c.addr, Port: 8301, Tags: c.tags, Status: gossip.StatusAlive}
-			got, ok := gossip.ServerOf(m)
+			got, ok := gossip.ServerFromMember(m)
 			if diff := cmp.Diff(c.want, got); diff != "" || ok != c.ok {
 				t.Errorf("ok %v, %s", ok, diff)
 			}

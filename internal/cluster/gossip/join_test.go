@@ -41,20 +41,20 @@ func TestJoinAddresses(t *testing.T) {
 		{"empty", []string{""}, 0, "write host or host:port"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				six := l.config(7)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				six := l.clientConfig(7)
 				six.BindAddr = "fd00::7"
-				l.start(l.config(1))
-				l.start(l.config(2))
-				l.startAt("[fd00::7]:8301", six)
-				conf := l.config(9)
+				l.startAgent(l.clientConfig(1))
+				l.startAgent(l.clientConfig(2))
+				l.startAgentAt("[fd00::7]:8301", six)
+				conf := l.clientConfig(9)
 				conf.LookupIP = func(_ context.Context, host string) ([]netip.Addr, error) {
 					if host != "servers.example" {
 						return nil, errors.New("no such host")
 					}
 					return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2")}, nil
 				}
-				n, err := l.start(conf).Join(t.Context(), c.addrs)
+				n, err := l.startAgent(conf).Join(t.Context(), c.addrs)
 				if n != c.want || (err == nil) != (c.fail == "") || !strings.Contains(errText(err), c.fail) {
 					t.Fatalf("got %d, %q; want %d, %q", n, errText(err), c.want, c.fail)
 				}
@@ -67,8 +67,8 @@ func TestJoinAddresses(t *testing.T) {
 }
 
 func TestASilentAddressDoesNotDelayTheOthers(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b := l.start(l.config(1)), l.start(l.config(2))
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2))
 		l.net.Cut("127.0.0.2", "127.0.0.66")
 		start := time.Now()
 		n, err := b.Join(t.Context(), []string{"127.0.0.66", "127.0.0.1"})
@@ -78,7 +78,7 @@ func TestASilentAddressDoesNotDelayTheOthers(t *testing.T) {
 		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("took %s", took)
 		}
-		await(t, time.Second, "node-1=alive node-2=alive", a, b)
+		waitForStatuses(t, time.Second, "node-1=alive node-2=alive", a, b)
 		start = time.Now()
 		if _, err := b.Join(t.Context(), []string{"127.0.0.66"}); err == nil || !strings.Contains(err.Error(), "no response") {
 			t.Errorf("got %v", err)
@@ -89,9 +89,9 @@ func TestASilentAddressDoesNotDelayTheOthers(t *testing.T) {
 	})
 }
 
-func TestJoinEndsWithItsContext(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a := l.start(l.config(1))
+func TestJoinReturnsWhenContextIsDone(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a := l.startAgent(l.clientConfig(1))
 		l.net.Cut("127.0.0.1", "127.0.0.66")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -105,46 +105,46 @@ func TestJoinEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// retry runs a RetryJoin and returns the result of Run.
-func (a *agent) retry(t *testing.T, cfg gossip.RetryJoinConfig) (*gossip.RetryJoin, <-chan error) {
+// startRetryJoin runs a RetryJoin and returns the result of Run.
+func (a *agent) startRetryJoin(t *testing.T, cfg gossip.RetryJoinConfig) (*gossip.RetryJoin, <-chan error) {
 	t.Helper()
 	r, err := gossip.NewRetryJoin(a.Pool, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- r.Run(ctx, func() {}) }()
+	done := make(chan error, 1)
+	go func() { done <- r.Run(ctx, func() {}) }()
 	t.Cleanup(func() {
 		cancel()
 		synctest.Wait()
 	})
-	return r, ended
+	return r, done
 }
 
 func TestAgentsStartedAtOnceFormOnePool(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 		list := []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}
 		start := time.Now()
 		var agents []*agent
 		for n := 2; n <= 5; n++ {
-			a := l.start(l.config(n))
-			r, _ := a.retry(t, gossip.RetryJoinConfig{Addresses: list})
+			a := l.startAgent(l.clientConfig(n))
+			r, _ := a.startRetryJoin(t, gossip.RetryJoinConfig{Addresses: list})
 			synctest.Wait()
 			if n == 2 && r.Progress().Get().State != gossip.JoinAlone {
 				t.Errorf("progress of the first agent: %q", r.Progress().Get())
 			}
 			agents = append(agents, a)
 		}
-		await(t, 2*time.Second, "node-2=alive node-3=alive node-4=alive node-5=alive", agents...)
+		waitForStatuses(t, 2*time.Second, "node-2=alive node-3=alive node-4=alive node-5=alive", agents...)
 		t.Logf("one pool after %s", time.Since(start))
 	})
 }
 
-func TestRetryJoinReportsItsPauses(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a := l.start(l.config(1))
-		r, _ := a.retry(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.1", "127.0.0.2"}})
+func TestRetryJoinReportsItsBackoff(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a := l.startAgent(l.clientConfig(1))
+		r, _ := a.startRetryJoin(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.1", "127.0.0.2"}})
 		synctest.Wait()
 		p := r.Progress().Get()
 		if p.State != gossip.JoinAlone || p.Attempts != 1 || len(p.Failures) != 1 || p.Failures[0].Addr != "127.0.0.2:8301" {
@@ -162,11 +162,11 @@ func TestRetryJoinReportsItsPauses(t *testing.T) {
 			t.Errorf("the pause grew to %s", wait)
 		}
 		for _, text := range []string{"address=127.0.0.2:8301", "connection refused", "attempt=3", "next_try_in="} {
-			if !a.log.has(text) {
+			if !a.log.contains(text) {
 				t.Errorf("no %q in the log:\n%s", text, a.log)
 			}
 		}
-		l.start(l.config(2))
+		l.startAgent(l.clientConfig(2))
 		time.Sleep(40 * time.Second)
 		if p := r.Progress().Get(); p.State != gossip.JoinDone || p.String() != "joined the lan pool" {
 			t.Errorf("got %q", p)
@@ -175,17 +175,17 @@ func TestRetryJoinReportsItsPauses(t *testing.T) {
 }
 
 func TestRetryJoinIsDoneWhenAListedAgentJoinsUs(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a := l.start(l.config(1))
-		r, _ := a.retry(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.2"}})
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a := l.startAgent(l.clientConfig(1))
+		r, _ := a.startRetryJoin(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.2"}})
 		time.Sleep(10 * time.Minute)
-		other := l.start(l.config(3))
-		other.join(a) // not in the list, so it may be in another pool
+		other := l.startAgent(l.clientConfig(3))
+		other.mustJoin(a) // not in the list, so it may be in another pool
 		synctest.Wait()
 		if p := r.Progress().Get(); p.State != gossip.JoinTrying {
 			t.Fatalf("done with an agent that is not listed: %q", p)
 		}
-		l.start(l.config(2)).join(other)
+		l.startAgent(l.clientConfig(2)).mustJoin(other)
 		time.Sleep(3 * time.Second)
 		if p := r.Progress().Get(); p.State != gossip.JoinDone {
 			t.Errorf("got %q", p)
@@ -196,21 +196,21 @@ func TestRetryJoinIsDoneWhenAListedAgentJoinsUs(t *testing.T) {
 // TestServersThatRestartedApartFindEachOther restarts a server after two others have joined each other.
 // It lists only itself, as the first server of a cluster may.
 func TestServersThatRestartedApartFindEachOther(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		b := l.start(l.server(2, "")).retryAll(t, "127.0.0.1", "127.0.0.3")
-		c := l.start(l.server(3, "")).retryAll(t, "127.0.0.1", "127.0.0.2")
-		await(t, 10*time.Second, "node-2=alive node-3=alive", b, c)
-		a := l.start(l.server(1, "")).retryAll(t, "127.0.0.1")
-		await(t, 40*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		b := l.startAgent(l.serverConfig(2, "")).retryJoinAddrs(t, "127.0.0.1", "127.0.0.3")
+		c := l.startAgent(l.serverConfig(3, "")).retryJoinAddrs(t, "127.0.0.1", "127.0.0.2")
+		waitForStatuses(t, 10*time.Second, "node-2=alive node-3=alive", b, c)
+		a := l.startAgent(l.serverConfig(1, "")).retryJoinAddrs(t, "127.0.0.1")
+		waitForStatuses(t, 40*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
 	})
 }
 
-// provider returns a source that returns these answers in turn, and then repeats the last one. It
-// fails if an answer is nil.
-func provider(answers ...[]string) gossip.Source {
+// fakeSource returns a source that returns these results in turn, and then repeats the last one. It fails if a result
+// is nil.
+func fakeSource(results ...[]string) gossip.Source {
 	return gossip.Source{Name: "provider=x", Addresses: func(context.Context) ([]string, error) {
-		found := answers[0]
-		answers = answers[min(1, len(answers)-1):]
+		found := results[0]
+		results = results[min(1, len(results)-1):]
 		if found == nil {
 			return nil, errors.New("no credentials")
 		}
@@ -218,20 +218,20 @@ func provider(answers ...[]string) gossip.Source {
 	}}
 }
 
-func TestRetryJoinAsksItsSources(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, other := l.start(l.config(1)), l.start(l.config(2))
-		source := provider(nil, []string{"127.0.0.66", "127.0.0.2"})
-		r, _ := a.retry(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.1"}, Sources: []gossip.Source{source}})
+func TestRetryJoinQueriesItsSources(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, other := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2))
+		source := fakeSource(nil, []string{"127.0.0.66", "127.0.0.2"})
+		r, _ := a.startRetryJoin(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.1"}, Sources: []gossip.Source{source}})
 		synctest.Wait()
 		p := r.Progress().Get()
 		if p.State != gossip.JoinAlone || len(p.Failures) != 1 || p.Failures[0].Error() != "Failed to join provider=x: no credentials" {
 			t.Fatalf("with a provider that fails: %+v", p)
 		}
-		if !a.log.has("address=provider=x") && !a.log.has(`address="provider=x"`) {
+		if !a.log.contains("address=provider=x") && !a.log.contains(`address="provider=x"`) {
 			t.Errorf("the failure is not in the log:\n%s", a.log)
 		}
-		await(t, 2*time.Second, "node-1=alive node-2=alive", a, other)
+		waitForStatuses(t, 2*time.Second, "node-1=alive node-2=alive", a, other)
 		synctest.Wait()
 		if p := r.Progress().Get(); p.State != gossip.JoinDone {
 			t.Errorf("with a provider that finds an agent: %q", p)
@@ -241,13 +241,13 @@ func TestRetryJoinAsksItsSources(t *testing.T) {
 
 // TestManyAddresses has a source with more addresses than an attempt tries or a log can list.
 func TestManyAddresses(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a := l.start(l.config(1))
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a := l.startAgent(l.clientConfig(1))
 		found := make([]string, 20_000)
 		for i := range found {
 			found[i] = fmt.Sprintf("127.1.%d.%d", i/250, i%250+1)
 		}
-		r, _ := a.retry(t, gossip.RetryJoinConfig{Sources: []gossip.Source{provider(found)}, MaxAttempts: 1})
+		r, _ := a.startRetryJoin(t, gossip.RetryJoinConfig{Sources: []gossip.Source{fakeSource(found)}, MaxAttempts: 1})
 		synctest.Wait()
 		p := r.Progress().Get()
 		if len(p.Failures) != 1000 {
@@ -265,14 +265,14 @@ func TestManyAddresses(t *testing.T) {
 	})
 }
 
-func TestRetryJoinAsksNoSourceWhereAnAddressAnswers(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		l.start(l.config(2))
-		asked := gossip.Source{Name: "provider=x", Addresses: func(context.Context) ([]string, error) {
+func TestRetryJoinSkipsSourcesIfAnAddressResponds(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		l.startAgent(l.clientConfig(2))
+		unused := gossip.Source{Name: "provider=x", Addresses: func(context.Context) ([]string, error) {
 			t.Error("a source was asked")
 			return nil, nil
 		}}
-		r, _ := l.start(l.config(1)).retry(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.2"}, Sources: []gossip.Source{asked}})
+		r, _ := l.startAgent(l.clientConfig(1)).startRetryJoin(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.2"}, Sources: []gossip.Source{unused}})
 		synctest.Wait()
 		time.Sleep(time.Second)
 		if p := r.Progress().Get(); p.State != gossip.JoinDone {
@@ -281,7 +281,7 @@ func TestRetryJoinAsksNoSourceWhereAnAddressAnswers(t *testing.T) {
 	})
 }
 
-func TestMissing(t *testing.T) {
+func TestJoinMissing(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		addrs, found []string // found is nil if the provider fails
@@ -293,10 +293,10 @@ func TestMissing(t *testing.T) {
 		{"the provider fails", []string{"127.0.0.2"}, nil, "provider=x"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				a := l.start(l.config(1))
-				l.start(l.config(2))
-				if got := strings.Join(a.Missing(t.Context(), c.addrs, []gossip.Source{provider(c.found)}), " "); got != c.want {
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				a := l.startAgent(l.clientConfig(1))
+				l.startAgent(l.clientConfig(2))
+				if got := strings.Join(a.JoinMissing(t.Context(), c.addrs, []gossip.Source{fakeSource(c.found)}), " "); got != c.want {
 					t.Errorf("missing: %q, want %q", got, c.want)
 				}
 			})
@@ -314,11 +314,11 @@ func TestRetryMax(t *testing.T) {
 		{"does not end an agent that is in its own list", []string{"127.0.0.1", "127.0.0.2"}, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 				start := time.Now()
-				r, ended := l.start(l.config(1)).retry(t, gossip.RetryJoinConfig{Addresses: c.addrs, MaxAttempts: 3})
+				r, done := l.startAgent(l.clientConfig(1)).startRetryJoin(t, gossip.RetryJoinConfig{Addresses: c.addrs, MaxAttempts: 3})
 				select {
-				case err := <-ended:
+				case err := <-done:
 					if c.end == 0 {
 						t.Fatalf("ended after %s with %v", time.Since(start), err)
 					}
@@ -341,7 +341,7 @@ func TestRetryMax(t *testing.T) {
 	}
 }
 
-func TestRetryJoinRefusesWhatItCannotJoin(t *testing.T) {
+func TestRetryJoinRejectsInvalidAddresses(t *testing.T) {
 	for _, addr := range []string{"http://127.0.0.1", "127.0.0.1:x"} {
 		t.Run(addr, func(t *testing.T) {
 			conf := gossip.DefaultConfig(gossip.LAN)

@@ -14,11 +14,10 @@ type AddressError struct {
 	Addr string
 	// Err is the cause. If that is known, the text ends with what to do.
 	Err error
-	// Reason is one of the constants RefusedOtherKey, RefusedOtherCluster and so on, or empty if
-	// none applies.
+	// Reason is one of the constants RejectedOtherKey, RejectedOtherCluster and so on, or empty if none applies.
 	Reason string
-	// Cluster is the cluster of the agents at the address if they did not join because it is not
-	// that of this agent; otherwise empty.
+	// Cluster is the cluster of the agents at the address, if the join failed because it differs from this agent's;
+	// otherwise empty.
 	Cluster string
 }
 
@@ -40,39 +39,39 @@ func (e *JoinError) Error() string {
 		return "Failed to join: every address is this agent itself"
 	}
 	var b strings.Builder
-	noun := "errors"
+	word := "errors"
 	if len(e.Failures) == 1 {
-		noun = "error"
+		word = "error"
 	}
-	fmt.Fprintf(&b, "%d %s occurred:\n", len(e.Failures), noun)
-	for _, f := range e.Failures[:min(maxNamed, len(e.Failures))] {
+	fmt.Fprintf(&b, "%d %s occurred:\n", len(e.Failures), word)
+	for _, f := range e.Failures[:min(maxListedAddrs, len(e.Failures))] {
 		fmt.Fprintf(&b, "\t* %s\n", f)
 	}
-	if more := len(e.Failures) - maxNamed; more > 0 {
+	if more := len(e.Failures) - maxListedAddrs; more > 0 {
 		fmt.Fprintf(&b, "\t* and %d more\n", more)
 	}
 	b.WriteByte('\n')
 	return b.String()
 }
 
-// maxNamed is how many addresses a text or the log names, followed by the number of the others.
-// There may be thousands, and every attempt reports them again.
-const maxNamed = 10
+// maxListedAddrs is how many addresses a message or the log lists before it gives the count of the rest. There may be
+// thousands, and every attempt reports them again.
+const maxListedAddrs = 10
 
-// abridge joins at most maxNamed texts.
-func abridge(texts []string, separator string) string {
-	if more := len(texts) - maxNamed; more > 0 {
-		return strings.Join(texts[:maxNamed], separator) + fmt.Sprintf(" and %d more", more)
+// joinTruncated joins at most maxListedAddrs texts.
+func joinTruncated(texts []string, separator string) string {
+	if more := len(texts) - maxListedAddrs; more > 0 {
+		return strings.Join(texts[:maxListedAddrs], separator) + fmt.Sprintf(" and %d more", more)
 	}
 	return strings.Join(texts, separator)
 }
 
-// logFailures logs at most maxNamed failures, each with the attributes attrs.
-func logFailures(log *slog.Logger, failures []AddressError, attrs ...any) {
-	for _, f := range failures[:min(maxNamed, len(failures))] {
+// logJoinFailures logs at most maxListedAddrs failures, each with the attributes attrs.
+func logJoinFailures(log *slog.Logger, failures []AddressError, attrs ...any) {
+	for _, f := range failures[:min(maxListedAddrs, len(failures))] {
 		log.Warn("address not joined", append([]any{logging.KeyAddress, f.Addr, logging.KeyError, f.Err}, attrs...)...)
 	}
-	if more := len(failures) - maxNamed; more > 0 {
+	if more := len(failures) - maxListedAddrs; more > 0 {
 		log.Warn("more addresses not joined", append([]any{"count", more}, attrs...)...)
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// CheckKey returns a gossip key in the form in which keyrings list it. It fails with Invalid if
+// NormalizeKey returns a gossip key in the form in which keyrings list it. It fails with Invalid if
 // the key is not base64 of 16, 24 or 32 bytes.
-func CheckKey(key string) (string, error) {
-	raw, err := keyring.Decode(key)
+func NormalizeKey(key string) (string, error) {
+	raw, err := keyring.DecodeKey(key)
 	if err != nil {
 		return "", failure.Wrap(failure.Invalid, err)
 	}
@@ -32,46 +32,44 @@ func errNoKeyring(names ...string) error {
 // KeyReport is the result of a change to the keys of all members.
 type KeyReport struct {
 	NumNodes int               // alive members
-	NumResp  int               // members that answered
+	NumResp  int               // members that responded
 	Messages map[string]string // errors of members, by name
 }
 
-// InstallKey adds a key to the keyring of every member, which can then decrypt with it. Like the
-// other changes of keys, it waits until all alive members have answered, but at most a few
-// seconds. It fails if a member did not answer or did not make the change; the report has the
-// details.
+// InstallKey adds a key to every member's keyring, so that the member can decrypt with it. Like the other keyring
+// changes, it waits until all alive members have responded, but at most a few seconds. It fails if a member did not
+// respond or did not make the change; the report has the details.
 func (p *Pool) InstallKey(key string, relayFactor uint8) (KeyReport, error) {
-	if _, err := keyring.Decode(key); err != nil {
+	if _, err := keyring.DecodeKey(key); err != nil {
 		return KeyReport{}, failure.Wrap(failure.Invalid, err)
 	}
-	return p.keys.change((*serf.KeyManager).InstallKeyWithOptions, key, relayFactor)
+	return p.keys.changeKeyring((*serf.KeyManager).InstallKeyWithOptions, key, relayFactor)
 }
 
 // UseKey makes every member encrypt with a key that is in its keyring.
 func (p *Pool) UseKey(key string, relayFactor uint8) (KeyReport, error) {
-	return p.keys.change((*serf.KeyManager).UseKeyWithOptions, key, relayFactor)
+	return p.keys.changeKeyring((*serf.KeyManager).UseKeyWithOptions, key, relayFactor)
 }
 
-// RemoveKey deletes a key from the keyring of every member. Members refuse this for the key with
-// which they encrypt.
+// RemoveKey deletes a key from every member's keyring. Members reject this for their primary key.
 func (p *Pool) RemoveKey(key string, relayFactor uint8) (KeyReport, error) {
-	return p.keys.change((*serf.KeyManager).RemoveKeyWithOptions, key, relayFactor)
+	return p.keys.changeKeyring((*serf.KeyManager).RemoveKeyWithOptions, key, relayFactor)
 }
 
-// keyRequests sends requests about keys to the members.
-type keyRequests struct {
+// keyringClient sends keyring requests to the members.
+type keyringClient struct {
 	members *membership
 }
 
 type keyChange func(*serf.KeyManager, string, *serf.KeyRequestOptions) (*serf.KeyResponse, error)
 
-func (k *keyRequests) change(change keyChange, key string, relayFactor uint8) (KeyReport, error) {
-	s, err := k.members.running()
+func (k *keyringClient) changeKeyring(change keyChange, key string, relayFactor uint8) (KeyReport, error) {
+	s, err := k.members.currentSession()
 	if err != nil {
 		return KeyReport{}, err
 	}
 	if !s.serf.EncryptionEnabled() {
-		return KeyReport{}, errNoKeyring(k.members.local().Name)
+		return KeyReport{}, errNoKeyring(k.members.localMember().Name)
 	}
 	r, err := change(s.serf.KeyManager(), key, &serf.KeyRequestOptions{RelayFactor: relayFactor})
 	if r == nil {
@@ -94,54 +92,53 @@ type MemberKeys struct {
 
 // Problems of members.
 const (
-	problemSilent = "it did not answer"
-	problemFailed = "it is failed"
-	// problemRefused precedes the member's message.
-	problemRefused = "it refused: "
+	problemNoResponse = "it did not answer"
+	problemFailed     = "it is failed"
+	// problemRejected precedes the member's message.
+	problemRejected = "it refused: "
 )
 
-// keyAttempts is how often a member that does not answer is asked. Requests and answers are UDP
-// packets, which can be lost.
+// keyAttempts is how often an unresponsive member is queried. Requests and responses are UDP packets, which can be
+// lost.
 const keyAttempts = 2
 
-// MemberKeys asks every alive member for its keys. It returns all members except those that
-// left, sorted by name.
+// MemberKeys queries every alive member for its keys. It returns all members except those that left, sorted by name.
 //
-// It waits until all alive members have answered, but at most a few seconds for each of two
-// attempts, and no longer than ctx. It fails if the pool does not run, if the request cannot be
-// sent, or if no member has keys; the error then names the members.
+// It waits until all alive members have responded, but at most a few seconds for each of two attempts, and no longer
+// than ctx. It fails if the pool is not running, if the request cannot be sent, or if no member has keys; the error
+// then names the members.
 func (p *Pool) MemberKeys(ctx context.Context, relayFactor uint8) ([]MemberKeys, error) {
-	return p.keys.list(ctx, relayFactor)
+	return p.keys.listMemberKeys(ctx, relayFactor)
 }
 
-func (k *keyRequests) list(ctx context.Context, relayFactor uint8) ([]MemberKeys, error) {
-	s, err := k.members.running()
+func (k *keyringClient) listMemberKeys(ctx context.Context, relayFactor uint8) ([]MemberKeys, error) {
+	s, err := k.members.currentSession()
 	if err != nil {
 		return nil, err
 	}
-	answers := map[string]MemberKeys{}
+	responses := map[string]MemberKeys{}
 	for range keyAttempts {
-		if err := k.ask(ctx, s.serf, relayFactor, answers); err != nil {
+		if err := k.queryMemberKeys(ctx, s.serf, relayFactor, responses); err != nil {
 			return nil, err
 		}
-		if len(k.silent(answers)) == 0 {
+		if len(k.membersWithoutResponse(responses)) == 0 {
 			break
 		}
 	}
-	if without := withoutKeyring(answers); !s.serf.EncryptionEnabled() && len(without) == len(answers) {
+	if without := membersWithoutKeyring(responses); !s.serf.EncryptionEnabled() && len(without) == len(responses) {
 		return nil, errNoKeyring(without...)
 	}
 	var all []MemberKeys
-	for _, m := range k.members.all() {
+	for _, m := range k.members.sortedMembers() {
 		if m.Status == StatusLeft {
 			continue
 		}
-		keys, ok := answers[m.Name]
+		keys, ok := responses[m.Name]
 		switch {
 		case !ok && m.Status == StatusFailed:
 			keys.Problem = problemFailed
 		case !ok:
-			keys.Problem = problemSilent
+			keys.Problem = problemNoResponse
 		}
 		keys.Name, keys.Status = m.Name, m.Status
 		all = append(all, keys)
@@ -149,11 +146,11 @@ func (k *keyRequests) list(ctx context.Context, relayFactor uint8) ([]MemberKeys
 	return all, nil
 }
 
-// withoutKeyring returns the names of the members that answered that they have no keyring.
-func withoutKeyring(answers map[string]MemberKeys) []string {
+// membersWithoutKeyring returns the names of the members that responded that they have no keyring.
+func membersWithoutKeyring(responses map[string]MemberKeys) []string {
 	var names []string
-	for name, k := range answers {
-		if k.Problem == problemRefused+keyring.TextEmpty {
+	for name, k := range responses {
+		if k.Problem == problemRejected+keyring.TextEmpty {
 			names = append(names, name)
 		}
 	}
@@ -161,11 +158,11 @@ func withoutKeyring(answers map[string]MemberKeys) []string {
 	return names
 }
 
-// silent returns the names of the alive members that have not answered.
-func (k *keyRequests) silent(answers map[string]MemberKeys) []string {
+// membersWithoutResponse returns the names of the alive members that have not responded.
+func (k *keyringClient) membersWithoutResponse(responses map[string]MemberKeys) []string {
 	var names []string
-	for _, m := range k.members.all() {
-		if _, ok := answers[m.Name]; !ok && m.Status == StatusAlive {
+	for _, m := range k.members.sortedMembers() {
+		if _, ok := responses[m.Name]; !ok && m.Status == StatusAlive {
 			names = append(names, m.Name)
 		}
 	}
@@ -175,14 +172,14 @@ func (k *keyRequests) silent(answers map[string]MemberKeys) []string {
 // maxFilter is the number of names that fit into a query.
 const maxFilter = 8
 
-// ask asks the members that have not answered, and adds their answers.
-func (k *keyRequests) ask(ctx context.Context, s *serf.Serf, relayFactor uint8, answers map[string]MemberKeys) error {
+// queryMemberKeys queries the members that have not responded yet, and adds to responses.
+func (k *keyringClient) queryMemberKeys(ctx context.Context, s *serf.Serf, relayFactor uint8, responses map[string]MemberKeys) error {
 	params := s.DefaultQueryParams()
 	params.RelayFactor = relayFactor
-	if silent := k.silent(answers); len(answers) > 0 && len(silent) <= maxFilter {
+	if silent := k.membersWithoutResponse(responses); len(responses) > 0 && len(silent) <= maxFilter {
 		params.FilterNodes = silent
 	}
-	resp, err := s.Query(keyring.ListQuery, keyring.ListRequest(), params)
+	resp, err := s.Query(keyring.ListQuery, keyring.EncodeListRequest(), params)
 	if err != nil {
 		return fmt.Errorf("query the members' keys: %w", err)
 	}
@@ -195,8 +192,8 @@ func (k *keyRequests) ask(ctx context.Context, s *serf.Serf, relayFactor uint8, 
 			if !ok {
 				return nil
 			}
-			answers[r.From] = memberKeysOf(r.Payload)
-			if len(k.silent(answers)) == 0 {
+			responses[r.From] = decodeMemberKeys(r.Payload)
+			if len(k.membersWithoutResponse(responses)) == 0 {
 				return nil
 			}
 		case <-timeout.C:
@@ -207,15 +204,15 @@ func (k *keyRequests) ask(ctx context.Context, s *serf.Serf, relayFactor uint8, 
 	}
 }
 
-// memberKeysOf decodes a member's answer.
-func memberKeysOf(payload []byte) MemberKeys {
-	a, err := keyring.ParseAnswer(payload)
+// decodeMemberKeys decodes a member's response.
+func decodeMemberKeys(payload []byte) MemberKeys {
+	a, err := keyring.ParseResponse(payload)
 	k := MemberKeys{Keys: a.Keys, Primary: a.Primary}
 	switch {
 	case err != nil:
 		k.Problem = fmt.Sprintf("its response cannot be decoded: %v", err)
 	case !a.OK:
-		k.Problem = problemRefused + a.Message
+		k.Problem = problemRejected + a.Message
 	}
 	return k
 }

@@ -43,11 +43,11 @@ func TestGossipKeys(t *testing.T) {
 		{"rolling it out", redKey, "", true, true, "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				one, two := l.config(1), l.config(2)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				one, two := l.clientConfig(1), l.clientConfig(2)
 				one.EncryptKey, two.EncryptKey = c.one, c.two
 				one.VerifyIncoming, one.VerifyOutgoing = !c.lax, !c.lax
-				a, b := l.start(one), l.start(two)
+				a, b := l.startAgent(one), l.startAgent(two)
 				if a.Encrypted() != (c.one != "") || b.Encrypted() != (c.two != "") {
 					t.Errorf("encrypted: %v, %v", a.Encrypted(), b.Encrypted())
 				}
@@ -57,17 +57,17 @@ func TestGossipKeys(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					await(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
+					waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
 					return
 				}
 				if err == nil || !strings.Contains(err.Error(), c.joiner) {
 					t.Errorf("the join fails with %v", err)
 				}
-				if !a.log.has(c.joined) {
+				if !a.log.contains(c.joined) {
 					t.Errorf("log of the other agent:\n%s", a.log)
 				}
 				for _, key := range []string{redKey, blueKey} {
-					if a.log.has(key) || b.log.has(key) || strings.Contains(errText(err), key) {
+					if a.log.contains(key) || b.log.contains(key) || strings.Contains(errText(err), key) {
 						t.Error("an error or a log contains a gossip key")
 					}
 				}
@@ -97,10 +97,10 @@ func TestKeyringFile(t *testing.T) {
 			dir := t.TempDir()
 			file := filepath.Join(dir, "serf", "local.keyring")
 			if c.file != "" {
-				write(t, file, c.file)
+				mustWriteFile(t, file, c.file)
 			}
-			inLab(t, func(t *testing.T, l *lab) {
-				conf := l.config(1)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				conf := l.clientConfig(1)
 				conf.Dir, conf.EncryptKey, conf.DisableKeyringFile = dir, c.key, c.disabled
 				if c.fail != "" {
 					p, err := gossip.New(conf)
@@ -113,14 +113,14 @@ func TestKeyringFile(t *testing.T) {
 					}
 					return
 				}
-				a := l.start(conf)
+				a := l.startAgent(conf)
 				if a.Encrypted() != c.encrypted {
 					t.Errorf("encrypted is %v", a.Encrypted())
 				}
-				if !a.log.has(c.log) {
+				if !a.log.contains(c.log) {
 					t.Errorf("no %q in the log:\n%s", c.log, a.log)
 				}
-				if diff := cmp.Diff(c.after, keysIn(t, file)); diff != "" {
+				if diff := cmp.Diff(c.after, readKeyringFile(t, file)); diff != "" {
 					t.Error(diff)
 				}
 			})
@@ -130,13 +130,13 @@ func TestKeyringFile(t *testing.T) {
 
 func TestKeyRotation(t *testing.T) {
 	dir := t.TempDir()
-	inLab(t, func(t *testing.T, l *lab) {
-		one, two := l.config(1), l.config(2)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		one, two := l.clientConfig(1), l.clientConfig(2)
 		one.EncryptKey, two.EncryptKey = redKey, redKey
 		one.Dir = dir
-		a, b := l.start(one), l.start(two)
-		b.join(a)
-		await(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
+		a, b := l.startAgent(one), l.startAgent(two)
+		b.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
 		if _, err := b.InstallKey(blueKey, 0); err != nil {
 			t.Fatal(err)
 		}
@@ -160,20 +160,20 @@ func TestKeyRotation(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Error(diff)
 		}
-		if diff := cmp.Diff([]string{blueKey}, keysIn(t, filepath.Join(dir, "serf", "local.keyring"))); diff != "" {
+		if diff := cmp.Diff([]string{blueKey}, readKeyringFile(t, filepath.Join(dir, "serf", "local.keyring"))); diff != "" {
 			t.Error(diff)
 		}
 		if _, err := b.InstallKey("YWJj", 0); !failure.Is(err, failure.Invalid) {
 			t.Errorf("a key of a wrong size: %v", err)
 		}
-		_, err = l.start(l.config(3)).InstallKey(redKey, 0)
+		_, err = l.startAgent(l.clientConfig(3)).InstallKey(redKey, 0)
 		if errText(err) != "node-3: Keyring is empty (encryption not enabled)" {
 			t.Errorf("got %v", err)
 		}
 	})
 }
 
-func write(t *testing.T, file, content string) {
+func mustWriteFile(t *testing.T, file, content string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func write(t *testing.T, file, content string) {
 	}
 }
 
-func keysIn(t *testing.T, file string) []string {
+func readKeyringFile(t *testing.T, file string) []string {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	if os.IsNotExist(err) {
@@ -200,17 +200,17 @@ func keysIn(t *testing.T, file string) []string {
 }
 
 func TestMemberKeys(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 		var pools []*agent
 		for n := 1; n <= 3; n++ {
-			c := l.config(n)
+			c := l.clientConfig(n)
 			c.EncryptKey = redKey
-			pools = append(pools, l.start(c))
+			pools = append(pools, l.startAgent(c))
 		}
 		a, b, c := pools[0], pools[1], pools[2]
-		b.join(a)
-		c.join(a)
-		await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
+		b.mustJoin(a)
+		c.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
 		if _, err := a.InstallKey(blueKey, 0); err != nil {
 			t.Fatal(err)
 		}
@@ -235,34 +235,34 @@ func TestMemberKeys(t *testing.T) {
 		l.net.Cut("127.0.0.3", "127.0.0.2")
 		expect("one is heard through others only", both(1, ""), both(2, ""), both(3, "it did not answer"))
 		c.kill()
-		await(t, 30*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
+		waitForStatuses(t, 30*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
 		expect("one is dead", both(1, ""), both(2, ""), both(3, "it is failed"))
 		if err := a.ForceLeave(t.Context(), "node-3", false); err != nil {
 			t.Fatal(err)
 		}
-		await(t, 30*time.Second, "node-1=alive node-2=alive node-3=left", a, b)
+		waitForStatuses(t, 30*time.Second, "node-1=alive node-2=alive node-3=left", a, b)
 		expect("one left", both(1, ""), both(2, ""))
 
-		ended, cancel := context.WithCancelCause(t.Context())
+		done, cancel := context.WithCancelCause(t.Context())
 		stopped := errors.New("the caller has ended")
 		cancel(stopped)
-		if _, err := b.MemberKeys(ended, 0); !errors.Is(err, stopped) && err != nil {
+		if _, err := b.MemberKeys(done, 0); !errors.Is(err, stopped) && err != nil {
 			t.Errorf("a caller whose context ended got %v", err)
 		}
-		if _, err := l.start(l.config(4)).MemberKeys(t.Context(), 0); errText(err) != "node-4: Keyring is empty (encryption not enabled)" {
+		if _, err := l.startAgent(l.clientConfig(4)).MemberKeys(t.Context(), 0); errText(err) != "node-4: Keyring is empty (encryption not enabled)" {
 			t.Errorf("without encryption: %v", err)
 		}
 	})
 }
 
-func TestCheckKey(t *testing.T) {
+func TestNormalizeKey(t *testing.T) {
 	for _, c := range []struct{ key, want string }{
 		{redKey, ""},
 		{"YWJj", "Invalid key: key size must be 16, 24 or 32 bytes"},
 		{"", "Invalid key: key size must be 16, 24 or 32 bytes"},
 		{"not base64!", "the gossip key is not base64 (generate one with `ctl keygen`)"},
 	} {
-		got, err := gossip.CheckKey(c.key)
+		got, err := gossip.NormalizeKey(c.key)
 		if errText(err) != c.want || c.want == "" && got != c.key || err != nil && !failure.Is(err, failure.Invalid) {
 			t.Errorf("%q: %q, %v", c.key, got, err)
 		}

@@ -13,17 +13,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// introduction is how long a Leave waits until this agent has met other members.
-const introduction = 5 * time.Second
+// firstContactTimeout is how long Leave waits for this agent to make contact with other members.
+const firstContactTimeout = 5 * time.Second
 
-// Leave announces that this agent leaves the pool permanently, and waits until the other members
-// know. Once that has begun, ctx does not end it: it takes LeavePropagateDelay and up to 5 s for
-// each of two messages. The caller then only has to stop the pool. Leaving twice is no error.
+// Leave announces that this agent is leaving the pool permanently, and waits until the other members know. Once that
+// has begun, ctx does not cancel it: it takes LeavePropagateDelay and up to 5 s for each of two messages. The caller
+// then only has to stop the pool. Leaving twice is not an error.
 //
-// Shortly after a start, Leave first waits up to 5 s until this agent has met the other members.
-// They ignore messages that are older than those they know from before the start.
+// Shortly after startup, Leave first waits up to 5 s for contact with the other members, because they ignore messages
+// older than those they know from before the restart.
 func (p *Pool) Leave(ctx context.Context) error {
-	running, err := p.members.running()
+	running, err := p.members.currentSession()
 	if err != nil {
 		return err
 	}
@@ -38,9 +38,9 @@ func (p *Pool) Leave(ctx context.Context) error {
 	case s.State() == serf.SerfShutdown:
 		return failure.New(failure.Unavailable, "gossip has stopped")
 	case s.State() == serf.SerfAlive:
-		p.introduce(ctx)
+		p.waitForFirstContact(ctx)
 	}
-	if p.cfg.Dir == "" && !p.members.othersAlive() {
+	if p.cfg.Dir == "" && !p.members.anyOtherAlive() {
 		return nil // there is no member to inform and no snapshot to write
 	}
 	if err := s.Leave(); err != nil {
@@ -49,14 +49,14 @@ func (p *Pool) Leave(ctx context.Context) error {
 	return nil
 }
 
-// introduce waits until no join is in progress, and until this agent has met one of the members
-// that it knew when it last stopped.
-func (p *Pool) introduce(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, introduction)
+// waitForFirstContact waits until no join is in progress and, if this agent knew members when it last stopped, until
+// another member is alive.
+func (p *Pool) waitForFirstContact(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, firstContactTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
 		_, changed := p.members.changes.Watch()
-		if p.joiner.active.Load() == 0 && (len(p.Previous()) == 0 || p.members.othersAlive()) {
+		if p.joiner.active.Load() == 0 && (len(p.PreviousMembers()) == 0 || p.members.anyOtherAlive()) {
 			return
 		}
 		select {
@@ -66,25 +66,25 @@ func (p *Pool) introduce(ctx context.Context) {
 	}
 }
 
-// Yield isolates this agent, because its name belongs to the alive agent on the host with the IP
+// YieldName isolates this agent, because its name belongs to the alive agent on the host with the IP
 // address holder. That happens if two agents with one name start at the same moment, and both are
 // admitted. The other members see a failed member: a leave message contains the name without an
 // address, and would remove the other agent. [RetryJoin] joins again once the name is free.
-func (p *Pool) Yield(holder string) {
-	self := p.admission.address()
+func (p *Pool) YieldName(holder string) {
+	self := p.admission.localAddress()
 	if _, port, err := net.SplitHostPort(self); err == nil {
 		holder = net.JoinHostPort(holder, port)
 	}
-	p.conflicts.yield(NameConflict{Name: p.members.self, Holder: holder, Refused: self})
+	p.conflicts.recordYield(NameConflict{Name: p.members.self, Holder: holder, Rejected: self})
 	p.filter.Isolate()
 }
 
-// ForceLeave marks a failed member as left; with prune it also deletes the member at once. It
-// fails with Invalid and Consul's text if there is no such member. An alive member contradicts the
-// message and remains. It is never deleted, because it would still send gossip. ForceLeave waits up
-// to 5 s until the message is sent. With prune it sends the message three times, within two seconds if the network is not busy.
+// ForceLeave marks a failed member as left; with prune it also deletes the member immediately. It fails with Invalid
+// and Consul's message if there is no such member. An alive member refutes the message and remains. It is never
+// deleted, because it would still send gossip. ForceLeave waits up to 5 s until the message is sent. With prune it
+// sends the message three times, within two seconds if the network is not busy.
 func (p *Pool) ForceLeave(ctx context.Context, name string, prune bool) error {
-	s, err := p.members.running()
+	s, err := p.members.currentSession()
 	if err != nil {
 		return err
 	}
@@ -100,28 +100,28 @@ func (p *Pool) ForceLeave(ctx context.Context, name string, prune bool) error {
 			prune = false
 		}
 		if prune {
-			return p.prune(ctx, s.serf, name)
+			return p.pruneMember(ctx, s.serf, name)
 		}
 		return s.serf.RemoveFailedNode(name)
 	}
 	return failure.Newf(failure.Invalid, "agent: No node found with name '%s'", name)
 }
 
-// Members exchange their whole state from time to time, except which members were deleted: an agent that misses this message lists
-// the member for up to three days. So it is sent again, but not much later, when it could delete a member that has returned.
+// The periodic push/pull does not carry deletions, so an agent that misses a prune message lists the member for up to
+// three days. The message is therefore repeated, but not much later, when it could delete a member that has returned.
 const (
-	prunes     = 3
-	prunePause = 500 * time.Millisecond
+	pruneBroadcasts = 3
+	pruneInterval   = 500 * time.Millisecond
 )
 
-// prune has all members delete one that is not alive.
-func (p *Pool) prune(ctx context.Context, s *serf.Serf, name string) error {
+// pruneMember makes all members delete one that is not alive.
+func (p *Pool) pruneMember(ctx context.Context, s *serf.Serf, name string) error {
 	for sent := 1; ; sent++ {
-		if err := s.RemoveFailedNodePrune(name); err != nil || sent == prunes {
+		if err := s.RemoveFailedNodePrune(name); err != nil || sent == pruneBroadcasts {
 			return err
 		}
 		select {
-		case <-time.After(prunePause):
+		case <-time.After(pruneInterval):
 		case <-ctx.Done():
 			return nil // it was sent
 		}

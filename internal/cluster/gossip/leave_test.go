@@ -8,14 +8,14 @@ import (
 
 // TestPruneReachesAllAgents deletes a failed member while another agent loses all packets for a moment.
 func TestPruneReachesAllAgents(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b, c, dead := l.start(l.config(1)), l.start(l.config(2)), l.start(l.config(3)), l.start(l.config(4))
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b, c, dead := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.startAgent(l.clientConfig(3)), l.startAgent(l.clientConfig(4))
 		for _, other := range []*agent{b, c, dead} {
-			other.join(a)
+			other.mustJoin(a)
 		}
-		await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive node-4=alive", a, b, c)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive node-4=alive", a, b, c)
 		dead.kill()
-		await(t, time.Minute, "node-1=alive node-2=alive node-3=alive node-4=failed", a, b, c)
+		waitForStatuses(t, time.Minute, "node-1=alive node-2=alive node-3=alive node-4=failed", a, b, c)
 
 		l.net.Cut("127.0.0.1", "127.0.0.3")
 		l.net.Cut("127.0.0.2", "127.0.0.3")
@@ -25,8 +25,8 @@ func TestPruneReachesAllAgents(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		for _, one := range []*agent{a, b, c} {
-			if strings.Contains(one.view(), "node-4") {
-				t.Errorf("%s still sees %s", one.LocalMember().Name, one.view())
+			if strings.Contains(one.memberStatuses(), "node-4") {
+				t.Errorf("%s still sees %s", one.LocalMember().Name, one.memberStatuses())
 			}
 		}
 	})

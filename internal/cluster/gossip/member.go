@@ -13,10 +13,10 @@ type Status int
 // The states of a member, with the numbers of /v1/agent/members.
 const (
 	StatusNone    Status = 0 // unknown
-	StatusAlive   Status = 1 // answers probes
-	StatusLeaving Status = 2 // announced that it leaves, still answers
+	StatusAlive   Status = 1 // responds to probes
+	StatusLeaving Status = 2 // announced that it is leaving, still responds
 	StatusLeft    Status = 3 // left, or was forced to leave
-	StatusFailed  Status = 4 // stopped answering
+	StatusFailed  Status = 4 // stopped responding
 )
 
 // String returns the word that Consul prints for the status.
@@ -53,8 +53,8 @@ type Member struct {
 	DelegateCur uint8
 }
 
-// RemoteActs reports whether the agent accepts requests to act on it from other agents.
-func (m *Member) RemoteActs() bool { return m.Tags[tagRemoteActs] == enabled }
+// AcceptsRemoteOperations reports whether the agent accepts remote operations from other agents.
+func (m *Member) AcceptsRemoteOperations() bool { return m.Tags[tagRemoteOperations] == enabled }
 
 // WithACLPhase returns a copy of a server's member with another [Server.ACLPhase].
 func (m *Member) WithACLPhase(phase string) Member {
@@ -64,7 +64,7 @@ func (m *Member) WithACLPhase(phase string) Member {
 	return changed
 }
 
-func memberOf(m serf.Member) Member {
+func memberFromSerf(m serf.Member) Member {
 	return Member{
 		Name:        m.Name,
 		Addr:        m.Addr.String(),

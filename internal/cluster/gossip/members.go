@@ -12,35 +12,35 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// session has the parts of a pool that exist only while it runs.
+// session holds the components of a pool that exist only while it runs.
 type session struct {
 	serf      *serf.Serf
 	transport *transport.Transport
 	previous  []string // gossip addresses of the members that were alive when the agent last stopped
 }
 
-// membership has the members of a pool, as Serf knows them. It is the part that all other parts
-// of a [Pool] read. Before the pool runs, it has no members.
+// membership holds a pool's members as Serf knows them. All other components of a [Pool] read it. Before the pool runs,
+// it has no members.
 type membership struct {
-	kind    Kind
+	kind    PoolKind
 	self    string // name of this agent in the pool
 	session atomic.Pointer[session]
 	changes watchable.Value[uint64]
 }
 
-// running returns the session, or an Unavailable error before the pool runs.
-func (m *membership) running() (*session, error) {
+// currentSession returns the session, or an Unavailable error before the pool runs.
+func (m *membership) currentSession() (*session, error) {
 	if s := m.session.Load(); s != nil {
 		return s, nil
 	}
 	return nil, failure.Newf(failure.Unavailable, "the %s gossip pool is not running yet", m.kind)
 }
 
-// changed signals that members or joins have changed.
-func (m *membership) changed() { m.changes.Update(func(n uint64) uint64 { return n + 1 }) }
+// notifyChanged signals that members or joins have changed.
+func (m *membership) notifyChanged() { m.changes.Update(func(n uint64) uint64 { return n + 1 }) }
 
-// all returns the members, sorted by name.
-func (m *membership) all() []Member {
+// sortedMembers returns the members, sorted by name.
+func (m *membership) sortedMembers() []Member {
 	s := m.session.Load()
 	if s == nil {
 		return nil
@@ -48,28 +48,28 @@ func (m *membership) all() []Member {
 	from := s.serf.Members()
 	members := make([]Member, len(from))
 	for i, one := range from {
-		members[i] = memberOf(one)
+		members[i] = memberFromSerf(one)
 	}
 	sortMembers(members)
 	return members
 }
 
-// local returns this agent, or the zero Member.
-func (m *membership) local() Member {
+// localMember returns this agent, or the zero Member.
+func (m *membership) localMember() Member {
 	s := m.session.Load()
 	if s == nil {
 		return Member{}
 	}
-	return memberOf(s.serf.LocalMember())
+	return memberFromSerf(s.serf.LocalMember())
 }
 
-// othersAlive reports whether another member is alive.
-func (m *membership) othersAlive() bool {
-	return slices.ContainsFunc(m.all(), func(one Member) bool { return one.Name != m.self && one.Status == StatusAlive })
+// anyOtherAlive reports whether another member is alive.
+func (m *membership) anyOtherAlive() bool {
+	return slices.ContainsFunc(m.sortedMembers(), func(one Member) bool { return one.Name != m.self && one.Status == StatusAlive })
 }
 
-// servers returns the servers among the members, sorted by name.
-func (m *membership) servers() []Server {
+// sortedServers returns the servers among the members, sorted by name.
+func (m *membership) sortedServers() []Server {
 	s := m.session.Load()
 	if s == nil {
 		return nil
@@ -79,7 +79,7 @@ func (m *membership) servers() []Server {
 		if !isServer(one) {
 			continue // without converting thousands of clients
 		}
-		if server, ok := ServerOf(memberOf(one)); ok {
+		if server, ok := ServerFromMember(memberFromSerf(one)); ok {
 			servers = append(servers, server)
 		}
 	}
@@ -89,7 +89,7 @@ func (m *membership) servers() []Server {
 
 // otherServers returns the servers among the members, except this agent.
 func (m *membership) otherServers() []Server {
-	return slices.DeleteFunc(m.servers(), func(s Server) bool { return s.Name == m.self })
+	return slices.DeleteFunc(m.sortedServers(), func(s Server) bool { return s.Name == m.self })
 }
 
 func sortMembers(ms []Member) {

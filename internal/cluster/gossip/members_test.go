@@ -18,10 +18,10 @@ import (
 )
 
 func TestLeaveIsNotAFailure(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b := l.start(l.config(1)), l.start(l.config(2))
-		b.join(a)
-		await(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2))
+		b.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
 		start := time.Now()
 		if err := b.Leave(t.Context()); err != nil {
 			t.Fatal(err)
@@ -29,7 +29,7 @@ func TestLeaveIsNotAFailure(t *testing.T) {
 		if took := time.Since(start); took > 6*time.Second {
 			t.Errorf("leaving took %s", took)
 		}
-		await(t, time.Second, "node-1=alive node-2=left", a)
+		waitForStatuses(t, time.Second, "node-1=alive node-2=left", a)
 		if err := b.Leave(t.Context()); err != nil {
 			t.Errorf("leaving twice: %v", err)
 		}
@@ -37,9 +37,9 @@ func TestLeaveIsNotAFailure(t *testing.T) {
 }
 
 func TestStopWaitsForALeaveInProgress(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b := l.start(l.config(1)), l.start(l.config(2))
-		b.join(a)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2))
+		b.mustJoin(a)
 		left := make(chan error, 1)
 		go func() { left <- b.Leave(t.Context()) }()
 		synctest.Wait()
@@ -47,13 +47,13 @@ func TestStopWaitsForALeaveInProgress(t *testing.T) {
 		if err := <-left; err != nil {
 			t.Error(err)
 		}
-		await(t, time.Second, "node-1=alive node-2=left", a)
+		waitForStatuses(t, time.Second, "node-1=alive node-2=left", a)
 	})
 }
 
 func TestALoneAgentLeavesAtOnce(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a := l.start(l.config(1))
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a := l.startAgent(l.clientConfig(1))
 		start := time.Now()
 		if err := a.Leave(t.Context()); err != nil {
 			t.Fatal(err)
@@ -73,26 +73,26 @@ func TestLeaveRightAfterAStart(t *testing.T) {
 		meet func(d *agent)
 	}{
 		{"while it joins", "", func(d *agent) { _, _ = d.Join(d.lab.t.Context(), []string{"a.example"}) }},
-		{"while it tries to join", "", func(d *agent) { d.retry(d.lab.t, gossip.RetryJoinConfig{Addresses: []string{"a.example"}}) }},
+		{"while it tries to join", "", func(d *agent) { d.startRetryJoin(d.lab.t, gossip.RetryJoinConfig{Addresses: []string{"a.example"}}) }},
 		{"with members of before", t.TempDir(), func(*agent) {}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				conf := l.config(3)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				conf := l.clientConfig(3)
 				conf.Dir = c.dir
-				a, b, d := l.start(l.config(1)), l.start(l.config(2)), l.start(conf)
-				b.join(a)
-				d.join(a)
-				await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, d)
+				a, b, d := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.startAgent(conf)
+				b.mustJoin(a)
+				d.mustJoin(a)
+				waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, d)
 				d.kill()
-				await(t, 20*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
-				conf = l.config(3)
+				waitForStatuses(t, 20*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
+				conf = l.clientConfig(3)
 				conf.Dir = c.dir
 				conf.LookupIP = func(context.Context, string) ([]netip.Addr, error) {
 					time.Sleep(time.Second)
 					return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
 				}
-				d = l.start(conf)
+				d = l.startAgent(conf)
 				var joining sync.WaitGroup
 				joining.Go(func() { c.meet(d) })
 				if c.dir == "" {
@@ -102,10 +102,10 @@ func TestLeaveRightAfterAStart(t *testing.T) {
 					t.Fatal(err)
 				}
 				joining.Wait()
-				await(t, time.Second, "node-1=alive node-2=alive node-3=left", a, b)
+				waitForStatuses(t, time.Second, "node-1=alive node-2=alive node-3=left", a, b)
 				d.kill()
 				time.Sleep(time.Minute)
-				await(t, 0, "node-1=alive node-2=alive node-3=left", a, b)
+				waitForStatuses(t, 0, "node-1=alive node-2=alive node-3=left", a, b)
 			})
 		})
 	}
@@ -126,14 +126,14 @@ func TestForceLeave(t *testing.T) {
 			"agent: No node found with name 'node-9'"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				a, b, d := l.start(l.config(1)), l.start(l.config(2)), l.start(l.config(3))
-				b.join(a)
-				d.join(a)
-				await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, d)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				a, b, d := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.startAgent(l.clientConfig(3))
+				b.mustJoin(a)
+				d.mustJoin(a)
+				waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, d)
 				if c.kill {
 					d.kill()
-					await(t, 20*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
+					waitForStatuses(t, 20*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
 				}
 				err := b.ForceLeave(t.Context(), c.node, c.prune)
 				if got := errText(err); got != c.fail {
@@ -143,7 +143,7 @@ func TestForceLeave(t *testing.T) {
 					t.Errorf("kind is %s", failure.KindOf(err))
 				}
 				time.Sleep(20 * time.Second) // long enough for all members to delete the member
-				await(t, 0, c.want, a, b)
+				waitForStatuses(t, 0, c.want, a, b)
 			})
 		})
 	}
@@ -175,30 +175,30 @@ func TestAFailedAgentComesBack(t *testing.T) {
 		{"another node takes the name of one that just failed", 8 * time.Second, "127.0.0.33", "f", 90 * time.Second, "127.0.0.33", "refused for now"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				a, b, d := l.start(l.config(1)), l.start(l.config(2)), l.start(l.config(3))
-				b.join(a)
-				d.join(a)
-				await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, d)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				a, b, d := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.startAgent(l.clientConfig(3))
+				b.mustJoin(a)
+				d.mustJoin(a)
+				waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, d)
 				d.kill()
 				time.Sleep(c.down)
-				conf := l.config(3)
+				conf := l.clientConfig(3)
 				conf.BindAddr = c.addr
 				if c.id != "" {
 					conf.Identity.ID = c.id
 				}
-				back := l.start(conf)
+				back := l.startAgent(conf)
 				start := time.Now()
-				// The first joins may be refused, because the name is still reserved.
-				back.retry(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.1", "127.0.0.2"}})
-				for a.addrOf("node-3") != c.want || b.addrOf("node-3") != c.want {
+				// The first joins may be rejected, because the name is still reserved.
+				back.startRetryJoin(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.1", "127.0.0.2"}})
+				for a.aliveAddrOf("node-3") != c.want || b.aliveAddrOf("node-3") != c.want {
 					if time.Since(start) > c.within {
-						t.Fatalf("after %s node-3 is %s and %s\n%s\n%s", c.within, a.view(), b.view(), a.log, back.log)
+						t.Fatalf("after %s node-3 is %s and %s\n%s\n%s", c.within, a.memberStatuses(), b.memberStatuses(), a.log, back.log)
 					}
 					time.Sleep(50 * time.Millisecond)
 				}
 				t.Logf("back after %s", time.Since(start))
-				if !a.log.has(c.logLine) {
+				if !a.log.contains(c.logLine) {
 					t.Errorf("no %q in the log", c.logLine)
 				}
 			})
@@ -206,8 +206,8 @@ func TestAFailedAgentComesBack(t *testing.T) {
 	}
 }
 
-// addrOf returns the address of a member if it is alive.
-func (a *agent) addrOf(name string) string {
+// aliveAddrOf returns the address of a member if it is alive.
+func (a *agent) aliveAddrOf(name string) string {
 	for _, m := range a.Members() {
 		if m.Name == name && m.Status == gossip.StatusAlive {
 			return m.Addr
@@ -217,56 +217,56 @@ func (a *agent) addrOf(name string) string {
 }
 
 func TestPartitionHeals(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b, c := l.start(l.config(1)), l.start(l.config(2)), l.start(l.config(3))
-		b.join(a)
-		c.join(a)
-		await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
-		l.net.Part([]string{"127.0.0.3"}, []string{"127.0.0.1", "127.0.0.2"})
-		await(t, 30*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
-		await(t, 60*time.Second, "node-1=failed node-2=failed node-3=alive", c)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b, c := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.startAgent(l.clientConfig(3))
+		b.mustJoin(a)
+		c.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
+		l.net.Partition([]string{"127.0.0.3"}, []string{"127.0.0.1", "127.0.0.2"})
+		waitForStatuses(t, 30*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
+		waitForStatuses(t, 60*time.Second, "node-1=failed node-2=failed node-3=alive", c)
 		l.net.HealAll()
-		await(t, 5*time.Minute, "node-1=alive node-2=alive node-3=alive", a, b, c)
+		waitForStatuses(t, 5*time.Minute, "node-1=alive node-2=alive node-3=alive", a, b, c)
 	})
 }
 
 func TestOneWayCutFailsNobody(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b, c := l.start(l.config(1)), l.start(l.config(2)), l.start(l.config(3))
-		b.join(a)
-		c.join(a)
-		await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b, c := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.startAgent(l.clientConfig(3))
+		b.mustJoin(a)
+		c.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
 		l.net.Cut("127.0.0.1", "127.0.0.3") // the third member reaches both
 		for range 300 {
 			time.Sleep(time.Second)
-			if v := a.view(); strings.Contains(v, "failed") {
+			if v := a.memberStatuses(); strings.Contains(v, "failed") {
 				t.Fatalf("node-1 sees %s", v)
 			}
 		}
 	})
 }
 
-func TestMembersOfAnotherDatacenterAreRefused(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a := l.start(l.config(1))
-		conf := l.config(2)
+func TestMembersOfAnotherDatacenterAreRejected(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a := l.startAgent(l.clientConfig(1))
+		conf := l.clientConfig(2)
 		conf.Identity.Datacenter = "dc2"
-		b := l.start(conf)
+		b := l.startAgent(conf)
 		n, err := b.Join(t.Context(), []string{"127.0.0.1"})
 		if n != 0 || err == nil || !strings.Contains(err.Error(), `its datacenter is "dc1", this agent's is "dc2"`) {
 			t.Fatalf("got %d, %v", n, err)
 		}
 		time.Sleep(time.Minute)
-		await(t, 0, "node-1=alive", a)
-		await(t, 0, "node-2=alive", b)
-		if !a.log.has("the LAN pool holds the agents of one datacenter") {
+		waitForStatuses(t, 0, "node-1=alive", a)
+		waitForStatuses(t, 0, "node-2=alive", b)
+		if !a.log.contains("the LAN pool holds the agents of one datacenter") {
 			t.Errorf("no refusal in the log of the joined agent:\n%s", a.log)
 		}
 	})
 }
 
-// refusedFor makes an agent join the one at 127.0.0.1, which must fail for the reason.
-func refusedFor(t *testing.T, a *agent, reason, text string) {
+// assertJoinRejected makes an agent join the one at 127.0.0.1, which must fail for the reason.
+func assertJoinRejected(t *testing.T, a *agent, reason, text string) {
 	t.Helper()
 	_, err := a.Join(t.Context(), []string{"127.0.0.1"})
 	none, ok := errors.AsType[*gossip.JoinError](err)
@@ -275,48 +275,48 @@ func refusedFor(t *testing.T, a *agent, reason, text string) {
 	}
 }
 
-func TestMembersOfAnotherClusterAreRefused(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b, c := l.start(l.config(1)), l.start(l.config(2)), l.start(l.config(3))
+func TestMembersOfAnotherClusterAreRejected(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b, c := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.startAgent(l.clientConfig(3))
 		for x, id := range map[*agent]string{a: "red", b: "blue"} {
-			if err := x.SetCluster(id); err != nil {
+			if err := x.SetClusterID(id); err != nil {
 				t.Fatal(err)
 			}
 		}
-		refusedFor(t, b, gossip.RefusedOtherCluster, "two clusters do not merge")
-		c.join(a) // an agent without a cluster may join any
-		await(t, 5*time.Second, "node-1=alive node-3=alive", a, c)
+		assertJoinRejected(t, b, gossip.RejectedOtherCluster, "two clusters do not merge")
+		c.mustJoin(a) // an agent without a cluster may join any
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-3=alive", a, c)
 	})
 }
 
 func TestTwoAgentsWithOneNodeID(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b, conf := l.start(l.config(1)), l.start(l.config(2)), l.config(3)
-		b.join(a)
-		await(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
-		conf.Identity.ID = l.config(2).Identity.ID
-		c := l.start(conf)
-		refusedFor(t, c, gossip.RefusedCopiedData, "empty its whole data_dir")
-		await(t, 0, "node-1=alive node-2=alive", a, b)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b, conf := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.clientConfig(3)
+		b.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
+		conf.Identity.ID = l.clientConfig(2).Identity.ID
+		c := l.startAgent(conf)
+		assertJoinRejected(t, c, gossip.RejectedCopiedData, "empty its whole data_dir")
+		waitForStatuses(t, 0, "node-1=alive node-2=alive", a, b)
 	})
 }
 
 func TestNamesConsulUsersHave(t *testing.T) {
 	for _, name := range []string{"consul_server_01", "host.example.org", "ümlaut", "with space", "UPPER-lower"} {
 		t.Run(name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				conf := l.config(2)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				conf := l.clientConfig(2)
 				conf.NodeName = name
 				conf.Identity.Datacenter = "consul_cluster"
-				other := l.config(1)
+				other := l.clientConfig(1)
 				other.Identity.Datacenter = "consul_cluster"
-				a, b := l.start(other), l.start(conf)
-				b.join(a)
+				a, b := l.startAgent(other), l.startAgent(conf)
+				b.mustJoin(a)
 				for range 2 {
 					time.Sleep(time.Second)
 				}
-				if a.addrOf(name) != "127.0.0.2" {
-					t.Fatalf("members are %s", a.view())
+				if a.aliveAddrOf(name) != "127.0.0.2" {
+					t.Fatalf("members are %s", a.memberStatuses())
 				}
 			})
 		})
@@ -324,9 +324,9 @@ func TestNamesConsulUsersHave(t *testing.T) {
 }
 
 func TestWANPool(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 		wan := func(n int, dc string) gossip.Config {
-			c := l.config(n)
+			c := l.clientConfig(n)
 			c.Kind = gossip.WAN
 			c.BindPort = gossip.DefaultWANPort
 			c.Timing = gossip.DefaultTiming(gossip.WAN)
@@ -334,25 +334,25 @@ func TestWANPool(t *testing.T) {
 			c.Identity.Server, c.Identity.RPCPort = true, 8300
 			return c
 		}
-		a, b := l.start(wan(1, "dc_1")), l.start(wan(2, "dc2"))
-		b.join(a)
-		await(t, 5*time.Second, "node-1.dc_1=alive node-2.dc2=alive", a, b)
+		a, b := l.startAgent(wan(1, "dc_1")), l.startAgent(wan(2, "dc2"))
+		b.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1.dc_1=alive node-2.dc2=alive", a, b)
 		client := wan(3, "dc2")
 		client.Identity.Server = false
 		if _, err := gossip.New(client); !failure.Is(err, failure.Invalid) {
 			t.Errorf("a client in the WAN pool: %v", err)
 		}
-		lan := l.config(3) // an agent that uses the WAN port by mistake
+		lan := l.clientConfig(3) // an agent that uses the WAN port by mistake
 		lan.BindPort = gossip.DefaultWANPort
 		lan.Identity.Datacenter = "dc_1"
-		if _, err := l.start(lan).Join(t.Context(), []string{"127.0.0.1"}); err == nil {
+		if _, err := l.startAgent(lan).Join(t.Context(), []string{"127.0.0.1"}); err == nil {
 			t.Error("a client joined the WAN pool")
 		}
 		time.Sleep(time.Second)
-		if !a.log.has("the WAN pool is for servers") {
+		if !a.log.contains("the WAN pool is for servers") {
 			t.Errorf("the client is not in the log:\n%s", a.log)
 		}
-		await(t, 0, "node-1.dc_1=alive node-2.dc2=alive", a, b)
+		waitForStatuses(t, 0, "node-1.dc_1=alive node-2.dc2=alive", a, b)
 	})
 }
 
@@ -360,28 +360,28 @@ func TestWANPool(t *testing.T) {
 // datacenter still takes the other datacenter for failed.
 func TestRestartedServerFindsOtherDatacenters(t *testing.T) {
 	dir := t.TempDir()
-	inLab(t, func(t *testing.T, l *lab) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 		wan := func(n int, dc string) gossip.Config {
-			c := l.config(n)
+			c := l.clientConfig(n)
 			c.Kind, c.BindPort, c.Timing = gossip.WAN, gossip.DefaultWANPort, gossip.DefaultTiming(gossip.WAN)
 			c.Identity.Datacenter, c.Identity.Server, c.Identity.RPCPort = dc, true, 8300
 			return c
 		}
 		conf := wan(2, "dc1")
 		conf.Dir = dir
-		stays, restarts, far := l.start(wan(1, "dc1")), l.start(conf), l.start(wan(3, "dc2"))
-		restarts.join(stays)
-		far.join(stays)
+		stays, restarts, far := l.startAgent(wan(1, "dc1")), l.startAgent(conf), l.startAgent(wan(3, "dc2"))
+		restarts.mustJoin(stays)
+		far.mustJoin(stays)
 		const all = "node-1.dc1=alive node-2.dc1=alive node-3.dc2=alive"
-		await(t, 10*time.Second, all, stays, restarts, far)
-		l.net.Part([]string{"127.0.0.1", "127.0.0.2"}, []string{"127.0.0.3"})
-		await(t, 5*time.Minute, "node-1.dc1=alive node-2.dc1=alive node-3.dc2=failed", stays, restarts)
-		time.Sleep(5 * time.Minute) // gossip with failed members ends
+		waitForStatuses(t, 10*time.Second, all, stays, restarts, far)
+		l.net.Partition([]string{"127.0.0.1", "127.0.0.2"}, []string{"127.0.0.3"})
+		waitForStatuses(t, 5*time.Minute, "node-1.dc1=alive node-2.dc1=alive node-3.dc2=failed", stays, restarts)
+		time.Sleep(5 * time.Minute) // gossip to failed members stops
 		restarts.kill()
 		l.net.HealAll()
-		restarts = l.start(conf)
-		restarts.retry(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.3"}})
-		if took := await(t, 3*time.Second, all, restarts); took > 3*time.Second {
+		restarts = l.startAgent(conf)
+		restarts.startRetryJoin(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.3"}})
+		if took := waitForStatuses(t, 3*time.Second, all, restarts); took > 3*time.Second {
 			t.Errorf("found the other datacenter after %v", took)
 		}
 	})
@@ -389,9 +389,9 @@ func TestRestartedServerFindsOtherDatacenters(t *testing.T) {
 
 // TestWrongWANJoins joins addresses that cannot be those of another datacenter.
 func TestWrongWANJoins(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		server := func(n int, kind gossip.Kind, dc, cluster string) gossip.Config {
-			c := l.config(n)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		server := func(n int, kind gossip.PoolKind, dc, cluster string) gossip.Config {
+			c := l.clientConfig(n)
 			c.Identity.Datacenter, c.Identity.ClusterID = dc, cluster
 			c.Identity.Server, c.Identity.RPCPort, c.Identity.WANJoinPort = true, 8300, gossip.DefaultWANPort
 			if kind == gossip.WAN {
@@ -399,12 +399,12 @@ func TestWrongWANJoins(t *testing.T) {
 			}
 			return c
 		}
-		lan1, wan1 := l.start(server(1, gossip.LAN, "dc1", "red")), l.start(server(1, gossip.WAN, "dc1", "red"))
-		l.start(server(2, gossip.LAN, "dc2", "blue"))
-		wan2 := l.start(server(2, gossip.WAN, "dc2", "blue"))
-		wan1.join(wan2)
-		same, other := l.start(server(3, gossip.WAN, "dc1", "green")), l.start(server(4, gossip.WAN, "DC2", "green"))
-		neighbour := l.start(server(5, gossip.LAN, "dc1", ""))
+		lan1, wan1 := l.startAgent(server(1, gossip.LAN, "dc1", "red")), l.startAgent(server(1, gossip.WAN, "dc1", "red"))
+		l.startAgent(server(2, gossip.LAN, "dc2", "blue"))
+		wan2 := l.startAgent(server(2, gossip.WAN, "dc2", "blue"))
+		wan1.mustJoin(wan2)
+		same, other := l.startAgent(server(3, gossip.WAN, "dc1", "green")), l.startAgent(server(4, gossip.WAN, "DC2", "green"))
+		neighbor := l.startAgent(server(5, gossip.LAN, "dc1", ""))
 		for _, c := range []struct {
 			name string
 			from *agent
@@ -413,7 +413,7 @@ func TestWrongWANJoins(t *testing.T) {
 		}{
 			{"the LAN port of another datacenter", wan1, "127.0.0.2:8301", "it is in the LAN pool of datacenter \"dc2\""},
 			{"the own LAN port", wan1, "127.0.0.1:8301", "it is in the LAN pool of datacenter \"dc1\""},
-			{"the WAN port of a neighbour", neighbour, "127.0.0.1:8302", "it is in the WAN pool: join the LAN port"},
+			{"the WAN port of a neighbour", neighbor, "127.0.0.1:8302", "it is in the WAN pool: join the LAN port"},
 			{"a datacenter with the same name", same, "127.0.0.1", "there are two datacenters with the name \"dc1\""},
 			{"a third datacenter with the name of the second", other, "127.0.0.1", "there are two datacenters with the name \"dc2\""},
 		} {
@@ -422,16 +422,16 @@ func TestWrongWANJoins(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		await(t, 0, "node-1.dc1=alive node-2.dc2=alive", wan1, wan2)
-		await(t, 0, "node-1=alive", lan1)
+		waitForStatuses(t, 0, "node-1.dc1=alive node-2.dc2=alive", wan1, wan2)
+		waitForStatuses(t, 0, "node-1=alive", lan1)
 	})
 }
 
 func TestTagsChange(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b := l.start(l.config(1)), l.start(l.config(2))
-		b.join(a)
-		await(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2))
+		b.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
 		_, changed := a.Changes().Watch()
 		if err := b.SetTags(map[string]string{"build": "", "role": "consul", "port": "8300"}); err != nil {
 			t.Fatal(err)
@@ -449,40 +449,40 @@ func TestTagsChange(t *testing.T) {
 
 func TestFailedMembersAreReaped(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		ask     time.Duration // rc_tm of the failed agent
-		present time.Duration
-		gone    time.Duration
+		name             string
+		reconnectTimeout time.Duration // rc_tm of the failed agent
+		present          time.Duration
+		reapedAfter      time.Duration
 	}{
 		{"after the pool's reconnect_timeout", 0, 9 * time.Minute, 11 * time.Minute},
 		{"after the agent's own", 3 * time.Minute, 2 * time.Minute, 4 * time.Minute},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inLab(t, func(t *testing.T, l *lab) {
-				conf, other := l.config(2), l.config(1)
-				conf.Identity.ReconnectTimeout = c.ask
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				conf, other := l.clientConfig(2), l.clientConfig(1)
+				conf.Identity.ReconnectTimeout = c.reconnectTimeout
 				other.ReconnectTimeout = 10 * time.Minute
-				a, b := l.start(other), l.start(conf)
-				b.join(a)
-				await(t, 5*time.Second, "node-1=alive node-2=alive", a)
+				a, b := l.startAgent(other), l.startAgent(conf)
+				b.mustJoin(a)
+				waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a)
 				b.kill()
-				await(t, 30*time.Second, "node-1=alive node-2=failed", a)
+				waitForStatuses(t, 30*time.Second, "node-1=alive node-2=failed", a)
 				time.Sleep(c.present)
-				await(t, 0, "node-1=alive node-2=failed", a)
-				time.Sleep(c.gone - c.present)
-				await(t, 0, "node-1=alive", a)
+				waitForStatuses(t, 0, "node-1=alive node-2=failed", a)
+				time.Sleep(c.reapedAfter - c.present)
+				waitForStatuses(t, 0, "node-1=alive", a)
 			})
 		})
 	}
 }
 
 func TestUserEvents(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 		got := make(chan gossip.UserEvent, 8)
-		conf := l.config(1)
+		conf := l.clientConfig(1)
 		conf.OnUserEvent = func(e gossip.UserEvent) { got <- e }
-		a, b := l.start(conf), l.start(l.config(2))
-		b.join(a)
+		a, b := l.startAgent(conf), l.startAgent(l.clientConfig(2))
+		b.mustJoin(a)
 		if err := b.FireUserEvent("deploy", []byte("v2"), false); err != nil {
 			t.Fatal(err)
 		}
@@ -496,9 +496,9 @@ func TestUserEvents(t *testing.T) {
 }
 
 func TestStatsAndCoordinate(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b := l.start(l.config(1)), l.start(l.config(2))
-		b.join(a)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2))
+		b.mustJoin(a)
 		time.Sleep(10 * time.Second)
 		stats := a.Stats()
 		for _, k := range []string{
@@ -540,18 +540,18 @@ func TestBeforeRun(t *testing.T) {
 	if err := p.SetTags(map[string]string{"x": "y"}); err != nil {
 		t.Errorf("set tags: %v", err)
 	}
-	if p.Members() != nil || p.Stats() != nil || p.Encrypted() || p.Previous() != nil || len(p.Coordinate().Vec) != 8 {
+	if p.Members() != nil || p.Stats() != nil || p.Encrypted() || p.PreviousMembers() != nil || len(p.Coordinate().Vec) != 8 {
 		t.Error("a pool that does not run reports something")
 	}
 }
 
 func TestANameStaysWithAnAgentThatHasJustFailed(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b, conf := l.start(l.config(1)), l.start(l.config(2)), l.config(3)
-		b.join(a)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b, conf := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.clientConfig(3)
+		b.mustJoin(a)
 		b.kill()
-		await(t, time.Minute, "node-1=alive node-2=failed", a)
+		waitForStatuses(t, time.Minute, "node-1=alive node-2=failed", a)
 		conf.NodeName = "node-2"
-		refusedFor(t, l.start(conf), gossip.RefusedNameKept, "in case that agent returns")
+		assertJoinRejected(t, l.startAgent(conf), gossip.RejectedNameReserved, "in case that agent returns")
 	})
 }

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// eventBuffer is how many events serf may be ahead of drain. If the buffer is full and a
-	// snapshot file is in use, serf drops events.
+	// eventBuffer is how many events Serf may be ahead of consumeSerfEvents. If the buffer is full and a snapshot file
+	// is in use, Serf drops events.
 	eventBuffer = 4096
 	// minQueueDepth lets serf's message queues grow with the cluster.
 	minQueueDepth = 4096
@@ -32,30 +32,29 @@ const (
 	nameReclaim = time.Millisecond
 )
 
-// Pool is this agent's membership in one gossip pool. Build it with [New], run it with
-// [Pool.Run]. All methods may be called at any time by any number of goroutines. While the pool
-// does not run, methods that need it fail with failure.Unavailable, and methods that report state
-// return zero values.
+// Pool is this agent's membership in one gossip pool. Build it with [New] and run it with [Pool.Run]. All methods are
+// safe for concurrent use at any time. While the pool is not running, methods that need it fail with
+// failure.Unavailable, and methods that report state return zero values.
 type Pool struct {
 	cfg     Config
 	log     *slog.Logger
 	started atomic.Bool
 	events  chan serf.Event
-	// leaving (size 1) is full during a Leave and during a shutdown, which must not overlap:
-	// memberlist panics if it is shut down while it leaves. It is not a mutex, so that the wait
-	// can end with a context, and ends in the fake time of tests.
+	// leaving (buffer of one) is full during a Leave and during shutdown, which must not overlap: memberlist panics if
+	// it is shut down while leaving. It is not a mutex, so that the wait can be canceled by a context and works with
+	// the fake time of tests.
 	leaving chan struct{}
 
-	members   *membership
-	tags      *tags
-	admission *admission
-	conflicts *conflicts
-	refusals  *refusals
-	filter    *transport.Filter
-	resolver  *resolver
-	joiner    *joiner
-	prober    *prober
-	keys      *keyRequests
+	members    *membership
+	tags       *localTags
+	admission  *admission
+	conflicts  *conflictTracker
+	rejections *rejectionTracker
+	filter     *transport.Filter
+	resolver   *resolver
+	joiner     *joiner
+	prober     *prober
+	keys       *keyringClient
 }
 
 // New checks cfg and returns a pool that does not run yet. It opens nothing.
@@ -70,21 +69,21 @@ func New(cfg Config) (*Pool, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	members := &membership{kind: cfg.Kind, self: cfg.memberName()}
-	filter, conflicts := &transport.Filter{}, newConflicts(cfg.Logger)
+	filter, conflicts := &transport.Filter{}, newConflictTracker(cfg.Logger)
 	admission := newAdmission(cfg, filter, conflicts)
 	resolver := &resolver{members: members, lookup: cfg.LookupIP, port: cfg.BindPort}
 	return &Pool{
-		cfg:       cfg,
-		log:       cfg.Logger,
-		events:    make(chan serf.Event, eventBuffer),
-		leaving:   make(chan struct{}, 1),
-		members:   members,
-		tags:      newTags(members, cfg.Identity.tags(cfg.Kind)),
-		admission: admission,
-		conflicts: conflicts,
-		refusals:  newRefusals(),
-		filter:    filter,
-		resolver:  resolver,
+		cfg:        cfg,
+		log:        cfg.Logger,
+		events:     make(chan serf.Event, eventBuffer),
+		leaving:    make(chan struct{}, 1),
+		members:    members,
+		tags:       newLocalTags(members, cfg.Identity.gossipTags(cfg.Kind)),
+		admission:  admission,
+		conflicts:  conflicts,
+		rejections: newRejectionTracker(),
+		filter:     filter,
+		resolver:   resolver,
 		joiner: &joiner{
 			members:    members,
 			admission:  admission,
@@ -95,16 +94,16 @@ func New(cfg Config) (*Pool, error) {
 			exchanging: make(chan struct{}, 1),
 		},
 		prober: &prober{members: members, timeout: cfg.Timing.ProbeTimeout},
-		keys:   &keyRequests{members: members},
+		keys:   &keyringClient{members: members},
 	}, nil
 }
 
-// Run opens the pool, calls ready once it can be joined, and runs it until ctx ends. A pool runs
-// once. Run does not leave the pool: the other members see a failed member unless [Pool.Leave]
-// was called before. It waits for the end of a Leave in progress.
+// Run opens the pool, calls ready once it can be joined, and runs it until ctx is done. A pool runs only once. Run does
+// not leave the pool: the other members see a failed member unless [Pool.Leave] was called first. It waits for a Leave
+// in progress to finish.
 //
-// It fails if the address is in use or does not belong to this machine, if the keyring file is
-// damaged, or if the directory cannot be written.
+// It fails if the address is in use or does not belong to this host, if the keyring file is corrupt, or if the
+// directory cannot be written.
 func (p *Pool) Run(ctx context.Context, ready func()) error {
 	if !p.started.CompareAndSwap(false, true) {
 		return errors.New("the gossip pool has already been run")
@@ -113,18 +112,18 @@ func (p *Pool) Run(ctx context.Context, ready func()) error {
 	drained := make(chan struct{})
 	defer work.Wait()
 	defer close(drained) // after Shutdown: until then serf may send events
-	work.Go(func() { p.drain(drained) })
+	work.Go(func() { p.consumeSerfEvents(drained) })
 
-	s, err := p.open()
+	s, err := p.openSession()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p.members.session.Store(s)
-	p.members.changed()
+	p.members.notifyChanged()
 	if p.cfg.Kind == LAN && !p.cfg.Identity.Server {
-		tag := &clusterTag{members: p.members, admission: p.admission, tags: p.tags, join: p.joiner, log: p.log}
+		tag := &clusterTagPublisher{members: p.members, admission: p.admission, tags: p.tags, join: p.joiner, log: p.log}
 		work.Go(func() { tag.run(ctx) })
 	}
 	work.Go(func() { p.joiner.verifyClusters(ctx) })
@@ -141,9 +140,9 @@ func (p *Pool) Run(ctx context.Context, ready func()) error {
 	return errors.Join(failed, s.serf.Shutdown())
 }
 
-// open opens the files and the transport, and starts serf.
-func (p *Pool) open() (*session, error) {
-	ring, err := keyring.Open(p.cfg.keyringFile(), p.cfg.EncryptKey, p.log)
+// openSession opens the files and the transport, and starts serf.
+func (p *Pool) openSession() (*session, error) {
+	ring, err := keyring.Open(p.cfg.keyringPath(), p.cfg.EncryptKey, p.log)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +150,7 @@ func (p *Pool) open() (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	logger := libtext.NewLog(p.log, func(from, reason string) { p.refusals.count(from, reason, time.Now()) })
+	logger := libtext.NewLogger(p.log, func(from, reason string) { p.rejections.record(from, reason, time.Now()) })
 	t, err := transport.Open(transport.Config{
 		BindAddr:       p.cfg.BindAddr,
 		BindPort:       p.cfg.BindPort,
@@ -169,7 +168,7 @@ func (p *Pool) open() (*session, error) {
 	c := p.serfConfig()
 	c.LogOutput, c.Logger = nil, logger
 	if ring != nil {
-		c.KeyringFile = p.cfg.keyringFile()
+		c.KeyringFile = p.cfg.keyringPath()
 	}
 	c.MemberlistConfig = p.memberlistConfig(t)
 	c.MemberlistConfig.Keyring = ring
@@ -189,11 +188,11 @@ func (p *Pool) startSerf(c *serf.Config) (*serf.Serf, error) {
 	}
 	for _, m := range s.Members() {
 		if m.Name == c.NodeName {
-			p.admission.setSelf(memberAddr(&m))
+			p.admission.setLocalAddress(memberAddr(&m))
 			return s, nil
 		}
 	}
-	// Admission or AllowedCIDRs refused this agent. The log has the reason.
+	// Admission or AllowedCIDRs rejected this agent. The log has the reason.
 	return nil, errors.Join(failure.Newf(failure.Invalid,
 		"start %s gossip: this agent's own address or tags are not allowed in the pool "+
 			"(is its address within `serf_%s_allowed_cidrs`?)", p.cfg.Kind, p.cfg.Kind), s.Shutdown())
@@ -217,7 +216,7 @@ func (p *Pool) serfConfig() *serf.Config {
 	// Serf's rule does not allow underscores. Admission checks names instead.
 	c.ValidateNodeNames = false
 	if p.cfg.Dir != "" {
-		c.SnapshotPath = p.cfg.file("snapshot")
+		c.SnapshotPath = p.cfg.filePath("snapshot")
 	}
 	return c
 }
@@ -239,7 +238,7 @@ func (p *Pool) memberlistConfig(t *transport.Transport) *memberlist.Config {
 	m.DeadNodeReclaimTime = nameReclaim
 	m.Merge, m.Alive = p.admission, p.admission
 	m.DisableTcpPingsForNode = func(name string) bool { // memberlist calls it after a lost ping
-		p.admission.lostPing(name)
+		p.admission.recordLostPing(name)
 		return false
 	}
 	m.GossipVerifyIncoming = p.cfg.VerifyIncoming
@@ -254,14 +253,14 @@ func (p *Pool) memberlistConfig(t *transport.Transport) *memberlist.Config {
 }
 
 // Kind returns the kind of the pool.
-func (p *Pool) Kind() Kind { return p.cfg.Kind }
+func (p *Pool) Kind() PoolKind { return p.cfg.Kind }
 
 // Members returns this agent and all other members, including failed ones until they are deleted,
 // sorted by name. The slice is the caller's, the tags are read-only.
-func (p *Pool) Members() []Member { return p.members.all() }
+func (p *Pool) Members() []Member { return p.members.sortedMembers() }
 
 // Servers returns the servers among [Pool.Members], sorted by name. The slice is the caller's.
-func (p *Pool) Servers() []Server { return p.members.servers() }
+func (p *Pool) Servers() []Server { return p.members.sortedServers() }
 
 // Size returns the number of [Pool.Members], without listing them.
 func (p *Pool) Size() int {
@@ -272,15 +271,15 @@ func (p *Pool) Size() int {
 }
 
 // LocalMember returns this agent as the pool sees it, or the zero Member.
-func (p *Pool) LocalMember() Member { return p.members.local() }
+func (p *Pool) LocalMember() Member { return p.members.localMember() }
 
-// Changes counts changes of members. Read it before [Pool.Members], so that no change is missed. A change of a server counts
-// at once. Changes of client agents that follow each other count together, at most 0.2 ms for each member later.
+// Changes counts membership changes. Read it before [Pool.Members], so that no change is missed. A server's change
+// counts immediately. Client changes in quick succession are coalesced, with a delay of at most 0.2 ms per member.
 func (p *Pool) Changes() *watchable.Value[uint64] { return &p.members.changes }
 
-// Previous returns the gossip addresses (host:port) of the members that were alive when this
+// PreviousMembers returns the gossip addresses (host:port) of the members that were alive when this
 // agent last stopped, from its snapshot file.
-func (p *Pool) Previous() []string {
+func (p *Pool) PreviousMembers() []string {
 	if s := p.members.session.Load(); s != nil {
 		return s.previous
 	}
@@ -301,52 +300,54 @@ func (p *Pool) Stats() map[string]string {
 	return nil
 }
 
-// Refusals returns the hosts whose messages this agent could not read, the latest first, at most
+// Rejections returns the hosts whose messages this agent could not read, the latest first, at most
 // 256. The slice is the caller's.
-func (p *Pool) Refusals() []Refusal { return p.refusals.list() }
+func (p *Pool) Rejections() []Rejection { return p.rejections.list() }
 
 // NameConflicts returns the name conflicts of the last two minutes, sorted by name. The slice is
 // the caller's.
 func (p *Pool) NameConflicts() []NameConflict { return p.conflicts.list() }
 
-// OtherCluster holds the alive servers of another cluster that this agent refused last, as their
-// gossip tags describe them; nil if there were none. Treat it as read-only.
-func (p *Pool) OtherCluster() *watchable.Value[[]Server] { return &p.admission.others }
+// ForeignServers holds the alive servers from another cluster that this agent rejected most recently, as their gossip
+// tags describe them; nil if there were none. Treat it as read-only.
+func (p *Pool) ForeignServers() *watchable.Value[[]Server] { return &p.admission.foreignServers }
 
-// Holder returns the node id and the IP address of the agent that has a name, in any letter case,
+// LookupNameHolder returns the node id and the IP address of the agent that has a name, in any letter case,
 // and whether it is alive. If no agent has the name, the address is empty.
-func (p *Pool) Holder(name string) (id, address string, alive bool) { return p.admission.holder(name) }
+func (p *Pool) LookupNameHolder(name string) (id, address string, alive bool) {
+	return p.admission.lookupNameHolder(name)
+}
 
-// Join contacts all addresses and merges the pools. An address is a host or host:port, with an
-// IPv4 address, an IPv6 address or a name; the default port is that of this agent. Join returns
-// how many addresses it joined, without those of this agent, or a [*JoinError] if there were none.
+// Join contacts all addresses and merges the pools. An address is a host or host:port, with an IPv4 address, an IPv6
+// address or a name; the default port is this agent's. Join returns how many addresses it joined, excluding this
+// agent's, or a [*JoinError] if there were none.
 //
-// A host name stands for all its addresses. Join connects to all addresses at once, so that an
-// unreachable one does not delay the others. It returns when ctx ends, except that an exchange
-// with a member may take another 10 s (WAN: 30 s).
+// A host name stands for all its addresses. Join connects to all addresses concurrently, so that an unreachable one
+// does not delay the others. It returns when ctx is done, except that a push/pull with a member may take another 10 s
+// (WAN: 30 s).
 func (p *Pool) Join(ctx context.Context, addrs []string) (int, error) {
-	r, err := p.joiner.join(ctx, addrs)
+	r, err := p.joiner.joinAddresses(ctx, addrs)
 	if err != nil {
 		return 0, err
 	}
 	if r.joined == 0 {
 		return 0, &JoinError{Failures: r.failures}
 	}
-	logFailures(p.log, r.failures)
+	logJoinFailures(p.log, r.failures)
 	return r.joined, nil
 }
 
-// Missing tries to join the addresses (see [Pool.Join]) that no alive member has, those of the
+// JoinMissing tries to join the addresses (see [Pool.Join]) that no alive member has, those of the
 // sources included. It returns the ones that still no member has, and the names of the sources
 // that fail. This agent's own addresses are not missing. It takes as long as the sources and Join.
-func (p *Pool) Missing(ctx context.Context, addrs []string, sources []Source) []string {
-	return p.joiner.missing(ctx, addrs, sources)
+func (p *Pool) JoinMissing(ctx context.Context, addrs []string, sources []Source) []string {
+	return p.joiner.joinMissing(ctx, addrs, sources)
 }
 
 // FireUserEvent sends a message to the members that are reachable now. Each receives it at most
 // once. Name and payload together have at most 512 bytes.
 func (p *Pool) FireUserEvent(name string, payload []byte, coalesce bool) error {
-	s, err := p.members.running()
+	s, err := p.members.currentSession()
 	if err != nil {
 		return err
 	}
@@ -358,21 +359,20 @@ func (p *Pool) FireUserEvent(name string, payload []byte, coalesce bool) error {
 // change later. Before the pool runs, it only stores the tags.
 func (p *Pool) SetTags(change map[string]string) error { return p.tags.set(change) }
 
-// SetCluster sets the cluster of this server, and publishes it. From now on this agent refuses
-// members of other clusters.
-func (p *Pool) SetCluster(id string) error {
-	p.admission.setCluster(id)
+// SetClusterID sets and publishes this server's cluster ID. From then on this agent rejects members of other clusters.
+func (p *Pool) SetClusterID(id string) error {
+	p.admission.setClusterID(id)
 	return p.SetTags(map[string]string{tagCluster: id})
 }
 
-// ServerReplaced reports that a server of another cluster has responded at a server's RPC address. Once
-// that has happened to all alive servers, as when the cluster was rebuilt, a client agent joins the other
-// cluster. It does not block.
-func (p *Pool) ServerReplaced(rpcAddr string) {
+// MarkServerReplaced records that a server from another cluster has responded at a server's RPC address. Once that has
+// happened for all alive servers, as when the cluster was rebuilt, a client agent joins the other cluster. It does not
+// block.
+func (p *Pool) MarkServerReplaced(rpcAddr string) {
 	for _, s := range p.members.otherServers() {
 		if s.Addr == rpcAddr {
-			p.admission.markReplaced(s.Name)
-			p.members.changed()
+			p.admission.markServerReplaced(s.Name)
+			p.members.notifyChanged()
 		}
 	}
 }
@@ -380,8 +380,8 @@ func (p *Pool) ServerReplaced(rpcAddr string) {
 // SetVoters publishes the largest number of voters that the cluster has had, unless it is 0.
 func (p *Pool) SetVoters(n uint64) error { return p.setNumberTag(tagVoters, n) }
 
-// SetRestored publishes [Server.Restored], unless it is 0.
-func (p *Pool) SetRestored(index uint64) error { return p.setNumberTag(tagRestored, index) }
+// SetRestoredIndex publishes [Server.Restored], unless it is 0.
+func (p *Pool) SetRestoredIndex(index uint64) error { return p.setNumberTag(tagRestored, index) }
 
 func (p *Pool) setNumberTag(tag string, n uint64) error {
 	text := ""
@@ -391,7 +391,7 @@ func (p *Pool) setNumberTag(tag string, n uint64) error {
 	return p.SetTags(map[string]string{tag: text})
 }
 
-// SetACLPhase publishes how far the cluster has introduced access control; "" is off.
+// SetACLPhase publishes the cluster's ACL rollout phase; "" is off.
 func (p *Pool) SetACLPhase(phase string) error {
 	return p.SetTags(map[string]string{tagACLPhase: phase})
 }

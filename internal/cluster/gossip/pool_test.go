@@ -17,15 +17,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip/memnet"
 )
 
-// lab is a network with pools, inside a synctest bubble.
-type lab struct {
+// testNetwork is a network with pools, inside a synctest bubble.
+type testNetwork struct {
 	t   *testing.T
 	net memnet.Network
-	// delay is the time that an exchange of all members takes with an agent that is started next.
+	// delay is how long a push/pull takes for the agent that is started next.
 	delay time.Duration
 }
 
-// slowTransport delays the exchanges of all members.
+// slowTransport delays push/pulls.
 type slowTransport struct {
 	*memnet.Transport
 	delay time.Duration
@@ -40,45 +40,44 @@ func (t slowTransport) DialAddressTimeout(a memberlist.Address, timeout time.Dur
 // agent is a running pool.
 type agent struct {
 	*gossip.Pool
-	lab  *lab
+	lab  *testNetwork
 	stop context.CancelFunc
 	done chan error
-	log  *logBook
+	log  *logBuffer
 }
 
-// logBook stores log lines.
-type logBook struct {
+// logBuffer stores log lines.
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (b *logBook) Write(p []byte) (int, error) {
+func (b *logBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.text.Write(p)
 }
 
-func (b *logBook) has(text string) bool { return strings.Contains(b.String(), text) }
+func (b *logBuffer) contains(text string) bool { return strings.Contains(b.String(), text) }
 
-func (b *logBook) String() string {
+func (b *logBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.text.String()
 }
 
-// inLab runs f in a bubble, and waits until the goroutines of memberlist have ended.
-func inLab(t *testing.T, f func(t *testing.T, l *lab)) {
+// withTestNetwork runs f in a synctest bubble, and waits until memberlist's goroutines have exited.
+func withTestNetwork(t *testing.T, f func(t *testing.T, l *testNetwork)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		// This cleanup runs last. The goroutines of memberlist end with their next timer, and fake
-		// time stops with the test.
+		// This cleanup runs last. memberlist's goroutines exit on their next timer, and fake time stops with the test.
 		t.Cleanup(func() { time.Sleep(time.Minute) })
-		f(t, &lab{t: t})
+		f(t, &testNetwork{t: t})
 	})
 }
 
-// config returns the configuration of an agent at 127.0.0.n.
-func (l *lab) config(n int) gossip.Config {
+// clientConfig returns the configuration of an agent at 127.0.0.n.
+func (l *testNetwork) clientConfig(n int) gossip.Config {
 	l.t.Helper()
 	c := gossip.DefaultConfig(gossip.LAN)
 	c.NodeName = fmt.Sprintf("node-%d", n)
@@ -90,14 +89,14 @@ func (l *lab) config(n int) gossip.Config {
 	return c
 }
 
-// start runs a pool on the lab's network until the test ends.
-func (l *lab) start(c gossip.Config) *agent {
+// startAgent runs a pool on the test network until the test finishes.
+func (l *testNetwork) startAgent(c gossip.Config) *agent {
 	l.t.Helper()
-	return l.startAt(fmt.Sprintf("%s:%d", c.BindAddr, c.BindPort), c)
+	return l.startAgentAt(fmt.Sprintf("%s:%d", c.BindAddr, c.BindPort), c)
 }
 
-// startAt runs a pool at another address than that of its configuration.
-func (l *lab) startAt(addr string, c gossip.Config) *agent {
+// startAgentAt runs a pool at another address than that of its configuration.
+func (l *testNetwork) startAgentAt(addr string, c gossip.Config) *agent {
 	l.t.Helper()
 	tr, err := l.net.Listen(addr)
 	if err != nil {
@@ -107,7 +106,7 @@ func (l *lab) startAt(addr string, c gossip.Config) *agent {
 	if l.delay > 0 {
 		c.Transport = slowTransport{tr, l.delay}
 	}
-	book := &logBook{}
+	book := &logBuffer{}
 	c.Logger = slog.New(slog.NewTextHandler(book, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	p, err := gossip.New(c)
 	if err != nil {
@@ -137,7 +136,7 @@ func (a *agent) kill() {
 	}
 }
 
-func (a *agent) join(to ...*agent) {
+func (a *agent) mustJoin(to ...*agent) {
 	a.lab.t.Helper()
 	for _, b := range to {
 		if n, err := a.Join(a.lab.t.Context(), []string{b.LocalMember().Addr}); n != 1 || err != nil {
@@ -146,8 +145,8 @@ func (a *agent) join(to ...*agent) {
 	}
 }
 
-// view returns "name=status" of all members.
-func (a *agent) view() string {
+// memberStatuses returns "name=status" of all members.
+func (a *agent) memberStatuses() string {
 	var out []string
 	for _, m := range a.Members() {
 		out = append(out, m.Name+"="+m.Status.String())
@@ -155,15 +154,15 @@ func (a *agent) view() string {
 	return strings.Join(out, " ")
 }
 
-// await waits until all agents see the wanted members, at most d of fake time, and returns how long
+// waitForStatuses waits until all agents see the wanted members, at most d of fake time, and returns how long
 // that took.
-func await(t *testing.T, d time.Duration, want string, agents ...*agent) time.Duration {
+func waitForStatuses(t *testing.T, d time.Duration, want string, agents ...*agent) time.Duration {
 	t.Helper()
 	start := time.Now()
 	for _, a := range agents {
-		for a.view() != want {
+		for a.memberStatuses() != want {
 			if time.Since(start) > d {
-				t.Fatalf("after %s %s sees %q, want %q\n%s", d, a.LocalMember().Name, a.view(), want, a.log)
+				t.Fatalf("after %s %s sees %q, want %q\n%s", d, a.LocalMember().Name, a.memberStatuses(), want, a.log)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -172,13 +171,13 @@ func await(t *testing.T, d time.Duration, want string, agents ...*agent) time.Du
 }
 
 func TestAgentsJoinAndNoticeAFailure(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		a, b, c := l.start(l.config(1)), l.start(l.config(2)), l.start(l.config(3))
-		b.join(a)
-		c.join(a)
-		await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b, c := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2)), l.startAgent(l.clientConfig(3))
+		b.mustJoin(a)
+		c.mustJoin(a)
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
 		c.kill()
-		took := await(t, 20*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
+		took := waitForStatuses(t, 20*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
 		t.Logf("failure noticed after %s of fake time", took)
 		if took < 2*time.Second {
 			t.Fatalf("failed after %s: the member had no time to contradict", took)

@@ -17,25 +17,25 @@ import (
 )
 
 const (
-	// MaxProbes is the largest number of members of one [Pool.Probe].
+	// MaxProbes is the maximum number of members that one [Pool.Probe] call probes.
 	MaxProbes = 16
 	// maxServerProbes limits the servers in a sample, so that it also contains clients.
 	maxServerProbes = 10
 )
 
-// Probe is the state of the connection from this agent to the gossip port of a member.
-type Probe struct {
+// ProbeResult is the state of the connection from this agent to a member's gossip port.
+type ProbeResult struct {
 	Member Member
 	// RTT is the round-trip time of a ping over UDP, if PingError is nil.
 	RTT time.Duration
-	// PingError is the error of the ping. If there was no answer, either the ping or the answer was
-	// lost; Heard on both sides shows which.
+	// PingError is the ping's error. If there was no response, either the ping or the ack was lost; LastPacket on both
+	// sides shows which.
 	PingError error
 	// StreamError is the error of the TCP connection to the port.
 	StreamError error
-	// Heard is when the last packet from the member's address arrived; zero is never. It stays zero
+	// LastPacket is when the last packet from the member's address arrived; zero is never. It stays zero
 	// if the member sends from another address than it advertises.
-	Heard time.Time
+	LastPacket time.Time
 }
 
 // prober probes the connections to members.
@@ -44,24 +44,24 @@ type prober struct {
 	timeout time.Duration
 }
 
-// Probe pings members over UDP and opens a TCP connection to each, all at the same time. It returns
-// the results sorted by name. Without names it probes a sample of MaxProbes members: servers first,
-// the rest at random. It skips this agent itself, and names without an alive or failed member.
+// Probe pings members over UDP and opens a TCP connection to each, all concurrently. It returns the results sorted by
+// name. Without names it probes a sample of MaxProbes members: servers first, the rest at random. It skips the local
+// agent, and names without an alive or failed member.
 //
-// It takes as long as the slowest answer, at most the probe timeout of the pool. Each member costs
-// one packet in each direction and an empty connection. The state of the members does not change.
-// Probe fails with Unavailable before the pool runs.
-func (p *Pool) Probe(ctx context.Context, names ...string) ([]Probe, error) {
-	return p.prober.probe(ctx, names)
+// It takes as long as the slowest response, at most the pool's probe timeout. Each member costs one packet in each
+// direction and an empty connection. The members' state does not change. Probe fails with Unavailable before the pool
+// runs.
+func (p *Pool) Probe(ctx context.Context, names ...string) ([]ProbeResult, error) {
+	return p.prober.probeMembers(ctx, names)
 }
 
-func (p *prober) probe(ctx context.Context, names []string) ([]Probe, error) {
-	s, err := p.members.running()
+func (p *prober) probeMembers(ctx context.Context, names []string) ([]ProbeResult, error) {
+	s, err := p.members.currentSession()
 	if err != nil {
 		return nil, err
 	}
-	targets := p.targets(names)
-	probes := make([]Probe, len(targets))
+	targets := p.selectTargets(names)
+	probes := make([]ProbeResult, len(targets))
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -72,27 +72,27 @@ func (p *prober) probe(ctx context.Context, names []string) ([]Probe, error) {
 			probes[i].PingError, probes[i].StreamError = err, err
 			continue
 		}
-		at := netip.AddrPortFrom(addr, m.Port)
-		wg.Go(func() { probes[i].RTT, probes[i].PingError = ping(s.serf, m.Name, at) })
-		wg.Go(func() { probes[i].StreamError = dial(ctx, s.transport, at) })
+		addrPort := netip.AddrPortFrom(addr, m.Port)
+		wg.Go(func() { probes[i].RTT, probes[i].PingError = pingMember(s.serf, m.Name, addrPort) })
+		wg.Go(func() { probes[i].StreamError = checkTCPConnect(ctx, s.transport, addrPort) })
 	}
 	wg.Wait()
 	for i, m := range targets {
 		if addr, err := netip.ParseAddr(m.Addr); err == nil {
-			probes[i].Heard, _ = s.transport.LastPacket(addr)
+			probes[i].LastPacket, _ = s.transport.LastPacketTime(addr)
 		}
 	}
 	return probes, nil
 }
 
-// Responds reports whether the agent with a name, which need not be a member, may be running on the host with an IP address:
-// a gossip port there accepts a connection, and does not belong to another alive member. The agent's port is unknown, so
-// Responds tries that of this agent, the default one, and those of [Pool.Previous] on the host.
+// IsAgentListening reports whether the named agent, which need not be a member, may be running at the IP address host:
+// a gossip port there accepts a connection and does not belong to another alive member. The agent's port is unknown, so
+// it tries this agent's, the default one, and those of [Pool.PreviousMembers] on that host.
 //
-// It takes at most a second, and returns true if the pool does not run. It sends no ping: pings carry gossip, and would
-// merge this pool with that of the agent, which may belong to another cluster.
-func (p *Pool) Responds(ctx context.Context, name, host string) bool {
-	s, err := p.members.running()
+// It takes at most a second, and returns true if the pool is not running. It sends no ping: pings carry gossip, and
+// would merge this pool with the agent's, which may belong to another cluster.
+func (p *Pool) IsAgentListening(ctx context.Context, name, host string) bool {
+	s, err := p.members.currentSession()
 	if err != nil {
 		return true
 	}
@@ -106,17 +106,17 @@ func (p *Pool) Responds(ctx context.Context, name, host string) bool {
 		netip.AddrPortFrom(ip, p.LocalMember().Port): true,
 	}
 	for _, previous := range s.previous {
-		if at, err := netip.ParseAddrPort(previous); err == nil && at.Addr().Unmap() == ip {
-			addrs[at] = true
+		if addrPort, err := netip.ParseAddrPort(previous); err == nil && addrPort.Addr().Unmap() == ip {
+			addrs[addrPort] = true
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
 	var responds atomic.Bool
-	for at := range addrs {
+	for addrPort := range addrs {
 		wg.Go(func() {
-			if dial(ctx, s.transport, at) == nil && !p.hasOtherMemberAt(name, at) {
+			if checkTCPConnect(ctx, s.transport, addrPort) == nil && !p.hasOtherMemberAt(name, addrPort) {
 				responds.Store(true)
 			}
 		})
@@ -125,30 +125,30 @@ func (p *Pool) Responds(ctx context.Context, name, host string) bool {
 	return responds.Load()
 }
 
-func (p *Pool) hasOtherMemberAt(name string, at netip.AddrPort) bool {
-	host := at.Addr().String()
-	return slices.ContainsFunc(p.members.all(), func(m Member) bool {
-		return m.Status == StatusAlive && m.Port == at.Port() && m.Addr == host && !strings.EqualFold(m.Name, name)
+func (p *Pool) hasOtherMemberAt(name string, addrPort netip.AddrPort) bool {
+	host := addrPort.Addr().String()
+	return slices.ContainsFunc(p.members.sortedMembers(), func(m Member) bool {
+		return m.Status == StatusAlive && m.Port == addrPort.Port() && m.Addr == host && !strings.EqualFold(m.Name, name)
 	})
 }
 
-// ping measures the round trip of a packet. It takes at most memberlist's probe timeout.
-func ping(s *serf.Serf, name string, at netip.AddrPort) (time.Duration, error) {
-	return s.Memberlist().Ping(name, net.UDPAddrFromAddrPort(at))
+// pingMember measures the round trip of a packet. It takes at most memberlist's probe timeout.
+func pingMember(s *serf.Serf, name string, addrPort netip.AddrPort) (time.Duration, error) {
+	return s.Memberlist().Ping(name, net.UDPAddrFromAddrPort(addrPort))
 }
 
-// dial opens a TCP connection and closes it.
-func dial(ctx context.Context, t *transport.Transport, at netip.AddrPort) error {
-	conn, err := t.DialContext(ctx, at.String())
+// checkTCPConnect opens a TCP connection and closes it.
+func checkTCPConnect(ctx context.Context, t *transport.Transport, addrPort netip.AddrPort) error {
+	conn, err := t.DialContext(ctx, addrPort.String())
 	if err != nil {
 		return err
 	}
 	return conn.Close()
 }
 
-// targets returns the members to probe.
-func (p *prober) targets(names []string) []Member {
-	members := slices.DeleteFunc(p.members.all(), func(m Member) bool {
+// selectTargets returns the members to probe.
+func (p *prober) selectTargets(names []string) []Member {
+	members := slices.DeleteFunc(p.members.sortedMembers(), func(m Member) bool {
 		return m.Name == p.members.self || m.Status != StatusAlive && m.Status != StatusFailed ||
 			len(names) > 0 && !slices.Contains(names, m.Name)
 	})

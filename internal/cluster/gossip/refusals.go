@@ -12,66 +12,68 @@ import (
 
 // Reasons why this agent could not read the messages of another one.
 const (
-	RefusedOtherKey   = libtext.OtherKey
-	RefusedNoKeyHere  = libtext.NoKeyHere
-	RefusedNoKeyThere = libtext.NoKeyThere
-	RefusedUnreadable = libtext.Unreadable
+	RejectedOtherKey    = libtext.OtherKey
+	RejectedNoLocalKey  = libtext.NoLocalKey
+	RejectedNoRemoteKey = libtext.NoRemoteKey
+	RejectedUnreadable  = libtext.Unreadable
 )
 
 // Reasons why this agent and the one at an address did not join, although they could read each
 // other's messages.
 const (
-	RefusedOtherCluster = "other-cluster"   // the agent belongs to another cluster
-	RefusedCopiedData   = "copied-data-dir" // an alive member with another name has this agent's node id
-	RefusedNameKept     = "name-kept"       // the previous agent with this name failed recently and may return
+	RejectedOtherCluster = "other-cluster"   // the agent belongs to another cluster
+	RejectedCopiedData   = "copied-data-dir" // an alive member with another name has this agent's node id
+	RejectedNameReserved = "name-kept"       // the previous agent with this name failed recently and may return
 )
 
-// maxRefusals limits the number of entries, because any host can cause one.
-const maxRefusals = 256
+// maxRejections limits the number of entries, because any host can cause one.
+const maxRejections = 256
 
-// Refusal counts the messages of one host that this agent refused since its start, because it
-// could not read them. Any host that reaches the port can cause one.
-type Refusal struct {
+// Rejection counts the messages from one host that this agent has rejected since startup because it could not read
+// them. Any host that can reach the port can cause one.
+type Rejection struct {
 	Host   string // IP address of the sender
-	Reason string // RefusedOtherKey or another constant
+	Reason string // RejectedOtherKey or another constant
 	Count  uint64 // packets and streams
 	Last   time.Time
 }
 
-// refusals holds the refusals of this agent. If there are too many, the oldest one is deleted.
-type refusals struct {
+// rejectionTracker holds this agent's rejections. If there are too many, the oldest one is evicted.
+type rejectionTracker struct {
 	mu  sync.Mutex
-	all map[refusalKey]*Refusal
+	all map[rejectionKey]*Rejection
 }
 
-type refusalKey struct{ host, reason string }
+type rejectionKey struct{ host, reason string }
 
-func newRefusals() *refusals { return &refusals{all: make(map[refusalKey]*Refusal)} }
+func newRejectionTracker() *rejectionTracker {
+	return &rejectionTracker{all: make(map[rejectionKey]*Rejection)}
+}
 
-// count records a refused message; from is host:port.
-func (r *refusals) count(from, reason string, at time.Time) {
+// record counts a rejected message; from is host:port.
+func (r *rejectionTracker) record(from, reason string, at time.Time) {
 	host, _, err := net.SplitHostPort(from)
 	if err != nil {
 		host = from
 	}
-	key := refusalKey{host, reason}
+	key := rejectionKey{host, reason}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	one := r.all[key]
 	if one == nil {
-		r.makeRoomLocked()
-		one = &Refusal{Host: host, Reason: reason}
+		r.evictOldestIfFullLocked()
+		one = &Rejection{Host: host, Reason: reason}
 		r.all[key] = one
 	}
 	one.Count++
 	one.Last = at
 }
 
-func (r *refusals) makeRoomLocked() {
-	if len(r.all) < maxRefusals {
+func (r *rejectionTracker) evictOldestIfFullLocked() {
+	if len(r.all) < maxRejections {
 		return
 	}
-	var oldest refusalKey
+	var oldest rejectionKey
 	var since time.Time
 	for key, one := range r.all {
 		if since.IsZero() || one.Last.Before(since) {
@@ -81,15 +83,15 @@ func (r *refusals) makeRoomLocked() {
 	delete(r.all, oldest)
 }
 
-// list returns the refusals, the latest first.
-func (r *refusals) list() []Refusal {
+// list returns the rejections, the latest first.
+func (r *rejectionTracker) list() []Rejection {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	list := make([]Refusal, 0, len(r.all))
+	list := make([]Rejection, 0, len(r.all))
 	for _, one := range r.all {
 		list = append(list, *one)
 	}
-	slices.SortFunc(list, func(a, b Refusal) int {
+	slices.SortFunc(list, func(a, b Rejection) int {
 		return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Reason, b.Reason))
 	})
 	return list

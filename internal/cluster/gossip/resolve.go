@@ -26,37 +26,37 @@ type resolver struct {
 	port    int // port of addresses without one; 0 is the port of this agent
 }
 
-// target is one resolved address.
-type target struct {
+// joinTarget is one resolved address.
+type joinTarget struct {
 	given string // the address before its resolution
 	addr  netip.AddrPort
 }
 
 // String returns both addresses if they differ.
-func (t target) String() string {
+func (t joinTarget) String() string {
 	if s := t.addr.String(); s != t.given && t.addr.Addr().String() != t.given {
 		return t.given + " (" + s + ")"
 	}
 	return t.addr.String()
 }
 
-// resolve returns each address once, without those of this agent. The report has whether there
+// resolveTargets returns each address once, without those of this agent. The report has whether there
 // were any, and the names that could not be resolved.
-func (r *resolver) resolve(ctx context.Context, addrs []string) ([]target, joinReport) {
+func (r *resolver) resolveTargets(ctx context.Context, addrs []string) ([]joinTarget, joinReport) {
 	var (
 		wg       sync.WaitGroup
 		resolved = make([][]netip.AddrPort, len(addrs))
 		errs     = make([]error, len(addrs))
 	)
 	for i, a := range addrs {
-		wg.Go(func() { resolved[i], errs[i] = r.resolveOne(ctx, a) })
+		wg.Go(func() { resolved[i], errs[i] = r.resolveAddress(ctx, a) })
 	}
 	wg.Wait()
 	var (
 		report  joinReport
-		targets []target
+		targets []joinTarget
 		seen    = make(map[netip.AddrPort]bool)
-		own     = r.ownAddresses()
+		local   = r.localAddresses()
 	)
 	for i, given := range addrs {
 		if errs[i] != nil {
@@ -64,18 +64,18 @@ func (r *resolver) resolve(ctx context.Context, addrs []string) ([]target, joinR
 		}
 		for _, ap := range resolved[i] {
 			switch {
-			case slices.Contains(own, ap):
+			case slices.Contains(local, ap):
 				report.self = true
 			case !seen[ap]:
 				seen[ap] = true
-				targets = append(targets, target{given: given, addr: ap})
+				targets = append(targets, joinTarget{given: given, addr: ap})
 			}
 		}
 	}
 	return targets, report
 }
 
-func (r *resolver) resolveOne(ctx context.Context, given string) ([]netip.AddrPort, error) {
+func (r *resolver) resolveAddress(ctx context.Context, given string) ([]netip.AddrPort, error) {
 	host, port, err := netutil.SplitHostPort(strings.TrimSpace(given), r.defaultPort())
 	if err != nil {
 		return nil, err
@@ -107,19 +107,19 @@ func (r *resolver) defaultPort() uint16 {
 	if r.port != 0 {
 		return uint16(r.port)
 	}
-	return r.members.local().Port
+	return r.members.localMember().Port
 }
 
-// ownAddresses returns the addresses at which this agent would reach itself.
-func (r *resolver) ownAddresses() []netip.AddrPort {
+// localAddresses returns the addresses at which this agent would reach itself.
+func (r *resolver) localAddresses() []netip.AddrPort {
 	s := r.members.session.Load()
 	if s == nil {
 		return nil
 	}
-	own := s.transport.Addresses()
-	me := r.members.local()
+	local := s.transport.Addresses()
+	me := r.members.localMember()
 	if ip, err := netip.ParseAddr(me.Addr); err == nil {
-		own = append(own, netip.AddrPortFrom(ip.Unmap(), me.Port))
+		local = append(local, netip.AddrPortFrom(ip.Unmap(), me.Port))
 	}
-	return own
+	return local
 }

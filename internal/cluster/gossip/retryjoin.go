@@ -16,28 +16,27 @@ import (
 )
 
 const (
-	// firstRetry is the pause after the first failed attempt. Agents that start together find each
-	// other within this time; agents of Consul wait for retry_interval.
+	// firstRetry is the backoff after the first failed attempt. Agents that start together find each other within this
+	// time; Consul agents wait for retry_interval.
 	firstRetry = 250 * time.Millisecond
-	// rejoinRetry is the longest pause of a client agent of a small cluster that has lost all servers.
+	// rejoinRetry is the maximum backoff for a client agent in a small cluster that has lost all servers.
 	rejoinRetry = 3 * time.Second
-	// heldRetry and heldRetryLater are the longest pauses while another agent has this agent's
-	// name. If this agent moved, its old address has the name until the other members notice the
-	// move, which takes seconds. After heldSoon the holder is probably another machine, and
-	// frequent attempts would be a waste.
-	heldRetry      = time.Second
-	heldRetryLater = 10 * time.Second
-	heldSoon       = 30 * time.Second
+	// nameTakenRetry and nameTakenRetrySlow are the maximum backoffs while another agent has this agent's name. If this
+	// agent moved, its old address holds the name until the other members notice the move, which takes seconds. After
+	// nameTakenGrace the holder is probably another host, and frequent attempts would be wasted.
+	nameTakenRetry     = time.Second
+	nameTakenRetrySlow = 10 * time.Second
+	nameTakenGrace     = 30 * time.Second
 	// isolationTime is how long this agent stays isolated after it yielded its name. By then the
 	// other members have noticed, and have admitted the agent that has the name.
 	isolationTime = 90 * time.Second
-	// separatedRetry is the time between two attempts of a server to reach addresses that no alive
-	// member has. Less costs connections to machines that no longer exist; more leaves servers
-	// separated for longer that restarted in two groups.
+	// separatedRetry is the interval at which a server retries addresses that no alive member has. A lower value costs
+	// connections to hosts that no longer exist; a higher one keeps servers that restarted in two groups separated for
+	// longer.
 	separatedRetry = 30 * time.Second
-	// previousTried is how many of the members in the snapshot file an attempt contacts. One alive
+	// maxPreviousPerAttempt is how many of the members in the snapshot file an attempt contacts. One alive
 	// member is enough, and all agents of a large cluster may start together.
-	previousTried = 16
+	maxPreviousPerAttempt = 16
 	// DefaultRetryInterval is the default of retry_interval.
 	DefaultRetryInterval = 30 * time.Second
 )
@@ -46,10 +45,10 @@ const (
 type RetryJoinConfig struct {
 	// Addresses are the retry_join addresses. They may contain this agent's own.
 	Addresses []string
-	// Sources return further addresses. An attempt asks them only if it reaches none of the known
-	// addresses, because sources may be slow or fail.
+	// Sources return further addresses. An attempt queries them only if it reaches none of the known addresses, because
+	// sources may be slow or fail.
 	Sources []Source
-	// Interval is the longest pause between attempts (retry_interval).
+	// Interval is the maximum backoff between attempts (retry_interval).
 	Interval time.Duration
 	// MaxAttempts is retry_max: Run fails when that many intervals have passed without success. 0
 	// means no limit.
@@ -82,7 +81,7 @@ func (s JoinState) String() string {
 type JoinProgress struct {
 	State JoinState
 	// Pool is the pool to join.
-	Pool Kind
+	Pool PoolKind
 	// Attempts is the number of attempts.
 	Attempts int
 	// Failures are the addresses that the last attempt did not reach.
@@ -98,7 +97,7 @@ func (p JoinProgress) String() string {
 		if p.Attempts == 0 {
 			return "joining the " + p.Pool.String() + " pool"
 		}
-		return fmt.Sprintf("joining the %s pool: attempt %d reached none of %s", p.Pool, p.Attempts, p.addresses())
+		return fmt.Sprintf("joining the %s pool: attempt %d reached none of %s", p.Pool, p.Attempts, p.formatFailedAddrs())
 	case JoinAlone:
 		return fmt.Sprintf("waiting for other agents in the %s pool (attempt %d)", p.Pool, p.Attempts)
 	case JoinDone:
@@ -110,28 +109,27 @@ func (p JoinProgress) String() string {
 	}
 }
 
-func (p JoinProgress) addresses() string {
+func (p JoinProgress) formatFailedAddrs() string {
 	addrs := make([]string, len(p.Failures))
 	for i, f := range p.Failures {
 		addrs[i] = f.Addr
 	}
-	return abridge(addrs, ", ")
+	return joinTruncated(addrs, ", ")
 }
 
-// RetryJoin joins a pool after the start, and repeats that until it has reached another agent.
+// RetryJoin joins a pool after startup, and retries until it has reached another agent.
 //
-// The pauses between attempts are short at first and grow to the interval, so that agents that
-// start together form a pool at once. The join is complete when an address of the list belongs to
-// an alive member, even if that member joined this agent. The members in the snapshot file count as
-// addresses, too; each attempt selects some at random. An agent that finds only itself in its list continues, and retry_max does not
-// apply.
+// The backoff between attempts starts short and grows to the interval, so that agents that start together form a pool
+// immediately. The join is complete when an address in the list belongs to an alive member, even if that member joined
+// this agent. The members in the snapshot file count as addresses too; each attempt selects some at random. An agent
+// that finds only itself in its list keeps trying, and retry_max does not apply.
 //
-// RetryJoin joins again, without a limit, after the agent yielded its name, and when a client agent
-// has no alive server left: the servers may have new addresses or belong to a rebuilt cluster.
+// RetryJoin rejoins, without a limit, after the agent has yielded its name, and when a client agent has no alive server
+// left: the servers may have new addresses or belong to a rebuilt cluster.
 //
-// A server also continues to try the addresses of its list that no alive member has. After a restart of
-// all servers, some may have joined each other while the others were down, and Serf does not look for
-// members that had failed before the restart.
+// A server also keeps trying the addresses in its list that no alive member has. After a restart of all servers, some
+// may have joined each other while the others were down, and Serf does not look for members that had failed before the
+// restart.
 type RetryJoin struct {
 	pool     *Pool
 	cfg      RetryJoinConfig
@@ -139,7 +137,7 @@ type RetryJoin struct {
 	progress watchable.Value[JoinProgress]
 }
 
-// NewRetryJoin returns an Invalid error if an address has a wrong form.
+// NewRetryJoin returns a RetryJoin for pool. It fails with Invalid if an address is malformed.
 func NewRetryJoin(pool *Pool, cfg RetryJoinConfig) (*RetryJoin, error) {
 	for _, a := range cfg.Addresses {
 		if _, _, err := netutil.SplitHostPort(strings.TrimSpace(a), DefaultLANPort); err != nil {
@@ -157,22 +155,22 @@ func NewRetryJoin(pool *Pool, cfg RetryJoinConfig) (*RetryJoin, error) {
 // Progress holds the current progress.
 func (r *RetryJoin) Progress() *watchable.Value[JoinProgress] { return &r.progress }
 
-// Run calls ready at once, joins, and then waits for ctx to end. It fails only if retry_max is
-// exceeded. The pool must run.
+// Run calls ready immediately, joins, and then waits until ctx is done. It fails only if retry_max is exceeded. The
+// pool must be running.
 func (r *RetryJoin) Run(ctx context.Context, ready func()) error {
 	ready()
-	for again := false; ctx.Err() == nil; again = true {
-		if err := r.join(ctx, again); err != nil && ctx.Err() == nil {
+	for rejoin := false; ctx.Err() == nil; rejoin = true {
+		if err := r.joinWithBackoff(ctx, rejoin); err != nil && ctx.Err() == nil {
 			return err
 		}
-		r.awaitLoss(ctx)
+		r.waitUntilRejoinNeeded(ctx)
 	}
 	return nil
 }
 
-func (r *RetryJoin) join(ctx context.Context, again bool) error {
-	addrs, previous := slices.Clone(r.cfg.Addresses), r.pool.Previous()
-	if again {
+func (r *RetryJoin) joinWithBackoff(ctx context.Context, rejoin bool) error {
+	addrs, previous := slices.Clone(r.cfg.Addresses), r.pool.PreviousMembers()
+	if rejoin {
 		for _, s := range r.pool.members.otherServers() {
 			addrs = append(addrs, s.GossipAddr)
 		}
@@ -184,71 +182,71 @@ func (r *RetryJoin) join(ctx context.Context, again bool) error {
 	for _, s := range r.cfg.Sources {
 		names = append(names, s.Name)
 	}
-	r.log.Info("joining pool", "pool", r.pool.Kind().String(), "addresses", abridge(names, ","))
-	r.publish(JoinProgress{State: JoinTrying})
-	start, pause := time.Now(), min(firstRetry, r.cfg.Interval)
+	r.log.Info("joining pool", "pool", r.pool.Kind().String(), "addresses", joinTruncated(names, ","))
+	r.publishProgress(JoinProgress{State: JoinTrying})
+	start, delay := time.Now(), min(firstRetry, r.cfg.Interval)
 	for attempt := 1; ; attempt++ {
-		done := r.pool.joiner.begin()
-		targets, report, err := r.round(ctx, slices.Concat(addrs, sample(previous, previousTried)))
+		done := r.pool.joiner.trackActiveJoin()
+		targets, report, err := r.tryAddressesThenSources(ctx, slices.Concat(addrs, sampleAddrs(previous, maxPreviousPerAttempt)))
 		done()
 		if err != nil {
 			return err
 		}
 		if report.joined > 0 {
-			r.publish(JoinProgress{State: JoinDone, Attempts: attempt})
+			r.publishProgress(JoinProgress{State: JoinDone, Attempts: attempt})
 			r.log.Info("joined pool", "pool", r.pool.Kind().String(), "attempt", attempt,
 				"members", r.pool.Size())
 			return nil
 		}
-		if !again && r.exceeded(start, report) {
-			r.publish(JoinProgress{State: JoinGaveUp, Attempts: attempt, Failures: report.failures})
+		if !rejoin && r.isRetryMaxExceeded(start, report) {
+			r.publishProgress(JoinProgress{State: JoinGaveUp, Attempts: attempt, Failures: report.failures})
 			return failure.Newf(failure.Unavailable, "retry_max exceeded: none of the retry_join addresses could be "+
 				"joined in %s: %w", time.Since(start).Round(time.Second), &JoinError{Failures: report.failures})
 		}
-		wait := jitter(pause)
-		pause = min(2*pause, r.longestPause(report, time.Since(start)))
+		wait := addJitter(delay)
+		delay = min(2*delay, r.maxBackoff(report, time.Since(start)))
 		// An agent that has lost its servers is useless until it finds the next ones. Cloud providers limit requests.
-		if again && !report.held && len(r.cfg.Sources) == 0 {
-			pause = min(pause, max(rejoinRetry, time.Duration(r.pool.Size())*exchangePausePerMember))
+		if rejoin && !report.nameTaken && len(r.cfg.Sources) == 0 {
+			delay = min(delay, max(rejoinRetry, time.Duration(r.pool.Size())*pushPullDelayPerMember))
 		}
-		r.report(attempt, report, wait)
-		if err := r.wait(ctx, wait, targets); err != nil {
+		r.reportFailedAttempt(attempt, report, wait)
+		if err := r.waitBeforeRetry(ctx, wait, targets); err != nil {
 			return err
 		}
 	}
 }
 
-func (r *RetryJoin) longestPause(report joinReport, elapsed time.Duration) time.Duration {
+func (r *RetryJoin) maxBackoff(report joinReport, elapsed time.Duration) time.Duration {
 	switch {
-	case !report.held:
+	case !report.nameTaken:
 		return r.cfg.Interval
-	case elapsed < heldSoon:
-		return min(heldRetry, r.cfg.Interval)
+	case elapsed < nameTakenGrace:
+		return min(nameTakenRetry, r.cfg.Interval)
 	default:
-		return min(heldRetryLater, r.cfg.Interval)
+		return min(nameTakenRetrySlow, r.cfg.Interval)
 	}
 }
 
-// awaitLoss blocks until the agent has to join again, or ctx ends.
-func (r *RetryJoin) awaitLoss(ctx context.Context) {
+// waitUntilRejoinNeeded blocks until the agent has to rejoin or ctx is done.
+func (r *RetryJoin) waitUntilRejoinNeeded(ctx context.Context) {
 	p := r.pool
-	pause := separatedRetry
+	delay := separatedRetry
 	if p.Kind() == WAN {
 		// Servers of this datacenter complete the join although others may be missing.
-		pause = firstRetry
+		delay = firstRetry
 	}
-	separated := time.NewTimer(pause)
+	separated := time.NewTimer(delay)
 	defer separated.Stop()
 	for known := false; ctx.Err() == nil; {
 		_, changed := p.members.changes.Watch()
 		isolated, filterChanged := p.filter.IsolatedSince().Watch()
 		if !isolated.IsZero() {
 			for _, c := range p.NameConflicts() {
-				if c.Refused == p.admission.address() {
-					p.joiner.visit(ctx, c.Holder)
+				if c.Rejected == p.admission.localAddress() {
+					p.joiner.tryPushPull(ctx, c.Holder)
 				}
 			}
-			backoff.Sleep(ctx, max(time.Until(isolated.Add(isolationTime)), heldRetry))
+			backoff.Sleep(ctx, max(time.Until(isolated.Add(isolationTime)), nameTakenRetry))
 			return
 		}
 		alive := slices.ContainsFunc(p.members.otherServers(), func(s Server) bool { return s.Status == StatusAlive })
@@ -260,50 +258,49 @@ func (r *RetryJoin) awaitLoss(ctx context.Context) {
 		case <-changed:
 		case <-filterChanged:
 		case <-separated.C:
-			if p.cfg.Identity.Server && len(p.joiner.missing(ctx, r.cfg.Addresses, nil)) > 0 {
-				pause = min(2*pause, separatedRetry)
+			if p.cfg.Identity.Server && len(p.joiner.joinMissing(ctx, r.cfg.Addresses, nil)) > 0 {
+				delay = min(2*delay, separatedRetry)
 			} else {
-				pause = separatedRetry
+				delay = separatedRetry
 			}
-			separated.Reset(pause)
+			separated.Reset(delay)
 		case <-ctx.Done():
 		}
 	}
 }
 
-// round joins the addresses. If none succeeds, it asks the sources and joins theirs.
-func (r *RetryJoin) round(ctx context.Context, addrs []string) ([]target, joinReport, error) {
-	targets, report := r.pool.resolver.resolve(ctx, addrs)
-	report, err := r.attempt(ctx, targets, report)
+// tryAddressesThenSources joins addrs. If none succeeds, it queries the sources and joins their addresses.
+func (r *RetryJoin) tryAddressesThenSources(ctx context.Context, addrs []string) ([]joinTarget, joinReport, error) {
+	targets, report := r.pool.resolver.resolveTargets(ctx, addrs)
+	report, err := r.tryJoinTargets(ctx, targets, report)
 	if err != nil || report.joined > 0 || len(r.cfg.Sources) == 0 {
 		return targets, report, err
 	}
-	found, failures := askSources(ctx, r.log, r.cfg.Sources)
-	more, next := r.pool.resolver.resolve(ctx, found)
-	next.self, next.held = next.self || report.self, report.held
+	found, failures := querySources(ctx, r.log, r.cfg.Sources)
+	more, next := r.pool.resolver.resolveTargets(ctx, found)
+	next.self, next.nameTaken = next.self || report.self, report.nameTaken
 	next.failures = slices.Concat(report.failures, failures, next.failures)
-	next, err = r.attempt(ctx, more, next)
+	next, err = r.tryJoinTargets(ctx, more, next)
 	return append(targets, more...), next, err
 }
 
-// attempt joins the targets once. If one of them is already an alive member, because it joined this
+// tryJoinTargets joins the targets once. If one of them is already an alive member, because it joined this
 // agent, that counts as success.
-func (r *RetryJoin) attempt(ctx context.Context, targets []target, report joinReport) (joinReport, error) {
-	if r.pool.joiner.knows(targets) {
+func (r *RetryJoin) tryJoinTargets(ctx context.Context, targets []joinTarget, report joinReport) (joinReport, error) {
+	if r.pool.joiner.anyTargetIsAlive(targets) {
 		report.joined = 1
 		return report, nil
 	}
 	return r.pool.joiner.joinTargets(ctx, targets, report)
 }
 
-// wait pauses between attempts. It returns early if a target becomes a member, because that agent
-// joined this one.
-func (r *RetryJoin) wait(ctx context.Context, pause time.Duration, targets []target) error {
-	timer := time.NewTimer(pause)
+// waitBeforeRetry waits for delay. It returns early if a target becomes a member because that agent joined this one.
+func (r *RetryJoin) waitBeforeRetry(ctx context.Context, delay time.Duration, targets []joinTarget) error {
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	for {
 		_, changed := r.pool.Changes().Watch()
-		if r.pool.joiner.knows(targets) {
+		if r.pool.joiner.anyTargetIsAlive(targets) {
 			return ctx.Err()
 		}
 		select {
@@ -316,23 +313,22 @@ func (r *RetryJoin) wait(ctx context.Context, pause time.Duration, targets []tar
 	}
 }
 
-// exceeded reports whether retry_max is used up. It compares times, not the number of attempts,
-// because the first attempts follow each other quickly. Lists with an address of this agent never
-// exceed it.
-func (r *RetryJoin) exceeded(start time.Time, report joinReport) bool {
+// isRetryMaxExceeded compares elapsed time rather than the number of attempts, because the first attempts come in quick
+// succession. A list that contains this agent's address never exceeds retry_max.
+func (r *RetryJoin) isRetryMaxExceeded(start time.Time, report joinReport) bool {
 	if r.cfg.MaxAttempts <= 0 || report.self || len(r.cfg.Addresses)+len(r.cfg.Sources) == 0 {
 		return false
 	}
 	return time.Since(start) >= time.Duration(r.cfg.MaxAttempts)*r.cfg.Interval
 }
 
-// report logs a failed attempt and publishes it.
-func (r *RetryJoin) report(attempt int, report joinReport, wait time.Duration) {
+// reportFailedAttempt logs a failed attempt and publishes it.
+func (r *RetryJoin) reportFailedAttempt(attempt int, report joinReport, wait time.Duration) {
 	state := JoinTrying
 	if report.self {
 		state = JoinAlone
 	}
-	r.publish(JoinProgress{
+	r.publishProgress(JoinProgress{
 		State: state, Attempts: attempt, Failures: report.failures, NextTry: time.Now().Add(wait),
 	})
 	next := wait.Round(time.Millisecond).String()
@@ -345,17 +341,17 @@ func (r *RetryJoin) report(attempt int, report joinReport, wait time.Duration) {
 			"attempt", attempt, "next_try_in", next)
 		return
 	}
-	logFailures(r.log, report.failures, "attempt", attempt)
+	logJoinFailures(r.log, report.failures, "attempt", attempt)
 	r.log.Warn("no agent joined; will retry", "pool", r.pool.Kind().String(), "attempt", attempt, "next_try_in", next)
 }
 
-func (r *RetryJoin) publish(p JoinProgress) {
+func (r *RetryJoin) publishProgress(p JoinProgress) {
 	p.Pool = r.pool.Kind()
 	r.progress.Set(p)
 }
 
-// jitter returns d changed by up to a quarter at random, so that agents that start together do not
+// addJitter returns d changed by up to a quarter at random, so that agents that start together do not
 // dial each other at the same moments.
-func jitter(d time.Duration) time.Duration {
+func addJitter(d time.Duration) time.Duration {
 	return d*3/4 + rand.N(d/2+1)
 }

@@ -20,7 +20,7 @@ func (c Config) prepareSnapshot() (previous []string, err error) {
 	if c.Dir == "" {
 		return nil, nil
 	}
-	file := c.file("snapshot")
+	file := c.filePath("snapshot")
 	dir := filepath.Dir(file)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create gossip directory: %w", err)
@@ -41,9 +41,8 @@ func (c Config) prepareSnapshot() (previous []string, err error) {
 	return slices.Sorted(maps.Values(alive)), nil
 }
 
-// readSnapshot returns the members that were alive at the end of a serf snapshot, by name, with
-// their addresses. It skips unknown lines: addresses in a damaged file are lost, which only makes
-// the join slower.
+// readSnapshot returns the addresses, by name, of the members that were alive at the end of a Serf snapshot. It skips
+// unknown lines: addresses in a corrupt file are lost, which only makes the join slower.
 func readSnapshot(r io.Reader, rejoinAfterLeave bool) map[string]string {
 	alive := make(map[string]string)
 	for lines := bufio.NewScanner(r); lines.Scan(); {

@@ -26,12 +26,12 @@ func TestRestartFindsTheOthersInTheSnapshot(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
-			inLab(t, func(t *testing.T, l *lab) {
-				conf := l.config(2)
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				conf := l.clientConfig(2)
 				conf.Dir, conf.RejoinAfterLeave = dir, c.rejoin
-				a, b := l.start(l.config(1)), l.start(conf)
-				b.join(a)
-				await(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
+				a, b := l.startAgent(l.clientConfig(1)), l.startAgent(conf)
+				b.mustJoin(a)
+				waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
 				time.Sleep(time.Second) // serf writes its snapshot after the events
 				if c.leave {
 					if err := b.Leave(t.Context()); err != nil {
@@ -40,13 +40,13 @@ func TestRestartFindsTheOthersInTheSnapshot(t *testing.T) {
 				}
 				b.kill()
 				time.Sleep(time.Minute)
-				b = l.start(conf)
-				if got := len(b.Previous()) == 1; got != c.want {
-					t.Errorf("previous members are %v", b.Previous())
+				b = l.startAgent(conf)
+				if got := len(b.PreviousMembers()) == 1; got != c.want {
+					t.Errorf("previous members are %v", b.PreviousMembers())
 				}
 				time.Sleep(5 * time.Second)
-				if got := a.addrOf("node-2") != ""; got != c.want {
-					t.Errorf("node-1 sees %s", a.view())
+				if got := a.aliveAddrOf("node-2") != ""; got != c.want {
+					t.Errorf("node-1 sees %s", a.memberStatuses())
 				}
 				if runtime.GOOS == "windows" {
 					return
@@ -65,16 +65,16 @@ func TestRestartFindsTheOthersInTheSnapshot(t *testing.T) {
 // failure would therefore not find each other without RetryJoin.
 func TestAllStartAgainFromTheirSnapshots(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
-	inLab(t, func(t *testing.T, l *lab) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 		start := func(n int) *agent {
-			conf := l.config(n)
+			conf := l.clientConfig(n)
 			conf.Dir = dirs[n-1]
-			return l.start(conf)
+			return l.startAgent(conf)
 		}
 		agents := []*agent{start(1), start(2), start(3)}
-		agents[1].join(agents[0])
-		agents[2].join(agents[0])
-		await(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", agents...)
+		agents[1].mustJoin(agents[0])
+		agents[2].mustJoin(agents[0])
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", agents...)
 		time.Sleep(time.Second)
 		for _, a := range agents {
 			a.kill()
@@ -82,15 +82,15 @@ func TestAllStartAgainFromTheirSnapshots(t *testing.T) {
 		time.Sleep(time.Hour)
 		for i := range agents {
 			agents[i] = start(i + 1)
-			agents[i].retry(t, gossip.RetryJoinConfig{})
+			agents[i].startRetryJoin(t, gossip.RetryJoinConfig{})
 			time.Sleep(20 * time.Second)
 		}
-		await(t, 40*time.Second, "node-1=alive node-2=alive node-3=alive", agents...)
+		waitForStatuses(t, 40*time.Second, "node-1=alive node-2=alive node-3=alive", agents...)
 	})
 }
 
-// TestARestartContactsFewMembers restarts an agent whose snapshot names all members. An exchange costs as much as the cluster
-// is large, so that one with each of them would cost the square.
+// TestARestartContactsFewMembers restarts an agent whose snapshot names all members. The cost of a push/pull is linear
+// in the cluster's size, so one with each member would be quadratic.
 func TestARestartContactsFewMembers(t *testing.T) {
 	const members = 60
 	dir := t.TempDir()
@@ -98,21 +98,21 @@ func TestARestartContactsFewMembers(t *testing.T) {
 	for n := 1; n <= members; n++ {
 		fmt.Fprintf(&snapshot, "alive: node-%d 127.0.0.%[1]d:8301\n", n)
 	}
-	write(t, filepath.Join(dir, "serf", "local.snapshot"), snapshot.String())
-	inLab(t, func(t *testing.T, l *lab) {
+	mustWriteFile(t, filepath.Join(dir, "serf", "local.snapshot"), snapshot.String())
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 		var others []*agent
 		for n := 1; n <= members; n++ {
-			others = append(others, l.start(l.config(n)))
+			others = append(others, l.startAgent(l.clientConfig(n)))
 			if n > 1 {
-				others[n-1].join(others[0])
+				others[n-1].mustJoin(others[0])
 			}
 		}
 		time.Sleep(10 * time.Second)
-		conf := l.config(members + 1)
+		conf := l.clientConfig(members + 1)
 		conf.Dir = dir
 		l.delay = 50 * time.Millisecond
-		b := l.start(conf)
-		b.retry(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}})
+		b := l.startAgent(conf)
+		b.startRetryJoin(t, gossip.RetryJoinConfig{Addresses: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}})
 		time.Sleep(10 * time.Second)
 		contacts := 0
 		for _, a := range others {
@@ -127,25 +127,25 @@ func TestARestartContactsFewMembers(t *testing.T) {
 	})
 }
 
-func TestADamagedSnapshotCostsNoMoreThanAHint(t *testing.T) {
+func TestCorruptSnapshotLinesAreSkipped(t *testing.T) {
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, "serf", "local.snapshot"),
+	mustWriteFile(t, filepath.Join(dir, "serf", "local.snapshot"),
 		"alive: node-1 127.0.0.1:8301\nclock: x\nali\x00\xffve: \nalive: \nalive: node-9\nleave \nnot-alive: node-7\nalive: no de 127.0.0.4:8301")
-	inLab(t, func(t *testing.T, l *lab) {
-		a := l.start(l.config(1))
-		conf := l.config(2)
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a := l.startAgent(l.clientConfig(1))
+		conf := l.clientConfig(2)
 		conf.Dir = dir
-		b := l.start(conf)
-		if diff := cmp.Diff([]string{"127.0.0.1:8301", "127.0.0.4:8301"}, b.Previous()); diff != "" {
+		b := l.startAgent(conf)
+		if diff := cmp.Diff([]string{"127.0.0.1:8301", "127.0.0.4:8301"}, b.PreviousMembers()); diff != "" {
 			t.Error(diff)
 		}
-		await(t, 10*time.Second, "node-1=alive node-2=alive", a, b)
+		waitForStatuses(t, 10*time.Second, "node-1=alive node-2=alive", a, b)
 	})
 }
 
 func TestDirectoryThatCannotBeWritten(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
-	write(t, file, "")
+	mustWriteFile(t, file, "")
 	conf := gossip.DefaultConfig(gossip.LAN)
 	conf.NodeName, conf.Identity.Datacenter, conf.Dir = "a", "dc1", file
 	p, err := gossip.New(conf)

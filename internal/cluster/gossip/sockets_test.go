@@ -41,7 +41,7 @@ func TestRealSockets(t *testing.T) {
 	}
 	a, b := run("a", "127.0.0.1"), run("b", "127.0.0.1")
 	self := a.LocalMember()
-	addr := func(m gossip.Member) string { return m.Addr + ":" + port(m) }
+	addr := func(m gossip.Member) string { return m.Addr + ":" + portString(m) }
 	if n, err := a.Join(t.Context(), []string{addr(self)}); n != 0 || err == nil {
 		t.Errorf("joined itself: %d, %v", n, err)
 	}
@@ -68,7 +68,7 @@ func TestRealSockets(t *testing.T) {
 	}
 }
 
-func port(m gossip.Member) string {
+func portString(m gossip.Member) string {
 	b, _ := json.Marshal(m.Port) // encoding a number cannot fail
 	return string(b)
 }

@@ -8,23 +8,23 @@ import (
 	"sync"
 )
 
-// maxFound limits the addresses of one source for an attempt. One alive member is enough, and each
+// maxAddrsPerSource limits the addresses of one source for an attempt. One alive member is enough, and each
 // address costs a connection.
-const maxFound = 1000
+const maxAddrsPerSource = 1000
 
-// Source finds addresses to join, for example those of machines at a cloud provider.
+// Source discovers addresses to join, for example those of hosts at a cloud provider.
 type Source struct {
 	// Name replaces the address in logs and reports. It contains no secret.
 	Name string
-	// Addresses returns addresses in the form of [Pool.Join]. It is called before each attempt, by
-	// several goroutines, and returns when its context ends.
+	// Addresses returns addresses in the format of [Pool.Join]. It is called before each attempt, possibly
+	// concurrently, and returns when its context is done.
 	Addresses func(ctx context.Context) ([]string, error)
 }
 
-// askSources asks all sources at once, and returns their addresses in the order of the sources. A
-// failed source counts as an address that does not answer. If a source returns more than maxFound,
-// each call selects others at random, because any of them may be alive.
-func askSources(ctx context.Context, log *slog.Logger, sources []Source) (found []string, failures []AddressError) {
+// querySources queries all sources concurrently, and returns their addresses in source order. A failed source counts as
+// an address that does not respond. If a source returns more than maxAddrsPerSource, each call takes a new random
+// sample, because any of them may be alive.
+func querySources(ctx context.Context, log *slog.Logger, sources []Source) (found []string, failures []AddressError) {
 	var (
 		wg   sync.WaitGroup
 		each = make([][]string, len(sources))
@@ -38,16 +38,16 @@ func askSources(ctx context.Context, log *slog.Logger, sources []Source) (found 
 		if errs[i] != nil {
 			failures = append(failures, AddressError{Addr: s.Name, Err: errs[i]})
 		}
-		if n := len(each[i]); n > maxFound {
-			log.Warn("too many addresses, trying some of them", "source", s.Name, "found", n, "tried", maxFound)
-			each[i] = sample(each[i], maxFound)
+		if n := len(each[i]); n > maxAddrsPerSource {
+			log.Warn("too many addresses, trying some of them", "source", s.Name, "found", n, "tried", maxAddrsPerSource)
+			each[i] = sampleAddrs(each[i], maxAddrsPerSource)
 		}
 	}
 	return slices.Concat(each...), failures
 }
 
-// sample returns all addresses, or n of them at random if there are more.
-func sample(addrs []string, n int) []string {
+// sampleAddrs returns all addresses, or n of them at random if there are more.
+func sampleAddrs(addrs []string, n int) []string {
 	if len(addrs) <= n {
 		return addrs
 	}

@@ -2,8 +2,8 @@ package gossip
 
 import "maps"
 
-// tags holds the gossip tags of this agent.
-type tags struct {
+// localTags holds the gossip tags of this agent.
+type localTags struct {
 	members *membership
 
 	// changing (size 1) is full during a change, and guards current. It is not a mutex, because
@@ -12,19 +12,19 @@ type tags struct {
 	current  map[string]string
 }
 
-func newTags(members *membership, initial map[string]string) *tags {
-	return &tags{members: members, changing: make(chan struct{}, 1), current: initial}
+func newLocalTags(members *membership, initial map[string]string) *localTags {
+	return &localTags{members: members, changing: make(chan struct{}, 1), current: initial}
 }
 
 // get returns a copy of the tags.
-func (t *tags) get() map[string]string {
+func (t *localTags) get() map[string]string {
 	t.changing <- struct{}{}
 	defer func() { <-t.changing }()
 	return maps.Clone(t.current)
 }
 
 // set implements [Pool.SetTags].
-func (t *tags) set(change map[string]string) error {
+func (t *localTags) set(change map[string]string) error {
 	t.changing <- struct{}{}
 	defer func() { <-t.changing }()
 	next := maps.Clone(t.current)

@@ -93,7 +93,7 @@ type LegacyProof struct {
 // were removed only after it has stopped. So gossip is trusted about that, until the server is upgraded.
 func legacyDescription(addr string, proof LegacyProof, previous gossip.Member, members []gossip.Member) (*description, error) {
 	agrees := func(m gossip.Member) bool {
-		s, ok := gossip.ServerOf(m)
+		s, ok := gossip.ServerFromMember(m)
 		return ok && s.Addr == addr && s.ID == identity.NodeIDFromRaftID(s.RaftID) && (proof.RaftID == "" || proof.RaftID == s.RaftID)
 	}
 	var best gossip.Member
@@ -124,7 +124,7 @@ func legacyDescription(addr string, proof LegacyProof, previous gossip.Member, m
 
 // checkDescription returns the server that d describes, if it is the one that belongs at addr.
 func (r *Roster) checkDescription(addr string, t *target, d *description) (gossip.Server, error) {
-	s, ok := gossip.ServerOf(d.toMember())
+	s, ok := gossip.ServerFromMember(d.toMember())
 	switch {
 	case !ok || s.Datacenter != r.cfg.Datacenter:
 		return s, fmt.Errorf("it is not a server of datacenter %q", r.cfg.Datacenter)

@@ -95,7 +95,7 @@ func (n *snapshot) listServers(local gossip.Member, hints []gossip.Server) []lis
 		taken.addServer(s.Server)
 		addrs[s.Addr], names[s.Name] = true, true
 	}
-	if self, ok := gossip.ServerOf(local); ok {
+	if self, ok := gossip.ServerFromMember(local); ok {
 		add(listedServer{self, levelResponding, local})
 	}
 	for _, c := range n.confirmed {
@@ -177,7 +177,7 @@ func (r *Roster) membersWithStatus(unconfirmedStatus gossip.Status) (members []g
 	var hints []gossip.Server
 	hinted := map[string]gossip.Member{}
 	for _, m := range all {
-		if s, ok := gossip.ServerOf(m); ok {
+		if s, ok := gossip.ServerFromMember(m); ok {
 			hints, hinted[m.Name] = append(hints, s), m
 		}
 	}
@@ -249,7 +249,7 @@ func (r *Roster) ClusterID() string {
 // AllPeersProbed reports whether every server in this server's Raft configuration has had a probe. Until then, the lists repeat
 // what gossip reports about servers that may well respond. [Roster.Changes] signals when the result may have changed.
 func (r *Roster) AllPeersProbed() bool {
-	self, _ := gossip.ServerOf(r.cfg.Gossip.LocalMember())
+	self, _ := gossip.ServerFromMember(r.cfg.Gossip.LocalMember())
 	probed := r.current.Load().probed
 	for _, p := range r.cfg.Peers() {
 		if p.ID != self.RaftID && p.Addr != self.Addr && !probed[p.Addr] {

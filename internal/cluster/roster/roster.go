@@ -187,7 +187,7 @@ func (r *Roster) updatePeers() bool {
 
 // updateTargets adds the addresses in gossip and Raft, and deletes others at which no server responds.
 func (r *Roster) updateTargets(hints []gossip.Server) {
-	self, _ := gossip.ServerOf(r.cfg.Gossip.LocalMember())
+	self, _ := gossip.ServerFromMember(r.cfg.Gossip.LocalMember())
 	byAddr, inRaft := map[string][]gossip.Server{}, map[string]bool{}
 	for _, h := range hints {
 		byAddr[h.Addr] = append(byAddr[h.Addr], h)

@@ -78,7 +78,7 @@ func (p fakeGossip) Members() []gossip.Member {
 
 func (p fakeGossip) Servers() (servers []gossip.Server) {
 	for _, m := range p.Members() {
-		if s, ok := gossip.ServerOf(m); ok {
+		if s, ok := gossip.ServerFromMember(m); ok {
 			servers = append(servers, s)
 		}
 	}

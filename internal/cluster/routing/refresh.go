@@ -44,7 +44,7 @@ func (r *Router) readSources() (found map[string]map[serverKey]gossip.Server, me
 	for i, source := range r.cfg.Sources {
 		for _, m := range source.Members() {
 			members++
-			s, ok := gossip.ServerOf(m)
+			s, ok := gossip.ServerFromMember(m)
 			if !ok {
 				continue
 			}

@@ -310,7 +310,7 @@ func (r *Recorder) serverNamesByRaftID() map[string]string {
 	names := map[string]string{}
 	members, _ := r.cfg.Members()
 	for _, m := range members {
-		if s, ok := gossip.ServerOf(m); ok {
+		if s, ok := gossip.ServerFromMember(m); ok {
 			names[s.RaftID] = s.Name
 		}
 	}

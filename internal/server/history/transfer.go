@@ -88,7 +88,7 @@ func (r *Recorder) backfillGaps(ctx context.Context) {
 // otherServerAddresses returns the addresses of the other servers that are alive.
 func (r *Recorder) otherServerAddresses(members []gossip.Member) (addrs []string) {
 	for _, m := range members {
-		if s, ok := gossip.ServerOf(m); ok && s.Name != r.cfg.Name && s.Status == gossip.StatusAlive {
+		if s, ok := gossip.ServerFromMember(m); ok && s.Name != r.cfg.Name && s.Status == gossip.StatusAlive {
 			addrs = append(addrs, s.Addr)
 		}
 	}

@@ -1,10 +1,10 @@
-// Package keyring has the gossip keys of an agent: their form, the file that stores them, and
-// the messages in which members list them.
+// Package keyring handles an agent's gossip encryption keys: their format, the file that stores them, and the messages
+// in which members list them.
 //
-// It knows no members: package gossip asks them. The keys are secret, so no error or log line
-// contains one.
+// It knows nothing about members; package gossip queries them. The keys are secret, so no error or log line contains
+// one.
 //
-// File and messages are those of Serf, so that agents of Consul read both.
+// The file and the messages use Serf's formats, so that Consul agents can read both.
 package keyring
 
 import (
@@ -23,8 +23,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// Decode returns the bytes of a gossip key, which is base64 of 16, 24 or 32 bytes.
-func Decode(key string) ([]byte, error) {
+// DecodeKey returns the bytes of a gossip key, which is base64 of 16, 24 or 32 bytes.
+func DecodeKey(key string) ([]byte, error) {
 	raw, err := base64.StdEncoding.DecodeString(key)
 	if err != nil {
 		return nil, errors.New("the gossip key is not base64 (generate one with `ctl keygen`)")
@@ -43,14 +43,14 @@ func Decode(key string) ([]byte, error) {
 // key.
 func Open(file, key string, log *slog.Logger) (*memberlist.Keyring, error) {
 	if file != "" {
-		keys, err := read(file)
+		keys, err := readKeyFile(file)
 		switch {
 		case err == nil:
 			if key != "" && !slices.Contains(keys, key) {
 				log.Warn("the key in `encrypt` is not used: the keyring file contains other keys and overrides it",
 					logging.KeyFile, file, "advice", "rotate with the keyring API, or remove the file to use `encrypt`")
 			}
-			return ring(keys)
+			return newKeyring(keys)
 		case !errors.Is(err, fs.ErrNotExist):
 			return nil, err
 		}
@@ -59,14 +59,14 @@ func Open(file, key string, log *slog.Logger) (*memberlist.Keyring, error) {
 		return nil, nil
 	}
 	if file != "" {
-		if err := write(file, []string{key}); err != nil {
+		if err := writeKeyFile(file, []string{key}); err != nil {
 			return nil, err
 		}
 	}
-	return ring([]string{key})
+	return newKeyring([]string{key})
 }
 
-func read(file string) ([]string, error) {
+func readKeyFile(file string) ([]string, error) {
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("read keyring: %w", err)
@@ -79,15 +79,15 @@ func read(file string) ([]string, error) {
 		return nil, fmt.Errorf("keyring %s contains no key: restore it, or remove it to use the key in `encrypt`", file)
 	}
 	for i, k := range keys {
-		if _, err := Decode(k); err != nil {
+		if _, err := DecodeKey(k); err != nil {
 			return nil, fmt.Errorf("keyring %s: key %d: %w", file, i+1, err)
 		}
 	}
 	return keys, nil
 }
 
-// write creates the file. It only gets its name when it is complete and on disk.
-func write(file string, keys []string) error {
+// writeKeyFile creates the file atomically: it gets its name only when it is complete and fsynced.
+func writeKeyFile(file string, keys []string) error {
 	b, err := json.MarshalIndent(keys, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode keyring: %w", err)
@@ -110,11 +110,11 @@ func write(file string, keys []string) error {
 	return nil
 }
 
-func ring(keys []string) (*memberlist.Keyring, error) {
+func newKeyring(keys []string) (*memberlist.Keyring, error) {
 	raw := make([][]byte, len(keys))
 	for i, k := range keys {
 		var err error
-		if raw[i], err = Decode(k); err != nil {
+		if raw[i], err = DecodeKey(k); err != nil {
 			return nil, err
 		}
 	}

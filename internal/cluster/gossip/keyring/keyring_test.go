@@ -71,14 +71,14 @@ func TestOpen(t *testing.T) {
 			if !strings.Contains(out.String(), c.log) || c.log == "" && out.Len() > 0 {
 				t.Errorf("logged %q, want %q", out.String(), c.log)
 			}
-			if diff := cmp.Diff(c.after, keysIn(t, file)); diff != "" {
+			if diff := cmp.Diff(c.after, mustReadKeys(t, file)); diff != "" {
 				t.Errorf("keys in the file (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-func keysIn(t *testing.T, file string) []string {
+func mustReadKeys(t *testing.T, file string) []string {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	if os.IsNotExist(err) {

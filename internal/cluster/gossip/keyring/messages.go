@@ -7,7 +7,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// ListQuery is the name of the query that asks a member for its keys.
+// ListQuery is the name of the query for a member's keys.
 const ListQuery = serf.InternalQueryPrefix + "list-keys"
 
 // TextEmpty is the message of a member without encryption. It is Serf's text, and clients show
@@ -16,17 +16,17 @@ const TextEmpty = "Keyring is empty (encryption not enabled)"
 
 // The types of Serf's messages about keys.
 const (
-	requestType = 7
-	answerType  = 8
+	requestType  = 7
+	responseType = 8
 )
 
-// ListRequest returns the payload of a [ListQuery]: a request without a key.
-func ListRequest() []byte {
+// EncodeListRequest returns the payload of a [ListQuery]: a request without a key.
+func EncodeListRequest() []byte {
 	return msgp.AppendNil(msgp.AppendString(msgp.AppendMapHeader([]byte{requestType}, 1), "Key"))
 }
 
-// Answer is a member's answer to a request about keys.
-type Answer struct {
+// Response is a member's response to a keyring request.
+type Response struct {
 	OK      bool   // whether the member did what was requested
 	Message string // the reason if it did not
 	// Keys are all keys with which the member can decrypt; Primary is the key with which it
@@ -35,10 +35,10 @@ type Answer struct {
 	Primary string
 }
 
-// ParseAnswer decodes the payload of an answer: a map of Result, Message, Keys and PrimaryKey. It
-// ignores fields of newer versions.
-func ParseAnswer(b []byte) (a Answer, err error) {
-	if len(b) == 0 || b[0] != answerType {
+// ParseResponse decodes a response payload: a map of Result, Message, Keys and PrimaryKey. It ignores fields from newer
+// versions.
+func ParseResponse(b []byte) (a Response, err error) {
+	if len(b) == 0 || b[0] != responseType {
 		return a, errors.New("it is not a response about keys")
 	}
 	n, b, err := msgp.ReadMapHeaderBytes(b[1:])

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestExplain(t *testing.T) {
+func TestExplainJoinError(t *testing.T) {
 	timeout := fmt.Errorf("dial tcp 10.0.0.1:8301: %w", context.DeadlineExceeded)
 	other := errors.New("member refused")
 	for _, c := range []struct {
@@ -17,7 +17,7 @@ func TestExplain(t *testing.T) {
 	}{
 		{"another key", errors.New("x: no installed keys could decrypt the message"), OtherKey,
 			"x: no installed keys could decrypt the message (it has another gossip key: compare `encrypt` and the keyring files of both agents)"},
-		{"no key here", errors.New("remote state is encrypted and encryption is not configured"), NoKeyHere,
+		{"no key here", errors.New("remote state is encrypted and encryption is not configured"), NoLocalKey,
 			"remote state is encrypted and encryption is not configured (it has a gossip key and this agent has none: set `encrypt` here)"},
 		{"no listener", errors.New("connect: connection refused"), "", "connect: connection refused (no agent is listening there)"},
 		{"the HTTP port", errors.New("received invalid msgType (72), expected pushPullMsg (6) from=10.0.0.1:8500"), "",
@@ -27,7 +27,7 @@ func TestExplain(t *testing.T) {
 		{"no response", timeout, "", "no response (is the machine up, and is the port open in its firewall?)"},
 		{"an error that explains itself", other, "", "member refused"},
 	} {
-		reason, err := Explain(c.err)
+		reason, err := ExplainJoinError(c.err)
 		if reason != c.reason || err.Error() != c.want {
 			t.Errorf("%s: Explain(%v) = %q, %v, want %q, %s", c.name, c.err, reason, err, c.reason, c.want)
 		}

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// repeatPause is the least time between two equal lines about the same host.
-	repeatPause = time.Minute
+	// repeatInterval is the minimum time between two identical lines about the same host.
+	repeatInterval = time.Minute
 	// maxRecent limits the number of lines whose time is kept, because any host can cause one.
 	maxRecent = 1024
 )
@@ -23,24 +23,24 @@ const (
 var rewrites = []struct {
 	text   string // part of the library's line
 	line   string // logged instead, followed by the "from=…" of the library's line
-	reason string // why a message was refused; empty if none was
-	every  bool   // whether every such line is logged, not one in repeatPause for each host
+	reason string // why a message was rejected; empty if none was
+	every  bool   // whether every such line is logged, not one in repeatInterval for each host
 }{
 	{"Shutdown without a Leave", "[DEBUG] serf: shutting down without leaving", "", true},
 	{textOtherKey + " the message", "[ERR] memberlist: gossip refused: it is encrypted with a key this agent does not have " +
 		"(compare `encrypt` and the keyring files of both agents)", OtherKey, false},
 	{textNoKeyHere, "[ERR] memberlist: gossip refused: it is encrypted, but this agent has no gossip key " +
-		"(set `encrypt` to the other agents' key)", NoKeyHere, false},
+		"(set `encrypt` to the other agents' key)", NoLocalKey, false},
 	{textNoKeyThere, "[ERR] memberlist: gossip refused: it is not encrypted, but this agent has a gossip key " +
-		"(the other agent needs `encrypt`)", NoKeyThere, false},
+		"(the other agent needs `encrypt`)", NoRemoteKey, false},
 	{"cannot decrypt empty payload", "[ERR] memberlist: gossip refused: empty message", Unreadable, false},
 	{"msg type (", "[ERR] memberlist: gossip refused: unknown message, perhaps encrypted while this agent " +
 		"has no gossip key", Unreadable, false},
 }
 
-// frequent are parts of lines about refused members. The libraries log them for every message of
-// such a member.
-var frequent = []string{
+// frequentLines are substrings of lines about rejected members. The libraries log them for every message from such a
+// member.
+var frequentLines = []string{
 	"ignoring alive message for",
 	"Failed push/pull merge",
 	"Conflicting address for",
@@ -50,17 +50,17 @@ var frequent = []string{
 
 // libraryLog is the writer behind the libraries' logger.
 type libraryLog struct {
-	next    io.Writer
-	refused func(from, reason string)
+	next     io.Writer
+	onReject func(from, reason string)
 
 	mu   sync.Mutex
 	last map[string]time.Time // when a line was last logged
 }
 
-// NewLog returns the logger for serf and memberlist, which logs to l. It calls refused for every
-// message that they refuse, with the address of the sender (host:port) and the reason.
-func NewLog(l *slog.Logger, refused func(from, reason string)) *log.Logger {
-	return log.New(&libraryLog{next: logging.StdLog(l).Writer(), refused: refused, last: make(map[string]time.Time)}, "", 0)
+// NewLogger returns the logger for Serf and memberlist, which logs to l. It calls onReject for every message that they
+// reject, with the sender's address (host:port) and the reason.
+func NewLogger(l *slog.Logger, onReject func(from, reason string)) *log.Logger {
+	return log.New(&libraryLog{next: logging.StdLog(l).Writer(), onReject: onReject, last: make(map[string]time.Time)}, "", 0)
 }
 
 // Write implements io.Writer. log.Logger calls it once for each line.
@@ -74,10 +74,10 @@ func (w *libraryLog) Write(line []byte) (int, error) {
 			source := bytes.TrimRight(line[i:], "\n")
 			out = append(out, source...)
 			if r.reason != "" {
-				w.refused(string(bytes.TrimPrefix(source, []byte(" from="))), r.reason)
+				w.onReject(string(bytes.TrimPrefix(source, []byte(" from="))), r.reason)
 			}
 		}
-		if !r.every && w.recent(r.text, line) {
+		if !r.every && w.suppressRepeat(r.text, line) {
 			return len(line), nil
 		}
 		_, err := w.next.Write(append(out, '\n'))
@@ -88,10 +88,10 @@ func (w *libraryLog) Write(line []byte) (int, error) {
 		_, err := w.next.Write(append(bytes.Clone(line[:i]), '\n'))
 		return len(line), err
 	}
-	for _, text := range frequent {
+	for _, text := range frequentLines {
 		if bytes.Contains(line, []byte(text)) {
 			message, _, _ := bytes.Cut(line, []byte(" from="))
-			if w.recent(string(message), line) {
+			if w.suppressRepeat(string(message), line) {
 				return len(line), nil
 			}
 		}
@@ -99,9 +99,9 @@ func (w *libraryLog) Write(line []byte) (int, error) {
 	return w.next.Write(line)
 }
 
-// recent reports whether a line with this text and host was logged within repeatPause. If not, it
+// suppressRepeat reports whether a line with this text and host was logged within repeatInterval. If not, it
 // records the line.
-func (w *libraryLog) recent(text string, line []byte) bool {
+func (w *libraryLog) suppressRepeat(text string, line []byte) bool {
 	key := text
 	if i := bytes.LastIndex(line, []byte(" from=")); i >= 0 {
 		host := line[i:]
@@ -113,7 +113,7 @@ func (w *libraryLog) recent(text string, line []byte) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	if now.Sub(w.last[key]) < repeatPause {
+	if now.Sub(w.last[key]) < repeatInterval {
 		return true
 	}
 	if len(w.last) > maxRecent {

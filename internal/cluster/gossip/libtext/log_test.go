@@ -13,8 +13,8 @@ func TestLibraryLinesAreMadeClear(t *testing.T) {
 	wrongKey := "[ERR] memberlist: Decrypt packet failed: no installed keys could decrypt the message from=10.0.0.%d:%d"
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		refused := map[string]int{}
-		l := NewLog(slog.New(slog.NewTextHandler(&out, nil)), func(from, reason string) { refused[from+" "+reason]++ })
+		rejected := map[string]int{}
+		l := NewLogger(slog.New(slog.NewTextHandler(&out, nil)), func(from, reason string) { rejected[from+" "+reason]++ })
 		lines := func() []string {
 			defer out.Reset()
 			return strings.Split(strings.TrimSpace(out.String()), "\n")
@@ -28,10 +28,10 @@ func TestLibraryLinesAreMadeClear(t *testing.T) {
 			!strings.Contains(got[0], "from=10.0.0.1:1000") || !strings.Contains(got[1], "from=10.0.0.2:1") {
 			t.Errorf("got %q", got)
 		}
-		if len(refused) != 101 || refused["10.0.0.1:1000 other-key"] != 1 || refused["10.0.0.2:1 other-key"] != 1 {
-			t.Errorf("%d refusals reported, want 101: %v", len(refused), refused)
+		if len(rejected) != 101 || rejected["10.0.0.1:1000 other-key"] != 1 || rejected["10.0.0.2:1 other-key"] != 1 {
+			t.Errorf("%d refusals reported, want 101: %v", len(rejected), rejected)
 		}
-		time.Sleep(repeatPause)
+		time.Sleep(repeatInterval)
 		l.Printf(wrongKey, 1, 1000)
 		if got := lines(); len(got) != 1 || got[0] == "" {
 			t.Errorf("after a pause: %q", got)

@@ -1,8 +1,8 @@
-// Package memnet is a network in memory for tests of gossip pools. It works inside
-// testing/synctest, without sockets and real time.
+// Package memnet is an in-memory network for testing gossip pools. It works inside testing/synctest, without sockets or
+// real time.
 //
-// Packets and streams arrive at once and in order, unless their way is cut. A receiver that does
-// not read loses packets, as with UDP, so that a dead member does not block the others.
+// Packets and streams arrive immediately and in order, unless their link is cut. A receiver that does not read loses
+// packets, as with UDP, so that a dead member does not block the others.
 package memnet
 
 import (
@@ -25,8 +25,7 @@ const (
 	streamBacklog = 64   // connections that a receiver may be behind
 )
 
-// Network connects transports. The zero Network is ready to use. Any number of goroutines may call
-// its methods.
+// Network connects transports. The zero Network is ready to use. It is safe for concurrent use.
 type Network struct {
 	mu    sync.Mutex
 	hosts map[netip.AddrPort]*Transport
@@ -62,11 +61,11 @@ func (n *Network) Listen(addr string) (*Transport, error) {
 // Open streams continue.
 func (n *Network) Cut(from, to string) { n.setCut(from, to, true) }
 
-// Heal ends a [Network.Cut].
+// Heal reverts a [Network.Cut].
 func (n *Network) Heal(from, to string) { n.setCut(from, to, false) }
 
-// Part cuts both directions between every address of a and every address of b.
-func (n *Network) Part(a, b []string) {
+// Partition cuts both directions between every address of a and every address of b.
+func (n *Network) Partition(a, b []string) {
 	for _, x := range a {
 		for _, y := range b {
 			n.Cut(x, y)
@@ -75,7 +74,7 @@ func (n *Network) Part(a, b []string) {
 	}
 }
 
-// HealAll ends all cuts.
+// HealAll reverts all cuts.
 func (n *Network) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -91,8 +90,8 @@ func (n *Network) setCut(from, to string, cut bool) {
 	n.cut[[2]netip.Addr{netip.MustParseAddr(from), netip.MustParseAddr(to)}] = cut
 }
 
-// way returns the transport at addr, and whether packets reach it.
-func (n *Network) way(from netip.AddrPort, addr string) (t *Transport, open bool) {
+// lookupRoute returns the transport at addr, and whether packets reach it.
+func (n *Network) lookupRoute(from netip.AddrPort, addr string) (t *Transport, open bool) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, false
@@ -102,7 +101,7 @@ func (n *Network) way(from netip.AddrPort, addr string) (t *Transport, open bool
 	return n.hosts[to], !n.cut[[2]netip.Addr{from.Addr(), to.Addr()}]
 }
 
-// Transport is the end of a [Network] at one host. It implements memberlist's NodeAwareTransport.
+// Transport is one host's endpoint on a [Network]. It implements memberlist's NodeAwareTransport.
 type Transport struct {
 	net     *Network
 	addr    netip.AddrPort
@@ -127,7 +126,7 @@ func (t *Transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error)
 // WriteTo implements memberlist.Transport. A packet without a receiver is lost.
 func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	now := time.Now()
-	if peer, open := t.net.way(t.addr, addr); open && peer != nil {
+	if peer, open := t.net.lookupRoute(t.addr, addr); open && peer != nil {
 		p := &memberlist.Packet{Buf: append([]byte(nil), b...), From: net.UDPAddrFromAddrPort(t.addr), Timestamp: now}
 		select {
 		case peer.packets <- p:
@@ -148,11 +147,11 @@ func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 // StreamCh implements memberlist.Transport.
 func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// DialContext opens a stream. It fails at once if the host does not exist, and blocks until ctx
-// ends if the way is cut.
+// DialContext opens a stream. It fails immediately if the host does not exist, and blocks until ctx is done if the link
+// is cut.
 func (t *Transport) DialContext(ctx context.Context, addr string) (net.Conn, error) {
-	peer, open := t.net.way(t.addr, addr)
-	if back, backOpen := t.net.way(t.peerAddr(addr), t.addr.String()); back != nil && !backOpen {
+	peer, open := t.net.lookupRoute(t.addr, addr)
+	if back, backOpen := t.net.lookupRoute(t.peerAddr(addr), t.addr.String()); back != nil && !backOpen {
 		open = false
 	}
 	switch {

@@ -14,13 +14,13 @@ const (
 	maxBlocked = 16384
 )
 
-// Filter selects the addresses with which an agent exchanges messages. The zero Filter allows
-// all. All methods may be called by any number of goroutines.
+// Filter selects the addresses with which an agent exchanges messages. The zero Filter allows all. It is safe for
+// concurrent use.
 type Filter struct {
 	isolated watchable.Value[time.Time] // since when; zero if the agent is not isolated
 
 	mu      sync.Mutex
-	blocked map[string]time.Time // gossip address (host:port) to the end of its block
+	blocked map[string]time.Time // gossip address (host:port) to the expiry of its block
 }
 
 // Block drops the messages from and to a gossip address (host:port) for two minutes.
@@ -44,7 +44,7 @@ func (f *Filter) Block(addr string) {
 	f.blocked[addr] = now.Add(blockTime)
 }
 
-// Unblock ends the block of an address.
+// Unblock removes the block on an address.
 func (f *Filter) Unblock(addr string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -53,7 +53,7 @@ func (f *Filter) Unblock(addr string) {
 
 // Allows reports whether messages may be sent to an address and received from it.
 func (f *Filter) Allows(addr string) bool {
-	if f.Isolated() {
+	if f.IsIsolated() {
 		return false
 	}
 	f.mu.Lock()
@@ -75,15 +75,15 @@ func (f *Filter) Isolate() {
 	})
 }
 
-// Reconnect ends the isolation.
-func (f *Filter) Reconnect() {
-	if f.Isolated() {
+// EndIsolation reverts Isolate.
+func (f *Filter) EndIsolation() {
+	if f.IsIsolated() {
 		f.isolated.Set(time.Time{})
 	}
 }
 
-// Isolated reports whether this agent is isolated.
-func (f *Filter) Isolated() bool { return !f.isolated.Get().IsZero() }
+// IsIsolated reports whether this agent is isolated.
+func (f *Filter) IsIsolated() bool { return !f.isolated.Get().IsZero() }
 
 // IsolatedSince holds the time at which the isolation began; it is zero if there is none.
 func (f *Filter) IsolatedSince() *watchable.Value[time.Time] { return &f.isolated }

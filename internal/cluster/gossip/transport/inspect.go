@@ -112,7 +112,7 @@ func (in inspector) checkPacket(b []byte) error {
 		b = b[5:]
 	}
 	if hasType(b, typeCompressed) {
-		content, err := decompress(msgp.NewReaderSize(bytes.NewReader(b[1:]), 64))
+		content, err := newDecompressingReader(msgp.NewReaderSize(bytes.NewReader(b[1:]), 64))
 		if err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func checkStream(message io.Reader, onLarge func() error, decompressed bool) err
 		if decompressed {
 			return errMalformed
 		}
-		content, err := decompress(r)
+		content, err := newDecompressingReader(r)
 		if err != nil {
 			return err
 		}
@@ -213,7 +213,7 @@ func checkStream(message io.Reader, onLarge func() error, decompressed bool) err
 	case typeState:
 		return checkState(r)
 	case typePing, typeAck, typeError:
-		return checkValue(r, maxDepth, new(maxValues))
+		return checkMsgpackValue(r, maxDepth, new(maxValues))
 	}
 	return nil
 }
@@ -241,7 +241,7 @@ func checkState(r *msgp.Reader) error {
 		return errMalformed
 	}
 	for range members {
-		if err := checkValue(r, maxDepth, new(maxValues)); err != nil {
+		if err := checkMsgpackValue(r, maxDepth, new(maxValues)); err != nil {
 			return err
 		}
 	}
@@ -253,7 +253,7 @@ func checkState(r *msgp.Reader) error {
 	if _, err := state.R.ReadByte(); err != nil { // the type
 		return err
 	}
-	if err := checkValue(state, maxDepth, new(maxValues)); err != nil {
+	if err := checkMsgpackValue(state, maxDepth, new(maxValues)); err != nil {
 		return err
 	}
 	if rest.N > 0 {
@@ -262,9 +262,9 @@ func checkState(r *msgp.Reader) error {
 	return nil
 }
 
-// checkValue skips a MessagePack value, and subtracts the values that it contains from budget. It rejects extensions: agents
+// checkMsgpackValue skips a MessagePack value, and subtracts the values that it contains from budget. It rejects extensions: agents
 // send none, and the libraries' decoder has no depth limit for them.
-func checkValue(r *msgp.Reader, depth int, budget *int) error {
+func checkMsgpackValue(r *msgp.Reader, depth int, budget *int) error {
 	typ, err := r.NextType()
 	if err != nil {
 		return err
@@ -293,13 +293,13 @@ func checkValue(r *msgp.Reader, depth int, budget *int) error {
 		return errMalformed
 	}
 	for ; err == nil && children > 0; children-- {
-		err = checkValue(r, depth-1, budget)
+		err = checkMsgpackValue(r, depth-1, budget)
 	}
 	return err
 }
 
-// decompress reads a compressed message and returns a reader of its content.
-func decompress(r *msgp.Reader) (io.Reader, error) {
+// newDecompressingReader reads a compressed message and returns a reader of its content.
+func newDecompressingReader(r *msgp.Reader) (io.Reader, error) {
 	var compressed []byte
 	err := readFields(r, func(name string) (err error) {
 		switch name {
@@ -387,7 +387,7 @@ type inspectedConn struct {
 	held    chan struct{}                 // size 1; full while this stream has a slot
 }
 
-func (in inspector) wrap(conn net.Conn, slots chan struct{}) net.Conn {
+func (in inspector) wrapConn(conn net.Conn, slots chan struct{}) net.Conn {
 	c := &inspectedConn{Conn: conn, slots: slots, held: make(chan struct{}, 1)}
 	c.message = sync.OnceValues(func() (*bytes.Buffer, error) {
 		b, err := in.readStream(conn, sync.OnceValue(c.acquireSlot))

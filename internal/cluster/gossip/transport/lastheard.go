@@ -8,21 +8,21 @@ import (
 )
 
 const (
-	// maxHeard limits the number of hosts, because packets can have any source address.
-	maxHeard = 16384
-	// heardKept is the age at which an entry may be deleted to make room.
-	heardKept = 10 * time.Minute
+	// maxTrackedHosts limits the number of hosts, because packets can have any source address.
+	maxTrackedHosts = 16384
+	// lastSeenTTL is the age at which an entry can be evicted.
+	lastSeenTTL = 10 * time.Minute
 )
 
-// lastHeard records when the last packet of each host arrived, whatever its content. This shows
-// that one direction of the network works: a ping without an answer may have been lost in either.
-type lastHeard struct {
+// lastSeenTracker records when the last packet from each host arrived, whatever its content. This shows that one
+// direction of the network works: a ping without a response may have been lost in either.
+type lastSeenTracker struct {
 	mu   sync.Mutex
 	last map[netip.Addr]time.Time
 }
 
-// record stores the arrival of a packet. New hosts are ignored while there is no room.
-func (h *lastHeard) record(from net.Addr, at time.Time) {
+// recordPacket stores a packet's arrival time. New hosts are ignored while the table is full.
+func (h *lastSeenTracker) recordPacket(from net.Addr, at time.Time) {
 	udp, ok := from.(*net.UDPAddr)
 	if !ok {
 		return
@@ -30,13 +30,13 @@ func (h *lastHeard) record(from net.Addr, at time.Time) {
 	host := udp.AddrPort().Addr().Unmap().WithZone("")
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if _, known := h.last[host]; !known && len(h.last) >= maxHeard {
+	if _, known := h.last[host]; !known && len(h.last) >= maxTrackedHosts {
 		for other, last := range h.last {
-			if at.Sub(last) > heardKept {
+			if at.Sub(last) > lastSeenTTL {
 				delete(h.last, other)
 			}
 		}
-		if len(h.last) >= maxHeard {
+		if len(h.last) >= maxTrackedHosts {
 			return
 		}
 	}
@@ -46,8 +46,8 @@ func (h *lastHeard) record(from net.Addr, at time.Time) {
 	h.last[host] = at
 }
 
-// from returns when the last packet of host arrived, and false if there was none.
-func (h *lastHeard) from(host netip.Addr) (time.Time, bool) {
+// lastPacketFrom returns when the last packet of host arrived, and false if there was none.
+func (h *lastSeenTracker) lastPacketFrom(host netip.Addr) (time.Time, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	at, ok := h.last[host.Unmap().WithZone("")]

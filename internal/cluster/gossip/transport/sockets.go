@@ -16,26 +16,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// sockets is memberlist's transport over UDP and TCP, with a dial that ends with its context.
-type sockets struct {
+// socketCarrier is memberlist's UDP and TCP transport, with a dial that honors its context.
+type socketCarrier struct {
 	*memberlist.NetTransport
 }
 
-func listen(cfg Config) (Carrier, error) {
+func listenSockets(cfg Config) (Carrier, error) {
 	t, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
 		BindAddrs: []string{cfg.BindAddr},
 		BindPort:  cfg.BindPort,
 		Logger:    cfg.LibraryLog,
 	})
 	if err != nil {
-		return nil, listenError(cfg, err)
+		return nil, explainListenError(cfg, err)
 	}
-	return sockets{t}, nil
+	return socketCarrier{t}, nil
 }
 
-// listenError returns why the transport cannot listen and what to do. memberlist does not wrap
+// explainListenError returns why the transport cannot listen and what to do. memberlist does not wrap
 // the cause, so this function tries to listen again to find it.
-func listenError(cfg Config, err error) error {
+func explainListenError(cfg Config, err error) error {
 	addr := net.JoinHostPort(cfg.BindAddr, strconv.Itoa(cfg.BindPort))
 	cause := tryListen(addr)
 	switch {
@@ -63,14 +63,14 @@ func tryListen(addr string) error {
 }
 
 // DialContext implements Carrier.
-func (sockets) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+func (socketCarrier) DialContext(ctx context.Context, addr string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// addresses returns bindAddr with the port of the sockets. An unspecified address such as 0.0.0.0
+// localAddresses returns bindAddr with the port of the sockets. An unspecified address such as 0.0.0.0
 // also stands for those of all interfaces.
-func (s sockets) addresses(bindAddr string) []netip.AddrPort {
+func (s socketCarrier) localAddresses(bindAddr string) []netip.AddrPort {
 	port := uint16(s.GetAutoBindPort())
 	var all []netip.AddrPort
 	bind, err := netip.ParseAddr(bindAddr)

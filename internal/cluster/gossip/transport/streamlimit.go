@@ -23,7 +23,7 @@ type streamLimit struct {
 	mu     sync.Mutex
 	open   int
 	byHost map[string]int
-	logged bool // whether a refusal was logged since no stream was open
+	logged bool // whether a refused connection was logged since the last time no stream was open
 }
 
 // acquire counts a stream of host. It returns false if that would exceed a limit.
@@ -43,7 +43,7 @@ func (l *streamLimit) acquire(host string) bool {
 	return true
 }
 
-// release ends the count of a stream of host.
+// release reverts acquire.
 func (l *streamLimit) release(host string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

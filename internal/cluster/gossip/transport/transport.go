@@ -29,14 +29,13 @@ import (
 // Carrier sends packets and opens streams to other agents.
 type Carrier interface {
 	memberlist.NodeAwareTransport
-	// DialContext opens a stream to addr (host:port). It blocks until ctx ends at the latest.
+	// DialContext opens a stream to addr (host:port). It returns when ctx is done at the latest.
 	DialContext(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Config describes a transport.
 type Config struct {
-	// BindAddr and BindPort are the IP address and the port to listen on; port 0 asks the
-	// system for one.
+	// BindAddr and BindPort are the IP address and port to listen on; port 0 picks a free one.
 	BindAddr string
 	BindPort int
 	// PortKey is the configuration key of the port, for errors.
@@ -53,29 +52,29 @@ type Config struct {
 	LibraryLog *log.Logger
 }
 
-// Transport is the transport that memberlist uses. A stream over a limit is closed at once;
-// the other agent tries again. All methods may be called by any number of goroutines.
+// Transport is the transport that memberlist uses. A stream over a limit is closed immediately, and the other agent
+// retries. It is safe for concurrent use.
 type Transport struct {
 	Carrier
-	cfg     Config
-	heard   lastHeard
-	limit   streamLimit
-	inspect inspector
-	large   chan struct{} // has an element for each large inbound stream
-	packets chan *memberlist.Packet
-	streams chan net.Conn
-	stop    chan struct{}
-	once    sync.Once
-	work    sync.WaitGroup
+	cfg      Config
+	lastSeen lastSeenTracker
+	limit    streamLimit
+	inspect  inspector
+	large    chan struct{} // has an element for each large inbound stream
+	packets  chan *memberlist.Packet
+	streams  chan net.Conn
+	stop     chan struct{}
+	once     sync.Once
+	work     sync.WaitGroup
 }
 
-// Open listens on the address of cfg and returns a transport that runs until its Shutdown. It
-// fails with Invalid if the address is in use or does not belong to this machine.
+// Open listens on cfg's address and returns a transport that runs until Shutdown. It fails with Invalid if the address
+// is in use or does not belong to this host.
 func Open(cfg Config) (*Transport, error) {
 	carrier := cfg.Carrier
 	if carrier == nil {
 		var err error
-		if carrier, err = listen(cfg); err != nil {
+		if carrier, err = listenSockets(cfg); err != nil {
 			return nil, err
 		}
 	}
@@ -96,24 +95,26 @@ func Open(cfg Config) (*Transport, error) {
 
 // Port returns the port on which the transport listens.
 func (t *Transport) Port() int {
-	if s, ok := t.Carrier.(sockets); ok {
+	if s, ok := t.Carrier.(socketCarrier); ok {
 		return s.GetAutoBindPort()
 	}
 	return t.cfg.BindPort
 }
 
-// Addresses returns the addresses of this machine at which the transport can be reached. It
-// returns nil if the configuration has a [Carrier].
+// Addresses returns the local addresses at which the transport can be reached. It returns nil if the configuration has
+// a [Carrier].
 func (t *Transport) Addresses() []netip.AddrPort {
-	s, ok := t.Carrier.(sockets)
+	s, ok := t.Carrier.(socketCarrier)
 	if !ok {
 		return nil
 	}
-	return s.addresses(t.cfg.BindAddr)
+	return s.localAddresses(t.cfg.BindAddr)
 }
 
-// LastPacket returns when the last packet from a host arrived, and false if there was none.
-func (t *Transport) LastPacket(host netip.Addr) (time.Time, bool) { return t.heard.from(host) }
+// LastPacketTime returns when the last packet from a host arrived, and false if there was none.
+func (t *Transport) LastPacketTime(host netip.Addr) (time.Time, bool) {
+	return t.lastSeen.lastPacketFrom(host)
+}
 
 // PacketCh implements memberlist.Transport.
 func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
@@ -135,7 +136,7 @@ func (t *Transport) receiveStreams() {
 	for {
 		select {
 		case conn := <-t.Carrier.StreamCh():
-			t.accept(conn)
+			t.acceptStream(conn)
 		case <-t.stop:
 			return
 		}
@@ -146,7 +147,7 @@ func (t *Transport) receivePackets() {
 	for {
 		select {
 		case p := <-t.Carrier.PacketCh():
-			t.heard.record(p.From, p.Timestamp)
+			t.lastSeen.recordPacket(p.From, p.Timestamp)
 			if !t.cfg.Filter.Allows(p.From.String()) {
 				continue
 			}
@@ -164,13 +165,13 @@ func (t *Transport) receivePackets() {
 	}
 }
 
-func (t *Transport) accept(conn net.Conn) {
-	host := hostOf(conn)
-	if t.cfg.Filter.Isolated() || !t.limit.acquire(host) {
+func (t *Transport) acceptStream(conn net.Conn) {
+	host := remoteHost(conn)
+	if t.cfg.Filter.IsIsolated() || !t.limit.acquire(host) {
 		_ = conn.Close() // refused: no data was read or written
 		return
 	}
-	counted := &countedConn{Conn: t.inspect.wrap(conn, t.large), closed: sync.OnceFunc(func() { t.limit.release(host) })}
+	counted := &countedConn{Conn: t.inspect.wrapConn(conn, t.large), closed: sync.OnceFunc(func() { t.limit.release(host) })}
 	select {
 	case t.streams <- counted:
 	case <-t.stop:
@@ -178,7 +179,7 @@ func (t *Transport) accept(conn net.Conn) {
 	}
 }
 
-func hostOf(conn net.Conn) string {
+func remoteHost(conn net.Conn) string {
 	host, _, err := net.SplitHostPort(conn.RemoteAddr().String())
 	if err != nil {
 		return conn.RemoteAddr().String()
@@ -210,5 +211,5 @@ func (t *Transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if err != nil {
 		return nil, err
 	}
-	return t.inspect.wrap(conn, nil), nil
+	return t.inspect.wrapConn(conn, nil), nil
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// open returns a transport at 127.0.0.n of a network in memory.
-func open(t *testing.T, network *memnet.Network, n int, out io.Writer) *Transport {
+// openTestTransport returns a transport at 127.0.0.n on an in-memory network.
+func openTestTransport(t *testing.T, network *memnet.Network, n int, out io.Writer) *Transport {
 	t.Helper()
 	carrier, err := network.Listen(fmt.Sprintf("127.0.0.%d:8301", n))
 	if err != nil {
@@ -44,7 +44,7 @@ func TestInboundStreamsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var network memnet.Network
 		var out bytes.Buffer
-		tr := open(t, &network, 1, &out)
+		tr := openTestTransport(t, &network, 1, &out)
 		var accepted []net.Conn
 		dial := func(n, times int) {
 			from, err := network.Listen(fmt.Sprintf("127.0.0.%d:8301", n))
@@ -92,29 +92,29 @@ func TestInboundStreamsAreLimited(t *testing.T) {
 }
 
 func TestLastPacketIsBounded(t *testing.T) {
-	var h lastHeard
+	var h lastSeenTracker
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	host := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}) }
 	record := func(i int) {
-		h.record(net.UDPAddrFromAddrPort(netip.AddrPortFrom(host(i), 8301)), at)
+		h.recordPacket(net.UDPAddrFromAddrPort(netip.AddrPortFrom(host(i), 8301)), at)
 	}
-	for i := range maxHeard + 10 {
+	for i := range maxTrackedHosts + 10 {
 		record(i)
 	}
-	if _, ok := h.from(host(maxHeard + 5)); ok || len(h.last) != maxHeard {
-		t.Errorf("%d hosts recorded, want %d; one too many: %t", len(h.last), maxHeard, ok)
+	if _, ok := h.lastPacketFrom(host(maxTrackedHosts + 5)); ok || len(h.last) != maxTrackedHosts {
+		t.Errorf("%d hosts recorded, want %d; one too many: %t", len(h.last), maxTrackedHosts, ok)
 	}
-	at = at.Add(2 * heardKept)
+	at = at.Add(2 * lastSeenTTL)
 	record(0)
-	record(maxHeard + 5)
-	if got, ok := h.from(host(maxHeard + 5)); !ok || got != at || len(h.last) != 2 {
+	record(maxTrackedHosts + 5)
+	if got, ok := h.lastPacketFrom(host(maxTrackedHosts + 5)); !ok || got != at || len(h.last) != 2 {
 		t.Errorf("last packet at %s, %t, want %s; %d hosts, want 2", got, ok, at, len(h.last))
 	}
 }
 
-// exchange reports whether a packet from one transport reaches the other, and a stream to a
+// checkDelivery reports whether a packet from one transport reaches the other, and a stream to a
 // member at its address.
-func exchange(t *testing.T, from, to *Transport, addr string) (packet, stream bool) {
+func checkDelivery(t *testing.T, from, to *Transport, addr string) (packet, stream bool) {
 	t.Helper()
 	at := memberlist.Address{Addr: addr, Name: "member"}
 	if _, err := from.WriteToAddress([]byte("x"), at); err != nil {
@@ -158,18 +158,18 @@ func TestFilter(t *testing.T) {
 		{"an address is unblocked", func(f *Filter) { f.Block(b); f.Unblock(b) }, 0, true, true, true, true, false},
 		{"a block ends", func(f *Filter) { f.Block(b) }, blockTime + 1, true, true, true, true, false},
 		{"an isolated agent", func(f *Filter) { f.Isolate() }, 0, false, false, false, false, true},
-		{"an isolated agent that reconnects", func(f *Filter) { f.Isolate(); f.Reconnect() }, 0, true, true, true, true, false},
+		{"an isolated agent that reconnects", func(f *Filter) { f.Isolate(); f.EndIsolation() }, 0, true, true, true, true, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var network memnet.Network
-				one, two := open(t, &network, 1, io.Discard), open(t, &network, 2, io.Discard)
+				one, two := openTestTransport(t, &network, 1, io.Discard), openTestTransport(t, &network, 2, io.Discard)
 				c.change(one.cfg.Filter)
 				time.Sleep(c.later)
-				if packet, stream := exchange(t, one, two, b); packet != c.packetOut || stream != c.streamOut {
+				if packet, stream := checkDelivery(t, one, two, b); packet != c.packetOut || stream != c.streamOut {
 					t.Errorf("outbound: packet %t, stream %t, want %t, %t", packet, stream, c.packetOut, c.streamOut)
 				}
-				if packet, stream := exchange(t, two, one, a); packet != c.packetIn || stream != c.streamIn {
+				if packet, stream := checkDelivery(t, two, one, a); packet != c.packetIn || stream != c.streamIn {
 					t.Errorf("inbound: packet %t, stream %t, want %t, %t", packet, stream, c.packetIn, c.streamIn)
 				}
 				conn, err := one.DialAddressTimeout(memberlist.Address{Addr: b}, time.Second) // as a join does
@@ -177,7 +177,7 @@ func TestFilter(t *testing.T) {
 					t.Fatalf("an address without a name is not dialled: %v", err)
 				}
 				_ = conn.Close()
-				if got := one.cfg.Filter.Isolated(); got != c.isolated {
+				if got := one.cfg.Filter.IsIsolated(); got != c.isolated {
 					t.Errorf("isolated = %t, want %t", got, c.isolated)
 				}
 			})

@@ -307,7 +307,7 @@ func parseKeyChange(r *httpapi.Request) (key string, relay uint8, err error) {
 	case body.Key == "":
 		return "", 0, failure.New(failure.BadRequest, "Missing key: give Key, in base64")
 	}
-	key, err = gossip.CheckKey(body.Key)
+	key, err = gossip.NormalizeKey(body.Key)
 	return key, relay, err
 }
 

@@ -218,7 +218,7 @@ func (a *API) buildRaftRow(l consensus.Leadership) raftRow {
 	names := map[string]string{}
 	members, _ := a.Local.Members(false)
 	for _, m := range members {
-		if s, ok := gossip.ServerOf(m); ok {
+		if s, ok := gossip.ServerFromMember(m); ok {
 			names[s.RaftID] = s.Name
 		}
 	}
