@@ -121,7 +121,7 @@ func (b *bootstrapper) selectCandidates(servers []gossip.Server) (found []gossip
 		case s.ClusterID != "" && s.RaftID != b.id:
 			return nil, fmt.Sprintf("server %s belongs to cluster %s, whose leader adds this one", s.Name, identity.ShortClusterID(s.ClusterID))
 		case s.NonVoter || expect == 0:
-			// It takes no part in bootstrapping: the leader adds it later.
+			// It does not participate in bootstrapping: the leader adds it later.
 		case expect == b.expect:
 			found = append(found, s)
 		case expect == 1:

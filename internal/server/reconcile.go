@@ -66,7 +66,7 @@ type reconciler struct {
 	log    *slog.Logger
 	// members returns roster.Roster.Members: an alive server has confirmed everything in its member.
 	members func() ([]gossip.Member, <-chan struct{})
-	// rosterComplete is roster.Roster.Complete.
+	// rosterComplete is roster.Roster.AllPeersProbed.
 	rosterComplete func() bool
 	apply          func(ctx context.Context, typ uint8, body codec.Message) (any, error)
 	// raftPeers returns the servers in the Raft configuration.

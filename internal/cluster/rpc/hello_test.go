@@ -24,7 +24,7 @@ func newIdentityStore(t testing.TB, server, cluster string) *identity.Store {
 	return s
 }
 
-// startSharedPort starts a shared port. gRPC serves the method echo, Raft's part accepts connections.
+// startSharedPort starts a shared port. gRPC serves the method echo, and the Raft layer accepts connections.
 func startSharedPort(t testing.TB, id Identity) (addr string, layer *RaftLayer[raft.ServerAddress]) {
 	t.Helper()
 	m, _ := startMux(t, MuxConfig{Identity: id})

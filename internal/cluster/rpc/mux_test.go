@@ -198,7 +198,7 @@ func TestServersConnectBesideSilentConnections(t *testing.T) {
 
 	server.Store(addr)
 	fromServer := mustDial(t, addr)
-	wantClosedByPeer(t, mustDial(t, addr)) // the reserve is bounded, too
+	wantClosedByPeer(t, mustDial(t, addr)) // the server slots are bounded, too
 	fromServer.Write([]byte{firstByteRaft})
 	in, err := m.raft.Accept()
 	if err != nil {

@@ -128,7 +128,7 @@ func (c *ReverseConn) Close() {
 const reissueAdvice = "reissue it with `ctl init -renew DIR` or `ctl tls cert create -client -node NAME`, " +
 	"or restart the agent if it uses auto_encrypt"
 
-// checkReverseHello returns the reason to refuse a reverse connection, or nil.
+// checkReverseHello returns the reason to reject a reverse connection, or nil.
 func checkReverseHello(h hello, cert tlsconf.Peer) error {
 	switch {
 	case h.Datacenter != "":

@@ -215,8 +215,8 @@ func (c *replicationTask) diffTable(ctx context.Context, t *listedTable) (change
 // longer exist are removed from it, too: the next round deletes them.
 func (c *replicationTask) fetchMissingRows(ctx context.Context, missing *fetchRowsRequest) (rows []endpoint.SharedRow, err error) {
 	n := len(batch.First(batch.Limit{Items: maxBatchRows, Bytes: maxKeysBytes}, missing.Keys, batch.Len))
-	part := fetchRowsRequest{missing.Table, missing.Keys[:n]}
-	resp, err := c.api.Put(ctx, sharedPath+c.Name, c.primaryOptions(client.Options{}), part, nil)
+	chunk := fetchRowsRequest{missing.Table, missing.Keys[:n]}
+	resp, err := c.api.Put(ctx, sharedPath+c.Name, c.primaryOptions(client.Options{}), chunk, nil)
 	if err != nil {
 		return nil, client.StripStatus(err)
 	}
@@ -225,7 +225,7 @@ func (c *replicationTask) fetchMissingRows(ctx context.Context, missing *fetchRo
 		return nil, err
 	}
 	rest := make(map[string]bool, n)
-	for _, key := range part.Keys {
+	for _, key := range chunk.Keys {
 		rest[key] = len(t.Rows) > 0
 	}
 	for _, r := range t.Rows {
@@ -233,7 +233,7 @@ func (c *replicationTask) fetchMissingRows(ctx context.Context, missing *fetchRo
 		rest[r.Key] = false
 	}
 	left := missing.Keys[n:]
-	for _, key := range part.Keys {
+	for _, key := range chunk.Keys {
 		if rest[key] {
 			left = append(left, key)
 		}
@@ -246,13 +246,13 @@ func (c *replicationTask) fetchMissingRows(ctx context.Context, missing *fetchRo
 // their source was checked against, a state that no longer exists.
 func (c *replicationTask) writeRows(ctx context.Context, rows []endpoint.SharedRow, restored <-chan struct{}) error {
 	size := func(r endpoint.SharedRow) int { return len(r.Key) + len(r.Body) }
-	for part := range batch.Split(batch.Limit{Items: maxBatchRows, Bytes: maxBatchBytes}, rows, size) {
+	for chunk := range batch.Split(batch.Limit{Items: maxBatchRows, Bytes: maxBatchBytes}, rows, size) {
 		select {
 		case <-restored:
 			return failure.New(failure.Conflict, "a snapshot was restored during replication")
 		default:
 		}
-		if err := c.Write(ctx, part); err != nil {
+		if err := c.Write(ctx, chunk); err != nil {
 			return err
 		}
 	}

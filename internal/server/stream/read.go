@@ -75,7 +75,7 @@ type cursor struct {
 	t      *topic
 	next   uint64
 	reason string // why the whole topic must be sent; "" if it need not be
-	hidden bool   // see Want.Hidden
+	hidden bool   // see Subscription.Hidden
 }
 
 type reader struct {

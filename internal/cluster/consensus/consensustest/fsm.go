@@ -79,7 +79,7 @@ func (m *FSM) AppliedIndex() uint64 {
 	return m.state.Applied
 }
 
-// WaitApplied blocks until Applied is at least index or ctx is done.
+// WaitApplied blocks until AppliedIndex is at least index or ctx is done.
 func (m *FSM) WaitApplied(ctx context.Context, index uint64) error {
 	for {
 		m.mu.Lock()
