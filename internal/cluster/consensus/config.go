@@ -12,9 +12,9 @@ import (
 
 // StateMachine applies log entries. In addition to raft's contract:
 //
-//   - ApplyBatch also receives configuration entries, and Applied counts them.
-//   - Applied returns the index of the latest entry whose changes are visible to readers.
-//     WaitApplied blocks until Applied is at least index or ctx is done. Both are safe for
+//   - ApplyBatch also receives configuration entries, and AppliedIndex counts them.
+//   - AppliedIndex returns the index of the latest entry whose changes are visible to readers.
+//     WaitApplied blocks until AppliedIndex is at least index or ctx is done. Both are safe for
 //     concurrent use.
 //   - A response that is an error means that the command was rejected. If its kind is
 //     failure.Unsupported, this version does not know the command, and Run fails before further
