@@ -60,14 +60,14 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 	return endpointList{
 		catalogapi.New(d, catalogapi.Config{
 			Datacenters: wan.datacenterNames, Member: apiAdapter{a}.Holder, NotifyRemoval: a.notifyRemoval, Mesh: mesh,
-			Imported: peering.Lookup, ImportedMesh: peering.LookupMesh, ImportedNode: peering.LookupNode,
+			Imported: peering.LookupService, ImportedMesh: peering.LookupMeshEndpoints, ImportedNode: peering.LookupNode,
 		}),
 		peeringapi.New(d, peeringConfig(a, rt, s)),
 		meshapi.New(d),
 		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, DefaultAllow: rt.AllowsCalls()}),
 		kvapi.New(d, kvapi.Config{
 			MaxValueBytes: int64(rt.Limits.KVMaxValueSize), ListPolicy: rt.ACL.EnableKeyListPolicy,
-			Keep:         kv.Keep{Versions: rt.KVHistoryMax, Bytes: int64(rt.KVHistoryMaxBytes), KeyBytes: kv.MaxKeyHistoryBytes},
+			Keep:         kv.Retention{Versions: rt.KVHistoryMax, Bytes: int64(rt.KVHistoryMaxBytes), KeyBytes: kv.MaxKeyHistoryBytes},
 			CountExpired: func(n int) { a.metrics.Counter("kvs.expired").Add(float64(n)) },
 		}),
 		sessionapi.New(d, sessionapi.Config{MinTTL: rt.SessionTTLMin}),
@@ -85,7 +85,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		}),
 		mirrorapi.New(d, a.leaderConfig.mirrors),
 		lineageapi.New(d, lineageapi.Config{Guard: a.guard, API: a.clientAPI(), ResolvesInPrimary: a.acls.ResolvesInPrimary}),
-		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: wan.datacenterNames, ExecuteRemote: a.runQueryInDatacenter, Imported: peering.Lookup}),
+		preparedqueryapi.New(d, preparedqueryapi.Config{Datacenters: wan.datacenterNames, ExecuteRemote: a.runQueryInDatacenter, Imported: peering.LookupService}),
 		caapi.New(d, caapi.Config{
 			Disabled: !rt.Connect.Enabled, Initial: initialCASettings(rt),
 			API: client.New(a.guard.PinningTransport(a.clientAPI())), Token: func() string { return a.acls.tokens.ReplicationToken() },

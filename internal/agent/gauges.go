@@ -120,7 +120,7 @@ func (r *serverRole) updateGauges() {
 	objects.addMirrors(g.metrics, r.mirrors.States(), time.Now())
 	g.objects.replace(objects)
 	expiring := 0
-	if sessions, _, err := session.All(nil, tx); err == nil && r.Leadership().Get().IsLeader {
+	if sessions, _, err := session.List(nil, tx); err == nil && r.Leadership().Get().IsLeader {
 		for _, s := range sessions {
 			if ttl, err := time.ParseDuration(s.TTL); err == nil && ttl > 0 {
 				expiring++
@@ -175,7 +175,7 @@ func newApplyObserver(m *metrics.Metrics) func(typ uint8, start time.Time) {
 		kv.TypeExpiring:              m.Sample("kvs.apply"),
 		session.TypeLock:             m.Sample("kvs.apply"),
 		session.TypeCreate:           m.Sample("session.apply"),
-		session.TypeEnd:              m.Sample("session.apply"),
+		session.TypeInvalidate:       m.Sample("session.apply"),
 		txn.TypeApply:                m.Sample("txn.apply"),
 		kv.TypeReap:                  m.Sample("leader.reapTombstones"),
 		catalog.TypeRegister:         m.Sample("catalog.register"),

@@ -32,7 +32,7 @@ import (
 // testdata/format: a file for each command, by number and name, and for each table of a snapshot. A sample has three
 // parts:
 //
-//	command 10 kv.change     what it is
+//	command 10 kv.applyChange     what it is
 //	Key = "Key"              what its fields were, by their names in Go
 //	data hqFv…               the bytes
 //

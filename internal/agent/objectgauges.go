@@ -33,14 +33,14 @@ func (o objectGauges) addPeerings(m *metrics.Metrics, tx *store.Txn, isLeader bo
 	if err != nil || !isLeader {
 		return
 	}
-	exports, _, err := peering.Exported(nil, tx)
+	exports, _, err := peering.ExportedServices(nil, tx)
 	if err != nil {
 		return
 	}
 	for _, p := range all {
 		label := metrics.Label{Name: "peer_name", Value: p.Name}
 		o[m.Gauge("peering.healthy", label)] = boolToFloat(p.State == peering.Active)
-		o[m.Gauge("peering.exported_services", label)] = float64(len(exports.To(p.Name)))
+		o[m.Gauge("peering.exported_services", label)] = float64(len(exports.ServicesForPeer(p.Name)))
 	}
 }
 

@@ -22,11 +22,11 @@ func TestRestoreDoesNotRollBackBookkeeping(t *testing.T) {
 	assign := func(service string) string {
 		apply(virtualip.TypeAssign, &virtualip.Assignment{Services: []string{service}})
 		tx, _ := db.Read()
-		row, _, err := virtualip.Of(nil, tx, service)
+		row, _, err := virtualip.Get(nil, tx, service)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return row.Automatic()
+		return row.AutomaticIP()
 	}
 	register := func(service string) {
 		apply(catalog.TypeRegister, &catalog.Registration{

@@ -142,6 +142,6 @@ var (
 	initialModules = map[string]bool{"autopilot": true, "ca": true, "cluster": true, "coordinate": true, "lineage": true}
 	derivedTables  = map[string]bool{
 		catalog.TableServices: true, catalog.TableChecks: true, catalog.TableHeads: true, catalog.TableRemoved: true,
-		kv.TableTombstones: true, kv.TableSettings: true,
+		kv.TableTombstones: true, kv.TableRetention: true,
 	}
 )

@@ -58,7 +58,7 @@ func (i *Identity) Cluster(ws store.WatchSet) (peering.Cluster, error) {
 	for _, r := range roots {
 		c.Roots = append(c.Roots, r.Cert)
 	}
-	c.Gateways, err = peering.Gateways(ws, tx)
+	c.Gateways, err = peering.WANGateways(ws, tx)
 	return c, err
 }
 

@@ -59,6 +59,6 @@ type Service struct {
 	// decodes one instance after the other: a message of empty ones would need a thousand times its size.
 	Put    []msgp.Raw    `msg:"i,omitempty"`
 	Remove []peering.Key `msg:"r,omitempty"`
-	// Proxies is peering.Imported.Proxies.
+	// Proxies is peering.ImportedService.Proxies.
 	Proxies string `msg:"x,omitempty"`
 }

@@ -48,7 +48,7 @@ func TestLog(t *testing.T) {
 		Methods: []acl.MethodWithRules{{Method: acl.AuthMethod{Name: "n", TokenLocality: "global"}, Rules: []acl.BindingRule{{ID: id(13), AuthMethod: "n"}}}},
 		Tokens:  []acl.Token{{AccessorID: id(14), SecretID: id(107)}}, Bootstrapped: true, // has the secret of another one
 	})
-	storetest.Module(t, log, acl.Module())
+	storetest.CheckDeterminism(t, log, acl.Module())
 
 	db := storetest.Open(t, acl.Module())
 	rejected := ""

@@ -196,7 +196,7 @@ func encodeEntry(t *testing.T, index uint64, typ uint8, body codec.Message) stor
 }
 
 func TestModule(t *testing.T) {
-	storetest.Module(t, []store.Entry{
+	storetest.CheckDeterminism(t, []store.Entry{
 		encodeEntry(t, 1, ca.TypeAllocateSerial, &ca.AllocateSerial{}),
 		encodeEntry(t, 2, ca.TypeInstallRoot, newInstallRoot("a", "", 1)),
 		encodeEntry(t, 3, ca.TypeAllocateSerial, &ca.AllocateSerial{Root: "a"}),

@@ -138,7 +138,7 @@ func TestDeregister(t *testing.T) {
 			if diff := cmp.Diff(c.want, listNames(t, db)); diff != "" {
 				t.Error(diff)
 			}
-			storetest.Module(t, log, catalog.Module())
+			storetest.CheckDeterminism(t, log, catalog.Module())
 		})
 	}
 }

@@ -170,7 +170,7 @@ func TestWatchersMissNothing(t *testing.T) {
 					t.Fatalf("the command was %T %s", m, mustJSON(t, m))
 				}
 			}
-			storetest.Module(t, log, catalog.Module())
+			storetest.CheckDeterminism(t, log, catalog.Module())
 		})
 	}
 }

@@ -162,7 +162,7 @@ func TestAChangeMustNotBreakOtherEntries(t *testing.T) {
 			if string(storetest.Dump(t, s.db)) != string(before) {
 				t.Error("a refused change had an effect")
 			}
-			storetest.Module(t, s.log, configentry.Module())
+			storetest.CheckDeterminism(t, s.log, configentry.Module())
 		})
 	}
 }
@@ -240,7 +240,7 @@ func TestAChangeIsForOneState(t *testing.T) {
 	if first, second := s.apply(changes[0]), s.apply(changes[1]); !first || second {
 		t.Errorf("effect of the first change: %t, of the second: %t", first, second)
 	}
-	storetest.Module(t, s.log, configentry.Module())
+	storetest.CheckDeterminism(t, s.log, configentry.Module())
 }
 
 func BenchmarkPrepare(b *testing.B) {

@@ -269,7 +269,7 @@ func TestModule(t *testing.T) {
 			add(catalog.TypeDeregister, &catalog.Removal{Node: name})
 		}
 	}
-	storetest.Module(t, log, catalog.Module(), coordinate.Module())
+	storetest.CheckDeterminism(t, log, catalog.Module(), coordinate.Module())
 }
 
 func BenchmarkSort100(b *testing.B) {

@@ -7,8 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Changed is the answer of a server to a client that has a copy of the keys below a prefix as of an index.
-type Changed struct {
+// ChangeSet is a server's response to a client that has a copy of the keys below a prefix as of an index.
+type ChangeSet struct {
 	// Entries are those that were written after the index, in byte order, and More reports whether others follow.
 	Entries []*Entry
 	More    bool
@@ -17,15 +17,15 @@ type Changed struct {
 	Total int
 }
 
-// ChangedSince returns the entries below prefix that were written after the index since and follow the key after, at
-// most limit. It returns fewer if their values are large. A restore counts as a write of every entry. The index and the
-// effect of ctx are those of List.
-func ChangedSince(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string, since uint64, after string, limit int) (*Changed, query.Result, error) {
+// ChangedSince returns up to limit entries below prefix that were written after the index since and sort after the key
+// after. It returns fewer if their values are large. A restore counts as a write of every entry. The index and the
+// effect of ctx are as for List.
+func ChangedSince(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string, since uint64, after string, limit int) (*ChangeSet, query.Result, error) {
 	if since < store.RestoreIndex(tx) {
 		since = 0
 	}
-	c, size := &Changed{}, 0
-	res, err := walk(ctx, ws, tx, prefix, func(e *Entry) {
+	c, size := &ChangeSet{}, 0
+	res, err := walkPrefix(ctx, ws, tx, prefix, func(e *Entry) {
 		c.Total++
 		switch {
 		case e.ModifyIndex <= since || e.Key <= after && after != "":

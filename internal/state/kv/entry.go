@@ -4,13 +4,12 @@ import "time"
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file entry.go -o entry_gen.go -io=false -tests=false -unexported
 
-// Entry is a key with its value: a row of the key/value table. Entries are immutable, so callers
-// may keep them.
+// Entry is a key with its value: a row of the KV table. Entries are immutable, so callers may keep them.
 //
-// The JSON fields, their names and their order are those of the public API.
+// The JSON fields, their names and their order match the public API.
 type Entry struct {
-	// LockIndex is the number of times that the key was locked, also before it was deleted and written
-	// again. It never decreases.
+	// LockIndex is the number of times that the key was locked, including before it was deleted and recreated. It never
+	// decreases.
 	LockIndex uint64 `msg:"l,omitempty"`
 	Key       string `msg:"k"`
 	// Flags are set by clients and not interpreted.
@@ -19,16 +18,13 @@ type Entry struct {
 	Value []byte `msg:"v,omitempty"`
 	// Session is the id of the session that holds the lock, or "".
 	Session string `json:",omitempty" msg:"s,omitempty"`
-	// Expires is the time at which the key is deleted, in milliseconds of Unix time by the leader's
-	// clock; 0 is never.
+	// Expires is the time at which the key is deleted, in Unix milliseconds by the leader's clock; 0 is never.
 	Expires int64 `json:",omitempty" msg:"x,omitempty"`
-	// Time is the time of the last write in seconds of Unix time, while earlier versions are kept;
-	// otherwise 0.
+	// Time is the time of the last write in Unix seconds if history is enabled; otherwise 0.
 	Time int64 `json:"-" msg:"t,omitempty"`
-	// Past contains the earlier versions that are kept, the oldest first.
+	// Past is the key's retained history, oldest first.
 	Past []*Version `json:"-" msg:"h,omitempty"`
-	// CreateIndex and ModifyIndex are the indexes of the log entries that
-	// made the key and last changed it.
+	// CreateIndex and ModifyIndex are the indexes of the log entries that created the key and last changed it.
 	CreateIndex uint64 `msg:"c"`
 	ModifyIndex uint64 `msg:"m"`
 }
@@ -38,7 +34,7 @@ type Entry struct {
 type Tombstone struct {
 	Key   string `msg:"k"`
 	Index uint64 `msg:"i"`
-	// LockIndex is that of the deleted key. The next lock of the key continues with it.
+	// LockIndex is the deleted key's LockIndex. The key's next lock continues from it.
 	LockIndex uint64 `msg:"l,omitempty"`
 }
 
@@ -47,27 +43,27 @@ type Tombstone struct {
 type Lock struct {
 	Key     string `msg:"k"`
 	Session string `msg:"s"`
-	// Time is the time of the proposal in seconds of Unix time; 0 if unknown.
+	// Time is the time of the proposal in Unix seconds; 0 if unknown.
 	Time int64 `msg:"t,omitempty"`
 }
 
-// Delay is a lock-delay: since the log entry at Index the key cannot be locked for the duration Time.
-// The leader decides when it has passed, and deletes the row.
-type Delay struct {
+// LockDelay prevents a key from being locked for the duration Time, starting with the log entry at Index. The leader
+// decides when it has expired, and deletes the row.
+type LockDelay struct {
 	Key   string        `msg:"k"`
 	Index uint64        `msg:"i"`
 	Time  time.Duration `msg:"t"`
 }
 
-// Forgotten is the only row of its table: the highest LockIndex of the tombstones that were deleted.
-// The first lock of every key continues with it, because the key may have been among them.
-type Forgotten struct {
+// ReapedLockIndex is a singleton row: the highest LockIndex among the reaped tombstones. The first lock of every key
+// continues from it, because the key may have been among them.
+type ReapedLockIndex struct {
 	LockIndex uint64 `msg:"l"`
 }
 
-// EndDelays is the body of the log entry that ends lock-delays. Time is ignored.
-type EndDelays struct {
-	Delays []Delay `msg:"d"`
+// ExpireLockDelays is the body of the log entry that removes expired lock-delays. Time is ignored.
+type ExpireLockDelays struct {
+	Delays []LockDelay `msg:"d"`
 }
 
 // Op is the operation of a Change.
@@ -95,14 +91,14 @@ type Change struct {
 	Value []byte `msg:"v,omitempty"`
 	Flags uint64 `msg:"f,omitempty"`
 	Index uint64 `msg:"i,omitempty"`
-	// Expires is that of the entry. Only the command TypeExpiring has it.
+	// Expires is the entry's expiration time. Only TypeExpiring sets it.
 	Expires int64 `msg:"x,omitempty"`
-	// Time is the time of the proposal, in seconds of Unix time; 0 if unknown.
+	// Time is the time of the proposal, in Unix seconds; 0 if unknown.
 	Time int64 `msg:"t,omitempty"`
 }
 
-// Past contains the versions of a deleted key, the oldest first.
-type Past struct {
+// DeletedKey holds the history of a deleted key, oldest first.
+type DeletedKey struct {
 	Key      string     `msg:"k"`
 	Versions []*Version `msg:"v"`
 }
@@ -114,47 +110,47 @@ type Version struct {
 	Value       []byte `msg:"v,omitempty"`
 	Flags       uint64 `msg:"f,omitempty"`
 	Deleted     bool   `msg:"d,omitempty"`
-	// Time is the time of the write in seconds of Unix time; 0 if unknown.
+	// Time is the time of the write in Unix seconds; 0 if unknown.
 	Time int64 `msg:"t,omitempty"`
 }
 
-// Keep is the body of the log entry that sets how many versions are kept.
-type Keep struct {
+// Retention is the body of the log entry that sets how much history is kept.
+type Retention struct {
 	// Versions is the maximum number of earlier versions of a key; 0 keeps none.
 	Versions int `msg:"n"`
-	// Bytes is the maximum size of all earlier versions together.
+	// Bytes is the maximum total size of all history.
 	Bytes int64 `msg:"b"`
-	// KeyBytes is the maximum size of the earlier versions of one key; 0 is no limit. Only TypeKeepBounded may set it.
+	// KeyBytes is the maximum size of one key's history; 0 is no limit. Only TypeSetBoundedRetention may set it.
 	KeyBytes int64 `msg:"k,omitempty"`
 }
 
-// Purge is the body of the log entry that deletes the earlier versions of a key.
+// Purge is the body of the log entry that deletes a key's history.
 type Purge struct {
 	Key string `msg:"k"`
 }
 
-// kept is the only row of its table: the setting.
-type kept struct {
-	Keep Keep `msg:"k"`
-	// Next is the key at which the search for old versions to delete continues.
+// retentionRow is the singleton row with the retention setting.
+type retentionRow struct {
+	Keep Retention `msg:"k"`
+	// Next is the key at which trimHistory resumes.
 	Next string `msg:"x,omitempty"`
 }
 
-// Expiry is the body of the log entry that deletes keys whose time has come.
+// Expiry is the body of the log entry that deletes expired keys.
 type Expiry struct {
-	Keys []Expired `msg:"k"`
-	// Now is the time of the proposal, in milliseconds of Unix time by the leader's clock. Keys that expire
-	// later are kept: a restore has replaced them in the meantime.
+	Keys []ExpiredKey `msg:"k"`
+	// Now is the time of the proposal, in Unix milliseconds by the leader's clock. Keys that expire later are kept: a
+	// restore has replaced them in the meantime.
 	Now int64 `msg:"n"`
 }
 
-// Expired is a key with the ModifyIndex that it must still have.
-type Expired struct {
+// ExpiredKey is a key with the ModifyIndex that it must still have.
+type ExpiredKey struct {
 	Key   string `msg:"k"`
 	Index uint64 `msg:"i"`
 }
 
-// Reap is the body of the log entry that deletes old tombstones.
+// Reap is the body of the log entry that reaps old tombstones.
 type Reap struct {
 	// Index is the highest index whose tombstones are deleted.
 	Index uint64 `msg:"i"`

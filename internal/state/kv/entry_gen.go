@@ -156,7 +156,7 @@ func (z *Change) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Delay) MarshalMsg(b []byte) (o []byte, err error) {
+func (z LockDelay) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 3
 	// string "k"
@@ -172,7 +172,7 @@ func (z Delay) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Delay) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *LockDelay) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -220,13 +220,13 @@ func (z *Delay) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Delay) Msgsize() (s int) {
+func (z LockDelay) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Key) + 2 + msgp.Uint64Size + 2 + msgp.DurationSize
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *EndDelays) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *ExpireLockDelays) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
 	// string "d"
@@ -248,7 +248,7 @@ func (z *EndDelays) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *EndDelays) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *ExpireLockDelays) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -275,7 +275,7 @@ func (z *EndDelays) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.Delays) >= int(zb0002) {
 				z.Delays = (z.Delays)[:zb0002]
 			} else {
-				z.Delays = make([]Delay, zb0002)
+				z.Delays = make([]LockDelay, zb0002)
 			}
 			for za0001 := range z.Delays {
 				var zb0003 uint32
@@ -332,7 +332,7 @@ func (z *EndDelays) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *EndDelays) Msgsize() (s int) {
+func (z *ExpireLockDelays) Msgsize() (s int) {
 	s = 1 + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Delays {
 		s += 1 + 2 + msgp.StringPrefixSize + len(z.Delays[za0001].Key) + 2 + msgp.Uint64Size + 2 + msgp.DurationSize
@@ -568,7 +568,7 @@ func (z *Entry) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Expired) MarshalMsg(b []byte) (o []byte, err error) {
+func (z ExpiredKey) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
 	// string "k"
@@ -581,7 +581,7 @@ func (z Expired) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Expired) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *ExpiredKey) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -623,7 +623,7 @@ func (z *Expired) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Expired) Msgsize() (s int) {
+func (z ExpiredKey) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Key) + 2 + msgp.Uint64Size
 	return
 }
@@ -678,7 +678,7 @@ func (z *Expiry) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.Keys) >= int(zb0002) {
 				z.Keys = (z.Keys)[:zb0002]
 			} else {
-				z.Keys = make([]Expired, zb0002)
+				z.Keys = make([]ExpiredKey, zb0002)
 			}
 			for za0001 := range z.Keys {
 				var zb0003 uint32
@@ -745,7 +745,7 @@ func (z *Expiry) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Forgotten) MarshalMsg(b []byte) (o []byte, err error) {
+func (z ReapedLockIndex) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
 	// string "l"
@@ -755,7 +755,7 @@ func (z Forgotten) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Forgotten) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *ReapedLockIndex) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -791,13 +791,13 @@ func (z *Forgotten) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Forgotten) Msgsize() (s int) {
+func (z ReapedLockIndex) Msgsize() (s int) {
 	s = 1 + 2 + msgp.Uint64Size
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Keep) MarshalMsg(b []byte) (o []byte, err error) {
+func (z Retention) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(3)
@@ -828,7 +828,7 @@ func (z Keep) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Keep) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *Retention) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -876,7 +876,7 @@ func (z *Keep) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Keep) Msgsize() (s int) {
+func (z Retention) Msgsize() (s int) {
 	s = 1 + 2 + msgp.IntSize + 2 + msgp.Int64Size + 2 + msgp.Int64Size
 	return
 }
@@ -995,7 +995,7 @@ func (z Op) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Past) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *DeletedKey) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
 	// string "k"
@@ -1019,7 +1019,7 @@ func (z *Past) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Past) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *DeletedKey) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -1085,7 +1085,7 @@ func (z *Past) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Past) Msgsize() (s int) {
+func (z *DeletedKey) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Key) + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Versions {
 		if z.Versions[za0001] == nil {
@@ -1408,7 +1408,7 @@ func (z *Version) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *kept) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *retentionRow) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(2)
@@ -1460,7 +1460,7 @@ func (z *kept) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *kept) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *retentionRow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -1537,7 +1537,7 @@ func (z *kept) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *kept) Msgsize() (s int) {
+func (z *retentionRow) Msgsize() (s int) {
 	s = 1 + 2 + 1 + 2 + msgp.IntSize + 2 + msgp.Int64Size + 2 + msgp.Int64Size + 2 + msgp.StringPrefixSize + len(z.Next)
 	return
 }

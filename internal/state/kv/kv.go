@@ -1,16 +1,14 @@
-// Package kv holds the rules of the key/value store: its rows, the commands that change them, and
-// reads that can be watched.
+// Package kv holds the KV store's state: its rows, the commands that change them, and reads that can be watched.
 //
-// Keys are arbitrary bytes in byte order; "/" has no meaning except as a separator. Every change
-// moves only the indexes of what it changed: a key has its own ModifyIndex, and the index of a
-// prefix is the highest ModifyIndex or tombstone below it, so a blocking query wakes only for its
-// own keys. A write that changes nothing moves no index. Indexes never go back, not even when
-// tombstones are deleted: the highest deleted index is kept as a lower bound.
+// Keys are arbitrary bytes in byte order; "/" has no meaning except as a separator. Every change bumps only the indexes
+// of what it changed: a key has its own ModifyIndex, and the index of a prefix is the highest ModifyIndex or tombstone
+// below it, so a blocking query wakes only for its own keys. A write that changes nothing bumps no index. Indexes never
+// go backwards, even when tombstones are reaped: the highest reaped index is kept as a lower bound.
 //
-// Sessions lock keys: package session decides which sessions exist and calls Acquire, Unlock and
-// EndLocks. Writes and deletions by others do not need the lock.
+// Sessions lock keys: package session decides which sessions exist and calls Acquire, Unlock and ReleaseSessionLocks.
+// Other writes and deletions do not need the lock.
 //
-// It does not use the network, HTTP or a clock.
+// The package does not use the network, HTTP or a clock.
 //
 // Source: the public documentation of the KV store and of blocking queries.
 package kv
@@ -25,32 +23,32 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Command types of the key/value store in the log. Numbers are never reused.
+// KV command types in the log. Numbers are never reused.
 const (
-	TypeChange    uint8 = 10
-	TypeReap      uint8 = 11
-	TypeEndDelays uint8 = 12
-	TypeExpiring  uint8 = 13 // a Change with Expires
-	TypeExpiry    uint8 = 14
-	TypeKeep      uint8 = 15
-	TypePurge     uint8 = 16
+	TypeChange           uint8 = 10
+	TypeReap             uint8 = 11
+	TypeExpireLockDelays uint8 = 12
+	TypeExpiring         uint8 = 13 // a Change with Expires
+	TypeExpiry           uint8 = 14
+	TypeSetRetention     uint8 = 15
+	TypePurge            uint8 = 16
 
-	TypeKeepBounded uint8 = 175 // a Keep with KeyBytes
+	TypeSetBoundedRetention uint8 = 175 // a Retention with KeyBytes
 )
 
 // Table and index names.
 const (
 	TableEntries    = "kvs"
 	TableTombstones = "tombstones"
-	// indexReaped is the name of the highest index whose tombstones were deleted.
+	// indexReaped names the highest index whose tombstones were reaped.
 	indexReaped = "tombstones.reaped"
 )
 
-// Module returns the noun's tables and commands.
+// Module returns the KV tables and commands.
 func Module() store.Module {
 	return store.Module{
 		Name: "kv",
-		Tables: append(pastTables(), []store.Table{
+		Tables: append(historyTables(), []store.Table{
 			{
 				Schema: &store.TableSchema{Name: TableEntries, Indexes: map[string]*store.IndexSchema{
 					store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(e *Entry) string { return e.Key })},
@@ -59,7 +57,7 @@ func Module() store.Module {
 				New: func() codec.Message { return new(Entry) },
 			},
 			{
-				// Like the key of an entry, that of a tombstone must not be empty.
+				// Like an entry's key, a tombstone's key must not be empty.
 				Schema: &store.TableSchema{Name: TableTombstones, Indexes: map[string]*store.IndexSchema{
 					store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(t *Tombstone) string { return t.Key })},
 				}},
@@ -73,27 +71,27 @@ func Module() store.Module {
 				New: func() codec.Message { return new(Lock) },
 			},
 			{
-				Schema: &store.TableSchema{Name: TableDelays, Indexes: map[string]*store.IndexSchema{
-					store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(d *Delay) string { return d.Key })},
+				Schema: &store.TableSchema{Name: TableLockDelays, Indexes: map[string]*store.IndexSchema{
+					store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(d *LockDelay) string { return d.Key })},
 				}},
-				New: func() codec.Message { return new(Delay) },
+				New: func() codec.Message { return new(LockDelay) },
 			},
 			{
-				Schema: &store.TableSchema{Name: tableForgotten, Indexes: map[string]*store.IndexSchema{
-					store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(*Forgotten) string { return theForgotten })},
+				Schema: &store.TableSchema{Name: tableReapedLockIndex, Indexes: map[string]*store.IndexSchema{
+					store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(*ReapedLockIndex) string { return reapedLockIndexKey })},
 				}},
-				New: func() codec.Message { return new(Forgotten) },
+				New: func() codec.Message { return new(ReapedLockIndex) },
 			},
 		}...),
 		Commands: []store.Command{
 			store.NewCommand(TypeChange, "kv.change", applyChange),
 			store.NewCommand(TypeReap, "kv.reap", applyReap),
-			store.NewCommand(TypeEndDelays, "kv.end-delays", applyEndDelays).WithFormat(2),
+			store.NewCommand(TypeExpireLockDelays, "kv.end-delays", applyExpireLockDelays).WithFormat(2),
 			store.NewCommand(TypeExpiring, "kv.change-expiring", applyChange).WithFormat(2),
 			store.NewCommand(TypeExpiry, "kv.expire", applyExpiry).WithFormat(2),
-			store.NewCommand(TypeKeep, "kv.keep", applyKeep).WithFormat(2),
+			store.NewCommand(TypeSetRetention, "kv.keep", applyRetention).WithFormat(2),
 			store.NewCommand(TypePurge, "kv.purge", applyPurge).WithFormat(5),
-			store.NewCommand(TypeKeepBounded, "kv.keep-bounded", applyKeep).WithFormat(6),
+			store.NewCommand(TypeSetBoundedRetention, "kv.keep-bounded", applyRetention).WithFormat(6),
 		},
 	}
 }
@@ -112,26 +110,26 @@ func (c *Change) Apply(tx *store.WriteTxn) (bool, error) {
 	if c.Key == "" {
 		return false, failure.New(failure.Invalid, failure.TextMissingKey)
 	}
-	old, err := entry(tx.Txn, c.Key)
+	old, err := getEntry(tx.Txn, c.Key)
 	if err != nil {
 		return false, err
 	}
 	switch c.Op {
 	case Set:
-		return true, set(tx, old, c)
+		return true, setEntry(tx, old, c)
 	case SetCAS:
 		if c.Index != modifyIndex(old) {
 			return false, nil
 		}
-		return true, set(tx, old, c)
+		return true, setEntry(tx, old, c)
 	case Delete:
-		return true, remove(tx, old, c.Time)
+		return true, deleteIfExists(tx, old, c.Time)
 	case DeleteCAS:
 		// Deleting a key that does not exist succeeds.
 		if old != nil && c.Index != old.ModifyIndex {
 			return false, nil
 		}
-		return true, remove(tx, old, c.Time)
+		return true, deleteIfExists(tx, old, c.Time)
 	default:
 		return false, failure.Newf(failure.Unsupported, "kv change has the unknown operation %d", c.Op)
 	}
@@ -144,9 +142,9 @@ func modifyIndex(e *Entry) uint64 {
 	return e.ModifyIndex
 }
 
-// set replaces old, which may be nil, by c. A lock and its holder are kept, but not the time at which
-// old expires. A write that changes nothing moves no index.
-func set(tx *store.WriteTxn, old *Entry, c *Change) error {
+// setEntry replaces old, which may be nil, with c. A lock and its holder are kept, but not the expiration time. A write
+// that changes nothing bumps no index.
+func setEntry(tx *store.WriteTxn, old *Entry, c *Change) error {
 	e := &Entry{Key: c.Key, Value: c.Value, Flags: c.Flags, Expires: c.Expires, CreateIndex: tx.Index, ModifyIndex: tx.Index}
 	if old != nil && old.Session != "" && c.Expires != 0 {
 		return failure.Newf(failure.Invalid, "key %q is locked, and a locked key cannot have a ttl: its holder would lose the lock without notice", c.Key)
@@ -157,35 +155,34 @@ func set(tx *store.WriteTxn, old *Entry, c *Change) error {
 		}
 		e.Key, e.CreateIndex, e.LockIndex, e.Session = old.Key, old.CreateIndex, old.LockIndex, old.Session
 	}
-	return replace(tx, old, e, c.Time)
+	return putEntryWithHistory(tx, old, e, c.Time)
 }
 
-func remove(tx *store.WriteTxn, old *Entry, now int64) error {
+func deleteIfExists(tx *store.WriteTxn, old *Entry, now int64) error {
 	if old == nil {
 		return nil
 	}
-	return removeEntry(tx, old, now)
+	return deleteWithTombstone(tx, old, now)
 }
 
-// forgetEntry deletes a key, of which an earlier version may be kept. now is the time of the proposal, or 0.
-func forgetEntry(tx *store.WriteTxn, old *Entry, now int64) error {
-	if err := errors.Join(keepDeleted(tx, old, now), unlocked(tx, old)); err != nil {
+// deleteWithoutTombstone deletes a key and records the deletion in its history. now is the time of the proposal, or 0.
+func deleteWithoutTombstone(tx *store.WriteTxn, old *Entry, now int64) error {
+	if err := errors.Join(recordDeletionInHistory(tx, old, now), removeLockRow(tx, old)); err != nil {
 		return err
 	}
 	return tx.Remove(TableEntries, old)
 }
 
-// removeEntry deletes a key and writes its tombstone.
-func removeEntry(tx *store.WriteTxn, old *Entry, now int64) error {
-	if err := forgetEntry(tx, old, now); err != nil {
+func deleteWithTombstone(tx *store.WriteTxn, old *Entry, now int64) error {
+	if err := deleteWithoutTombstone(tx, old, now); err != nil {
 		return err
 	}
-	return bury(tx, old.Key, old.LockIndex)
+	return writeTombstone(tx, old.Key, old.LockIndex)
 }
 
-// bury writes the tombstone of a key or prefix. It keeps the LockIndex of an earlier one, because a key
-// may have been written again without a lock.
-func bury(tx *store.WriteTxn, key string, lockIndex uint64) error {
+// writeTombstone writes the tombstone for a key or prefix. It keeps an existing tombstone's LockIndex, because the key
+// may have been recreated without a lock.
+func writeTombstone(tx *store.WriteTxn, key string, lockIndex uint64) error {
 	row, err := tx.First(TableTombstones, store.IndexID, key)
 	if err != nil {
 		return fmt.Errorf("get tombstone of %q: %w", key, err)
@@ -210,9 +207,9 @@ func deleteTree(tx *store.WriteTxn, prefix string, now int64) error {
 	covered := prefix == ""
 	for _, e := range entries {
 		if e.LockIndex == 0 {
-			err = forgetEntry(tx, e, now)
+			err = deleteWithoutTombstone(tx, e, now)
 		} else {
-			err = removeEntry(tx, e, now)
+			err = deleteWithTombstone(tx, e, now)
 			covered = covered || e.Key == prefix
 		}
 		if err != nil {
@@ -222,21 +219,21 @@ func deleteTree(tx *store.WriteTxn, prefix string, now int64) error {
 	if covered {
 		return nil
 	}
-	return bury(tx, prefix, 0)
+	return writeTombstone(tx, prefix, 0)
 }
 
 // applyExpiry deletes keys that have expired. Its result is the number of deleted keys.
 func applyExpiry(tx *store.WriteTxn, x *Expiry) (any, error) {
 	deleted := 0
 	for _, k := range x.Keys {
-		e, err := entry(tx.Txn, k.Key)
+		e, err := getEntry(tx.Txn, k.Key)
 		if err != nil {
 			return nil, err
 		}
 		if e == nil || e.ModifyIndex != k.Index || e.Expires == 0 || e.Expires > x.Now {
 			continue // written in the meantime
 		}
-		if err := removeEntry(tx, e, e.Expires/1000); err != nil {
+		if err := deleteWithTombstone(tx, e, e.Expires/1000); err != nil {
 			return nil, err
 		}
 		deleted++
@@ -260,7 +257,7 @@ func applyReap(tx *store.WriteTxn, r *Reap) (any, error) {
 			return nil, err
 		}
 		tx.TouchAt(indexReaped, t.Index)
-		if err := forget(tx, t); err != nil {
+		if err := recordReapedLockIndex(tx, t); err != nil {
 			return nil, err
 		}
 		reaped++

@@ -19,16 +19,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func open(t testing.TB) *store.DB { return storetest.Open(t, kv.Module()) }
+func openDB(t testing.TB) *store.DB { return storetest.Open(t, kv.Module()) }
 
-func change(t testing.TB, db *store.DB, index uint64, c kv.Change) bool {
+func applyChange(t testing.TB, db *store.DB, index uint64, c kv.Change) bool {
 	t.Helper()
 	return storetest.Apply(t, db, index, kv.TypeChange, &c).(bool)
 }
 
-func set(t testing.TB, db *store.DB, index uint64, key, value string) {
+func setEntry(t testing.TB, db *store.DB, index uint64, key, value string) {
 	t.Helper()
-	change(t, db, index, kv.Change{Op: kv.Set, Key: key, Value: []byte(value)})
+	applyChange(t, db, index, kv.Change{Op: kv.Set, Key: key, Value: []byte(value)})
 }
 
 func get(t testing.TB, db *store.DB, key string) (*kv.Entry, uint64) {
@@ -52,9 +52,9 @@ func prefixIndex(t testing.TB, db *store.DB, prefix string) uint64 {
 }
 
 func TestSet(t *testing.T) {
-	db := open(t)
-	set(t, db, 5, "a", "1")
-	set(t, db, 7, "a", "2")
+	db := openDB(t)
+	setEntry(t, db, 5, "a", "1")
+	setEntry(t, db, 7, "a", "2")
 	got, index := get(t, db, "a")
 	want := &kv.Entry{Key: "a", Value: []byte("2"), CreateIndex: 5, ModifyIndex: 7}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -63,11 +63,11 @@ func TestSet(t *testing.T) {
 	if index != 7 {
 		t.Errorf("index %d, want 7", index)
 	}
-	set(t, db, 9, "a", "2")
+	setEntry(t, db, 9, "a", "2")
 	if e, _ := get(t, db, "a"); e.ModifyIndex != 7 {
 		t.Errorf("writing the same moved the index to %d", e.ModifyIndex)
 	}
-	change(t, db, 11, kv.Change{Op: kv.Set, Key: "a", Value: []byte("2"), Flags: 3})
+	applyChange(t, db, 11, kv.Change{Op: kv.Set, Key: "a", Value: []byte("2"), Flags: 3})
 	if e, _ := get(t, db, "a"); e.ModifyIndex != 11 || e.Flags != 3 {
 		t.Errorf("other flags gave %+v", e)
 	}
@@ -81,10 +81,10 @@ func TestSet(t *testing.T) {
 
 func TestCheckAndSet(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		change kv.Change
-		want   bool
-		gone   bool
+		name    string
+		change  kv.Change
+		want    bool
+		deleted bool
 	}{
 		{"set with the right index", kv.Change{Op: kv.SetCAS, Key: "a", Index: 5}, true, false},
 		{"set with another index", kv.Change{Op: kv.SetCAS, Key: "a", Index: 4}, false, false},
@@ -96,13 +96,13 @@ func TestCheckAndSet(t *testing.T) {
 		{"delete of no key", kv.Change{Op: kv.DeleteCAS, Key: "new", Index: 5}, true, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			db := open(t)
-			set(t, db, 5, "a", "1")
+			db := openDB(t)
+			setEntry(t, db, 5, "a", "1")
 			c.change.Value = []byte("2")
-			if got := change(t, db, 8, c.change); got != c.want {
+			if got := applyChange(t, db, 8, c.change); got != c.want {
 				t.Errorf("got %v, want %v", got, c.want)
 			}
-			if e, _ := get(t, db, c.change.Key); (e == nil) != c.gone {
+			if e, _ := get(t, db, c.change.Key); (e == nil) != c.deleted {
 				t.Errorf("the key is %+v afterwards", e)
 			}
 		})
@@ -110,9 +110,9 @@ func TestCheckAndSet(t *testing.T) {
 }
 
 func TestListAndKeys(t *testing.T) {
-	db := open(t)
+	db := openDB(t)
 	for i, k := range []string{"b/x/1", "a", "b/", "b/x/2", "ç %", "b/y", "b", "\xff\x00"} {
-		set(t, db, uint64(i+1), k, k)
+		setEntry(t, db, uint64(i+1), k, k)
 	}
 	tx, _ := db.Read()
 	for _, c := range []struct {
@@ -127,7 +127,7 @@ func TestListAndKeys(t *testing.T) {
 		{"nothing below", "nothing", "/", nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, res, err := kv.Keys(t.Context(), nil, tx, c.prefix, c.separator, nil)
+			got, res, err := kv.ListKeys(t.Context(), nil, tx, c.prefix, c.separator, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -142,10 +142,10 @@ func TestListAndKeys(t *testing.T) {
 }
 
 func TestPrefixIndex(t *testing.T) {
-	db := open(t)
-	set(t, db, 1, "a/1", "")
-	set(t, db, 2, "a/2", "")
-	set(t, db, 3, "b/1", "")
+	db := openDB(t)
+	setEntry(t, db, 1, "a/1", "")
+	setEntry(t, db, 2, "a/2", "")
+	setEntry(t, db, 3, "b/1", "")
 	for _, step := range []struct {
 		name   string
 		do     func()
@@ -153,17 +153,17 @@ func TestPrefixIndex(t *testing.T) {
 		want   uint64
 	}{
 		{"highest below the prefix", func() {}, "a/", 2},
-		{"not moved by a key elsewhere", func() { set(t, db, 4, "b/1", "x") }, "a/", 2},
-		{"moved by a deletion", func() { change(t, db, 5, kv.Change{Op: kv.Delete, Key: "a/1"}) }, "a/", 5},
-		{"of one deleted tree", func() { change(t, db, 6, kv.Change{Op: kv.DeleteTree, Key: "a/"}) }, "a/", 6},
-		{"kept when a tree is deleted again", func() { change(t, db, 7, kv.Change{Op: kv.DeleteTree, Key: "a/"}) }, "a/", 6},
+		{"not moved by a key elsewhere", func() { setEntry(t, db, 4, "b/1", "x") }, "a/", 2},
+		{"moved by a deletion", func() { applyChange(t, db, 5, kv.Change{Op: kv.Delete, Key: "a/1"}) }, "a/", 5},
+		{"of one deleted tree", func() { applyChange(t, db, 6, kv.Change{Op: kv.DeleteTree, Key: "a/"}) }, "a/", 6},
+		{"kept when a tree is deleted again", func() { applyChange(t, db, 7, kv.Change{Op: kv.DeleteTree, Key: "a/"}) }, "a/", 6},
 		{"of the empty prefix is the table's", func() {}, "", 6},
 		{"of what never was is the table's", func() {}, "zzz", 6},
 		{"of what a shorter prefix deleted is the table's", func() {
-			set(t, db, 8, "c/d/1", "")
-			change(t, db, 9, kv.Change{Op: kv.DeleteTree, Key: "c/"})
+			setEntry(t, db, 8, "c/d/1", "")
+			applyChange(t, db, 9, kv.Change{Op: kv.DeleteTree, Key: "c/"})
 		}, "c/d/", 9},
-		{"moved by deleting everything", func() { change(t, db, 10, kv.Change{Op: kv.DeleteTree}) }, "", 10},
+		{"moved by deleting everything", func() { applyChange(t, db, 10, kv.Change{Op: kv.DeleteTree}) }, "", 10},
 	} {
 		step.do()
 		if got := prefixIndex(t, db, step.prefix); got != step.want {
@@ -173,13 +173,13 @@ func TestPrefixIndex(t *testing.T) {
 }
 
 func TestReapKeepsIndexesRising(t *testing.T) {
-	db := open(t)
-	set(t, db, 1, "a/1", "")
-	set(t, db, 2, "a/2", "")
-	change(t, db, 3, kv.Change{Op: kv.Delete, Key: "a/1"})
-	change(t, db, 4, kv.Change{Op: kv.Delete, Key: "nothing"})
-	set(t, db, 5, "b", "")
-	change(t, db, 6, kv.Change{Op: kv.Delete, Key: "b"})
+	db := openDB(t)
+	setEntry(t, db, 1, "a/1", "")
+	setEntry(t, db, 2, "a/2", "")
+	applyChange(t, db, 3, kv.Change{Op: kv.Delete, Key: "a/1"})
+	applyChange(t, db, 4, kv.Change{Op: kv.Delete, Key: "nothing"})
+	setEntry(t, db, 5, "b", "")
+	applyChange(t, db, 6, kv.Change{Op: kv.Delete, Key: "b"})
 	before := prefixIndex(t, db, "a/")
 	if got := storetest.Apply(t, db, 7, kv.TypeReap, &kv.Reap{Index: 5}); got != 1 {
 		t.Errorf("reaped %v, want 1", got)
@@ -205,7 +205,7 @@ func TestAgainstAMap(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 0))
-			db, model := open(t), map[string]string{}
+			db, model := openDB(t), map[string]string{}
 			seen := map[string]uint64{}
 			var log []store.Entry
 			for i := range uint64(300) {
@@ -228,7 +228,7 @@ func TestAgainstAMap(t *testing.T) {
 				}
 			}
 			tx, _ := db.Read()
-			keys, _, err := kv.Keys(t.Context(), nil, tx, "", "", nil)
+			keys, _, err := kv.ListKeys(t.Context(), nil, tx, "", "", nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -240,7 +240,7 @@ func TestAgainstAMap(t *testing.T) {
 					t.Errorf("%q is %q, want %q", k, e.Value, want)
 				}
 			}
-			storetest.Module(t, log, kv.Module())
+			storetest.CheckDeterminism(t, log, kv.Module())
 		})
 	}
 }
@@ -267,8 +267,7 @@ func randomCommand(rnd *rand.Rand, model map[string]string, i uint64) (uint8, co
 	}
 }
 
-// FuzzApply applies arbitrary bytes as a command: they are refused or applied, and never terminate
-// the process.
+// FuzzApply applies arbitrary bytes as a command: they are rejected or applied, and never crash the process.
 func FuzzApply(f *testing.F) {
 	good, err := codec.Encode(&kv.Change{Op: kv.Set, Key: "k", Value: []byte("v")})
 	if err != nil {
@@ -277,32 +276,32 @@ func FuzzApply(f *testing.F) {
 	f.Add(kv.TypeChange, good)
 	f.Add(kv.TypeReap, []byte{0x80})
 	f.Fuzz(func(t *testing.T, typ uint8, body []byte) {
-		db := open(t)
+		db := openDB(t)
 		db.Apply([]store.Entry{{Index: 1, Type: typ, Body: body}})
 	})
 }
 
-func TestContentIdentifiesEntries(t *testing.T) {
-	db := open(t)
-	content := func(tx *store.Txn) kv.Content {
-		c, err := kv.ContentOf(tx, "dir/")
+func TestPrefixVersionIdentifiesEntries(t *testing.T) {
+	db := openDB(t)
+	content := func(tx *store.Txn) kv.PrefixVersion {
+		c, err := kv.VersionOfPrefix(tx, "dir/")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c
 	}
-	set(t, db, 1, "dir/a", "1")
-	set(t, db, 2, "dir/b", "1")
-	set(t, db, 3, "other/a", "1")
+	setEntry(t, db, 1, "dir/a", "1")
+	setEntry(t, db, 2, "dir/b", "1")
+	setEntry(t, db, 3, "other/a", "1")
 	first, _ := db.Read()
 	known := content(first)
-	set(t, db, 4, "other/a", "2")
+	setEntry(t, db, 4, "other/a", "2")
 	if now, _ := db.Read(); content(now) != known {
 		t.Error("the content differs after a change elsewhere")
 	}
-	set(t, db, 5, "dir/a", "2")
+	setEntry(t, db, 5, "dir/a", "2")
 	second, _ := db.Read()
-	set(t, db, 6, "dir/a", "3")
+	setEntry(t, db, 6, "dir/a", "3")
 	now, _ := db.Read()
 	if content(first) == content(second) || content(second) == content(now) || content(now) == known {
 		t.Error("states with different entries have the same content")
@@ -310,7 +309,7 @@ func TestContentIdentifiesEntries(t *testing.T) {
 }
 
 func BenchmarkSetBatch(b *testing.B) {
-	db := open(b)
+	db := openDB(b)
 	batch := make([]store.Entry, 64)
 	var index uint64
 	for b.Loop() {
@@ -328,9 +327,9 @@ func BenchmarkSetBatch(b *testing.B) {
 }
 
 func BenchmarkGet(b *testing.B) {
-	db := open(b)
+	db := openDB(b)
 	for i := range 1000 {
-		set(b, db, uint64(i+1), fmt.Sprintf("key/%d", i), "v")
+		setEntry(b, db, uint64(i+1), fmt.Sprintf("key/%d", i), "v")
 	}
 	b.ReportAllocs()
 	for b.Loop() {
@@ -341,21 +340,21 @@ func BenchmarkGet(b *testing.B) {
 	}
 }
 
-// TestLongPageEndsWithTheRequest reads a page of a token that may not read any of many keys.
-func TestLongPageEndsWithTheRequest(t *testing.T) {
-	db := open(t)
+// TestLongPageStopsOnCancel reads a page with a token that is not allowed to read any of many keys.
+func TestLongPageStopsOnCancel(t *testing.T) {
+	db := openDB(t)
 	for i := range 1100 {
-		set(t, db, uint64(i+1), fmt.Sprint("k", i), "")
+		setEntry(t, db, uint64(i+1), fmt.Sprint("k", i), "")
 	}
 	tx, _ := db.Read()
 	ctx, cancel := context.WithCancel(t.Context())
-	asked := 0
-	_, _, _, err := kv.Page(ctx, nil, tx, "", "", "", 10, func(string) bool {
-		asked++
+	checked := 0
+	_, _, _, err := kv.ListPage(ctx, nil, tx, "", "", "", 10, func(string) bool {
+		checked++
 		cancel()
 		return false
 	})
-	if !errors.Is(err, context.Canceled) || asked >= 1100 {
-		t.Errorf("after %d keys: %v", asked, err)
+	if !errors.Is(err, context.Canceled) || checked >= 1100 {
+		t.Errorf("after %d keys: %v", checked, err)
 	}
 }

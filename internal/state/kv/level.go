@@ -7,20 +7,20 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Child returns the child of prefix that contains key: the key truncated after the first separator
+// ChildName returns the child of prefix that contains key: the key truncated after the first separator
 // that follows the prefix. ok is false if the key is not below prefix.
-func Child(prefix, key, separator string) (child string, ok bool) {
+func ChildName(prefix, key, separator string) (child string, ok bool) {
 	if !strings.HasPrefix(key, prefix) || len(key) == len(prefix) {
 		return "", false
 	}
-	return cut(key, len(prefix), separator), true
+	return truncateAtSeparator(key, len(prefix), separator), true
 }
 
-// IsChild reports whether a child of a level, as returned by Child, exists: the key itself or, if
-// it ends with the separator, any key with this prefix.
-func IsChild(tx *store.Txn, child, separator string) (bool, error) {
+// ChildExists reports whether a child, as returned by ChildName, exists: the key itself or, if it ends with the
+// separator, any key with this prefix.
+func ChildExists(tx *store.Txn, child, separator string) (bool, error) {
 	if !strings.HasSuffix(child, separator) {
-		e, err := entry(tx, child)
+		e, err := getEntry(tx, child)
 		return e != nil, err
 	}
 	row, err := tx.First(TableEntries, store.IndexID+"_prefix", child)
@@ -30,9 +30,9 @@ func IsChild(tx *store.Txn, child, separator string) (bool, error) {
 	return row != nil, nil
 }
 
-// Children calls visit with the children of prefix, in byte order, until it fails. Its cost does
+// ForEachChild calls visit with the children of prefix, in byte order, until it fails. Its cost does
 // not depend on the number of keys further below.
-func Children(tx *store.Txn, prefix, separator string, visit func(child string) error) error {
+func ForEachChild(tx *store.Txn, prefix, separator string, visit func(child string) error) error {
 	for from := prefix; ; {
 		it, err := tx.LowerBound(TableEntries, store.IndexID, from)
 		if err != nil {
@@ -50,7 +50,7 @@ func Children(tx *store.Txn, prefix, separator string, visit func(child string) 
 			from = key + "\x00"
 			continue
 		}
-		child := cut(key, len(prefix), separator)
+		child := truncateAtSeparator(key, len(prefix), separator)
 		if err := visit(child); err != nil {
 			return err
 		}

@@ -9,32 +9,32 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Names of the index of entries and locks by the session that holds them, and of tables.
+// Names of the session index and of the lock tables.
 const (
-	bySession      = "session"
-	TableLocks     = "kvs.locks"
-	TableDelays    = "kvs.delays"
-	tableForgotten = "kvs.forgotten"
-	theForgotten   = "all" // id of its only row
+	bySession            = "session"
+	TableLocks           = "kvs.locks"
+	TableLockDelays      = "kvs.delays"
+	tableReapedLockIndex = "kvs.forgotten"
+	reapedLockIndexKey   = "all" // id of its only row
 )
 
-// Refusal is the reason why a lock was refused.
-type Refusal uint8
+// LockResult is the outcome of an attempt to acquire or release a lock.
+type LockResult uint8
 
-// The reasons.
+// The lock results.
 const (
-	Accepted Refusal = iota
-	Held             // another session holds the key
-	Delayed          // the session that held the key has ended a short time ago
-	NotHeld          // the session does not hold the key
+	LockOK      LockResult = iota
+	LockHeld               // another session holds the key
+	LockDelayed            // the key is in its lock-delay
+	LockNotHeld            // the session does not hold the key
 )
 
 // Acquire locks a key for a session and writes its value. If the session holds the key already, only
 // the value is written. The caller has checked that the session exists. now is the time of the proposal, or 0.
-func Acquire(tx *store.WriteTxn, session, key string, value []byte, flags uint64, now int64) (Refusal, error) {
-	old, err := entry(tx.Txn, key)
+func Acquire(tx *store.WriteTxn, session, key string, value []byte, flags uint64, now int64) (LockResult, error) {
+	old, err := getEntry(tx.Txn, key)
 	if err != nil {
-		return Accepted, err
+		return LockOK, err
 	}
 	e := &Entry{Key: key, Value: value, Flags: flags, Session: session, CreateIndex: tx.Index, ModifyIndex: tx.Index}
 	if old != nil {
@@ -43,83 +43,83 @@ func Acquire(tx *store.WriteTxn, session, key string, value []byte, flags uint64
 	switch {
 	case old != nil && old.Session == session:
 		if old.Flags == flags && bytes.Equal(old.Value, value) {
-			return Accepted, nil
+			return LockOK, nil
 		}
-		return Accepted, replace(tx, old, e, now)
+		return LockOK, putEntryWithHistory(tx, old, e, now)
 	case old != nil && old.Session != "":
-		return Held, nil
+		return LockHeld, nil
 	}
-	delay, err := tx.First(TableDelays, store.IndexID, key)
+	delay, err := tx.First(TableLockDelays, store.IndexID, key)
 	if err != nil {
-		return Accepted, fmt.Errorf("get lock-delay of %q: %w", key, err)
+		return LockOK, fmt.Errorf("get lock-delay of %q: %w", key, err)
 	}
 	if delay != nil {
-		return Delayed, nil
+		return LockDelayed, nil
 	}
 	if e.LockIndex == 0 {
 		if e.LockIndex, err = lastLockIndex(tx, key); err != nil {
-			return Accepted, err
+			return LockOK, err
 		}
 	}
 	e.LockIndex++
 	if err := tx.Put(TableLocks, &Lock{Key: e.Key, Session: session, Time: now}); err != nil {
-		return Accepted, err
+		return LockOK, err
 	}
-	return Accepted, replace(tx, old, e, now)
+	return LockOK, putEntryWithHistory(tx, old, e, now)
 }
 
-// lastLockIndex returns at least the LockIndex that a key had before it was deleted, so that the
-// number of a lock never repeats: clients use it to refuse writes of earlier holders.
+// lastLockIndex returns at least the LockIndex that a key had before it was deleted, so that lock indexes never repeat:
+// clients use them to reject writes from previous holders.
 func lastLockIndex(tx *store.WriteTxn, key string) (uint64, error) {
 	row, err := tx.First(TableTombstones, store.IndexID, key)
 	if err != nil {
 		return 0, fmt.Errorf("get tombstone of %q: %w", key, err)
 	}
-	last, err := forgotten(tx)
+	last, err := reapedLockIndex(tx)
 	if row != nil {
 		last = max(last, row.(*Tombstone).LockIndex)
 	}
 	return last, err
 }
 
-// forgotten returns the highest LockIndex of the tombstones that were deleted.
-func forgotten(tx *store.WriteTxn) (uint64, error) {
-	row, err := tx.First(tableForgotten, store.IndexID, theForgotten)
+// reapedLockIndex returns the highest LockIndex among the reaped tombstones.
+func reapedLockIndex(tx *store.WriteTxn) (uint64, error) {
+	row, err := tx.First(tableReapedLockIndex, store.IndexID, reapedLockIndexKey)
 	if err != nil || row == nil {
 		return 0, err
 	}
-	return row.(*Forgotten).LockIndex, nil
+	return row.(*ReapedLockIndex).LockIndex, nil
 }
 
-// forget keeps the LockIndex of a tombstone that is deleted.
-func forget(tx *store.WriteTxn, t *Tombstone) error {
-	last, err := forgotten(tx)
+// recordReapedLockIndex preserves the LockIndex of a tombstone that is being reaped.
+func recordReapedLockIndex(tx *store.WriteTxn, t *Tombstone) error {
+	last, err := reapedLockIndex(tx)
 	if err != nil || t.LockIndex <= last {
 		return err
 	}
-	return tx.Put(tableForgotten, &Forgotten{LockIndex: t.LockIndex})
+	return tx.Put(tableReapedLockIndex, &ReapedLockIndex{LockIndex: t.LockIndex})
 }
 
-// Unlock ends the lock of a session on a key and writes its value. Like every write without a time, it removes that at
-// which the key expires.
-func Unlock(tx *store.WriteTxn, session, key string, value []byte, flags uint64, now int64) (Refusal, error) {
-	old, err := entry(tx.Txn, key)
+// Unlock releases a session's lock on a key and writes its value. Like every write without a TTL, it clears the key's
+// expiration time.
+func Unlock(tx *store.WriteTxn, session, key string, value []byte, flags uint64, now int64) (LockResult, error) {
+	old, err := getEntry(tx.Txn, key)
 	if err != nil {
-		return Accepted, err
+		return LockOK, err
 	}
 	if old == nil || session == "" || old.Session != session {
-		return NotHeld, nil
+		return LockNotHeld, nil
 	}
-	if err := unlocked(tx, old); err != nil {
-		return Accepted, err
+	if err := removeLockRow(tx, old); err != nil {
+		return LockOK, err
 	}
 	e := *old
 	e.Session, e.Value, e.Flags, e.Expires, e.ModifyIndex = "", value, flags, 0, tx.Index
-	return Accepted, replace(tx, old, &e, now)
+	return LockOK, putEntryWithHistory(tx, old, &e, now)
 }
 
-// unlocked deletes the row about the lock of an entry, if it is locked.
-func unlocked(tx *store.WriteTxn, old *Entry) error {
+// removeLockRow deletes an entry's Lock row, if it is locked.
+func removeLockRow(tx *store.WriteTxn, old *Entry) error {
 	if old.Session == "" {
 		return nil
 	}
@@ -144,20 +144,20 @@ func Locks(ws store.WatchSet, tx *store.Txn, session string) ([]*Lock, uint64, e
 	return store.Collect[Lock](it), store.MaxIndex(tx, TableLocks), nil
 }
 
-// EndLocks ends all locks of a session that has ended: it unlocks its keys or, if remove is set,
-// deletes them. They cannot be locked again for the duration of the delay; 0 is none.
-func EndLocks(tx *store.WriteTxn, session string, remove bool, delay time.Duration) error {
+// ReleaseSessionLocks releases all locks of an invalidated session: it unlocks its keys or, if deleteKeys is set,
+// deletes them. They cannot be locked again for the duration of delay; 0 is none.
+func ReleaseSessionLocks(tx *store.WriteTxn, session string, deleteKeys bool, delay time.Duration) error {
 	it, err := tx.Get(TableEntries, bySession, session)
 	if err != nil {
 		return fmt.Errorf("list keys of session %s: %w", session, err)
 	}
 	for _, old := range store.Collect[Entry](it) {
-		if remove {
-			err = removeEntry(tx, old, 0)
+		if deleteKeys {
+			err = deleteWithTombstone(tx, old, 0)
 		} else {
 			e := *old
 			e.Session, e.ModifyIndex = "", tx.Index
-			err = errors.Join(unlocked(tx, old), replace(tx, old, &e, old.Time))
+			err = errors.Join(removeLockRow(tx, old), putEntryWithHistory(tx, old, &e, old.Time))
 		}
 		if err != nil {
 			return err
@@ -165,36 +165,36 @@ func EndLocks(tx *store.WriteTxn, session string, remove bool, delay time.Durati
 		if delay <= 0 {
 			continue
 		}
-		if err := tx.Put(TableDelays, &Delay{Key: old.Key, Index: tx.Index, Time: delay}); err != nil {
+		if err := tx.Put(TableLockDelays, &LockDelay{Key: old.Key, Index: tx.Index, Time: delay}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// applyEndDelays ends lock-delays. It has no result.
-func applyEndDelays(tx *store.WriteTxn, e *EndDelays) (any, error) {
+// applyExpireLockDelays removes expired lock-delays. It has no result.
+func applyExpireLockDelays(tx *store.WriteTxn, e *ExpireLockDelays) (any, error) {
 	for _, d := range e.Delays {
-		row, err := tx.First(TableDelays, store.IndexID, d.Key)
+		row, err := tx.First(TableLockDelays, store.IndexID, d.Key)
 		if err != nil {
 			return nil, fmt.Errorf("get lock-delay of %q: %w", d.Key, err)
 		}
-		if row == nil || row.(*Delay).Index != d.Index {
-			continue // ended, or followed by another one
+		if row == nil || row.(*LockDelay).Index != d.Index {
+			continue // already expired, or replaced by a newer delay
 		}
-		if err := tx.Remove(TableDelays, row); err != nil {
+		if err := tx.Remove(TableLockDelays, row); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
 }
 
-// Delays returns all lock-delays that have not ended.
-func Delays(ws store.WatchSet, tx *store.Txn) ([]*Delay, error) {
-	it, err := tx.Get(TableDelays, store.IndexID)
+// LockDelays returns all lock-delays that have not expired.
+func LockDelays(ws store.WatchSet, tx *store.Txn) ([]*LockDelay, error) {
+	it, err := tx.Get(TableLockDelays, store.IndexID)
 	if err != nil {
 		return nil, fmt.Errorf("list lock-delays: %w", err)
 	}
 	ws.Add(it.WatchCh())
-	return store.Collect[Delay](it), nil
+	return store.Collect[LockDelay](it), nil
 }

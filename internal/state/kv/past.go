@@ -10,84 +10,82 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-// Earlier versions are stored in the row of their key, because every row costs time to write, and in their
-// own table only while the key does not exist.
+// A key's history is stored in the key's row, because every extra row costs time to write, and in a separate table only
+// while the key does not exist.
 
-// TablePast is the name of the table with the versions of deleted keys.
-const TablePast = "kvs.past"
+// TableDeletedKeys is the name of the table with the versions of deleted keys.
+const TableDeletedKeys = "kvs.past"
 
-// TableSettings is the name of the table with the setting of this noun. The leader of every cluster writes it.
-const TableSettings = "kvs.kept"
+// TableRetention is the name of the table with the history retention setting. The leader of every cluster writes it.
+const TableRetention = "kvs.kept"
 
-// Names of the only row of TableSettings, and of the total size of all earlier versions.
+// The key of TableRetention's only row, and the name of the counter for the total history size.
 const (
-	theKept  = "all"
-	pastSize = "kvs.past-size"
+	retentionKey       = "all"
+	historySizeCounter = "kvs.past-size"
 )
 
-// MaxKeyHistoryBytes is the value for Keep.KeyBytes. With it, a row with the largest value and its earlier versions fits
-// into the log entry of a restore.
+// MaxKeyHistoryBytes is the value for Retention.KeyBytes. With it, a row with the largest value and its history fits
+// into a restore's log entry.
 const MaxKeyHistoryBytes = 16 << 20
 
-// searched is the number of keys among which a write looks for old versions to delete, if all together are
-// too large.
-const searched = 16
+// trimBatchSize is the number of keys whose history one write trims if the total history is too large.
+const trimBatchSize = 16
 
-func pastTables() []store.Table {
+func historyTables() []store.Table {
 	return []store.Table{
 		{
-			Schema: &store.TableSchema{Name: TablePast, Indexes: map[string]*store.IndexSchema{
-				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(p *Past) string { return p.Key })},
+			Schema: &store.TableSchema{Name: TableDeletedKeys, Indexes: map[string]*store.IndexSchema{
+				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(p *DeletedKey) string { return p.Key })},
 			}},
-			New: func() codec.Message { return new(Past) },
+			New: func() codec.Message { return new(DeletedKey) },
 		},
 		{
-			Schema: &store.TableSchema{Name: TableSettings, Indexes: map[string]*store.IndexSchema{
-				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(*kept) string { return theKept })},
+			Schema: &store.TableSchema{Name: TableRetention, Indexes: map[string]*store.IndexSchema{
+				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.Key(func(*retentionRow) string { return retentionKey })},
 			}},
-			New: func() codec.Message { return new(kept) },
+			New: func() codec.Message { return new(retentionRow) },
 		},
 	}
 }
 
-// sizeOf returns the number of bytes for which versions count, including their overhead.
-func sizeOf(versions ...*Version) (n int64) {
+// versionsSize returns the size of versions in bytes, including their overhead.
+func versionsSize(versions ...*Version) (n int64) {
 	for _, v := range versions {
 		n += int64(len(v.Value)) + 100
 	}
 	return n
 }
 
-// keeping returns the setting, or nil if no versions are kept.
-func keeping(tx *store.Txn) (*kept, error) {
-	row, err := tx.First(TableSettings, store.IndexID, theKept)
+// loadRetention returns the retention setting, or nil if history is disabled.
+func loadRetention(tx *store.Txn) (*retentionRow, error) {
+	row, err := tx.First(TableRetention, store.IndexID, retentionKey)
 	if err != nil {
 		return nil, fmt.Errorf("get the number of versions to keep: %w", err)
 	}
-	if row == nil || row.(*kept).Keep.Versions == 0 {
+	if row == nil || row.(*retentionRow).Keep.Versions == 0 {
 		return nil, nil
 	}
-	return row.(*kept), nil
+	return row.(*retentionRow), nil
 }
 
-func pastOf(tx *store.Txn, key string) (*Past, error) {
-	row, err := tx.First(TablePast, store.IndexID, key)
+func getDeletedKey(tx *store.Txn, key string) (*DeletedKey, error) {
+	row, err := tx.First(TableDeletedKeys, store.IndexID, key)
 	if err != nil {
 		return nil, fmt.Errorf("get the versions of %q: %w", key, err)
 	}
 	if row == nil {
 		return nil, nil
 	}
-	return row.(*Past), nil
+	return row.(*DeletedKey), nil
 }
 
-// version returns the current version of an entry.
-func (e *Entry) version() *Version {
+func (e *Entry) currentVersion() *Version {
 	return &Version{ModifyIndex: e.ModifyIndex, Value: e.Value, Flags: e.Flags, Time: e.Time}
 }
 
-// after returns versions with more at the end, without the oldest ones above the maximum number and size.
-func (k *kept) after(versions []*Version, more ...*Version) []*Version {
+// appendVersions returns versions with more appended, dropping the oldest ones that exceed the count and size limits.
+func (k *retentionRow) appendVersions(versions []*Version, more ...*Version) []*Version {
 	n := min(len(versions)+len(more), k.Keep.Versions)
 	list := make([]*Version, 0, n)
 	if old := n - len(more); old > 0 {
@@ -98,89 +96,89 @@ func (k *kept) after(versions []*Version, more ...*Version) []*Version {
 		return list
 	}
 	drop := 0
-	for size := sizeOf(list...); size > k.Keep.KeyBytes; drop++ {
-		size -= sizeOf(list[drop])
+	for size := versionsSize(list...); size > k.Keep.KeyBytes; drop++ {
+		size -= versionsSize(list[drop])
 	}
 	return slices.Delete(list, 0, drop)
 }
 
-// replace puts a new version of a key and keeps old, which may be nil. now is the time of the proposal, or 0.
-func replace(tx *store.WriteTxn, old, e *Entry, now int64) error {
-	k, err := keeping(tx.Txn)
+// putEntryWithHistory stores e and adds old, which may be nil, to its history. now is the time of the proposal, or 0.
+func putEntryWithHistory(tx *store.WriteTxn, old, e *Entry, now int64) error {
+	k, err := loadRetention(tx.Txn)
 	if err != nil || k == nil {
 		if err == nil {
 			err = tx.Put(TableEntries, e)
 		}
 		return err
 	}
-	var grown int64 // by how much the size of all earlier versions grows
+	var delta int64 // change in the total history size
 	if old != nil {
-		e.Past = k.after(old.Past, old.version())
-		grown = sizeOf(e.Past...) - sizeOf(old.Past...)
+		e.Past = k.appendVersions(old.Past, old.currentVersion())
+		delta = versionsSize(e.Past...) - versionsSize(old.Past...)
 	} else {
-		p, err := pastOf(tx.Txn, e.Key)
+		p, err := getDeletedKey(tx.Txn, e.Key)
 		if err != nil {
 			return err
 		}
 		if p != nil {
 			e.Past = p.Versions
-			if err := tx.Remove(TablePast, p); err != nil {
+			if err := tx.Remove(TableDeletedKeys, p); err != nil {
 				return err
 			}
 		}
 	}
 	e.Time = now
-	total := tx.AddToCounter(pastSize, grown)
+	total := tx.AddToCounter(historySizeCounter, delta)
 	if total > k.Keep.Bytes {
-		total = tx.AddToCounter(pastSize, -sizeOf(e.Past...))
+		total = tx.AddToCounter(historySizeCounter, -versionsSize(e.Past...))
 		e.Past = nil
 	}
 	if err := tx.Put(TableEntries, e); err != nil {
 		return err
 	}
 	if total > k.Keep.Bytes*3/4 {
-		return k.shrink(tx)
+		return k.trimHistory(tx)
 	}
 	return nil
 }
 
-// keepDeleted keeps the last version of a deleted key.
-func keepDeleted(tx *store.WriteTxn, old *Entry, now int64) error {
-	k, err := keeping(tx.Txn)
+// recordDeletionInHistory keeps the last version of a deleted key, followed by a deletion marker.
+func recordDeletionInHistory(tx *store.WriteTxn, old *Entry, now int64) error {
+	k, err := loadRetention(tx.Txn)
 	if err != nil || k == nil {
 		return err
 	}
-	p := &Past{Key: old.Key, Versions: k.after(old.Past, old.version(), &Version{ModifyIndex: tx.Index, Deleted: true, Time: now})}
-	total := tx.AddToCounter(pastSize, sizeOf(p.Versions...)-sizeOf(old.Past...))
+	p := &DeletedKey{Key: old.Key, Versions: k.appendVersions(old.Past, old.currentVersion(), &Version{ModifyIndex: tx.Index, Deleted: true, Time: now})}
+	total := tx.AddToCounter(historySizeCounter, versionsSize(p.Versions...)-versionsSize(old.Past...))
 	if total > k.Keep.Bytes {
-		tx.AddToCounter(pastSize, -sizeOf(p.Versions...))
-		return k.shrink(tx)
+		tx.AddToCounter(historySizeCounter, -versionsSize(p.Versions...))
+		return k.trimHistory(tx)
 	}
-	return tx.Put(TablePast, p)
+	return tx.Put(TableDeletedKeys, p)
 }
 
-// shrink deletes the earlier versions of the next few keys. Each write that finds too many calls it, and so
-// the versions that no write has renewed disappear one after the other.
-func (k *kept) shrink(tx *store.WriteTxn) error {
+// trimHistory deletes the history of the next few keys. Every write that finds the total history too large calls it, so
+// history that no write has renewed is evicted gradually.
+func (k *retentionRow) trimHistory(tx *store.WriteTxn) error {
 	it, err := tx.LowerBound(TableEntries, store.IndexID, k.Next)
 	if err != nil {
 		return fmt.Errorf("list keys: %w", err)
 	}
-	deleted, err := tx.LowerBound(TablePast, store.IndexID, k.Next)
+	deleted, err := tx.LowerBound(TableDeletedKeys, store.IndexID, k.Next)
 	if err != nil {
 		return fmt.Errorf("list deleted keys: %w", err)
 	}
-	next := &kept{Keep: k.Keep}
+	next := &retentionRow{Keep: k.Keep}
 	var entries []*Entry
-	for len(entries) < searched {
+	for len(entries) < trimBatchSize {
 		row := it.Next()
 		if row == nil {
 			break
 		}
 		entries = append(entries, row.(*Entry))
 	}
-	if len(entries) == searched {
-		next.Next = entries[searched-1].Key + "\x00"
+	if len(entries) == trimBatchSize {
+		next.Next = entries[trimBatchSize-1].Key + "\x00"
 	}
 	for _, e := range entries {
 		if len(e.Past) == 0 {
@@ -188,90 +186,90 @@ func (k *kept) shrink(tx *store.WriteTxn) error {
 		}
 		without := *e
 		without.Past = nil
-		tx.AddToCounter(pastSize, -sizeOf(e.Past...))
+		tx.AddToCounter(historySizeCounter, -versionsSize(e.Past...))
 		if err := tx.Insert(TableEntries, &without); err != nil { // no change for readers
 			return fmt.Errorf("delete earlier versions of %q: %w", e.Key, err)
 		}
 	}
-	var gone []*Past
-	for row := deleted.Next(); row != nil && len(gone) < searched; row = deleted.Next() {
-		if p := row.(*Past); next.Next == "" || p.Key < next.Next {
-			gone = append(gone, p)
+	var evicted []*DeletedKey
+	for row := deleted.Next(); row != nil && len(evicted) < trimBatchSize; row = deleted.Next() {
+		if p := row.(*DeletedKey); next.Next == "" || p.Key < next.Next {
+			evicted = append(evicted, p)
 		} else {
 			break
 		}
 	}
-	for _, p := range gone {
-		tx.AddToCounter(pastSize, -sizeOf(p.Versions...))
-		if err := tx.Remove(TablePast, p); err != nil {
+	for _, p := range evicted {
+		tx.AddToCounter(historySizeCounter, -versionsSize(p.Versions...))
+		if err := tx.Remove(TableDeletedKeys, p); err != nil {
 			return err
 		}
 	}
-	return tx.Put(TableSettings, next)
+	return tx.Put(TableRetention, next)
 }
 
-// applyKeep sets how many versions are kept, and deletes those above. It has no result.
-func applyKeep(tx *store.WriteTxn, c *Keep) (any, error) {
-	k := &kept{Keep: *c}
-	tx.AddToCounter(pastSize, -tx.AddToCounter(pastSize, 0))
+// applyRetention stores the retention setting and deletes the history that exceeds it. It has no result.
+func applyRetention(tx *store.WriteTxn, c *Retention) (any, error) {
+	k := &retentionRow{Keep: *c}
+	tx.AddToCounter(historySizeCounter, -tx.AddToCounter(historySizeCounter, 0))
 	it, err := tx.Get(TableEntries, store.IndexID)
 	if err != nil {
 		return nil, fmt.Errorf("list keys: %w", err)
 	}
 	for _, e := range store.Collect[Entry](it) {
-		if len(e.Past) > c.Versions || c.KeyBytes > 0 && sizeOf(e.Past...) > c.KeyBytes {
+		if len(e.Past) > c.Versions || c.KeyBytes > 0 && versionsSize(e.Past...) > c.KeyBytes {
 			shorter := *e
-			shorter.Past = k.after(e.Past)
+			shorter.Past = k.appendVersions(e.Past)
 			if err := tx.Insert(TableEntries, &shorter); err != nil { // no change for readers
 				return nil, fmt.Errorf("delete earlier versions of %q: %w", e.Key, err)
 			}
 			e = &shorter
 		}
-		tx.AddToCounter(pastSize, sizeOf(e.Past...))
+		tx.AddToCounter(historySizeCounter, versionsSize(e.Past...))
 	}
-	if it, err = tx.Get(TablePast, store.IndexID); err != nil {
+	if it, err = tx.Get(TableDeletedKeys, store.IndexID); err != nil {
 		return nil, fmt.Errorf("list deleted keys: %w", err)
 	}
-	for _, p := range store.Collect[Past](it) {
-		shorter := &Past{Key: p.Key, Versions: k.after(p.Versions)}
+	for _, p := range store.Collect[DeletedKey](it) {
+		shorter := &DeletedKey{Key: p.Key, Versions: k.appendVersions(p.Versions)}
 		if len(shorter.Versions) == 0 {
-			err = tx.Remove(TablePast, p)
+			err = tx.Remove(TableDeletedKeys, p)
 		} else {
-			err = tx.Put(TablePast, shorter)
+			err = tx.Put(TableDeletedKeys, shorter)
 		}
 		if err != nil {
 			return nil, err
 		}
-		tx.AddToCounter(pastSize, sizeOf(shorter.Versions...))
+		tx.AddToCounter(historySizeCounter, versionsSize(shorter.Versions...))
 	}
-	return nil, tx.Put(TableSettings, k)
+	return nil, tx.Put(TableRetention, k)
 }
 
-// applyPurge deletes the earlier versions of a key, which may be deleted itself. Its result is their number.
+// applyPurge deletes the history of a key, which may itself be deleted. Its result is the number of deleted versions.
 func applyPurge(tx *store.WriteTxn, c *Purge) (any, error) {
-	e, err := entry(tx.Txn, c.Key)
+	e, err := getEntry(tx.Txn, c.Key)
 	if err != nil {
 		return nil, err
 	}
 	if e != nil {
 		without := *e
 		without.Past = nil
-		tx.AddToCounter(pastSize, -sizeOf(e.Past...))
+		tx.AddToCounter(historySizeCounter, -versionsSize(e.Past...))
 		return len(e.Past), tx.Insert(TableEntries, &without) // no change for readers
 	}
-	p, err := pastOf(tx.Txn, c.Key)
+	p, err := getDeletedKey(tx.Txn, c.Key)
 	if err != nil || p == nil {
 		return 0, err
 	}
-	tx.AddToCounter(pastSize, -sizeOf(p.Versions...))
-	return len(p.Versions), tx.Remove(TablePast, p)
+	tx.AddToCounter(historySizeCounter, -versionsSize(p.Versions...))
+	return len(p.Versions), tx.Remove(TableDeletedKeys, p)
 }
 
-// Kept returns how many versions are kept.
-func Kept(tx *store.Txn) (Keep, error) {
-	k, err := keeping(tx)
+// CurrentRetention returns the history retention setting.
+func CurrentRetention(tx *store.Txn) (Retention, error) {
+	k, err := loadRetention(tx)
 	if k == nil {
-		return Keep{}, err
+		return Retention{}, err
 	}
 	return k.Keep, err
 }
@@ -279,42 +277,42 @@ func Kept(tx *store.Txn) (Keep, error) {
 // History returns the versions of a key that are kept, the current one first. It is empty if the key has
 // never existed, or its versions are no longer kept.
 func History(tx *store.Txn, key string) ([]*Version, error) {
-	e, err := entry(tx, key)
+	e, err := getEntry(tx, key)
 	if err != nil {
 		return nil, err
 	}
-	var all, past []*Version
+	var all, history []*Version
 	if e != nil {
-		all, past = append(all, e.version()), e.Past
+		all, history = append(all, e.currentVersion()), e.Past
 	} else {
-		p, err := pastOf(tx, key)
+		p, err := getDeletedKey(tx, key)
 		if err != nil || p == nil {
 			return nil, err
 		}
-		past = p.Versions
+		history = p.Versions
 	}
-	for i := range past {
-		all = append(all, past[len(past)-1-i])
+	for i := range history {
+		all = append(all, history[len(history)-1-i])
 	}
 	return all, nil
 }
 
-// Deleted returns the deleted keys below prefix of which versions are kept, in byte order. A long list waits for a turn (see
-// package longwork), and fails if ctx ends first.
-func Deleted(ctx context.Context, tx *store.Txn, prefix string) ([]*Past, error) {
-	it, err := tx.Get(TablePast, store.IndexID+"_prefix", prefix)
+// ListDeletedKeys returns the deleted keys below prefix that still have history, in byte order. A long list waits for a
+// CPU slot (see package cpulimit), and fails if ctx is done first.
+func ListDeletedKeys(ctx context.Context, tx *store.Txn, prefix string) ([]*DeletedKey, error) {
+	it, err := tx.Get(TableDeletedKeys, store.IndexID+"_prefix", prefix)
 	if err != nil {
 		return nil, fmt.Errorf("list deleted keys below %q: %w", prefix, err)
 	}
-	var all []*Past
-	for p := range query.Rows[Past](ctx, it) {
+	var all []*DeletedKey
+	for p := range query.Rows[DeletedKey](ctx, it) {
 		all = append(all, p)
 	}
 	return all, context.Cause(ctx)
 }
 
-// At returns the version that a key had at an index, or nil if it is no longer kept.
-func At(tx *store.Txn, key string, index uint64) (*Version, error) {
+// VersionAt returns the version that a key had at an index, or nil if it is no longer kept.
+func VersionAt(tx *store.Txn, key string, index uint64) (*Version, error) {
 	all, err := History(tx, key)
 	for _, v := range all {
 		if v.ModifyIndex <= index {

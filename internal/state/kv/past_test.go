@@ -13,13 +13,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-func keep(t testing.TB, db *store.DB, index uint64, versions int, size int64) {
+func setRetention(t testing.TB, db *store.DB, index uint64, versions int, size int64) {
 	t.Helper()
-	storetest.Apply(t, db, index, kv.TypeKeep, &kv.Keep{Versions: versions, Bytes: size})
+	storetest.Apply(t, db, index, kv.TypeSetRetention, &kv.Retention{Versions: versions, Bytes: size})
 }
 
-// past describes the versions of a key, the newest first.
-func past(t testing.TB, db *store.DB, key string) string {
+// formatHistory describes the versions of a key, the newest first.
+func formatHistory(t testing.TB, db *store.DB, key string) string {
 	t.Helper()
 	tx, _ := db.Read()
 	all, err := kv.History(tx, key)
@@ -37,41 +37,41 @@ func past(t testing.TB, db *store.DB, key string) string {
 	return strings.Join(out, ", ")
 }
 
-func TestPurgeDeletesEarlierVersions(t *testing.T) {
-	db := open(t)
-	keep(t, db, 1, 3, 10_000)
+func TestPurgeDeletesHistory(t *testing.T) {
+	db := openDB(t)
+	setRetention(t, db, 1, 3, 10_000)
 	for i, key := range []string{"overwritten", "deleted", "other"} {
-		set(t, db, uint64(2+i), key, "secret")
+		setEntry(t, db, uint64(2+i), key, "secret")
 	}
-	set(t, db, 5, "overwritten", "public")
-	set(t, db, 6, "other", "public")
-	change(t, db, 7, kv.Change{Op: kv.Delete, Key: "deleted"})
+	setEntry(t, db, 5, "overwritten", "public")
+	setEntry(t, db, 6, "other", "public")
+	applyChange(t, db, 7, kv.Change{Op: kv.Delete, Key: "deleted"})
 	for i, key := range []string{"overwritten", "deleted", "never"} {
 		storetest.Apply(t, db, uint64(8+i), kv.TypePurge, &kv.Purge{Key: key})
 	}
-	set(t, db, 11, "deleted", "again")
+	setEntry(t, db, 11, "deleted", "again")
 	for key, want := range map[string]string{"overwritten": "5=public", "deleted": "11=again", "other": "6=public, 4=secret", "never": ""} {
-		if got := past(t, db, key); got != want {
+		if got := formatHistory(t, db, key); got != want {
 			t.Errorf("history of %s: got %q, want %q", key, got, want)
 		}
 	}
 }
 
 func TestHistoryOfAKey(t *testing.T) {
-	db := open(t)
-	set(t, db, 1, "a", "before")
-	keep(t, db, 2, 3, 10_000)
-	set(t, db, 3, "a", "1")
-	set(t, db, 4, "a", "1") // changes nothing
-	set(t, db, 5, "a", "2")
-	change(t, db, 6, kv.Change{Op: kv.Delete, Key: "a"})
-	set(t, db, 7, "a", "3")
-	if got, want := past(t, db, "a"), "7=3, 6 deleted, 5=2, 3=1"; got != want {
+	db := openDB(t)
+	setEntry(t, db, 1, "a", "before")
+	setRetention(t, db, 2, 3, 10_000)
+	setEntry(t, db, 3, "a", "1")
+	setEntry(t, db, 4, "a", "1") // changes nothing
+	setEntry(t, db, 5, "a", "2")
+	applyChange(t, db, 6, kv.Change{Op: kv.Delete, Key: "a"})
+	setEntry(t, db, 7, "a", "3")
+	if got, want := formatHistory(t, db, "a"), "7=3, 6 deleted, 5=2, 3=1"; got != want {
 		t.Errorf("history %s, want %s", got, want)
 	}
 	tx, _ := db.Read()
 	for index, want := range map[uint64]string{2: "unknown", 3: "1", 4: "1", 5: "2", 6: "deleted", 9: "3"} {
-		v, err := kv.At(tx, "a", index)
+		v, err := kv.VersionAt(tx, "a", index)
 		got := "unknown"
 		if v != nil && v.Deleted {
 			got = "deleted"
@@ -82,23 +82,23 @@ func TestHistoryOfAKey(t *testing.T) {
 			t.Errorf("at %d: %s, want %s (%v)", index, got, want, err)
 		}
 	}
-	change(t, db, 8, kv.Change{Op: kv.DeleteTree})
-	if got, want := past(t, db, "a"), "8 deleted, 7=3, 6 deleted"; got != want {
+	applyChange(t, db, 8, kv.Change{Op: kv.DeleteTree})
+	if got, want := formatHistory(t, db, "a"), "8 deleted, 7=3, 6 deleted"; got != want {
 		t.Errorf("after the deletion of all: %s, want %s", got, want)
 	}
-	keep(t, db, 9, 1, 10_000)
-	if got, want := past(t, db, "a"), "8 deleted"; got != want {
+	setRetention(t, db, 9, 1, 10_000)
+	if got, want := formatHistory(t, db, "a"), "8 deleted"; got != want {
 		t.Errorf("with one version: %s, want %s", got, want)
 	}
-	keep(t, db, 10, 0, 0)
-	if got := past(t, db, "a"); got != "" {
+	setRetention(t, db, 10, 0, 0)
+	if got := formatHistory(t, db, "a"); got != "" {
 		t.Errorf("without history: %s", got)
 	}
 }
 
 func TestHistoryIsBounded(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
-	db := open(t)
+	db := openDB(t)
 	var entries []store.Entry
 	const limit = 20_000
 	for i := range 5000 {
@@ -106,7 +106,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		var body codec.Message = &kv.Change{Op: []kv.Op{kv.Set, kv.Set, kv.Set, kv.Delete}[r.IntN(4)], Key: fmt.Sprint("k", r.IntN(200)), Value: bytes.Repeat([]byte("x"), r.IntN(300))}
 		switch {
 		case i == 0:
-			typ, body = kv.TypeKeep, &kv.Keep{Versions: 5, Bytes: limit}
+			typ, body = kv.TypeSetRetention, &kv.Retention{Versions: 5, Bytes: limit}
 		case r.IntN(300) == 0:
 			body = &kv.Change{Op: kv.DeleteTree, Key: fmt.Sprint("k", r.IntN(10))}
 		}
@@ -142,14 +142,14 @@ func TestHistoryIsBounded(t *testing.T) {
 			t.Fatalf("entry %d: %d bytes of %d keys", i, size, keys)
 		}
 	}
-	storetest.Module(t, entries, kv.Module())
+	storetest.CheckDeterminism(t, entries, kv.Module())
 }
 
 func BenchmarkSetWithHistory(b *testing.B) {
 	for _, versions := range []int{0, 10} {
 		b.Run(fmt.Sprint(versions), func(b *testing.B) {
-			db := open(b)
-			keep(b, db, 1, versions, 64<<20)
+			db := openDB(b)
+			setRetention(b, db, 1, versions, 64<<20)
 			bodies := make([][]byte, 1000)
 			for i := range bodies {
 				body, err := codec.Encode(&kv.Change{Op: kv.Set, Key: fmt.Sprint("key/", i), Value: []byte(fmt.Sprintf("%0100d", i))})
@@ -174,11 +174,11 @@ func BenchmarkSetWithHistory(b *testing.B) {
 }
 
 func TestHistoryOfOneKeyIsBoundedInBytes(t *testing.T) {
-	db := open(t)
-	keep(t, db, 1, 10, 10_000)
+	db := openDB(t)
+	setRetention(t, db, 1, 10, 10_000)
 	large := strings.Repeat("x", 200)
 	for i, value := range []string{"a", "b", "c", "d"} {
-		set(t, db, uint64(2+i), "key", value)
+		setEntry(t, db, uint64(2+i), "key", value)
 	}
 	for _, step := range []struct {
 		name string
@@ -187,14 +187,14 @@ func TestHistoryOfOneKeyIsBoundedInBytes(t *testing.T) {
 	}{
 		{"earlier entries set no limit", func() {}, "5=d, 4=c, 3=b, 2=a"},
 		{"a new limit deletes the oldest versions", func() {
-			storetest.Apply(t, db, 6, kv.TypeKeepBounded, &kv.Keep{Versions: 10, Bytes: 10_000, KeyBytes: 250})
+			storetest.Apply(t, db, 6, kv.TypeSetBoundedRetention, &kv.Retention{Versions: 10, Bytes: 10_000, KeyBytes: 250})
 		}, "5=d, 4=c, 3=b"},
-		{"the current value does not count", func() { set(t, db, 7, "key", large) }, "7=" + large + ", 5=d, 4=c"},
-		{"a version above the limit leaves no gap", func() { set(t, db, 8, "key", "e") }, "8=e"},
-		{"a deleted key", func() { change(t, db, 9, kv.Change{Op: kv.Delete, Key: "key"}) }, "9 deleted, 8=e"},
+		{"the current value does not count", func() { setEntry(t, db, 7, "key", large) }, "7=" + large + ", 5=d, 4=c"},
+		{"a version above the limit leaves no gap", func() { setEntry(t, db, 8, "key", "e") }, "8=e"},
+		{"a deleted key", func() { applyChange(t, db, 9, kv.Change{Op: kv.Delete, Key: "key"}) }, "9 deleted, 8=e"},
 	} {
 		step.do()
-		if got := past(t, db, "key"); got != step.want {
+		if got := formatHistory(t, db, "key"); got != step.want {
 			t.Errorf("%s: got %q, want %q", step.name, got, step.want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-func entry(tx *store.Txn, key string) (*Entry, error) {
+func getEntry(tx *store.Txn, key string) (*Entry, error) {
 	row, err := tx.First(TableEntries, store.IndexID, key)
 	if err != nil {
 		return nil, fmt.Errorf("get kv %q: %w", key, err)
@@ -23,14 +23,14 @@ func entry(tx *store.Txn, key string) (*Entry, error) {
 // Get returns the entry of key, or nil, and the index to wait on: the entry's ModifyIndex or, if
 // the key does not exist, that of the table. ws may be nil.
 func Get(ws store.WatchSet, tx *store.Txn, key string) (*Entry, query.Result, error) {
-	if ws != nil { // otherwise the channel would only need memory
+	if ws != nil { // avoid allocating a channel that nobody watches
 		watch, _, err := tx.FirstWatch(TableEntries, store.IndexID, key)
 		if err != nil {
 			return nil, query.Result{}, fmt.Errorf("watch kv %q: %w", key, err)
 		}
 		ws.Add(watch)
 	}
-	e, err := entry(tx, key)
+	e, err := getEntry(tx, key)
 	if err != nil {
 		return nil, query.Result{}, err
 	}
@@ -42,26 +42,25 @@ func Get(ws store.WatchSet, tx *store.Txn, key string) (*Entry, query.Result, er
 
 func tableIndex(tx *store.Txn) uint64 { return store.MaxIndex(tx, TableEntries, TableTombstones) }
 
-// List returns the entries whose key begins with prefix, in byte order, and the index to wait on:
-// the highest index of existing and deleted keys below the prefix or, if there are none, that of
-// the table. A long list waits for a turn (see package longwork), and fails if ctx ends first.
+// List returns the entries whose key begins with prefix, in byte order, and the index to wait on: the highest index of
+// existing and deleted keys below the prefix or, if there are none, the table's index. A long list waits for a CPU slot
+// (see package cpulimit), and fails if ctx is done first.
 func List(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string) ([]*Entry, query.Result, error) {
 	var entries []*Entry
-	res, err := walk(ctx, ws, tx, prefix, func(e *Entry) { entries = append(entries, e) })
+	res, err := walkPrefix(ctx, ws, tx, prefix, func(e *Entry) { entries = append(entries, e) })
 	return entries, res, err
 }
 
-// Keys returns the keys that begin with prefix, in byte order, truncated after the first separator
-// that follows the prefix, without duplicates. With an empty separator keys are not truncated. Keys for
-// which visible returns false are left out before that; nil shows all. The index and the effect of ctx
-// are those of List.
-func Keys(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separator string, visible func(key string) bool) ([]string, query.Result, error) {
+// ListKeys returns the keys that begin with prefix, in byte order, truncated after the first separator that follows the
+// prefix, without duplicates. With an empty separator keys are not truncated. Keys for which visible returns false are
+// omitted before truncation; nil shows all. The index and the effect of ctx are as for List.
+func ListKeys(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separator string, visible func(key string) bool) ([]string, query.Result, error) {
 	var keys []string
-	res, err := walk(ctx, ws, tx, prefix, func(e *Entry) {
+	res, err := walkPrefix(ctx, ws, tx, prefix, func(e *Entry) {
 		if visible != nil && !visible(e.Key) {
 			return
 		}
-		key := cut(e.Key, len(prefix), separator)
+		key := truncateAtSeparator(e.Key, len(prefix), separator)
 		if n := len(keys); n == 0 || keys[n-1] != key {
 			keys = append(keys, key)
 		}
@@ -69,16 +68,16 @@ func Keys(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separat
 	return keys, res, err
 }
 
-// maxPageBytes is the size of values after which a page ends.
+// maxPageBytes is the total value size at which a page is cut off.
 const maxPageBytes = 4 << 20
 
-// Page returns the entries below prefix that follow the key after, at most limit, and whether there are
-// more. It returns fewer if their values are large. A client that reads page by page gets each key
-// exactly once if it exists all the time. With a separator, keys are truncated as by Keys, and only their
-// names are set; after is then the last name. visible and the effect of ctx are those of Keys.
+// ListPage returns up to limit entries below prefix that sort after the key after, and whether there are more. It
+// returns fewer if their values are large. A client that reads page by page gets each key exactly once if it exists all
+// the time. With a separator, keys are truncated as by ListKeys, and only their names are set; after is then the last
+// name. visible and the effect of ctx are as for ListKeys.
 //
-// The index is that of the table, so a blocking read may return without a change of the page.
-func Page(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separator, after string, limit int, visible func(key string) bool) (page []*Entry, more bool, res query.Result, err error) {
+// The index is the table's, so a blocking read may return although the page has not changed.
+func ListPage(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separator, after string, limit int, visible func(key string) bool) (page []*Entry, more bool, res query.Result, err error) {
 	below, err := tx.Get(TableEntries, store.IndexID+"_prefix", prefix)
 	if err != nil {
 		return nil, false, res, fmt.Errorf("list kv below %q: %w", prefix, err)
@@ -86,7 +85,7 @@ func Page(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separat
 	if ws != nil {
 		ws.Add(below.WatchCh())
 	}
-	first, err := from(tx, max(prefix, next(after, prefix, separator)))
+	first, err := iterateFrom(tx, max(prefix, nextSeekKey(after, prefix, separator)))
 	if err != nil {
 		return nil, false, res, err
 	}
@@ -103,9 +102,9 @@ func Page(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separat
 			break
 		}
 		if separator != "" {
-			e = &Entry{Key: cut(e.Key, len(prefix), separator)}
+			e = &Entry{Key: truncateAtSeparator(e.Key, len(prefix), separator)}
 			if strings.HasSuffix(e.Key, separator) { // skip the keys below it
-				if it.Iterator, err = from(tx, next(e.Key, prefix, separator)); err != nil {
+				if it.Iterator, err = iterateFrom(tx, nextSeekKey(e.Key, prefix, separator)); err != nil {
 					return nil, false, res, err
 				}
 			}
@@ -118,8 +117,8 @@ func Page(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separat
 	return page, more, query.Result{Index: tableIndex(tx), Found: len(page) > 0}, nil
 }
 
-// from returns an iterator over the entries whose key is not before first.
-func from(tx *store.Txn, first string) (store.Iterator, error) {
+// iterateFrom returns an iterator over the entries whose key is not before first.
+func iterateFrom(tx *store.Txn, first string) (store.Iterator, error) {
 	it, err := tx.LowerBound(TableEntries, store.IndexID, first)
 	if err != nil {
 		return nil, fmt.Errorf("list kv from %q: %w", first, err)
@@ -127,9 +126,9 @@ func from(tx *store.Txn, first string) (store.Iterator, error) {
 	return it, nil
 }
 
-// next returns the first possible key after one that was listed: after all keys below it, if it was
+// nextSeekKey returns the first possible key after one that was listed: after all keys below it, if it was
 // truncated after the separator.
-func next(key, prefix, separator string) string {
+func nextSeekKey(key, prefix, separator string) string {
 	if key == "" {
 		return ""
 	}
@@ -139,19 +138,19 @@ func next(key, prefix, separator string) string {
 	return key + "\x00"
 }
 
-// cut truncates key after the first separator at or after byte from.
-func cut(key string, from int, separator string) string {
+// truncateAtSeparator truncates key after the first separator at or after byte from.
+func truncateAtSeparator(key string, start int, separator string) string {
 	if separator == "" {
 		return key
 	}
-	if i := strings.Index(key[from:], separator); i >= 0 {
-		return key[:from+i+len(separator)]
+	if i := strings.Index(key[start:], separator); i >= 0 {
+		return key[:start+i+len(separator)]
 	}
 	return key
 }
 
-// walk calls visit for every entry below prefix and returns the prefix's index.
-func walk(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string, visit func(*Entry)) (query.Result, error) {
+// walkPrefix calls visit for every entry below prefix and returns the prefix's index.
+func walkPrefix(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string, visit func(*Entry)) (query.Result, error) {
 	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", prefix)
 	if err != nil {
 		return query.Result{}, fmt.Errorf("list kv below %q: %w", prefix, err)
@@ -167,28 +166,28 @@ func walk(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string, 
 	if ctx.Err() != nil {
 		return query.Result{}, context.Cause(ctx)
 	}
-	return listed(tx, prefix, res)
+	return finishListResult(tx, prefix, res)
 }
 
-// listed returns the result of a list of entries of which res contains the highest index.
-func listed(tx *store.Txn, prefix string, res query.Result) (query.Result, error) {
+// finishListResult adjusts res, which has the highest index of the listed entries, for deletions below prefix.
+func finishListResult(tx *store.Txn, prefix string, res query.Result) (query.Result, error) {
 	if prefix == "" || !res.Found {
 		// A prefix without keys uses the index of the table, which is at least that of the deletion
 		// that emptied it, even if a shorter prefix was deleted.
 		res.Index = tableIndex(tx)
 		return res, nil
 	}
-	deleted, err := deletedIndex(tx, prefix)
+	deleted, err := lastDeletionIndex(tx, prefix)
 	res.Index = max(res.Index, deleted)
 	return res, err
 }
 
-// Content identifies the entries below a prefix: if it is the same in two states, they have the same entries there. The reverse
-// is not certain.
-type Content <-chan struct{}
+// PrefixVersion identifies the entries below a prefix: two states with equal values have the same entries there. The
+// converse does not hold.
+type PrefixVersion <-chan struct{}
 
-// ContentOf returns the Content of prefix.
-func ContentOf(tx *store.Txn, prefix string) (Content, error) {
+// VersionOfPrefix returns the PrefixVersion of prefix.
+func VersionOfPrefix(tx *store.Txn, prefix string) (PrefixVersion, error) {
 	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", prefix)
 	if err != nil {
 		return nil, fmt.Errorf("find kv below %q: %w", prefix, err)
@@ -196,16 +195,16 @@ func ContentOf(tx *store.Txn, prefix string) (Content, error) {
 	return it.WatchCh(), nil
 }
 
-// Relisted returns the result of [List] and [Keys] for a prefix that still has the content c, from an earlier result. It reads
-// no entries.
-func Relisted(ws store.WatchSet, tx *store.Txn, prefix string, c Content, earlier query.Result) (query.Result, error) {
+// RefreshListResult returns the result of [List] and [ListKeys] for a prefix that still has the version c, given the
+// previous result. It reads no entries.
+func RefreshListResult(ws store.WatchSet, tx *store.Txn, prefix string, c PrefixVersion, prev query.Result) (query.Result, error) {
 	ws.Add(c)
-	return listed(tx, prefix, earlier) // indexes of deletions only increase
+	return finishListResult(tx, prefix, prev) // indexes of deletions only increase
 }
 
-// deletedIndex returns the index of the last deletion below prefix, or the highest index whose
-// tombstones were deleted, because such a deletion may have been below prefix.
-func deletedIndex(tx *store.Txn, prefix string) (uint64, error) {
+// lastDeletionIndex returns the index of the last deletion below prefix, or the highest index whose tombstones were
+// reaped, because such a deletion may have been below prefix.
+func lastDeletionIndex(tx *store.Txn, prefix string) (uint64, error) {
 	it, err := tx.Get(TableTombstones, store.IndexID+"_prefix", prefix)
 	if err != nil {
 		return 0, fmt.Errorf("list tombstones below %q: %w", prefix, err)
@@ -217,9 +216,9 @@ func deletedIndex(tx *store.Txn, prefix string) (uint64, error) {
 	return index, nil
 }
 
-// Expiring returns all keys that expire. It reads the whole table.
-func Expiring(ctx context.Context, tx *store.Txn) (list []*Entry, err error) {
-	_, err = walk(ctx, nil, tx, "", func(e *Entry) {
+// ListExpiring returns all keys that expire. It reads the whole table.
+func ListExpiring(ctx context.Context, tx *store.Txn) (list []*Entry, err error) {
+	_, err = walkPrefix(ctx, nil, tx, "", func(e *Entry) {
 		if e.Expires != 0 {
 			list = append(list, e)
 		}

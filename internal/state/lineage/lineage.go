@@ -49,7 +49,7 @@ func Matches(pinned, got []string) bool {
 // applyChange applies a Change. It has no result. Without Accept, it fails as Conflict if the stored pin does not match,
 // which happens if a restore has replaced the pin since the leader read it.
 func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
-	old, err := Get(tx.Txn, c.Pin.Datacenter)
+	old, err := GetPin(tx.Txn, c.Pin.Datacenter)
 	if err != nil {
 		return nil, err
 	}
@@ -59,8 +59,8 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	return nil, tx.Put(Table, &c.Pin)
 }
 
-// Get returns the pin of a datacenter, whose name must be in lower case, or nil if there is none.
-func Get(tx *store.Txn, datacenter string) (*Pin, error) {
+// GetPin returns the pin of a datacenter, whose name must be in lower case, or nil if there is none.
+func GetPin(tx *store.Txn, datacenter string) (*Pin, error) {
 	_, row, err := tx.FirstWatch(Table, store.IndexID, datacenter)
 	if err != nil {
 		return nil, fmt.Errorf("read table %s: %w", Table, err)

@@ -32,7 +32,7 @@ func TestChange(t *testing.T) {
 				want = c.lineage
 			}
 			tx, _ := db.Read()
-			got, err := lineage.Get(tx, "dc1")
+			got, err := lineage.GetPin(tx, "dc1")
 			if err != nil || (rejected == nil) != c.stored || !slices.Equal(got.Lineage, want) {
 				t.Errorf("after %+v (%v): got %+v, %v; want %v", change, rejected, got, err, want)
 			}

@@ -11,11 +11,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Exports contains the names of the peers that may use each service, sorted, by the name of the service.
+// Exports maps each exported service to the sorted names of the peers that are allowed to use it.
 type Exports map[string][]string
 
-// Exported returns the services that other clusters may use.
-func Exported(ws store.WatchSet, tx *store.Txn) (Exports, query.Result, error) {
+// ExportedServices returns the services that are exported to peers.
+func ExportedServices(ws store.WatchSet, tx *store.Txn) (Exports, query.Result, error) {
 	var res query.Result
 	entries := configentry.Entries{Tx: tx, Watch: ws, Index: &res.Index}
 	e, _ := entries.Entry(entry.KindExportedServices, entry.ExportedServiceName).(*entry.ExportedServices)
@@ -32,7 +32,7 @@ func Exported(ws store.WatchSet, tx *store.Txn) (Exports, query.Result, error) {
 				return nil, res, err
 			}
 			res.Index = max(res.Index, found.Index)
-			names = exportable(instances)
+			names = exportableServiceNames(instances)
 		}
 		for _, name := range names {
 			for _, c := range s.Consumers {
@@ -42,15 +42,15 @@ func Exported(ws store.WatchSet, tx *store.Txn) (Exports, query.Result, error) {
 			}
 		}
 	}
-	for name, of := range peers {
-		slices.Sort(of)
-		peers[name] = slices.Compact(of)
+	for name, consumers := range peers {
+		slices.Sort(consumers)
+		peers[name] = slices.Compact(consumers)
 	}
 	return peers, res, nil
 }
 
-// To returns the names of the services that a peer may use, sorted.
-func (e Exports) To(peer string) []string {
+// ServicesForPeer returns the sorted names of the services that are exported to a peer.
+func (e Exports) ServicesForPeer(peer string) []string {
 	var names []string
 	for name, peers := range e {
 		if slices.ContainsFunc(peers, func(p string) bool { return strings.EqualFold(p, peer) }) {
@@ -61,15 +61,15 @@ func (e Exports) To(peer string) []string {
 	return names
 }
 
-// serversName is the name of the service of the servers, which the leader registers.
-const serversName = "consul"
+// consulServiceName is the service under which the leader registers the servers.
+const consulServiceName = "consul"
 
-// exportable returns the names of the services that the entry for all services includes: not the servers, and no
+// exportableServiceNames returns the names of the services that a wildcard export includes: all but the servers and
 // proxies.
-func exportable(instances []*catalog.Service) []string {
+func exportableServiceNames(instances []*catalog.Service) []string {
 	var names []string
 	for _, s := range instances {
-		if s.Service != serversName && s.Kind == "" {
+		if s.Service != consulServiceName && s.Kind == "" {
 			names = append(names, s.Service)
 		}
 	}

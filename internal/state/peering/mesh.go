@@ -13,22 +13,27 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// Gateways returns the addresses at which other clusters reach the mesh gateways that are not critical, sorted.
-func Gateways(ws store.WatchSet, tx *store.Txn) ([]Gateway, error) { return gateways(ws, tx, "wan") }
+// WANGateways returns the sorted addresses at which peers reach the non-critical mesh gateways.
+func WANGateways(ws store.WatchSet, tx *store.Txn) ([]Gateway, error) {
+	return gatewayAddresses(ws, tx, "wan")
+}
 
-// OwnGateways is Gateways with the addresses for this datacenter.
-func OwnGateways(ws store.WatchSet, tx *store.Txn) ([]Gateway, error) { return gateways(ws, tx, "lan") }
+// LANGateways is like WANGateways, but returns the addresses used within this datacenter.
+func LANGateways(ws store.WatchSet, tx *store.Txn) ([]Gateway, error) {
+	return gatewayAddresses(ws, tx, "lan")
+}
 
-// ThroughGateways reports whether the servers of this cluster reach those of others through mesh gateways, and the reverse.
+// PeersThroughGateways reports whether this cluster's servers and its peers' servers reach each other through mesh
+// gateways.
 //
-// Source: the public documentation of the configuration entry mesh.
-func ThroughGateways(ws store.WatchSet, tx *store.Txn) bool {
+// Source: the public documentation of the mesh config entry.
+func PeersThroughGateways(ws store.WatchSet, tx *store.Txn) bool {
 	m, _ := configentry.Entries{Tx: tx, Watch: ws}.Entry(entry.KindMesh, entry.MeshName).(*entry.Mesh)
 	return m != nil && m.PeersThroughGateways()
 }
 
-// gateways returns the addresses with a tag.
-func gateways(ws store.WatchSet, tx *store.Txn, tag string) ([]Gateway, error) {
+// gatewayAddresses returns the tagged addresses of the non-critical mesh gateways.
+func gatewayAddresses(ws store.WatchSet, tx *store.Txn, tag string) ([]Gateway, error) {
 	target := catalog.Target{Gateways: true}
 	if _, _, err := catalog.Watch(ws, tx, target); err != nil {
 		return nil, err
@@ -36,7 +41,7 @@ func gateways(ws store.WatchSet, tx *store.Txn, tag string) ([]Gateway, error) {
 	all, err := catalog.InstanceHealths(tx, target)
 	var list []Gateway
 	for i := range all {
-		if Worst(all[i].Checks) != catalog.Critical {
+		if WorstStatus(all[i].Checks) != catalog.Critical {
 			list = append(list, taggedAddress(&all[i], tag))
 		}
 	}
@@ -44,7 +49,7 @@ func gateways(ws store.WatchSet, tx *store.Txn, tag string) ([]Gateway, error) {
 	return slices.Compact(list), err
 }
 
-// taggedAddress returns the address of a gateway with a tag, or that for all.
+// taggedAddress returns a gateway's address for a tag, falling back to its default address.
 func taggedAddress(h *catalog.Health, tag string) Gateway {
 	if a := h.Service.TaggedAddresses[tag]; a.Address != "" {
 		return Gateway{a.Address, cmp.Or(a.Port, h.Service.Port)}
@@ -52,8 +57,8 @@ func taggedAddress(h *catalog.Health, tag string) Gateway {
 	return Gateway{cmp.Or(h.Service.Address, h.Node.TaggedAddresses[tag], h.Node.Address), h.Service.Port}
 }
 
-// Worst returns the worst status of checks.
-func Worst(checks []*catalog.Check) string {
+// WorstStatus returns the worst status of checks.
+func WorstStatus(checks []*catalog.Check) string {
 	status := catalog.Passing
 	for _, c := range checks {
 		switch c.Status {
@@ -69,11 +74,11 @@ func Worst(checks []*catalog.Check) string {
 	return status
 }
 
-// ProxiesOf returns the best status of the proxies that accept connections for a service, or "" if it has none.
-func ProxiesOf(tx *store.Txn, service string) (best string, err error) {
+// BestProxyStatus returns the best status of the proxies that accept connections for a service, or "" if it has none.
+func BestProxyStatus(tx *store.Txn, service string) (best string, err error) {
 	all, err := catalog.InstanceHealths(tx, catalog.Target{Service: service, Connect: true})
 	for i := range all {
-		switch status := Worst(all[i].Checks); {
+		switch status := WorstStatus(all[i].Checks); {
 		case status == catalog.Passing:
 			return status, err
 		case best != catalog.Warning:
@@ -83,15 +88,15 @@ func ProxiesOf(tx *store.Txn, service string) (best string, err error) {
 	return best, err
 }
 
-// LookupMesh returns the gateways through which proxies reach a service of another cluster, in the form of proxies of the
-// service. There are none if the service has no proxies, or the cluster no gateways.
-func LookupMesh(ws store.WatchSet, tx *store.Txn, peer, service string) ([]catalog.Health, query.Result, error) {
-	found, res, err := Find(ws, tx, peer, service)
+// LookupMeshEndpoints returns the gateways through which proxies reach a peer's service, presented as proxies of that
+// service. There are none if the service has no proxies, or the peer has no gateways.
+func LookupMeshEndpoints(ws store.WatchSet, tx *store.Txn, peer, service string) ([]catalog.Health, query.Result, error) {
+	found, res, err := GetImportedService(ws, tx, peer, service)
 	if err != nil {
 		return nil, res, err
 	}
-	p, of, err := Get(ws, tx, peer)
-	if res.Index = max(res.Index, of.Index); err != nil || found == nil || found.Proxies == "" || p == nil {
+	p, peerRes, err := Get(ws, tx, peer)
+	if res.Index = max(res.Index, peerRes.Index); err != nil || found == nil || found.Proxies == "" || p == nil {
 		return nil, res, err
 	}
 	settings, err := json.Marshal(struct{ DestinationServiceName string }{found.Name})
@@ -129,10 +134,11 @@ func (c *Cluster) Identity() (datacenter, trustDomain string) {
 	return name[:i], name[i+len(between):]
 }
 
-// maxGateways limits the gateways of another cluster, which every proxy knows.
+// maxGateways limits the number of a peer's gateways, which are sent to every proxy.
 const maxGateways = 256
 
-// UsableGateways returns the addresses of the gateways that proxies can use: one invalid address would make Envoy refuse all.
+// UsableGateways returns the addresses of the gateways that proxies can use: one invalid address would make Envoy
+// reject all.
 func (c *Cluster) UsableGateways() (valid []Gateway) {
 	for _, g := range c.Gateways {
 		if g.Host != "" && len(g.Host) <= 255 && g.Port > 0 && g.Port <= 65535 && len(valid) < maxGateways {
@@ -142,7 +148,7 @@ func (c *Cluster) UsableGateways() (valid []Gateway) {
 	return valid
 }
 
-// Trusted is another cluster in the form that the proxies of a service need.
+// Trusted describes a peer cluster in the form that a service's proxies need.
 type Trusted struct {
 	// Name is the name of the peering.
 	Name, Datacenter, TrustDomain string
@@ -150,26 +156,26 @@ type Trusted struct {
 	Roots []string
 	// Gateways are the addresses of its mesh gateways.
 	Gateways []Gateway
-	// Exported reports whether the cluster may use the service.
+	// Exported reports whether the service is exported to the peer.
 	Exported bool
 }
 
-// TrustedPath is the path at which proxies read the clusters with which a service may exchange connections. The name of the
-// service follows.
+// TrustedPath is the path from which proxies read the peers that a service can exchange connections with. The service
+// name is appended.
 const TrustedPath = "/v1/ctl/peers/"
 
-// TrustedBy returns the other clusters, the oldest peering first.
+// TrustedPeers returns the trusted peers, the oldest peering first.
 //
-// A cluster names its trust domain and its datacenter itself. If two clusters name the same ones, only the first is trusted:
-// otherwise the second could issue certificates for services of the first. Datacenters with a common authority have a common
-// root; while that is replaced, the others can differ.
-func TrustedBy(ws store.WatchSet, tx *store.Txn, service string) ([]Trusted, query.Result, error) {
+// A cluster reports its own trust domain and datacenter. If two clusters claim the same ones, only the first is
+// trusted: otherwise the second could issue certificates for services of the first. Datacenters that share a CA share a
+// root; during a rotation, their other roots can differ.
+func TrustedPeers(ws store.WatchSet, tx *store.Txn, service string) ([]Trusted, query.Result, error) {
 	all, res, err := List(ws, tx)
 	if err != nil {
 		return nil, res, err
 	}
-	exports, of, err := Exported(ws, tx)
-	res.Index = max(res.Index, of.Index)
+	exports, exportsRes, err := ExportedServices(ws, tx)
+	res.Index = max(res.Index, exportsRes.Index)
 	slices.SortStableFunc(all, func(a, b *Peering) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
 	list := []Trusted{}
 	for _, p := range all {
@@ -177,7 +183,7 @@ func TrustedBy(ws store.WatchSet, tx *store.Txn, service string) ([]Trusted, que
 		if domain == "" || p.State == Deleting || p.State == Terminated {
 			continue
 		}
-		if slices.ContainsFunc(list, func(t Trusted) bool { return t.excludes(datacenter, domain, p.Remote.Roots) }) {
+		if slices.ContainsFunc(list, func(t Trusted) bool { return t.conflictsWith(datacenter, domain, p.Remote.Roots) }) {
 			continue
 		}
 		list = append(list, Trusted{
@@ -186,14 +192,14 @@ func TrustedBy(ws store.WatchSet, tx *store.Txn, service string) ([]Trusted, que
 			TrustDomain: domain,
 			Roots:       p.Remote.Roots,
 			Gateways:    p.Remote.UsableGateways(),
-			Exported:    slices.ContainsFunc(exports.To(p.Name), func(name string) bool { return strings.EqualFold(name, service) }),
+			Exported:    slices.ContainsFunc(exports.ServicesForPeer(p.Name), func(name string) bool { return strings.EqualFold(name, service) }),
 		})
 	}
 	return list, res, err
 }
 
-// excludes reports whether a later cluster must not be trusted because of this one.
-func (t *Trusted) excludes(datacenter, trustDomain string, roots []string) bool {
+// conflictsWith reports whether a later cluster must not be trusted because of this one.
+func (t *Trusted) conflictsWith(datacenter, trustDomain string, roots []string) bool {
 	return strings.EqualFold(t.TrustDomain, trustDomain) &&
 		(strings.EqualFold(t.Datacenter, datacenter) || !slices.ContainsFunc(roots, func(r string) bool { return slices.Contains(t.Roots, r) }))
 }

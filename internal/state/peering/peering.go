@@ -1,11 +1,11 @@
-// Package peering holds the connections to other clusters, and the services that those clusters export to this one.
+// Package peering holds the peerings with other clusters, and the services that those clusters export to this one.
 //
-// A peering connects two clusters that share nothing: neither certificates nor tokens nor gossip. Each cluster reads only
-// the services that the configuration entry exported-services of the other one names. This package has the rules and the
-// replicated state; package peeringapi has the connections and the HTTP routes.
+// A peering connects two clusters that share nothing: neither certificates nor tokens nor gossip. Each cluster reads
+// only the services named in the other's exported-services config entry. This package has the replicated state and its
+// commands; package peeringapi has the connections and the HTTP routes.
 //
-// The leader decides every change of a peering from its last state and proposes the complete new content, so that the
-// rules here only compare an index.
+// The leader computes every change to a peering from its last state and proposes the complete new row, so applying it
+// only compares an index.
 //
 // Source: the public documentation of cluster peering.
 package peering
@@ -35,7 +35,7 @@ const (
 	TableImported = "imported-services"
 )
 
-// Module returns the noun's tables and commands.
+// Module returns the peering tables and commands.
 func Module() store.Module {
 	return store.Module{
 		Name: "peering",
@@ -48,9 +48,9 @@ func Module() store.Module {
 			},
 			{
 				Schema: &store.TableSchema{Name: TableImported, Indexes: map[string]*store.IndexSchema{
-					store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.PairKey(func(s *Imported) (string, string) { return s.Peer, s.Name }, true)},
+					store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.PairKey(func(s *ImportedService) (string, string) { return s.Peer, s.Name }, true)},
 				}},
-				New: func() codec.Message { return new(Imported) },
+				New: func() codec.Message { return new(ImportedService) },
 			},
 		},
 		Commands: []store.Command{
@@ -84,55 +84,55 @@ func List(ws store.WatchSet, tx *store.Txn) ([]*Peering, query.Result, error) {
 	return store.Collect[Peering](it), query.Result{Index: store.MaxIndex(tx, TablePeerings), Found: true}, nil
 }
 
-// ImportedFrom returns the services that a peer exports, by name.
-func ImportedFrom(ws store.WatchSet, tx *store.Txn, peer string) ([]*Imported, error) {
+// ImportedServices returns the services that a peer exports, by name.
+func ImportedServices(ws store.WatchSet, tx *store.Txn, peer string) ([]*ImportedService, error) {
 	it, err := tx.Get(TableImported, store.IndexID+"_prefix", peer)
 	if err != nil {
 		return nil, fmt.Errorf("read table %s: %w", TableImported, err)
 	}
 	ws.Add(it.WatchCh())
-	return store.Collect[Imported](it), nil
+	return store.Collect[ImportedService](it), nil
 }
 
-// Find returns an imported service, or nil.
-func Find(ws store.WatchSet, tx *store.Txn, peer, service string) (*Imported, query.Result, error) {
+// GetImportedService returns an imported service, or nil.
+func GetImportedService(ws store.WatchSet, tx *store.Txn, peer, service string) (*ImportedService, query.Result, error) {
 	watch, row, err := tx.FirstWatch(TableImported, store.IndexID, peer, service)
 	if err != nil {
 		return nil, query.Result{}, fmt.Errorf("read table %s: %w", TableImported, err)
 	}
 	ws.Add(watch)
-	found, _ := row.(*Imported)
+	found, _ := row.(*ImportedService)
 	if found == nil {
-		return nil, query.Result{Index: store.MaxIndex(tx, indexForgotten)}, nil
+		return nil, query.Result{Index: store.MaxIndex(tx, indexImportDeleted)}, nil
 	}
 	return found, query.Result{Index: found.ModifyIndex, Found: true}, nil
 }
 
-// indexForgotten is the name of the index of the last deletion of an imported service. It is the index of services that do
-// not exist, so that a blocking read for one does not end when others change.
-const indexForgotten = "peering.forgotten"
+// indexImportDeleted names the index of the last deletion of an imported service. Reads of missing services report it,
+// so that they keep blocking when other services change.
+const indexImportDeleted = "peering.forgotten"
 
-// Lookup returns the head of an imported service and a function that reads its instances in the form of the catalog; nil if
-// there is none.
-func Lookup(ws store.WatchSet, tx *store.Txn, peer, service string) (*catalog.Head, func() []catalog.Health, query.Result, error) {
-	found, res, err := Find(ws, tx, peer, service)
+// LookupService returns the head of an imported service and a function that returns its instances in catalog form; nil
+// if there is none.
+func LookupService(ws store.WatchSet, tx *store.Txn, peer, service string) (*catalog.Head, func() []catalog.Health, query.Result, error) {
+	found, res, err := GetImportedService(ws, tx, peer, service)
 	if found == nil || err != nil {
 		return nil, nil, res, err
 	}
-	return &found.head, found.Healths, res, nil
+	return &found.head, found.InstanceHealths, res, nil
 }
 
 // LookupNode returns a node of another cluster with the imported services on it, or nil if there are none.
 func LookupNode(ws store.WatchSet, tx *store.Txn, peer, name string) (*catalog.Node, []*catalog.Service, query.Result, error) {
 	res := query.Result{Index: store.MaxIndex(tx, TableImported)}
-	all, err := ImportedFrom(ws, tx, peer)
+	all, err := ImportedServices(ws, tx, peer)
 	if err != nil {
 		return nil, nil, res, err
 	}
 	var node *catalog.Node
 	var services []*catalog.Service
 	for _, s := range all {
-		for _, h := range s.Healths() {
+		for _, h := range s.InstanceHealths() {
 			if strings.EqualFold(h.Node.Node, name) {
 				node, services = h.Node, append(services, h.Service)
 			}
@@ -142,8 +142,8 @@ func LookupNode(ws store.WatchSet, tx *store.Txn, peer, name string) (*catalog.N
 	return node, services, res, nil
 }
 
-// Healths returns the instances in the form of the catalog, with one check that has the status of the instance.
-func (s *Imported) Healths() []catalog.Health {
+// InstanceHealths returns the instances in catalog form, each with one check that has the instance's status.
+func (s *ImportedService) InstanceHealths() []catalog.Health {
 	rows := make([]catalog.Health, len(s.Instances))
 	for i, in := range s.Instances {
 		node := in.Node
@@ -163,21 +163,21 @@ func (s *Imported) Healths() []catalog.Health {
 // overallCheck is the name of the check that stands for all checks of an imported instance.
 const overallCheck = "overall-check"
 
-// applyChange applies a Change. The result is false if the peering has changed since the leader has decided.
+// applyChange applies a Change. The result is false if the peering has changed since the leader proposed it.
 func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	old, _, err := Get(nil, tx.Txn, c.Name)
 	if err != nil {
 		return nil, err
 	}
-	var was uint64
+	var prev uint64
 	if old != nil {
-		was = old.ModifyIndex
+		prev = old.ModifyIndex
 	}
-	if was != c.Was {
+	if prev != c.Was {
 		return false, nil
 	}
 	if c.Forget || c.Peering == nil {
-		if err := forget(tx, c.Name); err != nil {
+		if err := deleteImportedServices(tx, c.Name); err != nil {
 			return nil, err
 		}
 	}
@@ -195,9 +195,8 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	return true, tx.Put(TablePeerings, &row)
 }
 
-// forget deletes the services imported from a peer.
-func forget(tx *store.WriteTxn, peer string) error {
-	services, err := ImportedFrom(nil, tx.Txn, peer)
+func deleteImportedServices(tx *store.WriteTxn, peer string) error {
+	services, err := ImportedServices(nil, tx.Txn, peer)
 	if err != nil {
 		return err
 	}
@@ -205,7 +204,7 @@ func forget(tx *store.WriteTxn, peer string) error {
 		if err := tx.Remove(TableImported, s); err != nil {
 			return err
 		}
-		tx.Touch(indexForgotten)
+		tx.Touch(indexImportDeleted)
 	}
 	return nil
 }
@@ -220,14 +219,14 @@ func applyImport(tx *store.WriteTxn, c *Import) (any, error) {
 		return false, nil
 	}
 	for _, u := range c.Services {
-		old, _, err := Find(nil, tx.Txn, c.Peer, u.Name)
+		old, _, err := GetImportedService(nil, tx.Txn, c.Peer, u.Name)
 		switch {
 		case err != nil:
 			return nil, err
 		case !u.Deleted:
-			err = tx.Put(TableImported, updated(old, c.Peer, u, tx.Index))
+			err = tx.Put(TableImported, applyServiceUpdate(old, c.Peer, u, tx.Index))
 		case old != nil:
-			tx.Touch(indexForgotten)
+			tx.Touch(indexImportDeleted)
 			err = tx.Remove(TableImported, old)
 		}
 		if err != nil {
@@ -237,26 +236,26 @@ func applyImport(tx *store.WriteTxn, c *Import) (any, error) {
 	return true, nil
 }
 
-// updated returns the row of a service after an update. old may be nil.
-func updated(old *Imported, peer string, u *Update, index uint64) *Imported {
-	row := &Imported{Peer: peer, Name: u.Name, Proxies: u.Proxies, CreateIndex: index, ModifyIndex: index}
-	was := map[Key]*Instance{}
+// applyServiceUpdate returns a service's row after an update. old may be nil.
+func applyServiceUpdate(old *ImportedService, peer string, u *Update, index uint64) *ImportedService {
+	row := &ImportedService{Peer: peer, Name: u.Name, Proxies: u.Proxies, CreateIndex: index, ModifyIndex: index}
+	prev := map[Key]*Instance{}
 	if old != nil {
 		row.CreateIndex = old.CreateIndex
 		for _, in := range old.Instances {
-			was[in.Key()] = in
+			prev[in.Key()] = in
 		}
 	}
-	now := map[Key]*Instance{}
-	maps.Copy(now, was)
+	next := map[Key]*Instance{}
+	maps.Copy(next, prev)
 	for _, key := range u.Remove {
-		delete(now, key)
+		delete(next, key)
 	}
 	for _, in := range u.Put {
-		now[in.Key()] = in.after(was[in.Key()], index)
+		next[in.Key()] = in.withIndexes(prev[in.Key()], index)
 	}
-	row.Instances = make([]*Instance, 0, len(now))
-	for _, in := range now {
+	row.Instances = make([]*Instance, 0, len(next))
+	for _, in := range next {
 		row.Instances = append(row.Instances, in)
 	}
 	slices.SortFunc(row.Instances, func(a, b *Instance) int {
@@ -268,41 +267,41 @@ func updated(old *Imported, peer string, u *Update, index uint64) *Imported {
 // Key returns the key of the instance.
 func (in *Instance) Key() Key { return Key{Node: in.Node.Node, ID: in.Service.ID} }
 
-// after returns the instance with its indexes in this cluster. was is its previous version, or nil.
-func (in *Instance) after(was *Instance, index uint64) *Instance {
+// withIndexes returns a copy of the instance with this cluster's indexes. prev is its previous version, or nil.
+func (in *Instance) withIndexes(prev *Instance, index uint64) *Instance {
 	row := *in
 	row.Node.CreateIndex, row.Node.ModifyIndex = index, index
 	row.Service.CreateIndex, row.Service.ModifyIndex, row.StatusIndex = index, index, index
-	if was != nil {
-		row.Node.CreateIndex, row.Service.CreateIndex = was.Node.CreateIndex, was.Service.CreateIndex
-		if was.Status == in.Status {
-			row.StatusIndex = was.StatusIndex
+	if prev != nil {
+		row.Node.CreateIndex, row.Service.CreateIndex = prev.Node.CreateIndex, prev.Service.CreateIndex
+		if prev.Status == in.Status {
+			row.StatusIndex = prev.StatusIndex
 		}
 	}
 	return &row
 }
 
-// Same reports whether two versions of an instance differ only in their indexes.
-func (in *Instance) Same(other *Instance) bool {
-	a, err := codec.Encode(in.after(nil, 0))
+// EqualIgnoringIndexes reports whether two versions of an instance differ only in their indexes.
+func (in *Instance) EqualIgnoringIndexes(other *Instance) bool {
+	a, err := codec.Encode(in.withIndexes(nil, 0))
 	if err != nil {
 		return false
 	}
-	b, err := codec.Encode(other.after(nil, 0))
+	b, err := codec.Encode(other.withIndexes(nil, 0))
 	return err == nil && string(a) == string(b)
 }
 
-// Received is an update as another cluster has sent it.
-type Received struct {
+// ReceivedUpdate is an update as a peer sent it.
+type ReceivedUpdate struct {
 	Update
 	// All contains the keys of all instances of the service: others are removed. It is nil if they are not known.
 	All map[Key]bool
 }
 
 // Merge adds a later update of the same service, so that r has the effect of both.
-func (r *Received) Merge(later *Received) {
+func (r *ReceivedUpdate) Merge(later *ReceivedUpdate) {
 	put, remove := map[Key]*Instance{}, map[Key]bool{}
-	for _, u := range []*Received{r, later} {
+	for _, u := range []*ReceivedUpdate{r, later} {
 		for _, key := range u.Remove {
 			delete(put, key)
 			remove[key] = true
@@ -327,10 +326,10 @@ func (r *Received) Merge(later *Received) {
 	r.Put, r.Remove, r.Proxies = slices.Collect(maps.Values(put)), slices.Collect(maps.Keys(remove)), later.Proxies
 }
 
-// Missing returns the part of an update that changes the state, or nil if it changes nothing. Without it, every new
+// DiffUpdate returns the part of an update that changes the state, or nil if it changes nothing. Without it, every new
 // connection would write all services to the log again.
-func Missing(tx *store.Txn, peer string, u *Received) (*Update, error) {
-	old, _, err := Find(nil, tx, peer, u.Name)
+func DiffUpdate(tx *store.Txn, peer string, u *ReceivedUpdate) (*Update, error) {
+	old, _, err := GetImportedService(nil, tx, peer, u.Name)
 	switch {
 	case err != nil:
 		return nil, err
@@ -339,13 +338,13 @@ func Missing(tx *store.Txn, peer string, u *Received) (*Update, error) {
 	case old == nil || u.Deleted:
 		return &u.Update, nil
 	}
-	was := make(map[Key]*Instance, len(old.Instances))
+	prev := make(map[Key]*Instance, len(old.Instances))
 	for _, in := range old.Instances {
-		was[in.Key()] = in
+		prev[in.Key()] = in
 	}
 	rest := &Update{Name: u.Name, Proxies: u.Proxies}
 	for _, in := range u.Put {
-		if before := was[in.Key()]; before == nil || !before.Same(in) {
+		if before := prev[in.Key()]; before == nil || !before.EqualIgnoringIndexes(in) {
 			rest.Put = append(rest.Put, in)
 		}
 	}

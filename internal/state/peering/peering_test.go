@@ -13,7 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/codec"
 )
 
-func instance(node, id, status string) *peering.Instance {
+func newInstance(node, id, status string) *peering.Instance {
 	return &peering.Instance{
 		Node: catalog.Node{Node: node, Address: "10.0.0.1", Meta: catalog.Labels{"a": "1", "b": "2"}}, Service: catalog.Service{Node: node, ID: id, Service: "web", Port: 80},
 		Status: status,
@@ -33,7 +33,7 @@ func (s step) typ() uint8 {
 	return peering.TypeImport
 }
 
-func steps() []step {
+func testSteps() []step {
 	row := func(state string) *peering.Peering { return &peering.Peering{ID: "1", State: state} }
 	web := func(u *peering.Update) *peering.Import {
 		u.Name = "web"
@@ -44,14 +44,14 @@ func steps() []step {
 		{&peering.Change{Name: "a", Was: 7, Peering: row(peering.Pending)}, false},
 		{&peering.Change{Name: "a", Peering: row(peering.Pending)}, true}, // index 3
 		{&peering.Change{Name: "a", Peering: row(peering.Active)}, false}, // it exists now
-		{web(&peering.Update{Put: []*peering.Instance{instance("n2", "w", catalog.Passing), instance("n1", "w", catalog.Passing)}}), true},
-		{web(&peering.Update{Put: []*peering.Instance{instance("n2", "w", catalog.Critical)}, Remove: []peering.Key{{Node: "n1", ID: "w"}}}), true},
+		{web(&peering.Update{Put: []*peering.Instance{newInstance("n2", "w", catalog.Passing), newInstance("n1", "w", catalog.Passing)}}), true},
+		{web(&peering.Update{Put: []*peering.Instance{newInstance("n2", "w", catalog.Critical)}, Remove: []peering.Key{{Node: "n1", ID: "w"}}}), true},
 		{&peering.Import{Peering: "2", Peer: "a", Services: []*peering.Update{{Name: "web", Deleted: true}}}, false}, // an earlier peering with this name
 		{&peering.Change{Name: "a", Was: 3, Peering: row(peering.Active)}, true},
 	}
 }
 
-func apply(t *testing.T, db *store.DB, from int, all []step) {
+func applySteps(t *testing.T, db *store.DB, from int, all []step) {
 	t.Helper()
 	for i, s := range all {
 		if got := storetest.Apply(t, db, uint64(from+i), s.typ(), s.body); got != s.want {
@@ -63,12 +63,12 @@ func apply(t *testing.T, db *store.DB, from int, all []step) {
 func TestPeeringsAndTheirServices(t *testing.T) {
 	t.Parallel()
 	db := storetest.Open(t, peering.Module())
-	apply(t, db, 1, steps())
+	applySteps(t, db, 1, testSteps())
 	tx, _ := db.Read()
 	if p, _, err := peering.Get(nil, tx, "A"); err != nil || p == nil || p.State != peering.Active || p.CreateIndex != 3 || p.ModifyIndex != 8 {
 		t.Errorf("the peering is %+v, %v", p, err)
 	}
-	head, read, res, err := peering.Lookup(nil, tx, "a", "WEB")
+	head, read, res, err := peering.LookupService(nil, tx, "a", "WEB")
 	if err != nil || head == nil || res.Index != 6 {
 		t.Fatalf("the service has the head %v, %+v, %v", head, res, err)
 	}
@@ -79,9 +79,9 @@ func TestPeeringsAndTheirServices(t *testing.T) {
 	if n, services, _, err := peering.LookupNode(nil, tx, "a", "N2"); err != nil || n == nil || len(services) != 1 {
 		t.Errorf("node n2 is %v with %v, %v", n, services, err)
 	}
-	apply(t, db, 9, []step{{&peering.Change{Name: "a", Was: 8}, true}})
+	applySteps(t, db, 9, []step{{&peering.Change{Name: "a", Was: 8}, true}})
 	tx, _ = db.Read()
-	if all, err := peering.ImportedFrom(nil, tx, "a"); err != nil || len(all) > 0 {
+	if all, err := peering.ImportedServices(nil, tx, "a"); err != nil || len(all) > 0 {
 		t.Errorf("the deleted peering left %v, %v", all, err)
 	}
 	if p, _, _ := peering.Get(nil, tx, "a"); p != nil {
@@ -92,20 +92,20 @@ func TestPeeringsAndTheirServices(t *testing.T) {
 func TestSameLogSameState(t *testing.T) {
 	t.Parallel()
 	var log []store.Entry
-	for i, s := range steps() {
+	for i, s := range testSteps() {
 		body, err := codec.Encode(s.body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		log = append(log, store.Entry{Index: uint64(i + 1), Type: s.typ(), Body: body})
 	}
-	storetest.Module(t, log, peering.Module())
+	storetest.CheckDeterminism(t, log, peering.Module())
 }
 
 func TestOnlyDifferencesAreWritten(t *testing.T) {
 	t.Parallel()
 	db := storetest.Open(t, peering.Module())
-	apply(t, db, 1, steps()) // leaves n2, which is critical
+	applySteps(t, db, 1, testSteps()) // leaves n2, which is critical
 	tx, _ := db.Read()
 	n2 := peering.Key{Node: "n2", ID: "w"}
 	for _, c := range []struct {
@@ -115,15 +115,15 @@ func TestOnlyDifferencesAreWritten(t *testing.T) {
 		put, remove int
 		none        bool
 	}{
-		{name: "the same instance", update: peering.Update{Name: "web", Put: []*peering.Instance{instance("n2", "w", catalog.Critical)}}, none: true},
-		{name: "another status", update: peering.Update{Name: "web", Put: []*peering.Instance{instance("n2", "w", catalog.Passing)}}, put: 1},
+		{name: "the same instance", update: peering.Update{Name: "web", Put: []*peering.Instance{newInstance("n2", "w", catalog.Critical)}}, none: true},
+		{name: "another status", update: peering.Update{Name: "web", Put: []*peering.Instance{newInstance("n2", "w", catalog.Passing)}}, put: 1},
 		{name: "the same list", update: peering.Update{Name: "web"}, all: map[peering.Key]bool{n2: true}, none: true},
 		{name: "an instance that was not in the list", update: peering.Update{Name: "web"}, all: map[peering.Key]bool{}, remove: 1},
 		{name: "an unknown instance is removed", update: peering.Update{Name: "web", Remove: []peering.Key{{Node: "n9"}}}, none: true},
 		{name: "a new service without instances", update: peering.Update{Name: "db"}},
 		{name: "an unknown service is gone", update: peering.Update{Name: "db", Deleted: true}, none: true},
 	} {
-		got, err := peering.Missing(tx, "a", &peering.Received{Update: c.update, All: c.all})
+		got, err := peering.DiffUpdate(tx, "a", &peering.ReceivedUpdate{Update: c.update, All: c.all})
 		switch {
 		case err != nil || (got == nil) != c.none:
 			t.Errorf("%s: got %+v, %v", c.name, got, err)
@@ -144,7 +144,7 @@ func TestTrustDomainsOfOthers(t *testing.T) {
 		{"good", "server.dc1.peering.a.consul", []string{"1"}},
 		{"evil", "server.dc2.peering.A.consul", []string{"2"}}, // sorted before the first
 		{"double", "server.DC1.peering.a.consul", []string{"1"}},
-		{"dc3", "server.dc3.peering.a.consul", []string{"3", "1"}}, // its authority is about to replace its root
+		{"dc3", "server.dc3.peering.a.consul", []string{"3", "1"}}, // its CA is about to rotate its root
 		{"other", "server.dc1.peering.b.consul", []string{"2"}},
 		{"unused", "", []string{"3"}},
 	} {
@@ -155,7 +155,7 @@ func TestTrustDomainsOfOthers(t *testing.T) {
 		storetest.Apply(t, db, uint64(i+1), peering.TypeChange, &peering.Change{Name: p.name, Peering: row})
 	}
 	tx, _ := db.Read()
-	all, _, err := peering.TrustedBy(nil, tx, "web")
+	all, _, err := peering.TrustedPeers(nil, tx, "web")
 	var got []string
 	for _, c := range all {
 		got = append(got, c.Name+" "+c.Datacenter+" "+c.TrustDomain)
@@ -178,12 +178,12 @@ func TestExportedServices(t *testing.T) {
 	const exported = `{"Kind":"exported-services","Name":"default","Services":[{"Name":"*","Consumers":[{"Peer":"p2"}]},{"Name":"web","Consumers":[{"Peer":"p1"},{"Peer":"p2"}]},{"Name":"db","Consumers":[{"Peer":"p1"}]}]}`
 	storetest.Apply(t, db, 4, configentry.TypeChange, &configentry.Change{Entries: []configentry.Content{{Kind: "exported-services", Name: "default", JSON: []byte(exported)}}})
 	tx, _ := db.Read()
-	exports, _, err := peering.Exported(nil, tx)
+	exports, _, err := peering.ExportedServices(nil, tx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for peer, want := range map[string][]string{"p1": {"db", "web"}, "P2": {"web"}, "p3": nil} {
-		if got := exports.To(peer); !slices.Equal(got, want) {
+		if got := exports.ServicesForPeer(peer); !slices.Equal(got, want) {
 			t.Errorf("peer %s may use %v, want %v", peer, got, want)
 		}
 	}
@@ -195,11 +195,11 @@ func TestMergedUpdatesHaveTheSameEffect(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for round := range 300 {
 		one, merged := storetest.Open(t, peering.Module()), storetest.Open(t, peering.Module())
-		apply(t, one, 1, steps())
-		apply(t, merged, 1, steps())
-		store := func(db *store.DB, index uint64, r peering.Received) {
+		applySteps(t, one, 1, testSteps())
+		applySteps(t, merged, 1, testSteps())
+		store := func(db *store.DB, index uint64, r peering.ReceivedUpdate) {
 			tx, _ := db.Read()
-			u, err := peering.Missing(tx, "a", &r)
+			u, err := peering.DiffUpdate(tx, "a", &r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -207,7 +207,7 @@ func TestMergedUpdatesHaveTheSameEffect(t *testing.T) {
 				storetest.Apply(t, db, index, peering.TypeImport, &peering.Import{Peering: "1", Peer: "a", Services: []*peering.Update{u}})
 			}
 		}
-		var all *peering.Received
+		var all *peering.ReceivedUpdate
 		for i := range 1 + random.IntN(5) {
 			r := randomUpdate(random)
 			store(one, uint64(9+i), r)
@@ -218,20 +218,20 @@ func TestMergedUpdatesHaveTheSameEffect(t *testing.T) {
 			}
 		}
 		store(merged, 9, *all)
-		if got, want := statuses(t, merged), statuses(t, one); got != want {
+		if got, want := formatStatuses(t, merged), formatStatuses(t, one); got != want {
 			t.Fatalf("round %d: merged updates lead to %s, want %s", round, got, want)
 		}
 	}
 }
 
 // randomUpdate changes some of three instances.
-func randomUpdate(random *rand.Rand) peering.Received {
-	r := peering.Received{Update: peering.Update{Name: "web", Proxies: catalog.Passing}}
+func randomUpdate(random *rand.Rand) peering.ReceivedUpdate {
+	r := peering.ReceivedUpdate{Update: peering.Update{Name: "web", Proxies: catalog.Passing}}
 	if random.IntN(3) == 0 {
 		r.All = map[peering.Key]bool{}
 	}
 	for _, node := range []string{"n1", "n2", "n3"} {
-		in := instance(node, "w", []string{catalog.Passing, catalog.Warning, catalog.Critical}[random.IntN(3)])
+		in := newInstance(node, "w", []string{catalog.Passing, catalog.Warning, catalog.Critical}[random.IntN(3)])
 		switch random.IntN(3) {
 		case 0:
 			r.Put = append(r.Put, in)
@@ -245,11 +245,11 @@ func randomUpdate(random *rand.Rand) peering.Received {
 	return r
 }
 
-// statuses returns the instances of web with their statuses.
-func statuses(t *testing.T, db *store.DB) (text string) {
+// formatStatuses returns the instances of web with their statuses.
+func formatStatuses(t *testing.T, db *store.DB) (text string) {
 	t.Helper()
 	tx, _ := db.Read()
-	s, _, err := peering.Find(nil, tx, "a", "web")
+	s, _, err := peering.GetImportedService(nil, tx, "a", "web")
 	if err != nil || s == nil {
 		t.Fatalf("web: %v, %v", s, err)
 	}

@@ -4,7 +4,7 @@ import "github.com/ctl-sh/ctl/internal/state/catalog"
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
-// The states of a peering. The texts are those of the public API.
+// The states of a peering. The values match the public API.
 const (
 	// Pending is a peering whose token was not used yet.
 	Pending = "PENDING"
@@ -23,13 +23,13 @@ const (
 // Peering is a connection to another cluster. One of the two clusters generates a token, and the other one uses it and
 // opens the connections. Rows are immutable.
 type Peering struct {
-	// Name is the name of the other cluster here.
+	// Name is the local name for the peer.
 	Name string `msg:"n"`
 	// ID identifies the peering in this cluster.
 	ID    string         `msg:"id"`
 	Meta  catalog.Labels `msg:"me"`
 	State string         `msg:"st"`
-	// DeletedAt is the time of the deletion in seconds of Unix time, or 0.
+	// DeletedAt is the time of the deletion in Unix seconds, or 0.
 	DeletedAt int64 `msg:"da,omitempty"`
 	// Secret is the SHA-256 of the secret in the last generated token, until the token is used.
 	Secret []byte `msg:"se,omitempty"`
@@ -50,7 +50,7 @@ type Cluster struct {
 	Datacenter string `msg:"dc"`
 	// ServerName is the DNS name in the certificates of its servers.
 	ServerName string `msg:"sn"`
-	// Roots are the certificates of its authority as PEM. The servers of the cluster may use any of them.
+	// Roots are its CA certificates in PEM format. The cluster's servers may use any of them.
 	Roots []string `msg:"r"`
 	// Gateways are the addresses of its healthy mesh gateways for other clusters, sorted.
 	Gateways []Gateway `msg:"g,omitempty"`
@@ -62,8 +62,8 @@ type Gateway struct {
 	Port int    `msg:"p"`
 }
 
-// Imported is a service that another cluster exports to this one. Rows are immutable.
-type Imported struct {
+// ImportedService is a service that another cluster exports to this one. Rows are immutable.
+type ImportedService struct {
 	// Peer is the name of the peering.
 	Peer string `msg:"p"`
 	Name string `msg:"n"`
@@ -82,17 +82,17 @@ type Imported struct {
 type Instance struct {
 	Node    catalog.Node    `msg:"n"`
 	Service catalog.Service `msg:"s"`
-	// Status is the worst status of the checks of the instance and its node.
+	// Status is the worst status among the instance's and its node's checks.
 	Status string `msg:"st"`
-	// StatusIndex is the index of the last change of Status.
+	// StatusIndex is the index at which Status last changed.
 	StatusIndex uint64 `msg:"si,omitempty"`
 }
 
 // Change is the body of the log entry that creates, changes or deletes a peering.
 type Change struct {
 	Name string `msg:"n"`
-	// Was is the ModifyIndex of the peering for which the leader has decided the change, or 0 if there was none. The change
-	// has no effect if the peering has changed since.
+	// Was is the ModifyIndex that the peering had when the leader proposed the change, or 0 if there was none. The
+	// change has no effect if the peering has changed since.
 	Was uint64 `msg:"w"`
 	// Peering is the new content; nil deletes the peering.
 	Peering *Peering `msg:"p"`
@@ -116,7 +116,7 @@ type Update struct {
 	// Put contains new and changed instances, Remove the deleted ones.
 	Put    []*Instance `msg:"i,omitempty"`
 	Remove []Key       `msg:"r,omitempty"`
-	// Proxies is that of Imported.
+	// Proxies is the new value of ImportedService.Proxies.
 	Proxies string `msg:"x,omitempty"`
 }
 

@@ -467,7 +467,7 @@ func (z *Import) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Imported) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *ImportedService) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(6)
@@ -518,7 +518,7 @@ func (z *Imported) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Imported) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *ImportedService) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -608,7 +608,7 @@ func (z *Imported) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Imported) Msgsize() (s int) {
+func (z *ImportedService) Msgsize() (s int) {
 	s = 1 + 2 + msgp.StringPrefixSize + len(z.Peer) + 2 + msgp.StringPrefixSize + len(z.Name) + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Instances {
 		if z.Instances[za0001] == nil {

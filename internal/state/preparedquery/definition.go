@@ -24,9 +24,9 @@ type Definition struct {
 	ModifyIndex uint64
 }
 
-// Template makes a query answer for all names that begin with its own.
+// Template makes a query match all names that begin with its own.
 type Template struct {
-	// Type is NamePrefixMatch, or "" for a query that is no template.
+	// Type is NamePrefixMatch, or "" for a query that is not a template.
 	Type string
 	// Regexp is matched with the whole requested name; its groups can be used in the query.
 	Regexp string
@@ -44,9 +44,9 @@ type Service struct {
 	Failover      Failover
 	// OnlyPassing excludes instances with a warning. Critical ones are always excluded.
 	OnlyPassing bool
-	// IgnoreCheckIDs are checks that do not count for the health.
+	// IgnoreCheckIDs are checks that are ignored when determining health.
 	IgnoreCheckIDs []string
-	// Near is the node whose neighbours come first; see the parameter near.
+	// Near is the node whose nearest neighbors come first; see the near parameter.
 	Near string
 	// Tags must all be present, except those that begin with "!", which must be absent.
 	Tags        []string
@@ -57,9 +57,9 @@ type Service struct {
 	Peer    string
 }
 
-// Failover lists the datacenters that are asked if the own one has no matching instance.
+// Failover lists the datacenters that are queried if the local one has no matching instance.
 type Failover struct {
-	// NearestN is the number of the nearest datacenters that are asked first.
+	// NearestN is the number of nearest datacenters that are queried first.
 	NearestN    int
 	Datacenters []string
 	// Targets replace NearestN and Datacenters.
@@ -81,9 +81,8 @@ type DNS struct {
 // redacted is shown instead of a token.
 const redacted = "<hidden>"
 
-// Parse converts the JSON of a definition, as in the public API. It fails as BadRequest if it cannot be
-// decoded and as Invalid, with the text of the public API, if it breaks a rule that does not depend on
-// the state.
+// Parse decodes a definition in the public API's JSON format. It fails with BadRequest if it cannot be decoded, and
+// with Invalid, using the public API's message, if it fails validation that does not depend on the state.
 func Parse(body []byte) (*Definition, error) {
 	d := &Definition{}
 	decoder := json.NewDecoder(bytes.NewReader(body))
@@ -94,36 +93,36 @@ func Parse(body []byte) (*Definition, error) {
 }
 
 func (d *Definition) validate() error {
-	refuse := func(format string, args ...any) error {
+	invalid := func(format string, args ...any) error {
 		return failure.Newf(failure.Invalid, "Invalid prepared query: "+format, args...)
 	}
 	f := &d.Service.Failover
 	switch {
 	case d.Name == "" && d.Session == "" && d.Template.Type == "":
-		return refuse("Must be bound to a session")
+		return invalid("Must be bound to a session")
 	case d.Token == redacted:
-		return refuse("Bad Token '%s', it looks like a query definition with a redacted token was submitted", redacted)
+		return invalid("Bad Token '%s', it looks like a query definition with a redacted token was submitted", redacted)
 	case d.Service.Service == "":
-		return refuse("Must provide a Service name to query")
+		return invalid("Must provide a Service name to query")
 	case f.NearestN < 0:
-		return refuse("Bad NearestN '%d', must be >= 0", f.NearestN)
+		return invalid("Bad NearestN '%d', must be >= 0", f.NearestN)
 	case len(f.Targets) > 0 && (f.NearestN != 0 || len(f.Datacenters) > 0):
-		return refuse("Targets cannot be populated with NearestN or Datacenters")
+		return invalid("Targets cannot be populated with NearestN or Datacenters")
 	}
 	if d.DNS.TTL != "" {
 		ttl, err := time.ParseDuration(d.DNS.TTL)
 		if err != nil {
-			return refuse("Bad DNS TTL '%s': %w", d.DNS.TTL, err)
+			return invalid("Bad DNS TTL '%s': %w", d.DNS.TTL, err)
 		}
 		if ttl < 0 {
-			return refuse("DNS TTL '%s' must be >=0", d.DNS.TTL)
+			return invalid("DNS TTL '%s' must be >=0", d.DNS.TTL)
 		}
 	}
 	return nil
 }
 
-// Row returns the row for the definition.
-func (d *Definition) Row() (*Query, error) {
+// ToRow returns the row for the definition.
+func (d *Definition) ToRow() (*Query, error) {
 	stored := *d
 	stored.CreateIndex, stored.ModifyIndex = 0, 0
 	b, err := json.Marshal(&stored)
@@ -133,8 +132,8 @@ func (d *Definition) Row() (*Query, error) {
 	return &Query{ID: d.ID, Name: d.Name, Template: d.Template.Type != "", Session: d.Session, Definition: b}, nil
 }
 
-// Parsed returns the definition of the row, with its indexes.
-func (q *Query) Parsed() (*Definition, error) {
+// ParseDefinition returns the definition of the row, with its indexes.
+func (q *Query) ParseDefinition() (*Definition, error) {
 	d := &Definition{}
 	if err := json.Unmarshal(q.Definition, d); err != nil {
 		return nil, fmt.Errorf("decode prepared query %s: %w", q.ID, err)
@@ -143,8 +142,8 @@ func (q *Query) Parsed() (*Definition, error) {
 	return d, nil
 }
 
-// Redact hides the token.
-func (d *Definition) Redact() {
+// RedactToken hides the token.
+func (d *Definition) RedactToken() {
 	if d.Token != "" {
 		d.Token = redacted
 	}

@@ -1,8 +1,8 @@
-// Package preparedquery holds the rules of prepared queries: named searches for healthy instances of a
-// service, which clients run by name over HTTP or DNS.
+// Package preparedquery holds prepared queries: named searches for healthy instances of a service, which clients
+// execute by name over HTTP or DNS.
 //
-// A template answers for all names that begin with its own, and can use parts of the requested name. A
-// query can end with a session.
+// A template matches all names that begin with its own, and can use parts of the requested name. A query can be tied to
+// a session and is then deleted with it.
 //
 // Source: the public documentation of the prepared query HTTP API.
 package preparedquery
@@ -20,16 +20,16 @@ import (
 
 // Command types of prepared queries in the log. Numbers are never reused.
 const (
-	TypeChange  uint8 = 100
-	TypeChecked uint8 = 101
+	TypeChange    uint8 = 100
+	TypeCASChange uint8 = 101
 )
 
 // Table is the name of the table.
 const Table = "prepared-queries"
 
-// Names of indexes.
+// Index names.
 const (
-	byName     = "name"     // queries that are no templates
+	byName     = "name"     // queries that are not templates
 	byTemplate = "template" // templates
 	bySession  = "session"
 )
@@ -37,7 +37,7 @@ const (
 // templateKey precedes names in the index of templates, because a template's name may be empty.
 const templateKey = "t"
 
-// Module returns the noun's table, command and trigger. It needs the table of package session.
+// Module returns the prepared query table, commands and trigger. It needs the table of package session.
 func Module() store.Module {
 	return store.Module{
 		Name: "prepared-query",
@@ -62,18 +62,18 @@ func Module() store.Module {
 		}},
 		Commands: []store.Command{
 			store.NewCommand(TypeChange, "prepared-query.change", applyChange).WithFormat(2),
-			store.NewCommand(TypeChecked, "prepared-query.checked", applyChecked).WithFormat(4),
+			store.NewCommand(TypeCASChange, "prepared-query.checked", applyCASChange).WithFormat(4),
 		},
 		Triggers: []store.Trigger{{Name: "prepared-query.queries-of-session", Table: session.Table, OnDelete: func(tx *store.WriteTxn, row any) error {
-			return removeAll(tx, row.(*session.Session).ID)
+			return removeSessionQueries(tx, row.(*session.Session).ID)
 		}}},
 	}
 }
 
-func removeAll(tx *store.WriteTxn, id string) error {
-	it, err := tx.Get(Table, bySession, id)
+func removeSessionQueries(tx *store.WriteTxn, sessionID string) error {
+	it, err := tx.Get(Table, bySession, sessionID)
 	if err != nil {
-		return fmt.Errorf("list prepared queries of session %s: %w", id, err)
+		return fmt.Errorf("list prepared queries of session %s: %w", sessionID, err)
 	}
 	for _, q := range store.Collect[Query](it) {
 		if err := tx.Remove(Table, q); err != nil {
@@ -86,7 +86,7 @@ func removeAll(tx *store.WriteTxn, id string) error {
 // applyChange applies a Change. It has no result.
 func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	q := c.Query
-	old, err := first(tx.Txn, store.IndexID, q.ID)
+	old, err := lookupQuery(tx.Txn, store.IndexID, q.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 		}
 		return nil, tx.Remove(Table, old)
 	}
-	if err := validate(tx.Txn, &q); err != nil {
+	if err := validateAgainstState(tx.Txn, &q); err != nil {
 		return nil, err
 	}
 	q.CreateIndex, q.ModifyIndex = tx.Index, tx.Index
@@ -106,35 +106,35 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	return nil, tx.Put(Table, &q)
 }
 
-// applyChecked applies a Checked. It has no result, and fails as Conflict if the query has another index.
-func applyChecked(tx *store.WriteTxn, c *Checked) (any, error) {
-	old, err := first(tx.Txn, store.IndexID, c.Change.Query.ID)
+// applyCASChange applies a CASChange. It has no result, and fails with Conflict if the query's ModifyIndex differs.
+func applyCASChange(tx *store.WriteTxn, c *CASChange) (any, error) {
+	old, err := lookupQuery(tx.Txn, store.IndexID, c.Change.Query.ID)
 	if err != nil {
 		return nil, err
 	}
 	if old == nil || old.ModifyIndex != c.Index {
-		return nil, Modified(c.Index)
+		return nil, ConflictError(c.Index)
 	}
 	return applyChange(tx, &c.Change)
 }
 
-// Modified returns the error for a change that requires a ModifyIndex that the query does not have.
-func Modified(index uint64) error {
+// ConflictError returns the error for a change that requires a ModifyIndex that the query does not have.
+func ConflictError(index uint64) error {
 	return failure.Newf(failure.Conflict, "the prepared query no longer has the ModifyIndex %d: another client has changed it in the meantime", index)
 }
 
-// validate checks the rules that depend on other rows.
-func validate(tx *store.Txn, q *Query) error {
+// validateAgainstState checks the rules that depend on other rows.
+func validateAgainstState(tx *store.Txn, q *Query) error {
 	if q.Session != "" {
-		if err := session.Check(tx, q.Session); err != nil {
+		if err := session.RequireExists(tx, q.Session); err != nil {
 			return err
 		}
 	}
-	d, err := q.Parsed()
+	d, err := q.ParseDefinition()
 	if err != nil {
 		return err
 	}
-	if _, err := d.Fill(d.Name); err != nil {
+	if _, err := d.RenderTemplate(d.Name); err != nil {
 		return err
 	}
 	index, key := byName, strings.ToLower(q.Name)
@@ -142,7 +142,7 @@ func validate(tx *store.Txn, q *Query) error {
 		index, key = byTemplate, templateKey+key
 	}
 	if q.Name != "" || q.Template {
-		same, err := first(tx, index, key)
+		same, err := lookupQuery(tx, index, key)
 		switch {
 		case err != nil:
 			return err
@@ -155,14 +155,14 @@ func validate(tx *store.Txn, q *Query) error {
 	if q.Name == "" {
 		return nil
 	}
-	same, err := first(tx, store.IndexID, q.Name)
+	same, err := lookupQuery(tx, store.IndexID, q.Name)
 	if same != nil {
 		err = failure.Newf(failure.Invalid, "name '%s' aliases an existing query ID", q.Name)
 	}
 	return err
 }
 
-func first(tx *store.Txn, index, key string) (*Query, error) {
+func lookupQuery(tx *store.Txn, index, key string) (*Query, error) {
 	row, err := tx.First(Table, index, key)
 	if err != nil {
 		return nil, fmt.Errorf("get prepared query %q: %w", key, err)
@@ -187,8 +187,8 @@ func Get(ws store.WatchSet, tx *store.Txn, id string) (*Query, query.Result, err
 	return q, query.Result{Index: q.ModifyIndex, Found: true}, nil
 }
 
-// All returns all queries by ID, and the index to wait on.
-func All(ws store.WatchSet, tx *store.Txn) ([]*Query, query.Result, error) {
+// List returns all queries by ID, and the index to wait on.
+func List(ws store.WatchSet, tx *store.Txn) ([]*Query, query.Result, error) {
 	it, err := tx.Get(Table, store.IndexID)
 	if err != nil {
 		return nil, query.Result{}, fmt.Errorf("list prepared queries: %w", err)
@@ -198,15 +198,15 @@ func All(ws store.WatchSet, tx *store.Txn) ([]*Query, query.Result, error) {
 	return all, query.Result{Index: store.MaxIndex(tx, Table), Found: len(all) > 0}, nil
 }
 
-// Find returns the query that answers for an ID or a name, or nil: the one with this ID, the one with
-// this name, or the template with the longest name that begins it.
-func Find(tx *store.Txn, idOrName string) (*Query, error) {
+// Resolve returns the query that matches an ID or a name, or nil: the one with this ID, the one with this name, or the
+// template with the longest matching prefix.
+func Resolve(tx *store.Txn, idOrName string) (*Query, error) {
 	if idOrName == "" {
 		return nil, nil
 	}
 	name := strings.ToLower(idOrName)
 	for _, x := range [][2]string{{store.IndexID, idOrName}, {byName, name}} {
-		if q, err := first(tx, x[0], x[1]); q != nil || err != nil {
+		if q, err := lookupQuery(tx, x[0], x[1]); q != nil || err != nil {
 			return q, err
 		}
 	}

@@ -2,14 +2,14 @@ package preparedquery
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false -unexported
 
-// Query is a row of the table of prepared queries. Rows are immutable.
+// Query is a row of the prepared queries table. Rows are immutable.
 type Query struct {
 	ID string `msg:"i"`
-	// Name is "" for a query that is found only by its ID, and for the template of all names.
+	// Name is "" for a query that is found only by its ID, and for the catch-all template.
 	Name string `msg:"n,omitempty"`
-	// Template is true if the query answers for all names that begin with Name.
+	// Template is true if the query matches all names that begin with Name.
 	Template bool `msg:"t,omitempty"`
-	// Session is the session with which the query ends, or "".
+	// Session is the session whose invalidation deletes the query, or "".
 	Session string `msg:"s,omitempty"`
 	// Definition is the JSON of a Definition, in which lists and maps are as the client has sent them:
 	// missing or empty.
@@ -18,8 +18,8 @@ type Query struct {
 	ModifyIndex uint64 `msg:"m"`
 }
 
-// Checked is the body of the log entry that makes a change if the query has not changed since a client read it.
-type Checked struct {
+// CASChange is the body of the log entry that makes a change if the query has not changed since a client read it.
+type CASChange struct {
 	// Index is the ModifyIndex that the query must have.
 	Index  uint64 `msg:"x"`
 	Change Change `msg:"c"`
@@ -27,6 +27,6 @@ type Checked struct {
 
 // Change is the body of the log entry that writes a query or, without a Definition, deletes it.
 type Change struct {
-	// Query contains all members except the indexes.
+	// Query contains all fields except the indexes.
 	Query Query `msg:"q"`
 }

@@ -63,7 +63,7 @@ func (z *Change) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Checked) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *CASChange) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
 	// string "x"
@@ -83,7 +83,7 @@ func (z *Checked) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Checked) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -148,7 +148,7 @@ func (z *Checked) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Checked) Msgsize() (s int) {
+func (z *CASChange) Msgsize() (s int) {
 	s = 1 + 2 + msgp.Uint64Size + 2 + 1 + 2 + z.Change.Query.Msgsize()
 	return
 }

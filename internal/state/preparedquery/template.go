@@ -10,14 +10,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// variables are the values of the variables in a template for a requested name.
-type variables struct {
+// templateVars are the values of the variables in a template for a requested name.
+type templateVars struct {
 	full, prefix string
 	match        []string // groups of the regular expression; nil if it does not match
 }
 
-// value returns the value of an expression such as "name.full" or "match(1)".
-func (v *variables) value(expression string) (string, error) {
+// evalExpression returns the value of an expression such as "name.full" or "match(1)".
+func (v *templateVars) evalExpression(expression string) (string, error) {
 	switch expression {
 	case "name.full":
 		return v.full, nil
@@ -44,8 +44,8 @@ func (v *variables) value(expression string) (string, error) {
 	return "", fmt.Errorf("unknown variable accessed: %s", expression)
 }
 
-// replace replaces the expressions in a text, which have the form ${name.full}. $${ stands for ${.
-func (v *variables) replace(text string) (string, error) {
+// interpolateString replaces the expressions in text, which have the form ${name.full}. $${ is an escaped ${.
+func (v *templateVars) interpolateString(text string) (string, error) {
 	var out strings.Builder
 	for rest := text; ; {
 		i := strings.Index(rest, "${")
@@ -63,7 +63,7 @@ func (v *variables) replace(text string) (string, error) {
 		if end < 0 {
 			return "", fmt.Errorf("1:%d: expected \"}\" but found end of string", len(text)+1)
 		}
-		value, err := v.value(strings.TrimSpace(rest[i+2 : i+end]))
+		value, err := v.evalExpression(strings.TrimSpace(rest[i+2 : i+end]))
 		if err != nil {
 			return "", fmt.Errorf("1:%d: %w", len(text)-len(rest)+i+3, err)
 		}
@@ -72,25 +72,25 @@ func (v *variables) replace(text string) (string, error) {
 	}
 }
 
-// fill replaces the expressions in all texts below "Service", also in lists and in the values of maps.
-func (v *variables) fill(at string, value any) (any, error) {
+// interpolateValue replaces the expressions in all strings in value, including in lists and map values.
+func (v *templateVars) interpolateValue(path string, value any) (any, error) {
 	var err error
 	switch value := value.(type) {
 	case string:
-		text, err := v.replace(value)
+		text, err := v.interpolateString(value)
 		if err != nil {
-			return nil, fmt.Errorf("Bad evaluation for '%s' in %s: %w", value, at, err) //nolint:staticcheck // text of the public API
+			return nil, fmt.Errorf("Bad evaluation for '%s' in %s: %w", value, path, err) //nolint:staticcheck // text of the public API
 		}
 		return text, nil
 	case []any:
 		for i := range value {
-			if value[i], err = v.fill(fmt.Sprintf("%s[%d]", at, i), value[i]); err != nil {
+			if value[i], err = v.interpolateValue(fmt.Sprintf("%s[%d]", path, i), value[i]); err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for key := range value {
-			if value[key], err = v.fill(at+"."+key, value[key]); err != nil {
+			if value[key], err = v.interpolateValue(path+"."+key, value[key]); err != nil {
 				return nil, err
 			}
 		}
@@ -98,24 +98,23 @@ func (v *variables) fill(at string, value any) (any, error) {
 	return value, nil
 }
 
-// Fill returns the definition for a requested name: that of a template with its variables replaced,
-// and any other one unchanged. It fails as Invalid if the template contains mistakes, which do not
-// depend on the name.
-func (d *Definition) Fill(name string) (*Definition, error) {
+// RenderTemplate returns the definition for a requested name: a template with its variables replaced, or any other
+// definition unchanged. It fails with Invalid if the template has errors, which do not depend on the name.
+func (d *Definition) RenderTemplate(name string) (*Definition, error) {
 	if d.Template.Type == "" {
 		return d, nil
 	}
-	refuse := func(err error) error {
+	invalid := func(err error) error {
 		return failure.Newf(failure.Invalid, "failed compiling template: %w", err)
 	}
 	if d.Template.Type != NamePrefixMatch {
-		return nil, refuse(fmt.Errorf("Bad Template.Type '%s'", d.Template.Type)) //nolint:staticcheck // text of the public API
+		return nil, invalid(fmt.Errorf("Bad Template.Type '%s'", d.Template.Type)) //nolint:staticcheck // text of the public API
 	}
-	v := variables{full: name, prefix: d.Name}
+	v := templateVars{full: name, prefix: d.Name}
 	if d.Template.Regexp != "" {
 		r, err := regexp.Compile(d.Template.Regexp)
 		if err != nil {
-			return nil, refuse(fmt.Errorf("Bad Regexp: %w", err)) //nolint:staticcheck // text of the public API
+			return nil, invalid(fmt.Errorf("Bad Regexp: %w", err)) //nolint:staticcheck // text of the public API
 		}
 		v.match = r.FindStringSubmatch(name)
 	}
@@ -127,25 +126,25 @@ func (d *Definition) Fill(name string) (*Definition, error) {
 	if err := json.Unmarshal(b, &texts); err != nil {
 		return nil, fmt.Errorf("decode prepared query: %w", err)
 	}
-	if texts, err = v.fill("Service", texts); err != nil {
-		return nil, refuse(err)
+	if texts, err = v.interpolateValue("Service", texts); err != nil {
+		return nil, invalid(err)
 	}
 	if b, err = json.Marshal(texts); err != nil {
 		return nil, fmt.Errorf("encode prepared query: %w", err)
 	}
-	filled := *d
-	filled.Service = Service{}
-	if err := json.Unmarshal(b, &filled.Service); err != nil {
+	rendered := *d
+	rendered.Service = Service{}
+	if err := json.Unmarshal(b, &rendered.Service); err != nil {
 		return nil, fmt.Errorf("decode prepared query: %w", err)
 	}
 	if d.Template.RemoveEmptyTags {
-		kept := filled.Service.Tags[:0]
-		for _, tag := range filled.Service.Tags {
+		kept := rendered.Service.Tags[:0]
+		for _, tag := range rendered.Service.Tags {
 			if tag != "" {
 				kept = append(kept, tag)
 			}
 		}
-		filled.Service.Tags = kept
+		rendered.Service.Tags = kept
 	}
-	return &filled, nil
+	return &rendered, nil
 }

@@ -6,17 +6,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// Entries contains the configuration entries that complete the settings of some proxies. It is the form in which a server
-// sends them to an agent, and a Source.
+// Entries contains the config entries with the defaults for some proxies. It is the form in which a server sends them
+// to an agent, and a Source.
 type Entries struct {
-	// Proxy is that of all proxies, or nil.
+	// Proxy is the proxy-defaults entry, or nil.
 	Proxy *entry.ProxyDefaults
-	// Services has the existing entries of services by name, in lower case.
+	// Services has the existing service-defaults entries, by lower-case name.
 	Services map[string]*entry.ServiceDefaults
 }
 
-// Collect returns the entries for services.
-func Collect(source Source, services []string) *Entries {
+// CollectEntries returns the entries for services.
+func CollectEntries(source Source, services []string) *Entries {
 	found := &Entries{Services: map[string]*entry.ServiceDefaults{}}
 	found.Proxy, _ = source.Entry(entry.KindProxyDefaults, entry.GlobalName).(*entry.ProxyDefaults)
 	for _, name := range services {

@@ -1,5 +1,5 @@
-// Package proxydefaults computes the effective settings of proxies: those of the registration, completed by the configuration
-// entries service-defaults of the represented service and proxy-defaults.
+// Package proxydefaults computes a proxy's effective settings: its registration, merged with its service's
+// service-defaults and the proxy-defaults config entries.
 //
 // Merge is a pure function. Agents use it for the proxies that they register, and servers for reads with
 // merge-central-config.
@@ -28,8 +28,8 @@ const ModeTransparent = "transparent"
 
 const typeService = "service"
 
-// settings is the configuration of a proxy in the format of the public API.
-type settings struct {
+// proxySettings is the configuration of a proxy in the format of the public API.
+type proxySettings struct {
 	EnvoyExtensions        []entry.EnvoyExtension `json:",omitempty"`
 	DestinationServiceName string                 `json:",omitempty"`
 	DestinationServiceID   string                 `json:",omitempty"`
@@ -37,8 +37,8 @@ type settings struct {
 	LocalServicePort       int                    `json:",omitempty"`
 	LocalServiceSocketPath string                 `json:",omitempty"`
 	Mode                   string
-	Config                 config      `json:",omitempty"`
-	Upstreams              []*upstream `json:",omitempty"`
+	Config                 opaqueConfig `json:",omitempty"`
+	Upstreams              []*upstream  `json:",omitempty"`
 	MeshGateway            entry.MeshGateway
 	Expose                 entry.Expose
 	TransparentProxy       *entry.TransparentProxy `json:",omitempty"`
@@ -52,21 +52,20 @@ type upstream struct {
 	DestinationPeer      string `json:",omitempty"`
 	DestinationName      string
 	Datacenter           string
-	LocalBindAddress     string `json:",omitempty"`
-	LocalBindPort        int    `json:",omitempty"`
-	LocalBindSocketPath  string `json:",omitempty"`
-	LocalBindSocketMode  string `json:",omitempty"`
-	Config               config `json:",omitempty"`
+	LocalBindAddress     string       `json:",omitempty"`
+	LocalBindPort        int          `json:",omitempty"`
+	LocalBindSocketPath  string       `json:",omitempty"`
+	LocalBindSocketMode  string       `json:",omitempty"`
+	Config               opaqueConfig `json:",omitempty"`
 	MeshGateway          entry.MeshGateway
 	// CentrallyConfigured marks an upstream that only the entries name.
 	CentrallyConfigured bool `json:",omitempty"`
 }
 
-// config contains settings of any name. Values of the registration are not interpreted.
-type config map[string]json.RawMessage
+// opaqueConfig contains settings of any name. Values of the registration are not interpreted.
+type opaqueConfig map[string]json.RawMessage
 
-// set stores a value unless it is the zero value of its type.
-func set[T comparable](c config, name string, value T) {
+func setIfNonZero[T comparable](c opaqueConfig, name string, value T) {
 	var zero T
 	if value == zero {
 		return
@@ -102,7 +101,7 @@ func serviceDefaults(source Source, service string) *entry.ServiceDefaults {
 // result has the same format. service is the service that the proxy represents; a gateway has its own name. Upstreams that
 // an earlier Merge has added are computed again.
 func Merge(registered []byte, service string, source Source) ([]byte, error) {
-	var p settings
+	var p proxySettings
 	if len(registered) > 0 {
 		if err := json.Unmarshal(registered, &p); err != nil {
 			return nil, err
@@ -111,30 +110,30 @@ func Merge(registered []byte, service string, source Source) ([]byte, error) {
 	d := defaultsFor(service, source)
 	p.Mode = cmp.Or(p.Mode, d.service.Mode, d.proxy.Mode)
 	p.MeshGateway.Mode = cmp.Or(p.MeshGateway.Mode, d.service.MeshGateway.Mode, d.proxy.MeshGateway.Mode)
-	p.Config = d.config(p.Config)
-	d.expose(&p.Expose)
+	p.Config = d.mergeConfig(p.Config)
+	d.mergeExpose(&p.Expose)
 	if p.TransparentProxy == nil {
 		p.TransparentProxy = &entry.TransparentProxy{}
 	}
-	own, global := d.service.TransparentProxy, d.proxy.TransparentProxy
-	p.TransparentProxy = optional(&entry.TransparentProxy{
-		OutboundListenerPort: cmp.Or(p.TransparentProxy.OutboundListenerPort, own.OutboundListenerPort, global.OutboundListenerPort),
-		DialedDirectly:       p.TransparentProxy.DialedDirectly || own.DialedDirectly || global.DialedDirectly,
+	svc, global := d.service.TransparentProxy, d.proxy.TransparentProxy
+	p.TransparentProxy = nilIfZero(&entry.TransparentProxy{
+		OutboundListenerPort: cmp.Or(p.TransparentProxy.OutboundListenerPort, svc.OutboundListenerPort, global.OutboundListenerPort),
+		DialedDirectly:       p.TransparentProxy.DialedDirectly || svc.DialedDirectly || global.DialedDirectly,
 	})
 	if p.AccessLogs == nil {
-		p.AccessLogs = optional(&d.proxy.AccessLogs)
+		p.AccessLogs = nilIfZero(&d.proxy.AccessLogs)
 	}
-	p.EnvoyExtensions = d.extensions(p.EnvoyExtensions)
-	p.Upstreams = d.upstreams(&p)
+	p.EnvoyExtensions = d.mergeExtensions(p.EnvoyExtensions)
+	p.Upstreams = d.mergeUpstreams(&p)
 	return json.Marshal(&p)
 }
 
-// extensions returns the Envoy extensions of a proxy. Those of the registration replace those of the entries, except
+// mergeExtensions returns the Envoy extensions of a proxy. Those of the registration replace those of the entries, except
 // required ones.
-func (d *defaults) extensions(registered []entry.EnvoyExtension) []entry.EnvoyExtension {
+func (d *defaults) mergeExtensions(registered []entry.EnvoyExtension) []entry.EnvoyExtension {
 	all := registered
 	for _, x := range slices.Concat(d.proxy.EnvoyExtensions, d.service.EnvoyExtensions) {
-		same := func(own entry.EnvoyExtension) bool { return reflect.DeepEqual(own, x) }
+		same := func(ext entry.EnvoyExtension) bool { return reflect.DeepEqual(ext, x) }
 		if len(registered) == 0 || x.Required && !slices.ContainsFunc(registered, same) {
 			all = append(all, x)
 		}
@@ -142,8 +141,8 @@ func (d *defaults) extensions(registered []entry.EnvoyExtension) []entry.EnvoyEx
 	return all
 }
 
-// optional returns nil for a pointer to a zero value.
-func optional[T comparable](value *T) *T {
+// nilIfZero returns nil for a pointer to a zero value.
+func nilIfZero[T comparable](value *T) *T {
 	var zero T
 	if *value == zero {
 		return nil
@@ -151,25 +150,25 @@ func optional[T comparable](value *T) *T {
 	return value
 }
 
-// config returns the settings with a name. Those of the registration have priority over those of the service's entry, and
-// these over those of all proxies.
-func (d *defaults) config(registered config) config {
-	merged := config{}
+// mergeConfig merges the opaque config. The registration takes precedence over service-defaults, and those over
+// proxy-defaults.
+func (d *defaults) mergeConfig(registered opaqueConfig) opaqueConfig {
+	merged := opaqueConfig{}
 	for name, value := range d.proxy.Config {
 		if text, err := json.Marshal(value); err == nil {
 			merged[name] = text
 		}
 	}
-	set(merged, "protocol", d.service.Protocol)
-	set(merged, "max_inbound_connections", d.service.MaxInboundConnections)
-	set(merged, "local_connect_timeout_ms", d.service.LocalConnectTimeoutMs)
-	set(merged, "local_request_timeout_ms", d.service.LocalRequestTimeoutMs)
-	set(merged, "balance_inbound_connections", d.service.BalanceInboundConnections)
+	setIfNonZero(merged, "protocol", d.service.Protocol)
+	setIfNonZero(merged, "max_inbound_connections", d.service.MaxInboundConnections)
+	setIfNonZero(merged, "local_connect_timeout_ms", d.service.LocalConnectTimeoutMs)
+	setIfNonZero(merged, "local_request_timeout_ms", d.service.LocalRequestTimeoutMs)
+	setIfNonZero(merged, "balance_inbound_connections", d.service.BalanceInboundConnections)
 	maps.Copy(merged, registered)
 	return merged
 }
 
-func (d *defaults) expose(e *entry.Expose) {
+func (d *defaults) mergeExpose(e *entry.Expose) {
 	for _, from := range []entry.Expose{d.service.Expose, d.proxy.Expose} {
 		e.Checks = e.Checks || from.Checks
 		if len(e.Paths) == 0 {
@@ -178,9 +177,9 @@ func (d *defaults) expose(e *entry.Expose) {
 	}
 }
 
-// upstreams returns the upstreams of a proxy with all settings. A transparent proxy also has those that only the entries
+// mergeUpstreams returns the upstreams of a proxy with all settings. A transparent proxy also has those that only the entries
 // name, and "*" for all others.
-func (d *defaults) upstreams(p *settings) (list []*upstream) {
+func (d *defaults) mergeUpstreams(p *proxySettings) (list []*upstream) {
 	named := map[string]bool{}
 	for _, u := range p.Upstreams {
 		if u.CentrallyConfigured {
@@ -188,7 +187,7 @@ func (d *defaults) upstreams(p *settings) (list []*upstream) {
 		}
 		if u.DestinationType = cmp.Or(u.DestinationType, typeService); u.DestinationType == typeService {
 			named[strings.ToLower(u.DestinationName+"@"+u.DestinationPeer)] = true
-			d.upstream(u, p)
+			d.mergeUpstream(u, p)
 		}
 		list = append(list, u)
 	}
@@ -198,7 +197,7 @@ func (d *defaults) upstreams(p *settings) (list []*upstream) {
 	settings := cmp.Or(d.service.UpstreamConfig, &entry.UpstreamSettings{})
 	add := func(name, peer string) {
 		u := &upstream{DestinationType: typeService, DestinationName: name, DestinationPeer: peer, CentrallyConfigured: true}
-		d.upstream(u, p)
+		d.mergeUpstream(u, p)
 		list = append(list, u)
 	}
 	for _, o := range settings.Overrides {
@@ -212,19 +211,19 @@ func (d *defaults) upstreams(p *settings) (list []*upstream) {
 	return list
 }
 
-// upstream completes the settings of an upstream.
-func (d *defaults) upstream(u *upstream, p *settings) {
-	merged := config{}
-	set(merged, "protocol", d.protocol(u))
+// mergeUpstream applies the defaults to an upstream.
+func (d *defaults) mergeUpstream(u *upstream, p *proxySettings) {
+	merged := opaqueConfig{}
+	setIfNonZero(merged, "protocol", d.upstreamProtocol(u))
 	gateway := ""
 	for _, from := range d.upstreamEntries(u) {
-		set(merged, "protocol", from.Protocol)
-		set(merged, "connect_timeout_ms", from.ConnectTimeoutMs)
-		set(merged, "limits", from.Limits)
-		set(merged, "passive_health_check", from.PassiveHealthCheck)
-		set(merged, "envoy_listener_json", from.EnvoyListenerJSON)
-		set(merged, "envoy_cluster_json", from.EnvoyClusterJSON)
-		set(merged, "balance_outbound_connections", from.BalanceOutboundConnections)
+		setIfNonZero(merged, "protocol", from.Protocol)
+		setIfNonZero(merged, "connect_timeout_ms", from.ConnectTimeoutMs)
+		setIfNonZero(merged, "limits", from.Limits)
+		setIfNonZero(merged, "passive_health_check", from.PassiveHealthCheck)
+		setIfNonZero(merged, "envoy_listener_json", from.EnvoyListenerJSON)
+		setIfNonZero(merged, "envoy_cluster_json", from.EnvoyClusterJSON)
+		setIfNonZero(merged, "balance_outbound_connections", from.BalanceOutboundConnections)
 		gateway = cmp.Or(from.MeshGateway.Mode, gateway)
 	}
 	maps.Copy(merged, u.Config)
@@ -232,8 +231,8 @@ func (d *defaults) upstream(u *upstream, p *settings) {
 	u.MeshGateway.Mode = cmp.Or(u.MeshGateway.Mode, gateway, p.MeshGateway.Mode)
 }
 
-// protocol returns the protocol of the service that an upstream leads to, or "" for the default.
-func (d *defaults) protocol(u *upstream) string {
+// upstreamProtocol returns the protocol of an upstream's destination service, or "" for the default.
+func (d *defaults) upstreamProtocol(u *upstream) string {
 	if u.DestinationName != entry.Wildcard && u.DestinationPeer == "" {
 		if protocol := serviceDefaults(d.source, u.DestinationName).Protocol; protocol != "" {
 			return protocol
@@ -243,8 +242,8 @@ func (d *defaults) protocol(u *upstream) string {
 	return protocol
 }
 
-// upstreamEntries returns the settings in the entry of the calling service that apply to an upstream, the most specific
-// ones last.
+// upstreamEntries returns the settings in the downstream's service-defaults that apply to an upstream, the most
+// specific last.
 func (d *defaults) upstreamEntries(u *upstream) (list []*entry.Upstream) {
 	if d.service.UpstreamConfig == nil {
 		return nil

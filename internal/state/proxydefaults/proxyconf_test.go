@@ -30,8 +30,8 @@ func (e entries) add(t *testing.T, text string) {
 	e[[2]string{kind, name}] = one
 }
 
-// TestRecorded merges the settings of a recording of Consul, and compares the result with the catalog's answer for
-// merge-central-config. These differences do not count:
+// TestRecorded merges the settings in a recording of Consul, and compares the result with the catalog's response for
+// merge-central-config. These differences are ignored:
 //
 //   - Consul names the namespace and partition "default" of added upstreams, which other routes omit in this edition.
 //   - Consul leaves out the type of added upstreams, which is the default, and shows limits without a value as null.
@@ -60,7 +60,7 @@ func TestRecorded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d := cmp.Diff(comparable(t, once), comparable(t, []byte(want))); d != "" {
+	if d := cmp.Diff(normalizeForComparison(t, once), normalizeForComparison(t, []byte(want))); d != "" {
 		t.Errorf("got - recorded +:\n%s", d)
 	}
 	if again, err := proxydefaults.Merge(once, "web", source); err != nil || string(again) != string(once) {
@@ -68,8 +68,8 @@ func TestRecorded(t *testing.T) {
 	}
 }
 
-// comparable decodes the settings of a proxy without the differences that do not count.
-func comparable(t *testing.T, text []byte) map[string]any {
+// normalizeForComparison decodes the settings of a proxy without the differences that do not count.
+func normalizeForComparison(t *testing.T, text []byte) map[string]any {
 	t.Helper()
 	var p map[string]any
 	if err := json.Unmarshal(text, &p); err != nil {

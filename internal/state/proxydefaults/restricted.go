@@ -48,9 +48,9 @@ func FindRestricted(document []byte, approved ...[]byte) (r Restricted) {
 	return r
 }
 
-// Inherited returns the JSON of the entries that Merge copies settings from, as approved documents for FindRestricted.
+// InheritedDocuments returns the JSON of the entries that Merge copies settings from, as approved documents for FindRestricted.
 // Agents register the merged settings in the catalog with the token of the service.
-func Inherited(service string, source Source) (documents [][]byte) {
+func InheritedDocuments(service string, source Source) (documents [][]byte) {
 	d := defaultsFor(service, source)
 	for _, e := range []entry.Entry{d.proxy, d.service} {
 		if text, err := entry.Encode(e); err == nil {

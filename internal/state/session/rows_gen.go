@@ -63,7 +63,7 @@ func (z *Creation) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *End) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *Invalidation) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
 	// string "i"
@@ -76,7 +76,7 @@ func (z *End) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *End) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *Invalidation) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -125,7 +125,7 @@ func (z *End) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *End) Msgsize() (s int) {
+func (z *Invalidation) Msgsize() (s int) {
 	s = 1 + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.IDs {
 		s += msgp.StringPrefixSize + len(z.IDs[za0001])

@@ -1,9 +1,9 @@
-// Package session holds the rules of sessions and of the locks that they hold on keys.
+// Package session holds sessions and the locks that they hold on KV keys.
 //
-// A session is bound to a node and to checks. It ends when it is destroyed or its TTL has passed
-// (which the leader decides, see sessionapi), when its node or one of its checks is deregistered, or
-// when one of its checks becomes critical. Its locks end in the same transaction, whatever the cause.
-// Then the keys cannot be locked for the lock-delay, so that the former holder has time to notice.
+// A session is bound to a node and to checks. It is invalidated when it is destroyed or its TTL expires (which the
+// leader decides, see sessionapi), when its node or one of its checks is deregistered, or when one of its checks
+// becomes critical. Its locks are released in the same transaction, whatever the cause. Then the keys cannot be locked
+// for the lock-delay, so that the former holder has time to notice.
 //
 // Source: the public documentation of sessions and of the session HTTP API.
 package session
@@ -24,9 +24,9 @@ import (
 
 // Command types of sessions in the log. Numbers are never reused.
 const (
-	TypeCreate uint8 = 80
-	TypeEnd    uint8 = 81
-	TypeLock   uint8 = 82
+	TypeCreate     uint8 = 80
+	TypeInvalidate uint8 = 81
+	TypeLock       uint8 = 82
 )
 
 // Table is the name of the table of sessions.
@@ -43,8 +43,8 @@ const (
 // MaxLockDelay is the longest lock-delay that has an effect.
 const MaxLockDelay = 60 * time.Second
 
-// Module returns the noun's table, commands and triggers. The triggers need the tables of package
-// catalog, and the commands those of package kv.
+// Module returns the session table, commands and triggers. The triggers need the tables of package catalog, and the
+// commands those of package kv.
 func Module() store.Module {
 	return store.Module{
 		Name: "session",
@@ -59,24 +59,24 @@ func Module() store.Module {
 		}},
 		Commands: []store.Command{
 			store.NewCommand(TypeCreate, "session.create", applyCreate).WithFormat(2),
-			store.NewCommand(TypeEnd, "session.end", applyEnd).WithFormat(2),
+			store.NewCommand(TypeInvalidate, "session.end", applyInvalidate).WithFormat(2),
 			store.NewCommand(TypeLock, "session.lock", applyLock).WithFormat(2),
 		},
 		Triggers: []store.Trigger{
 			{Name: "session.sessions-of-node", Table: catalog.TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return endOn(tx, row.(*catalog.Node).Node, func(*Session) bool { return true })
+				return invalidateOnNode(tx, row.(*catalog.Node).Node, func(*Session) bool { return true })
 			}},
 			{Name: "session.sessions-of-check", Table: catalog.TableChecks, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return endWith(tx, row.(*catalog.Check))
+				return invalidateByCheck(tx, row.(*catalog.Check))
 			}, OnPut: func(tx *store.WriteTxn, row any) error {
 				if c := row.(*catalog.Check); c.Status == catalog.Critical {
-					return endWith(tx, c)
+					return invalidateByCheck(tx, c)
 				}
 				return nil
 			}},
 			{Name: "session.locks-of-session", Table: Table, OnDelete: func(tx *store.WriteTxn, row any) error {
 				s := row.(*Session)
-				return kv.EndLocks(tx, s.ID, s.Behavior == Delete, min(s.LockDelay, MaxLockDelay))
+				return kv.ReleaseSessionLocks(tx, s.ID, s.Behavior == Delete, min(s.LockDelay, MaxLockDelay))
 			}},
 		},
 	}
@@ -93,7 +93,7 @@ func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
 		return nil, failure.New(failure.Invalid, "Missing node registration")
 	}
 	s.Node, s.CreateIndex, s.ModifyIndex = n.Node, tx.Index, tx.Index
-	for id := range s.Checks {
+	for id := range s.CheckIDs {
 		check, err := catalog.CheckByID(tx.Txn, s.Node, id)
 		switch {
 		case err != nil:
@@ -107,8 +107,8 @@ func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
 	return nil, tx.Put(Table, &s)
 }
 
-// Checks yields the ids of all checks on which the session depends.
-func (s *Session) Checks(yield func(string) bool) {
+// CheckIDs yields the ids of all checks on which the session depends.
+func (s *Session) CheckIDs(yield func(string) bool) {
 	for _, id := range s.NodeChecks {
 		if !yield(id) {
 			return
@@ -121,10 +121,10 @@ func (s *Session) Checks(yield func(string) bool) {
 	}
 }
 
-// applyEnd ends sessions. It has no result.
-func applyEnd(tx *store.WriteTxn, e *End) (any, error) {
+// applyInvalidate invalidates sessions. It has no result.
+func applyInvalidate(tx *store.WriteTxn, e *Invalidation) (any, error) {
 	for _, id := range e.IDs {
-		s, err := find(tx.Txn, id)
+		s, err := getSession(tx.Txn, id)
 		if err != nil {
 			return nil, err
 		}
@@ -138,10 +138,10 @@ func applyEnd(tx *store.WriteTxn, e *End) (any, error) {
 	return nil, nil
 }
 
-// endWith ends the sessions that depend on a check.
-func endWith(tx *store.WriteTxn, c *catalog.Check) error {
-	return endOn(tx, c.Node, func(s *Session) bool {
-		for id := range s.Checks {
+// invalidateByCheck invalidates the sessions that depend on a check.
+func invalidateByCheck(tx *store.WriteTxn, c *catalog.Check) error {
+	return invalidateOnNode(tx, c.Node, func(s *Session) bool {
+		for id := range s.CheckIDs {
 			if id == c.CheckID {
 				return true
 			}
@@ -150,14 +150,14 @@ func endWith(tx *store.WriteTxn, c *catalog.Check) error {
 	})
 }
 
-// endOn ends the sessions of a node for which ends returns true.
-func endOn(tx *store.WriteTxn, node string, ends func(*Session) bool) error {
-	sessions, _, err := OfNode(nil, tx.Txn, node)
+// invalidateOnNode invalidates a node's sessions for which match returns true.
+func invalidateOnNode(tx *store.WriteTxn, node string, match func(*Session) bool) error {
+	sessions, _, err := ListByNode(nil, tx.Txn, node)
 	if err != nil {
 		return err
 	}
 	for _, s := range sessions {
-		if !ends(s) {
+		if !match(s) {
 			continue
 		}
 		if err := tx.Remove(Table, s); err != nil {
@@ -174,40 +174,40 @@ func applyLock(tx *store.WriteTxn, l *Lock) (any, error) {
 	}
 	switch l.Op {
 	case Acquire:
-		if err := Check(tx.Txn, l.Session); err != nil {
+		if err := RequireExists(tx.Txn, l.Session); err != nil {
 			return false, err
 		}
-		return done(kv.Acquire(tx, l.Session, l.Key, l.Value, l.Flags, l.Time))
+		return lockResultToBool(kv.Acquire(tx, l.Session, l.Key, l.Value, l.Flags, l.Time))
 	case Unlock:
 		if l.Session == "" {
 			return false, errMissingSession
 		}
-		return done(kv.Unlock(tx, l.Session, l.Key, l.Value, l.Flags, l.Time))
+		return lockResultToBool(kv.Unlock(tx, l.Session, l.Key, l.Value, l.Flags, l.Time))
 	default:
 		return false, failure.Newf(failure.Unsupported, "lock has the unknown operation %d", l.Op)
 	}
 }
 
-// done converts the result of an operation on a lock: a refusal is no error.
-func done(refused kv.Refusal, err error) (any, error) {
-	return err == nil && refused == kv.Accepted, err
+// lockResultToBool converts the result of a lock operation: a rejected operation is false, not an error.
+func lockResultToBool(result kv.LockResult, err error) (any, error) {
+	return err == nil && result == kv.LockOK, err
 }
 
 var errMissingSession = failure.New(failure.Invalid, "missing session")
 
-// Check fails as Invalid if there is no session with this id.
-func Check(tx *store.Txn, id string) error {
+// RequireExists fails as Invalid if there is no session with this id.
+func RequireExists(tx *store.Txn, id string) error {
 	if id == "" {
 		return errMissingSession
 	}
-	s, err := find(tx, id)
+	s, err := getSession(tx, id)
 	if err == nil && s == nil {
 		err = failure.Newf(failure.Invalid, "invalid session %q", id)
 	}
 	return err
 }
 
-func find(tx *store.Txn, id string) (*Session, error) {
+func getSession(tx *store.Txn, id string) (*Session, error) {
 	row, err := tx.First(Table, store.IndexID, id)
 	if err != nil {
 		return nil, fmt.Errorf("get session %q: %w", id, err)
@@ -232,17 +232,17 @@ func Get(ws store.WatchSet, tx *store.Txn, id string) (*Session, query.Result, e
 	return s, query.Result{Index: s.ModifyIndex, Found: true}, nil
 }
 
-// All returns all sessions by id, and the index to wait on.
-func All(ws store.WatchSet, tx *store.Txn) ([]*Session, query.Result, error) {
-	return list(ws, tx, store.IndexID)
+// List returns all sessions by id, and the index to wait on.
+func List(ws store.WatchSet, tx *store.Txn) ([]*Session, query.Result, error) {
+	return listByIndex(ws, tx, store.IndexID)
 }
 
-// OfNode returns the sessions of a node by id, and the index to wait on.
-func OfNode(ws store.WatchSet, tx *store.Txn, node string) ([]*Session, query.Result, error) {
-	return list(ws, tx, byNode+"_prefix", strings.ToLower(node))
+// ListByNode returns the sessions of a node by id, and the index to wait on.
+func ListByNode(ws store.WatchSet, tx *store.Txn, node string) ([]*Session, query.Result, error) {
+	return listByIndex(ws, tx, byNode+"_prefix", strings.ToLower(node))
 }
 
-func list(ws store.WatchSet, tx *store.Txn, index string, args ...any) ([]*Session, query.Result, error) {
+func listByIndex(ws store.WatchSet, tx *store.Txn, index string, args ...any) ([]*Session, query.Result, error) {
 	it, err := tx.Get(Table, index, args...)
 	if err != nil {
 		return nil, query.Result{}, fmt.Errorf("list sessions: %w", err)

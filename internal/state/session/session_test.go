@@ -20,53 +20,53 @@ func modules() []store.Module {
 	return []store.Module{catalog.Module(), kv.Module(), session.Module()}
 }
 
-// log applies commands with increasing indexes.
-type log struct {
+// testLog applies commands with increasing indexes.
+type testLog struct {
 	t     testing.TB
 	db    *store.DB
 	index uint64
 }
 
-// newLog returns the state after the nodes n1 and n2 were registered, each with the check "health", and
+// newTestLog returns the state after the nodes n1 and n2 were registered, each with the check "health", and
 // n1 with the service "web" and its check "web".
-func newLog(t testing.TB) *log {
-	l := &log{t: t, db: storetest.Open(t, modules()...)}
+func newTestLog(t testing.TB) *testLog {
+	l := &testLog{t: t, db: storetest.Open(t, modules()...)}
 	for _, node := range []string{"n1", "n2"} {
-		l.do(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: node, Address: "10.0.0.1"},
+		l.apply(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: node, Address: "10.0.0.1"},
 			Checks: []*catalog.Check{{CheckID: "health", Status: "passing"}}})
 	}
-	l.do(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "n1", Address: "10.0.0.1"}, Service: &catalog.Service{ID: "web", Service: "web"},
+	l.apply(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: "n1", Address: "10.0.0.1"}, Service: &catalog.Service{ID: "web", Service: "web"},
 		Checks: []*catalog.Check{{CheckID: "web", ServiceID: "web", Status: "passing"}}})
 	return l
 }
 
-func (l *log) do(typ uint8, body codec.Message) any {
+func (l *testLog) apply(typ uint8, body codec.Message) any {
 	l.t.Helper()
 	l.index++
 	return storetest.Apply(l.t, l.db, l.index, typ, body)
 }
 
-func (l *log) create(s session.Session) {
+func (l *testLog) createSession(s session.Session) {
 	l.t.Helper()
-	l.do(session.TypeCreate, &session.Creation{Session: s})
+	l.apply(session.TypeCreate, &session.Creation{Session: s})
 }
 
-func (l *log) acquire(id, key string) bool {
+func (l *testLog) acquire(id, key string) bool {
 	l.t.Helper()
-	return l.do(session.TypeLock, &session.Lock{Op: session.Acquire, Session: id, Key: key, Value: []byte("by " + id)}).(bool)
+	return l.apply(session.TypeLock, &session.Lock{Op: session.Acquire, Session: id, Key: key, Value: []byte("by " + id)}).(bool)
 }
 
-func (l *log) check(node, id, status string) {
+func (l *testLog) setCheckStatus(node, id, status string) {
 	l.t.Helper()
 	c := &catalog.Check{CheckID: id, Status: status}
 	if id == "web" {
 		c.ServiceID = "web"
 	}
-	l.do(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: node, Address: "10.0.0.1"}, Checks: []*catalog.Check{c}})
+	l.apply(catalog.TypeRegister, &catalog.Registration{Node: catalog.Node{Node: node, Address: "10.0.0.1"}, Checks: []*catalog.Check{c}})
 }
 
-// key describes a key: its value, holder and number of locks.
-func (l *log) key(key string) string {
+// describeKey describes a key: its value, holder and number of locks.
+func (l *testLog) describeKey(key string) string {
 	l.t.Helper()
 	tx, _ := l.db.Read()
 	e, _, err := kv.Get(nil, tx, key)
@@ -92,10 +92,10 @@ func (l *log) key(key string) string {
 	return fmt.Sprintf("%s held:%s locks:%d at:%d", e.Value, e.Session, e.LockIndex, e.ModifyIndex)
 }
 
-func (l *log) sessions() string {
+func (l *testLog) sessionIDs() string {
 	l.t.Helper()
 	tx, _ := l.db.Read()
-	all, _, err := session.All(nil, tx)
+	all, _, err := session.List(nil, tx)
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -106,35 +106,39 @@ func (l *log) sessions() string {
 	return strings.Join(ids, " ")
 }
 
-func TestCausesThatEndASession(t *testing.T) {
-	remove := func(r catalog.Removal) func(*log) { return func(l *log) { l.do(catalog.TypeDeregister, &r) } }
+func TestSessionInvalidationCauses(t *testing.T) {
+	remove := func(r catalog.Removal) func(*testLog) {
+		return func(l *testLog) { l.apply(catalog.TypeDeregister, &r) }
+	}
 	for _, c := range []struct {
 		name  string
-		cause func(*log)
+		cause func(*testLog)
 		left  string // of the session "s" on n1 with both checks, and "other" on n2
 	}{
-		{"destroyed", func(l *log) { l.do(session.TypeEnd, &session.End{IDs: []string{"s", "unknown"}}) }, "other"},
+		{"destroyed", func(l *testLog) {
+			l.apply(session.TypeInvalidate, &session.Invalidation{IDs: []string{"s", "unknown"}})
+		}, "other"},
 		{"the node is deregistered", remove(catalog.Removal{Node: "n1"}), "other"},
 		{"the check of the node is deregistered", remove(catalog.Removal{Node: "n1", CheckID: "health"}), "other"},
 		{"the service is deregistered with its check", remove(catalog.Removal{Node: "n1", ServiceID: "web"}), "other"},
-		{"the check of the node is critical", func(l *log) { l.check("N1", "health", "critical") }, "other"},
-		{"the check of the service is critical", func(l *log) { l.check("n1", "web", "critical") }, "other"},
-		{"the check warns", func(l *log) { l.check("n1", "health", "warning") }, "other s"},
-		{"another check of the node is critical", func(l *log) { l.check("n1", "disk", "critical") }, "other s"},
-		{"the check of another node is critical", func(l *log) { l.check("n2", "web2", "critical") }, "other s"},
+		{"the check of the node is critical", func(l *testLog) { l.setCheckStatus("N1", "health", "critical") }, "other"},
+		{"the check of the service is critical", func(l *testLog) { l.setCheckStatus("n1", "web", "critical") }, "other"},
+		{"the check warns", func(l *testLog) { l.setCheckStatus("n1", "health", "warning") }, "other s"},
+		{"another check of the node is critical", func(l *testLog) { l.setCheckStatus("n1", "disk", "critical") }, "other s"},
+		{"the check of another node is critical", func(l *testLog) { l.setCheckStatus("n2", "web2", "critical") }, "other s"},
 	} {
 		for _, behavior := range []string{session.Release, session.Delete} {
 			t.Run(c.name+", "+behavior, func(t *testing.T) {
-				l := newLog(t)
-				l.create(session.Session{ID: "s", Node: "N1", Behavior: behavior, LockDelay: time.Second,
+				l := newTestLog(t)
+				l.createSession(session.Session{ID: "s", Node: "N1", Behavior: behavior, LockDelay: time.Second,
 					NodeChecks: []string{"health"}, ServiceChecks: []session.ServiceCheck{{ID: "web"}}})
-				l.create(session.Session{ID: "other", Node: "n2", Behavior: behavior})
+				l.createSession(session.Session{ID: "other", Node: "n2", Behavior: behavior})
 				if !l.acquire("s", "k") || !l.acquire("other", "k2") || l.acquire("other", "k") {
 					t.Fatal("the locks are wrong")
 				}
-				before := l.key("k")
+				before := l.describeKey("k")
 				c.cause(l)
-				if got := l.sessions(); got != c.left {
+				if got := l.sessionIDs(); got != c.left {
 					t.Fatalf("sessions %q, want %q", got, c.left)
 				}
 				want, free := fmt.Sprintf("by s held: locks:1 at:%d", l.index), false
@@ -144,13 +148,13 @@ func TestCausesThatEndASession(t *testing.T) {
 				case behavior == session.Delete:
 					want = "none"
 				}
-				if got := l.key("k"); got != want {
+				if got := l.describeKey("k"); got != want {
 					t.Errorf("key %q, want %q", got, want)
 				}
 				if got := l.acquire("other", "k"); got != free {
 					t.Errorf("acquired %t during the lock-delay", got)
 				}
-				if got := l.key("k2"); !strings.Contains(got, "held:other") {
+				if got := l.describeKey("k2"); !strings.Contains(got, "held:other") {
 					t.Errorf("the lock of another session has ended: %s", got)
 				}
 			})
@@ -159,8 +163,8 @@ func TestCausesThatEndASession(t *testing.T) {
 }
 
 func TestSessionsThatCannotBeCreated(t *testing.T) {
-	l := newLog(t)
-	l.check("n1", "disk", "critical")
+	l := newTestLog(t)
+	l.setCheckStatus("n1", "disk", "critical")
 	for _, c := range []struct {
 		s    session.Session
 		want string
@@ -176,21 +180,21 @@ func TestSessionsThatCannotBeCreated(t *testing.T) {
 			t.Errorf("%+v: %v, want %q", c.s, err, c.want)
 		}
 	}
-	if got := l.sessions(); got != "" {
+	if got := l.sessionIDs(); got != "" {
 		t.Errorf("sessions %q", got)
 	}
 }
 
 func TestLocks(t *testing.T) {
-	l := newLog(t)
-	l.create(session.Session{ID: "a", Node: "n1"})
-	l.create(session.Session{ID: "b", Node: "n1"})
+	l := newTestLog(t)
+	l.createSession(session.Session{ID: "a", Node: "n1"})
+	l.createSession(session.Session{ID: "b", Node: "n1"})
 	lock := func(op session.Op, id, value string) func() any {
 		return func() any {
-			return l.do(session.TypeLock, &session.Lock{Op: op, Session: id, Key: "k", Value: []byte(value)})
+			return l.apply(session.TypeLock, &session.Lock{Op: op, Session: id, Key: "k", Value: []byte(value)})
 		}
 	}
-	change := func(c kv.Change) func() any { return func() any { return l.do(kv.TypeChange, &c) } }
+	change := func(c kv.Change) func() any { return func() any { return l.apply(kv.TypeChange, &c) } }
 	for i, c := range []struct {
 		name string
 		do   func() any
@@ -212,7 +216,7 @@ func TestLocks(t *testing.T) {
 		{"write it again", change(kv.Change{Op: kv.Set, Key: "k", Value: []byte("10")}), true, "10 held: locks:0 at:%d"},
 		{"its locks are counted on", lock(session.Acquire, "b", "11"), true, "11 held:b locks:4 at:%d"},
 		{"delete everything", change(kv.Change{Op: kv.DeleteTree}), true, "none"},
-		{"its tombstone is deleted", func() any { return l.do(kv.TypeReap, &kv.Reap{Index: l.index}) != 0 }, true, "none"},
+		{"its tombstone is deleted", func() any { return l.apply(kv.TypeReap, &kv.Reap{Index: l.index}) != 0 }, true, "none"},
 		{"its locks are still counted on", lock(session.Acquire, "b", "12"), true, "12 held:b locks:5 at:%d"},
 	} {
 		if got := c.do(); got != c.ok {
@@ -222,7 +226,7 @@ func TestLocks(t *testing.T) {
 		if strings.Contains(want, "%d") {
 			want = fmt.Sprintf(want, l.index)
 		}
-		if got := l.key("k"); got != want {
+		if got := l.describeKey("k"); got != want {
 			t.Errorf("%d %s: %q, want %q", i, c.name, got, want)
 		}
 	}
@@ -234,27 +238,27 @@ func TestLocks(t *testing.T) {
 	}
 }
 
-func TestLockDelayEnds(t *testing.T) {
-	l := newLog(t)
-	end := func(id string) { l.do(session.TypeEnd, &session.End{IDs: []string{id}}) }
+func TestLockDelayExpires(t *testing.T) {
+	l := newTestLog(t)
+	end := func(id string) { l.apply(session.TypeInvalidate, &session.Invalidation{IDs: []string{id}}) }
 	for _, id := range []string{"a", "b", "c"} {
-		l.create(session.Session{ID: id, Node: "n1", LockDelay: time.Hour})
+		l.createSession(session.Session{ID: id, Node: "n1", LockDelay: time.Hour})
 	}
 	l.acquire("a", "k")
 	end("a")
 	tx, _ := l.db.Read()
-	delays, err := kv.Delays(nil, tx)
+	delays, err := kv.LockDelays(nil, tx)
 	if err != nil || len(delays) != 1 || delays[0].Key != "k" || delays[0].Time != session.MaxLockDelay {
 		t.Fatalf("delays %+v, %v", delays, err)
 	}
 	first := *delays[0]
-	l.do(kv.TypeEndDelays, &kv.EndDelays{Delays: []kv.Delay{first}})
+	l.apply(kv.TypeExpireLockDelays, &kv.ExpireLockDelays{Delays: []kv.LockDelay{first}})
 	if !l.acquire("b", "k") {
 		t.Fatal("the key is still delayed")
 	}
 	end("b")
-	// A repeated entry does not end the next delay of the key.
-	l.do(kv.TypeEndDelays, &kv.EndDelays{Delays: []kv.Delay{first}})
+	// A repeated entry does not expire the key's next delay.
+	l.apply(kv.TypeExpireLockDelays, &kv.ExpireLockDelays{Delays: []kv.LockDelay{first}})
 	if l.acquire("c", "k") {
 		t.Error("the second delay has ended with the first one")
 	}
@@ -272,7 +276,7 @@ func TestReplay(t *testing.T) {
 		var body codec.Message
 		switch r.IntN(12) {
 		case 0:
-			typ, body = session.TypeEnd, &session.End{IDs: []string{id}}
+			typ, body = session.TypeInvalidate, &session.Invalidation{IDs: []string{id}}
 		case 1, 2:
 			typ, body = session.TypeCreate, &session.Creation{Session: session.Session{ID: id, Node: node, NodeChecks: []string{"c"}, LockDelay: time.Duration(r.IntN(2)),
 				Behavior: []string{session.Release, session.Delete}[r.IntN(2)]}}
@@ -282,7 +286,7 @@ func TestReplay(t *testing.T) {
 		case 5:
 			typ, body = kv.TypeChange, &kv.Change{Op: []kv.Op{kv.Delete, kv.DeleteTree, kv.Set}[r.IntN(3)], Key: key}
 		case 6:
-			typ, body = kv.TypeEndDelays, &kv.EndDelays{Delays: []kv.Delay{{Key: key, Index: uint64(i - r.IntN(20))}}}
+			typ, body = kv.TypeExpireLockDelays, &kv.ExpireLockDelays{Delays: []kv.LockDelay{{Key: key, Index: uint64(i - r.IntN(20))}}}
 		case 7:
 			typ, body = kv.TypeReap, &kv.Reap{Index: uint64(max(0, i-100))}
 		default:
@@ -321,17 +325,17 @@ func TestReplay(t *testing.T) {
 	if len(locks) < 5 {
 		t.Fatalf("only %d keys were locked", len(locks))
 	}
-	storetest.Module(t, entries, modules()...)
+	storetest.CheckDeterminism(t, entries, modules()...)
 }
 
-// TestWritesOfLocksRemoveTheExpiry writes a key with a TTL while a session holds it.
+// TestLockedKeysDoNotExpire writes a key with a TTL while a session holds it.
 func TestLockedKeysDoNotExpire(t *testing.T) {
-	l := newLog(t)
-	l.create(session.Session{ID: "s", Node: "n1"})
-	l.do(kv.TypeExpiring, &kv.Change{Op: kv.Set, Key: "k", Expires: 1000})
+	l := newTestLog(t)
+	l.createSession(session.Session{ID: "s", Node: "n1"})
+	l.apply(kv.TypeExpiring, &kv.Change{Op: kv.Set, Key: "k", Expires: 1000})
 	l.acquire("s", "k")
-	l.do(kv.TypeExpiry, &kv.Expiry{Keys: []kv.Expired{{Key: "k", Index: l.index}}, Now: 2000})
-	if got := l.key("k"); got == "none" {
+	l.apply(kv.TypeExpiry, &kv.Expiry{Keys: []kv.ExpiredKey{{Key: "k", Index: l.index}}, Now: 2000})
+	if got := l.describeKey("k"); got == "none" {
 		t.Error("the key has expired")
 	}
 	if _, err := storetest.TryApply(t, l.db, l.index+1, kv.TypeExpiring, &kv.Change{Op: kv.Set, Key: "k", Expires: 1000}); !failure.Is(err, failure.Invalid) {

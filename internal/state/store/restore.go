@@ -319,7 +319,7 @@ func (d *DB) CheckBackup(r io.Reader) error {
 		if _, err := row.UnmarshalMsg(b); err != nil {
 			return failure.Newf(failure.Invalid, "row of table %s: %w", table.Schema.Name, err)
 		}
-		if err := d.schema.compiled.Check(table.Schema.Name, row); err != nil {
+		if err := d.schema.compiled.ValidateRow(table.Schema.Name, row); err != nil {
 			return failure.Newf(failure.Invalid, "row of table %s: %w", table.Schema.Name, err)
 		}
 		return nil

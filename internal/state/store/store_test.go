@@ -106,7 +106,7 @@ func TestRejectedCommandChangesNothing(t *testing.T) {
 			if got := store.MaxIndex(tx, table); got != c.index {
 				t.Errorf("index %d, want %d", got, c.index)
 			}
-			storetest.Module(t, log, recordModule())
+			storetest.CheckDeterminism(t, log, recordModule())
 		})
 	}
 }

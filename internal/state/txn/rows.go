@@ -4,20 +4,20 @@ import "github.com/ctl-sh/ctl/internal/state/catalog"
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
-// Txn is the body of the log entry that applies operations, all or none.
+// Txn is the body of the log entry that applies operations atomically.
 type Txn struct {
 	Ops []*Op `msg:"o"`
-	// At is the time of the proposal, in seconds of Unix time.
+	// At is the time of the proposal, in Unix seconds.
 	At int64 `msg:"t"`
 }
 
-// Scoped is the body of the log entry that applies a Txn if its operations change only catalog rows within a scope.
-type Scoped struct {
+// ScopedTxn is the body of the log entry that applies a Txn if its operations change only catalog rows within a scope.
+type ScopedTxn struct {
 	Scope catalog.Scope `msg:"s"`
 	Txn   Txn           `msg:"t"`
 }
 
-// Op is one operation. On determines which members it uses.
+// Op is one operation. On determines which fields it uses.
 type Op struct {
 	On   Object `msg:"n"`
 	Verb Verb   `msg:"v"`
@@ -35,7 +35,7 @@ type Op struct {
 	Node    *catalog.Node    `msg:"cn"`
 	Service *catalog.Service `msg:"cs"`
 	Check   *catalog.Check   `msg:"cc"`
-	// Member is true if the agent of the node is a member of the gossip pool.
+	// Member is true if the node's agent is a member of the gossip pool.
 	Member bool `msg:"m,omitempty"`
 }
 

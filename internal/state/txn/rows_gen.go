@@ -306,7 +306,7 @@ func (z *Op) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Scoped) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *ScopedTxn) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
 	// string "s"
@@ -340,7 +340,7 @@ func (z *Scoped) MarshalMsg(b []byte) (o []byte, err error) {
 }
 
 // UnmarshalMsg implements msgp.Unmarshaler
-func (z *Scoped) UnmarshalMsg(bts []byte) (o []byte, err error) {
+func (z *ScopedTxn) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
 	_ = field
 	var zb0001 uint32
@@ -435,7 +435,7 @@ func (z *Scoped) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Scoped) Msgsize() (s int) {
+func (z *ScopedTxn) Msgsize() (s int) {
 	s = 1 + 2 + z.Scope.Msgsize() + 2 + 1 + 2 + msgp.ArrayHeaderSize
 	for za0001 := range z.Txn.Ops {
 		if z.Txn.Ops[za0001] == nil {

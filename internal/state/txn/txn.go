@@ -1,8 +1,8 @@
-// Package txn holds the rules of transactions: operations on keys, nodes, services and checks that
-// are applied all or none, in one log entry.
+// Package txn applies transactions: operations on KV keys, nodes, services and checks that are applied atomically, in
+// one log entry.
 //
-// Each operation sees the effects of those before it. If operations fail, nothing is applied, and all
-// of their errors are reported.
+// Each operation sees the effects of those before it. If operations fail, nothing is applied, and all of their errors
+// are reported.
 //
 // Source: the public documentation of the transaction HTTP API.
 package txn
@@ -31,13 +31,13 @@ const (
 // Module returns the commands. They use the tables of packages catalog, kv and session.
 func Module() store.Module {
 	return store.Module{Name: "txn", Commands: []store.Command{
-		store.NewCommand(TypeApply, "txn.apply", apply).WithFormat(2),
+		store.NewCommand(TypeApply, "txn.apply", applyTxn).WithFormat(2),
 		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScoped).WithFormat(5),
 		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrict).WithFormat(6),
 	}}
 }
 
-// Result is an object that an operation returned; one member is set. Its value must not be changed.
+// Result is an object that an operation returned; one field is set. Its value must not be changed.
 type Result struct {
 	Key *kv.Entry
 	// Value is true if the result includes the value of the key.
@@ -47,7 +47,7 @@ type Result struct {
 	Check   *catalog.Check
 }
 
-// Error is the error of the operation with an index.
+// Error is the error of the operation at OpIndex.
 type Error struct {
 	OpIndex int
 	What    string
@@ -65,8 +65,8 @@ func (e Errors) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-// Reads reports whether the operation only reads.
-func (o *Op) Reads() bool {
+// IsReadOnly reports whether the operation only reads.
+func (o *Op) IsReadOnly() bool {
 	switch o.Verb {
 	case Get, GetOrEmpty, GetTree, CheckIndex, CheckSession:
 		return true
@@ -75,20 +75,24 @@ func (o *Op) Reads() bool {
 	}
 }
 
-// apply applies a transaction. Its result is a []Result. It fails with Errors if operations failed.
-func apply(tx *store.WriteTxn, t *Txn) (any, error) {
-	return run(t.Ops, func(o *Op) ([]Result, error) { return o.apply(tx, t.At) })
+// applyTxn applies a transaction. Its result is a []Result. It fails with Errors if operations failed.
+func applyTxn(tx *store.WriteTxn, t *Txn) (any, error) {
+	return runOps(t.Ops, func(o *Op) ([]Result, error) { return o.apply(tx, t.At) })
 }
 
-// applyScoped is like apply, and fails with catalog.ErrOutOfScope if an operation would exceed the scope in the state
-// that the operations before it have left.
-func applyScoped(tx *store.WriteTxn, s *Scoped) (any, error) { return s.run(tx, (*Op).apply) }
+// applyScoped is like applyTxn, and fails with catalog.ErrOutOfScope if an operation would exceed the scope in the
+// state that the preceding operations have left.
+func applyScoped(tx *store.WriteTxn, s *ScopedTxn) (any, error) {
+	return s.applyInScope(tx, (*Op).apply)
+}
 
 // applyStrict is like applyScoped, with the rules of [Op.applyStrict].
-func applyStrict(tx *store.WriteTxn, s *Scoped) (any, error) { return s.run(tx, (*Op).applyStrict) }
+func applyStrict(tx *store.WriteTxn, s *ScopedTxn) (any, error) {
+	return s.applyInScope(tx, (*Op).applyStrict)
+}
 
-func (s *Scoped) run(tx *store.WriteTxn, apply func(*Op, *store.WriteTxn, int64) ([]Result, error)) (any, error) {
-	return run(s.Txn.Ops, func(o *Op) ([]Result, error) {
+func (s *ScopedTxn) applyInScope(tx *store.WriteTxn, apply func(*Op, *store.WriteTxn, int64) ([]Result, error)) (any, error) {
+	return runOps(s.Txn.Ops, func(o *Op) ([]Result, error) {
 		if o.WritesCatalog() {
 			if err := s.Scope.Check(o.Effects(tx.Txn)); err != nil {
 				return nil, err
@@ -98,38 +102,38 @@ func (s *Scoped) run(tx *store.WriteTxn, apply func(*Op, *store.WriteTxn, int64)
 	})
 }
 
-func (o *Op) apply(tx *store.WriteTxn, at int64) ([]Result, error) {
-	if o.Reads() {
-		return o.read(tx.Txn)
+func (o *Op) apply(tx *store.WriteTxn, now int64) ([]Result, error) {
+	if o.IsReadOnly() {
+		return o.applyRead(tx.Txn)
 	}
-	return o.write(tx, at)
+	return o.applyWrite(tx, now)
 }
 
-// applyStrict is apply with two rules of Consul that the entries of earlier commands were applied without: delete-cas of a
-// missing node, service or check fails, and cas of a node compares the index of the node with that name, whatever its ID.
-func (o *Op) applyStrict(tx *store.WriteTxn, at int64) ([]Result, error) {
+// applyStrict is apply with two Consul rules that the older command types did not enforce: delete-cas of a missing
+// node, service or check fails, and cas of a node compares the index of the node with that name, whatever its ID.
+func (o *Op) applyStrict(tx *store.WriteTxn, now int64) ([]Result, error) {
 	switch {
 	case o.WritesCatalog() && o.Verb == DeleteCAS:
-		if _, index, err := o.object(tx.Txn); err != nil || index == 0 {
-			return nil, cmp.Or(err, refuse("failed to delete %s, index is stale", o.name()))
+		if _, index, err := o.lookupObject(tx.Txn); err != nil || index == 0 {
+			return nil, cmp.Or(err, invalidf("failed to delete %s, index is stale", o.describeObject()))
 		}
 	case o.On == Node && o.Verb == CAS && o.Node.Node != "":
 		named := Op{On: Node, Node: &catalog.Node{Node: o.Node.Node}}
-		if _, index, err := named.object(tx.Txn); err != nil || index != o.Index {
-			return nil, cmp.Or(err, refuse("failed to set %s, index is stale", named.name()))
+		if _, index, err := named.lookupObject(tx.Txn); err != nil || index != o.Index {
+			return nil, cmp.Or(err, invalidf("failed to set %s, index is stale", named.describeObject()))
 		}
 		set := *o
 		set.Verb = Set
-		return set.apply(tx, at)
+		return set.apply(tx, now)
 	}
-	return o.apply(tx, at)
+	return o.apply(tx, now)
 }
 
 // WritesCatalog reports whether the operation writes or deletes a node, service or check.
-func (o *Op) WritesCatalog() bool { return o.On != Key && !o.Reads() }
+func (o *Op) WritesCatalog() bool { return o.On != Key && !o.IsReadOnly() }
 
-// Deletes reports whether the operation deletes one object.
-func (o *Op) Deletes() bool { return o.Verb == Delete || o.Verb == DeleteCAS }
+// IsDelete reports whether the operation deletes one object.
+func (o *Op) IsDelete() bool { return o.Verb == Delete || o.Verb == DeleteCAS }
 
 // Effects returns the effects on the state tx of an operation that writes the catalog.
 func (o *Op) Effects(tx *store.Txn) *catalog.Effects {
@@ -137,11 +141,11 @@ func (o *Op) Effects(tx *store.Txn) *catalog.Effects {
 	switch {
 	case o.On == Node:
 		e.ChangeNode(o.Node)
-	case o.On == Service && o.Deletes():
+	case o.On == Service && o.IsDelete():
 		e.DeleteService(o.Node.Node, o.Service)
 	case o.On == Service:
 		e.PutService(o.Node.Node, o.Service)
-	case o.On == Check && o.Deletes():
+	case o.On == Check && o.IsDelete():
 		e.DeleteCheck(o.Check)
 	case o.On == Check:
 		e.PutCheck(o.Check.Node, o.Check, nil)
@@ -149,12 +153,12 @@ func (o *Op) Effects(tx *store.Txn) *catalog.Effects {
 	return e
 }
 
-// Read performs operations that only read.
-func Read(tx *store.Txn, ops []*Op) ([]Result, error) {
-	return run(ops, func(o *Op) ([]Result, error) { return o.read(tx) })
+// ReadOps performs operations that only read.
+func ReadOps(tx *store.Txn, ops []*Op) ([]Result, error) {
+	return runOps(ops, func(o *Op) ([]Result, error) { return o.applyRead(tx) })
 }
 
-func run(ops []*Op, do func(*Op) ([]Result, error)) ([]Result, error) {
+func runOps(ops []*Op, do func(*Op) ([]Result, error)) ([]Result, error) {
 	var all []Result
 	var failed Errors
 	for i, o := range ops {
@@ -173,11 +177,13 @@ func run(ops []*Op, do func(*Op) ([]Result, error)) ([]Result, error) {
 	return all, nil
 }
 
-// refuse returns the error of an operation that breaks a rule.
-func refuse(format string, args ...any) error { return failure.Newf(failure.Invalid, format, args...) }
+// invalidf returns a failure.Invalid error for an operation.
+func invalidf(format string, args ...any) error {
+	return failure.Newf(failure.Invalid, format, args...)
+}
 
-func unknownVerb(o *Op) error {
-	return refuse("unknown %s verb %q", [...]string{"", "KV", "Node", "Service", "Check"}[o.On], o.Verb)
+func unknownVerbError(o *Op) error {
+	return invalidf("unknown %s verb %q", [...]string{"", "KV", "Node", "Service", "Check"}[o.On], o.Verb)
 }
 
 // Validate fails if the operation can never be applied.
@@ -191,7 +197,7 @@ func (o *Op) Validate() error {
 			return nil
 		case Set, CAS, Lock, Unlock, Get, GetOrEmpty, CheckIndex, CheckSession, CheckNotExists, Delete, DeleteCAS:
 			if o.Key == "" {
-				return refuse("Must provide key")
+				return invalidf("Must provide key")
 			}
 			return nil
 		}
@@ -202,10 +208,10 @@ func (o *Op) Validate() error {
 		default:
 		}
 	}
-	return unknownVerb(o)
+	return unknownVerbError(o)
 }
 
-func (o *Op) read(tx *store.Txn) ([]Result, error) {
+func (o *Op) applyRead(tx *store.Txn) ([]Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
@@ -213,9 +219,9 @@ func (o *Op) read(tx *store.Txn) ([]Result, error) {
 	case Key:
 		return o.readKey(tx)
 	case Node, Service, Check:
-		found, _, err := o.object(tx)
+		found, _, err := o.lookupObject(tx)
 		if err == nil && found == (Result{}) {
-			err = o.NotFound()
+			err = o.NotFoundError()
 		}
 		return []Result{found}, err
 	default:
@@ -241,35 +247,35 @@ func (o *Op) readKey(tx *store.Txn) ([]Result, error) {
 	case o.Verb == GetOrEmpty && e == nil:
 		found[0].Key = &kv.Entry{Key: o.Key}
 	case o.Verb == CheckIndex && e == nil:
-		return nil, refuse("failed to check index, key %q doesn't exist", o.Key)
+		return nil, invalidf("failed to check index, key %q doesn't exist", o.Key)
 	case o.Verb == CheckIndex && e.ModifyIndex != o.Index:
-		return nil, refuse("failed index check for key %q, current modify index %d != %d", o.Key, e.ModifyIndex, o.Index)
+		return nil, invalidf("failed index check for key %q, current modify index %d != %d", o.Key, e.ModifyIndex, o.Index)
 	case o.Verb == CheckSession && e == nil:
-		return nil, refuse("failed to check session, key %q doesn't exist", o.Key)
+		return nil, invalidf("failed to check session, key %q doesn't exist", o.Key)
 	case o.Verb == CheckSession && e.Session != o.Session:
-		return nil, refuse("failed session check for key %q, current session %q != %q", o.Key, e.Session, o.Session)
+		return nil, invalidf("failed session check for key %q, current session %q != %q", o.Key, e.Session, o.Session)
 	case e == nil:
-		return nil, refuse("key %q doesn't exist", o.Key)
+		return nil, invalidf("key %q doesn't exist", o.Key)
 	}
 	return found, nil
 }
 
-func (o *Op) write(tx *store.WriteTxn, at int64) ([]Result, error) {
+func (o *Op) applyWrite(tx *store.WriteTxn, now int64) ([]Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	if o.On == Key {
-		if err := o.writeKey(tx, at); err != nil || o.Verb == CheckNotExists || strings.HasPrefix(string(o.Verb), string(Delete)) {
+		if err := o.writeKey(tx, now); err != nil || o.Verb == CheckNotExists || strings.HasPrefix(string(o.Verb), string(Delete)) {
 			return nil, err
 		}
 		e, _, err := kv.Get(nil, tx.Txn, o.Key)
 		return []Result{{Key: e}}, err
 	}
-	return o.writeObject(tx, at)
+	return o.writeObject(tx, now)
 }
 
-func (o *Op) writeKey(tx *store.WriteTxn, at int64) error {
-	c := kv.Change{Key: o.Key, Value: o.Value, Flags: o.Flags, Index: o.Index, Time: at}
+func (o *Op) writeKey(tx *store.WriteTxn, now int64) error {
+	c := kv.Change{Key: o.Key, Value: o.Value, Flags: o.Flags, Index: o.Index, Time: now}
 	switch o.Verb {
 	case Set:
 		c.Op = kv.Set
@@ -282,62 +288,62 @@ func (o *Op) writeKey(tx *store.WriteTxn, at int64) error {
 	case DeleteTree:
 		c.Op = kv.DeleteTree
 	case Lock:
-		return o.lock(tx, at)
+		return o.lockKey(tx, now)
 	case Unlock:
 		if o.Session == "" {
-			return session.Check(tx.Txn, o.Session)
+			return session.RequireExists(tx.Txn, o.Session)
 		}
-		refused, err := kv.Unlock(tx, o.Session, o.Key, o.Value, o.Flags, at)
-		if refused != kv.Accepted {
-			err = refuse("failed to unlock key %q, lock isn't held, or is held by another session", o.Key)
+		result, err := kv.Unlock(tx, o.Session, o.Key, o.Value, o.Flags, now)
+		if result != kv.LockOK {
+			err = invalidf("failed to unlock key %q, lock isn't held, or is held by another session", o.Key)
 		}
 		return err
 	case CheckNotExists:
 		e, _, err := kv.Get(nil, tx.Txn, o.Key)
 		if e != nil {
-			err = refuse("key %q exists", o.Key)
+			err = invalidf("key %q exists", o.Key)
 		}
 		return err
 	default:
-		return unknownVerb(o)
+		return unknownVerbError(o)
 	}
 	done, err := c.Apply(tx)
 	switch {
 	case err != nil || done:
 		return err
 	case o.Verb == CAS:
-		return refuse("failed to set key %q, index is stale", o.Key)
+		return invalidf("failed to set key %q, index is stale", o.Key)
 	default:
-		return refuse("failed to delete key %q, index is stale", o.Key)
+		return invalidf("failed to delete key %q, index is stale", o.Key)
 	}
 }
 
-func (o *Op) lock(tx *store.WriteTxn, at int64) error {
-	if err := session.Check(tx.Txn, o.Session); err != nil {
+func (o *Op) lockKey(tx *store.WriteTxn, now int64) error {
+	if err := session.RequireExists(tx.Txn, o.Session); err != nil {
 		return err
 	}
-	refused, err := kv.Acquire(tx, o.Session, o.Key, o.Value, o.Flags, at)
-	switch refused {
-	case kv.Held:
-		return refuse("failed to lock key %q, lock is already held", o.Key)
-	case kv.Delayed:
-		return refuse("failed to lock key %q due to lock delay", o.Key)
+	result, err := kv.Acquire(tx, o.Session, o.Key, o.Value, o.Flags, now)
+	switch result {
+	case kv.LockHeld:
+		return invalidf("failed to lock key %q, lock is already held", o.Key)
+	case kv.LockDelayed:
+		return invalidf("failed to lock key %q due to lock delay", o.Key)
 	default:
 		return err
 	}
 }
 
-// Existing returns the node, service or check that the operation reads or changes; the zero Result for none.
-func (o *Op) Existing(tx *store.Txn) (Result, error) {
-	r, _, err := o.object(tx)
+// ExistingObject returns the node, service or check that the operation reads or changes; the zero Result for none.
+func (o *Op) ExistingObject(tx *store.Txn) (Result, error) {
+	r, _, err := o.lookupObject(tx)
 	return r, err
 }
 
-// object returns the current node, service or check, or the zero Result, and its ModifyIndex.
-func (o *Op) object(tx *store.Txn) (r Result, index uint64, err error) {
+// lookupObject returns the current node, service or check, or the zero Result, and its ModifyIndex.
+func (o *Op) lookupObject(tx *store.Txn) (r Result, index uint64, err error) {
 	switch o.On {
 	case Node:
-		r.Node, err = o.node(tx)
+		r.Node, err = o.lookupNode(tx)
 		if r.Node != nil {
 			index = r.Node.ModifyIndex
 		}
@@ -356,8 +362,8 @@ func (o *Op) object(tx *store.Txn) (r Result, index uint64, err error) {
 	return r, index, err
 }
 
-// node returns the node of an operation on a node, or nil. The ID takes precedence over the name.
-func (o *Op) node(tx *store.Txn) (*catalog.Node, error) {
+// lookupNode returns the node of an operation on a node, or nil. The ID takes precedence over the name.
+func (o *Op) lookupNode(tx *store.Txn) (*catalog.Node, error) {
 	if o.Node.ID != "" {
 		return catalog.NodeByID(tx, o.Node.ID)
 	}
@@ -367,8 +373,8 @@ func (o *Op) node(tx *store.Txn) (*catalog.Node, error) {
 func (o *Op) serviceID() string { return cmp.Or(o.Service.ID, o.Service.Service) }
 func (o *Op) checkID() string   { return cmp.Or(o.Check.CheckID, o.Check.Name) }
 
-// name returns the name of the object for errors.
-func (o *Op) name() string {
+// describeObject returns the name of the object for errors.
+func (o *Op) describeObject() string {
 	switch o.On {
 	case Service:
 		return fmt.Sprintf("service %q on node %q", o.serviceID(), o.Node.Node)
@@ -379,34 +385,34 @@ func (o *Op) name() string {
 	}
 }
 
-// NotFound returns the error of an operation that reads a node, service or check that does not exist.
-func (o *Op) NotFound() error { return refuse("%s doesn't exist", o.name()) }
+// NotFoundError returns the error of an operation that reads a node, service or check that does not exist.
+func (o *Op) NotFoundError() error { return invalidf("%s doesn't exist", o.describeObject()) }
 
-func (o *Op) writeObject(tx *store.WriteTxn, at int64) ([]Result, error) {
-	_, index, err := o.object(tx.Txn)
+func (o *Op) writeObject(tx *store.WriteTxn, now int64) ([]Result, error) {
+	_, index, err := o.lookupObject(tx.Txn)
 	if err != nil {
 		return nil, err
 	}
-	deletes := o.Deletes()
+	deletes := o.IsDelete()
 	switch {
 	case deletes && index == 0:
 		return nil, nil
 	case o.Verb == CAS && index != o.Index:
-		return nil, refuse("failed to set %s, index is stale", o.name())
+		return nil, invalidf("failed to set %s, index is stale", o.describeObject())
 	case o.Verb == DeleteCAS && index != o.Index:
-		return nil, refuse("failed to delete %s, index is stale", o.name())
+		return nil, invalidf("failed to delete %s, index is stale", o.describeObject())
 	case deletes:
-		return nil, o.remove(tx, at)
+		return nil, o.deregisterObject(tx, now)
 	}
-	if err := o.register(tx, at); err != nil {
+	if err := o.registerObject(tx, now); err != nil {
 		return nil, err
 	}
-	stored, _, err := o.object(tx.Txn)
+	stored, _, err := o.lookupObject(tx.Txn)
 	return []Result{stored}, err
 }
 
-func (o *Op) register(tx *store.WriteTxn, at int64) error {
-	r := catalog.Registration{SkipNodeUpdate: o.On != Node, At: at}
+func (o *Op) registerObject(tx *store.WriteTxn, now int64) error {
+	r := catalog.Registration{SkipNodeUpdate: o.On != Node, At: now}
 	switch o.On {
 	case Node:
 		r.Node = *o.Node
@@ -424,7 +430,7 @@ func (o *Op) register(tx *store.WriteTxn, at int64) error {
 			return err
 		}
 		if n == nil {
-			return refuse("Missing node registration")
+			return invalidf("Missing node registration")
 		}
 	}
 	if o.On == Check && o.Check.ServiceID != "" {
@@ -433,17 +439,17 @@ func (o *Op) register(tx *store.WriteTxn, at int64) error {
 			return err
 		}
 		if s == nil {
-			return refuse("Missing service registration")
+			return invalidf("Missing service registration")
 		}
 	}
 	return catalog.Register(tx, &r)
 }
 
-func (o *Op) remove(tx *store.WriteTxn, at int64) error {
-	r := catalog.Removal{Remember: true, At: at, Member: o.Member}
+func (o *Op) deregisterObject(tx *store.WriteTxn, now int64) error {
+	r := catalog.Removal{Remember: true, At: now, Member: o.Member}
 	switch o.On {
 	case Node:
-		n, err := o.node(tx.Txn)
+		n, err := o.lookupNode(tx.Txn)
 		if err != nil || n == nil {
 			return err
 		}

@@ -77,5 +77,5 @@ func TestAllOrNothing(t *testing.T) {
 	if failed < 100 {
 		t.Fatalf("only %d transactions failed", failed)
 	}
-	storetest.Module(t, entries, modules()...)
+	storetest.CheckDeterminism(t, entries, modules()...)
 }

@@ -2,13 +2,13 @@ package virtualip
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -file rows.go -o rows_gen.go -io=false -tests=false
 
-// Row contains the virtual addresses of a service. Rows are immutable.
+// Row contains a service's virtual IPs. Rows are immutable.
 type Row struct {
-	// Service is the name in the spelling of the first request. Names are compared without letter case.
+	// Service is the name as spelled in the first request. Names are case-insensitive.
 	Service string `msg:"s"`
 	// Number is the position of the automatic address in its range. The first one is 1.
 	Number uint32 `msg:"n"`
-	// Manual contains the addresses that an operator or a program has assigned.
+	// Manual contains the addresses that an operator or an application has assigned.
 	Manual      []string `msg:"m,omitempty"`
 	CreateIndex uint64   `msg:"c"`
 	ModifyIndex uint64   `msg:"i"`

@@ -1,8 +1,8 @@
-// Package virtualip assigns virtual addresses to the services of the mesh. Transparent proxies recognise a service by them.
+// Package virtualip assigns virtual IPs to mesh services. Transparent proxies recognize a service by them.
 //
-// Each service gets an automatic address when its first proxy is registered or its first configuration entry is written.
-// It keeps the address permanently, also while it has no instances, because clients may know the address. Manual addresses
-// are those of another system, such as Kubernetes. An address belongs to one service at most.
+// Each service gets an automatic address when its first proxy is registered or its first config entry is written. It
+// keeps the address permanently, even while it has no instances, because clients may know the address. Manual addresses
+// come from another system, such as Kubernetes. An address belongs to at most one service.
 //
 // Source: the public documentation of transparent proxies.
 package virtualip
@@ -36,10 +36,10 @@ const (
 	maxNumber    = 1<<28 - 2
 )
 
-// assigned is the name of the counter of automatic addresses.
-const assigned = "virtualip.assigned"
+// assignedCounter is the name of the counter of automatic addresses.
+const assignedCounter = "virtualip.assigned"
 
-// Module returns the noun's table and commands.
+// Module returns the virtual IP table and commands.
 func Module() store.Module {
 	return store.Module{
 		Name: "virtualip",
@@ -55,20 +55,20 @@ func Module() store.Module {
 		},
 		// Clients may still know an address that was assigned after the backup, so no other service may get it.
 		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error {
-			from.KeepHigherCounter(tx, assigned)
+			from.KeepHigherCounter(tx, assignedCounter)
 			return nil
 		},
 	}
 }
 
-// Automatic returns the automatic address.
-func (r *Row) Automatic() string {
+// AutomaticIP returns the automatic address.
+func (r *Row) AutomaticIP() string {
 	ip := firstAddress + r.Number
 	return fmt.Sprintf("%d.%d.%d.%d", ip>>24, ip>>16&0xff, ip>>8&0xff, ip&0xff)
 }
 
-// Of returns the addresses of a service, or nil if it has none.
-func Of(ws store.WatchSet, tx *store.Txn, service string) (*Row, query.Result, error) {
+// Get returns the addresses of a service, or nil if it has none.
+func Get(ws store.WatchSet, tx *store.Txn, service string) (*Row, query.Result, error) {
 	watch, row, err := tx.FirstWatch(TableServices, store.IndexID, service)
 	if err != nil {
 		return nil, query.Result{}, fmt.Errorf("read table %s: %w", TableServices, err)
@@ -78,8 +78,8 @@ func Of(ws store.WatchSet, tx *store.Txn, service string) (*Row, query.Result, e
 	return found, query.Result{Index: store.MaxIndex(tx, TableServices), Found: found != nil}, nil
 }
 
-// All returns the addresses of all services.
-func All(ws store.WatchSet, tx *store.Txn) ([]*Row, query.Result, error) {
+// List returns the addresses of all services.
+func List(ws store.WatchSet, tx *store.Txn) ([]*Row, query.Result, error) {
 	it, err := tx.Get(TableServices, store.IndexID)
 	if err != nil {
 		return nil, query.Result{}, fmt.Errorf("read table %s: %w", TableServices, err)
@@ -97,20 +97,20 @@ func CanAssign(service string) bool {
 // applyAssignment applies an Assignment. It has no result.
 func applyAssignment(tx *store.WriteTxn, a *Assignment) (any, error) {
 	for _, service := range a.Services {
-		if _, err := assign(tx, service); err != nil {
+		if _, err := getOrAssign(tx, service); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
 }
 
-// assign returns the row of a service, and creates it if there is none.
-func assign(tx *store.WriteTxn, service string) (*Row, error) {
-	row, _, err := Of(nil, tx.Txn, service)
+// getOrAssign returns the row of a service, and creates it if there is none.
+func getOrAssign(tx *store.WriteTxn, service string) (*Row, error) {
+	row, _, err := Get(nil, tx.Txn, service)
 	if err != nil || row != nil {
 		return row, err
 	}
-	number := tx.AddToCounter(assigned, 1)
+	number := tx.AddToCounter(assignedCounter, 1)
 	if number > maxNumber {
 		return nil, failure.New(failure.Invalid, "all virtual addresses are assigned")
 	}
@@ -120,30 +120,29 @@ func assign(tx *store.WriteTxn, service string) (*Row, error) {
 
 // applyReplacement applies a Replacement. The result is a list of the services that lost an address.
 func applyReplacement(tx *store.WriteTxn, r *Replacement) (any, error) {
-	own, err := assign(tx, r.Service)
+	target, err := getOrAssign(tx, r.Service)
 	if err != nil {
 		return nil, err
 	}
-	rows, _, err := All(nil, tx.Txn)
+	rows, _, err := List(nil, tx.Txn)
 	if err != nil {
 		return nil, err
 	}
-	var losers []string
+	var unassigned []string
 	for _, row := range rows {
-		left := slices.DeleteFunc(slices.Clone(row.Manual), func(ip string) bool { return slices.Contains(r.Manual, ip) })
-		if row == own || len(left) == len(row.Manual) {
+		remaining := slices.DeleteFunc(slices.Clone(row.Manual), func(ip string) bool { return slices.Contains(r.Manual, ip) })
+		if row == target || len(remaining) == len(row.Manual) {
 			continue
 		}
-		losers = append(losers, row.Service)
-		if err := put(tx, row, left); err != nil {
+		unassigned = append(unassigned, row.Service)
+		if err := putManualIPs(tx, row, remaining); err != nil {
 			return nil, err
 		}
 	}
-	return losers, put(tx, own, r.Manual)
+	return unassigned, putManualIPs(tx, target, r.Manual)
 }
 
-// put replaces the manual addresses of a service.
-func put(tx *store.WriteTxn, old *Row, manual []string) error {
+func putManualIPs(tx *store.WriteTxn, old *Row, manual []string) error {
 	if slices.Equal(old.Manual, manual) {
 		return nil
 	}

@@ -52,8 +52,8 @@ func TestBatchesAtTheLimits(t *testing.T) {
 		play func(*limitsRun) error
 	}{
 		{"expired keys", kv.TypeExpiry, maxBatchBytes, (*limitsRun).expireKeys},
-		{"lock-delays", kv.TypeEndDelays, maxBatchBytes, (*limitsRun).endLockDelays},
-		{"expired sessions", session.TypeEnd, maxBatchBytes, (*limitsRun).expireSessions},
+		{"lock-delays", kv.TypeExpireLockDelays, maxBatchBytes, (*limitsRun).endLockDelays},
+		{"expired sessions", session.TypeInvalidate, maxBatchBytes, (*limitsRun).expireSessions},
 		{"expired tokens", acl.TypeDeleteTokens, maxBatchBytes, (*limitsRun).expireTokens},
 		{"coordinates", coordinate.TypeUpdate, maxBatchBytes, (*limitsRun).updateCoordinates},
 		{"virtual IPs", virtualip.TypeAssign, maxBatchBytes, (*limitsRun).assignVirtualIPs},

@@ -23,7 +23,7 @@ func AuthorizeProxySettings(tx *store.Txn, auth authz.Authorizer, node string, s
 	if r := proxydefaults.FindRestricted(s.Proxy); !r.EscapeHatch && r.Unenforced == nil {
 		return nil
 	}
-	approved := proxydefaults.Inherited(cmp.Or(s.MeshServiceName(), s.Service), configentry.Entries{Tx: tx})
+	approved := proxydefaults.InheritedDocuments(cmp.Or(s.MeshServiceName(), s.Service), configentry.Entries{Tx: tx})
 	stored, err := catalog.ServiceByID(tx, node, cmp.Or(s.ID, s.Service))
 	if err != nil {
 		return err

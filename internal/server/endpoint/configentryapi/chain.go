@@ -58,9 +58,9 @@ func (a *api) handleGetDiscoveryChain(ctx context.Context, r *httpapi.Request) (
 		if err != nil {
 			return res, err
 		}
-		addresses, vipRes, err := virtualip.Of(ws, tx, service)
+		addresses, vipRes, err := virtualip.Get(ws, tx, service)
 		if addresses != nil {
-			chain.AutoVirtualIPs, chain.ManualVirtualIPs = []string{addresses.Automatic()}, append([]string{}, addresses.Manual...)
+			chain.AutoVirtualIPs, chain.ManualVirtualIPs = []string{addresses.AutomaticIP()}, append([]string{}, addresses.Manual...)
 			vipRes.Index = addresses.ModifyIndex
 		}
 		res.Index = max(res.Index, vipRes.Index)

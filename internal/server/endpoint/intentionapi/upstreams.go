@@ -40,7 +40,7 @@ func (a *api) handleListUpstreams(ctx context.Context, r *httpapi.Request) (*htt
 		if err != nil {
 			return res, err
 		}
-		rows, vipRes, err := virtualip.All(ws, tx)
+		rows, vipRes, err := virtualip.List(ws, tx)
 		if err != nil {
 			return vipRes, err
 		}
@@ -53,7 +53,7 @@ func (a *api) handleListUpstreams(ctx context.Context, r *httpapi.Request) (*htt
 			if d := external[strings.ToLower(row.Service)]; d != nil {
 				found.Destinations[row.Service] = d
 			}
-			for _, text := range append([]string{row.Automatic()}, row.Manual...) {
+			for _, text := range append([]string{row.AutomaticIP()}, row.Manual...) {
 				if ip, err := netip.ParseAddr(text); err == nil {
 					found.Services[ip] = row.Service
 				}

@@ -90,7 +90,7 @@ func (x *expiryQueue) setDeadlineLocked(e *kv.Entry) {
 // loadKeys adds all keys with a TTL to the queue. It can be slow and must not delay commits. Keys that were changed or
 // deleted in the meantime may stay in the queue; deleting them is then a no-op.
 func (x *expiryQueue) loadKeys(ctx context.Context, tx *store.Txn) error {
-	all, err := kv.Expiring(ctx, tx)
+	all, err := kv.ListExpiring(ctx, tx)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (x *expiryQueue) takeStaleFlag() bool {
 }
 
 // nextExpiredBatch returns as many expired keys as fit into one log entry, and the time until the next expiry.
-func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.Expired, next time.Duration) {
+func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.ExpiredKey, next time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for bytes := 0; !batch.LogEntry().Reached(len(keys), bytes); {
@@ -123,7 +123,7 @@ func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.Expired, next t
 			break
 		}
 		x.keys.Set(key, now.Add(expiryRetryDelay), index) // retry if the write fails
-		keys = append(keys, kv.Expired{Key: key, Index: index})
+		keys = append(keys, kv.ExpiredKey{Key: key, Index: index})
 		bytes += len(key)
 	}
 	next = time.Hour
@@ -134,7 +134,7 @@ func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.Expired, next t
 }
 
 // removeDeleted removes deleted keys from the queue, including those that were deleted before they were added.
-func (x *expiryQueue) removeDeleted(keys []kv.Expired) {
+func (x *expiryQueue) removeDeleted(keys []kv.ExpiredKey) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, k := range keys {

@@ -79,11 +79,11 @@ func (a *api) handleListDeletedKeys(ctx context.Context, r *httpapi.Request, pre
 	all := []deletedKey{}
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		all = all[:0]
-		_, res, err := kv.Keys(ctx, ws, tx, prefix, "", func(string) bool { return false }) // only the index is needed
+		_, res, err := kv.ListKeys(ctx, ws, tx, prefix, "", func(string) bool { return false }) // only the index is needed
 		if err != nil {
 			return res, err
 		}
-		keys, err := kv.Deleted(ctx, tx, prefix)
+		keys, err := kv.ListDeletedKeys(ctx, tx, prefix)
 		for _, p := range keys {
 			if visible == nil || visible(p.Key) {
 				all = append(all, deletedKey{p.Key, newKeyVersion(p.Versions[len(p.Versions)-1])})
@@ -103,7 +103,7 @@ func (a *api) handleGetKeyAtIndex(ctx context.Context, r *httpapi.Request, key s
 	}
 	var v *kv.Version
 	resp, err := a.readKeyHistory(ctx, r, key, func(tx *store.Txn) (err error) {
-		v, err = kv.At(tx, key, index)
+		v, err = kv.VersionAt(tx, key, index)
 		return err
 	})
 	switch {
@@ -152,7 +152,7 @@ func (a *api) syncHistoryLimits(ctx context.Context) error {
 	delays := backoff.New(historyLimitsMinBackoff, historyLimitsMaxBackoff)
 	for {
 		tx, replaced := a.DB.Read()
-		stored, err := kv.Kept(tx)
+		stored, err := kv.CurrentRetention(tx)
 		if err != nil {
 			return err
 		}
@@ -175,11 +175,11 @@ func (a *api) syncHistoryLimits(ctx context.Context) error {
 
 // writeHistoryLimits replaces the stored limits with the configured ones. While a server does not support the per-key
 // limit, it stores the other limits and fails with failure.Unsupported.
-func (a *api) writeHistoryLimits(ctx context.Context, stored kv.Keep) error {
-	_, err := a.Applier.Apply(ctx, kv.TypeKeepBounded, &a.Keep)
-	unbounded := kv.Keep{Versions: a.Keep.Versions, Bytes: a.Keep.Bytes}
+func (a *api) writeHistoryLimits(ctx context.Context, stored kv.Retention) error {
+	_, err := a.Applier.Apply(ctx, kv.TypeSetBoundedRetention, &a.Keep)
+	unbounded := kv.Retention{Versions: a.Keep.Versions, Bytes: a.Keep.Bytes}
 	if failure.Is(err, failure.Unsupported) && stored != unbounded {
-		if _, err := a.Applier.Apply(ctx, kv.TypeKeep, &unbounded); err != nil {
+		if _, err := a.Applier.Apply(ctx, kv.TypeSetRetention, &unbounded); err != nil {
 			return err
 		}
 	}

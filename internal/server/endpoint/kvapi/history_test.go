@@ -57,7 +57,7 @@ func TestHistoryRoutes(t *testing.T) {
 		{"?keys", 200, `["a"]`},
 	} {
 		s, h := newTestServer(t, denySecret{})
-		storetest.Apply(t, s.db, 11, kv.TypeKeep, &kv.Keep{Versions: 2, Bytes: 10_000})
+		storetest.Apply(t, s.db, 11, kv.TypeSetRetention, &kv.Retention{Versions: 2, Bytes: 10_000})
 		for i, change := range []kv.Change{
 			{Op: kv.Set, Key: "a", Value: []byte("1")},
 			{Op: kv.Set, Key: "a", Value: []byte("2"), Flags: 7, Time: 1767323045},
@@ -82,7 +82,7 @@ func TestHistoryRoutes(t *testing.T) {
 // and reads all versions that are kept.
 func TestVersionsSurviveSnapshots(t *testing.T) {
 	s, h := newTestServer(t, authz.Open{})
-	storetest.Apply(t, s.db, 1, kv.TypeKeep, &kv.Keep{Versions: 10, Bytes: 1 << 20})
+	storetest.Apply(t, s.db, 1, kv.TypeSetRetention, &kv.Retention{Versions: 10, Bytes: 1 << 20})
 	for n := range uint64(15) {
 		storetest.Apply(t, s.db, n+2, kv.TypeChange, &kv.Change{Op: kv.Set, Key: "a", Value: fmt.Append(nil, "value ", n), Flags: n})
 		if err := s.db.Load(bytes.NewReader(storetest.Dump(t, s.db))); err != nil {
@@ -103,7 +103,7 @@ func TestRestoreKeepsHistoryLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newTestServer(t, authz.Open{})
 		backup := storetest.Dump(t, s.db)
-		want := kv.Keep{Versions: 3, Bytes: 1000}
+		want := kv.Retention{Versions: 3, Bytes: 1000}
 		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: want})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
@@ -111,7 +111,7 @@ func TestRestoreKeepsHistoryLimits(t *testing.T) {
 		for _, when := range []string{"at first", "after a restore"} {
 			synctest.Wait()
 			tx, _ := s.db.Read()
-			if got, err := kv.Kept(tx); got != want || err != nil {
+			if got, err := kv.CurrentRetention(tx); got != want || err != nil {
 				t.Errorf("%s: %+v, %v, want %+v", when, got, err, want)
 			}
 			if err := s.db.Load(bytes.NewReader(backup)); err != nil {
@@ -132,7 +132,7 @@ type olderServers struct {
 }
 
 func (o *olderServers) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
-	if typ == kv.TypeKeepBounded && !o.upgraded.Load() {
+	if typ == kv.TypeSetBoundedRetention && !o.upgraded.Load() {
 		return nil, failure.New(failure.Unsupported, "upgrade the servers")
 	}
 	return o.Applier.Apply(ctx, typ, body)
@@ -144,13 +144,13 @@ func TestPerKeyLimitWaitsForOlderServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newTestServer(t, authz.Open{})
 		servers := &olderServers{Applier: s}
-		bounded := kv.Keep{Versions: 3, Bytes: 1000, KeyBytes: 500}
+		bounded := kv.Retention{Versions: 3, Bytes: 1000, KeyBytes: 500}
 		e := kvapi.New(endpoint.Deps{DB: s.db, Applier: servers, Logger: slog.New(slog.DiscardHandler)}, kvapi.Config{Keep: bounded})
 		go func() { _ = e.Tasks[2].Run(t.Context()) }() // exits with the test
-		for _, want := range []kv.Keep{{Versions: 3, Bytes: 1000}, bounded} {
+		for _, want := range []kv.Retention{{Versions: 3, Bytes: 1000}, bounded} {
 			time.Sleep(time.Minute)
 			tx, _ := s.db.Read()
-			if got, err := kv.Kept(tx); got != want || err != nil {
+			if got, err := kv.CurrentRetention(tx); got != want || err != nil {
 				t.Errorf("upgraded = %v: got %+v, %v, want %+v", servers.upgraded.Load(), got, err, want)
 			}
 			servers.upgraded.Store(true)

@@ -35,7 +35,7 @@ type Config struct {
 	// ListPolicy requires list permission on a prefix to list the keys below it.
 	ListPolicy bool
 	// Keep limits the history that is kept for keys.
-	Keep kv.Keep
+	Keep kv.Retention
 	// CountExpired is called with the number of keys that have expired and were deleted.
 	CountExpired func(n int)
 }
@@ -43,7 +43,7 @@ type Config struct {
 type api struct {
 	endpoint.Deps
 	Config
-	listCache bodycache.Cache[listQuery, kv.Content]
+	listCache bodycache.Cache[listQuery, kv.PrefixVersion]
 }
 
 // New returns the KV endpoint.
@@ -157,7 +157,7 @@ func (a *api) handleListKeys(ctx context.Context, r *httpapi.Request, prefix str
 	var keys []string
 	q := listQuery{prefix: prefix, keys: true, separator: separator}
 	return a.serveCachedList(ctx, r, q, visible == nil, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		keys, res, err = kv.Keys(ctx, ws, tx, prefix, separator, visible)
+		keys, res, err = kv.ListKeys(ctx, ws, tx, prefix, separator, visible)
 		return res, err
 	}, func() (int, func([]byte) []byte) {
 		if len(keys) == 0 && prefix != "" {

@@ -21,7 +21,7 @@ type listQuery struct {
 // listIdentity identifies the content of a list.
 type listIdentity struct {
 	listQuery
-	content kv.Content
+	content kv.PrefixVersion
 }
 
 // serveCachedList serves a list request. read reads the list, and body returns its approximate size and its encoder; a
@@ -36,11 +36,11 @@ func (a *api) serveCachedList(ctx context.Context, r *httpapi.Request, q listQue
 		if !unfiltered {
 			return read(ws, tx)
 		}
-		if identity.content, err = kv.ContentOf(tx, q.prefix); err != nil {
+		if identity.content, err = kv.VersionOfPrefix(tx, q.prefix); err != nil {
 			return result, err
 		}
 		if cached, result = a.listCache.Get(q, identity.content); cached != nil {
-			return kv.Relisted(ws, tx, q.prefix, identity.content, result)
+			return kv.RefreshListResult(ws, tx, q.prefix, identity.content, result)
 		}
 		result, err = read(ws, tx)
 		return result, err

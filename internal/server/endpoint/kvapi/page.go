@@ -42,7 +42,7 @@ func (a *api) handleListPage(ctx context.Context, r *httpapi.Request, prefix str
 	var page []*kv.Entry
 	var more bool
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		page, more, res, err = kv.Page(ctx, ws, tx, prefix, separator, r.Query.Get("after"), limit, visible)
+		page, more, res, err = kv.ListPage(ctx, ws, tx, prefix, separator, r.Query.Get("after"), limit, visible)
 		return res, err
 	})
 	resp := &httpapi.Response{Meta: &meta}
@@ -99,7 +99,7 @@ func (a *api) handleListChangedSince(ctx context.Context, r *httpapi.Request, pr
 	if err := authz.RequirePrefix(ctx, a.Authz, r.Options.Token, authz.Key, prefix, authz.Read); err != nil {
 		return nil, err
 	}
-	var c *kv.Changed
+	var c *kv.ChangeSet
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		c, res, err = kv.ChangedSince(ctx, ws, tx, prefix, since, r.Query.Get("after"), limit)
 		return res, err

@@ -155,18 +155,18 @@ func newLevelTopic(topic, prefix string, access authz.Access) stream.Topic {
 				return nil // a changed value does not change the list of names
 			}
 			forEachChangedEntry(c, func(e *kv.Entry) {
-				if child, ok := kv.Child(prefix, e.Key, separator); ok {
+				if child, ok := kv.ChildName(prefix, e.Key, separator); ok {
 					add(child)
 				}
 			})
 			return nil
 		},
 		Row: func(tx *store.Txn, child string) (stream.Row, bool, error) {
-			ok, err := kv.IsChild(tx, child, separator)
+			ok, err := kv.ChildExists(tx, child, separator)
 			return rowOf(child), ok, err
 		},
 		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			return kv.Children(tx, prefix, separator, func(child string) error { return visit(rowOf(child)) })
+			return kv.ForEachChild(tx, prefix, separator, func(child string) error { return visit(rowOf(child)) })
 		},
 	}
 }

@@ -210,7 +210,7 @@ func (g *Guard) lookupPin(datacenter string) (pin lineage.Pin, stored bool, err 
 	if g.cfg.State != nil {
 		db, _ := g.cfg.State()
 		tx, _ := db.Read()
-		row, err := lineage.Get(tx, datacenter)
+		row, err := lineage.GetPin(tx, datacenter)
 		if err != nil {
 			return pin, false, err
 		}

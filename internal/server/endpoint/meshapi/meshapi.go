@@ -109,7 +109,7 @@ func (a *api) handleGetProxyDefaults(ctx context.Context, r *httpapi.Request) (*
 	})
 	var found *proxydefaults.Entries
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		found = proxydefaults.Collect(configentry.Entries{Tx: tx, Watch: ws}, services)
+		found = proxydefaults.CollectEntries(configentry.Entries{Tx: tx, Watch: ws}, services)
 		return query.Result{Index: defaultsIndex(tx), Found: true}, nil
 	})
 	return &httpapi.Response{Meta: &meta, Body: found}, err
@@ -136,12 +136,12 @@ func (a *api) handleGetVirtualIPs(ctx context.Context, r *httpapi.Request) (*htt
 	}
 	var row *virtualip.Row
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		row, res, err = virtualip.Of(ws, tx, service)
+		row, res, err = virtualip.Get(ws, tx, service)
 		return res, err
 	})
 	var body *virtualIPs
 	if row != nil && r.Visible(auth.Allow(authz.Service, service, authz.Read)) {
-		body = &virtualIPs{Automatic: row.Automatic(), Manual: row.Manual}
+		body = &virtualIPs{Automatic: row.AutomaticIP(), Manual: row.Manual}
 	}
 	return &httpapi.Response{Meta: &meta, Body: body}, err
 }
@@ -191,7 +191,7 @@ func (a *api) handleReplaceManualVIPs(ctx context.Context, r *httpapi.Request) (
 // isMeshService reports whether a service has a virtual IP or should have one.
 func (a *api) isMeshService(ctx context.Context, service string) (found bool, err error) {
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		row, res, err := virtualip.Of(ws, tx, service)
+		row, res, err := virtualip.Get(ws, tx, service)
 		if found = row != nil; found || err != nil {
 			return res, err
 		}

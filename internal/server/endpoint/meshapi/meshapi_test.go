@@ -252,7 +252,7 @@ func TestVirtualIPsForConfigEntries(t *testing.T) {
 		for deadline := time.Now().Add(time.Minute); ; {
 			tx, _ := s.db.Read()
 			ws := store.WatchSet{}
-			if row, _, err := virtualip.Of(ws, tx, name); err != nil || row != nil {
+			if row, _, err := virtualip.Get(ws, tx, name); err != nil || row != nil {
 				break
 			}
 			if ws.Watch(time.After(time.Until(deadline))) {

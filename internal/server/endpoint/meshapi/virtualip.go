@@ -58,11 +58,11 @@ func (j CatalogMesh) VirtualAddress(ctx context.Context, service string) (string
 // lookupVirtualIP returns a service's virtual IP, or "".
 func (j CatalogMesh) lookupVirtualIP(service string) (string, error) {
 	tx, _ := j.DB.Read()
-	row, _, err := virtualip.Of(nil, tx, service)
+	row, _, err := virtualip.Get(nil, tx, service)
 	if err != nil || row == nil {
 		return "", err
 	}
-	return row.Automatic(), nil
+	return row.AutomaticIP(), nil
 }
 
 // assignInterval limits how often the leader looks for services without a virtual IP.
@@ -86,7 +86,7 @@ func (a *api) assignMissingVIPs(ctx context.Context) error {
 		names, registered = append(names, registered...), nil
 		var missing []string
 		for _, name := range names {
-			row, _, err := virtualip.Of(nil, tx, name)
+			row, _, err := virtualip.Get(nil, tx, name)
 			if err != nil {
 				return err
 			}

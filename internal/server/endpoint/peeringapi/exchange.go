@@ -98,11 +98,11 @@ func (a *api) exportServices(ctx context.Context, p *peering.Peering, l *link) e
 		if !clustersEqual(localCluster, e.cluster) {
 			e.cluster, e.pending.From = localCluster, &localCluster
 		}
-		exports, _, err := peering.Exported(ws, tx)
+		exports, _, err := peering.ExportedServices(ws, tx)
 		if err != nil {
 			return err
 		}
-		if err := e.sendChanges(ws, tx, exports.To(p.Name)); err != nil {
+		if err := e.sendChanges(ws, tx, exports.ServicesForPeer(p.Name)); err != nil {
 			return err
 		}
 		if err := ws.WatchCtx(ctx); err != nil {
@@ -140,7 +140,7 @@ func (e *exporter) sendChanges(ws store.WatchSet, tx *store.Txn, names []string)
 			return err
 		}
 		cur := &exportedState{head: head, proxiesHead: proxiesHead, instances: make(map[peering.Key]exportedInstance, len(healths))}
-		if cur.proxies, err = peering.ProxiesOf(tx, name); err != nil {
+		if cur.proxies, err = peering.BestProxyStatus(tx, name); err != nil {
 			return err
 		}
 		if err := e.queueServiceChanges(name, cur, healths); err != nil {
@@ -161,7 +161,7 @@ func (e *exporter) queueServiceChanges(name string, cur *exportedState, healths 
 	var changed []msgp.Raw
 	for i := range healths {
 		h := &healths[i]
-		in := exportedInstance{h.Node, h.Service, peering.Worst(h.Checks)}
+		in := exportedInstance{h.Node, h.Service, peering.WorstStatus(h.Checks)}
 		key := peering.Key{Node: h.Node.Node, ID: h.Service.ID}
 		cur.instances[key] = in
 		if prev.instances[key] != in {

@@ -118,7 +118,7 @@ func TestImportedServicesAreLimited(t *testing.T) {
 		a.awaitStatus("b", name, "passing")
 		_ = conn.Close()
 		tx, _ := a.db.Read()
-		all, err := peering.ImportedFrom(nil, tx, "b")
+		all, err := peering.ImportedServices(nil, tx, "b")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -248,7 +248,7 @@ func TestQuickChangesAreMerged(t *testing.T) {
 		}
 	}
 	a.await("last change", func(tx *store.Txn) bool {
-		s, _, err := peering.Find(nil, tx, "b", "web")
+		s, _, err := peering.GetImportedService(nil, tx, "b", "web")
 		return err == nil && s != nil && s.Instances[0].Service.Tags[0] == strconv.Itoa(changes-1)
 	})
 	// A burst of 100, 10 per second, and the peering's state.
@@ -303,7 +303,7 @@ func TestInternalInstanceAddressesAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.await("instances", func(tx *store.Txn) bool {
-		found, _, err := peering.Find(nil, tx, "b", "web")
+		found, _, err := peering.GetImportedService(nil, tx, "b", "web")
 		if err != nil || found == nil {
 			return false
 		}

@@ -90,7 +90,7 @@ type pendingChanges struct {
 	// names contains all exported services in lower case, or is nil if they have not changed.
 	names map[string]bool
 	// services contains updates by lowercase service name.
-	services map[string]*peering.Received
+	services map[string]*peering.ReceivedUpdate
 }
 
 func newImporter(a *api, p *peering.Peering, l *link) *importer {
@@ -123,7 +123,7 @@ func (i *importer) receiveMessages(ctx context.Context) error {
 
 // enqueueMessage merges a message into the pending changes. It blocks while they are too large.
 func (i *importer) enqueueMessage(ctx context.Context, m *peerlink.Message) error {
-	services := make([]*peering.Received, len(m.Services))
+	services := make([]*peering.ReceivedUpdate, len(m.Services))
 	size, updates := m.Msgsize(), map[string]int{}
 	for n, s := range m.Services {
 		var err error
@@ -156,7 +156,7 @@ func (i *importer) enqueueMessage(ctx context.Context, m *peerlink.Message) erro
 	return nil
 }
 
-func (c *pendingChanges) merge(m *peerlink.Message, services []*peering.Received, size int) {
+func (c *pendingChanges) merge(m *peerlink.Message, services []*peering.ReceivedUpdate, size int) {
 	c.size += size
 	if m.From != nil {
 		c.from = m.From
@@ -169,10 +169,10 @@ func (c *pendingChanges) merge(m *peerlink.Message, services []*peering.Received
 		for _, name := range m.Names {
 			c.names[strings.ToLower(name)] = true
 		}
-		maps.DeleteFunc(c.services, func(name string, _ *peering.Received) bool { return !c.names[name] })
+		maps.DeleteFunc(c.services, func(name string, _ *peering.ReceivedUpdate) bool { return !c.names[name] })
 	}
 	if c.services == nil {
-		c.services = map[string]*peering.Received{}
+		c.services = map[string]*peering.ReceivedUpdate{}
 	}
 	for _, s := range services {
 		if before := c.services[strings.ToLower(s.Name)]; before != nil {
@@ -226,7 +226,7 @@ func (i *importer) storeChanges(ctx context.Context, from *pendingChanges) error
 	tx, _ := i.DB.Read()
 	var updates []*peering.Update
 	if from.names != nil {
-		known, err := peering.ImportedFrom(nil, tx, i.p.Name)
+		known, err := peering.ImportedServices(nil, tx, i.p.Name)
 		if err != nil {
 			return err
 		}
@@ -247,7 +247,7 @@ func (i *importer) storeChanges(ctx context.Context, from *pendingChanges) error
 		for _, in := range from.services[name].Put {
 			filter.clearRejectedAddresses(in)
 		}
-		u, err := peering.Missing(tx, i.p.Name, from.services[name])
+		u, err := peering.DiffUpdate(tx, i.p.Name, from.services[name])
 		if err != nil {
 			return err
 		}
@@ -276,7 +276,7 @@ func (i *importer) checkServiceSize(tx *store.Txn, u *peering.Update) error {
 	if len(u.Put) == 0 {
 		return nil
 	}
-	old, _, err := peering.Find(nil, tx, i.p.Name, u.Name)
+	old, _, err := peering.GetImportedService(nil, tx, i.p.Name, u.Name)
 	if err != nil {
 		return err
 	}
@@ -297,7 +297,7 @@ func (i *importer) checkTotalSize(tx *store.Txn, size int) error {
 	if l.remainingBytes -= size; l.remainingBytes >= 0 {
 		return nil
 	}
-	known, err := peering.ImportedFrom(nil, tx, i.p.Name)
+	known, err := peering.ImportedServices(nil, tx, i.p.Name)
 	if err != nil {
 		return err
 	}
@@ -312,11 +312,11 @@ func (i *importer) checkTotalSize(tx *store.Txn, size int) error {
 }
 
 // decodeServiceUpdate decodes and validates a service update from a peer. It rejects data that no catalog can contain.
-func decodeServiceUpdate(s *peerlink.Service) (*peering.Received, error) {
+func decodeServiceUpdate(s *peerlink.Service) (*peering.ReceivedUpdate, error) {
 	if s == nil {
 		return nil, failure.New(failure.Invalid, "the other cluster sent an empty service")
 	}
-	u := &peering.Received{Update: peering.Update{Name: s.Name, Remove: s.Remove, Proxies: s.Proxies}}
+	u := &peering.ReceivedUpdate{Update: peering.Update{Name: s.Name, Remove: s.Remove, Proxies: s.Proxies}}
 	invalid := func(name string) bool { return name == "" || strings.ContainsRune(name, 0) }
 	if invalid(s.Name) {
 		return nil, failure.Newf(failure.Invalid, "the other cluster exports a service with the invalid name %.100q", s.Name)

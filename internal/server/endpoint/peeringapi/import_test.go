@@ -48,8 +48,8 @@ func (l *importLog) Apply(_ context.Context, typ uint8, body codec.Message) (any
 // putInstance stores an instance of a service.
 func (l *importLog) putInstance(service, id string) error {
 	in := &peering.Instance{Node: catalog.Node{Node: "n"}, Service: catalog.Service{ID: id, Service: service}}
-	update := &peering.Received{Update: peering.Update{Name: service, Put: []*peering.Instance{in}}}
-	return l.storeChanges(l.t.Context(), &pendingChanges{services: map[string]*peering.Received{service: update}})
+	update := &peering.ReceivedUpdate{Update: peering.Update{Name: service, Put: []*peering.Instance{in}}}
+	return l.storeChanges(l.t.Context(), &pendingChanges{services: map[string]*peering.ReceivedUpdate{service: update}})
 }
 
 // TestSmallMessageCausesBoundedEntries lets a peer delete all its services with an empty list.
@@ -64,7 +64,7 @@ func TestSmallMessageCausesBoundedEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	tx, _ := l.DB.Read()
-	if left, err := peering.ImportedFrom(nil, tx, "b"); err != nil || len(left) > 0 || l.largest > 1<<20+1<<10 {
+	if left, err := peering.ImportedServices(nil, tx, "b"); err != nil || len(left) > 0 || l.largest > 1<<20+1<<10 {
 		t.Errorf("got %d services, %v and an entry of %d bytes, want none and about 1 MiB at most", len(left), err, l.largest)
 	}
 }
@@ -79,8 +79,8 @@ func TestImportedServiceFitsIntoALogEntry(t *testing.T) {
 	if !failure.Is(err, failure.TooLarge) {
 		t.Errorf("got the error %v, want TooLarge", err)
 	}
-	empty := &peering.Received{Update: peering.Update{Name: "web"}, All: map[peering.Key]bool{}}
-	err = l.storeChanges(t.Context(), &pendingChanges{services: map[string]*peering.Received{"web": empty}})
+	empty := &peering.ReceivedUpdate{Update: peering.Update{Name: "web"}, All: map[peering.Key]bool{}}
+	err = l.storeChanges(t.Context(), &pendingChanges{services: map[string]*peering.ReceivedUpdate{"web": empty}})
 	if err != nil || l.largest > 31<<20 {
 		t.Errorf("removing all instances: got %v and an entry of %d bytes, want at most 31 MiB", err, l.largest)
 	}

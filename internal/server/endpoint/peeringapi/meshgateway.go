@@ -22,7 +22,7 @@ import (
 // peersThroughGateways reports whether peering connections go through mesh gateways.
 func (a *api) peersThroughGateways() bool {
 	tx, _ := a.DB.Read()
-	return peering.ThroughGateways(nil, tx)
+	return peering.PeersThroughGateways(nil, tx)
 }
 
 // advertisedAddresses returns the addresses at which peers reach this cluster's servers, the leader first, and the
@@ -32,7 +32,7 @@ func (a *api) advertisedAddresses() (addresses []string, leader string) {
 		return a.Servers()
 	}
 	tx, _ := a.DB.Read()
-	all, err := peering.Gateways(nil, tx)
+	all, err := peering.WANGateways(nil, tx)
 	if err != nil {
 		a.Logger.Warn("cannot read the mesh gateways", "error", err)
 	}
@@ -65,7 +65,7 @@ func (a *api) newPeerDialer(p *peering.Peering) peerlink.Dialer {
 // dialGateway connects to a mesh gateway of this cluster, which selects the server by the name in the TLS handshake.
 func (a *api) dialGateway(ctx context.Context) (net.Conn, error) {
 	tx, _ := a.DB.Read()
-	all, err := peering.OwnGateways(nil, tx)
+	all, err := peering.LANGateways(nil, tx)
 	if err != nil {
 		return nil, err
 	}

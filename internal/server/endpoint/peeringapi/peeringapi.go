@@ -169,7 +169,7 @@ func (a *api) newPeeringResponse(tx *store.Txn, p *peering.Peering, exports peer
 	if p.PeerID != "" {
 		o.PeerServerName, o.PeerServerAddresses = p.Remote.ServerName, p.Addresses
 	}
-	imported, err := peering.ImportedFrom(nil, tx, p.Name)
+	imported, err := peering.ImportedServices(nil, tx, p.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (a *api) newPeeringResponse(tx *store.Txn, p *peering.Peering, exports peer
 		o.StreamStatus.ImportedServices = append(o.StreamStatus.ImportedServices, s.Name)
 	}
 	if p.State != peering.Terminated {
-		o.StreamStatus.ExportedServices = exports.To(p.Name)
+		o.StreamStatus.ExportedServices = exports.ServicesForPeer(p.Name)
 	}
 	return o, nil
 }
@@ -193,7 +193,7 @@ func (a *api) handleListPeerings(ctx context.Context, r *httpapi.Request) (*http
 		if err != nil {
 			return res, err
 		}
-		exports, _, err := peering.Exported(nil, tx)
+		exports, _, err := peering.ExportedServices(nil, tx)
 		if err != nil {
 			return res, err
 		}
@@ -221,7 +221,7 @@ func (a *api) handleGetPeering(ctx context.Context, r *httpapi.Request) (*httpap
 		if err != nil || p == nil {
 			return res, err
 		}
-		exports, _, err := peering.Exported(nil, tx)
+		exports, _, err := peering.ExportedServices(nil, tx)
 		if err == nil {
 			found, err = a.newPeeringResponse(tx, p, exports)
 		}
@@ -313,7 +313,7 @@ func (a *api) handleListTrustedPeers(ctx context.Context, r *httpapi.Request) (*
 	}
 	var all []peering.Trusted
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		all, res, err = peering.TrustedBy(ws, tx, service)
+		all, res, err = peering.TrustedPeers(ws, tx, service)
 		return res, err
 	})
 	return &httpapi.Response{Meta: &meta, Body: all}, err
@@ -335,7 +335,7 @@ func (a *api) handleListExportedServices(ctx context.Context, r *httpapi.Request
 	var all []*exportedService
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		all = []*exportedService{}
-		services, res, err := peering.Exported(ws, tx)
+		services, res, err := peering.ExportedServices(ws, tx)
 		for name, peers := range services {
 			s := &exportedService{Service: name}
 			s.Consumers.Peers = peers

@@ -219,7 +219,7 @@ func (c *cluster) awaitState(name, state string) {
 func (c *cluster) awaitStatus(peer, service, statuses string) {
 	c.t.Helper()
 	c.await(service+" being "+statuses, func(tx *store.Txn) bool {
-		head, read, _, err := peering.Lookup(nil, tx, peer, service)
+		head, read, _, err := peering.LookupService(nil, tx, peer, service)
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -345,7 +345,7 @@ func TestMeshReachesExportedServices(t *testing.T) {
 		got := "nothing"
 		defer func() { t.Logf("reached %s", got) }()
 		b.await("way to web: "+want, func(tx *store.Txn) bool {
-			rows, _, err := peering.LookupMesh(nil, tx, "a", "web")
+			rows, _, err := peering.LookupMeshEndpoints(nil, tx, "a", "web")
 			if err != nil {
 				t.Fatal(err)
 			}

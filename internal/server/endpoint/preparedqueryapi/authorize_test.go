@@ -71,7 +71,7 @@ func TestQueryIsRenamedBetweenAuthorizationAndApply(t *testing.T) {
 		}
 		status, body := s.do(method, "/"+id, queryJSON(`"Name":"web"`))
 		tx, _ := s.db.Read()
-		if q, err := preparedquery.Find(tx, "other"); status != 403 || q == nil || err != nil {
+		if q, err := preparedquery.Resolve(tx, "other"); status != 403 || q == nil || err != nil {
 			t.Errorf("%s: got %d %s and the query %v, %v; want 403 and the renamed query", method, status, body, q, err)
 		}
 	}

@@ -58,7 +58,7 @@ func (a *api) resolveQuery(ctx context.Context, r *httpapi.Request) (d *prepared
 	o := r.Options
 	o.MinIndex = 0 // there is no index to wait on
 	meta, err = a.Reader.Read(ctx, o, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
-		q, err = preparedquery.Find(tx, name)
+		q, err = preparedquery.Resolve(tx, name)
 		return query.Result{Index: 1}, err
 	})
 	if err != nil {
@@ -67,10 +67,10 @@ func (a *api) resolveQuery(ctx context.Context, r *httpapi.Request) (d *prepared
 	if q == nil {
 		return nil, meta, errNotFound
 	}
-	if d, err = q.Parsed(); err != nil {
+	if d, err = q.ParseDefinition(); err != nil {
 		return nil, meta, err
 	}
-	d, err = d.Fill(name)
+	d, err = d.RenderTemplate(name)
 	return d, meta, err
 }
 
@@ -91,7 +91,7 @@ func (a *api) handleExplainQuery(ctx context.Context, r *httpapi.Request) (*http
 		if d.Name == "" && d.Template.Type == "" || !auth.Allow(authz.Query, d.Name, authz.Read) {
 			return nil, authz.DeniedError(auth, authz.Query, r.PathValue("id"), authz.Read)
 		}
-		d.Redact()
+		d.RedactToken()
 	}
 	meta.Index = 1
 	return &httpapi.Response{Meta: &meta, Body: struct {

@@ -65,7 +65,7 @@ func (a *api) routes() []httpapi.Route {
 var errNotFound = failure.New(failure.NotFound, "Query not found")
 
 func (a *api) handleListQueries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.serveDefinitions(ctx, r, preparedquery.All)
+	return a.serveDefinitions(ctx, r, preparedquery.List)
 }
 
 func (a *api) handleGetQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -109,12 +109,12 @@ func (a *api) serveDefinitions(ctx context.Context, r *httpapi.Request, find fun
 			r.Visible(false)
 			continue
 		}
-		d, err := q.Parsed()
+		d, err := q.ParseDefinition()
 		if err != nil {
 			return nil, err
 		}
 		if !canManageACLs {
-			d.Redact()
+			d.RedactToken()
 		}
 		all = append(all, d)
 	}
@@ -180,9 +180,9 @@ func (a *api) replaceOrDeleteQuery(ctx context.Context, r *httpapi.Request, row 
 			return err
 		}
 		if cas != nil && *cas != old.ModifyIndex {
-			return preparedquery.Modified(*cas)
+			return preparedquery.ConflictError(*cas)
 		}
-		_, err = a.Applier.Apply(ctx, preparedquery.TypeChecked, &preparedquery.Checked{Index: old.ModifyIndex, Change: change})
+		_, err = a.Applier.Apply(ctx, preparedquery.TypeCASChange, &preparedquery.CASChange{Index: old.ModifyIndex, Change: change})
 		switch {
 		case cas != nil:
 		case failure.Is(err, failure.Conflict):
@@ -221,7 +221,7 @@ func (a *api) buildAuthorizedRow(ctx context.Context, r *httpapi.Request, d *pre
 	if err != nil {
 		return nil, err
 	}
-	row, err := d.Row()
+	row, err := d.ToRow()
 	switch {
 	case err != nil:
 		return nil, err

@@ -357,7 +357,7 @@ func TestQueriesAreDeletedWithTheirSession(t *testing.T) {
 	}
 	s.createQuery(`{"Session":"s","Service":{"Service":"web"}}`)
 	s.createQuery(`{"Name":"stays","Service":{"Service":"web"}}`)
-	if _, err := s.Apply(t.Context(), session.TypeEnd, &session.End{IDs: []string{"s"}}); err != nil {
+	if _, err := s.Apply(t.Context(), session.TypeInvalidate, &session.Invalidation{IDs: []string{"s"}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, respBody := s.do("GET", "", ""); strings.Count(respBody, `"ID"`) != 1 || !strings.Contains(respBody, "stays") {

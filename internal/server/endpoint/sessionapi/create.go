@@ -127,7 +127,7 @@ func (a *api) authorizeCreate(ctx context.Context, r *httpapi.Request, s *sessio
 		return authz.DeniedError(auth, authz.Session, s.Node, authz.Write)
 	}
 	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
-		for id := range s.Checks {
+		for id := range s.CheckIDs {
 			if id == serfHealth {
 				continue
 			}

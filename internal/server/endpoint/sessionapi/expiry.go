@@ -31,7 +31,7 @@ type expiryTracker struct {
 	mu       sync.Mutex
 	isLeader bool
 	sessions deadline.Queue[string, time.Duration] // by ID, with the TTL
-	delays   deadline.Queue[string, kv.Delay]      // by key
+	delays   deadline.Queue[string, kv.LockDelay]  // by key
 	// expiring contains the sessions whose expiry is being written. They cannot be renewed.
 	expiring map[string]bool
 	wake     chan struct{} // signals that the next deadline may be earlier
@@ -62,15 +62,15 @@ func (e *expiryTracker) start(db *store.DB) (stop func(), err error) {
 
 // loadDeadlines rebuilds all deadlines from tx. mu must be held.
 func (e *expiryTracker) loadDeadlines(tx *store.Txn, now time.Time) error {
-	e.sessions, e.delays = deadline.Queue[string, time.Duration]{}, deadline.Queue[string, kv.Delay]{}
-	sessions, _, err := session.All(nil, tx)
+	e.sessions, e.delays = deadline.Queue[string, time.Duration]{}, deadline.Queue[string, kv.LockDelay]{}
+	sessions, _, err := session.List(nil, tx)
 	if err != nil {
 		return err
 	}
 	for _, s := range sessions {
 		e.setSessionDeadline(s, now)
 	}
-	delays, err := kv.Delays(nil, tx)
+	delays, err := kv.LockDelays(nil, tx)
 	for _, d := range delays {
 		e.delays.Set(d.Key, now.Add(d.Time), *d)
 	}
@@ -106,12 +106,12 @@ func (e *expiryTracker) onCommit(c store.Commit) {
 			}
 			e.setSessionDeadline(change.After.(*session.Session), now)
 			changed = true
-		case kv.TableDelays:
+		case kv.TableLockDelays:
 			if change.After == nil {
-				e.delays.Remove(change.Before.(*kv.Delay).Key)
+				e.delays.Remove(change.Before.(*kv.LockDelay).Key)
 				continue
 			}
-			d := change.After.(*kv.Delay)
+			d := change.After.(*kv.LockDelay)
 			e.delays.Set(d.Key, now.Add(d.Time), *d)
 			changed = true
 		}
@@ -141,7 +141,7 @@ func (e *expiryTracker) renewSession(s *session.Session, now time.Time) (found b
 
 // nextExpiredBatch removes and returns the sessions and lock-delays whose deadline has passed, as many of each as fit
 // into one log entry, and the time until the next one.
-func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, delays []kv.Delay, next time.Duration) {
+func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, delays []kv.LockDelay, next time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for bytes := 0; !batch.LogEntry().Reached(len(sessions), bytes); {
@@ -208,12 +208,12 @@ func (a *api) runSessionExpiry(ctx context.Context) error {
 			if failpoint.On(failpoint.SeparateUnlock) {
 				a.unlockSessionKeys(ctx, sessions)
 			}
-			if a.tryApplyExpiry(ctx, session.TypeEnd, &session.End{IDs: sessions}) {
+			if a.tryApplyExpiry(ctx, session.TypeInvalidate, &session.Invalidation{IDs: sessions}) {
 				a.expiry.removeExpired(sessions)
 			}
 		}
 		if len(delays) > 0 {
-			a.tryApplyExpiry(ctx, kv.TypeEndDelays, &kv.EndDelays{Delays: delays})
+			a.tryApplyExpiry(ctx, kv.TypeExpireLockDelays, &kv.ExpireLockDelays{Delays: delays})
 		}
 		timer.Reset(next)
 	}

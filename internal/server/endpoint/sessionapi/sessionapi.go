@@ -80,7 +80,7 @@ func (a *api) handleDestroySession(ctx context.Context, r *httpapi.Request) (*ht
 		return nil, err
 	}
 	if s != nil {
-		if _, err := a.Applier.Apply(ctx, session.TypeEnd, &session.End{IDs: []string{s.ID}}); err != nil {
+		if _, err := a.Applier.Apply(ctx, session.TypeInvalidate, &session.Invalidation{IDs: []string{s.ID}}); err != nil {
 			return nil, err
 		}
 	}
@@ -150,12 +150,12 @@ func (a *api) handleListNodeSessions(ctx context.Context, r *httpapi.Request) (*
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
 	}
 	return a.serveSessions(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*session.Session, query.Result, error) {
-		return session.OfNode(ws, tx, name)
+		return session.ListByNode(ws, tx, name)
 	})
 }
 
 func (a *api) handleListSessions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.serveSessions(ctx, r, session.All)
+	return a.serveSessions(ctx, r, session.List)
 }
 
 // serveSessions returns the sessions that find selects and the token can read, with their locks if the request has

@@ -110,7 +110,7 @@ func (r *topologyReader) checkImportedService(c *Connection) ([]Step, error) {
 		return nil, err
 	}
 	r.index = max(r.index, res.Index)
-	found, res, err := peering.Find(r.ws, r.tx, c.Peer, c.To)
+	found, res, err := peering.GetImportedService(r.ws, r.tx, c.Peer, c.To)
 	if err != nil {
 		return nil, err
 	}
@@ -136,13 +136,13 @@ func (r *topologyReader) checkImportedService(c *Connection) ([]Step, error) {
 
 // checkExportedService checks that a service is exported to a peer, and that the peer can reach it.
 func (r *topologyReader) checkExportedService(c *Connection) ([]Step, error) {
-	all, res, err := peering.Exported(r.ws, r.tx)
+	all, res, err := peering.ExportedServices(r.ws, r.tx)
 	if err != nil {
 		return nil, err
 	}
 	r.index = max(r.index, res.Index)
 	s := Step{Check: CheckExport, Text: c.To + " is exported to the cluster " + c.Peer}
-	for _, name := range all.To(c.Peer) {
+	for _, name := range all.ServicesForPeer(c.Peer) {
 		s.OK = s.OK || strings.EqualFold(name, c.To)
 	}
 	if !s.OK {

@@ -59,7 +59,7 @@ func (p *authorizedTxn) authorizeOp(tx *store.Txn, i int) error {
 		return nil
 	case o.On == txn.Key:
 		return p.authorizeKey(i)
-	case o.Reads():
+	case o.IsReadOnly():
 		return p.authorizeGet(tx, i)
 	default:
 		return p.authorizeCatalogWrite(tx, i)
@@ -109,7 +109,7 @@ func (p *authorizedTxn) authorizeGet(tx *store.Txn, i int) error {
 		}
 		return nil
 	}
-	found, err := o.Existing(tx)
+	found, err := o.ExistingObject(tx)
 	if err == nil && !canReadResult(p.auth, &found) {
 		p.failRead(i)
 	}
@@ -130,7 +130,7 @@ func (p *authorizedTxn) failRead(i int) {
 func (p *authorizedTxn) restoreErrors(failed txn.Errors) txn.Errors {
 	for i, e := range failed {
 		if o := p.requested[e.OpIndex]; o != p.ops[e.OpIndex] {
-			failed[i].What = cmp.Or(validateCatalogOp(o), o.NotFound()).Error()
+			failed[i].What = cmp.Or(validateCatalogOp(o), o.NotFoundError()).Error()
 		}
 	}
 	return failed

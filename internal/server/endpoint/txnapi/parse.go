@@ -90,7 +90,7 @@ func wrapParseError(err error) error {
 func (a *api) routeByAccess(r *httpapi.Request) httpapi.Placement {
 	ops, _ := a.decodeOperations(r.Body)
 	for i := range ops {
-		if o := (&txn.Op{}); ops[i].setObjectAndVerb(o) && !o.Reads() {
+		if o := (&txn.Op{}); ops[i].setObjectAndVerb(o) && !o.IsReadOnly() {
 			return httpapi.Leader
 		}
 	}
@@ -121,7 +121,7 @@ func (j *operation) setObjectAndVerb(o *txn.Op) bool {
 
 func isReadOnly(ops []*txn.Op) bool {
 	for _, o := range ops {
-		if !o.Reads() {
+		if !o.IsReadOnly() {
 			return false
 		}
 	}
@@ -161,7 +161,7 @@ func (a *api) convertOperation(j *operation) (*txn.Op, error) {
 	case txn.Node:
 		if o.Node, err = catalogapi.ParseNode(j.Node.Node); err == nil {
 			o.Index, o.Node.Datacenter = o.Node.ModifyIndex, a.Datacenter
-			if o.Deletes() && o.Node.Node != "" && catalogapi.ValidNodeID(o.Node.ID) {
+			if o.IsDelete() && o.Node.Node != "" && catalogapi.ValidNodeID(o.Node.ID) {
 				o.Node.ID = "" // as in Consul, the name selects the node to delete
 			}
 		}

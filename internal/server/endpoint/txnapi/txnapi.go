@@ -126,7 +126,7 @@ func (a *api) applyWriteTxn(ctx context.Context, auth authz.Authorizer, scope *c
 func (a *api) proposeTxn(ctx context.Context, scope *catalog.Scope, t *txn.Txn) (any, error) {
 	if slices.ContainsFunc(t.Ops, (*txn.Op).WritesCatalog) {
 		for _, typ := range []uint8{txn.TypeStrictApply, txn.TypeScopedApply} {
-			results, err := a.Applier.Apply(ctx, typ, &txn.Scoped{Scope: *scope, Txn: *t})
+			results, err := a.Applier.Apply(ctx, typ, &txn.ScopedTxn{Scope: *scope, Txn: *t})
 			if !failure.Is(err, failure.Unsupported) {
 				return results, err
 			}
@@ -161,7 +161,7 @@ func (a *api) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth aut
 			return res, err
 		}
 		if failed = p.rejected; len(failed) == 0 {
-			if found, err = txn.Read(tx, p.ops); errors.As(err, &failed) {
+			if found, err = txn.ReadOps(tx, p.ops); errors.As(err, &failed) {
 				failed, err = p.restoreErrors(failed), nil
 			}
 		}
@@ -224,7 +224,7 @@ func (a *api) notifyAgentsOfRemovals(ops []*txn.Op) {
 		return
 	}
 	for _, o := range ops {
-		if !o.Member || !o.Deletes() {
+		if !o.Member || !o.IsDelete() {
 			continue
 		}
 		switch o.On {

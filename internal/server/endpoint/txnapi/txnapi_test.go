@@ -280,7 +280,7 @@ func TestOldCommandsReplayAsBefore(t *testing.T) {
 	s := newTestCluster(t, authz.Open{})
 	old := txn.Txn{Ops: []*txn.Op{{On: txn.Node, Verb: txn.DeleteCAS, Index: 5, Node: &catalog.Node{Node: "gone"}}}}
 	s.mustApply(txn.TypeApply, &old)
-	s.mustApply(txn.TypeScopedApply, &txn.Scoped{Scope: catalog.Scope{Owners: []catalog.Owner{{Name: "gone"}}}, Txn: old})
+	s.mustApply(txn.TypeScopedApply, &txn.ScopedTxn{Scope: catalog.Scope{Owners: []catalog.Owner{{Name: "gone"}}}, Txn: old})
 }
 
 func TestTransactionRouting(t *testing.T) {

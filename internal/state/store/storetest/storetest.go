@@ -21,7 +21,7 @@ func Open(t testing.TB, modules ...store.Module) *store.DB {
 	return db
 }
 
-// Apply applies a command at an index and returns its value. It fails the test if the command is refused.
+// Apply applies a command at an index and returns its value. It fails the test if the command is rejected.
 func Apply(t testing.TB, db *store.DB, index store.Index, typ uint8, body codec.Message) any {
 	t.Helper()
 	v, err := TryApply(t, db, index, typ, body)
@@ -31,7 +31,7 @@ func Apply(t testing.TB, db *store.DB, index store.Index, typ uint8, body codec.
 	return v
 }
 
-// TryApply is like Apply, but returns the error of a refused command.
+// TryApply is like Apply, but returns the error of a rejected command.
 func TryApply(t testing.TB, db *store.DB, index store.Index, typ uint8, body codec.Message) (any, error) {
 	t.Helper()
 	b, err := codec.Encode(body)
@@ -63,7 +63,7 @@ func Restore(t testing.TB, db *store.DB, position uint64, backup []byte, r store
 		r.Entries++
 		return nil
 	}
-	_ = stage("", nil) // begins the restore, also of an empty backup
+	_ = stage("", nil) // begins the restore, even for an empty backup
 	if err := store.StageRows(bytes.NewReader(backup), 0, stage); err != nil {
 		t.Fatal(err)
 	}
@@ -71,9 +71,9 @@ func Restore(t testing.TB, db *store.DB, position uint64, backup []byte, r store
 	return err
 }
 
-// Module applies log to two states, entry by entry and as a whole, and restores a third state from a snapshot. It
+// CheckDeterminism applies log to two states, entry by entry and as a whole, and restores a third state from a snapshot. It
 // fails the test unless all three are equal, byte for byte.
-func Module(t testing.TB, log []store.Entry, modules ...store.Module) {
+func CheckDeterminism(t testing.TB, log []store.Entry, modules ...store.Module) {
 	t.Helper()
 	one, all, restored := Open(t, modules...), Open(t, modules...), Open(t, modules...)
 	var single []store.Result

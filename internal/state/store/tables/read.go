@@ -6,13 +6,13 @@ import (
 	"github.com/cilium/statedb/part"
 )
 
-// Txn is a transaction. All its reads see the same state and, if it writes, its own changes. One that only reads may be used
-// concurrently, and needs no end.
+// Txn is a transaction. All its reads see the same state and, if it writes, its own changes. A read-only Txn is safe
+// for concurrent use, and need not be committed or aborted.
 type Txn struct {
 	db    *DB
 	trees []*tree // without the changes of this transaction
 
-	writes   bool     // until the end of a transaction that may change rows
+	writes   bool     // true while a write transaction is open
 	touched  []int    // positions in db.changed
 	inserted []bucket // of the new keys in unique indexes
 	tracking bool
@@ -28,29 +28,29 @@ type Iterator interface {
 	WatchCh() <-chan struct{}
 }
 
-// search returns how to search an index, and the key for args.
-func (tx *Txn) search(table, name string, args []any) (search, []byte, error) {
+// resolveLookup returns the lookup for an index name, and the key for args.
+func (tx *Txn) resolveLookup(table, name string, args []any) (indexLookup, []byte, error) {
 	t := tx.db.tables[table]
 	if t == nil {
-		return search{}, nil, errNoTable(table)
+		return indexLookup{}, nil, errNoTable(table)
 	}
-	s, ok := t.searches[name]
+	s, ok := t.lookups[name]
 	if !ok {
-		return search{}, nil, fmt.Errorf("table %s has no index %q", table, name)
+		return indexLookup{}, nil, fmt.Errorf("table %s has no index %q", table, name)
 	}
-	key, err := s.key(args)
+	key, err := s.keyFromArgs(args)
 	if err != nil {
-		return search{}, nil, fmt.Errorf("search index %s of table %s: %w", name, table, err)
+		return indexLookup{}, nil, fmt.Errorf("search index %s of table %s: %w", name, table, err)
 	}
 	return s, key, nil
 }
 
-// read returns the current tree of an index.
-func (tx *Txn) read(x *index) *tree {
+// readTree returns the current tree of an index.
+func (tx *Txn) readTree(x *index) *tree {
 	if tx.writes {
 		if changed := tx.db.changed[x.tree]; changed != nil {
-			now := changed.Clone()
-			return &now
+			cur := changed.Clone()
+			return &cur
 		}
 	}
 	return tx.trees[x.tree]
@@ -59,11 +59,11 @@ func (tx *Txn) read(x *index) *tree {
 // First returns the first row with the given key in an index, and nil if there is none. Without args it returns the first row of the
 // index. A name that ends in "_prefix" searches for keys that begin with the given one.
 func (tx *Txn) First(table, index string, args ...any) (any, error) {
-	s, key, err := tx.search(table, index, args)
+	s, key, err := tx.resolveLookup(table, index, args)
 	if err != nil {
 		return nil, err
 	}
-	if s.exact(args) {
+	if s.isExactMatch(args) {
 		var row any
 		if tx.writes && tx.db.changed[s.tree] != nil {
 			row, _ = tx.db.changed[s.tree].Get(key)
@@ -72,13 +72,13 @@ func (tx *Txn) First(table, index string, args ...any) (any, error) {
 		}
 		return row, nil
 	}
-	return first(tx.read(s.index).Prefix(key)), nil
+	return firstRow(tx.readTree(s.index).Prefix(key)), nil
 }
 
-// exact reports whether at most one row matches.
-func (s search) exact(args []any) bool { return s.Unique && !s.byPrefix && len(args) > 0 }
+// isExactMatch reports whether at most one row matches.
+func (s indexLookup) isExactMatch(args []any) bool { return s.Unique && !s.byPrefix && len(args) > 0 }
 
-func first(it part.Iterator[any]) any {
+func firstRow(it part.Iterator[any]) any {
 	for _, row := range it.All {
 		return row
 	}
@@ -87,97 +87,97 @@ func first(it part.Iterator[any]) any {
 
 // FirstWatch is like First, and also returns a channel that is closed when the result changes.
 func (tx *Txn) FirstWatch(table, index string, args ...any) (<-chan struct{}, any, error) {
-	s, key, err := tx.search(table, index, args)
+	s, key, err := tx.resolveLookup(table, index, args)
 	if err != nil {
 		return nil, nil, err
 	}
-	if s.exact(args) {
-		row, watch, found := tx.read(s.index).GetWatch(key)
+	if s.isExactMatch(args) {
+		row, watch, found := tx.readTree(s.index).GetWatch(key)
 		if !found {
 			watch = tx.db.watchAbsent(s.index, key)
 		}
 		return watch, row, nil
 	}
-	of := tx.read(s.index)
-	return watchPrefix(of, key), first(of.Prefix(key)), nil
+	root := tx.readTree(s.index)
+	return watchPrefix(root, key), firstRow(root.Prefix(key)), nil
 }
 
 // Get returns the rows whose keys in an index begin with the given one, in the order of the keys. Without args it returns all.
 func (tx *Txn) Get(table, index string, args ...any) (Iterator, error) {
-	s, key, err := tx.search(table, index, args)
+	s, key, err := tx.resolveLookup(table, index, args)
 	if err != nil {
 		return nil, err
 	}
-	of := tx.read(s.index)
-	return &rows{it: of.Prefix(key), of: of, prefix: key}, nil
+	root := tx.readTree(s.index)
+	return &rowIterator{it: root.Prefix(key), tree: root, prefix: key}, nil
 }
 
 // LowerBound returns the rows whose keys in an index are not lower than the given one, in the order of the keys.
 func (tx *Txn) LowerBound(table, index string, args ...any) (Iterator, error) {
-	s, key, err := tx.search(table, index, args)
+	s, key, err := tx.resolveLookup(table, index, args)
 	if err != nil {
 		return nil, err
 	}
-	return &rows{it: tx.read(s.index).LowerBound(key)}, nil
+	return &rowIterator{it: tx.readTree(s.index).LowerBound(key)}, nil
 }
 
 // LongestPrefix returns the row whose key in a unique index is the longest one with which the given key begins, and nil if there is
 // none.
 func (tx *Txn) LongestPrefix(table, index string, args ...any) (any, error) {
-	s, key, err := tx.search(table, index, args)
+	s, key, err := tx.resolveLookup(table, index, args)
 	if err != nil {
 		return nil, err
 	}
-	of := tx.read(s.index)
+	root := tx.readTree(s.index)
 	for n := len(key); n >= 0; n-- {
-		if row, ok := of.Get(key[:n]); ok {
+		if row, ok := root.Get(key[:n]); ok {
 			return row, nil
 		}
 	}
 	return nil, nil
 }
 
-// rows implements Iterator.
-type rows struct {
+// rowIterator implements Iterator.
+type rowIterator struct {
 	it     part.Iterator[any]
-	of     *tree // nil if they cannot be watched
+	tree   *tree // nil if they cannot be watched
 	prefix []byte
 }
 
-func (r *rows) Next() any {
+func (r *rowIterator) Next() any {
 	_, row, _ := r.it.Next()
 	return row
 }
 
-// WatchCh creates the channel only now, because most readers do not wait.
-func (r *rows) WatchCh() <-chan struct{} {
-	if r.of == nil {
+// WatchCh creates the channel lazily, because most readers do not wait.
+func (r *rowIterator) WatchCh() <-chan struct{} {
+	if r.tree == nil {
 		return nil
 	}
-	watch := watchPrefix(r.of, r.prefix)
+	watch := watchPrefix(r.tree, r.prefix)
 	select {
 	case <-watch: // part returns the same closed channel for all states before a change
-		return newClosed()
+		return newClosedChan()
 	default:
 		return watch
 	}
 }
 
-// watchPrefix returns a channel that is closed when the rows change whose keys begin with prefix. If there is only one, the channel
-// is that of this row, because those of the nodes above would also be closed by changes of its neighbours. Txn.insert closes it when
-// a second row appears.
-func watchPrefix(of *tree, prefix []byte) <-chan struct{} {
+// watchPrefix returns a channel that is closed when a row whose key begins with prefix changes. If there is only one
+// such row, it is that row's channel, because the channels of the nodes above would also be closed by changes to its
+// neighbors. Txn.insertIntoIndex closes it when a second row appears.
+func watchPrefix(root *tree, prefix []byte) <-chan struct{} {
 	var watch <-chan struct{}
-	if key, ok := only(of.Prefix(prefix)); ok {
-		_, watch, _ = of.GetWatch(key)
+	if key, ok := soleKey(root.Prefix(prefix)); ok {
+		_, watch, _ = root.GetWatch(key)
 	} else {
-		_, watch = of.PrefixWatch(prefix)
+		_, watch = root.PrefixWatch(prefix)
 	}
 	return watch
 }
 
-// only returns the key of the only row of an iterator, and false if it has none or several.
-func only(it part.Iterator[any]) (key []byte, ok bool) {
+// soleKey returns the key of the only row of an iterator, and false if it has none or several.
+func soleKey(it part.Iterator[any]) (key []byte, ok bool) {
 	for k := range it.All {
 		if ok {
 			return nil, false

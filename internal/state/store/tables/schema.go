@@ -48,7 +48,7 @@ type MultiIndexer interface {
 	FromObject(row any) (bool, [][]byte, error)
 }
 
-// PrefixIndexer returns the beginning of the keys for which an index is searched.
+// PrefixIndexer returns the key prefix for which an index is searched.
 type PrefixIndexer interface {
 	PrefixFromArgs(args ...any) ([]byte, error)
 }
@@ -58,8 +58,8 @@ type table struct {
 	name    string
 	id      *index
 	indexes []*index
-	// searches contains each index by its name and, for searches by prefix, by its name with prefixSuffix.
-	searches map[string]search
+	// lookups contains each index by its name and, for prefix searches, by its name with prefixSuffix.
+	lookups map[string]indexLookup
 }
 
 // index is an Index with the position of its tree.
@@ -68,30 +68,30 @@ type index struct {
 	tree int
 }
 
-type search struct {
+type indexLookup struct {
 	*index
 	byPrefix bool
 }
 
-func (s search) key(args []any) ([]byte, error) {
+func (s indexLookup) keyFromArgs(args []any) ([]byte, error) {
 	if len(args) == 0 {
 		return nil, nil
 	}
 	if !s.byPrefix {
 		return s.Indexer.FromArgs(args...)
 	}
-	by, ok := s.Indexer.(PrefixIndexer)
+	indexer, ok := s.Indexer.(PrefixIndexer)
 	if !ok {
 		return nil, errors.New("it cannot be searched by prefix")
 	}
-	return by.PrefixFromArgs(args...)
+	return indexer.PrefixFromArgs(args...)
 }
 
 // newTable checks the declaration of a table whose first index has the tree at position first.
-func newTable(t *Table, first int) (*table, error) {
-	c := &table{name: t.Name, searches: map[string]search{}}
+func newTable(t *Table, firstTree int) (*table, error) {
+	c := &table{name: t.Name, lookups: map[string]indexLookup{}}
 	for name, x := range t.Indexes {
-		own := &index{Index: x, tree: first + len(c.indexes)}
+		idx := &index{Index: x, tree: firstTree + len(c.indexes)}
 		_, single := x.Indexer.(SingleIndexer)
 		_, multi := x.Indexer.(MultiIndexer)
 		switch {
@@ -102,10 +102,10 @@ func newTable(t *Table, first int) (*table, error) {
 		case name == IndexID && (!single || !x.Unique || x.AllowMissing):
 			return nil, fmt.Errorf("table %s: index %s must be unique, with one key for each row", t.Name, name)
 		case name == IndexID:
-			c.id = own
+			c.id = idx
 		}
-		c.indexes = append(c.indexes, own)
-		c.searches[name], c.searches[name+prefixSuffix] = search{own, false}, search{own, true}
+		c.indexes = append(c.indexes, idx)
+		c.lookups[name], c.lookups[name+prefixSuffix] = indexLookup{idx, false}, indexLookup{idx, true}
 	}
 	if c.id == nil {
 		return nil, fmt.Errorf("table %s has no index %s", t.Name, IndexID)
@@ -113,18 +113,18 @@ func newTable(t *Table, first int) (*table, error) {
 	return c, nil
 }
 
-// keys returns the keys of a row in an index. Those of an index that is not unique end in the row's id, so that each key in the
+// rowKeys returns the keys of a row in an index. Those of an index that is not unique end in the row's id, so that each key in the
 // tree belongs to one row.
-func (x *index) keys(row any, id []byte) (keys [][]byte, err error) {
+func (x *index) rowKeys(row any, id []byte) (keys [][]byte, err error) {
 	var ok bool
-	switch by := x.Indexer.(type) {
+	switch indexer := x.Indexer.(type) {
 	case SingleIndexer:
 		var key []byte
-		if ok, key, err = by.FromObject(row); ok {
+		if ok, key, err = indexer.FromObject(row); ok {
 			keys = [][]byte{key}
 		}
 	case MultiIndexer:
-		ok, keys, err = by.FromObject(row)
+		ok, keys, err = indexer.FromObject(row)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("index %s: %w", x.Name, err)

@@ -1,9 +1,10 @@
-// Package tables keeps rows in memory, in tables with indexes. Readers see snapshots, and can watch what they read; one writer at a
-// time changes rows in transactions. The package does not know the log, commands or nouns, which belong to package store.
+// Package tables keeps rows in memory, in tables with indexes. Readers see snapshots, and can watch what they read; one
+// writer at a time changes rows in transactions. The package does not know the log, commands or resources, which belong
+// to package store.
 //
-// Each index is an immutable radix tree. A transaction copies the nodes that it changes, so readers never wait. A node has a
-// channel that is closed when the node is replaced, but only from the moment in which a reader asks for it: most keys are never
-// watched, and a channel needs more memory than a small row.
+// Each index is an immutable radix tree. A transaction copies the nodes that it changes, so readers never wait. A node
+// has a channel that is closed when the node is replaced, but it is created only when a reader requests it: most keys
+// are never watched, and a channel needs more memory than a small row.
 package tables
 
 import (
@@ -16,14 +17,14 @@ import (
 
 type tree = part.Tree[any]
 
-// DB contains tables. It may be used concurrently.
+// DB contains tables. It is safe for concurrent use.
 type DB struct {
 	tables  map[string]*table
-	trees   atomic.Pointer[[]*tree] // those of all indexes; never changed
-	writing sync.Mutex              // held by the transaction that writes
-	// changed contains, during a transaction that writes, the trees that it has changed, by position. It is kept to save memory.
+	trees   atomic.Pointer[[]*tree] // one per index; immutable
+	writeMu sync.Mutex              // held by the write transaction
+	// changed contains the trees that the open write transaction has changed, by position. It is reused to save memory.
 	changed []*part.Txn[any]
-	absent  absences
+	absent  absentKeyWatches
 }
 
 // Schema contains the checked declarations of tables.
@@ -49,18 +50,18 @@ func Compile(declared []*Table) (*Schema, error) {
 	return s, nil
 }
 
-// Check fails if [Txn.Insert] would refuse the row.
-func (s *Schema) Check(table string, row any) error {
+// ValidateRow fails if [Txn.Insert] would reject the row.
+func (s *Schema) ValidateRow(table string, row any) error {
 	t := s.tables[table]
 	if t == nil {
 		return errNoTable(table)
 	}
-	id, err := t.idOf(row)
+	id, err := t.rowID(row)
 	if err != nil {
 		return err
 	}
 	for _, x := range t.indexes {
-		if _, err := x.keys(row, id); err != nil {
+		if _, err := x.rowKeys(row, id); err != nil {
 			return err
 		}
 	}
@@ -83,9 +84,9 @@ func New(s *Schema) *DB {
 // Read returns the current state. It never blocks.
 func (db *DB) Read() *Txn { return &Txn{db: db, trees: *db.trees.Load()} }
 
-// Write begins a transaction that can change rows. It waits for the end of the one before. The caller must end it with Commit or Abort.
+// Write begins a write transaction. It waits for the previous one to finish. The caller must call Commit or Abort.
 func (db *DB) Write() *Txn {
-	db.writing.Lock()
+	db.writeMu.Lock()
 	return &Txn{db: db, trees: *db.trees.Load(), writes: true}
 }
 

@@ -43,7 +43,7 @@ func (byTags) FromObject(r any) (bool, [][]byte, error) {
 
 const table = "rows"
 
-func declared() *tables.Table {
+func testTable() *tables.Table {
 	return &tables.Table{Name: table, Indexes: map[string]*tables.Index{
 		"id":    {Name: "id", Unique: true, Indexer: byString(func(r *row) string { return r.id })},
 		"group": {Name: "group", AllowMissing: true, Indexer: byString(func(r *row) string { return r.group })},
@@ -51,9 +51,9 @@ func declared() *tables.Table {
 	}}
 }
 
-func open(t testing.TB) *tables.DB {
+func openDB(t testing.TB) *tables.DB {
 	t.Helper()
-	s, err := tables.Compile([]*tables.Table{declared()})
+	s, err := tables.Compile([]*tables.Table{testTable()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func open(t testing.TB) *tables.DB {
 func openMemdb(t testing.TB) *memdb.MemDB {
 	t.Helper()
 	s := &memdb.TableSchema{Name: table, Indexes: map[string]*memdb.IndexSchema{}}
-	for name, x := range declared().Indexes {
+	for name, x := range testTable().Indexes {
 		s.Indexes[name] = &memdb.IndexSchema{Name: name, Unique: x.Unique, AllowMissing: x.AllowMissing, Indexer: x.Indexer}
 	}
 	db, err := memdb.NewMemDB(&memdb.DBSchema{Tables: map[string]*memdb.TableSchema{table: s}})
@@ -74,9 +74,9 @@ func openMemdb(t testing.TB) *memdb.MemDB {
 	return db
 }
 
-// word returns a short string. Few letters make common prefixes frequent.
-func word(r *rand.Rand, least int) string {
-	b := make([]byte, least+r.IntN(5))
+// randomWord returns a short string. Few letters make common prefixes frequent.
+func randomWord(r *rand.Rand, minLen int) string {
+	b := make([]byte, minLen+r.IntN(5))
 	for i := range b {
 		b[i] = "ab/\x00\xff"[r.IntN(5)]
 	}
@@ -98,7 +98,7 @@ func (q query) String() string { return fmt.Sprintf("first=%v %s %q", q.first, q
 func randomQuery(r *rand.Rand) query {
 	q := query{first: r.IntN(2) == 0, index: []string{"id", "id_prefix", "group", "tag", "tag_prefix"}[r.IntN(5)]}
 	if r.IntN(8) != 0 {
-		q.args = []any{word(r, 0)}
+		q.args = []any{randomWord(r, 0)}
 	}
 	return q
 }
@@ -111,8 +111,8 @@ func (q query) run(t *testing.T, tx *tables.Txn) (<-chan struct{}, []any) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if alone, _ := tx.First(table, q.index, q.args...); alone != found {
-			t.Fatalf("%v: First = %v, FirstWatch = %v", q, alone, found)
+		if sole, _ := tx.First(table, q.index, q.args...); sole != found {
+			t.Fatalf("%v: First = %v, FirstWatch = %v", q, sole, found)
 		}
 		return ch, []any{found}
 	}
@@ -120,7 +120,7 @@ func (q query) run(t *testing.T, tx *tables.Txn) (<-chan struct{}, []any) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return it.WatchCh(), all(it)
+	return it.WatchCh(), collectRows(it)
 }
 
 func (q query) runMemdb(t *testing.T, tx *memdb.Txn) (<-chan struct{}, []any) {
@@ -136,17 +136,17 @@ func (q query) runMemdb(t *testing.T, tx *memdb.Txn) (<-chan struct{}, []any) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return it.WatchCh(), all(it)
+	return it.WatchCh(), collectRows(it)
 }
 
-func all(it interface{ Next() any }) (rows []any) {
+func collectRows(it interface{ Next() any }) (rows []any) {
 	for r := it.Next(); r != nil; r = it.Next() {
 		rows = append(rows, r)
 	}
 	return rows
 }
 
-func closed(ch <-chan struct{}) bool {
+func isClosed(ch <-chan struct{}) bool {
 	select {
 	case <-ch:
 		return true
@@ -155,29 +155,29 @@ func closed(ch <-chan struct{}) bool {
 	}
 }
 
-// closings counts channels that were closed.
-type closings struct{ right, needless, theirNeedless int }
+// wakeupCounts counts channels that were closed.
+type wakeupCounts struct{ needed, needless, theirNeedless int }
 
 // TestLikeMemdb compares how often channels are closed by other changes. If there are rows, that must not be noticeably
 // more frequent than with go-memdb.
 func TestLikeMemdb(t *testing.T) {
-	var c closings
+	var c wakeupCounts
 	for seed := range uint64(20) {
-		likeMemdb(t, seed, &c)
+		compareWithMemdb(t, seed, &c)
 	}
-	if c.right == 0 || c.needless > c.theirNeedless+c.theirNeedless/10 {
-		t.Errorf("%d channels were closed for a change and %d without one; go-memdb closed %d without one", c.right, c.needless, c.theirNeedless)
+	if c.needed == 0 || c.needless > c.theirNeedless+c.theirNeedless/10 {
+		t.Errorf("%d channels were closed for a change and %d without one; go-memdb closed %d without one", c.needed, c.needless, c.theirNeedless)
 	}
 }
 
 func FuzzLikeMemdb(f *testing.F) {
 	f.Add(uint64(100))
-	f.Fuzz(func(t *testing.T, seed uint64) { likeMemdb(t, seed, new(closings)) })
+	f.Fuzz(func(t *testing.T, seed uint64) { compareWithMemdb(t, seed, new(wakeupCounts)) })
 }
 
-// likeMemdb makes random transactions here and in go-memdb. Both must return the same rows, at any time and in old snapshots. The
+// compareWithMemdb makes random transactions here and in go-memdb. Both must return the same rows, at any time and in old snapshots. The
 // channel of a watched result must be closed by the commit that changes the result.
-func likeMemdb(t *testing.T, seed uint64, c *closings) {
+func compareWithMemdb(t *testing.T, seed uint64, c *wakeupCounts) {
 	t.Helper()
 	type watch struct {
 		query
@@ -185,7 +185,7 @@ func likeMemdb(t *testing.T, seed uint64, c *closings) {
 		ours, theirs <-chan struct{}
 	}
 	r := rand.New(rand.NewPCG(seed, 1))
-	db, mem := open(t), openMemdb(t)
+	db, mem := openDB(t), openMemdb(t)
 	oldTx, oldMem := db.Read(), mem.Txn(false)
 	var watches []watch
 	for range 60 {
@@ -193,7 +193,7 @@ func likeMemdb(t *testing.T, seed uint64, c *closings) {
 		tx.TrackChanges()
 		other.TrackChanges()
 		for range 1 + r.IntN(6) {
-			change(t, r, tx, other)
+			applyRandomChange(t, r, tx, other)
 			q := randomQuery(r)
 			_, got := q.run(t, tx)
 			if _, want := q.runMemdb(t, other); !reflect.DeepEqual(got, want) {
@@ -208,19 +208,19 @@ func likeMemdb(t *testing.T, seed uint64, c *closings) {
 			tx.Commit()
 			other.Commit()
 		}
-		now, nowMem := db.Read(), mem.Txn(false)
+		cur, nowMem := db.Read(), mem.Txn(false)
 		kept := watches[:0]
 		for _, w := range watches {
-			_, rows := w.run(t, now)
-			changed, ours, theirs := !reflect.DeepEqual(rows, w.rows), closed(w.ours), closed(w.theirs)
+			_, rows := w.run(t, cur)
+			changed, ours, theirs := !reflect.DeepEqual(rows, w.rows), isClosed(w.ours), isClosed(w.theirs)
 			if changed && !ours {
 				t.Fatalf("seed %d: %v changed from %v to %v, and its channel is open", seed, w.query, w.rows, rows)
 			}
 			if changed {
-				c.right++
+				c.needed++
 			} else if len(w.rows) > 0 && w.rows[0] != nil {
-				c.needless += count(ours)
-				c.theirNeedless += count(theirs)
+				c.needless += boolToInt(ours)
+				c.theirNeedless += boolToInt(theirs)
 			}
 			if !ours && !theirs {
 				kept = append(kept, w)
@@ -229,7 +229,7 @@ func likeMemdb(t *testing.T, seed uint64, c *closings) {
 		watches = kept
 		for range 8 {
 			q := randomQuery(r)
-			ours, got := q.run(t, now)
+			ours, got := q.run(t, cur)
 			theirs, want := q.runMemdb(t, nowMem)
 			if !reflect.DeepEqual(got, want) {
 				t.Fatalf("seed %d: %v = %v, want %v", seed, q, got, want)
@@ -239,29 +239,29 @@ func likeMemdb(t *testing.T, seed uint64, c *closings) {
 			if _, want = q.runMemdb(t, oldMem); !reflect.DeepEqual(got, want) {
 				t.Fatalf("seed %d: %v in an old snapshot = %v, want %v", seed, q, got, want)
 			}
-			if _, rows := q.run(t, now); !closed(ours) && !reflect.DeepEqual(got, rows) {
+			if _, rows := q.run(t, cur); !isClosed(ours) && !reflect.DeepEqual(got, rows) {
 				t.Fatalf("seed %d: %v changed since an old snapshot, and its channel is open", seed, q)
 			}
-			compareBounds(t, r, now, nowMem)
+			compareBounds(t, r, cur, nowMem)
 		}
 		if r.IntN(10) == 0 {
-			oldTx, oldMem = now, nowMem
+			oldTx, oldMem = cur, nowMem
 		}
 	}
 }
 
-func count(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// change makes the same random change in both transactions.
-func change(t *testing.T, r *rand.Rand, tx *tables.Txn, other *memdb.Txn) {
+// applyRandomChange makes the same random change in both transactions.
+func applyRandomChange(t *testing.T, r *rand.Rand, tx *tables.Txn, other *memdb.Txn) {
 	t.Helper()
 	if r.IntN(3) == 0 {
-		victim, err := tx.First(table, "id_prefix", word(r, 0))
+		victim, err := tx.First(table, "id_prefix", randomWord(r, 0))
 		if err != nil || victim == nil {
 			return
 		}
@@ -273,12 +273,12 @@ func change(t *testing.T, r *rand.Rand, tx *tables.Txn, other *memdb.Txn) {
 		}
 		return
 	}
-	n := &row{id: word(r, 1), value: r.Int()}
+	n := &row{id: randomWord(r, 1), value: r.Int()}
 	if r.IntN(2) == 0 {
-		n.group = word(r, 1)
+		n.group = randomWord(r, 1)
 	}
 	for range r.IntN(3) {
-		n.tags = append(n.tags, strings.ReplaceAll(word(r, 1), "\x00", "c"))
+		n.tags = append(n.tags, strings.ReplaceAll(randomWord(r, 1), "\x00", "c"))
 	}
 	if err := tx.Insert(table, n); err != nil {
 		t.Fatal(err)
@@ -307,7 +307,7 @@ func compareChanges(t *testing.T, got []tables.Change, want memdb.Changes) {
 
 func compareBounds(t *testing.T, r *rand.Rand, tx *tables.Txn, other *memdb.Txn) {
 	t.Helper()
-	from := word(r, 0)
+	from := randomWord(r, 0)
 	it, err := tx.LowerBound(table, "id", from)
 	if err != nil {
 		t.Fatal(err)
@@ -316,7 +316,7 @@ func compareBounds(t *testing.T, r *rand.Rand, tx *tables.Txn, other *memdb.Txn)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := all(it), all(theirs); !reflect.DeepEqual(got, want) {
+	if got, want := collectRows(it), collectRows(theirs); !reflect.DeepEqual(got, want) {
 		t.Fatalf("rows from %q = %v, want %v", from, got, want)
 	}
 	got, err := tx.LongestPrefix(table, "id_prefix", from)
@@ -330,7 +330,7 @@ func compareBounds(t *testing.T, r *rand.Rand, tx *tables.Txn, other *memdb.Txn)
 
 // TestOneWriteWakesItsReaders watches 1,000 keys and the 50 directories that contain them, and changes one key.
 func TestOneWriteWakesItsReaders(t *testing.T) {
-	db := open(t)
+	db := openDB(t)
 	tx := db.Write()
 	for i := range 1000 {
 		if err := tx.Insert(table, &row{id: fmt.Sprintf("dir-%d/key-%d", i%50, i)}); err != nil {
@@ -352,14 +352,14 @@ func TestOneWriteWakesItsReaders(t *testing.T) {
 	}
 	tx.Commit()
 	for what, changed := range watched {
-		if got, want := closed(changed), what == "dir-7/" || strings.HasPrefix(what, "dir-7/key-157"); got != want {
+		if got, want := isClosed(changed), what == "dir-7/" || strings.HasPrefix(what, "dir-7/key-157"); got != want {
 			t.Errorf("channel of %s is closed: %v, want %v", what, got, want)
 		}
 	}
 }
 
 func TestReadersOfAnAbsentKeyWakeWhenItAppears(t *testing.T) {
-	db := open(t)
+	db := openDB(t)
 	write := func(id string, end func(*tables.Txn)) {
 		tx := db.Write()
 		if err := tx.Insert(table, &row{id: id}); err != nil {
@@ -374,19 +374,19 @@ func TestReadersOfAnAbsentKeyWakeWhenItAppears(t *testing.T) {
 	write("service/web", (*tables.Txn).Commit)
 	write("service/db", (*tables.Txn).Abort)
 	write("service/dc", (*tables.Txn).Commit)
-	if closed(changed) {
+	if isClosed(changed) {
 		t.Error("the channel is closed after changes of other keys and an aborted insertion")
 	}
 	write("service/db", (*tables.Txn).Commit)
-	if late, _ := absent.run(t, old); !closed(changed) || !closed(late) {
-		t.Errorf("after the insertion, the channel is closed: %v, a new one from the old state: %v; want both", closed(changed), closed(late))
+	if late, _ := absent.run(t, old); !isClosed(changed) || !isClosed(late) {
+		t.Errorf("after the insertion, the channel is closed: %v, a new one from the old state: %v; want both", isClosed(changed), isClosed(late))
 	}
 }
 
 func TestNewKeysWakeNoReaderOfAnotherTable(t *testing.T) {
-	other := declared()
+	other := testTable()
 	other.Name = "other"
-	s, err := tables.Compile([]*tables.Table{declared(), other})
+	s, err := tables.Compile([]*tables.Table{testTable(), other})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -399,14 +399,14 @@ func TestNewKeysWakeNoReaderOfAnotherTable(t *testing.T) {
 		}
 	}
 	tx.Commit()
-	if closed(changed) {
+	if isClosed(changed) {
 		t.Error("the channel of an absent key is closed by new keys of another table")
 	}
 }
 
 // TestReadersMissNoNewKey has a reader wait for each key in turn while they are inserted. If it missed one, it would wait endlessly.
 func TestReadersMissNoNewKey(t *testing.T) {
-	db := open(t)
+	db := openDB(t)
 	next := make(chan string)
 	go func() {
 		defer close(next)
@@ -429,7 +429,7 @@ func TestReadersMissNoNewKey(t *testing.T) {
 
 // TestChannelsIdentifyRows compares channels of several states, as caches do.
 func TestChannelsIdentifyRows(t *testing.T) {
-	db := open(t)
+	db := openDB(t)
 	write := func(id string) *tables.Txn {
 		tx := db.Write()
 		if err := tx.Insert(table, &row{id: id}); err != nil {
@@ -446,10 +446,10 @@ func TestChannelsIdentifyRows(t *testing.T) {
 	write("a/1")
 	states := []*tables.Txn{write("a/2"), write("b"), write("a/1"), write("a/3")}
 	first := watch(states[0])
-	if last := watch(states[3]); closed(last) || watch(write("b")) != last {
+	if last := watch(states[3]); isClosed(last) || watch(write("b")) != last {
 		t.Error("the channel differs after a change elsewhere")
 	}
-	if !closed(first) || first == watch(states[2]) || watch(states[2]) == watch(states[3]) {
+	if !isClosed(first) || first == watch(states[2]) || watch(states[2]) == watch(states[3]) {
 		t.Error("states with different rows have the same channel")
 	}
 }
@@ -458,7 +458,7 @@ func TestChannelsIdentifyRows(t *testing.T) {
 // would wait endlessly.
 func TestReadersMissNoChange(t *testing.T) {
 	const last = 3000
-	db := open(t)
+	db := openDB(t)
 	var readers sync.WaitGroup
 	for _, q := range []query{
 		{true, "id", []any{"a/b"}},
@@ -490,7 +490,7 @@ func TestReadersMissNoChange(t *testing.T) {
 	readers.Wait()
 }
 
-func TestRefusals(t *testing.T) {
+func TestInvalidOperationsAreRejected(t *testing.T) {
 	long := strings.Repeat("k", 1<<16-1)
 	for _, c := range []struct {
 		name string
@@ -503,11 +503,11 @@ func TestRefusals(t *testing.T) {
 		{"a key that is too long with the id", &row{id: long, group: "g"}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, err := tables.Compile([]*tables.Table{declared()})
+			s, err := tables.Compile([]*tables.Table{testTable()})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := s.Check(table, c.row); (err == nil) != c.ok || err != nil && !failure.Is(err, failure.Invalid) {
+			if err := s.ValidateRow(table, c.row); (err == nil) != c.ok || err != nil && !failure.Is(err, failure.Invalid) {
 				t.Errorf("Check: %v, want success: %v", err, c.ok)
 			}
 			tx := tables.New(s).Write()
@@ -518,7 +518,7 @@ func TestRefusals(t *testing.T) {
 		})
 	}
 	t.Run("writes after the end", func(t *testing.T) {
-		db := open(t)
+		db := openDB(t)
 		tx := db.Write()
 		tx.Commit()
 		if tx.Insert(table, &row{id: "a"}) == nil || db.Read().Delete(table, &row{id: "a"}) == nil {
@@ -526,7 +526,7 @@ func TestRefusals(t *testing.T) {
 		}
 	})
 	t.Run("a search for a key that is too long", func(t *testing.T) {
-		db := open(t)
+		db := openDB(t)
 		tx := db.Write()
 		if err := tx.Insert(table, &row{id: "k"}); err != nil {
 			t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-var errEnded = errors.New("the transaction cannot write, or has ended")
+var errTxnNotWritable = errors.New("the transaction cannot write, or has ended")
 
 // Change is a row that a transaction inserted, changed or deleted. Before is nil for a new row, After for a deleted one.
 type Change struct {
@@ -21,8 +21,8 @@ type Change struct {
 	id            string
 }
 
-// write returns the tree of an index in order to change it.
-func (tx *Txn) write(x *index) *part.Txn[any] {
+// writeTree returns an index's tree for modification.
+func (tx *Txn) writeTree(x *index) *part.Txn[any] {
 	if tx.db.changed[x.tree] == nil {
 		tx.db.changed[x.tree] = tx.trees[x.tree].Txn()
 		tx.touched = append(tx.touched, x.tree)
@@ -30,10 +30,10 @@ func (tx *Txn) write(x *index) *part.Txn[any] {
 	return tx.db.changed[x.tree]
 }
 
-// writable returns a table in which the transaction may change rows.
-func (tx *Txn) writable(name string) (*table, error) {
+// writableTable returns the named table, and fails unless tx is an open write transaction.
+func (tx *Txn) writableTable(name string) (*table, error) {
 	if !tx.writes {
-		return nil, errEnded
+		return nil, errTxnNotWritable
 	}
 	if t := tx.db.tables[name]; t != nil {
 		return t, nil
@@ -41,8 +41,8 @@ func (tx *Txn) writable(name string) (*table, error) {
 	return nil, errNoTable(name)
 }
 
-func (t *table) idOf(row any) ([]byte, error) {
-	keys, err := t.id.keys(row, nil)
+func (t *table) rowID(row any) ([]byte, error) {
+	keys, err := t.id.rowKeys(row, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -52,40 +52,40 @@ func (t *table) idOf(row any) ([]byte, error) {
 // Insert inserts a row, or replaces the row with the same id. The row must not be changed afterwards. If Insert fails, the transaction
 // must be aborted.
 func (tx *Txn) Insert(table string, row any) error {
-	t, err := tx.writable(table)
+	t, err := tx.writableTable(table)
 	if err != nil {
 		return err
 	}
-	id, err := t.idOf(row)
+	id, err := t.rowID(row)
 	if err != nil {
 		return err
 	}
-	before := tx.insert(t.id, id, row)
+	before := tx.insertIntoIndex(t.id, id, row)
 	for _, x := range t.indexes {
 		if x == t.id {
 			continue
 		}
-		keys, err := x.keys(row, id)
+		keys, err := x.rowKeys(row, id)
 		if err != nil {
 			return err
 		}
 		if before != nil {
-			if err := tx.unindex(x, before, id, keys); err != nil {
+			if err := tx.removeFromIndex(x, before, id, keys); err != nil {
 				return err
 			}
 		}
 		for _, key := range keys {
-			tx.insert(x, key, row)
+			tx.insertIntoIndex(x, key, row)
 		}
 	}
-	tx.track(table, id, before, row)
+	tx.recordChange(table, id, before, row)
 	return nil
 }
 
-// insert adds a row to an index, and returns the one that it replaces, or nil. Readers who wait for a prefix with one row watch only
+// insertIntoIndex adds a row to an index, and returns the one that it replaces, or nil. Readers who wait for a prefix with one row watch only
 // this row (see watchPrefix). If a new key has the same prefix, insert also writes the other row again, so that they wake.
-func (tx *Txn) insert(x *index, key []byte, row any) (before any) {
-	to := tx.write(x)
+func (tx *Txn) insertIntoIndex(x *index, key []byte, row any) (before any) {
+	to := tx.writeTree(x)
 	before, replaced := to.Insert(key, row)
 	if replaced {
 		return before
@@ -97,24 +97,24 @@ func (tx *Txn) insert(x *index, key []byte, row any) (before any) {
 	if read.Len() == 0 {
 		return nil
 	}
-	shared := sort.Search(len(key), func(n int) bool { return first(read.Prefix(key[:n+1])) == nil })
-	if alone, ok := only(read.Prefix(key[:shared])); ok {
-		if other, ok := to.Get(alone); ok {
-			to.Insert(alone, other)
+	shared := sort.Search(len(key), func(n int) bool { return firstRow(read.Prefix(key[:n+1])) == nil })
+	if sole, ok := soleKey(read.Prefix(key[:shared])); ok {
+		if other, ok := to.Get(sole); ok {
+			to.Insert(sole, other)
 		}
 	}
 	return nil
 }
 
-// unindex removes a row from an index, except for the keys that are kept.
-func (tx *Txn) unindex(x *index, row any, id []byte, kept [][]byte) error {
-	keys, err := x.keys(row, id)
+// removeFromIndex removes a row from an index, except for the keys that are kept.
+func (tx *Txn) removeFromIndex(x *index, row any, id []byte, kept [][]byte) error {
+	keys, err := x.rowKeys(row, id)
 	if err != nil {
 		return err
 	}
 	for _, key := range keys {
 		if !slices.ContainsFunc(kept, func(k []byte) bool { return bytes.Equal(k, key) }) {
-			tx.write(x).Delete(key)
+			tx.writeTree(x).Delete(key)
 		}
 	}
 	return nil
@@ -122,15 +122,15 @@ func (tx *Txn) unindex(x *index, row any, id []byte, kept [][]byte) error {
 
 // Delete deletes the row with the id of the given one. It fails with failure.NotFound if there is none.
 func (tx *Txn) Delete(table string, row any) error {
-	t, err := tx.writable(table)
+	t, err := tx.writableTable(table)
 	if err != nil {
 		return err
 	}
-	id, err := t.idOf(row)
+	id, err := t.rowID(row)
 	if err != nil {
 		return err
 	}
-	before, ok := tx.write(t.id).Delete(id)
+	before, ok := tx.writeTree(t.id).Delete(id)
 	if !ok {
 		return failure.Newf(failure.NotFound, "the table has no row with the id %q", id)
 	}
@@ -138,18 +138,18 @@ func (tx *Txn) Delete(table string, row any) error {
 		if x == t.id {
 			continue
 		}
-		if err := tx.unindex(x, before, id, nil); err != nil {
+		if err := tx.removeFromIndex(x, before, id, nil); err != nil {
 			return fmt.Errorf("row %q: %w", id, err)
 		}
 	}
-	tx.track(table, id, before, nil)
+	tx.recordChange(table, id, before, nil)
 	return nil
 }
 
 // TrackChanges makes the transaction record its changes from now on.
 func (tx *Txn) TrackChanges() { tx.tracking = true }
 
-func (tx *Txn) track(table string, id []byte, before, after any) {
+func (tx *Txn) recordChange(table string, id []byte, before, after any) {
 	if tx.tracking {
 		tx.changes = append(tx.changes, Change{Table: table, Before: before, After: after, id: string(id)})
 	}
@@ -180,14 +180,14 @@ func (tx *Txn) Commit() {
 	trees := slices.Clone(tx.trees)
 	for i, at := range tx.touched {
 		changed[i] = db.changed[at]
-		now := changed[i].Commit()
-		trees[at] = &now
+		cur := changed[i].Commit()
+		trees[at] = &cur
 	}
 	db.trees.Store(&trees)
 	for _, c := range changed {
 		c.Notify()
 	}
-	db.absent.notify(tx.inserted)
+	db.absent.notifyInserted(tx.inserted)
 	tx.Abort()
 }
 
@@ -200,5 +200,5 @@ func (tx *Txn) Abort() {
 		tx.db.changed[at] = nil
 	}
 	tx.writes, tx.inserted = false, nil
-	tx.db.writing.Unlock()
+	tx.db.writeMu.Unlock()
 }

@@ -1,4 +1,4 @@
-// Package rulestest lets tests of endpoints authorize requests with real ACL rules, without tokens or a state.
+// Package rulestest lets endpoint tests authorize requests with real ACL rules, without tokens or a state store.
 package rulestest
 
 import (
