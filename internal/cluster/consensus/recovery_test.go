@@ -159,13 +159,13 @@ func TestStateAfterAPowerCutIsNotComplete(t *testing.T) {
 		root := t.TempDir()
 		c := newThreeServerCluster(t, onDisk(root))
 		time.Sleep(1500 * time.Millisecond) // the mark is fsynced once a second
-		flushed := copyAsCrashed(t, root)
+		synced := copyAsCrashed(t, root)
 		c.waitForLeader().mustApply(t, "in the last second")
 		time.Sleep(100 * time.Millisecond)
 		left := copyAsCrashed(t, root)
 		c.stopAll()
 		const mark = "s3/raft/mark"
-		old, err := os.ReadFile(filepath.Join(flushed, mark))
+		old, err := os.ReadFile(filepath.Join(synced, mark))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,7 +22,7 @@ const (
 	Unreadable  = "unreadable"   // unknown message, perhaps encrypted
 )
 
-// Parts of texts of memberlist.
+// Substrings of memberlist's messages.
 const (
 	textOtherKey   = "no installed keys could decrypt"
 	textNoKeyHere  = "remote state is encrypted and encryption is not configured"
