@@ -52,7 +52,7 @@ func (a *Agent) newACLState(rt *config.Runtime) (*aclState, error) {
 		Node:            rt.NodeName,
 		Datacenter:      rt.Datacenter,
 		Primary:         rt.PrimaryDatacenter,
-		Allow:           rt.AllowsRequests(),
+		Allow:           rt.ACLDefaultAllow(),
 		ReplicateTokens: rt.ACL.EnableTokenReplication,
 		Tokens:          tokens,
 		API:             client.New(a.guard.CheckingTransport(a.clientAPI())),

@@ -669,7 +669,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	a.limits.configure(next.Limits.RequestLimits)
 	a.mux.SetMaxUnreadBytes(int64(next.Limits.HTTPMaxUnreadBytes))
 	a.http.SetMaxConnsPerClient(next.Limits.HTTPMaxConnsPerClient)
-	a.rt.Store(a.rt.Load().Reloaded(next))
+	a.rt.Store(a.rt.Load().WithReloadedSettings(next))
 	a.leaderConfig.snapshots.SetSettings(snapshotSettings(next))
 	a.leaderConfig.mirrors.SetSpecs(mirrorSpecs(next))
 	a.leaderConfig.bootstrapEntries.Set(entries)

@@ -37,7 +37,7 @@ func startDefaultDenyAgent(t *testing.T, name, ip, settings string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rt, _, err := conf.Resolve(config.ThisMachine())
+	rt, _, err := conf.Resolve(config.LocalHost())
 	if err != nil {
 		t.Fatal(err)
 	}

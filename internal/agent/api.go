@@ -36,7 +36,7 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 		Domains:  []string{strings.TrimSuffix(rt.Domain, ".")},
 	}
 	if a.dns != nil {
-		names.Server, names.Address = a.dns, rt.DNS[0].Local()
+		names.Server, names.Address = a.dns, rt.DNS[0].LocalDialAddress()
 	}
 	if rt.AltDomain != "" {
 		names.Domains = append(names.Domains, strings.TrimSuffix(rt.AltDomain, "."))

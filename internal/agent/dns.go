@@ -68,6 +68,6 @@ func dnsSettings(rt *config.Runtime) dnsserver.Settings {
 		Recursors: rt.Recursors, RandomRecursors: d.RecursorStrategy == "random", RecursorTimeout: d.RecursorTimeout,
 		SOA: dnsserver.SOA{Refresh: uint32(d.SOA.Refresh), Retry: uint32(d.SOA.Retry), Expire: uint32(d.SOA.Expire), MinTTL: uint32(d.SOA.MinTTL)},
 	}
-	s.ServiceTTL, _ = d.TTLs() // invalid TTLs were rejected when the configuration was loaded
+	s.ServiceTTL, _ = d.ParseServiceTTLs() // invalid TTLs were rejected when the configuration was loaded
 	return s
 }

@@ -64,7 +64,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		}),
 		peeringapi.New(d, peeringConfig(a, rt, s)),
 		meshapi.New(d),
-		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, DefaultAllow: rt.AllowsCalls()}),
+		topologyapi.New(d, topologyapi.Config{Disabled: !rt.Connect.Enabled, DefaultAllow: rt.IntentionDefaultAllow()}),
 		kvapi.New(d, kvapi.Config{
 			MaxValueBytes: int64(rt.Limits.KVMaxValueSize), ListPolicy: rt.ACL.EnableKeyListPolicy,
 			Keep:         kv.Retention{Versions: rt.KVHistoryMax, Bytes: int64(rt.KVHistoryMaxBytes), KeyBytes: kv.MaxKeyHistoryBytes},
@@ -93,7 +93,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		configentryapi.New(d, configentryapi.Config{Disabled: !rt.Connect.Enabled, Bootstrap: &a.leaderConfig.bootstrapEntries, Writer: entries}),
 		intentionapi.New(d, intentionapi.Config{
 			Writer:   entries,
-			Disabled: !rt.Connect.Enabled, DefaultAllow: rt.AllowsCalls(), ExplicitDefault: rt.DefaultIntentionPolicy != "",
+			Disabled: !rt.Connect.Enabled, DefaultAllow: rt.IntentionDefaultAllow(), ExplicitDefault: rt.DefaultIntentionPolicy != "",
 			Rules: func(ctx context.Context, token, service string) (*intention.Rules, error) {
 				return a.cache.Intentions(ctx, token, service)
 			},
@@ -105,7 +105,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, s *server.Server) endpointList 
 		operatorapi.New(d, operator),
 		statusapi.New(s),
 		aclapi.New(d, aclapi.Config{
-			Enabled: rt.ACL.Enabled, DefaultAllow: rt.AllowsRequests(), DownPolicy: rt.ACL.DownPolicy, InitialManagement: rt.ACL.Tokens.InitialManagement,
+			Enabled: rt.ACL.Enabled, DefaultAllow: rt.ACLDefaultAllow(), DownPolicy: rt.ACL.DownPolicy, InitialManagement: rt.ACL.Tokens.InitialManagement,
 			InitialAgents: rt.ACL.Tokens.InitialAgents,
 			NodeName:      rt.NodeName, DataDir: rt.DataDir, ReplicateTokens: rt.ACL.EnableTokenReplication,
 			ReplicationStatus: a.leaderConfig.replication.Statuses, RulesFor: a.acls.RulesFor,

@@ -26,7 +26,7 @@ func TestStopBeforeRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rt, _, err := conf.Resolve(config.ThisMachine())
+	rt, _, err := conf.Resolve(config.LocalHost())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,72 +15,71 @@ import (
 func (c *Config) deriveConnect() {
 	s := &c.Connect.CAConfig
 	if !c.isSet("connect.ca_config.private_key_bits") {
-		s.PrivateKeyBits = keySizes(s.PrivateKeyType)[0]
+		s.PrivateKeyBits = validKeySizes(s.PrivateKeyType)[0]
 	}
 	s.ClusterID = strings.ToLower(s.ClusterID)
 }
 
-// keySizes returns the valid sizes for a key of that type, the default first.
-func keySizes(keyType string) []int {
+// validKeySizes returns the valid sizes for a key of that type, the default first.
+func validKeySizes(keyType string) []int {
 	if keyType == "rsa" {
 		return []int{2048, 4096}
 	}
 	return []int{256, 224, 384, 521}
 }
 
-// clusterID matches the valid ids of a trust domain. Source: SPIFFE-ID, section 2.1.
-var clusterID = lazyregexp.New(`^[a-z0-9._-]{1,248}$`)
+// clusterIDPattern matches valid trust domain IDs. Source: SPIFFE-ID, section 2.1.
+var clusterIDPattern = lazyregexp.New(`^[a-z0-9._-]{1,248}$`)
 
-// connect validates the settings of the certificate authority. The same rules apply to changes
-// through the API; package ca defines them. An invalid value is replaced with a warning, because
-// Consul's agent also starts with it.
-func (v validator) connect() {
+// validateConnect validates the CA settings. The same rules apply to changes through the API; package ca defines them.
+// An invalid value is replaced, with a warning, because Consul's agent also starts with it.
+func (v validator) validateConnect() {
 	c, s := v.c.Connect, &v.c.Connect.CAConfig
-	const under = "connect.ca_config."
+	const keyPrefix = "connect.ca_config."
 	switch c.CAProvider {
 	case "consul", "":
 	case "vault", "aws-pca":
-		v.fail([]string{"connect.ca_provider"}, `use "consul", the built-in authority`, "the CA provider %q is not supported", c.CAProvider)
+		v.addProblem([]string{"connect.ca_provider"}, `use "consul", the built-in authority`, "the CA provider %q is not supported", c.CAProvider)
 	default:
-		v.fail([]string{"connect.ca_provider"}, `use "consul"`, "unknown CA provider: %s", c.CAProvider)
+		v.addProblem([]string{"connect.ca_provider"}, `use "consul"`, "unknown CA provider: %s", c.CAProvider)
 	}
-	if s.ClusterID != "" && !clusterID().MatchString(s.ClusterID) {
-		v.warn(under+"cluster_id", "%q cannot be part of a trust domain: it has no effect; use letters, digits, - and _", s.ClusterID)
+	if s.ClusterID != "" && !clusterIDPattern().MatchString(s.ClusterID) {
+		v.addWarning(keyPrefix+"cluster_id", "%q cannot be part of a trust domain: it has no effect; use letters, digits, - and _", s.ClusterID)
 		s.ClusterID = ""
 	}
-	v.certificateTTLs(s)
+	v.validateCertificateTTLs(s)
 	if s.PrivateKeyType != "ec" && s.PrivateKeyType != "rsa" {
-		v.useDefault(under+"private_key_type", "unknown key type %q (known: ec, rsa)", s.PrivateKeyType)
+		v.warnAndUseDefault(keyPrefix+"private_key_type", "unknown key type %q (known: ec, rsa)", s.PrivateKeyType)
 	}
-	if sizes := keySizes(s.PrivateKeyType); !slices.Contains(sizes, s.PrivateKeyBits) {
-		if v.c.isSet(under + "private_key_bits") {
-			v.warn(under+"private_key_bits", "a key of type %s must have one of %v bits, not %d: %d is used", s.PrivateKeyType, sizes, s.PrivateKeyBits, sizes[0])
+	if sizes := validKeySizes(s.PrivateKeyType); !slices.Contains(sizes, s.PrivateKeyBits) {
+		if v.c.isSet(keyPrefix + "private_key_bits") {
+			v.addWarning(keyPrefix+"private_key_bits", "a key of type %s must have one of %v bits, not %d: %d is used", s.PrivateKeyType, sizes, s.PrivateKeyBits, sizes[0])
 		}
 		s.PrivateKeyBits = sizes[0]
 	}
 	if s.CSRMaxPerSecond < 0 {
-		v.useDefault(under+"csr_max_per_second", "%v cannot be used. Must be 0, for any number, or more", s.CSRMaxPerSecond)
+		v.warnAndUseDefault(keyPrefix+"csr_max_per_second", "%v cannot be used. Must be 0, for any number, or more", s.CSRMaxPerSecond)
 	}
 	if s.CSRMaxConcurrent < 0 {
-		v.useDefault(under+"csr_max_concurrent", "%d cannot be used. Must be 0, for any number, or more", s.CSRMaxConcurrent)
+		v.warnAndUseDefault(keyPrefix+"csr_max_concurrent", "%d cannot be used. Must be 0, for any number, or more", s.CSRMaxConcurrent)
 	}
 	if (strings.TrimSpace(s.RootCert) == "") != (strings.TrimSpace(s.PrivateKey) == "") {
-		key, missing := under+"root_cert", "private_key"
+		key, missing := keyPrefix+"root_cert", "private_key"
 		if s.RootCert == "" {
-			key, missing = under+"private_key", "root_cert"
+			key, missing = keyPrefix+"private_key", "root_cert"
 		}
-		v.fail([]string{key}, "give both, or neither", "%s is missing", missing)
+		v.addProblem([]string{key}, "give both, or neither", "%s is missing", missing)
 	} else if strings.TrimSpace(s.RootCert) != "" {
-		v.root(s)
+		v.validateRootCert(s)
 	}
 }
 
-// root warns about a root certificate that the authority cannot use. The servers refuse it only when
-// they create the first root, which may be long after the start of this agent.
-func (v validator) root(s *CAConfig) {
-	const without = "; a new cluster has no certificate authority until this is corrected"
+// validateRootCert warns about a root certificate that the CA cannot use. The servers reject it only when they create
+// the first root, which may be long after this agent starts.
+func (v validator) validateRootCert(s *CAConfig) {
+	const consequence = "; a new cluster has no certificate authority until this is corrected"
 	if _, err := certgen.ParseKey([]byte(s.PrivateKey)); err != nil {
-		v.warn("connect.ca_config.private_key", "%s"+without, err.Error())
+		v.addWarning("connect.ca_config.private_key", "%s"+consequence, err.Error())
 		return
 	}
 	a, err := certgen.LoadCA("root_cert", []byte(s.RootCert), "private_key", []byte(s.PrivateKey))
@@ -92,24 +91,24 @@ func (v validator) root(s *CAConfig) {
 		err = fmt.Errorf("root_cert expired at %s", a.Cert.NotAfter.UTC().Format(time.RFC3339))
 	}
 	if err != nil {
-		v.warn("connect.ca_config.root_cert", "%s"+without, err.Error())
+		v.addWarning("connect.ca_config.root_cert", "%s"+consequence, err.Error())
 	}
 }
 
-// certificateTTLs makes each certificate valid for as long as the certificates it signs.
-func (v validator) certificateTTLs(s *CAConfig) {
-	const under = "connect.ca_config."
+// validateCertificateTTLs ensures that each certificate is valid for as long as the certificates it signs.
+func (v validator) validateCertificateTTLs(s *CAConfig) {
+	const keyPrefix = "connect.ca_config."
 	if s.LeafCertTTL < time.Hour || s.LeafCertTTL > 8760*time.Hour {
-		v.useDefault(under+"leaf_cert_ttl", "a leaf certificate cannot be valid for %s, only for 1h to 8760h", s.LeafCertTTL)
+		v.warnAndUseDefault(keyPrefix+"leaf_cert_ttl", "a leaf certificate cannot be valid for %s, only for 1h to 8760h", s.LeafCertTTL)
 	}
-	atLeast := func(name string, ttl *time.Duration, least time.Duration, reason string) {
-		if *ttl >= least {
+	atLeast := func(name string, ttl *time.Duration, minimum time.Duration, reason string) {
+		if *ttl >= minimum {
 			return
 		}
-		if v.c.isSet(under + name) {
-			v.warn(under+name, "%s is shorter than %s: %s is used", *ttl, reason, least)
+		if v.c.isSet(keyPrefix + name) {
+			v.addWarning(keyPrefix+name, "%s is shorter than %s: %s is used", *ttl, reason, minimum)
 		}
-		*ttl = least
+		*ttl = minimum
 	}
 	atLeast("intermediate_cert_ttl", &s.IntermediateCertTTL, 3*s.LeafCertTTL, "three times leaf_cert_ttl")
 	atLeast("root_cert_ttl", &s.RootCertTTL, s.IntermediateCertTTL, "intermediate_cert_ttl")

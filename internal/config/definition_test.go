@@ -57,7 +57,7 @@ services { name = "one" checks { ttl = "2s" } proxy { expose { paths { path = "/
 				}
 				return out
 			}
-			// The order of single and many follows the file.
+			// Singular and plural keys are merged in file order.
 			if d := cmp.Diff(texts(c.Services), test.services); d != "" {
 				t.Errorf("services, got - want +:\n%s", d)
 			}
@@ -68,7 +68,7 @@ services { name = "one" checks { ttl = "2s" } proxy { expose { paths { path = "/
 	}
 }
 
-func TestDefinitionFaults(t *testing.T) {
+func TestInvalidDefinitions(t *testing.T) {
 	for _, text := range []string{
 		`{"service":{"nme":"web"}}`, `{"services":[{"name":7}]}`, `{"services":{"name":"web"},"x":1}`,
 		`{"service":{"name":"web","check":{"interval":10}}}`, `{"check_output_max_size":0}`,

@@ -9,27 +9,27 @@ import (
 // Diff compares the running configuration with a new one. It returns the changed keys that a reload
 // applies, and those that need a restart, both in the order of the reference. An empty list equals
 // a missing one.
-func Diff(running, read *Config) (reloaded, ignored []string) {
+func Diff(running, updated *Config) (reloadable, needRestart []string) {
 	for _, k := range Schema().Keys() {
-		if !k.HasField() || k.Kind == schema.Object || sameValue(k.Get(running), k.Get(read)) {
+		if !k.HasField() || k.Kind == schema.Object || settingValuesEqual(k.Get(running), k.Get(updated)) {
 			continue
 		}
 		if k.Reload {
-			reloaded = append(reloaded, k.Path)
+			reloadable = append(reloadable, k.Path)
 		} else {
-			ignored = append(ignored, k.Path)
+			needRestart = append(needRestart, k.Path)
 		}
 	}
-	return reloaded, ignored
+	return reloadable, needRestart
 }
 
-// Reloaded returns a copy of rt with the values of read that a reload applies. Settings that need a
-// restart keep their values.
-func (rt *Runtime) Reloaded(read *Runtime) *Runtime {
+// WithReloadedSettings returns a copy of rt with the reloadable values of updated. Settings that need a restart keep
+// their values.
+func (rt *Runtime) WithReloadedSettings(updated *Runtime) *Runtime {
 	c := *rt.Config
 	for _, k := range Schema().Keys() {
 		if k.HasField() && k.Reload {
-			k.Copy(&c, read.Config)
+			k.Copy(&c, updated.Config)
 		}
 	}
 	next := *rt
@@ -37,7 +37,7 @@ func (rt *Runtime) Reloaded(read *Runtime) *Runtime {
 	return &next
 }
 
-func sameValue(a, b any) bool {
+func settingValuesEqual(a, b any) bool {
 	va, vb := reflect.ValueOf(a), reflect.ValueOf(b)
 	if k := va.Kind(); (k == reflect.Slice || k == reflect.Map) && va.Len() == 0 && vb.Len() == 0 {
 		return true

@@ -10,34 +10,34 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// dns validates the domains and the settings of DNS responses.
-func (v validator) dns() {
+// validateDNS validates the domains and the DNS response settings.
+func (v validator) validateDNS() {
 	c := v.c
-	if !isDomain(c.Domain) {
-		v.useDefault("domain", "%q is not a valid DNS domain", c.Domain)
+	if !isValidDomain(c.Domain) {
+		v.warnAndUseDefault("domain", "%q is not a valid DNS domain", c.Domain)
 	}
-	if c.AltDomain != "" && c.AltDomain != "." && !isDomain(c.AltDomain) {
-		v.warn("alt_domain", "%q is not a valid DNS domain: it has no effect", c.AltDomain)
+	if c.AltDomain != "" && c.AltDomain != "." && !isValidDomain(c.AltDomain) {
+		v.addWarning("alt_domain", "%q is not a valid DNS domain: it has no effect", c.AltDomain)
 		c.AltDomain = ""
 	}
 	kinds := []string{"service", "connect", "node", "query", "addr", "virtual", "ingress", c.Datacenter}
 	if first, _, _ := strings.Cut(c.AltDomain, "."); c.AltDomain != "" && slices.Contains(kinds, first) {
-		v.fail([]string{"alt_domain"}, "choose a domain that begins with another label", "alt_domain cannot start with {service,connect,node,query,addr,%s}", c.Datacenter)
+		v.addProblem([]string{"alt_domain"}, "choose a domain that begins with another label", "alt_domain cannot start with {service,connect,node,query,addr,%s}", c.Datacenter)
 	}
 	if c.AltDomain == "." {
-		v.fail([]string{"alt_domain"}, "remove it", "alt_domain cannot be the root domain")
+		v.addProblem([]string{"alt_domain"}, "remove it", "alt_domain cannot be the root domain")
 	}
 	if s := c.DNS.RecursorStrategy; s != "sequential" && s != "random" {
-		v.useDefault("dns_config.recursor_strategy", "unknown strategy %q (known: sequential, random)", s)
+		v.warnAndUseDefault("dns_config.recursor_strategy", "unknown strategy %q (known: sequential, random)", s)
 	}
-	if _, bad := c.DNS.TTLs(); bad != "" {
-		v.fail([]string{"dns_config.service_ttl"}, `write it like "10s"`, "the TTL of %q is not a duration: %q", bad, c.DNS.ServiceTTL[bad])
+	if _, bad := c.DNS.ParseServiceTTLs(); bad != "" {
+		v.addProblem([]string{"dns_config.service_ttl"}, `write it like "10s"`, "the TTL of %q is not a duration: %q", bad, c.DNS.ServiceTTL[bad])
 	}
 }
 
-// isDomain reports whether a domain, with a final dot, is valid in DNS. Source: RFC 1035, section
+// isValidDomain reports whether a domain, with a final dot, is valid in DNS. Source: RFC 1035, section
 // 2.3.4.
-func isDomain(domain string) bool {
+func isValidDomain(domain string) bool {
 	for label := range strings.SplitSeq(strings.TrimSuffix(domain, "."), ".") {
 		if label == "" || len(label) > 63 {
 			return false
@@ -46,9 +46,9 @@ func isDomain(domain string) bool {
 	return len(domain) < 254
 }
 
-// TTLs returns service_ttl with parsed durations. A name with an invalid TTL is omitted, and bad is
+// ParseServiceTTLs returns service_ttl with parsed durations. A name with an invalid TTL is omitted, and bad is
 // the first of them; a Config returned by Load has none.
-func (d DNS) TTLs() (ttls map[string]time.Duration, bad string) {
+func (d DNS) ParseServiceTTLs() (ttls map[string]time.Duration, bad string) {
 	ttls = make(map[string]time.Duration, len(d.ServiceTTL))
 	for _, name := range slices.Sorted(maps.Keys(d.ServiceTTL)) {
 		ttl, err := time.ParseDuration(d.ServiceTTL[name])
@@ -64,13 +64,13 @@ func (d DNS) TTLs() (ttls map[string]time.Duration, bad string) {
 // dnsPort is the standard port of DNS servers.
 const dnsPort = 53
 
-// recursors resolves the addresses of the DNS servers for other domains.
-func (r *resolver) recursors() {
+// resolveRecursors resolves the addresses of the DNS servers for other domains.
+func (r *resolver) resolveRecursors() {
 	const key = "recursors"
 	for _, t := range r.c.Recursors {
 		text, err := netutil.ExpandTemplate(r.host, t)
 		if err != nil {
-			r.fail([]string{key}, "correct the template", "%s", err.Error())
+			r.addProblem([]string{key}, "correct the template", "%s", err.Error())
 			continue
 		}
 		for one := range strings.FieldsSeq(text) {
@@ -80,9 +80,9 @@ func (r *resolver) recursors() {
 			}
 			switch {
 			case err != nil:
-				r.fail([]string{key}, "give an IP address, with or without a port", "%q is not the address of a DNS server", one)
+				r.addProblem([]string{key}, "give an IP address, with or without a port", "%q is not the address of a DNS server", one)
 			case at.Addr().IsUnspecified():
-				r.fail([]string{key}, "give the address of a DNS server", "recursor address cannot be 0.0.0.0, :: or [::]")
+				r.addProblem([]string{key}, "give the address of a DNS server", "recursor address cannot be 0.0.0.0, :: or [::]")
 			case !slices.Contains(r.rt.Recursors, at.String()):
 				r.rt.Recursors = append(r.rt.Recursors, at.String())
 			}

@@ -19,9 +19,9 @@ func TestDNSProblems(t *testing.T) {
 		{"recursor that is everything", `{"bind_addr":"127.0.0.2","recursors":["0.0.0.0"]}`, "recursor address cannot be 0.0.0.0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg, _, err := load(t, Input{}, c.text)
+			cfg, _, err := loadTexts(t, Input{}, c.text)
 			if err == nil {
-				_, _, err = cfg.Resolve(machine())
+				_, _, err = cfg.Resolve(newTestHost())
 			}
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want a problem with %q", err, c.want)
@@ -31,11 +31,11 @@ func TestDNSProblems(t *testing.T) {
 }
 
 func TestDNSIsResolved(t *testing.T) {
-	cfg, warnings, err := load(t, Input{}, `{"bind_addr":"127.0.0.2","domain":"Example","alt_domain":"Other.","recursors":["8.8.8.8","[::1]:54","::1","{{ two }}"],"dns_config":{"service_ttl":{"*":"5s","api":"1m"}}}`)
+	cfg, warnings, err := loadTexts(t, Input{}, `{"bind_addr":"127.0.0.2","domain":"Example","alt_domain":"Other.","recursors":["8.8.8.8","[::1]:54","::1","{{ two }}"],"dns_config":{"service_ttl":{"*":"5s","api":"1m"}}}`)
 	if err != nil || len(warnings) > 0 {
 		t.Fatal(err, warnings)
 	}
-	rt, _, err := cfg.Resolve(machine())
+	rt, _, err := cfg.Resolve(newTestHost())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestDNSIsResolved(t *testing.T) {
 	if d := cmp.Diff(rt.Recursors, []string{"8.8.8.8:53", "[::1]:54", "[::1]:53", "10.9.0.1:53", "10.9.0.2:53"}); d != "" {
 		t.Errorf("recursors, got - want +:\n%s", d)
 	}
-	ttls, _ := rt.Config.DNS.TTLs()
+	ttls, _ := rt.Config.DNS.ParseServiceTTLs()
 	if d := cmp.Diff(ttls, map[string]time.Duration{"*": 5 * time.Second, "api": time.Minute}); d != "" {
 		t.Errorf("TTLs, got - want +:\n%s", d)
 	}

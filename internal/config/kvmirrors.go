@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// KVMirror is a copy of keys of another datacenter.
+// KVMirror configures the replication of KV keys from another datacenter.
 type KVMirror struct {
 	Datacenter   string `json:"datacenter"`
 	Prefix       string `json:"prefix"`
@@ -15,12 +15,12 @@ type KVMirror struct {
 	Token        string `json:"token"`
 }
 
-// Mirrors returns the mirrors of kv_mirrors.
-func (c *Config) Mirrors() []KVMirror {
+// ParsedKVMirrors returns the decoded and normalized kv_mirrors.
+func (c *Config) ParsedKVMirrors() []KVMirror {
 	list := make([]KVMirror, len(c.KVMirrors))
 	for i, d := range c.KVMirrors {
 		m := &list[i]
-		// The types have been checked; otherwise the configuration is refused.
+		// The types have been checked; otherwise the configuration is rejected.
 		_ = json.Unmarshal([]byte(d.JSON), m)
 		m.Datacenter = strings.ToLower(m.Datacenter)
 		m.Prefix = strings.TrimPrefix(m.Prefix, "/") // no key begins with a slash
@@ -29,19 +29,19 @@ func (c *Config) Mirrors() []KVMirror {
 	return list
 }
 
-// mirrors validates kv_mirrors. A mirror deletes keys, so none of the values has a replacement that is safe.
-func (v validator) mirrors() {
+// validateKVMirrors validates kv_mirrors. A mirror deletes keys, so no invalid value has a safe fallback.
+func (v validator) validateKVMirrors() {
 	const key = "kv_mirrors"
 	if v.out.Unclear(key) || len(v.c.KVMirrors) == 0 {
 		return
 	}
 	if !v.c.Server {
-		v.warn(key, "only servers copy keys: it has no effect on a client")
+		v.addWarning(key, "only servers copy keys: it has no effect on a client")
 	}
-	list := v.c.Mirrors()
+	list := v.c.ParsedKVMirrors()
 	for i, m := range list {
-		fail := func(do, what string, args ...any) {
-			v.out.Problems = append(v.out.Problems, Problem{Where: v.c.KVMirrors[i].At, Key: key, What: fmt.Sprintf(what, args...), Do: do})
+		fail := func(advice, format string, args ...any) {
+			v.out.Problems = append(v.out.Problems, Problem{Where: v.c.KVMirrors[i].At, Key: key, What: fmt.Sprintf(format, args...), Do: advice})
 		}
 		switch {
 		case m.Datacenter == "":

@@ -21,8 +21,8 @@ const base = `{"data_dir":"/d"}`
 
 func jsonSource(name, text string) hclfile.File { return hclfile.File{Name: name, Data: []byte(text)} }
 
-// load merges the texts, named a.json, b.json …, after base.
-func load(t *testing.T, in Input, texts ...string) (*Config, []Warning, error) {
+// loadTexts merges the texts, named a.json, b.json …, after base.
+func loadTexts(t *testing.T, in Input, texts ...string) (*Config, []Warning, error) {
 	t.Helper()
 	in.Sources = append([]hclfile.File{jsonSource("base.json", base)}, in.Sources...)
 	for i, text := range texts {
@@ -105,7 +105,7 @@ func TestMerge(t *testing.T) {
 		}, want: []any{true, true, "127.0.0.1", true, true, "DEBUG", 1, 100 * time.Millisecond}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, _, err := load(t, c.in, c.texts...)
+			got, _, err := loadTexts(t, c.in, c.texts...)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -229,7 +229,7 @@ func TestProblems(t *testing.T) {
 		{name: "refused: segment", texts: []string{`{"segment":"x"}`}, want: []string{"network segments are a Consul Enterprise feature"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, warnings, err := load(t, c.in, c.texts...)
+			got, warnings, err := loadTexts(t, c.in, c.texts...)
 			var p Problems
 			if !errors.As(err, &p) {
 				t.Fatalf("got %v, want Problems", err)
@@ -319,7 +319,7 @@ func TestWarnings(t *testing.T) {
 		{name: "grpc port", texts: []string{`{"ports":{"grpc":8502}}`}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, warnings, err := load(t, c.in, c.texts...)
+			_, warnings, err := loadTexts(t, c.in, c.texts...)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -339,8 +339,8 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// TestAuditOfConsul loads the section as it is written for Consul, and without a name.
-func TestAuditOfConsul(t *testing.T) {
+// TestConsulAuditSection loads the section as it is written for Consul, and without a name.
+func TestConsulAuditSection(t *testing.T) {
 	const sink = `type = "file"
     format = "json"
     path = "data/audit/audit.json"
@@ -357,7 +357,7 @@ func TestAuditOfConsul(t *testing.T) {
 		"audit {\n enabled = true\n sink {\n" + sink + "\n} }",
 		`{"audit":[{"enabled":true,"sink":[{"My sink":[{"path":"data/audit/audit.json","rotate_duration":"12h","rotate_max_files":15,"rotate_bytes":25165824}]}]}]}`,
 	} {
-		got, warnings, err := load(t, Input{}, text)
+		got, warnings, err := loadTexts(t, Input{}, text)
 		if err != nil || len(warnings) > 0 {
 			t.Fatalf("%s: %v, %v", text, err, warnings)
 		}
@@ -367,10 +367,10 @@ func TestAuditOfConsul(t *testing.T) {
 	}
 }
 
-// TestRootsToBeginWith loads certificates that the authority would refuse later, and a valid one.
-func TestRootsToBeginWith(t *testing.T) {
+// TestInitialRootCerts loads certificates that the CA would reject later, and a valid one.
+func TestInitialRootCerts(t *testing.T) {
 	long := 24 * time.Hour
-	authority := func(from time.Time) *certgen.CA {
+	newCA := func(from time.Time) *certgen.CA {
 		a, err := certgen.NewCA(certgen.CAOptions{Domain: "consul", NotBefore: from, Validity: long})
 		if err != nil {
 			t.Fatal(err)
@@ -378,7 +378,7 @@ func TestRootsToBeginWith(t *testing.T) {
 		return a
 	}
 	now := time.Now()
-	good, other, old := authority(now), authority(now), authority(now.Add(-2*long))
+	good, other, old := newCA(now), newCA(now), newCA(now.Add(-2*long))
 	for _, c := range []struct {
 		name      string
 		cert, key []byte
@@ -390,7 +390,7 @@ func TestRootsToBeginWith(t *testing.T) {
 		{"expired", old.CertPEM, old.KeyPEM, "root_cert expired at "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, warnings, err := load(t, Input{}, fmt.Sprintf(`{"connect":{"ca_config":{"root_cert":%q,"private_key":%q}}}`, c.cert, c.key))
+			_, warnings, err := loadTexts(t, Input{}, fmt.Sprintf(`{"connect":{"ca_config":{"root_cert":%q,"private_key":%q}}}`, c.cert, c.key))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -429,7 +429,7 @@ func TestReplacedValues(t *testing.T) {
 		{`{"connect":{"ca_config":{"cluster_id":"a b"}}}`, "cannot be part of a trust domain", func(c *Config) any { return c.Connect.CAConfig.ClusterID }, ""},
 	} {
 		t.Run(c.text, func(t *testing.T) {
-			got, warnings, err := load(t, Input{}, c.text)
+			got, warnings, err := loadTexts(t, Input{}, c.text)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -457,7 +457,7 @@ func TestSpellings(t *testing.T) {
 			`"CHECK":{"HTTP":"http://x","INTERVAL":"10s","TLS_SKIP_VERIFY":true,"DEREGISTERCRITICALSERVICEAFTER":"90m"}}]}`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, warnings, err := load(t, Input{}, c.text)
+			got, warnings, err := loadTexts(t, Input{}, c.text)
 			if err != nil || len(warnings) > 0 {
 				t.Fatal(err, warnings)
 			}
@@ -476,7 +476,7 @@ func TestSpellings(t *testing.T) {
 }
 
 func TestOrigin(t *testing.T) {
-	c, _, err := load(t, Input{Flags: []schema.Flag{{Name: "bind", Key: "bind_addr", Values: []string{"127.0.0.1"}}}}, "{\n \"node_name\": \"x\"}")
+	c, _, err := loadTexts(t, Input{Flags: []schema.Flag{{Name: "bind", Key: "bind_addr", Values: []string{"127.0.0.1"}}}}, "{\n \"node_name\": \"x\"}")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,8 +21,8 @@ func Default() *Config {
 	return c
 }
 
-// merge applies the settings of typed keys in order.
-func (c *Config) merge(settings []schema.Setting) {
+// applySettings applies the settings of typed keys in order.
+func (c *Config) applySettings(settings []schema.Setting) {
 	for _, s := range settings {
 		if s.Key.HasField() {
 			s.Key.Set(c, s.Data)
@@ -34,12 +34,12 @@ func (c *Config) merge(settings []schema.Setting) {
 // isSet reports whether the key was set, even to its default.
 func (c *Config) isSet(path string) bool { _, ok := c.origins[path]; return ok }
 
-// Origin returns the place where the setting with the given path was last set, or the zero Origin
-// if it has its default.
+// Origin returns the location where the setting with the given path was last set, or the zero Origin if it has its
+// default.
 func (c *Config) Origin(path string) Origin { return c.origins[path] }
 
-// derive sets the values that depend on other settings, and adds the resulting warnings.
-func (c *Config) derive(out *hclfile.Report) {
+// deriveDefaults sets the values that depend on other settings, and adds the resulting warnings.
+func (c *Config) deriveDefaults(out *hclfile.Report) {
 	c.Datacenter = strings.ToLower(c.Datacenter)
 	if c.ACLDatacenter != "" {
 		c.ACL.Enabled = true
@@ -74,11 +74,11 @@ func (c *Config) derive(out *hclfile.Report) {
 	}
 	c.deriveConnect()
 	c.deriveSnapshots()
-	c.Domain, c.AltDomain = qualified(c.Domain), qualified(c.AltDomain)
+	c.Domain, c.AltDomain = canonicalDomain(c.Domain), canonicalDomain(c.AltDomain)
 }
 
-// qualified returns a domain in canonical form: in lower case, with a final dot.
-func qualified(domain string) string {
+// canonicalDomain returns a domain in canonical form: in lower case, with a final dot.
+func canonicalDomain(domain string) string {
 	domain = strings.ToLower(strings.TrimSpace(domain))
 	if domain != "" && !strings.HasSuffix(domain, ".") {
 		domain += "."

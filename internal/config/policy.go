@@ -1,12 +1,12 @@
 package config
 
-// AllowsRequests is the result for requests without a matching rule. A cluster that introduces access control while it runs
+// ACLDefaultAllow reports whether requests that match no ACL rule are allowed. A running cluster that enables ACLs
 // denies them.
-func (r *Runtime) AllowsRequests() bool { return r.ACL.Enabled && r.ACL.DefaultPolicy != "deny" }
+func (r *Runtime) ACLDefaultAllow() bool { return r.ACL.Enabled && r.ACL.DefaultPolicy != "deny" }
 
-// AllowsCalls is the result for calls between services without an intention. Access control that was introduced while the
-// cluster runs does not change it: it would end all calls at once.
-func (r *Runtime) AllowsCalls() bool {
+// IntentionDefaultAllow reports whether connections between services that match no intention are allowed. Enabling ACLs
+// in a running cluster does not change it, because that would cut off all traffic at once.
+func (r *Runtime) IntentionDefaultAllow() bool {
 	if r.DefaultIntentionPolicy != "" {
 		return r.DefaultIntentionPolicy == "allow"
 	}

@@ -10,16 +10,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/config/schema"
 )
 
-// hidden replaces every secret.
-const hidden = "hidden"
+// redactedText replaces every secret.
+const redactedText = "hidden"
 
-// Redacted returns every setting by its name in DebugConfig of /v1/agent/self. Secrets that are set
-// are "hidden"; durations are texts, lists and maps are never nil. The caller owns the map.
+// Redacted returns every setting under its name in the DebugConfig of /v1/agent/self. Secrets that are set are
+// "hidden"; durations are strings; lists and maps are never nil. The caller owns the map.
 func (c *Config) Redacted() map[string]any {
 	m := map[string]any{"DevMode": c.DevMode}
 	for _, k := range Schema().Keys() {
 		if k.HasField() && k.Kind != schema.Object {
-			place(m, strings.Split(k.Debug, "."), c.shown(k))
+			setNestedValue(m, strings.Split(k.Debug, "."), c.redactedValue(k))
 		}
 	}
 	return m
@@ -38,12 +38,12 @@ func (r *Runtime) Redacted() map[string]any {
 			m[strings.Replace(name, "*", "AdvertiseAddr", 1)] = "tcp://" + e.Advertise.String()
 		}
 	}
-	m["HTTPAddrs"], m["HTTPSAddrs"], m["DNSAddrs"] = listenerTexts(r.HTTP), listenerTexts(r.HTTPS), listenerTexts(r.DNS)
+	m["HTTPAddrs"], m["HTTPSAddrs"], m["DNSAddrs"] = listenerURLs(r.HTTP), listenerURLs(r.HTTPS), listenerURLs(r.DNS)
 	m["TaggedAddresses"] = r.TaggedAddresses
 	return m
 }
 
-func listenerTexts(list []Listener) []string {
+func listenerURLs(list []Listener) []string {
 	texts := make([]string, len(list))
 	for i, l := range list {
 		texts[i] = l.Network + "://" + l.Address
@@ -51,26 +51,26 @@ func listenerTexts(list []Listener) []string {
 	return texts
 }
 
-// shown returns the value of a key without secrets.
-func (c *Config) shown(k *schema.Key) any {
+// redactedValue returns k's value with secrets redacted.
+func (c *Config) redactedValue(k *schema.Key) any {
 	v := k.Get(c)
 	switch d := v.(type) {
 	case time.Duration:
 		return d.String()
 	case string:
 		if k.Secret && d != "" {
-			return hidden
+			return redactedText
 		}
 	case []string:
-		return shownList(d)
+		return redactJoinEntries(d)
 	case []schema.Definition:
-		return shownDefinitions(d)
+		return redactDefinitions(d)
 	case map[string]string:
 		m := make(map[string]string, len(d))
 		maps.Copy(m, d)
 		if k.Secret {
 			for name := range m {
-				m[name] = hidden
+				m[name] = redactedText
 			}
 		}
 		return m
@@ -78,20 +78,19 @@ func (c *Config) shown(k *schema.Key) any {
 	return v
 }
 
-// shownList copies a list without the entries for providers, which contain credentials.
-func shownList(list []string) []string {
+// redactJoinEntries returns a copy of list with provider entries, which contain credentials, redacted.
+func redactJoinEntries(list []string) []string {
 	out := make([]string, len(list))
 	for i, s := range list {
-		if joinspec.Is(s) {
-			s = hidden
+		if joinspec.IsProviderEntry(s) {
+			s = redactedText
 		}
 		out[i] = s
 	}
 	return out
 }
 
-// place sets a value in nested maps.
-func place(m map[string]any, path []string, v any) {
+func setNestedValue(m map[string]any, path []string, v any) {
 	for _, name := range path[:len(path)-1] {
 		sub, ok := m[name].(map[string]any)
 		if !ok {
@@ -103,33 +102,33 @@ func place(m map[string]any, path []string, v any) {
 	m[path[len(path)-1]] = v
 }
 
-// shownDefinitions returns definitions without values that may be secret: tokens, and the headers
+// redactDefinitions returns definitions without values that may be secret: tokens, and the headers
 // and bodies that checks send.
-func shownDefinitions(list []schema.Definition) []any {
+func redactDefinitions(list []schema.Definition) []any {
 	out := make([]any, 0, len(list))
 	for _, d := range list {
 		var v any
 		if json.Unmarshal([]byte(d.JSON), &v) == nil {
-			out = append(out, hide(v))
+			out = append(out, redactSecretFields(v))
 		}
 	}
 	return out
 }
 
-func hide(v any) any {
+func redactSecretFields(v any) any {
 	switch d := v.(type) {
 	case map[string]any:
 		for k, e := range d {
 			switch strings.ToLower(k) {
 			case "token", "header", "body":
-				d[k] = hidden
+				d[k] = redactedText
 			default:
-				d[k] = hide(e)
+				d[k] = redactSecretFields(e)
 			}
 		}
 	case []any:
 		for i, e := range d {
-			d[i] = hide(e)
+			d[i] = redactSecretFields(e)
 		}
 	}
 	return v

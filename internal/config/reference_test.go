@@ -11,11 +11,11 @@ import (
 
 // TestGenerated fails when the schema or the reference page is stale.
 func TestGenerated(t *testing.T) {
-	schema, err := Schema().JSON()
+	schema, err := Schema().JSONSchema()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for path, want := range map[string][]byte{"configs/schema.json": schema, "docs/reference/configuration.md": Schema().Reference()} {
+	for path, want := range map[string][]byte{"configs/schema.json": schema, "docs/reference/configuration.md": Schema().MarkdownReference()} {
 		got, err := os.ReadFile(filepath.Join("..", "..", filepath.FromSlash(path)))
 		if err != nil || !bytes.Equal(bytes.ReplaceAll(got, []byte("\r\n"), []byte("\n")), want) {
 			t.Errorf("%s is stale (%v): run go generate ./internal/config", path, err)
@@ -23,10 +23,10 @@ func TestGenerated(t *testing.T) {
 	}
 }
 
-// TestNoTwoKeysAreOne finds keys in the same object that differ only in spelling: only one of them
+// TestNoAmbiguousKeys finds keys in the same object that differ only in spelling: only one of them
 // could be set.
-func TestNoTwoKeysAreOne(t *testing.T) {
-	data, err := Schema().JSON()
+func TestNoAmbiguousKeys(t *testing.T) {
+	data, err := Schema().JSONSchema()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,21 +19,21 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// Machine contains the functions of the machine that Resolve needs.
-type Machine struct {
+// Host provides the host lookups that Resolve needs.
+type Host struct {
 	Addresses netutil.Host
 	Hostname  func() (string, error)                 // os.Hostname
 	DataHome  func() (string, error)                 // parent of the default data directories
 	Stat      func(path string) (fs.FileInfo, error) // os.Stat; nil skips the checks of files
 }
 
-// ThisMachine returns the machine that this process runs on.
-func ThisMachine() Machine {
-	return Machine{Addresses: netutil.SystemHost{}, Hostname: os.Hostname, DataHome: dataHome, Stat: os.Stat}
+// LocalHost returns the Host that this process runs on.
+func LocalHost() Host {
+	return Host{Addresses: netutil.SystemHost{}, Hostname: os.Hostname, DataHome: defaultDataHome, Stat: os.Stat}
 }
 
-// dataHome returns the parent directory for agents without a data_dir.
-func dataHome() (string, error) {
+// defaultDataHome returns the parent directory for agents without a data_dir.
+func defaultDataHome() (string, error) {
 	if os.Geteuid() == 0 {
 		return "/var/lib/ctl", nil
 	}
@@ -47,8 +47,8 @@ func dataHome() (string, error) {
 	return filepath.Join(home, ".local", "share", "ctl"), nil
 }
 
-// Runtime is a configuration resolved for this machine: names and addresses are concrete, and every
-// listener has its address. It is not modified after Resolve has returned it.
+// Runtime is a configuration resolved for this host: names and addresses are concrete, and every listener has its
+// address. It is not modified after Resolve has returned it.
 type Runtime struct {
 	*Config
 
@@ -58,8 +58,7 @@ type Runtime struct {
 	// Expect is the number of servers with which a new cluster starts: 1 for bootstrap and -dev,
 	// bootstrap_expect, or 0 if this agent never starts a cluster.
 	Expect int
-	// RPC is the endpoint for consensus and requests between agents. A client does not listen on
-	// it.
+	// RPC is the endpoint for Raft and for RPCs between agents. A client does not listen on it.
 	RPC Endpoint
 	// SerfLAN is the endpoint for gossip inside the datacenter.
 	SerfLAN Endpoint
@@ -68,9 +67,9 @@ type Runtime struct {
 	SerfWAN Endpoint
 	// HTTP, HTTPS and DNS are the listeners for clients, in order; empty if disabled.
 	HTTP, HTTPS, DNS []Listener
-	// GRPC are the listeners for the configuration of proxies.
+	// GRPC lists the listeners that serve proxy configuration.
 	GRPC []Listener
-	// GRPCTLS are the listeners with TLS for proxies, and on servers for other clusters; empty if disabled.
+	// GRPCTLS lists the TLS listeners for proxies and, on servers, for peered clusters; empty if disabled.
 	GRPCTLS []Listener
 	// Sockets is the owner of unix sockets among the listeners.
 	Sockets SocketOwner
@@ -82,8 +81,8 @@ type Runtime struct {
 	// Discover and DiscoverWAN are the entries of the same settings that query a provider for
 	// addresses.
 	Discover, DiscoverWAN []joinspec.Entry
-	// Recursors are the DNS servers for names of other domains, as host:port. They shadow
-	// Config.Recursors, which contains the configured texts.
+	// Recursors are the upstream DNS servers for other domains, as host:port. They shadow Config.Recursors, which
+	// contains the configured strings.
 	Recursors []string
 }
 
@@ -99,9 +98,9 @@ type Listener struct {
 	Address string // host:port, or the path of the socket
 }
 
-// Local returns the address at which programs on this machine reach the listener: the loopback address instead of the
+// LocalDialAddress returns the address at which local processes reach the listener: the loopback address replaces the
 // unspecified one, which stands for all interfaces.
-func (l Listener) Local() string {
+func (l Listener) LocalDialAddress() string {
 	at, err := netip.ParseAddrPort(l.Address)
 	switch {
 	case err != nil || !at.Addr().IsUnspecified():
@@ -113,24 +112,24 @@ func (l Listener) Local() string {
 	}
 }
 
-// Resolve determines the addresses of every listener: it expands templates and detects addresses
-// that are not configured. It fails, with Problems, if an address is missing, ambiguous or used
-// twice; the Runtime returned with an error is only for further checks. It opens no socket, and
-// reads the interfaces of the machine only if a template or the detection needs them.
-func (c *Config) Resolve(m Machine) (*Runtime, []Warning, error) {
+// Resolve determines the addresses of every listener: it expands templates and detects addresses that are not
+// configured. It returns Problems if an address is missing, ambiguous or used twice; the Runtime returned with an error
+// is only for further checks. It opens no socket, and reads the host's interfaces only if a template or the detection
+// needs them.
+func (c *Config) Resolve(m Host) (*Runtime, []Warning, error) {
 	out := &hclfile.Report{}
 	r := resolver{validator: validator{c, out}, host: m.Addresses, rt: &Runtime{Config: c, NodeName: c.NodeName}}
-	r.name(m.Hostname)
-	r.dataDir(m.DataHome)
-	r.expect()
-	r.cluster()
-	r.clients()
-	r.sockets()
-	r.socketPaths(m.Stat)
-	r.directories(m.Stat)
-	r.joins()
-	r.recursors()
-	r.collisions()
+	r.resolveNodeName(m.Hostname)
+	r.resolveDataDir(m.DataHome)
+	r.resolveBootstrapExpect()
+	r.resolveClusterAddresses()
+	r.resolveClientListeners()
+	r.resolveSocketOwner()
+	r.checkSocketPaths(m.Stat)
+	r.checkDirectories(m.Stat)
+	r.resolveJoinAddresses()
+	r.resolveRecursors()
+	r.checkAddressCollisions()
 	if err := out.Err(); err != nil {
 		return r.rt, out.Warnings, err
 	}
@@ -139,37 +138,37 @@ func (c *Config) Resolve(m Machine) (*Runtime, []Warning, error) {
 
 type resolver struct {
 	validator
-	host netutil.Host
-	rt   *Runtime
-	used []taken
+	host  netutil.Host
+	rt    *Runtime
+	bound []boundAddress
 }
 
-// taken is an address that a listener uses, for the detection of collisions.
-type taken struct {
+// boundAddress is an address that a listener uses, recorded for collision detection.
+type boundAddress struct {
 	name, key string
-	at        netip.AddrPort
+	addr      netip.AddrPort
 }
 
-// dataDir determines a data directory for agents without data_dir, so that short command lines
+// resolveDataDir determines a data directory for agents without data_dir, so that short command lines
 // work, for example in containers.
-func (r *resolver) dataDir(home func() (string, error)) {
+func (r *resolver) resolveDataDir(home func() (string, error)) {
 	if r.rt.DataDir != "" || r.rt.DevMode || r.rt.NodeName == "" {
 		return
 	}
 	dir, err := home()
 	if err != nil {
-		r.fail([]string{"data_dir"}, "set data_dir (or -data-dir) to a directory this user may write, or use -dev", "data_dir is not set and this user has no home directory: %s", err.Error())
+		r.addProblem([]string{"data_dir"}, "set data_dir (or -data-dir) to a directory this user may write, or use -dev", "data_dir is not set and this user has no home directory: %s", err.Error())
 		return
 	}
 	c := *r.rt.Config
 	c.DataDir = filepath.Join(dir, filepath.Base(r.rt.NodeName))
 	r.rt.Config = &c
-	r.warn("data_dir", "data_dir is not set: this agent stores its data in %s", c.DataDir)
+	r.addWarning("data_dir", "data_dir is not set: this agent stores its data in %s", c.DataDir)
 }
 
-// directories checks that the directories for the agent's files can exist: none of their parents
+// checkDirectories checks that the directories for the agent's files can exist: none of their parents
 // may be a file.
-func (r *resolver) directories(stat func(string) (fs.FileInfo, error)) {
+func (r *resolver) checkDirectories(stat func(string) (fs.FileInfo, error)) {
 	if stat == nil {
 		return
 	}
@@ -186,7 +185,7 @@ func (r *resolver) directories(stat func(string) (fs.FileInfo, error)) {
 		}
 	}
 	if info, err := stat(r.c.PidFile); r.c.PidFile != "" && err == nil && info.IsDir() {
-		r.fail([]string{"pid_file"}, "name a file in it", "%s is a directory", r.c.PidFile)
+		r.addProblem([]string{"pid_file"}, "name a file in it", "%s is a directory", r.c.PidFile)
 	}
 	for _, d := range all {
 		if d.path == "" || d.key == "data_dir" && r.rt.DevMode {
@@ -194,40 +193,39 @@ func (r *resolver) directories(stat func(string) (fs.FileInfo, error)) {
 		}
 		info, err := stat(d.path)
 		if errors.Is(err, syscall.ENOTDIR) || err == nil && !info.IsDir() {
-			r.fail([]string{d.key}, "name a directory this user may write", "%s is not a directory", d.path)
+			r.addProblem([]string{d.key}, "name a directory this user may write", "%s is not a directory", d.path)
 		}
 	}
 }
 
-// maxMemberName limits the length of node_name and datacenter together, which are a server's name
-// in the gossip between datacenters.
+// maxMemberName limits the combined length of node_name and datacenter, which form a server's name in WAN gossip.
 const maxMemberName = 255
 
-func (r *resolver) name(hostname func() (string, error)) {
+func (r *resolver) resolveNodeName(hostname func() (string, error)) {
 	if r.rt.NodeName == "" {
 		name, err := hostname()
 		switch {
 		case err != nil:
-			r.fail([]string{"node_name"}, "set node_name", "the host name cannot be read: %s", err.Error())
-			r.here()
+			r.addProblem([]string{"node_name"}, "set node_name", "the host name cannot be read: %s", err.Error())
+			r.markHostSpecific()
 			return
 		case strings.TrimSpace(name) == "":
-			r.fail([]string{"node_name"}, "set node_name", "the host has no name")
-			r.here()
+			r.addProblem([]string{"node_name"}, "set node_name", "the host has no name")
+			r.markHostSpecific()
 			return
 		}
 		r.rt.NodeName = name
-		r.nodeName(name)
+		r.warnInvalidDNSName(name)
 	}
 	switch name := r.rt.NodeName; {
 	case len(name)+len(".")+len(r.c.Datacenter) > maxMemberName:
-		r.fail([]string{"node_name"}, "shorten it", "the name is too long: with the datacenter it may have %d bytes", maxMemberName-1)
+		r.addProblem([]string{"node_name"}, "shorten it", "the name is too long: with the datacenter it may have %d bytes", maxMemberName-1)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		r.fail([]string{"node_name"}, "use letters, digits and dashes", "%q has characters that cannot be shown", name)
+		r.addProblem([]string{"node_name"}, "use letters, digits and dashes", "%q has characters that cannot be shown", name)
 	}
 }
 
-func (r *resolver) expect() {
+func (r *resolver) resolveBootstrapExpect() {
 	switch {
 	case r.c.DevMode || r.c.Bootstrap:
 		r.rt.Expect = 1
@@ -236,61 +234,61 @@ func (r *resolver) expect() {
 	}
 }
 
-// here marks the last problem as one of this machine.
-func (r *resolver) here() {
+// markHostSpecific marks the last problem as specific to this host.
+func (r *resolver) markHostSpecific() {
 	if n := len(r.out.Problems); n > 0 {
 		r.out.Problems[n-1].Here = true
 	}
 }
 
-// address resolves an address setting; if it is empty, it returns otherwise.
-func (r *resolver) address(key, text string, otherwise netip.Addr) netip.Addr {
+// resolveAddress resolves an address setting, or returns fallback if it is empty.
+func (r *resolver) resolveAddress(key, text string, fallback netip.Addr) netip.Addr {
 	if strings.TrimSpace(text) == "" {
-		return otherwise
+		return fallback
 	}
 	ip, err := netutil.ParseAddr(r.host, text)
 	if err != nil {
-		r.fail([]string{key}, "give one IP address or a template that yields one", "%s", err.Error())
+		r.addProblem([]string{key}, "give one IP address or a template that yields one", "%s", err.Error())
 		if strings.Contains(text, "{{") && (errors.Is(err, netutil.ErrNoAddress) || errors.Is(err, netutil.ErrMultipleAddresses)) {
-			r.here()
+			r.markHostSpecific()
 		}
 	}
 	return ip
 }
 
-// cluster resolves the addresses for communication between agents.
-func (r *resolver) cluster() {
+// resolveClusterAddresses resolves the addresses for communication between agents.
+func (r *resolver) resolveClusterAddresses() {
 	c := r.c
 	if strings.TrimSpace(c.BindAddr) == "" {
-		r.fail([]string{"bind_addr"}, "remove it to listen on every address, or give one", "bind_addr cannot be empty")
+		r.addProblem([]string{"bind_addr"}, "remove it to listen on every address, or give one", "bind_addr cannot be empty")
 		return
 	}
-	bind := r.address("bind_addr", c.BindAddr, netip.Addr{})
+	bind := r.resolveAddress("bind_addr", c.BindAddr, netip.Addr{})
 	if !bind.IsValid() {
 		return
 	}
-	lan := r.advertise(bind)
-	wan := r.checkAdvertise("advertise_addr_wan", r.address("advertise_addr_wan", c.AdvertiseAddrWAN, lan))
-	serfLAN, serfWAN := r.address("serf_lan", c.SerfLAN, bind), r.address("serf_wan", c.SerfWAN, bind)
-	r.rt.TaggedAddresses = r.tagged(lan, wan)
-	r.rt.SerfLAN = r.endpoint("Serf Advertised LAN", "ports.serf_lan", c.Ports.SerfLAN, serfLAN, lan)
+	lan := r.resolveAdvertiseAddr(bind)
+	wan := r.rejectWildcardAdvertise("advertise_addr_wan", r.resolveAddress("advertise_addr_wan", c.AdvertiseAddrWAN, lan))
+	serfLAN, serfWAN := r.resolveAddress("serf_lan", c.SerfLAN, bind), r.resolveAddress("serf_wan", c.SerfWAN, bind)
+	r.rt.TaggedAddresses = r.resolveTaggedAddresses(lan, wan)
+	r.rt.SerfLAN = r.claimEndpoint("Serf Advertised LAN", "ports.serf_lan", c.Ports.SerfLAN, serfLAN, lan)
 	if c.Server {
-		r.rt.RPC = r.endpoint("RPC", "ports.server", c.Ports.Server, bind, lan)
+		r.rt.RPC = r.claimEndpoint("RPC", "ports.server", c.Ports.Server, bind, lan)
 		if c.Ports.SerfWAN > 0 {
-			r.rt.SerfWAN = r.endpoint("Serf Advertised WAN", "ports.serf_wan", c.Ports.SerfWAN, serfWAN, wan)
+			r.rt.SerfWAN = r.claimEndpoint("Serf Advertised WAN", "ports.serf_wan", c.Ports.SerfWAN, serfWAN, wan)
 		}
 	}
 }
 
-// advertise returns the address at which others reach this node: the configured one, the bind
-// address or, for a wildcard, the only suitable address of the machine.
-func (r *resolver) advertise(bind netip.Addr) netip.Addr {
+// resolveAdvertiseAddr returns the address at which others reach this node: the configured one, the bind address or,
+// for a wildcard, the host's only suitable address.
+func (r *resolver) resolveAdvertiseAddr(bind netip.Addr) netip.Addr {
 	if strings.TrimSpace(r.c.AdvertiseAddr) != "" {
-		return r.checkAdvertise("advertise_addr", r.address("advertise_addr", r.c.AdvertiseAddr, netip.Addr{}))
+		return r.rejectWildcardAdvertise("advertise_addr", r.resolveAddress("advertise_addr", r.c.AdvertiseAddr, netip.Addr{}))
 	}
 	for _, f := range []struct{ key, text string }{{"advertise_addr_ipv4", r.c.AdvertiseAddrIPv4}, {"advertise_addr_ipv6", r.c.AdvertiseAddrIPv6}} {
 		if bind.IsUnspecified() && strings.TrimSpace(f.text) != "" {
-			return r.checkAdvertise(f.key, r.address(f.key, f.text, netip.Addr{}))
+			return r.rejectWildcardAdvertise(f.key, r.resolveAddress(f.key, f.text, netip.Addr{}))
 		}
 	}
 	if !bind.IsUnspecified() {
@@ -298,25 +296,25 @@ func (r *resolver) advertise(bind netip.Addr) netip.Addr {
 	}
 	ip, err := netutil.DetectAdvertiseAddr(r.host, bind)
 	if err != nil {
-		r.fail([]string{"advertise_addr"}, `for example -bind '{{ GetInterfaceIP "eth0" }}'`, "%s", err.Error())
-		r.here()
+		r.addProblem([]string{"advertise_addr"}, `for example -bind '{{ GetInterfaceIP "eth0" }}'`, "%s", err.Error())
+		r.markHostSpecific()
 	}
 	if ip.IsLoopback() {
-		r.warn("advertise_addr", "this machine has only loopback addresses: %s is advertised, at which other machines cannot reach this agent", ip)
+		r.addWarning("advertise_addr", "this machine has only loopback addresses: %s is advertised, at which other machines cannot reach this agent", ip)
 	}
 	return ip
 }
 
-func (r *resolver) checkAdvertise(key string, ip netip.Addr) netip.Addr {
+func (r *resolver) rejectWildcardAdvertise(key string, ip netip.Addr) netip.Addr {
 	if ip.IsValid() && ip.IsUnspecified() {
-		r.fail([]string{key}, "give an address others can reach", "Advertise address cannot be 0.0.0.0, :: or [::]")
+		r.addProblem([]string{key}, "give an address others can reach", "Advertise address cannot be 0.0.0.0, :: or [::]")
 		return netip.Addr{}
 	}
 	return ip
 }
 
-// tagged returns the node's addresses by name: the derived ones, overridden by the configured ones.
-func (r *resolver) tagged(lan, wan netip.Addr) map[string]string {
+// resolveTaggedAddresses returns the node's addresses by name: the derived ones, overridden by the configured ones.
+func (r *resolver) resolveTaggedAddresses(lan, wan netip.Addr) map[string]string {
 	c := r.c
 	tags := map[string]string{}
 	add := func(name string, ip netip.Addr) {
@@ -332,20 +330,20 @@ func (r *resolver) tagged(lan, wan netip.Addr) map[string]string {
 	}
 	add("lan", lan)
 	add("wan", wan)
-	add("lan_ipv4", r.address("advertise_addr_ipv4", c.AdvertiseAddrIPv4, family(lan, true)))
-	add("lan_ipv6", r.address("advertise_addr_ipv6", c.AdvertiseAddrIPv6, family(lan, false)))
-	add("wan_ipv4", r.address("advertise_addr_wan_ipv4", c.AdvertiseAddrWANIPv4, family(wan, true)))
-	add("wan_ipv6", r.address("advertise_addr_wan_ipv6", c.AdvertiseAddrWANIPv6, family(wan, false)))
+	add("lan_ipv4", r.resolveAddress("advertise_addr_ipv4", c.AdvertiseAddrIPv4, family(lan, true)))
+	add("lan_ipv6", r.resolveAddress("advertise_addr_ipv6", c.AdvertiseAddrIPv6, family(lan, false)))
+	add("wan_ipv4", r.resolveAddress("advertise_addr_wan_ipv4", c.AdvertiseAddrWANIPv4, family(wan, true)))
+	add("wan_ipv6", r.resolveAddress("advertise_addr_wan_ipv6", c.AdvertiseAddrWANIPv6, family(wan, false)))
 	maps.Copy(tags, c.TaggedAddresses)
 	return tags
 }
 
-func (r *resolver) endpoint(name, key string, port int, bind, advertise netip.Addr) Endpoint {
+func (r *resolver) claimEndpoint(name, key string, port int, bind, advertise netip.Addr) Endpoint {
 	if !bind.IsValid() {
 		return Endpoint{}
 	}
 	p := uint16(port) //nolint:gosec // validate allows 1 to 65535
-	r.used = append(r.used, taken{name, key, netip.AddrPortFrom(bind, p)})
+	r.bound = append(r.bound, boundAddress{name, key, netip.AddrPortFrom(bind, p)})
 	if !advertise.IsValid() {
 		return Endpoint{}
 	}
@@ -357,7 +355,7 @@ func (r *Runtime) HasCertificate() bool {
 	return r.Config.TLS.HTTPS.CertFile != "" || r.Config.AutoEncrypt.TLS
 }
 
-// HasGRPCCertificate is like HasCertificate, for the connections of proxies.
+// HasGRPCCertificate is like HasCertificate, for proxy connections.
 func (r *Runtime) HasGRPCCertificate() bool {
 	return r.Config.TLS.GRPC.CertFile != "" || r.Config.AutoEncrypt.TLS
 }
@@ -372,46 +370,45 @@ func (r *resolver) checkPlaintextGRPC() {
 	encrypts := r.c.isSet("tls.grpc.cert_file") && grpc.CertFile != "" || grpc.UseAutoCert
 	switch servesTLS := len(r.rt.GRPCTLS) > 0 && r.rt.HasGRPCCertificate(); {
 	case !servesTLS && (verifies || encrypts):
-		r.fail([]string{"ports.grpc", "ports.grpc_tls"}, "set ports.grpc_tls and a certificate instead, or remove tls.grpc",
+		r.addProblem([]string{"ports.grpc", "ports.grpc_tls"}, "set ports.grpc_tls and a certificate instead, or remove tls.grpc",
 			"tls.grpc asks for TLS, but proxies would be served only on this port, which never uses TLS")
 	case verifies:
-		r.warn("ports.grpc", "tls.grpc.verify_incoming does not apply to this port, which serves proxies without TLS: set it to -1")
+		r.addWarning("ports.grpc", "tls.grpc.verify_incoming does not apply to this port, which serves proxies without TLS: set it to -1")
 	}
 }
 
-// clients resolves the listeners for clients.
-func (r *resolver) clients() {
+func (r *resolver) resolveClientListeners() {
 	c := r.c
 	common, err := netutil.ParseEndpoints(r.host, c.ClientAddr)
 	if err != nil {
-		r.fail([]string{"client_addr"}, "give IP addresses or a template, separated by spaces", "%s", err.Error())
+		r.addProblem([]string{"client_addr"}, "give IP addresses or a template, separated by spaces", "%s", err.Error())
 	} else if len(common) == 0 {
-		r.warn("client_addr", "client_addr is empty, client services (DNS, HTTP, HTTPS, GRPC) will not be listening for connections")
+		r.addWarning("client_addr", "client_addr is empty, client services (DNS, HTTP, HTTPS, GRPC) will not be listening for connections")
 	}
-	r.rt.DNS = r.listeners("DNS", "addresses.dns", "ports.dns", c.Addresses.DNS, c.Ports.DNS, common)
-	r.rt.GRPC = r.listeners("gRPC", "addresses.grpc", "ports.grpc", c.Addresses.GRPC, c.Ports.GRPC, common)
+	r.rt.DNS = r.resolveListeners("DNS", "addresses.dns", "ports.dns", c.Addresses.DNS, c.Ports.DNS, common)
+	r.rt.GRPC = r.resolveListeners("gRPC", "addresses.grpc", "ports.grpc", c.Addresses.GRPC, c.Ports.GRPC, common)
 	if c.Server || c.DevMode || r.rt.HasGRPCCertificate() {
-		r.rt.GRPCTLS = r.listeners("gRPC over TLS", "addresses.grpc_tls", "ports.grpc_tls", c.Addresses.GRPCTLS, c.Ports.GRPCTLS, common)
+		r.rt.GRPCTLS = r.resolveListeners("gRPC over TLS", "addresses.grpc_tls", "ports.grpc_tls", c.Addresses.GRPCTLS, c.Ports.GRPCTLS, common)
 	} else if c.Ports.GRPCTLS > 0 {
-		r.warn("ports.grpc_tls", "this agent has no certificate, so it does not serve proxies over TLS: set tls.grpc.cert_file and key_file, or those of tls.defaults")
+		r.addWarning("ports.grpc_tls", "this agent has no certificate, so it does not serve proxies over TLS: set tls.grpc.cert_file and key_file, or those of tls.defaults")
 	}
 	r.checkPlaintextGRPC()
-	r.rt.HTTP = r.listeners("HTTP", "addresses.http", "ports.http", c.Addresses.HTTP, c.Ports.HTTP, common)
+	r.rt.HTTP = r.resolveListeners("HTTP", "addresses.http", "ports.http", c.Addresses.HTTP, c.Ports.HTTP, common)
 	switch https := c.TLS.HTTPS; {
 	case c.Ports.HTTPS <= 0 && !strings.Contains(c.Addresses.HTTPS, "unix://"):
 	case https.KeyFile == "" && !r.rt.HasCertificate():
-		r.warn("ports.https", "this agent has no certificate, so it does not serve HTTPS: set tls.https.cert_file and key_file, or those of tls.defaults")
+		r.addWarning("ports.https", "this agent has no certificate, so it does not serve HTTPS: set tls.https.cert_file and key_file, or those of tls.defaults")
 	default:
-		r.rt.HTTPS = r.listeners("HTTPS", "addresses.https", "ports.https", c.Addresses.HTTPS, c.Ports.HTTPS, common)
+		r.rt.HTTPS = r.resolveListeners("HTTPS", "addresses.https", "ports.https", c.Addresses.HTTPS, c.Ports.HTTPS, common)
 	}
 }
 
-func (r *resolver) listeners(name, key, portKey, text string, port int, common []netutil.Endpoint) []Listener {
+func (r *resolver) resolveListeners(name, key, portKey, text string, port int, common []netutil.Endpoint) []Listener {
 	list := common
 	if strings.TrimSpace(text) != "" {
 		var err error
 		if list, err = netutil.ParseEndpoints(r.host, text); err != nil {
-			r.fail([]string{key}, "give IP addresses, templates or unix:// paths, separated by spaces", "%s", err.Error())
+			r.addProblem([]string{key}, "give IP addresses, templates or unix:// paths, separated by spaces", "%s", err.Error())
 		}
 	} else {
 		key = "client_addr"
@@ -421,7 +418,7 @@ func (r *resolver) listeners(name, key, portKey, text string, port int, common [
 		switch {
 		case e.Unix != "" && (name == "DNS" || name == "gRPC over TLS"):
 			if key != "client_addr" {
-				r.fail([]string{key}, "give IP addresses", "%s address cannot be a unix socket", name)
+				r.addProblem([]string{key}, "give IP addresses", "%s address cannot be a unix socket", name)
 			}
 		case e.Unix != "" && name != "HTTP" && key == "client_addr":
 			// This is the socket of plain HTTP.
@@ -429,25 +426,25 @@ func (r *resolver) listeners(name, key, portKey, text string, port int, common [
 			out = append(out, Listener{"unix", e.Unix})
 		case port > 0:
 			at := netip.AddrPortFrom(e.IP, uint16(port)) //nolint:gosec // validate allows up to 65535
-			r.used = append(r.used, taken{name, portKey, at})
+			r.bound = append(r.bound, boundAddress{name, portKey, at})
 			out = append(out, Listener{"tcp", at.String()})
 		}
 	}
 	return out
 }
 
-// joins expands the templates among the addresses to join. An invalid entry is omitted with a
-// warning and does not affect the others.
-func (r *resolver) joins() {
+// resolveJoinAddresses expands templates in the join addresses. An invalid entry is omitted with a warning and does not
+// affect the others.
+func (r *resolver) resolveJoinAddresses() {
 	expand := func(key string, texts []string) []string {
 		var list []string
 		for _, t := range texts {
-			if joinspec.Is(t) {
+			if joinspec.IsProviderEntry(t) {
 				continue
 			}
 			text, err := netutil.ExpandTemplate(r.host, t)
 			if err != nil {
-				r.fail([]string{key}, "correct the template", "%s", err.Error())
+				r.addProblem([]string{key}, "correct the template", "%s", err.Error())
 				continue
 			}
 			addresses := []string{strings.TrimSpace(text)}
@@ -456,7 +453,7 @@ func (r *resolver) joins() {
 			}
 			for _, a := range addresses {
 				if _, _, err := netutil.SplitHostPort(a, 1); err != nil {
-					r.warn(key, "%s; this entry is ignored", err.Error())
+					r.addWarning(key, "%s; this entry is ignored", err.Error())
 					continue
 				}
 				list = append(list, a)
@@ -464,55 +461,55 @@ func (r *resolver) joins() {
 		}
 		return list
 	}
-	r.rt.RetryJoin, r.rt.Discover = expand("retry_join", r.c.RetryJoin), r.providers("retry_join", r.c.RetryJoin)
-	r.rt.RetryJoinWAN, r.rt.DiscoverWAN = expand("retry_join_wan", r.c.RetryJoinWAN), r.providers("retry_join_wan", r.c.RetryJoinWAN)
+	r.rt.RetryJoin, r.rt.Discover = expand("retry_join", r.c.RetryJoin), r.parseJoinProviders("retry_join", r.c.RetryJoin)
+	r.rt.RetryJoinWAN, r.rt.DiscoverWAN = expand("retry_join_wan", r.c.RetryJoinWAN), r.parseJoinProviders("retry_join_wan", r.c.RetryJoinWAN)
 }
 
-// providers parses the entries that query a provider. An invalid one is omitted with a warning,
+// parseJoinProviders parses the entries that query a provider. An invalid one is omitted with a warning,
 // too.
-func (r *resolver) providers(key string, texts []string) []joinspec.Entry {
+func (r *resolver) parseJoinProviders(key string, texts []string) []joinspec.Entry {
 	var list []joinspec.Entry
 	for _, t := range texts {
-		if !joinspec.Is(t) {
+		if !joinspec.IsProviderEntry(t) {
 			continue
 		}
 		e, err := joinspec.Parse(t)
 		if err != nil {
-			r.warn(key, "this entry is ignored: %s", err.Error())
+			r.addWarning(key, "this entry is ignored: %s", err.Error())
 			continue
 		}
-		for _, name := range e.Unknown() {
-			r.warn(key, "provider %s has no argument %s: it has no effect", e.Provider(), name)
+		for _, name := range e.UnknownArguments() {
+			r.addWarning(key, "provider %s has no argument %s: it has no effect", e.Provider(), name)
 		}
 		list = append(list, e)
 	}
 	return list
 }
 
-// collisions finds listeners of this agent with conflicting addresses.
-func (r *resolver) collisions() {
-	for i, b := range r.used {
-		for _, a := range r.used[:i] {
-			if a.at.Port() != b.at.Port() || !netutil.AddrsOverlap(a.at.Addr(), b.at.Addr()) {
+// checkAddressCollisions reports listeners with conflicting addresses.
+func (r *resolver) checkAddressCollisions() {
+	for i, b := range r.bound {
+		for _, a := range r.bound[:i] {
+			if a.addr.Port() != b.addr.Port() || !netutil.AddrsOverlap(a.addr.Addr(), b.addr.Addr()) {
 				continue
 			}
 			if a.name == b.name {
-				r.fail([]string{b.key, "client_addr"}, "keep one of the two addresses", "%s address %v covers %v", b.name, wider(a.at, b.at), narrower(a.at, b.at))
+				r.addProblem([]string{b.key, "client_addr"}, "keep one of the two addresses", "%s address %v covers %v", b.name, wildcardAddr(a.addr, b.addr), specificAddr(a.addr, b.addr))
 				continue
 			}
-			r.fail([]string{b.key, a.key}, fmt.Sprintf("change %s or %s", b.key, a.key), "%s address %v already configured for %s", b.name, b.at, a.name)
+			r.addProblem([]string{b.key, a.key}, fmt.Sprintf("change %s or %s", b.key, a.key), "%s address %v already configured for %s", b.name, b.addr, a.name)
 		}
 	}
 }
 
-func wider(a, b netip.AddrPort) netip.AddrPort {
+func wildcardAddr(a, b netip.AddrPort) netip.AddrPort {
 	if a.Addr().IsUnspecified() {
 		return a
 	}
 	return b
 }
 
-func narrower(a, b netip.AddrPort) netip.AddrPort {
+func specificAddr(a, b netip.AddrPort) netip.AddrPort {
 	if a.Addr().IsUnspecified() {
 		return b
 	}

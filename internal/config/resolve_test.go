@@ -43,11 +43,11 @@ func (f fakeHost) PublicIPv6() ([]netip.Addr, error) {
 	return []netip.Addr{netip.MustParseAddr("2001:db8::1")}, nil
 }
 
-func machine(private ...string) Machine {
-	return Machine{Addresses: fakeHost{private}, Hostname: func() (string, error) { return "host7", nil }, DataHome: func() (string, error) { return "/home", nil }}
+func newTestHost(private ...string) Host {
+	return Host{Addresses: fakeHost{private}, Hostname: func() (string, error) { return "host7", nil }, DataHome: func() (string, error) { return "/home", nil }}
 }
 
-func tcp(list ...string) []Listener {
+func tcpListeners(list ...string) []Listener {
 	var out []Listener
 	for _, a := range list {
 		out = append(out, Listener{"tcp", a})
@@ -61,39 +61,39 @@ func TestResolve(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, text string
-		m          Machine
+		m          Host
 		get        func(*Runtime) any
 		want       any
 	}{
-		{"wildcard advertises the only private address", `{}`, machine("10.0.0.7"), func(r *Runtime) any { return r.SerfLAN }, ep("0.0.0.0:8301", "10.0.0.7:8301")},
-		{"IPv6 wildcard advertises the public address", `{"bind_addr":"::"}`, machine(), func(r *Runtime) any { return r.SerfLAN }, ep("[::]:8301", "[2001:db8::1]:8301")},
-		{"bind address is advertised", `{"bind_addr":"127.0.0.2"}`, machine(), func(r *Runtime) any { return r.SerfLAN }, ep("127.0.0.2:8301", "127.0.0.2:8301")},
-		{"advertise needs no detection", `{"advertise_addr":"10.1.1.1"}`, machine("10.0.0.7", "10.0.0.8"), func(r *Runtime) any { return r.SerfLAN }, ep("0.0.0.0:8301", "10.1.1.1:8301")},
-		{"IPv4 advertise address serves for a wildcard", `{"advertise_addr_ipv4":"10.1.1.1"}`, machine(), func(r *Runtime) any { return r.SerfLAN.Advertise.Addr().String() }, "10.1.1.1"},
-		{"template", `{"bind_addr":"{{ one }}"}`, machine(), func(r *Runtime) any { return r.SerfLAN.Bind.String() }, "10.9.0.1:8301"},
-		{"client has no RPC and no WAN", `{"bind_addr":"127.0.0.2"}`, machine(), func(r *Runtime) any { return []bool{r.RPC.IsValid(), r.SerfWAN.IsValid()} }, []bool{false, false}},
-		{"server has both", `{"bind_addr":"127.0.0.2","server":true,"advertise_addr_wan":"1.2.3.4"}`, machine(), func(r *Runtime) any { return []Endpoint{r.RPC, r.SerfWAN} },
+		{"wildcard advertises the only private address", `{}`, newTestHost("10.0.0.7"), func(r *Runtime) any { return r.SerfLAN }, ep("0.0.0.0:8301", "10.0.0.7:8301")},
+		{"IPv6 wildcard advertises the public address", `{"bind_addr":"::"}`, newTestHost(), func(r *Runtime) any { return r.SerfLAN }, ep("[::]:8301", "[2001:db8::1]:8301")},
+		{"bind address is advertised", `{"bind_addr":"127.0.0.2"}`, newTestHost(), func(r *Runtime) any { return r.SerfLAN }, ep("127.0.0.2:8301", "127.0.0.2:8301")},
+		{"advertise needs no detection", `{"advertise_addr":"10.1.1.1"}`, newTestHost("10.0.0.7", "10.0.0.8"), func(r *Runtime) any { return r.SerfLAN }, ep("0.0.0.0:8301", "10.1.1.1:8301")},
+		{"IPv4 advertise address serves for a wildcard", `{"advertise_addr_ipv4":"10.1.1.1"}`, newTestHost(), func(r *Runtime) any { return r.SerfLAN.Advertise.Addr().String() }, "10.1.1.1"},
+		{"template", `{"bind_addr":"{{ one }}"}`, newTestHost(), func(r *Runtime) any { return r.SerfLAN.Bind.String() }, "10.9.0.1:8301"},
+		{"client has no RPC and no WAN", `{"bind_addr":"127.0.0.2"}`, newTestHost(), func(r *Runtime) any { return []bool{r.RPC.IsValid(), r.SerfWAN.IsValid()} }, []bool{false, false}},
+		{"server has both", `{"bind_addr":"127.0.0.2","server":true,"advertise_addr_wan":"1.2.3.4"}`, newTestHost(), func(r *Runtime) any { return []Endpoint{r.RPC, r.SerfWAN} },
 			[]Endpoint{ep("127.0.0.2:8300", "127.0.0.2:8300"), ep("127.0.0.2:8302", "1.2.3.4:8302")}},
-		{"WAN off", `{"bind_addr":"127.0.0.2","server":true,"ports":{"serf_wan":-1}}`, machine(), func(r *Runtime) any { return r.SerfWAN.IsValid() }, false},
-		{"serf_lan has its own address", `{"bind_addr":"127.0.0.2","serf_lan":"127.0.0.3"}`, machine(), func(r *Runtime) any { return r.SerfLAN }, ep("127.0.0.3:8301", "127.0.0.2:8301")},
-		{"several client addresses", `{"bind_addr":"127.0.0.2","client_addr":"127.0.0.1 ::1"}`, machine(), func(r *Runtime) any { return r.HTTP }, tcp("127.0.0.1:8500", "[::1]:8500")},
-		{"addresses.http instead of client_addr", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///run/ctl.sock {{ one }}"}}`, machine(), func(r *Runtime) any { return r.HTTP },
-			append([]Listener{{"unix", "/run/ctl.sock"}}, tcp("10.9.0.1:8500")...)},
-		{"unix socket with HTTP over TCP off", `{"bind_addr":"127.0.0.2","ports":{"http":-1},"addresses":{"http":"unix:///run/ctl.sock"}}`, machine(), func(r *Runtime) any { return r.HTTP }, []Listener{{"unix", "/run/ctl.sock"}}},
-		{"DNS skips unix sockets of client_addr", `{"bind_addr":"127.0.0.2","client_addr":"unix:///x 127.0.0.1"}`, machine(), func(r *Runtime) any { return r.DNS }, tcp("127.0.0.1:8600")},
-		{"port off", `{"bind_addr":"127.0.0.2","ports":{"dns":-1}}`, machine(), func(r *Runtime) any { return len(r.DNS) }, 0},
-		{"client_addr with no result", `{"bind_addr":"127.0.0.2","client_addr":"{{ none }}"}`, machine(), func(r *Runtime) any { return len(r.HTTP) }, 0},
-		{"host name", `{"bind_addr":"127.0.0.2"}`, machine(), func(r *Runtime) any { return r.NodeName }, "host7"},
-		{"configured name", `{"bind_addr":"127.0.0.2","node_name":"x"}`, machine(), func(r *Runtime) any { return r.NodeName }, "x"},
-		{"expect", `{"bind_addr":"127.0.0.2","server":true,"bootstrap_expect":3}`, machine(), func(r *Runtime) any { return r.Expect }, 3},
-		{"bootstrap expects one", `{"bind_addr":"127.0.0.2","server":true,"bootstrap":true}`, machine(), func(r *Runtime) any { return r.Expect }, 1},
-		{"server without bootstrap", `{"bind_addr":"127.0.0.2","server":true}`, machine(), func(r *Runtime) any { return r.Expect }, 0},
-		{"tagged addresses", `{"bind_addr":"127.0.0.2","advertise_addr_wan":"fd00::1","advertise_addr_ipv6":"fd00::2","tagged_addresses":{"vpn":"10.8.0.1"}}`, machine(),
+		{"WAN off", `{"bind_addr":"127.0.0.2","server":true,"ports":{"serf_wan":-1}}`, newTestHost(), func(r *Runtime) any { return r.SerfWAN.IsValid() }, false},
+		{"serf_lan has its own address", `{"bind_addr":"127.0.0.2","serf_lan":"127.0.0.3"}`, newTestHost(), func(r *Runtime) any { return r.SerfLAN }, ep("127.0.0.3:8301", "127.0.0.2:8301")},
+		{"several client addresses", `{"bind_addr":"127.0.0.2","client_addr":"127.0.0.1 ::1"}`, newTestHost(), func(r *Runtime) any { return r.HTTP }, tcpListeners("127.0.0.1:8500", "[::1]:8500")},
+		{"addresses.http instead of client_addr", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///run/ctl.sock {{ one }}"}}`, newTestHost(), func(r *Runtime) any { return r.HTTP },
+			append([]Listener{{"unix", "/run/ctl.sock"}}, tcpListeners("10.9.0.1:8500")...)},
+		{"unix socket with HTTP over TCP off", `{"bind_addr":"127.0.0.2","ports":{"http":-1},"addresses":{"http":"unix:///run/ctl.sock"}}`, newTestHost(), func(r *Runtime) any { return r.HTTP }, []Listener{{"unix", "/run/ctl.sock"}}},
+		{"DNS skips unix sockets of client_addr", `{"bind_addr":"127.0.0.2","client_addr":"unix:///x 127.0.0.1"}`, newTestHost(), func(r *Runtime) any { return r.DNS }, tcpListeners("127.0.0.1:8600")},
+		{"port off", `{"bind_addr":"127.0.0.2","ports":{"dns":-1}}`, newTestHost(), func(r *Runtime) any { return len(r.DNS) }, 0},
+		{"client_addr with no result", `{"bind_addr":"127.0.0.2","client_addr":"{{ none }}"}`, newTestHost(), func(r *Runtime) any { return len(r.HTTP) }, 0},
+		{"host name", `{"bind_addr":"127.0.0.2"}`, newTestHost(), func(r *Runtime) any { return r.NodeName }, "host7"},
+		{"configured name", `{"bind_addr":"127.0.0.2","node_name":"x"}`, newTestHost(), func(r *Runtime) any { return r.NodeName }, "x"},
+		{"expect", `{"bind_addr":"127.0.0.2","server":true,"bootstrap_expect":3}`, newTestHost(), func(r *Runtime) any { return r.Expect }, 3},
+		{"bootstrap expects one", `{"bind_addr":"127.0.0.2","server":true,"bootstrap":true}`, newTestHost(), func(r *Runtime) any { return r.Expect }, 1},
+		{"server without bootstrap", `{"bind_addr":"127.0.0.2","server":true}`, newTestHost(), func(r *Runtime) any { return r.Expect }, 0},
+		{"tagged addresses", `{"bind_addr":"127.0.0.2","advertise_addr_wan":"fd00::1","advertise_addr_ipv6":"fd00::2","tagged_addresses":{"vpn":"10.8.0.1"}}`, newTestHost(),
 			func(r *Runtime) any { return r.TaggedAddresses }, map[string]string{"lan": "127.0.0.2", "lan_ipv4": "127.0.0.2", "lan_ipv6": "fd00::2", "wan": "fd00::1", "wan_ipv6": "fd00::1", "vpn": "10.8.0.1"}},
-		{"retry_join template yields several", `{"bind_addr":"127.0.0.2","retry_join":["{{ two }}","c.example:8301"]}`, machine(), func(r *Runtime) any { return r.RetryJoin }, []string{"10.9.0.1", "10.9.0.2", "c.example:8301"}},
+		{"retry_join template yields several", `{"bind_addr":"127.0.0.2","retry_join":["{{ two }}","c.example:8301"]}`, newTestHost(), func(r *Runtime) any { return r.RetryJoin }, []string{"10.9.0.1", "10.9.0.2", "c.example:8301"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg, _, err := load(t, Input{}, c.text)
+			cfg, _, err := loadTexts(t, Input{}, c.text)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -111,22 +111,22 @@ func TestResolve(t *testing.T) {
 func TestResolveWarnings(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
-		m          Machine
+		m          Host
 		warning    string
 		get        func(*Runtime) any
 		want       any
 	}{
-		{"only loopback", `{}`, machine("127.0.0.1"), "advertise_addr: this machine has only loopback addresses", func(r *Runtime) any { return r.SerfLAN.Advertise.String() }, "127.0.0.1:8301"},
-		{"a provider without an argument it needs", `{"retry_join":["provider=aws access_key_id=AKIA secret_access_key=s3cret","10.0.0.1"]}`, machine("10.0.0.7"), "retry_join: this entry is ignored: provider aws needs tag_key", func(r *Runtime) any { return r.RetryJoin }, []string{"10.0.0.1"}},
-		{"a provider that is not built in", `{"retry_join":["provider=os tag_key=a password=s3cret"]}`, machine("10.0.0.7"), `provider os is not built in: write provider=exec command="discover addrs provider=os tag_key=… password=…"`, func(r *Runtime) any { return len(r.Discover) }, 0},
-		{"an argument that a provider does not have", `{"server":true,"retry_join_wan":["provider=gce tag_value=a region=b"]}`, machine("10.0.0.7"), "retry_join_wan: provider gce has no argument region: it has no effect", func(r *Runtime) any { return r.DiscoverWAN[0].String() }, "provider=gce tag_value=a"},
-		{"invalid addresses to join", `{"retry_join":["","http://a","b:8301","c:x"]}`, machine("10.0.0.7"), `"http://a" is not an address: write host or host:port; this entry is ignored`, func(r *Runtime) any { return r.RetryJoin }, []string{"b:8301"}},
-		{"an address for HTTPS without a port", `{"addresses":{"https":"0.0.0.0"}}`, machine("10.0.0.7"), "[]", func(r *Runtime) any { return len(r.HTTPS) }, 0},
-		{"HTTPS without a certificate", `{"ports":{"https":8501}}`, machine("10.0.0.7"), "ports.https: this agent has no certificate, so it does not serve HTTPS", func(r *Runtime) any { return len(r.HTTPS) }, 0},
-		{"HTTPS on a socket without a certificate", `{"addresses":{"https":"unix:///x"}}`, machine("10.0.0.7"), "does not serve HTTPS", func(r *Runtime) any { return len(r.HTTPS) }, 0},
+		{"only loopback", `{}`, newTestHost("127.0.0.1"), "advertise_addr: this machine has only loopback addresses", func(r *Runtime) any { return r.SerfLAN.Advertise.String() }, "127.0.0.1:8301"},
+		{"a provider without an argument it needs", `{"retry_join":["provider=aws access_key_id=AKIA secret_access_key=s3cret","10.0.0.1"]}`, newTestHost("10.0.0.7"), "retry_join: this entry is ignored: provider aws needs tag_key", func(r *Runtime) any { return r.RetryJoin }, []string{"10.0.0.1"}},
+		{"a provider that is not built in", `{"retry_join":["provider=os tag_key=a password=s3cret"]}`, newTestHost("10.0.0.7"), `provider os is not built in: write provider=exec command="discover addrs provider=os tag_key=… password=…"`, func(r *Runtime) any { return len(r.Discover) }, 0},
+		{"an argument that a provider does not have", `{"server":true,"retry_join_wan":["provider=gce tag_value=a region=b"]}`, newTestHost("10.0.0.7"), "retry_join_wan: provider gce has no argument region: it has no effect", func(r *Runtime) any { return r.DiscoverWAN[0].String() }, "provider=gce tag_value=a"},
+		{"invalid addresses to join", `{"retry_join":["","http://a","b:8301","c:x"]}`, newTestHost("10.0.0.7"), `"http://a" is not an address: write host or host:port; this entry is ignored`, func(r *Runtime) any { return r.RetryJoin }, []string{"b:8301"}},
+		{"an address for HTTPS without a port", `{"addresses":{"https":"0.0.0.0"}}`, newTestHost("10.0.0.7"), "[]", func(r *Runtime) any { return len(r.HTTPS) }, 0},
+		{"HTTPS without a certificate", `{"ports":{"https":8501}}`, newTestHost("10.0.0.7"), "ports.https: this agent has no certificate, so it does not serve HTTPS", func(r *Runtime) any { return len(r.HTTPS) }, 0},
+		{"HTTPS on a socket without a certificate", `{"addresses":{"https":"unix:///x"}}`, newTestHost("10.0.0.7"), "does not serve HTTPS", func(r *Runtime) any { return len(r.HTTPS) }, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg, _, err := load(t, Input{}, c.text)
+			cfg, _, err := loadTexts(t, Input{}, c.text)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -160,11 +160,11 @@ func TestDirectoriesThatAreFiles(t *testing.T) {
 		{"pid_file that is a directory", "pid_file", filepath.Dir(file), true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg, _, err := load(t, Input{Dev: c.dev}, fmt.Sprintf(`{"bind_addr":"127.0.0.2",%q:%q}`, c.key, c.value))
+			cfg, _, err := loadTexts(t, Input{Dev: c.dev}, fmt.Sprintf(`{"bind_addr":"127.0.0.2",%q:%q}`, c.key, c.value))
 			if err != nil {
 				t.Fatal(err)
 			}
-			m := machine()
+			m := newTestHost()
 			m.Stat = os.Stat
 			_, _, err = cfg.Resolve(m)
 			if err == nil || !strings.Contains(err.Error(), c.key+": ") || !strings.Contains(err.Error(), " a directory; name a ") {
@@ -174,24 +174,24 @@ func TestDirectoriesThatAreFiles(t *testing.T) {
 	}
 }
 
-// TestSocketsThatAreThere has a file, a directory and a socket where a unix socket is to be.
-func TestSocketsThatAreThere(t *testing.T) {
+// TestExistingSocketPaths puts a file, a directory and a socket at the path of a unix socket.
+func TestExistingSocketPaths(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "file"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	t.Chdir(dir) // the path of a socket is short
+	t.Chdir(dir) // socket paths must be short
 	l, err := net.Listen("unix", "socket")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	for path, want := range map[string]string{"file": "file exists and is not a socket", ".": "exists and is not a socket", "socket": "", "new": ""} {
-		cfg, _, err := load(t, Input{}, `{"bind_addr":"127.0.0.2","addresses":{"http":"unix://`+path+`"}}`)
+		cfg, _, err := loadTexts(t, Input{}, `{"bind_addr":"127.0.0.2","addresses":{"http":"unix://`+path+`"}}`)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := machine()
+		m := newTestHost()
 		m.Stat = os.Stat
 		if _, _, err = cfg.Resolve(m); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("unix://%s: got %v, want %q", path, err, want)
@@ -202,32 +202,32 @@ func TestSocketsThatAreThere(t *testing.T) {
 func TestResolveProblems(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
-		m          Machine
+		m          Host
 		want       string
 	}{
-		{"no private address", `{}`, machine(), "advertise_addr: No private IPv4 address found"},
-		{"several private addresses", `{}`, machine("10.0.0.7", "172.17.0.1"), "Multiple private IPv4 addresses found. Please configure one with 'bind' and/or 'advertise'."},
-		{"bind to several", `{"bind_addr":"{{ two }}"}`, machine(), "a.json:1:14: bind_addr: \"{{ two }}\" names 10.9.0.1 and 10.9.0.2: multiple addresses found; give one IP address"},
-		{"TLS for gRPC without its port", `{"ports":{"grpc":8502},"tls":{"grpc":{"verify_incoming":true}}}`, machine("10.0.0.7"), "ports.grpc: tls.grpc asks for TLS"},
-		{"bind to nothing", `{"bind_addr":""}`, machine(), "bind_addr cannot be empty"},
-		{"bind to a name", `{"bind_addr":"localhost"}`, machine(), `"localhost" is not an IP address`},
-		{"bind to a socket", `{"bind_addr":"unix:///x"}`, machine(), "is a unix socket"},
-		{"bad template", `{"bind_addr":"{{ nope }}"}`, machine(), "no such template"},
-		{"advertise a wildcard", `{"bind_addr":"127.0.0.2","advertise_addr":"0.0.0.0"}`, machine(), "Advertise address cannot be 0.0.0.0, :: or [::]"},
-		{"DNS on a socket", `{"bind_addr":"127.0.0.2","addresses":{"dns":"unix:///x"}}`, machine(), "addresses.dns: DNS address cannot be a unix socket"},
-		{"HTTP on the DNS port", `{"bind_addr":"127.0.0.2","ports":{"http":8600}}`, machine(), "ports.http: HTTP address 127.0.0.1:8600 already configured for DNS"},
-		{"HTTP on the RPC port", `{"bind_addr":"127.0.0.2","server":true,"client_addr":"0.0.0.0","ports":{"http":8300}}`, machine(), "HTTP address 0.0.0.0:8300 already configured for RPC; change ports.http or ports.server"},
-		{"Serf on Serf", `{"bind_addr":"127.0.0.2","server":true,"ports":{"serf_wan":8301}}`, machine(), "ports.serf_wan: Serf Advertised WAN address 127.0.0.2:8301 already configured for Serf Advertised LAN"},
-		{"wildcard and address", `{"bind_addr":"127.0.0.2","ports":{"dns":-1},"client_addr":"0.0.0.0 127.0.0.1"}`, machine(), "HTTP address 0.0.0.0:8500 covers 127.0.0.1:8500"},
-		{"a node name that is too long", `{"bind_addr":"127.0.0.2","node_name":"` + strings.Repeat("a", 252) + `"}`, machine(), "node_name: the name is too long"},
-		{"a node name of two lines", `{"bind_addr":"127.0.0.2","node_name":"a\nb"}`, machine(), "node_name: \"a\\nb\" has characters that cannot be shown"},
-		{"a socket with a path too long", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///` + strings.Repeat("a", maxSocketPath) + `"}}`, machine(), fmt.Sprintf("a.json:1:46: addresses.http: the path of a unix socket may have %d bytes", maxSocketPath)},
-		{"two listeners on a socket", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///x","https":"unix:///x"},"tls":{"https":{"cert_file":"a","key_file":"b"}}}`, machine(), "addresses.https: the unix socket /x is used twice"},
-		{"a socket with an unknown owner", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///x"},"unix_sockets":{"user":"no such user"}}`, machine(), "unix_sockets.user: "},
-		{"no host name", `{"bind_addr":"127.0.0.2"}`, Machine{Addresses: fakeHost{}, Hostname: func() (string, error) { return "", nil }}, "the host has no name; set node_name"},
+		{"no private address", `{}`, newTestHost(), "advertise_addr: No private IPv4 address found"},
+		{"several private addresses", `{}`, newTestHost("10.0.0.7", "172.17.0.1"), "Multiple private IPv4 addresses found. Please configure one with 'bind' and/or 'advertise'."},
+		{"bind to several", `{"bind_addr":"{{ two }}"}`, newTestHost(), "a.json:1:14: bind_addr: \"{{ two }}\" names 10.9.0.1 and 10.9.0.2: multiple addresses found; give one IP address"},
+		{"TLS for gRPC without its port", `{"ports":{"grpc":8502},"tls":{"grpc":{"verify_incoming":true}}}`, newTestHost("10.0.0.7"), "ports.grpc: tls.grpc asks for TLS"},
+		{"bind to nothing", `{"bind_addr":""}`, newTestHost(), "bind_addr cannot be empty"},
+		{"bind to a name", `{"bind_addr":"localhost"}`, newTestHost(), `"localhost" is not an IP address`},
+		{"bind to a socket", `{"bind_addr":"unix:///x"}`, newTestHost(), "is a unix socket"},
+		{"bad template", `{"bind_addr":"{{ nope }}"}`, newTestHost(), "no such template"},
+		{"advertise a wildcard", `{"bind_addr":"127.0.0.2","advertise_addr":"0.0.0.0"}`, newTestHost(), "Advertise address cannot be 0.0.0.0, :: or [::]"},
+		{"DNS on a socket", `{"bind_addr":"127.0.0.2","addresses":{"dns":"unix:///x"}}`, newTestHost(), "addresses.dns: DNS address cannot be a unix socket"},
+		{"HTTP on the DNS port", `{"bind_addr":"127.0.0.2","ports":{"http":8600}}`, newTestHost(), "ports.http: HTTP address 127.0.0.1:8600 already configured for DNS"},
+		{"HTTP on the RPC port", `{"bind_addr":"127.0.0.2","server":true,"client_addr":"0.0.0.0","ports":{"http":8300}}`, newTestHost(), "HTTP address 0.0.0.0:8300 already configured for RPC; change ports.http or ports.server"},
+		{"Serf on Serf", `{"bind_addr":"127.0.0.2","server":true,"ports":{"serf_wan":8301}}`, newTestHost(), "ports.serf_wan: Serf Advertised WAN address 127.0.0.2:8301 already configured for Serf Advertised LAN"},
+		{"wildcard and address", `{"bind_addr":"127.0.0.2","ports":{"dns":-1},"client_addr":"0.0.0.0 127.0.0.1"}`, newTestHost(), "HTTP address 0.0.0.0:8500 covers 127.0.0.1:8500"},
+		{"a node name that is too long", `{"bind_addr":"127.0.0.2","node_name":"` + strings.Repeat("a", 252) + `"}`, newTestHost(), "node_name: the name is too long"},
+		{"a node name of two lines", `{"bind_addr":"127.0.0.2","node_name":"a\nb"}`, newTestHost(), "node_name: \"a\\nb\" has characters that cannot be shown"},
+		{"a socket with a path too long", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///` + strings.Repeat("a", maxSocketPath) + `"}}`, newTestHost(), fmt.Sprintf("a.json:1:46: addresses.http: the path of a unix socket may have %d bytes", maxSocketPath)},
+		{"two listeners on a socket", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///x","https":"unix:///x"},"tls":{"https":{"cert_file":"a","key_file":"b"}}}`, newTestHost(), "addresses.https: the unix socket /x is used twice"},
+		{"a socket with an unknown owner", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///x"},"unix_sockets":{"user":"no such user"}}`, newTestHost(), "unix_sockets.user: "},
+		{"no host name", `{"bind_addr":"127.0.0.2"}`, Host{Addresses: fakeHost{}, Hostname: func() (string, error) { return "", nil }}, "the host has no name; set node_name"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg, _, err := load(t, Input{}, c.text)
+			cfg, _, err := loadTexts(t, Input{}, c.text)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -251,8 +251,8 @@ func TestDiff(t *testing.T) {
 		{name: "both", running: `{"node_meta":{"a":"1"}}`, read: `{"node_meta":{"a":"2"},"node_name":"x"}`, reloaded: []string{"node_meta"}, ignored: []string{"node_name"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a, _, errA := load(t, Input{}, c.running)
-			b, _, errB := load(t, Input{}, c.read)
+			a, _, errA := loadTexts(t, Input{}, c.running)
+			b, _, errB := loadTexts(t, Input{}, c.read)
 			if err := errors.Join(errA, errB); err != nil {
 				t.Fatal(err)
 			}
@@ -270,17 +270,17 @@ func TestReloaded(t *testing.T) {
 		`{"node_name":"old","bind_addr":"127.0.0.2","log_level":"INFO"}`,
 		`{"node_name":"new","bind_addr":"127.0.0.3","log_level":"DEBUG","limits":{"rpc_rate":5}}`,
 	} {
-		c, _, err := load(t, Input{}, text)
+		c, _, err := loadTexts(t, Input{}, text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, _, err := c.Resolve(machine())
+		r, _, err := c.Resolve(newTestHost())
 		if err != nil {
 			t.Fatal(err)
 		}
 		both = append(both, r)
 	}
-	got := both[0].Reloaded(both[1])
+	got := both[0].WithReloadedSettings(both[1])
 	if got.LogLevel != "DEBUG" || got.Limits.RPCRate != 5 {
 		t.Errorf("reloadable: got log_level %s, rpc_rate %v, want DEBUG, 5", got.LogLevel, got.Limits.RPCRate)
 	}
@@ -297,11 +297,11 @@ func TestReloaded(t *testing.T) {
 
 func TestRedacted(t *testing.T) {
 	const key = "AAECAwQFBgcICQoLDA0ODw=="
-	c, _, err := load(t, Input{}, `{"server":true,"bind_addr":"127.0.0.2","encrypt":"`+key+`","retry_join":["10.0.0.1","provider=aws secret_access_key=s3cret"],"acl":{"tokens":{"default":"s3cret"}},"connect":{"ca_config":{"root_cert":"pem","PrivateKey":"s3cret"}},"snapshot_agent":{"aws_storage":{"s3_bucket":"b","access_key_id":"s3cret","secret_access_key":"s3cret"}}}`)
+	c, _, err := loadTexts(t, Input{}, `{"server":true,"bind_addr":"127.0.0.2","encrypt":"`+key+`","retry_join":["10.0.0.1","provider=aws secret_access_key=s3cret"],"acl":{"tokens":{"default":"s3cret"}},"connect":{"ca_config":{"root_cert":"pem","PrivateKey":"s3cret"}},"snapshot_agent":{"aws_storage":{"s3_bucket":"b","access_key_id":"s3cret","secret_access_key":"s3cret"}}}`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, _, err := c.Resolve(machine())
+	r, _, err := c.Resolve(newTestHost())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -336,7 +336,7 @@ func TestRedacted(t *testing.T) {
 	}
 }
 
-func TestAnAgentWithoutDataDirGetsOneOfItsOwn(t *testing.T) {
+func TestDefaultDataDir(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		dev        bool
@@ -354,7 +354,7 @@ func TestAnAgentWithoutDataDirGetsOneOfItsOwn(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			rt, warnings, err := cfg.Resolve(machine())
+			rt, warnings, err := cfg.Resolve(newTestHost())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -377,7 +377,7 @@ func TestListenerLocal(t *testing.T) {
 		"10.0.0.1:8500": "10.0.0.1:8500", "0.0.0.0:8500": "127.0.0.1:8500", "[::]:8500": "[::1]:8500", "[fd00::1]:8500": "[fd00::1]:8500",
 		"/run/ctl.sock": "/run/ctl.sock",
 	} {
-		if got := (Listener{Address: address}).Local(); got != want {
+		if got := (Listener{Address: address}).LocalDialAddress(); got != want {
 			t.Errorf("%s: got %s, want %s", address, got, want)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// roundTrips contains a value other than the default for every typed key, as JSON.
-func roundTrips() map[string]string {
+// roundTripCases contains a value other than the default for every typed key, as JSON.
+func roundTripCases() map[string]string {
 	return map[string]string{
 		"server": `true`, "bootstrap": `true`, "bootstrap_expect": `5`, "datacenter": `"dc7"`, "primary_datacenter": `"dc8"`,
 		"data_dir": `"/var/x"`, "node_name": `"n7"`, "node_id": `"d2b8d4bb-0f7c-4a6e-8f0e-3a3e8a0c1234"`, "disable_host_node_id": `false`,
@@ -94,7 +94,7 @@ func roundTrips() map[string]string {
 // TestRoundTrip sets every typed key by JSON, by HCL and, if it has one, by its flag, and expects
 // the same value each time.
 func TestRoundTrip(t *testing.T) {
-	cases := roundTrips()
+	cases := roundTripCases()
 	for _, k := range config.Schema().Keys() {
 		if !k.HasField() || k.Kind == schema.Object {
 			continue
@@ -107,8 +107,8 @@ func TestRoundTrip(t *testing.T) {
 		delete(cases, k.Path)
 		t.Run(k.Path, func(t *testing.T) {
 			settings := map[string][]schema.Setting{
-				"json": settingsOf(t, hclfile.File{Name: "a.json", Data: []byte(nest(k.Path, text, true))}),
-				"hcl":  settingsOf(t, hclfile.File{Name: "a.hcl", Data: []byte(nest(k.Path, text, false))}),
+				"json": readSettings(t, hclfile.File{Name: "a.json", Data: []byte(nestedConfigText(k.Path, text, true))}),
+				"hcl":  readSettings(t, hclfile.File{Name: "a.hcl", Data: []byte(nestedConfigText(k.Path, text, false))}),
 			}
 			if k.Flag != "" {
 				settings["flag"] = flagSettings(t, k, text)
@@ -132,11 +132,11 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-func settingsOf(t *testing.T, s hclfile.File) []schema.Setting {
+func readSettings(t *testing.T, s hclfile.File) []schema.Setting {
 	t.Helper()
 	out := &hclfile.Report{}
-	r := config.Schema().Reader(out)
-	r.File(s)
+	r := config.Schema().NewReader(out)
+	r.ReadFile(s)
 	if err := out.Err(); err != nil {
 		t.Fatalf("%s: %v", s.Data, err)
 	}
@@ -169,17 +169,17 @@ func flagSettings(t *testing.T, k *schema.Key, text string) []schema.Setting {
 		t.Fatal(err)
 	}
 	out := &hclfile.Report{}
-	r := config.Schema().Reader(out)
-	r.Flags(f.Values(), true)
-	r.Flags(f.Values(), false)
+	r := config.Schema().NewReader(out)
+	r.ReadFlags(f.Values(), true)
+	r.ReadFlags(f.Values(), false)
 	if err := out.Err(); err != nil {
 		t.Fatal(err)
 	}
 	return r.Settings()
 }
 
-// nest returns a file that sets a key.
-func nest(path, text string, isJSON bool) string {
+// nestedConfigText returns a file that sets a key.
+func nestedConfigText(path, text string, isJSON bool) string {
 	parts := strings.Split(path, ".")
 	if !isJSON {
 		text = strings.ReplaceAll(text, `":"`, `"="`)
@@ -209,13 +209,13 @@ func TestEveryKeyIsDescribed(t *testing.T) {
 		if k.Comment == "" {
 			t.Errorf("key %s has no comment: write one above its field (then go generate) or in its row", k.Path)
 		}
-		if k.Status == schema.Later && k.Capability == "" {
+		if k.Status == schema.Unimplemented && k.Capability == "" {
 			t.Errorf("key %s waits for nothing", k.Path)
 		}
 		if k.Status == schema.Deprecated && k.Replaced != "" && config.Schema().Key(k.Replaced) == nil {
 			t.Errorf("old key %s leads to %s, which does not exist", k.Path, k.Replaced)
 		}
-		if !k.HasField() && k.Kind != schema.Object && k.Kind != schema.Objects && k.Default != "" && k.Status == schema.Later {
+		if !k.HasField() && k.Kind != schema.Object && k.Kind != schema.Objects && k.Default != "" && k.Status == schema.Unimplemented {
 			k.DefaultValue() // panics if the text is invalid for this type
 		}
 	}

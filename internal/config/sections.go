@@ -6,7 +6,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/config/schema"
 )
 
-// Ports are the ports of the agent. A port of 0 or less is disabled.
+// Ports are the agent's ports. A port of 0 or less is disabled.
 type Ports struct {
 	// DNS, over UDP and TCP.
 	DNS int `key:"dns" default:"8600" flag:"dns-port" debug:"DNSPort"`
@@ -16,22 +16,22 @@ type Ports struct {
 	HTTPS int `key:"https" default:"-1" flag:"https-port" debug:"HTTPSPort"`
 	// Configuration of Envoy proxies (xDS), without TLS. Usually 8502.
 	GRPC int `key:"grpc" default:"-1" flag:"grpc-port" debug:"GRPCPort"`
-	// Connections from other clusters (peerings) to servers, over TLS, usually 8503. Set it on all servers of a cluster that
-	// generates peering tokens. At agents with a certificate (tls.grpc) also the same as grpc.
+	// Connections from peered clusters to servers, over TLS, usually 8503. Set it on all servers of a cluster that
+	// generates peering tokens. On agents with a certificate (tls.grpc), it also serves the same as grpc.
 	GRPCTLS int `key:"grpc_tls" default:"-1" flag:"grpc-tls-port" debug:"GRPCTLSPort"`
 	// Gossip inside the datacenter, over UDP and TCP. Cannot be disabled.
 	SerfLAN int `key:"serf_lan" default:"8301" flag:"serf-lan-port" debug:"SerfPortLAN"`
 	// Gossip between datacenters, over UDP and TCP; servers only.
 	SerfWAN int `key:"serf_wan" default:"8302" flag:"serf-wan-port" debug:"SerfPortWAN"`
-	// Consensus and requests between agents, servers only. Cannot be disabled.
+	// Raft and RPCs between agents, servers only. Cannot be disabled.
 	Server int `key:"server" default:"8300" flag:"server-port" debug:"ServerPort"`
-	// First port for sidecars without one. 0 in both keys disables these ports: then each definition
-	// of a sidecar needs a port.
+	// First port assigned to sidecars that do not set one. 0 in both settings disables automatic assignment, so every
+	// sidecar definition needs a port.
 	SidecarMin int `key:"sidecar_min_port" default:"21000" debug:"ConnectSidecarMinPort"`
-	// Last port for sidecars without one.
+	// Last port assigned to sidecars that do not set one.
 	SidecarMax int `key:"sidecar_max_port" default:"21255" debug:"ConnectSidecarMaxPort"`
-	// First port at which proxies with expose.checks make the checks of their services available. 0 in
-	// both keys disables these ports: then checks connect to their services directly.
+	// First port on which proxies with expose.checks expose their services' checks. 0 in both settings disables these
+	// ports, so checks connect to their services directly.
 	ExposeMin int `key:"expose_min_port" default:"21500" debug:"ExposeMinPort"`
 	// Last port for exposed checks.
 	ExposeMax int `key:"expose_max_port" default:"21755" debug:"ExposeMaxPort"`
@@ -52,24 +52,24 @@ type Addresses struct {
 	GRPCTLS string `key:"grpc_tls" derived:"the value of client_addr" debug:"AddressGRPCTLS"`
 }
 
-// Peering are the settings for connections to other clusters.
+// Peering configures connections to other clusters.
 type Peering struct {
 	// Allow connections to other clusters.
 	Enabled bool `key:"enabled" default:"true" debug:"PeeringEnabled"`
 }
 
-// Audit are the settings of the audit log. The keys are those of Consul Enterprise, except reads.
+// Audit configures the audit log. The settings are those of Consul Enterprise, except reads.
 type Audit struct {
-	// Write a line for every request of a client of this agent's HTTP API that may change something: who, what, from where
+	// Write a line for every client request to this agent's HTTP API that may change something: who, what, from where
 	// and the result, but never secrets or values. Enable it on every agent.
 	Enabled bool `key:"enabled" default:"false" debug:"AuditEnabled"`
-	// Also write a line for every request that only reads. Consul does so always.
+	// Also write a line for every read-only request. Consul always does so.
 	Reads bool `key:"reads" default:"false" debug:"AuditReads"`
 	// The file. It may have a name, as in Consul: sink "name" { … }.
 	Sink AuditSink `key:"sink" named:"yes"`
 }
 
-// AuditSink is the file of the audit log.
+// AuditSink configures the audit log file.
 type AuditSink struct {
 	// Type of the destination. Only file exists.
 	Type string `key:"type" default:"file" debug:"AuditSinkType"`
@@ -77,8 +77,8 @@ type AuditSink struct {
 	Format string `key:"format" default:"json" debug:"AuditSinkFormat"`
 	// Name of the file. With -dev it is required.
 	Path string `key:"path" derived:"audit/audit.json in data_dir" debug:"AuditSinkPath"`
-	// Only best-effort exists: requests are also answered while the file cannot be written. The metric
-	// consul.audit.lost counts missing lines.
+	// Only best-effort exists: requests are still served while the file cannot be written. The metric consul.audit.lost
+	// counts missing lines.
 	DeliveryGuarantee string `key:"delivery_guarantee" default:"best-effort" debug:"AuditSinkDeliveryGuarantee"`
 	// Mode of the file in octal.
 	Mode string `key:"mode" default:"0600" debug:"AuditSinkMode"`
@@ -90,7 +90,7 @@ type AuditSink struct {
 	RotateMaxFiles int `key:"rotate_max_files" default:"30" debug:"AuditSinkRotateMaxFiles"`
 }
 
-// DNS are the settings of DNS responses.
+// DNS configures DNS responses.
 type DNS struct {
 	// Let any server answer. If disabled, every query is sent to the leader, which is slow and
 	// fails without a leader.
@@ -121,14 +121,13 @@ type DNS struct {
 	EnableAdditionalNodeMetaTXT bool `key:"enable_additional_node_meta_txt" default:"true" reload:"yes" debug:"DNSNodeMetaTXT"`
 	// The SOA record.
 	SOA SOA `key:"soa"`
-	// Accepted without effect: responses always come from memory, which this agent updates
-	// continuously.
+	// Accepted without effect: responses always come from a cache that this agent updates continuously.
 	UseCache bool `key:"use_cache" default:"false" reload:"yes" debug:"DNSUseCache"`
 	// Accepted without effect, like use_cache.
 	CacheMaxAge time.Duration `key:"cache_max_age" default:"0s" reload:"yes" debug:"DNSCacheMaxAge"`
 }
 
-// SOA are the times in the SOA record.
+// SOA configures the timers in the SOA record.
 type SOA struct {
 	// Interval in seconds at which secondary servers would check for changes.
 	Refresh int `key:"refresh" default:"3600" reload:"yes" debug:"DNSSOA.Refresh"`
@@ -140,27 +139,26 @@ type SOA struct {
 	MinTTL int `key:"min_ttl" default:"0" reload:"yes" debug:"DNSSOA.Minttl"`
 }
 
-// UnixSockets are owner and mode of the unix sockets that the agent creates.
+// UnixSockets configures the owner and mode of the unix sockets that the agent creates.
 type UnixSockets struct {
-	// Name or number of the owner.
+	// Owner name or UID.
 	User string `key:"user" debug:"UnixSocketUser"`
-	// Name or number of the group.
+	// Group name or GID.
 	Group string `key:"group" debug:"UnixSocketGroup"`
 	// Mode in octal, such as "0770".
 	Mode string `key:"mode" debug:"UnixSocketMode"`
 }
 
-// HTTP are the settings of the HTTP API.
+// HTTP configures the HTTP API.
 type HTTP struct {
-	// Path prefixes that are answered with status 403.
+	// Path prefixes that are rejected with status 403.
 	BlockEndpoints []string `key:"block_endpoints" debug:"HTTPBlockEndpoints"`
 	// Networks (CIDR) whose clients may use the agent endpoints that make changes. Empty means any.
 	AllowWriteHTTPFrom []string `key:"allow_write_http_from" flag:"allow-write-http-from" debug:"AllowWriteHTTPFrom"`
-	// Host names with which browsers may use this agent over plain HTTP: "consul.example.com", or
-	// ".example.com" for all names below. Addresses, names without a dot and names below domain,
-	// .local, .internal, .localhost and .home.arpa need no entry; programs other than browsers
-	// never need one. An entry with a scheme, "https://dash.example.com", allows the pages of that
-	// origin to use the API.
+	// Host names by which browsers may reach this agent over plain HTTP: "consul.example.com", or ".example.com" for
+	// all subdomains. IP addresses, names without a dot and names under domain, .local, .internal, .localhost and
+	// .home.arpa need no entry; non-browser clients never need one. An entry with a scheme, "https://dash.example.com",
+	// allows the pages of that origin to use the API.
 	AllowedHosts []string `key:"allowed_hosts" reload:"yes" debug:"HTTPAllowedHosts"`
 	// Headers added to every response. An origin in Access-Control-Allow-Origin may use the API
 	// from its pages.
@@ -171,19 +169,17 @@ type HTTP struct {
 	MaxHeaderBytes int `key:"max_header_bytes" default:"0" debug:"HTTPMaxHeaderBytes"`
 }
 
-// Performance is the timing of consensus and of requests between agents.
+// Performance configures the timing of Raft and of RPCs between agents.
 type Performance struct {
-	// Time for which a leaving server continues to serve requests, so that clients can switch to
-	// another one.
+	// How long a leaving server continues to serve requests, so that clients can switch to another one.
 	LeaveDrainTime time.Duration `key:"leave_drain_time" default:"5s" debug:"LeaveDrainTime"`
-	// Multiplies the heartbeat, election and leader-lease timeouts of Raft (1s, 1s, 500ms), 1 to
-	// 10. Lower finds a failed leader sooner and elects unnecessarily under load; higher is the
-	// reverse. Consul's default is 5.
+	// Multiplies Raft's heartbeat, election and leader-lease timeouts (1s, 1s, 500ms), 1 to 10. Lower detects a failed
+	// leader sooner but causes spurious elections under load; higher does the reverse. Consul's default is 5.
 	RaftMultiplier int `key:"raft_multiplier" default:"1" reload:"yes" debug:"RaftMultiplier"`
-	// Time for which a request waits for a leader before it fails.
+	// How long a request waits for a leader before it fails.
 	RPCHoldTimeout time.Duration `key:"rpc_hold_timeout" default:"7s" debug:"RPCHoldTimeout"`
-	// Time without data after which a connection between agents is probed. At least 1s; less than
-	// 10s counts as 10s. Lower detects a failed machine sooner. Consul's default is 30s.
+	// Idle time after which a connection between agents is probed. At least 1s; less than 10s counts as 10s. Lower
+	// detects a failed host sooner. Consul's default is 30s.
 	GRPCKeepaliveInterval time.Duration `key:"grpc_keepalive_interval" default:"10s" debug:"GRPCKeepaliveInterval"`
 	// Timeout of such a probe. At least 1s. Consul's default is 20s.
 	GRPCKeepaliveTimeout time.Duration `key:"grpc_keepalive_timeout" default:"5s" debug:"GRPCKeepaliveTimeout"`
@@ -193,9 +189,9 @@ type Performance struct {
 
 // XDS configures how the agent sends configuration to Envoy proxies.
 type XDS struct {
-	// Maximum number of configurations per second that the agent prepares for all its proxies together; changes in the meantime are
-	// sent with the next one. Lower saves processor time when one change concerns many proxies; higher lets changes, such as an
-	// intention that denies calls, reach all of them sooner.
+	// Maximum number of configurations per second that the agent generates across all its proxies; changes in the
+	// meantime are sent with the next one. Lower saves CPU time when one change affects many proxies; higher lets
+	// changes, such as an intention that denies traffic, reach all of them sooner.
 	UpdateMaxPerSecond float64 `key:"update_max_per_second" default:"250" reload:"yes" debug:"XDSUpdateRateLimit"`
 }
 
@@ -203,16 +199,15 @@ type XDS struct {
 type Limits struct {
 	// Maximum number of open HTTP connections per client address. 0 or less means no limit.
 	HTTPMaxConnsPerClient int `key:"http_max_conns_per_client" default:"200" reload:"yes" debug:"HTTPMaxConnsPerClient"`
-	// Maximum total size in bytes of large responses (from 16 KiB) that HTTP clients have not read
-	// yet. Above it, further large responses wait, and connections of clients that hardly read are
-	// closed; small responses are not delayed. Lower protects the agent's memory from slow clients;
-	// higher allows more different lists to be read at the same time.
+	// Maximum total size in bytes of large responses (16 KiB or more) that HTTP clients have not read yet. Above it,
+	// further large responses wait, and the connections of stalled clients are closed; small responses are not delayed.
+	// Lower protects the agent's memory from slow clients; higher allows more different lists to be read concurrently.
 	HTTPMaxUnreadBytes int `key:"http_max_unread_bytes" default:"134217728" reload:"yes" debug:"HTTPMaxUnreadBytes"`
 	// Timeout of a TLS handshake on the HTTPS port.
 	HTTPSHandshakeTimeout time.Duration `key:"https_handshake_timeout" default:"5s" debug:"HTTPSHandshakeTimeout"`
 	// Timeout for the first byte and for the TLS handshake of a connection between agents.
 	RPCHandshakeTimeout time.Duration `key:"rpc_handshake_timeout" default:"5s" debug:"RPCHandshakeTimeout"`
-	// Timeout of a non-blocking request between agents.
+	// Timeout of a non-blocking RPC between agents.
 	RPCClientTimeout time.Duration `key:"rpc_client_timeout" default:"60s" reload:"yes" debug:"RPCClientTimeout"`
 	// Requests per second that this agent sends to servers. -1 means no limit.
 	RPCRate float64 `key:"rpc_rate" default:"-1" reload:"yes" debug:"RPCRateLimit"`
@@ -221,21 +216,21 @@ type Limits struct {
 	// Maximum number of open connections to this server per agent address. 0 or less means no
 	// limit.
 	RPCMaxConnsPerClient int `key:"rpc_max_conns_per_client" default:"100" reload:"yes" debug:"RPCMaxConnsPerClient"`
-	// Maximum size of a key's value in bytes, at most 30 MiB; larger ones are refused with 413.
+	// Maximum size of a KV value in bytes, at most 30 MiB; larger values are rejected with 413.
 	KVMaxValueSize int `key:"kv_max_value_size" default:"524288" debug:"KVMaxValueSize"`
 	// Maximum size of a transaction's body in bytes, at most 30 MiB. kv_max_value_size applies if it is larger.
 	TxnMaxReqLen int `key:"txn_max_req_len" default:"524288" debug:"TxnMaxReqLen"`
-	// Maximum number of operations of a transaction.
+	// Maximum number of operations in a transaction.
 	TxnMaxOps int `key:"txn_max_ops" default:"128"`
-	// Limits for the requests of all clients of a server together.
+	// Rate limits for a server, across all its clients.
 	RequestLimits RequestLimits `key:"request_limits"`
 }
 
-// RequestLimits limits the requests of all clients of a server together.
+// RequestLimits configures a server's rate limits across all its clients.
 type RequestLimits struct {
-	// disabled, permissive (only counts and logs) or enforcing (also refuses).
+	// disabled, permissive (only counts and logs) or enforcing (also rejects).
 	Mode string `key:"mode" default:"disabled" reload:"yes" debug:"RequestLimitsMode"`
-	// Reads per second that a server answers. -1 means no limit.
+	// Reads per second that a server serves. -1 means no limit.
 	ReadRate float64 `key:"read_rate" default:"-1" reload:"yes" debug:"RequestLimitsReadRate"`
 	// Writes per second that the leader accepts. -1 means no limit.
 	WriteRate float64 `key:"write_rate" default:"-1" reload:"yes" debug:"RequestLimitsWriteRate"`
@@ -273,7 +268,7 @@ type GossipWAN struct {
 	RetransmitMult int `key:"retransmit_mult" default:"4"`
 }
 
-// RaftLogStore are the settings of the Raft log's files.
+// RaftLogStore configures Raft log storage.
 type RaftLogStore struct {
 	// Format of the log files: default or wal, which are the same here. boltdb is not supported.
 	Backend string `key:"backend" default:"default" debug:"RaftLogStoreBackend"`
@@ -295,27 +290,27 @@ type RaftVerification struct {
 	Interval time.Duration `key:"interval" default:"0s" debug:"RaftLogStoreVerificationInterval"`
 }
 
-// RaftWAL are the settings of the write-ahead log.
+// RaftWAL configures the write-ahead log.
 type RaftWAL struct {
 	// Size of a segment file in MiB, 1 to 1024.
 	SegmentSizeMB int `key:"segment_size_mb" default:"64" debug:"RaftLogStoreWALSegmentSizeMB"`
 }
 
-// Autopilot are the initial autopilot settings.
+// Autopilot holds the initial autopilot settings.
 type Autopilot struct {
 	// Remove a failed server when a healthy one replaces it.
 	CleanupDeadServers bool `key:"cleanup_dead_servers" default:"true"`
-	// Maximum time without contact to the leader for a healthy server.
+	// Maximum time without leader contact for a server to count as healthy.
 	LastContactThreshold time.Duration `key:"last_contact_threshold" default:"200ms"`
 	// Maximum number of log entries that a healthy server may be behind.
 	MaxTrailingLogs int `key:"max_trailing_logs" default:"250"`
 	// Do not remove failed servers if fewer voters than this would remain.
 	MinQuorum int `key:"min_quorum" default:"0"`
-	// Time for which a new server must be healthy before it becomes a voter.
+	// How long a new server must be healthy before it becomes a voter.
 	ServerStabilizationTime time.Duration `key:"server_stabilization_time" default:"10s"`
 }
 
-// UI are the settings of the web UI.
+// UI configures the web UI.
 type UI struct {
 	// Serve the web UI.
 	Enabled bool `key:"enabled" default:"false" flag:"ui" debug:"UIConfig.Enabled"`
@@ -323,11 +318,12 @@ type UI struct {
 	Dir string `key:"dir" flag:"ui-dir" debug:"UIConfig.Dir"`
 	// URL path of the web UI.
 	ContentPath string `key:"content_path" default:"/ui/" flag:"ui-content-path" debug:"UIConfig.ContentPath"`
-	// Links to other programs, by kind of object. "service" may contain {{Service.Name}}, {{Service.Namespace}}, {{Service.Partition}} and {{Datacenter}}.
+	// Links to external dashboards, by kind of object. "service" may contain {{Service.Name}}, {{Service.Namespace}},
+	// {{Service.Partition}} and {{Datacenter}}.
 	DashboardURLTemplates map[string]string `key:"dashboard_url_templates"`
 }
 
-// Telemetry are the settings of metrics.
+// Telemetry configures metrics.
 type Telemetry struct {
 	// Prefix of every metric's name.
 	MetricsPrefix string `key:"metrics_prefix" default:"consul"`
@@ -353,33 +349,32 @@ type Telemetry struct {
 	DisablePerTenancyUsageMetrics bool `key:"disable_per_tenancy_usage_metrics" default:"false"`
 }
 
-// Entries is the block config_entries.
+// Entries is the config_entries block.
 type Entries struct {
-	// Entries that the leader creates if they do not exist. The same ones belong on all servers.
+	// Entries that the leader creates if they do not exist. Use the same list on all servers.
 	Bootstrap []schema.Definition `key:"bootstrap" definition:"entry" reload:"yes" debug:"ConfigEntryBootstrap"`
 }
 
-// Connect are the settings of the service mesh.
+// Connect configures the service mesh.
 type Connect struct {
-	// Run a certificate authority in the cluster that issues certificates for services. Must be the
-	// same on all servers.
+	// Run a CA in the cluster that issues certificates for services. Must be the same on all servers.
 	Enabled bool `key:"enabled" default:"true" debug:"ConnectEnabled"`
 	// Run the built-in proxy in the agent for each sidecar and gateway that is registered there. Leave it false if Envoy or
 	// `ctl connect proxy` runs them: both would use the same ports.
 	RunProxies bool `key:"run_proxies" default:"false"`
-	// Certificate authority: consul, the built-in one. vault and aws-pca are not supported.
+	// CA provider: consul, the built-in one. vault and aws-pca are not supported.
 	CAProvider string `key:"ca_provider" default:"consul" debug:"ConnectCAProvider"`
-	// Initial settings of the authority, used by the first leader of a new cluster; in a running
-	// cluster they are changed through the API (ctl connect ca set-config).
+	// Initial CA settings, used by the first leader of a new cluster; in a running cluster they are changed through the
+	// API (ctl connect ca set-config).
 	CAConfig CAConfig `key:"ca_config"`
 }
 
-// CAConfig are the initial settings of the certificate authority.
+// CAConfig holds the initial CA settings.
 type CAConfig struct {
 	// Trust domain of a new cluster, <cluster_id>.consul. Set it to keep the names in certificates
 	// when a cluster is created again. Letters, digits, - and _; usually a UUID.
 	ClusterID string `key:"cluster_id" derived:"a random UUID" debug:"ConnectCAConfig.ClusterID"`
-	// Validity of the certificate of a service or agent, 1h to 8760h.
+	// Validity of a service or agent certificate, 1h to 8760h.
 	LeafCertTTL time.Duration `key:"leaf_cert_ttl" default:"72h" debug:"ConnectCAConfig.LeafCertTTL"`
 	// Validity of intermediate certificates; at least three times leaf_cert_ttl. A cluster with one
 	// datacenter has none.
@@ -400,32 +395,32 @@ type CAConfig struct {
 	PrivateKey string `key:"private_key" secret:"yes" debug:"ConnectCAConfig.PrivateKey"`
 }
 
-// ACL are the settings of access control.
+// ACL configures ACLs.
 type ACL struct {
 	// Check the token of every request. Must be the same on all agents.
 	Enabled bool `key:"enabled" default:"false" debug:"ACLsEnabled"`
-	// Result for requests without a matching rule: allow or deny. With allow, everyone may do what no rule
-	// denies, except read and write ACLs.
+	// Decision for requests that match no rule: allow or deny. With allow, everything that no rule denies is allowed,
+	// except reading and writing ACLs.
 	DefaultPolicy string `key:"default_policy" default:"allow" debug:"ACLResolverSettings.ACLDefaultPolicy"`
-	// What a client agent does while no server answers: extend-cache uses the rules that it knows, also for
-	// longer than token_ttl; async-cache always uses them and updates them in the background; deny refuses
-	// and allow permits everything.
+	// What a client agent does while no server is reachable: extend-cache uses its cached rules, even beyond token_ttl;
+	// async-cache always uses them and refreshes them in the background; deny denies everything, and allow allows
+	// everything.
 	DownPolicy string `key:"down_policy" default:"extend-cache" debug:"ACLResolverSettings.ACLDownPolicy"`
-	// Time for which a client agent uses the rules of a token before it asks a server again. Lower applies
-	// changes sooner; higher asks less often.
+	// How long a client agent caches a token's rules before it queries a server again. Lower applies changes sooner;
+	// higher sends fewer queries.
 	TokenTTL time.Duration `key:"token_ttl" default:"30s" debug:"ACLResolverSettings.ACLTokenTTL"`
-	// If it is set, an upper limit for token_ttl: the rules of a policy are updated with those of the token.
+	// If set, an upper limit for token_ttl: a policy's rules are refreshed with the token's.
 	PolicyTTL time.Duration `key:"policy_ttl" default:"30s" debug:"ACLResolverSettings.ACLPolicyTTL"`
-	// If it is set, an upper limit for token_ttl, like policy_ttl.
+	// If set, an upper limit for token_ttl, like policy_ttl.
 	RoleTTL time.Duration `key:"role_ttl" default:"30s" debug:"ACLResolverSettings.ACLRoleTTL"`
 	// Require the list permission for listing keys. Without it, the list contains the keys that may be read.
 	EnableKeyListPolicy bool `key:"enable_key_list_policy" default:"false" debug:"ACLEnableKeyListPolicy"`
-	// Copy the tokens of the primary datacenter to this one, so that they work while the primary one is away, and permit
-	// local tokens here. Without it, servers ask the primary datacenter for the rules of each token, and use them for
-	// token_ttl. Tokens that this datacenter made before it had a primary one are deleted by the first copy. Set it on all
-	// servers.
+	// Replicate the primary datacenter's tokens to this one, so that they work while the primary is unreachable, and
+	// allow local tokens here. Without it, servers query the primary datacenter for each token's rules, and cache them
+	// for token_ttl. Tokens that this datacenter created before it had a primary are deleted by the first replication.
+	// Set it on all servers.
 	EnableTokenReplication bool `key:"enable_token_replication" default:"false" debug:"ACLTokenReplication"`
-	// Store tokens that are set through the API, so that they have effect after a restart.
+	// Persist tokens that are set through the API, so that they survive a restart.
 	EnableTokenPersistence bool `key:"enable_token_persistence" default:"false" debug:"ACLEnableTokenPersistence"`
 	// Tokens that this agent uses.
 	Tokens ACLTokens `key:"tokens"`
@@ -433,22 +428,23 @@ type ACL struct {
 
 // ACLTokens are the secrets of the tokens that an agent uses.
 type ACLTokens struct {
-	// Secret of a management token that the servers create. Any text.
+	// Secret of a management token that the servers create. Any string.
 	InitialManagement string `key:"initial_management" secret:"yes" debug:"ACLInitialManagementToken"`
-	// Secrets of the tokens that the servers of a new cluster create for its agents, by name of the node: any texts. Each may
-	// register its node and read the catalog. They are created together with that of initial_management, and never again.
+	// Secrets of the tokens that a new cluster's servers create for its agents, by node name. Any strings. Each token
+	// may register its node and read the catalog. They are created together with the initial_management token, and
+	// never again.
 	InitialAgents map[string]string `key:"initial_agents" secret:"yes"`
-	// Token that this agent accepts for its own routes while no server answers.
+	// Token that this agent accepts for its own routes while no server is reachable.
 	AgentRecovery string `key:"agent_recovery" reload:"yes" secret:"yes" debug:"ACLTokens.ACLAgentRecoveryToken"`
-	// Token of requests without one.
+	// Token for requests that have none.
 	Default string `key:"default" reload:"yes" secret:"yes" debug:"ACLTokens.ACLDefaultToken"`
 	// Token with which the agent registers its node and reads the catalog. Empty means default.
 	Agent string `key:"agent" reload:"yes" secret:"yes" debug:"ACLTokens.ACLAgentToken"`
-	// Token of the servers of other datacenters at the primary one, for copying ACLs and configuration entries. It needs
-	// the rights to read ACLs and all entries, to write ACLs if tokens are copied, and to write operator settings for the
-	// certificate authority.
+	// Token with which servers in secondary datacenters replicate ACLs and configuration entries from the primary. It
+	// needs permission to read ACLs and all entries, to write ACLs if tokens are replicated, and to write operator
+	// settings for the CA.
 	Replication string `key:"replication" reload:"yes" secret:"yes" debug:"ACLTokens.ACLReplicationToken"`
-	// Token of services and checks in configuration files that have none. Empty means default.
+	// Token for services and checks in configuration files that have none. Empty means default.
 	ConfigFileServiceRegistration string `key:"config_file_service_registration" reload:"yes" secret:"yes" debug:"ACLTokens.ACLConfigFileRegistrationToken"`
 	// Token for answering DNS queries. Empty means default.
 	DNS string `key:"dns" reload:"yes" secret:"yes" debug:"ACLTokens.ACLDNSToken"`

@@ -9,11 +9,11 @@ import (
 	"syscall"
 )
 
-// maxSocketPath is the maximum length of the path of a unix socket in bytes: the size of the
-// system's buffer, without the terminating zero.
+// maxSocketPath is the maximum length of a unix socket path in bytes: the size of the system's buffer, without the
+// terminating NUL.
 const maxSocketPath = len(syscall.RawSockaddrUnix{}.Path) - 1
 
-// SocketOwner is owner and mode of the unix sockets that the agent creates.
+// SocketOwner is the owner and mode of the unix sockets that the agent creates.
 type SocketOwner struct {
 	// UID and GID are -1 to keep the agent's own.
 	UID, GID int
@@ -21,8 +21,8 @@ type SocketOwner struct {
 	Mode fs.FileMode
 }
 
-// sockets resolves the owner of unix sockets, if there are any.
-func (r *resolver) sockets() {
+// resolveSocketOwner resolves the owner of unix sockets, if there are any.
+func (r *resolver) resolveSocketOwner() {
 	if !slices.ContainsFunc(slices.Concat(r.rt.HTTP, r.rt.HTTPS), func(l Listener) bool { return l.Network == "unix" }) {
 		return
 	}
@@ -39,7 +39,7 @@ func (r *resolver) sockets() {
 			owner.UID, err = strconv.Atoi(u.Uid)
 		}
 		if err != nil {
-			r.fail([]string{"unix_sockets.user"}, "name a user of this machine", "%s", err.Error())
+			r.addProblem([]string{"unix_sockets.user"}, "name a user of this machine", "%s", err.Error())
 		}
 	}
 	if s.Group != "" {
@@ -51,35 +51,35 @@ func (r *resolver) sockets() {
 			owner.GID, err = strconv.Atoi(g.Gid)
 		}
 		if err != nil {
-			r.fail([]string{"unix_sockets.group"}, "name a group of this machine", "%s", err.Error())
+			r.addProblem([]string{"unix_sockets.group"}, "name a group of this machine", "%s", err.Error())
 		}
 	}
 	r.rt.Sockets = owner
 }
 
-// socketPaths checks that a socket can be created at each path. An existing file must be a socket,
+// checkSocketPaths checks that a socket can be created at each path. An existing file must be a socket,
 // which the agent replaces if no process listens on it. stat may be nil.
-func (r *resolver) socketPaths(stat func(string) (fs.FileInfo, error)) {
+func (r *resolver) checkSocketPaths(stat func(string) (fs.FileInfo, error)) {
 	seen := map[string]bool{}
-	for _, of := range []struct {
+	for _, setting := range []struct {
 		key, text string
 		listeners []Listener
 	}{{"addresses.http", r.c.Addresses.HTTP, r.rt.HTTP}, {"addresses.https", r.c.Addresses.HTTPS, r.rt.HTTPS}} {
-		if strings.TrimSpace(of.text) == "" {
-			of.key = "client_addr"
+		if strings.TrimSpace(setting.text) == "" {
+			setting.key = "client_addr"
 		}
-		for _, l := range of.listeners {
+		for _, l := range setting.listeners {
 			if l.Network != "unix" {
 				continue
 			}
 			switch path := l.Address; {
 			case len(path) > maxSocketPath:
-				r.fail([]string{of.key}, "choose a shorter one", "the path of a unix socket may have %d bytes, and %s has %d", maxSocketPath, path, len(path))
+				r.addProblem([]string{setting.key}, "choose a shorter one", "the path of a unix socket may have %d bytes, and %s has %d", maxSocketPath, path, len(path))
 			case seen[path]:
-				r.fail([]string{of.key}, "choose another one", "the unix socket %s is used twice", path)
+				r.addProblem([]string{setting.key}, "choose another one", "the unix socket %s is used twice", path)
 			case stat != nil:
 				if info, err := stat(path); err == nil && info.Mode()&fs.ModeSocket == 0 {
-					r.fail([]string{of.key}, "remove it, or choose another path", "%s exists and is not a socket", path)
+					r.addProblem([]string{setting.key}, "remove it, or choose another path", "%s exists and is not a socket", path)
 				}
 			}
 			seen[l.Address] = true

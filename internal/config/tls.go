@@ -12,23 +12,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 )
 
-// TLS are the certificates of this agent, and the requirements for those of its peers. Settings
-// missing from a block are taken from defaults.
+// TLS configures this agent's certificates, and the requirements for its peers' certificates. Settings missing from a
+// block are inherited from defaults.
 type TLS struct {
 	// Defaults for the other blocks.
 	Defaults TLSDefaults `key:"defaults"`
-	// Requests and consensus between agents, on ports.server.
+	// RPCs and Raft between agents, on ports.server.
 	InternalRPC TLSInternalRPC `key:"internal_rpc"`
 	// The HTTP API on ports.https.
 	HTTPS TLSHTTPS `key:"https"`
-	// Proxies on ports.grpc_tls. If nothing is set here, they get the files of https, and its restrictions, too.
+	// Proxies on ports.grpc_tls. If nothing is set here, they inherit the files and restrictions of https.
 	GRPC TLSGRPC `key:"grpc"`
 }
 
-// TLSDefaults are the defaults of the other blocks of tls.
+// TLSDefaults holds the defaults for the other tls blocks.
 type TLSDefaults struct {
-	// File with the certificates of the authorities to trust, in PEM format. Changes are loaded
-	// automatically.
+	// File with the CA certificates to trust, in PEM format. Changes are loaded automatically.
 	CAFile string `key:"ca_file" reload:"yes" debug:"TLS.Defaults.CAFile"`
 	// Directory with such files, in addition to ca_file.
 	CAPath string `key:"ca_path" reload:"yes" debug:"TLS.Defaults.CAPath"`
@@ -42,14 +41,13 @@ type TLSDefaults struct {
 	// Cipher suites for TLS 1.2 and older, separated by commas. Those of TLS 1.3 cannot be
 	// selected.
 	CipherSuites string `key:"tls_cipher_suites" debug:"TLS.Defaults.CipherSuites"`
-	// Refuse clients without a certificate of these authorities.
+	// Reject clients without a certificate issued by these CAs.
 	VerifyIncoming bool `key:"verify_incoming" default:"false" debug:"TLS.Defaults.VerifyIncoming"`
-	// Connect to servers over TLS, and verify that their certificates are issued by these
-	// authorities. Otherwise connections to them are unencrypted.
+	// Connect to servers over TLS, and verify that their certificates are issued by these CAs. Otherwise connections to
+	// them are unencrypted.
 	VerifyOutgoing bool `key:"verify_outgoing" default:"false" debug:"TLS.Defaults.VerifyOutgoing"`
-	// Also require that the certificate of a server is valid for server.<datacenter>.<domain>;
-	// implies verify_outgoing. With verify_incoming, only agents with such a certificate can take
-	// part in consensus.
+	// Also require that a server's certificate is valid for server.<datacenter>.<domain>; implies verify_outgoing. With
+	// verify_incoming, only agents with such a certificate can take part in consensus.
 	VerifyServerHostname bool `key:"verify_server_hostname" default:"false" debug:"TLS.Defaults.VerifyServerHostname"`
 }
 
@@ -67,7 +65,7 @@ type TLSInternalRPC struct {
 	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.InternalRPC.TLSMinVersion"`
 	// As in defaults.
 	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.InternalRPC.CipherSuites"`
-	// As in defaults. A server with this setting refuses unencrypted connections.
+	// As in defaults. A server with this setting rejects unencrypted connections.
 	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.InternalRPC.VerifyIncoming"`
 	// As in defaults.
 	VerifyOutgoing bool `key:"verify_outgoing" derived:"tls.defaults.verify_outgoing" debug:"TLS.InternalRPC.VerifyOutgoing"`
@@ -95,7 +93,7 @@ type TLSHTTPS struct {
 	VerifyOutgoing bool `key:"verify_outgoing" derived:"tls.defaults.verify_outgoing" debug:"TLS.HTTPS.VerifyOutgoing"`
 }
 
-// TLSGRPC is TLS for proxies. Peered clusters, which share the port, always use mTLS with certificates of the mesh.
+// TLSGRPC is TLS for proxies. Peered clusters, which share the port, always use mTLS with mesh certificates.
 type TLSGRPC struct {
 	// As in defaults.
 	CAFile string `key:"ca_file" derived:"tls.defaults.ca_file" reload:"yes" debug:"TLS.GRPC.CAFile"`
@@ -115,7 +113,7 @@ type TLSGRPC struct {
 	UseAutoCert bool `key:"use_auto_cert" default:"false" debug:"TLS.GRPC.UseAutoCert"`
 }
 
-// TLSConfig returns the TLS settings of the agent. tlsconf.New reads the files.
+// TLSConfig returns the agent's TLS settings. tlsconf.New reads the files.
 func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
 	rpc, https, grpc := r.TLS.InternalRPC, r.TLS.HTTPS, r.TLS.GRPC
 	return tlsconf.Config{
@@ -143,14 +141,14 @@ func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
 	}
 }
 
-// AutoEncrypt are the settings for certificates that client agents receive from the servers.
+// AutoEncrypt configures the certificates that client agents receive from the servers.
 type AutoEncrypt struct {
 	// Request this client's certificate from the servers. It is used for connections to them and,
 	// without cert_file, for HTTPS. Requires ca_file, which verifies the servers; implies
 	// verify_outgoing.
 	TLS bool `key:"tls" default:"false" debug:"AutoEncryptTLS"`
-	// Issue certificates for client agents, signed by the cluster's authority, and accept them.
-	// Everyone who can reach ports.server can get one. Servers only.
+	// Issue certificates for client agents, signed by the cluster's CA, and accept them. Everyone who can reach
+	// ports.server can get one. Servers only.
 	AllowTLS bool `key:"allow_tls" default:"false" debug:"AutoEncryptAllowTLS"`
 	// Additional DNS names in this client's certificate.
 	DNSSAN []string `key:"dns_san" debug:"AutoEncryptDNSSAN"`
@@ -158,39 +156,39 @@ type AutoEncrypt struct {
 	IPSAN []string `key:"ip_san" debug:"AutoEncryptIPSAN"`
 }
 
-// autoEncrypt validates the settings for automatic certificates.
-func (v validator) autoEncrypt() {
+// validateAutoEncrypt validates the settings for automatic certificates.
+func (v validator) validateAutoEncrypt() {
 	a := v.c.AutoEncrypt
 	switch {
 	case a.TLS && v.c.Server:
-		v.fail([]string{"auto_encrypt.tls", "server"}, "remove it; servers have their own certificates (tls.defaults.cert_file) and issue those of clients with auto_encrypt.allow_tls", "only client agents get their certificate from the servers")
+		v.addProblem([]string{"auto_encrypt.tls", "server"}, "remove it; servers have their own certificates (tls.defaults.cert_file) and issue those of clients with auto_encrypt.allow_tls", "only client agents get their certificate from the servers")
 	case a.AllowTLS && !v.c.Server:
-		v.fail([]string{"auto_encrypt.allow_tls", "server"}, "remove it; a client requests a certificate with auto_encrypt.tls", "only servers issue certificates")
+		v.addProblem([]string{"auto_encrypt.allow_tls", "server"}, "remove it; a client requests a certificate with auto_encrypt.tls", "only servers issue certificates")
 	case a.AllowTLS && !v.c.Connect.Enabled:
-		v.fail([]string{"auto_encrypt.allow_tls", "connect.enabled"}, "set connect.enabled to true", "there is no certificate authority without connect")
+		v.addProblem([]string{"auto_encrypt.allow_tls", "connect.enabled"}, "set connect.enabled to true", "there is no certificate authority without connect")
 	}
 	for _, text := range a.IPSAN {
 		if net.ParseIP(text) == nil {
-			v.fail([]string{"auto_encrypt.ip_san"}, "write one such as 10.0.0.7", "%q is not an IP address", text)
+			v.addProblem([]string{"auto_encrypt.ip_san"}, "write one such as 10.0.0.7", "%q is not an IP address", text)
 		}
 	}
 	for _, name := range a.DNSSAN {
 		if err := certgen.ValidateClientHostname(name); err != nil {
-			v.fail([]string{"auto_encrypt.dns_san"}, "use host names of this client", "%s; the servers would not issue a certificate for it", err.Error())
+			v.addProblem([]string{"auto_encrypt.dns_san"}, "use host names of this client", "%s; the servers would not issue a certificate for it", err.Error())
 		}
 	}
 	rpc := v.c.TLS.InternalRPC
 	if a.AllowTLS && v.c.Server && rpc.CertFile == "" && rpc.KeyFile == "" {
-		v.warn("auto_encrypt.allow_tls", "this server has no certificate, so it issues none: set tls.internal_rpc.cert_file and key_file, or those of tls.defaults")
+		v.addWarning("auto_encrypt.allow_tls", "this server has no certificate, so it issues none: set tls.internal_rpc.cert_file and key_file, or those of tls.defaults")
 		v.c.AutoEncrypt.AllowTLS = false
 		return
 	}
 	if a.AllowTLS && v.c.Server && !rpc.VerifyIncoming {
-		v.warn("auto_encrypt.allow_tls", "certificates are issued, but not required: tls.internal_rpc.verify_incoming is off")
+		v.addWarning("auto_encrypt.allow_tls", "certificates are issued, but not required: tls.internal_rpc.verify_incoming is off")
 	}
 }
 
-// inheritTLS sets missing values in the blocks of tls from its defaults.
+// inheritTLS fills unset values in the tls blocks from tls.defaults.
 func (c *Config) inheritTLS() {
 	for _, block := range []string{"tls.internal_rpc.", "tls.https.", "tls.grpc."} {
 		for _, k := range Schema().Keys() {
@@ -219,34 +217,34 @@ func (c *Config) inheritGRPCFromHTTPS() {
 		grpc.CAFile, grpc.CAPath = https.CAFile, https.CAPath
 	}
 	if unused {
-		grpc.MinVersion = max(grpc.MinVersion, https.MinVersion) // the names are in the order of the versions
+		grpc.MinVersion = max(grpc.MinVersion, https.MinVersion) // the names sort in version order
 		grpc.CipherSuites = cmp.Or(grpc.CipherSuites, https.CipherSuites)
 	}
 }
 
-// tls performs the checks that do not need the files.
-func (v validator) tls() {
+// validateTLS performs the checks that do not need the certificate files.
+func (v validator) validateTLS() {
 	for _, b := range []struct{ name, version, suites string }{
 		{"tls.defaults", v.c.TLS.Defaults.MinVersion, v.c.TLS.Defaults.CipherSuites},
 		{"tls.internal_rpc", v.c.TLS.InternalRPC.MinVersion, v.c.TLS.InternalRPC.CipherSuites},
 		{"tls.https", v.c.TLS.HTTPS.MinVersion, v.c.TLS.HTTPS.CipherSuites},
 		{"tls.grpc", v.c.TLS.GRPC.MinVersion, v.c.TLS.GRPC.CipherSuites},
 	} {
-		ofDefaults := func(key string) bool { return b.name != "tls.defaults" && !v.c.isSet(b.name+"."+key) }
-		if _, err := tlsconf.ParseVersion(b.version); err != nil && !ofDefaults("tls_min_version") {
-			v.fail([]string{b.name + ".tls_min_version"}, "correct it", "%s", err.Error())
+		inherited := func(key string) bool { return b.name != "tls.defaults" && !v.c.isSet(b.name+"."+key) }
+		if _, err := tlsconf.ParseVersion(b.version); err != nil && !inherited("tls_min_version") {
+			v.addProblem([]string{b.name + ".tls_min_version"}, "correct it", "%s", err.Error())
 		}
 		_, err := tlsconf.ParseCipherSuites(b.suites)
 		switch {
-		case ofDefaults("tls_cipher_suites"):
+		case inherited("tls_cipher_suites"):
 		case err != nil:
-			v.fail([]string{b.name + ".tls_cipher_suites"}, "correct it", "%s", err.Error())
+			v.addProblem([]string{b.name + ".tls_cipher_suites"}, "correct it", "%s", err.Error())
 		case b.suites != "" && b.version == "TLSv1_3":
-			v.fail([]string{b.name + ".tls_cipher_suites", b.name + ".tls_min_version"}, "remove it", "cipher suites cannot be selected for TLS 1.3, which is the minimum version")
+			v.addProblem([]string{b.name + ".tls_cipher_suites", b.name + ".tls_min_version"}, "remove it", "cipher suites cannot be selected for TLS 1.3, which is the minimum version")
 		}
 	}
 	rpc := v.c.TLS.InternalRPC
 	if v.c.Server && rpc.VerifyIncoming && !rpc.VerifyServerHostname {
-		v.out.Warn(v.place("tls.internal_rpc.verify_incoming"), "tls.internal_rpc.verify_server_hostname", "verify_incoming is on, but verify_server_hostname is not: every agent with a certificate can act as a server")
+		v.out.Warn(v.originOfKey("tls.internal_rpc.verify_incoming"), "tls.internal_rpc.verify_server_hostname", "verify_incoming is on, but verify_server_hostname is not: every agent with a certificate can act as a server")
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
-func TestTLSBlocksTakeFromDefaults(t *testing.T) {
+func TestTLSBlocksInheritDefaults(t *testing.T) {
 	of := func(set func(*TLS)) TLS {
 		want := TLS{Defaults: TLSDefaults{MinVersion: "TLSv1_2"}, InternalRPC: TLSInternalRPC{MinVersion: "TLSv1_2"}, HTTPS: TLSHTTPS{MinVersion: "TLSv1_2"}}
 		set(&want)
@@ -43,7 +43,7 @@ func TestTLSBlocksTakeFromDefaults(t *testing.T) {
 		})},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, _, err := load(t, Input{}, c.texts...)
+			got, _, err := loadTexts(t, Input{}, c.texts...)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -82,7 +82,7 @@ func TestGRPCInheritsSettings(t *testing.T) {
 		{"the block can", `"defaults":{"verify_incoming":true},"grpc":{"verify_incoming":false}`, TLSGRPC{MinVersion: "TLSv1_2"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, _, err := load(t, Input{}, `{"tls":{`+c.tls+`}}`)
+			got, _, err := loadTexts(t, Input{}, `{"tls":{`+c.tls+`}}`)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -100,7 +100,7 @@ func TestPolicyTTLLimitsTokenTTL(t *testing.T) {
 		`"token_ttl":"1h"`:                   time.Hour,
 		`"token_ttl":"1s","policy_ttl":"1m"`: time.Second,
 	} {
-		got, _, err := load(t, Input{}, `{"acl":{`+acl+`}}`)
+		got, _, err := loadTexts(t, Input{}, `{"acl":{`+acl+`}}`)
 		if err != nil {
 			t.Fatal(err)
 		}

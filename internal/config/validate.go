@@ -41,33 +41,32 @@ type validator struct {
 	out *hclfile.Report
 }
 
-// fail reports a violated rule about the keys, at the place of the first one.
-func (v validator) fail(keys []string, do, what string, args ...any) {
+// addProblem reports a violated rule about keys, at the location of the first one.
+func (v validator) addProblem(keys []string, advice, format string, args ...any) {
 	if v.out.Unclear(keys...) {
 		return
 	}
-	v.out.Problems = append(v.out.Problems, Problem{Where: v.place(keys[0]), Key: keys[0], What: fmt.Sprintf(what, args...), Do: do})
+	v.out.Problems = append(v.out.Problems, Problem{Where: v.originOfKey(keys[0]), Key: keys[0], What: fmt.Sprintf(format, args...), Do: advice})
 }
 
-// useDefault warns about an invalid value and replaces it by the default. It is for settings whose
-// default is neither unsafe nor loses data: Consul's agent starts with such values, so this one
-// must, too.
-func (v validator) useDefault(key, what string, args ...any) {
+// warnAndUseDefault warns about an invalid value and replaces it with the default. It is for settings whose default is
+// neither unsafe nor loses data: Consul's agent starts with such values, so this one must, too.
+func (v validator) warnAndUseDefault(key, format string, args ...any) {
 	if v.out.Unclear(key) {
 		return
 	}
 	k := Schema().Key(key)
-	v.warn(key, what+": the default, "+k.Default+", is used", args...)
+	v.addWarning(key, format+": the default, "+k.Default+", is used", args...)
 	k.Set(v.c, k.DefaultValue())
 }
 
-func (v validator) warn(key, text string, args ...any) {
-	v.out.Warn(v.place(key), key, text, args...)
+func (v validator) addWarning(key, text string, args ...any) {
+	v.out.Warn(v.originOfKey(key), key, text, args...)
 }
 
-// place returns where a value was set; if it was derived from another setting, where that one was
+// originOfKey returns where a value was set; if it was derived from another setting, where that one was
 // set.
-func (v validator) place(key string) Origin {
+func (v validator) originOfKey(key string) Origin {
 	if v.c.isSet(key) {
 		return v.c.Origin(key)
 	}
@@ -82,87 +81,87 @@ func (v validator) place(key string) Origin {
 	return Origin{}
 }
 
-// validate performs the checks that do not need the machine.
+// validate performs the checks that do not depend on the host.
 func (c *Config) validate(out *hclfile.Report) {
 	v := validator{c, out}
-	v.role()
-	v.identity()
-	v.meta()
-	v.encryption()
-	v.logging()
-	v.audit()
-	v.metricServers()
-	v.numbers()
-	v.networks()
-	v.scripts()
-	v.ports()
-	v.choices()
-	v.dns()
-	v.connect()
-	v.tls()
-	v.autoEncrypt()
-	v.snapshots()
-	v.mirrors()
+	v.validateServerRole()
+	v.validateIdentity()
+	v.validateNodeMeta()
+	v.validateGossipKey()
+	v.validateLogging()
+	v.validateAudit()
+	v.validateMetricsSinks()
+	v.validateNumericRanges()
+	v.validateNetworkAccess()
+	v.warnRemoteScriptChecks()
+	v.validatePorts()
+	v.validateEnumSettings()
+	v.validateDNS()
+	v.validateConnect()
+	v.validateTLS()
+	v.validateAutoEncrypt()
+	v.validateSnapshotAgent()
+	v.validateKVMirrors()
 }
 
-// role validates server, bootstrap and the settings that depend on them.
-func (v validator) role() {
+// validateServerRole validates server, bootstrap and the settings that depend on them.
+func (v validator) validateServerRole() {
 	c := v.c
 	expect := []string{"bootstrap_expect", "server", "bootstrap"}
 	switch {
 	case c.BootstrapExpect < 0:
-		v.fail(expect[:1], "give the number of servers, or remove it", "bootstrap_expect cannot be %d. Must be greater than or equal to zero", c.BootstrapExpect)
+		v.addProblem(expect[:1], "give the number of servers, or remove it", "bootstrap_expect cannot be %d. Must be greater than or equal to zero", c.BootstrapExpect)
 	case c.DevMode && c.BootstrapExpect > 0:
-		v.fail(expect[:1], "remove one of them: -dev is always a cluster of one", "'bootstrap_expect > 0' not allowed in dev mode")
+		v.addProblem(expect[:1], "remove one of them: -dev is always a cluster of one", "'bootstrap_expect > 0' not allowed in dev mode")
 	case c.BootstrapExpect > 0 && !c.Server || !c.Server && c.isSet("bootstrap_expect") && c.Bootstrap:
-		v.fail(expect, "set server = true, or remove it from clients", "'bootstrap_expect > 0' requires 'server = true'")
+		v.addProblem(expect, "set server = true, or remove it from clients", "'bootstrap_expect > 0' requires 'server = true'")
 	case c.BootstrapExpect > 0 && c.Bootstrap:
-		v.fail(expect, "keep bootstrap_expect alone", "'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive")
+		v.addProblem(expect, "keep bootstrap_expect alone", "'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive")
 	case c.Bootstrap && !c.Server:
-		v.fail([]string{"bootstrap", "server"}, "set server = true, or remove it from clients", "'bootstrap = true' requires 'server = true'")
+		v.addProblem([]string{"bootstrap", "server"}, "set server = true, or remove it from clients", "'bootstrap = true' requires 'server = true'")
 	}
 	if c.Bootstrap && c.Server && !c.DevMode {
-		v.warn("bootstrap", "Bootstrap mode enabled! Do not enable unless necessary")
+		v.addWarning("bootstrap", "Bootstrap mode enabled! Do not enable unless necessary")
 	}
 	if c.BootstrapExpect > 1 && c.Server {
-		v.expectWarnings()
+		v.warnBootstrapExpect()
 	}
 	if c.Server && c.AdvertiseReconnectTimeout > 0 {
-		v.fail([]string{"advertise_reconnect_timeout", "server"}, "remove it from servers", "advertise_reconnect_timeout can only be used on a client")
+		v.addProblem([]string{"advertise_reconnect_timeout", "server"}, "remove it from servers", "advertise_reconnect_timeout can only be used on a client")
 	}
 	if !c.Server && len(c.RetryJoinWAN) > 0 {
-		v.warn("retry_join_wan", "only servers join other datacenters: it has no effect on a client")
+		v.addWarning("retry_join_wan", "only servers join other datacenters: it has no effect on a client")
 	}
 }
 
-func (v validator) expectWarnings() {
+func (v validator) warnBootstrapExpect() {
 	n := v.c.BootstrapExpect
 	if n == 2 {
-		v.warn("bootstrap_expect", "A cluster with 2 servers will provide no failure tolerance. See https://developer.hashicorp.com/consul/docs/architecture/consensus#deployment-table")
+		v.addWarning("bootstrap_expect", "A cluster with 2 servers will provide no failure tolerance. See https://developer.hashicorp.com/consul/docs/architecture/consensus#deployment-table")
 	} else if n%2 == 0 {
-		v.warn("bootstrap_expect", "A cluster with an even number of servers does not achieve optimum fault tolerance.")
+		v.addWarning("bootstrap_expect", "A cluster with an even number of servers does not achieve optimum fault tolerance.")
 	}
-	v.warn("bootstrap_expect", "bootstrap_expect > 0: expecting %d servers", n)
+	v.addWarning("bootstrap_expect", "bootstrap_expect > 0: expecting %d servers", n)
 }
 
-// identity validates the names of this agent and its datacenter.
-func (v validator) identity() {
+// validateIdentity validates the names of this agent and its datacenter.
+func (v validator) validateIdentity() {
 	c := v.c
 	if c.DataDir == "" && !c.DevMode && c.isSet("data_dir") {
-		v.fail([]string{"data_dir"}, "set data_dir (or -data-dir) to a directory this user may write, or use -dev", "data_dir cannot be empty")
+		v.addProblem([]string{"data_dir"}, "set data_dir (or -data-dir) to a directory this user may write, or use -dev", "data_dir cannot be empty")
 	}
 	for key, name := range map[string]string{"datacenter": c.Datacenter, "primary_datacenter": c.PrimaryDatacenter} {
 		if datacenterName().MatchString(name) || (key == "primary_datacenter" && !c.isSet(key)) {
 			continue
 		}
-		v.fail([]string{key}, "rename it", "%s can only contain lowercase alphanumeric, - or _ characters. received: %q", key, name)
+		v.addProblem([]string{key}, "rename it", "%s can only contain lowercase alphanumeric, - or _ characters. received: %q", key, name)
 	}
 	if strings.Contains(c.Datacenter, "_") {
-		v.warn("datacenter", "names in certificates cannot contain the underscore in %q", c.Datacenter)
+		v.addWarning("datacenter", "names in certificates cannot contain the underscore in %q", c.Datacenter)
 	}
 	if c.NodeID != "" {
 		if id, err := uuid.Parse(c.NodeID); err != nil || len(c.NodeID) != 36 {
-			v.fail([]string{"node_id"}, "remove it to let the agent choose one", "%q is not a UUID", c.NodeID)
+			v.addProblem([]string{"node_id"}, "remove it to let the agent choose one", "%q is not a UUID", c.NodeID)
 		} else {
 			c.NodeID = id.String()
 		}
@@ -170,91 +169,91 @@ func (v validator) identity() {
 	if strings.TrimSpace(c.NodeName) == "" {
 		c.NodeName = "" // use the host name
 	} else {
-		v.nodeName(c.NodeName)
+		v.warnInvalidDNSName(c.NodeName)
 	}
 }
 
-// nodeName warns about names that DNS does not support.
-func (v validator) nodeName(name string) {
+// warnInvalidDNSName warns about names that DNS does not support.
+func (v validator) warnInvalidDNSName(name string) {
 	switch {
 	case !dnsLabel().MatchString(name):
-		v.warn("node_name", "Node name %q will not be discoverable via DNS due to invalid characters. Valid characters include all alpha-numerics and dashes.", name)
+		v.addWarning("node_name", "Node name %q will not be discoverable via DNS due to invalid characters. Valid characters include all alpha-numerics and dashes.", name)
 	case len(name) > 63:
-		v.warn("node_name", "Node name %q will not be discoverable via DNS due to it being too long. Valid lengths are between 1 and 63 bytes.", name)
+		v.addWarning("node_name", "Node name %q will not be discoverable via DNS due to it being too long. Valid lengths are between 1 and 63 bytes.", name)
 	}
 }
 
-func (v validator) meta() {
+func (v validator) validateNodeMeta() {
 	const key = "node_meta"
 	m := v.c.NodeMeta
 	if len(m) > maxMetaPairs {
-		v.fail([]string{key}, "remove some", "%d pairs; at most %d are allowed", len(m), maxMetaPairs)
+		v.addProblem([]string{key}, "remove some", "%d pairs; at most %d are allowed", len(m), maxMetaPairs)
 	}
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		switch {
 		case !metaKey().MatchString(k):
-			v.fail([]string{key}, "use letters, digits, - and _", "the key %q has invalid characters", k)
+			v.addProblem([]string{key}, "use letters, digits, - and _", "the key %q has invalid characters", k)
 		case len(k) > maxMetaKeyLen:
-			v.fail([]string{key}, "shorten it", "the key %q is longer than %d bytes", k, maxMetaKeyLen)
+			v.addProblem([]string{key}, "shorten it", "the key %q is longer than %d bytes", k, maxMetaKeyLen)
 		case strings.HasPrefix(k, "consul-"):
-			v.fail([]string{key}, "rename it", "the key %q has the reserved prefix consul-", k)
+			v.addProblem([]string{key}, "rename it", "the key %q has the reserved prefix consul-", k)
 		case len(m[k]) > maxMetaValueLen:
-			v.fail([]string{key}, "shorten it", "the value of %q is longer than %d bytes", k, maxMetaValueLen)
+			v.addProblem([]string{key}, "shorten it", "the value of %q is longer than %d bytes", k, maxMetaValueLen)
 		case !utf8.ValidString(m[k]):
-			v.fail([]string{key}, "write it in UTF-8", "the value of %q is not valid text", k)
+			v.addProblem([]string{key}, "write it in UTF-8", "the value of %q is not valid text", k)
 		}
 	}
 }
 
-func (v validator) encryption() {
+func (v validator) validateGossipKey() {
 	if v.c.Encrypt == "" {
 		return
 	}
 	key, err := base64.StdEncoding.DecodeString(v.c.Encrypt)
-	const do = "generate a key with: ctl keygen"
+	const advice = "generate a key with: ctl keygen"
 	switch {
 	case err != nil:
-		v.fail([]string{"encrypt"}, do, "the gossip key is not base64")
+		v.addProblem([]string{"encrypt"}, advice, "the gossip key is not base64")
 	case len(key) != 16 && len(key) != 24 && len(key) != 32:
-		v.fail([]string{"encrypt"}, do, "Invalid key: key size must be 16, 24 or 32 bytes, this one has %d", len(key))
+		v.addProblem([]string{"encrypt"}, advice, "Invalid key: key size must be 16, 24 or 32 bytes, this one has %d", len(key))
 	}
 }
 
-func (v validator) logging() {
+func (v validator) validateLogging() {
 	c := v.c
 	if !slices.Contains([]string{"TRACE", "DEBUG", "INFO", "WARN", "ERROR"}, c.LogLevel) {
-		v.fail([]string{"log_level"}, "use one of them", "Invalid log level: %s. Valid log levels are: [TRACE DEBUG INFO WARN ERROR]", strings.ToLower(c.LogLevel))
+		v.addProblem([]string{"log_level"}, "use one of them", "Invalid log level: %s. Valid log levels are: [TRACE DEBUG INFO WARN ERROR]", strings.ToLower(c.LogLevel))
 	}
 	facilities := strings.Fields("KERN USER MAIL DAEMON AUTH SYSLOG LPR NEWS UUCP CRON AUTHPRIV FTP LOCAL0 LOCAL1 LOCAL2 LOCAL3 LOCAL4 LOCAL5 LOCAL6 LOCAL7")
 	if c.EnableSyslog && !slices.Contains(facilities, strings.ToUpper(c.SyslogFacility)) {
-		v.fail([]string{"syslog_facility"}, "use one of "+strings.Join(facilities, " "), "unknown facility %q", c.SyslogFacility)
+		v.addProblem([]string{"syslog_facility"}, "use one of "+strings.Join(facilities, " "), "unknown facility %q", c.SyslogFacility)
 	}
 	for _, f := range c.Telemetry.PrefixFilter {
 		if f == "" || (f[0] != '+' && f[0] != '-') {
-			v.warn("telemetry.prefix_filter", "Filter rule must begin with either '+' or '-': %q", f)
+			v.addWarning("telemetry.prefix_filter", "Filter rule must begin with either '+' or '-': %q", f)
 		}
 	}
 }
 
-func (v validator) audit() {
+func (v validator) validateAudit() {
 	sink := v.c.Audit.Sink
 	for _, s := range []struct{ name, value, only string }{
 		{"type", sink.Type, "file"}, {"format", sink.Format, "json"}, {"delivery_guarantee", sink.DeliveryGuarantee, "best-effort"},
 	} {
 		if s.value != s.only {
-			v.fail([]string{"audit.sink." + s.name}, "remove it, or write "+s.only, "%q is not supported: only %q exists", s.value, s.only)
+			v.addProblem([]string{"audit.sink." + s.name}, "remove it, or write "+s.only, "%q is not supported: only %q exists", s.value, s.only)
 		}
 	}
 	if mode, err := strconv.ParseUint(sink.Mode, 8, 32); err != nil || mode&0o200 == 0 || mode > 0o777 {
-		v.fail([]string{"audit.sink.mode"}, `write an octal mode with which the agent may write the file, such as "0600"`, "invalid mode %q", sink.Mode)
+		v.addProblem([]string{"audit.sink.mode"}, `write an octal mode with which the agent may write the file, such as "0600"`, "invalid mode %q", sink.Mode)
 	}
 	if v.c.Audit.Enabled && v.c.DevMode && sink.Path == "" {
-		v.fail([]string{"audit.sink.path", "audit.enabled"}, `name a file: sink { path = "…" }`, "an agent with -dev has no directory for the audit log")
+		v.addProblem([]string{"audit.sink.path", "audit.enabled"}, `name a file: sink { path = "…" }`, "an agent with -dev has no directory for the audit log")
 	}
 }
 
-// metricServers warns about invalid addresses of metrics servers. The agent starts without them.
-func (v validator) metricServers() {
+// validateMetricsSinks warns about invalid addresses of metrics servers. The agent starts without them.
+func (v validator) validateMetricsSinks() {
 	t := v.c.Telemetry
 	for _, s := range []struct{ key, network, address string }{
 		{"telemetry.statsd_address", "udp", t.StatsdAddr},
@@ -266,7 +265,7 @@ func (v validator) metricServers() {
 		case s.address == "" || socket && path != "" && len(path) <= maxSocketPath:
 			continue
 		case socket:
-			v.warn(s.key, "no metrics are sent: the path of a unix socket has 1 to %d bytes, and %q has %d", maxSocketPath, path, len(path))
+			v.addWarning(s.key, "no metrics are sent: the path of a unix socket has 1 to %d bytes, and %q has %d", maxSocketPath, path, len(path))
 			continue
 		}
 		host, name, err := net.SplitHostPort(s.address)
@@ -275,21 +274,21 @@ func (v validator) metricServers() {
 			port, err = net.LookupPort(s.network, name)
 		}
 		if err != nil || port == 0 || strings.ContainsAny(host, " \t\n/") {
-			v.warn(s.key, "no metrics are sent: %q is not host:port, such as 127.0.0.1:8125", s.address)
+			v.addWarning(s.key, "no metrics are sent: %q is not host:port, such as 127.0.0.1:8125", s.address)
 		}
 	}
 }
 
-// scripts warns about an agent that runs scripts registered over HTTP.
-func (v validator) scripts() {
+// warnRemoteScriptChecks warns about an agent that runs scripts registered over HTTP.
+func (v validator) warnRemoteScriptChecks() {
 	if v.c.EnableScriptChecks && len(v.c.HTTP.AllowWriteHTTPFrom) == 0 {
-		v.warn("enable_script_checks", "everyone who can reach the HTTP API can run programs on this machine: set http_config.allow_write_http_from, or use enable_local_script_checks")
+		v.addWarning("enable_script_checks", "everyone who can reach the HTTP API can run programs on this machine: set http_config.allow_write_http_from, or use enable_local_script_checks")
 	}
 }
 
-// numbers validates ranges. If Consul refuses a value, so does this agent; otherwise the default is
-// used.
-func (v validator) numbers() {
+// validateNumericRanges rejects the out-of-range values that Consul rejects, and replaces the others with their
+// defaults.
+func (v validator) validateNumericRanges() {
 	c := v.c
 	type bound struct {
 		key           string
@@ -305,15 +304,15 @@ func (v validator) numbers() {
 	} {
 		switch {
 		case b.hi == b.lo && b.hi != 0 && b.value != b.hi:
-			v.fail([]string{b.key}, "remove it", "%d is not supported; only %d is", b.value, b.hi)
+			v.addProblem([]string{b.key}, "remove it", "%d is not supported; only %d is", b.value, b.hi)
 		case b.hi > 0 && (b.value < b.lo || b.value > b.hi):
-			v.fail([]string{b.key}, "choose a value in that range", "%d cannot be used. Must be between %d and %d", b.value, b.lo, b.hi)
+			v.addProblem([]string{b.key}, "choose a value in that range", "%d cannot be used. Must be between %d and %d", b.value, b.lo, b.hi)
 		case b.value < b.lo:
-			v.fail([]string{b.key}, "choose a larger value", "%d cannot be used. Must be at least %d", b.value, b.lo)
+			v.addProblem([]string{b.key}, "choose a larger value", "%d cannot be used. Must be at least %d", b.value, b.lo)
 		}
 	}
 	if rate := c.XDS.UpdateMaxPerSecond; !(rate > 0) {
-		v.useDefault("xds.update_max_per_second", "%v cannot be used. Must be more than 0", rate)
+		v.warnAndUseDefault("xds.update_max_per_second", "%v cannot be used. Must be more than 0", rate)
 	}
 	for _, b := range []bound{
 		{"protocol", c.Protocol, 2, 3},
@@ -346,31 +345,31 @@ func (v validator) numbers() {
 	} {
 		switch {
 		case b.value < b.lo:
-			v.useDefault(b.key, "%d cannot be used. Must be at least %d", b.value, b.lo)
+			v.warnAndUseDefault(b.key, "%d cannot be used. Must be at least %d", b.value, b.lo)
 		case b.hi > 0 && b.value > b.hi:
-			v.useDefault(b.key, "%d cannot be used. Must be at most %d", b.value, b.hi)
+			v.warnAndUseDefault(b.key, "%d cannot be used. Must be at most %d", b.value, b.hi)
 		}
 	}
-	v.requestSize("limits.kv_max_value_size", &c.Limits.KVMaxValueSize)
-	v.requestSize("limits.txn_max_req_len", &c.Limits.TxnMaxReqLen)
-	v.durations()
+	v.clampRequestSize("limits.kv_max_value_size", &c.Limits.KVMaxValueSize)
+	v.clampRequestSize("limits.txn_max_req_len", &c.Limits.TxnMaxReqLen)
+	v.validateDurations()
 }
 
-// maxRequestSize is the size of the largest value or transaction that fits into one command of the Raft log.
+// maxRequestSize is the size of the largest value or transaction that fits into one Raft log command.
 const maxRequestSize = 30 << 20
 
-// requestSize lowers a limit to maxRequestSize. The default would reject writes that the operator wants to allow.
-func (v validator) requestSize(key string, size *int) {
+// clampRequestSize lowers a limit to maxRequestSize. The default would reject writes that the operator wants to allow.
+func (v validator) clampRequestSize(key string, size *int) {
 	if *size > maxRequestSize {
-		v.warn(key, "%d cannot be used. Must be at most %d, which is used instead", *size, maxRequestSize)
+		v.addWarning(key, "%d cannot be used. Must be at most %d, which is used instead", *size, maxRequestSize)
 		*size = maxRequestSize
 	}
 }
 
-func (v validator) durations() {
+func (v validator) validateDurations() {
 	c := v.c
-	if least := 6 * time.Hour; c.ServerRejoinAgeMax < least {
-		v.fail([]string{"server_rejoin_age_max"}, "choose a longer time", "%v is too short. Must be at least %v", c.ServerRejoinAgeMax, least)
+	if minimum := 6 * time.Hour; c.ServerRejoinAgeMax < minimum {
+		v.addProblem([]string{"server_rejoin_age_max"}, "choose a longer time", "%v is too short. Must be at least %v", c.ServerRejoinAgeMax, minimum)
 	}
 	for _, b := range []struct {
 		key       string
@@ -395,21 +394,21 @@ func (v validator) durations() {
 		{"acl.token_ttl", c.ACL.TokenTTL, time.Millisecond},
 	} {
 		if b.value < b.lo {
-			v.useDefault(b.key, "%v is too short. Must be at least %v", b.value, b.lo)
+			v.warnAndUseDefault(b.key, "%v is too short. Must be at least %v", b.value, b.lo)
 		}
 	}
 	if rate := c.SyncCoordinateRateTarget; rate <= 0 {
-		v.useDefault("sync_coordinate_rate_target", "%v cannot be used. Must be greater than 0; use disable_coordinates to disable them", rate)
+		v.warnAndUseDefault("sync_coordinate_rate_target", "%v cannot be used. Must be greater than 0; use disable_coordinates to disable them", rate)
 	}
 	for key, d := range map[string]time.Duration{"reconnect_timeout": c.ReconnectTimeout, "reconnect_timeout_wan": c.ReconnectTimeoutWAN} {
 		if d < 8*time.Hour {
-			v.warn(key, "%v is below the recommended minimum of 8h: members that are unavailable for longer are removed", d)
+			v.addWarning(key, "%v is below the recommended minimum of 8h: members that are unavailable for longer are removed", d)
 		}
 	}
 }
 
-// networks validates lists of networks and paths.
-func (v validator) networks() {
+// validateNetworkAccess validates lists of networks and paths.
+func (v validator) validateNetworkAccess() {
 	c := v.c
 	for key, list := range map[string][]string{
 		"serf_lan_allowed_cidrs": c.SerfLANAllowedCIDRs, "serf_wan_allowed_cidrs": c.SerfWANAllowedCIDRs,
@@ -417,7 +416,7 @@ func (v validator) networks() {
 	} {
 		for _, text := range list {
 			if _, err := netip.ParsePrefix(text); err != nil {
-				v.fail([]string{key}, "write it like 10.0.0.0/8", "%q is not a network", text)
+				v.addProblem([]string{key}, "write it like 10.0.0.0/8", "%q is not a network", text)
 			}
 		}
 	}
@@ -427,20 +426,20 @@ func (v validator) networks() {
 		endpoint := strings.Join(parts[:min(3, len(parts))], "/")
 		switch {
 		case !strings.HasPrefix(p, "/"):
-			v.fail([]string{"http_config.block_endpoints"}, "begin the path with /", "%q would block nothing", p)
+			v.addProblem([]string{"http_config.block_endpoints"}, "begin the path with /", "%q would block nothing", p)
 		case p != strings.TrimSpace(p), endpoint != strings.ToLower(endpoint):
-			v.fail([]string{"http_config.block_endpoints"}, "write the path in lower case, without white space around it", "%q would block nothing", p)
+			v.addProblem([]string{"http_config.block_endpoints"}, "write the path in lower case, without white space around it", "%q would block nothing", p)
 		}
 	}
-	v.browsers()
+	v.validateBrowserAccess()
 	if mode := c.UnixSockets.Mode; mode != "" {
 		if n, err := strconv.ParseUint(mode, 8, 32); err != nil || n > 0o777 {
-			v.fail([]string{"unix_sockets.mode"}, `write it in octal, like "0770"`, "%q is not a file mode", mode)
+			v.addProblem([]string{"unix_sockets.mode"}, `write it in octal, like "0770"`, "%q is not a file mode", mode)
 		}
 	}
 }
 
-func (v validator) ports() {
+func (v validator) validatePorts() {
 	p := v.c.Ports
 	for _, x := range []struct {
 		key    string
@@ -452,9 +451,9 @@ func (v validator) ports() {
 	} {
 		switch {
 		case x.port > 65535:
-			v.fail([]string{x.key}, "choose one up to 65535", "invalid port: %d", x.port)
+			v.addProblem([]string{x.key}, "choose one up to 65535", "invalid port: %d", x.port)
 		case x.needed && x.port <= 0:
-			v.fail([]string{x.key}, "choose one from 1 to 65535", "invalid port: %d. Must be > 0", x.port)
+			v.addProblem([]string{x.key}, "choose one from 1 to 65535", "invalid port: %d. Must be > 0", x.port)
 		}
 	}
 	for _, r := range []struct {
@@ -464,57 +463,57 @@ func (v validator) ports() {
 		first, last := "ports."+r.name+"_min_port", "ports."+r.name+"_max_port"
 		switch {
 		case r.first > r.last:
-			v.fail([]string{first, last}, "or set both to 0 to disable these ports", "%[1]s_min_port must be less than %[1]s_max_port", r.name)
+			v.addProblem([]string{first, last}, "or set both to 0 to disable these ports", "%[1]s_min_port must be less than %[1]s_max_port", r.name)
 		case r.last > 65535:
-			v.fail([]string{last}, "choose one up to 65535", "invalid port: %d", r.last)
+			v.addProblem([]string{last}, "choose one up to 65535", "invalid port: %d", r.last)
 		}
 	}
 }
 
-// choices validates settings with a fixed set of values.
-func (v validator) choices() {
+// validateEnumSettings validates settings with a fixed set of values.
+func (v validator) validateEnumSettings() {
 	c := v.c
 	switch c.RaftLogStore.Backend {
 	case "default", "wal", "":
 	case "boltdb":
-		v.warn("raft_logstore.backend", "the BoltDB backend is not supported: the write-ahead log is used")
+		v.addWarning("raft_logstore.backend", "the BoltDB backend is not supported: the write-ahead log is used")
 	default:
-		v.fail([]string{"raft_logstore.backend"}, "use default or wal", "unknown backend %q", c.RaftLogStore.Backend)
+		v.addProblem([]string{"raft_logstore.backend"}, "use default or wal", "unknown backend %q", c.RaftLogStore.Backend)
 	}
 	if m := c.Limits.RequestLimits.Mode; !slices.Contains([]string{"", "disabled", "permissive", "enforcing"}, m) {
-		v.fail([]string{"limits.request_limits.mode"}, "use disabled, permissive or enforcing", "unknown mode %q", m)
+		v.addProblem([]string{"limits.request_limits.mode"}, "use disabled, permissive or enforcing", "unknown mode %q", m)
 	}
 	if p := c.DefaultIntentionPolicy; p != "allow" && p != "deny" && p != "" {
-		v.fail([]string{"default_intention_policy"}, "use allow or deny", "%q is neither \"allow\" nor \"deny\"", p)
+		v.addProblem([]string{"default_intention_policy"}, "use allow or deny", "%q is neither \"allow\" nor \"deny\"", p)
 	}
 	if c.ACL.Enabled {
-		// "Deny" and "dney" are most likely meant as "deny", so neither may stand for "allow".
+		// "Deny" and "dney" are most likely meant as "deny", so neither may be treated as "allow".
 		if p := c.ACL.DefaultPolicy; p != "allow" && p != "deny" && p != "" {
-			v.fail([]string{"acl.default_policy"}, "use allow or deny", "%q is neither \"allow\" nor \"deny\"", p)
+			v.addProblem([]string{"acl.default_policy"}, "use allow or deny", "%q is neither \"allow\" nor \"deny\"", p)
 		}
 		if p := c.ACL.DownPolicy; !slices.Contains([]string{"", "allow", "deny", "extend-cache", "async-cache"}, p) {
-			v.fail([]string{"acl.down_policy"}, "use extend-cache, async-cache, deny or allow", "unknown policy %q", p)
+			v.addProblem([]string{"acl.down_policy"}, "use extend-cache, async-cache, deny or allow", "unknown policy %q", p)
 		}
 	}
-	// A development agent has the UI in any case, so that a directory replaces it there.
+	// A dev agent always has the UI enabled, so a directory may replace it there.
 	if c.UI.Enabled && c.UI.Dir != "" && c.isSet("ui_config.enabled") && !c.DevMode {
-		v.fail([]string{"ui_config.dir", "ui_config.enabled"}, "keep one of them", "'ui_config.enabled' and 'ui_config.dir' cannot be given together")
+		v.addProblem([]string{"ui_config.dir", "ui_config.enabled"}, "keep one of them", "'ui_config.enabled' and 'ui_config.dir' cannot be given together")
 	}
 	switch path := c.UI.ContentPath; {
 	case !uiPath().MatchString(path):
-		v.fail([]string{"ui_config.content_path"}, "use letters, digits, /, - and _", "the path %q has invalid characters", path)
+		v.addProblem([]string{"ui_config.content_path"}, "use letters, digits, /, - and _", "the path %q has invalid characters", path)
 	case strings.HasPrefix(strings.Trim(path, "/")+"/", "v1/"):
-		v.fail([]string{"ui_config.content_path"}, "use another one, such as /ui/", "the path %q is that of the HTTP API", path)
+		v.addProblem([]string{"ui_config.content_path"}, "use another one, such as /ui/", "the path %q is that of the HTTP API", path)
 	}
 	for kind, link := range c.UI.DashboardURLTemplates {
 		if !strings.HasPrefix(link, "http://") && !strings.HasPrefix(link, "https://") {
-			v.fail([]string{"ui_config.dashboard_url_templates"}, "begin it with https:// or http://", "the link %q of %s is not a web address", link, kind)
+			v.addProblem([]string{"ui_config.dashboard_url_templates"}, "begin it with https:// or http://", "the link %q of %s is not a web address", link, kind)
 		}
 	}
 }
 
-// browsers validates the settings that allow web pages to use the HTTP API.
-func (v validator) browsers() {
+// validateBrowserAccess validates the settings that allow web pages to use the HTTP API.
+func (v validator) validateBrowserAccess() {
 	for _, entry := range v.c.HTTP.AllowedHosts {
 		var err error
 		if strings.Contains(entry, "://") {
@@ -523,13 +522,13 @@ func (v validator) browsers() {
 			err = errors.New("not a host name")
 		}
 		if err != nil {
-			v.fail([]string{"http_config.allowed_hosts"}, `write a name like "consul.example.com", ".example.com" for all names below, or an origin like "https://dash.example.com"`,
+			v.addProblem([]string{"http_config.allowed_hosts"}, `write a name like "consul.example.com", ".example.com" for all names below, or an origin like "https://dash.example.com"`,
 				"%q contains no valid host name: %v", entry, err)
 		}
 	}
 	for key, value := range v.c.HTTP.ResponseHeaders {
 		if strings.EqualFold(key, "Access-Control-Allow-Origin") && strings.TrimSpace(value) == "*" {
-			v.warn("http_config.response_headers", "%s: * allows every web page to use this API: set only the origins that need it", key)
+			v.addWarning("http_config.response_headers", "%s: * allows every web page to use this API: set only the origins that need it", key)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (program) addresses(ctx context.Context, e joinspec.Entry) ([]string, error
 	case reason.Written() == 0:
 		return nil, fmt.Errorf("run %s: %w", command[0], err)
 	default:
-		return nil, fmt.Errorf("run %s: %w: %s", command[0], err, end(e.Hide(reason.End())))
+		return nil, fmt.Errorf("run %s: %w: %s", command[0], err, end(e.RedactSecrets(reason.End())))
 	}
 }
 

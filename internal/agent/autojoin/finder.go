@@ -99,7 +99,7 @@ func (f *Finder) ask(ctx context.Context) ([]string, error) {
 	}
 	for _, a := range found {
 		if host, _, err := netutil.SplitHostPort(a, 1); err != nil || !isHost(host) {
-			shown := f.entry.Hide(a)
+			shown := f.entry.RedactSecrets(a)
 			if len(shown) > maxShownBytes {
 				shown = shown[:maxShownBytes] + "…"
 			}
@@ -111,7 +111,7 @@ func (f *Finder) ask(ctx context.Context) ([]string, error) {
 
 // reason returns the text of an error on one line, without the secrets of the entry.
 func (f *Finder) reason(err error) string {
-	return strings.Join(strings.Fields(f.entry.Hide(err.Error())), " ")
+	return strings.Join(strings.Fields(f.entry.RedactSecrets(err.Error())), " ")
 }
 
 // hostName matches a name with a dot. A program may print other words, such as an error. These must

@@ -1,5 +1,5 @@
-// Package cmdline is the command line of the agent: flags for the settings of package config, and for
-// the files to read.
+// Package cmdline defines the agent's command line: flags for the settings of package config, and for the files to
+// read.
 package cmdline
 
 import (
@@ -40,11 +40,11 @@ func Bind(fs *pflag.FlagSet) *Flags {
 	f.fragments = fs.StringArray("hcl", nil, "Fragment of HCL that overrides files and flags. May be given several times.")
 	for _, k := range config.Schema().Keys() {
 		if k.Flag != "" {
-			f.bind(k.Flag, k)
+			f.bindKeyFlag(k.Flag, k)
 		}
 	}
 	for _, u := range untypedFlags() {
-		f.bind(u.flag, config.Schema().Key(u.key))
+		f.bindKeyFlag(u.flag, config.Schema().Key(u.key))
 	}
 	return f
 }
@@ -62,11 +62,11 @@ func untypedFlags() []struct{ flag, key string } {
 	}
 }
 
-func (f *Flags) bind(name string, k *schema.Key) {
+func (f *Flags) bindKeyFlag(name string, k *schema.Key) {
 	f.keyOf[name] = k.Path
 	v := &keyValue{kind: k.Kind}
 	usage := k.Comment
-	if k.Status == schema.Later {
+	if k.Status == schema.Unimplemented {
 		usage += " (accepted; not built yet: " + k.Capability + ")"
 	}
 	flag := f.set.VarPF(v, name, "", usage)
@@ -92,15 +92,15 @@ func (f *Flags) Values() []schema.Flag {
 // Load reads the files given by flags and merges everything into one configuration. Its results are
 // those of config.Load; the error includes files that cannot be read.
 func (f *Flags) Load(files hclfile.Files) (*config.Config, []hclfile.Warning, error) {
-	var bad hclfile.Problems
+	var readProblems hclfile.Problems
 	if *f.format != "" && *f.format != "json" && *f.format != "hcl" {
-		bad = append(bad, hclfile.Problem{Where: hclfile.Origin{Source: "flag -config-format"}, What: "-config-format must be either \"hcl\" or \"json\", not " + strconv.Quote(*f.format)})
-		return nil, nil, bad
+		readProblems = append(readProblems, hclfile.Problem{Where: hclfile.Origin{Source: "flag -config-format"}, What: "-config-format must be either \"hcl\" or \"json\", not " + strconv.Quote(*f.format)})
+		return nil, nil, readProblems
 	}
 	sources, warnings, err := hclfile.Read(files, f.paths, *f.format)
-	f.loaded.Store(fingerprint(sources, err))
+	f.loaded.Store(hashSources(sources, err))
 	if unread, ok := err.(hclfile.Problems); ok { //nolint:errorlint // ReadSources returns no other type
-		bad = unread
+		readProblems = unread
 	}
 	in := config.Input{Dev: *f.dev, Flags: f.Values(), Sources: sources}
 	for i, text := range *f.fragments {
@@ -108,13 +108,13 @@ func (f *Flags) Load(files hclfile.Files) (*config.Config, []hclfile.Warning, er
 	}
 	c, more, err := config.Load(in)
 	warnings = append(warnings, more...)
-	switch wrong, _ := err.(hclfile.Problems); { //nolint:errorlint // Load returns no other type
-	case len(bad) > 0 && len(wrong) > 0:
-		return nil, warnings, append(bad, onlyPlaced(wrong)...)
-	case len(bad) > 0:
-		return nil, warnings, bad
-	case len(wrong) > 0:
-		return nil, warnings, wrong
+	switch loadProblems, _ := err.(hclfile.Problems); { //nolint:errorlint // Load returns no other type
+	case len(readProblems) > 0 && len(loadProblems) > 0:
+		return nil, warnings, append(readProblems, dropUnlocatedProblems(loadProblems)...)
+	case len(readProblems) > 0:
+		return nil, warnings, readProblems
+	case len(loadProblems) > 0:
+		return nil, warnings, loadProblems
 	}
 	return c, warnings, nil
 }
@@ -122,13 +122,13 @@ func (f *Flags) Load(files hclfile.Files) (*config.Config, []hclfile.Warning, er
 // Fingerprint returns a number that changes when the files that Load reads change. It reads them.
 func (f *Flags) Fingerprint(files hclfile.Files) uint64 {
 	sources, _, err := hclfile.Read(files, f.paths, *f.format)
-	return fingerprint(sources, err)
+	return hashSources(sources, err)
 }
 
-// Loaded returns the Fingerprint of the files as the last Load read them. Any goroutine may call it.
-func (f *Flags) Loaded() uint64 { return f.loaded.Load() }
+// LoadedFingerprint returns the Fingerprint of the files as the last Load read them. It is safe for concurrent use.
+func (f *Flags) LoadedFingerprint() uint64 { return f.loaded.Load() }
 
-func fingerprint(sources []hclfile.File, err error) uint64 {
+func hashSources(sources []hclfile.File, err error) uint64 {
 	sum := fnv.New64a()
 	for _, s := range sources {
 		fmt.Fprintf(sum, "%q %q\n", s.Name, s.Data)
@@ -139,9 +139,9 @@ func fingerprint(sources []hclfile.File, err error) uint64 {
 	return sum.Sum64()
 }
 
-// onlyPlaced removes problems without a place, such as a missing setting: if files could not be
+// dropUnlocatedProblems removes problems without a location, such as a missing setting: if some files could not be
 // read, one of them may contain it.
-func onlyPlaced(p hclfile.Problems) hclfile.Problems {
+func dropUnlocatedProblems(p hclfile.Problems) hclfile.Problems {
 	return slices.DeleteFunc(p, func(x hclfile.Problem) bool { return x.Where == hclfile.Origin{} })
 }
 

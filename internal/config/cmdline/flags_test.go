@@ -27,7 +27,7 @@ func (m memFiles) ReadFile(p string) ([]byte, error) {
 	return fs.ReadFile(m.MapFS, filepath.ToSlash(p))
 }
 
-func files(pairs ...string) memFiles {
+func newMemFiles(pairs ...string) memFiles {
 	m := memFiles{fstest.MapFS{}}
 	for i := 0; i < len(pairs); i += 2 {
 		m.MapFS[pairs[i]] = &fstest.MapFile{Data: []byte(pairs[i+1])}
@@ -56,7 +56,7 @@ func TestDataInAConfigurationDirectory(t *testing.T) {
 		{"an unknown key and a known one", "x.json", `{"last_seen_unix":1,"server":true}`, "", "last_seen_unix: invalid config key"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, warnings, err := flagLoad(t, files("d/a.json", `{"data_dir":"/d"}`, "d/"+c.file, c.text), "--config-dir=d")
+			_, warnings, err := flagLoad(t, newMemFiles("d/a.json", `{"data_dir":"/d"}`, "d/"+c.file, c.text), "--config-dir=d")
 			if c.problem == "" && err != nil || c.problem != "" && (err == nil || !strings.Contains(err.Error(), c.problem)) {
 				t.Errorf("got error %v, want %q", err, c.problem)
 			}
@@ -65,13 +65,13 @@ func TestDataInAConfigurationDirectory(t *testing.T) {
 			}
 		})
 	}
-	if _, _, err := flagLoad(t, files("state.json", `{"last_seen_unix":1}`), "--config-file=state.json"); err == nil {
+	if _, _, err := flagLoad(t, newMemFiles("state.json", `{"last_seen_unix":1}`), "--config-file=state.json"); err == nil {
 		t.Error("no error for a named file without configuration keys")
 	}
 }
 
 func TestFlagsLoad(t *testing.T) {
-	f := files("a.json", `{"data_dir":"/a","retry_join":["a1"],"node_name":"file","ports":{"http":1}}`, "d/b.json", `{"retry_join":["b1"]}`, "plain", `{"data_dir":"/p"}`)
+	f := newMemFiles("a.json", `{"data_dir":"/a","retry_join":["a1"],"node_name":"file","ports":{"http":1}}`, "d/b.json", `{"retry_join":["b1"]}`, "plain", `{"data_dir":"/p"}`)
 	for _, c := range []struct {
 		name    string
 		args    []string
@@ -114,9 +114,9 @@ func TestFlagsLoad(t *testing.T) {
 	}
 }
 
-// TestIssueConfiguration loads the first server.json that users of this program wrote.
+// TestIssueConfiguration loads the first server.json that ctl users wrote.
 func TestIssueConfiguration(t *testing.T) {
-	f := files("c/server.json", `{
+	f := newMemFiles("c/server.json", `{
   "datacenter": "consul_cluster",
   "bind_addr": "192.168.17.161",
   "data_dir": "/opt/consul/data",
@@ -135,7 +135,7 @@ func TestIssueConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.Resolve(config.Machine{}); err != nil {
+	if _, _, err := c.Resolve(config.Host{}); err != nil {
 		t.Error(err)
 	}
 	ui := 0
@@ -158,7 +158,7 @@ func TestExamples(t *testing.T) {
 			return err
 		}
 		entries, err := os.ReadDir(path)
-		if err != nil || !strings.Contains(strings.Join(names(entries), " "), ".") {
+		if err != nil || !strings.Contains(strings.Join(entryNames(entries), " "), ".") {
 			return err
 		}
 		seen++
@@ -177,7 +177,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-func names(entries []fs.DirEntry) []string {
+func entryNames(entries []fs.DirEntry) []string {
 	var list []string
 	for _, e := range entries {
 		list = append(list, e.Name())
@@ -185,7 +185,7 @@ func names(entries []fs.DirEntry) []string {
 	return list
 }
 
-// TestFlagNames fixes the names of all flags, because scripts use them.
+// TestFlagNames pins the names of all flags, because scripts use them.
 func TestFlagNames(t *testing.T) {
 	fs := pflag.NewFlagSet("agent", pflag.ContinueOnError)
 	Bind(fs)

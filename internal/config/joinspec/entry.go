@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// Entry is an entry of retry_join with a provider. [Parse] has checked it, and it never changes.
+// Entry is a retry_join entry with a provider. [Parse] has validated it, and it is immutable.
 type Entry struct {
 	arguments []argument
 }
 
 type argument struct{ name, value string }
 
-// Is reports whether an entry of retry_join has a provider, even if its form is wrong.
-func Is(text string) bool {
+// IsProviderEntry reports whether a retry_join entry names a provider, even if it is malformed.
+func IsProviderEntry(text string) bool {
 	return strings.Contains(strings.Join(strings.Fields(text), ""), "provider=")
 }
 
@@ -26,7 +26,7 @@ func Is(text string) bool {
 // It fails if the entry can never work. The error contains the correction, and no value of a
 // secret.
 func Parse(text string) (Entry, error) {
-	arguments, err := split(text)
+	arguments, err := splitArguments(text)
 	if err != nil {
 		return Entry{}, err
 	}
@@ -36,16 +36,16 @@ func Parse(text string) (Entry, error) {
 			return Entry{}, fmt.Errorf("%s is given twice: if it is part of a value, put the value in quotes", a.name)
 		}
 	}
-	if err := e.check(); err != nil {
+	if err := e.validate(); err != nil {
 		return Entry{}, err
 	}
 	return e, nil
 }
 
-func split(text string) ([]argument, error) {
+func splitArguments(text string) ([]argument, error) {
 	var list []argument
 	for rest := strings.TrimSpace(text); rest != ""; rest = strings.TrimSpace(rest) {
-		name, after, err := word(rest, true)
+		name, after, err := cutWord(rest, true)
 		if err != nil {
 			return nil, fmt.Errorf("argument %d: %w", len(list)+1, err)
 		}
@@ -53,7 +53,7 @@ func split(text string) ([]argument, error) {
 		if !ok || name == "" {
 			return nil, fmt.Errorf("argument %d is not name=value: put a value with white space in quotes", len(list)+1)
 		}
-		value, after, err := value(after)
+		value, after, err := cutValue(after)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
@@ -62,11 +62,11 @@ func split(text string) ([]argument, error) {
 	return list, nil
 }
 
-// value cuts the value from the text after "=". If white space follows the "=", and the next word
+// cutValue cuts the value from the text after "=". If white space follows the "=", and the next word
 // contains an "=" itself, that word is the next argument and the value is empty.
-func value(text string) (found, rest string, err error) {
+func cutValue(text string) (found, rest string, err error) {
 	trimmed := strings.TrimSpace(text)
-	found, rest, err = word(trimmed, false)
+	found, rest, err = cutWord(trimmed, false)
 	if err == nil && trimmed != text && strings.HasPrefix(trimmed, found) && strings.Contains(found, "=") {
 		return "", trimmed, nil
 	}
@@ -75,11 +75,11 @@ func value(text string) (found, rest string, err error) {
 
 var errQuote = errors.New("a quote is not closed, or is followed by text without a space")
 
-// word cuts the first word from text. A name also ends at "=".
-func word(text string, name bool) (found, rest string, err error) {
+// cutWord cuts the first word from text. A name also ends at "=".
+func cutWord(text string, isName bool) (found, rest string, err error) {
 	if text == "" || text[0] != '"' && text[0] != '\'' {
 		end := strings.IndexAny(text, " \t\r\n")
-		if equals := strings.Index(text, "="); name && equals >= 0 && (end < 0 || equals < end) {
+		if equals := strings.Index(text, "="); isName && equals >= 0 && (end < 0 || equals < end) {
 			end = equals
 		}
 		if end < 0 {
@@ -116,15 +116,15 @@ func (e Entry) Get(name string) string {
 	return ""
 }
 
-// String returns the entry for logs and reports, without arguments that may be secret. Of a command
-// it contains only the program.
+// String formats the entry for logs and reports, without arguments that may be secret. For a command, it includes only
+// the executable.
 func (e Entry) String() string {
 	var parts []string
 	for _, a := range e.arguments {
 		switch {
 		case a.name == "command":
 			a.value = e.Command()[0] + " …"
-		case a.name != "provider" && !slices.Contains(providers[e.Provider()].open, a.name):
+		case a.name != "provider" && !slices.Contains(providers[e.Provider()].public, a.name):
 			continue
 		}
 		if strings.ContainsAny(a.value, " \t\r\n\"'\\") || a.value == "" {
@@ -135,8 +135,8 @@ func (e Entry) String() string {
 	return strings.Join(parts, " ")
 }
 
-// Command returns the program of an exec entry and its arguments. They are separated by white
-// space, except within quotes. It is empty if a quote is not closed.
+// Command returns an exec entry's executable and arguments. They are separated by white space, except within quotes.
+// The result is empty if a quote is not closed.
 func (e Entry) Command() []string {
 	var (
 		words  []string

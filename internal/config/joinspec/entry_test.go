@@ -31,7 +31,7 @@ func TestParse(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			if !joinspec.Is(tt.text) {
+			if !joinspec.IsProviderEntry(tt.text) {
 				t.Errorf("Is(%q) = false", tt.text)
 			}
 			e, err := joinspec.Parse(tt.text)
@@ -50,8 +50,8 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestParseRefuses goes through entries that can never work. No error may hold a secret.
-func TestParseRefuses(t *testing.T) {
+// TestParseRejectsInvalidEntries parses entries that can never work. No error may contain a secret.
+func TestParseRejectsInvalidEntries(t *testing.T) {
 	t.Parallel()
 	tests := []struct{ name, text, want string }{
 		{"no name", `provider= tag_value=a`, "provider has no name: it is one of aws, azure, exec, gce, k8s"},
@@ -92,15 +92,15 @@ func TestParseRefuses(t *testing.T) {
 func TestUnknownArgumentsHaveNoEffect(t *testing.T) {
 	t.Parallel()
 	e, err := joinspec.Parse("provider=aws tag_key=a regoin=eu-west-1 tag_value=b retries=3")
-	if got := e.Unknown(); err != nil || !slices.Equal(got, []string{"regoin", "retries"}) {
+	if got := e.UnknownArguments(); err != nil || !slices.Equal(got, []string{"regoin", "retries"}) {
 		t.Errorf("unknown arguments = %q (%v), want regoin and retries", got, err)
 	}
 }
 
-func TestIs(t *testing.T) {
+func TestIsProviderEntry(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]bool{"provider=aws": true, "tag_key=a provider = aws": true, "10.0.0.1:8301": false, "provider.example.com": false} {
-		if got := joinspec.Is(text); got != want {
+		if got := joinspec.IsProviderEntry(text); got != want {
 			t.Errorf("Is(%q) = %v, want %v", text, got, want)
 		}
 	}
@@ -119,7 +119,7 @@ func TestCommand(t *testing.T) {
 	}
 }
 
-func TestHide(t *testing.T) {
+func TestRedactSecrets(t *testing.T) {
 	t.Parallel()
 	tests := []struct{ name, entry, text, want string }{
 		{"secrets of a provider", "provider=aws tag_key=a tag_value=role access_key_id=AKIA secret_access_key=AKIA2", "AKIA2 of AKIA has no role", "hidden of hidden has no role"},
@@ -136,7 +136,7 @@ func TestHide(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			e, err := joinspec.Parse(tt.entry)
-			if got := e.Hide(tt.text); err != nil || got != tt.want {
+			if got := e.RedactSecrets(tt.text); err != nil || got != tt.want {
 				t.Errorf("Hide(%q) = %q (%v), want %q", tt.text, got, err, tt.want)
 			}
 		})

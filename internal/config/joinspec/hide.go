@@ -8,28 +8,27 @@ import (
 )
 
 const (
-	// hidden replaces a secret.
-	hidden = "hidden"
-	// shortestSecret is the least length of what Hide replaces. Replacing shorter text would make
+	// redactedText replaces a secret.
+	redactedText = "hidden"
+	// minSecretLength is the minimum length of a string that RedactSecrets replaces. Replacing shorter text would make
 	// most errors unreadable.
-	shortestSecret = 4
+	minSecretLength = 4
 )
 
 var (
-	// secretPart matches the parts of a secret that remain the same where a URL or quotes escape
-	// the other characters.
+	// secretPart matches the parts of a secret that are unchanged by URL escaping or quoting.
 	secretPart = lazyregexp.New(`[\pL\pN]+`)
 	// optionName matches the option at the start of a word: --name, or -n before a value.
 	optionName = lazyregexp.New(`^(--?[\pL_-]+$|-\pL)`)
-	// plainWord matches words that are probably text or commands of a script, not secrets.
+	// plainWord matches words that are probably prose or script commands, not secrets.
 	plainWord = lazyregexp.New(`^[a-z]+[,;]?$`)
 )
 
-// Hide returns text without the secrets of the entry, which providers may repeat in their errors.
+// RedactSecrets returns text without the entry's secrets, which providers may echo in their errors.
 //
-// In a command any argument may be a secret, whatever its name. Hide keeps the names, the values of
-// names that providers use for public data, and plain words that are not the value of an option.
-func (e Entry) Hide(text string) string {
+// In a command, any argument may be a secret, whatever its name. RedactSecrets keeps the names, the values of names
+// that providers use for public data, and plain words that are not an option's value.
+func (e Entry) RedactSecrets(text string) string {
 	var secrets []string
 	for _, a := range e.arguments {
 		if slices.Contains(providers[e.Provider()].secret, a.name) {
@@ -50,8 +49,8 @@ func (e Entry) Hide(text string) string {
 	slices.SortFunc(secrets, func(a, b string) int { return len(b) - len(a) })
 	var pairs []string
 	for _, s := range secrets {
-		if len(s) >= shortestSecret {
-			pairs = append(pairs, s, hidden)
+		if len(s) >= minSecretLength {
+			pairs = append(pairs, s, redactedText)
 		}
 	}
 	return strings.NewReplacer(pairs...).Replace(text)
@@ -81,7 +80,7 @@ func isPublic(name string) bool {
 		return true
 	}
 	for _, p := range providers {
-		if name != "command" && slices.Contains(p.open, name) {
+		if name != "command" && slices.Contains(p.public, name) {
 			return true
 		}
 	}

@@ -8,58 +8,58 @@ import (
 	"strings"
 )
 
-// spec describes the arguments of a provider.
-type spec struct {
-	open   []string // names whose values are public
+// providerSpec describes the arguments of a provider.
+type providerSpec struct {
+	public []string // names whose values are public
 	secret []string // names whose values are secret
 	check  func(e Entry) error
 }
 
 // providers are the supported providers.
-var providers = map[string]spec{
+var providers = map[string]providerSpec{
 	"aws": {
-		open:   []string{"region", "tag_key", "tag_value", "addr_type", "service", "endpoint"},
+		public: []string{"region", "tag_key", "tag_value", "addr_type", "service", "endpoint"},
 		secret: []string{"access_key_id", "secret_access_key", "session_token"},
 		check: func(e Entry) error {
 			if s := e.Get("service"); s != "" && s != "ec2" {
-				return fmt.Errorf("service=%s is not built in: write %s", s, e.asExec())
+				return fmt.Errorf("service=%s is not built in: write %s", s, e.execSuggestion())
 			}
-			if err := e.oneOf("addr_type", "private_v4", "public_v4", "public_v6"); err != nil {
+			if err := e.checkEnumArgument("addr_type", "private_v4", "public_v4", "public_v6"); err != nil {
 				return err
 			}
 			if (e.Get("access_key_id") == "") != (e.Get("secret_access_key") == "") {
 				return fmt.Errorf("access_key_id and secret_access_key must be set together")
 			}
-			return e.needs("tag_key", "tag_value")
+			return e.requireArguments("tag_key", "tag_value")
 		},
 	},
 	"gce": {
-		open: []string{"project_name", "tag_value", "zone_pattern", "credentials_file"},
+		public: []string{"project_name", "tag_value", "zone_pattern", "credentials_file"},
 		check: func(e Entry) error {
-			if err := e.expression("zone_pattern"); err != nil {
+			if err := e.checkRegexpArgument("zone_pattern"); err != nil {
 				return err
 			}
-			return e.needs("tag_value")
+			return e.requireArguments("tag_value")
 		},
 	},
 	"azure": {
-		open:   []string{"tenant_id", "subscription_id", "client_id", "tag_name", "tag_value", "resource_group", "vm_scale_set"},
+		public: []string{"tenant_id", "subscription_id", "client_id", "tag_name", "tag_value", "resource_group", "vm_scale_set"},
 		secret: []string{"secret_access_key"},
 		check: func(e Entry) error {
 			if e.Get("resource_group") != "" || e.Get("vm_scale_set") != "" {
-				return e.needs("resource_group", "vm_scale_set")
+				return e.requireArguments("resource_group", "vm_scale_set")
 			}
-			return e.needs("tag_name", "tag_value")
+			return e.requireArguments("tag_name", "tag_value")
 		},
 	},
 	"k8s": {
-		open:  []string{"kubeconfig", "namespace", "label_selector", "field_selector", "host_network"},
-		check: func(e Entry) error { return e.oneOf("host_network", "true", "false") },
+		public: []string{"kubeconfig", "namespace", "label_selector", "field_selector", "host_network"},
+		check:  func(e Entry) error { return e.checkEnumArgument("host_network", "true", "false") },
 	},
 	"exec": {
-		open: []string{"command"}, // except its arguments
+		public: []string{"command"}, // except its arguments
 		check: func(e Entry) error {
-			if err := e.needs("command"); err != nil {
+			if err := e.requireArguments("command"); err != nil {
 				return err
 			}
 			if e.Command() == nil {
@@ -75,33 +75,33 @@ var providers = map[string]spec{
 	},
 }
 
-// check returns the reason why the entry can never work.
-func (e Entry) check() error {
+// validate returns an error if the entry can never work.
+func (e Entry) validate() error {
 	if e.Provider() == "" {
 		return fmt.Errorf("provider has no name: it is one of %s", strings.Join(slices.Sorted(maps.Keys(providers)), ", "))
 	}
 	p, ok := providers[e.Provider()]
 	if !ok {
-		return fmt.Errorf("provider %s is not built in: write %s", e.Provider(), e.asExec())
+		return fmt.Errorf("provider %s is not built in: write %s", e.Provider(), e.execSuggestion())
 	}
 	return p.check(e)
 }
 
-// Unknown returns the names of arguments that the provider does not have. They have no effect.
-func (e Entry) Unknown() []string {
+// UnknownArguments returns the names of arguments that the provider does not have. They have no effect.
+func (e Entry) UnknownArguments() []string {
 	p := providers[e.Provider()]
 	var names []string
 	for _, a := range e.arguments {
-		if a.name != "provider" && !slices.Contains(p.open, a.name) && !slices.Contains(p.secret, a.name) {
+		if a.name != "provider" && !slices.Contains(p.public, a.name) && !slices.Contains(p.secret, a.name) {
 			names = append(names, a.name)
 		}
 	}
 	return names
 }
 
-// asExec returns an entry that runs the program of go-discover, which supports all providers. It
-// contains dots instead of values.
-func (e Entry) asExec() string {
+// execSuggestion returns an entry that runs the go-discover binary, which supports all providers. It contains ellipses
+// instead of values.
+func (e Entry) execSuggestion() string {
 	var b strings.Builder
 	b.WriteString(`provider=exec command="discover addrs provider=` + e.Provider())
 	for _, a := range e.arguments {
@@ -112,9 +112,9 @@ func (e Entry) asExec() string {
 	return b.String() + `" (discover is the program of github.com/hashicorp/go-discover)`
 }
 
-// needs fails if one of the arguments is missing or empty. An empty value probably comes from a
-// template without its variables, and could match every machine.
-func (e Entry) needs(names ...string) error {
+// requireArguments returns an error if one of the arguments is missing or empty. An empty value probably comes from a
+// template with unset variables, and could match every host.
+func (e Entry) requireArguments(names ...string) error {
 	for _, name := range names {
 		if e.Get(name) == "" {
 			return fmt.Errorf("provider %s needs %s", e.Provider(), name)
@@ -123,14 +123,14 @@ func (e Entry) needs(names ...string) error {
 	return nil
 }
 
-func (e Entry) expression(name string) error {
+func (e Entry) checkRegexpArgument(name string) error {
 	if _, err := regexp.Compile(e.Get(name)); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	return nil
 }
 
-func (e Entry) oneOf(name string, values ...string) error {
+func (e Entry) checkEnumArgument(name string, values ...string) error {
 	if v := e.Get(name); v != "" && !slices.Contains(values, v) {
 		return fmt.Errorf("%s is one of %s, not %q", name, strings.Join(values, ", "), v)
 	}

@@ -1,8 +1,8 @@
 package schema
 
-// serviceRows are the keys of a service definition. Source: reference of the service definition.
-func serviceRows() []row {
-	rows := []row{
+// serviceRows returns the keys of a service definition. Source: the service definition reference.
+func serviceRows() []keySpec {
+	rows := []keySpec{
 		{"id", String, reloadYes, "", "Id, unique on this agent."},
 		{"service_id", String, reloadYes, "", "Other name of id."},
 		{"name", String, reloadYes, "", "Name of the service."},
@@ -10,7 +10,7 @@ func serviceRows() []row {
 		{"address", String, reloadYes, "", "Address of the instance."},
 		{"port", Int, reloadYes, "", "Port of the instance."},
 		{"socket_path", String, reloadYes, "", "Unix socket of the instance."},
-		{"tagged_addresses", Free, reloadYes, "", "Addresses by name."},
+		{"tagged_addresses", FreeForm, reloadYes, "", "Addresses by name."},
 		{"meta", StringMap, reloadYes, "", "Metadata."},
 		{"weights", Object, reloadYes, "", "Weights in DNS answers."},
 		{"weights.passing", Int, reloadYes, "1", "Weight while passing."},
@@ -26,20 +26,20 @@ func serviceRows() []row {
 		{"connect.native", Bool, reloadYes, "false", "The service implements mTLS itself."},
 		{"connect.sidecar_service", Object, reloadYes, "", "Proxy that runs next to the service."},
 		{"connect.sidecar_service.*", serviceDefinition, reloadYes, "", ""},
-		{"locality", Free, reloadYes, "", "Region and zone."},
+		{"locality", FreeForm, reloadYes, "", "Region and zone."},
 		{"partition", String, reloadYes, "", "Admin partition."},
 		{"namespace", String, reloadYes, "", "Namespace."},
 		{"proxy", Object, reloadYes, "", "Settings of a proxy."},
 	}
-	for _, r := range []row{
+	for _, r := range []keySpec{
 		{"destination_service_name", String, reloadYes, "", "Service that the proxy represents."},
 		{"destination_service_id", String, reloadYes, "", "Instance that the proxy represents."},
 		{"local_service_address", String, reloadYes, "", "Address of that instance."},
 		{"local_service_port", Int, reloadYes, "", "Port of that instance."},
 		{"local_service_socket_path", String, reloadYes, "", "Unix socket of that instance."},
 		{"mode", String, reloadYes, "", "direct or transparent."},
-		{"config", Free, reloadYes, "", "Settings of the proxy program."},
-		{"mesh_gateway", Free, reloadYes, "", "Use of mesh gateways."},
+		{"config", FreeForm, reloadYes, "", "Settings of the proxy program."},
+		{"mesh_gateway", FreeForm, reloadYes, "", "Use of mesh gateways."},
 		{"expose", Object, reloadYes, "", "Paths that are available without mTLS."},
 		{"expose.checks", Bool, reloadYes, "false", "Make the paths of the service's health checks available."},
 		{"expose.paths", Objects, reloadYes, "", "Other paths."},
@@ -48,10 +48,10 @@ func serviceRows() []row {
 		{"expose.paths.local_path_port", Int, reloadYes, "", "Port of the service."},
 		{"expose.paths.protocol", String, reloadYes, "http", "http or http2."},
 		{"expose.paths.parsed_from_check", Bool, reloadYes, "false", "Set by the agent."},
-		{"transparent_proxy", Free, reloadYes, "", "Transparent mode."},
+		{"transparent_proxy", FreeForm, reloadYes, "", "Transparent mode."},
 		{"envoy_extensions", Objects, reloadYes, "", "Extensions of Envoy."},
-		{"envoy_extensions.*", Free, reloadYes, "", ""},
-		{"access_logs", Free, reloadYes, "", "Access logs."},
+		{"envoy_extensions.*", FreeForm, reloadYes, "", ""},
+		{"access_logs", FreeForm, reloadYes, "", "Access logs."},
 		{"upstreams", Objects, reloadYes, "", "Services the proxy connects to."},
 		{"upstreams.destination_name", String, reloadYes, "", "Name of the destination."},
 		{"upstreams.destination_type", String, reloadYes, "", "service or prepared_query."},
@@ -63,8 +63,8 @@ func serviceRows() []row {
 		{"upstreams.local_bind_port", Int, reloadYes, "", "Port the proxy listens on."},
 		{"upstreams.local_bind_socket_path", String, reloadYes, "", "Unix socket the proxy listens on."},
 		{"upstreams.local_bind_socket_mode", String, reloadYes, "", "Mode of that socket."},
-		{"upstreams.config", Free, reloadYes, "", "Settings of the connection."},
-		{"upstreams.mesh_gateway", Free, reloadYes, "", "Use of mesh gateways."},
+		{"upstreams.config", FreeForm, reloadYes, "", "Settings of the connection."},
+		{"upstreams.mesh_gateway", FreeForm, reloadYes, "", "Use of mesh gateways."},
 	} {
 		r.path = "proxy." + r.path
 		rows = append(rows, r)
@@ -72,14 +72,14 @@ func serviceRows() []row {
 	return rows
 }
 
-// watchRows are the keys of a watch. Source: reference of watches.
-func watchRows() []row {
-	return []row{
+// watchRows returns the keys of a watch. Source: the watches reference.
+func watchRows() []keySpec {
+	return []keySpec{
 		{"type", String, reloadYes, "", "Type of the watch: key, keyprefix, services, nodes, service, checks, connect_roots, connect_leaf or agent_service."},
 		{"key", String, reloadYes, "", "Key, of type key."},
 		{"prefix", String, reloadYes, "", "Prefix of the keys, of type keyprefix."},
 		{"service", String, reloadYes, "", "Name of the service, of types service, checks and connect_leaf."},
-		{"tag", Words, reloadYes, "", "Tags an instance must have, of type service."},
+		{"tag", StringOrStrings, reloadYes, "", "Tags an instance must have, of type service."},
 		{"passingonly", Bool, reloadYes, "false", "Only instances whose checks all pass, of type service."},
 		{"state", String, reloadYes, "any", "State of the checks, of type checks."},
 		{"service_id", String, reloadYes, "", "Id of a service of this agent, of type agent_service."},
@@ -95,14 +95,14 @@ func watchRows() []row {
 		{"http_handler_config.path", String, reloadYes, "", "URL to send to."},
 		{"http_handler_config.method", String, reloadYes, "POST", "HTTP method."},
 		{"http_handler_config.timeout", Duration, reloadYes, "10s", "Timeout of a request."},
-		{"http_handler_config.header", Free, reloadYes, "", "Additional headers: lists of values by name."},
+		{"http_handler_config.header", FreeForm, reloadYes, "", "Additional headers: lists of values by name."},
 		{"http_handler_config.tls_skip_verify", Bool, reloadYes, "false", "Accept any certificate."},
 	}
 }
 
-// mirrorRows are the keys of a mirror of keys.
-func mirrorRows() []row {
-	return []row{
+// mirrorRows returns the keys of a KV mirror.
+func mirrorRows() []keySpec {
+	return []keySpec{
 		{"datacenter", String, reloadYes, "", "Datacenter to copy from."},
 		{"prefix", String, reloadYes, "", "Beginning of the keys to copy, such as config/."},
 		{"target_prefix", String, reloadYes, "", "Beginning of the copies, instead of prefix. All other keys with this beginning are deleted; default: prefix."},
@@ -110,9 +110,9 @@ func mirrorRows() []row {
 	}
 }
 
-// checkRows are the keys of a check definition.
-func checkRows() []row {
-	return []row{
+// checkRows returns the keys of a check definition.
+func checkRows() []keySpec {
+	return []keySpec{
 		{"id", String, reloadYes, "", "Id, unique on this agent."},
 		{"check_id", String, reloadYes, "", "Other name of id."},
 		{"name", String, reloadYes, "", "Name of the check."},
@@ -126,7 +126,7 @@ func checkRows() []row {
 		{"docker_container_id", String, reloadYes, "", "Container the program runs in."},
 		{"http", String, reloadYes, "", "URL to request."},
 		{"method", String, reloadYes, "", "HTTP method."},
-		{"header", Free, reloadYes, "", "HTTP headers."},
+		{"header", FreeForm, reloadYes, "", "HTTP headers."},
 		{"body", String, reloadYes, "", "HTTP body."},
 		{"disable_redirects", Bool, reloadYes, "false", "Do not follow redirects."},
 		{"tcp", String, reloadYes, "", "Address to connect to."},

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// DefaultValue returns the default, which the key must have, in the type of its field. An invalid
-// default is a bug in this program, and panics.
+// DefaultValue returns the key's default, which must exist, as the type of its field. An invalid default is a
+// programming error, and panics.
 func (k *Key) DefaultValue() any {
 	var out any
 	var err error
@@ -34,8 +34,8 @@ func (k *Key) DefaultValue() any {
 	return out
 }
 
-// Set sets the field of the key in settings, a pointer to the struct of New: it overwrites a scalar,
-// appends to a list and merges a map. The key must have a field, and data its type.
+// Set sets the key's field in settings, a pointer to the struct type passed to New: it overwrites a scalar, appends to
+// a list and merges a map. The key must have a field, and data must have its type.
 func (k *Key) Set(settings, data any) {
 	f := reflect.ValueOf(settings).Elem().FieldByIndex(k.field)
 	switch d := data.(type) {
@@ -56,13 +56,12 @@ func (k *Key) Set(settings, data any) {
 	}
 }
 
-// Get returns the field of the key in settings, a pointer to the struct of New.
+// Get returns the key's field in settings, a pointer to the struct type passed to New.
 func (k *Key) Get(settings any) any {
 	return reflect.ValueOf(settings).Elem().FieldByIndex(k.field).Interface()
 }
 
-// Copy sets the field of the key in to, which it replaces, to its value in from. Both are pointers
-// to the struct of New.
+// Copy overwrites the key's field in to with its value in from. Both are pointers to the struct type passed to New.
 func (k *Key) Copy(to, from any) {
 	reflect.ValueOf(to).Elem().FieldByIndex(k.field).Set(reflect.ValueOf(k.Get(from)))
 }

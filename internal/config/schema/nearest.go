@@ -6,35 +6,33 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
-// nearest returns the key that is most similar to an unknown one: the same letters with different
-// case, a typing error in the same object, or the same name in another object. It returns "" if
-// there is none.
-func (s *Schema) nearest(parent *Key, path, name string) string {
+// suggestSimilarKey returns the key that is most similar to an unknown one: the same letters in a different case, a
+// typo in the same object, or the same name in another object. It returns "" if there is none.
+func (s *Schema) suggestSimilarKey(parent *Key, path, name string) string {
 	prefix := strings.TrimSuffix(path, name)
 	best, distance := "", max(2, len(name)/3)+1
-	for _, k := range parent.under() {
-		if squash(k.name()) == squash(name) {
-			return prefix + k.name()
+	for _, k := range parent.validChildren() {
+		if stripCaseAndSeparators(k.baseName()) == stripCaseAndSeparators(name) {
+			return prefix + k.baseName()
 		}
 		if k.Status == Deprecated {
 			continue
 		}
-		if d := suggest.Distance(name, k.name()); d < distance {
-			best, distance = prefix+k.name(), d
+		if d := suggest.Distance(name, k.baseName()); d < distance {
+			best, distance = prefix+k.baseName(), d
 		}
 	}
 	if best != "" && distance <= 2 {
 		return best
 	}
 	for _, k := range s.all {
-		if k.Status != Deprecated && k.name() == name || squash(k.Path) == squash(path) {
+		if k.Status != Deprecated && k.baseName() == name || stripCaseAndSeparators(k.Path) == stripCaseAndSeparators(path) {
 			return k.Path
 		}
 	}
 	return best
 }
 
-// squash removes the differences between spellings.
-func squash(s string) string {
+func stripCaseAndSeparators(s string) string {
 	return strings.NewReplacer("_", "", "-", "", ".", "").Replace(strings.ToLower(s))
 }

@@ -16,9 +16,9 @@ type Setting struct {
 	At   hclfile.Origin
 }
 
-// effective removes the settings made with old names if the new name is also set, in any source.
-// Lists are joined, so their settings are kept.
-func effective(settings []Setting) []Setting {
+// dropOverriddenAliases removes settings made with deprecated names if the new name is also set, in any source. Lists
+// are concatenated, so their settings are kept.
+func dropOverriddenAliases(settings []Setting) []Setting {
 	byNewName := map[*Key]bool{}
 	for _, s := range settings {
 		byNewName[s.Key] = byNewName[s.Key] || !s.Old
@@ -36,27 +36,27 @@ type Reader struct {
 	settings []Setting
 }
 
-// Reader returns a reader without settings, which adds its problems and warnings to out.
-func (s *Schema) Reader(out *hclfile.Report) *Reader { return &Reader{schema: s, out: out} }
+// NewReader returns a reader without settings, which adds its problems and warnings to out.
+func (s *Schema) NewReader(out *hclfile.Report) *Reader { return &Reader{schema: s, out: out} }
 
 // Settings returns the valid values of all sources in the order in which they were read. It reports
 // settings that would be unsafe to ignore.
 func (r *Reader) Settings() []Setting {
-	settings := effective(r.settings)
-	refuse(settings, r.out)
+	settings := dropOverriddenAliases(r.settings)
+	rejectUnsafeToIgnore(settings, r.out)
 	return settings
 }
 
-// Defaults reads a file that is part of this program: nothing is reported about it.
-func (r *Reader) Defaults(f hclfile.File) {
+// ReadDefaults reads a built-in file, without reporting problems or warnings.
+func (r *Reader) ReadDefaults(f hclfile.File) {
 	out := r.out
 	r.out = &hclfile.Report{}
-	r.File(f)
+	r.ReadFile(f)
 	r.out = out
 }
 
-// File reads a file. An empty one is skipped.
-func (r *Reader) File(f hclfile.File) {
+// ReadFile reads a file. An empty one is skipped.
+func (r *Reader) ReadFile(f hclfile.File) {
 	v, ok := f.Parse(r.out)
 	if !ok || v.Data == nil {
 		return
@@ -66,18 +66,18 @@ func (r *Reader) File(f hclfile.File) {
 		r.out.Problem(v.At, "", `write { "key": value, … }`, "a configuration must be an object, not %s", v.Describe())
 		return
 	}
-	if f.Found && r.foreign(o) {
+	if f.Found && r.hasNoConfigKeys(o) {
 		r.out.Warn(v.At, "", "this file contains no configuration keys: it is ignored")
 		return
 	}
-	r.object(r.schema.root, o, "", false, true)
+	r.checkObject(r.schema.root, o, "", false, true)
 }
 
-// foreign reports whether none of the object's keys is a configuration key, or similar to one.
-func (r *Reader) foreign(o hclfile.Object) bool {
+// hasNoConfigKeys reports whether none of the object's keys is a configuration key, or similar to one.
+func (r *Reader) hasNoConfigKeys(o hclfile.Object) bool {
 	root := r.schema.root
 	return len(o) > 0 && !slices.ContainsFunc(o, func(m hclfile.Member) bool {
-		return root.child(m.Key) != nil || r.schema.nearest(root, m.Key, m.Key) != ""
+		return root.findChild(m.Key) != nil || r.schema.suggestSimilarKey(root, m.Key, m.Key) != ""
 	})
 }
 
@@ -88,8 +88,8 @@ type Flag struct {
 	Values []string
 }
 
-// Flags reads the flags of keys with lists or, if lists is false, all others.
-func (r *Reader) Flags(flags []Flag, lists bool) {
+// ReadFlags reads the list-valued flags or, if lists is false, all others.
+func (r *Reader) ReadFlags(flags []Flag, lists bool) {
 	for _, f := range flags {
 		k := r.schema.byPath[f.Key]
 		if k == nil {
@@ -100,17 +100,17 @@ func (r *Reader) Flags(flags []Flag, lists bool) {
 			continue
 		}
 		at := hclfile.Origin{Source: "flag -" + f.Name}
-		v, err := flagValue(k, f, at)
+		v, err := convertFlagValue(k, f, at)
 		if err != nil {
 			r.out.Problem(at, f.Key, "", "%s", err.Error())
 			continue
 		}
-		r.member(k, at, v, f.Key, false, true)
+		r.checkMember(k, at, v, f.Key, false, true)
 	}
 }
 
-// flagValue converts the values of a flag to the value that a file would have.
-func flagValue(k *Key, f Flag, at hclfile.Origin) (hclfile.Value, error) {
+// convertFlagValue converts the values of a flag to the value that a file would have.
+func convertFlagValue(k *Key, f Flag, at hclfile.Origin) (hclfile.Value, error) {
 	last := f.Values[len(f.Values)-1]
 	v := hclfile.Value{At: at}
 	switch k.Kind {

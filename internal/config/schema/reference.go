@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// JSON returns the JSON Schema (draft 2020-12) of a configuration file, for editors. Old names
+// JSONSchema returns the JSON Schema (draft 2020-12) of a configuration file, for editors. Old names
 // are included and marked as deprecated.
-func (s *Schema) JSON() ([]byte, error) {
+func (s *Schema) JSONSchema() ([]byte, error) {
 	root := schemaObject(s.root)
 	root["$schema"] = "https://json-schema.org/draft/2020-12/schema"
 	root["title"] = "ctl agent configuration"
@@ -26,12 +26,12 @@ func (s *Schema) JSON() ([]byte, error) {
 func schemaObject(k *Key) map[string]any {
 	properties := map[string]any{}
 	for _, c := range k.children {
-		properties[c.name()] = schemaOf(c)
+		properties[c.baseName()] = jsonSchemaForKey(c)
 	}
 	return map[string]any{"type": "object", "properties": properties, "additionalProperties": false}
 }
 
-func schemaOf(k *Key) map[string]any {
+func jsonSchemaForKey(k *Key) map[string]any {
 	s := schemaType(k)
 	s["description"] = k.Comment + statusNote(k)
 	if k.Status == Deprecated {
@@ -56,7 +56,7 @@ func schemaType(k *Key) map[string]any {
 		return map[string]any{"type": "string", "pattern": `^([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h))+$|^0$|^$`}
 	case Strings:
 		return map[string]any{"type": "array", "items": str}
-	case Words:
+	case StringOrStrings:
 		return map[string]any{"anyOf": []any{str, map[string]any{"type": "array", "items": str}}}
 	case StringMap:
 		return map[string]any{"type": "object", "additionalProperties": str}
@@ -71,7 +71,7 @@ func schemaType(k *Key) map[string]any {
 		return object
 	case Objects:
 		return map[string]any{"type": "array", "items": schemaDefinition(k)}
-	case Free:
+	case FreeForm:
 		return map[string]any{"type": "object"}
 	default:
 		return str
@@ -88,7 +88,7 @@ func schemaDefinition(k *Key) map[string]any {
 		return map[string]any{"$ref": "#/$defs/watch"}
 	case mirrorDefinition:
 		return map[string]any{"$ref": "#/$defs/mirror"}
-	case Free:
+	case FreeForm:
 		return map[string]any{"type": "object"}
 	default:
 		return schemaObject(k)
@@ -102,10 +102,10 @@ func jsonDefault(k *Key) any {
 	return k.DefaultValue()
 }
 
-// statusNote returns the text that the reference adds for keys that have no effect or are refused.
+// statusNote returns the text that the reference adds for keys that have no effect or are rejected.
 func statusNote(k *Key) string {
 	switch k.Status {
-	case Later:
+	case Unimplemented:
 		if missing, _ := requestedProtection(k.Path); missing != "" {
 			return " Refused: the agent does not start, because it does not support " + k.Capability + " yet."
 		}
@@ -121,17 +121,17 @@ func statusNote(k *Key) string {
 	}
 }
 
-// Reference returns the reference page of the configuration, in Markdown.
-func (s *Schema) Reference() []byte {
+// MarkdownReference returns the configuration reference page.
+func (s *Schema) MarkdownReference() []byte {
 	var b strings.Builder
 	b.WriteString(referenceHead)
 	for _, section := range []struct {
 		title, text string
 		has         func(*Key) bool
 	}{
-		{"Settings", "", func(k *Key) bool { return k.into != "" || k.HasField() && k.Kind != Object }},
+		{"Settings", "", func(k *Key) bool { return k.appendTo != "" || k.HasField() && k.Kind != Object }},
 		{"Settings of later capabilities", "These settings are accepted, with the types below. Each causes a warning and has no effect yet. With those marked *refused* the agent does not start, because it would run without a protection that the configuration requires.\n\n",
-			func(k *Key) bool { return !k.HasField() && k.Status == Later && k.Kind != Object }},
+			func(k *Key) bool { return !k.HasField() && k.Status == Unimplemented && k.Kind != Object }},
 		{"Old names", "Each causes a warning. If both names are set, the new one is used.\n\n", func(k *Key) bool { return k.Status == Deprecated }},
 		{"Settings without effect", "", func(k *Key) bool {
 			return !k.HasField() && (k.Status == Ignored || k.Status == Enterprise || k.Status == Forbidden) && k.Kind != Object
@@ -192,7 +192,7 @@ func referenceRow(k *Key) string {
 func typeName(k Kind) string {
 	names := map[Kind]string{
 		Bool: "bool", Int: "int", Float: "number", String: "string", Duration: "duration", Strings: "list of strings",
-		StringMap: "map of strings", Objects: "list of objects", Free: "object", Object: "object",
+		StringMap: "map of strings", Objects: "list of objects", FreeForm: "object", Object: "object",
 	}
 	if n, ok := names[k]; ok {
 		return n

@@ -4,10 +4,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
-// refuse reports settings whose absence would be unsafe: an agent that is configured to use
-// certificates must not run without them. settings are all values that were
-// set, as returned by effective. Warnings that such a setting has no effect are removed.
-func refuse(settings []Setting, out *hclfile.Report) {
+// rejectUnsafeToIgnore reports settings that would be unsafe to ignore: an agent that is configured to use certificates
+// must not run without them. settings are all values that were set, as returned by dropOverriddenAliases. Warnings that
+// such a setting has no effect are removed.
+func rejectUnsafeToIgnore(settings []Setting, out *hclfile.Report) {
 	last := map[string]Setting{}
 	for _, s := range settings {
 		last[s.Key.Path] = s
@@ -16,16 +16,16 @@ func refuse(settings []Setting, out *hclfile.Report) {
 		if last[s.Key.Path].At != s.At { // overridden by a later source
 			continue
 		}
-		if missing, do := requestedProtection(s.Key.Path); missing != "" && !isZero(s.Data) {
+		if missing, advice := requestedProtection(s.Key.Path); missing != "" && !isZero(s.Data) {
 			out.Withdraw(s.Key.Path)
-			out.Problem(s.At, s.Key.Path, do, "requires %s, which this version of ctl does not support yet; ctl does not start, because it would run without that protection", missing)
+			out.Problem(s.At, s.Key.Path, advice, "requires %s, which this version of ctl does not support yet; ctl does not start, because it would run without that protection", missing)
 		}
 	}
 }
 
 // requestedProtection returns the protection that a key requests, and the advice to run without it.
 // Both are empty for other keys.
-func requestedProtection(path string) (missing, do string) {
+func requestedProtection(path string) (missing, advice string) {
 	const removeIt = "remove it to run without TLS, for example inside a private network"
 	switch {
 	case path == "auto_config.enabled", path == "auto_config.authorization.enabled":

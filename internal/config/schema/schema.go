@@ -1,10 +1,9 @@
-// Package schema describes the keys of an agent's configuration: their types, defaults, effect and
-// documentation. It checks the values of files and flags against them, stores the values in the
-// fields of a struct, and writes the JSON Schema and the reference page.
+// Package schema describes the agent's configuration keys: their types, defaults, effect and documentation. It checks
+// values from files and flags against them, stores the values in struct fields, and generates the JSON Schema and the
+// reference page.
 //
-// The struct is package config's. The tables here list the keys without a field: the old names, the
-// keys of Consul that have no effect, and the keys of services, checks and watches. Which values a
-// key accepts beyond its type is a rule of package config.
+// The struct belongs to package config. The tables here list the keys without a field: deprecated names, Consul keys
+// that have no effect, and the keys of services, checks and watches. Package config validates values beyond their type.
 package schema
 
 import (
@@ -15,8 +14,8 @@ import (
 	"time"
 )
 
-// row describes a key without a field.
-type row struct {
+// keySpec describes a key without a field.
+type keySpec struct {
 	path    string
 	kind    Kind
 	reload  bool
@@ -24,12 +23,12 @@ type row struct {
 	comment string
 }
 
-// group is a list of such keys with the same status.
-type group struct {
-	status     Status // Works means Later here
+// keyGroup is a list of such keys with the same status.
+type keyGroup struct {
+	status     Status // Supported means Unimplemented here
 	capability string
 	instead    string // Key.Instead
-	rows       []row
+	rows       []keySpec
 }
 
 const (
@@ -47,25 +46,24 @@ type Schema struct {
 	comments    map[string]string
 }
 
-// New returns the schema of a configuration: the fields of the struct settings, whose tags package
-// config describes, and the keys of the tables in this package. comments are the comments of the
-// fields, by struct and field name. An error in a table or a tag is a bug in this program, and
-// panics.
+// New returns the schema of a configuration: the fields of the struct type settings, whose tags package config
+// describes, and the keys in this package's tables. comments holds the field comments, by struct and field name. An
+// error in a table or a tag is a programming error, and panics.
 func New(settings reflect.Type, comments map[string]string) *Schema {
 	s := &Schema{root: &Key{Kind: Object}, byPath: map[string]*Key{}, comments: comments}
 	s.definitions = map[Kind]*Key{serviceDefinition: {Kind: Object}, checkDefinition: {Kind: Object}, watchDefinition: {Kind: Object}, mirrorDefinition: {Kind: Object}}
-	s.addDefinition(serviceDefinition, serviceRows())
-	s.addDefinition(checkDefinition, checkRows())
-	s.addDefinition(watchDefinition, watchRows())
-	s.addDefinition(mirrorDefinition, mirrorRows())
+	s.addDefinitionKeys(serviceDefinition, serviceRows())
+	s.addDefinitionKeys(checkDefinition, checkRows())
+	s.addDefinitionKeys(watchDefinition, watchRows())
+	s.addDefinitionKeys(mirrorDefinition, mirrorRows())
 	s.addFields(settings, "", nil)
-	s.addSingle("service", "services", serviceDefinition, "A service this agent registers, beside those of services.")
-	s.addSingle("check", "checks", checkDefinition, "A health check of this agent, beside those of checks.")
-	for _, g := range unsupported() {
+	s.addSingularKey("service", "services", serviceDefinition, "A service this agent registers, beside those of services.")
+	s.addSingularKey("check", "checks", checkDefinition, "A health check of this agent, beside those of checks.")
+	for _, g := range unsupportedKeyGroups() {
 		s.addGroup(g)
 	}
-	for _, a := range aliases() {
-		s.add(&Key{Path: a.old, Kind: a.kind, Status: Deprecated, Replaced: a.key, rename: a.value, Comment: aliasComment(a.key)})
+	for _, a := range deprecatedAliases() {
+		s.addKey(&Key{Path: a.old, Kind: a.kind, Status: Deprecated, Replaced: a.key, rename: a.value, Comment: aliasComment(a.key)})
 	}
 	return s
 }
@@ -85,13 +83,13 @@ func aliasComment(newName string) string {
 	return "Old name of " + newName + "."
 }
 
-// add adds a key to its parent, which must exist.
-func (s *Schema) add(k *Key) {
+// addKey adds a key to its parent, which must exist.
+func (s *Schema) addKey(k *Key) {
 	if s.byPath[k.Path] != nil {
 		panic("config: key " + k.Path + " is in the tables twice")
 	}
 	parent := s.root
-	if i := lastDot(k.Path); i >= 0 {
+	if i := lastSeparatorIndex(k.Path); i >= 0 {
 		if parent = s.byPath[k.Path[:i]]; parent == nil {
 			panic("config: key " + k.Path + " has no parent in the tables")
 		}
@@ -102,16 +100,16 @@ func (s *Schema) add(k *Key) {
 }
 
 // addGroup adds keys without a field.
-func (s *Schema) addGroup(g group) {
-	if g.status == Works {
-		g.status = Later
+func (s *Schema) addGroup(g keyGroup) {
+	if g.status == Supported {
+		g.status = Unimplemented
 	}
 	for _, r := range g.rows {
 		if parent, ok := strings.CutSuffix(r.path, ".*"); ok {
-			s.define(s.byPath[parent], r.kind)
+			s.setDefinitionType(s.byPath[parent], r.kind)
 			continue
 		}
-		s.add(&Key{
+		s.addKey(&Key{
 			Path: r.path, Kind: r.kind, Status: g.status, Capability: g.capability, Instead: g.instead, Default: r.def, Reload: r.reload,
 			Comment: r.comment, Secret: strings.HasPrefix(r.path, "acl.tokens."),
 		})
@@ -134,10 +132,10 @@ func (s *Schema) addFields(t reflect.Type, prefix string, index []int) {
 			field: append(slices.Clone(index), i), Debug: f.Tag.Get("debug"), Comment: s.comments[t.Name()+"."+f.Name],
 		}
 		if name := f.Tag.Get("definition"); name != "" {
-			s.define(k, map[string]Kind{"service": serviceDefinition, "check": checkDefinition, "watch": watchDefinition, "mirror": mirrorDefinition, "entry": Free}[name])
+			s.setDefinitionType(k, map[string]Kind{"service": serviceDefinition, "check": checkDefinition, "watch": watchDefinition, "mirror": mirrorDefinition, "entry": FreeForm}[name])
 		}
 		if k.Capability != "" {
-			k.Status = Later
+			k.Status = Unimplemented
 		}
 		if k.Debug == "" {
 			k.Debug = f.Name
@@ -145,7 +143,7 @@ func (s *Schema) addFields(t reflect.Type, prefix string, index []int) {
 				k.Debug = debugSection(t.Name()) + f.Name
 			}
 		}
-		s.add(k)
+		s.addKey(k)
 		if k.Kind == Object {
 			s.addFields(f.Type, k.Path+".", k.field)
 		}
@@ -160,28 +158,28 @@ func debugSection(typeName string) string {
 	return typeName
 }
 
-// addSingle adds the key of an object that is one more definition in a list.
-func (s *Schema) addSingle(path, list string, definition Kind, comment string) {
-	k := &Key{Path: path, Kind: Object, into: list, Reload: true, Comment: comment}
-	s.define(k, definition)
-	s.add(k)
+// addSingularKey adds a key whose object is appended to a list of definitions.
+func (s *Schema) addSingularKey(path, list string, definition Kind, comment string) {
+	k := &Key{Path: path, Kind: Object, appendTo: list, Reload: true, Comment: comment}
+	s.setDefinitionType(k, definition)
+	s.addKey(k)
 }
 
-// define sets the type of the definitions that an object or a list of objects contains.
-func (s *Schema) define(k *Key, definition Kind) {
+// setDefinitionType sets the type of the definitions that an object or a list of objects contains.
+func (s *Schema) setDefinitionType(k *Key, definition Kind) {
 	k.definition, k.definitionRoot = definition, s.definitions[definition]
 }
 
-// addDefinition adds the keys of a type of definition.
-func (s *Schema) addDefinition(definition Kind, rows []row) {
+// addDefinitionKeys adds the keys of a definition type.
+func (s *Schema) addDefinitionKeys(definition Kind, rows []keySpec) {
 	keys := &Schema{root: s.definitions[definition], byPath: map[string]*Key{}, definitions: s.definitions}
 	for _, r := range rows {
 		if parent, ok := strings.CutSuffix(r.path, ".*"); ok {
-			keys.define(keys.byPath[parent], r.kind)
+			keys.setDefinitionType(keys.byPath[parent], r.kind)
 			continue
 		}
 		k := &Key{Path: r.path, Kind: r.kind, Default: r.def, Reload: r.reload, Comment: r.comment, Secret: r.path == "token"}
-		keys.add(k)
+		keys.addKey(k)
 	}
 }
 

@@ -1,20 +1,20 @@
 package schema
 
-// unsupported lists the keys of Consul that have no effect here. When their capability is built, they
-// become fields of config.Config. refuse in refusals.go rejects keys that would be unsafe to ignore.
+// unsupportedKeyGroups lists the Consul keys that have no effect here. When their capability is implemented, they
+// become fields of config.Config. rejectUnsafeToIgnore rejects keys that would be unsafe to ignore.
 //
-// def is Consul's default. Setting a key to its default, to false, zero or an empty value requests
-// nothing and causes no warning; neither does a block with enabled = false.
-func unsupported() []group {
-	return []group{
-		{capability: "proxies of the service mesh", rows: []row{
+// def is Consul's default. Setting a key to its default, to false, zero or an empty value enables nothing and causes no
+// warning; neither does a block with enabled = false.
+func unsupportedKeyGroups() []keyGroup {
+	return []keyGroup{
+		{capability: "proxies of the service mesh", rows: []keySpec{
 			{"ports.proxy_min_port", Int, reloadNo, "20000", "First port for managed proxies."},
 			{"ports.proxy_max_port", Int, reloadNo, "20255", "Last port for managed proxies."},
 		}},
-		{status: Ignored, capability: "a property of the program, not a setting", rows: []row{
+		{status: Ignored, capability: "a property of the program, not a setting", rows: []keySpec{
 			{"version", String, reloadNo, "", "Version of the agent; test programs write it into every configuration."},
 		}},
-		{status: Ignored, capability: "not needed, because a server's certificate is valid for server.<datacenter>.<domain>", rows: []row{
+		{status: Ignored, capability: "not needed, because a server's certificate is valid for server.<datacenter>.<domain>", rows: []keySpec{
 			{"server_name", String, reloadNo, "", "Name in this server's certificate."},
 		}},
 		{capability: "automatic configuration", rows: autoConfigRows()},
@@ -24,7 +24,7 @@ func unsupported() []group {
 				"them, which works through mesh gateways",
 			rows: connectRows(),
 		},
-		{capability: "charts in the web UI", rows: []row{
+		{capability: "charts in the web UI", rows: []keySpec{
 			{"ui_config.metrics_provider", String, reloadYes, "", "Source of the UI's charts."},
 			{"ui_config.metrics_provider_files", Strings, reloadYes, "", "JavaScript files of the provider."},
 			{"ui_config.metrics_provider_options_json", String, reloadYes, "", "Options of the provider, as JSON."},
@@ -35,13 +35,13 @@ func unsupported() []group {
 			{"ui_config.metrics_proxy.add_headers.value", String, reloadYes, "", "Value of the header."},
 			{"ui_config.metrics_proxy.path_allowlist", Strings, reloadYes, "", "Allowed paths."},
 		}},
-		{status: Ignored, capability: "not needed, because connections to metrics servers are always retried", rows: []row{
+		{status: Ignored, capability: "not needed, because connections to metrics servers are always retried", rows: []keySpec{
 			{"telemetry.retry_failed_connection", Bool, reloadNo, "true", "Retry a metrics server that could not be reached at the start."},
 		}},
-		{status: Ignored, capability: "a task for an exporter of the machine's metrics", rows: []row{
+		{status: Ignored, capability: "a task for an exporter of the machine's metrics", rows: []keySpec{
 			{"telemetry.enable_host_metrics", Bool, reloadNo, "false", "Publish metrics of the machine."},
 		}},
-		{status: Ignored, capability: "not needed, because an agent's cache receives every change", rows: []row{
+		{status: Ignored, capability: "not needed, because an agent's cache receives every change", rows: []keySpec{
 			{"cache", Object, reloadYes, "", "The agent's cache."},
 			{"cache.entry_fetch_rate", Float, reloadYes, "", "Refreshes of an entry per second."},
 			{"cache.entry_fetch_max_burst", Int, reloadYes, "2", "Burst above this rate."},
@@ -49,48 +49,48 @@ func unsupported() []group {
 			{"rpc", Object, reloadNo, "", "Requests between agents."},
 			{"rpc.enable_streaming", Bool, reloadNo, "true", "Serve streams of changes."},
 		}},
-		{status: Ignored, capability: "Raft on BoltDB, which ctl does not have", rows: []row{
+		{status: Ignored, capability: "Raft on BoltDB, which ctl does not have", rows: []keySpec{
 			{"raft_logstore.boltdb", Object, reloadNo, "", "The log on BoltDB."},
 			{"raft_logstore.boltdb.no_freelist_sync", Bool, reloadNo, "false", "Do not write BoltDB's free list."},
 			{"raft_boltdb", Object, reloadNo, "", "The log on BoltDB, old name."},
 			{"raft_boltdb.no_freelist_sync", Bool, reloadNo, "false", "Do not write BoltDB's free list."},
 		}},
-		{status: Ignored, capability: "a setting that newer versions of Consul do not have either", rows: []row{
+		{status: Ignored, capability: "a setting that newer versions of Consul do not have either", rows: []keySpec{
 			{"telemetry.disable_compat_1.9", Bool, reloadNo, "", "Omit the metric names used until Consul 1.9. Removed in Consul 1.13."},
 			{"telemetry.enable_deprecated_names", Bool, reloadNo, "", "Keep the metric names used until Consul 0.9. Removed in Consul 1.1."},
 			{"ports.rpc", Int, reloadNo, "", "Port for the commands of Consul 0.7. Removed in Consul 1.0."},
 			{"addresses.rpc", String, reloadNo, "", "Address for the commands of Consul 0.7. Removed in Consul 1.0."},
-			{"connect.proxy", Free, reloadNo, "", "Proxies that the agent starts. Removed in Consul 1.6."},
-			{"connect.proxy_defaults", Free, reloadNo, "", "Settings of proxies that the agent starts. Removed in Consul 1.6."},
+			{"connect.proxy", FreeForm, reloadNo, "", "Proxies that the agent starts. Removed in Consul 1.6."},
+			{"connect.proxy_defaults", FreeForm, reloadNo, "", "Settings of proxies that the agent starts. Removed in Consul 1.6."},
 		}},
 		{status: Ignored, capability: "Circonus, which ctl does not have", rows: circonusRows()},
 		{status: Ignored, capability: "a constant of the agent, for tests only", rows: internalRows()},
 		{status: Ignored, capability: "not needed, because the leader saves the snapshots itself", rows: snapshotProcessRows()},
-		{capability: "snapshots in other stores than directories and S3", rows: []row{
-			{"snapshot_agent.azure_blob_storage", Free, reloadYes, "", "Snapshots in Azure."},
-			{"snapshot_agent.google_storage", Free, reloadYes, "", "Snapshots in Google's cloud."},
+		{capability: "snapshots in other stores than directories and S3", rows: []keySpec{
+			{"snapshot_agent.azure_blob_storage", FreeForm, reloadYes, "", "Snapshots in Azure."},
+			{"snapshot_agent.google_storage", FreeForm, reloadYes, "", "Snapshots in Google's cloud."},
 		}},
-		{capability: "snapshots that replace each other", rows: []row{
+		{capability: "snapshots that replace each other", rows: []keySpec{
 			{"snapshot_agent.aws_storage.s3_static_snapshot_name", String, reloadYes, "", "Name of the only snapshot in the bucket."},
 		}},
 		{status: Enterprise, rows: enterpriseRows()},
-		{status: Forbidden, capability: "admin partitions are a Consul Enterprise feature: without them this agent would not be isolated", rows: []row{
+		{status: Forbidden, capability: "admin partitions are a Consul Enterprise feature: without them this agent would not be isolated", rows: []keySpec{
 			{"partition", String, reloadNo, "default", "Admin partition."},
 		}},
-		{status: Forbidden, capability: "this is a Consul Enterprise feature: set acl.tokens.initial_management to prevent a bootstrap", rows: []row{
+		{status: Forbidden, capability: "this is a Consul Enterprise feature: set acl.tokens.initial_management to prevent a bootstrap", rows: []keySpec{
 			{"acl.msp_disable_bootstrap", Bool, reloadNo, "false", "Forbid the ACL bootstrap."},
 		}},
-		{status: Forbidden, capability: "network segments are a Consul Enterprise feature: without them every node would see all others", rows: []row{
+		{status: Forbidden, capability: "network segments are a Consul Enterprise feature: without them every node would see all others", rows: []keySpec{
 			{"segment", String, reloadNo, "", "Network segment of this client."},
 			{"segments", Objects, reloadNo, "", "Network segments of this server."},
-			{"segments.*", Free, reloadNo, "", ""},
+			{"segments.*", FreeForm, reloadNo, "", ""},
 		}},
 	}
 }
 
-func autoConfigRows() []row {
+func autoConfigRows() []keySpec {
 	const static = "auto_config.authorization.static"
-	return []row{
+	return []keySpec{
 		{"auto_config", Object, reloadNo, "", "Configuration of clients from the servers."},
 		{"auto_config.enabled", Bool, reloadNo, "false", "Enable automatic configuration."},
 		{"auto_config.intro_token", String, reloadNo, "", "JWT that introduces this client."},
@@ -119,8 +119,8 @@ func autoConfigRows() []row {
 	}
 }
 
-func connectRows() []row {
-	return []row{
+func connectRows() []keySpec {
+	return []keySpec{
 		{"connect.enable_mesh_gateway_wan_federation", Bool, reloadNo, "false", "Join datacenters through mesh gateways."},
 		{"primary_gateways", Strings, reloadNo, "", "Mesh gateways of the primary datacenter."},
 		{"primary_gateways_interval", Duration, reloadNo, "30s", "Interval between attempts to reach them."},
@@ -128,9 +128,9 @@ func connectRows() []row {
 }
 
 // snapshotProcessRows returns the settings of Consul's snapshot agent that concern its own process.
-func snapshotProcessRows() []row {
+func snapshotProcessRows() []keySpec {
 	const p = "snapshot_agent."
-	return []row{
+	return []keySpec{
 		{p + "http_addr", String, reloadYes, "", "Agent that saves the snapshots."},
 		{p + "token", String, reloadYes, "", "Secret for the requests to it."},
 		{p + "datacenter", String, reloadYes, "", "Datacenter to save."},
@@ -140,8 +140,8 @@ func snapshotProcessRows() []row {
 		{p + "key_file", String, reloadYes, "", "File of its private key."},
 		{p + "tls_server_name", String, reloadYes, "", "Name in the agent's certificate."},
 		{p + "license_path", String, reloadYes, "", "Licence file."},
-		{p + "log", Free, reloadYes, "", "Log of the process."},
-		{p + "login", Free, reloadYes, "", "Authentication of the process."},
+		{p + "log", FreeForm, reloadYes, "", "Log of the process."},
+		{p + "login", FreeForm, reloadYes, "", "Authentication of the process."},
 		{p + "snapshot.stale", Bool, reloadYes, "false", "Save the state of any server."},
 		{p + "snapshot.service", String, reloadYes, "consul-snapshot", "Service that the process registers."},
 		{p + "snapshot.deregister_after", Duration, reloadYes, "72h", "Time after which that service is removed if it fails."},
@@ -151,8 +151,8 @@ func snapshotProcessRows() []row {
 	}
 }
 
-func circonusRows() []row {
-	var rows []row
+func circonusRows() []keySpec {
+	var rows []keySpec
 	for _, k := range []struct{ name, comment string }{
 		{"api_token", "API token."},
 		{"api_app", "Application name of the token."},
@@ -168,34 +168,34 @@ func circonusRows() []row {
 		{"submission_interval", "Interval between submissions."},
 		{"submission_url", "URL that receives the metrics."},
 	} {
-		rows = append(rows, row{"telemetry.circonus_" + k.name, String, reloadNo, "", k.comment})
+		rows = append(rows, keySpec{"telemetry.circonus_" + k.name, String, reloadNo, "", k.comment})
 	}
 	return rows
 }
 
-func internalRows() []row {
-	return []row{
+func internalRows() []keySpec {
+	return []keySpec{
 		{"ae_interval", Duration, reloadNo, "1m", "Interval between full comparisons with the catalog."},
 		{"check_reap_interval", Duration, reloadNo, "30s", "Interval of the check for services to deregister."},
 		{"check_deregister_interval_min", Duration, reloadNo, "1m", "Minimum time to deregistration."},
 		{"segment_limit", Int, reloadNo, "64", "Maximum number of network segments."},
 		{"segment_name_limit", Int, reloadNo, "64", "Maximum length of a segment's name."},
-		{"consul", Free, reloadNo, "", "Timing of coordinates and Raft."},
+		{"consul", FreeForm, reloadNo, "", "Timing of coordinates and Raft."},
 	}
 }
 
-func enterpriseRows() []row {
-	return []row{
+func enterpriseRows() []keySpec {
+	return []keySpec{
 		{"read_replica", Bool, reloadNo, "false", "Server that is not a voter."},
 		{"non_voting_server", Bool, reloadNo, "false", "Old name of read_replica."},
 		{"license_path", String, reloadNo, "", "Licence file."},
-		{"cloud", Free, reloadNo, "", "HashiCorp cloud."},
-		{"reporting", Free, reloadNo, "", "Usage reports."},
+		{"cloud", FreeForm, reloadNo, "", "HashiCorp cloud."},
+		{"reporting", FreeForm, reloadNo, "", "Usage reports."},
 		{"experiments", Strings, reloadNo, "", "Experiments."},
-		{"locality", Free, reloadNo, "", "Region and zone of this agent."},
+		{"locality", FreeForm, reloadNo, "", "Region and zone of this agent."},
 		{"dns_config.prefer_namespace", Bool, reloadNo, "false", "Meaning of ambiguous names."},
 		{"acl.tokens.managed_service_provider", Objects, reloadNo, "", "Tokens of a service provider."},
-		{"acl.tokens.managed_service_provider.*", Free, reloadNo, "", ""},
+		{"acl.tokens.managed_service_provider.*", FreeForm, reloadNo, "", ""},
 		{"autopilot.redundancy_zone_tag", String, reloadNo, "", "Tag of the redundancy zone."},
 		{"autopilot.upgrade_version_tag", String, reloadNo, "", "Tag of the version."},
 		{"autopilot.disable_upgrade_migration", Bool, reloadNo, "false", "Do not replace old servers as voters during an upgrade."},
@@ -209,9 +209,9 @@ type alias struct {
 	value    map[string]string // old values with their new names
 }
 
-// aliases are the old names that are still accepted, each with a warning. If both names are set,
+// deprecatedAliases are the old names that are still accepted, each with a warning. If both names are set,
 // the new one is used; lists are joined.
-func aliases() []alias {
+func deprecatedAliases() []alias {
 	return []alias{
 		{old: "start_join", key: "retry_join", kind: Strings},
 		{old: "start_join_wan", key: "retry_join_wan", kind: Strings},

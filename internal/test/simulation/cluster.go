@@ -104,7 +104,7 @@ func configure(s *schedule.Server, disk string) (*config.Runtime, error) {
 	if err != nil {
 		return nil, err
 	}
-	rt, _, err := read.Resolve(config.Machine{
+	rt, _, err := read.Resolve(config.Host{
 		Addresses: machine{s.Addr},
 		Hostname:  func() (string, error) { return s.Name, nil },
 		DataHome:  func() (string, error) { return "", errors.ErrUnsupported },

@@ -34,13 +34,13 @@ func run(args []string) error {
 		again.Stdout, again.Stderr = os.Stdout, os.Stderr
 		return again.Run()
 	}
-	schema, err := config.Schema().JSON()
+	schema, err := config.Schema().JSONSchema()
 	if err != nil {
 		return err
 	}
 	for path, data := range map[string][]byte{
 		"../../configs/schema.json":             schema,
-		"../../docs/reference/configuration.md": config.Schema().Reference(),
+		"../../docs/reference/configuration.md": config.Schema().MarkdownReference(),
 	} {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			return err

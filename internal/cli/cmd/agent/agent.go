@@ -66,7 +66,7 @@ func (o *options) load() (*config.Runtime, []config.Warning, error) {
 	if err != nil {
 		return nil, warnings, err
 	}
-	rt, more, err := cfg.Resolve(config.ThisMachine())
+	rt, more, err := cfg.Resolve(config.LocalHost())
 	return rt, append(warnings, more...), err
 }
 
@@ -147,7 +147,7 @@ func (o *options) live(ctx context.Context, a *agent.Agent, rt *config.Runtime, 
 	for {
 		select {
 		case <-look:
-			if follow.due(o.flags.Fingerprint(hclfile.OS{}), o.flags.Loaded()) {
+			if follow.due(o.flags.Fingerprint(hclfile.OS{}), o.flags.LoadedFingerprint()) {
 				log.Info("configuration files have changed")
 				reload()
 			}

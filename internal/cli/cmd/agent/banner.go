@@ -88,5 +88,5 @@ func httpAddress(rt *config.Runtime) string {
 	if listeners[0].Network == "unix" {
 		scheme = "unix://"
 	}
-	return scheme + listeners[0].Local()
+	return scheme + listeners[0].LocalDialAddress()
 }

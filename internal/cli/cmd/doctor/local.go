@@ -40,7 +40,7 @@ func readLocal(paths []string) *local {
 		l.invalid(err)
 		return l
 	}
-	rt, warnings, err := conf.Resolve(config.ThisMachine())
+	rt, warnings, err := conf.Resolve(config.LocalHost())
 	l.note(warnings)
 	if err == nil {
 		warnings, err = validate.Contents(rt)
@@ -109,7 +109,7 @@ func (l *local) api() []string {
 		if at.Network == "unix" {
 			return []string{"unix://" + at.Address}
 		}
-		return []string{kind.scheme + at.Local()}
+		return []string{kind.scheme + at.LocalDialAddress()}
 	}
 	return nil
 }

@@ -115,7 +115,7 @@ func start(t *testing.T, files []string) ([]config.Warning, error) {
 		return warnings, err
 	}
 	makeCertificates(t, c)
-	_, more, err := inspect(c, config.Machine{Addresses: oneAddress{}, Hostname: func() (string, error) { return "host", nil }, Stat: os.Stat})
+	_, more, err := inspect(c, config.Host{Addresses: oneAddress{}, Hostname: func() (string, error) { return "host", nil }, Stat: os.Stat})
 	return append(warnings, more...), err
 }
 

@@ -145,13 +145,13 @@ func check(paths []string, format string) ([]config.Warning, error) {
 	if err != nil {
 		return warnings, err
 	}
-	rt, more, err := inspect(c, config.ThisMachine())
+	rt, more, err := inspect(c, config.LocalHost())
 	return slices.Concat(warnings, more, foreign(rt)), err
 }
 
 // inspect validates a configuration and the state of this machine, without keeping a port open.
 // Problems of this machine only are warnings.
-func inspect(c *config.Config, m config.Machine) (*config.Runtime, []config.Warning, error) {
+func inspect(c *config.Config, m config.Host) (*config.Runtime, []config.Warning, error) {
 	var found findings
 	rt, warnings, err := c.Resolve(m)
 	found.add(warnings, err)
