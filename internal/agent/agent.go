@@ -384,9 +384,9 @@ func (a *Agent) initHTTPServer(rt *config.Runtime, listeners, secure []net.Liste
 		return fmt.Errorf("prepare the HTTP API: %w", err)
 	}
 	a.http = httpserver.New(httpserver.Config{
-		Listeners: listeners, Secure: secure, TLS: a.tls.HTTPS(), HandshakeTimeout: rt.Limits.HTTPSHandshakeTimeout,
+		Listeners: listeners, Secure: secure, TLS: a.tls.HTTPSConfig(), HandshakeTimeout: rt.Limits.HTTPSHandshakeTimeout,
 		OnTLSError: func(peer string, err error) {
-			a.tls.Journal().RefusedBy("a connection to the HTTP API was refused", peer, err)
+			a.tls.FailureLog().Log("a connection to the HTTP API was refused", peer, err)
 		},
 		Handler: a.newDelegationAgent(rt).Handler(a.mux), Logger: a.log.With(logging.KeyComponent, "agent.http"),
 		MaxConnsPerClient: rt.Limits.HTTPMaxConnsPerClient, MaxHeaderBytes: rt.Config.HTTP.MaxHeaderBytes,
@@ -633,7 +633,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 		return nil, err
 	}
 	files := next.TLSConfig(nil)
-	applyTLSFiles, err := a.tls.Prepare(files.InternalRPC, files.HTTPS, files.GRPC)
+	applyTLSFiles, err := a.tls.PrepareReload(files.InternalRPC, files.HTTPS, files.GRPC)
 	if err != nil {
 		return nil, err
 	}

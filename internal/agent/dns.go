@@ -46,7 +46,7 @@ func (a *Agent) initDNSServer(rt *config.Runtime) (err error) {
 		packets, err := net.ListenPacket("udp", l.Address)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return fmt.Errorf("address %s is in use by another process%s over UDP; stop it, or change ports.dns: %w",
-				l.Address, netutil.PortOwner("udp", l.Address), err)
+				l.Address, netutil.DescribePortOwner("udp", l.Address), err)
 		}
 		if err != nil {
 			return fmt.Errorf("listen on %s over UDP (ports.dns): %w", l.Address, err)

@@ -32,7 +32,7 @@ func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 	tick := time.NewTicker(gaugeInterval)
 	defer tick.Stop()
 	for {
-		if end, ok := a.tls.Expiry(); ok {
+		if end, ok := a.tls.EarliestExpiry(); ok {
 			expiry.Set(time.Until(end).Seconds())
 		}
 		n := map[bool]float64{}

@@ -28,7 +28,7 @@ func openListener(l config.Listener, key string) (net.Listener, error) {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, fmt.Errorf("address %s is in use by another process%s; stop it, or change %s: %w",
-			l.Address, netutil.PortOwner("tcp", l.Address), key, err)
+			l.Address, netutil.DescribePortOwner("tcp", l.Address), key, err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return nil, fmt.Errorf("address %s is not an address of this machine; change bind_addr, client_addr or %s: %w", l.Address, key, err)
 	case err != nil:

@@ -21,7 +21,7 @@ func newMetrics(rt *config.Runtime, log *slog.Logger) *metrics.Metrics {
 	c := metricSettings(&rt.Telemetry, host)
 	c.Logger = log
 	m := metrics.New(c)
-	version, pre := buildinfo.Get().Number()
+	version, pre := buildinfo.Get().SplitVersion()
 	m.Gauge("version", metrics.Label{Name: "version", Value: version}, metrics.Label{Name: "pre_release", Value: pre}).Set(1)
 	return m
 }

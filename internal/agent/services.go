@@ -53,7 +53,7 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 	s := &services{lan: a.lan, acls: a.acls, log: log}
 	var agentTLS func() *tls.Config
 	if rt.EnableAgentTLSForChecks {
-		agentTLS = a.tls.Client
+		agentTLS = a.tls.ClientConfig
 	}
 	allowed, err := parseCIDRs("check_allowed_cidrs", rt.CheckAllowedCIDRs)
 	if err != nil {

@@ -79,7 +79,7 @@ func (p *proxyPorts) xdsComponents(rt *config.Runtime, api client.Transport, cer
 		Admit:  tokens.authorizeProxy,
 		Plain:  p.plain,
 		Secure: secure,
-		TLS:    certificates.GRPC(),
+		TLS:    certificates.GRPCConfig(),
 		Logger: log,
 	})
 	return []lifecycle.Component{{Name: "configuration of proxies", Run: server.Run}}

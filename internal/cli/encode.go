@@ -61,7 +61,7 @@ func plainNumbers(v any) any {
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		"json": func(v any) (string, error) {
-			b, err := iostreams.JSON(v, "", "")
+			b, err := iostreams.MarshalJSON(v, "", "")
 			return string(b), err
 		},
 		"join": func(separator string, list []any) string {

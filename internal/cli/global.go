@@ -30,7 +30,7 @@ func (c *choice) Type() string { return "string" }
 // Set implements pflag.Value.
 func (c *choice) Set(s string) error {
 	if !slices.Contains(c.words, s) {
-		return fmt.Errorf("must be one of: %s%s", strings.Join(c.words, ", "), suggest.Suggest(s, c.words))
+		return fmt.Errorf("must be one of: %s%s", strings.Join(c.words, ", "), suggest.Hint(s, c.words))
 	}
 	c.value = s
 	c.set(s)

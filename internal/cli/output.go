@@ -89,7 +89,7 @@ func (o *Output) Set(s string) error {
 		}
 	default: // not a format that can be given
 	}
-	return fmt.Errorf("must be one of: %s%s", strings.Join(forms(), ", "), suggest.Suggest(name, forms()))
+	return fmt.Errorf("must be one of: %s%s", strings.Join(forms(), ", "), suggest.Hint(name, forms()))
 }
 
 func (o *Output) setTemplate(f form, argument, text string) error {

@@ -93,7 +93,7 @@ func (p *Progress) Start(w Work) *Bar {
 	switch {
 	case p.mode == progressJSON:
 		b.report, every = true, reportTime
-	case p.mode == progressNone, !streams.CanDraw(), w.Listed && streams.OutTerminal:
+	case p.mode == progressNone, !streams.SupportsStatusLine(), w.Listed && streams.OutTerminal:
 		return b
 	}
 	b.line = streams.OpenStatusLine()

@@ -85,7 +85,7 @@ func (f *Factory) finish(cmd *cobra.Command, err error) int {
 		fmt.Fprintln(f.Streams.Err, "The result is incomplete: the token may not read everything. `ctl acl explain RESOURCE:ACCESS NAME` shows whether it has a right.")
 	}
 	if err == nil {
-		err = f.Streams.Out.Failed()
+		err = f.Streams.Out.Err()
 		if err != nil {
 			f.Report(cmd, fmt.Errorf("write to standard output: %w; the command completed, but its output is incomplete", err))
 		}

@@ -315,7 +315,7 @@ type fullDisk struct{}
 func (fullDisk) Write([]byte) (int, error) { return 0, errors.New("no space left on device") }
 
 func TestLostOutputIsAnError(t *testing.T) {
-	streams, _, errOut := iostreams.Test("")
+	streams, _, errOut := iostreams.NewForTest("")
 	streams.Out = iostreams.NewWriter(fullDisk{})
 	f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }}
 	quiet := &cobra.Command{Use: "quiet", RunE: func(*cobra.Command, []string) error {
@@ -346,7 +346,7 @@ func TestReadData(t *testing.T) {
 		{"missing file", "@/nonexistent/x", "", false, "", "read file: open /nonexistent/x", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			streams, _, errOut := iostreams.Test(c.in)
+			streams, _, errOut := iostreams.NewForTest(c.in)
 			streams.InTerminal = c.terminal
 			got, err := (&cli.Factory{Streams: streams}).ReadData(c.arg)
 			if string(got) != c.want || (err == nil) != (c.err == "") || (err != nil && !strings.HasPrefix(err.Error(), c.err)) {

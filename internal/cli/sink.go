@@ -153,7 +153,7 @@ func (s *Sink[T]) addValue(v any) error {
 	case s.out.filter.On():
 		return s.failed(s.out.writeFiltered(s.w, v, ""))
 	}
-	b, err := iostreams.JSON(v, "", "")
+	b, err := iostreams.MarshalJSON(v, "", "")
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}
@@ -163,7 +163,7 @@ func (s *Sink[T]) addValue(v any) error {
 
 func (s *Sink[T]) addJSON(v any) error {
 	indent := indentOf(s.v.Indent)
-	b, err := iostreams.JSON(v, indent, indent)
+	b, err := iostreams.MarshalJSON(v, indent, indent)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}
@@ -189,7 +189,7 @@ func (s *Sink[T]) addCells(cells []iostreams.Cell) error {
 	if s.table == nil {
 		s.startTable()
 	}
-	s.table.Cells(cells)
+	s.table.AddCells(cells)
 	if s.table.Len() >= tableChunk {
 		return s.table.Write(s.w)
 	}
@@ -211,7 +211,7 @@ func (s *Sink[T]) startTable() {
 			names = append(names, c.Name)
 		}
 	}
-	s.table.Row(names...)
+	s.table.AddRow(names...)
 }
 
 // fit returns the index of the column that is shortened on a terminal, or -1 if there is none.

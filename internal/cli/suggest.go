@@ -15,7 +15,7 @@ func suggestCommand(parent *cobra.Command, name string) string {
 	meant := meantBy(parent, parent, name)
 	if len(meant) == 0 {
 		for _, c := range parent.Commands() {
-			if c.IsAvailableCommand() && suggest.Alike(name, c.Name()) {
+			if c.IsAvailableCommand() && suggest.IsSimilar(name, c.Name()) {
 				meant = append(meant, c.CommandPath())
 			}
 		}
@@ -46,7 +46,7 @@ func suggestHelp(parent *cobra.Command, name string) string {
 	for _, t := range Topics() {
 		names = append(names, t.Name)
 	}
-	return suggest.Suggest(name, names)
+	return suggest.Hint(name, names)
 }
 
 // suggestFlag returns a sentence with similar flags of cmd. err is the error of pflag.
@@ -54,7 +54,7 @@ func suggestFlag(cmd *cobra.Command, err *pflag.NotExistError) string {
 	name := err.GetSpecifiedName()
 	var near []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden && suggest.Alike(name, f.Name) {
+		if !f.Hidden && suggest.IsSimilar(name, f.Name) {
 			near = append(near, "--"+f.Name)
 		}
 	})

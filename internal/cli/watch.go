@@ -281,7 +281,7 @@ func (o *Output) writeEvents(events []event) error {
 			}
 			continue
 		}
-		b, err := iostreams.JSON(e, "", "")
+		b, err := iostreams.MarshalJSON(e, "", "")
 		if err != nil {
 			return fmt.Errorf("encode output: %w", err)
 		}

@@ -290,6 +290,6 @@ func TestWatchOfADocument(t *testing.T) {
 var clock = regexp.MustCompile(`\d\d:\d\d:\d\d`)
 
 func factory(address string) (f *cli.Factory, out, errOut *bytes.Buffer) {
-	streams, out, errOut := iostreams.Test("")
+	streams, out, errOut := iostreams.NewForTest("")
 	return &cli.Factory{Streams: streams, LookupEnv: func(name string) (string, bool) { return address, name == "CTL_HTTP_ADDR" }}, out, errOut
 }

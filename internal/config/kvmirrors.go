@@ -32,7 +32,7 @@ func (c *Config) ParsedKVMirrors() []KVMirror {
 // validateKVMirrors validates kv_mirrors. A mirror deletes keys, so no invalid value has a safe fallback.
 func (v validator) validateKVMirrors() {
 	const key = "kv_mirrors"
-	if v.out.Unclear(key) || len(v.c.KVMirrors) == 0 {
+	if v.out.AnyUnknown(key) || len(v.c.KVMirrors) == 0 {
 		return
 	}
 	if !v.c.Server {

@@ -134,8 +134,8 @@ func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
 			CipherSuites:   grpc.CipherSuites,
 			VerifyIncoming: grpc.VerifyIncoming,
 		},
-		ServesGRPC: len(r.GRPCTLS) > 0 && r.HasGRPCCertificate(),
-		Automatic:  r.AutoEncrypt.TLS, Signs: r.AutoEncrypt.AllowTLS,
+		ServesGRPC:  len(r.GRPCTLS) > 0 && r.HasGRPCCertificate(),
+		AutoEncrypt: r.AutoEncrypt.TLS, SignsCerts: r.AutoEncrypt.AllowTLS,
 		ServesHTTPS: len(r.HTTPS) > 0, Server: r.Server, Datacenter: r.Datacenter, Domain: r.Domain,
 		HandshakeTimeout: r.Limits.RPCHandshakeTimeout, Logger: log,
 	}

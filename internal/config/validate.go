@@ -43,7 +43,7 @@ type validator struct {
 
 // addProblem reports a violated rule about keys, at the location of the first one.
 func (v validator) addProblem(keys []string, advice, format string, args ...any) {
-	if v.out.Unclear(keys...) {
+	if v.out.AnyUnknown(keys...) {
 		return
 	}
 	v.out.Problems = append(v.out.Problems, Problem{Where: v.originOfKey(keys[0]), Key: keys[0], What: fmt.Sprintf(format, args...), Do: advice})
@@ -52,7 +52,7 @@ func (v validator) addProblem(keys []string, advice, format string, args ...any)
 // warnAndUseDefault warns about an invalid value and replaces it with the default. It is for settings whose default is
 // neither unsafe nor loses data: Consul's agent starts with such values, so this one must, too.
 func (v validator) warnAndUseDefault(key, format string, args ...any) {
-	if v.out.Unclear(key) {
+	if v.out.AnyUnknown(key) {
 		return
 	}
 	k := Schema().Key(key)

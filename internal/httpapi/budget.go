@@ -131,11 +131,11 @@ func (u *responseBudget) getOrEncodeBody(ctx context.Context, key any, size int,
 		close(b.ready)
 	}()
 	if size >= cpuIntensiveBytes {
-		turn, err := cpulimit.Begin(ctx)
+		turn, err := cpulimit.Acquire(ctx)
 		if err != nil {
 			return nil, err
 		}
-		defer turn.End()
+		defer turn.Release()
 	}
 	b.buffer = u.getBuffer(size)
 	if err := encode(b.buffer); err != nil {

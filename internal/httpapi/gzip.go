@@ -48,11 +48,11 @@ func (p gzipPool) compress(body []byte) *gzipEncoder {
 	}
 	defer func() { <-p.slots }()
 	if len(body) >= cpuIntensiveBytes {
-		turn, ok := cpulimit.TryBegin()
+		turn, ok := cpulimit.TryAcquire()
 		if !ok {
 			return nil
 		}
-		defer turn.End()
+		defer turn.Release()
 	}
 	gz := p.idle.Get().(*gzipEncoder)
 	gz.out.Reset()

@@ -82,8 +82,8 @@ func startTLSServerOn(t *testing.T, plain, secure net.Listener) *tlsServer {
 	}
 	s.plain, s.secure = plain.Addr().String(), secure.Addr().String()
 	server := httpserver.New(httpserver.Config{
-		Listeners: []net.Listener{plain}, Secure: []net.Listener{secure}, TLS: store.HTTPS(), MaxConnsPerClient: 20,
-		OnTLSError: func(peer string, err error) { s.rejected <- peer + " " + tlsconf.Explain(err).Error() },
+		Listeners: []net.Listener{plain}, Secure: []net.Listener{secure}, TLS: store.HTTPSConfig(), MaxConnsPerClient: 20,
+		OnTLSError: func(peer string, err error) { s.rejected <- peer + " " + tlsconf.ExplainError(err).Error() },
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/wait" {
 				<-r.Context().Done()

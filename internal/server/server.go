@@ -217,7 +217,7 @@ func (s *Server) newAutopilotDelegate() *autopilotDelegate {
 		},
 	}
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(checkedRaft{s.node.Raft(), s.isResponsive, s.isActiveMember}, v, raftautopilot.WithLogger(logging.HCLog(s.log)),
+		return raftautopilot.New(checkedRaft{s.node.Raft(), s.isResponsive, s.isActiveMember}, v, raftautopilot.WithLogger(logging.NewHCLogger(s.log)),
 			raftautopilot.WithPromoter(promotionPolicy{raftautopilot.DefaultPromoter(), s.isResponsive}))
 	})
 	return v

@@ -37,7 +37,7 @@ const maxErrors = 64 << 10
 func (c *commands) start(p *command.Prepared, at *visit, now func() time.Time) tea.Cmd {
 	began := now()
 	if p.Terminal {
-		errs := proc.NewTail(maxErrors)
+		errs := proc.NewTailBuffer(maxErrors)
 		return func() tea.Msg {
 			return editMsg{p.Program(), errs, func(err error) tea.Msg {
 				return ranMsg{p, at, errs.String(), err, now().Sub(began)}

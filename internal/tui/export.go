@@ -85,7 +85,7 @@ func cell(text string) string {
 }
 
 func jsonText(v any) ([]byte, error) {
-	b, err := iostreams.JSON(v, "", "  ")
+	b, err := iostreams.MarshalJSON(v, "", "  ")
 	if err != nil {
 		return nil, fmt.Errorf("encode output: %w", err)
 	}

@@ -83,7 +83,7 @@ func describeDataDir(dir string) *dataDirInfo {
 	if err == nil {
 		info.FreeBytes, info.TotalBytes = usage.Free, usage.Total
 	}
-	took, fsyncErr := disk.Fsync(dir)
+	took, fsyncErr := disk.MeasureFsync(dir)
 	if fsyncErr == nil {
 		seconds := took.Seconds()
 		info.FsyncSeconds = &seconds

@@ -45,18 +45,18 @@ type Config struct {
 // Log is an audit log. It may be used concurrently.
 type Log struct {
 	cfg   Config
-	lines *logging.Lines
+	lines *logging.LineFile
 }
 
 // Open opens the file.
 func Open(c Config) (*Log, error) {
 	l := &Log{cfg: c}
 	var err error
-	l.lines, err = logging.OpenLines(logging.LinesConfig{
+	l.lines, err = logging.OpenLineFile(logging.LineFileConfig{
 		Name: "audit log", Key: "audit.sink.path", Path: c.Path, Mode: c.Mode,
 		RotateBytes: c.RotateBytes, RotateDuration: c.RotateDuration, RotateMaxFiles: c.RotateMaxFiles,
-		Logger: c.Logger, Lost: c.Lost,
-		Missing: func(lines int) []byte {
+		Logger: c.Logger, OnLost: c.Lost,
+		GapLine: func(lines int) []byte {
 			return encodeLine(logLine{Time: formatTimestamp(time.Now()), Node: c.Node, Lost: lines})
 		},
 	})

@@ -47,7 +47,7 @@ type Client struct {
 // canceled. It returns nil.
 func (c *Client) Run(ctx context.Context, ready func()) error {
 	ready()
-	pool := rpc.NewPool(rpc.PoolConfig{Dial: c.TLS.Dialer(tlsconf.ProtocolSign, tlsconf.Dial(c.Dial))})
+	pool := rpc.NewPool(rpc.PoolConfig{Dial: c.TLS.Dialer(tlsconf.ProtocolSign, tlsconf.DialFunc(c.Dial))})
 	defer func() { _ = pool.Close() }() // there are no pending requests
 	retry := backoff.New(minBackoff, maxBackoff)
 	for ctx.Err() == nil {
@@ -65,7 +65,7 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 			continue
 		}
 		retry = backoff.New(minBackoff, maxBackoff)
-		c.TLS.SetAutomatic(got.pair, got.trusted)
+		c.TLS.SetAutoEncryptCert(got.pair, got.trusted)
 		leaf := got.pair.Leaf
 		c.Logger.Info("received a certificate from the servers", "identity", leaf.URIs[0].String(), "until", leaf.NotAfter.UTC().Format(time.RFC3339))
 		c.awaitRenewal(ctx, got)
@@ -111,7 +111,7 @@ func (c *Client) awaitRenewal(ctx context.Context, got *issuedCert) {
 			}
 			if len(trusted) != len(got.trusted) {
 				got.trusted = trusted
-				c.TLS.SetAutomatic(got.pair, trusted)
+				c.TLS.SetAutoEncryptCert(got.pair, trusted)
 			}
 		}
 	}()

@@ -94,7 +94,7 @@ func WatchRoots(ctx context.Context, store *tlsconf.Store, cluster *leafcert.Sto
 			var trusted []*x509.Certificate
 			if trusted, _, err = parseRoots(roots.JSON); err == nil {
 				index = roots.Index
-				store.SetTrusted(trusted)
+				store.SetClusterCAs(trusted)
 				retry = backoff.New(minBackoff, maxBackoff)
 			}
 		}

@@ -29,9 +29,9 @@ type program struct{}
 func (program) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	command := e.Command()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...) //nolint:gosec // running it is what was asked
-	running.OwnGroup(cmd)
+	running.SetProcessGroup(cmd)
 	cmd.WaitDelay = time.Second // child processes may keep its output open
-	out, reason := &bounded{}, running.NewTail(keptReasonBytes)
+	out, reason := &bounded{}, running.NewTailBuffer(keptReasonBytes)
 	cmd.Stdout, cmd.Stderr = out, reason
 	err := cmd.Run()
 	found := strings.Fields(out.text.String())
@@ -47,7 +47,7 @@ func (program) addresses(ctx context.Context, e joinspec.Entry) ([]string, error
 	case reason.Written() == 0:
 		return nil, fmt.Errorf("run %s: %w", command[0], err)
 	default:
-		return nil, fmt.Errorf("run %s: %w: %s", command[0], err, end(e.RedactSecrets(reason.End())))
+		return nil, fmt.Errorf("run %s: %w: %s", command[0], err, end(e.RedactSecrets(reason.Contents())))
 	}
 }
 

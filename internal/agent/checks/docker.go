@@ -127,7 +127,7 @@ func dockerProbe(d *Definition, host string, limit int) probe {
 		args = []string{shell, "-c", args[0]}
 	}
 	return func(ctx context.Context) (string, string) {
-		seen := subprocess.NewTail(limit)
+		seen := subprocess.NewTailBuffer(limit)
 		code, err := client.exec(ctx, d.DockerContainerID, args, seen)
 		if err != nil {
 			return Critical, err.Error()

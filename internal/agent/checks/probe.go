@@ -175,12 +175,12 @@ func (r *Runner) httpProbe(d *Definition) probe {
 			return Critical, d.errorText(ctx, err), netutil.IsConnRefused(err)
 		}
 		defer resp.Body.Close()
-		seen := subprocess.NewTail(limit)
+		seen := subprocess.NewTailBuffer(limit)
 		buf := buffers.Get().(*[bufferBytes]byte)
 		// If the body ends early, the part before is still useful output.
 		_, _ = io.CopyBuffer(seen, io.LimitReader(resp.Body, maxBody), buf[:])
 		buffers.Put(buf)
-		output = fmt.Sprintf("HTTP %s %s: %s Output: %s", method, to, resp.Status, seen.End())
+		output = fmt.Sprintf("HTTP %s %s: %s Output: %s", method, to, resp.Status, seen.Contents())
 		switch {
 		case resp.StatusCode >= 200 && resp.StatusCode <= 299:
 			return Passing, output, false

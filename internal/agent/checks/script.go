@@ -19,9 +19,9 @@ const lingering = 2 * time.Second
 func scriptProbe(d *Definition, limit int) probe {
 	return func(ctx context.Context) (string, string) {
 		cmd := exec.CommandContext(ctx, d.ScriptArgs[0], d.ScriptArgs[1:]...) //nolint:gosec // the user configured the program
-		subprocess.OwnGroup(cmd)
+		subprocess.SetProcessGroup(cmd)
 		cmd.WaitDelay = lingering
-		seen := subprocess.NewTail(limit)
+		seen := subprocess.NewTailBuffer(limit)
 		cmd.Stdout, cmd.Stderr = seen, seen
 		err := cmd.Run()
 		if errors.Is(err, exec.ErrWaitDelay) {

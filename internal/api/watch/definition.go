@@ -91,7 +91,7 @@ func Parse(text []byte, shell string, output func(text string)) (*Definition, er
 	case len(d.Args) > 0:
 		def.Handler = &loggedExecHandler{d.Args, output}
 	case d.Handler != "":
-		def.Handler = &loggedExecHandler{subprocess.Shell(shell, d.Handler), output}
+		def.Handler = &loggedExecHandler{subprocess.ShellArgs(shell, d.Handler), output}
 	default:
 		return nil, errors.New(`a watch needs a handler: "args", or "handler_type": "http" with "http_handler_config"`)
 	}
@@ -109,7 +109,7 @@ type loggedExecHandler struct {
 
 // Handle implements Handler.
 func (l *loggedExecHandler) Handle(ctx context.Context, c Change) error {
-	tail := subprocess.NewTail(maxOutput)
+	tail := subprocess.NewTailBuffer(maxOutput)
 	err := (&ExecHandler{Args: l.args, Stdout: tail, Stderr: tail}).Handle(ctx, c)
 	l.output(tail.String())
 	return err
@@ -123,7 +123,7 @@ type loggedHTTPHandler struct {
 
 // Handle implements Handler.
 func (p *loggedHTTPHandler) Handle(ctx context.Context, c Change) error {
-	tail := subprocess.NewTail(maxOutput)
+	tail := subprocess.NewTailBuffer(maxOutput)
 	post := p.Post
 	post.Body = tail
 	err := post.Handle(ctx, c)

@@ -38,7 +38,7 @@ const outputDelay = 100 * time.Millisecond
 // Handle implements Handler.
 func (p *ExecHandler) Handle(ctx context.Context, c Change) error {
 	cmd := exec.CommandContext(ctx, p.Args[0], p.Args[1:]...) //nolint:gosec // the user configured this program
-	subprocess.OwnGroup(cmd)
+	subprocess.SetProcessGroup(cmd)
 	cmd.WaitDelay = outputDelay
 	cmd.Env = append(os.Environ(), "CONSUL_INDEX="+c.Index)
 	cmd.Stdin = bytes.NewReader(append(bytes.Clone(c.Body), '\n'))

@@ -66,7 +66,7 @@ func chooseContext(flags *pflag.FlagSet, lookup func(string) (string, bool)) (ch
 		c.name, c.origin = file.Current, fromCurrentContext
 	}
 	if c.Context, err = file.Get(c.name); err != nil {
-		return c, fmt.Errorf("%s: %w%s", c.from(), err, suggest.Suggest(c.name, file.Names()))
+		return c, fmt.Errorf("%s: %w%s", c.from(), err, suggest.Hint(c.name, file.Names()))
 	}
 	return c, nil
 }

@@ -19,7 +19,7 @@ import (
 // resolved yet.
 func parsedConn(t *testing.T, env map[string]string, args ...string) *Conn {
 	t.Helper()
-	streams, _, _ := iostreams.Test("")
+	streams, _, _ := iostreams.NewForTest("")
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	AddFlags(flags, false)
 	AddFlags(flags, true)

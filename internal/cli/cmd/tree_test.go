@@ -19,7 +19,7 @@ import (
 )
 
 func newTree() *cobra.Command {
-	streams, _, _ := iostreams.Test("")
+	streams, _, _ := iostreams.NewForTest("")
 	root := New(&cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: standIn})
 	argv.Prepare(root)
 	return root
@@ -62,7 +62,7 @@ func TestConsulCommandsThatAreMissing(t *testing.T) {
 		if _, rest := argv.Descend(newTree(), words); len(rest) == 0 {
 			continue
 		}
-		streams, _, errOut := iostreams.Test("")
+		streams, _, errOut := iostreams.NewForTest("")
 		f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: standIn}
 		code := Main(t.Context(), f, append(words, "-o", "json"))
 		if !strings.Contains(errOut.String(), "it is a command of Consul that this version of ctl does not implement yet") || code != 127 && len(words) == 1 || code == 0 {
@@ -116,7 +116,7 @@ func TestHelp(t *testing.T) {
 			if n := len(slices.Collect(strings.Lines(c.Example))); c.HasSubCommands() && (n < 2 || n > 6) {
 				t.Errorf("%d examples of a group, want 2 to 6", n)
 			}
-			streams, out, _ := iostreams.Test("")
+			streams, out, _ := iostreams.NewForTest("")
 			f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: standIn}
 			args := append(strings.Fields(c.CommandPath())[1:], "-h")
 			if code := f.Run(t.Context(), New(f), args); code != 0 {
@@ -345,7 +345,7 @@ func TestNamesOfOtherPrograms(t *testing.T) {
 		"list-peers":    "ctl operator raft list-peers",
 	} {
 		words := strings.Fields(typed)
-		streams, _, errOut := iostreams.Test("")
+		streams, _, errOut := iostreams.NewForTest("")
 		f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }}
 		code := Main(t.Context(), f, words)
 		got := errOut.String()
@@ -370,7 +370,7 @@ func TestLiveNamesAreOffered(t *testing.T) {
 		"wait kv a/":       "a/x\na/y\n:4\n",
 		"members -status ": "alive\nleaving\nleft\nfailed\n:4\n",
 	} {
-		streams, out, _ := iostreams.Test("")
+		streams, out, _ := iostreams.NewForTest("")
 		f := &cli.Factory{Streams: streams, CompletionTime: time.Minute, LookupEnv: func(name string) (string, bool) {
 			return agent.URL, name == "CTL_HTTP_ADDR"
 		}}
@@ -382,7 +382,7 @@ func TestLiveNamesAreOffered(t *testing.T) {
 }
 
 func TestAgentCommandIsHandedIn(t *testing.T) {
-	streams, _, _ := iostreams.Test("")
+	streams, _, _ := iostreams.NewForTest("")
 	f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }}
 	ran := []string{}
 	f.Agent = func(*cli.Factory) *cobra.Command {
@@ -400,7 +400,7 @@ func TestAgentCommandIsHandedIn(t *testing.T) {
 // to it, and it must equal the one in the whole tree.
 func TestOneCommandIsAsInTheWhole(t *testing.T) {
 	factory := func() (*cli.Factory, fmt.Stringer) {
-		streams, out, _ := iostreams.Test("")
+		streams, out, _ := iostreams.NewForTest("")
 		return &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: standIn}, out
 	}
 	for _, c := range commands(newTree()) {

@@ -91,7 +91,7 @@ func (r *reader) object(n *yaml.Node, path string, t reflect.Type, fields []Fiel
 			for i, f := range fields {
 				names[i] = f.Name
 			}
-			hint := suggest.Suggest(key.Value, names)
+			hint := suggest.Hint(key.Value, names)
 			if hint == "" {
 				hint = "; the fields are " + strings.Join(names, ", ")
 			}

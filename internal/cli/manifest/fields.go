@@ -140,7 +140,7 @@ func appendValue(dst []byte, v reflect.Value) []byte {
 
 // appendPlain appends a text, a number, a bool, a time or bytes.
 func appendPlain(dst []byte, value any) []byte {
-	text, err := iostreams.JSON(value, "", "")
+	text, err := iostreams.MarshalJSON(value, "", "")
 	if err != nil { // a number that is infinite: Kind.Check refuses it
 		return append(dst, "null"...)
 	}

@@ -328,7 +328,7 @@ func (r *reader) document(n *yaml.Node) {
 	k := Find(d.Kind)
 	if k == nil {
 		names := KindNames()
-		r.fail(members["kind"], "unknown kind %q%s", d.Kind, cmp.Or(suggest.Suggest(d.Kind, names), "; the kinds are "+strings.Join(names, ", ")))
+		r.fail(members["kind"], "unknown kind %q%s", d.Kind, cmp.Or(suggest.Hint(d.Kind, names), "; the kinds are "+strings.Join(names, ", ")))
 		return
 	}
 	if d.Name, ok = r.text(n, members, "name"); !ok {

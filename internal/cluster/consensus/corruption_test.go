@@ -117,7 +117,7 @@ func TestCorruptStateIsNotServed(t *testing.T) {
 		where := copyAndCorrupt(t, r, root, path)
 		got, err := commandsAfterRestart(t, where.root)
 		switch {
-		case durable.IsDamage(err):
+		case durable.IsCorruption(err):
 			detected++
 		case err != nil:
 			t.Errorf("%s: %v", where, err)
@@ -214,7 +214,7 @@ func TestCorruptionErrorNamesTheNextStep(t *testing.T) {
 		c.stopAll()
 		corruptLastEntry(t, root, "s1")
 		_, err := c.tryStartServer("s1", onDisk(root), func(c *consensus.Config) { c.OnCorruption = consensus.FailStart })
-		if !durable.IsDamage(err) {
+		if !durable.IsCorruption(err) {
 			t.Fatalf("start = %v", err)
 		}
 		for _, want := range []string{"wal", "index", "backup", "move"} {

@@ -130,7 +130,7 @@ func (n *Node) startComponents(store *storage) (*runState, error) {
 	}
 	r := &runState{
 		store: store, watchdog: newDiskWatchdog(store, n.log),
-		log: &raftLogger{Logger: logging.HCLog(n.log)}, raftDone: make(chan struct{}),
+		log: &raftLogger{Logger: logging.NewHCLogger(n.log)}, raftDone: make(chan struct{}),
 	}
 	r.machine = &fsmWrapper{StateMachine: n.cfg.Machine, recordApplied: store.recordApplied}
 	r.elections = newElectionPolicy(&n.cfg, store.probation, r.watchdog.currentDiskFullState)

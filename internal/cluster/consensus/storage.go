@@ -51,7 +51,7 @@ func openStorage(c *Config, log *slog.Logger) (*storage, error) {
 		return nil, err
 	}
 	s, err := openDiskStorage(c, log)
-	var d *durable.Damage
+	var d *durable.CorruptionError
 	if !errors.As(err, &d) {
 		return s, err
 	}
@@ -90,7 +90,7 @@ func openDiskStorage(c *Config, log *slog.Logger) (_ *storage, err error) {
 	snaps, err := snapshot.Open(snapshot.Config{
 		Dir: c.Dir, Retain: c.RetainSnapshots, Logger: log, OnStored: s.disk.RecordSnapshot,
 		OnDiskFull: func() { s.snapshotNoSpace.Store(true) },
-		OnCorrupt: func(d *durable.Damage) {
+		OnCorrupt: func(d *durable.CorruptionError) {
 			log.Error("moved a damaged snapshot away", logging.KeyError, d)
 			trySignal(s.retakeSnapshot)
 		},
@@ -209,7 +209,7 @@ func (p *probation) removeFile() error {
 
 // quarantineCorruptDir renames the corrupt directory and replaces it with an empty one that contains a probation. It
 // returns the corrupt directory's new name.
-func quarantineCorruptDir(dir string, d *durable.Damage, preserveFiles func(dir string) error) (string, error) {
+func quarantineCorruptDir(dir string, d *durable.CorruptionError, preserveFiles func(dir string) error) (string, error) {
 	m := raftlog.SalvageMark(dir)
 	p := probation{Index: m.Index(), Term: max(m.Term, m.LogTerm, m.SnapTerm), Reason: d.Error()}
 	if old, err := loadProbation(dir); err != nil {

@@ -68,9 +68,9 @@ func (w *diskWatchdog) StoreLogs(logs []*raft.Log) error {
 		if w.snapshotFailed.Load() {
 			w.snapshotFailed.Store(false)
 		}
-	case errors.Is(err, raftlog.ErrHalfReplaced), durable.IsDamage(err):
+	case errors.Is(err, raftlog.ErrHalfReplaced), durable.IsCorruption(err):
 		return w.stopNodeAndWait(fmt.Errorf("append to raft log: %w", err))
-	case disk.Full(err):
+	case disk.IsFull(err):
 		w.markDiskFull(err).recordFailedAppend(logs)
 		return loggedError{err}
 	case errors.Is(err, syscall.EIO):
@@ -96,7 +96,7 @@ func (w *diskWatchdog) SetUint64(key []byte, value uint64) error {
 		// leadership at once and start another election.
 		if f := w.full.Load(); f == nil || !f.stuck.Load() || !w.isOnlyVoter() {
 			err := w.handleStableStoreError(key, w.StableStore.SetUint64(key, value))
-			if !disk.Full(err) {
+			if !disk.IsFull(err) {
 				return nil // any other error has stopped the Node
 			}
 		}
@@ -114,7 +114,7 @@ func (w *diskWatchdog) handleStableStoreError(key []byte, err error) error {
 		return nil
 	}
 	err = fmt.Errorf("store raft's %s: %w", key, err)
-	if disk.Full(err) {
+	if disk.IsFull(err) {
 		w.markDiskFull(err)
 		return err
 	}

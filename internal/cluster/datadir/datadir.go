@@ -119,7 +119,7 @@ func OpenServerIdentity(dir, configured string, policy consensus.CorruptionPolic
 	if err == nil && ids.Get().Recovering {
 		return "", nil, fmt.Errorf("a recovery from %s was interrupted: write the file again to complete it", filepath.Join(logDir, filePeers))
 	}
-	if !durable.IsDamage(err) || policy == consensus.FailStart {
+	if !durable.IsCorruption(err) || policy == consensus.FailStart {
 		return id, ids, err
 	}
 	archived, failed := consensus.ArchiveDir(logDir, "damaged")
@@ -180,7 +180,7 @@ func RecordLastSeen(dir string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := writeFileAtomic(filepath.Join(dir, fileMetadata), b); !disk.Full(err) {
+	if err := writeFileAtomic(filepath.Join(dir, fileMetadata), b); !disk.IsFull(err) {
 		return err
 	}
 	return nil

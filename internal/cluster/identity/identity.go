@@ -89,7 +89,7 @@ func Exists(dir string) (bool, error) {
 //
 // node is the node ID, and configured reports whether it comes from the configuration. In that case a lost log may have
 // used it, so a new server gets an ID with a suffix. A log written by a version without identities keeps the node ID.
-// Open fails with a durable.Damage if the file is corrupt.
+// Open fails with a durable.CorruptionError if the file is corrupt.
 func Open(dir, node string, configured bool) (*Store, error) {
 	superseded := make(chan struct{})
 	s := &Store{dir: dir, superseded: superseded, supersede: sync.OnceFunc(func() { close(superseded) })}
@@ -98,7 +98,7 @@ func Open(dir, node string, configured bool) (*Store, error) {
 		b, err := durable.Read(s.path())
 		if err == nil {
 			if err := json.Unmarshal(b, &id); err != nil || id.Server == "" {
-				return nil, &durable.Damage{Path: s.path(), What: "does not decode", Err: err}
+				return nil, &durable.CorruptionError{Path: s.path(), Reason: "does not decode", Err: err}
 			}
 			s.current.Set(id)
 			return s, nil

@@ -57,7 +57,7 @@ func TestCorruptIdentityIsNotReplaced(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "identity"), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := identity.Open(dir, "n1", false); !durable.IsDamage(err) {
+	if _, err := identity.Open(dir, "n1", false); !durable.IsCorruption(err) {
 		t.Errorf("Open = %v, want damage", err)
 	}
 }

@@ -27,24 +27,24 @@ const (
 
 // Security provides the TLS settings of the shared port. A tlsconf.Store implements it.
 type Security interface {
-	// Incoming returns the configuration for a TLS connection; nil refuses it.
-	Incoming() *tls.Config
-	// Required reports whether connections without TLS are refused.
-	Required() bool
+	// IncomingConfig returns the configuration for a TLS connection; nil refuses it.
+	IncomingConfig() *tls.Config
+	// RequiresTLS reports whether connections without TLS are refused.
+	RequiresTLS() bool
 	// Peer returns the identity and role of the other side. The state is nil for a connection
 	// without TLS.
 	Peer(*tls.ConnectionState) tlsconf.Peer
-	// Journal returns the journal for refused connections.
-	Journal() *tlsconf.Journal
+	// FailureLog returns the journal for refused connections.
+	FailureLog() *tlsconf.FailureLog
 }
 
 // noTLS is the Security of a port without TLS: every caller has all permissions.
-type noTLS struct{ journal *tlsconf.Journal }
+type noTLS struct{ journal *tlsconf.FailureLog }
 
-func (noTLS) Incoming() *tls.Config                  { return nil }
-func (noTLS) Required() bool                         { return false }
+func (noTLS) IncomingConfig() *tls.Config            { return nil }
+func (noTLS) RequiresTLS() bool                      { return false }
 func (noTLS) Peer(*tls.ConnectionState) tlsconf.Peer { return tlsconf.Peer{Server: true} }
-func (p noTLS) Journal() *tlsconf.Journal            { return p.journal }
+func (p noTLS) FailureLog() *tlsconf.FailureLog      { return p.journal }
 
 // MuxMetrics holds the counters of a mux. Nil counters are ignored.
 type MuxMetrics struct {
@@ -99,7 +99,7 @@ func (c MuxConfig) withDefaults() MuxConfig {
 		c.MaxSilent = 512
 	}
 	if c.Security == nil {
-		c.Security = noTLS{tlsconf.NewJournal(c.Logger)}
+		c.Security = noTLS{tlsconf.NewFailureLog(c.Logger)}
 	}
 	c.Dial = PoolConfig{Dial: c.Dial}.withDefaults().Dial
 	c.Metrics.Accepted = counterOrNop(c.Metrics.Accepted)
@@ -280,7 +280,7 @@ func (r *rejection) Unwrap() error { return r.err }
 
 func (m *Mux) logRejectedConn(c net.Conn, err error) {
 	if r, ok := errors.AsType[*rejection](err); ok {
-		m.cfg.Security.Journal().Refused("a connection to the cluster port was refused", c.RemoteAddr(), r.err)
+		m.cfg.Security.FailureLog().LogAddr("a connection to the cluster port was refused", c.RemoteAddr(), r.err)
 		return
 	}
 	m.log.Debug("connection closed before its protocol was known", "from", c.RemoteAddr().String(), "error", err)
@@ -303,7 +303,7 @@ func (m *Mux) detectProtocol(ctx context.Context, c net.Conn) (*connQueue, net.C
 		}
 		return to, conn, c.SetDeadline(time.Time{})
 	}
-	if protocolNames[first] != "" && m.cfg.Security.Required() {
+	if protocolNames[first] != "" && m.cfg.Security.RequiresTLS() {
 		return nil, nil, &rejection{fmt.Errorf("it uses %s without TLS, which tls.internal_rpc.verify_incoming requires: set verify_outgoing there", protocolNames[first])}
 	}
 	to, conn, err := m.identifyPeer(c, first, m.cfg.Security.Peer(nil), "")
@@ -395,7 +395,7 @@ func readFirstByte(c net.Conn) (byte, error) {
 // match the first byte inside TLS, because the roles allowed for the certificate depend on the
 // announced one.
 func (m *Mux) detectProtocolTLS(ctx context.Context, c net.Conn) (*connQueue, net.Conn, error) {
-	conf := m.cfg.Security.Incoming()
+	conf := m.cfg.Security.IncomingConfig()
 	if conf == nil {
 		return nil, nil, &rejection{errors.New("it uses TLS, but this server has no certificate: set tls.internal_rpc.cert_file and key_file here, or disable verify_outgoing on that agent")}
 	}

@@ -138,7 +138,7 @@ func TestUnwantedConnectionsAreClosed(t *testing.T) {
 			if got := unknown.n.Load(); got != 1 {
 				t.Errorf("counted %d, want 1", got)
 			}
-			if got := m.limiter.Held(); got != 0 {
+			if got := m.limiter.ActiveConns(); got != 0 {
 				t.Errorf("%d connections still counted", got)
 			}
 		})
@@ -170,7 +170,7 @@ func TestConnectionsPerClientAreBounded(t *testing.T) {
 	}
 	in.Close()
 	first.Close()
-	if got := m.limiter.Held(); got != 0 {
+	if got := m.limiter.ActiveConns(); got != 0 {
 		t.Errorf("%d connections still counted", got)
 	}
 }

@@ -91,13 +91,13 @@ func (f *Flags) Values() []schema.Flag {
 
 // Load reads the files given by flags and merges everything into one configuration. Its results are
 // those of config.Load; the error includes files that cannot be read.
-func (f *Flags) Load(files hclfile.Files) (*config.Config, []hclfile.Warning, error) {
+func (f *Flags) Load(files hclfile.FS) (*config.Config, []hclfile.Warning, error) {
 	var readProblems hclfile.Problems
 	if *f.format != "" && *f.format != "json" && *f.format != "hcl" {
 		readProblems = append(readProblems, hclfile.Problem{Where: hclfile.Origin{Source: "flag -config-format"}, What: "-config-format must be either \"hcl\" or \"json\", not " + strconv.Quote(*f.format)})
 		return nil, nil, readProblems
 	}
-	sources, warnings, err := hclfile.Read(files, f.paths, *f.format)
+	sources, warnings, err := hclfile.ReadPaths(files, f.paths, *f.format)
 	f.loaded.Store(hashSources(sources, err))
 	if unread, ok := err.(hclfile.Problems); ok { //nolint:errorlint // ReadSources returns no other type
 		readProblems = unread
@@ -120,8 +120,8 @@ func (f *Flags) Load(files hclfile.Files) (*config.Config, []hclfile.Warning, er
 }
 
 // Fingerprint returns a number that changes when the files that Load reads change. It reads them.
-func (f *Flags) Fingerprint(files hclfile.Files) uint64 {
-	sources, _, err := hclfile.Read(files, f.paths, *f.format)
+func (f *Flags) Fingerprint(files hclfile.FS) uint64 {
+	sources, _, err := hclfile.ReadPaths(files, f.paths, *f.format)
 	return hashSources(sources, err)
 }
 

@@ -36,7 +36,7 @@ func newMemFiles(pairs ...string) memFiles {
 }
 
 // flagLoad parses a command line and loads the configuration.
-func flagLoad(t *testing.T, f hclfile.Files, args ...string) (*config.Config, []hclfile.Warning, error) {
+func flagLoad(t *testing.T, f hclfile.FS, args ...string) (*config.Config, []hclfile.Warning, error) {
 	t.Helper()
 	set := pflag.NewFlagSet("agent", pflag.ContinueOnError)
 	flags := Bind(set)

@@ -49,9 +49,9 @@ func (r *Reader) reportUnknownKey(parent *Key, m hclfile.Member, path string) {
 	advice := "see the configuration reference for valid keys"
 	if near != "" {
 		advice = fmt.Sprintf("did you mean %q?", near)
-		r.out.Doubt(near)
+		r.out.MarkUnknown(near)
 	}
-	r.out.Problem(m.KeyAt, path, advice, "invalid config key")
+	r.out.AddProblem(m.KeyAt, path, advice, "invalid config key")
 }
 
 // checkMember checks one key and its value.
@@ -72,7 +72,7 @@ func (r *Reader) checkMember(k *Key, keyAt hclfile.Origin, v hclfile.Value, path
 		}
 	case Forbidden:
 		if !isNoOpValue(k, v) {
-			r.out.Problem(keyAt, path, "remove it", "%s", k.Capability)
+			r.out.AddProblem(keyAt, path, "remove it", "%s", k.Capability)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (r *Reader) checkValueType(k *Key, v hclfile.Value, path string, old, quiet
 			if k.appendTo != "" {
 				advice = fmt.Sprintf("write `%s { … }` for each", k.appendTo)
 			}
-			r.out.Problem(v.KeyAt[1], path, advice, "given %d times in one file, first at %s", len(v.KeyAt), v.KeyAt[0])
+			r.out.AddProblem(v.KeyAt[1], path, advice, "given %d times in one file, first at %s", len(v.KeyAt), v.KeyAt[0])
 		case !ok:
 			r.reportWrongType(k, v, path)
 		default:
@@ -171,7 +171,7 @@ func (r *Reader) checkObjectList(k *Key, v hclfile.Value, path string, quiet boo
 		if o, ok := e.Data.(hclfile.Object); ok {
 			r.checkObject(k, o, at+".", quiet, false)
 		} else if e.Data != nil {
-			r.out.Problem(e.At, at, "", "expected an object, got %s", e.Describe())
+			r.out.AddProblem(e.At, at, "", "expected an object, got %s", e.Describe())
 		}
 	}
 }
@@ -245,7 +245,7 @@ func (r *Reader) parseInteger(n hclfile.Number, at hclfile.Origin, path string) 
 	if err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
 		return int(f), true
 	}
-	r.out.Problem(at, path, "", "expected a number without fraction, got %s", n)
+	r.out.AddProblem(at, path, "", "expected a number without fraction, got %s", n)
 	return nil, false
 }
 
@@ -253,7 +253,7 @@ func (r *Reader) parseDuration(s string, at hclfile.Origin, path string) (any, b
 	d, err := time.ParseDuration(s)
 	switch {
 	case err != nil:
-		r.out.Problem(at, path, `write a number with a unit, such as "30s", "5m" or "72h"`, "invalid duration: %q", s)
+		r.out.AddProblem(at, path, `write a number with a unit, such as "30s", "5m" or "72h"`, "invalid duration: %q", s)
 	case d < 0:
 		r.out.Warn(at, path, "the duration %q is negative: 0s is used", s)
 		return time.Duration(0), true
@@ -273,8 +273,8 @@ func (r *Reader) parseStringList(k *Key, v hclfile.Value, path string) (any, boo
 	for i, e := range list {
 		s, ok := e.Data.(string)
 		if !ok && e.Data != nil { // null is the empty string: if it were dropped, a list of allowed networks could become empty and allow all
-			r.out.Problem(e.At, fmt.Sprintf("%s[%d]", path, i), "", "expected a string, got %s", e.Describe())
-			r.out.Doubt(path)
+			r.out.AddProblem(e.At, fmt.Sprintf("%s[%d]", path, i), "", "expected a string, got %s", e.Describe())
+			r.out.MarkUnknown(path)
 			return nil, false
 		}
 		texts = append(texts, s)
@@ -297,7 +297,7 @@ func (r *Reader) parseStringMap(k *Key, v hclfile.Value, path string) (any, bool
 			r.out.Warn(e.KeyAt, path+"."+e.Key, "given twice: this value is used")
 		}
 		if !ok && e.Value.Data != nil {
-			r.out.Problem(e.Value.At, path+"."+e.Key, "put it in quotes", "expected a string, got %s", e.Value.Describe())
+			r.out.AddProblem(e.Value.At, path+"."+e.Key, "put it in quotes", "expected a string, got %s", e.Value.Describe())
 			good = false
 		}
 		m[e.Key] = text
@@ -311,7 +311,7 @@ func (r *Reader) reportWrongType(k *Key, v hclfile.Value, path string) {
 	if k.Secret {
 		got = "something else"
 	}
-	r.out.Problem(v.At, path, suggestSyntax(k.Kind, v), "expected %v, got %s", k.Kind, got)
+	r.out.AddProblem(v.At, path, suggestSyntax(k.Kind, v), "expected %v, got %s", k.Kind, got)
 }
 
 // suggestSyntax suggests how to correct a value of the wrong type.

@@ -17,8 +17,8 @@ func rejectUnsafeToIgnore(settings []Setting, out *hclfile.Report) {
 			continue
 		}
 		if missing, advice := requestedProtection(s.Key.Path); missing != "" && !isZero(s.Data) {
-			out.Withdraw(s.Key.Path)
-			out.Problem(s.At, s.Key.Path, advice, "requires %s, which this version of ctl does not support yet; ctl does not start, because it would run without that protection", missing)
+			out.RemoveWarnings(s.Key.Path)
+			out.AddProblem(s.At, s.Key.Path, advice, "requires %s, which this version of ctl does not support yet; ctl does not start, because it would run without that protection", missing)
 		}
 	}
 }

@@ -63,7 +63,7 @@ func (r *Reader) ReadFile(f hclfile.File) {
 	}
 	o, ok := v.Data.(hclfile.Object)
 	if !ok {
-		r.out.Problem(v.At, "", `write { "key": value, … }`, "a configuration must be an object, not %s", v.Describe())
+		r.out.AddProblem(v.At, "", `write { "key": value, … }`, "a configuration must be an object, not %s", v.Describe())
 		return
 	}
 	if f.Found && r.hasNoConfigKeys(o) {
@@ -93,7 +93,7 @@ func (r *Reader) ReadFlags(flags []Flag, lists bool) {
 	for _, f := range flags {
 		k := r.schema.byPath[f.Key]
 		if k == nil {
-			r.out.Problem(hclfile.Origin{Source: "flag -" + f.Name}, f.Key, "", "invalid config key")
+			r.out.AddProblem(hclfile.Origin{Source: "flag -" + f.Name}, f.Key, "", "invalid config key")
 			continue
 		}
 		if (k.Kind == Strings) != lists || len(f.Values) == 0 {
@@ -102,7 +102,7 @@ func (r *Reader) ReadFlags(flags []Flag, lists bool) {
 		at := hclfile.Origin{Source: "flag -" + f.Name}
 		v, err := convertFlagValue(k, f, at)
 		if err != nil {
-			r.out.Problem(at, f.Key, "", "%s", err.Error())
+			r.out.AddProblem(at, f.Key, "", "%s", err.Error())
 			continue
 		}
 		r.checkMember(k, at, v, f.Key, false, true)

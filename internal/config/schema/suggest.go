@@ -18,7 +18,7 @@ func (s *Schema) suggestSimilarKey(parent *Key, path, name string) string {
 		if k.Status == Deprecated {
 			continue
 		}
-		if d := suggest.Distance(name, k.baseName()); d < distance {
+		if d := suggest.EditDistance(name, k.baseName()); d < distance {
 			best, distance = prefix+k.baseName(), d
 		}
 	}

@@ -64,7 +64,7 @@ func (f *Forwarder) sendToDatacenter(ctx context.Context, dc string, req *httpap
 	return nil, failure.New(failure.NoServer, failure.TextNoRemoteServer)
 }
 
-// isDatacenterDown reports whether gossip knows no live server in dc, for [failpoint.OwnAnswer].
+// isDatacenterDown reports whether gossip knows no live server in dc, for [failpoint.LocalResponse].
 func (f *Forwarder) isDatacenterDown(dc string) bool {
 	server, err := f.router.Pick(strings.ToLower(dc))
 	return err != nil || server.Status == gossip.StatusFailed

@@ -171,7 +171,7 @@ func (f *Forwarder) CanServeLocally(w httpapi.Placement, dc string) bool {
 	case w == httpapi.Local:
 		return true
 	case s == nil || !f.isLocalDC(dc):
-		return s != nil && failpoint.On(failpoint.OwnAnswer) && f.isDatacenterDown(dc)
+		return s != nil && failpoint.On(failpoint.LocalResponse) && f.isDatacenterDown(dc)
 	case w == httpapi.Server || w == httpapi.Current && !s.IsLagging():
 		return true
 	}

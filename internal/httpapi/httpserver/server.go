@@ -136,7 +136,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	serving.Go(func() { failed <- hs.Serve(lot) })
 	for _, l := range s.cfg.Listeners {
 		serving.Go(func() {
-			limited := &connlimit.Listener{Listener: l, Limiter: s.limiter, Logger: s.cfg.Logger, Refuse: func(c net.Conn) {
+			limited := &connlimit.Listener{Listener: l, Limiter: s.limiter, Logger: s.cfg.Logger, Reject: func(c net.Conn) {
 				s.rejecter.rejectWith429(c, fmt.Sprintf("Too many concurrent connections from your address (limit %d)\n", s.limiter.Limit()))
 			}}
 			failed <- hs.Serve(&plainListener{limited, s.cfg.OnTLSError, lot})

@@ -120,7 +120,7 @@ func (e *exposed) serve(ctx context.Context, l net.Listener) error {
 			}).ServeHTTP(w, r)
 		}),
 		Protocols:   &both,
-		ErrorLog:    logging.StdLog(e.log),
+		ErrorLog:    logging.NewStdLogger(e.log),
 		ReadTimeout: e.requestTimeout,
 		IdleTimeout: idleTimeout,
 	}

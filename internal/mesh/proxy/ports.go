@@ -114,7 +114,7 @@ func (a address) listen() (net.Listener, error) {
 	}
 	l, err := net.Listen(a.network, a.text)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("the address is in use by another process%s", netutil.PortOwner(a.network, a.text))
+		return nil, fmt.Errorf("the address is in use by another process%s", netutil.DescribePortOwner(a.network, a.text))
 	}
 	return l, err
 }

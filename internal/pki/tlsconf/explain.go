@@ -16,28 +16,28 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Explain returns the error of a handshake as a statement about the peer, with advice for the
-// operator. It returns unknown errors unchanged.
-func Explain(err error) error {
-	text := explanation(err)
+// ExplainError rewords a handshake error as a statement about the peer, with advice for the operator. It returns
+// unknown errors unchanged.
+func ExplainError(err error) error {
+	text := describeHandshakeError(err)
 	if text == "" {
 		return err
 	}
-	return &explained{text, err}
+	return &explainedError{text, err}
 }
 
-type explained struct {
+type explainedError struct {
 	text string
 	err  error
 }
 
-func (e *explained) Error() string { return e.text }
-func (e *explained) Unwrap() error { return e.err }
+func (e *explainedError) Error() string { return e.text }
+func (e *explainedError) Unwrap() error { return e.err }
 
-func explanation(err error) string {
+func describeHandshakeError(err error) string {
 	var (
-		known     *explained
-		authority x509.UnknownAuthorityError
+		known     *explainedError
+		unknownCA x509.UnknownAuthorityError
 		invalid   x509.CertificateInvalidError
 		host      x509.HostnameError
 		record    tls.RecordHeaderError
@@ -45,12 +45,12 @@ func explanation(err error) string {
 	switch {
 	case errors.As(err, &known):
 		return known.text
-	case errors.As(err, &authority) && authority.Cert != nil:
-		return fmt.Sprintf("its certificate (%s) is signed by an authority that this agent does not trust (%s): see ca_file", authority.Cert.Subject, authority.Cert.Issuer)
+	case errors.As(err, &unknownCA) && unknownCA.Cert != nil:
+		return fmt.Sprintf("its certificate (%s) is signed by an authority that this agent does not trust (%s): see ca_file", unknownCA.Cert.Subject, unknownCA.Cert.Issuer)
 	case errors.As(err, &invalid):
-		return invalidText(invalid)
+		return describeInvalidCert(invalid)
 	case errors.As(err, &host) && host.Certificate != nil:
-		return fmt.Sprintf("its certificate is for %s, not for %s", names(host.Certificate), host.Host)
+		return fmt.Sprintf("its certificate is for %s, not for %s", formatCertNames(host.Certificate), host.Host)
 	case errors.As(err, &record):
 		return "it does not use TLS on this port"
 	}
@@ -58,7 +58,7 @@ func explanation(err error) string {
 	case strings.Contains(text, "client didn't provide a certificate"):
 		return "it presents no certificate, and verify_incoming requires one"
 	case strings.Contains(text, "failed to verify certificate: x509: "):
-		return verifyText(text)
+		return describeVerifyFailure(text)
 	case strings.Contains(text, "remote error: tls: certificate required"):
 		return "it requires a certificate from this agent, which has none: set cert_file and key_file"
 	case strings.Contains(text, "remote error: tls: unknown certificate authority"):
@@ -79,7 +79,7 @@ func explanation(err error) string {
 	return ""
 }
 
-func invalidText(e x509.CertificateInvalidError) string {
+func describeInvalidCert(e x509.CertificateInvalidError) string {
 	who := "its certificate"
 	if e.Cert != nil {
 		who = fmt.Sprintf("its certificate (%s)", e.Cert.Subject)
@@ -87,21 +87,21 @@ func invalidText(e x509.CertificateInvalidError) string {
 	switch e.Reason {
 	case x509.Expired:
 		if e.Cert != nil && strings.Contains(e.Detail, "before") {
-			return fmt.Sprintf("%s is not yet valid: it becomes valid on %s; compare the clocks", who, day(e.Cert.NotBefore))
+			return fmt.Sprintf("%s is not yet valid: it becomes valid on %s; compare the clocks", who, formatTimestamp(e.Cert.NotBefore))
 		}
 		if e.Cert != nil {
-			return fmt.Sprintf("%s expired on %s", who, day(e.Cert.NotAfter))
+			return fmt.Sprintf("%s expired on %s", who, formatTimestamp(e.Cert.NotAfter))
 		}
 	case x509.IncompatibleUsage:
 		return who + " may not be used for this side of a connection (extended key usage)"
-	default: // Go's text is clear enough
+	default: // Go's message is clear enough
 	}
 	return fmt.Sprintf("%s cannot be used: %s", who, e.Error())
 }
 
-// verifyText explains a failed verification of which only the library's text is known, as in
-// handshakes on the HTTPS port. It returns "" for unknown texts.
-func verifyText(text string) string {
+// describeVerifyFailure explains a failed verification for which only the standard library's message is available, as
+// in handshakes on the HTTPS port. It returns "" for unknown messages.
+func describeVerifyFailure(text string) string {
 	_, after, expired := strings.Cut(text, " is after ")
 	_, before, early := strings.Cut(text, " is before ")
 	switch {
@@ -117,8 +117,8 @@ func verifyText(text string) string {
 	return ""
 }
 
-// names returns the names and identities in a certificate, for texts.
-func names(c *x509.Certificate) string {
+// formatCertNames lists a certificate's SANs, for messages.
+func formatCertNames(c *x509.Certificate) string {
 	all := c.DNSNames
 	for _, ip := range c.IPAddresses {
 		all = append(all, ip.String())
@@ -132,33 +132,35 @@ func names(c *x509.Certificate) string {
 	return strings.Join(all, ", ")
 }
 
-// Journal logs refused connections with the peer and the reason. It limits the number of lines,
-// because any host can cause them.
-type Journal struct {
+// FailureLog logs failed TLS connections with the peer and the reason. It is rate limited, because any host can cause
+// them.
+type FailureLog struct {
 	log     *slog.Logger
 	limit   *rate.Limiter
 	dropped atomic.Int64
 }
 
-// NewJournal returns a Journal that writes to log.
-func NewJournal(log *slog.Logger) *Journal {
-	return &Journal{log: log, limit: rate.NewLimiter(2, 20)}
+// NewFailureLog returns a Journal that writes to log.
+func NewFailureLog(log *slog.Logger) *FailureLog {
+	return &FailureLog{log: log, limit: rate.NewLimiter(2, 20)}
 }
 
-// Refused logs a failed connection from or to an address.
-func (j *Journal) Refused(what string, peer net.Addr, err error) { j.refused(what, peer.String(), err) }
+// LogAddr logs a failed connection from or to an address.
+func (j *FailureLog) LogAddr(msg string, peer net.Addr, err error) {
+	j.logRateLimited(msg, peer.String(), err)
+}
 
-// RefusedBy is like Refused, with the address as text.
-func (j *Journal) RefusedBy(what, peer string, err error) { j.refused(what, peer, err) }
+// Log is like LogAddr, with the address as a string.
+func (j *FailureLog) Log(msg, peer string, err error) { j.logRateLimited(msg, peer, err) }
 
-func (j *Journal) refused(what, peer string, err error) {
+func (j *FailureLog) logRateLimited(msg, peer string, err error) {
 	if !j.limit.Allow() {
 		j.dropped.Add(1)
 		return
 	}
-	args := []any{"peer", peer, "error", Explain(err)}
+	args := []any{"peer", peer, "error", ExplainError(err)}
 	if n := j.dropped.Swap(0); n > 0 {
 		args = append(args, "more_before", n)
 	}
-	j.log.Warn(what, args...)
+	j.log.Warn(msg, args...)
 }

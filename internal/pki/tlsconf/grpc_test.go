@@ -7,7 +7,7 @@ import (
 )
 
 func TestGRPCHasItsOwnSettings(t *testing.T) {
-	own, other := newFiles(t), newFiles(t)
+	own, other := newCertDir(t), newCertDir(t)
 	c := other.config()
 	c.HTTPS.VerifyIncoming = false
 	c.GRPC, c.ServesGRPC = own.settings("server"), true
@@ -17,26 +17,26 @@ func TestGRPCHasItsOwnSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	// connect verifies the server with the CA of server, and presents the certificate of client, which may be nil.
-	connect := func(server, client *files, version uint16) bool {
+	connect := func(server, client *certDir, version uint16) bool {
 		t.Helper()
-		configOf := func(f *files) *tls.Config {
+		configOf := func(f *certDir) *tls.Config {
 			store, err := New(Config{InternalRPC: f.settings("client"), Datacenter: "dc1"})
 			if err != nil {
 				t.Fatal(err)
 			}
-			return store.Client()
+			return store.ClientConfig()
 		}
 		config := &tls.Config{RootCAs: configOf(server).RootCAs, ServerName: "server.dc1.consul", MaxVersion: version}
 		if client != nil {
 			cert := configOf(client).Certificates[0]
 			config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 		}
-		_, _, serverErr, clientErr := handshake(t, s.GRPC(), config)
+		_, _, serverErr, clientErr := runHandshake(t, s.GRPCConfig(), config)
 		return serverErr == nil && clientErr == nil
 	}
 	for _, test := range []struct {
 		name    string
-		client  *files
+		client  *certDir
 		version uint16
 		want    bool
 	}{
@@ -49,7 +49,7 @@ func TestGRPCHasItsOwnSettings(t *testing.T) {
 			t.Errorf("%s: accepted %t, want %t", test.name, got, test.want)
 		}
 	}
-	commit, err := s.Prepare(c.InternalRPC, c.HTTPS, other.settings("server"))
+	commit, err := s.PrepareReload(c.InternalRPC, c.HTTPS, other.settings("server"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,10 +16,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 )
 
-// A material has the content of the files of one protocol.
-type material struct {
+// A certBundle holds the parsed files of one protocol.
+type certBundle struct {
 	cert   *tls.Certificate // nil if there is none; Leaf is set
-	source string           // certificate file, for texts
+	source string           // certificate file, for messages
 	roots  []*x509.Certificate
 	digest [sha256.Size]byte
 }
@@ -31,7 +31,7 @@ type loader struct {
 }
 
 // load reads all files of s.
-func (l loader) load(s Settings) (m material, warnings []string, err error) {
+func (l loader) load(s Settings) (m certBundle, warnings []string, err error) {
 	h := sha256.New()
 	add := func(data []byte) []byte {
 		fmt.Fprintf(h, "%d:", len(data))
@@ -39,25 +39,25 @@ func (l loader) load(s Settings) (m material, warnings []string, err error) {
 		return data
 	}
 	if s.CAFile != "" {
-		data, err := l.read("ca_file", s.CAFile)
+		data, err := l.readFile("ca_file", s.CAFile)
 		if err != nil {
 			return m, nil, err
 		}
-		if m.roots, err = l.authorities("ca_file", s.CAFile, add(data)); err != nil {
+		if m.roots, err = l.parseCACerts("ca_file", s.CAFile, add(data)); err != nil {
 			return m, nil, err
 		}
 	}
 	if s.CAPath != "" {
-		files, err := l.list(s.CAPath)
+		files, err := l.listCAFiles(s.CAPath)
 		if err != nil {
 			return m, nil, err
 		}
 		for _, file := range files {
-			data, err := l.read("ca_path", file)
+			data, err := l.readFile("ca_path", file)
 			if err != nil {
 				return m, nil, err
 			}
-			more, err := l.authorities("ca_path", file, add(data))
+			more, err := l.parseCACerts("ca_path", file, add(data))
 			if err != nil {
 				return m, nil, err
 			}
@@ -66,12 +66,12 @@ func (l loader) load(s Settings) (m material, warnings []string, err error) {
 	}
 	for _, c := range m.roots {
 		if l.now.After(c.NotAfter) {
-			warnings = append(warnings, fmt.Sprintf("%s: the authority %q expired on %s: certificates it signed are refused", l.name, c.Subject, day(c.NotAfter)))
+			warnings = append(warnings, fmt.Sprintf("%s: the authority %q expired on %s: certificates it signed are refused", l.name, c.Subject, formatTimestamp(c.NotAfter)))
 		}
 	}
 	if s.HasCertificate() {
 		var certPEM, keyPEM []byte
-		if m.cert, certPEM, keyPEM, err = l.pair(s.CertFile, s.KeyFile); err != nil {
+		if m.cert, certPEM, keyPEM, err = l.loadKeyPair(s.CertFile, s.KeyFile); err != nil {
 			return m, nil, err
 		}
 		add(certPEM)
@@ -82,24 +82,24 @@ func (l loader) load(s Settings) (m material, warnings []string, err error) {
 	return m, warnings, nil
 }
 
-func (l loader) read(key, file string) ([]byte, error) {
+func (l loader) readFile(key, file string) ([]byte, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
-		return nil, l.explainRead(key, err)
+		return nil, l.wrapReadError(key, err)
 	}
 	return data, nil
 }
 
-func (l loader) explainRead(key string, err error) error {
+func (l loader) wrapReadError(key string, err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%s.%s: %w; give the agent's user read permission", l.name, key, err)
 	}
 	return fmt.Errorf("%s.%s: %w", l.name, key, err)
 }
 
-// list returns the files in a directory of authorities. It skips hidden files, which some systems
-// create to replace the whole directory.
-func (l loader) list(dir string) ([]string, error) {
+// listCAFiles returns the files in a CA directory. It skips hidden files, which some systems create to replace the
+// whole directory.
+func (l loader) listCAFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%s.ca_path: %w", l.name, err)
@@ -121,14 +121,14 @@ func (l loader) list(dir string) ([]string, error) {
 	return files, nil
 }
 
-// authorities reads the certificates in a file, which must contain at least one.
-func (l loader) authorities(key, file string, data []byte) ([]*x509.Certificate, error) {
-	certs, err := certificates(data)
+// parseCACerts parses the CA certificates in a file, which must contain at least one.
+func (l loader) parseCACerts(key, file string, data []byte) ([]*x509.Certificate, error) {
+	certs, err := parsePEMCerts(data)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s.%s: %s: %w", l.name, key, file, err)
 	case len(certs) == 0:
-		return nil, fmt.Errorf("%s.%s: %s contains no certificate in PEM format%s", l.name, key, file, instead(data))
+		return nil, fmt.Errorf("%s.%s: %s contains no certificate in PEM format%s", l.name, key, file, describeNonCertContent(data))
 	}
 	for _, c := range certs {
 		if c.BasicConstraintsValid && !c.IsCA {
@@ -138,8 +138,8 @@ func (l loader) authorities(key, file string, data []byte) ([]*x509.Certificate,
 	return certs, nil
 }
 
-// instead describes what a file contains that has no certificate.
-func instead(data []byte) string {
+// describeNonCertContent describes what a file contains instead of a certificate.
+func describeNonCertContent(data []byte) string {
 	block, _ := pem.Decode(data)
 	switch {
 	case len(strings.TrimSpace(string(data))) == 0:
@@ -152,7 +152,7 @@ func instead(data []byte) string {
 	return fmt.Sprintf(", but a %s", strings.ToLower(block.Type))
 }
 
-func certificates(data []byte) ([]*x509.Certificate, error) {
+func parsePEMCerts(data []byte) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
@@ -167,26 +167,26 @@ func certificates(data []byte) ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
-// pair reads a certificate with its intermediate certificates, and its key.
-func (l loader) pair(certFile, keyFile string) (_ *tls.Certificate, certPEM, keyPEM []byte, err error) {
+// loadKeyPair reads a certificate with its intermediate certificates, and its key.
+func (l loader) loadKeyPair(certFile, keyFile string) (_ *tls.Certificate, certPEM, keyPEM []byte, err error) {
 	switch {
 	case certFile == "":
 		return nil, nil, nil, fmt.Errorf("%s.key_file is set, but %s.cert_file is not: both are needed", l.name, l.name)
 	case keyFile == "":
 		return nil, nil, nil, fmt.Errorf("%s.cert_file is set, but %s.key_file is not: both are needed", l.name, l.name)
 	}
-	if certPEM, err = l.read("cert_file", certFile); err != nil {
+	if certPEM, err = l.readFile("cert_file", certFile); err != nil {
 		return nil, nil, nil, err
 	}
-	if keyPEM, err = l.read("key_file", keyFile); err != nil {
+	if keyPEM, err = l.readFile("key_file", keyFile); err != nil {
 		return nil, nil, nil, err
 	}
-	chain, err := certificates(certPEM)
+	chain, err := parsePEMCerts(certPEM)
 	switch {
 	case err != nil:
 		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s: %w", l.name, certFile, err)
 	case len(chain) == 0:
-		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s contains no certificate in PEM format%s", l.name, certFile, instead(certPEM))
+		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s contains no certificate in PEM format%s", l.name, certFile, describeNonCertContent(certPEM))
 	}
 	key, err := certgen.ParseKey(keyPEM)
 	if err != nil {
@@ -196,7 +196,7 @@ func (l loader) pair(certFile, keyFile string) (_ *tls.Certificate, certPEM, key
 		return nil, nil, nil, fmt.Errorf("%s.key_file: %s is not the key of the certificate in %s (%s); use the two files that were created together",
 			l.name, keyFile, certFile, chain[0].Subject)
 	}
-	if err := inTime(chain[0], l.now); err != nil {
+	if err := checkValidityPeriod(chain[0], l.now); err != nil {
 		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s: the certificate %w; replace it with one that is valid now", l.name, certFile, err)
 	}
 	pair := &tls.Certificate{PrivateKey: key, Leaf: chain[0]}
@@ -206,15 +206,15 @@ func (l loader) pair(certFile, keyFile string) (_ *tls.Certificate, certPEM, key
 	return pair, certPEM, keyPEM, nil
 }
 
-// inTime fails if a certificate has expired or is not yet valid.
-func inTime(c *x509.Certificate, now time.Time) error {
+// checkValidityPeriod fails if a certificate has expired or is not yet valid.
+func checkValidityPeriod(c *x509.Certificate, now time.Time) error {
 	switch {
 	case now.After(c.NotAfter):
-		return fmt.Errorf("expired on %s", day(c.NotAfter))
+		return fmt.Errorf("expired on %s", formatTimestamp(c.NotAfter))
 	case now.Before(c.NotBefore):
-		return fmt.Errorf("is not yet valid: it becomes valid on %s", day(c.NotBefore))
+		return fmt.Errorf("is not yet valid: it becomes valid on %s", formatTimestamp(c.NotBefore))
 	}
 	return nil
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTimestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -8,7 +8,7 @@ import (
 )
 
 func TestWhatACertificateProves(t *testing.T) {
-	f := newFiles(t)
+	f := newCertDir(t)
 	s, err := New(f.config())
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestWhatACertificateProves(t *testing.T) {
 		leaf         *x509.Certificate
 		intermediate *x509.Certificate
 		want         Peer
-		refused      bool
+		rejected     bool
 	}{
 		{name: "server", leaf: named("server.dc1.consul", "s1.server.dc1.consul"), want: Peer{Server: true}},
 		{name: "server of another datacenter", leaf: named("server.dc2.consul"), want: Peer{RemoteServer: true}},
@@ -41,12 +41,12 @@ func TestWhatACertificateProves(t *testing.T) {
 		{name: "client with only a host name", leaf: named("client.dc1.consul", "web")},
 		{name: "client with a wildcard", leaf: named("*.client.dc1.consul")},
 		{name: "client of another datacenter", leaf: named("client.dc2.consul", "web.client.dc2.consul")},
-		{name: "automatic", leaf: agent("dc1", "Web"), want: Peer{Automatic: true, Node: "web"}},
-		{name: "automatic, of another datacenter", leaf: agent("dc2", "web"), want: Peer{Automatic: true}},
+		{name: "automatic", leaf: agent("dc1", "Web"), want: Peer{AutoEncrypt: true, Node: "web"}},
+		{name: "automatic, of another datacenter", leaf: agent("dc2", "web"), want: Peer{AutoEncrypt: true}},
 		{
 			name: "automatic, with names that the agent chose",
 			leaf: agent("dc1", "", "db.client.dc1.consul", "server.dc1.consul", "server.dc2.consul"),
-			want: Peer{Automatic: true},
+			want: Peer{AutoEncrypt: true},
 		},
 		{
 			name:         "server below the operator's intermediate",
@@ -58,7 +58,7 @@ func TestWhatACertificateProves(t *testing.T) {
 			name:         "server below the mesh intermediate of a secondary datacenter",
 			leaf:         named("server.dc1.consul"),
 			intermediate: &x509.Certificate{URIs: uris("spiffe://x.consul")},
-			refused:      true,
+			rejected:     true,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -66,10 +66,10 @@ func TestWhatACertificateProves(t *testing.T) {
 			if c.intermediate != nil {
 				chain = []*x509.Certificate{c.leaf, c.intermediate, f.ca.Cert}
 			}
-			got, err := s.identify(s.now.Load(), chain[:1], [][]*x509.Certificate{chain})
+			got, err := s.identifyPeer(s.current.Load(), chain[:1], [][]*x509.Certificate{chain})
 			got.Name = ""
-			if (err != nil) != c.refused || err == nil && got != c.want {
-				t.Errorf("got %+v, %v, want %+v, refused = %v", got, err, c.want, c.refused)
+			if (err != nil) != c.rejected || err == nil && got != c.want {
+				t.Errorf("got %+v, %v, want %+v, refused = %v", got, err, c.want, c.rejected)
 			}
 		})
 	}

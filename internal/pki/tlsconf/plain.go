@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// detectTLS wraps the connections of dial, to detect servers that require TLS.
-func detectTLS(dial Dial) Dial {
+// withTLSRequiredHint wraps the connections of dial, to detect servers that require TLS.
+func withTLSRequiredHint(dial DialFunc) DialFunc {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		c, err := dial(ctx, addr)
 		if err != nil {
@@ -20,35 +20,35 @@ func detectTLS(dial Dial) Dial {
 	}
 }
 
-// plainConn is a connection without TLS to a server. A server that requires TLS cannot report that.
-// It closes the connection before it has sent anything.
+// plainConn is a plaintext connection to a server. A server that requires TLS cannot report that: it closes the
+// connection before sending anything.
 type plainConn struct {
 	net.Conn
-	begun atomic.Bool // whether data was received
+	receivedData atomic.Bool
 }
 
 // Read implements net.Conn.
 func (c *plainConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if n > 0 && !c.begun.Load() {
-		c.begun.Store(true)
+	if n > 0 && !c.receivedData.Load() {
+		c.receivedData.Store(true)
 	}
-	return n, c.suspect(err)
+	return n, c.explainEarlyClose(err)
 }
 
 // Write implements net.Conn.
 func (c *plainConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
-	return n, c.suspect(err)
+	return n, c.explainEarlyClose(err)
 }
 
-// suspect explains an error on a connection without any received data.
-func (c *plainConn) suspect(err error) error {
-	if err == nil || c.begun.Load() {
+// explainEarlyClose adds a TLS hint to err if the connection was closed before any data was received.
+func (c *plainConn) explainEarlyClose(err error) error {
+	if err == nil || c.receivedData.Load() {
 		return err
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
-		return &explained{"the server closed the connection without a response: it may require TLS, which this agent does not use (tls.internal_rpc.verify_outgoing)", err}
+		return &explainedError{"the server closed the connection without a response: it may require TLS, which this agent does not use (tls.internal_rpc.verify_outgoing)", err}
 	}
 	return err
 }

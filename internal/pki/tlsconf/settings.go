@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Settings are the files and rules of one protocol: its block of the configuration, with the values
-// of tls.defaults where it has none.
+// Settings holds one protocol's TLS files and options: its configuration block, with unset values taken from
+// tls.defaults.
 type Settings struct {
 	CAFile, CAPath    string
 	CertFile, KeyFile string
@@ -29,8 +29,7 @@ type Settings struct {
 // Versions returns the values of MinVersion, the default first.
 func Versions() []string { return []string{"TLSv1_2", "TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_3"} }
 
-// ParseVersion returns the TLS version for a value of Versions. Empty is the default; other texts
-// are an error.
+// ParseVersion returns the TLS version for a value of Versions. Empty means the default; other values are an error.
 func ParseVersion(text string) (uint16, error) {
 	switch text {
 	case "", "TLS_AUTO", "TLSv1_2":
@@ -77,14 +76,14 @@ func suiteNames() []string {
 	return names
 }
 
-// rules are the settings that do not change while an agent runs.
-type rules struct {
-	min    uint16
-	suites []uint16
+// handshakeParams are the parsed settings that do not change while an agent runs.
+type handshakeParams struct {
+	minVersion uint16
+	suites     []uint16
 }
 
-func (s Settings) rules(name string) (r rules, err error) {
-	if r.min, err = ParseVersion(s.MinVersion); err != nil {
+func (s Settings) parseHandshakeParams(name string) (r handshakeParams, err error) {
+	if r.minVersion, err = ParseVersion(s.MinVersion); err != nil {
 		return r, fmt.Errorf("%s.tls_min_version: %w", name, err)
 	}
 	if r.suites, err = ParseCipherSuites(s.CipherSuites); err != nil {
@@ -96,5 +95,5 @@ func (s Settings) rules(name string) (r rules, err error) {
 // HasCertificate reports whether a certificate or key file is set.
 func (s Settings) HasCertificate() bool { return s.CertFile != "" || s.KeyFile != "" }
 
-// hasCA reports whether authorities are set.
+// hasCA reports whether a CA file or directory is set.
 func (s Settings) hasCA() bool { return s.CAFile != "" || s.CAPath != "" }

@@ -21,31 +21,31 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// files is a directory with an authority and certificates.
-type files struct {
+// certDir is a directory with a CA and certificates.
+type certDir struct {
 	t   testing.TB
 	dir string
 	ca  *certgen.CA
 }
 
-func newFiles(t testing.TB) *files {
+func newCertDir(t testing.TB) *certDir {
 	t.Helper()
 	ca, err := certgen.NewCA(certgen.CAOptions{NotBefore: time.Now().Add(-1000 * time.Hour), Validity: 9000 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &files{t, t.TempDir(), ca}
-	f.put("ca.pem", ca.CertPEM)
+	f := &certDir{t, t.TempDir(), ca}
+	f.writeFile("ca.pem", ca.CertPEM)
 	f.issue("server", certgen.Options{Role: certgen.Server})
 	f.issue("client", certgen.Options{Role: certgen.Client})
 	return f
 }
 
-func (f *files) path(name string) string { return filepath.Join(f.dir, name) }
+func (f *certDir) path(name string) string { return filepath.Join(f.dir, name) }
 
-func (f *files) put(name string, data []byte) string {
+func (f *certDir) writeFile(name string, data []byte) string {
 	f.t.Helper()
-	// By rename, as programs should replace files.
+	// Replace the file atomically.
 	tmp := f.path("." + name + ".tmp")
 	if err := os.WriteFile(tmp, data, 0o600); err != nil {
 		f.t.Fatal(err)
@@ -57,7 +57,7 @@ func (f *files) put(name string, data []byte) string {
 }
 
 // issue creates NAME.pem and NAME-key.pem.
-func (f *files) issue(name string, o certgen.Options) {
+func (f *certDir) issue(name string, o certgen.Options) {
 	f.t.Helper()
 	if o.Validity == 0 {
 		o.Validity = time.Hour
@@ -70,63 +70,63 @@ func (f *files) issue(name string, o certgen.Options) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	f.put(name+"-key.pem", k)
-	f.put(name+".pem", c)
+	f.writeFile(name+"-key.pem", k)
+	f.writeFile(name+".pem", c)
 }
 
-// TestClient checks the configuration for connections to other programs than agents.
+// TestClient checks the configuration for connections to applications other than agents.
 func TestClient(t *testing.T) {
-	f := newFiles(t)
+	f := newCertDir(t)
 	s, err := New(Config{InternalRPC: f.settings("client"), Datacenter: "dc1"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := s.Client()
+	first := s.ClientConfig()
 	if len(first.Certificates) != 1 || first.RootCAs == nil || first.InsecureSkipVerify || first.MinVersion != tls.VersionTLS12 {
 		t.Errorf("got %+v", first)
 	}
 	f.issue("client", certgen.Options{Role: certgen.Client})
-	commit, err := s.Prepare(f.settings("client"), Settings{}, Settings{})
+	commit, err := s.PrepareReload(f.settings("client"), Settings{}, Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	commit()
-	if second := s.Client(); bytes.Equal(second.Certificates[0].Certificate[0], first.Certificates[0].Certificate[0]) {
+	if second := s.ClientConfig(); bytes.Equal(second.Certificates[0].Certificate[0], first.Certificates[0].Certificate[0]) {
 		t.Error("the old certificate after a reload")
 	}
 	without, err := New(Config{Datacenter: "dc1"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := without.Client(); len(c.Certificates) != 0 || c.RootCAs != nil {
+	if c := without.ClientConfig(); len(c.Certificates) != 0 || c.RootCAs != nil {
 		t.Errorf("without files: %+v", c)
 	}
 }
 
-func (f *files) settings(name string) Settings {
+func (f *certDir) settings(name string) Settings {
 	return Settings{
 		CAFile: f.path("ca.pem"), CertFile: f.path(name + ".pem"), KeyFile: f.path(name + "-key.pem"),
 		VerifyIncoming: true, VerifyOutgoing: true, VerifyServerHostname: true,
 	}
 }
 
-func (f *files) config() Config {
+func (f *certDir) config() Config {
 	return Config{InternalRPC: f.settings("server"), HTTPS: f.settings("server"), Server: true, ServesHTTPS: true, Datacenter: "dc1", Domain: "consul."}
 }
 
-// record is a log that tests can read and wait for.
-type record struct {
+// logRecorder is a log that tests can read and wait for.
+type logRecorder struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 	news chan struct{}
 }
 
-func newRecord() (*record, *slog.Logger) {
-	r := &record{news: make(chan struct{}, 1)}
+func newLogRecorder() (*logRecorder, *slog.Logger) {
+	r := &logRecorder{news: make(chan struct{}, 1)}
 	return r, slog.New(slog.NewTextHandler(r, nil))
 }
 
-func (r *record) Write(b []byte) (int, error) {
+func (r *logRecorder) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	select {
@@ -136,14 +136,14 @@ func (r *record) Write(b []byte) (int, error) {
 	return r.text.Write(b)
 }
 
-func (r *record) String() string {
+func (r *logRecorder) String() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.text.String()
 }
 
-// await waits until the log contains text.
-func (r *record) await(t *testing.T, text string) {
+// waitFor waits until the log contains text.
+func (r *logRecorder) waitFor(t *testing.T, text string) {
 	t.Helper()
 	late := time.NewTimer(time.Minute)
 	defer late.Stop()
@@ -157,16 +157,16 @@ func (r *record) await(t *testing.T, text string) {
 }
 
 func TestFilesThatCannotBeUsed(t *testing.T) {
-	f := newFiles(t)
-	other := newFiles(t)
+	f := newCertDir(t)
+	other := newCertDir(t)
 	f.issue("old", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(-2 * time.Hour)})
 	f.issue("early", certgen.Options{Role: certgen.Server, NotBefore: time.Now().Add(time.Hour)})
 	f.issue("dc2", certgen.Options{Role: certgen.Server, Datacenter: "dc2"})
 	f.issue("cli", certgen.Options{Role: certgen.CLI})
-	f.put("empty.pem", nil)
-	f.put("text.pem", []byte("hello"))
-	f.put("locked-key.pem", []byte("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n"))
-	f.put("broken.pem", []byte("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"))
+	f.writeFile("empty.pem", nil)
+	f.writeFile("text.pem", []byte("hello"))
+	f.writeFile("locked-key.pem", []byte("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n"))
+	f.writeFile("broken.pem", []byte("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"))
 	if err := os.MkdirAll(f.path("none"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func TestFilesThatCannotBeUsed(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Config)
-		want   []string // all authorities
+		want   []string // substrings of the error
 	}{
 		{"no such certificate", set(func(s *Settings) { s.CertFile = f.path("gone.pem") }), []string{"tls.internal_rpc.cert_file", "gone.pem", "no such file"}},
 		{"no such key", set(func(s *Settings) { s.KeyFile = f.path("gone.pem") }), []string{"tls.internal_rpc.key_file", "gone.pem"}},
@@ -203,12 +203,12 @@ func TestFilesThatCannotBeUsed(t *testing.T) {
 			c.InternalRPC.CAFile, c.InternalRPC.VerifyOutgoing = "", false
 		}, []string{"tls.internal_rpc.verify_server_hostname is set", "neither ca_file nor ca_path"}},
 		{"nothing to verify servers with that give certificates", func(c *Config) {
-			c.Server, c.Automatic, c.InternalRPC = false, true, Settings{}
+			c.Server, c.AutoEncrypt, c.InternalRPC = false, true, Settings{}
 		}, []string{"auto_encrypt.tls is set", "neither ca_file nor ca_path"}},
 		{"HTTPS without a certificate", func(c *Config) { c.HTTPS.CertFile, c.HTTPS.KeyFile = "", "" }, []string{"ports.https", "no certificate", "tls.https.cert_file"}},
 		{"HTTPS with nothing to verify with", func(c *Config) { c.HTTPS.CAFile = "" }, []string{"tls.https.verify_incoming"}},
 		{"HTTPS files", func(c *Config) { c.HTTPS = other.settings("gone") }, []string{"tls.https.cert_file", "gone.pem"}},
-		{"signing without a certificate", func(c *Config) { c.Signs = true; c.InternalRPC = Settings{} }, []string{"auto_encrypt.allow_tls"}},
+		{"signing without a certificate", func(c *Config) { c.SignsCerts = true; c.InternalRPC = Settings{} }, []string{"auto_encrypt.allow_tls"}},
 		{"TLS version", set(func(s *Settings) { s.MinVersion = "TLSv9" }), []string{"tls.internal_rpc.tls_min_version", `"TLSv9"`, "TLSv1_3"}},
 		{"cipher suite", set(func(s *Settings) { s.CipherSuites = "NONE" }), []string{"tls.internal_rpc.tls_cipher_suites", `"NONE"`}},
 	}
@@ -235,13 +235,13 @@ func TestFilesThatCannotBeUsed(t *testing.T) {
 func TestUnreadableFile(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Log("root reads everything: only the text is checked")
-		err := loader{name: "tls.https"}.explainRead("key_file", &os.PathError{Op: "open", Path: "x", Err: os.ErrPermission})
+		err := loader{name: "tls.https"}.wrapReadError("key_file", &os.PathError{Op: "open", Path: "x", Err: os.ErrPermission})
 		if !strings.Contains(err.Error(), "give the agent's user read permission") {
 			t.Error(err)
 		}
 		return
 	}
-	f := newFiles(t)
+	f := newCertDir(t)
 	if err := os.Chmod(f.path("server-key.pem"), 0); err != nil {
 		t.Fatal(err)
 	}
@@ -251,20 +251,20 @@ func TestUnreadableFile(t *testing.T) {
 }
 
 func TestForeignCertificateIsWarnedOf(t *testing.T) {
-	f, other := newFiles(t), newFiles(t)
-	r, log := newRecord()
+	f, other := newCertDir(t), newCertDir(t)
+	r, log := newLogRecorder()
 	c := f.config()
 	c.Logger = log
 	c.InternalRPC.CAFile = other.path("ca.pem")
 	if _, err := New(c); err != nil {
 		t.Fatal(err)
 	}
-	r.await(t, "was not issued by its own authorities")
+	r.waitFor(t, "was not issued by its own authorities")
 }
 
-// handshake makes one TLS connection from client to server. It returns the error of each side and the
+// runHandshake makes one TLS connection from client to server. It returns the error of each side and the
 // serial number of the server's certificate.
-func handshake(t *testing.T, server, client *tls.Config) (serial string, resumed bool, serverErr, clientErr error) {
+func runHandshake(t *testing.T, server, client *tls.Config) (serial string, resumed bool, serverErr, clientErr error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0") // a pipe has no buffer, so both sides would block while they write
 	if err != nil {
@@ -309,38 +309,40 @@ func handshake(t *testing.T, server, client *tls.Config) (serial string, resumed
 	return serial, resumed, serverErr, clientErr
 }
 
-func (s *Store) client(protocol string) *tls.Config { return s.now.Load().outgoing[protocol] }
+func (s *Store) outgoingForTest(protocol string) *tls.Config {
+	return s.current.Load().outgoing[protocol]
+}
 
-func TestReloadIsTakenWholeOrNotAtAll(t *testing.T) {
-	f := newFiles(t)
+func TestReloadIsAtomic(t *testing.T) {
+	f := newCertDir(t)
 	s, err := New(f.config())
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, resumed, serverErr, clientErr := handshake(t, s.Incoming(), s.client(ProtocolRPC))
+	first, resumed, serverErr, clientErr := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC))
 	if serverErr != nil || clientErr != nil || resumed {
 		t.Fatal(serverErr, clientErr, resumed)
 	}
-	if _, resumed, _, err := handshake(t, s.Incoming(), s.client(ProtocolRPC)); err != nil || !resumed {
+	if _, resumed, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); err != nil || !resumed {
 		t.Errorf("the second connection is resumed: %v, %v", resumed, err)
 	}
-	f.put("server.pem", []byte("broken"))
-	if _, err := s.Prepare(f.settings("server"), f.settings("server"), Settings{}); err == nil || !strings.Contains(err.Error(), "server.pem") {
+	f.writeFile("server.pem", []byte("broken"))
+	if _, err := s.PrepareReload(f.settings("server"), f.settings("server"), Settings{}); err == nil || !strings.Contains(err.Error(), "server.pem") {
 		t.Errorf("got %v", err)
 	}
-	if serial, _, _, err := handshake(t, s.Incoming(), s.client(ProtocolRPC)); err != nil || serial != first {
+	if serial, _, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); err != nil || serial != first {
 		t.Errorf("a bad file changed what is in force: %v", err)
 	}
 	f.issue("server", certgen.Options{Role: certgen.Server})
-	commit, err := s.Prepare(f.settings("server"), f.settings("server"), Settings{})
+	commit, err := s.PrepareReload(f.settings("server"), f.settings("server"), Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if serial, _, _, _ := handshake(t, s.Incoming(), s.client(ProtocolRPC)); serial != first {
+	if serial, _, _, _ := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); serial != first {
 		t.Error("in force before the commit")
 	}
 	commit()
-	second, resumed, _, err := handshake(t, s.Incoming(), s.client(ProtocolRPC))
+	second, resumed, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC))
 	if err != nil || second == first || resumed {
 		t.Errorf("after the commit: serial %s and %s, resumed %v, %v", first, second, resumed, err)
 	}
@@ -350,14 +352,14 @@ func TestReloadIsTakenWholeOrNotAtAll(t *testing.T) {
 	} {
 		set := f.settings("server")
 		change(&set)
-		if _, err := s.Prepare(set, f.settings("server"), Settings{}); err == nil || !strings.Contains(err.Error(), "restart") {
+		if _, err := s.PrepareReload(set, f.settings("server"), Settings{}); err == nil || !strings.Contains(err.Error(), "restart") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
 }
 
-// follow runs s until the test ends.
-func follow(t *testing.T, s *Store) {
+// runStore runs s until the test ends.
+func runStore(t *testing.T, s *Store) {
 	t.Helper()
 	ready, done := make(chan struct{}), make(chan error, 1)
 	go func() { done <- s.Run(t.Context(), func() { close(ready) }) }()
@@ -370,9 +372,9 @@ func follow(t *testing.T, s *Store) {
 }
 
 func TestChangedFilesAreNoticed(t *testing.T) {
-	for name, replace := range map[string]func(*files){
-		"renamed into place": func(f *files) { f.issue("server", certgen.Options{Role: certgen.Server}) },
-		"written in place": func(f *files) {
+	for name, replace := range map[string]func(*certDir){
+		"renamed into place": func(f *certDir) { f.issue("server", certgen.Options{Role: certgen.Server}) },
+		"written in place": func(f *certDir) {
 			c, k, err := f.ca.Issue(certgen.Options{Role: certgen.Server, Datacenter: "dc1", Domain: "consul", Validity: time.Hour})
 			if err != nil {
 				f.t.Fatal(err)
@@ -385,35 +387,35 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFiles(t)
-			r, log := newRecord()
+			f := newCertDir(t)
+			r, log := newLogRecorder()
 			c := f.config()
 			c.Logger = log
 			s, err := New(c)
 			if err != nil {
 				t.Fatal(err)
 			}
-			follow(t, s)
-			before, _, _, _ := handshake(t, s.Incoming(), s.client(ProtocolRPC))
+			runStore(t, s)
+			before, _, _, _ := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC))
 			replace(f)
-			r.await(t, "loaded a certificate")
-			if after, _, _, err := handshake(t, s.Incoming(), s.client(ProtocolRPC)); err != nil || after == before {
+			r.waitFor(t, "loaded a certificate")
+			if after, _, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); err != nil || after == before {
 				t.Errorf("the old certificate is presented: %v", err)
 			}
 			good, err := os.ReadFile(f.path("server.pem"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			f.put("server.pem", []byte("broken"))
-			r.await(t, "the previous certificates stay active")
-			if _, _, _, err := handshake(t, s.Incoming(), s.client(ProtocolRPC)); err != nil {
+			f.writeFile("server.pem", []byte("broken"))
+			r.waitFor(t, "the previous certificates stay active")
+			if _, _, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); err != nil {
 				t.Errorf("after a bad file: %v", err)
 			}
 			if !strings.Contains(r.String(), "server.pem contains no certificate") {
 				t.Errorf("the log does not say what is wrong:\n%s", r)
 			}
-			f.put("server.pem", good)
-			r.await(t, "are valid again")
+			f.writeFile("server.pem", good)
+			r.waitFor(t, "are valid again")
 		})
 	}
 }
@@ -421,7 +423,7 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 // TestSwappedDirectoryIsNoticed has files that are links into a directory, which is a link itself
 // and is replaced, as orchestrators do.
 func TestSwappedDirectoryIsNoticed(t *testing.T) {
-	f := newFiles(t)
+	f := newCertDir(t)
 	mount := t.TempDir()
 	link := func(target, name string) {
 		tmp := filepath.Join(mount, ".tmp")
@@ -453,7 +455,7 @@ func TestSwappedDirectoryIsNoticed(t *testing.T) {
 	for _, file := range []string{"ca.pem", "server.pem", "server-key.pem"} {
 		link(filepath.Join("..data", file), file)
 	}
-	r, log := newRecord()
+	r, log := newLogRecorder()
 	set := Settings{
 		CAFile: filepath.Join(mount, "ca.pem"), CertFile: filepath.Join(mount, "server.pem"), KeyFile: filepath.Join(mount, "server-key.pem"),
 		VerifyIncoming: true, VerifyOutgoing: true,
@@ -462,12 +464,12 @@ func TestSwappedDirectoryIsNoticed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	follow(t, s)
-	before, _, _, _ := handshake(t, s.Incoming(), s.client(ProtocolRPC))
+	runStore(t, s)
+	before, _, _, _ := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC))
 	version("..2")
 	link("..2", "..data")
-	r.await(t, "loaded a certificate")
-	if after, _, _, err := handshake(t, s.Incoming(), s.client(ProtocolRPC)); err != nil || after == before {
+	r.waitFor(t, "loaded a certificate")
+	if after, _, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); err != nil || after == before {
 		t.Errorf("the old certificate is presented: %v", err)
 	}
 }
@@ -485,21 +487,21 @@ func TestExpiryIsWarnedOf(t *testing.T) {
 		"over":                     {3 * dayLong, -time.Hour, "has expired"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFiles(t)
+			f := newCertDir(t)
 			now := time.Now()
 			f.issue("server", certgen.Options{Role: certgen.Server, NotBefore: now, Validity: c.life})
-			r, log := newRecord()
+			r, log := newLogRecorder()
 			conf := f.config()
 			conf.Logger, conf.Now = log, func() time.Time { return now.Add(time.Minute) }
 			s, err := New(conf)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if at, ok := s.Expiry(); !ok || at.Sub(now).Round(time.Minute) != c.life {
+			if at, ok := s.EarliestExpiry(); !ok || at.Sub(now).Round(time.Minute) != c.life {
 				t.Errorf("expires %v", at)
 			}
 			s.cfg.Now = func() time.Time { return now.Add(c.life - c.left) }
-			s.remind()
+			s.warnIfExpiring()
 			if got := r.String(); (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -507,9 +509,9 @@ func TestExpiryIsWarnedOf(t *testing.T) {
 	}
 }
 
-func TestNoKeyIsEverInAText(t *testing.T) {
-	f := newFiles(t)
-	r, log := newRecord()
+func TestPrivateKeyIsNeverLogged(t *testing.T) {
+	f := newCertDir(t)
+	r, log := newLogRecorder()
 	c := f.config()
 	c.Logger = log
 	s, err := New(c)
@@ -522,17 +524,17 @@ func TestNoKeyIsEverInAText(t *testing.T) {
 	}
 	body := strings.Split(string(key), "\n")[1]
 	for _, data := range [][]byte{key, bytes.ToLower(key), append([]byte("junk"), key...), key[:len(key)/2]} {
-		f.put("server-key.pem", data)
-		_, err := s.Prepare(f.settings("server"), f.settings("server"), Settings{})
-		s.look()
+		f.writeFile("server-key.pem", data)
+		_, err := s.PrepareReload(f.settings("server"), f.settings("server"), Settings{})
+		s.reloadFiles()
 		if text := r.String(); strings.Contains(text, body) || err != nil && strings.Contains(err.Error(), body) {
 			t.Errorf("the key is in %q, %v", text, err)
 		}
 	}
 }
 
-// automatic issues a certificate as the cluster's own authority does.
-func automatic(t *testing.T, ca *certgen.CA, uri string, dns ...string) *tls.Certificate {
+// issueAutoEncryptCert issues a certificate as the cluster's built-in CA does.
+func issueAutoEncryptCert(t *testing.T, ca *certgen.CA, uri string, dns ...string) *tls.Certificate {
 	t.Helper()
 	pair, err := ca.IssueURI(uri, dns, time.Hour)
 	if err != nil {
@@ -541,12 +543,12 @@ func automatic(t *testing.T, ca *certgen.CA, uri string, dns ...string) *tls.Cer
 	return pair
 }
 
-// TestAutomaticCertificates checks that a certificate of the cluster's authority identifies a
-// client agent, and never a server, whatever names it contains.
-func TestAutomaticCertificates(t *testing.T) {
-	f := newFiles(t)
+// TestAutoEncryptCertificates checks that a certificate from the cluster's CA identifies a client agent, and never a
+// server, whatever names it contains.
+func TestAutoEncryptCertificates(t *testing.T) {
+	f := newCertDir(t)
 	c := f.config()
-	c.Signs = true
+	c.SignsCerts = true
 	server, err := New(c)
 	if err != nil {
 		t.Fatal(err)
@@ -556,34 +558,34 @@ func TestAutomaticCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	agentURI := "spiffe://x.consul/agent/client/dc/dc1/id/abc"
-	cc := Config{InternalRPC: Settings{CAFile: f.path("ca.pem"), VerifyServerHostname: true}, Automatic: true, Datacenter: "dc1", Domain: "consul"}
+	cc := Config{InternalRPC: Settings{CAFile: f.path("ca.pem"), VerifyServerHostname: true}, AutoEncrypt: true, Datacenter: "dc1", Domain: "consul"}
 	client, err := New(cc)
 	if err != nil {
 		t.Fatal(err)
 	}
-	trusted := []*x509.Certificate{cluster.Cert}
-	client.SetAutomatic(automatic(t, cluster, agentURI), trusted)
-	if _, _, serverErr, _ := handshake(t, server.Incoming(), client.client(ProtocolRPC)); serverErr == nil {
+	clusterCAs := []*x509.Certificate{cluster.Cert}
+	client.SetAutoEncryptCert(issueAutoEncryptCert(t, cluster, agentURI), clusterCAs)
+	if _, _, serverErr, _ := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolRPC)); serverErr == nil {
 		t.Error("accepted before the authority was trusted")
 	}
-	server.SetTrusted(trusted)
-	if _, _, serverErr, clientErr := handshake(t, server.Incoming(), client.client(ProtocolRPC)); serverErr != nil || clientErr != nil {
+	server.SetClusterCAs(clusterCAs)
+	if _, _, serverErr, clientErr := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolRPC)); serverErr != nil || clientErr != nil {
 		t.Errorf("an agent's certificate: %v, %v", serverErr, clientErr)
 	}
-	if _, _, serverErr, clientErr := handshake(t, server.Incoming(), client.client(ProtocolSign)); serverErr != nil || clientErr != nil {
+	if _, _, serverErr, clientErr := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolSign)); serverErr != nil || clientErr != nil {
 		t.Errorf("asking for a certificate: %v, %v", serverErr, clientErr)
 	}
-	client.SetAutomatic(automatic(t, cluster, "spiffe://x.consul/ns/default/dc/dc1/svc/web"), trusted)
-	if _, _, serverErr, _ := handshake(t, server.Incoming(), client.client(ProtocolRPC)); serverErr == nil || !strings.Contains(Explain(serverErr).Error(), "for a service, not for an agent") {
+	client.SetAutoEncryptCert(issueAutoEncryptCert(t, cluster, "spiffe://x.consul/ns/default/dc/dc1/svc/web"), clusterCAs)
+	if _, _, serverErr, _ := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolRPC)); serverErr == nil || !strings.Contains(ExplainError(serverErr).Error(), "for a service, not for an agent") {
 		t.Errorf("a service's certificate: %v", serverErr)
 	}
-	client.SetAutomatic(automatic(t, cluster, agentURI, "server.dc1.consul"), trusted)
-	if _, _, serverErr, _ := handshake(t, server.Incoming(), client.client(ProtocolRaft)); serverErr == nil || !strings.Contains(Explain(serverErr).Error(), "only servers take part in Raft") {
+	client.SetAutoEncryptCert(issueAutoEncryptCert(t, cluster, agentURI, "server.dc1.consul"), clusterCAs)
+	if _, _, serverErr, _ := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolRaft)); serverErr == nil || !strings.Contains(ExplainError(serverErr).Error(), "only servers take part in Raft") {
 		t.Errorf("a client agent under the name of a server, in Raft: %v", serverErr)
 	}
 	// The same certificate on the accepting side.
-	fake := automatic(t, cluster, agentURI, "server.dc1.consul")
-	_, _, _, clientErr := handshake(t, &tls.Config{Certificates: []tls.Certificate{*fake}, NextProtos: []string{ProtocolRPC}}, client.client(ProtocolRPC)) //nolint:gosec // a test
+	fake := issueAutoEncryptCert(t, cluster, agentURI, "server.dc1.consul")
+	_, _, _, clientErr := runHandshake(t, &tls.Config{Certificates: []tls.Certificate{*fake}, NextProtos: []string{ProtocolRPC}}, client.outgoingForTest(ProtocolRPC)) //nolint:gosec // a test
 	if clientErr == nil || !strings.Contains(clientErr.Error(), "cannot act as a server") {
 		t.Errorf("a client agent that answers as a server: %v", clientErr)
 	}
@@ -592,21 +594,20 @@ func TestAutomaticCertificates(t *testing.T) {
 	}
 }
 
-// TestAuthorityOfTheFilesMayBeTheClusters uses the authority of the agents' files as the cluster's
-// root.
-func TestAuthorityOfTheFilesMayBeTheClusters(t *testing.T) {
-	for name, trusted := range map[string]bool{"with auto_encrypt": true, "without": false} {
+// TestFileCACanBeClusterCA uses the CA from the agents' files as the cluster's root.
+func TestFileCACanBeClusterCA(t *testing.T) {
+	for name, autoEncrypt := range map[string]bool{"with auto_encrypt": true, "without": false} {
 		t.Run(name, func(t *testing.T) {
-			f := newFiles(t)
+			f := newCertDir(t)
 			s, err := New(f.config())
 			if err != nil {
 				t.Fatal(err)
 			}
-			if trusted {
-				s.SetTrusted([]*x509.Certificate{f.ca.Cert})
+			if autoEncrypt {
+				s.SetClusterCAs([]*x509.Certificate{f.ca.Cert})
 			}
 			for _, protocol := range []string{ProtocolRaft, ProtocolRPC} {
-				if _, _, serverErr, clientErr := handshake(t, s.Incoming(), s.client(protocol)); serverErr != nil || clientErr != nil {
+				if _, _, serverErr, clientErr := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(protocol)); serverErr != nil || clientErr != nil {
 					t.Errorf("the certificate of a file, %s: %v, %v", protocol, serverErr, clientErr)
 				}
 			}
@@ -615,11 +616,11 @@ func TestAuthorityOfTheFilesMayBeTheClusters(t *testing.T) {
 				{"spiffe://x.consul/ns/default/dc/dc1/svc/web", ProtocolRaft, "for a service, not for an agent"},
 				{"spiffe://x.consul/agent/client/dc/dc1/id/abc", ProtocolRaft, "only servers take part in Raft"},
 			} {
-				pair := automatic(t, f.ca, c.uri, "server.dc1.consul")
-				bad := s.client(c.protocol).Clone()
+				pair := issueAutoEncryptCert(t, f.ca, c.uri, "server.dc1.consul")
+				bad := s.outgoingForTest(c.protocol).Clone()
 				bad.ClientSessionCache = nil // without the session of the previous certificate
 				bad.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return pair, nil }
-				if _, _, serverErr, _ := handshake(t, s.Incoming(), bad); serverErr == nil || !strings.Contains(Explain(serverErr).Error(), c.want) {
+				if _, _, serverErr, _ := runHandshake(t, s.IncomingConfig(), bad); serverErr == nil || !strings.Contains(ExplainError(serverErr).Error(), c.want) {
 					t.Errorf("%s in %s: %v, want %q", c.uri, c.protocol, serverErr, c.want)
 				}
 			}
@@ -627,27 +628,27 @@ func TestAuthorityOfTheFilesMayBeTheClusters(t *testing.T) {
 	}
 }
 
-func TestJournalIsBounded(t *testing.T) {
-	r, log := newRecord()
-	j := NewJournal(log)
+func TestFailureLogIsRateLimited(t *testing.T) {
+	r, log := newLogRecorder()
+	j := NewFailureLog(log)
 	for range 1000 {
-		j.RefusedBy("refused", "10.0.0.1:1", io.EOF)
+		j.Log("refused", "10.0.0.1:1", io.EOF)
 	}
 	if n := strings.Count(r.String(), "\n"); n < 10 || n > 40 {
 		t.Errorf("%d lines of 1000", n)
 	}
 }
 
-// TestTextsOfTheLibraryAreExplained compares the texts that verifyText matches with those of the
+// TestStdlibErrorsAreExplained compares the messages that describeVerifyFailure matches with those of the standard
 // library.
-func TestTextsOfTheLibraryAreExplained(t *testing.T) {
-	f := newFiles(t)
+func TestStdlibErrorsAreExplained(t *testing.T) {
+	f := newCertDir(t)
 	cert := func(file string) *x509.Certificate {
 		data, err := os.ReadFile(f.path(file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		certs, err := certificates(data)
+		certs, err := parsePEMCerts(data)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -666,14 +667,14 @@ func TestTextsOfTheLibraryAreExplained(t *testing.T) {
 		want  string
 	}{
 		{"another authority", own, none, at, "its certificate is signed by an authority that this agent does not trust: see ca_file"},
-		{"expired", own, roots, own.NotAfter.Add(time.Hour), "its certificate expired on " + day(own.NotAfter)},
-		{"not yet valid", own, roots, own.NotBefore.Add(-time.Hour), "its certificate is not yet valid: it becomes valid on " + day(own.NotBefore) + "; compare the clocks"},
+		{"expired", own, roots, own.NotAfter.Add(time.Hour), "its certificate expired on " + formatTimestamp(own.NotAfter)},
+		{"not yet valid", own, roots, own.NotBefore.Add(-time.Hour), "its certificate is not yet valid: it becomes valid on " + formatTimestamp(own.NotBefore) + "; compare the clocks"},
 		{"for another side", cli, roots, at, "its certificate may not be used for this side of a connection (extended key usage)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := c.leaf.Verify(x509.VerifyOptions{Roots: c.roots, CurrentTime: c.now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 			text := errors.New((&tls.CertificateVerificationError{Err: err}).Error())
-			if got := Explain(text).Error(); got != c.want {
+			if got := ExplainError(text).Error(); got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})

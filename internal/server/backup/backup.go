@@ -275,7 +275,7 @@ func (e contextWriter) Write(b []byte) (int, error) {
 
 // addDiskFullHint adds advice to a disk-full error.
 func (r *snapshotJob) addDiskFullHint(err error) error {
-	if disk.Full(err) {
+	if disk.IsFull(err) {
 		return fmt.Errorf("%w: free space on this disk; the earlier snapshots are kept", err)
 	}
 	return err

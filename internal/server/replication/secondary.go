@@ -214,7 +214,7 @@ func (c *replicationTask) diffTable(ctx context.Context, t *listedTable) (change
 // fetchMissingRows fetches the contents of some of the missing rows, and removes them from the list. Rows that no
 // longer exist are removed from it, too: the next round deletes them.
 func (c *replicationTask) fetchMissingRows(ctx context.Context, missing *fetchRowsRequest) (rows []endpoint.SharedRow, err error) {
-	n := len(batch.First(batch.Limit{Items: maxBatchRows, Bytes: maxKeysBytes}, missing.Keys, batch.Len))
+	n := len(batch.First(batch.Limit{Items: maxBatchRows, Bytes: maxKeysBytes}, missing.Keys, batch.StringSize))
 	chunk := fetchRowsRequest{missing.Table, missing.Keys[:n]}
 	resp, err := c.api.Put(ctx, sharedPath+c.Name, c.primaryOptions(client.Options{}), chunk, nil)
 	if err != nil {
@@ -306,7 +306,7 @@ func (r *Replicator) forwardToPrimary(ctx context.Context, req *httpapi.WireRequ
 	if err := codec.Decode(p.Response, response); err != nil {
 		return nil, failure.Wrap(failure.OutcomeUnknown, err)
 	}
-	if response.Status == http.StatusOK && !failpoint.On(failpoint.EarlyCopyAnswer) {
+	if response.Status == http.StatusOK && !failpoint.On(failpoint.EarlyReplicaResponse) {
 		r.cfg.Progress.waitForIndexes(ctx, p.Tables)
 	}
 	return response, nil

@@ -72,7 +72,7 @@ func FindTemplate(name string) (Template, error) {
 		}
 		names = append(names, t.TemplateName)
 	}
-	return Template{}, invalidf("no such ACL templated policy %q%s", name, suggest.Suggest(name, names))
+	return Template{}, invalidf("no such ACL templated policy %q%s", name, suggest.Hint(name, names))
 }
 
 // renderRules returns the rules of the template with its variables. It fails if a variable is missing or superfluous.

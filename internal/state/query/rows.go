@@ -18,7 +18,7 @@ const longReadRows = 1024
 // It stops early if ctx is canceled while the read waits: the caller must check ctx afterwards.
 func Rows[Row any](ctx context.Context, it store.Iterator) iter.Seq[*Row] {
 	return func(yield func(*Row) bool) {
-		var slot cpulimit.Turn
+		var slot cpulimit.Slot
 		for n := 1; ; n++ {
 			r := it.Next()
 			if r == nil {
@@ -27,12 +27,12 @@ func Rows[Row any](ctx context.Context, it store.Iterator) iter.Seq[*Row] {
 			switch {
 			case n == longReadRows:
 				var err error
-				if slot, err = cpulimit.Begin(ctx); err != nil {
+				if slot, err = cpulimit.Acquire(ctx); err != nil {
 					return
 				}
-				defer slot.End()
+				defer slot.Release()
 			case n > longReadRows && n%longReadRows == 0:
-				slot.GiveWay()
+				slot.Yield()
 			}
 			if !yield(r.(*Row)) {
 				return

@@ -22,9 +22,9 @@ func (i *intIterator) Next() any {
 
 func TestLongReadsAreCPULimited(t *testing.T) {
 	for _, c := range []struct{ rows, stop int }{{0, 0}, {longReadRows - 1, 0}, {3*longReadRows + 1, 0}, {3 * longReadRows, longReadRows + 5}} {
-		var slots []cpulimit.Turn
+		var slots []cpulimit.Slot
 		for c.rows < longReadRows { // a short read needs no slot
-			slot, ok := cpulimit.TryBegin()
+			slot, ok := cpulimit.TryAcquire()
 			if !ok {
 				break
 			}
@@ -44,12 +44,12 @@ func TestLongReadsAreCPULimited(t *testing.T) {
 			t.Errorf("%d rows of %d", next-1, c.rows)
 		}
 		for _, slot := range slots {
-			slot.End()
+			slot.Release()
 		}
-		slot, err := cpulimit.Begin(t.Context()) // would block if the read had kept its slot
+		slot, err := cpulimit.Acquire(t.Context()) // would block if the read had kept its slot
 		if err != nil {
 			t.Fatal(err)
 		}
-		slot.End()
+		slot.Release()
 	}
 }

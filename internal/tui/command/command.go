@@ -249,9 +249,9 @@ func (p *Prepared) Run(ctx context.Context) (output string, err error) {
 	defer stop()
 	cmd := exec.CommandContext(ctx, p.words[0], p.words[1:]...) //nolint:gosec // it is what the operator has written
 	cmd.Env = p.environ
-	subprocess.OwnGroup(cmd)
+	subprocess.SetProcessGroup(cmd)
 	cmd.WaitDelay = time.Second
-	out := subprocess.NewTail(maxOutput)
+	out := subprocess.NewTailBuffer(maxOutput)
 	cmd.Stdout, cmd.Stderr = out, out
 	err = cmd.Run()
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {

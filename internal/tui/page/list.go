@@ -112,7 +112,7 @@ func Show(name string, v any, a ui.Action) Effect {
 }
 
 func asJSON(v any) string {
-	b, err := iostreams.JSON(v, "", "  ")
+	b, err := iostreams.MarshalJSON(v, "", "  ")
 	if err != nil {
 		return "could not be encoded as JSON: " + err.Error()
 	}

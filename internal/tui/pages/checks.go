@@ -57,7 +57,7 @@ func newInstance(service, node, id string) *instance {
 
 func (p *instance) Path() string                       { return "services/" + p.service + "/" + p.node + "/" + p.id }
 func (p *instance) Title() string                      { return p.id + " on " + p.node }
-func (p *instance) Command() string                    { return shellquote.Command("dash", p.Path()) + " --once" }
+func (p *instance) Command() string                    { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
 func (p *instance) Interest() source.Interest          { return source.Interest{Service: p.service} }
 func (p *instance) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Service.Version} }
 func (p *instance) Ready(s *source.State) bool {
@@ -203,7 +203,7 @@ func (p *check) Path() string {
 	return "nodes/" + p.on
 }
 func (p *check) Title() string   { return cmp.Or(p.at.Name, p.id) }
-func (p *check) Command() string { return shellquote.Command("dash", p.Path()) + " --once" }
+func (p *check) Command() string { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
 func (p *check) Interest() source.Interest {
 	return source.Interest{Service: p.service, Node: p.node}
 }
@@ -322,7 +322,7 @@ func (p *check) Do(_ *page.Env, a ui.Action) page.Effect {
 	case ui.ShowJSON, ui.ShowYAML, ui.Describe:
 		return page.Show(p.id, p.at, a)
 	case ui.CopyCtl:
-		return page.Effect{Copy: shellquote.Command("dash", p.Path()), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("dash", p.Path()), What: "command"}
 	default: // not used
 	}
 	p.viewer.Do(a)

@@ -108,7 +108,7 @@ func actOnNode(env *page.Env, a ui.Action, n *source.Node) page.Effect {
 	case ui.CopyValue:
 		return page.Effect{Copy: n.Address, What: "address"}
 	case ui.CopyCtl:
-		return page.Effect{Copy: shellquote.Command("dash", "nodes/"+n.Name), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("dash", "nodes/"+n.Name), What: "command"}
 	case ui.Maintain:
 		return maintainNode(env, n)
 	case ui.Delete:
@@ -206,7 +206,7 @@ func (r *row) reason() string {
 
 func (p *node) Path() string    { return "nodes/" + p.name }
 func (p *node) Title() string   { return p.name }
-func (p *node) Command() string { return shellquote.Command("dash", p.Path()) + " --once" }
+func (p *node) Command() string { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
 func (p *node) Interest() source.Interest {
 	return source.Interest{Node: p.name, Sections: source.SectionServices}
 }
@@ -305,7 +305,7 @@ func (p *node) Do(env *page.Env, a ui.Action) page.Effect {
 		case a == ui.Delete && p.at != nil:
 			return actOnNode(env, a, p.at)
 		case a == ui.CopyCtl:
-			return page.Effect{Copy: shellquote.Command("dash", p.Path()), What: "command"}
+			return page.Effect{Copy: shellquote.FormatCommand("dash", p.Path()), What: "command"}
 		}
 		return page.Effect{}
 	})

@@ -125,7 +125,7 @@ func Open(path string) (page.Page, error) {
 // unknown returns the error for the name of a screen that does not exist. It suggests similar names
 // or lists all, and the search, because the name may be that of an object.
 func unknown(name string) error {
-	if near := suggest.Suggest(strings.ToLower(name), Names()); near != "" {
+	if near := suggest.Hint(strings.ToLower(name), Names()); near != "" {
 		return fmt.Errorf("there is no page %q%s", name, near)
 	}
 	return fmt.Errorf("there is no page %q: use %s, or %s/%s to find what has this name", name, strings.Join(Names(), ", "), searchName, name)

@@ -148,7 +148,7 @@ func newSearch(text string) *searchPage {
 
 func (p *searchPage) Path() string    { return strings.TrimSuffix(searchName+"/"+p.text, "/") }
 func (p *searchPage) Title() string   { return strings.TrimSpace("Search " + p.text) }
-func (p *searchPage) Command() string { return shellquote.Command("dash", p.Path()) + " --once" }
+func (p *searchPage) Command() string { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
 func (p *searchPage) Interest() source.Interest {
 	return source.Interest{Sections: SearchedSections}
 }

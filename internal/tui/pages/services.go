@@ -125,7 +125,7 @@ func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.CopyValue:
 			return page.Effect{Copy: s.Name, What: "name of the service"}
 		case ui.CopyCtl:
-			return page.Effect{Copy: shellquote.Command("dash", "services/"+s.Name), What: "command"}
+			return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+s.Name), What: "command"}
 		case ui.Delete, ui.Maintain:
 			return page.Message(ui.Info, "Open the service first: this is done to its instances.")
 		default: // not used
@@ -181,7 +181,7 @@ func worstReason(checks []*source.Check) string {
 
 func (p *service) Path() string    { return "services/" + p.name }
 func (p *service) Title() string   { return p.name }
-func (p *service) Command() string { return shellquote.Command("dash", p.Path()) + " --once" }
+func (p *service) Command() string { return shellquote.FormatCommand("dash", p.Path()) + " --once" }
 func (p *service) Interest() source.Interest {
 	return source.Interest{Service: p.name}
 }
@@ -267,7 +267,7 @@ func actOnInstances(env *page.Env, a ui.Action, rows, all []*source.Instance, un
 	switch a {
 	case ui.CopyCtl:
 		r := rows[0]
-		return page.Effect{Copy: shellquote.Command("dash", "services/"+r.Service+"/"+r.Node+"/"+r.ID), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+r.Service+"/"+r.Node+"/"+r.ID), What: "command"}
 	case ui.Maintain:
 		return maintainInstance(env, rows[0])
 	case ui.Delete:

@@ -12,9 +12,9 @@ type Limit struct {
 	Bytes int // the sum of the sizes that the caller reports
 }
 
-// LogEntry returns the limit for the items of one log entry. Larger entries delay other writes and the heartbeats of Raft;
-// smaller ones cost more fsyncs.
-func LogEntry() Limit { return Limit{Items: 1024, Bytes: 1 << 20} }
+// LogEntryLimit returns the limit for the items of one Raft log entry. Larger entries delay other writes and Raft
+// heartbeats; smaller ones cost more fsyncs.
+func LogEntryLimit() Limit { return Limit{Items: 1024, Bytes: 1 << 20} }
 
 // Reached reports whether a batch with this number of items and bytes is full. It is for callers that take items from a
 // queue and learn their size only then: their batch exceeds Bytes by at most its last item.
@@ -45,5 +45,5 @@ func Split[T any](l Limit, items []T, size func(T) int) iter.Seq[[]T] {
 	}
 }
 
-// Len is the size function for strings.
-func Len(s string) int { return len(s) }
+// StringSize is the size function for strings.
+func StringSize(s string) int { return len(s) }

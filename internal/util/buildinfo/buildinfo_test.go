@@ -21,11 +21,11 @@ func TestVersionIsSemantic(t *testing.T) {
 		{"nothing", "", "0.1.0-dev", "0.1.0", "dev"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := semantic(c.stamp)
-			if got != c.want || !isSemantic(got) {
+			got := toSemver(c.stamp)
+			if got != c.want || !isSemver(got) {
 				t.Errorf("semantic(%q) = %q, want %q", c.stamp, got, c.want)
 			}
-			if n, pre := (Info{Version: got}).Number(); n != c.number || pre != c.prerelease {
+			if n, pre := (Info{Version: got}).SplitVersion(); n != c.number || pre != c.prerelease {
 				t.Errorf("Number of %q = %q, %q, want %q, %q", got, n, pre, c.number, c.prerelease)
 			}
 		})
@@ -51,17 +51,17 @@ func TestFill(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			i := c.stamped
-			i.fill(c.settings)
+			i.fillFromVCS(c.settings)
 			if got := i.String(); got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
 	}
 	dirty := Info{}
-	if dirty.fill(vcs); dirty.Commit != "0123456789abcdef-dirty" {
+	if dirty.fillFromVCS(vcs); dirty.Commit != "0123456789abcdef-dirty" {
 		t.Errorf("commit of a modified tree is %q", dirty.Commit)
 	}
-	if Get().Version != semantic(Version) {
-		t.Errorf("Get().Version = %q, want %q", Get().Version, semantic(Version))
+	if Get().Version != toSemver(Version) {
+		t.Errorf("Get().Version = %q, want %q", Get().Version, toSemver(Version))
 	}
 }

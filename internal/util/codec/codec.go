@@ -1,10 +1,8 @@
-// Package codec turns commands, rows and RPC bodies into bytes and back.
+// Package codec encodes and decodes commands, rows and RPC bodies.
 //
-// The encoding is MessagePack in map form, written by generated methods (see
-// Message): short stable field names, unknown fields skipped, so that old and
-// new agents can mix. It is not for the public JSON, which belongs to the HTTP
-// edges. Rules that keep it right: a field name is never reused; bytes that
-// came from elsewhere are checked before anything is allocated for them;
+// The encoding is MessagePack in map form, written by generated methods (see Message). Field names are short and stable
+// and unknown fields are skipped, so old and new agents interoperate. The public JSON is handled by the HTTP endpoints
+// instead. Invariants: a field name is never reused; external input is checked before anything is allocated for it;
 // decoding never panics and never keeps a reference to its input.
 package codec
 
@@ -16,7 +14,7 @@ import (
 // Message is what tinylib/msgp generates for a struct with
 // -marshal=true -io=false.
 type Message interface {
-	// MarshalMsg appends the encoding to b and returns the longer slice.
+	// MarshalMsg appends the encoding to b and returns the extended slice.
 	MarshalMsg(b []byte) ([]byte, error)
 	// UnmarshalMsg decodes from the front of b and returns the rest. It
 	// overwrites only the fields it finds.
@@ -25,14 +23,13 @@ type Message interface {
 	Msgsize() int
 }
 
-// Encode returns the encoding of m, in one allocation. It fails, as Internal,
-// only for values no encoding exists for.
+// Encode returns the encoding of m, in one allocation. It fails, as Internal, only for unencodable values.
 func Encode(m Message) ([]byte, error) {
 	return Append(make([]byte, 0, m.Msgsize()), m)
 }
 
-// Append appends the encoding of m to dst, growing it at most once, and returns
-// the longer slice. After an error dst is returned as it was.
+// Append appends the encoding of m to dst, growing it at most once, and returns the extended slice. On error dst is
+// returned unchanged.
 func Append(dst []byte, m Message) ([]byte, error) {
 	out, err := m.MarshalMsg(dst)
 	if err != nil {
@@ -41,23 +38,22 @@ func Append(dst []byte, m Message) ([]byte, error) {
 	return out, nil
 }
 
-// Decode reads the whole of b into m. m should be zero: fields absent from b
-// keep their value, and fields unknown to m are skipped.
+// Decode decodes all of b into m. m should be zero: fields absent from b keep their value, and fields unknown to m are
+// skipped.
 //
-// It fails as Invalid when b is cut short, damaged, of the wrong type or
-// followed by anything; m is then partly written and must be dropped. The
-// lengths b declares are checked against its size before m allocates for them.
-// m keeps no reference to b.
+// It fails as Invalid if b is truncated, corrupt, of the wrong type or has trailing data; m is then partly written and
+// must be discarded. The lengths that b declares are checked against its size before m allocates for them. m keeps no
+// reference to b.
 func Decode(b []byte, m Message) error {
 	rest, err := msgp.Skip(b)
 	if err != nil {
 		return failure.Newf(failure.Invalid, "decode %T: %w", m, err)
 	}
-	return unmarshal(b, rest, m)
+	return unmarshalChecked(b, rest, m)
 }
 
-// unmarshal decodes b, whose lengths were checked. rest is what follows its first value.
-func unmarshal(b, rest []byte, m Message) (err error) {
+// unmarshalChecked decodes b, whose lengths were checked. rest is the data after its first value.
+func unmarshalChecked(b, rest []byte, m Message) (err error) {
 	if len(rest) > 0 {
 		return failure.Newf(failure.Invalid, "decode %T: %d trailing bytes after %d", m, len(rest), len(b)-len(rest))
 	}

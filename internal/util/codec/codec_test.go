@@ -12,7 +12,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-func rich() *sample {
+func fullSample() *sample {
 	return &sample{
 		Key:   "ç/a b%",
 		Value: []byte{0, 0xff, 1},
@@ -38,7 +38,7 @@ func TestRoundTrip(t *testing.T) {
 		in   *sample
 	}{
 		{"zero", &sample{}},
-		{"every field", rich()},
+		{"every field", fullSample()},
 		{"large value", &sample{Key: "k", Value: bytes.Repeat([]byte{7}, 512<<10)}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -61,17 +61,17 @@ func TestRoundTrip(t *testing.T) {
 
 func TestVersionsMix(t *testing.T) {
 	var old sample
-	if err := Decode(mustEncode(t, &newer{Key: "k", Added: []sample{*rich()}}), &old); err != nil || old.Key != "k" {
+	if err := Decode(mustEncode(t, &newer{Key: "k", Added: []sample{*fullSample()}}), &old); err != nil || old.Key != "k" {
 		t.Errorf("an old reader got %+v, %v from a new writer", old, err)
 	}
 	var now newer
-	if err := Decode(mustEncode(t, rich()), &now); err != nil || now.Key != rich().Key || now.Added != nil {
+	if err := Decode(mustEncode(t, fullSample()), &now); err != nil || now.Key != fullSample().Key || now.Added != nil {
 		t.Errorf("a new reader got %+v, %v from an old writer", now, err)
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
-	whole := mustEncode(t, rich())
+func TestDecodeRejects(t *testing.T) {
+	whole := mustEncode(t, fullSample())
 	for _, c := range []struct {
 		name string
 		in   []byte
@@ -95,7 +95,7 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-// unencodable fails like a value no encoding exists for.
+// unencodable is a message whose encoding fails.
 type unencodable struct{ sample }
 
 func (*unencodable) MarshalMsg(b []byte) ([]byte, error) { return append(b, 1), errors.New("no") }
@@ -118,7 +118,7 @@ func TestEntry(t *testing.T) {
 		m    Message
 	}{
 		{"without a body", 0, nil},
-		{"with a body", 7, rich()},
+		{"with a body", 7, fullSample()},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b, err := EncodeEntry(c.typ, c.m)
@@ -153,7 +153,7 @@ func TestEmptyEntry(t *testing.T) {
 }
 
 func TestEncodeAllocatesOnce(t *testing.T) {
-	m := rich()
+	m := fullSample()
 	for _, c := range []struct {
 		name string
 		f    func() ([]byte, error)
@@ -175,7 +175,7 @@ func TestEncodeAllocatesOnce(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(mustEncode(f, rich()))
+	f.Add(mustEncode(f, fullSample()))
 	f.Add(mustEncode(f, &sample{}))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {

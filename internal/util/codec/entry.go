@@ -2,15 +2,14 @@ package codec
 
 import "github.com/ctl-sh/ctl/internal/util/failure"
 
-// An Entry is the content of a log entry: the number of a command and its
-// encoded body. On disk and on the wire it is one byte Type, then Body.
+// An Entry is the payload of a log entry: a command type and its encoded body. On disk and on the wire it is one byte
+// Type, then Body.
 type Entry struct {
-	Type uint8  // the command's number; never reused
+	Type uint8  // command type; never reused
 	Body []byte // may be empty
 }
 
-// EncodeEntry returns the bytes of a log entry that carries m as the command
-// number typ, in one allocation. A nil m gives an entry without a body.
+// EncodeEntry encodes m as a log entry of command type typ, in one allocation. A nil m gives an entry without a body.
 func EncodeEntry(typ uint8, m Message) ([]byte, error) {
 	if m == nil {
 		return []byte{typ}, nil
@@ -22,8 +21,8 @@ func EncodeEntry(typ uint8, m Message) ([]byte, error) {
 	return b, nil
 }
 
-// DecodeEntry splits the bytes of a log entry. The body is a part of data, not
-// a copy. It fails as Invalid when data is empty. Deterministic.
+// DecodeEntry splits a log entry into type and body. The body aliases data. It fails as Invalid if data is empty. It is
+// deterministic.
 func DecodeEntry(data []byte) (Entry, error) {
 	if len(data) == 0 {
 		return Entry{}, failure.New(failure.Invalid, "log entry without a command type")

@@ -2,7 +2,7 @@ package codec
 
 //go:generate go tool -modfile=../../../scripts/tools/go.mod msgp -unexported -file sample_test.go -o sample_gen_test.go -io=false -tests=false
 
-// sample stands for the rows and commands that are encoded in earnest.
+// sample stands in for real rows and commands.
 type sample struct {
 	Key   string            `msg:"k"`
 	Value []byte            `msg:"v"`

@@ -23,7 +23,7 @@ func DecodeUntrusted(b []byte, m Message) error {
 	if err != nil {
 		return failure.Newf(failure.Invalid, "decode %T: %w", m, err)
 	}
-	return unmarshal(b, rest, m)
+	return unmarshalChecked(b, rest, m)
 }
 
 // skipBounded skips the first value of b, and subtracts the number of values inside it from values.

@@ -22,7 +22,7 @@ func TestDecodeUntrusted(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		input []byte
-		want  failure.Kind // Internal is success
+		want  failure.Kind // Internal means success
 	}{
 		{"the most values", field("t", list(maxValues-2, emptyString)), failure.Internal},
 		{"one value too many", field("t", list(maxValues-1, emptyString)), failure.TooLarge},

@@ -11,8 +11,7 @@ import (
 	"sync/atomic"
 )
 
-// Limiter limits the number of open connections from one IP address. Any number of goroutines may
-// call its methods.
+// Limiter limits the number of open connections from one IP address. It is safe for concurrent use.
 type Limiter struct {
 	limit atomic.Int64
 
@@ -20,7 +19,7 @@ type Limiter struct {
 	held map[netip.Addr]int
 }
 
-// New returns a Limiter of limit connections per address; zero is no limit.
+// New returns a Limiter that allows limit connections per address; zero means no limit.
 func New(limit int) *Limiter {
 	l := &Limiter{held: make(map[netip.Addr]int)}
 	l.limit.Store(int64(limit))
@@ -37,7 +36,7 @@ func (l *Limiter) Limit() int { return int(l.limit.Load()) }
 // caller must call release when the connection has been closed; further calls do nothing. If it is
 // not, the connection is not counted.
 func (l *Limiter) Acquire(addr net.Addr) (release func(), ok bool) {
-	ip, counted := addrOf(addr)
+	ip, counted := tcpAddrIP(addr)
 	if !counted {
 		return func() {}, true
 	}
@@ -59,8 +58,8 @@ func (l *Limiter) release(ip netip.Addr) {
 	}
 }
 
-// Held returns the number of counted connections, for tests and metrics.
-func (l *Limiter) Held() int {
+// ActiveConns returns the number of counted connections, for tests and metrics.
+func (l *Limiter) ActiveConns() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := 0
@@ -70,7 +69,7 @@ func (l *Limiter) Held() int {
 	return n
 }
 
-func addrOf(addr net.Addr) (netip.Addr, bool) {
+func tcpAddrIP(addr net.Addr) (netip.Addr, bool) {
 	tcp, ok := addr.(*net.TCPAddr)
 	if !ok {
 		return netip.Addr{}, false
@@ -94,13 +93,14 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// Listener refuses connections above the limit of their client's address.
+// Listener rejects connections that exceed the limit for their client's address.
 type Listener struct {
 	net.Listener
 	Limiter *Limiter
 	Logger  *slog.Logger
-	// Refuse closes a connection above the limit, and may send a reason before, without blocking. Nil only closes it.
-	Refuse func(net.Conn)
+	// Reject closes a connection above the limit, optionally sending a reason first, without blocking. If nil, the
+	// connection is just closed.
+	Reject func(net.Conn)
 }
 
 // Accept implements net.Listener. It returns connections within the limit.
@@ -113,12 +113,12 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if release, ok := l.Limiter.Acquire(conn.RemoteAddr()); ok {
 			return NewConn(conn, release), nil
 		}
-		from, _ := addrOf(conn.RemoteAddr()) // others are not limited
+		from, _ := tcpAddrIP(conn.RemoteAddr()) // non-TCP connections are not limited
 		l.Logger.Warn("connection refused: too many from this address", "from", from, "limit", l.Limiter.Limit())
-		if l.Refuse == nil {
-			_ = conn.Close() // its client tries again
+		if l.Reject == nil {
+			_ = conn.Close() // the client will retry
 		} else {
-			l.Refuse(conn)
+			l.Reject(conn)
 		}
 	}
 }

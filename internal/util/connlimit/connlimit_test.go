@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func tcp(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 1234} }
+func tcpAddr(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 1234} }
 
 func TestLimitIsPerAddress(t *testing.T) {
 	l := New(2)
@@ -16,11 +16,11 @@ func TestLimitIsPerAddress(t *testing.T) {
 		addr net.Addr
 		want bool
 	}{
-		{"first", tcp("10.0.0.1"), true},
-		{"second", tcp("10.0.0.1"), true},
-		{"third is one too many", tcp("10.0.0.1"), false},
-		{"the same address as IPv4 in IPv6", tcp("::ffff:10.0.0.1"), false},
-		{"another address", tcp("10.0.0.2"), true},
+		{"first", tcpAddr("10.0.0.1"), true},
+		{"second", tcpAddr("10.0.0.1"), true},
+		{"third is one too many", tcpAddr("10.0.0.1"), false},
+		{"the same address as IPv4 in IPv6", tcpAddr("::ffff:10.0.0.1"), false},
+		{"another address", tcpAddr("10.0.0.2"), true},
 		{"a unix socket is not counted", &net.UnixAddr{Name: "/run/x"}, true},
 	} {
 		release, ok := l.Acquire(c.addr)
@@ -33,10 +33,10 @@ func TestLimitIsPerAddress(t *testing.T) {
 	}
 	releases[0]()
 	releases[0]() // a second call must not release another connection
-	if _, ok := l.Acquire(tcp("10.0.0.1")); !ok {
+	if _, ok := l.Acquire(tcpAddr("10.0.0.1")); !ok {
 		t.Error("a released place was not given again")
 	}
-	if _, ok := l.Acquire(tcp("10.0.0.1")); ok {
+	if _, ok := l.Acquire(tcpAddr("10.0.0.1")); ok {
 		t.Error("releasing twice freed two places")
 	}
 }
@@ -44,34 +44,34 @@ func TestLimitIsPerAddress(t *testing.T) {
 func TestLimitChanges(t *testing.T) {
 	l := New(0)
 	for range 5 {
-		if _, ok := l.Acquire(tcp("10.0.0.1")); !ok {
+		if _, ok := l.Acquire(tcpAddr("10.0.0.1")); !ok {
 			t.Fatal("refused without a limit")
 		}
 	}
 	l.SetLimit(5)
-	if _, ok := l.Acquire(tcp("10.0.0.1")); ok {
+	if _, ok := l.Acquire(tcpAddr("10.0.0.1")); ok {
 		t.Error("connections from before the limit are not counted")
 	}
 	l.SetLimit(6)
-	release, ok := l.Acquire(tcp("10.0.0.1"))
+	release, ok := l.Acquire(tcpAddr("10.0.0.1"))
 	if !ok {
 		t.Fatal("refused below the raised limit")
 	}
 	release()
-	if got := l.Held(); got != 5 {
+	if got := l.ActiveConns(); got != 5 {
 		t.Errorf("held %d, want 5", got)
 	}
 }
 
 func TestConnReleasesOnClose(t *testing.T) {
 	l := New(1)
-	release, _ := l.Acquire(tcp("10.0.0.1"))
+	release, _ := l.Acquire(tcpAddr("10.0.0.1"))
 	a, b := net.Pipe()
 	defer b.Close()
 	c := NewConn(a, release)
 	c.Close()
 	c.Close()
-	if got := l.Held(); got != 0 {
+	if got := l.ActiveConns(); got != 0 {
 		t.Errorf("held %d after close, want 0", got)
 	}
 }
@@ -82,7 +82,7 @@ func TestListener(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer inner.Close() // no error matters any more
+	defer inner.Close() // the error is irrelevant here
 	ln := &Listener{Listener: inner, Limiter: New(1), Logger: slog.New(slog.DiscardHandler)}
 	accepted := make(chan net.Conn)
 	go func() {

@@ -2,7 +2,7 @@ package connlimit
 
 import "sync"
 
-// Quota counts how much of a resource each caller holds. The zero value is ready to use, concurrently.
+// Quota tracks how much of a resource each caller holds. The zero value is ready to use and safe for concurrent use.
 type Quota struct {
 	mu   sync.Mutex
 	held map[string]int64

@@ -1,9 +1,9 @@
-// Package cpulimit limits long computations, such as a read of a million rows, so that other
-// goroutines are not delayed. Without it, a client with a hundred such requests could block the
-// processors for seconds, and delay the heartbeats of the cluster.
+// Package cpulimit throttles long computations, such as reading a million rows, so that other goroutines are not
+// starved. Without it, a client with a hundred such requests could occupy all CPUs for seconds and delay the cluster's
+// heartbeats.
 //
-// Only a few run at a time, and they pause if other goroutines wait for a processor. Rule: code
-// that holds a Turn only computes, and never blocks.
+// Only a few computations run at a time, and they sleep if other goroutines are waiting for a CPU. Code that holds a
+// Slot must only compute, never block.
 package cpulimit
 
 import (
@@ -12,67 +12,66 @@ import (
 	"time"
 )
 
-// places contains a token for each available Turn.
-var places = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
+// slots is a semaphore with one token for each held Slot.
+var slots = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
-// Turn is the permission for a long computation. It must be used by one goroutine.
-type Turn struct{ since time.Time }
+// Slot is a permit for a long computation. It must be used by one goroutine.
+type Slot struct{ since time.Time }
 
-// Begin waits for a Turn. There are half as many as processors; [Turn.End] returns it.
-// If ctx ends first, Begin fails with its cause, so that work without a waiting caller is dropped.
-func Begin(ctx context.Context) (Turn, error) {
+// Acquire waits for a Slot. There are half as many as CPUs; [Slot.Release] returns it. If ctx is done first, Acquire
+// fails with its cause, so that work without a waiting caller is dropped.
+func Acquire(ctx context.Context) (Slot, error) {
 	if ctx.Err() != nil {
-		return Turn{}, context.Cause(ctx)
+		return Slot{}, context.Cause(ctx)
 	}
 	select {
-	case places <- struct{}{}:
-		return Turn{time.Now()}, nil
+	case slots <- struct{}{}:
+		return Slot{time.Now()}, nil
 	case <-ctx.Done():
-		return Turn{}, context.Cause(ctx)
+		return Slot{}, context.Cause(ctx)
 	}
 }
 
-// TryBegin is Begin that returns false instead of waiting.
-func TryBegin() (t Turn, ok bool) {
+// TryAcquire is like Acquire but returns false instead of waiting.
+func TryAcquire() (t Slot, ok bool) {
 	select {
-	case places <- struct{}{}:
-		return Turn{time.Now()}, true
+	case slots <- struct{}{}:
+		return Slot{time.Now()}, true
 	default:
-		return Turn{}, false
+		return Slot{}, false
 	}
 }
 
-// GiveWay lets other goroutines run, and pauses if there were any. Call it about once per
-// millisecond.
-func (t *Turn) GiveWay() {
-	time.Sleep(t.pause())
+// Yield lets other goroutines run, and sleeps if there were any. Call it about once per millisecond.
+func (t *Slot) Yield() {
+	time.Sleep(t.yieldAndMeasure())
 	t.since = time.Now()
 }
 
-// End returns the turn. If a pause is due, the next holder waits for it, not the caller.
-func (t *Turn) End() {
-	if pause := t.pause(); pause > 0 {
-		time.AfterFunc(pause, func() { <-places })
+// Release returns the slot. If a throttle delay is due, the next holder waits for it, not the caller.
+func (t *Slot) Release() {
+	if delay := t.yieldAndMeasure(); delay > 0 {
+		time.AfterFunc(delay, func() { <-slots })
 		return
 	}
-	<-places
+	<-slots
 }
 
-// maxPause is the maximum pause, which limits the delay for computations that wait for a turn.
-const maxPause = 50 * time.Millisecond
+// maxThrottleDelay caps the throttle delay, which also bounds the delay for computations that wait for a slot.
+const maxThrottleDelay = 50 * time.Millisecond
 
-// pause lets other goroutines run and returns the duration of the pause that must follow.
-func (t *Turn) pause() time.Duration {
-	asked := time.Now()
+// yieldAndMeasure lets other goroutines run and returns the throttle delay that is due.
+func (t *Slot) yieldAndMeasure() time.Duration {
+	yieldedAt := time.Now()
 	runtime.Gosched()
-	return rest(asked.Sub(t.since), time.Since(asked))
+	return throttleDelay(yieldedAt.Sub(t.since), time.Since(yieldedAt))
 }
 
-// rest returns the pause after computing for the duration worked, given the time waited until a
-// processor was free again: zero if no other goroutine needed it.
-func rest(worked, waited time.Duration) time.Duration {
+// throttleDelay returns how long to sleep after computing for worked and then waiting for a CPU for waited: zero if no
+// other goroutine needed the CPU.
+func throttleDelay(worked, waited time.Duration) time.Duration {
 	if waited <= worked/16 {
 		return 0
 	}
-	return min(4*worked, maxPause)
+	return min(4*worked, maxThrottleDelay)
 }

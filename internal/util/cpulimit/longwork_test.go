@@ -9,48 +9,48 @@ import (
 	"time"
 )
 
-func TestFewWorkAtATime(t *testing.T) {
-	var turns []Turn
+func TestConcurrencyIsLimited(t *testing.T) {
+	var held []Slot
 	for {
-		turn, ok := TryBegin()
+		slot, ok := TryAcquire()
 		if !ok {
 			break
 		}
-		turns = append(turns, turn)
+		held = append(held, slot)
 	}
-	if want := max(1, runtime.GOMAXPROCS(0)/2); len(turns) != want {
-		t.Errorf("%d turns at once, want %d", len(turns), want)
+	if want := max(1, runtime.GOMAXPROCS(0)/2); len(held) != want {
+		t.Errorf("%d turns at once, want %d", len(held), want)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := Begin(ctx); !errors.Is(err, context.Canceled) {
+	if _, err := Acquire(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("work that nobody waits for any more: %v", err)
 	}
-	for _, turn := range turns {
-		turn.End()
+	for _, slot := range held {
+		slot.Release()
 	}
-	last, err := Begin(t.Context()) // would block if a turn had not been returned
+	last, err := Acquire(t.Context()) // would block if a slot had not been released
 	if err != nil {
 		t.Fatal(err)
 	}
-	last.End()
+	last.Release()
 }
 
-// TestPause covers work during which no other goroutine waited, and work during which some did.
-func TestPause(t *testing.T) {
+// TestThrottleDelay covers work during which no other goroutine waited, and work during which some did.
+func TestThrottleDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turn := Turn{since: time.Now()}
+		slot := Slot{since: time.Now()}
 		time.Sleep(time.Millisecond)
-		if got := turn.pause(); got != 0 {
+		if got := slot.yieldAndMeasure(); got != 0 {
 			t.Errorf("alone it pauses for %v", got)
 		}
 	})
 	for _, c := range []struct{ worked, waited, want time.Duration }{
 		{time.Millisecond, 10 * time.Microsecond, 0},
 		{time.Millisecond, 100 * time.Microsecond, 4 * time.Millisecond},
-		{time.Second, time.Second, maxPause},
+		{time.Second, time.Second, maxThrottleDelay},
 	} {
-		if got := rest(c.worked, c.waited); got != c.want {
+		if got := throttleDelay(c.worked, c.waited); got != c.want {
 			t.Errorf("after %v of work and %v of waiting it rests for %v, want %v", c.worked, c.waited, got, c.want)
 		}
 	}

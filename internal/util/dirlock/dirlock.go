@@ -1,12 +1,10 @@
 // Package dirlock lets one process own a directory.
 //
-// The agent locks its data directory, because two agents that share one would
-// write to the same log. The lock does not synchronize goroutines, and on a
-// network file system it is only as reliable as that file system's locks.
+// The agent locks its data directory, because two agents that share one would write to the same log. The lock does not
+// synchronize goroutines, and on a network file system it is only as reliable as that file system's locks.
 //
-// The operating system holds the lock, and releases it when the process ends for
-// any reason. The lock file and the process number in it remain; without the lock
-// they have no meaning.
+// The operating system holds the lock and releases it when the process exits for any reason. The lock file and the PID
+// in it remain; without the lock they have no meaning.
 package dirlock
 
 import (
@@ -29,19 +27,18 @@ var errHeld = errors.New("held by another process")
 // A Lock is a directory owned by this process until Unlock.
 type Lock struct{ file *os.File }
 
-// Acquire locks dir, which must exist and be writable. If dir is already locked, by
-// another process or by this one, it fails as Conflict and names the process if its
-// number is known. It only waits for a process that was killed and is just ending;
-// then that process has also released its ports.
+// Acquire locks dir, which must exist and be writable. If dir is already locked, by another process or by this one, it
+// fails as Conflict and names the holder's PID if known. It waits only for a process that was killed and is still
+// exiting; afterward that process has also released its ports.
 func Acquire(dir string) (*Lock, error) {
 	path := filepath.Join(dir, FileName)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	pid, known := readHolder(f)
+	pid, known := readHolderPID(f)
 	if known {
-		awaitEnd(pid)
+		waitIfExiting(pid)
 	}
 	if err := tryLock(f); err != nil {
 		holder := "another process"
@@ -55,7 +52,7 @@ func Acquire(dir string) (*Lock, error) {
 		return nil, failure.Newf(failure.Conflict,
 			"data directory %s is held by %s: stop it, or give this agent another data_dir", dir, holder)
 	}
-	if err := writeHolder(f); err != nil {
+	if err := writeHolderPID(f); err != nil {
 		_ = f.Close() // releases the lock
 		return nil, fmt.Errorf("write %s: %w", path, err)
 	}
@@ -73,9 +70,9 @@ func (l *Lock) Unlock() error {
 	return f.Close()
 }
 
-// writeHolder writes this process's number at the start of the file. On Windows the
-// locked byte is far behind it, so that other processes can read the number.
-func writeHolder(f *os.File) error {
+// writeHolderPID writes this process's PID at the start of the file. On Windows the locked byte is far beyond it, so
+// that other processes can read the PID.
+func writeHolderPID(f *os.File) error {
 	if err := f.Truncate(0); err != nil {
 		return err
 	}
@@ -83,10 +80,10 @@ func writeHolder(f *os.File) error {
 	return err
 }
 
-// readHolder returns the number in the file. It returns false if there is none.
-func readHolder(f *os.File) (pid int, known bool) {
+// readHolderPID returns the PID in the file, or false if there is none.
+func readHolderPID(f *os.File) (pid int, known bool) {
 	b := make([]byte, 32)
-	n, _ := f.ReadAt(b, 0) // an empty file has no number
+	n, _ := f.ReadAt(b, 0) // an empty file has no PID
 	pid, err := strconv.Atoi(strings.TrimSpace(string(b[:n])))
 	return pid, err == nil
 }

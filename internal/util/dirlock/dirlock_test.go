@@ -10,7 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-func TestSecondHolderIsRefused(t *testing.T) {
+func TestSecondHolderIsRejected(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	l, err := Acquire(dir)
@@ -36,7 +36,7 @@ func TestSecondHolderIsRefused(t *testing.T) {
 	}
 }
 
-func TestFileOfAnEndedProcessIsNoLock(t *testing.T) {
+func TestStaleLockFileIsIgnored(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, FileName), []byte("123456789\nrubbish"), 0o600); err != nil {

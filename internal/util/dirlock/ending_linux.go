@@ -8,28 +8,28 @@ import (
 	"time"
 )
 
-// awaitEnd waits for a process that was killed and is ending: until then, it holds its locks and ports. It returns immediately if the
-// process is not ending. Freeing gigabytes of memory takes some tenths of a second.
-func awaitEnd(pid int) {
-	for end := time.Now().Add(10 * time.Second); isEnding(pid) && time.Now().Before(end); {
+// waitIfExiting waits for a killed process to finish exiting: until then, it holds its locks and ports. It returns
+// immediately if the process is not exiting. Freeing gigabytes of memory takes a few tenths of a second.
+func waitIfExiting(pid int) {
+	for deadline := time.Now().Add(10 * time.Second); isExiting(pid) && time.Now().Before(deadline); {
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// isEnding reports whether a process is ending, but still has open files.
+// isExiting reports whether a process is exiting but still has open files.
 //
-// Source: proc_pid_stat and proc_pid_status in the documentation of Linux.
-func isEnding(pid int) bool {
+// Source: proc_pid_stat and proc_pid_status in the Linux documentation.
+func isExiting(pid int) bool {
 	const (
-		state   = 0      // of the fields after the name
-		flags   = 6      // of the same
+		state   = 0      // index among the fields after the name
+		flags   = 6      // likewise
 		exiting = 0x4    // in flags
 		killed  = 1 << 8 // SIGKILL in a set of signals
 	)
 	dir := fmt.Sprintf("/proc/%d/", pid)
 	stat, err := os.ReadFile(dir + "stat")
 	if err != nil {
-		return false // it has ended
+		return false // it has exited
 	}
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // the name may contain spaces and parentheses
 	if len(fields) <= flags {

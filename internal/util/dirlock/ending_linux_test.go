@@ -13,13 +13,13 @@ const holderDir = "CTL_TEST_HOLDER_DIR"
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(holderDir); dir != "" {
-		hold(dir)
+		holdLockForever(dir)
 	}
 	os.Exit(m.Run())
 }
 
-// hold locks a directory and a port, prints the port, and waits. The system needs some time to free its memory.
-func hold(dir string) {
+// holdLockForever locks a directory and a port, prints the port, and waits. The system needs some time to free its memory.
+func holdLockForever(dir string) {
 	_, err := Acquire(dir)
 	if err != nil {
 		panic(err)

@@ -2,5 +2,5 @@
 
 package dirlock
 
-// awaitEnd does nothing: this system does not show whether a process is ending.
-func awaitEnd(int) {}
+// waitIfExiting does nothing: this system does not show whether a process is exiting.
+func waitIfExiting(int) {}

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// lockedByte is the offset of the locked byte. It is behind the holder's number,
-// because Windows allows no other process to read a locked range.
+// lockedByte is the offset of the locked byte. It is beyond the holder's PID, because Windows allows no other process
+// to read a locked range.
 const lockedByte = 1 << 20
 
 func tryLock(f *os.File) error {

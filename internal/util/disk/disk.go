@@ -1,9 +1,8 @@
-// Package disk measures the free space and the speed of the file system that holds
-// a directory, and recognizes the errors of a full file system.
+// Package disk measures the free space and fsync latency of the file system that holds a directory, and recognizes
+// disk-full errors.
 //
-// The figures are for reports, not for decisions: another process may use the free
-// space before the caller does. Code that writes a file checks the error of the
-// write with Full.
+// The figures are for reports, not for decisions: another process may use the free space before the caller does. Code
+// that writes a file checks the write error with IsFull.
 package disk
 
 import (
@@ -24,9 +23,9 @@ type Usage struct {
 	InodesTotal, InodesFree uint64
 }
 
-// Full reports whether a write failed with err because the file system is full: it
+// IsFull reports whether a write failed with err because the file system is full: it
 // has no free block or inode, or the user's quota is used up.
-func Full(err error) bool {
+func IsFull(err error) bool {
 	return slices.ContainsFunc(fullErrors, func(full error) bool { return errors.Is(err, full) })
 }
 
@@ -37,11 +36,10 @@ const (
 	fsyncRounds = 3
 )
 
-// Fsync measures how long the disk takes to store a block of 4 KiB. It writes and
-// flushes a temporary file in dir three times and returns the median, because a
-// single write may wait for those of other processes. It fails if no file can be
-// written in dir.
-func Fsync(dir string) (time.Duration, error) {
+// MeasureFsync measures how long the disk takes to persist a 4 KiB block. It writes and fsyncs a temporary file in dir
+// three times and returns the median, because a single write may wait for those of other processes. It fails if no file
+// can be written in dir.
+func MeasureFsync(dir string) (time.Duration, error) {
 	f, err := os.CreateTemp(dir, ".diagnose-*")
 	if err != nil {
 		return 0, fmt.Errorf("measure fsync: %w", err)

@@ -29,19 +29,19 @@ func TestUsage(t *testing.T) {
 func TestFsyncLeavesNothing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	took, err := Fsync(dir)
+	took, err := MeasureFsync(dir)
 	if err != nil || took <= 0 || took > time.Minute {
 		t.Errorf("Fsync = %v, %v; want a positive duration", took, err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("the directory contains %v after Fsync, error %v; want no files", left, err)
 	}
-	if _, err := Fsync(filepath.Join(dir, "gone")); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := MeasureFsync(filepath.Join(dir, "gone")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("Fsync in a missing directory = %v", err)
 	}
 }
 
-func TestFull(t *testing.T) {
+func TestIsFull(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		err  error
@@ -54,7 +54,7 @@ func TestFull(t *testing.T) {
 		{&fs.PathError{Op: "write", Path: "wal/meta", Err: fullErrors[1]}, true},
 		{errors.Join(io.ErrShortWrite, fmt.Errorf("write: %w", fullErrors[0])), true},
 	} {
-		if got := Full(c.err); got != c.want {
+		if got := IsFull(c.err); got != c.want {
 			t.Errorf("Full(%v) = %v, want %v", c.err, got, c.want)
 		}
 	}

@@ -29,20 +29,20 @@ func TestEveryChangeIsDetected(t *testing.T) {
 		for bit := range len(whole) * 8 {
 			b := append([]byte(nil), whole...)
 			b[bit/8] ^= 1 << (bit % 8)
-			mustBeDamaged(t, path, b)
+			mustBeCorrupt(t, path, b)
 		}
 		for n := range len(whole) {
-			mustBeDamaged(t, path, whole[:n])
+			mustBeCorrupt(t, path, whole[:n])
 		}
 	}
 }
 
-func mustBeDamaged(t *testing.T, path string, content []byte) {
+func mustBeCorrupt(t *testing.T, path string, content []byte) {
 	t.Helper()
 	if err := os.WriteFile(path, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Read(path); !IsDamage(err) {
+	if _, err := Read(path); !IsCorruption(err) {
 		t.Fatalf("Read of %x = %v, want damage", content, err)
 	}
 }

@@ -10,8 +10,8 @@ import (
 // Allocate implements File.
 func (f osFile) Allocate(from, size int64) error {
 	fd := int(f.Fd())
-	// Some file systems allocate all free space before they fail, and for that moment other
-	// programs have no space either.
+	// Some file systems allocate all free space before they fail, and for that moment other processes have no space
+	// either.
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(fd, &fs); err == nil && uint64(size) > fs.Bfree*uint64(fs.Bsize) {
 		return unix.ENOSPC
@@ -36,7 +36,7 @@ func (f osFile) Allocated() (int64, error) {
 	return s.Blocks * block, err
 }
 
-// Replace implements Files.
+// Replace implements FS.
 func (OS) Replace(from, to string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_EXCHANGE)
 	if err == nil {

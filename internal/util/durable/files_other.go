@@ -16,5 +16,5 @@ func (f osFile) Allocated() (int64, error) {
 	return info.Size(), nil
 }
 
-// Replace implements Files.
+// Replace implements FS.
 func (OS) Replace(from, to string) error { return os.Rename(from, to) }

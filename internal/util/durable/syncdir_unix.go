@@ -8,8 +8,7 @@ import (
 	"os"
 )
 
-// SyncDir flushes the file names in dir. Only then does the creation, renaming or removal of a
-// file survive a power cut.
+// SyncDir fsyncs the directory dir. Only then does the creation, renaming or removal of a file survive a power loss.
 func SyncDir(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {

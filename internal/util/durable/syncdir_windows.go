@@ -1,5 +1,4 @@
 package durable
 
-// SyncDir does nothing: Windows cannot flush a directory, and its file system protects names
-// with its journal.
+// SyncDir does nothing: Windows cannot fsync a directory, and its file system journals directory entries.
 func SyncDir(string) error { return nil }

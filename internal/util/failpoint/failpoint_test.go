@@ -22,7 +22,7 @@ func TestNormalBuildInjectsNothing(t *testing.T) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestValidateNames(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name, list string
@@ -38,7 +38,7 @@ func TestCheck(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			if err := Check(tt.list); (err == nil) != tt.valid {
+			if err := ValidateNames(tt.list); (err == nil) != tt.valid {
 				t.Errorf("Check(%q) = %v, want an error: %t", tt.list, err, !tt.valid)
 			}
 		})

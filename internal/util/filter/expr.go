@@ -1,15 +1,13 @@
-// Package filter compiles the filter expressions of the HTTP API (?filter=) for the type of the rows
-// that they select.
+// Package filter compiles the HTTP API's filter expressions (?filter=) for a row type.
 //
-// Compile reports all errors in an expression: invalid syntax, a selector that the row does not
-// have, an operator that its type does not support, a value that cannot be parsed. Matching cannot
-// fail. Selectors are Go field names, or those in the tag bexpr:"name"; a field with the tag bexpr:"-"
-// cannot be selected. A missing
-// map key or a nil pointer counts as empty, and does not equal, contain or match any value. A list
-// of structs matches if one of its elements does.
+// Compile reports all errors in an expression: invalid syntax, a selector that the row does not have, an operator that
+// its type does not support, a value that cannot be parsed. Matching cannot fail. Selectors are Go field names, or
+// those in the tag bexpr:"name"; a field with the tag bexpr:"-" cannot be selected. A missing map key or a nil pointer
+// counts as empty, and does not equal, contain or match any value. A list of structs matches if one of its elements
+// does.
 //
-// It does not depend on types of rows or kinds of failure. It uses only the grammar of go-bexpr:
-// the evaluator of that library reports unknown selectors only when it evaluates a row.
+// The package does not depend on row types or failure kinds. It uses only go-bexpr's grammar, because that library's
+// evaluator reports unknown selectors only when it evaluates a row.
 //
 // Source: the public documentation of filtering.
 package filter
@@ -28,10 +26,9 @@ const (
 	maxSteps  = 250_000
 )
 
-// Filter selects rows of one type. The nil Filter and the zero Filter select every row. It may be
-// used concurrently.
+// Filter selects rows of one type. The nil Filter and the zero Filter select every row. It is safe for concurrent use.
 type Filter[Row any] struct {
-	match test
+	match predicate
 }
 
 // Compile compiles an expression; "" selects every row. Clients match the text of the error.
@@ -39,27 +36,27 @@ func Compile[Row any](expression string) (*Filter[Row], error) {
 	if expression == "" {
 		return nil, nil
 	}
-	match, err := compile(reflect.TypeFor[Row](), expression)
+	match, err := compileExpression(reflect.TypeFor[Row](), expression)
 	if err != nil {
-		return nil, invalid(err)
+		return nil, wrapCompileError(err)
 	}
 	return &Filter[Row]{match: match}, nil
 }
 
-// CompileLike is like Compile for rows whose type is known only at run time: that of example, a pointer to a struct. The
+// CompileForTypeOf is like Compile for rows whose type is known only at run time: that of example, a pointer to a struct. The
 // returned function takes such pointers.
-func CompileLike(example any, expression string) (match func(row any) bool, err error) {
+func CompileForTypeOf(example any, expression string) (match func(row any) bool, err error) {
 	if expression == "" {
 		return func(any) bool { return true }, nil
 	}
-	selects, err := compile(reflect.TypeOf(example).Elem(), expression)
+	selects, err := compileExpression(reflect.TypeOf(example).Elem(), expression)
 	if err != nil {
-		return nil, invalid(err)
+		return nil, wrapCompileError(err)
 	}
 	return func(row any) bool { return selects(reflect.ValueOf(row).Elem()) }, nil
 }
 
-func invalid(err error) error {
+func wrapCompileError(err error) error {
 	return fmt.Errorf("Failed to create boolean expression evaluator: %w", err) //nolint:staticcheck // Consul's text
 }
 
@@ -68,24 +65,24 @@ func (f *Filter[Row]) Match(row *Row) bool {
 	return f == nil || f.match == nil || f.match(reflect.ValueOf(row).Elem())
 }
 
-// test evaluates a value of the type for which it was compiled.
-type test func(v reflect.Value) bool
+// predicate evaluates a value of the type for which it was compiled.
+type predicate func(v reflect.Value) bool
 
-// CheckSyntax fails if the text is no expression, whatever the type of the rows.
+// CheckSyntax fails if expression is not syntactically valid, regardless of the row type.
 func CheckSyntax(expression string) error {
-	_, err := parse(expression)
+	_, err := parseExpression(expression)
 	return err
 }
 
-func compile(row reflect.Type, expression string) (test, error) {
-	e, err := parse(expression)
+func compileExpression(row reflect.Type, expression string) (predicate, error) {
+	e, err := parseExpression(expression)
 	if err != nil {
 		return nil, err
 	}
 	return compileNode(row, e)
 }
 
-func parse(expression string) (grammar.Expression, error) {
+func parseExpression(expression string) (grammar.Expression, error) {
 	if len(expression) > maxLength {
 		return nil, fmt.Errorf("expression is %d bytes long, the limit is %d", len(expression), maxLength)
 	}
@@ -96,14 +93,14 @@ func parse(expression string) (grammar.Expression, error) {
 	return ast.(grammar.Expression), nil
 }
 
-func compileNode(row reflect.Type, e grammar.Expression) (test, error) {
+func compileNode(row reflect.Type, e grammar.Expression) (predicate, error) {
 	switch e := e.(type) {
 	case *grammar.UnaryExpression:
 		operand, err := compileNode(row, e.Operand)
 		if err != nil {
 			return nil, err
 		}
-		return not(operand), nil
+		return negate(operand), nil
 	case *grammar.BinaryExpression:
 		left, err := compileNode(row, e.Left)
 		if err != nil {
@@ -124,34 +121,34 @@ func compileNode(row reflect.Type, e grammar.Expression) (test, error) {
 	}
 }
 
-func not(t test) test { return func(v reflect.Value) bool { return !t(v) } }
+func negate(t predicate) predicate { return func(v reflect.Value) bool { return !t(v) } }
 
-func compileMatch(row reflect.Type, e *grammar.MatchExpression) (test, error) {
-	op, positive, err := operatorOf(e)
+func compileMatch(row reflect.Type, e *grammar.MatchExpression) (predicate, error) {
+	op, positive, err := resolveOperator(e)
 	if err != nil {
 		return nil, err
 	}
-	p := path{selector: e.Selector.String(), absent: e.Operator.NotPresentDisposition(), leaf: func(t reflect.Type) (test, error) {
+	p := selectorPath{selector: e.Selector.String(), absent: e.Operator.NotPresentDisposition(), leaf: func(t reflect.Type) (predicate, error) {
 		found, err := op(t)
 		if err != nil {
 			return nil, fmt.Errorf("selector %q: %w", e.Selector.String(), err)
 		}
 		if !positive {
-			found = not(found)
+			found = negate(found)
 		}
 		return found, nil
 	}}
 	return p.compile(row, e.Selector.Path)
 }
 
-// path leads from a row to a value, with the test for that value.
-type path struct {
+// selectorPath is a selector together with the predicate for the value that it selects.
+type selectorPath struct {
 	selector string
 	absent   bool // the result if a part of the path is missing
-	leaf     func(t reflect.Type) (test, error)
+	leaf     func(t reflect.Type) (predicate, error)
 }
 
-func (p path) compile(t reflect.Type, rest []string) (test, error) {
+func (p selectorPath) compile(t reflect.Type, rest []string) (predicate, error) {
 	if t.Kind() == reflect.Pointer {
 		inner, err := p.compile(t.Elem(), rest)
 		if err != nil {
@@ -175,16 +172,18 @@ func (p path) compile(t reflect.Type, rest []string) (test, error) {
 	case reflect.Slice:
 		return p.compileElements(t, rest)
 	default:
-		return nil, p.invalid()
+		return nil, p.invalidSelectorError()
 	}
 }
 
-func (p path) invalid() error { return fmt.Errorf("Selector %q is not valid", p.selector) } //nolint:staticcheck // Consul's text
+func (p selectorPath) invalidSelectorError() error {
+	return fmt.Errorf("Selector %q is not valid", p.selector)
+} //nolint:staticcheck // Consul's text
 
-func (p path) compileField(t reflect.Type, rest []string) (test, error) {
-	f, ok := field(t, rest[0])
+func (p selectorPath) compileField(t reflect.Type, rest []string) (predicate, error) {
+	f, ok := lookupField(t, rest[0])
 	if !ok {
-		return nil, p.invalid()
+		return nil, p.invalidSelectorError()
 	}
 	inner, err := p.compile(f.Type, rest[1:])
 	if err != nil {
@@ -193,8 +192,8 @@ func (p path) compileField(t reflect.Type, rest []string) (test, error) {
 	return func(v reflect.Value) bool { return inner(v.FieldByIndex(f.Index)) }, nil
 }
 
-// field returns the field that a selector names.
-func field(t reflect.Type, name string) (reflect.StructField, bool) {
+// lookupField returns the field that a selector names.
+func lookupField(t reflect.Type, name string) (reflect.StructField, bool) {
 	for f := range t.Fields() {
 		if f.IsExported() && name != "-" && f.Tag.Get("bexpr") == name {
 			return f, true
@@ -204,9 +203,9 @@ func field(t reflect.Type, name string) (reflect.StructField, bool) {
 	return f, ok && f.IsExported() && f.Tag.Get("bexpr") == ""
 }
 
-func (p path) compileKey(t reflect.Type, rest []string) (test, error) {
+func (p selectorPath) compileKey(t reflect.Type, rest []string) (predicate, error) {
 	if t.Key().Kind() != reflect.String {
-		return nil, p.invalid()
+		return nil, p.invalidSelectorError()
 	}
 	inner, err := p.compile(t.Elem(), rest[1:])
 	if err != nil {
@@ -222,7 +221,7 @@ func (p path) compileKey(t reflect.Type, rest []string) (test, error) {
 	}, nil
 }
 
-func (p path) compileElements(t reflect.Type, rest []string) (test, error) {
+func (p selectorPath) compileElements(t reflect.Type, rest []string) (predicate, error) {
 	inner, err := p.compile(t.Elem(), rest)
 	if err != nil {
 		return nil, err

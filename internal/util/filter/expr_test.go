@@ -89,7 +89,7 @@ func TestMatch(t *testing.T) {
 	}
 }
 
-func TestCompileRefuses(t *testing.T) {
+func TestCompileRejects(t *testing.T) {
 	for _, c := range []struct{ name, expression, text string }{
 		{"unknown selector", `Nope == 1`, `Selector "Nope" is not valid`},
 		{"unknown selector that need not be evaluated", `Name == x or Nope == 1`, `Selector "Nope" is not valid`},

@@ -10,36 +10,35 @@ import (
 	"github.com/hashicorp/go-bexpr/grammar"
 )
 
-// operator returns the test of a match for values of a type, or an error if the type does not
-// support it.
-type operator func(t reflect.Type) (test, error)
+// operator returns the predicate for values of type t, or an error if t does not support the operator.
+type operator func(t reflect.Type) (predicate, error)
 
-// operatorOf returns the operator of a match. positive is false if the match negates it.
-func operatorOf(e *grammar.MatchExpression) (op operator, positive bool, err error) {
+// resolveOperator returns the operator of a match. positive is false if the match negates it.
+func resolveOperator(e *grammar.MatchExpression) (op operator, positive bool, err error) {
 	raw := ""
 	if e.Value != nil {
 		raw = e.Value.Raw
 	}
 	switch e.Operator {
 	case grammar.MatchEqual, grammar.MatchNotEqual:
-		return equal(raw), e.Operator == grammar.MatchEqual, nil
+		return equalOperator(raw), e.Operator == grammar.MatchEqual, nil
 	case grammar.MatchIn, grammar.MatchNotIn:
-		return contain(raw), e.Operator == grammar.MatchIn, nil
+		return containsOperator(raw), e.Operator == grammar.MatchIn, nil
 	case grammar.MatchContains, grammar.MatchNotContains:
-		return contain(raw), e.Operator == grammar.MatchContains, nil
+		return containsOperator(raw), e.Operator == grammar.MatchContains, nil
 	case grammar.MatchIsEmpty, grammar.MatchIsNotEmpty:
-		return empty, e.Operator == grammar.MatchIsEmpty, nil
+		return isEmptyOperator, e.Operator == grammar.MatchIsEmpty, nil
 	case grammar.MatchMatches, grammar.MatchNotMatches:
-		op, err = matching(raw)
+		op, err = regexpOperator(raw)
 		return op, e.Operator == grammar.MatchMatches, err
 	default:
 		return nil, false, fmt.Errorf("operator %q is not supported", e.Operator)
 	}
 }
 
-// equal compares values with raw, which is parsed as a value of their type.
-func equal(raw string) operator {
-	return func(t reflect.Type) (test, error) {
+// equalOperator compares values with raw, which is parsed as a value of their type.
+func equalOperator(raw string) operator {
+	return func(t reflect.Type) (predicate, error) {
 		switch {
 		case t.Kind() == reflect.String:
 			return func(v reflect.Value) bool { return v.String() == raw }, nil
@@ -61,9 +60,9 @@ func equal(raw string) operator {
 	}
 }
 
-// contain searches raw in the elements of a list, the keys of a map or a string.
-func contain(raw string) operator {
-	return func(t reflect.Type) (test, error) {
+// containsOperator searches for raw in the elements of a list, the keys of a map or a string.
+func containsOperator(raw string) operator {
+	return func(t reflect.Type) (predicate, error) {
 		switch {
 		case t.Kind() == reflect.String:
 			return func(v reflect.Value) bool { return strings.Contains(v.String(), raw) }, nil
@@ -71,7 +70,7 @@ func contain(raw string) operator {
 			key := reflect.ValueOf(raw).Convert(t.Key())
 			return func(v reflect.Value) bool { return v.MapIndex(key).IsValid() }, nil
 		case t.Kind() == reflect.Slice:
-			same, err := equal(raw)(t.Elem())
+			same, err := equalOperator(raw)(t.Elem())
 			if err != nil {
 				return nil, err
 			}
@@ -89,7 +88,7 @@ func contain(raw string) operator {
 	}
 }
 
-func empty(t reflect.Type) (test, error) {
+func isEmptyOperator(t reflect.Type) (predicate, error) {
 	switch t.Kind() {
 	case reflect.String, reflect.Map, reflect.Slice:
 		return func(v reflect.Value) bool { return v.Len() == 0 }, nil
@@ -98,12 +97,12 @@ func empty(t reflect.Type) (test, error) {
 	}
 }
 
-func matching(raw string) (operator, error) {
+func regexpOperator(raw string) (operator, error) {
 	re, err := regexp.Compile(raw)
 	if err != nil {
 		return nil, err
 	}
-	return func(t reflect.Type) (test, error) {
+	return func(t reflect.Type) (predicate, error) {
 		if t.Kind() != reflect.String {
 			return nil, fmt.Errorf("a %s does not match a regular expression", t.Kind())
 		}

@@ -20,7 +20,7 @@ func (f File) Parse(out *Report) (Value, bool) {
 	if len(bytes.TrimSpace(data)) == 0 {
 		return Value{}, false
 	}
-	switch f.format() {
+	switch f.detectFormat() {
 	case "json":
 		return parseJSON(f.Name, data, out)
 	case "hcl":
@@ -30,13 +30,13 @@ func (f File) Parse(out *Report) (Value, bool) {
 		}
 		return parseHCL(f.Name, data, out)
 	}
-	out.formatProblem(Origin{Source: f.Name}, "rename it", "or give -config-format json or hcl",
+	out.addFormatProblem(Origin{Source: f.Name}, "rename it", "or give -config-format json or hcl",
 		"file %s has unknown extension; must be .hcl or .json, or config format must be set", f.Name)
 	return Value{}, false
 }
 
-// format returns the format of the file, or an empty string if it is unknown.
-func (f File) format() string {
+// detectFormat returns the format of the file, or an empty string if it is unknown.
+func (f File) detectFormat() string {
 	switch {
 	case f.Format != "":
 		return f.Format

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Files is the part of the file system that this package needs. OS is the real one.
-type Files interface {
+// FS is the subset of the file system that this package needs. OS is the real one.
+type FS interface {
 	// Stat returns information about a path, following links.
 	Stat(path string) (fs.FileInfo, error)
 	// ReadDir lists a directory.
@@ -18,19 +18,19 @@ type Files interface {
 	ReadFile(path string) ([]byte, error)
 }
 
-// OS is the file system of this machine. The zero value is ready to use.
+// OS is the host's file system. The zero value is ready to use.
 type OS struct{}
 
-// Stat implements Files.
+// Stat implements FS.
 func (OS) Stat(path string) (fs.FileInfo, error) { return os.Stat(path) }
 
-// ReadDir implements Files.
+// ReadDir implements FS.
 func (OS) ReadDir(path string) ([]fs.DirEntry, error) { return os.ReadDir(path) }
 
-// ReadFile implements Files.
+// ReadFile implements FS.
 func (OS) ReadFile(path string) ([]byte, error) { return os.ReadFile(path) }
 
-// Read reads the files and directories of -config-file and -config-dir, in order. From a
+// ReadPaths reads the files and directories of -config-file and -config-dir, in order. From a
 // directory it reads the .json and .hcl files, sorted by name in byte order, but not its
 // sub-directories. Other files are skipped with a warning, and so are files in which an agent
 // stores its own data, because the directory may also be data_dir. A format ("json" or "hcl")
@@ -38,41 +38,41 @@ func (OS) ReadFile(path string) ([]byte, error) { return os.ReadFile(path) }
 //
 // The error, of type Problems, lists every path that could not be read; the files and warnings
 // are those of the other paths.
-func Read(files Files, paths []string, format string) ([]File, []Warning, error) {
+func ReadPaths(files FS, paths []string, format string) ([]File, []Warning, error) {
 	r := directoryReader{files: files, format: format}
 	for _, p := range paths {
-		r.path(p)
+		r.readPath(p)
 	}
 	return r.found, r.out.Warnings, r.out.Err()
 }
 
 // directoryReader collects the files of several paths.
 type directoryReader struct {
-	files  Files
+	files  FS
 	format string
 	found  []File
 	out    Report
 }
 
-func (r *directoryReader) path(path string) {
+func (r *directoryReader) readPath(path string) {
 	info, err := r.files.Stat(path)
 	switch {
 	case err != nil:
-		r.fail(path, err)
+		r.reportReadError(path, err)
 	case info.IsDir():
-		r.dir(path)
-	case r.format == "" && !known(path):
-		r.out.formatProblem(Origin{Source: path}, "rename it", "or give -config-format json or hcl",
+		r.readDir(path)
+	case r.format == "" && !hasConfigExtension(path):
+		r.out.addFormatProblem(Origin{Source: path}, "rename it", "or give -config-format json or hcl",
 			"file %s has unknown extension; must be .hcl or .json, or config format must be set", path)
 	default:
-		r.file(path, false)
+		r.readFile(path, false)
 	}
 }
 
-func (r *directoryReader) dir(path string) {
+func (r *directoryReader) readDir(path string) {
 	entries, err := r.files.ReadDir(path)
 	if err != nil {
-		r.fail(path, err)
+		r.reportReadError(path, err)
 		return
 	}
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
@@ -81,35 +81,35 @@ func (r *directoryReader) dir(path string) {
 		info, err := r.files.Stat(p)
 		switch {
 		case err != nil:
-			r.fail(p, err)
+			r.reportReadError(p, err)
 		case info.IsDir():
-		case slices.Contains(ownFiles(), strings.TrimSuffix(e.Name(), ".tmp")):
+		case slices.Contains(agentDataFileNames(), strings.TrimSuffix(e.Name(), ".tmp")):
 			r.out.Warn(Origin{Source: p}, "", "skipping file %s, which contains data of an agent; use a separate directory for data_dir", p)
-		case !known(p) && r.format == "":
+		case !hasConfigExtension(p) && r.format == "":
 			r.out.Warn(Origin{Source: p}, "", "skipping file %s, extension must be .hcl or .json, or config format must be set", p)
 		default:
-			r.file(p, true)
+			r.readFile(p, true)
 		}
 	}
 }
 
-// ownFiles are the names of files that agents store directly in their data directory.
-func ownFiles() []string {
+// agentDataFileNames are the names of files that agents store directly in their data directory.
+func agentDataFileNames() []string {
 	return []string{"server_metadata.json", "acl-tokens.json", "lock", "node-id", "registrations"}
 }
 
-func (r *directoryReader) file(path string, found bool) {
+func (r *directoryReader) readFile(path string, found bool) {
 	data, err := r.files.ReadFile(path)
 	switch {
 	case err != nil:
-		r.fail(path, err)
+		r.reportReadError(path, err)
 	case len(strings.TrimSpace(string(data))) > 0:
 		r.found = append(r.found, File{Name: path, Format: r.format, Data: data, Found: found})
 	}
 }
 
-func (r *directoryReader) fail(path string, err error) {
-	r.out.Problem(Origin{Source: path}, "", "check the path and that this user may read it", "cannot be read: %s", plainPathError(err))
+func (r *directoryReader) reportReadError(path string, err error) {
+	r.out.AddProblem(Origin{Source: path}, "", "check the path and that this user may read it", "cannot be read: %s", plainPathError(err))
 }
 
 // plainPathError returns the error without the path, which the message already contains.
@@ -120,7 +120,6 @@ func plainPathError(err error) string {
 	return err.Error()
 }
 
-// known reports whether a file name has an extension of configuration files.
-func known(path string) bool {
+func hasConfigExtension(path string) bool {
 	return strings.HasSuffix(path, ".json") || strings.HasSuffix(path, ".hcl")
 }

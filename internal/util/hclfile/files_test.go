@@ -21,7 +21,7 @@ func (m memFiles) ReadFile(p string) ([]byte, error) {
 	return fs.ReadFile(m.MapFS, filepath.ToSlash(p))
 }
 
-func files(pairs ...string) memFiles {
+func newMemFiles(pairs ...string) memFiles {
 	m := memFiles{fstest.MapFS{}}
 	for i := 0; i < len(pairs); i += 2 {
 		m.MapFS[pairs[i]] = &fstest.MapFile{Data: []byte(pairs[i+1])}
@@ -30,7 +30,7 @@ func files(pairs ...string) memFiles {
 }
 
 func TestReadSources(t *testing.T) {
-	f := files("d/b.json", "{}", "d/a.hcl", "x = 1", "d/B.json", "{}", "d/notes.txt", "?", "d/empty.json", " \n", "d/sub/z.json", "{}", "one.json", "{}", "one.conf", "{}")
+	f := newMemFiles("d/b.json", "{}", "d/a.hcl", "x = 1", "d/B.json", "{}", "d/notes.txt", "?", "d/empty.json", " \n", "d/sub/z.json", "{}", "one.json", "{}", "one.conf", "{}")
 	for _, c := range []struct {
 		name          string
 		paths         []string
@@ -46,7 +46,7 @@ func TestReadSources(t *testing.T) {
 		{name: "missing", paths: []string{"nope", "one.json", "no.json"}, want: []string{"one.json"}, wantErr: "nope: cannot be read: file does not exist; check the path"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			sources, warnings, err := Read(f, c.paths, c.format)
+			sources, warnings, err := ReadPaths(f, c.paths, c.format)
 			if c.wantErr == "" && err != nil {
 				t.Fatal(err)
 			}

@@ -16,7 +16,7 @@ import (
 func parseHCL(source string, data []byte, out *Report) (v Value, ok bool) {
 	defer func() {
 		if p := recover(); p != nil {
-			out.Problem(Origin{Source: source, Line: 1, Col: 1}, "", "correct it; a file in JSON is named .json", "not valid HCL: %v", p)
+			out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "correct it; a file in JSON is named .json", "not valid HCL: %v", p)
 			v, ok = Value{}, false
 		}
 	}()
@@ -27,33 +27,33 @@ func parseHCL(source string, data []byte, out *Report) (v Value, ok bool) {
 			at.Line, at.Col, err = pos.Pos.Line, pos.Pos.Column, pos.Err
 		}
 		if strings.HasPrefix(err.Error(), "Unknown token:") && strings.Contains(err.Error(), " IDENT ") {
-			out.Problem(at, "", "put text in quotes", "not valid HCL: %s", err.Error())
+			out.AddProblem(at, "", "put text in quotes", "not valid HCL: %s", err.Error())
 			return Value{}, false
 		}
-		out.formatProblem(at, "correct it; a file in JSON is named .json", "or read with -config-format json", "not valid HCL: %s", err.Error())
+		out.addFormatProblem(at, "correct it; a file in JSON is named .json", "or read with -config-format json", "not valid HCL: %s", err.Error())
 		return Value{}, false
 	}
-	if at, cut := cutOff(data); cut {
-		out.Problem(Origin{Source: source, Line: at.Line, Col: at.Column}, "", "give the key a value, or restore the rest of the file", "not valid HCL: the file ends after =")
+	if at, cut := findDanglingAssignment(data); cut {
+		out.AddProblem(Origin{Source: source, Line: at.Line, Col: at.Column}, "", "give the key a value, or restore the rest of the file", "not valid HCL: the file ends after =")
 		return Value{}, false
 	}
 	list, isList := file.Node.(*ast.ObjectList)
 	if !isList {
-		out.Problem(Origin{Source: source, Line: 1, Col: 1}, "", "write key = value lines", "not valid HCL: no object")
+		out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "write key = value lines", "not valid HCL: no object")
 		return Value{}, false
 	}
 	r := hclReader{source: source}
-	o, err := r.object(list, 0)
+	o, err := r.convertObject(list, 0)
 	if err != nil {
-		out.Problem(Origin{Source: source, Line: 1, Col: 1}, "", "correct it", "not valid HCL: %s", err.Error())
+		out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "correct it", "not valid HCL: %s", err.Error())
 		return Value{}, false
 	}
 	return Value{At: Origin{Source: source, Line: 1, Col: 1}, Data: o}, true
 }
 
-// cutOff returns the end of a file whose last key has no value. The parser ignores such a key
+// findDanglingAssignment reports whether the file's last key has no value, and where. The parser ignores such a key
 // without an error.
-func cutOff(data []byte) (token.Pos, bool) {
+func findDanglingAssignment(data []byte) (token.Pos, bool) {
 	s := scanner.New(data)
 	for last := (token.Token{}); ; {
 		switch t := s.Scan(); t.Type {
@@ -68,13 +68,13 @@ func cutOff(data []byte) (token.Pos, bool) {
 
 type hclReader struct{ source string }
 
-func (r hclReader) at(p token.Pos) Origin {
+func (r hclReader) toOrigin(p token.Pos) Origin {
 	return Origin{Source: r.source, Line: p.Line, Col: p.Column}
 }
 
-// object converts the items of a block to members. Blocks with the same name become one list; other
+// convertObject converts the items of a block to members. Blocks with the same name become one list; other
 // duplicates are kept and found later.
-func (r hclReader) object(list *ast.ObjectList, depth int) (Object, error) {
+func (r hclReader) convertObject(list *ast.ObjectList, depth int) (Object, error) {
 	if depth > maxDepth {
 		return nil, fmt.Errorf("nested more than %d levels deep", maxDepth)
 	}
@@ -83,12 +83,12 @@ func (r hclReader) object(list *ast.ObjectList, depth int) (Object, error) {
 		if len(item.Keys) == 0 {
 			return nil, fmt.Errorf("a value without a name on line %d", item.Pos().Line)
 		}
-		m, err := r.item(item, depth)
+		m, err := r.convertItem(item, depth)
 		if err != nil {
 			return nil, err
 		}
 		isBlock := !item.Assign.IsValid()
-		if i := o.block(m.Key); isBlock && i >= 0 {
+		if i := o.indexOfBlocks(m.Key); isBlock && i >= 0 {
 			v := &o[i].Value
 			v.Data = append(v.Data.([]Value), m.Value)
 			v.KeyAt = append(v.KeyAt, m.KeyAt)
@@ -102,8 +102,8 @@ func (r hclReader) object(list *ast.ObjectList, depth int) (Object, error) {
 	return o, nil
 }
 
-// block returns the index of the list of blocks with that name, or -1.
-func (o Object) block(key string) int {
+// indexOfBlocks returns the index of the list of blocks with that name, or -1.
+func (o Object) indexOfBlocks(key string) int {
 	for i, m := range o {
 		if m.Key == key && m.Value.Blocks {
 			return i
@@ -112,18 +112,18 @@ func (o Object) block(key string) int {
 	return -1
 }
 
-// item converts one item; the labels of a block become enclosing objects.
-func (r hclReader) item(item *ast.ObjectItem, depth int) (Member, error) {
-	v, err := r.node(item.Val, depth+1)
+// convertItem converts one item; the labels of a block become enclosing objects.
+func (r hclReader) convertItem(item *ast.ObjectItem, depth int) (Member, error) {
+	v, err := r.convertNode(item.Val, depth+1)
 	if err != nil {
 		return Member{}, err
 	}
 	for i := len(item.Keys) - 1; i > 0; i-- {
 		k := item.Keys[i]
-		at := r.at(k.Pos())
+		at := r.toOrigin(k.Pos())
 		v = Value{At: at, Data: Object{{Key: keyText(k), KeyAt: at, Value: v}}}
 	}
-	return Member{Key: keyText(item.Keys[0]), KeyAt: r.at(item.Keys[0].Pos()), Value: v}, nil
+	return Member{Key: keyText(item.Keys[0]), KeyAt: r.toOrigin(item.Keys[0].Pos()), Value: v}, nil
 }
 
 func keyText(k *ast.ObjectKey) string {
@@ -134,17 +134,17 @@ func keyText(k *ast.ObjectKey) string {
 	return s
 }
 
-func (r hclReader) node(n ast.Node, depth int) (Value, error) {
-	v := Value{At: r.at(n.Pos())}
+func (r hclReader) convertNode(n ast.Node, depth int) (Value, error) {
+	v := Value{At: r.toOrigin(n.Pos())}
 	switch n := n.(type) {
 	case *ast.ObjectType:
-		o, err := r.object(n.List, depth)
+		o, err := r.convertObject(n.List, depth)
 		v.Data = o
 		return v, err
 	case *ast.ListType:
 		list := []Value{}
 		for _, e := range n.List {
-			x, err := r.node(e, depth+1)
+			x, err := r.convertNode(e, depth+1)
 			if err != nil {
 				return v, err
 			}
@@ -153,12 +153,12 @@ func (r hclReader) node(n ast.Node, depth int) (Value, error) {
 		v.Data = list
 		return v, nil
 	case *ast.LiteralType:
-		return r.literal(v, n)
+		return r.convertLiteral(v, n)
 	}
 	return v, fmt.Errorf("unexpected %T on line %d", n, v.At.Line)
 }
 
-func (r hclReader) literal(v Value, n *ast.LiteralType) (Value, error) {
+func (r hclReader) convertLiteral(v Value, n *ast.LiteralType) (Value, error) {
 	switch n.Token.Type {
 	case token.BOOL, token.STRING, token.HEREDOC:
 		v.Data = n.Token.Value()

@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// Origin is the place of a setting: a file with line and column (1-based), or a flag, whose line is
-// 0. The zero Origin is a default.
+// Origin is the location of a setting: a file with line and column (1-based), or a flag, whose line is 0. The zero
+// Origin is a default.
 type Origin struct {
 	Source    string
 	Line, Col int
@@ -29,18 +29,17 @@ func (o Origin) String() string {
 
 // Problem is an error in a configuration.
 type Problem struct {
-	Where Origin // zero if there is no single place
+	Where Origin // zero if there is no single location
 	Key   string // path with dots; empty if the whole file is affected
 	What  string // description, with the invalid value
 	Do    string // how to correct it
-	// Option continues Do with an alternative that needs the option -config-format, or is "".
+	// Option continues Do with an alternative that needs the -config-format flag, or is "".
 	Option string
-	// Here is true if the configuration may be valid, but this machine lacks the address or name
-	// that it requires.
+	// Here is true if the configuration may be valid, but this host lacks the address or name that it requires.
 	Here bool
 }
 
-// String returns the problem as one line: place, key, description and fix.
+// String returns the problem as one line: location, key, description and fix.
 func (p Problem) String() string {
 	var b strings.Builder
 	for _, part := range []string{p.Where.String(), p.Key} {
@@ -58,8 +57,7 @@ func (p Problem) String() string {
 	return b.String()
 }
 
-// Problems is the error type of configurations: all problems, in the order of the sources. As an
-// error it is never empty.
+// Problems is the error type for configurations: all problems, in source order. As an error it is never empty.
 type Problems []Problem
 
 // Error lists the problems, one per line if there are several.
@@ -75,8 +73,8 @@ func (p Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// WithoutOption returns err without advice to use -config-format, for commands that do not have this option.
-func WithoutOption(err error) error {
+// WithoutFormatFlagHint returns err without advice to use -config-format, for commands that do not have this flag.
+func WithoutFormatFlagHint(err error) error {
 	problems, ok := errors.AsType[Problems](err)
 	if !ok {
 		return err
@@ -95,5 +93,5 @@ type Warning struct {
 	Text  string
 }
 
-// String returns the warning as one line: place, key, text.
+// String returns the warning as one line: location, key, text.
 func (w Warning) String() string { return Problem{Where: w.Where, Key: w.Key, What: w.Text}.String() }

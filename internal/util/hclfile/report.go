@@ -16,10 +16,10 @@ type Report struct {
 	incomplete bool     // a whole file could not be read
 }
 
-// Problem adds a problem that makes the value of key unknown or, if key is empty, the whole file. do
-// is the fix; what and args describe the problem.
-func (r *Report) Problem(where Origin, key, do, what string, args ...any) {
-	r.Problems = append(r.Problems, Problem{Where: where, Key: key, What: fmt.Sprintf(what, args...), Do: do})
+// AddProblem adds a problem that makes the value of key unknown or, if key is empty, the whole file. fix is the remedy;
+// format and args describe the problem.
+func (r *Report) AddProblem(where Origin, key, fix, format string, args ...any) {
+	r.Problems = append(r.Problems, Problem{Where: where, Key: key, What: fmt.Sprintf(format, args...), Do: fix})
 	if key == "" {
 		r.incomplete = true
 	} else {
@@ -27,23 +27,23 @@ func (r *Report) Problem(where Origin, key, do, what string, args ...any) {
 	}
 }
 
-// formatProblem adds a problem of a file that may have another format than its name suggests. option is an alternative to do
-// that needs the option -config-format.
-func (r *Report) formatProblem(where Origin, do, option, what string, args ...any) {
-	r.Problem(where, "", do, what, args...)
+// addFormatProblem adds a problem for a file whose format may differ from what its name suggests. option is an
+// alternative to fix that needs the -config-format flag.
+func (r *Report) addFormatProblem(where Origin, fix, option, format string, args ...any) {
+	r.AddProblem(where, "", fix, format, args...)
 	r.Problems[len(r.Problems)-1].Option = option
 }
 
-// Doubt marks a key whose value is unknown, so that further problems with it are not reported.
-func (r *Report) Doubt(key string) { r.unknown = append(r.unknown, key) }
+// MarkUnknown marks a key whose value is unknown, so that further problems with it are not reported.
+func (r *Report) MarkUnknown(key string) { r.unknown = append(r.unknown, key) }
 
 // Warn adds a warning about a key.
 func (r *Report) Warn(where Origin, key, text string, args ...any) {
 	r.Warnings = append(r.Warnings, Warning{Where: where, Key: key, Text: fmt.Sprintf(text, args...)})
 }
 
-// Unclear reports whether the value of one of the keys is unknown because of an earlier problem.
-func (r *Report) Unclear(keys ...string) bool {
+// AnyUnknown reports whether the value of one of the keys is unknown because of an earlier problem.
+func (r *Report) AnyUnknown(keys ...string) bool {
 	return r.incomplete || slices.ContainsFunc(keys, func(k string) bool {
 		return slices.ContainsFunc(r.unknown, func(t string) bool {
 			return t == k || strings.HasPrefix(t, k+".") || strings.HasPrefix(k, t+".")
@@ -59,8 +59,8 @@ func (r *Report) Err() error {
 	return r.Problems
 }
 
-// Withdraw removes the warnings about a key and the objects that contain it.
-func (r *Report) Withdraw(path string) {
+// RemoveWarnings removes the warnings about a key and the objects that contain it.
+func (r *Report) RemoveWarnings(path string) {
 	r.Warnings = slices.DeleteFunc(r.Warnings, func(w Warning) bool {
 		return w.Key == path || strings.HasPrefix(path, w.Key+".")
 	})

@@ -6,25 +6,25 @@ import (
 	"unicode/utf8"
 )
 
-// allowed is the set of control characters that appendEscaped keeps.
-type allowed uint8
+// controlSet is the set of control characters that appendEscaped keeps.
+type controlSet uint8
 
 const (
-	// allowLines keeps tabs and line ends: LF, and CR LF.
-	allowLines allowed = 1 << iota
+	// allowLines keeps tabs and line endings: LF and CR LF.
+	allowLines controlSet = 1 << iota
 	// allowStyles keeps SGR sequences (ECMA-48, 8.3.117), which change only the appearance of the text after them.
 	allowStyles
 )
 
-// EscapeLine returns s as one line without control characters, for a cell of a table or a row of a list. Text that
-// is only written to a [Writer] does not need it.
-func EscapeLine(s string) string { return escape(s, 0) }
+// EscapeLine returns s as one line without control characters, for a table cell or a list row. Text that is only
+// written to a [Writer] does not need it.
+func EscapeLine(s string) string { return escapeControls(s, 0) }
 
-// EscapeStyledLine is EscapeLine for a line with the colors of this program, which it keeps.
-func EscapeStyledLine(s string) string { return escape(s, allowStyles) }
+// EscapeStyledLine is like EscapeLine but keeps ctl's own color sequences.
+func EscapeStyledLine(s string) string { return escapeControls(s, allowStyles) }
 
-func escape(s string, keep allowed) string {
-	if safePrefix(s, keep) == len(s) {
+func escapeControls(s string, keep controlSet) string {
+	if safePrefixLen(s, keep) == len(s) {
 		return s
 	}
 	return string(appendEscaped(nil, s, keep))
@@ -33,9 +33,9 @@ func escape(s string, keep allowed) string {
 // appendEscaped appends s, with everything that could control a terminal written as in a Go string: C0, DEL, C1,
 // invalid UTF-8, and the characters that override the direction of text. Every escape sequence begins with one of
 // them, so the rest of it is harmless, whenever it is written.
-func appendEscaped(b []byte, s string, keep allowed) []byte {
+func appendEscaped(b []byte, s string, keep controlSet) []byte {
 	for {
-		n := safePrefix(s, keep)
+		n := safePrefixLen(s, keep)
 		b, s = append(b, s[:n]...), s[n:]
 		if s == "" {
 			return b
@@ -46,8 +46,8 @@ func appendEscaped(b []byte, s string, keep allowed) []byte {
 	}
 }
 
-// safePrefix returns the number of bytes at the start of s that need no escaping.
-func safePrefix(s string, keep allowed) int {
+// safePrefixLen returns the number of bytes at the start of s that need no escaping.
+func safePrefixLen(s string, keep controlSet) int {
 	for i := 0; i < len(s); {
 		c, size := s[i], 0
 		switch {
@@ -60,7 +60,7 @@ func safePrefix(s string, keep allowed) int {
 		case keep&allowLines != 0 && (c == '\n' || c == '\t' || c == '\r' && i+1 < len(s) && s[i+1] == '\n'):
 			size = 1
 		case keep&allowStyles != 0:
-			size = styleLength(s[i:])
+			size = sgrLength(s[i:])
 		}
 		if size == 0 {
 			return i
@@ -73,8 +73,8 @@ func safePrefix(s string, keep allowed) int {
 // overridesDirection reports whether r can reorder the text after it, so that one name looks like another.
 func overridesDirection(r rune) bool { return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 }
 
-// styleLength returns the length of the SGR sequence at the start of s, or 0 if there is none.
-func styleLength(s string) int {
+// sgrLength returns the length of the SGR sequence at the start of s, or 0 if there is none.
+func sgrLength(s string) int {
 	if len(s) < 3 || s[:2] != "\x1b[" {
 		return 0
 	}
@@ -89,8 +89,8 @@ func styleLength(s string) int {
 	return 0
 }
 
-// incompleteSuffix returns the number of bytes at the end of s that begin a character without completing it.
-func incompleteSuffix(s string) int {
+// incompleteRuneLen returns the length of the incomplete UTF-8 sequence at the end of s, or 0.
+func incompleteRuneLen(s string) int {
 	for n := 1; n < utf8.UTFMax && n <= len(s); n++ {
 		if tail := s[len(s)-n:]; utf8.RuneStart(tail[0]) {
 			if utf8.FullRuneInString(tail) {

@@ -1,11 +1,10 @@
-// Package iostreams provides the standard streams of a command, with the properties of the
-// terminal: whether a person reads the output, its width, and whether to use colour. It also writes
-// the formats of listings: tables, JSON and YAML.
+// Package iostreams provides a command's standard streams along with the terminal's properties: whether the output is a
+// terminal, its width, and whether to use color. It also writes the output formats: tables, JSON and YAML.
 //
-// It is not for prompts and does not depend on commands. Rules: results are written to Out and
-// everything else to Err; output does not depend on whether a stream is a terminal, except for
-// colour, the StatusLine and the escaping of control characters (see [Writer]); the first failed
-// write is stored, so that a command with incomplete output does not report success.
+// It does not handle prompts and does not depend on commands. Rules: results are written to Out and everything else to
+// Err; output does not depend on whether a stream is a terminal, except for color, the StatusLine and the escaping of
+// control characters (see [Writer]); the first write error is stored, so that a command with incomplete output does not
+// report success.
 package iostreams
 
 import (
@@ -19,7 +18,7 @@ import (
 // DefaultWidth is the width if it cannot be determined.
 const DefaultWidth = 80
 
-// Streams are the standard streams of one run of a command.
+// Streams holds the standard streams of one command invocation.
 type Streams struct {
 	In  io.Reader
 	Out *Writer // results only
@@ -36,11 +35,11 @@ type Streams struct {
 	ColorMode string
 	// Columns is the width of the terminal; zero means DefaultWidth.
 	Columns int
-	// Lines is the height of the terminal of Out; zero if it is unknown.
+	// Lines is the height of Out's terminal; zero if it is unknown.
 	Lines int
-	// ErrColumns returns the width of the terminal of Err, which may change; nil means Columns.
+	// ErrColumns returns the width of Err's terminal, which may change; nil means Columns.
 	ErrColumns func() int
-	// LookupEnv reads the variables for colour and width. Nil means that none is set.
+	// LookupEnv reads the environment variables for color and width. Nil means that none is set.
 	LookupEnv func(name string) (string, bool)
 }
 
@@ -50,7 +49,7 @@ func System() *Streams {
 	s.LookupEnv = os.LookupEnv
 	_, s.InTerminal = terminalWidth(os.Stdin.Fd())
 	s.Columns, s.OutTerminal = terminalWidth(os.Stdout.Fd())
-	s.Lines = terminalLines(os.Stdout.Fd())
+	s.Lines = terminalHeight(os.Stdout.Fd())
 	_, s.ErrTerminal = terminalWidth(os.Stderr.Fd())
 	s.ErrColumns = func() int {
 		columns, _ := terminalWidth(os.Stderr.Fd())
@@ -65,9 +64,9 @@ func IsTerminal(file *os.File) bool {
 	return terminal
 }
 
-// Test returns streams in memory that are not terminals: standard input contains in, and the two
+// NewForTest returns streams in memory that are not terminals: standard input contains in, and the two
 // buffers receive the output.
-func Test(in string) (s *Streams, out, errOut *bytes.Buffer) {
+func NewForTest(in string) (s *Streams, out, errOut *bytes.Buffer) {
 	out, errOut = &bytes.Buffer{}, &bytes.Buffer{}
 	return newStreams(bytes.NewBufferString(in), out, errOut), out, errOut
 }
@@ -85,13 +84,13 @@ func (s *Streams) Width() int {
 	if s.OutTerminal {
 		terminal = s.Columns
 	}
-	return s.width(terminal)
+	return s.resolveWidth(terminal)
 }
 
-// Height returns the number of lines of the terminal of Out: LINES if it is a positive number, else
-// that of the terminal, or zero if it is unknown.
+// Height returns the number of lines of Out's terminal: LINES if it is a positive number, else the terminal's height,
+// or zero if it is unknown.
 func (s *Streams) Height() int {
-	if n, err := strconv.Atoi(s.env("LINES")); err == nil && n > 0 {
+	if n, err := strconv.Atoi(s.getenv("LINES")); err == nil && n > 0 {
 		return n
 	}
 	return s.Lines
@@ -103,43 +102,43 @@ func (s *Streams) errWidth() int {
 	if s.ErrColumns != nil {
 		terminal = s.ErrColumns()
 	}
-	return s.width(terminal)
+	return s.resolveWidth(terminal)
 }
 
-func (s *Streams) width(terminal int) int {
-	n, err := strconv.Atoi(s.env("COLUMNS"))
+func (s *Streams) resolveWidth(terminal int) int {
+	n, err := strconv.Atoi(s.getenv("COLUMNS"))
 	if err != nil {
 		n = 0
 	}
 	return cmp.Or(max(n, 0), max(terminal, 0), DefaultWidth)
 }
 
-// ColorErr reports whether to use colour on Err.
-func (s *Streams) ColorErr() bool { return s.color(s.ErrTerminal) }
+// ColorErr reports whether to use color on Err.
+func (s *Streams) ColorErr() bool { return s.colorEnabled(s.ErrTerminal) }
 
-// ColorOut reports whether to use colour on Out.
-func (s *Streams) ColorOut() bool { return s.color(s.OutTerminal) }
+// ColorOut reports whether to use color on Out.
+func (s *Streams) ColorOut() bool { return s.colorEnabled(s.OutTerminal) }
 
-// color reports whether to use colour: ColorMode has precedence, then the common variables NO_COLOR
-// (any value but the empty one disables it), CLICOLOR_FORCE (any value but 0 enables it, also in a
-// pipe) and CLICOLOR=0; otherwise colour is used on terminals that support it.
-func (s *Streams) color(terminal bool) bool {
+// colorEnabled reports whether to use color: ColorMode has precedence, then the common variables NO_COLOR (any
+// non-empty value disables it), CLICOLOR_FORCE (any value but 0 enables it, also in a pipe) and CLICOLOR=0; otherwise
+// color is used on terminals that support it.
+func (s *Streams) colorEnabled(terminal bool) bool {
 	switch s.ColorMode {
 	case "always":
 		return true
 	case "never":
 		return false
 	}
-	if s.env("NO_COLOR") != "" {
+	if s.getenv("NO_COLOR") != "" {
 		return false
 	}
-	if force := s.env("CLICOLOR_FORCE"); force != "" && force != "0" {
+	if force := s.getenv("CLICOLOR_FORCE"); force != "" && force != "0" {
 		return true
 	}
-	return terminal && s.env("CLICOLOR") != "0" && s.env("TERM") != "dumb"
+	return terminal && s.getenv("CLICOLOR") != "0" && s.getenv("TERM") != "dumb"
 }
 
-func (s *Streams) env(name string) string {
+func (s *Streams) getenv(name string) string {
 	if s.LookupEnv == nil {
 		return ""
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func env(pairs ...string) func(string) (string, bool) {
+func fakeEnv(pairs ...string) func(string) (string, bool) {
 	return func(name string) (string, bool) {
 		for i := 0; i < len(pairs); i += 2 {
 			if pairs[i] == name {
@@ -36,7 +36,7 @@ func TestColor(t *testing.T) {
 		{"dumb terminal", true, []string{"TERM", "dumb"}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := &Streams{OutTerminal: c.terminal, ErrTerminal: c.terminal, LookupEnv: env(c.env...)}
+			s := &Streams{OutTerminal: c.terminal, ErrTerminal: c.terminal, LookupEnv: fakeEnv(c.env...)}
 			if got := s.ColorOut(); got != c.want {
 				t.Errorf("ColorOut = %v, want %v", got, c.want)
 			}
@@ -56,8 +56,8 @@ func TestWidth(t *testing.T) {
 		{"pipe", Streams{Columns: 200}, DefaultWidth},
 		{"terminal", Streams{OutTerminal: true, Columns: 200}, 200},
 		{"terminal with an unknown width", Streams{OutTerminal: true}, DefaultWidth},
-		{"COLUMNS has precedence", Streams{OutTerminal: true, Columns: 200, LookupEnv: env("COLUMNS", "66")}, 66},
-		{"COLUMNS is not a number", Streams{LookupEnv: env("COLUMNS", "wide")}, DefaultWidth},
+		{"COLUMNS has precedence", Streams{OutTerminal: true, Columns: 200, LookupEnv: fakeEnv("COLUMNS", "66")}, 66},
+		{"COLUMNS is not a number", Streams{LookupEnv: fakeEnv("COLUMNS", "wide")}, DefaultWidth},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got := c.s.Width(); got != c.want {
@@ -83,7 +83,7 @@ func TestTable(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			tab := &Table{}
 			for _, r := range c.rows {
-				tab.Row(r...)
+				tab.AddRow(r...)
 			}
 			var b bytes.Buffer
 			if err := tab.Write(&b); err != nil {
@@ -111,8 +111,8 @@ func TestTableFits(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tab := &Table{Width: c.width, Fit: c.fit}
-			tab.Row("ab", long, "z")
-			tab.Row("c") // rows may be shorter
+			tab.AddRow("ab", long, "z")
+			tab.AddRow("c") // rows may be shorter
 			var b bytes.Buffer
 			if err := tab.Write(&b); err != nil {
 				t.Fatal(err)
@@ -137,11 +137,11 @@ func TestWriteJSON(t *testing.T) {
 	}
 }
 
-type failing struct{ left int }
+type failingWriter struct{ left int }
 
 var errFull = errors.New("disk full")
 
-func (f *failing) Write(p []byte) (int, error) {
+func (f *failingWriter) Write(p []byte) (int, error) {
 	if f.left == 0 {
 		return 0, errFull
 	}
@@ -150,17 +150,17 @@ func (f *failing) Write(p []byte) (int, error) {
 }
 
 func TestWriterRemembersTheFirstError(t *testing.T) {
-	sink := &failing{left: 1}
+	sink := &failingWriter{left: 1}
 	w := NewWriter(sink)
-	if _, err := w.Write([]byte("a")); err != nil || w.Failed() != nil {
-		t.Fatalf("first write: %v, %v", err, w.Failed())
+	if _, err := w.Write([]byte("a")); err != nil || w.Err() != nil {
+		t.Fatalf("first write: %v, %v", err, w.Err())
 	}
 	if _, err := w.Write([]byte("b")); !errors.Is(err, errFull) {
 		t.Fatalf("second write: %v", err)
 	}
 	sink.left = 10
-	if _, err := w.Write([]byte("c")); !errors.Is(err, errFull) || !errors.Is(w.Failed(), errFull) {
-		t.Errorf("a write after the error: %v, %v", err, w.Failed())
+	if _, err := w.Write([]byte("c")); !errors.Is(err, errFull) || !errors.Is(w.Err(), errFull) {
+		t.Errorf("a write after the error: %v, %v", err, w.Err())
 	}
 	if sink.left != 10 {
 		t.Error("a write after the error reached the sink")
@@ -168,7 +168,7 @@ func TestWriterRemembersTheFirstError(t *testing.T) {
 }
 
 func TestInMemoryStreams(t *testing.T) {
-	s, out, errOut := Test("input")
+	s, out, errOut := NewForTest("input")
 	s.Out.Write([]byte("result"))
 	s.Err.Write([]byte("problem"))
 	in := make([]byte, 5)

@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// StatusLine is a line at the end of the terminal of standard error that is redrawn during a long
-// operation. Other output appears above it. Its methods may be called concurrently.
+// StatusLine is the last line on standard error's terminal, redrawn during a long operation. Other output appears above
+// it. Its methods may be called concurrently.
 type StatusLine struct {
 	s *Streams
 
-	mu     sync.Mutex
-	shown  bool
-	inLine bool // the last output did not end with a newline
+	mu      sync.Mutex
+	shown   bool
+	midLine bool // the last output did not end with a newline
 }
 
 // eraseLine moves the cursor to the start of the line and erases it. Source: ECMA-48.
@@ -29,8 +29,8 @@ func (s *Streams) OpenStatusLine() *StatusLine {
 	return l
 }
 
-// CanDraw reports whether standard error is a terminal that supports a status line.
-func (s *Streams) CanDraw() bool { return s.ErrTerminal && s.env("TERM") != "dumb" }
+// SupportsStatusLine reports whether standard error is a terminal that supports a status line.
+func (s *Streams) SupportsStatusLine() bool { return s.ErrTerminal && s.getenv("TERM") != "dumb" }
 
 // Width returns the number of columns for Draw.
 func (l *StatusLine) Width() int { return l.s.errWidth() - 1 } // text in the last column may wrap
@@ -39,7 +39,7 @@ func (l *StatusLine) Width() int { return l.s.errWidth() - 1 } // text in the la
 func (l *StatusLine) Draw(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.s.CanDraw() || l.inLine {
+	if !l.s.SupportsStatusLine() || l.midLine {
 		return
 	}
 	runes := []rune(EscapeLine(text))
@@ -50,9 +50,9 @@ func (l *StatusLine) Draw(text string) {
 // Print writes a separate line to standard error, whether it is a terminal or not. Unlike
 // Streams.Err, it may be used concurrently with the goroutine that writes there.
 func (l *StatusLine) Print(text string) {
-	defer l.makeWay([]byte("\n"))()
+	defer l.suspendForWrite([]byte("\n"))()
 	if l.s.ErrTerminal {
-		text = escape(text, allowLines)
+		text = escapeControls(text, allowLines)
 	}
 	l.write(text + "\n")
 }
@@ -65,12 +65,12 @@ func (l *StatusLine) Close() {
 	l.s.Err.status, l.s.Out.status = nil, nil
 }
 
-// makeWay removes the line before p is written. The line is not drawn again before release.
-func (l *StatusLine) makeWay(p []byte) (release func()) {
+// suspendForWrite erases the line before p is written. The line is not redrawn until release is called.
+func (l *StatusLine) suspendForWrite(p []byte) (release func()) {
 	l.mu.Lock()
 	l.erase()
 	if len(p) > 0 {
-		l.inLine = p[len(p)-1] != '\n'
+		l.midLine = p[len(p)-1] != '\n'
 	}
 	return l.mu.Unlock
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// screen returns streams on a terminal, whose output is collected in one buffer.
-func screen(columns int) (*Streams, *bytes.Buffer) {
+// newTerminalStreams returns streams on a terminal, whose output is collected in one buffer.
+func newTerminalStreams(columns int) (*Streams, *bytes.Buffer) {
 	var b bytes.Buffer
 	return &Streams{Out: NewWriter(&b), Err: NewWriter(&b), OutTerminal: true, ErrTerminal: true, Columns: columns}, &b
 }
@@ -37,7 +37,7 @@ func TestStatusLine(t *testing.T) {
 		}, "result\n"},
 		{"a printed line appears above it", func(_ *Streams, l *StatusLine) { l.Draw("a"); l.Print("{}") }, "\r\x1b[Ka\r\x1b[K{}\n"},
 		{"not on a dumb terminal", func(s *Streams, l *StatusLine) {
-			s.LookupEnv = env("TERM", "dumb")
+			s.LookupEnv = fakeEnv("TERM", "dumb")
 			l.Draw("a")
 			l.Print("{}")
 		}, "{}\n"},
@@ -47,7 +47,7 @@ func TestStatusLine(t *testing.T) {
 		}, "\r\x1b[Kab\r\x1b[K"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, b := screen(10)
+			s, b := newTerminalStreams(10)
 			l := s.OpenStatusLine()
 			c.do(s, l)
 			l.Close()

@@ -9,11 +9,10 @@ import (
 	"unicode/utf8"
 )
 
-// Tone is the meaning of a cell, which may be shown by colour. The text of the cell must express
-// it, too.
+// Tone is the meaning of a cell, which may be shown as a color. The cell's text must express it, too.
 type Tone uint8
 
-// The tones. Plain, the zero value, has no colour.
+// Cell tones. Plain, the zero value, has no color.
 const (
 	Plain Tone = iota
 	Good       // healthy
@@ -22,15 +21,14 @@ const (
 	Faint      // less important
 )
 
-// ansi contains escape sequences for the 16 colours that every terminal supports.
-var ansi = [...]string{Plain: "", Good: "\x1b[32m", Warn: "\x1b[33m", Bad: "\x1b[31m", Faint: "\x1b[2m"}
+// ansiCodes contains escape sequences from the 16 colors that every terminal supports.
+var ansiCodes = [...]string{Plain: "", Good: "\x1b[32m", Warn: "\x1b[33m", Bad: "\x1b[31m", Faint: "\x1b[2m"}
 
-// paint returns text in the colour of tone.
-func paint(tone Tone, text string) string {
+func colorize(tone Tone, text string) string {
 	if tone == Plain || text == "" {
 		return text
 	}
-	return ansi[tone] + text + "\x1b[0m"
+	return ansiCodes[tone] + text + "\x1b[0m"
 }
 
 // Cell is one field of a table.
@@ -39,32 +37,30 @@ type Cell struct {
 	Tone Tone
 }
 
-// Table formats text in columns. Each column is as wide as its widest cell, with two spaces between
-// columns, without borders, and without padding in the last column. Source: the listings of
-// Consul's command line.
+// Table formats text in columns. Each column is as wide as its widest cell, with two spaces between columns, no
+// borders, and no padding in the last column. Source: the output of Consul's CLI.
 type Table struct {
-	// Color enables colours for tones.
+	// Color enables colors for tones.
 	Color bool
-	// Width is the number of columns of the terminal, into which rows fit if the cells with index Fit
-	// are shortened; 0 shortens none.
+	// Width is the terminal width. Cells in column Fit are truncated so that rows fit into it; 0 disables truncation.
 	Width, Fit int
 
 	rows   [][]Cell
 	widths []int
 }
 
-// Row adds a row. Rows may differ in length. Control characters are escaped, so that a name cannot
+// AddRow adds a row. Rows may differ in length. Control characters are escaped, so that a name cannot
 // break the table or change its colors.
-func (t *Table) Row(texts ...string) {
+func (t *Table) AddRow(texts ...string) {
 	cells := make([]Cell, len(texts))
 	for i, text := range texts {
 		cells[i].Text = text
 	}
-	t.Cells(cells)
+	t.AddCells(cells)
 }
 
-// Cells adds a row. The table keeps and modifies the slice.
-func (t *Table) Cells(cells []Cell) {
+// AddCells adds a row. The table keeps and modifies the slice.
+func (t *Table) AddCells(cells []Cell) {
 	for i := range cells {
 		cells[i].Text = EscapeLine(cells[i].Text)
 	}
@@ -74,9 +70,8 @@ func (t *Table) Cells(cells []Cell) {
 // Len returns the number of rows that were not written yet, including the header.
 func (t *Table) Len() int { return len(t.rows) }
 
-// Write writes the rows that were added since the last Write, one per line, without trailing
-// spaces. Columns keep at least their previous width, so that a long table can be written in parts.
-// Without rows it writes nothing.
+// Write writes the rows that were added since the last Write, one per line, without trailing spaces. Columns keep at
+// least their previous width, so that a long table can be written in chunks. Without rows it writes nothing.
 func (t *Table) Write(w io.Writer) error {
 	for _, row := range t.rows {
 		for i, c := range row {
@@ -86,7 +81,7 @@ func (t *Table) Write(w io.Writer) error {
 			t.widths[i] = max(t.widths[i], utf8.RuneCountInString(c.Text))
 		}
 	}
-	t.shorten()
+	t.truncateFitColumn()
 	var b bytes.Buffer
 	for _, row := range t.rows {
 		t.writeRow(&b, row)
@@ -98,11 +93,11 @@ func (t *Table) Write(w io.Writer) error {
 	return WriteStyled(w, b.Bytes())
 }
 
-// minFit is the length that cells keep on terminals that are too narrow.
-const minFit = 16
+// minFitWidth is the length that cells keep on terminals that are too narrow.
+const minFitWidth = 16
 
-// shorten shortens the cells with index Fit, so that rows fit into Width.
-func (t *Table) shorten() {
+// truncateFitColumn truncates the cells in column Fit so that rows fit into Width.
+func (t *Table) truncateFitColumn() {
 	if t.Width == 0 || t.Fit < 0 || t.Fit >= len(t.widths) {
 		return
 	}
@@ -112,7 +107,7 @@ func (t *Table) shorten() {
 			space -= width + 2
 		}
 	}
-	space = max(space, minFit)
+	space = max(space, minFitWidth)
 	if t.widths[t.Fit] <= space {
 		return
 	}
@@ -138,7 +133,7 @@ func (t *Table) writeRow(b *bytes.Buffer, row []Cell) {
 			text, padding = strings.TrimRight(text, " "), 0
 		}
 		if t.Color {
-			text = paint(c.Tone, text)
+			text = colorize(c.Tone, text)
 		}
 		b.WriteString(text)
 		for range padding {
@@ -148,9 +143,9 @@ func (t *Table) writeRow(b *bytes.Buffer, row []Cell) {
 	b.WriteByte('\n')
 }
 
-// JSON encodes v like encoding/json, but does not escape >, < and &, which is only necessary for
+// MarshalJSON encodes v like encoding/json, but does not escape >, < and &, which is only necessary for
 // JSON in HTML. If indent is empty, the result is one line.
-func JSON(v any, prefix, indent string) ([]byte, error) {
+func MarshalJSON(v any, prefix, indent string) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -164,7 +159,7 @@ func JSON(v any, prefix, indent string) ([]byte, error) {
 // WriteJSON writes v as JSON with a newline at the end. A nil slice is written as null; pass an
 // empty one for a result without rows.
 func WriteJSON(w io.Writer, v any, indent string) error {
-	b, err := JSON(v, "", indent)
+	b, err := MarshalJSON(v, "", indent)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}

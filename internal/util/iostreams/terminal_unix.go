@@ -14,8 +14,8 @@ func terminalWidth(fd uintptr) (columns int, terminal bool) {
 	return int(size.Col), true
 }
 
-// terminalLines returns the height of the terminal fd, or zero if it is unknown.
-func terminalLines(fd uintptr) int {
+// terminalHeight returns the height of the terminal fd, or zero if it is unknown.
+func terminalHeight(fd uintptr) int {
 	size, err := unix.IoctlGetWinsize(int(fd), unix.TIOCGWINSZ)
 	if err != nil {
 		return 0

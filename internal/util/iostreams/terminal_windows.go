@@ -17,8 +17,8 @@ func terminalWidth(fd uintptr) (columns int, terminal bool) {
 	return int(info.Window.Right-info.Window.Left) + 1, true
 }
 
-// terminalLines returns the height of the window of the console fd, or zero if it is unknown.
-func terminalLines(fd uintptr) int {
+// terminalHeight returns the window height of the console fd, or zero if it is unknown.
+func terminalHeight(fd uintptr) int {
 	var info windows.ConsoleScreenBufferInfo
 	if err := windows.GetConsoleScreenBufferInfo(windows.Handle(fd), &info); err != nil {
 		return 0

@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// Writer is standard output or standard error. If it is a terminal, control characters other than tabs and line ends
-// are escaped, so that no text from a cluster can control it; anything else receives the bytes unchanged. The program's
-// own colors therefore need [WriteStyled].
+// Writer is standard output or standard error. If it is a terminal, control characters other than tabs and line endings
+// are escaped, so that no text from a cluster can control it; anything else receives the bytes unchanged. ctl's own
+// colors therefore need [WriteStyled].
 //
 // It stores the first error. After an error it writes no more, and every Write returns that error. Writes may be
 // concurrent.
@@ -17,9 +17,9 @@ type Writer struct {
 	terminal *bool       // the field of Streams; nil if there is none
 	status   *StatusLine // is removed before each write; nil if there is none
 
-	mu      sync.Mutex // locked after that of status
+	mu      sync.Mutex // locked after status.mu
 	err     error
-	partial string // the beginning of a character, which the next write may complete
+	partial string // an incomplete UTF-8 sequence, which the next write may complete
 }
 
 // NewWriter returns a Writer to w, which is not a terminal.
@@ -32,9 +32,9 @@ func (w *Writer) Write(p []byte) (int, error) { return w.write(p, allowLines) }
 
 func (w *Writer) writeStyled(p []byte) (int, error) { return w.write(p, allowLines|allowStyles) }
 
-func (w *Writer) write(p []byte, keep allowed) (n int, err error) {
+func (w *Writer) write(p []byte, keep controlSet) (n int, err error) {
 	if w.status != nil {
-		defer w.status.makeWay(p)()
+		defer w.status.suspendForWrite(p)()
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -46,21 +46,21 @@ func (w *Writer) write(p []byte, keep allowed) (n int, err error) {
 		return n, w.err
 	}
 	text := w.partial + string(p)
-	end := len(text) - incompleteSuffix(text)
+	end := len(text) - incompleteRuneLen(text)
 	w.partial = text[end:]
-	if _, w.err = io.WriteString(w.w, escape(text[:end], keep)); w.err != nil {
+	if _, w.err = io.WriteString(w.w, escapeControls(text[:end], keep)); w.err != nil {
 		return 0, w.err
 	}
 	return len(p), nil
 }
 
-// Flush writes the bytes of an incomplete character at the end of the output. Failed reports an error.
+// Flush writes the bytes of an incomplete character at the end of the output. Errors are reported by Err.
 func (w *Writer) Flush() { w.writeSequence("") }
 
-// ClearScreen clears the terminal and its scrollback buffer. Failed reports an error.
+// ClearScreen clears the terminal and its scrollback buffer. Errors are reported by Err.
 func (w *Writer) ClearScreen() { w.writeSequence("\x1b[H\x1b[2J\x1b[3J") }
 
-// writeSequence ends the previous text and writes a control sequence.
+// writeSequence flushes any incomplete character and writes a control sequence.
 func (w *Writer) writeSequence(sequence string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -70,27 +70,27 @@ func (w *Writer) writeSequence(sequence string) {
 	w.partial = ""
 }
 
-// WriteColored writes text in the color of tone. Unlike with WriteStyled, text may come from anywhere. Callers check
-// ColorOut or ColorErr first. Failed reports an error.
+// WriteColored writes text in the color of tone. Unlike with WriteStyled, text may be untrusted. Callers check ColorOut
+// or ColorErr first. Errors are reported by Err.
 func (w *Writer) WriteColored(tone Tone, text string) {
 	if w.isTerminal() {
-		text = escape(text, allowLines)
+		text = escapeControls(text, allowLines)
 	}
-	_, _ = w.writeStyled([]byte(paint(tone, text))) // the error is stored
+	_, _ = w.writeStyled([]byte(colorize(tone, text))) // the error is stored
 }
 
-// Raw returns the underlying writer, for a program of the operator that writes there itself.
+// Raw returns the underlying writer, for an operator's subprocess that writes there directly.
 func (w *Writer) Raw() io.Writer { return w.w }
 
-// Failed returns the first error of a Write, or nil.
-func (w *Writer) Failed() error {
+// Err returns the first error of a Write, or nil.
+func (w *Writer) Err() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.err
 }
 
-// WriteStyled writes text with colors to w, which keeps them also if it is a Writer to a terminal or a Buffer before
-// one. The caller must have escaped whatever the text contains from a cluster.
+// WriteStyled writes colored text to w, keeping the colors even if w is a terminal Writer or a Buffer in front of one.
+// The caller must have escaped any cluster data in the text.
 func WriteStyled(w io.Writer, text []byte) (err error) {
 	switch w := w.(type) {
 	case *Writer:

@@ -30,7 +30,7 @@ func TestTerminalGetsNoControlCharacters(t *testing.T) {
 	for _, c := range hostileTexts {
 		t.Run(c.name, func(t *testing.T) {
 			for split := range len(c.text) + 1 {
-				s, out, errOut := Test("")
+				s, out, errOut := NewForTest("")
 				s.OutTerminal, s.ErrTerminal = true, true
 				for _, w := range []*Writer{s.Out, s.Err} {
 					for _, part := range []string{c.text[:split], c.text[split:]} {
@@ -50,7 +50,7 @@ func TestTerminalGetsNoControlCharacters(t *testing.T) {
 
 func TestPipeGetsExactBytes(t *testing.T) {
 	for _, c := range hostileTexts {
-		s, out, _ := Test("")
+		s, out, _ := NewForTest("")
 		s.ErrTerminal = true
 		fmt.Fprint(s.Out, c.text)
 		if out.String() != c.text {
@@ -72,13 +72,13 @@ func TestOwnSequencesReachTheTerminal(t *testing.T) {
 		{"a table within a buffered text", func(s *Streams) {
 			b, table := NewBuffer(s.Out), &Table{Color: true}
 			fmt.Fprint(b, "\x1b[8m\n")
-			table.Cells([]Cell{{"\x1b[8m", Good}})
+			table.AddCells([]Cell{{"\x1b[8m", Good}})
 			_ = table.Write(b)
 		}, "\\x1b[8m\n\x1b[32m\\x1b[8m\x1b[0m\n"},
 		{"clearing the screen", func(s *Streams) { s.Out.ClearScreen() }, "\x1b[H\x1b[2J\x1b[3J"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, out, _ := Test("")
+			s, out, _ := NewForTest("")
 			s.OutTerminal = true
 			c.write(s)
 			if out.String() != c.want {
@@ -93,7 +93,7 @@ func FuzzTerminalWriter(f *testing.F) {
 		f.Add(c.text, c.text)
 	}
 	f.Fuzz(func(t *testing.T, first, second string) {
-		s, out, _ := Test("")
+		s, out, _ := NewForTest("")
 		s.OutTerminal = true
 		fmt.Fprint(s.Out, first)
 		fmt.Fprint(s.Out, second)

@@ -21,7 +21,7 @@ func WriteYAML(w io.Writer, v any) error {
 	}
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.UseNumber()
-	node, err := yamlNode(dec)
+	node, err := decodeYAMLNode(dec)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}
@@ -33,13 +33,13 @@ func WriteYAML(w io.Writer, v any) error {
 	return enc.Close()
 }
 
-// oldYAML matches text that parsers of YAML 1.1 read as a boolean or, with colons, as a number. The
+// yaml11AmbiguousRegexp matches text that parsers of YAML 1.1 read as a boolean or, with colons, as a number. The
 // library only quotes text that YAML 1.2 would misread.
-var oldYAML = lazyregexp.New(`^(?i:y|n|yes|no|on|off|[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?)$`)
+var yaml11AmbiguousRegexp = lazyregexp.New(`^(?i:y|n|yes|no|on|off|[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?)$`)
 
-// yamlNode converts one JSON value. JSON is valid YAML, but the library's parser refuses some of
-// it: escaped slashes and surrogates, keys over 1024 bytes, and control characters.
-func yamlNode(dec *json.Decoder) (*yaml.Node, error) {
+// decodeYAMLNode converts the next JSON value to a YAML node. JSON is valid YAML, but the library's parser rejects some
+// of it: escaped slashes and surrogates, keys over 1024 bytes, and control characters.
+func decodeYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
 	token, err := dec.Token()
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func yamlNode(dec *json.Decoder) (*yaml.Node, error) {
 			node.Kind = yaml.MappingNode
 		}
 		for dec.More() {
-			child, err := yamlNode(dec) // keys are strings, which are nodes, too
+			child, err := decodeYAMLNode(dec) // keys are strings, which are nodes, too
 			if err != nil {
 				return nil, err
 			}
@@ -61,8 +61,8 @@ func yamlNode(dec *json.Decoder) (*yaml.Node, error) {
 		_, err = dec.Token() // the closing bracket
 	case string:
 		node.SetString(t)
-		// The library writes text of several lines as a block, but its parser refuses one that begins with a tab.
-		if oldYAML().MatchString(t) || strings.HasPrefix(strings.TrimLeft(t, "\n"), "\t") {
+		// The library writes multi-line text as a block, but its parser rejects one that begins with a tab.
+		if yaml11AmbiguousRegexp().MatchString(t) || strings.HasPrefix(strings.TrimLeft(t, "\n"), "\t") {
 			node.Style = yaml.DoubleQuotedStyle
 		}
 	case nil:

@@ -48,7 +48,7 @@ func TestWriteYAML(t *testing.T) {
 	}
 }
 
-// TestYAMLIsReadable reads all short texts of characters that have a meaning in blocks of several lines.
+// TestYAMLIsReadable round-trips all short strings of characters that are significant in multi-line blocks.
 func TestYAMLIsReadable(t *testing.T) {
 	t.Parallel()
 	texts := []string{""}

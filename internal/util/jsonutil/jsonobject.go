@@ -6,9 +6,9 @@ import (
 	"fmt"
 )
 
-// DecodeMembers calls use for each member of the object that follows in d; use reads its value from d. null has no members. It
-// fails if another value follows, or with the first error of d or use.
-func DecodeMembers(d *json.Decoder, use func(name string) error) error {
+// DecodeMembers calls visit for each member of the next object in d; visit reads the value from d. null has no members.
+// It fails if the next value is not an object, or with the first error from d or visit.
+func DecodeMembers(d *json.Decoder, visit func(name string) error) error {
 	start, err := d.Token()
 	if err != nil || start == nil {
 		return err
@@ -19,7 +19,7 @@ func DecodeMembers(d *json.Decoder, use func(name string) error) error {
 	for d.More() {
 		name, err := d.Token()
 		if err == nil {
-			err = use(fmt.Sprint(name))
+			err = visit(fmt.Sprint(name))
 		}
 		if err != nil {
 			return err
@@ -29,21 +29,22 @@ func DecodeMembers(d *json.Decoder, use func(name string) error) error {
 	return err
 }
 
-// EachMember calls use for each member of an object. It fails if the object is not valid, after the members before the error.
-func EachMember(object json.RawMessage, use func(name string, value json.RawMessage)) error {
+// EachMember calls visit for each member of an object. If the object is invalid, it fails after visiting the members
+// before the error.
+func EachMember(object json.RawMessage, visit func(name string, value json.RawMessage)) error {
 	d := json.NewDecoder(bytes.NewReader(object))
 	return DecodeMembers(d, func(name string) error {
 		var value json.RawMessage
 		err := d.Decode(&value)
 		if err == nil {
-			use(name, value)
+			visit(name, value)
 		}
 		return err
 	})
 }
 
-// EditMembers returns an object with the values that change returns for its members. It leaves out those for which change returns
-// nil. It fails like Each.
+// EditMembers returns an object with the values that change returns for its members, omitting those for which change
+// returns nil. It fails like EachMember.
 func EditMembers(object json.RawMessage, change func(name string, value json.RawMessage) json.RawMessage) (json.RawMessage, error) {
 	edited := json.RawMessage{'{'}
 	err := EachMember(object, func(name string, value json.RawMessage) {

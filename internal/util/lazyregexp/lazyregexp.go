@@ -1,8 +1,7 @@
-// Package lazyregexp compiles regular expressions when they are first needed.
+// Package lazyregexp compiles regular expressions on first use.
 //
-// Compiling one costs as much as a command has to do besides, and most commands
-// need none of those that stand at package level. It is not for expressions that
-// come from outside: a wrong one panics, at its first use, so each needs a test.
+// Compiling one costs as much as the rest of a command's work, and most commands need none of the package-level ones.
+// It is not for user-supplied expressions: an invalid one panics on first use, so each needs a test.
 package lazyregexp
 
 import (
@@ -10,8 +9,8 @@ import (
 	"sync"
 )
 
-// New returns a function that returns expr compiled, the same every time. Any
-// number of goroutines may call it. It panics if expr is no regular expression.
+// New returns a function that compiles expr once and returns the result. The function is safe for concurrent use. It
+// panics if expr is invalid.
 func New(expr string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
 }

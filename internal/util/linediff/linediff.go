@@ -1,7 +1,6 @@
-// Package linediff compares two texts line by line and shows the difference in the unified form of
-// diff -u, without file names. It is meant for values of keys and configuration, not for megabytes:
-// texts with more than a thousand differing lines are shown as replaced from the first to the last
-// of them.
+// Package linediff compares two texts line by line and prints a unified diff, like diff -u without file names. It is
+// meant for KV values and configuration, not for megabytes: texts with more than a thousand differing lines are shown
+// as replaced from the first to the last of them.
 //
 // Source: E. Myers, "An O(ND) Difference Algorithm and Its Variations", section 4.
 package linediff
@@ -14,14 +13,14 @@ import (
 )
 
 const (
-	// around is the number of equal lines shown before and after a change.
-	around = 3
+	// contextLines is the number of equal lines shown before and after a change.
+	contextLines = 3
 	// maxChanges bounds time and memory, which grow with the square of the number of changes.
 	maxChanges = 1000
 )
 
-// line is a line of either text: removed (-), added (+) or in both (a space).
-type line struct {
+// diffLine is a line of either text: removed (-), added (+) or in both (a space).
+type diffLine struct {
 	mark byte
 	text string
 }
@@ -30,14 +29,14 @@ type line struct {
 // are far apart are separated by a line with their positions. A last line without a newline is
 // marked only if the texts differ in this. Equal texts write nothing.
 func Write(w io.Writer, indent, a, b string) error {
-	lines := compare(split(a), split(b))
+	lines := diffLines(splitLines(a), splitLines(b))
 	atA, atB := 1, 1
 	for i := 0; i < len(lines); {
-		next := slices.IndexFunc(lines[i:], func(l line) bool { return l.mark != ' ' })
+		next := slices.IndexFunc(lines[i:], func(l diffLine) bool { return l.mark != ' ' })
 		if next < 0 {
 			return nil
 		}
-		from := max(i, i+next-around)
+		from := max(i, i+next-contextLines)
 		atA, atB = atA+from-i, atB+from-i
 		end := hunkEnd(lines, i+next)
 		inA, inB := 0, 0
@@ -69,23 +68,23 @@ func Write(w io.Writer, indent, a, b string) error {
 	return nil
 }
 
-// hunkEnd returns the end of the lines shown together with the change at i: up to where more equal
-// lines follow than are shown around two changes.
-func hunkEnd(lines []line, i int) int {
+// hunkEnd returns the end of the hunk that contains the change at i. A hunk extends until a run of equal lines is
+// longer than the context of two changes.
+func hunkEnd(lines []diffLine, i int) int {
 	last := i
-	for ; i < len(lines) && i-last <= 2*around; i++ {
+	for ; i < len(lines) && i-last <= 2*contextLines; i++ {
 		if lines[i].mark != ' ' {
 			last = i
 		}
 	}
-	return min(len(lines), last+1+around)
+	return min(len(lines), last+1+contextLines)
 }
 
-// split returns the lines of text with their newlines.
-func split(text string) []string { return slices.Collect(strings.Lines(text)) }
+// splitLines returns the lines of text with their newlines.
+func splitLines(text string) []string { return slices.Collect(strings.Lines(text)) }
 
-// compare returns all lines of a and b, with removed lines before added ones.
-func compare(a, b []string) []line {
+// diffLines returns all lines of a and b, with removed lines before added ones.
+func diffLines(a, b []string) []diffLine {
 	start := 0
 	for start < len(a) && start < len(b) && a[start] == b[start] {
 		start++
@@ -94,21 +93,21 @@ func compare(a, b []string) []line {
 	for endA > start && endB > start && a[endA-1] == b[endB-1] {
 		endA, endB = endA-1, endB-1
 	}
-	lines := mark(nil, ' ', a[:start])
-	lines = append(lines, shortest(a[start:endA], b[start:endB])...)
-	return mark(lines, ' ', a[endA:])
+	lines := appendMarked(nil, ' ', a[:start])
+	lines = append(lines, shortestEditScript(a[start:endA], b[start:endB])...)
+	return appendMarked(lines, ' ', a[endA:])
 }
 
-func mark(to []line, m byte, texts []string) []line {
+func appendMarked(to []diffLine, m byte, texts []string) []diffLine {
 	for _, t := range texts {
-		to = append(to, line{m, t})
+		to = append(to, diffLine{m, t})
 	}
 	return to
 }
 
-// shortest finds the shortest list of removed and added lines. reach[k] is the furthest line of a
+// shortestEditScript finds the shortest list of removed and added lines. reach[k] is the furthest line of a
 // that d changes reach on diagonal k, which is the line of a minus the line of b.
-func shortest(a, b []string) []line {
+func shortestEditScript(a, b []string) []diffLine {
 	limit := min(len(a)+len(b), maxChanges)
 	reach := make([]int, 2*limit+3)
 	at := func(k int) *int { return &reach[k+limit+1] }
@@ -125,16 +124,16 @@ func shortest(a, b []string) []line {
 			}
 			*at(k) = x
 			if x >= len(a) && x-k >= len(b) {
-				return retrace(a, b, steps)
+				return backtrackEdits(a, b, steps)
 			}
 		}
 	}
-	return mark(mark(nil, '-', a), '+', b)
+	return appendMarked(appendMarked(nil, '-', a), '+', b)
 }
 
-// retrace follows steps from the end of both texts back to their beginning.
-func retrace(a, b []string, steps [][]int) []line {
-	var back []line
+// backtrackEdits walks steps from the end of both texts back to their beginning.
+func backtrackEdits(a, b []string, steps [][]int) []diffLine {
+	var back []diffLine
 	x, y := len(a), len(b)
 	for d, step := range slices.Backward(steps) {
 		k, before := x-y, func(k int) int { return step[k+d+1] }
@@ -149,16 +148,16 @@ func retrace(a, b []string, steps [][]int) []line {
 		}
 		for x > fromX && y > fromX-fromK && a[x-1] == b[y-1] {
 			x, y = x-1, y-1
-			back = append(back, line{' ', a[x]})
+			back = append(back, diffLine{' ', a[x]})
 		}
 		switch {
 		case d == 0:
 		case added:
 			y--
-			back = append(back, line{'+', b[y]})
+			back = append(back, diffLine{'+', b[y]})
 		default:
 			x--
-			back = append(back, line{'-', a[x]})
+			back = append(back, diffLine{'-', a[x]})
 		}
 	}
 	slices.Reverse(back)

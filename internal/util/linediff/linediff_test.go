@@ -49,7 +49,7 @@ func TestCompareKeepsBothTexts(t *testing.T) {
 		a, b := text(n), text(n)
 		var gotA, gotB strings.Builder
 		changes := 0
-		for _, l := range compare(a, b) {
+		for _, l := range diffLines(a, b) {
 			if l.mark != '+' {
 				gotA.WriteString(l.text)
 			}
@@ -63,14 +63,14 @@ func TestCompareKeepsBothTexts(t *testing.T) {
 		if gotA.String() != strings.Join(a, "") || gotB.String() != strings.Join(b, "") {
 			t.Fatalf("compare(%q, %q) = %q and %q", a, b, gotA.String(), gotB.String())
 		}
-		if want := len(a) + len(b) - 2*common(a, b); n == 12 && changes != want {
+		if want := len(a) + len(b) - 2*lcsLength(a, b); n == 12 && changes != want {
 			t.Fatalf("compare(%q, %q) has %d changes, want %d", a, b, changes, want)
 		}
 	}
 }
 
-// common returns the length of the longest common subsequence, by the textbook's recursion.
-func common(a, b []string) int {
+// lcsLength returns the length of the longest common subsequence, by the textbook's recursion.
+func lcsLength(a, b []string) int {
 	row := make([]int, len(b)+1)
 	for _, x := range a {
 		diagonal := 0

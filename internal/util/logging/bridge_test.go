@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// afterTime returns the lines of out without their time stamps.
-func afterTime(out string) []string {
+// stripTimestamps returns the lines of out without their time stamps.
+func stripTimestamps(out string) []string {
 	var lines []string
 	for line := range strings.Lines(out) {
 		_, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
@@ -22,8 +22,8 @@ func afterTime(out string) []string {
 }
 
 func TestStdLog(t *testing.T) {
-	var out screen
-	l := StdLog(open(t, Config{Level: "TRACE", Console: &out}).Logger().With(KeyComponent, "agent.server.memberlist.lan"))
+	var out syncBuffer
+	l := NewStdLogger(openTestLogs(t, Config{Level: "TRACE", Console: &out}).Logger().With(KeyComponent, "agent.server.memberlist.lan"))
 	l.Printf("[WARN] memberlist: Was able to connect to %s", "n2")
 	l.Print("[ERR] serf: failed\n")
 	l.Print("[ERROR] serf: failed")
@@ -44,7 +44,7 @@ func TestStdLog(t *testing.T) {
 		"[INFO]  agent.server.memberlist.lan: [fe80::1]:8301 is not a level",
 		"[INFO]  agent.server.memberlist.lan: [unclosed",
 	}
-	if d := cmp.Diff(want, afterTime(out.String())); d != "" {
+	if d := cmp.Diff(want, stripTimestamps(out.String())); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }
@@ -52,8 +52,8 @@ func TestStdLog(t *testing.T) {
 type peerID string
 
 func TestHCLog(t *testing.T) {
-	var out screen
-	h := HCLog(open(t, Config{Level: "TRACE", Console: &out}).Logger().With(KeyComponent, "agent.server"))
+	var out syncBuffer
+	h := NewHCLogger(openTestLogs(t, Config{Level: "TRACE", Console: &out}).Logger().With(KeyComponent, "agent.server"))
 	raft := h.Named("raft").With("peer", "n2")
 	var calls counter
 	raft.Info("entering follower state", "follower", &calls, "took", time.Second)
@@ -80,7 +80,7 @@ func TestHCLog(t *testing.T) {
 		"[WARN]  agent.server.raft: std: peer=n2",
 		"[ERROR] agent.server.raft: forced: peer=n2",
 	}
-	if d := cmp.Diff(want, afterTime(out.String())); d != "" {
+	if d := cmp.Diff(want, stripTimestamps(out.String())); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	if calls != 1 {
@@ -104,7 +104,7 @@ func TestHCLogLevels(t *testing.T) {
 		{"ERROR", hclog.Error, []bool{false, false, false, false, true}},
 	} {
 		t.Run(c.level, func(t *testing.T) {
-			h := HCLog(open(t, Config{Level: c.level}).Logger())
+			h := NewHCLogger(openTestLogs(t, Config{Level: c.level}).Logger())
 			h.SetLevel(hclog.Trace)
 			if got := h.GetLevel(); got != c.want {
 				t.Errorf("level %v, want %v", got, c.want)
@@ -118,7 +118,7 @@ func TestHCLogLevels(t *testing.T) {
 }
 
 func TestHCLogBelowTheLevelIsNotRendered(t *testing.T) {
-	h := HCLog(open(t, Config{Level: "INFO"}).Logger())
+	h := NewHCLogger(openTestLogs(t, Config{Level: "INFO"}).Logger())
 	var calls counter
 	h.Debug("m", "x", &calls)
 	if calls != 0 {
@@ -127,7 +127,7 @@ func TestHCLogBelowTheLevelIsNotRendered(t *testing.T) {
 }
 
 func TestHCLogOverAForeignHandler(t *testing.T) {
-	if got := HCLog(slog.New(slog.DiscardHandler)).Named("raft").Name(); got != "raft" {
+	if got := NewHCLogger(slog.New(slog.DiscardHandler)).Named("raft").Name(); got != "raft" {
 		t.Errorf("name %q, want raft", got)
 	}
 }

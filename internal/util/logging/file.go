@@ -26,10 +26,10 @@ const (
 	rotateRetry = time.Minute
 )
 
-// FilePath returns the live file for a log_file setting: DefaultFileName in the directory if the
-// setting ends in a separator or is an existing directory, otherwise the path itself. Consul
-// refuses an existing directory without the separator.
-func FilePath(setting string) string {
+// ResolveFilePath returns the live file for a log_file setting: DefaultFileName in the directory if the setting ends in
+// a separator or is an existing directory, otherwise the path itself. Consul rejects an existing directory without the
+// separator.
+func ResolveFilePath(setting string) string {
 	if setting == "" {
 		return ""
 	}
@@ -46,17 +46,17 @@ func FilePath(setting string) string {
 // configured name. Archives are named <base>-<unix nanoseconds><ext>, with .log if the name has no
 // extension.
 type rotatingFile struct {
-	path     string
-	what     string // "log file", for reports
-	key      string // key of the configuration that names the file
-	perm     fs.FileMode
-	maxBytes int64
-	maxAge   time.Duration
-	keep     int
+	path        string
+	displayName string // "log file", for reports
+	configKey   string // the setting that names the file
+	perm        fs.FileMode
+	maxBytes    int64
+	maxAge      time.Duration
+	keep        int
 
 	report  reporter                           // to the other outputs
-	missing func(lines int, why string) []byte // returns the line for the file where lines are missing
-	count   func(lost int)                     // called for lines that could not be written; may be nil
+	gapLine func(lines int, why string) []byte // returns the line written in place of lost lines
+	onLost  func(lost int)                     // called for lines that could not be written; may be nil
 
 	live    io.WriteCloser // nil if it could not be opened
 	regular bool           // devices and pipes are never archived
@@ -69,26 +69,26 @@ type rotatingFile struct {
 
 func openFile(c Config) (*rotatingFile, error) {
 	f := &rotatingFile{
-		path:     FilePath(c.File),
-		what:     "log file",
-		key:      "log_file",
-		perm:     filePerm,
-		maxBytes: int64(c.RotateBytes),
-		maxAge:   c.RotateDuration,
-		keep:     c.RotateMaxFiles,
+		path:        ResolveFilePath(c.File),
+		displayName: "log file",
+		configKey:   "log_file",
+		perm:        filePerm,
+		maxBytes:    int64(c.RotateBytes),
+		maxAge:      c.RotateDuration,
+		keep:        c.RotateMaxFiles,
 	}
-	return f, f.create()
+	return f, f.initialize()
 }
 
-// create opens the live file for the first time.
-func (f *rotatingFile) create() error {
+// initialize creates the directory and opens the live file for the first time.
+func (f *rotatingFile) initialize() error {
 	if err := os.MkdirAll(filepath.Dir(f.path), dirPerm); err != nil {
 		return err
 	}
 	if err := f.open(); err != nil {
 		return err
 	}
-	if err := f.prune(); err != nil {
+	if err := f.pruneArchives(); err != nil {
 		_ = f.live.Close()
 		return err
 	}
@@ -111,29 +111,29 @@ func (f *rotatingFile) open() error {
 }
 
 // write implements sink. Lines that fit into one file are written at once.
-func (f *rotatingFile) write(lines []queued, dropped int, _ <-chan struct{}) {
+func (f *rotatingFile) write(lines []queuedLine, dropped int, _ <-chan struct{}) {
 	if dropped > 0 {
-		f.report(slog.LevelWarn, f.what+" is too slow, lines were dropped", slog.String(KeyFile, f.path), slog.Int("lines", dropped))
-		note := f.missing(dropped, "log lines dropped because this file was too slow")
+		f.report(slog.LevelWarn, f.displayName+" is too slow, lines were dropped", slog.String(KeyFile, f.path), slog.Int("lines", dropped))
+		note := f.gapLine(dropped, "log lines dropped because this file was too slow")
 		lines[0].line = slices.Concat(note, lines[0].line) // the note does not count as a line
 	}
 	var chunk []byte
 	count := 0
 	for _, q := range lines {
-		if f.due(int64(len(chunk))) {
-			f.put(chunk, count)
+		if f.needsRotation(int64(len(chunk))) {
+			f.writeChunk(chunk, count)
 			chunk, count = chunk[:0], 0
 			f.rotate()
 		}
 		chunk = append(chunk, q.line...)
 		count++
 	}
-	f.put(chunk, count)
+	f.writeChunk(chunk, count)
 }
 
-// due reports whether the file must be archived before the next line. pending is the number of
+// needsRotation reports whether the file must be archived before the next line. pending is the number of
 // bytes that will be written before that line.
-func (f *rotatingFile) due(pending int64) bool {
+func (f *rotatingFile) needsRotation(pending int64) bool {
 	if !f.regular || f.live == nil {
 		return false
 	}
@@ -143,15 +143,15 @@ func (f *rotatingFile) due(pending int64) bool {
 	return (full || old) && !now.Before(f.retryAt)
 }
 
-// put writes chunk, which contains count lines. An error is reported once on the other outputs,
+// writeChunk writes chunk, which contains count lines. An error is reported once on the other outputs,
 // until a write succeeds again.
-func (f *rotatingFile) put(chunk []byte, count int) {
+func (f *rotatingFile) writeChunk(chunk []byte, count int) {
 	if count == 0 {
 		return
 	}
 	if f.live == nil {
 		if err := f.open(); err != nil {
-			f.fail(err, count)
+			f.recordWriteFailure(err, count)
 			return
 		}
 	}
@@ -160,7 +160,7 @@ func (f *rotatingFile) put(chunk []byte, count int) {
 		head = []byte{'\n'}
 	}
 	if f.lost > 0 {
-		head = append(head, f.missing(f.lost, "log lines lost because this file could not be written")...)
+		head = append(head, f.gapLine(f.lost, "log lines lost because this file could not be written")...)
 	}
 	n, err := f.live.Write(append(head, chunk...))
 	f.size += int64(n)
@@ -168,23 +168,23 @@ func (f *rotatingFile) put(chunk []byte, count int) {
 		if n > 0 {
 			f.partial = true
 		}
-		f.fail(err, count)
+		f.recordWriteFailure(err, count)
 		return
 	}
 	if f.lost > 0 {
-		f.report(slog.LevelInfo, f.what+" can be written again", slog.String(KeyFile, f.path), slog.Int("lines_lost", f.lost))
+		f.report(slog.LevelInfo, f.displayName+" can be written again", slog.String(KeyFile, f.path), slog.Int("lines_lost", f.lost))
 	}
 	f.partial, f.lost = false, 0
 }
 
-func (f *rotatingFile) fail(err error, count int) {
+func (f *rotatingFile) recordWriteFailure(err error, count int) {
 	if f.lost == 0 {
-		f.report(slog.LevelError, f.what+" cannot be written, lines are lost until it can: free space or change "+f.key,
+		f.report(slog.LevelError, f.displayName+" cannot be written, lines are lost until it can: free space or change "+f.configKey,
 			slog.String(KeyFile, f.path), slog.Any(KeyError, err))
 	}
 	f.lost += count
-	if f.count != nil {
-		f.count(count)
+	if f.onLost != nil {
+		f.onLost(count)
 	}
 }
 
@@ -199,17 +199,17 @@ func (f *rotatingFile) rotate() {
 		err = nil // the file was deleted: only a new one is needed
 	}
 	if err == nil {
-		err = f.prune()
+		err = f.pruneArchives()
 	}
 	if err != nil {
 		f.retryAt = now.Add(rotateRetry)
-		f.report(slog.LevelWarn, f.what+" cannot be rotated and keeps growing; will retry in a minute",
+		f.report(slog.LevelWarn, f.displayName+" cannot be rotated and keeps growing; will retry in a minute",
 			slog.String(KeyFile, f.path), slog.Any(KeyError, err))
 	}
-	_ = f.open() // put tries again and reports the error
+	_ = f.open() // writeChunk retries and reports the error
 }
 
-// archiveAffixes returns the beginning and the end of the names of archives.
+// archiveAffixes returns the prefix and extension of archive names.
 func (f *rotatingFile) archiveAffixes() (prefix, ext string) {
 	base := filepath.Base(f.path)
 	ext = filepath.Ext(base)
@@ -232,12 +232,12 @@ func (f *rotatingFile) archiveName(now time.Time) string {
 	}
 }
 
-// prune deletes the oldest archives beyond the configured number.
-func (f *rotatingFile) prune() error {
+// pruneArchives deletes the oldest archives beyond the configured number.
+func (f *rotatingFile) pruneArchives() error {
 	if f.keep == 0 {
 		return nil
 	}
-	stamps, err := f.archives()
+	stamps, err := f.listArchiveTimestamps()
 	if err != nil {
 		return fmt.Errorf("prune archives: %w", err)
 	}
@@ -252,9 +252,9 @@ func (f *rotatingFile) prune() error {
 	return errors.Join(errs...)
 }
 
-// archives returns the time stamps of this file's archives, oldest first. Files with similar names
+// listArchiveTimestamps returns the time stamps of this file's archives, oldest first. Files with similar names
 // are ignored.
-func (f *rotatingFile) archives() ([]int64, error) {
+func (f *rotatingFile) listArchiveTimestamps() ([]int64, error) {
 	list, err := os.ReadDir(filepath.Dir(f.path))
 	if err != nil {
 		return nil, err
@@ -262,9 +262,9 @@ func (f *rotatingFile) archives() ([]int64, error) {
 	prefix, ext := f.archiveAffixes()
 	var stamps []int64
 	for _, d := range list {
-		s, begins := strings.CutPrefix(d.Name(), prefix)
-		s, ends := strings.CutSuffix(s, ext)
-		if !begins || !ends || !d.Type().IsRegular() {
+		s, hasPrefix := strings.CutPrefix(d.Name(), prefix)
+		s, hasSuffix := strings.CutSuffix(s, ext)
+		if !hasPrefix || !hasSuffix || !d.Type().IsRegular() {
 			continue
 		}
 		if ns, err := strconv.ParseInt(s, 10, 64); err == nil && strconv.FormatInt(ns, 10) == s {

@@ -30,7 +30,7 @@ func TestFilePath(t *testing.T) {
 		{"relative name", "agent.log", "agent.log"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := FilePath(c.in); got != c.want {
+			if got := ResolveFilePath(c.in); got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
@@ -38,7 +38,7 @@ func TestFilePath(t *testing.T) {
 }
 
 // tenBytes returns a line of exactly ten bytes: "line 0001\n".
-func tenBytes(i int) queued { return queued{line: fmt.Appendf(nil, "line %04d\n", i)} }
+func tenBytes(i int) queuedLine { return queuedLine{line: fmt.Appendf(nil, "line %04d\n", i)} }
 
 // testFile returns a file sink and the reports that it makes.
 func testFile(t *testing.T, c Config) (*rotatingFile, *[]string) {
@@ -49,13 +49,13 @@ func testFile(t *testing.T, c Config) (*rotatingFile, *[]string) {
 	}
 	reports := &[]string{}
 	f.report = func(l slog.Level, msg string, attrs ...slog.Attr) { *reports = append(*reports, LevelName(l)+" "+msg) }
-	f.missing = func(lines int, why string) []byte { return fmt.Appendf(nil, "%s: %d\n", why, lines) }
+	f.gapLine = func(lines int, why string) []byte { return fmt.Appendf(nil, "%s: %d\n", why, lines) }
 	t.Cleanup(func() { _ = f.close() })
 	return f, reports
 }
 
-// listing describes the directory: names with N for the digits of archives, and sizes.
-func listing(t *testing.T, dir string) []string {
+// listDir describes the directory: names with N for the digits of archives, and sizes.
+func listDir(t *testing.T, dir string) []string {
 	t.Helper()
 	list, err := os.ReadDir(dir)
 	if err != nil {
@@ -78,7 +78,7 @@ func TestRotateByBytes(t *testing.T) {
 		file  string
 		conf  Config
 		lines int
-		batch int // lines a write
+		batch int // lines per write
 		want  []string
 	}{
 		{"never without a limit", "ctl.log", Config{}, 100, 1, []string{"ctl.log 1000"}},
@@ -96,13 +96,13 @@ func TestRotateByBytes(t *testing.T) {
 			c.conf.File = filepath.Join(dir, c.file)
 			f, reports := testFile(t, c.conf)
 			for i := 0; i < c.lines; {
-				var b []queued
+				var b []queuedLine
 				for ; len(b) < c.batch && i < c.lines; i++ {
 					b = append(b, tenBytes(i))
 				}
 				f.write(b, 0, nil)
 			}
-			if d := cmp.Diff(c.want, listing(t, dir)); d != "" {
+			if d := cmp.Diff(c.want, listDir(t, dir)); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 			if len(*reports) > 0 {
@@ -116,16 +116,16 @@ func TestRotateByAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		f, _ := testFile(t, Config{File: dir, RotateDuration: 24 * time.Hour})
-		f.write([]queued{tenBytes(1)}, 0, nil)
+		f.write([]queuedLine{tenBytes(1)}, 0, nil)
 		time.Sleep(24*time.Hour - 1)
-		f.write([]queued{tenBytes(2)}, 0, nil)
-		if got := listing(t, dir); len(got) != 1 {
+		f.write([]queuedLine{tenBytes(2)}, 0, nil)
+		if got := listDir(t, dir); len(got) != 1 {
 			t.Errorf("a nanosecond early: %q", got)
 		}
 		time.Sleep(time.Nanosecond)
-		f.write([]queued{tenBytes(3)}, 0, nil)
-		f.write([]queued{tenBytes(4)}, 0, nil)
-		if d := cmp.Diff([]string{"ctl-N.log 20", "ctl.log 20"}, listing(t, dir)); d != "" {
+		f.write([]queuedLine{tenBytes(3)}, 0, nil)
+		f.write([]queuedLine{tenBytes(4)}, 0, nil)
+		if d := cmp.Diff([]string{"ctl-N.log 20", "ctl.log 20"}, listDir(t, dir)); d != "" {
 			t.Errorf("after a day (-want +got):\n%s", d)
 		}
 		want := filepath.Join(dir, fmt.Sprintf("ctl-%d.log", time.Now().UnixNano()))
@@ -147,12 +147,12 @@ func TestRestartAppendsCountsAndPrunes(t *testing.T) {
 	}
 	f, _ := testFile(t, Config{File: dir, RotateBytes: 20, RotateMaxFiles: 1})
 	want := []string{"ctl-0400.log 0", "ctl-300.log 0", "ctl-foreign.log 0", "ctl.log 10", "other-500.log 0"}
-	if d := cmp.Diff(want, listing(t, dir)); d != "" {
+	if d := cmp.Diff(want, listDir(t, dir)); d != "" {
 		t.Errorf("at start (-want +got):\n%s", d)
 	}
-	f.write([]queued{tenBytes(1), tenBytes(2)}, 0, nil)
+	f.write([]queuedLine{tenBytes(1), tenBytes(2)}, 0, nil)
 	want = []string{"ctl-0400.log 0", "ctl-N.log 20", "ctl-foreign.log 0", "ctl.log 10", "other-500.log 0"}
-	if d := cmp.Diff(want, listing(t, dir)); d != "" {
+	if d := cmp.Diff(want, listDir(t, dir)); d != "" {
 		t.Errorf("after a rotation (-want +got):\n%s", d)
 	}
 }
@@ -162,7 +162,7 @@ func TestFileIsCreatedPrivate(t *testing.T) {
 		t.Skip("no modes")
 	}
 	dir := filepath.Join(t.TempDir(), "a", "b")
-	l := open(t, Config{File: dir + "/"})
+	l := openTestLogs(t, Config{File: dir + "/"})
 	l.Logger().Info("hello")
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -182,14 +182,14 @@ func TestFileIsCreatedPrivate(t *testing.T) {
 	}
 }
 
-// faulty is a live file that fails on request, after a part of the write.
-type faulty struct {
+// faultyFile is a live file that fails on request, after a partial write.
+type faultyFile struct {
 	bytes.Buffer
 	err     error
 	partial int
 }
 
-func (f *faulty) Write(p []byte) (int, error) {
+func (f *faultyFile) Write(p []byte) (int, error) {
 	if f.err != nil {
 		n, _ := f.Buffer.Write(p[:f.partial])
 		return n, f.err
@@ -197,21 +197,21 @@ func (f *faulty) Write(p []byte) (int, error) {
 	return f.Buffer.Write(p)
 }
 
-func (*faulty) Close() error { return nil }
+func (*faultyFile) Close() error { return nil }
 
-func TestFullDiskIsSaidOnceAndCounted(t *testing.T) {
+func TestFullDiskIsReportedOnceAndCounted(t *testing.T) {
 	f, reports := testFile(t, Config{File: t.TempDir()})
 	_ = f.live.Close()
-	disk := &faulty{}
+	disk := &faultyFile{}
 	f.live = disk
-	f.write([]queued{tenBytes(1)}, 0, nil)
+	f.write([]queuedLine{tenBytes(1)}, 0, nil)
 	disk.err, disk.partial = errors.New("no space left on device"), 4
-	f.write([]queued{tenBytes(2), tenBytes(3)}, 0, nil)
+	f.write([]queuedLine{tenBytes(2), tenBytes(3)}, 0, nil)
 	disk.partial = 0
-	f.write([]queued{tenBytes(4)}, 0, nil)
+	f.write([]queuedLine{tenBytes(4)}, 0, nil)
 	disk.err = nil
-	f.write([]queued{tenBytes(5)}, 0, nil)
-	f.write([]queued{tenBytes(6)}, 0, nil)
+	f.write([]queuedLine{tenBytes(5)}, 0, nil)
+	f.write([]queuedLine{tenBytes(6)}, 0, nil)
 	want := "line 0001\nline\nlog lines lost because this file could not be written: 3\nline 0005\nline 0006\n"
 	if d := cmp.Diff(want, disk.String()); d != "" {
 		t.Errorf("file (-want +got):\n%s", d)
@@ -228,7 +228,7 @@ func TestFullDiskDoesNotStopTheAgent(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err != nil {
 		t.Skip("no /dev/full")
 	}
-	var out screen
+	var out syncBuffer
 	l, err := Open(Config{File: "/dev/full", RotateBytes: 1, Console: &out})
 	if err != nil {
 		t.Fatal(err)
@@ -247,12 +247,12 @@ func TestFullDiskDoesNotStopTheAgent(t *testing.T) {
 	}
 }
 
-func TestHangingDiskNeverHoldsUpLogging(t *testing.T) {
+func TestHangingDiskNeverBlocksLogging(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var out screen
+		var out syncBuffer
 		l := &Logs{console: &out}
 		l.subs.Store(&[]*Subscription{})
-		disk := &hanging{release: make(chan struct{}), got: make(chan int, 10)}
+		disk := &hangingSink{release: make(chan struct{}), got: make(chan int, 10)}
 		l.file = newOutput(disk, 10_000)
 		l.file.start()
 		log := l.Logger()
@@ -276,20 +276,20 @@ func TestHangingDiskNeverHoldsUpLogging(t *testing.T) {
 	})
 }
 
-// hanging is a sink whose first write hangs until released.
-type hanging struct {
+// hangingSink is a sink whose first write hangs until released.
+type hangingSink struct {
 	release chan struct{}
 	got     chan int
 }
 
-func (h *hanging) write(_ []queued, dropped int, _ <-chan struct{}) {
+func (h *hangingSink) write(_ []queuedLine, dropped int, _ <-chan struct{}) {
 	<-h.release
 	h.got <- dropped
 }
 
-func (*hanging) close() error { return nil }
+func (*hangingSink) close() error { return nil }
 
-func TestArchiveThatCannotBeMadeIsTriedLater(t *testing.T) {
+func TestFailedRotationIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		f, reports := testFile(t, Config{File: dir, RotateBytes: 10, RotateMaxFiles: 1})
@@ -301,16 +301,16 @@ func TestArchiveThatCannotBeMadeIsTriedLater(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 4 {
-			f.write([]queued{tenBytes(i)}, 0, nil)
+			f.write([]queuedLine{tenBytes(i)}, 0, nil)
 		}
-		if got := listing(t, dir); len(got) != 2 || !strings.HasSuffix(got[1], "x.log 40") {
+		if got := listDir(t, dir); len(got) != 2 || !strings.HasSuffix(got[1], "x.log 40") {
 			t.Errorf("got %q, want all lines in the live file", got)
 		}
 		if len(*reports) != 1 || !strings.Contains((*reports)[0], "cannot be rotated") {
 			t.Errorf("reports %q, want one warning", *reports)
 		}
 		time.Sleep(rotateRetry)
-		f.write([]queued{tenBytes(9)}, 0, nil)
+		f.write([]queuedLine{tenBytes(9)}, 0, nil)
 		if len(*reports) != 2 {
 			t.Errorf("reports %q, want a second warning after a minute", *reports)
 		}
@@ -321,7 +321,7 @@ func TestArchiveThatCannotBeMadeIsTriedLater(t *testing.T) {
 func TestDroppedLinesAreNotedInTheFile(t *testing.T) {
 	dir := t.TempDir()
 	f, reports := testFile(t, Config{File: dir})
-	f.write([]queued{tenBytes(8)}, 7, nil)
+	f.write([]queuedLine{tenBytes(8)}, 7, nil)
 	b, err := os.ReadFile(filepath.Join(dir, "ctl.log"))
 	if err != nil {
 		t.Fatal(err)

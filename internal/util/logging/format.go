@@ -44,15 +44,15 @@ func newEntry(h *handler, r slog.Record) *entry {
 			e.component = a.Value.Resolve().String()
 			return true
 		}
-		e.add(h.group, a)
+		e.addAttr(h.group, a)
 		return true
 	})
 	return e
 }
 
-// add appends a. Groups are replaced by their attributes, with the group's name and a dot before
+// addAttr appends a. Groups are replaced by their attributes, with the group's name and a dot before
 // each key.
-func (e *entry) add(prefix string, a slog.Attr) {
+func (e *entry) addAttr(prefix string, a slog.Attr) {
 	v := a.Value.Resolve()
 	if v.Kind() != slog.KindGroup {
 		if a.Key != "" || v.Any() != nil { // slog requires that the zero Attr is ignored
@@ -64,12 +64,12 @@ func (e *entry) add(prefix string, a slog.Attr) {
 		prefix += a.Key + "."
 	}
 	for _, g := range v.Group() {
-		e.add(prefix, g)
+		e.addAttr(prefix, g)
 	}
 }
 
-// line returns the formatted entry with a newline.
-func (e *entry) line(asJSON bool) []byte {
+// formatLine returns the formatted entry with a newline.
+func (e *entry) formatLine(asJSON bool) []byte {
 	if asJSON {
 		if e.json == nil {
 			e.json = e.appendJSON(nil)
@@ -87,15 +87,15 @@ func (e *entry) appendText(b []byte) []byte {
 	b = e.time.AppendFormat(b, textTime)
 	b = append(b, textLevel(e.level)...)
 	if e.component != "" {
-		b = append(appendPlain(b, e.component), ": "...)
+		b = append(appendEscaped(b, e.component), ": "...)
 	}
-	b = appendPlain(b, e.message)
+	b = appendEscaped(b, e.message)
 	if len(e.attrs) > 0 {
 		b = append(b, ':')
 	}
 	for _, a := range e.attrs {
 		b = append(b, ' ')
-		b = append(appendPlain(b, a.Key), '=')
+		b = append(appendEscaped(b, a.Key), '=')
 		b = appendTextValue(b, a.Value)
 	}
 	return append(b, '\n')
@@ -117,9 +117,8 @@ func textLevel(l slog.Level) string {
 	}
 }
 
-// afterLevel returns the part of a text line after its level, for outputs that transmit time and
-// level separately.
-func afterLevel(line []byte) []byte {
+// stripTimeAndLevel returns a text line without its timestamp and level, for outputs that transmit them separately.
+func stripTimeAndLevel(line []byte) []byte {
 	_, rest, ok := bytes.Cut(line, []byte("] "))
 	if !ok {
 		return line
@@ -127,8 +126,8 @@ func afterLevel(line []byte) []byte {
 	return bytes.TrimLeft(rest, " ")
 }
 
-// appendPlain appends s with control characters escaped, so that the entry stays on one line.
-func appendPlain(b []byte, s string) []byte {
+// appendEscaped appends s with control characters escaped, so that the entry stays on one line.
+func appendEscaped(b []byte, s string) []byte {
 	if strings.IndexFunc(s, unicode.IsControl) < 0 {
 		return append(b, s...)
 	}
@@ -202,25 +201,25 @@ func (e *entry) appendJSON(b []byte) []byte {
 	b = e.time.AppendFormat(b, jsonTime)
 	b = append(b, '"')
 	for i, a := range e.attrs {
-		if e.repeated(i) {
+		if e.isKeyShadowed(i) {
 			continue
 		}
 		b = append(b, ',')
 		b = appendJSONValue(b, a.Key)
 		b = append(b, ':')
-		b = appendJSONValue(b, jsonForm(a.Value))
+		b = appendJSONValue(b, toJSONValue(a.Value))
 	}
 	return append(b, '}', '\n')
 }
 
-// repeated reports whether a later attribute has the same key as the i-th. An object contains a key
+// isKeyShadowed reports whether a later attribute has the same key as the i-th. An object contains a key
 // once, with its last value.
-func (e *entry) repeated(i int) bool {
+func (e *entry) isKeyShadowed(i int) bool {
 	return slices.ContainsFunc(e.attrs[i+1:], func(a slog.Attr) bool { return a.Key == e.attrs[i].Key })
 }
 
-// jsonForm converts values that encoding/json would write as a meaningless number or {} to text.
-func jsonForm(v slog.Value) any {
+// toJSONValue converts values that encoding/json would write as a meaningless number or {} to text.
+func toJSONValue(v slog.Value) any {
 	switch x := v.Any().(type) {
 	case time.Duration:
 		return x.String()

@@ -14,10 +14,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// HCLog returns l in the form that raft and related libraries require. Their changes of the level
-// are ignored, because SetLevel is the only place for it. Named appends the name to the component,
-// after a dot.
-func HCLog(l *slog.Logger) hclog.Logger {
+// NewHCLogger adapts l to the interface that raft and related libraries require. Their level changes are ignored,
+// because only Logs.SetLevel sets the level. Named appends the name to the component, after a dot.
+func NewHCLogger(l *slog.Logger) hclog.Logger {
 	name := ""
 	if h, ok := l.Handler().(*handler); ok {
 		name = h.component
@@ -60,26 +59,26 @@ func (h *hcLogger) log(level slog.Level, msg string, args []any) {
 		return
 	}
 	r := slog.NewRecord(time.Now(), level, msg, 0)
-	r.AddAttrs(attrsOf(args)...)
+	r.AddAttrs(argsToAttrs(args)...)
 	_ = h.slog.Handler().Handle(ctx, r) // Handle never fails
 }
 
 // IsTrace implements hclog.Logger.
-func (h *hcLogger) IsTrace() bool { return h.enabled(LevelTrace) }
+func (h *hcLogger) IsTrace() bool { return h.levelEnabled(LevelTrace) }
 
 // IsDebug implements hclog.Logger.
-func (h *hcLogger) IsDebug() bool { return h.enabled(slog.LevelDebug) }
+func (h *hcLogger) IsDebug() bool { return h.levelEnabled(slog.LevelDebug) }
 
 // IsInfo implements hclog.Logger.
-func (h *hcLogger) IsInfo() bool { return h.enabled(slog.LevelInfo) }
+func (h *hcLogger) IsInfo() bool { return h.levelEnabled(slog.LevelInfo) }
 
 // IsWarn implements hclog.Logger.
-func (h *hcLogger) IsWarn() bool { return h.enabled(slog.LevelWarn) }
+func (h *hcLogger) IsWarn() bool { return h.levelEnabled(slog.LevelWarn) }
 
 // IsError implements hclog.Logger.
-func (h *hcLogger) IsError() bool { return h.enabled(slog.LevelError) }
+func (h *hcLogger) IsError() bool { return h.levelEnabled(slog.LevelError) }
 
-func (h *hcLogger) enabled(l slog.Level) bool { return h.slog.Enabled(context.Background(), l) }
+func (h *hcLogger) levelEnabled(l slog.Level) bool { return h.slog.Enabled(context.Background(), l) }
 
 // ImpliedArgs implements hclog.Logger.
 func (h *hcLogger) ImpliedArgs() []any { return slices.Clone(h.args) }
@@ -88,7 +87,7 @@ func (h *hcLogger) ImpliedArgs() []any { return slices.Clone(h.args) }
 func (h *hcLogger) With(args ...any) hclog.Logger {
 	c := *h
 	c.args = append(slices.Clip(h.args), args...)
-	c.slog = slog.New(h.slog.Handler().WithAttrs(attrsOf(args)))
+	c.slog = slog.New(h.slog.Handler().WithAttrs(argsToAttrs(args)))
 	return &c
 }
 
@@ -117,7 +116,7 @@ func (h *hcLogger) SetLevel(hclog.Level) {}
 // GetLevel implements hclog.Logger.
 func (h *hcLogger) GetLevel() hclog.Level {
 	for l := hclog.Trace; l < hclog.Error; l++ {
-		if h.enabled(fromHCLog(l)) {
+		if h.levelEnabled(fromHCLog(l)) {
 			return l
 		}
 	}
@@ -153,27 +152,27 @@ func fromHCLog(l hclog.Level) slog.Level {
 	}
 }
 
-// attrsOf converts alternating keys and values to attributes. A value without a key has the key
+// argsToAttrs converts alternating keys and values to attributes. A value without a key has the key
 // that hclog uses for it.
-func attrsOf(args []any) []slog.Attr {
+func argsToAttrs(args []any) []slog.Attr {
 	attrs := make([]slog.Attr, 0, (len(args)+1)/2)
 	for len(args) >= 2 {
 		key, ok := args[0].(string)
 		if !ok {
 			key = fmt.Sprint(args[0])
 		}
-		attrs = append(attrs, slog.Attr{Key: key, Value: valueOf(args[1])})
+		attrs = append(attrs, slog.Attr{Key: key, Value: snapshotValue(args[1])})
 		args = args[2:]
 	}
 	if len(args) == 1 {
-		attrs = append(attrs, slog.Attr{Key: hclog.MissingKey, Value: valueOf(args[0])})
+		attrs = append(attrs, slog.Attr{Key: hclog.MissingKey, Value: snapshotValue(args[0])})
 	}
 	return attrs
 }
 
-// valueOf formats values that may change after the call immediately. For example, raft logs itself,
-// and its String method describes the current state.
-func valueOf(v any) slog.Value {
+// snapshotValue immediately formats values that may change after the call. For example, raft logs itself, and its
+// String method describes the current state.
+func snapshotValue(v any) slog.Value {
 	switch x := v.(type) {
 	case hclog.Format:
 		if len(x) == 0 {

@@ -1,6 +1,6 @@
 package logging
 
-// Keys of attributes, so that a value has the same name in every line.
+// Attribute keys, so that a value has the same name in every line.
 const (
 	// KeyComponent is the component that logs, such as "agent.server.raft". It is printed before
 	// the message instead of as key=value.

@@ -24,9 +24,9 @@ func TestSlowLines(t *testing.T) {
 	}
 	var reports bytes.Buffer
 	var lost atomic.Int64
-	l, err := OpenLines(LinesConfig{
+	l, err := OpenLineFile(LineFileConfig{
 		Name: "audit log", Key: "k", Path: path, Mode: 0o600, Logger: slog.New(slog.NewTextHandler(&reports, nil)),
-		Lost: func(n int) { lost.Add(int64(n)) }, Missing: func(int) []byte { return []byte("missing\n") },
+		OnLost: func(n int) { lost.Add(int64(n)) }, GapLine: func(int) []byte { return []byte("missing\n") },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func TestSlowLines(t *testing.T) {
 	if got := lost.Load(); got < lines/2 {
 		t.Errorf("%d lines are counted as lost, want most of %d", got, lines)
 	}
-	if err := reader.Close(); err != nil { // ends the write that waits
+	if err := reader.Close(); err != nil { // unblocks the pending write
 		t.Error(err)
 	}
 	if err := l.Close(); err != nil {

@@ -1,20 +1,20 @@
-// Package logging formats log lines and writes them to the console, a rotated file, syslog and the
-// readers of the monitor stream.
+// Package logging formats log lines and writes them to the console, a rotated file, syslog and the readers of the
+// monitor stream.
 //
-// [Lines] is a file for lines that are not log messages, such as the audit log. All code logs through a *slog.Logger that was passed to it; there
-// is no global logger. Rules:
+// [LineFile] is a file for lines that are not log messages, such as the audit log. All code logs through a *slog.Logger
+// that was passed to it; there is no global logger. Rules:
 //
 //   - A record is one line: control characters are escaped, so logged data cannot imitate another
 //     line.
-//   - The text after the level has the form "component: message: key=value", which operators of
-//     Consul search for.
-//   - Only the console is written in the caller's goroutine. A full or hanging disk, a syslog daemon
-//     that does not respond or a slow monitor cannot block the agent.
+//   - The text after the level has the form "component: message: key=value", which Consul
+//     operators search for.
+//   - Only the console is written in the caller's goroutine. A full or hanging disk, an
+//     unresponsive syslog daemon or a slow monitor cannot block the agent.
 //   - Dropped lines are counted and reported.
 //   - Secrets and stored values are never logged. The callers are responsible for that.
 //
-// log_file, log_rotate_* and log_level behave as in the public description of Consul's agent
-// configuration; comments describe the differences.
+// log_file, log_rotate_* and log_level behave as in the public description of Consul's agent configuration; comments
+// describe the differences.
 package logging
 
 import (
@@ -33,10 +33,10 @@ import (
 // this package logs itself.
 const DefaultComponent = "agent"
 
-// Config contains the outputs of the log and the format of its lines.
+// Config specifies the log outputs and format.
 type Config struct {
 	Level string // a name ParseLevel knows; empty is INFO
-	JSON  bool   // one JSON object a line instead of text, on every output
+	JSON  bool   // one JSON object per line instead of text, on every output
 
 	// File is the live log file, or a directory in which the file DefaultFileName is created: an
 	// existing one, or a path that ends in a separator. Missing directories are created. Empty
@@ -61,11 +61,11 @@ type Config struct {
 	syslogPaths []string // for tests; nil means the standard sockets
 }
 
-// Logs owns the outputs. Open creates it, Close ends it. Its methods may be called concurrently,
-// and so may the loggers created from it. After Close, loggers write only to the console.
+// Logs owns the outputs. Create it with Open and release it with Close. It and the loggers created from it are safe for
+// concurrent use. After Close, loggers write only to the console.
 type Logs struct {
-	json  bool
-	floor slog.LevelVar // the lowest level of all outputs, for Enabled
+	json     bool
+	minLevel slog.LevelVar // the lowest level of all outputs, for Enabled
 
 	consoleMu sync.Mutex
 	console   io.Writer
@@ -94,7 +94,7 @@ func Open(c Config) (*Logs, error) {
 	l := &Logs{json: c.JSON, console: c.Console}
 	l.subs.Store(&[]*Subscription{})
 	l.level.Set(level)
-	l.floor.Set(level)
+	l.minLevel.Set(level)
 	var sys *syslogWriter
 	if c.Syslog {
 		var err error
@@ -108,13 +108,15 @@ func Open(c Config) (*Logs, error) {
 			return nil, fmt.Errorf("log_file: %w", err)
 		}
 		l.file = newOutput(f, maxFileBacklog)
-		f.report = l.reporter(l.file)
-		f.missing = func(lines int, why string) []byte { return l.format(slog.LevelWarn, why, slog.Int("lines", lines)) }
+		f.report = l.newReporter(l.file)
+		f.gapLine = func(lines int, why string) []byte {
+			return l.formatInternalLine(slog.LevelWarn, why, slog.Int("lines", lines))
+		}
 		l.file.start()
 	}
 	if sys != nil {
 		l.syslog = newOutput(sys, maxSyslogBacklog)
-		sys.report, sys.format = l.reporter(l.syslog), l.format
+		sys.report, sys.format = l.newReporter(l.syslog), l.formatInternalLine
 		sys.connectFirst()
 		l.syslog.start()
 	}
@@ -139,22 +141,21 @@ func (l *Logs) SetLevel(name string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.level.Set(level)
-	l.lowerFloor()
+	l.updateMinLevel()
 	return nil
 }
 
-// lowerFloor recomputes the lowest level of all outputs. l.mu must be held.
-func (l *Logs) lowerFloor() {
-	floor := l.level.Level()
+// updateMinLevel recomputes the lowest level of all outputs. l.mu must be held.
+func (l *Logs) updateMinLevel() {
+	minLevel := l.level.Level()
 	for _, s := range *l.subs.Load() {
-		floor = min(floor, s.level)
+		minLevel = min(minLevel, s.level)
 	}
-	l.floor.Set(floor)
+	l.minLevel.Set(minLevel)
 }
 
-// Close writes the queued lines, closes file and syslog, and ends every subscription. If an output
-// is still writing after a few seconds, Close returns an error that names it. Further calls do
-// nothing.
+// Close writes the queued lines and closes the file, syslog and every subscription. If an output is still writing after
+// a few seconds, Close returns an error that names it. Further calls do nothing.
 func (l *Logs) Close() error {
 	l.mu.Lock()
 	done := l.done
@@ -176,43 +177,43 @@ func (l *Logs) Close() error {
 	return errors.Join(errs...)
 }
 
-// deliver passes a record to every output whose level includes it, except one.
-func (l *Logs) deliver(e *entry, except *output) {
+// dispatchEntry passes a record to every output whose level includes it, except one.
+func (l *Logs) dispatchEntry(e *entry, except *output) {
 	if e.level >= l.level.Level() {
 		if l.console != nil {
 			l.consoleMu.Lock()
-			_, _ = l.console.Write(e.line(l.json)) // there is no other output to report it on
+			_, _ = l.console.Write(e.formatLine(l.json)) // there is no other output to report it on
 			l.consoleMu.Unlock()
 		}
 		for _, o := range []*output{l.file, l.syslog} {
 			if o != nil && o != except {
-				o.queue.push(queued{e.line(l.json), e.level})
+				o.queue.push(queuedLine{e.formatLine(l.json), e.level})
 			}
 		}
 	}
 	for _, s := range *l.subs.Load() {
 		if e.level >= s.level {
-			s.queue.push(queued{e.line(s.json), e.level})
+			s.queue.push(queuedLine{e.formatLine(s.json), e.level})
 		}
 	}
 }
 
-// reporter logs a line of this package.
+// reporter logs a message from this package itself.
 type reporter func(level slog.Level, msg string, attrs ...slog.Attr)
 
-// reporter returns a function that logs to every output except one, about whose failure it reports.
-func (l *Logs) reporter(except *output) reporter {
+// newReporter returns a reporter that logs to every output except the one whose failure it reports.
+func (l *Logs) newReporter(except *output) reporter {
 	return func(level slog.Level, msg string, attrs ...slog.Attr) {
-		l.deliver(l.own(level, msg, attrs), except)
+		l.dispatchEntry(l.newInternalEntry(level, msg, attrs), except)
 	}
 }
 
-// format formats a line of this package for one output.
-func (l *Logs) format(level slog.Level, msg string, attrs ...slog.Attr) []byte {
-	return l.own(level, msg, attrs).line(l.json)
+// formatInternalLine formats a message from this package itself for one output.
+func (l *Logs) formatInternalLine(level slog.Level, msg string, attrs ...slog.Attr) []byte {
+	return l.newInternalEntry(level, msg, attrs).formatLine(l.json)
 }
 
-func (l *Logs) own(level slog.Level, msg string, attrs []slog.Attr) *entry {
+func (l *Logs) newInternalEntry(level slog.Level, msg string, attrs []slog.Attr) *entry {
 	r := slog.NewRecord(time.Now(), level, msg, 0)
 	r.AddAttrs(attrs...)
 	return newEntry(&handler{component: DefaultComponent}, r)
@@ -228,12 +229,12 @@ type handler struct {
 
 // Enabled implements slog.Handler.
 func (h *handler) Enabled(_ context.Context, level slog.Level) bool {
-	return level >= h.logs.floor.Level()
+	return level >= h.logs.minLevel.Level()
 }
 
 // Handle implements slog.Handler. It never fails.
 func (h *handler) Handle(_ context.Context, r slog.Record) error {
-	h.logs.deliver(newEntry(h, r), nil)
+	h.logs.dispatchEntry(newEntry(h, r), nil)
 	return nil
 }
 
@@ -246,7 +247,7 @@ func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 			c.component = a.Value.Resolve().String()
 			continue
 		}
-		flat.add(c.group, a)
+		flat.addAttr(c.group, a)
 	}
 	c.attrs = flat.attrs
 	return &c

@@ -18,26 +18,26 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// screen is a console that may be read while it is written.
-type screen struct {
+// syncBuffer is a console that may be read while it is written.
+type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (s *screen) Write(p []byte) (int, error) {
+func (s *syncBuffer) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.Write(p)
 }
 
-func (s *screen) String() string {
+func (s *syncBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.String()
 }
 
-// open opens logs that are closed at the end of the test.
-func open(t *testing.T, c Config) *Logs {
+// openTestLogs opens logs that are closed at the end of the test.
+func openTestLogs(t *testing.T, c Config) *Logs {
 	t.Helper()
 	l, err := Open(c)
 	if err != nil {
@@ -51,8 +51,8 @@ func open(t *testing.T, c Config) *Logs {
 	return l
 }
 
-// emit logs one record at a fixed time through a handler.
-func emit(h slog.Handler, level slog.Level, msg string, attrs ...slog.Attr) {
+// emitRecord logs one record at a fixed time through a handler.
+func emitRecord(h slog.Handler, level slog.Level, msg string, attrs ...slog.Attr) {
 	r := slog.NewRecord(time.Date(2026, 11, 23, 10, 1, 48, 982_123_456, time.UTC), level, msg, 0)
 	r.AddAttrs(attrs...)
 	_ = h.Handle(nil, r) //nolint:staticcheck // the context is not used
@@ -142,11 +142,11 @@ func TestLineForms(t *testing.T) {
 			}
 			t.Run(name, func(t *testing.T) {
 				var out bytes.Buffer
-				h := open(t, Config{Level: "TRACE", JSON: asJSON, Console: &out}).Logger().Handler()
+				h := openTestLogs(t, Config{Level: "TRACE", JSON: asJSON, Console: &out}).Logger().Handler()
 				if c.with != nil {
 					h = c.with(h)
 				}
-				emit(h, c.level, c.msg, c.attrs...)
+				emitRecord(h, c.level, c.msg, c.attrs...)
 				if d := cmp.Diff(want+"\n", out.String()); d != "" {
 					t.Errorf("(-want +got):\n%s", d)
 				}
@@ -187,8 +187,8 @@ func TestParseLevel(t *testing.T) {
 }
 
 func TestLevelSwitch(t *testing.T) {
-	var out screen
-	l := open(t, Config{Console: &out})
+	var out syncBuffer
+	l := openTestLogs(t, Config{Console: &out})
 	log := l.Logger()
 	log.Debug("one")
 	if err := l.SetLevel("debug"); err != nil {
@@ -207,7 +207,7 @@ func TestLevelSwitch(t *testing.T) {
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsInvalidConfig(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		conf Config
@@ -227,8 +227,8 @@ func TestOpenRefuses(t *testing.T) {
 }
 
 func TestSubscription(t *testing.T) {
-	var out screen
-	l := open(t, Config{Level: "INFO", Console: &out})
+	var out syncBuffer
+	l := openTestLogs(t, Config{Level: "INFO", Console: &out})
 	debug, err := l.Subscribe("debug", false)
 	if err != nil {
 		t.Fatal(err)
@@ -266,7 +266,7 @@ func TestSubscription(t *testing.T) {
 	}
 }
 
-func TestLaggingReaderLosesTheOldestAndIsTold(t *testing.T) {
+func TestSlowSubscriberDropsOldestWithNotice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, err := Open(Config{})
 		if err != nil {
@@ -316,7 +316,7 @@ func TestLaggingReaderLosesTheOldestAndIsTold(t *testing.T) {
 }
 
 func TestConcurrentUse(t *testing.T) {
-	l := open(t, Config{Console: io.Discard, File: t.TempDir()})
+	l := openTestLogs(t, Config{Console: io.Discard, File: t.TempDir()})
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {

@@ -21,9 +21,8 @@ type Subscription struct {
 	wg    sync.WaitGroup
 }
 
-// Subscribe starts a stream of the following lines at or above level, whatever the level of the
-// other outputs. It fails if the level is unknown or l is closed. The caller must Close the
-// subscription.
+// Subscribe starts a stream of future lines at or above level, regardless of the other outputs' level. It fails if the
+// level is unknown or l is closed. The caller must Close the subscription.
 func (l *Logs) Subscribe(level string, json bool) (*Subscription, error) {
 	parsed, err := ParseLevel(level)
 	if err != nil {
@@ -42,7 +41,7 @@ func (l *Logs) Subscribe(level string, json bool) (*Subscription, error) {
 	}
 	subs := append(slices.Clone(*l.subs.Load()), s)
 	l.subs.Store(&subs)
-	l.lowerFloor()
+	l.updateMinLevel()
 	s.wg.Go(s.run)
 	return s, nil
 }
@@ -52,14 +51,14 @@ func (l *Logs) Subscribe(level string, json bool) (*Subscription, error) {
 // number. The channel is closed after Close.
 func (s *Subscription) Lines() <-chan []byte { return s.lines }
 
-// Close ends the stream and drops unread lines. It may be called concurrently and more than once.
+// Close closes the stream and drops unread lines. It may be called concurrently and more than once.
 func (s *Subscription) Close() {
 	s.once.Do(func() {
 		l := s.logs
 		l.mu.Lock()
 		subs := slices.DeleteFunc(slices.Clone(*l.subs.Load()), func(o *Subscription) bool { return o == s })
 		l.subs.Store(&subs)
-		l.lowerFloor()
+		l.updateMinLevel()
 		l.mu.Unlock()
 		s.queue.close()
 		close(s.quit)
@@ -71,11 +70,11 @@ func (s *Subscription) Close() {
 func (s *Subscription) run() {
 	defer close(s.lines)
 	for {
-		lines, dropped, ok := s.queue.take()
+		lines, dropped, ok := s.queue.takeAll()
 		if !ok {
 			return
 		}
-		if dropped > 0 && !s.send(s.notice(dropped)) {
+		if dropped > 0 && !s.send(s.droppedLinesNotice(dropped)) {
 			return
 		}
 		for _, q := range lines {
@@ -95,9 +94,9 @@ func (s *Subscription) send(line []byte) bool {
 	}
 }
 
-// notice returns the line that reports missing lines, so that the reader does not mistake the gap
+// droppedLinesNotice returns the line that reports missing lines, so that the reader does not mistake the gap
 // for a quiet period.
-func (s *Subscription) notice(dropped int) []byte {
+func (s *Subscription) droppedLinesNotice(dropped int) []byte {
 	r := slog.NewRecord(time.Now(), slog.LevelWarn, fmt.Sprintf("monitor: %d log lines dropped because this reader is too slow", dropped), 0)
-	return newEntry(&handler{component: DefaultComponent}, r).line(s.json)
+	return newEntry(&handler{component: DefaultComponent}, r).formatLine(s.json)
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Maximum number of bytes that wait for each type of reader before the oldest lines are dropped. A
-// megabyte contains about ten thousand lines.
+// Maximum number of bytes queued for each type of reader before the oldest lines are dropped. A megabyte holds about
+// ten thousand lines.
 const (
 	maxFileBacklog    = 4 << 20
 	maxSyslogBacklog  = 1 << 20
@@ -18,8 +18,8 @@ const (
 // closeTimeout is the maximum time that Close waits for one output.
 const closeTimeout = 3 * time.Second
 
-// queued is a formatted line and its level.
-type queued struct {
+// queuedLine is a formatted line and its level.
+type queuedLine struct {
 	line  []byte
 	level slog.Level
 }
@@ -31,7 +31,7 @@ type queue struct {
 	wake chan struct{} // contains one token if there is something for the reader
 
 	mu      sync.Mutex
-	lines   []queued
+	lines   []queuedLine
 	bytes   int
 	dropped int
 	closed  bool
@@ -42,7 +42,7 @@ func newQueue(max int) *queue {
 }
 
 // push adds a line and returns the number of lines that it dropped. On a closed queue it does nothing.
-func (q *queue) push(l queued) (dropped int) {
+func (q *queue) push(l queuedLine) (dropped int) {
 	q.mu.Lock()
 	if q.closed {
 		q.mu.Unlock()
@@ -52,7 +52,7 @@ func (q *queue) push(l queued) (dropped int) {
 	q.bytes += len(l.line)
 	for q.bytes > q.max && len(q.lines) > 1 {
 		q.bytes -= len(q.lines[0].line)
-		q.lines[0] = queued{} // the underlying array may stay in use
+		q.lines[0] = queuedLine{} // the underlying array may stay in use
 		q.lines = q.lines[1:]
 		dropped++
 	}
@@ -62,7 +62,7 @@ func (q *queue) push(l queued) (dropped int) {
 	return dropped
 }
 
-// close ends the reader after it has received the remaining lines.
+// close stops the reader after it has received the remaining lines.
 func (q *queue) close() {
 	q.mu.Lock()
 	q.closed = true
@@ -77,9 +77,9 @@ func (q *queue) notify() {
 	}
 }
 
-// take waits for lines and returns all of them, with the number of lines that were dropped before
+// takeAll waits for lines and returns all of them, with the number of lines that were dropped before
 // the first one. It returns false if the queue is closed and empty. Only one goroutine may call it.
-func (q *queue) take() (lines []queued, dropped int, ok bool) {
+func (q *queue) takeAll() (lines []queuedLine, dropped int, ok bool) {
 	for {
 		q.mu.Lock()
 		lines, dropped, closed := q.lines, q.dropped, q.closed
@@ -99,7 +99,7 @@ func (q *queue) take() (lines []queued, dropped int, ok bool) {
 type sink interface {
 	// write writes lines; dropped lines were lost before the first one. Its errors are reported on
 	// the other outputs. It must return soon after quit is closed.
-	write(lines []queued, dropped int, quit <-chan struct{})
+	write(lines []queuedLine, dropped int, quit <-chan struct{})
 	close() error
 }
 
@@ -119,7 +119,7 @@ func newOutput(s sink, backlog int) *output {
 func (o *output) start() {
 	o.wg.Go(func() {
 		for {
-			lines, dropped, ok := o.queue.take()
+			lines, dropped, ok := o.queue.takeAll()
 			if !ok {
 				o.err = o.sink.close()
 				return
@@ -134,7 +134,7 @@ func (o *output) close(name string) error {
 	o.queue.close()
 	close(o.quit)
 	done := make(chan struct{})
-	go func() { // ends with the output's goroutine, which a hanging disk may block
+	go func() { // exits with the output's goroutine, which a hanging disk may block
 		o.wg.Wait()
 		close(done)
 	}()

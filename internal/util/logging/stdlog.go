@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// StdLog returns a standard logger that writes to l. The prefix "[LEVEL] " of lines of serf and
-// memberlist becomes the level; without it the level is INFO. The rest of the line is the message.
-func StdLog(l *slog.Logger) *log.Logger {
+// NewStdLogger returns a standard logger that writes to l. The "[LEVEL] " prefix of serf and memberlist lines becomes
+// the level; without it the level is INFO. The rest of the line is the message.
+func NewStdLogger(l *slog.Logger) *log.Logger {
 	return log.New(&lineWriter{logger: l, level: slog.LevelInfo, infer: true}, "", 0)
 }
 

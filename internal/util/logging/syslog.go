@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	syslogTag   = "ctl"
-	syslogRetry = 10 * time.Second
-	syslogWait  = time.Second // timeout of one dial or write, because a daemon may hang
+	syslogTag     = "ctl"
+	syslogRetry   = 10 * time.Second
+	syslogTimeout = time.Second // timeout of one dial or write, because a daemon may hang
 )
 
 // facilities are the names and codes of RFC 5424, 6.2.1.
@@ -69,7 +69,7 @@ func (w *syslogWriter) connect() error {
 	var errs []error
 	for _, path := range w.paths {
 		for _, network := range []string{"unixgram", "unix"} {
-			conn, err := net.DialTimeout(network, path, syslogWait)
+			conn, err := net.DialTimeout(network, path, syslogTimeout)
 			if err == nil {
 				w.conn, w.network = conn, network
 				return nil
@@ -83,7 +83,7 @@ func (w *syslogWriter) connect() error {
 	return errs[0]
 }
 
-// missing reports once that there is no daemon, with a suggestion.
+// reportMissing reports once that there is no daemon, with a suggestion.
 func (w *syslogWriter) reportMissing(err error) {
 	if w.down {
 		return
@@ -95,10 +95,10 @@ func (w *syslogWriter) reportMissing(err error) {
 
 // write implements sink. It retries until the lines are written or quit is closed; meanwhile the
 // queue drops its oldest lines.
-func (w *syslogWriter) write(lines []queued, dropped int, quit <-chan struct{}) {
+func (w *syslogWriter) write(lines []queuedLine, dropped int, quit <-chan struct{}) {
 	if dropped > 0 {
 		note := w.format(slog.LevelWarn, "log lines dropped because syslog did not accept them", slog.Int("lines", dropped))
-		w.writeOne(queued{note, slog.LevelWarn}, quit)
+		w.writeOne(queuedLine{note, slog.LevelWarn}, quit)
 	}
 	for _, q := range lines {
 		if !w.writeOne(q, quit) {
@@ -108,7 +108,7 @@ func (w *syslogWriter) write(lines []queued, dropped int, quit <-chan struct{}) 
 }
 
 // writeOne reports whether the line was written. It retries until quit is closed.
-func (w *syslogWriter) writeOne(q queued, quit <-chan struct{}) bool {
+func (w *syslogWriter) writeOne(q queuedLine, quit <-chan struct{}) bool {
 	for {
 		err := w.connect()
 		if err == nil {
@@ -128,31 +128,31 @@ func (w *syslogWriter) writeOne(q queued, quit <-chan struct{}) bool {
 			}
 		}
 		w.reportMissing(err)
-		if !pause(syslogRetry, quit) {
+		if !sleepUnlessQuit(syslogRetry, quit) {
 			return false
 		}
 	}
 }
 
 // send writes one message in the format of RFC 3164, which local daemons expect.
-func (w *syslogWriter) send(q queued) error {
-	body := afterLevel(q.line)
+func (w *syslogWriter) send(q queuedLine) error {
+	body := stripTimeAndLevel(q.line)
 	if len(q.line) > 0 && q.line[0] == '{' {
 		body = q.line // JSON is sent unmodified
 	}
-	m := fmt.Appendf(nil, "<%d>%s %s[%d]: %s", w.facility<<3|severity(q.level), time.Now().Format(time.Stamp), syslogTag, os.Getpid(), body)
+	m := fmt.Appendf(nil, "<%d>%s %s[%d]: %s", w.facility<<3|syslogSeverity(q.level), time.Now().Format(time.Stamp), syslogTag, os.Getpid(), body)
 	if w.network == "unixgram" {
 		m = m[:len(m)-1]
 	}
-	if err := w.conn.SetWriteDeadline(time.Now().Add(syslogWait)); err != nil {
+	if err := w.conn.SetWriteDeadline(time.Now().Add(syslogTimeout)); err != nil {
 		return err
 	}
 	_, err := w.conn.Write(m)
 	return err
 }
 
-// severity returns the number of a level in RFC 5424.
-func severity(l slog.Level) int {
+// syslogSeverity returns the number of a level in RFC 5424.
+func syslogSeverity(l slog.Level) int {
 	switch LevelName(l) {
 	case "ERROR":
 		return 3
@@ -165,8 +165,8 @@ func severity(l slog.Level) int {
 	}
 }
 
-// pause waits for d. It returns false if quit is closed first.
-func pause(d time.Duration, quit <-chan struct{}) bool {
+// sleepUnlessQuit waits for d. It returns false if quit is closed first.
+func sleepUnlessQuit(d time.Duration, quit <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

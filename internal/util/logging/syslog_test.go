@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// daemon starts a listener like that of a syslog daemon.
-func daemon(t *testing.T, path string) *net.UnixConn {
+// startFakeDaemon starts a listener like that of a syslog daemon.
+func startFakeDaemon(t *testing.T, path string) *net.UnixConn {
 	t.Helper()
 	c, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
@@ -22,7 +22,7 @@ func daemon(t *testing.T, path string) *net.UnixConn {
 	return c
 }
 
-func receive(t *testing.T, c *net.UnixConn) string {
+func receiveMessage(t *testing.T, c *net.UnixConn) string {
 	t.Helper()
 	if err := c.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		t.Fatal(err)
@@ -35,8 +35,8 @@ func receive(t *testing.T, c *net.UnixConn) string {
 	return string(b[:n])
 }
 
-// socket returns a path short enough for a socket.
-func socket(t *testing.T) string {
+// tempSocketPath returns a path short enough for a socket.
+func tempSocketPath(t *testing.T) string {
 	t.Helper()
 	if runtime.GOOS == "windows" {
 		t.Skip("no syslog")
@@ -60,14 +60,14 @@ func TestSyslog(t *testing.T) {
 		{"JSON is sent unmodified", Config{JSON: true}, `^<134>.* ctl\[\d+\]: \{"@level":"info","@message":"hello".*\}$`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			path := socket(t)
-			d := daemon(t, path)
-			var out screen
+			path := tempSocketPath(t)
+			d := startFakeDaemon(t, path)
+			var out syncBuffer
 			c.conf.Syslog, c.conf.Console, c.conf.syslogPaths = true, &out, []string{"/nowhere/log", path}
-			l := open(t, c.conf)
+			l := openTestLogs(t, c.conf)
 			l.Logger().Debug("not this")
 			l.Logger().Info("hello", "k", "v")
-			if got := receive(t, d); !regexp.MustCompile(c.want).MatchString(got) {
+			if got := receiveMessage(t, d); !regexp.MustCompile(c.want).MatchString(got) {
 				t.Errorf("got %q, want a match of %s", got, c.want)
 			}
 			if strings.Contains(out.String(), "syslog") {
@@ -78,8 +78,8 @@ func TestSyslog(t *testing.T) {
 }
 
 func TestMissingSyslogDaemonIsReported(t *testing.T) {
-	path := socket(t)
-	var out screen
+	path := tempSocketPath(t)
+	var out syncBuffer
 	dir := t.TempDir()
 	l, err := Open(Config{Syslog: true, File: dir, Console: &out, syslogPaths: []string{path}})
 	if err != nil {
@@ -104,7 +104,7 @@ func TestMissingSyslogDaemonIsReported(t *testing.T) {
 }
 
 func TestSyslogReconnects(t *testing.T) {
-	path := socket(t)
+	path := tempSocketPath(t)
 	w, err := newSyslogWriter("", []string{path})
 	if err != nil {
 		t.Fatal(err)
@@ -116,23 +116,23 @@ func TestSyslogReconnects(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer sub.Close()
-	w.report, w.format = l.reporter(nil), l.format
-	d := daemon(t, path)
+	w.report, w.format = l.newReporter(nil), l.formatInternalLine
+	d := startFakeDaemon(t, path)
 	quit := make(chan struct{})
-	one := []queued{{line: []byte("2026 [INFO]  agent: one\n")}}
+	one := []queuedLine{{line: []byte("2026 [INFO]  agent: one\n")}}
 	w.write(one, 0, quit)
-	if got := receive(t, d); !strings.HasSuffix(got, ": agent: one") {
+	if got := receiveMessage(t, d); !strings.HasSuffix(got, ": agent: one") {
 		t.Errorf("got %q", got)
 	}
 	// The daemon is restarted between two lines: no line is lost.
 	_ = d.Close()
 	_ = os.Remove(path)
-	d = daemon(t, path)
+	d = startFakeDaemon(t, path)
 	w.write(one, 3, quit)
-	if got := receive(t, d); !strings.HasSuffix(got, "agent: log lines dropped because syslog did not accept them: lines=3") {
+	if got := receiveMessage(t, d); !strings.HasSuffix(got, "agent: log lines dropped because syslog did not accept them: lines=3") {
 		t.Errorf("got %q", got)
 	}
-	if got := receive(t, d); !strings.HasSuffix(got, ": agent: one") {
+	if got := receiveMessage(t, d); !strings.HasSuffix(got, ": agent: one") {
 		t.Errorf("got %q", got)
 	}
 	// The daemon is stopped: the line is kept until quit is closed.
@@ -151,7 +151,7 @@ func TestSyslogReconnects(t *testing.T) {
 	close(quit)
 	<-done
 	// The daemon is started again, which is reported once.
-	daemon(t, path)
+	startFakeDaemon(t, path)
 	w.write(one, 0, make(chan struct{}))
 	if got := string(<-sub.Lines()); !strings.Contains(got, "connected to the syslog daemon") {
 		t.Errorf("reports %q", got)
@@ -171,7 +171,7 @@ func TestSeverity(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := severity(l); got != c.want {
+			if got := syslogSeverity(l); got != c.want {
 				t.Errorf("got %d, want %d", got, c.want)
 			}
 		})

@@ -14,44 +14,44 @@ import (
 
 // The limits protect the agent from clients that connect and send nothing.
 const (
-	helloTime = 5 * time.Second
-	maxSilent = 512 // connections that have not announced a protocol yet; a further one replaces the oldest
+	clientHelloTimeout = 5 * time.Second
+	maxPendingConns    = 512 // connections that have not announced a protocol yet; a further one replaces the oldest
 )
 
-// ALPNMux divides the connections of a listener. Create it with New and start it with Run.
+// ALPNMux demultiplexes a listener's connections by ALPN protocol. Create it with NewALPNMux and start it with Run.
 //
-// It reads the ClientHello of each connection to learn the offered protocols (RFC 7301), and hands the connection
-// over with that message unread. The receiver performs the handshake, so each protocol has its own certificates.
+// It reads the ClientHello of each connection to learn the offered protocols (RFC 7301), and hands the connection over
+// with that message unread. The receiver performs the handshake, so each protocol has its own certificates.
 type ALPNMux struct {
-	ln     net.Listener
-	named  *muxListener
-	others *muxListener
-	name   string
+	ln        net.Listener
+	matched   *muxListener
+	unmatched *muxListener
+	protocol  string
 }
 
-// NewALPNMux returns a Port that distinguishes the connections of clients that announce the protocol name from all others.
-func NewALPNMux(ln net.Listener, name string) *ALPNMux {
+// NewALPNMux returns a mux that separates the connections of clients that offer protocol from all others.
+func NewALPNMux(ln net.Listener, protocol string) *ALPNMux {
 	create := func() *muxListener {
 		return &muxListener{address: ln.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
 	}
-	return &ALPNMux{ln: ln, name: name, named: create(), others: create()}
+	return &ALPNMux{ln: ln, protocol: protocol, matched: create(), unmatched: create()}
 }
 
-// Matched returns the listener for the protocol, and Others the one for all other connections. Closing one of them refuses its
-// connections; it does not close the port.
-func (p *ALPNMux) Matched() net.Listener   { return p.named }
-func (p *ALPNMux) Unmatched() net.Listener { return p.others }
+// Matched returns the listener for the protocol, and Unmatched the one for all other connections. Closing one of them
+// rejects its connections; it does not close the underlying listener.
+func (p *ALPNMux) Matched() net.Listener   { return p.matched }
+func (p *ALPNMux) Unmatched() net.Listener { return p.unmatched }
 
-// Run accepts connections until ctx ends. Then it closes the port and both listeners.
+// Run accepts connections until ctx is done. Then it closes the underlying listener and both derived ones.
 func (p *ALPNMux) Run(ctx context.Context, ready func()) error {
 	var reading sync.WaitGroup
 	defer reading.Wait()
-	defer func() { _, _ = p.named.Close(), p.others.Close() }() // never fail
-	stop := context.AfterFunc(ctx, func() { _ = p.ln.Close() }) // Accept reports it
+	defer func() { _, _ = p.matched.Close(), p.unmatched.Close() }() // never fail
+	stop := context.AfterFunc(ctx, func() { _ = p.ln.Close() })      // Accept reports it
 	defer stop()
-	var drop [maxSilent]context.CancelFunc // without effect on connections that have been accepted
+	var drop [maxPendingConns]context.CancelFunc // without effect on connections that have been accepted
 	ready()
-	for n := 0; ; n = (n + 1) % maxSilent {
+	for n := 0; ; n = (n + 1) % maxPendingConns {
 		conn, err := p.ln.Accept()
 		switch {
 		case ctx.Err() != nil:
@@ -80,24 +80,24 @@ func (p *ALPNMux) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// classifyConn reads the first message of a client. It returns the connection as it was before.
+// classifyConn reads the ClientHello and returns the matching listener, with a connection that replays the message.
 func (p *ALPNMux) classifyConn(ctx context.Context, conn net.Conn) (*muxListener, net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
-	_ = conn.SetReadDeadline(time.Now().Add(helloTime)) // a closed connection is noticed below
+	_ = conn.SetReadDeadline(time.Now().Add(clientHelloTimeout)) // a closed connection is noticed below
 	first := &recordingConn{Conn: conn}
-	to := p.others
+	to := p.unmatched
 	_ = tls.Server(first, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) { //nolint:gosec // no handshake
-		if slices.Contains(hello.SupportedProtos, p.name) {
-			to = p.named
+		if slices.Contains(hello.SupportedProtos, p.protocol) {
+			to = p.matched
 		}
-		return nil, errRead
+		return nil, errHelloParsed
 	}}).HandshakeContext(ctx) // always fails; the receiver reports invalid messages
 	_ = conn.SetReadDeadline(time.Time{})
 	return to, &replayConn{Conn: conn, rest: io.MultiReader(&first.read, conn)}
 }
 
-var errRead = errors.New("the protocols are known")
+var errHelloParsed = errors.New("the protocols are known")
 
 // recordingConn keeps what is read, and writes nothing.
 type recordingConn struct {
@@ -121,7 +121,7 @@ type replayConn struct {
 
 func (r *replayConn) Read(b []byte) (int, error) { return r.rest.Read(b) }
 
-// muxListener receives a part of the connections of a port.
+// muxListener receives a subset of an ALPNMux's connections.
 type muxListener struct {
 	address net.Addr
 	conns   chan net.Conn
@@ -138,7 +138,7 @@ func (l *muxListener) deliverConn(ctx context.Context, conn net.Conn) {
 	select {
 	case l.conns <- conn:
 	case <-l.closed:
-		_ = conn.Close() // refused
+		_ = conn.Close() // rejected
 	case <-ctx.Done():
 		_ = conn.Close()
 	}

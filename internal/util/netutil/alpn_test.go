@@ -13,8 +13,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// startALPNMux runs a port. The caller must call cancel, and receive its result from ended.
-func startALPNMux(t *testing.T) (p *ALPNMux, ln net.Listener, cancel context.CancelFunc, ended <-chan error) {
+// startALPNMux runs a mux. The caller must call cancel and receive Run's result from done.
+func startALPNMux(t *testing.T) (p *ALPNMux, ln net.Listener, cancel context.CancelFunc, done <-chan error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,7 +29,7 @@ func startALPNMux(t *testing.T) (p *ALPNMux, ln net.Listener, cancel context.Can
 
 // TestConnectionsReachTheirProtocol checks that both listeners receive the handshakes of their clients, from the first byte on.
 func TestConnectionsReachTheirProtocol(t *testing.T) {
-	p, ln, cancel, ended := startALPNMux(t)
+	p, ln, cancel, done := startALPNMux(t)
 	for _, c := range []struct {
 		name      string
 		protocols []string
@@ -45,7 +45,7 @@ func TestConnectionsReachTheirProtocol(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer client.Close()
-			go func() { // ends with the connection
+			go func() { // exits when the connection is closed
 				_ = tls.Client(client, &tls.Config{NextProtos: c.protocols, ServerName: "x", MinVersion: tls.VersionTLS12}).Handshake()
 			}()
 			server, err := c.at.Accept()
@@ -84,7 +84,7 @@ func TestConnectionsReachTheirProtocol(t *testing.T) {
 		}
 	})
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	if _, err := p.Matched().Accept(); !errors.Is(err, net.ErrClosed) {
@@ -92,9 +92,9 @@ func TestConnectionsReachTheirProtocol(t *testing.T) {
 	}
 }
 
-// TestSilentClientsKeepOutNoOthers has as many silent connections as the port allows.
-func TestSilentClientsKeepOutNoOthers(t *testing.T) {
-	p, ln, cancel, ended := startALPNMux(t)
+// TestSilentClientsDoNotBlockOthers opens as many silent connections as the mux allows.
+func TestSilentClientsDoNotBlockOthers(t *testing.T) {
+	p, ln, cancel, done := startALPNMux(t)
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", ln.Addr().String())
 		if err != nil {
@@ -103,12 +103,12 @@ func TestSilentClientsKeepOutNoOthers(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}
-	for range maxSilent {
+	for range maxPendingConns {
 		dial()
 	}
 	client := tls.Client(dial(), &tls.Config{NextProtos: []string{"own/1"}, ServerName: "x", MinVersion: tls.VersionTLS12})
 	go func() {
-		_ = client.Handshake() // fails when the connection is closed, here or by the port
+		_ = client.Handshake() // fails when the connection is closed, here or by the mux
 		cancel()
 	}()
 	if server, err := p.Matched().Accept(); err != nil {
@@ -116,7 +116,7 @@ func TestSilentClientsKeepOutNoOthers(t *testing.T) {
 	} else {
 		_ = server.Close()
 	}
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }

@@ -14,28 +14,25 @@ import (
 	"strings"
 )
 
-// ErrNoAddress is wrapped by the errors of One and Detect that found no address.
+// ErrNoAddress is wrapped by ParseAddr and DetectAdvertiseAddr if they find no address.
 var ErrNoAddress = errors.New("no address")
 
-// ErrMultipleAddresses is wrapped by the errors of One and Detect that found several.
+// ErrMultipleAddresses is wrapped by ParseAddr and DetectAdvertiseAddr if they find several.
 var ErrMultipleAddresses = errors.New("multiple addresses found")
 
-// Host is what this package asks of the machine. System is the real one.
+// Host provides access to the host's network interfaces. SystemHost is the real one.
 type Host interface {
 	// Expand evaluates a go-sockaddr template.
 	Expand(template string) (string, error)
-	// PrivateIPv4 lists the private (RFC 1918 and RFC 6598) IPv4 addresses
-	// of the machine's interfaces, without duplicates; 127.0.0.1 where the
-	// machine has no address but those of loopback.
+	// PrivateIPv4 lists the private (RFC 1918 and RFC 6598) IPv4 addresses of the host's interfaces, without
+	// duplicates; 127.0.0.1 if the host has only loopback addresses.
 	PrivateIPv4() ([]netip.Addr, error)
-	// PublicIPv6 lists the global unicast IPv6 addresses of the machine's
-	// interfaces that are not unique-local, without duplicates; ::1 where the
-	// machine has no address but those of loopback.
+	// PublicIPv6 lists the global unicast IPv6 addresses of the host's interfaces that are not unique-local, without
+	// duplicates; ::1 if the host has only loopback addresses.
 	PublicIPv6() ([]netip.Addr, error)
 }
 
-// ExpandTemplate returns text with its template evaluated by h. A text without "{{" is
-// returned unchanged and h is not asked.
+// ExpandTemplate evaluates the template in text with h. Text without "{{" is returned unchanged, without calling h.
 func ExpandTemplate(h Host, text string) (string, error) {
 	if !strings.Contains(text, "{{") {
 		return text, nil
@@ -61,38 +58,35 @@ func ParseAddr(h Host, text string) (netip.Addr, error) {
 		return netip.Addr{}, fmt.Errorf("%q contains no address: %w", text, ErrNoAddress)
 	case len(fields) > 1:
 		return netip.Addr{}, fmt.Errorf("%q names %s: %w", text, strings.Join(fields, " and "), ErrMultipleAddresses)
-	case isUnix(fields[0]):
+	case isUnixSocketURL(fields[0]):
 		return netip.Addr{}, fmt.Errorf("%q is a unix socket: an IP address is needed", fields[0])
 	}
 	return parseIP(fields[0])
 }
 
-// Endpoint is one address a client listener may have: an IP address, or the
-// path of a unix socket. Exactly one of the two is set.
+// Endpoint is a client listener's address: an IP address or the path of a unix socket. Exactly one of the two is set.
 type Endpoint struct {
 	IP   netip.Addr
 	Unix string
 }
 
-// ParseEndpoints expands text, a list separated by spaces of IP addresses and unix://
-// paths, in order and without duplicates. Nothing in, or a template that finds
-// nothing, is an empty list and no error. Paths of unix sockets are left alone:
-// a text that begins with unix:// and has no other such element is one path
-// even if it contains spaces.
+// ParseEndpoints expands text, a space-separated list of IP addresses and unix:// paths, in order and without
+// duplicates. Empty input, or a template without results, yields an empty list and no error. Text that begins with
+// unix:// and has no other such element is one path even if it contains spaces.
 func ParseEndpoints(h Host, text string) ([]Endpoint, error) {
 	out, err := ExpandTemplate(h, text)
 	if err != nil {
 		return nil, err
 	}
 	fields := strings.Fields(out)
-	if isUnix(strings.TrimSpace(out)) && strings.Count(out, "unix://") == 1 && !laterIP(fields) {
+	if isUnixSocketURL(strings.TrimSpace(out)) && strings.Count(out, "unix://") == 1 && !hasIPAfterFirst(fields) {
 		fields = []string{strings.TrimSpace(out)}
 	}
 	var list []Endpoint
 	seen := map[Endpoint]bool{}
 	for _, f := range fields {
 		var e Endpoint
-		if isUnix(f) {
+		if isUnixSocketURL(f) {
 			if e.Unix = strings.TrimPrefix(f, "unix://"); e.Unix == "" {
 				return nil, fmt.Errorf("%q contains no path: write unix:///path/to/socket", f)
 			}
@@ -107,9 +101,8 @@ func ParseEndpoints(h Host, text string) ([]Endpoint, error) {
 	return list, nil
 }
 
-// laterIP reports whether a list that begins with a unix path goes on with
-// addresses.
-func laterIP(fields []string) bool {
+// hasIPAfterFirst reports whether a list that begins with a unix path continues with IP addresses.
+func hasIPAfterFirst(fields []string) bool {
 	for _, f := range fields[1:] {
 		if _, err := parseIP(f); err == nil {
 			return true
@@ -118,8 +111,8 @@ func laterIP(fields []string) bool {
 	return false
 }
 
-// SplitHostPort reads the address of another agent: host, host:port, IPv6, [IPv6] or
-// [IPv6]:port. Where it names no port, port is defaultPort.
+// SplitHostPort parses the address of another agent: host, host:port, IPv6, [IPv6] or [IPv6]:port. If it has no port,
+// port is defaultPort.
 func SplitHostPort(text string, defaultPort uint16) (host string, port uint16, err error) {
 	bare := strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
 	if _, err := netip.ParseAddr(bare); err == nil {
@@ -142,10 +135,9 @@ func SplitHostPort(text string, defaultPort uint16) (host string, port uint16, e
 	return host, uint16(n), nil
 }
 
-// DetectAdvertiseAddr finds the address others can reach this machine by when it binds to
-// the wildcard address bind: the only private IPv4 address for 0.0.0.0, the
-// only public IPv6 address for [::]. It fails with ErrNoAddress or ErrMultipleAddresses when
-// there is not exactly one.
+// DetectAdvertiseAddr finds the address at which others can reach this host when it binds to the wildcard address bind:
+// the only private IPv4 address for 0.0.0.0, the only public IPv6 address for [::]. It fails with ErrNoAddress or
+// ErrMultipleAddresses when there is not exactly one.
 func DetectAdvertiseAddr(h Host, bind netip.Addr) (netip.Addr, error) {
 	kind, list, err := "private IPv4", []netip.Addr(nil), error(nil)
 	if bind.Is4() {
@@ -165,7 +157,7 @@ func DetectAdvertiseAddr(h Host, bind netip.Addr) (netip.Addr, error) {
 	return list[0], nil
 }
 
-// detectError carries a text of its own and still answers errors.Is.
+// detectError has its own message but still supports errors.Is.
 type detectError struct {
 	text string
 	kind error
@@ -174,9 +166,8 @@ type detectError struct {
 func (e detectError) Error() string { return e.text }
 func (e detectError) Unwrap() error { return e.kind }
 
-// AddrsOverlap reports whether listeners on a and b with the same port would be in
-// each other's way: the addresses are equal, or one is a wildcard that covers
-// the other. [::] covers IPv4 too, as a dual-stack socket does.
+// AddrsOverlap reports whether listeners on a and b with the same port would conflict: the addresses are equal, or one
+// is a wildcard that covers the other. [::] covers IPv4 too, as a dual-stack socket does.
 func AddrsOverlap(a, b netip.Addr) bool {
 	covers := func(w, x netip.Addr) bool {
 		return w.IsUnspecified() && (w.Is6() || x.Is4())
@@ -196,7 +187,7 @@ func parseIP(text string) (netip.Addr, error) {
 	return ip.Unmap(), nil
 }
 
-func isUnix(text string) bool { return strings.HasPrefix(text, "unix://") }
+func isUnixSocketURL(text string) bool { return strings.HasPrefix(text, "unix://") }
 
 func joinAddrs(list []netip.Addr) string {
 	texts := make([]string, len(list))

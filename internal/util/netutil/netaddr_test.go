@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// fakeHost is a machine whose templates are looked up in a map.
+// fakeHost is a host whose templates are looked up in a map.
 type fakeHost struct {
 	templates map[string]string
 	v4, v6    []string
@@ -24,10 +24,10 @@ func (f fakeHost) Expand(t string) (string, error) {
 	return out, nil
 }
 
-func (f fakeHost) PrivateIPv4() ([]netip.Addr, error) { return addrs(f.v4...), f.err }
-func (f fakeHost) PublicIPv6() ([]netip.Addr, error)  { return addrs(f.v6...), f.err }
+func (f fakeHost) PrivateIPv4() ([]netip.Addr, error) { return parseAddrs(f.v4...), f.err }
+func (f fakeHost) PublicIPv6() ([]netip.Addr, error)  { return parseAddrs(f.v6...), f.err }
 
-func addrs(texts ...string) []netip.Addr {
+func parseAddrs(texts ...string) []netip.Addr {
 	var list []netip.Addr
 	for _, t := range texts {
 		list = append(list, netip.MustParseAddr(t))
@@ -35,7 +35,7 @@ func addrs(texts ...string) []netip.Addr {
 	return list
 }
 
-func TestOne(t *testing.T) {
+func TestParseAddr(t *testing.T) {
 	h := fakeHost{templates: map[string]string{
 		"{{ one }}":  "10.0.0.1\n",
 		"{{ two }}":  "10.0.0.1 10.0.0.2",
@@ -70,7 +70,7 @@ func TestOne(t *testing.T) {
 	}
 }
 
-func TestMany(t *testing.T) {
+func TestParseEndpoints(t *testing.T) {
 	h := fakeHost{templates: map[string]string{"{{ two }} 127.0.0.1": "10.0.0.1 10.0.0.2 127.0.0.1", "{{ none }}": " "}}
 	ip := func(s string) Endpoint { return Endpoint{IP: netip.MustParseAddr(s)} }
 	for _, c := range []struct {

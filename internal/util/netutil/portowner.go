@@ -13,11 +13,11 @@ import (
 	"strings"
 )
 
-// PortOwner returns the name and id of the process that keeps others from listening on address, which is
-// IP:PORT, as in " (ctl, pid 4711)", or "". network is tcp or udp.
+// DescribePortOwner returns the name and PID of the process that is bound to address (IP:PORT), as in " (ctl, pid
+// 4711)", or "". network is tcp or udp.
 //
-// It reads /proc, so it finds nothing on systems without it, and the processes of other users only as root.
-func PortOwner(network, address string) string {
+// It reads /proc, so it finds nothing on systems without it, and other users' processes only as root.
+func DescribePortOwner(network, address string) string {
 	want, err := netip.ParseAddrPort(address)
 	if strings.HasPrefix(address, ":") {
 		want, err = netip.ParseAddrPort("0.0.0.0" + address)
@@ -48,10 +48,10 @@ func PortOwner(network, address string) string {
 	return ""
 }
 
-// conflictingSockets returns the sockets in table, as the links in /proc/PID/fd name them, that are bound to
-// the port of want and to its address, or where one of the two is for all addresses.
+// conflictingSockets returns the sockets in table, named as in the /proc/PID/fd links, that are bound to want's port
+// and to its address, or where either address is a wildcard.
 //
-// Source: proc_net_tcp in the documentation of Linux.
+// Source: proc_net_tcp in the Linux documentation.
 func conflictingSockets(table []byte, want netip.AddrPort) []string {
 	const (
 		local  = 1
@@ -75,7 +75,7 @@ func conflictingSockets(table []byte, want netip.AddrPort) []string {
 	return sockets
 }
 
-// parseProcAddr parses an address such as 0100007F:1F90, whose 32-bit words have the machine's byte order.
+// parseProcAddr parses an address such as 0100007F:1F90, whose 32-bit words are in host byte order.
 func parseProcAddr(text string) (netip.AddrPort, bool) {
 	ip, port, _ := strings.Cut(text, ":")
 	b, err := hex.DecodeString(ip)

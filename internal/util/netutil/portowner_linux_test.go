@@ -17,7 +17,7 @@ func TestPortOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer tcp.Close()
-		if got := PortOwner("tcp", tcp.Addr().String()); !strings.HasSuffix(got, own) {
+		if got := DescribePortOwner("tcp", tcp.Addr().String()); !strings.HasSuffix(got, own) {
 			t.Errorf("process that listens on %s = %q, want ...%s", tcp.Addr(), got, own)
 		}
 		udp, err := net.ListenPacket("udp", address)
@@ -25,7 +25,7 @@ func TestPortOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer udp.Close()
-		if got := PortOwner("udp", udp.LocalAddr().String()); !strings.HasSuffix(got, own) {
+		if got := DescribePortOwner("udp", udp.LocalAddr().String()); !strings.HasSuffix(got, own) {
 			t.Errorf("process bound to %s over UDP = %q, want ...%s", udp.LocalAddr(), got, own)
 		}
 	}
@@ -41,7 +41,7 @@ func TestPortOwner(t *testing.T) {
 		fmt.Sprintf(":%d", port):          own,
 		"nonsense":                        "",
 	} {
-		if got := PortOwner("tcp", address); (got == "") != (want == "") || !strings.HasSuffix(got, want) {
+		if got := DescribePortOwner("tcp", address); (got == "") != (want == "") || !strings.HasSuffix(got, want) {
 			t.Errorf("process that keeps others from listening on %s = %q, want %q", address, got, want)
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	functions "github.com/hashicorp/go-sockaddr/template"
 )
 
-// SystemHost is the machine this process runs on. Its zero value is ready to use,
-// by any number of goroutines; every call reads the interfaces again.
+// SystemHost is the host this process runs on. Its zero value is ready to use and safe for concurrent use; every call
+// rereads the interfaces.
 type SystemHost struct{}
 
 // Expand implements Host: go-sockaddr's functions, over all interfaces. The
@@ -41,26 +41,26 @@ func (SystemHost) Expand(text string) (string, error) {
 // PrivateIPv4 implements Host.
 func (SystemHost) PrivateIPv4() ([]netip.Addr, error) {
 	all, err := interfaceAddrs()
-	return privateIPv4(all), err
+	return filterPrivateIPv4(all), err
 }
 
-func privateIPv4(all []netip.Addr) []netip.Addr {
-	if onlyLoopback(all) {
+func filterPrivateIPv4(all []netip.Addr) []netip.Addr {
+	if hasOnlyLoopback(all) {
 		return []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool {
-		return !a.Is4() || !a.IsPrivate() && !sharedSpace().Contains(a)
+		return !a.Is4() || !a.IsPrivate() && !cgnatPrefix().Contains(a)
 	})
 }
 
 // PublicIPv6 implements Host.
 func (SystemHost) PublicIPv6() ([]netip.Addr, error) {
 	all, err := interfaceAddrs()
-	return publicIPv6(all), err
+	return filterPublicIPv6(all), err
 }
 
-func publicIPv6(all []netip.Addr) []netip.Addr {
-	if onlyLoopback(all) && slices.Contains(all, netip.IPv6Loopback()) {
+func filterPublicIPv6(all []netip.Addr) []netip.Addr {
+	if hasOnlyLoopback(all) && slices.Contains(all, netip.IPv6Loopback()) {
 		return []netip.Addr{netip.IPv6Loopback()}
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool {
@@ -68,17 +68,17 @@ func publicIPv6(all []netip.Addr) []netip.Addr {
 	})
 }
 
-// onlyLoopback reports whether a machine with these addresses can be reached by
-// itself alone, as in a container without a network.
-func onlyLoopback(all []netip.Addr) bool {
+// hasOnlyLoopback reports whether a host with these addresses is reachable only from itself, as in a container without
+// a network.
+func hasOnlyLoopback(all []netip.Addr) bool {
 	return !slices.ContainsFunc(all, func(a netip.Addr) bool { return !a.IsLoopback() && !a.IsLinkLocalUnicast() })
 }
 
-// sharedSpace is the carrier-grade NAT range of RFC 6598, which go-sockaddr
+// cgnatPrefix is the carrier-grade NAT range of RFC 6598, which go-sockaddr
 // and Consul count as private.
-func sharedSpace() netip.Prefix { return netip.MustParsePrefix("100.64.0.0/10") }
+func cgnatPrefix() netip.Prefix { return netip.MustParsePrefix("100.64.0.0/10") }
 
-// interfaceAddrs lists the addresses of this machine without duplicates.
+// interfaceAddrs lists this host's addresses without duplicates.
 func interfaceAddrs() ([]netip.Addr, error) {
 	all, err := net.InterfaceAddrs()
 	if err != nil {

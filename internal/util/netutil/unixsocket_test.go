@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestListenUnix listens on paths that exist already. Only the socket of a process that has ended is replaced.
+// TestListenUnix listens on paths that already exist. Only the socket of a process that has exited is replaced.
 func TestListenUnix(t *testing.T) {
-	t.Chdir(t.TempDir()) // the path of a socket is short
+	t.Chdir(t.TempDir()) // socket paths must be short
 	if err := os.WriteFile("file", []byte("kept"), 0o600); err != nil {
 		t.Fatal(err)
 	}

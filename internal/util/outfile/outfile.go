@@ -1,5 +1,5 @@
-// Package outfile writes files whose names users choose. Such a name may be a pipe, a device or a symbolic link, which
-// must not be replaced.
+// Package outfile writes output files at user-chosen paths. Such a path may be a pipe, a device or a symbolic link,
+// which must not be replaced.
 package outfile
 
 import (
@@ -55,8 +55,8 @@ func WriteBytes(name string, content []byte) error {
 // maxLinks is the length of the longest chain of symbolic links, as on Linux.
 const maxLinks = 40
 
-// replaceablePath returns the path without symbolic links of the regular file that name is or would create, or "" if name
-// is something else.
+// replaceablePath resolves symbolic links and returns the path of the regular file that name is or would create, or ""
+// if name is something else.
 func replaceablePath(name string) (string, error) {
 	// The kernel follows the links first, because it rejects those that another user has planted in a shared directory.
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {

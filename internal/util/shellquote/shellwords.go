@@ -1,4 +1,4 @@
-// Package shellquote writes command lines that people copy into a shell.
+// Package shellquote formats command lines that users paste into a shell.
 package shellquote
 
 import (
@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// Command returns the command line of `ctl` with names as its last arguments. Names that begin with "-" would otherwise be
-// flags.
-func Command(command string, names ...string) string {
+// FormatCommand returns a `ctl` command line with names as its last arguments. It inserts "--" if a name begins with
+// "-" and would otherwise be parsed as a flag.
+func FormatCommand(command string, names ...string) string {
 	words := []string{"ctl", command}
 	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "-") }) {
 		words = append(words, "--")
@@ -22,8 +22,8 @@ func Command(command string, names ...string) string {
 	return strings.Join(words, " ")
 }
 
-// Quote quotes s for a shell if necessary. Control characters are escaped, because a terminal acts on them while the command is
-// pasted, quoted or not; lines and tabs are those of values.
+// Quote quotes s for a shell if necessary. Control characters are escaped, because a terminal interprets them while the
+// command is pasted, quoted or not; newlines and tabs are kept as part of the value.
 func Quote(s string) string {
 	plain := s != "" && !strings.ContainsFunc(s, func(r rune) bool {
 		return !(r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r)) || strings.ContainsRune("-_./:,@%+=", r))

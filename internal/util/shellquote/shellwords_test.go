@@ -2,7 +2,7 @@ package shellquote
 
 import "testing"
 
-func TestCommand(t *testing.T) {
+func TestFormatCommand(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		names []string
@@ -14,7 +14,7 @@ func TestCommand(t *testing.T) {
 		{[]string{"a\x1b[2J"}, `ctl why $'a\x1b[2J'`},
 		{[]string{""}, "ctl why ''"},
 	} {
-		if got := Command("why", c.names...); got != c.want {
+		if got := FormatCommand("why", c.names...); got != c.want {
 			t.Errorf("Command(%q) = %s, want %s", c.names, got, c.want)
 		}
 	}

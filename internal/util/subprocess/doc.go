@@ -1,6 +1,5 @@
-// Package subprocess contains the common behaviour of all programs that an agent or a command starts:
-// each has its own process group, which is ended as a whole, and only the end of its output is
-// kept.
+// Package subprocess contains the behavior common to all processes that an agent or a command starts: each has its own
+// process group, which is killed as a whole, and only the tail of its output is kept.
 //
-// It does not start programs and does not decide which ones may run.
+// It does not start processes and does not decide which ones are allowed to run.
 package subprocess

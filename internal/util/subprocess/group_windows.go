@@ -6,9 +6,9 @@ import (
 	"syscall"
 )
 
-// OwnGroup makes the end of the program's context end its child processes, too. It must be called
-// before the program starts.
-func OwnGroup(cmd *exec.Cmd) {
+// SetProcessGroup makes cmd's child processes get killed too when its context is done. It must be called before cmd
+// starts.
+func SetProcessGroup(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}
 	cmd.Cancel = func() error {
 		if exec.Command("taskkill", "/T", "/F", "/PID", strconv.Itoa(cmd.Process.Pid)).Run() == nil { //nolint:gosec // a number
@@ -18,8 +18,8 @@ func OwnGroup(cmd *exec.Cmd) {
 	}
 }
 
-// HasTerminal reports whether this process belongs to a terminal. A console is one.
+// HasTerminal reports whether this process has a terminal. A console counts as one.
 func HasTerminal() bool { return true }
 
-// Shell returns the program and arguments that execute a command line in a shell. shell is ignored.
-func Shell(_, line string) []string { return []string{"cmd", "/C", line} }
+// ShellArgs returns the argv that executes a command line in a shell. shell is ignored.
+func ShellArgs(_, line string) []string { return []string{"cmd", "/C", line} }

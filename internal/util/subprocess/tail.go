@@ -2,29 +2,29 @@ package subprocess
 
 import "fmt"
 
-// Tail is an io.Writer that keeps the end of the written data. It must not be used concurrently.
-type Tail struct {
+// TailBuffer is an io.Writer that keeps the last bytes written. It is not safe for concurrent use.
+type TailBuffer struct {
 	limit   int
 	kept    []byte // a ring buffer once it is full
 	next    int
 	written int
 }
 
-// NewTail returns a Tail that keeps the last limit bytes.
-func NewTail(limit int) *Tail { return &Tail{limit: limit} }
+// NewTailBuffer returns a TailBuffer that keeps the last limit bytes.
+func NewTailBuffer(limit int) *TailBuffer { return &TailBuffer{limit: limit} }
 
 // Written returns the total number of written bytes.
-func (t *Tail) Written() int { return t.written }
+func (t *TailBuffer) Written() int { return t.written }
 
 // Write implements io.Writer.
-func (t *Tail) Write(p []byte) (int, error) {
+func (t *TailBuffer) Write(p []byte) (int, error) {
 	n := len(p)
 	t.written += n
 	if n > t.limit {
 		p = p[n-t.limit:]
 	}
-	if room := t.limit - len(t.kept); room > 0 {
-		take := min(room, len(p))
+	if free := t.limit - len(t.kept); free > 0 {
+		take := min(free, len(p))
 		t.kept = append(t.kept, p[:take]...)
 		p = p[take:]
 	}
@@ -37,12 +37,12 @@ func (t *Tail) Write(p []byte) (int, error) {
 }
 
 // String returns the kept data, after a line with its size if some data was dropped.
-func (t *Tail) String() string {
+func (t *TailBuffer) String() string {
 	if t.written <= t.limit {
-		return t.End()
+		return t.Contents()
 	}
-	return fmt.Sprintf("Captured %d of %d bytes\n...\n%s", t.limit, t.written, t.End())
+	return fmt.Sprintf("Captured %d of %d bytes\n...\n%s", t.limit, t.written, t.Contents())
 }
 
-// End returns only the kept data.
-func (t *Tail) End() string { return string(t.kept[t.next:]) + string(t.kept[:t.next]) }
+// Contents returns only the kept data.
+func (t *TailBuffer) Contents() string { return string(t.kept[t.next:]) + string(t.kept[:t.next]) }

@@ -3,13 +3,12 @@ package suggest
 
 import "strings"
 
-// maxLength is the length in bytes above which names are not compared: the distance takes time and
-// memory that grow with the square of it.
+// maxLength is the length in bytes above which names are not compared, because computing the distance is quadratic.
 const maxLength = 100
 
-// Distance returns the number of insertions, deletions, replacements and transpositions of bytes that
+// EditDistance returns the number of insertions, deletions, replacements and transpositions of bytes that
 // turn a into b. If either is longer than 100 bytes, it returns 100.
-func Distance(a, b string) int {
+func EditDistance(a, b string) int {
 	if len(a) > maxLength || len(b) > maxLength {
 		return maxLength
 	}
@@ -35,34 +34,34 @@ func Distance(a, b string) int {
 	return prev[len(b)]
 }
 
-// Alike reports whether typed is a prefix of name or within an edit distance of two, or of one for
+// IsSimilar reports whether typed is a prefix of name or within an edit distance of two, or of one for
 // short names. The shortest names, such as kv, must also have the same first letter, because the
 // distance between any two of them is small.
-func Alike(typed, name string) bool {
+func IsSimilar(typed, name string) bool {
 	switch {
 	case typed == "" || name == "":
 		return false
 	case len(typed) > 2 && strings.HasPrefix(name, typed):
 		return true
 	case len(name) < 3:
-		return typed[0] == name[0] && Distance(typed, name) <= 1
+		return typed[0] == name[0] && EditDistance(typed, name) <= 1
 	}
-	return Distance(typed, name) <= min(2, len(name)/3)
+	return EditDistance(typed, name) <= min(2, len(name)/3)
 }
 
-// Suggest returns the end of an error message with the words that are similar to typed, or "" if
-// there is none. Of words of the form NAME=VALUE only NAME is compared.
-func Suggest(typed string, words []string) string {
+// Hint returns an error message suffix that lists the words similar to typed, or "" if there are none. For words of the
+// form NAME=VALUE only NAME is compared.
+func Hint(typed string, words []string) string {
 	var near []string
 	for _, w := range words {
-		if w, _, _ = strings.Cut(w, "="); Alike(typed, w) {
+		if w, _, _ = strings.Cut(w, "="); IsSimilar(typed, w) {
 			near = append(near, w)
 		}
 	}
 	return DidYouMean(near)
 }
 
-// DidYouMean returns the end of an error message that suggests names, or "" if there is none.
+// DidYouMean returns an error message suffix that suggests names, or "" if there are none.
 func DidYouMean(names []string) string {
 	if len(names) == 0 {
 		return ""

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDistance(t *testing.T) {
+func TestEditDistance(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, a, b string
@@ -19,17 +19,17 @@ func TestDistance(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			if got := Distance(c.a, c.b); got != c.want {
+			if got := EditDistance(c.a, c.b); got != c.want {
 				t.Errorf("Distance(%q, %q) = %d, want %d", c.a, c.b, got, c.want)
 			}
-			if got := Distance(c.b, c.a); got != c.want {
+			if got := EditDistance(c.b, c.a); got != c.want {
 				t.Errorf("Distance(%q, %q) = %d, want %d", c.b, c.a, got, c.want)
 			}
 		})
 	}
 }
 
-func TestSuggest(t *testing.T) {
+func TestHint(t *testing.T) {
 	t.Parallel()
 	words := []string{"json", "jsonl", "yaml", "go-template=TEMPLATE", "kv"}
 	for typed, want := range map[string]string{
@@ -40,7 +40,7 @@ func TestSuggest(t *testing.T) {
 		"xml":         "",
 		"":            "",
 	} {
-		if got := Suggest(typed, words); got != want {
+		if got := Hint(typed, words); got != want {
 			t.Errorf("Suggest(%q) = %q, want %q", typed, got, want)
 		}
 	}

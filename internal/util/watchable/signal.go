@@ -1,8 +1,7 @@
-// Package watchable broadcasts the newest value of a state to any number of readers.
+// Package watchable broadcasts the latest value of some state to any number of readers.
 //
-// It is for states, such as the current leader or the living members, not for events: a reader that
-// was busy receives the newest value and no backlog, so a publisher never waits. Use a channel if
-// every value counts.
+// It is for state, such as the current leader or the live members, not for events: a reader that was busy receives the
+// latest value and no backlog, so a publisher never waits. Use a channel if every value counts.
 package watchable
 
 import "sync"
@@ -21,19 +20,19 @@ func (s *Value[T]) Set(v T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.current = v
-	s.wake()
+	s.notifyWatchers()
 }
 
-// Update replaces the value with the result of f, in one step. f runs under the lock: it must be
-// short and must not call methods of the Value.
+// Update atomically replaces the value with the result of f. f runs under the lock: it must be short and must not call
+// methods of the Value.
 func (s *Value[T]) Update(f func(T) T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.current = f(s.current)
-	s.wake()
+	s.notifyWatchers()
 }
 
-func (s *Value[T]) wake() {
+func (s *Value[T]) notifyWatchers() {
 	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil

@@ -39,7 +39,7 @@ var marker = []byte{0xc1, 'j', 'r', 'n'}
 
 func sum(parts ...[]byte) (crc uint32) {
 	for _, b := range parts {
-		crc = crc32.Update(crc, durable.Castagnoli(), b)
+		crc = crc32.Update(crc, durable.CRC32CTable(), b)
 	}
 	return crc
 }

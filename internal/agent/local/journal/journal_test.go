@@ -174,7 +174,7 @@ func TestEveryFlippedBit(t *testing.T) {
 			}
 			continue
 		}
-		if len(found.Damage) != 1 || !durable.IsDamage(found.Damage[0]) {
+		if len(found.Damage) != 1 || !durable.IsCorruption(found.Damage[0]) {
 			t.Fatalf("bit %d: %v", bit, found.Damage)
 		}
 		if d := cmp.Diff(texts(found.Values), without(steps, at)); d != "" {

@@ -102,7 +102,7 @@ func (j *Journal) read(b []byte) *Found {
 	found := &Found{Values: map[string][]byte{}}
 	certain, ok := headOf(b)
 	if !ok {
-		found.Damage = append(found.Damage, &durable.Damage{Path: j.path, What: "at offset 0: not the beginning of a journal"})
+		found.Damage = append(found.Damage, &durable.CorruptionError{Path: j.path, Reason: "at offset 0: not the beginning of a journal"})
 	}
 	at := int64(min(headSize, len(b)))
 	for at < int64(len(b)) {
@@ -117,8 +117,8 @@ func (j *Journal) read(b []byte) *Found {
 			found.Cut, found.CutAt = int64(len(b))-at, at
 			break
 		}
-		found.Damage = append(found.Damage, &durable.Damage{
-			Path: j.path, What: fmt.Sprintf("at offset %d: %d bytes are not what was written", at, next-at),
+		found.Damage = append(found.Damage, &durable.CorruptionError{
+			Path: j.path, Reason: fmt.Sprintf("at offset %d: %d bytes are not what was written", at, next-at),
 		})
 		at = next
 	}

@@ -167,7 +167,7 @@ func (j *Journal) eachFrame(visit func(f frame, at int64) error) error {
 }
 
 func (j *Journal) damageAt(at int64) error {
-	return &durable.Damage{Path: j.path, What: fmt.Sprintf("at offset %d: not the data that was written; the file is moved away at the next start", at)}
+	return &durable.CorruptionError{Path: j.path, Reason: fmt.Sprintf("at offset %d: not the data that was written; the file is moved away at the next start", at)}
 }
 
 // closedFile replaces a file that could not be opened again.

@@ -45,7 +45,7 @@ ctl export service-defaults -o json`,
 			prefix := ""
 			if len(args) > 0 {
 				if manifest.Find(args[0]) == nil {
-					return cli.Usagef(cmd, "unknown kind %q%s", args[0], suggest.Suggest(args[0], kinds))
+					return cli.Usagef(cmd, "unknown kind %q%s", args[0], suggest.Hint(args[0], kinds))
 				}
 				selected = args[:1]
 			}

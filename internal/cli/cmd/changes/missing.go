@@ -63,7 +63,7 @@ func (s *subject) missing(names []string, meta *api.QueryMeta, q *api.QueryOptio
 	if len(history.Changes) > 0 {
 		return nil
 	}
-	if near := suggest.Suggest(s.name, names); near != "" {
+	if near := suggest.Hint(s.name, names); near != "" {
 		return cli.Fail(failure.NotFound, "%s %q does not exist%s", s.kind, s.name, near)
 	}
 	return cli.Fail(failure.NotFound, "%s %q does not exist. `%s` lists all %ss.", s.kind, s.name, s.lister, strings.ToLower(s.kind))

@@ -97,7 +97,7 @@ func similarKinds(kind string) string {
 	if slices.Contains(entry.Kinds(), kind) {
 		return ""
 	}
-	return suggest.Suggest(kind, entry.Kinds())
+	return suggest.Hint(kind, entry.Kinds())
 }
 
 // refusedKind is similarKinds for the error of a request. It returns "" if no agent responded.

@@ -78,7 +78,7 @@ func decode(path string, data []byte) (any, error) {
 	file := configsource.File{Name: source(path), Format: "hcl", Data: data} // JSON is valid in this format
 	v, ok := file.Parse(&report)
 	if err := report.Err(); err != nil {
-		return nil, configsource.WithoutOption(err)
+		return nil, configsource.WithoutFormatFlagHint(err)
 	}
 	if !ok {
 		return nil, cli.Failf("%s is empty", source(path))

@@ -80,7 +80,7 @@ var configView = cli.View[*api.CAConfig]{
 	Columns: []cli.Column[*api.CAConfig]{
 		{Name: "Provider", Value: func(c *api.CAConfig) string { return c.Provider }},
 		{Name: "Config", Value: func(c *api.CAConfig) string {
-			text, _ := iostreams.JSON(c.Config, "", "") // cannot fail: it was decoded from JSON
+			text, _ := iostreams.MarshalJSON(c.Config, "", "") // cannot fail: it was decoded from JSON
 			return string(text)
 		}},
 	},

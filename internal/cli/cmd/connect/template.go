@@ -45,7 +45,7 @@ func (b *bootstrap) json() ([]byte, error) {
 	config := b.config()
 	text := b.text(bootstrapTemplate)
 	if text == "" {
-		return iostreams.JSON(config, "", "  ")
+		return iostreams.MarshalJSON(config, "", "  ")
 	}
 	t, err := template.New(bootstrapTemplate).Parse(text)
 	var out bytes.Buffer

@@ -88,7 +88,7 @@ func TestEnteredToken(t *testing.T) {
 	}))
 	defer srv.Close()
 	env := map[string]string{"CTL_HTTP_ADDR": srv.URL, "XDG_CONFIG_HOME": t.TempDir()}
-	streams, _, _ := iostreams.Test("")
+	streams, _, _ := iostreams.NewForTest("")
 	f := &cli.Factory{Streams: streams, LookupEnv: func(name string) (string, bool) {
 		v, ok := env[name]
 		return v, ok

@@ -150,7 +150,7 @@ func (c *cluster) once(ctx context.Context, a *agent, command []string) error {
 	}
 	defer log.Close()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	subprocess.OwnGroup(cmd) // Ctrl-C reaches only this process, which ends the agents
+	subprocess.SetProcessGroup(cmd) // Ctrl-C reaches only this process, which ends the agents
 	endWithParent(cmd)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir, "TMPDIR=" + c.dir}

@@ -173,7 +173,7 @@ func (s *shop) open() error {
 				return fmt.Errorf("start the service %s: %w. Add the addresses first: for i in 2 3 4 5 6 7; do sudo ifconfig lo0 alias 127.0.0.$i; done", svc.name, err)
 			}
 			if err != nil {
-				return fmt.Errorf("start the service %s: %w%s", svc.name, err, netutil.PortOwner("tcp", address))
+				return fmt.Errorf("start the service %s: %w%s", svc.name, err, netutil.DescribePortOwner("tcp", address))
 			}
 			server := &http.Server{
 				Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answer(s, w, r) }),

@@ -28,7 +28,7 @@ type local struct {
 // readLocal reads the configuration as the agent does.
 func readLocal(paths []string) *local {
 	l := &local{paths: paths}
-	sources, warnings, err := hclfile.Read(hclfile.OS{}, paths, "")
+	sources, warnings, err := hclfile.ReadPaths(hclfile.OS{}, paths, "")
 	l.note(warnings)
 	if err != nil {
 		l.invalid(err)
@@ -247,7 +247,7 @@ func (l *local) checkDataDir() {
 	if err == nil {
 		d.FreeBytes, d.TotalBytes = usage.Free, usage.Total
 	}
-	took, err := disk.Fsync(dir)
+	took, err := disk.MeasureFsync(dir)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		l.unchecked = append(l.unchecked, fmt.Sprintf("data directory: this user has no write permission for %s; run doctor as the agent's user, or as root", dir))

@@ -76,7 +76,7 @@ func TestReadsAreConstantInMemory(t *testing.T) {
 		t.Run(c.args, func(t *testing.T) {
 			srv := keysServer(t, manyKeys)
 			var out counting
-			streams, _, errOut := iostreams.Test("")
+			streams, _, errOut := iostreams.NewForTest("")
 			streams.Out = iostreams.NewWriter(&out)
 			f := &cli.Factory{Streams: streams, LookupEnv: func(name string) (string, bool) { return srv.URL, name == "CTL_HTTP_ADDR" }}
 			root := f.Root("ctl", "Test", "Test.", &cobra.Command{Use: "version", Run: func(*cobra.Command, []string) {}}, NewCommand(f))
@@ -109,7 +109,7 @@ func TestBrokenAnswers(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, c.body) }))
 			defer srv.Close()
-			streams, out, errOut := iostreams.Test("")
+			streams, out, errOut := iostreams.NewForTest("")
 			f := &cli.Factory{Streams: streams, LookupEnv: func(name string) (string, bool) { return srv.URL, name == "CTL_HTTP_ADDR" }}
 			root := f.Root("ctl", "Test", "Test.", &cobra.Command{Use: "version", Run: func(*cobra.Command, []string) {}}, NewCommand(f))
 			code := f.Run(t.Context(), root, strings.Fields(c.args))

@@ -115,7 +115,7 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 	run := args[1:]
 	if o.shell {
 		shell, _ := o.f.LookupEnv("SHELL")
-		run = subprocess.Shell(shell, line)
+		run = subprocess.ShellArgs(shell, line)
 	}
 	return o.runLocked(cmd.Context(), c, run)
 }

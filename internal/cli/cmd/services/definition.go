@@ -66,8 +66,8 @@ func read(f *cli.Factory, path string) ([]*definition, error) {
 		sources = []hclfile.File{{Name: "standard input", Format: "hcl", Data: data}}
 	} else {
 		var err error
-		if sources, _, err = hclfile.Read(hclfile.OS{}, []string{path}, ""); err != nil {
-			return nil, hclfile.WithoutOption(err)
+		if sources, _, err = hclfile.ReadPaths(hclfile.OS{}, []string{path}, ""); err != nil {
+			return nil, hclfile.WithoutFormatFlagHint(err)
 		}
 	}
 	c, warnings, err := config.Load(config.Input{Sources: sources})
@@ -75,7 +75,7 @@ func read(f *cli.Factory, path string) ([]*definition, error) {
 		fmt.Fprintln(f.Streams.Err, w)
 	}
 	if err != nil {
-		return nil, hclfile.WithoutOption(err)
+		return nil, hclfile.WithoutFormatFlagHint(err)
 	}
 	var list []*definition
 	for _, d := range c.Services {

@@ -136,7 +136,7 @@ func (o *options) listed(warnings []config.Warning, err error) error {
 
 // check runs all checks that the agent performs on its files before it opens a port.
 func check(paths []string, format string) ([]config.Warning, error) {
-	sources, warnings, err := hclfile.Read(hclfile.OS{}, paths, format)
+	sources, warnings, err := hclfile.ReadPaths(hclfile.OS{}, paths, format)
 	if err != nil {
 		return warnings, err
 	}

@@ -146,7 +146,7 @@ func (o *options) handler(args []string) watch.Handler {
 	}
 	if o.shell {
 		shell, _ := o.f.LookupEnv("SHELL")
-		args = subprocess.Shell(shell, strings.Join(args, " "))
+		args = subprocess.ShellArgs(shell, strings.Join(args, " "))
 	}
 	return &watch.ExecHandler{Args: args, Stdout: o.f.Streams.Out, Stderr: o.f.Streams.Err}
 }

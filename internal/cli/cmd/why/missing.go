@@ -56,7 +56,7 @@ func (o *options) missing(ctx context.Context, client *api.Client, self self, na
 		}
 	}
 	if names, _, err := client.Catalog().Services(q); err == nil {
-		if near := suggest.Suggest(name, slices.Sorted(maps.Keys(names))); near != "" {
+		if near := suggest.Hint(name, slices.Sorted(maps.Keys(names))); near != "" {
 			text.WriteString(" D" + strings.TrimPrefix(near, "; d"))
 		}
 	}

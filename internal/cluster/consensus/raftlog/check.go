@@ -20,7 +20,7 @@ type CheckReport struct {
 }
 
 // Check verifies every entry, and compares the log with the mark and with snap, the newest intact snapshot (zero if
-// there is none). It fails with a durable.Damage if the log and the snapshot together lack anything that was stored.
+// there is none). It fails with a durable.CorruptionError if the log and the snapshot together lack anything that was stored.
 //
 // If a crash interrupted a snapshot installation, the old log ends before the snapshot or contradicts it; Check deletes
 // that log. It also deletes corrupt entries that the snapshot covers, along with all entries before them. Call Check
@@ -61,11 +61,11 @@ func (d *Disk) Check(snap EntryID) (CheckReport, error) {
 func (d *Disk) checkTerm(mark Mark) error {
 	term, err := d.GetUint64([]byte(KeyCurrentTerm))
 	if err != nil {
-		return &durable.Damage{Path: d.meta.path, What: "current term does not decode", Err: err}
+		return &durable.CorruptionError{Path: d.meta.path, Reason: "current term does not decode", Err: err}
 	}
 	if term < mark.Term {
-		return &durable.Damage{Path: d.meta.path,
-			What: fmt.Sprintf("current term is %d, but term %d was stored before", term, mark.Term)}
+		return &durable.CorruptionError{Path: d.meta.path,
+			Reason: fmt.Sprintf("current term is %d, but term %d was stored before", term, mark.Term)}
 	}
 	return nil
 }
@@ -106,15 +106,15 @@ func (d *Disk) scanEntries(snap EntryID, mark Mark) (v scanResult, err error) {
 		case err == nil && l.Term >= v.lastTerm && l.Term <= v.term:
 			v.lastTerm, v.lastSum = l.Term, s
 		case err == nil:
-			return v, &durable.Damage{Path: d.segmentPathFor(i), Index: i,
-				What: fmt.Sprintf("term %d follows term %d, current term %d", l.Term, v.lastTerm, v.term)}
-		case i < snap.Index && durable.IsDamage(err):
+			return v, &durable.CorruptionError{Path: d.segmentPathFor(i), Index: i,
+				Reason: fmt.Sprintf("term %d follows term %d, current term %d", l.Term, v.lastTerm, v.term)}
+		case i < snap.Index && durable.IsCorruption(err):
 			v.drop = i
 			continue
-		case durable.IsDamage(err) || isEnvironmentError(err):
+		case durable.IsCorruption(err) || isEnvironmentError(err):
 			return v, err
 		default:
-			return v, &durable.Damage{Path: d.segmentPathFor(i), Index: i, What: "entry is missing", Err: err}
+			return v, &durable.CorruptionError{Path: d.segmentPathFor(i), Index: i, Reason: "entry is missing", Err: err}
 		}
 		if i == snap.Index && l.Term != snap.Term {
 			v.drop = v.last // a snapshot from the leader replaced this log
@@ -130,7 +130,7 @@ func (d *Disk) scanEntries(snap EntryID, mark Mark) (v scanResult, err error) {
 	return v, nil
 }
 
-// checkNothingLost returns a durable.Damage if log and snapshot together end before the mark.
+// checkNothingLost returns a durable.CorruptionError if log and snapshot together end before the mark.
 func (v scanResult) checkNothingLost(d *Disk, snap EntryID, mark Mark) error {
 	if failpoint.On(failpoint.LostEnd) {
 		return nil
@@ -143,7 +143,7 @@ func (v scanResult) checkNothingLost(d *Disk, snap EntryID, mark Mark) error {
 		first, last = 0, 0
 	}
 	lost := func(index uint64, format string, args ...any) error {
-		return &durable.Damage{Path: d.segmentPathFor(index), Index: index, What: fmt.Sprintf(format, args...)}
+		return &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: fmt.Sprintf(format, args...)}
 	}
 	switch {
 	case v.first > v.last && v.first > snap.Index+1:

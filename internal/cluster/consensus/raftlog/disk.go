@@ -54,15 +54,15 @@ type Config struct {
 	Logger       *slog.Logger // for raft-wal's messages; must be set
 
 	// Files is the file system of Dir; nil means the operating system's.
-	Files durable.Files
+	Files durable.FS
 }
 
 // Disk is a raft.LogStore and raft.StableStore with checksums. It supports concurrent readers and one writer. The log
 // has no gaps.
 //
-// Reading a corrupt entry fails with a durable.Damage. Appends return after the entries are fsynced.
+// Reading a corrupt entry fails with a durable.CorruptionError. Appends return after the entries are fsynced.
 //
-// On a full disk, writes change nothing and fail with an error that disk.Full recognizes; reads still work. Writes
+// On a full disk, writes change nothing and fail with an error that disk.IsFull recognizes; reads still work. Writes
 // succeed again once there is free space: see ReserveSpace.
 type Disk struct {
 	Config
@@ -85,7 +85,7 @@ type Disk struct {
 	log   *walHandle
 }
 
-// Open opens the log in c.Dir, or creates it. It fails with a durable.Damage if the files are corrupt, and with another
+// Open opens the log in c.Dir, or creates it. It fails with a durable.CorruptionError if the files are corrupt, and with another
 // error if they cannot be read (permissions, no space). It deletes nothing from a corrupt directory. Call Check before
 // any other method.
 func Open(c Config) (*Disk, error) {
@@ -114,7 +114,7 @@ func Open(c Config) (*Disk, error) {
 		return nil, err
 	}
 	err = d.ReserveSpace()
-	if disk.Full(err) && d.isUnused() {
+	if disk.IsFull(err) && d.isUnused() {
 		return nil, errors.Join(fmt.Errorf("no room for a new log in %s: %w", c.Dir, err), d.Close())
 	}
 	return d, nil // on a full disk the log uses the space it has
@@ -134,7 +134,7 @@ func (d *Disk) openMark() error {
 		return found, err
 	}
 	found, err := open()
-	if durable.IsDamage(err) && !d.meta.found {
+	if durable.IsCorruption(err) && !d.meta.found {
 		// The first start crashed while creating the mark, before it created the log.
 		if err = d.space.Remove(path); err == nil {
 			found, err = open()
@@ -169,7 +169,7 @@ func (d *Disk) checkOrphanSegments() error {
 	if d.meta.found {
 		return nil
 	}
-	lost := &durable.Damage{Path: d.meta.path, What: "missing, although there is a log"}
+	lost := &durable.CorruptionError{Path: d.meta.path, Reason: "missing, although there is a log"}
 	names, err := os.ReadDir(d.logPath())
 	if err != nil {
 		return err
@@ -240,18 +240,18 @@ func (d *Disk) readEntryFrom(log *walHandle, index uint64, out *raft.Log) (s uin
 	defer func() {
 		// raft-wal panics if a length on disk is corrupt.
 		if r := recover(); r != nil {
-			err = &durable.Damage{Path: d.segmentPathFor(index), Index: index, What: fmt.Sprint("entry does not decode: ", r)}
+			err = &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: fmt.Sprint("entry does not decode: ", r)}
 		}
 	}()
 	if err := log.GetLog(index, out); err != nil {
 		if err == raft.ErrLogNotFound || errors.Is(err, wal.ErrClosed) || isEnvironmentError(err) { //nolint:errorlint // raft compares by identity
 			return 0, err
 		}
-		return 0, &durable.Damage{Path: d.segmentPathFor(index), Index: index, What: "entry does not decode", Err: err}
+		return 0, &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: "entry does not decode", Err: err}
 	}
 	s, problem := verifyAndStripChecksum(index, out)
 	if problem != "" {
-		return 0, &durable.Damage{Path: d.segmentPathFor(index), Index: index, What: problem}
+		return 0, &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: problem}
 	}
 	return s, nil
 }
@@ -293,7 +293,7 @@ func (d *Disk) storeEntriesLocked(logs []*raft.Log) error {
 	sealed, s := d.checksummer.addChecksums(logs)
 	defer d.checksummer.releaseEntries()
 	if err := d.appendWithRetry(sealed); err != nil {
-		if disk.Full(err) {
+		if disk.IsFull(err) {
 			d.space.low.Store(true)
 		}
 		if d.replacing {
@@ -328,7 +328,7 @@ func (d *Disk) appendWithRetry(logs []*raft.Log) error {
 // next change raises the value.
 func (d *Disk) advanceMark(change func(*Mark)) error {
 	err := d.mark.update(change)
-	if disk.Full(err) {
+	if disk.IsFull(err) {
 		return nil
 	}
 	return err
@@ -427,7 +427,7 @@ func (d *Disk) RecordSnapshot(index, term uint64) error {
 		return nil
 	}
 	err := d.mark.updateAndSync(func(m *Mark) { m.SnapIndex, m.SnapTerm = index, term })
-	if disk.Full(err) {
+	if disk.IsFull(err) {
 		return nil // a mark that is too low is correct, see advanceMark
 	}
 	return err

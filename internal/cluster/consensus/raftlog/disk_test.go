@@ -220,7 +220,7 @@ func TestCheckAgainstSnapshot(t *testing.T) {
 				c.change(t, d)
 			}
 			r, err := d.Check(c.snap)
-			if durable.IsDamage(err) != c.corrupt || err != nil && !c.corrupt {
+			if durable.IsCorruption(err) != c.corrupt || err != nil && !c.corrupt {
 				t.Fatalf("Check = %v, want damage %v", err, c.corrupt)
 			}
 			if err == nil && (r.First != c.first || r.Last != c.last) {
@@ -316,7 +316,7 @@ func TestEnvironmentErrorIsNotCorruption(t *testing.T) {
 		if err := os.MkdirAll(filepath.Join(dir, logDir, metaName, "x"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := tryOpen(dir); err == nil || durable.IsDamage(err) {
+		if _, err := tryOpen(dir); err == nil || durable.IsCorruption(err) {
 			t.Errorf("Open = %v, want an error that is no damage", err)
 		}
 		return
@@ -325,7 +325,7 @@ func TestEnvironmentErrorIsNotCorruption(t *testing.T) {
 	if err := os.Mkdir(dir, 0o500); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := tryOpen(dir); !errors.Is(err, os.ErrPermission) || durable.IsDamage(err) {
+	if _, err := tryOpen(dir); !errors.Is(err, os.ErrPermission) || durable.IsCorruption(err) {
 		t.Errorf("Open = %v, want a permission error", err)
 	}
 }
@@ -428,14 +428,14 @@ func TestCorruptionInDeletedPrefix(t *testing.T) {
 		}
 		flipBit(t, filepath.Join(c.Dir, logDir, filepath.Base(segments[0])), bit)
 		d, err := Open(c)
-		if durable.IsDamage(err) {
+		if durable.IsCorruption(err) {
 			continue // the beginning of the file is corrupt
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		if last, _ := d.LastIndex(); last < 351 {
-			if _, err := d.Check(EntryID{Index: 349, Term: 2}); !durable.IsDamage(err) {
+			if _, err := d.Check(EntryID{Index: 349, Term: 2}); !durable.IsCorruption(err) {
 				t.Errorf("bit %d: Check with a gap behind the snapshot = %v, want damage", bit, err)
 			}
 		}

@@ -38,9 +38,9 @@ func entryChecksum(l *raft.Log) uint32 {
 	binary.LittleEndian.PutUint64(h[17:], uint64(len(l.Data)))
 	binary.LittleEndian.PutUint64(h[25:], uint64(l.AppendedAt.Unix()))
 	binary.LittleEndian.PutUint32(h[33:], uint32(l.AppendedAt.Nanosecond()))
-	s := crc32.Update(0, durable.Castagnoli(), h[:])
-	s = crc32.Update(s, durable.Castagnoli(), l.Data)
-	return crc32.Update(s, durable.Castagnoli(), l.Extensions)
+	s := crc32.Update(0, durable.CRC32CTable(), h[:])
+	s = crc32.Update(s, durable.CRC32CTable(), l.Data)
+	return crc32.Update(s, durable.CRC32CTable(), l.Extensions)
 }
 
 // checksummer adds checksums to copies of entries. It does not change the originals, because the leader is sending them

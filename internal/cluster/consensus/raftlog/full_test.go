@@ -335,7 +335,7 @@ func TestFullAtAnyByte(t *testing.T) {
 		l := &logOnSmallDisk{t: t, dir: memoryDir(t), disk: newSmallDisk(size), first: 1}
 		l.disk.exchanges = size%4 < 2
 		if err := l.restart(); err != nil {
-			if !disk.Full(err) {
+			if !disk.IsFull(err) {
 				t.Fatalf("Open on a full disk: %v", err)
 			}
 			l.disk.removeLimit()
@@ -349,7 +349,7 @@ func TestFullAtAnyByte(t *testing.T) {
 			if err == nil {
 				continue
 			}
-			if !disk.Full(err) {
+			if !disk.IsFull(err) {
 				t.Fatalf("step %d: %v", step, err)
 			}
 			if errors.Is(err, ErrHalfReplaced) {

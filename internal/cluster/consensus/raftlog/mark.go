@@ -50,7 +50,7 @@ type markFile struct {
 }
 
 // openMark opens or creates the file. found reports whether it existed.
-func openMark(files durable.Files, path string) (m *markFile, found bool, err error) {
+func openMark(files durable.FS, path string) (m *markFile, found bool, err error) {
 	f, err := files.OpenFile(path, os.O_RDWR)
 	if errors.Is(err, fs.ErrNotExist) {
 		m, err = createMark(files, path)
@@ -66,7 +66,7 @@ func openMark(files durable.Files, path string) (m *markFile, found bool, err er
 	return m, true, nil
 }
 
-func createMark(files durable.Files, path string) (*markFile, error) {
+func createMark(files durable.FS, path string) (*markFile, error) {
 	f, err := files.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (m *markFile) load() error {
 		}
 	}
 	if m.seq == 0 {
-		return &durable.Damage{Path: m.path, What: "neither slot has a valid checksum; " +
+		return &durable.CorruptionError{Path: m.path, Reason: "neither slot has a valid checksum; " +
 			"it is unknown whether the log has lost its end (remove the file to accept the log as it is)"}
 	}
 	return nil
@@ -178,12 +178,12 @@ func encodeMark(m Mark, seq uint64) []byte {
 	b = binary.LittleEndian.AppendUint64(b, m.SnapTerm)
 	b = binary.LittleEndian.AppendUint64(b, m.Term)
 	b = binary.LittleEndian.AppendUint32(b, m.encodeAppliedLag())
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, durable.Castagnoli()))
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, durable.CRC32CTable()))
 }
 
 func decodeMark(b []byte) (m Mark, seq uint64, ok bool) {
 	if binary.LittleEndian.Uint32(b) != markMagic ||
-		binary.LittleEndian.Uint32(b[60:]) != crc32.Checksum(b[:60], durable.Castagnoli()) {
+		binary.LittleEndian.Uint32(b[60:]) != crc32.Checksum(b[:60], durable.CRC32CTable()) {
 		return Mark{}, 0, false
 	}
 	m = Mark{

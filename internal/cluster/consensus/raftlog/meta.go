@@ -46,7 +46,7 @@ func openMeta(s *spaceReserve, path string) (*metaFile, error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(b, &m.content); err != nil {
-		return nil, &durable.Damage{Path: path, What: "does not decode", Err: err}
+		return nil, &durable.CorruptionError{Path: path, Reason: "does not decode", Err: err}
 	}
 	if m.content.Format != metaFormat {
 		return nil, fmt.Errorf("%s has format %d, this version reads %d: run the version that wrote it",
@@ -109,7 +109,7 @@ func (m *metaFile) replaceContentLocked(next metaContent) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", m.path, err)
 	}
-	if err := m.space.retryWithReserve(func() error { return durable.WriteTo(m.space, m.path, b) }); err != nil {
+	if err := m.space.retryWithReserve(func() error { return durable.WriteFS(m.space, m.path, b) }); err != nil {
 		return err
 	}
 	m.content = next

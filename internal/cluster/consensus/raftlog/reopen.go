@@ -45,7 +45,7 @@ func (d *Disk) openLog() (*walHandle, error) {
 		return log, err
 	}
 	full := d.repairSealedTail()
-	if full != nil && !disk.Full(full) {
+	if full != nil && !disk.IsFull(full) {
 		return nil, full
 	}
 	if log, err = d.tryOpenLog(full != nil); err == nil {
@@ -59,13 +59,13 @@ func (d *Disk) tryOpenLog(allowSealedTail bool) (log *walHandle, err error) {
 	defer func() {
 		// raft-wal slices by lengths it read from disk.
 		if r := recover(); r != nil {
-			err = &durable.Damage{Path: d.logPath(), What: fmt.Sprint("log does not open: ", r)}
+			err = &durable.CorruptionError{Path: d.logPath(), Reason: fmt.Sprint("log does not open: ", r)}
 		}
 		if err != nil {
 			files.closeAll()
 		}
 	}()
-	w, err := wal.Open(d.logPath(), wal.WithLogger(logging.HCLog(d.Logger)), wal.WithSegmentSize(d.SegmentBytes),
+	w, err := wal.Open(d.logPath(), wal.WithLogger(logging.NewHCLogger(d.Logger)), wal.WithSegmentSize(d.SegmentBytes),
 		wal.WithMetaStore(d.meta), wal.WithSegmentFiler(segmentFiler{segment.NewFiler(d.logPath(), files), allowSealedTail}))
 	if err == nil {
 		return &walHandle{WAL: w, files: files}, nil
@@ -73,7 +73,7 @@ func (d *Disk) tryOpenLog(allowSealedTail bool) (log *walHandle, err error) {
 	if isEnvironmentError(err) || errors.Is(err, errSealed) {
 		return nil, err
 	}
-	return nil, &durable.Damage{Path: d.logPath(), What: "log does not open", Err: err}
+	return nil, &durable.CorruptionError{Path: d.logPath(), Reason: "log does not open", Err: err}
 }
 
 var errSealed = errors.New("the newest segment is full")
@@ -89,7 +89,7 @@ type segmentFiler struct {
 // segment that accepts no entries, so that the log can still be opened and read.
 func (f segmentFiler) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := f.Filer.Create(info)
-	if disk.Full(err) {
+	if disk.IsFull(err) {
 		return failedSegment{err}, nil
 	}
 	return w, err
@@ -166,7 +166,7 @@ const fileHeader = 32
 func readBatches(f io.ReaderAt) (batchSummary, error) {
 	found := batchSummary{end: fileHeader}
 	now := found
-	sum := crc32.New(durable.Castagnoli())
+	sum := crc32.New(durable.CRC32CTable())
 	r := io.NewSectionReader(f, 0, 1<<62)
 	if _, err := io.CopyN(sum, r, fileHeader); err != nil {
 		return found, err
@@ -237,7 +237,7 @@ func (d *Disk) reopenIfBroken() error {
 	return old.Close()
 }
 
-// verifyReopenedLog fails with a durable.Damage if next lacks entries of the open log or ends before the
+// verifyReopenedLog fails with a durable.CorruptionError if next lacks entries of the open log or ends before the
 // mark. It deletes further entries at the end: they belong to a batch whose failure was reported.
 func (d *Disk) verifyReopenedLog(next *walHandle) error {
 	first, _ := d.log.FirstIndex() // fails only on a closed log, as the calls below
@@ -252,8 +252,8 @@ func (d *Disk) verifyReopenedLog(next *walHandle) error {
 		newLast, _ = next.LastIndex()
 	}
 	if newFirst != first || newLast != last {
-		return &durable.Damage{Path: d.logPath(), Index: newLast + 1,
-			What: fmt.Sprintf("has entries %d to %d after it was reopened, not %d to %d", newFirst, newLast, first, last)}
+		return &durable.CorruptionError{Path: d.logPath(), Index: newLast + 1,
+			Reason: fmt.Sprintf("has entries %d to %d after it was reopened, not %d to %d", newFirst, newLast, first, last)}
 	}
 	if last == 0 {
 		return nil
@@ -268,7 +268,7 @@ func (d *Disk) verifyReopenedLog(next *walHandle) error {
 		return err
 	}
 	if mark := d.mark.get(); got != want || mark.LogIndex == last && got != mark.LogSum {
-		return &durable.Damage{Path: d.segmentPathFor(last), Index: last, What: "entry has changed after the log was reopened"}
+		return &durable.CorruptionError{Path: d.segmentPathFor(last), Index: last, Reason: "entry has changed after the log was reopened"}
 	}
 	return nil
 }

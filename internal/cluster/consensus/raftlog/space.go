@@ -27,7 +27,7 @@ const (
 // spaceReserve manages the disk space of a server's directory. The reserve is a ballast file that only occupies space.
 // On a full disk it is shrunk so that important writes succeed.
 type spaceReserve struct {
-	durable.Files
+	durable.FS
 	path            string // the ballast file
 	minSegmentFree  int64  // minimum free space in the newest segment
 	smallBatchBytes int64  // the part of it for small batches
@@ -39,8 +39,8 @@ type spaceReserve struct {
 	size int64 // current size of the reserve
 }
 
-func newSpaceReserve(files durable.Files, path string, segmentBytes int) *spaceReserve {
-	s := &spaceReserve{Files: files, path: path, minSegmentFree: logBytes, smallBatchBytes: electionBytes}
+func newSpaceReserve(files durable.FS, path string, segmentBytes int) *spaceReserve {
+	s := &spaceReserve{FS: files, path: path, minSegmentFree: logBytes, smallBatchBytes: electionBytes}
 	if segmentBytes < logBytes {
 		s.minSegmentFree, s.smallBatchBytes = int64(segmentBytes), int64(segmentBytes)/4
 	}
@@ -107,7 +107,7 @@ func (s *spaceReserve) shrinkTo(size int64) bool {
 // again.
 func (s *spaceReserve) retryWithReserve(write func() error) error {
 	err := write()
-	if disk.Full(err) && s.shrinkTo(0) {
+	if disk.IsFull(err) && s.shrinkTo(0) {
 		err = write()
 	}
 	return err

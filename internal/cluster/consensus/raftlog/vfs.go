@@ -77,7 +77,7 @@ func (f *segmentFS) Create(dir, name string, size uint64) (types.WritableFile, e
 		return err
 	})
 	if err != nil {
-		if disk.Full(err) {
+		if disk.IsFull(err) {
 			f.space.low.Store(true)
 			f.mu.Lock()
 			f.full = err

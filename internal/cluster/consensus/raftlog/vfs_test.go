@@ -12,12 +12,12 @@ import (
 
 // countedFiles counts the bytes that are read.
 type countedFiles struct {
-	durable.Files
+	durable.FS
 	read *atomic.Int64
 }
 
 func (c countedFiles) OpenFile(name string, flag int) (durable.File, error) {
-	f, err := c.Files.OpenFile(name, flag)
+	f, err := c.FS.OpenFile(name, flag)
 	if err != nil {
 		return nil, err
 	}

@@ -63,7 +63,7 @@ func (f fileSink) dirPath() string { return filepath.Join(f.store.dir, f.ID()) }
 
 // reportIfDiskFull calls Config.OnDiskFull if err is caused by a full disk, and returns err.
 func (s *Store) reportIfDiskFull(err error) error {
-	if s.c.OnDiskFull != nil && disk.Full(err) {
+	if s.c.OnDiskFull != nil && disk.IsFull(err) {
 		s.c.OnDiskFull()
 	}
 	return err

@@ -51,7 +51,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		full = 0
 		err := writeSnapshot(s, 10, make([]byte, 20000))
-		if err == nil && freeBytes < 20000 || err != nil && !disk.Full(err) {
+		if err == nil && freeBytes < 20000 || err != nil && !disk.IsFull(err) {
 			t.Errorf("with room for %d bytes: %v", freeBytes, err)
 		}
 		if err := os.Remove(ballast); err != nil {

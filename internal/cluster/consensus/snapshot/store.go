@@ -48,7 +48,7 @@ type Config struct {
 
 	// OnCorrupt is called after a corrupt snapshot was quarantined. It must not block, and may be called concurrently.
 	// It may be nil.
-	OnCorrupt func(*durable.Damage)
+	OnCorrupt func(*durable.CorruptionError)
 }
 
 // Store is an on-disk raft.SnapshotStore with checksums. It is safe for concurrent use.
@@ -73,7 +73,7 @@ func Open(c Config) (*Store, error) {
 	spare := filepath.Join(c.Dir, testName)
 	_ = os.Rename(spare, filepath.Join(s.dir, testName)) // the file does not exist at the first start
 	var err error
-	s.inner, err = raft.NewFileSnapshotStoreWithLogger(c.Dir, c.Retain, logging.HCLog(c.Logger))
+	s.inner, err = raft.NewFileSnapshotStoreWithLogger(c.Dir, c.Retain, logging.NewHCLogger(c.Logger))
 	if f, err := os.OpenFile(spare, os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
 		_ = f.Close() // empty
 	}
@@ -108,16 +108,16 @@ func (s *Store) Verify() (*raft.SnapshotMeta, error) {
 
 // verifyOrQuarantine verifies a snapshot. If it is corrupt, it is quarantined and the corruption is returned. The error
 // is for other failures.
-func (s *Store) verifyOrQuarantine(id string) (*durable.Damage, error) {
+func (s *Store) verifyOrQuarantine(id string) (*durable.CorruptionError, error) {
 	err := s.verifySnapshot(id)
-	var d *durable.Damage
+	var d *durable.CorruptionError
 	if !errors.As(err, &d) {
 		return nil, err
 	}
 	return d, s.quarantineSnapshot(id, d)
 }
 
-func (s *Store) quarantineSnapshot(id string, d *durable.Damage) error {
+func (s *Store) quarantineSnapshot(id string, d *durable.CorruptionError) error {
 	quarantined := filepath.Join(s.c.Dir, quarantineDir)
 	if err := os.MkdirAll(quarantined, 0o700); err != nil {
 		return err
@@ -135,7 +135,7 @@ func (s *Store) quarantineSnapshot(id string, d *durable.Damage) error {
 	return nil
 }
 
-// verifySnapshot returns a durable.Damage if the snapshot is corrupt, and another error if it cannot be read.
+// verifySnapshot returns a durable.CorruptionError if the snapshot is corrupt, and another error if it cannot be read.
 func (s *Store) verifySnapshot(id string) error {
 	path := filepath.Join(s.dir, id, metaName)
 	corruption := func(what string, err error) error {
@@ -143,7 +143,7 @@ func (s *Store) verifySnapshot(id string) error {
 		if errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist) && errno != syscall.EIO {
 			return err // an OS error: the content may be intact
 		}
-		return &durable.Damage{Path: path, What: what, Err: err}
+		return &durable.CorruptionError{Path: path, Reason: what, Err: err}
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -238,7 +238,7 @@ func (s *Store) headerMatches(m *raft.SnapshotMeta) bool {
 }
 
 // Open implements raft.SnapshotStore. It reads the snapshot twice, the first time to verify it. If the snapshot is
-// corrupt, Open quarantines it and fails with a durable.Damage.
+// corrupt, Open quarantines it and fails with a durable.CorruptionError.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	d, err := s.verifyOrQuarantine(id)
 	if err != nil {

@@ -18,10 +18,10 @@ import (
 
 var servers = raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a:1"}, {ID: "b", Address: "b:1"}}}
 
-func openStore(t *testing.T, dir string, corrupt *[]*durable.Damage) *Store {
+func openStore(t *testing.T, dir string, corrupt *[]*durable.CorruptionError) *Store {
 	t.Helper()
 	var mu sync.Mutex
-	s, err := Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), OnCorrupt: func(d *durable.Damage) {
+	s, err := Open(Config{Dir: dir, Retain: 2, Logger: slog.New(slog.DiscardHandler), OnCorrupt: func(d *durable.CorruptionError) {
 		mu.Lock()
 		defer mu.Unlock()
 		if corrupt != nil {
@@ -162,7 +162,7 @@ func TestCorruptSnapshotIsQuarantined(t *testing.T) {
 			if err := os.WriteFile(path, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			var corrupt []*durable.Damage
+			var corrupt []*durable.CorruptionError
 			s := openStore(t, dir, &corrupt)
 			meta, err := s.Verify()
 			if err != nil || meta == nil {
@@ -199,12 +199,12 @@ func TestCorruptSnapshotIsQuarantined(t *testing.T) {
 func TestCorruptionFoundWhileRunning(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	var corrupt []*durable.Damage
+	var corrupt []*durable.CorruptionError
 	s := openStore(t, dir, &corrupt)
 	mustSaveSnapshot(t, s, 10, "older state")
 	newest := mustSaveSnapshot(t, s, 20, "newest state")
 	corruptState(t, dir, newest)
-	if _, _, err := s.Open(newest); !durable.IsDamage(err) || len(corrupt) != 1 {
+	if _, _, err := s.Open(newest); !durable.IsCorruption(err) || len(corrupt) != 1 {
 		t.Errorf("Open = %v, reported %v", err, corrupt)
 	}
 	kept, err := s.List()
@@ -230,7 +230,7 @@ func corruptState(t *testing.T, dir, id string) {
 func TestVerifyFindsTwoCorruptSnapshots(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	var corrupt []*durable.Damage
+	var corrupt []*durable.CorruptionError
 	s := openStore(t, dir, &corrupt)
 	corruptState(t, dir, mustSaveSnapshot(t, s, 10, "older state"))
 	corruptState(t, dir, mustSaveSnapshot(t, s, 20, "newest state"))

@@ -60,7 +60,7 @@ type libraryLog struct {
 // NewLogger returns the logger for Serf and memberlist, which logs to l. It calls onReject for every message that they
 // reject, with the sender's address (host:port) and the reason.
 func NewLogger(l *slog.Logger, onReject func(from, reason string)) *log.Logger {
-	return log.New(&libraryLog{next: logging.StdLog(l).Writer(), onReject: onReject, last: make(map[string]time.Time)}, "", 0)
+	return log.New(&libraryLog{next: logging.NewStdLogger(l).Writer(), onReject: onReject, last: make(map[string]time.Time)}, "", 0)
 }
 
 // Write implements io.Writer. log.Logger calls it once for each line.

@@ -41,7 +41,7 @@ func explainListenError(cfg Config, err error) error {
 	switch {
 	case errors.Is(cause, syscall.EADDRINUSE):
 		return failure.Newf(failure.Invalid, "gossip address %s is in use%s: stop the other process, "+
-			"or change `bind_addr` or `%s`", addr, cmp.Or(netutil.PortOwner("tcp", addr), netutil.PortOwner("udp", addr)), cfg.PortKey)
+			"or change `bind_addr` or `%s`", addr, cmp.Or(netutil.DescribePortOwner("tcp", addr), netutil.DescribePortOwner("udp", addr)), cfg.PortKey)
 	case errors.Is(cause, syscall.EADDRNOTAVAIL):
 		return failure.Newf(failure.Invalid, "gossip address %s is not an address of this machine: "+
 			"correct `bind_addr`", addr)

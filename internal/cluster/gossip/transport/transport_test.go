@@ -211,7 +211,7 @@ func TestOpenExplainsWhyItCannotListen(t *testing.T) {
 	}{
 		{"the port is in use", "127.0.0.1", taken.Addr().(*net.TCPAddr).Port,
 			fmt.Sprintf("gossip address %s is in use%s: stop the other process, or change `bind_addr` or `ports.serf_wan`",
-				taken.Addr(), netutil.PortOwner("tcp", taken.Addr().String()))},
+				taken.Addr(), netutil.DescribePortOwner("tcp", taken.Addr().String()))},
 		{"an address of another machine", "192.0.2.1", 8302,
 			"gossip address 192.0.2.1:8302 is not an address of this machine: correct `bind_addr`"},
 	} {

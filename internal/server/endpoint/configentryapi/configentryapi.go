@@ -175,7 +175,7 @@ func (a *api) handleValidateEntry(ctx context.Context, r *httpapi.Request) (*htt
 func suggestKeys(e *entry.UnknownKeyError) string {
 	var similar []string
 	for _, name := range e.Known {
-		if suggest.Alike(strings.ToLower(e.Key()), strings.ToLower(name)) {
+		if suggest.IsSimilar(strings.ToLower(e.Key()), strings.ToLower(name)) {
 			similar = append(similar, name)
 		}
 	}
@@ -322,7 +322,7 @@ func compileEntryFilter(kind string, rows []*configentry.Row, expression string)
 		if err != nil {
 			continue // a newer version wrote it
 		}
-		matches, err := filter.CompileLike(e, expression)
+		matches, err := filter.CompileForTypeOf(e, expression)
 		if err != nil {
 			failed = failure.Wrap(failure.Invalid, err)
 			continue

@@ -117,7 +117,7 @@ func (x *expiryQueue) takeStaleFlag() bool {
 func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.ExpiredKey, next time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for bytes := 0; !batch.LogEntry().Reached(len(keys), bytes); {
+	for bytes := 0; !batch.LogEntryLimit().Reached(len(keys), bytes); {
 		key, index, ok := x.keys.PopExpired(now)
 		if !ok {
 			break

@@ -94,7 +94,7 @@ func (a *api) assignMissingVIPs(ctx context.Context) error {
 				missing = append(missing, name)
 			}
 		}
-		for services := range batch.Split(batch.LogEntry(), missing, batch.Len) {
+		for services := range batch.Split(batch.LogEntryLimit(), missing, batch.StringSize) {
 			if _, err := a.Applier.Apply(ctx, virtualip.TypeAssign, &virtualip.Assignment{Services: services}); err != nil {
 				return err
 			}

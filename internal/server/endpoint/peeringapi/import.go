@@ -259,7 +259,7 @@ func (i *importer) storeChanges(ctx context.Context, from *pendingChanges) error
 		}
 		updates = append(updates, u)
 	}
-	for services := range batch.Split(batch.LogEntry(), updates, (*peering.Update).Msgsize) {
+	for services := range batch.Split(batch.LogEntryLimit(), updates, (*peering.Update).Msgsize) {
 		v, err := i.Applier.Apply(ctx, peering.TypeImport, &peering.Import{Peering: i.p.ID, Peer: i.p.Name, Services: services})
 		if err != nil {
 			return err

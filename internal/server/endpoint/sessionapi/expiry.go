@@ -144,7 +144,7 @@ func (e *expiryTracker) renewSession(s *session.Session, now time.Time) (found b
 func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, delays []kv.LockDelay, next time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for bytes := 0; !batch.LogEntry().Reached(len(sessions), bytes); {
+	for bytes := 0; !batch.LogEntryLimit().Reached(len(sessions), bytes); {
 		id, ttl, ok := e.sessions.PopExpired(now)
 		if !ok {
 			break
@@ -154,7 +154,7 @@ func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, dela
 		sessions = append(sessions, id)
 		bytes += len(id)
 	}
-	for bytes := 0; !batch.LogEntry().Reached(len(delays), bytes); {
+	for bytes := 0; !batch.LogEntryLimit().Reached(len(delays), bytes); {
 		key, d, ok := e.delays.PopExpired(now)
 		if !ok {
 			break

@@ -73,7 +73,7 @@ func (f fileWriter) Write(b []byte) (int, error) {
 
 // wrapDiskFullError gives a disk-full error the kind failure.NotStored.
 func wrapDiskFullError(err error) error {
-	if disk.Full(err) {
+	if disk.IsFull(err) {
 		return failure.Newf(failure.NotStored, "the snapshot could not be stored on the leader; nothing was restored: %w", err)
 	}
 	return err

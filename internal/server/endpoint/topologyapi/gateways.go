@@ -75,7 +75,7 @@ func (r *topologyReader) checkLocalMeshGateways() ([]Step, error) {
 	all, err := r.readInstances(catalog.Target{Gateways: true})
 	s := Step{Check: CheckGateway}
 	if len(all) == 0 {
-		s.Text, s.Command = "the calls need a mesh gateway in datacenter "+r.datacenter+", which has none", shellquote.Command("connect proxy -gateway=mesh -register")
+		s.Text, s.Command = "the calls need a mesh gateway in datacenter "+r.datacenter+", which has none", shellquote.FormatCommand("connect proxy -gateway=mesh -register")
 		return []Step{s}, err
 	}
 	return []Step{checkGatewayHealth(all, "mesh gateway", "datacenter "+r.datacenter)}, err
@@ -91,7 +91,7 @@ func checkGatewayHealth(all []catalog.Health, label, owner string) Step {
 	}
 	s := Step{Check: CheckGateway, OK: up > 0, Text: formatHealthSummary(up, len(all), label, owner)}
 	if !s.OK {
-		s.Command = shellquote.Command("why", all[0].Service.Service)
+		s.Command = shellquote.FormatCommand("why", all[0].Service.Service)
 	}
 	return s
 }
@@ -119,9 +119,9 @@ func (r *topologyReader) checkImportedService(c *Connection) ([]Step, error) {
 	s := Step{Check: CheckDestination}
 	switch {
 	case p == nil:
-		s.Text, s.Command = "there is no peering with the name "+c.Peer, shellquote.Command("peering list")
+		s.Text, s.Command = "there is no peering with the name "+c.Peer, shellquote.FormatCommand("peering list")
 	case found == nil:
-		s.Text, s.Command = peerName+" does not export "+c.To+", or has not connected yet", shellquote.Command("peering read -name="+shellquote.Quote(c.Peer))
+		s.Text, s.Command = peerName+" does not export "+c.To+", or has not connected yet", shellquote.FormatCommand("peering read -name="+shellquote.Quote(c.Peer))
 	case len(p.Remote.Gateways) == 0:
 		s.Text = peerName + " has no healthy mesh gateway, through which it would accept the calls"
 	case found.Proxies == "":
@@ -147,7 +147,7 @@ func (r *topologyReader) checkExportedService(c *Connection) ([]Step, error) {
 	}
 	if !s.OK {
 		s.Text = c.To + " is not exported to the cluster " + c.Peer
-		s.Command = shellquote.Command("services export -name=" + shellquote.Quote(c.To) + " -consumer-peers=" + shellquote.Quote(c.Peer))
+		s.Command = shellquote.FormatCommand("services export -name=" + shellquote.Quote(c.To) + " -consumer-peers=" + shellquote.Quote(c.Peer))
 	}
 	steps, err := r.checkLocalMeshGateways()
 	return append([]Step{s}, steps...), err
@@ -159,7 +159,7 @@ func (r *topologyReader) checkExternalService(c *Connection, to *serviceInstance
 		return []Step{{
 			Check:   CheckGateway,
 			Text:    "the terminating gateway " + to.terminatingGateways[0] + ", which leads to " + c.To + ", is not registered",
-			Command: shellquote.Command("connect proxy -gateway=terminating -register -service=" + shellquote.Quote(to.terminatingGateways[0])),
+			Command: shellquote.FormatCommand("connect proxy -gateway=terminating -register -service=" + shellquote.Quote(to.terminatingGateways[0])),
 		}}, nil
 	}
 	s := Step{Check: CheckDestination}
@@ -177,7 +177,7 @@ func (r *topologyReader) checkExternalService(c *Connection, to *serviceInstance
 		s.Text = c.To + " has neither instances nor addresses: register it, or write its destination to service-defaults"
 	default:
 		if s.OK, s.Text = up > 0, formatHealthSummary(up, len(to.nonMesh), "instance", c.To); !s.OK {
-			s.Command = shellquote.Command("why", c.To)
+			s.Command = shellquote.FormatCommand("why", c.To)
 		}
 	}
 	return []Step{checkGatewayHealth(to.endpoints, "terminating gateway", c.To), s}, nil

@@ -83,7 +83,7 @@ func (r *topologyReader) checkDownstream(c *Connection) ([]Step, error) {
 		grpc, err := r.supportsProxylessGRPC(c)
 		if grpc || err != nil {
 			return []Step{
-				{Check: CheckSource, OK: true, Text: c.From + " has no proxy, which only gRPC programs do not need", Command: shellquote.Command("connect grpc", c.From)},
+				{Check: CheckSource, OK: true, Text: c.From + " has no proxy, which only gRPC programs do not need", Command: shellquote.FormatCommand("connect grpc", c.From)},
 				{Check: CheckUpstream, OK: true, Text: "gRPC programs reach " + cmp.Or(c.Upstream, c.To) + " as xds:///" + cmp.Or(c.Upstream, c.To)},
 			}, err
 		}
@@ -100,13 +100,13 @@ func checkInMesh(c *Connection, from *serviceInstances) Step {
 	}
 	switch {
 	case !from.registered:
-		s.Text, s.Command = c.From+" is not registered", shellquote.Command("why", c.From)
+		s.Text, s.Command = c.From+" is not registered", shellquote.FormatCommand("why", c.From)
 	case len(from.proxies) == 0:
 		s.Text = c.From + " has no proxy: add connect { sidecar_service {} } to its registration"
 	default:
 		s.OK, s.Text = from.healthy > 0, formatHealthSummary(from.healthy, len(from.proxies), label, c.From)
 		if !s.OK {
-			s.Command = shellquote.Command("why", from.proxies[0].Service.Service)
+			s.Command = shellquote.FormatCommand("why", from.proxies[0].Service.Service)
 		}
 	}
 	return s
@@ -168,15 +168,15 @@ func checkIntention(c *Connection, i *intention.Intention, native bool) Step {
 	case ResultDeny:
 		verb = " denies the calls"
 		if named {
-			s.Command = shellquote.Command("intention create", c.From, c.To)
+			s.Command = shellquote.FormatCommand("intention create", c.From, c.To)
 			if i != nil && i.SourceName == c.From && i.DestinationName == c.To {
-				s.Command = shellquote.Command("intention create -replace", c.From, c.To)
+				s.Command = shellquote.FormatCommand("intention create -replace", c.From, c.To)
 			}
 		}
 	case ResultPermissions:
 		verb = " decides about each request"
 		if named {
-			s.Command = shellquote.Command("intention check -path /", c.From, c.To)
+			s.Command = shellquote.FormatCommand("intention check -path /", c.From, c.To)
 		}
 	}
 	if i != nil && c.Result != ResultDeny && i.IsL7() {
@@ -209,7 +209,7 @@ func (r *topologyReader) checkDestination(c *Connection) ([]Step, error) {
 		return nil, err
 	}
 	if chain.Problem != "" {
-		s.Text, s.Command = "the configuration entries contradict each other: "+chain.Problem, shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
+		s.Text, s.Command = "the configuration entries contradict each other: "+chain.Problem, shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
 		return []Step{s}, nil
 	}
 	to, err := r.loadServiceInstances(c.To)
@@ -232,19 +232,19 @@ func (r *topologyReader) checkDestination(c *Connection) ([]Step, error) {
 		s.OK, s.Text = true, formatHealthSummary(healthy, instances, "instance", c.To)
 	case remoteDC != "":
 		s.OK, s.Text = true, "the instances of "+c.To+" in datacenter "+remoteDC+" are not checked here"
-		s.Command = shellquote.Command("why -datacenter="+shellquote.Quote(remoteDC), c.To)
+		s.Command = shellquote.FormatCommand("why -datacenter="+shellquote.Quote(remoteDC), c.To)
 	case !to.registered:
-		s.Text, s.Command = c.To+" is not registered", shellquote.Command("why", c.To)
+		s.Text, s.Command = c.To+" is not registered", shellquote.FormatCommand("why", c.To)
 	case len(to.endpoints) == 0:
 		s.Text = c.To + " has no proxy: add connect { sidecar_service {} } to its registration"
 	case instances == 0 && problem != "":
-		s.Text, s.Command = problem, shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
+		s.Text, s.Command = problem, shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
 	case instances == 0:
-		s.Text, s.Command = "configuration entries send the calls to other services", shellquote.Command("config chain", cmp.Or(c.Upstream, c.To))
+		s.Text, s.Command = "configuration entries send the calls to other services", shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
 	case proxy != "":
-		s.Text, s.Command = formatHealthSummary(0, instances, "proxy", c.To), shellquote.Command("why", proxy)
+		s.Text, s.Command = formatHealthSummary(0, instances, "proxy", c.To), shellquote.FormatCommand("why", proxy)
 	default:
-		s.Text, s.Command = formatHealthSummary(0, instances, "instance", c.To), shellquote.Command("why", c.To)
+		s.Text, s.Command = formatHealthSummary(0, instances, "instance", c.To), shellquote.FormatCommand("why", c.To)
 	}
 	return []Step{s}, nil
 }

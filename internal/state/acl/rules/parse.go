@@ -175,7 +175,7 @@ func (p *parser) parseResource(m hclfile.Member) error {
 	r := Rule{Resource: authz.Resource(name), Prefix: prefix}
 	hasNames, known := namedResources[r.Resource]
 	if !known || prefix && !hasNames {
-		return p.syntaxError(m.KeyAt, "there is no resource %q%s", m.Key, suggest.Suggest(word, topLevelKeywords()))
+		return p.syntaxError(m.KeyAt, "there is no resource %q%s", m.Key, suggest.Hint(word, topLevelKeywords()))
 	}
 	if hasNames {
 		return p.parseNamedRules(r, m.Value)
@@ -241,7 +241,7 @@ func (p *parser) parseRuleBody(r Rule, v hclfile.Value, at hclfile.Origin) error
 				if _, nested := m.Value.Data.(hclfile.Object); nested || isBlocks(m.Value) {
 					return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule has a second name, %q", m.Key)
 				}
-				return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule for %q has the unknown member %q%s", r.Name, m.Key, suggest.Suggest(word, []string{"policy", "intentions"}))
+				return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule for %q has the unknown member %q%s", r.Name, m.Key, suggest.Hint(word, []string{"policy", "intentions"}))
 			}
 			if err != nil {
 				return err

@@ -200,7 +200,7 @@ func (o *options) measure(kind, dir string) (result, error) {
 	for _, port := range []int{clientPort, meshPort} {
 		l, err := net.Listen("tcp", o.at(port))
 		if err != nil {
-			return result{}, fmt.Errorf("a proxy needs this port: %w%s", err, netutil.PortOwner("tcp", o.at(port)))
+			return result{}, fmt.Errorf("a proxy needs this port: %w%s", err, netutil.DescribePortOwner("tcp", o.at(port)))
 		}
 		_ = l.Close()
 	}

@@ -78,7 +78,7 @@ func parse(args []string) (options, error) {
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	if err := failpoint.Check(o.failpoint); err != nil {
+	if err := failpoint.ValidateNames(o.failpoint); err != nil {
 		return o, fmt.Errorf("-failpoint: %w", err)
 	}
 	if fs.NArg() > 0 {

@@ -55,7 +55,7 @@ func writeExport(name string, keys []source.Key) page.Effect {
 	for i, k := range keys {
 		out[i] = exported{k.Key, k.Flags, append([]byte{}, k.Value...)}
 	}
-	text, err := iostreams.JSON(out, "", "\t")
+	text, err := iostreams.MarshalJSON(out, "", "\t")
 	if err != nil {
 		return page.Message(ui.Critical, "Nothing was written: "+err.Error())
 	}
@@ -184,5 +184,5 @@ func confirmImport(env *page.Env, file string, keys []exported, read [][]source.
 		blast = append(blast, format.Plural(n, "key")+" with the same value already")
 	}
 	return page.Confirm(env, "Import", objects, blast, source.WriteKeys{What: "import " + file, Done: format.Plural(len(steps), "key") + " written from " + file,
-		Line: shellquote.Command("kv import", "@"+file), Steps: steps})
+		Line: shellquote.FormatCommand("kv import", "@"+file), Steps: steps})
 }

@@ -380,7 +380,7 @@ func (p *keys) onPrefix(env *page.Env, a ui.Action, prefix string) page.Effect {
 	case ui.CopyValue:
 		return page.Effect{Copy: prefix, What: "prefix"}
 	case ui.CopyCtl:
-		return page.Effect{Copy: shellquote.Command("kv get -recurse", prefix), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("kv get -recurse", prefix), What: "command"}
 	case ui.Edit:
 		return page.Message(ui.Info, prefix+" is a prefix: "+env.Keys.Key(ui.New)+" creates a key below it.")
 	case ui.Delete:
@@ -419,7 +419,7 @@ func onKey(env *page.Env, a ui.Action, key string) page.Effect {
 	known := k.Key == key && k.Phase == source.Ready
 	switch a {
 	case ui.CopyCtl:
-		return page.Effect{Copy: shellquote.Command("kv get", key), What: "command"}
+		return page.Effect{Copy: shellquote.FormatCommand("kv get", key), What: "command"}
 	case ui.CopyValue, ui.ShowJSON, ui.ShowYAML, ui.Describe, ui.Edit, ui.Delete, ui.Unlock:
 		if !known {
 			return page.Message(ui.Info, "The value of "+key+" is not known yet.")
@@ -528,9 +528,11 @@ type conflictPage struct {
 // Unrecorded implements Unrecorded.
 func (*conflictPage) Unrecorded() {}
 
-func (p *conflictPage) Path() string                         { return "kv/" + p.base.Key }
-func (p *conflictPage) Title() string                        { return "conflict on " + p.base.Key }
-func (p *conflictPage) Command() string                      { return shellquote.Command("kv get -detailed", p.base.Key) }
+func (p *conflictPage) Path() string  { return "kv/" + p.base.Key }
+func (p *conflictPage) Title() string { return "conflict on " + p.base.Key }
+func (p *conflictPage) Command() string {
+	return shellquote.FormatCommand("kv get -detailed", p.base.Key)
+}
 func (p *conflictPage) Interest() source.Interest            { return source.Interest{Key: p.base.Key} }
 func (p *conflictPage) Versions(*source.State) (v [4]uint64) { return v }
 func (p *conflictPage) Update(*page.Env)                     {}
@@ -597,7 +599,7 @@ func (*keyPage) Unrecorded() {}
 
 func (p *keyPage) Path() string              { return "kv/" + p.key }
 func (p *keyPage) Title() string             { return p.key }
-func (p *keyPage) Command() string           { return shellquote.Command("kv get -detailed", p.key) }
+func (p *keyPage) Command() string           { return shellquote.FormatCommand("kv get -detailed", p.key) }
 func (p *keyPage) Interest() source.Interest { return p.lock.interest(p.key) }
 func (p *keyPage) Versions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Key.Version, s.Sessions.Version}

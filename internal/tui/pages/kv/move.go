@@ -147,7 +147,7 @@ func (t copying) command(p movePlan) string {
 	if len(p.overwritten) > 0 || t.move && p.locked > 0 {
 		command += " -force"
 	}
-	return shellquote.Command(command, t.from.key, t.to)
+	return shellquote.FormatCommand(command, t.from.key, t.to)
 }
 
 // movePlan contains the effects of a copying.

@@ -160,6 +160,6 @@ func command(o *source.MeshObject) string {
 	case i.Peer != "": // ctl intention get only finds those for services of this cluster
 		return source.Words([]string{"ctl", "config", "read", "-kind=service-intentions", "-name=" + i.Destination})
 	default:
-		return shellquote.Command("intention get", i.Source, i.Destination)
+		return shellquote.FormatCommand("intention get", i.Source, i.Destination)
 	}
 }

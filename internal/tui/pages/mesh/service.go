@@ -239,15 +239,15 @@ func (p *serviceCalls) Command() string {
 	if c, ok := p.Table.Selected(); ok {
 		return c.command()
 	}
-	return shellquote.Command("intention match", p.service)
+	return shellquote.FormatCommand("intention match", p.service)
 }
 
 // command returns the command that explains the calls.
 func (c *call) command() string {
 	if c.known == nil || c.From == source.AllServices || c.To == source.AllServices || c.known.Peer != "" {
-		return shellquote.Command("intention check", c.From, c.To)
+		return shellquote.FormatCommand("intention check", c.From, c.To)
 	}
-	return shellquote.Command("why", c.From, cmp.Or(c.known.Upstream, c.To))
+	return shellquote.FormatCommand("why", c.From, cmp.Or(c.known.Upstream, c.To))
 }
 
 func (p *serviceCalls) Interest() source.Interest {

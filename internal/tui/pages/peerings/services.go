@@ -86,7 +86,7 @@ func (p *services) Do(env *page.Env, a ui.Action) page.Effect {
 		case a == ui.CopyCtl && r.Direction == imported:
 			return page.Effect{Copy: showCommand(p.peer, r.Service), What: "command"}
 		case a == ui.CopyCtl:
-			return page.Effect{Copy: shellquote.Command("services show", r.Service), What: "command"}
+			return page.Effect{Copy: shellquote.FormatCommand("services show", r.Service), What: "command"}
 		}
 		return page.Effect{}
 	})

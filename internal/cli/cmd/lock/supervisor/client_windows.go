@@ -30,8 +30,8 @@ type Supervisor struct {
 func Start(p Program, d Deadline) (*Supervisor, error) {
 	cmd := exec.CommandContext(context.Background(), p.Args[0], p.Args[1:]...) //nolint:gosec // the operator's program
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = p.Env, p.Stdin, p.Stdout, p.Stderr
-	subprocess.OwnGroup(cmd) // for cmd.Cancel
-	cmd.SysProcAttr = nil    // a new process group would not receive Ctrl-C
+	subprocess.SetProcessGroup(cmd) // for cmd.Cancel
+	cmd.SysProcAttr = nil           // a new process group would not receive Ctrl-C
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

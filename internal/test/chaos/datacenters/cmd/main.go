@@ -61,7 +61,7 @@ func parse(args []string) (options, error) {
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	if err := failpoint.Check(o.failpoint); err != nil && o.failpoint != "all" {
+	if err := failpoint.ValidateNames(o.failpoint); err != nil && o.failpoint != "all" {
 		return o, fmt.Errorf("-failpoint: %w", err)
 	}
 	if o.conf.Seed == 0 {
@@ -117,7 +117,7 @@ func runs(ctx context.Context, o options) (broken bool, err error) {
 
 // findAll injects each fault between datacenters and reports whether the runs have missed one.
 func findAll(ctx context.Context, o options) (missed bool, err error) {
-	for _, name := range failpoint.BetweenDatacenters() {
+	for _, name := range failpoint.CrossDatacenterNames() {
 		o := o
 		o.failpoint, o.conf.Dir = name, filepath.Join(o.conf.Dir, name)
 		began := time.Now()
