@@ -151,7 +151,7 @@ func TestHTTPS(t *testing.T) {
 		name, url string
 		cert      *tls.Certificate
 		client    string // error that the client gets
-		refused   string
+		rejected  string
 	}{
 		{"expired", "https://" + s.secure, &expired, "expired certificate", "its certificate expired on 2"},
 		{"not yet valid", "https://" + s.secure, &early, "expired certificate", "not yet valid: it becomes valid on 2"},
@@ -168,7 +168,7 @@ func TestHTTPS(t *testing.T) {
 			if !strings.Contains(got, c.client) || strings.HasPrefix(got, "200") {
 				t.Errorf("the client got %q, want %q", got, c.client)
 			}
-			s.awaitRejection(t, c.refused)
+			s.awaitRejection(t, c.rejected)
 		})
 	}
 }

@@ -237,7 +237,7 @@ func ShutdownContext(ctx context.Context) (context.Context, bool) {
 	return stopping, ok
 }
 
-// parkableConnKey is the context key of a Link.
+// parkableConnKey is the context key for a ParkableConn.
 type parkableConnKey struct{}
 
 // ParkableConn is a request's connection that can be parked.
