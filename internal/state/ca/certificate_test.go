@@ -11,7 +11,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-// authority creates a root and returns its signer and private key.
+// newTestCA creates a root and returns its signer and private key.
 func getConfig(t *testing.T, serial uint64) (*signer.Signer, string) {
 	t.Helper()
 	key, text, err := signer.NewKey(ca.KeyEC, 256)

@@ -45,7 +45,7 @@ func DefaultSettings() Settings {
 	}
 }
 
-// CheckProvider fails as Invalid unless name is Provider or empty.
+// CheckProvider fails with Invalid unless name is Provider or empty.
 func CheckProvider(name string) error {
 	switch name {
 	case Provider, "":

@@ -35,7 +35,7 @@ func NodeByID(tx *store.Txn, id string) (*Node, error) {
 	return row.(*Node), nil
 }
 
-// Nodes returns all nodes sorted by name. The index is that of the table.
+// Nodes returns all nodes sorted by name, and the table's index.
 func Nodes(ws store.WatchSet, tx *store.Txn) ([]*Node, query.Result, error) {
 	nodes, err := listRows[Node](ws, tx, TableNodes)
 	return nodes, query.Result{Index: store.MaxIndex(tx, TableNodes), Found: true}, err
@@ -56,8 +56,7 @@ func NodeServices(ws store.WatchSet, tx *store.Txn, name string) (*Node, []*Serv
 	return n, services, res, err
 }
 
-// NodeChecks returns the checks on a node; none if the node does not exist. The index is that of
-// these checks only.
+// NodeChecks returns the checks on a node; none if the node does not exist. The index covers only these checks.
 func NodeChecks(ws store.WatchSet, tx *store.Txn, name string) ([]*Check, query.Result, error) {
 	_, res, err := checksIndex.watch(ws, tx, name)
 	if err != nil {
@@ -94,7 +93,7 @@ func ChecksInState(ws store.WatchSet, tx *store.Txn, status string) ([]*Check, q
 	return matching, res, err
 }
 
-// Services returns all instances of all services, sorted by node. The index is that of the table.
+// Services returns all instances of all services, sorted by node, and the table's index.
 func Services(ws store.WatchSet, tx *store.Txn) ([]*Service, query.Result, error) {
 	services, err := listRows[Service](ws, tx, TableServices)
 	return services, query.Result{Index: store.MaxIndex(tx, TableServices), Found: true}, err

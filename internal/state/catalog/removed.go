@@ -57,8 +57,8 @@ func applyPruneRemovals(tx *store.WriteTxn, f *RemovalPrune) (any, error) {
 	return nil, nil
 }
 
-// NodeRemovals returns the services and checks that were removed from a node and not registered again,
-// sorted by id. The index is that of the table.
+// NodeRemovals returns the services and checks that were removed from a node and not registered again, sorted by ID,
+// and the table's index.
 func NodeRemovals(ws store.WatchSet, tx *store.Txn, node string) ([]*Removed, query.Result, error) {
 	rows, err := listRowsOnNode[Removed](ws, tx, TableRemoved, node)
 	return rows, query.Result{Index: store.MaxIndex(tx, TableRemoved), Found: true}, err

@@ -58,11 +58,11 @@ func worstSeverity(checks []*Check) int {
 // ServiceSummary is a service with the number of its instances by state.
 type ServiceSummary struct {
 	Name string
-	// Kind is that of the first instance.
+	// Kind is the first instance's kind.
 	Kind string
 	// ProxyFor is the service for which all instances are sidecar proxies; "" if there is no such service.
 	ProxyFor string
-	// Tags are those of all instances, sorted, without duplicates.
+	// Tags is the sorted union of all instances' tags.
 	Tags      []string
 	Instances int
 	Counts
@@ -177,7 +177,7 @@ func (c *Check) IsMaintenance() bool {
 type NodeSummary struct {
 	*Node
 	Services int
-	// Counts are those of all checks on the node, except those for maintenance mode.
+	// Counts covers all checks on the node, except maintenance mode checks.
 	Counts
 	// Maintenance is true if the node is in maintenance mode; the reason is in the check's notes.
 	Maintenance       bool
@@ -209,7 +209,7 @@ func SummarizeNode(tx *store.Txn, name string) (*NodeSummary, error) {
 	return s, err
 }
 
-// InstanceHealthByID returns an instance with its checks, those of the node first, or nil.
+// InstanceHealthByID returns an instance with its checks, node checks first, or nil.
 func InstanceHealthByID(tx *store.Txn, node, id string) (*Health, error) {
 	s, err := ServiceByID(tx, node, id)
 	if err != nil || s == nil {

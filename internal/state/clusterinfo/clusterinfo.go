@@ -47,8 +47,8 @@ func Module() store.Module {
 	}
 }
 
-// applyChange applies a Change. It changes nothing if the row already has the values, and fails as
-// Conflict if the row has another id. Its value is nil.
+// applyChange applies a Change. It changes nothing if the row already has the values, and fails with Conflict if the
+// row has another ID. It has no result.
 func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	old, err := Get(nil, tx.Txn)
 	switch {

@@ -139,7 +139,7 @@ func listNodeEntries(ws store.WatchSet, tx *store.Txn, node string) ([]*Entry, e
 	return store.Collect[Entry](it), nil
 }
 
-// Entries returns all coordinates, sorted by node. The index is that of the table.
+// Entries returns all coordinates, sorted by node, and the table's index.
 func Entries(ws store.WatchSet, tx *store.Txn) ([]*Entry, query.Result, error) {
 	it, err := tx.Get(Table, store.IndexID)
 	if err != nil {
@@ -149,8 +149,8 @@ func Entries(ws store.WatchSet, tx *store.Txn) ([]*Entry, query.Result, error) {
 	return store.Collect[Entry](it), query.Result{Index: store.MaxIndex(tx, Table), Found: true}, nil
 }
 
-// NodeEntries returns the coordinates of a node, one per segment. The index is that of these rows or,
-// if there are none, that of the table.
+// NodeEntries returns a node's coordinates, one per segment. The index is their highest ModifyIndex or, if there are
+// none, the table's index.
 func NodeEntries(ws store.WatchSet, tx *store.Txn, node string) ([]*Entry, query.Result, error) {
 	entries, err := listNodeEntries(ws, tx, node)
 	if err != nil {

@@ -22,7 +22,7 @@ type Chain struct {
 	Datacenter  string
 	// CustomizationHash identifies the overrides that had an effect.
 	CustomizationHash string `json:",omitempty"`
-	// Default reports whether no router, splitter or resolver took part.
+	// Default reports whether no router, splitter or resolver was used.
 	Default bool `json:",omitempty"`
 	// Protocol is the protocol shared by all services in the chain.
 	Protocol string
@@ -107,6 +107,6 @@ type Target struct {
 	External bool `json:",omitempty"`
 	// SNI is the name in TLS handshakes with the instances.
 	SNI string `json:",omitempty"`
-	// Name is the name of the target in the configuration of proxies.
+	// Name is the target's name in proxy configuration.
 	Name string `json:",omitempty"`
 }

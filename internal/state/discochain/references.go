@@ -7,8 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// References returns the names of the services, apart from that of the entry, whose entries are read to compile chains
-// that contain e: the destinations of a router, splitter or resolver. Each name is returned once, in lower case.
+// References returns the other services whose entries are read to compile chains that contain e: the destinations of a
+// router, splitter or resolver. Each name is returned once, in lower case.
 func References(e entry.Entry) []string {
 	var names []string
 	switch e := e.(type) {

@@ -116,7 +116,7 @@ type Version struct {
 
 // Retention is the body of the log entry that sets how much history is kept.
 type Retention struct {
-	// Versions is the maximum number of earlier versions of a key; 0 keeps none.
+	// Versions is the maximum number of versions in a key's history; 0 disables history.
 	Versions int `msg:"n"`
 	// Bytes is the maximum total size of all history.
 	Bytes int64 `msg:"b"`

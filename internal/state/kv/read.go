@@ -20,8 +20,8 @@ func getEntry(tx *store.Txn, key string) (*Entry, error) {
 	return row.(*Entry), nil
 }
 
-// Get returns the entry of key, or nil, and the index to wait on: the entry's ModifyIndex or, if
-// the key does not exist, that of the table. ws may be nil.
+// Get returns the entry for key, or nil, and the index to wait on: the entry's ModifyIndex or, if the key does not
+// exist, the table's index. ws may be nil.
 func Get(ws store.WatchSet, tx *store.Txn, key string) (*Entry, query.Result, error) {
 	if ws != nil { // avoid allocating a channel that nobody watches
 		watch, _, err := tx.FirstWatch(TableEntries, store.IndexID, key)

@@ -46,8 +46,8 @@ func Matches(pinned, got []string) bool {
 	return len(pinned) == 0 || slices.ContainsFunc(got, func(id string) bool { return slices.Contains(pinned, id) })
 }
 
-// applyChange applies a Change. It has no result. Without Accept, it fails as Conflict if the stored pin does not match,
-// which happens if a restore has replaced the pin since the leader read it.
+// applyChange applies a Change. It has no result. Without Accept, it fails with Conflict if the stored pin does not
+// match, which happens if a restore has replaced the pin since the leader read it.
 func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	old, err := GetPin(tx.Txn, c.Pin.Datacenter)
 	if err != nil {

@@ -160,7 +160,7 @@ func (s *ImportedService) InstanceHealths() []catalog.Health {
 	return rows
 }
 
-// overallCheck is the name of the check that stands for all checks of an imported instance.
+// overallCheck is the name of the check that aggregates all checks of an imported instance.
 const overallCheck = "overall-check"
 
 // applyChange applies a Change. The result is false if the peering has changed since the leader proposed it.

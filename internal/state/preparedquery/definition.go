@@ -72,7 +72,7 @@ type Target struct {
 	Datacenter string
 }
 
-// DNS contains settings for answers over DNS.
+// DNS contains settings for DNS responses.
 type DNS struct {
 	// TTL is a duration, or "" for the TTL of the service.
 	TTL string

@@ -128,8 +128,8 @@ func Merge(registered []byte, service string, source Source) ([]byte, error) {
 	return json.Marshal(&p)
 }
 
-// mergeExtensions returns the Envoy extensions of a proxy. Those of the registration replace those of the entries, except
-// required ones.
+// mergeExtensions returns a proxy's Envoy extensions. Extensions in the registration replace the config entries'
+// extensions, except required ones.
 func (d *defaults) mergeExtensions(registered []entry.EnvoyExtension) []entry.EnvoyExtension {
 	all := registered
 	for _, x := range slices.Concat(d.proxy.EnvoyExtensions, d.service.EnvoyExtensions) {

@@ -195,7 +195,7 @@ func lockResultToBool(result kv.LockResult, err error) (any, error) {
 
 var errMissingSession = failure.New(failure.Invalid, "missing session")
 
-// RequireExists fails as Invalid if there is no session with this id.
+// RequireExists fails with Invalid if there is no session with this ID.
 func RequireExists(tx *store.Txn, id string) error {
 	if id == "" {
 		return errMissingSession

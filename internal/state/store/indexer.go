@@ -12,7 +12,7 @@ import (
 // The string is stored without a terminator, so prefix lookups work too.
 func Key[Row any](keyOf func(*Row) string) *KeyIndexer[Row] { return &KeyIndexer[Row]{keyOf: keyOf} }
 
-// FoldKey is like Key, but ignores letter case.
+// FoldKey is like Key, but case-insensitive.
 func FoldKey[Row any](keyOf func(*Row) string) *KeyIndexer[Row] {
 	return &KeyIndexer[Row]{keyOf: keyOf, fold: true}
 }

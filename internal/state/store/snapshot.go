@@ -156,8 +156,8 @@ func (d *DB) swapGeneration(next *generation) {
 	d.notifySubscribers(Commit{Restored: true, Tx: next.data.Read()})
 }
 
-// readFrames calls visit with each table and row of a snapshot. It fails as Invalid if the snapshot is truncated or
-// has another number of rows.
+// readFrames calls visit with each table and row of a snapshot. It fails with Invalid if the snapshot is truncated or
+// has the wrong number of rows.
 func readFrames(r io.Reader, visit func(kind byte, b []byte) error) error {
 	in := bufio.NewReaderSize(r, 256<<10)
 	var rows uint64

@@ -30,7 +30,7 @@ const TableServices = "virtual-ips"
 // TaggedAddress is the name of the automatic address among the tagged addresses of an instance.
 const TaggedAddress = "consul-virtual"
 
-// The automatic addresses are those of 240.0.0.0/4 without the first and the last one.
+// Automatic addresses come from 240.0.0.0/4, excluding the first and last address.
 const (
 	firstAddress = 240 << 24
 	maxNumber    = 1<<28 - 2

@@ -41,7 +41,7 @@ func (t *Trace) RecordDecision(allowed bool) bool {
 	return allowed
 }
 
-// RequireResolve fails as Internal unless a token was resolved. That is enough for a response, because a list without rows
+// RequireResolve fails with Internal unless a token was resolved. That is enough for a response, because an empty list
 // needs no decision.
 func (t *Trace) RequireResolve() error {
 	if t == nil || t.resolved.Load() {
