@@ -12,7 +12,7 @@ import (
 )
 
 // newTestCA creates a root and returns its signer and private key.
-func getConfig(t *testing.T, serial uint64) (*signer.Signer, string) {
+func newTestCA(t *testing.T, serial uint64) (*signer.Signer, string) {
 	t.Helper()
 	key, text, err := signer.NewKey(ca.KeyEC, 256)
 	if err != nil {
@@ -37,7 +37,7 @@ func TestPruneRemovesCrossSignedCerts(t *testing.T) {
 	var chain []string // the newest signature first
 	replaces := ""
 	for i := range uint64(3) {
-		s, key := getConfig(t, i+1)
+		s, key := newTestCA(t, i+1)
 		if i > 0 {
 			signature, err := signers[i-1].CrossSign(s.Root, 10+i, time.Unix(1e9, 0))
 			if err != nil {
