@@ -174,7 +174,7 @@ func (d *decoder) decodeStruct(path string, members map[string]any, dst reflect.
 		case ok:
 			unknown = append(unknown, fmt.Errorf("invalid config key %q: it is also given as %q", joinPath(path, key), given[field]))
 		case path != "" || !isComputedKey(normalizeKey(key)):
-			unknown = append(unknown, &UnknownKeyError{Path: joinPath(path, key), Known: fields.names()})
+			unknown = append(unknown, &UnknownKeyError{Path: joinPath(path, key), Known: fields.fieldNames()})
 		}
 	}
 	for i, f := range fields.list {
@@ -428,7 +428,7 @@ type structFields struct {
 	byName map[string]int // index into list by normalized key
 }
 
-func (f structFields) names() []string {
+func (f structFields) fieldNames() []string {
 	names := make([]string, len(f.list))
 	for i := range f.list {
 		names[i] = f.list[i].Name

@@ -20,13 +20,13 @@ func NormalizeAndValidate(e Entry) error {
 		return failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": only writeable by controller")
 	}
 	c, ok := e.(interface {
-		validate() error
+		normalizeAndValidate() error
 		validateMeta() error
 	})
 	if !ok {
 		return failure.Newf(failure.Internal, "no rules for an entry of type %T", e)
 	}
-	if err := c.validate(); err != nil {
+	if err := c.normalizeAndValidate(); err != nil {
 		return failure.Wrap(failure.Invalid, err)
 	}
 	return failure.Wrap(failure.Invalid, c.validateMeta())

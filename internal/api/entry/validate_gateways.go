@@ -42,7 +42,7 @@ func validateTLS(minVersion, maxVersion string, suites []string) error {
 	return nil
 }
 
-func (e *Mesh) validate() error {
+func (e *Mesh) normalizeAndValidate() error {
 	if e.TLS == nil {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (e *Mesh) validate() error {
 	return nil
 }
 
-func (e *ExportedServices) validate() error {
+func (e *ExportedServices) normalizeAndValidate() error {
 	if e.Name != ExportedServiceName {
 		return fmt.Errorf("exported-services Name must be %q", ExportedServiceName)
 	}
@@ -85,7 +85,7 @@ func (e *ExportedServices) validate() error {
 	return nil
 }
 
-func (e *TerminatingGateway) validate() error {
+func (e *TerminatingGateway) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (e *TerminatingGateway) validate() error {
 	return nil
 }
 
-func (e *IngressGateway) validate() error {
+func (e *IngressGateway) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -118,14 +118,14 @@ func (e *IngressGateway) validate() error {
 			return fmt.Errorf("port %d declared on two listeners", l.Port)
 		}
 		ports[l.Port] = true
-		if err := l.validate(&e.TLS); err != nil {
+		if err := l.normalizeAndValidate(&e.TLS); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *IngressListener) validate(gateway *GatewayTLS) error {
+func (l *IngressListener) normalizeAndValidate(gateway *GatewayTLS) error {
 	l.Protocol = strings.ToLower(l.Protocol)
 	if l.Protocol == "" {
 		l.Protocol = "tcp"

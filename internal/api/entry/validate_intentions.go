@@ -30,7 +30,7 @@ func Precedence(source, destination string) int {
 	}
 }
 
-func (e *ServiceIntentions) validate() error {
+func (e *ServiceIntentions) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (e *ServiceIntentions) validate() error {
 	}
 	seen := map[[2]string]bool{}
 	for i, s := range e.Sources {
-		if err := s.validate(e.Name); err != nil {
+		if err := s.normalizeAndValidate(e.Name); err != nil {
 			return fmt.Errorf("Sources[%d]%w", i, err)
 		}
 		key := [2]string{s.Name, s.Peer}
@@ -86,8 +86,8 @@ func (e *ServiceIntentions) validateJWTProviders() error {
 
 func isPartialWildcard(name string) bool { return name != Wildcard && strings.Contains(name, Wildcard) }
 
-// validate validates s and fills in its computed fields. Error messages are meant to be appended to the source's path.
-func (s *Source) validate(destination string) error {
+// normalizeAndValidate validates s and fills in its computed fields. Error messages are meant to be appended to the source's path.
+func (s *Source) normalizeAndValidate(destination string) error {
 	switch {
 	case s.Name == "":
 		return errors.New(".Name is required")
@@ -107,7 +107,7 @@ func (s *Source) validate(destination string) error {
 		return errors.New(".Permissions cannot be specified on intentions with wildcarded destinations")
 	}
 	for i, p := range s.Permissions {
-		if err := p.validate(); err != nil {
+		if err := p.normalizeAndValidate(); err != nil {
 			return fmt.Errorf(".Permissions[%d]%w", i, err)
 		}
 	}
@@ -118,7 +118,7 @@ func (s *Source) validate(destination string) error {
 
 func isValidAction(action string) bool { return action == "allow" || action == "deny" }
 
-func (p *Permission) validate() error {
+func (p *Permission) normalizeAndValidate() error {
 	switch h := p.HTTP; {
 	case !isValidAction(p.Action):
 		return errors.New(".Action must be set to 'allow' or 'deny'")
@@ -127,7 +127,7 @@ func (p *Permission) validate() error {
 	case h.PathExact == "" && h.PathPrefix == "" && h.PathRegex == "" && len(h.Header) == 0 && len(h.Methods) == 0:
 		return errors.New(".HTTP should not be empty")
 	default:
-		err := httpMatchSpec{h.PathExact, h.PathPrefix, h.PathRegex, h.Header, nil, h.Methods, true}.validate()
+		err := httpMatchSpec{h.PathExact, h.PathPrefix, h.PathRegex, h.Header, nil, h.Methods, true}.normalizeAndValidate()
 		if err != nil {
 			return fmt.Errorf(".HTTP%w", err)
 		}

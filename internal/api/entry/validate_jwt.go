@@ -12,7 +12,7 @@ import (
 // defaultClockSkew is the default of JWTProvider.ClockSkewSeconds.
 const defaultClockSkew = 30
 
-func (e *JWTProvider) validate() error {
+func (e *JWTProvider) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func isHTTPURL(text string) bool {
 	return rest != "" && rest[0] != '/' && !strings.ContainsFunc(rest, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }
 
-func (e *InlineCertificate) validate() error {
+func (e *InlineCertificate) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (e *InlineCertificate) validate() error {
 	return nil
 }
 
-func (e *FileSystemCertificate) validate() error {
+func (e *FileSystemCertificate) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}

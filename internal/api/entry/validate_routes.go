@@ -11,7 +11,7 @@ import (
 
 var listenerNameRegexp = lazyregexp.New(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$`)
 
-func (e *APIGateway) validate() error {
+func (e *APIGateway) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -35,14 +35,14 @@ func (e *APIGateway) validate() error {
 		ports[l.Port] = l
 	}
 	for i := range e.Listeners {
-		if err := e.Listeners[i].validate(); err != nil {
+		if err := e.Listeners[i].normalizeAndValidate(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *APIListener) validate() error {
+func (l *APIListener) normalizeAndValidate() error {
 	switch {
 	case l.Protocol != "tcp" && l.Protocol != "http":
 		return fmt.Errorf("unsupported listener protocol %q, must be one of 'tcp', or 'http'", l.Protocol)
@@ -86,7 +86,7 @@ func validateParents(parents []Reference) error {
 	return nil
 }
 
-func (e *HTTPRoute) validate() error {
+func (e *HTTPRoute) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (e *HTTPRoute) validate() error {
 			r.Services[j].Weight = max(1, r.Services[j].Weight)
 		}
 		for j := range r.Matches {
-			if err := r.Matches[j].validate(); err != nil {
+			if err := r.Matches[j].normalizeAndValidate(); err != nil {
 				return fmt.Errorf("Rule[%d], Match[%d], %w", i, j, err) //nolint:staticcheck // Consul's text
 			}
 		}
@@ -114,7 +114,7 @@ func (e *HTTPRoute) validate() error {
 	return nil
 }
 
-func (m *HTTPRouteMatch) validate() error {
+func (m *HTTPRouteMatch) normalizeAndValidate() error {
 	m.Method = strings.ToUpper(m.Method)
 	if m.Method != "" && !slices.Contains(httpMethods, m.Method) {
 		return fmt.Errorf("Method contains an invalid method %q", m.Method) //nolint:staticcheck // Consul's text
@@ -153,7 +153,7 @@ func validateMatches(field string, matches []ValueMatch, types ...string) error 
 	return nil
 }
 
-func (e *TCPRoute) validate() error {
+func (e *TCPRoute) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}

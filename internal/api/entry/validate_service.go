@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-func (e *ServiceDefaults) validate() error {
+func (e *ServiceDefaults) normalizeAndValidate() error {
 	e.Protocol = strings.ToLower(e.Protocol)
 	if err := e.validateName(); err != nil {
 		return err
@@ -27,12 +27,12 @@ func (e *ServiceDefaults) validate() error {
 	}
 	if c := e.UpstreamConfig; c != nil {
 		for _, u := range c.Overrides {
-			if err := u.validate(true); err != nil {
+			if err := u.normalizeAndValidate(true); err != nil {
 				errs.addf("error in upstream override for %s:%s: %w", u.Name, u.Peer, err)
 			}
 		}
 		if c.Defaults != nil {
-			if err := c.Defaults.validate(false); err != nil {
+			if err := c.Defaults.normalizeAndValidate(false); err != nil {
 				errs.addf("error in upstream defaults: %w", err)
 			}
 		}
@@ -44,7 +44,7 @@ func (e *ServiceDefaults) validate() error {
 	return errs.err()
 }
 
-func (e *ProxyDefaults) validate() error {
+func (e *ProxyDefaults) normalizeAndValidate() error {
 	if e.Name == "" {
 		e.Name = GlobalName
 	}
@@ -78,8 +78,8 @@ func validateConnectionBalance(name, value string) error {
 	return nil
 }
 
-// validate validates an override for a named upstream, or the defaults if named is false.
-func (u *Upstream) validate(named bool) error {
+// normalizeAndValidate validates an override for a named upstream, or the defaults if named is false.
+func (u *Upstream) normalizeAndValidate(named bool) error {
 	u.Protocol = strings.ToLower(u.Protocol)
 	u.ConnectTimeoutMs = max(0, u.ConnectTimeoutMs)
 	switch {

@@ -13,7 +13,7 @@ import (
 
 var subsetNameRegexp = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-func (e *ServiceResolver) validate() error {
+func (e *ServiceResolver) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (p *HashPolicy) validate() error {
 	return nil
 }
 
-func (e *ServiceSplitter) validate() error {
+func (e *ServiceSplitter) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
@@ -199,24 +199,24 @@ var retryConditions = []string{
 	"cancelled", "deadline-exceeded", "internal", "resource-exhausted", "unavailable",
 }
 
-func (e *ServiceRouter) validate() error {
+func (e *ServiceRouter) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
 	for i := range e.Routes {
-		if err := e.Routes[i].validate(); err != nil {
+		if err := e.Routes[i].normalizeAndValidate(); err != nil {
 			return fmt.Errorf("Route[%d]%w", i, err)
 		}
 	}
 	return nil
 }
 
-func (r *Route) validate() error {
+func (r *Route) normalizeAndValidate() error {
 	hasPath := false
 	if r.Match != nil && r.Match.HTTP != nil {
 		m := r.Match.HTTP
 		hasPath = m.PathExact != "" || m.PathPrefix != ""
-		err := httpMatchSpec{m.PathExact, m.PathPrefix, m.PathRegex, m.Header, m.QueryParam, m.Methods, false}.validate()
+		err := httpMatchSpec{m.PathExact, m.PathPrefix, m.PathRegex, m.Header, m.QueryParam, m.Methods, false}.normalizeAndValidate()
 		if err != nil {
 			return err
 		}
@@ -247,9 +247,9 @@ type httpMatchSpec struct {
 
 var httpMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"}
 
-// validate validates the conditions and converts the methods to upper case. Error messages are meant to be appended to
+// normalizeAndValidate validates the conditions and converts the methods to upper case. Error messages are meant to be appended to
 // the path of the route or permission.
-func (r httpMatchSpec) validate() error {
+func (r httpMatchSpec) normalizeAndValidate() error {
 	// Messages about a field look like "Route[0] PathExact …" and "Permissions[0].HTTP.PathExact …".
 	field := func(format string, args ...any) error {
 		if r.isPermission {

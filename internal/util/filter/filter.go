@@ -138,7 +138,7 @@ func compileMatch(row reflect.Type, e *grammar.MatchExpression) (predicate, erro
 		}
 		return found, nil
 	}}
-	return p.compile(row, e.Selector.Path)
+	return p.compileSegments(row, e.Selector.Path)
 }
 
 // selectorPath is a selector together with the predicate for the value that it selects.
@@ -148,9 +148,9 @@ type selectorPath struct {
 	leaf     func(t reflect.Type) (predicate, error)
 }
 
-func (p selectorPath) compile(t reflect.Type, rest []string) (predicate, error) {
+func (p selectorPath) compileSegments(t reflect.Type, rest []string) (predicate, error) {
 	if t.Kind() == reflect.Pointer {
-		inner, err := p.compile(t.Elem(), rest)
+		inner, err := p.compileSegments(t.Elem(), rest)
 		if err != nil {
 			return nil, err
 		}
@@ -185,7 +185,7 @@ func (p selectorPath) compileField(t reflect.Type, rest []string) (predicate, er
 	if !ok {
 		return nil, p.invalidSelectorError()
 	}
-	inner, err := p.compile(f.Type, rest[1:])
+	inner, err := p.compileSegments(f.Type, rest[1:])
 	if err != nil {
 		return nil, err
 	}
@@ -207,7 +207,7 @@ func (p selectorPath) compileKey(t reflect.Type, rest []string) (predicate, erro
 	if t.Key().Kind() != reflect.String {
 		return nil, p.invalidSelectorError()
 	}
-	inner, err := p.compile(t.Elem(), rest[1:])
+	inner, err := p.compileSegments(t.Elem(), rest[1:])
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func (p selectorPath) compileKey(t reflect.Type, rest []string) (predicate, erro
 }
 
 func (p selectorPath) compileElements(t reflect.Type, rest []string) (predicate, error) {
-	inner, err := p.compile(t.Elem(), rest)
+	inner, err := p.compileSegments(t.Elem(), rest)
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ func (l *StatusLine) Draw(text string) {
 		return
 	}
 	runes := []rune(EscapeLine(text))
-	l.write(eraseLine + string(runes[:min(len(runes), l.Width())]))
+	l.writeRaw(eraseLine + string(runes[:min(len(runes), l.Width())]))
 	l.shown = true
 }
 
@@ -54,7 +54,7 @@ func (l *StatusLine) Print(text string) {
 	if l.s.ErrTerminal {
 		text = escapeControls(text, allowLines)
 	}
-	l.write(text + "\n")
+	l.writeRaw(text + "\n")
 }
 
 // Close removes the line.
@@ -77,10 +77,10 @@ func (l *StatusLine) suspendForWrite(p []byte) (release func()) {
 
 func (l *StatusLine) erase() {
 	if l.shown {
-		l.write(eraseLine)
+		l.writeRaw(eraseLine)
 		l.shown = false
 	}
 }
 
-// write draws text. Errors are ignored, because writing the results reports them, too.
-func (l *StatusLine) write(text string) { _, _ = io.WriteString(l.s.Err.w, text) }
+// writeRaw draws text. Errors are ignored, because writing the results reports them, too.
+func (l *StatusLine) writeRaw(text string) { _, _ = io.WriteString(l.s.Err.w, text) }

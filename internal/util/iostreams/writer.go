@@ -28,11 +28,11 @@ func NewWriter(w io.Writer) *Writer { return &Writer{w: w} }
 func (w *Writer) isTerminal() bool { return w.terminal != nil && *w.terminal }
 
 // Write implements io.Writer.
-func (w *Writer) Write(p []byte) (int, error) { return w.write(p, allowLines) }
+func (w *Writer) Write(p []byte) (int, error) { return w.writeEscaped(p, allowLines) }
 
-func (w *Writer) writeStyled(p []byte) (int, error) { return w.write(p, allowLines|allowStyles) }
+func (w *Writer) writeStyled(p []byte) (int, error) { return w.writeEscaped(p, allowLines|allowStyles) }
 
-func (w *Writer) write(p []byte, keep controlSet) (n int, err error) {
+func (w *Writer) writeEscaped(p []byte, keep controlSet) (n int, err error) {
 	if w.status != nil {
 		defer w.status.suspendForWrite(p)()
 	}

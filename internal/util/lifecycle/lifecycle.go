@@ -104,7 +104,7 @@ func (g *Group) Run(ctx context.Context) error {
 		exited:  make(chan *runningComponent, len(g.components)),
 	}
 	if r.startAll(ctx, g.components) {
-		r.wait(ctx)
+		r.waitForStop(ctx)
 	}
 	return r.stopAll()
 }
@@ -189,8 +189,8 @@ func (r *groupRun) startComponent(ctx context.Context, p Component) bool {
 	}
 }
 
-// wait blocks until ctx is done, a component fails or all have exited.
-func (r *groupRun) wait(ctx context.Context) {
+// waitForStop blocks until ctx is done, a component fails or all have exited.
+func (r *groupRun) waitForStop(ctx context.Context) {
 	for live := r.countRunning(); live > 0; live = r.countRunning() {
 		select {
 		case <-ctx.Done():

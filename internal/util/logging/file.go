@@ -77,11 +77,11 @@ func openFile(c Config) (*rotatingFile, error) {
 		maxAge:      c.RotateDuration,
 		keep:        c.RotateMaxFiles,
 	}
-	return f, f.initialize()
+	return f, f.createLiveFile()
 }
 
-// initialize creates the directory and opens the live file for the first time.
-func (f *rotatingFile) initialize() error {
+// createLiveFile creates the directory and opens the live file for the first time.
+func (f *rotatingFile) createLiveFile() error {
 	if err := os.MkdirAll(filepath.Dir(f.path), dirPerm); err != nil {
 		return err
 	}

@@ -34,26 +34,26 @@ type hcLogger struct {
 // Log implements hclog.Logger.
 func (h *hcLogger) Log(level hclog.Level, msg string, args ...any) {
 	if level != hclog.Off {
-		h.log(fromHCLog(level), msg, args)
+		h.logAtLevel(fromHCLog(level), msg, args)
 	}
 }
 
 // Trace implements hclog.Logger.
-func (h *hcLogger) Trace(msg string, args ...any) { h.log(LevelTrace, msg, args) }
+func (h *hcLogger) Trace(msg string, args ...any) { h.logAtLevel(LevelTrace, msg, args) }
 
 // Debug implements hclog.Logger.
-func (h *hcLogger) Debug(msg string, args ...any) { h.log(slog.LevelDebug, msg, args) }
+func (h *hcLogger) Debug(msg string, args ...any) { h.logAtLevel(slog.LevelDebug, msg, args) }
 
 // Info implements hclog.Logger.
-func (h *hcLogger) Info(msg string, args ...any) { h.log(slog.LevelInfo, msg, args) }
+func (h *hcLogger) Info(msg string, args ...any) { h.logAtLevel(slog.LevelInfo, msg, args) }
 
 // Warn implements hclog.Logger.
-func (h *hcLogger) Warn(msg string, args ...any) { h.log(slog.LevelWarn, msg, args) }
+func (h *hcLogger) Warn(msg string, args ...any) { h.logAtLevel(slog.LevelWarn, msg, args) }
 
 // Error implements hclog.Logger.
-func (h *hcLogger) Error(msg string, args ...any) { h.log(slog.LevelError, msg, args) }
+func (h *hcLogger) Error(msg string, args ...any) { h.logAtLevel(slog.LevelError, msg, args) }
 
-func (h *hcLogger) log(level slog.Level, msg string, args []any) {
+func (h *hcLogger) logAtLevel(level slog.Level, msg string, args []any) {
 	ctx := context.Background()
 	if !h.slog.Enabled(ctx, level) {
 		return
