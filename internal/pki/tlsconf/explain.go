@@ -140,7 +140,7 @@ type FailureLog struct {
 	dropped atomic.Int64
 }
 
-// NewFailureLog returns a Journal that writes to log.
+// NewFailureLog returns a FailureLog that writes to log.
 func NewFailureLog(log *slog.Logger) *FailureLog {
 	return &FailureLog{log: log, limit: rate.NewLimiter(2, 20)}
 }
