@@ -20,12 +20,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
-// aws queries EC2 for running instances with a tag. If the entry has no region or credentials, it
-// uses those of AWS's own tools: from the environment, their configuration files, or the role of
-// the container or instance.
-type aws struct{}
+// awsProvider queries EC2 for running instances with a tag. If the entry has no region or credentials, it uses the AWS
+// SDK defaults: the environment, the shared config files, or the container or instance role.
+type awsProvider struct{}
 
-func (aws) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
+func (awsProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	options := []func(*config.LoadOptions) error{
 		config.WithEC2IMDSRegion(),
 		config.WithLogger(logging.Nop{}), // the default writes to standard error
@@ -44,7 +43,7 @@ func (aws) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 		}
 		return nil, fmt.Errorf("read the settings of AWS: %w", err)
 	}
-	who, err := settings.Credentials.Retrieve(ctx)
+	creds, err := settings.Credentials.Retrieve(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("no credentials: set access_key_id and secret_access_key, or give the instance a role: %w", err)
 	}
@@ -69,23 +68,23 @@ func (aws) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 		}
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
 		sum := sha256.Sum256([]byte(body))
-		if err := v4.NewSigner().SignHTTP(ctx, who, req, hex.EncodeToString(sum[:]), "ec2", settings.Region, time.Now()); err != nil {
+		if err := v4.NewSigner().SignHTTP(ctx, creds, req, hex.EncodeToString(sum[:]), "ec2", settings.Region, time.Now()); err != nil {
 			return nil, fmt.Errorf("sign the request: %w", err)
 		}
-		text, err := fetch(client(nil), req, ec2Reason)
+		text, err := fetchBody(newHTTPClient(nil), req, ec2ErrorMessage)
 		if err != nil {
 			return nil, err
 		}
-		var page instances
+		var page ec2InstancePage
 		if err := xml.Unmarshal(text, &page); err != nil {
 			return nil, fmt.Errorf("POST %s: cannot read the response: %w", endpoint, err)
 		}
-		found = append(found, page.addresses(e.Get("addr_type"))...)
+		found = append(found, page.addressesOfType(e.Get("addr_type"))...)
 		if page.NextToken == "" {
 			return found, nil
 		}
 		if page.NextToken == query.Get("NextToken") {
-			return nil, errEndless
+			return nil, errPaginationLoop
 		}
 		query.Set("NextToken", page.NextToken)
 	}
@@ -101,8 +100,8 @@ func ec2Endpoint(region string) string {
 	return "https://ec2." + region + "." + domain + "/"
 }
 
-// instances is a response of DescribeInstances.
-type instances struct {
+// ec2InstancePage is one page of a DescribeInstances response.
+type ec2InstancePage struct {
 	XMLName   xml.Name `xml:"DescribeInstancesResponse"`
 	Instances []struct {
 		Private string   `xml:"privateIpAddress"`
@@ -112,8 +111,8 @@ type instances struct {
 	NextToken string `xml:"nextToken"`
 }
 
-// addresses returns one address of the given kind for each instance that has one.
-func (p *instances) addresses(kind string) []string {
+// addressesOfType returns one address of the given kind for each instance that has one.
+func (p *ec2InstancePage) addressesOfType(kind string) []string {
 	var list []string
 	for _, i := range p.Instances {
 		address := i.Private
@@ -130,13 +129,13 @@ func (p *instances) addresses(kind string) []string {
 	return list
 }
 
-func ec2Reason(body []byte) string {
-	var answer struct {
+func ec2ErrorMessage(body []byte) string {
+	var resp struct {
 		Code    string `xml:"Errors>Error>Code"`
 		Message string `xml:"Errors>Error>Message"`
 	}
-	if xml.Unmarshal(body, &answer) != nil || answer.Code == "" {
+	if xml.Unmarshal(body, &resp) != nil || resp.Code == "" {
 		return ""
 	}
-	return answer.Code + ": " + answer.Message
+	return resp.Code + ": " + resp.Message
 }

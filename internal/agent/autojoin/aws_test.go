@@ -16,7 +16,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
-// Responses of DescribeInstances with two pages. The last instance is still starting.
+// A two-page DescribeInstances response. The last instance is still starting.
 const (
 	ec2First = `<?xml version="1.0" encoding="UTF-8"?>
 <DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/">
@@ -58,15 +58,15 @@ const (
 </DescribeInstancesResponse>`
 )
 
-// ec2 returns a server that responds like EC2 to requests signed with these credentials.
-func ec2(t *testing.T, who awssdk.Credentials, region string) *httptest.Server {
+// startFakeEC2 returns a server that responds like EC2 to requests signed with these credentials.
+func startFakeEC2(t *testing.T, creds awssdk.Credentials, region string) *httptest.Server {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		body, _ := io.ReadAll(req.Body)
 		form, err := url.ParseQuery(string(body))
 		if err != nil {
 			t.Errorf("body %q: %v", body, err)
 		}
-		if err := signed(req, body, who, region); err != nil {
+		if err := verifySignature(req, body, creds, region); err != nil {
 			t.Error(err)
 		}
 		token := form.Get("NextToken")
@@ -78,9 +78,9 @@ func ec2(t *testing.T, who awssdk.Credentials, region string) *httptest.Server {
 		}
 		switch token {
 		case "":
-			answer(w, http.StatusOK, ec2First)
+			writeResponse(w, http.StatusOK, ec2First)
 		case "page+2/=":
-			answer(w, http.StatusOK, ec2Second)
+			writeResponse(w, http.StatusOK, ec2Second)
 		default:
 			t.Errorf("asked for page %q", token)
 		}
@@ -89,33 +89,33 @@ func ec2(t *testing.T, who awssdk.Credentials, region string) *httptest.Server {
 	return s
 }
 
-// signed signs a request again, as its receiver sees it, and compares the signatures.
-func signed(req *http.Request, body []byte, who awssdk.Credentials, region string) error {
+// verifySignature re-signs a received request and compares the signatures.
+func verifySignature(req *http.Request, body []byte, creds awssdk.Credentials, region string) error {
 	at, err := time.Parse("20060102T150405Z", req.Header.Get("X-Amz-Date"))
 	if err != nil {
 		return err
 	}
-	again, err := http.NewRequest(req.Method, "http://"+req.Host+req.URL.String(), strings.NewReader(string(body)))
+	resigned, err := http.NewRequest(req.Method, "http://"+req.Host+req.URL.String(), strings.NewReader(string(body)))
 	if err != nil {
 		return err
 	}
-	again.Header.Set("Content-Type", req.Header.Get("Content-Type"))
+	resigned.Header.Set("Content-Type", req.Header.Get("Content-Type"))
 	sum := sha256.Sum256(body)
-	if err := v4.NewSigner().SignHTTP(req.Context(), who, again, hex.EncodeToString(sum[:]), "ec2", region, at); err != nil {
+	if err := v4.NewSigner().SignHTTP(req.Context(), creds, resigned, hex.EncodeToString(sum[:]), "ec2", region, at); err != nil {
 		return err
 	}
-	if got, want := req.Header.Get("Authorization"), again.Header.Get("Authorization"); got != want || got == "" {
+	if got, want := req.Header.Get("Authorization"), resigned.Header.Get("Authorization"); got != want || got == "" {
 		return fmt.Errorf("signature\n got %s\nwant %s", got, want)
 	}
-	if got := req.Header.Get("X-Amz-Security-Token"); got != who.SessionToken {
-		return fmt.Errorf("session token %q, want %q", got, who.SessionToken)
+	if got := req.Header.Get("X-Amz-Security-Token"); got != creds.SessionToken {
+		return fmt.Errorf("session token %q, want %q", got, creds.SessionToken)
 	}
 	return nil
 }
 
 func TestAWS(t *testing.T) {
-	home(t)
-	s := ec2(t, awssdk.Credentials{AccessKeyID: "AKIA", SecretAccessKey: "s3cret", SessionToken: "t0ken"}, "eu-west-1")
+	isolateHome(t)
+	s := startFakeEC2(t, awssdk.Credentials{AccessKeyID: "AKIA", SecretAccessKey: "s3cret", SessionToken: "t0ken"}, "eu-west-1")
 	entry := `provider=aws region=eu-west-1 tag_key=role tag_value="a server" access_key_id=AKIA secret_access_key=s3cret session_token=t0ken endpoint=` + s.URL
 	for kind, want := range map[string]string{
 		"":                      "10.0.0.12 10.0.0.13 10.0.1.12",
@@ -123,43 +123,43 @@ func TestAWS(t *testing.T) {
 		" addr_type=public_v4":  "203.0.113.12",
 		" addr_type=public_v6":  "2001:db8:1234:1a2b::123",
 	} {
-		expect(t, finder(t, entry+kind, nil), want)
+		expectAddresses(t, newTestFinder(t, entry+kind, nil), want)
 	}
 }
 
-// TestAWSAsksTheInstance gets region and credentials only from the instance's role.
-func TestAWSAsksTheInstance(t *testing.T) {
-	home(t)
-	s := ec2(t, awssdk.Credentials{AccessKeyID: "ASIA", SecretAccessKey: "r0le", SessionToken: "r0letoken"}, "eu-north-1")
+// TestAWSUsesInstanceMetadata gets region and credentials only from the instance's role.
+func TestAWSUsesInstanceMetadata(t *testing.T) {
+	isolateHome(t)
+	s := startFakeEC2(t, awssdk.Credentials{AccessKeyID: "ASIA", SecretAccessKey: "r0le", SessionToken: "r0letoken"}, "eu-north-1")
 	metadata := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch req.URL.Path {
 		case "/latest/api/token":
 			w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "300")
-			answer(w, http.StatusOK, "metadata-token")
+			writeResponse(w, http.StatusOK, "metadata-token")
 		case "/latest/dynamic/instance-identity/document":
-			answer(w, http.StatusOK, `{"accountId": "123456789012", "region": "eu-north-1", "privateIp": "10.0.0.12"}`)
+			writeResponse(w, http.StatusOK, `{"accountId": "123456789012", "region": "eu-north-1", "privateIp": "10.0.0.12"}`)
 		case "/latest/meta-data/iam/security-credentials/", "/latest/meta-data/iam/security-credentials-extended/":
-			answer(w, http.StatusOK, "consul-role")
+			writeResponse(w, http.StatusOK, "consul-role")
 		default:
-			answer(w, http.StatusOK, `{"Code": "Success", "Type": "AWS-HMAC", "AccessKeyId": "ASIA", "SecretAccessKey": "r0le", "Token": "r0letoken", "Expiration": "2199-01-01T00:00:00Z"}`)
+			writeResponse(w, http.StatusOK, `{"Code": "Success", "Type": "AWS-HMAC", "AccessKeyId": "ASIA", "SecretAccessKey": "r0le", "Token": "r0letoken", "Expiration": "2199-01-01T00:00:00Z"}`)
 		}
 	}))
 	defer metadata.Close()
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "false")
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata.URL)
-	expect(t, finder(t, `provider=aws tag_key=role tag_value="a server" endpoint=`+s.URL, nil), "10.0.0.12 10.0.0.13 10.0.1.12")
+	expectAddresses(t, newTestFinder(t, `provider=aws tag_key=role tag_value="a server" endpoint=`+s.URL, nil), "10.0.0.12 10.0.0.13 10.0.1.12")
 }
 
 func TestAWSFails(t *testing.T) {
-	home(t)
+	isolateHome(t)
 	status, text := http.StatusOK, ""
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, status, text) }))
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeResponse(w, status, text) }))
 	defer s.Close()
 	keys := " access_key_id=AKIA secret_access_key=s3cret endpoint=" + s.URL
 	for _, tt := range []struct {
-		name, entry  string
-		status       int
-		answer, want string
+		name, entry string
+		status      int
+		body, want  string
 	}{
 		{"a key without the right", "region=x" + keys, http.StatusForbidden, `<?xml version="1.0" encoding="UTF-8"?>
 <Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You are not authorized to perform this operation. User: arn:aws:iam::1:user/AKIA</Message></Error></Errors><RequestID>1</RequestID></Response>`,
@@ -167,18 +167,18 @@ func TestAWSFails(t *testing.T) {
 		{"no machine has the tag", "region=x" + keys, http.StatusOK, `<DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><requestId>1</requestId><reservationSet/></DescribeInstancesResponse>`, "no running machine matches"},
 		{"a proxy answers", "region=x" + keys, http.StatusBadGateway, "<html>bad gateway</html>", "POST " + s.URL + "/: status 502 Bad Gateway"},
 		{"another document", "region=x" + keys, http.StatusOK, "<html></html>", "cannot read the response: expected element type <DescribeInstancesResponse>"},
-		{"pages without an end", "region=x" + keys, http.StatusOK, ec2First, errEndless.Error()},
+		{"pages without an end", "region=x" + keys, http.StatusOK, ec2First, errPaginationLoop.Error()},
 		{"no region", keys, 0, "", "region is not set, and could not be determined on this machine"},
 		{"no credentials", "region=x", 0, "", "no credentials: set access_key_id and secret_access_key, or give the instance a role"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			status, text = tt.status, tt.answer
-			expect(t, finder(t, "provider=aws tag_key=a tag_value=b "+tt.entry, nil), "error: "+tt.want)
+			status, text = tt.status, tt.body
+			expectAddresses(t, newTestFinder(t, "provider=aws tag_key=a tag_value=b "+tt.entry, nil), "error: "+tt.want)
 		})
 	}
 }
 
-func TestEndpointsOfEC2(t *testing.T) {
+func TestEC2Endpoint(t *testing.T) {
 	t.Parallel()
 	for region, want := range map[string]string{"eu-west-1": "https://ec2.eu-west-1.amazonaws.com/", "cn-north-1": "https://ec2.cn-north-1.amazonaws.com.cn/"} {
 		if got := ec2Endpoint(region); got != want {

@@ -13,10 +13,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
-// azure queries the Azure Resource Manager for network interfaces with a tag, or for those of a
+// azureProvider queries the Azure Resource Manager for network interfaces with a tag, or for those of a
 // scale set in Uniform mode.
-type azure struct {
-	login, api, metadata string
+type azureProvider struct {
+	loginURL, apiURL, metadataURL string
 }
 
 // Versions of the API for each type of resource.
@@ -26,49 +26,49 @@ const (
 	metadataVersion   = "2018-02-01"
 )
 
-func (a azure) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
+func (a azureProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	subscription := azureSetting(e, "subscription_id", "SUBSCRIPTION_ID")
 	if subscription == "" {
 		return nil, errors.New("subscription_id is missing: set it, or ARM_SUBSCRIPTION_ID in the environment")
 	}
-	token, err := a.token(ctx, e)
+	token, err := a.fetchAccessToken(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	at, version := a.api+"/subscriptions/"+url.PathEscape(subscription), interfacesVersion
+	reqURL, version := a.apiURL+"/subscriptions/"+url.PathEscape(subscription), interfacesVersion
 	if set := e.Get("vm_scale_set"); set != "" {
-		at += "/resourceGroups/" + url.PathEscape(e.Get("resource_group")) +
+		reqURL += "/resourceGroups/" + url.PathEscape(e.Get("resource_group")) +
 			"/providers/Microsoft.Compute/virtualMachineScaleSets/" + url.PathEscape(set) + "/networkInterfaces"
 		version = scaleSetVersion
 	} else {
-		at += "/providers/Microsoft.Network/networkInterfaces"
+		reqURL += "/providers/Microsoft.Network/networkInterfaces"
 	}
-	at += "?api-version=" + version
+	reqURL += "?api-version=" + version
 	var found []string
 	for {
 		var page struct {
 			Interfaces []azureInterface `json:"value"`
 			Next       string           `json:"nextLink"`
 		}
-		if err := getJSON(ctx, at, token, &page); err != nil {
+		if err := getJSON(ctx, reqURL, token, &page); err != nil {
 			return nil, err
 		}
 		for _, i := range page.Interfaces {
-			wanted := e.Get("vm_scale_set") != "" || i.tagged(e.Get("tag_name"), e.Get("tag_value"))
-			if address := i.address(); wanted && address != "" {
+			wanted := e.Get("vm_scale_set") != "" || i.hasTag(e.Get("tag_name"), e.Get("tag_value"))
+			if address := i.privateAddress(); wanted && address != "" {
 				found = append(found, address)
 			}
 		}
 		if page.Next == "" {
 			return found, nil
 		}
-		if page.Next == at {
-			return nil, errEndless
+		if page.Next == reqURL {
+			return nil, errPaginationLoop
 		}
-		if !sameHost(page.Next, at) {
+		if !sameHost(page.Next, reqURL) {
 			return nil, errors.New("the next page is on another server, for which the token is not valid")
 		}
-		at = page.Next
+		reqURL = page.Next
 	}
 }
 
@@ -79,7 +79,6 @@ func sameHost(a, b string) bool {
 	return errX == nil && errY == nil && x.Scheme == y.Scheme && x.Hostname() == y.Hostname()
 }
 
-// azureInterface is a network interface.
 type azureInterface struct {
 	Tags       map[string]string `json:"tags"`
 	Properties struct {
@@ -92,8 +91,8 @@ type azureInterface struct {
 	} `json:"properties"`
 }
 
-// tagged reports whether the interface has the tag. Azure ignores case in tag names.
-func (i azureInterface) tagged(name, value string) bool {
+// hasTag reports whether the interface has the tag. Azure ignores case in tag names.
+func (i azureInterface) hasTag(name, value string) bool {
 	for n, v := range i.Tags {
 		if strings.EqualFold(n, name) {
 			return v == value
@@ -102,8 +101,8 @@ func (i azureInterface) tagged(name, value string) bool {
 	return false
 }
 
-// address returns the primary private address, or the first one.
-func (i azureInterface) address() string {
+// privateAddress returns the primary private address, or the first one.
+func (i azureInterface) privateAddress() string {
 	first := ""
 	for _, c := range i.Properties.Configurations {
 		if c.Properties.Primary {
@@ -114,49 +113,47 @@ func (i azureInterface) address() string {
 	return first
 }
 
-// azureSetting returns an argument, or the environment variable of Terraform and Consul or of
-// Azure's own tools.
+// azureSetting returns an argument, falling back to the ARM_ (Terraform, Consul) and AZURE_ environment variables.
 func azureSetting(e joinspec.Entry, argument, variable string) string {
 	return cmp.Or(e.Get(argument), os.Getenv("ARM_"+variable), os.Getenv("AZURE_"+variable))
 }
 
-// token returns an access token of the service principal. If one of the principal's three settings
-// is missing, it returns one of the machine's managed identity. As in Consul, AZURE_CLIENT_ID
-// selects that identity, client_id does not.
-func (a azure) token(ctx context.Context, e joinspec.Entry) (string, error) {
+// fetchAccessToken returns an access token for the service principal or, if one of its three settings is missing, for
+// the host's managed identity. As in Consul, AZURE_CLIENT_ID selects that identity, client_id does not.
+func (a azureProvider) fetchAccessToken(ctx context.Context, e joinspec.Entry) (string, error) {
 	tenant, id := azureSetting(e, "tenant_id", "TENANT_ID"), azureSetting(e, "client_id", "CLIENT_ID")
 	secret := azureSetting(e, "secret_access_key", "CLIENT_SECRET")
 	var token struct {
 		Access string `json:"access_token"`
 	}
 	if tenant == "" || id == "" || secret == "" {
-		query := url.Values{"api-version": {metadataVersion}, "resource": {a.api + "/"}}
+		query := url.Values{"api-version": {metadataVersion}, "resource": {a.apiURL + "/"}}
 		if identity := os.Getenv("AZURE_CLIENT_ID"); identity != "" {
 			query.Set("client_id", identity)
 		}
-		at := a.metadata + "/metadata/identity/oauth2/token?" + query.Encode()
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
+		reqURL := a.metadataURL + "/metadata/identity/oauth2/token?" + query.Encode()
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, reqURL, nil)
 		if err != nil {
 			return "", err
 		}
 		req.Header.Set("Metadata", "true")
-		if err := fetchJSON(machine(), req, &token); err != nil {
+		if err := fetchJSON(newMetadataClient(), req, &token); err != nil {
 			return "", fmt.Errorf("no credentials: set tenant_id, client_id and secret_access_key, or give the machine an identity: %w", err)
 		}
 		return token.Access, nil
 	}
 	form := url.Values{
-		"grant_type": {"client_credentials"}, "scope": {a.api + "/.default"},
+		"grant_type": {"client_credentials"}, "scope": {a.apiURL + "/.default"},
 		"client_id": {id}, "client_secret": {secret},
 	}
-	at := a.login + "/" + url.PathEscape(tenant) + "/oauth2/v2.0/token"
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at, strings.NewReader(form.Encode()))
+	reqURL := a.loginURL + "/" + url.PathEscape(tenant) + "/oauth2/v2.0/token"
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, reqURL, strings.NewReader(form.Encode()))
 	if err != nil {
 		return "", err
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if err := fetchJSON(client(nil), req, &token); err != nil {
-		// The secret may come from the environment, so that Hide does not know it.
+	if err := fetchJSON(newHTTPClient(nil), req, &token); err != nil {
+		// The secret may come from the environment, where Entry.Hide does not see it.
 		return "", errors.New("log in: " + strings.ReplaceAll(err.Error(), secret, "hidden"))
 	}
 	return token.Access, nil

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// azureCloud returns a server that acts as login, metadata server and Resource Manager.
-func azureCloud(t *testing.T) azure {
+// startFakeAzure returns a server that acts as login, metadata server and Resource Manager.
+func startFakeAzure(t *testing.T) azureProvider {
 	var s *httptest.Server
 	nic := func(tags, address string) string {
 		return fmt.Sprintf(`{"name": "nic", "tags": %s, "properties": {"ipConfigurations": [
@@ -19,7 +19,7 @@ func azureCloud(t *testing.T) azure {
 		query := req.URL.Query()
 		if req.Method == http.MethodGet && req.URL.Path != "/metadata/identity/oauth2/token" {
 			if got := req.Header.Get("Authorization"); got != "Bearer of-the-principal" && got != "Bearer of-the-machine" {
-				answer(w, http.StatusUnauthorized, `{"error":{"code":"AuthenticationFailed","message":"Authentication failed."}}`)
+				writeResponse(w, http.StatusUnauthorized, `{"error":{"code":"AuthenticationFailed","message":"Authentication failed."}}`)
 				return
 			}
 		}
@@ -27,44 +27,44 @@ func azureCloud(t *testing.T) azure {
 		case "/tenant-1/oauth2/v2.0/token":
 			if err := req.ParseForm(); err != nil || req.PostForm.Encode() != "client_id=app&client_secret=s3cret%2B%3D&grant_type=client_credentials&scope="+
 				"http%3A%2F%2F"+req.Host[:9]+"%3A"+req.Host[10:]+"%2F.default" {
-				answer(w, http.StatusUnauthorized, `{"error":"invalid_client","error_description":"AADSTS7000215: Invalid client secret provided: `+req.PostForm.Get("client_secret")+`"}`)
+				writeResponse(w, http.StatusUnauthorized, `{"error":"invalid_client","error_description":"AADSTS7000215: Invalid client secret provided: `+req.PostForm.Get("client_secret")+`"}`)
 				return
 			}
-			answer(w, http.StatusOK, `{"token_type":"Bearer","expires_in":3599,"access_token":"of-the-principal"}`)
+			writeResponse(w, http.StatusOK, `{"token_type":"Bearer","expires_in":3599,"access_token":"of-the-principal"}`)
 		case "/metadata/identity/oauth2/token":
 			if req.Header.Get("Metadata") != "true" || query.Get("resource") != s.URL+"/" {
-				answer(w, http.StatusBadRequest, `{"error":"invalid_request","error_description":"Required metadata header not specified"}`)
+				writeResponse(w, http.StatusBadRequest, `{"error":"invalid_request","error_description":"Required metadata header not specified"}`)
 				return
 			}
 			if id := query.Get("client_id"); id != "" && id != "identity-1" {
-				answer(w, http.StatusBadRequest, `{"error":"invalid_request","error_description":"Identity not found"}`)
+				writeResponse(w, http.StatusBadRequest, `{"error":"invalid_request","error_description":"Identity not found"}`)
 				return
 			}
-			answer(w, http.StatusOK, `{"access_token":"of-the-machine","expires_in":"3599","token_type":"Bearer"}`)
+			writeResponse(w, http.StatusOK, `{"access_token":"of-the-machine","expires_in":"3599","token_type":"Bearer"}`)
 		case "/subscriptions/sub-1/providers/Microsoft.Network/networkInterfaces":
 			if query.Get("$skipToken") == "" {
-				answer(w, http.StatusOK, `{"value": [`+nic(`{"role": "server"}`, "10.0.0.4")+`,`+nic(`{"role": "web"}`, "10.0.0.5")+`],
+				writeResponse(w, http.StatusOK, `{"value": [`+nic(`{"role": "server"}`, "10.0.0.4")+`,`+nic(`{"role": "web"}`, "10.0.0.5")+`],
 					"nextLink": "`+s.URL+req.URL.Path+`?api-version=2023-09-01&$skipToken=2"}`)
 				return
 			}
-			answer(w, http.StatusOK, `{"value": [`+nic(`{"Role": "server"}`, "10.0.0.6")+`,`+nic(`null`, "10.0.0.7")+`]}`)
+			writeResponse(w, http.StatusOK, `{"value": [`+nic(`{"Role": "server"}`, "10.0.0.6")+`,`+nic(`null`, "10.0.0.7")+`]}`)
 		case "/subscriptions/sub-1/resourceGroups/rg/providers/Microsoft.Compute/virtualMachineScaleSets/consul/networkInterfaces":
-			answer(w, http.StatusOK, `{"value": [`+nic(`null`, "10.1.0.4")+`]}`)
+			writeResponse(w, http.StatusOK, `{"value": [`+nic(`null`, "10.1.0.4")+`]}`)
 		case "/subscriptions/empty/providers/Microsoft.Network/networkInterfaces":
-			answer(w, http.StatusOK, `{"value": []}`)
+			writeResponse(w, http.StatusOK, `{"value": []}`)
 		case "/subscriptions/sub-2/providers/Microsoft.Network/networkInterfaces":
-			answer(w, http.StatusOK, `{"value": [], "nextLink": "http://elsewhere.example/"}`)
+			writeResponse(w, http.StatusOK, `{"value": [], "nextLink": "http://elsewhere.example/"}`)
 		default:
-			answer(w, http.StatusForbidden, `{"error":{"code":"AuthorizationFailed","message":"The client 'app' does not have authorization to perform action"}}`)
+			writeResponse(w, http.StatusForbidden, `{"error":{"code":"AuthorizationFailed","message":"The client 'app' does not have authorization to perform action"}}`)
 		}
 	}))
 	t.Cleanup(s.Close)
-	return azure{login: s.URL, api: s.URL, metadata: s.URL}
+	return azureProvider{loginURL: s.URL, apiURL: s.URL, metadataURL: s.URL}
 }
 
 func TestAzure(t *testing.T) {
-	home(t)
-	a := azureCloud(t)
+	isolateHome(t)
+	a := startFakeAzure(t)
 	const (
 		keys = " tenant_id=tenant-1 client_id=app secret_access_key='s3cret+='"
 		tag  = " tag_name=role tag_value=server"
@@ -77,24 +77,24 @@ func TestAzure(t *testing.T) {
 		"subscription_id=sub-2" + tag:                                  "error: the next page is on another server",
 		"subscription_id=empty" + tag:                                  "error: no running machine matches",
 		tag:                                                            "error: subscription_id is missing",
-		"subscription_id=sub-1 client_id=app tenant_id=tenant-1" + tag: "10.0.0.4 10.0.0.6", // identity of the machine
-		"subscription_id=s tenant_id=tenant-1 client_id=app secret_access_key=wrong" + tag: "error: log in: POST " + a.login + "/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden",
+		"subscription_id=sub-1 client_id=app tenant_id=tenant-1" + tag: "10.0.0.4 10.0.0.6", // managed identity
+		"subscription_id=s tenant_id=tenant-1 client_id=app secret_access_key=wrong" + tag: "error: log in: POST " + a.loginURL + "/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden",
 	} {
-		expect(t, finder(t, "provider=azure "+entry, a), want)
+		expectAddresses(t, newTestFinder(t, "provider=azure "+entry, a), want)
 	}
 	t.Setenv("AZURE_CLIENT_ID", "identity-1")
-	expect(t, finder(t, "provider=azure subscription_id=sub-1"+tag, a), "10.0.0.4 10.0.0.6")
+	expectAddresses(t, newTestFinder(t, "provider=azure subscription_id=sub-1"+tag, a), "10.0.0.4 10.0.0.6")
 	t.Setenv("AZURE_CLIENT_ID", "identity-2")
-	expect(t, finder(t, "provider=azure subscription_id=sub-1"+tag, a), "error: no credentials: set tenant_id, client_id and secret_access_key, or give the machine an identity: GET "+
-		a.metadata+"/metadata/identity/oauth2/token: status 400 Bad Request: Identity not found")
+	expectAddresses(t, newTestFinder(t, "provider=azure subscription_id=sub-1"+tag, a), "error: no credentials: set tenant_id, client_id and secret_access_key, or give the machine an identity: GET "+
+		a.metadataURL+"/metadata/identity/oauth2/token: status 400 Bad Request: Identity not found")
 	t.Setenv("ARM_SUBSCRIPTION_ID", "sub-1")
 	t.Setenv("ARM_TENANT_ID", "tenant-1")
 	t.Setenv("ARM_CLIENT_ID", "app")
 	t.Setenv("ARM_CLIENT_SECRET", "s3cret+=")
-	expect(t, finder(t, "provider=azure"+tag, a), "10.0.0.4 10.0.0.6")
+	expectAddresses(t, newTestFinder(t, "provider=azure"+tag, a), "10.0.0.4 10.0.0.6")
 	// An error does not contain a secret from the environment either.
 	t.Setenv("ARM_CLIENT_SECRET", "fr0mtheenvironment")
-	if _, err := finder(t, "provider=azure"+tag, a).Addresses(t.Context()); err == nil || err.Error() != "log in: POST "+a.login+"/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden" {
+	if _, err := newTestFinder(t, "provider=azure"+tag, a).Addresses(t.Context()); err == nil || err.Error() != "log in: POST "+a.loginURL+"/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden" {
 		t.Errorf("the error is %v, want one without the secret", err)
 	}
 }

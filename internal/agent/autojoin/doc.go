@@ -1,15 +1,14 @@
-// Package autojoin queries cloud providers, Kubernetes and programs for the addresses to join, as
-// configured in retry_join.
+// Package autojoin queries cloud providers, Kubernetes and external commands for the addresses to join, as configured
+// in retry_join.
 //
-// Each provider needs only one read-only request, so this package does not use their client
-// libraries. The exceptions are the credentials of AWS and Google and the signature of AWS, which
-// are hard to implement.
+// Each provider needs only one read-only request, so this package does not use their SDKs. The exceptions are AWS and
+// Google credentials and AWS request signing, which are hard to implement.
 //
-// Rules:
+// Invariants:
 //
-//   - An invalid response is an error with the reason that the provider gives.
-//   - Time and size of a query are limited.
+//   - An invalid response is an error that includes the provider's message.
+//   - Every query has a timeout and a size limit.
 //   - No error contains a secret.
 //
-// Source: the public API references of the providers; for the arguments Consul, "Cloud auto-join".
+// Source: the providers' public API references; for the arguments, Consul's "Cloud auto-join".
 package autojoin

@@ -11,48 +11,48 @@ import (
 	"net/url"
 )
 
-// maxAnswerBytes limits the size of one page. A thousand machines of AWS take about 6 MB.
-const maxAnswerBytes = 64 << 20
+// maxResponseBytes limits the size of one page. A thousand EC2 instances take about 6 MB.
+const maxResponseBytes = 64 << 20
 
-// client returns a client that closes its connections after each request. settings may be nil.
-func client(settings *tls.Config) *http.Client {
+// newHTTPClient returns a client without keep-alives. tlsConfig may be nil.
+func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 	return &http.Client{Transport: &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: settings, DisableKeepAlives: true, ForceAttemptHTTP2: true,
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: tlsConfig, DisableKeepAlives: true, ForceAttemptHTTP2: true,
 	}}
 }
 
-// machine returns a client for the metadata server of this machine, which is not behind a proxy.
-func machine() *http.Client {
+// newMetadataClient returns a client for the instance metadata server. It bypasses HTTP proxies.
+func newMetadataClient() *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 }
 
-// fetch sends a request and returns the body of the response. If the status is not 200, the error
-// ends with the reason that the function reason finds in the body.
-func fetch(c *http.Client, req *http.Request, reason func(body []byte) string) ([]byte, error) {
+// fetchBody sends a request and returns the response body. If the status is not 200, the error includes the message
+// that errorMessage extracts from the body.
+func fetchBody(c *http.Client, req *http.Request, errorMessage func(body []byte) string) ([]byte, error) {
 	resp, err := c.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
-	at := req.Method + " " + (&url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: req.URL.Path}).String()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
+	label := req.Method + " " + (&url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: req.URL.Path}).String()
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w", at, err)
+		return nil, fmt.Errorf("%s: %w", label, err)
 	case resp.StatusCode != http.StatusOK:
-		if why := reason(body); why != "" {
-			return nil, fmt.Errorf("%s: status %s: %s", at, resp.Status, why)
+		if msg := errorMessage(body); msg != "" {
+			return nil, fmt.Errorf("%s: status %s: %s", label, resp.Status, msg)
 		}
-		return nil, fmt.Errorf("%s: status %s", at, resp.Status)
-	case len(body) > maxAnswerBytes:
-		return nil, fmt.Errorf("%s: the response has more than %d MiB", at, maxAnswerBytes>>20)
+		return nil, fmt.Errorf("%s: status %s", label, resp.Status)
+	case len(body) > maxResponseBytes:
+		return nil, fmt.Errorf("%s: the response has more than %d MiB", label, maxResponseBytes>>20)
 	}
 	return body, nil
 }
 
 // fetchJSON sends a request and decodes the JSON response into v.
 func fetchJSON(c *http.Client, req *http.Request, v any) error {
-	body, err := fetch(c, req, jsonReason)
+	body, err := fetchBody(c, req, jsonErrorMessage)
 	if err != nil {
 		return err
 	}
@@ -69,29 +69,29 @@ func getJSON(ctx context.Context, address, token string, v any) error {
 		return err
 	}
 	req.Header.Set("Authorization", "Bearer "+token)
-	return fetchJSON(client(nil), req, v)
+	return fetchJSON(newHTTPClient(nil), req, v)
 }
 
-// jsonReason returns the reason in an error of Google, Azure or Kubernetes.
-func jsonReason(body []byte) string {
-	var answer struct {
+// jsonErrorMessage extracts the message from a Google, Azure or Kubernetes error response.
+func jsonErrorMessage(body []byte) string {
+	var resp struct {
 		Error       json.RawMessage `json:"error"`
 		Description string          `json:"error_description"`
 		Message     string          `json:"message"`
 	}
-	if json.Unmarshal(body, &answer) != nil {
+	if json.Unmarshal(body, &resp) != nil {
 		return ""
 	}
 	var inner struct {
 		Message string `json:"message"`
 	}
-	if json.Unmarshal(answer.Error, &inner) == nil && inner.Message != "" {
+	if json.Unmarshal(resp.Error, &inner) == nil && inner.Message != "" {
 		return inner.Message
 	}
-	if answer.Description != "" {
-		return answer.Description
+	if resp.Description != "" {
+		return resp.Description
 	}
-	return answer.Message
+	return resp.Message
 }
 
-var errEndless = errors.New("the response is endless: a page refers to itself")
+var errPaginationLoop = errors.New("the response is endless: a page refers to itself")

@@ -15,85 +15,84 @@ import (
 )
 
 const (
-	// queryTimeout is the timeout of a query. Until then, the other addresses of a list wait.
+	// queryTimeout bounds a query, which delays the other addresses in the join list.
 	queryTimeout = 10 * time.Second
-	// reuseTime is how long a response is reused, including errors. Joins begin with short pauses and a
-	// new server queries twice a second, but providers refuse clients that query so often. A longer
-	// time delays the joins of machines that start together.
-	reuseTime = 5 * time.Second
-	// maxShownBytes limits the part of an invalid address that is in the error.
+	// cacheTTL is how long results and errors are cached. Joins retry with a short backoff at first and a new server
+	// queries twice a second, but providers throttle such clients. A longer TTL delays the joins of hosts that start
+	// together.
+	cacheTTL = 5 * time.Second
+	// maxShownBytes limits how much of an invalid address is included in an error.
 	maxShownBytes = 100
 )
 
-// source is one provider.
-type source interface {
-	// addresses returns hosts with or without a port. An empty result is not an error.
-	addresses(ctx context.Context, e joinspec.Entry) ([]string, error)
+// provider is a source of addresses to join.
+type provider interface {
+	// listAddresses returns hosts with or without a port. An empty result is not an error.
+	listAddresses(ctx context.Context, e joinspec.Entry) ([]string, error)
 }
 
-// Finder queries the provider of one entry. Any number of goroutines may use it.
+// Finder queries the provider of one entry. It is safe for concurrent use.
 type Finder struct {
-	entry  joinspec.Entry
-	source source
-	turn   chan struct{} // size 1; contains a token while no query runs, which guards the fields below
-	asked  time.Time
-	found  []string
-	err    error
+	entry     joinspec.Entry
+	provider  provider
+	sem       chan struct{} // capacity 1; holds a token while no query runs, and guards the fields below
+	queriedAt time.Time
+	addrs     []string
+	err       error
 }
 
 // New returns a Finder. It sends no request.
 func New(e joinspec.Entry) *Finder {
-	f := &Finder{entry: e, source: sources()[e.Provider()], turn: make(chan struct{}, 1)}
-	f.turn <- struct{}{}
+	f := &Finder{entry: e, provider: providersByName()[e.Provider()], sem: make(chan struct{}, 1)}
+	f.sem <- struct{}{}
 	return f
 }
 
-// sources returns the implementation of each provider in package discover.
-func sources() map[string]source {
-	return map[string]source{
-		"aws": aws{},
-		"gce": gce{api: "https://compute.googleapis.com"},
-		"azure": azure{
-			login:    "https://login.microsoftonline.com",
-			api:      "https://management.azure.com",
-			metadata: "http://169.254.169.254",
+// providersByName returns the implementation of each provider in package joinspec.
+func providersByName() map[string]provider {
+	return map[string]provider{
+		"aws": awsProvider{},
+		"gce": gceProvider{apiURL: "https://compute.googleapis.com"},
+		"azure": azureProvider{
+			loginURL:    "https://login.microsoftonline.com",
+			apiURL:      "https://management.azure.com",
+			metadataURL: "http://169.254.169.254",
 		},
-		"k8s":  kubernetes{account: "/var/run/secrets/kubernetes.io/serviceaccount"},
-		"exec": program{},
+		"k8s":  k8sProvider{serviceAccountDir: "/var/run/secrets/kubernetes.io/serviceaccount"},
+		"exec": execProvider{},
 	}
 }
 
-// Addresses returns the addresses of running machines, as host or host:port. IPv6 addresses with a
-// port are in brackets. The result may contain this machine. Addresses blocks for up to 10 seconds
-// or until ctx ends, and reuses a response for 5 seconds. It fails if the query fails or returns no
-// machine. The slice is the caller's.
+// Addresses returns the addresses of running hosts, as host or host:port. IPv6 addresses with a port are in brackets.
+// The result may include the local host. Addresses blocks for up to 10 seconds or until ctx is done, and caches its
+// result for 5 seconds. It fails if the query fails or finds no host. The caller owns the slice.
 func (f *Finder) Addresses(ctx context.Context) ([]string, error) {
 	select {
-	case <-f.turn:
-		defer func() { f.turn <- struct{}{} }()
+	case <-f.sem:
+		defer func() { f.sem <- struct{}{} }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if !f.asked.IsZero() && time.Since(f.asked) < reuseTime {
-		return slices.Clone(f.found), f.err
+	if !f.queriedAt.IsZero() && time.Since(f.queriedAt) < cacheTTL {
+		return slices.Clone(f.addrs), f.err
 	}
-	found, err := f.ask(ctx)
+	found, err := f.queryProvider(ctx)
 	if ctx.Err() != nil {
-		return nil, ctx.Err() // not an error of the provider
+		return nil, ctx.Err() // not a provider error
 	}
-	f.asked, f.found, f.err = time.Now(), found, err
+	f.queriedAt, f.addrs, f.err = time.Now(), found, err
 	return slices.Clone(found), err
 }
 
-func (f *Finder) ask(ctx context.Context) ([]string, error) {
+func (f *Finder) queryProvider(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	found, err := f.source.addresses(ctx, f.entry)
+	found, err := f.provider.listAddresses(ctx, f.entry)
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return nil, fmt.Errorf("no response within %v: %s", queryTimeout, f.reason(err))
+		return nil, fmt.Errorf("no response within %v: %s", queryTimeout, f.redactError(err))
 	case err != nil:
-		return nil, errors.New(f.reason(err))
+		return nil, errors.New(f.redactError(err))
 	case len(found) == 0:
 		return nil, errors.New("no running machine matches")
 	}
@@ -109,19 +108,19 @@ func (f *Finder) ask(ctx context.Context) ([]string, error) {
 	return found, nil
 }
 
-// reason returns the text of an error on one line, without the secrets of the entry.
-func (f *Finder) reason(err error) string {
+// redactError returns the error message on one line, without the entry's secrets.
+func (f *Finder) redactError(err error) string {
 	return strings.Join(strings.Fields(f.entry.RedactSecrets(err.Error())), " ")
 }
 
-// hostName matches a name with a dot. A program may print other words, such as an error. These must
-// not reach a DNS server.
-var hostName = lazyregexp.New(`^([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)+[A-Za-z]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?\.?$`)
+// hostNamePattern matches a name with a dot. A command may print other words, such as an error message, which must not
+// reach a DNS server.
+var hostNamePattern = lazyregexp.New(`^([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)+[A-Za-z]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?\.?$`)
 
-// isHost reports whether a word is an IP address or looks like the name of a host.
+// isHost reports whether word is an IP address or looks like a host name.
 func isHost(word string) bool {
 	if _, err := netip.ParseAddr(word); err == nil {
 		return true
 	}
-	return len(word) <= 254 && hostName().MatchString(word)
+	return len(word) <= 254 && hostNamePattern().MatchString(word)
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
-// finder returns a Finder for an entry. Its provider is replaced if s is not nil.
-func finder(t *testing.T, entry string, s source) *Finder {
+// newTestFinder returns a Finder for an entry. Its provider is replaced if s is not nil.
+func newTestFinder(t *testing.T, entry string, s provider) *Finder {
 	t.Helper()
 	e, err := joinspec.Parse(entry)
 	if err != nil {
@@ -24,14 +24,14 @@ func finder(t *testing.T, entry string, s source) *Finder {
 	}
 	f := New(e)
 	if s != nil {
-		f.source = s
+		f.provider = s
 	}
 	return f
 }
 
-// expect queries the entry's addresses. text is the addresses separated by spaces, or "error: " and
+// expectAddresses queries the entry's addresses. text is the addresses separated by spaces, or "error: " and
 // a part of the error.
-func expect(t *testing.T, f *Finder, text string) {
+func expectAddresses(t *testing.T, f *Finder, text string) {
 	t.Helper()
 	found, err := f.Addresses(t.Context())
 	slices.Sort(found)
@@ -46,8 +46,8 @@ func expect(t *testing.T, f *Finder, text string) {
 	}
 }
 
-// home removes the settings of the user who runs the test from its environment.
-func home(t *testing.T) string {
+// isolateHome removes the current user's cloud settings from the test's environment.
+func isolateHome(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for _, pair := range os.Environ() {
@@ -64,8 +64,8 @@ func home(t *testing.T) string {
 	return dir
 }
 
-// file writes a file below dir and returns its path.
-func file(t *testing.T, dir, name, text string) string {
+// writeFile writes a file under dir and returns its path.
+func writeFile(t *testing.T, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
@@ -74,62 +74,61 @@ func file(t *testing.T, dir, name, text string) string {
 	return path
 }
 
-// answer writes a response.
-func answer(w http.ResponseWriter, status int, text string) {
+func writeResponse(w http.ResponseWriter, status int, text string) {
 	w.WriteHeader(status)
 	_, _ = w.Write([]byte(text)) // the client reports missing data
 }
 
-// fake is a provider in memory.
-type fake struct {
-	asked int
-	ask   func(ctx context.Context, n int) ([]string, error)
+// fakeProvider is an in-memory provider.
+type fakeProvider struct {
+	calls int
+	query func(ctx context.Context, n int) ([]string, error)
 }
 
-func (f *fake) addresses(ctx context.Context, _ joinspec.Entry) ([]string, error) {
-	f.asked++
-	return f.ask(ctx, f.asked)
+func (f *fakeProvider) listAddresses(ctx context.Context, _ joinspec.Entry) ([]string, error) {
+	f.calls++
+	return f.query(ctx, f.calls)
 }
 
 const someEntry = "provider=aws tag_key=a tag_value=b access_key_id=AKIA secret_access_key=s3cret"
 
-func TestAnAnswerIsUsedAgainForAWhile(t *testing.T) {
+func TestResultIsCached(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &fake{ask: func(_ context.Context, n int) ([]string, error) {
+		p := &fakeProvider{query: func(_ context.Context, n int) ([]string, error) {
 			if n == 1 {
 				return nil, errors.New("throttled: s3cret")
 			}
 			return []string{"10.0.0.1", "[2001:db8::1]:8301", "a.example"}, nil
 		}}
-		f := finder(t, someEntry, p)
-		expect(t, f, "error: throttled: hidden")
-		time.Sleep(reuseTime - 1)
-		expect(t, f, "error: throttled: hidden")
+		f := newTestFinder(t, someEntry, p)
+		expectAddresses(t, f, "error: throttled: hidden")
+		time.Sleep(cacheTTL - 1)
+		expectAddresses(t, f, "error: throttled: hidden")
 		time.Sleep(time.Nanosecond)
-		expect(t, f, "10.0.0.1 [2001:db8::1]:8301 a.example")
-		expect(t, f, "10.0.0.1 [2001:db8::1]:8301 a.example")
-		if p.asked != 2 {
-			t.Errorf("the provider was asked %d times, want 2", p.asked)
+		expectAddresses(t, f, "10.0.0.1 [2001:db8::1]:8301 a.example")
+		expectAddresses(t, f, "10.0.0.1 [2001:db8::1]:8301 a.example")
+		if p.calls != 2 {
+			t.Errorf("the provider was asked %d times, want 2", p.calls)
 		}
 	})
 }
 
-func TestASilentProviderHoldsUpNobodyForLong(t *testing.T) {
+func TestUnresponsiveProviderTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &fake{ask: func(ctx context.Context, _ int) ([]string, error) {
+		p := &fakeProvider{query: func(ctx context.Context, _ int) ([]string, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}}
-		f := finder(t, someEntry, p)
-		began := time.Now()
-		expect(t, f, "error: no response within 10s")
-		if took := time.Since(began); took != queryTimeout {
+		f := newTestFinder(t, someEntry, p)
+		start := time.Now()
+		expectAddresses(t, f, "error: no response within 10s")
+		if took := time.Since(start); took != queryTimeout {
 			t.Errorf("it took %v, want %v", took, queryTimeout)
 		}
-		time.Sleep(reuseTime)
-		// A query whose context ended does not affect the next one.
+		time.Sleep(cacheTTL)
+		// A canceled query does not affect the next one.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		go func() { _, _ = f.Addresses(ctx) }()
@@ -139,19 +138,19 @@ func TestASilentProviderHoldsUpNobodyForLong(t *testing.T) {
 		if _, err := f.Addresses(short); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("waiting for a turn ended with %v, want the end of its context", err)
 		}
-		p.ask = func(context.Context, int) ([]string, error) { return []string{"10.0.0.1"}, nil }
-		expect(t, f, "10.0.0.1")
+		p.query = func(context.Context, int) ([]string, error) { return []string{"10.0.0.1"}, nil }
+		expectAddresses(t, f, "10.0.0.1")
 	})
 }
 
-func TestAnswersThatCannotBeJoined(t *testing.T) {
+func TestInvalidAddressesAreRejected(t *testing.T) {
 	t.Parallel()
 	for text, found := range map[string][]string{
 		"no running machine matches":                              nil,
 		`the response contains "http://hidden", which is neither`: {"10.0.0.1", "http://s3cret"},
 	} {
-		p := &fake{ask: func(context.Context, int) ([]string, error) { return found, nil }}
-		expect(t, finder(t, someEntry, p), "error: "+text)
+		p := &fakeProvider{query: func(context.Context, int) ([]string, error) { return found, nil }}
+		expectAddresses(t, newTestFinder(t, someEntry, p), "error: "+text)
 	}
 }
 
@@ -175,7 +174,7 @@ func TestExec(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			expect(t, finder(t, `provider=exec command="`+strings.ReplaceAll(tt.command, `\`, `\\`)+`"`, nil), tt.want)
+			expectAddresses(t, newTestFinder(t, `provider=exec command="`+strings.ReplaceAll(tt.command, `\`, `\\`)+`"`, nil), tt.want)
 		})
 	}
 }

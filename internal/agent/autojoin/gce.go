@@ -21,26 +21,26 @@ import (
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
-// gce queries Google's Compute Engine for the running instances of a project with a network tag.
-type gce struct {
-	api string
+// gceProvider queries Google Compute Engine for a project's running instances with a network tag.
+type gceProvider struct {
+	apiURL string
 }
 
 // computeScope permits listing instances, but no changes.
 const computeScope = "https://www.googleapis.com/auth/compute.readonly"
 
-func (g gce) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
+func (g gceProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	zones, err := regexp.Compile(e.Get("zone_pattern"))
 	if err != nil {
 		return nil, fmt.Errorf("zone_pattern: %w", err)
 	}
-	token, err := googleToken(ctx, e.Get("credentials_file"))
+	token, err := fetchGoogleToken(ctx, e.Get("credentials_file"))
 	if err != nil {
 		return nil, err
 	}
 	project := e.Get("project_name")
 	if project == "" {
-		body, err := googleMetadata(ctx, "project/project-id")
+		body, err := fetchGoogleMetadata(ctx, "project/project-id")
 		if err != nil {
 			return nil, fmt.Errorf("project_name is not set, and could not be determined on this machine: %w", err)
 		}
@@ -53,7 +53,7 @@ func (g gce) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) 
 		// If a zone is down, only its instances are missing.
 		"returnPartialSuccess": {"true"},
 	}
-	instances := g.api + "/compute/v1/projects/" + url.PathEscape(project) + "/aggregated/instances?"
+	instances := g.apiURL + "/compute/v1/projects/" + url.PathEscape(project) + "/aggregated/instances?"
 	var found []string
 	for {
 		var page struct {
@@ -79,7 +79,7 @@ func (g gce) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) 
 			return found, nil
 		}
 		if page.Next == query.Get("pageToken") {
-			return nil, errEndless
+			return nil, errPaginationLoop
 		}
 		query.Set("pageToken", page.Next)
 	}
@@ -96,39 +96,38 @@ type gceInstance struct {
 	} `json:"networkInterfaces"`
 }
 
-// googleToken returns an access token for the credentials in a file, or else for the service
-// account of the instance. It looks in the same places as google.FindDefaultCredentials. That
-// function never queries the metadata server again after it did not answer once, which happens
-// while a machine starts.
-func googleToken(ctx context.Context, file string) (string, error) {
+// fetchGoogleToken returns an access token for the credentials in a file, or else for the instance's service account.
+// It looks in the same places as google.FindDefaultCredentials, but that function never retries the metadata server
+// after one failure, which can happen during boot.
+func fetchGoogleToken(ctx context.Context, file string) (string, error) {
 	file = cmp.Or(file, os.Getenv("GOOGLE_APPLICATION_CREDENTIALS"))
 	text, err := []byte(nil), error(fs.ErrNotExist)
 	if file != "" {
 		text, err = os.ReadFile(file)
-	} else if known := gcloudFile(); known != "" {
-		text, err = os.ReadFile(known)
+	} else if defaultPath := gcloudCredentialsPath(); defaultPath != "" {
+		text, err = os.ReadFile(defaultPath)
 	}
 	if file == "" && errors.Is(err, fs.ErrNotExist) {
-		return instanceToken(ctx)
+		return fetchInstanceToken(ctx)
 	}
 	if err != nil {
 		return "", fmt.Errorf("credentials_file: %w", err)
 	}
-	ctx = context.WithValue(ctx, oauth2.HTTPClient, client(nil))
+	ctx = context.WithValue(ctx, oauth2.HTTPClient, newHTTPClient(nil))
 	//nolint:staticcheck // deprecated for files that strangers send; this one is the operator's
-	who, err := google.CredentialsFromJSON(ctx, text, computeScope)
+	creds, err := google.CredentialsFromJSON(ctx, text, computeScope)
 	if err != nil {
 		return "", fmt.Errorf("credentials_file: %w", err)
 	}
-	token, err := who.TokenSource.Token()
+	token, err := creds.TokenSource.Token()
 	if err != nil {
 		return "", fmt.Errorf("get a token: %w", err)
 	}
 	return token.AccessToken, nil
 }
 
-// gcloudFile is the path of the credentials of `gcloud auth application-default login`.
-func gcloudFile() string {
+// gcloudCredentialsPath returns the file written by `gcloud auth application-default login`.
+func gcloudCredentialsPath() string {
 	const name = "application_default_credentials.json"
 	if runtime.GOOS == "windows" {
 		return filepath.Join(os.Getenv("APPDATA"), "gcloud", name)
@@ -140,13 +139,13 @@ func gcloudFile() string {
 	return filepath.Join(home, ".config", "gcloud", name)
 }
 
-func instanceToken(ctx context.Context) (string, error) {
+func fetchInstanceToken(ctx context.Context) (string, error) {
 	var token struct {
 		Access string `json:"access_token"`
 	}
-	req, err := googleMetadataRequest(ctx, "instance/service-accounts/default/token")
+	req, err := newGoogleMetadataRequest(ctx, "instance/service-accounts/default/token")
 	if err == nil {
-		err = fetchJSON(machine(), req, &token)
+		err = fetchJSON(newMetadataClient(), req, &token)
 	}
 	if err != nil {
 		return "", fmt.Errorf("no credentials: set credentials_file, or give the instance a service account: %w", err)
@@ -154,17 +153,17 @@ func instanceToken(ctx context.Context) (string, error) {
 	return token.Access, nil
 }
 
-func googleMetadata(ctx context.Context, name string) ([]byte, error) {
-	req, err := googleMetadataRequest(ctx, name)
+func fetchGoogleMetadata(ctx context.Context, name string) ([]byte, error) {
+	req, err := newGoogleMetadataRequest(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	return fetch(machine(), req, func([]byte) string { return "" })
+	return fetchBody(newMetadataClient(), req, func([]byte) string { return "" })
 }
 
-// googleMetadataRequest returns a request to the metadata server, at the address that Google's own
+// newGoogleMetadataRequest returns a request to the metadata server, at the address that Google's own
 // tools use.
-func googleMetadataRequest(ctx context.Context, name string) (*http.Request, error) {
+func newGoogleMetadataRequest(ctx context.Context, name string) (*http.Request, error) {
 	host := cmp.Or(os.Getenv("GCE_METADATA_HOST"), "169.254.169.254")
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+host+"/computeMetadata/v1/"+name, nil)
 	if err == nil {

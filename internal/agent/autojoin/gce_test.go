@@ -31,26 +31,26 @@ const (
         {"tags": {"items": ["consul"]}, "networkInterfaces": [{"ipv6Address": "fd20:1::2"}]}]}}}`
 )
 
-// googleCloud returns a server that acts as Compute Engine, metadata server and token endpoint. It
+// startFakeGCE returns a server that acts as Compute Engine, metadata server and token endpoint. It
 // accepts tokens with this value.
-func googleCloud(t *testing.T, token string) *httptest.Server {
+func startFakeGCE(t *testing.T, token string) *httptest.Server {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		query := req.URL.Query()
 		switch req.URL.Path {
 		case "/computeMetadata/v1/project/project-id", "/computeMetadata/v1/instance/service-accounts/default/token":
 			if req.Header.Get("Metadata-Flavor") != "Google" {
-				answer(w, http.StatusForbidden, "Missing Metadata-Flavor:Google header.")
+				writeResponse(w, http.StatusForbidden, "Missing Metadata-Flavor:Google header.")
 			} else if strings.HasSuffix(req.URL.Path, "/token") {
-				answer(w, http.StatusOK, `{"access_token":"of-the-instance","expires_in":3200,"token_type":"Bearer"}`)
+				writeResponse(w, http.StatusOK, `{"access_token":"of-the-instance","expires_in":3200,"token_type":"Bearer"}`)
 			} else {
-				answer(w, http.StatusOK, "shop-1")
+				writeResponse(w, http.StatusOK, "shop-1")
 			}
 		case "/token":
 			if err := req.ParseForm(); err != nil || len(strings.Split(req.Form.Get("assertion"), ".")) != 3 {
 				t.Errorf("a token is asked for with %v (%v)", req.Form, err)
 			}
 			w.Header().Set("Content-Type", "application/json")
-			answer(w, http.StatusOK, `{"access_token":"of-the-file","expires_in":3599,"token_type":"Bearer"}`)
+			writeResponse(w, http.StatusOK, `{"access_token":"of-the-file","expires_in":3599,"token_type":"Bearer"}`)
 		case "/compute/v1/projects/shop-1/aggregated/instances":
 			if got := req.Header.Get("Authorization"); got != "Bearer "+token {
 				t.Errorf("authorization %q, want that of token %s", got, token)
@@ -58,9 +58,9 @@ func googleCloud(t *testing.T, token string) *httptest.Server {
 			if got := query.Get("filter"); got != `status = "RUNNING"` || query.Get("returnPartialSuccess") != "true" {
 				t.Errorf("query %v asks for other instances than running ones, or for all zones or none", query)
 			}
-			answer(w, http.StatusOK, map[string]string{"": gceFirst, "page+2": gceSecond}[query.Get("pageToken")])
+			writeResponse(w, http.StatusOK, map[string]string{"": gceFirst, "page+2": gceSecond}[query.Get("pageToken")])
 		default:
-			answer(w, http.StatusForbidden, `{"error": {"code": 403, "message": "Required 'compute.instances.list' permission for 'projects/other'", "status": "PERMISSION_DENIED"}}`)
+			writeResponse(w, http.StatusForbidden, `{"error": {"code": 403, "message": "Required 'compute.instances.list' permission for 'projects/other'", "status": "PERMISSION_DENIED"}}`)
 		}
 	}))
 	t.Cleanup(s.Close)
@@ -68,8 +68,8 @@ func googleCloud(t *testing.T, token string) *httptest.Server {
 }
 
 func TestGCE(t *testing.T) {
-	home(t)
-	s := googleCloud(t, "of-the-instance")
+	isolateHome(t)
+	s := startFakeGCE(t, "of-the-instance")
 	t.Setenv("GCE_METADATA_HOST", strings.TrimPrefix(s.URL, "http://"))
 	for entry, want := range map[string]string{
 		"tag_value=consul": "10.132.0.2 fd20:1::2",
@@ -79,14 +79,14 @@ func TestGCE(t *testing.T) {
 		"tag_value=cons":                                         "error: no running machine matches",
 		"tag_value=consul project_name=other":                    "error: status 403 Forbidden: Required 'compute.instances.list' permission for 'projects/other'",
 	} {
-		expect(t, finder(t, "provider=gce "+entry, gce{api: s.URL}), want)
+		expectAddresses(t, newTestFinder(t, "provider=gce "+entry, gceProvider{apiURL: s.URL}), want)
 	}
 }
 
 func TestGCEWithACredentialsFile(t *testing.T) {
-	dir := home(t)
-	s := googleCloud(t, "of-the-file")
-	t.Setenv("GCE_METADATA_HOST", "127.0.0.1:1") // not on a machine of Google
+	dir := isolateHome(t)
+	s := startFakeGCE(t, "of-the-file")
+	t.Setenv("GCE_METADATA_HOST", "127.0.0.1:1") // not running on GCE
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
@@ -98,15 +98,15 @@ func TestGCEWithACredentialsFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := file(t, dir, "credentials.json", string(text))
+	path := writeFile(t, dir, "credentials.json", string(text))
 	entry := "provider=gce project_name=shop-1 tag_value=consul"
-	expect(t, finder(t, entry+" credentials_file="+path, gce{api: s.URL}), "10.132.0.2 fd20:1::2")
-	expect(t, finder(t, entry+" credentials_file="+dir+"/none", gce{api: s.URL}), "error: credentials_file: open "+dir+"/none: no such file")
-	expect(t, finder(t, entry, gce{api: s.URL}), "error: no credentials: set credentials_file, or give the instance a service account")
-	expect(t, finder(t, "provider=gce tag_value=a credentials_file="+path, gce{api: s.URL}), "error: project_name is not set, and could not be determined on this machine")
+	expectAddresses(t, newTestFinder(t, entry+" credentials_file="+path, gceProvider{apiURL: s.URL}), "10.132.0.2 fd20:1::2")
+	expectAddresses(t, newTestFinder(t, entry+" credentials_file="+dir+"/none", gceProvider{apiURL: s.URL}), "error: credentials_file: open "+dir+"/none: no such file")
+	expectAddresses(t, newTestFinder(t, entry, gceProvider{apiURL: s.URL}), "error: no credentials: set credentials_file, or give the instance a service account")
+	expectAddresses(t, newTestFinder(t, "provider=gce tag_value=a credentials_file="+path, gceProvider{apiURL: s.URL}), "error: project_name is not set, and could not be determined on this machine")
 	t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", path)
-	expect(t, finder(t, entry, gce{api: s.URL}), "10.132.0.2 fd20:1::2")
+	expectAddresses(t, newTestFinder(t, entry, gceProvider{apiURL: s.URL}), "10.132.0.2 fd20:1::2")
 	t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", "")
-	file(t, dir, ".config/gcloud/application_default_credentials.json", string(text))
-	expect(t, finder(t, entry, gce{api: s.URL}), "10.132.0.2 fd20:1::2")
+	writeFile(t, dir, ".config/gcloud/application_default_credentials.json", string(text))
+	expectAddresses(t, newTestFinder(t, entry, gceProvider{apiURL: s.URL}), "10.132.0.2 fd20:1::2")
 }

@@ -61,17 +61,16 @@ type kubeUser struct {
 	As           string `yaml:"as"`
 }
 
-// server returns the API server to query. It is the one in the given kubeconfig file, or else that
-// of the cluster in which this agent runs as a pod, or else the one in the first existing file of
-// those in KUBECONFIG and in the home directory. Files are read each time, because their tokens
-// expire and are replaced.
-func (k kubernetes) server(file string) (*apiServer, error) {
+// findAPIServer returns the API server from the first of: the given kubeconfig file, the in-cluster configuration, or
+// the first existing file in KUBECONFIG or the home directory. Files are read on every call, because their tokens are
+// rotated.
+func (k k8sProvider) findAPIServer(file string) (*apiServer, error) {
 	if file != "" {
-		return fromKubeconfig(file)
+		return loadKubeconfig(file)
 	}
-	own, noCluster := k.ownCluster()
-	if noCluster == nil {
-		return own, nil
+	inCluster, inClusterErr := k.inClusterAPIServer()
+	if inClusterErr == nil {
+		return inCluster, nil
 	}
 	candidates := filepath.SplitList(os.Getenv("KUBECONFIG"))
 	if home, err := os.UserHomeDir(); err == nil && len(candidates) == 0 {
@@ -79,54 +78,54 @@ func (k kubernetes) server(file string) (*apiServer, error) {
 	}
 	for _, path := range candidates {
 		if _, err := os.Stat(path); err == nil {
-			return fromKubeconfig(path)
+			return loadKubeconfig(path)
 		}
 	}
-	return nil, noCluster
+	return nil, inClusterErr
 }
 
-func fromKubeconfig(path string) (*apiServer, error) {
+func loadKubeconfig(path string) (*apiServer, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("kubeconfig: %w", err)
 	}
-	s, err := readKubeconfig(text, filepath.Dir(path))
+	s, err := parseKubeconfig(text, filepath.Dir(path))
 	if err != nil {
 		return nil, fmt.Errorf("kubeconfig %s: %w", path, err)
 	}
 	return s, nil
 }
 
-// ownCluster returns the API server of the cluster in which this agent runs as a pod, with the
-// pod's service account.
-func (k kubernetes) ownCluster() (*apiServer, error) {
+// inClusterAPIServer returns the API server of the cluster in which this agent runs as a pod, with the pod's service
+// account.
+func (k k8sProvider) inClusterAPIServer() (*apiServer, error) {
 	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" {
 		return nil, errNoKubernetes
 	}
-	token, err := os.ReadFile(filepath.Join(k.account, "token"))
+	token, err := os.ReadFile(filepath.Join(k.serviceAccountDir, "token"))
 	if err != nil {
 		return nil, fmt.Errorf("the pod has no service account: %w", err)
 	}
-	settings, err := kubeCluster{CA: "ca.crt"}.tls(kubeUser{}, k.account)
+	tlsConf, err := kubeCluster{CA: "ca.crt"}.tlsConfig(kubeUser{}, k.serviceAccountDir)
 	if err != nil {
 		return nil, err
 	}
 	return &apiServer{
 		url:    "https://" + net.JoinHostPort(host, cmp.Or(port, "443")),
-		client: client(settings),
+		client: newHTTPClient(tlsConf),
 		token:  strings.TrimSpace(string(token)),
 	}, nil
 }
 
-// readKubeconfig returns the server and the user of the current context. Relative paths in the file
+// parseKubeconfig returns the server and the user of the current context. Relative paths in the file
 // are relative to dir.
-func readKubeconfig(text []byte, dir string) (*apiServer, error) {
+func parseKubeconfig(text []byte, dir string) (*apiServer, error) {
 	var c kubeconfig
 	if err := yaml.Unmarshal(text, &c); err != nil {
 		return nil, errors.New("it is not a kubeconfig in YAML") // the library's error may contain a secret
 	}
-	cluster, user, err := c.current()
+	cluster, user, err := c.currentContext()
 	if err != nil {
 		return nil, err
 	}
@@ -136,19 +135,19 @@ func readKubeconfig(text []byte, dir string) (*apiServer, error) {
 			`or provider=exec command="kubectl get pods --selector app=consul --output jsonpath={.items[*].status.podIP}"`)
 	}
 	if user.TokenFile != "" {
-		token, err := os.ReadFile(below(dir, user.TokenFile))
+		token, err := os.ReadFile(resolvePath(dir, user.TokenFile))
 		if err != nil {
 			return nil, fmt.Errorf("tokenFile: %w", err)
 		}
 		user.Token = strings.TrimSpace(string(token))
 	}
-	settings, err := cluster.tls(user, dir)
+	tlsConf, err := cluster.tlsConfig(user, dir)
 	if err != nil {
 		return nil, err
 	}
 	s := &apiServer{
 		url:      strings.TrimSuffix(cluster.Server, "/"),
-		client:   client(settings),
+		client:   newHTTPClient(tlsConf),
 		token:    user.Token,
 		user:     user.Username,
 		password: user.Password,
@@ -163,8 +162,7 @@ func readKubeconfig(text []byte, dir string) (*apiServer, error) {
 	return s, nil
 }
 
-// current returns the cluster and the user of the current context.
-func (c *kubeconfig) current() (cluster kubeCluster, user kubeUser, err error) {
+func (c *kubeconfig) currentContext() (cluster kubeCluster, user kubeUser, err error) {
 	for _, x := range c.Contexts {
 		if x.Name != c.Current {
 			continue
@@ -184,24 +182,24 @@ func (c *kubeconfig) current() (cluster kubeCluster, user kubeUser, err error) {
 	return cluster, user, fmt.Errorf("context %q does not exist: set current-context", c.Current)
 }
 
-// tls returns the TLS settings for connections to the cluster.
-func (c kubeCluster) tls(u kubeUser, dir string) (*tls.Config, error) {
-	settings := &tls.Config{ServerName: c.ServerName, InsecureSkipVerify: c.Insecure} //nolint:gosec // the file requests it
-	authority, err := inlineOrFile(c.CAData, c.CA, dir)
+// tlsConfig returns the TLS configuration for connections to the cluster.
+func (c kubeCluster) tlsConfig(u kubeUser, dir string) (*tls.Config, error) {
+	tlsConf := &tls.Config{ServerName: c.ServerName, InsecureSkipVerify: c.Insecure} //nolint:gosec // the file requests it
+	caPEM, err := readInlineOrFile(c.CAData, c.CA, dir)
 	if err != nil {
 		return nil, fmt.Errorf("certificate-authority: %w", err)
 	}
-	if authority != nil {
-		settings.RootCAs = x509.NewCertPool()
-		if !settings.RootCAs.AppendCertsFromPEM(authority) {
+	if caPEM != nil {
+		tlsConf.RootCAs = x509.NewCertPool()
+		if !tlsConf.RootCAs.AppendCertsFromPEM(caPEM) {
 			return nil, errors.New("certificate-authority has no certificate")
 		}
 	}
-	cert, err := inlineOrFile(u.CertData, u.Cert, dir)
+	cert, err := readInlineOrFile(u.CertData, u.Cert, dir)
 	if err != nil {
 		return nil, fmt.Errorf("client-certificate: %w", err)
 	}
-	key, err := inlineOrFile(u.KeyData, u.Key, dir)
+	key, err := readInlineOrFile(u.KeyData, u.Key, dir)
 	if err != nil {
 		return nil, fmt.Errorf("client-key: %w", err)
 	}
@@ -210,23 +208,23 @@ func (c kubeCluster) tls(u kubeUser, dir string) (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("client-certificate: %w", err)
 		}
-		settings.Certificates = []tls.Certificate{pair}
+		tlsConf.Certificates = []tls.Certificate{pair}
 	}
-	return settings, nil
+	return tlsConf, nil
 }
 
-// inlineOrFile returns data, which is base64, or the content of the file; nil if both are empty.
-func inlineOrFile(data, file, dir string) ([]byte, error) {
+// readInlineOrFile returns the base64-decoded data, or else the file's content; nil if both are empty.
+func readInlineOrFile(data, file, dir string) ([]byte, error) {
 	if data != "" {
 		return base64.StdEncoding.DecodeString(data)
 	}
 	if file == "" {
 		return nil, nil
 	}
-	return os.ReadFile(below(dir, file))
+	return os.ReadFile(resolvePath(dir, file))
 }
 
-func below(dir, file string) string {
+func resolvePath(dir, file string) string {
 	if filepath.IsAbs(file) {
 		return file
 	}

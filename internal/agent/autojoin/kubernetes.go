@@ -13,17 +13,16 @@ import (
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 )
 
-// kubernetes queries the API server for the running pods of a namespace, or of all.
-type kubernetes struct {
-	account string // directory of the service account in a pod
+// k8sProvider queries the API server for the running pods in one or all namespaces.
+type k8sProvider struct {
+	serviceAccountDir string // where a pod mounts its service account
 }
 
-// portAnnotation is the annotation with the port at which to join a pod: a number, or the name of a
-// port of its containers.
+// portAnnotation names the port at which to join a pod: a number, or the name of a container port.
 const portAnnotation = "consul.hashicorp.com/auto-join-port"
 
-func (k kubernetes) addresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
-	server, err := k.server(e.Get("kubeconfig"))
+func (k k8sProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
+	server, err := k.findAPIServer(e.Get("kubeconfig"))
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +42,7 @@ func (k kubernetes) addresses(ctx context.Context, e joinspec.Entry) ([]string, 
 		if err != nil {
 			return nil, fmt.Errorf("address of the API server: %w", err)
 		}
-		server.authorize(req)
+		server.setAuthHeader(req)
 		var page struct {
 			Metadata struct {
 				Continue string `json:"continue"`
@@ -54,7 +53,7 @@ func (k kubernetes) addresses(ctx context.Context, e joinspec.Entry) ([]string, 
 			return nil, err
 		}
 		for _, p := range page.Items {
-			if address := p.address(e.Get("host_network") == "true"); address != "" && p.Status.Phase == "Running" {
+			if address := p.joinAddress(e.Get("host_network") == "true"); address != "" && p.Status.Phase == "Running" {
 				found = append(found, address)
 			}
 		}
@@ -62,7 +61,7 @@ func (k kubernetes) addresses(ctx context.Context, e joinspec.Entry) ([]string, 
 			return found, nil
 		}
 		if page.Metadata.Continue == query.Get("continue") {
-			return nil, errEndless
+			return nil, errPaginationLoop
 		}
 		query.Set("continue", page.Metadata.Continue)
 	}
@@ -91,11 +90,11 @@ type podPort struct {
 	Host      int    `json:"hostPort"`
 }
 
-// address returns the address at which to join the pod. It returns "" if the pod has no address
+// joinAddress returns the address at which to join the pod. It returns "" if the pod has no address
 // yet, or if its annotation names a port that does not exist.
-func (p *pod) address(host bool) string {
+func (p *pod) joinAddress(hostNetwork bool) string {
 	ip := p.Status.PodIP
-	if host {
+	if hostNetwork {
 		ip = p.Status.HostIP
 	}
 	wanted, ok := p.Metadata.Annotations[portAnnotation]
@@ -105,22 +104,22 @@ func (p *pod) address(host bool) string {
 	port, _ := strconv.Atoi(wanted) // 0 if the annotation is a name
 	for _, c := range p.Spec.Containers {
 		i := slices.IndexFunc(c.Ports, func(q podPort) bool {
-			return q.Name == wanted || port > 0 && (q.Container == port || host && q.Host == port)
+			return q.Name == wanted || port > 0 && (q.Container == port || hostNetwork && q.Host == port)
 		})
 		switch {
-		case i >= 0 && host:
-			return joined(ip, c.Ports[i].Host)
+		case i >= 0 && hostNetwork:
+			return joinHostPort(ip, c.Ports[i].Host)
 		case i >= 0:
-			return joined(ip, c.Ports[i].Container)
+			return joinHostPort(ip, c.Ports[i].Container)
 		}
 	}
-	if host {
+	if hostNetwork {
 		return ""
 	}
-	return joined(ip, port) // a port can be open without being listed
+	return joinHostPort(ip, port) // a port can be open without being listed
 }
 
-func joined(ip string, port int) string {
+func joinHostPort(ip string, port int) string {
 	if port <= 0 || port > 65535 {
 		return ""
 	}
@@ -135,7 +134,7 @@ type apiServer struct {
 	user, password string
 }
 
-func (s *apiServer) authorize(req *http.Request) {
+func (s *apiServer) setAuthHeader(req *http.Request) {
 	switch {
 	case s.token != "":
 		req.Header.Set("Authorization", "Bearer "+s.token)

@@ -12,8 +12,7 @@ import (
 	"testing"
 )
 
-// Responses of the list of pods with two pages. Servers are joined before they are ready, because
-// they may wait for each other.
+// A two-page pod list. Servers are joined before they are ready, because they may wait for each other.
 const (
 	podsFirst = `{"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "1452", "continue": "page+2"}, "items": [
   {"metadata": {"name": "consul-0", "annotations": {"consul.hashicorp.com/auto-join-port": "serflan"}},
@@ -30,21 +29,21 @@ const (
 ]}`
 )
 
-// apiserver returns an API server with TLS. It accepts a token, a password or a certificate.
-func apiserver(t *testing.T) *httptest.Server {
+// startFakeAPIServer returns an API server with TLS. It accepts a token, a password or a certificate.
+func startFakeAPIServer(t *testing.T) *httptest.Server {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		_, password, _ := req.BasicAuth()
 		if req.Header.Get("Authorization") != "Bearer t0ken" && password != "passw0rd" && len(req.TLS.PeerCertificates) == 0 {
-			answer(w, http.StatusUnauthorized, `{"kind":"Status","apiVersion":"v1","status":"Failure","message":"Unauthorized","reason":"Unauthorized","code":401}`)
+			writeResponse(w, http.StatusUnauthorized, `{"kind":"Status","apiVersion":"v1","status":"Failure","message":"Unauthorized","reason":"Unauthorized","code":401}`)
 			return
 		}
 		query := req.URL.Query()
 		if req.URL.Path == "/api/v1/namespaces/empty/pods" {
-			answer(w, http.StatusOK, `{"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": []}`)
+			writeResponse(w, http.StatusOK, `{"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": []}`)
 			return
 		}
 		if req.URL.Path != "/api/v1/pods" && req.URL.Path != "/api/v1/namespaces/consul/pods" {
-			answer(w, http.StatusForbidden, `{"kind":"Status","apiVersion":"v1","status":"Failure","message":"pods is forbidden: User \"system:serviceaccount:shop:default\" cannot list resource \"pods\"","code":403}`)
+			writeResponse(w, http.StatusForbidden, `{"kind":"Status","apiVersion":"v1","status":"Failure","message":"pods is forbidden: User \"system:serviceaccount:shop:default\" cannot list resource \"pods\"","code":403}`)
 			return
 		}
 		page := query.Get("continue")
@@ -52,7 +51,7 @@ func apiserver(t *testing.T) *httptest.Server {
 		if got, want := query.Encode(), "fieldSelector=spec.nodeName%3Da&labelSelector=app+%3D+consul%2Ccomponent%3Dserver&limit=500"; got != want {
 			t.Errorf("query\n got %s\nwant %s", got, want)
 		}
-		answer(w, http.StatusOK, map[string]string{"": podsFirst, "page+2": podsSecond}[page])
+		writeResponse(w, http.StatusOK, map[string]string{"": podsFirst, "page+2": podsSecond}[page])
 	}))
 	s.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
 	s.StartTLS()
@@ -60,23 +59,23 @@ func apiserver(t *testing.T) *httptest.Server {
 	return s
 }
 
-func pemOf(kind string, der []byte) string {
+func encodePEM(kind string, der []byte) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 }
 
 const selectors = ` label_selector="app = consul,component=server" field_selector=spec.nodeName=a`
 
 func TestKubernetes(t *testing.T) {
-	dir := home(t)
-	s := apiserver(t)
-	ca := pemOf("CERTIFICATE", s.Certificate().Raw)
+	dir := isolateHome(t)
+	s := startFakeAPIServer(t)
+	ca := encodePEM("CERTIFICATE", s.Certificate().Raw)
 	key, err := x509.MarshalPKCS8PrivateKey(s.TLS.Certificates[0].PrivateKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	file(t, dir, "ca.crt", ca)
-	file(t, dir, "token", "t0ken\n")
-	file(t, dir, "client.key", pemOf("PRIVATE KEY", key))
+	writeFile(t, dir, "ca.crt", ca)
+	writeFile(t, dir, "token", "t0ken\n")
+	writeFile(t, dir, "client.key", encodePEM("PRIVATE KEY", key))
 	data := base64.StdEncoding.EncodeToString([]byte(ca))
 	config := func(cluster, user string) string {
 		return `apiVersion: v1
@@ -110,19 +109,19 @@ users:
 		{"another document", "s3cret: [", selectors, "error: it is not a kubeconfig in YAML"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			expect(t, finder(t, "provider=k8s kubeconfig="+file(t, dir, "config", tt.config)+tt.arguments, nil), tt.want)
+			expectAddresses(t, newTestFinder(t, "provider=k8s kubeconfig="+writeFile(t, dir, "config", tt.config)+tt.arguments, nil), tt.want)
 		})
 	}
 
-	expect(t, finder(t, "provider=k8s", nil), "error: "+errNoKubernetes.Error())
-	t.Setenv("KUBECONFIG", dir+"/none:"+file(t, dir, "other", config("certificate-authority: ca.crt", "token: 0ld")))
-	expect(t, finder(t, "provider=k8s"+selectors, nil), "error: status 401")
+	expectAddresses(t, newTestFinder(t, "provider=k8s", nil), "error: "+errNoKubernetes.Error())
+	t.Setenv("KUBECONFIG", dir+"/none:"+writeFile(t, dir, "other", config("certificate-authority: ca.crt", "token: 0ld")))
+	expectAddresses(t, newTestFinder(t, "provider=k8s"+selectors, nil), "error: status 401")
 	at, err := url.Parse(s.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("KUBERNETES_SERVICE_HOST", at.Hostname())
 	t.Setenv("KUBERNETES_SERVICE_PORT", at.Port())
-	expect(t, finder(t, "provider=k8s"+selectors, kubernetes{account: dir}), running)
-	expect(t, finder(t, "provider=k8s"+selectors, kubernetes{account: dir + "/none"}), "error: status 401") // the file again
+	expectAddresses(t, newTestFinder(t, "provider=k8s"+selectors, k8sProvider{serviceAccountDir: dir}), running)
+	expectAddresses(t, newTestFinder(t, "provider=k8s"+selectors, k8sProvider{serviceAccountDir: dir + "/none"}), "error: status 401") // the file again
 }
