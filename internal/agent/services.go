@@ -60,7 +60,7 @@ func (a *Agent) newServices(rt *config.Runtime) (*services, error) {
 		return nil, err
 	}
 	s.runner = checks.New(checks.Config{
-		FollowAnywhere: rt.CheckRedirectsToOtherHosts, AllowedNetworks: allowed,
+		AllowCrossHostRedirects: rt.CheckRedirectsToOtherHosts, AllowedNetworks: allowed,
 		AgentTLS: agentTLS, OutputMaxSize: rt.CheckOutputMaxSize, DiscardOutput: rt.DiscardCheckOutput,
 		API: client.New(registrationAPI(a)), DockerHost: os.Getenv("DOCKER_HOST"),
 	})

@@ -10,20 +10,19 @@ import (
 	"time"
 )
 
-// discard is a Notifier that ignores results.
-type discard struct{ done chan struct{} }
+// discardNotifier is a Notifier that ignores results.
+type discardNotifier struct{ done chan struct{} }
 
-func (n discard) Update(string, string, string) { n.done <- struct{}{} }
+func (n discardNotifier) Update(string, string, string) { n.done <- struct{}{} }
 
-// BenchmarkTCPCheck runs a TCP check repeatedly as the schedule does, including the server's side
-// of the connection.
+// BenchmarkTCPCheck runs a TCP check repeatedly through the scheduler, including the server side of the connection.
 func BenchmarkTCPCheck(b *testing.B) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer l.Close()
-	go func() { // ends with the listener
+	go func() { // exits when the listener is closed
 		for {
 			conn, err := l.Accept()
 			if err != nil {
@@ -32,7 +31,7 @@ func BenchmarkTCPCheck(b *testing.B) {
 			conn.Close()
 		}
 	}()
-	benchmark(b, &Definition{TCP: l.Addr().String()})
+	benchmarkCheck(b, &Definition{TCP: l.Addr().String()})
 }
 
 // BenchmarkHTTPCheck does the same with an HTTP service.
@@ -41,15 +40,15 @@ func BenchmarkHTTPCheck(b *testing.B) {
 		_, _ = io.WriteString(w, "ok") // a failure would appear in the check's result
 	}))
 	defer srv.Close()
-	benchmark(b, &Definition{HTTP: srv.URL})
+	benchmarkCheck(b, &Definition{HTTP: srv.URL})
 }
 
-func benchmark(b *testing.B, d *Definition) {
+func benchmarkCheck(b *testing.B, d *Definition) {
 	r := New(Config{})
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error)
-	go func() { ended <- r.Run(ctx, func() {}) }()
-	n := discard{make(chan struct{}, 1)}
+	done := make(chan error)
+	go func() { done <- r.Run(ctx, func() {}) }()
+	n := discardNotifier{make(chan struct{}, 1)}
 	d.Interval = Duration(time.Hour)
 	r.Start("c", d, n)
 	r.mu.Lock()
@@ -58,12 +57,12 @@ func benchmark(b *testing.B, d *Definition) {
 	b.ReportAllocs()
 	for b.Loop() {
 		r.mu.Lock()
-		r.push(s, time.Now())
+		r.scheduleAt(s, time.Now())
 		r.mu.Unlock()
 		<-n.done
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		b.Fatal(err)
 	}
 }

@@ -1,21 +1,19 @@
 // Package checks runs health checks and reports their results.
 //
-// A Runner has any number of checks, and one goroutine that sleeps until the next one is due. This
-// goroutine runs the checks that do not wait. Only a check that waits needs another goroutine, and
-// some goroutines are reused, so that thousands of checks cost little. The first run of each check
-// is at a random moment of its interval, so that checks that are registered together do not run
-// together. Checks with long intervals begin at tenths of a second, so that the agent sleeps in
-// between.
+// A Runner has any number of checks and one scheduler goroutine, which sleeps until the next check is due and runs
+// non-blocking checks inline. Only a check that blocks needs a worker goroutine, and some workers are reused, so
+// thousands of checks cost little. The first run of each check is jittered across its interval, so that checks
+// registered together do not run together. Checks with long intervals are aligned to 100 ms ticks, so that the agent
+// sleeps in between.
 //
-// Rules:
+// Invariants:
 //
 //   - The Notifier receives the results of a check one at a time, and none after Stop has
 //     returned.
-//   - The Runner applies the thresholds and limits the output, so the Notifier receives states,
-//     not attempts.
+//   - The Runner applies the thresholds and truncates the output, so the Notifier receives
+//     statuses, not individual attempts.
 //   - The package writes nothing to disk and does not use the catalog; package local does.
-//     Package local also computes aliases of services of the same agent, because they depend on
-//     its state.
+//     Package local also computes aliases of local services, because they depend on its state.
 //
 // Source: the public documentation of health checks.
 package checks
@@ -38,126 +36,122 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Notifier receives results. Many goroutines may call it at once. It must not block for long. It
-// may call the Runner.
+// Notifier receives check results. It must be safe for concurrent use and must not block for long. It may call the
+// Runner.
 type Notifier interface {
 	// Update reports the status and the output of a check.
 	Update(checkID, status, output string)
 }
 
-// Config describes a Runner.
+// Config configures a Runner.
 type Config struct {
 	// OutputMaxSize limits the stored output, in bytes; 0 means 4096.
 	OutputMaxSize int
-	// DiscardOutput stores no output; SetDiscardOutput changes it.
+	// DiscardOutput drops the output of checks; SetDiscardOutput changes it.
 	DiscardOutput bool
-	// API sends requests to the catalog, for aliases of other nodes. If it is nil, these are
-	// critical.
+	// API queries the catalog for aliases of other nodes. If it is nil, those aliases are critical.
 	API *client.Client
-	// AgentTLS returns the TLS configuration for checks, with the agent's current certificate and
-	// authorities. The caller may change it. nil means no certificate and the system's authorities.
+	// AgentTLS returns the TLS configuration for checks, with the agent's current certificate and CAs. The caller may
+	// modify it. nil means no certificate and the system CAs.
 	AgentTLS func() *tls.Config
-	// FollowAnywhere allows HTTP checks to follow redirects to other hosts and ports.
-	FollowAnywhere bool
+	// AllowCrossHostRedirects allows HTTP checks to follow redirects to other hosts and ports.
+	AllowCrossHostRedirects bool
 	// AllowedNetworks, unless empty, are the only networks to which checks may connect.
 	AllowedNetworks []netip.Prefix
 	// DockerHost is the address of the Docker daemon: unix:// or tcp://; "" is the default socket.
 	DockerHost string
 }
 
-// defaultOutput is the default limit for the stored output.
-const defaultOutput = 4096
+const defaultOutputMaxSize = 4096
 
-// maxRunning limits the number of checks that run at the same time. Further ones wait.
+// maxRunning limits the number of concurrent checks. Further ones wait.
 const maxRunning = 2048
 
-// maxSpare limits the number of idle goroutines that wait for the next check. Reusing one is
-// cheaper than starting one, whose stack must grow first.
-const maxSpare = 16
+// maxIdleWorkers limits the number of goroutines that wait for the next check. Reusing one is cheaper than starting
+// one, whose stack must grow first.
+const maxIdleWorkers = 16
 
-// Checks with long intervals begin at multiples of a beat.
+// Checks with an interval of at least minAlignedInterval start at multiples of tickInterval.
 const (
-	beat   = 100 * time.Millisecond
-	seldom = 10 * time.Second
+	tickInterval       = 100 * time.Millisecond
+	minAlignedInterval = 10 * time.Second
 )
 
-// Runner runs checks. Create it with New and call Run. Any number of goroutines may call its
-// methods, also before Run.
+// Runner runs checks. Create it with New and call Run. Its methods are safe for concurrent use, even before Run.
 type Runner struct {
-	cfg     Config
-	discard atomic.Bool
-	dialer  *net.Dialer
-	shared  *http.Transport
-	began   time.Time       // the time from which beats are counted
-	wake    chan struct{}   // size 1; full if the schedule has changed
-	work    chan *scheduled // contains a check for each idle goroutine that was assigned one
+	cfg             Config
+	discardOutput   atomic.Bool
+	dialer          *net.Dialer
+	sharedTransport *http.Transport
+	epoch           time.Time            // the time from which ticks are counted
+	wake            chan struct{}        // capacity 1; signals that the schedule has changed
+	work            chan *scheduledCheck // checks assigned to idle workers
 
-	mu      sync.Mutex
-	checks  map[string]*scheduled
-	queue   schedule
-	running int
-	spare   int // number of idle goroutines
+	mu          sync.Mutex
+	checks      map[string]*scheduledCheck
+	queue       checkHeap
+	running     int
+	idleWorkers int
 }
 
 // New returns a Runner without checks.
 func New(cfg Config) *Runner {
 	if cfg.OutputMaxSize <= 0 {
-		cfg.OutputMaxSize = defaultOutput
+		cfg.OutputMaxSize = defaultOutputMaxSize
 	}
 	r := &Runner{
-		cfg: cfg, dialer: newDialer(cfg.AllowedNetworks), began: time.Now(), checks: map[string]*scheduled{},
-		wake: make(chan struct{}, 1), work: make(chan *scheduled, maxSpare),
+		cfg: cfg, dialer: newDialer(cfg.AllowedNetworks), epoch: time.Now(), checks: map[string]*scheduledCheck{},
+		wake: make(chan struct{}, 1), work: make(chan *scheduledCheck, maxIdleWorkers),
 	}
-	r.shared = r.newTransport(nil)
-	r.discard.Store(cfg.DiscardOutput)
+	r.sharedTransport = r.newTransport(nil)
+	r.discardOutput.Store(cfg.DiscardOutput)
 	return r
 }
 
 // SetDiscardOutput sets whether output is stored, beginning with the next result.
-func (r *Runner) SetDiscardOutput(discard bool) { r.discard.Store(discard) }
+func (r *Runner) SetDiscardOutput(discard bool) { r.discardOutput.Store(discard) }
 
-// Start begins to run a valid definition under an id, and replaces the check with that id. The time
-// of a TTL check begins now. Start does not block.
-func (r *Runner) Start(id string, d *Definition, to Notifier) {
-	s := &scheduled{id: id, def: d, to: to, at: -1, successes: d.SuccessBeforePassing, failures: d.FailuresBeforeCritical}
+// Start schedules a valid definition under id, replacing any check with that ID. The TTL of a TTL check starts now.
+// Start does not block.
+func (r *Runner) Start(id string, d *Definition, notifier Notifier) {
+	s := &scheduledCheck{id: id, def: d, notifier: notifier, heapIndex: -1, successes: d.SuccessBeforePassing, failures: d.FailuresBeforeCritical}
 	delay := time.Duration(d.TTL)
 	if d.Kind() != TTL {
-		if s.probe = r.probe(d); s.probe == nil {
+		if s.probe = r.newProbe(d); s.probe == nil {
 			r.Stop(id) // an alias that package local computes
 			return
 		}
-		s.quick = r.quick(d, s.probe)
-		delay = rand.N(d.every())
+		s.inlineProbe = r.newInlineProbe(d, s.probe)
+		delay = rand.N(d.effectiveInterval())
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.remove(id)
+	r.removeCheck(id)
 	r.checks[id] = s
-	r.push(s, r.onBeat(s, time.Now().Add(delay)))
+	r.scheduleAt(s, r.alignToTick(s, time.Now().Add(delay)))
 }
 
-// onBeat returns the time at which a due check begins: the due time, or the next beat. All checks
-// have the same beats, so checks that begin together do so by chance, and do not gradually become
-// more.
-func (r *Runner) onBeat(s *scheduled, due time.Time) time.Time {
-	if s.probe == nil || s.def.every() < seldom {
+// alignToTick returns the time at which a due check starts: the due time, or the next tick. All checks share the same
+// ticks, so they start together only by chance and do not bunch up over time.
+func (r *Runner) alignToTick(s *scheduledCheck, due time.Time) time.Time {
+	if s.probe == nil || s.def.effectiveInterval() < minAlignedInterval {
 		return due
 	}
-	if late := due.Sub(r.began) % beat; late > 0 {
-		return due.Add(beat - late)
+	if late := due.Sub(r.epoch) % tickInterval; late > 0 {
+		return due.Add(tickInterval - late)
 	}
 	return due
 }
 
-// Stop cancels the check and discards its result. An unknown id is no error.
+// Stop cancels the check and discards its result. It ignores an unknown ID.
 func (r *Runner) Stop(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.remove(id)
+	r.removeCheck(id)
 }
 
-// Report sets the result of a TTL check and restarts its time. It fails with Invalid if there is no
-// such check or it has no TTL.
+// Report sets the result of a TTL check and resets its timer. It fails with Invalid if there is no such check or it has
+// no TTL.
 func (r *Runner) Report(id, status, output string) error {
 	r.mu.Lock()
 	s := r.checks[id]
@@ -165,11 +159,11 @@ func (r *Runner) Report(id, status, output string) error {
 		r.mu.Unlock()
 		return failure.Newf(failure.Invalid, "CheckID %q does not have associated TTL", id)
 	}
-	s.output = r.head(output, s.def)
+	s.output = r.truncateOutput(output, s.def)
 	output = s.output
-	r.push(s, time.Now().Add(time.Duration(s.def.TTL)))
+	r.scheduleAt(s, time.Now().Add(time.Duration(s.def.TTL)))
 	r.mu.Unlock()
-	s.to.Update(id, status, output)
+	s.notifier.Update(id, status, output)
 	return nil
 }
 
@@ -187,7 +181,7 @@ func (r *Runner) Counts() (ttls, monitors int) {
 	return ttls, monitors
 }
 
-// Run runs the checks until ctx ends. It then cancels the running ones and waits for them.
+// Run runs the checks until ctx is done. It then cancels the running ones and waits for them.
 func (r *Runner) Run(ctx context.Context, ready func()) error {
 	ready()
 	var running sync.WaitGroup
@@ -201,97 +195,96 @@ func (r *Runner) Run(ctx context.Context, ready func()) error {
 		case <-ctx.Done():
 			return nil
 		}
-		timer.Reset(r.launch(ctx, &running))
+		timer.Reset(r.startDueChecks(ctx, &running))
 	}
 }
 
-// idle is how long the runner sleeps if nothing is scheduled.
-const idle = time.Hour
+// idleSleep is how long the runner sleeps if nothing is scheduled.
+const idleSleep = time.Hour
 
-// maxInline limits how many checks that do not wait run one after the other before the others are
-// started.
+// maxInline limits how many inline checks run in a row before the others are started.
 const maxInline = 64
 
-// launch starts the due checks and returns the time until the next one is due. It runs the checks
-// that do not wait itself, because waking another goroutine costs more.
-func (r *Runner) launch(ctx context.Context, running *sync.WaitGroup) time.Duration {
+// startDueChecks starts the due checks and returns the time until the next one is due. It runs non-blocking checks
+// inline, because waking another goroutine costs more.
+func (r *Runner) startDueChecks(ctx context.Context, running *sync.WaitGroup) time.Duration {
 	now := time.Now()
-	var expired, inline []*scheduled
+	var expired, inline []*scheduledCheck
 	r.mu.Lock()
 	for len(r.queue) > 0 && r.running < maxRunning && len(inline) < maxInline && !r.queue[0].due.After(now) {
-		s := heap.Pop(&r.queue).(*scheduled)
+		s := heap.Pop(&r.queue).(*scheduledCheck)
 		switch {
 		case s.probe == nil:
 			expired = append(expired, s)
-		case s.quick != nil:
+		case s.inlineProbe != nil:
 			inline = append(inline, s)
 		default:
-			r.handOver(ctx, running, s, s.probe)
+			r.dispatchToWorker(ctx, running, s, s.probe)
 		}
 	}
 	r.mu.Unlock()
 	for _, s := range expired {
-		s.to.Update(s.id, Critical, r.kept(expiredText(s.output)))
+		s.notifier.Update(s.id, Critical, r.outputUnlessDiscarded(ttlExpiredOutput(s.output)))
 	}
 	for _, s := range inline {
-		r.inline(ctx, running, s)
+		r.runInline(ctx, running, s)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.queue) > 0 && r.running < maxRunning {
 		return time.Until(r.queue[0].due)
 	}
-	return idle
+	return idleSleep
 }
 
-// inline runs a check until it would have to wait.
-func (r *Runner) inline(ctx context.Context, running *sync.WaitGroup, s *scheduled) {
-	status, output, rest := s.quick()
+// runInline runs a check on the scheduler goroutine, and dispatches it to a worker if it would block.
+func (r *Runner) runInline(ctx context.Context, running *sync.WaitGroup, s *scheduledCheck) {
+	status, output, next := s.inlineProbe()
 	r.mu.Lock()
-	if rest != nil {
-		r.handOver(ctx, running, s, rest)
+	if next != nil {
+		r.dispatchToWorker(ctx, running, s, next)
 		if r.checks[s.id] != s { // stopped meanwhile
 			s.cancel()
 		}
 		r.mu.Unlock()
 		return
 	}
-	publish := r.settle(ctx, s, status)
+	publish := r.finishRun(ctx, s, status)
 	r.mu.Unlock()
-	r.tell(s, publish, output)
+	r.publishResult(s, publish, output)
 }
 
-// handOver runs a probe of s in another goroutine. The caller holds the mutex.
-func (r *Runner) handOver(ctx context.Context, running *sync.WaitGroup, s *scheduled, p probe) {
-	s.ctx, s.cancel = context.WithTimeout(ctx, s.def.limit())
-	s.run = p
+// dispatchToWorker runs a probe of s on a worker goroutine. The caller holds r.mu.
+func (r *Runner) dispatchToWorker(ctx context.Context, running *sync.WaitGroup, s *scheduledCheck, p probe) {
+	s.ctx, s.cancel = context.WithTimeout(ctx, s.def.effectiveTimeout())
+	s.activeProbe = p
 	r.running++
-	if r.spare > 0 {
-		r.spare--
+	if r.idleWorkers > 0 {
+		r.idleWorkers--
 		r.work <- s
 	} else {
-		running.Go(func() { r.runAll(ctx, s) })
+		running.Go(func() { r.runWorker(ctx, s) })
 	}
 }
 
-func expiredText(last string) string {
+func ttlExpiredOutput(last string) string {
 	if last == "" {
 		return "TTL expired"
 	}
 	return "TTL expired (last output before timeout follows): " + last
 }
 
-// runAll runs a check once, and then others while its goroutine is reused.
-func (r *Runner) runAll(ctx context.Context, s *scheduled) {
+// runWorker runs s, and then further checks for as long as the worker is reused.
+func (r *Runner) runWorker(ctx context.Context, s *scheduledCheck) {
 	for {
-		r.run(ctx, s)
+		r.runCheck(ctx, s)
 		r.mu.Lock()
-		kept := r.spare < maxSpare
-		if kept {
-			r.spare++
+		reuse := r.idleWorkers < maxIdleWorkers
+		if reuse {
+			r.idleWorkers++
 		}
 		r.mu.Unlock()
-		if !kept {
+		if !reuse {
 			return
 		}
 		select {
@@ -302,45 +295,45 @@ func (r *Runner) runAll(ctx context.Context, s *scheduled) {
 	}
 }
 
-// run runs a check once. ctx is the context of the Runner.
-func (r *Runner) run(ctx context.Context, s *scheduled) {
-	status, output := s.run(s.ctx)
+// runCheck runs a check once. ctx is the Runner's context.
+func (r *Runner) runCheck(ctx context.Context, s *scheduledCheck) {
+	status, output := s.activeProbe(s.ctx)
 	s.cancel()
 	r.mu.Lock()
 	if r.running--; r.running == maxRunning-1 {
-		r.nudge()
+		r.wakeScheduler()
 	}
-	publish := r.settle(ctx, s, status)
+	publish := r.finishRun(ctx, s, status)
 	r.mu.Unlock()
-	r.tell(s, publish, output)
+	r.publishResult(s, publish, output)
 }
 
-// settle processes the result of a run and schedules the next one. It returns the status to
-// publish, or "" for none. The caller holds the mutex.
-func (r *Runner) settle(ctx context.Context, s *scheduled, status string) string {
+// finishRun processes the result of a run and schedules the next one. It returns the status to publish, or "" for none.
+// The caller holds r.mu.
+func (r *Runner) finishRun(ctx context.Context, s *scheduledCheck, status string) string {
 	if r.checks[s.id] != s || ctx.Err() != nil {
 		return ""
 	}
-	r.push(s, r.onBeat(s, time.Now().Add(s.def.every())))
-	return s.judge(status)
+	r.scheduleAt(s, r.alignToTick(s, time.Now().Add(s.def.effectiveInterval())))
+	return s.applyThresholds(status)
 }
 
-func (r *Runner) tell(s *scheduled, status, output string) {
+func (r *Runner) publishResult(s *scheduledCheck, status, output string) {
 	if status == "" {
 		return
 	}
 	// The text around the output, such as a status line, may also come from the service.
-	if limit := r.size(s.def) + aroundOutput; len(output) > limit {
+	if limit := r.outputLimit(s.def) + maxOutputOverhead; len(output) > limit {
 		output = strings.ToValidUTF8(output[:limit], "") + " ..."
 	}
-	s.to.Update(s.id, status, r.kept(output))
+	s.notifier.Update(s.id, status, r.outputUnlessDiscarded(output))
 }
 
-// aroundOutput is the limit for the text that a check adds to the output.
-const aroundOutput = 1 << 10
+// maxOutputOverhead limits the text that a check adds around the output.
+const maxOutputOverhead = 1 << 10
 
-// judge counts a result and returns the status to publish, or "" for none.
-func (s *scheduled) judge(status string) string {
+// applyThresholds counts a result and returns the status to publish, or "" for none.
+func (s *scheduledCheck) applyThresholds(status string) string {
 	d := s.def
 	if status != Critical {
 		s.failures = 0
@@ -365,107 +358,105 @@ func (s *scheduled) judge(status string) string {
 	return ""
 }
 
-// kept returns the part of an output that is stored.
-func (r *Runner) kept(output string) string {
-	if r.discard.Load() {
+func (r *Runner) outputUnlessDiscarded(output string) string {
+	if r.discardOutput.Load() {
 		return ""
 	}
 	return output
 }
 
-// size returns the limit for the output of a check.
-func (r *Runner) size(d *Definition) int {
+// outputLimit returns the maximum size of a check's output.
+func (r *Runner) outputLimit(d *Definition) int {
 	if d.OutputMaxSize > 0 {
 		return min(d.OutputMaxSize, r.cfg.OutputMaxSize)
 	}
 	return r.cfg.OutputMaxSize
 }
 
-// head returns the beginning of a TTL check's output, up to the limit.
-func (r *Runner) head(output string, d *Definition) string {
-	limit := r.size(d)
+// truncateOutput cuts a TTL check's output to the limit.
+func (r *Runner) truncateOutput(output string, d *Definition) string {
+	limit := r.outputLimit(d)
 	if len(output) > limit {
-		return r.kept(fmt.Sprintf("%s ... (captured %d of %d bytes)", output[:limit], limit, len(output)))
+		return r.outputUnlessDiscarded(fmt.Sprintf("%s ... (captured %d of %d bytes)", output[:limit], limit, len(output)))
 	}
-	return r.kept(output)
+	return r.outputUnlessDiscarded(output)
 }
 
-// scheduled is a check with its place in the schedule. The Runner's mutex guards its fields, except
-// those that never change.
-type scheduled struct {
-	id    string
-	def   *Definition
-	to    Notifier
-	probe probe // nil for TTL
-	quick quick // nil if the check has to wait
+// scheduledCheck is a check in the schedule. Runner.mu guards its mutable fields.
+type scheduledCheck struct {
+	id          string
+	def         *Definition
+	notifier    Notifier
+	probe       probe       // nil for TTL
+	inlineProbe inlineProbe // nil if the check always blocks
 
 	due                 time.Time
-	at                  int             // index in the queue; -1 if it is not in the queue
-	run                 probe           // running probe
-	ctx                 context.Context // context of the running probe
+	heapIndex           int // index in the queue; -1 if it is not in the queue
+	activeProbe         probe
+	ctx                 context.Context // context of activeProbe
 	cancel              context.CancelFunc
 	output              string // last output of a TTL check
 	successes, failures int
 }
 
-// push adds s to the queue. The caller holds the mutex.
-func (r *Runner) push(s *scheduled, due time.Time) {
+// scheduleAt queues s to run at due. The caller holds r.mu.
+func (r *Runner) scheduleAt(s *scheduledCheck, due time.Time) {
 	s.due = due
-	if s.at >= 0 {
-		heap.Fix(&r.queue, s.at)
+	if s.heapIndex >= 0 {
+		heap.Fix(&r.queue, s.heapIndex)
 	} else {
 		heap.Push(&r.queue, s)
 	}
-	if s.at == 0 {
-		r.nudge()
+	if s.heapIndex == 0 {
+		r.wakeScheduler()
 	}
 }
 
-func (r *Runner) nudge() {
+func (r *Runner) wakeScheduler() {
 	select {
 	case r.wake <- struct{}{}:
 	default:
 	}
 }
 
-// remove deletes a check. The caller holds the mutex.
-func (r *Runner) remove(id string) {
+// removeCheck unschedules and cancels a check. The caller holds r.mu.
+func (r *Runner) removeCheck(id string) {
 	s := r.checks[id]
 	if s == nil {
 		return
 	}
 	delete(r.checks, id)
-	if s.at >= 0 {
-		heap.Remove(&r.queue, s.at)
+	if s.heapIndex >= 0 {
+		heap.Remove(&r.queue, s.heapIndex)
 	}
 	if s.cancel != nil {
 		s.cancel()
 	}
 }
 
-// schedule is a heap of checks, with the next one first.
-type schedule []*scheduled
+// checkHeap is a min-heap of checks, ordered by due time.
+type checkHeap []*scheduledCheck
 
-func (q schedule) Len() int           { return len(q) }
-func (q schedule) Less(i, j int) bool { return q[i].due.Before(q[j].due) }
-func (q schedule) Swap(i, j int) {
+func (q checkHeap) Len() int           { return len(q) }
+func (q checkHeap) Less(i, j int) bool { return q[i].due.Before(q[j].due) }
+func (q checkHeap) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
-	q[i].at, q[j].at = i, j
+	q[i].heapIndex, q[j].heapIndex = i, j
 }
 
 // Push implements heap.Interface.
-func (q *schedule) Push(x any) {
-	s := x.(*scheduled)
-	s.at = len(*q)
+func (q *checkHeap) Push(x any) {
+	s := x.(*scheduledCheck)
+	s.heapIndex = len(*q)
 	*q = append(*q, s)
 }
 
 // Pop implements heap.Interface.
-func (q *schedule) Pop() any {
+func (q *checkHeap) Pop() any {
 	old := *q
 	s := old[len(old)-1]
 	old[len(old)-1] = nil
 	*q = old[:len(old)-1]
-	s.at = -1
+	s.heapIndex = -1
 	return s
 }

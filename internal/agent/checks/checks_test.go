@@ -16,19 +16,19 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// heard records the results that a Runner reports.
-type heard struct {
+// resultRecorder records the results that a Runner reports.
+type resultRecorder struct {
 	mu   sync.Mutex
 	list []string
 }
 
-func (h *heard) Update(id, status, output string) {
+func (h *resultRecorder) Update(id, status, output string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.list = append(h.list, strings.TrimSpace(id+" "+status+" "+output))
 }
 
-func (h *heard) take() []string {
+func (h *resultRecorder) take() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	l := h.list
@@ -36,11 +36,11 @@ func (h *heard) take() []string {
 	return l
 }
 
-// live runs a Runner in a bubble.
-func live(t *testing.T, f func(t *testing.T, r *Runner, h *heard)) {
+// withRunner runs a Runner in a synctest bubble.
+func withRunner(t *testing.T, f func(t *testing.T, r *Runner, h *resultRecorder)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r, h := New(Config{}), &heard{}
+		r, h := New(Config{}), &resultRecorder{}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- r.Run(ctx, func() {}) }()
@@ -52,34 +52,34 @@ func live(t *testing.T, f func(t *testing.T, r *Runner, h *heard)) {
 	})
 }
 
-// begin schedules a probe of the test.
-func (r *Runner) begin(id string, d *Definition, to Notifier, p probe) {
+// startProbe schedules a check with a custom probe.
+func (r *Runner) startProbe(id string, d *Definition, to Notifier, p probe) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := &scheduled{id: id, def: d, to: to, probe: p, at: -1, successes: d.SuccessBeforePassing, failures: d.FailuresBeforeCritical}
+	s := &scheduledCheck{id: id, def: d, notifier: to, probe: p, heapIndex: -1, successes: d.SuccessBeforePassing, failures: d.FailuresBeforeCritical}
 	r.checks[id] = s
-	r.push(s, time.Now().Add(d.every()))
+	r.scheduleAt(s, time.Now().Add(d.effectiveInterval()))
 }
 
 func TestTTL(t *testing.T) {
-	live(t, func(t *testing.T, r *Runner, h *heard) {
+	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
 		r.Start("c", &Definition{TTL: Duration(10 * time.Second)}, h)
 		time.Sleep(9 * time.Second)
 		if err := r.Report("c", Passing, "fine"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(9 * time.Second)
-		want(t, h, "c passing fine")
+		expectResults(t, h, "c passing fine")
 		time.Sleep(2 * time.Second)
-		want(t, h, "c critical TTL expired (last output before timeout follows): fine")
+		expectResults(t, h, "c critical TTL expired (last output before timeout follows): fine")
 		time.Sleep(time.Minute)
-		want(t, h)
+		expectResults(t, h)
 		if err := r.Report("no", Passing, ""); err == nil || err.Error() != `CheckID "no" does not have associated TTL` {
 			t.Errorf("unknown check: %v", err)
 		}
 		r.Start("d", &Definition{TTL: Duration(time.Second)}, h)
 		time.Sleep(2 * time.Second)
-		want(t, h, "d critical TTL expired")
+		expectResults(t, h, "d critical TTL expired")
 		if err := r.Report("d", Passing, strings.Repeat("x", 5000)); err != nil {
 			t.Fatal(err)
 		}
@@ -88,11 +88,11 @@ func TestTTL(t *testing.T) {
 		}
 		r.Stop("d")
 		time.Sleep(time.Hour)
-		want(t, h)
+		expectResults(t, h)
 	})
 }
 
-func want(t *testing.T, h *heard, want ...string) {
+func expectResults(t *testing.T, h *resultRecorder, want ...string) {
 	t.Helper()
 	synctest.Wait()
 	if got := h.take(); strings.Join(got, "\n") != strings.Join(want, "\n") {
@@ -103,10 +103,10 @@ func want(t *testing.T, h *heard, want ...string) {
 func TestThresholds(t *testing.T) {
 	second := Duration(time.Second)
 	tests := []struct {
-		name    string
-		def     Definition
-		results string // p, w or c for each run
-		told    string // reported states; - for none
+		name     string
+		def      Definition
+		results  string // p, w or c for each run
+		reported string // reported states; - for none
 	}{
 		{"none", Definition{}, "pcwp", "pcwp"},
 		{"first result counts at once", Definition{SuccessBeforePassing: 3, FailuresBeforeCritical: 3, FailuresBeforeWarning: 3}, "p", "p"},
@@ -118,20 +118,20 @@ func TestThresholds(t *testing.T) {
 	states := map[byte]string{'p': Passing, 'w': Warning, 'c': Critical}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			live(t, func(t *testing.T, r *Runner, h *heard) {
+			withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
 				d := test.def
 				d.Interval = second
 				n := 0
-				r.begin("c", &d, h, func(context.Context) (string, string) {
+				r.startProbe("c", &d, h, func(context.Context) (string, string) {
 					n++
 					return states[test.results[n-1]], ""
 				})
 				for i := range len(test.results) {
 					time.Sleep(time.Second)
-					if told := states[test.told[i]]; told != "" {
-						want(t, h, "c "+told)
+					if reported := states[test.reported[i]]; reported != "" {
+						expectResults(t, h, "c "+reported)
 					} else {
-						want(t, h)
+						expectResults(t, h)
 					}
 				}
 				r.Stop("c")
@@ -140,18 +140,18 @@ func TestThresholds(t *testing.T) {
 	}
 }
 
-// TestNoHerd has many checks. Their first runs must be spread over the interval, and no goroutine
-// must exist for a check that does not run.
-func TestNoHerd(t *testing.T) {
+// TestNoThunderingHerd starts many checks. Their first runs must be spread over the interval, and an idle check must
+// not have a goroutine.
+func TestNoThunderingHerd(t *testing.T) {
 	const n = 5000
-	live(t, func(t *testing.T, r *Runner, h *heard) {
+	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
 		for i := range n {
 			r.Start(fmt.Sprint(i), &Definition{UDP: "127.0.0.1:1", Interval: Duration(100 * time.Second)}, h)
 		}
 		r.mu.Lock()
 		buckets := make([]int, 10)
 		for _, s := range r.queue {
-			buckets[min(int(time.Until(s.due)/(10*time.Second)), 9)]++ // up to a beat later
+			buckets[min(int(time.Until(s.due)/(10*time.Second)), 9)]++ // up to one tick later
 		}
 		r.mu.Unlock()
 		for i, c := range buckets {
@@ -168,23 +168,23 @@ func TestNoHerd(t *testing.T) {
 	})
 }
 
-func TestManyHangingChecksDoNotRunTogether(t *testing.T) {
-	live(t, func(t *testing.T, r *Runner, h *heard) {
-		var now, most atomic.Int64
+func TestConcurrentChecksAreLimited(t *testing.T) {
+	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
+		var now, peak atomic.Int64
 		hang := func(ctx context.Context) (string, string) {
-			if v := now.Add(1); v > most.Load() {
-				most.Store(v)
+			if v := now.Add(1); v > peak.Load() {
+				peak.Store(v)
 			}
 			<-ctx.Done()
 			now.Add(-1)
 			return Critical, "timeout"
 		}
 		for i := range maxRunning + 100 {
-			r.begin(fmt.Sprint(i), &Definition{HTTP: "x", Interval: Duration(time.Minute)}, h, hang)
+			r.startProbe(fmt.Sprint(i), &Definition{HTTP: "x", Interval: Duration(time.Minute)}, h, hang)
 		}
 		time.Sleep(65 * time.Second)
 		synctest.Wait()
-		if m := most.Load(); m != maxRunning {
+		if m := peak.Load(); m != maxRunning {
 			t.Errorf("%d ran together, want %d", m, maxRunning)
 		}
 		time.Sleep(30 * time.Second)
@@ -196,23 +196,23 @@ func TestManyHangingChecksDoNotRunTogether(t *testing.T) {
 }
 
 func TestStopDropsTheResult(t *testing.T) {
-	live(t, func(t *testing.T, r *Runner, h *heard) {
-		r.begin("c", &Definition{HTTP: "x", Interval: Duration(time.Second)}, h, func(ctx context.Context) (string, string) {
+	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
+		r.startProbe("c", &Definition{HTTP: "x", Interval: Duration(time.Second)}, h, func(ctx context.Context) (string, string) {
 			<-ctx.Done()
 			return Critical, "late"
 		})
 		time.Sleep(1500 * time.Millisecond)
 		r.Stop("c")
-		want(t, h)
+		expectResults(t, h)
 	})
 }
 
-func TestLookingWithoutWaiting(t *testing.T) {
-	live(t, func(t *testing.T, r *Runner, h *heard) {
+func TestInlineProbe(t *testing.T) {
+	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
 		tries := 0
 		r.Start("c", &Definition{TCP: "127.0.0.1:1", Interval: Duration(time.Second)}, h)
 		r.mu.Lock()
-		r.checks["c"].quick = func() (string, string, probe) {
+		r.checks["c"].inlineProbe = func() (string, string, probe) {
 			switch tries++; tries {
 			case 1:
 				return Passing, "at once", nil
@@ -221,51 +221,51 @@ func TestLookingWithoutWaiting(t *testing.T) {
 			}
 			r.Stop("c")
 			return "", "", func(ctx context.Context) (string, string) {
-				<-ctx.Done() // otherwise the test would not end before the check's limit
+				<-ctx.Done() // otherwise the test would block until the check's timeout
 				return Critical, "too late"
 			}
 		}
 		r.mu.Unlock()
 		time.Sleep(time.Second)
-		want(t, h, "c passing at once")
+		expectResults(t, h, "c passing at once")
 		time.Sleep(time.Second)
-		want(t, h, "c critical after a while")
-		began := time.Now()
+		expectResults(t, h, "c critical after a while")
+		start := time.Now()
 		time.Sleep(time.Second)
 		synctest.Wait()
 		r.mu.Lock()
-		if r.running != 0 || time.Since(began) > time.Second || tries != 3 {
-			t.Errorf("%d run, %v after %d tries", r.running, time.Since(began), tries)
+		if r.running != 0 || time.Since(start) > time.Second || tries != 3 {
+			t.Errorf("%d run, %v after %d tries", r.running, time.Since(start), tries)
 		}
 		r.mu.Unlock()
-		want(t, h)
+		expectResults(t, h)
 	})
 }
 
 func TestDiscardOutput(t *testing.T) {
-	live(t, func(t *testing.T, r *Runner, h *heard) {
+	withRunner(t, func(t *testing.T, r *Runner, h *resultRecorder) {
 		r.SetDiscardOutput(true)
-		r.begin("c", &Definition{HTTP: "x", Interval: Duration(time.Second)}, h, func(context.Context) (string, string) { return Passing, "secret" })
+		r.startProbe("c", &Definition{HTTP: "x", Interval: Duration(time.Second)}, h, func(context.Context) (string, string) { return Passing, "secret" })
 		time.Sleep(time.Second)
-		want(t, h, "c passing")
+		expectResults(t, h, "c passing")
 		r.Stop("c")
 	})
 }
 
-func TestMirror(t *testing.T) {
-	passing, warning, critical := Seen{Name: "p", Status: Passing}, Seen{Name: "w", Status: Warning, Output: "hm"}, Seen{Name: "c", Status: Critical, Output: "no"}
+func TestAliasStatus(t *testing.T) {
+	passing, warning, critical := AliasedCheck{Name: "p", Status: Passing}, AliasedCheck{Name: "w", Status: Warning, Output: "hm"}, AliasedCheck{Name: "c", Status: Critical, Output: "no"}
 	for _, test := range []struct {
 		name   string
-		checks []Seen
+		checks []AliasedCheck
 		want   string
 	}{
 		{"none", nil, "passing No checks found."},
-		{"all passing", []Seen{passing, passing}, "passing All checks passing."},
-		{"warning", []Seen{passing, warning}, `warning Aliased check "w" failing: hm`},
-		{"critical", []Seen{warning, critical, passing}, `critical Aliased check "c" failing: no`},
+		{"all passing", []AliasedCheck{passing, passing}, "passing All checks passing."},
+		{"warning", []AliasedCheck{passing, warning}, `warning Aliased check "w" failing: hm`},
+		{"critical", []AliasedCheck{warning, critical, passing}, `critical Aliased check "c" failing: no`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if status, output := Mirror(test.checks); status+" "+output != test.want {
+			if status, output := AliasStatus(test.checks); status+" "+output != test.want {
 				t.Errorf("got %s %s", status, output)
 			}
 		})
@@ -277,12 +277,12 @@ func TestMirror(t *testing.T) {
 func TestOutputIsBounded(t *testing.T) {
 	var got string
 	r := New(Config{OutputMaxSize: 100})
-	r.tell(&scheduled{def: &Definition{}, to: notified(func(output string) { got = output })}, Critical, strings.Repeat("é", 100_000))
-	if len(got) < 100 || len(got) > 100+2*aroundOutput || !utf8.ValidString(got) {
+	r.publishResult(&scheduledCheck{def: &Definition{}, notifier: notifierFunc(func(output string) { got = output })}, Critical, strings.Repeat("é", 100_000))
+	if len(got) < 100 || len(got) > 100+2*maxOutputOverhead || !utf8.ValidString(got) {
 		t.Errorf("%d bytes are kept, valid: %t", len(got), utf8.ValidString(got))
 	}
 }
 
-type notified func(output string)
+type notifierFunc func(output string)
 
-func (n notified) Update(_, _, output string) { n(output) }
+func (n notifierFunc) Update(_, _, output string) { n(output) }

@@ -13,17 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// connected opens a connection as a check does: it tries, and waits if necessary.
-func connected(ctx context.Context, k *tcpConnect) error {
-	wait, err := k.try()
+// connectAndWait opens a connection as a check does: it tries, and waits if necessary.
+func connectAndWait(ctx context.Context, k *tcpConnector) error {
+	wait, err := k.tryConnect()
 	if wait != nil {
 		return wait(ctx)
 	}
 	return err
 }
 
-// dialed returns the dialer's result for the same address.
-func dialed(ctx context.Context, address string) error {
+// dialAndClose returns the dialer's result for the same address.
+func dialAndClose(ctx context.Context, address string) error {
 	conn, err := newDialer(nil).DialContext(ctx, "tcp", address)
 	if err == nil {
 		conn.Close()
@@ -31,14 +31,14 @@ func dialed(ctx context.Context, address string) error {
 	return err
 }
 
-func text(err error) string {
+func errorString(err error) string {
 	if err == nil {
 		return ""
 	}
 	return err.Error()
 }
 
-func listening(t *testing.T, address string) net.Listener {
+func listenTCP(t *testing.T, address string) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -50,14 +50,14 @@ func listening(t *testing.T, address string) net.Listener {
 
 func closedPort(t *testing.T, address string) string {
 	t.Helper()
-	l := listening(t, address)
+	l := listenTCP(t, address)
 	l.Close()
 	return l.Addr().String()
 }
 
-// full listens on a port whose queue has room for one connection, and fills it. Further connections
-// wait until accept is called.
-func full(t *testing.T) (address string, accept func()) {
+// listenWithFullBacklog listens on a port with a backlog of one connection, and fills it. Further connections block
+// until accept is called.
+func listenWithFullBacklog(t *testing.T) (address string, accept func()) {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -90,24 +90,24 @@ func full(t *testing.T) (address string, accept func()) {
 	}
 }
 
-func TestTCPConnectHasTheErrorsOfTheDialer(t *testing.T) {
+func TestTCPConnectMatchesDialerErrors(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		address string
 		want    string
 	}{
-		{"somebody listens", listening(t, "127.0.0.1:0").Addr().String(), ""},
+		{"somebody listens", listenTCP(t, "127.0.0.1:0").Addr().String(), ""},
 		{"no listener", closedPort(t, "127.0.0.1:0"), "connection refused"},
 		{"an address without a host", "255.255.255.255:9", "connect: "},
-		{"IPv6", listening(t, "[::1]:0").Addr().String(), ""},
+		{"IPv6", listenTCP(t, "[::1]:0").Addr().String(), ""},
 		{"IPv6, no listener", closedPort(t, "[::1]:0"), "connection refused"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			k := newTCPConnect(test.address)
+			k := newTCPConnector(test.address)
 			if k == nil {
 				t.Fatal("left to the dialer")
 			}
-			got, want := text(connected(t.Context(), k)), text(dialed(t.Context(), test.address))
+			got, want := errorString(connectAndWait(t.Context(), k)), errorString(dialAndClose(t.Context(), test.address))
 			if got != want || !strings.Contains(got, test.want) || test.want == "" && got != "" {
 				t.Errorf("got %q, the dialer says %q, want %q in it", got, want, test.want)
 			}
@@ -115,21 +115,21 @@ func TestTCPConnectHasTheErrorsOfTheDialer(t *testing.T) {
 	}
 }
 
-// TestTCPConnectIsAnsweredAtOnce connects to this machine. The system may rarely be late, so the
-// test tries several times.
-func TestTCPConnectIsAnsweredAtOnce(t *testing.T) {
+// TestTCPConnectLoopbackDoesNotBlock connects to the local host. The kernel is occasionally late, so the test tries
+// several times.
+func TestTCPConnectLoopbackDoesNotBlock(t *testing.T) {
 	for _, test := range []struct{ name, address, want string }{
-		{"somebody listens", listening(t, "127.0.0.1:0").Addr().String(), ""},
+		{"somebody listens", listenTCP(t, "127.0.0.1:0").Addr().String(), ""},
 		{"no listener", closedPort(t, "127.0.0.1:0"), "connection refused"},
 	} {
-		k, waited := newTCPConnect(test.address), 0
+		k, waited := newTCPConnector(test.address), 0
 		for range 50 {
-			wait, err := k.try()
+			wait, err := k.tryConnect()
 			if wait != nil {
 				waited++
 				err = wait(t.Context())
 			}
-			if got := text(err); !strings.HasSuffix(got, test.want) || test.want == "" && got != "" {
+			if got := errorString(err); !strings.HasSuffix(got, test.want) || test.want == "" && got != "" {
 				t.Fatalf("%s: got %q", test.name, got)
 			}
 		}
@@ -142,41 +142,41 @@ func TestTCPConnectIsAnsweredAtOnce(t *testing.T) {
 func TestTCPConnectWaits(t *testing.T) {
 	t.Run("until the time is over", func(t *testing.T) {
 		t.Parallel()
-		address, _ := full(t)
+		address, _ := listenWithFullBacklog(t)
 		limited := func(f func(context.Context) error) string {
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 			defer cancel()
-			return text(f(ctx))
+			return errorString(f(ctx))
 		}
-		got := limited(func(ctx context.Context) error { return connected(ctx, newTCPConnect(address)) })
-		want := limited(func(ctx context.Context) error { return dialed(ctx, address) })
+		got := limited(func(ctx context.Context) error { return connectAndWait(ctx, newTCPConnector(address)) })
+		want := limited(func(ctx context.Context) error { return dialAndClose(ctx, address) })
 		if got != want || !strings.Contains(got, "i/o timeout") {
 			t.Errorf("got %q, the dialer says %q", got, want)
 		}
 	})
 	t.Run("until it is cancelled", func(t *testing.T) {
 		t.Parallel()
-		address, _ := full(t)
+		address, _ := listenWithFullBacklog(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		wait, err := newTCPConnect(address).try()
+		wait, err := newTCPConnector(address).tryConnect()
 		if wait == nil {
 			t.Fatalf("it did not have to wait: %v", err)
 		}
 		time.AfterFunc(20*time.Millisecond, cancel)
-		got := text(wait(ctx))
-		if want := text(dialed(ctx, address)); got != want || !strings.Contains(got, "operation was canceled") {
+		got := errorString(wait(ctx))
+		if want := errorString(dialAndClose(ctx, address)); got != want || !strings.Contains(got, "operation was canceled") {
 			t.Errorf("got %q, the dialer says %q", got, want)
 		}
 	})
 	t.Run("until there is room", func(t *testing.T) {
 		t.Parallel()
-		address, accept := full(t)
-		wait, err := newTCPConnect(address).try()
+		address, accept := listenWithFullBacklog(t)
+		wait, err := newTCPConnector(address).tryConnect()
 		if wait == nil {
 			t.Fatalf("it did not have to wait: %v", err)
 		}
 		accept()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // the client repeats its request after one
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // the client retransmits its SYN after one second
 		defer cancel()
 		if err := wait(ctx); err != nil {
 			t.Error(err)
@@ -184,40 +184,40 @@ func TestTCPConnectWaits(t *testing.T) {
 	})
 }
 
-// TestTCPConnectToItself has a connection that the system connected with itself.
+// TestTCPConnectToItself covers a socket that the kernel connected to itself.
 func TestTCPConnectToItself(t *testing.T) {
 	for _, loopback := range []string{"127.0.0.1:0", "[::1]:0"} {
-		k := newTCPConnect(closedPort(t, loopback))
+		k := newTCPConnector(closedPort(t, loopback))
 		fd, err := syscall.Socket(k.family, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := syscall.Bind(fd, k.to); err != nil {
+		if err := syscall.Bind(fd, k.sockaddr); err != nil {
 			t.Fatal(err)
 		}
-		if err := k.opened(fd, syscall.Connect(fd, k.to)); !errors.Is(err, errDial) {
+		if err := k.connectResult(fd, syscall.Connect(fd, k.sockaddr)); !errors.Is(err, errUseDialer) {
 			t.Errorf("%s: %v", loopback, err)
 		}
 		syscall.Close(fd)
 	}
 }
 
-func TestTCPConnectLeavesNothingOpen(t *testing.T) {
-	opened, refused := newTCPConnect(listening(t, "127.0.0.1:0").Addr().String()), newTCPConnect(closedPort(t, "127.0.0.1:0"))
-	address, _ := full(t)
-	hung := newTCPConnect(address)
-	ended, cancel := context.WithCancel(t.Context())
+func TestTCPConnectLeaksNoFDs(t *testing.T) {
+	opened, refused := newTCPConnector(listenTCP(t, "127.0.0.1:0").Addr().String()), newTCPConnector(closedPort(t, "127.0.0.1:0"))
+	address, _ := listenWithFullBacklog(t)
+	hung := newTCPConnector(address)
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	before := descriptors(t)
+	before := countOpenFDs(t)
 	for range 20 {
-		_, _, _ = connected(ended, opened), connected(ended, refused), connected(ended, hung)
+		_, _, _ = connectAndWait(canceled, opened), connectAndWait(canceled, refused), connectAndWait(canceled, hung)
 	}
-	if after := descriptors(t); after > before+5 {
+	if after := countOpenFDs(t); after > before+5 {
 		t.Errorf("%d descriptors before, %d after", before, after)
 	}
 }
 
-func descriptors(t *testing.T) int {
+func countOpenFDs(t *testing.T) int {
 	t.Helper()
 	list, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -231,7 +231,7 @@ func TestDialerResolvesNames(t *testing.T) {
 		"localhost:80", "example.test:80", "127.0.0.1:http", "127.0.0.1:0", "127.0.0.1", "0.0.0.0:80", "[::]:80", ":80",
 		"[fe80::1%lo]:80", "[::ffff:127.0.0.1]:80", "127.0.0.1:70000", "",
 	} {
-		if newTCPConnect(address) != nil {
+		if newTCPConnector(address) != nil {
 			t.Errorf("%q is not left to the dialer", address)
 		}
 	}

@@ -7,11 +7,13 @@ import (
 	"errors"
 )
 
-// tcpConnect does not exist on this system: the dialer opens all connections.
-type tcpConnect struct{}
+// tcpConnector is not implemented on this OS: the dialer opens all connections.
+type tcpConnector struct{}
 
-var errDial = errors.New("left to the dialer")
+var errUseDialer = errors.New("left to the dialer")
 
-func newTCPConnect(string) *tcpConnect { return nil }
+func newTCPConnector(string) *tcpConnector { return nil }
 
-func (*tcpConnect) try() (wait func(context.Context) error, err error) { return nil, errDial }
+func (*tcpConnector) tryConnect() (wait func(context.Context) error, err error) {
+	return nil, errUseDialer
+}

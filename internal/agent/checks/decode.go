@@ -12,15 +12,14 @@ import (
 	"sync"
 )
 
-// Decode decodes a JSON object into the struct to which v points. It ignores case and underscores
-// in names, because the HTTP API uses CamelCase and configuration files snake_case. An unknown name
-// is an error with the text of encoding/json. A field that is given in both forms is also an error,
-// because one of the values would be lost.
+// Decode decodes a JSON object into the struct to which v points. It ignores case and underscores in keys, because the
+// HTTP API uses CamelCase and configuration files snake_case. An unknown key is an error with the message of
+// encoding/json. A field that is given in both spellings is also an error, because one of the values would be lost.
 func Decode(data []byte, v any) error {
 	// Decoders are nested, so a second attempt after an error would double the work at each level.
 	if bytes.ContainsRune(data, '_') {
 		var err error
-		if data, err = withFieldNames(data, namesOf(reflect.TypeOf(v).Elem())); err != nil {
+		if data, err = normalizeJSONKeys(data, cachedFieldNames(reflect.TypeOf(v).Elem())); err != nil {
 			return err
 		}
 	}
@@ -29,8 +28,8 @@ func Decode(data []byte, v any) error {
 	return d.Decode(v)
 }
 
-// withFieldNames returns a JSON object with the names of its members replaced by those of the fields.
-func withFieldNames(data []byte, fields map[string]string) ([]byte, error) {
+// normalizeJSONKeys returns a JSON object with its keys replaced by the struct's field names.
+func normalizeJSONKeys(data []byte, fields map[string]string) ([]byte, error) {
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(data, &members); err != nil {
 		return nil, err
@@ -39,7 +38,7 @@ func withFieldNames(data []byte, fields map[string]string) ([]byte, error) {
 	renamed = append(renamed, '{')
 	var seen []string
 	for _, name := range slices.Sorted(maps.Keys(members)) {
-		field, ok := fields[fold(name)]
+		field, ok := fields[foldFieldName(name)]
 		switch {
 		case !ok:
 			return nil, fmt.Errorf("json: unknown field %q", name)
@@ -54,15 +53,15 @@ func withFieldNames(data []byte, fields map[string]string) ([]byte, error) {
 	return append(renamed, '}'), nil
 }
 
-func fold(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+func foldFieldName(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
 
-// known caches the results of fieldNames by type.
-var known sync.Map
+// fieldNameCache caches the results of fieldNames by type.
+var fieldNameCache sync.Map
 
-func namesOf(t reflect.Type) map[string]string {
-	names, ok := known.Load(t)
+func cachedFieldNames(t reflect.Type) map[string]string {
+	names, ok := fieldNameCache.Load(t)
 	if !ok {
-		names, _ = known.LoadOrStore(t, fieldNames(t))
+		names, _ = fieldNameCache.LoadOrStore(t, fieldNames(t))
 	}
 	return names.(map[string]string)
 }
@@ -71,7 +70,7 @@ func fieldNames(t reflect.Type) map[string]string {
 	names := map[string]string{}
 	for _, f := range reflect.VisibleFields(t) {
 		if f.IsExported() {
-			names[fold(f.Name)] = f.Name
+			names[foldFieldName(f.Name)] = f.Name
 		}
 	}
 	return names

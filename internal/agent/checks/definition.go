@@ -24,7 +24,7 @@ const (
 // ValidStatus reports whether s is a valid status of a check.
 func ValidStatus(s string) bool { return s == Passing || s == Warning || s == Critical }
 
-// Duration is a time.Duration whose JSON is a text such as "10s" or a number of nanoseconds.
+// Duration is a time.Duration whose JSON is a string such as "10s" or a number of nanoseconds.
 type Duration time.Duration
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -49,8 +49,8 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 // MarshalJSON implements json.Marshaler.
 func (d Duration) MarshalJSON() ([]byte, error) { return json.Marshal(time.Duration(d).String()) }
 
-// Definition is the definition of a check, from the HTTP API or a configuration file. The zero
-// value of a field is its default. Decode accepts all forms of the names.
+// Definition is the definition of a check, from the HTTP API or a configuration file. The zero value of a field is its
+// default. Keys may be CamelCase or snake_case; see Decode.
 type Definition struct {
 	ID                             string              `json:",omitempty"`
 	CheckID                        string              `json:",omitempty"`
@@ -106,11 +106,11 @@ func (d *Definition) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Empty reports whether no field is set.
-func (d *Definition) Empty() bool { return reflect.DeepEqual(d, &Definition{}) }
+// IsZero reports whether no field is set.
+func (d *Definition) IsZero() bool { return reflect.DeepEqual(d, &Definition{}) }
 
-// Key returns the id in the definition, or "" for none.
-func (d *Definition) Key() string {
+// EffectiveID returns ID or, if that is empty, CheckID.
+func (d *Definition) EffectiveID() string {
 	if d.ID != "" {
 		return d.ID
 	}
@@ -120,7 +120,7 @@ func (d *Definition) Key() string {
 // Kind is the type of a check, with its name in the public API.
 type Kind string
 
-// The kinds.
+// Check kinds.
 const (
 	TTL       Kind = "ttl"
 	HTTP      Kind = "http"
@@ -134,8 +134,8 @@ const (
 	Alias     Kind = "alias"
 )
 
-// kinds returns every kind that the definition requests.
-func (d *Definition) kinds() []Kind {
+// requestedKinds returns every kind that the definition requests.
+func (d *Definition) requestedKinds() []Kind {
 	var list []Kind
 	for _, k := range []struct {
 		kind Kind
@@ -159,24 +159,24 @@ func (d *Definition) kinds() []Kind {
 	return list
 }
 
-// Kind returns the kind of the check, or "" for a definition that Validate refuses.
+// Kind returns the kind of the check, or "" for a definition that Validate rejects.
 func (d *Definition) Kind() Kind {
-	if k := d.kinds(); len(k) > 0 {
+	if k := d.requestedKinds(); len(k) > 0 {
 		return k[0]
 	}
 	return ""
 }
 
-// Exposable reports whether a proxy can make the check available on a port of its own. Proxies forward plain HTTP, so that a
-// check with TLS connects to its service.
-func (d *Definition) Exposable() bool {
-	_, port, _ := d.Exposed()
+// IsExposable reports whether a proxy can expose the check on a dedicated port. Proxies forward plain HTTP, so a check
+// with TLS connects directly to its service.
+func (d *Definition) IsExposable() bool {
+	_, port, _ := d.ExposedTarget()
 	return port > 0
 }
 
-// Exposed returns what a proxy must forward for the check: requests for a path to a port of the service, with HTTP/2 or not. The
-// port is 0 if the check is not Exposable.
-func (d *Definition) Exposed() (path string, port int, http2 bool) {
+// ExposedTarget returns the path and service port that a proxy must forward for the check, and whether it uses HTTP/2.
+// The port is 0 if the check is not exposable.
+func (d *Definition) ExposedTarget() (path string, port int, http2 bool) {
 	switch d.Kind() {
 	case HTTP:
 		u, err := url.Parse(d.HTTP)
@@ -198,9 +198,9 @@ func (d *Definition) Exposed() (path string, port int, http2 bool) {
 	}
 }
 
-// Through returns the definition of a check that connects to address, a port of the service's proxy, as long as something
-// accepts connections there. If address is "", the check connects to the service. d is not changed.
-func (d *Definition) Through(address string) *Definition {
+// WithProxyAddress returns a definition that connects to address, a port of the service's proxy, as long as that
+// accepts connections. If address is "", the check connects directly to the service. d is not modified.
+func (d *Definition) WithProxyAddress(address string) *Definition {
 	if address == "" && d.ProxyHTTP == "" && d.ProxyGRPC == "" {
 		return d
 	}
@@ -222,14 +222,13 @@ func (d *Definition) Through(address string) *Definition {
 	return &c
 }
 
-// Runs reports whether the check runs a program, here or in a container.
-func (d *Definition) Runs() bool { return len(d.ScriptArgs) > 0 }
+// RunsScript reports whether the check runs a command, on the host or in a container.
+func (d *Definition) RunsScript() bool { return len(d.ScriptArgs) > 0 }
 
-// Validate returns the first error of the definition. The texts are those that clients expect,
-// except for definitions of several kinds. Validate refuses these, because only one of the kinds
-// would run.
+// Validate returns the definition's first error. The messages are those that clients expect, except for definitions
+// with several kinds. Validate rejects these, because only one of the kinds would run.
 func (d *Definition) Validate() error {
-	kinds := d.kinds()
+	kinds := d.requestedKinds()
 	probe := slices.ContainsFunc(kinds, func(k Kind) bool { return k != TTL && k != Alias })
 	alias := slices.Contains(kinds, Alias)
 	switch {
@@ -242,7 +241,7 @@ func (d *Definition) Validate() error {
 	case !probe && !alias && d.TTL <= 0:
 		return errors.New("TTL must be > 0 for TTL checks") // Consul's text
 	case len(kinds) > 1:
-		return fmt.Errorf("a check does one thing, this one asks for %s", names(kinds))
+		return fmt.Errorf("a check does one thing, this one asks for %s", joinKinds(kinds))
 	case d.OutputMaxSize < 0:
 		return errors.New("MaxOutputMaxSize must be positive") // Consul's text
 	case d.FailuresBeforeWarning > d.FailuresBeforeCritical:
@@ -253,7 +252,7 @@ func (d *Definition) Validate() error {
 	return nil
 }
 
-func names(kinds []Kind) string {
+func joinKinds(kinds []Kind) string {
 	texts := make([]string, len(kinds))
 	for i, k := range kinds {
 		texts[i] = string(k)
@@ -264,24 +263,24 @@ func names(kinds []Kind) string {
 // minInterval limits how often a check runs.
 const minInterval = time.Second
 
-// every returns the pause between runs. Each run of an alias waits for a change, so its interval
-// has no effect.
-func (d *Definition) every() time.Duration {
+// effectiveInterval returns the delay between runs. Each run of an alias is a blocking query, so its configured
+// interval has no effect.
+func (d *Definition) effectiveInterval() time.Duration {
 	if d.Kind() == Alias {
 		return minInterval
 	}
 	return max(time.Duration(d.Interval), minInterval)
 }
 
-// limit returns the timeout of a run.
-func (d *Definition) limit() time.Duration {
+// effectiveTimeout returns the timeout of a run.
+func (d *Definition) effectiveTimeout() time.Duration {
 	switch k := d.Kind(); {
 	case d.Timeout > 0:
 		return time.Duration(d.Timeout)
 	case k == Script || k == Docker:
 		return 30 * time.Second
 	case k == Alias:
-		return 2 * aliasWait // the run waits for a change
+		return 2 * aliasWait // the run is a blocking query
 	default:
 		return 10 * time.Second
 	}

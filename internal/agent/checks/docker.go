@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	dockerSocket = "unix:///var/run/docker.sock"
-	dockerShell  = "/bin/sh"
-	maxDockerDoc = 64 << 10
+	dockerSocket           = "unix:///var/run/docker.sock"
+	dockerShell            = "/bin/sh"
+	maxDockerResponseBytes = 64 << 10
 )
 
-// docker has the calls of the Docker engine's API that are needed to run a program in a container.
-// Source: Docker Engine API 1.24, exec.
-type docker struct {
+// dockerClient has the Docker Engine API calls that are needed to run a command in a container. Source: Docker Engine
+// API 1.24, exec.
+type dockerClient struct {
 	client *http.Client
 	base   string
 }
 
-func newDocker(host string) docker {
+func newDockerClient(host string) dockerClient {
 	if host == "" {
 		host = dockerSocket
 	}
@@ -39,12 +39,12 @@ func newDocker(host string) docker {
 			var d net.Dialer
 			return d.DialContext(ctx, "unix", path)
 		}
-		return docker{&http.Client{Transport: t}, "http://docker/v1.24"}
+		return dockerClient{&http.Client{Transport: t}, "http://docker/v1.24"}
 	}
-	return docker{&http.Client{Transport: t}, "http://" + strings.TrimPrefix(strings.TrimPrefix(host, "tcp://"), "http://") + "/v1.24"}
+	return dockerClient{&http.Client{Transport: t}, "http://" + strings.TrimPrefix(strings.TrimPrefix(host, "tcp://"), "http://") + "/v1.24"}
 }
 
-func (c docker) do(ctx context.Context, method, path string, body any) (io.ReadCloser, error) {
+func (c dockerClient) do(ctx context.Context, method, path string, body any) (io.ReadCloser, error) {
 	b, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
@@ -60,48 +60,48 @@ func (c docker) do(ctx context.Context, method, path string, body any) (io.ReadC
 	}
 	if resp.StatusCode > 299 {
 		defer resp.Body.Close()
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxDockerDoc)) // without it the status is sufficient
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxDockerResponseBytes)) // without it the status is sufficient
 		return nil, fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(text))
 	}
 	return resp.Body, nil
 }
 
-// ask sends a request and decodes the JSON response.
-func (c docker) ask(ctx context.Context, method, path string, body, answer any) error {
+// doJSON sends a request and decodes the JSON response.
+func (c dockerClient) doJSON(ctx context.Context, method, path string, body, result any) error {
 	r, err := c.do(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	return json.NewDecoder(io.LimitReader(r, maxDockerDoc)).Decode(answer)
+	return json.NewDecoder(io.LimitReader(r, maxDockerResponseBytes)).Decode(result)
 }
 
-// exec runs a program in a container and returns its exit code.
-func (c docker) exec(ctx context.Context, container string, args []string, out io.Writer) (int, error) {
-	var made struct{ ID string }
-	err := c.ask(ctx, http.MethodPost, "/containers/"+url.PathEscape(container)+"/exec",
-		map[string]any{"AttachStdout": true, "AttachStderr": true, "Cmd": args}, &made)
+// execInContainer runs a command in a container and returns its exit code.
+func (c dockerClient) execInContainer(ctx context.Context, container string, args []string, out io.Writer) (int, error) {
+	var created struct{ ID string }
+	err := c.doJSON(ctx, http.MethodPost, "/containers/"+url.PathEscape(container)+"/exec",
+		map[string]any{"AttachStdout": true, "AttachStderr": true, "Cmd": args}, &created)
 	if err != nil {
 		return 0, fmt.Errorf("create exec in container %s: %w", container, err)
 	}
-	stream, err := c.do(ctx, http.MethodPost, "/exec/"+url.PathEscape(made.ID)+"/start", map[string]any{"Detach": false, "Tty": false})
+	stream, err := c.do(ctx, http.MethodPost, "/exec/"+url.PathEscape(created.ID)+"/start", map[string]any{"Detach": false, "Tty": false})
 	if err != nil {
 		return 0, fmt.Errorf("start exec in container %s: %w", container, err)
 	}
-	err = demultiplex(out, stream)
-	_ = stream.Close() // it has been read to its end, or the check was cancelled
+	err = demuxDockerStream(out, stream)
+	_ = stream.Close() // it was read to EOF, or the check was canceled
 	if err != nil {
 		return 0, fmt.Errorf("read output of exec in container %s: %w", container, err)
 	}
-	var ended struct{ ExitCode int }
-	if err := c.ask(ctx, http.MethodGet, "/exec/"+url.PathEscape(made.ID)+"/json", nil, &ended); err != nil {
+	var inspected struct{ ExitCode int }
+	if err := c.doJSON(ctx, http.MethodGet, "/exec/"+url.PathEscape(created.ID)+"/json", nil, &inspected); err != nil {
 		return 0, fmt.Errorf("inspect exec in container %s: %w", container, err)
 	}
-	return ended.ExitCode, nil
+	return inspected.ExitCode, nil
 }
 
-// demultiplex combines the frames of both outputs.
-func demultiplex(out io.Writer, stream io.Reader) error {
+// demuxDockerStream copies the payload of the stdout and stderr frames to out.
+func demuxDockerStream(out io.Writer, stream io.Reader) error {
 	header := make([]byte, 8)
 	for {
 		if _, err := io.ReadFull(stream, header); err != nil {
@@ -117,7 +117,7 @@ func demultiplex(out io.Writer, stream io.Reader) error {
 }
 
 func dockerProbe(d *Definition, host string, limit int) probe {
-	client := newDocker(host)
+	client := newDockerClient(host)
 	args := d.ScriptArgs
 	if len(args) == 1 {
 		shell := d.Shell
@@ -127,11 +127,11 @@ func dockerProbe(d *Definition, host string, limit int) probe {
 		args = []string{shell, "-c", args[0]}
 	}
 	return func(ctx context.Context) (string, string) {
-		seen := subprocess.NewTailBuffer(limit)
-		code, err := client.exec(ctx, d.DockerContainerID, args, seen)
+		tail := subprocess.NewTailBuffer(limit)
+		code, err := client.execInContainer(ctx, d.DockerContainerID, args, tail)
 		if err != nil {
 			return Critical, err.Error()
 		}
-		return exitStatus(code), seen.String()
+		return statusForExitCode(code), tail.String()
 	}
 }

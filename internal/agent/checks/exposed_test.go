@@ -14,7 +14,7 @@ import (
 
 // TestExposed runs checks that a proxy exposes: they use its port until that refuses connections.
 func TestExposed(t *testing.T) {
-	answer := func(status int, text string) *httptest.Server {
+	newServer := func(status int, text string) *httptest.Server {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(status)
 			_, _ = io.WriteString(w, text+r.URL.String()) // the client's test fails if this does
@@ -22,15 +22,15 @@ func TestExposed(t *testing.T) {
 		t.Cleanup(s.Close)
 		return s
 	}
-	service, proxy := answer(http.StatusOK, "service"), answer(http.StatusServiceUnavailable, "proxy")
+	service, proxy := newServer(http.StatusOK, "service"), newServer(http.StatusServiceUnavailable, "proxy")
 	d := Definition{HTTP: service.URL + "/health?x=1", ProxyHTTP: "http://192.0.2.1/from-a-file"}
-	through := d.Through(proxy.Listener.Addr().String())
-	expect(t, *through, Critical, "HTTP GET "+proxy.URL+"/health?x=1: 503 Service Unavailable Output: proxy/health?x=1")
+	through := d.WithProxyAddress(proxy.Listener.Addr().String())
+	expectResult(t, *through, Critical, "HTTP GET "+proxy.URL+"/health?x=1: 503 Service Unavailable Output: proxy/health?x=1")
 	proxy.Close()
-	expect(t, *through, Passing, "HTTP GET "+service.URL+"/health?x=1: 200 OK Output: service/health?x=1")
-	expect(t, *through.Through(""), Passing, "Output: service/health?x=1")
+	expectResult(t, *through, Passing, "HTTP GET "+service.URL+"/health?x=1: 200 OK Output: service/health?x=1")
+	expectResult(t, *through.WithProxyAddress(""), Passing, "Output: service/health?x=1")
 	service.Close()
-	expect(t, *through, Critical, service.Listener.Addr().String())
+	expectResult(t, *through, Critical, service.Listener.Addr().String())
 
 	serve := func(status healthpb.HealthCheckResponse_ServingStatus) (address string, stop func()) {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -53,7 +53,7 @@ func TestExposed(t *testing.T) {
 	defer stopOwn()
 	at, stopProxy := serve(healthpb.HealthCheckResponse_NOT_SERVING)
 	g := Definition{GRPC: own + "/web"}
-	expect(t, *g.Through(at), Critical, "gRPC check "+at+"/web: NOT_SERVING")
+	expectResult(t, *g.WithProxyAddress(at), Critical, "gRPC check "+at+"/web: NOT_SERVING")
 	stopProxy()
-	expect(t, *g.Through(at), Passing, "gRPC check "+own+"/web: success")
+	expectResult(t, *g.WithProxyAddress(at), Passing, "gRPC check "+own+"/web: success")
 }

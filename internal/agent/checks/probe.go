@@ -21,38 +21,38 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
 )
 
-// probe runs a check once and returns its status and output. It returns when ctx ends.
+// probe runs a check once and returns its status and output. It returns when ctx is done.
 type probe func(ctx context.Context) (status, output string)
 
-// quick runs a check without waiting. If that gives no result, it returns the probe that continues
-// the run, which must be called.
-type quick func() (status, output string, rest probe)
+// inlineProbe runs a check without blocking. If it has no result yet, it returns the probe that continues the run,
+// which must be called.
+type inlineProbe func() (status, output string, next probe)
 
-// quick returns the quick form of a definition, or nil if there is none. p is its complete probe.
-func (r *Runner) quick(d *Definition, p probe) quick {
+// newInlineProbe returns the non-blocking probe for a definition, or nil if there is none. p is its blocking probe.
+func (r *Runner) newInlineProbe(d *Definition, p probe) inlineProbe {
 	if d.Kind() != TCP || d.TCPUseTLS || len(r.cfg.AllowedNetworks) > 0 {
 		return nil
 	}
-	k := newTCPConnect(d.TCP)
+	k := newTCPConnector(d.TCP)
 	if k == nil {
 		return nil
 	}
-	success := tcpSuccess(d)
+	success := tcpSuccessOutput(d)
 	return func() (string, string, probe) {
-		wait, err := k.try()
+		wait, err := k.tryConnect()
 		switch {
 		case wait != nil:
 			return "", "", func(ctx context.Context) (string, string) { return tcpResult(ctx, d, success, wait(ctx)) }
-		case errors.Is(err, errDial):
+		case errors.Is(err, errUseDialer):
 			return "", "", p
 		}
-		status, output := tcpResult(context.Background(), d, success, err) // nothing was waited for
+		status, output := tcpResult(context.Background(), d, success, err) // nothing blocked
 		return status, output, nil
 	}
 }
 
-// probe returns the probe of a definition, or nil if the check does not run here.
-func (r *Runner) probe(d *Definition) probe {
+// newProbe returns the probe for a definition, or nil if the Runner does not probe this check.
+func (r *Runner) newProbe(d *Definition) probe {
 	switch d.Kind() {
 	case HTTP:
 		return r.httpProbe(d)
@@ -65,9 +65,9 @@ func (r *Runner) probe(d *Definition) probe {
 	case H2Ping:
 		return r.h2Probe(d)
 	case Script:
-		return scriptProbe(d, r.size(d))
+		return scriptProbe(d, r.outputLimit(d))
 	case Docker:
-		return dockerProbe(d, r.cfg.DockerHost, r.size(d))
+		return dockerProbe(d, r.cfg.DockerHost, r.outputLimit(d))
 	case OSService:
 		return osServiceProbe(d)
 	case Alias:
@@ -91,8 +91,8 @@ func newTransport(conf *tls.Config) *http.Transport {
 	}
 }
 
-// newTransport returns a transport for the networks that checks may reach. It does not use a proxy,
-// which could reach others.
+// newTransport returns a transport that is restricted to AllowedNetworks. It does not use a proxy, which could reach
+// other networks.
 func (r *Runner) newTransport(conf *tls.Config) *http.Transport {
 	t := newTransport(conf)
 	if len(r.cfg.AllowedNetworks) > 0 {
@@ -111,16 +111,16 @@ func (r *Runner) tlsConfig(d *Definition) *tls.Config {
 	return conf
 }
 
-// httpClient returns a factory for the client of each run. With the agent's TLS, each run gets a
+// httpClientFactory returns a factory for the client of each run. With the agent's TLS, each run gets a
 // new client, because the agent's certificate may have changed.
-func (r *Runner) httpClient(d *Definition) func() *http.Client {
-	client := &http.Client{Transport: r.shared, CheckRedirect: followAtHome}
+func (r *Runner) httpClientFactory(d *Definition) func() *http.Client {
+	client := &http.Client{Transport: r.sharedTransport, CheckRedirect: checkSameHostRedirect}
 	if d.TLSServerName != "" || d.TLSSkipVerify {
 		client.Transport = r.newTransport(r.tlsConfig(d))
 	}
 	if d.DisableRedirects {
 		client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	} else if r.cfg.FollowAnywhere {
+	} else if r.cfg.AllowCrossHostRedirects {
 		client.CheckRedirect = nil
 	}
 	if r.cfg.AgentTLS == nil {
@@ -134,37 +134,36 @@ func (r *Runner) httpClient(d *Definition) func() *http.Client {
 // maxRedirects limits the redirects that a check follows.
 const maxRedirects = 10
 
-// followAtHome follows redirects of a service to itself, that is to the same host and port or to
-// HTTPS on the standard port. Another service might accept the request only because it comes from
-// the agent.
-func followAtHome(next *http.Request, before []*http.Request) error {
-	if len(before) >= maxRedirects {
+// checkSameHostRedirect allows only redirects to the same host and port, or to HTTPS on the same host's standard port.
+// Another service might accept the request only because it comes from the agent.
+func checkSameHostRedirect(next *http.Request, via []*http.Request) error {
+	if len(via) >= maxRedirects {
 		return fmt.Errorf("stopped after %d redirects", maxRedirects)
 	}
-	from, to := before[0].URL, next.URL
-	if !strings.EqualFold(from.Hostname(), to.Hostname()) || portOf(from) != portOf(to) && (to.Scheme != "https" || portOf(to) != "443") {
+	from, to := via[0].URL, next.URL
+	if !strings.EqualFold(from.Hostname(), to.Hostname()) || portOrDefault(from) != portOrDefault(to) && (to.Scheme != "https" || portOrDefault(to) != "443") {
 		return fmt.Errorf("it redirects to another host or port, %s://%s, which checks do not follow: name that address in the check, or set check_redirects_to_other_hosts", to.Scheme, to.Host)
 	}
 	return nil
 }
 
-func portOf(u *url.URL) string {
+func portOrDefault(u *url.URL) string {
 	if port := u.Port(); port != "" {
 		return port
 	}
 	return map[string]string{"http": "80", "https": "443"}[u.Scheme]
 }
 
-// maxBody limits the part of a response's body that is read, because the output contains its end.
+// maxBody limits how much of a response body is read, because the output contains its tail.
 const maxBody = 1 << 20
 
 func (r *Runner) httpProbe(d *Definition) probe {
-	client := r.httpClient(d)
-	method, limit := d.Method, r.size(d)
+	client := r.httpClientFactory(d)
+	method, limit := d.Method, r.outputLimit(d)
 	if method == "" {
 		method = http.MethodGet
 	}
-	return exposed(d.ProxyHTTP, d.HTTP, func(ctx context.Context, to string) (status, output string, refused bool) {
+	return probeViaProxy(d.ProxyHTTP, d.HTTP, func(ctx context.Context, to string) (status, output string, refused bool) {
 		req, err := http.NewRequestWithContext(ctx, method, to, strings.NewReader(d.Body))
 		if err != nil {
 			return Critical, err.Error(), false
@@ -172,15 +171,15 @@ func (r *Runner) httpProbe(d *Definition) probe {
 		setHeader(req, d.Header)
 		resp, err := client().Do(req)
 		if err != nil {
-			return Critical, d.errorText(ctx, err), netutil.IsConnRefused(err)
+			return Critical, d.errorOutput(ctx, err), netutil.IsConnRefused(err)
 		}
 		defer resp.Body.Close()
-		seen := subprocess.NewTailBuffer(limit)
-		buf := buffers.Get().(*[bufferBytes]byte)
-		// If the body ends early, the part before is still useful output.
-		_, _ = io.CopyBuffer(seen, io.LimitReader(resp.Body, maxBody), buf[:])
-		buffers.Put(buf)
-		output = fmt.Sprintf("HTTP %s %s: %s Output: %s", method, to, resp.Status, seen.Contents())
+		tail := subprocess.NewTailBuffer(limit)
+		buf := bufferPool.Get().(*[bufferBytes]byte)
+		// A truncated body is still useful output.
+		_, _ = io.CopyBuffer(tail, io.LimitReader(resp.Body, maxBody), buf[:])
+		bufferPool.Put(buf)
+		output = fmt.Sprintf("HTTP %s %s: %s Output: %s", method, to, resp.Status, tail.Contents())
 		switch {
 		case resp.StatusCode >= 200 && resp.StatusCode <= 299:
 			return Passing, output, false
@@ -192,24 +191,24 @@ func (r *Runner) httpProbe(d *Definition) probe {
 	})
 }
 
-// exposed returns the probe of a check that the service's proxy exposes at proxy, or does not expose if proxy is "". While
-// the proxy refuses connections, because it is not running or has no such port yet, the probe connects to the service
-// itself, at own.
-func exposed(proxy, own string, try func(ctx context.Context, to string) (status, output string, refused bool)) probe {
+// probeViaProxy returns a probe that connects to the service's proxy, unless proxy is "". While the proxy refuses
+// connections, because it is not running or has no such port yet, the probe falls back to direct, the service's own
+// address.
+func probeViaProxy(proxy, direct string, try func(ctx context.Context, to string) (status, output string, refused bool)) probe {
 	return func(ctx context.Context) (string, string) {
 		if proxy != "" {
 			if status, output, refused := try(ctx, proxy); !refused {
 				return status, output
 			}
 		}
-		status, output, _ := try(ctx, own)
+		status, output, _ := try(ctx, direct)
 		return status, output
 	}
 }
 
-// buffers are buffers for reading responses. Most responses are short, and the buffer that io.Copy
-// allocates by itself is larger than all other memory of a check.
-var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
+// bufferPool holds buffers for reading responses. Most responses are short, and the buffer that io.Copy allocates is
+// larger than all other memory of a check.
+var bufferPool = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
 const bufferBytes = 4 << 10
 
@@ -231,9 +230,9 @@ func setHeader(req *http.Request, header map[string][]string) {
 }
 
 func (r *Runner) tcpProbe(d *Definition) probe {
-	success := tcpSuccess(d)
+	success := tcpSuccessOutput(d)
 	return func(ctx context.Context) (string, string) {
-		conn, err := r.dial(ctx, "tcp", d.TCP, d.TCPUseTLS, d)
+		conn, err := r.dialTarget(ctx, "tcp", d.TCP, d.TCPUseTLS, d)
 		if err == nil {
 			_ = conn.Close() // the check only tests whether it can be opened
 		}
@@ -241,20 +240,20 @@ func (r *Runner) tcpProbe(d *Definition) probe {
 	}
 }
 
-func tcpSuccess(d *Definition) string { return fmt.Sprintf("TCP connect %s: Success", d.TCP) }
+func tcpSuccessOutput(d *Definition) string { return fmt.Sprintf("TCP connect %s: Success", d.TCP) }
 
 func tcpResult(ctx context.Context, d *Definition, success string, err error) (status, output string) {
 	if err != nil {
-		return Critical, d.errorText(ctx, err)
+		return Critical, d.errorOutput(ctx, err)
 	}
 	return Passing, success
 }
 
-// errorText returns the output of a run that failed with err. After a timeout it contains how long
-// the run waited, which the error does not.
-func (d *Definition) errorText(ctx context.Context, err error) string {
+// errorOutput returns the output of a run that failed with err. After a timeout it adds how long the run waited, which
+// the error does not say.
+func (d *Definition) errorOutput(ctx context.Context, err error) string {
 	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
-		return fmt.Sprintf("%s (no answer within %s)", err, d.limit())
+		return fmt.Sprintf("%s (no answer within %s)", err, d.effectiveTimeout())
 	}
 	return err.Error()
 }
@@ -280,8 +279,8 @@ func newDialer(allowed []netip.Prefix) *net.Dialer {
 	return d
 }
 
-// dial opens a connection, with TLS if useTLS is set.
-func (r *Runner) dial(ctx context.Context, network, address string, useTLS bool, d *Definition, protocols ...string) (net.Conn, error) {
+// dialTarget opens a connection, with TLS if useTLS is set.
+func (r *Runner) dialTarget(ctx context.Context, network, address string, useTLS bool, d *Definition, protocols ...string) (net.Conn, error) {
 	if !useTLS {
 		return r.dialer.DialContext(ctx, network, address)
 	}
@@ -291,23 +290,22 @@ func (r *Runner) dial(ctx context.Context, network, address string, useTLS bool,
 	return secure.DialContext(ctx, network, address)
 }
 
-// udpPatience is how long a UDP check waits for a response. No response is a success. Only a
-// refusal is a failure, and that arrives at once.
-const udpPatience = time.Second
+// udpReadTimeout is how long a UDP check waits for a response. No response is a success. Only "connection refused" is a
+// failure, and that arrives immediately.
+const udpReadTimeout = time.Second
 
 func (r *Runner) udpProbe(d *Definition) probe {
 	return func(ctx context.Context) (string, string) {
-		conn, err := r.dial(ctx, "udp", d.UDP, false, d)
+		conn, err := r.dialTarget(ctx, "udp", d.UDP, false, d)
 		if err != nil {
-			return Critical, d.errorText(ctx, err)
+			return Critical, d.errorOutput(ctx, err)
 		}
 		defer conn.Close()
 		if _, err := io.WriteString(conn, "health check"); err != nil {
 			return Critical, err.Error()
 		}
-		// The deadline begins after sending. Otherwise an agent without processor time would count
-		// that as a failure.
-		if err := conn.SetReadDeadline(time.Now().Add(min(udpPatience, d.limit()))); err != nil {
+		// The deadline starts after sending. Otherwise a CPU-starved agent would report a failure.
+		if err := conn.SetReadDeadline(time.Now().Add(min(udpReadTimeout, d.effectiveTimeout()))); err != nil {
 			return Critical, err.Error()
 		}
 		if _, err := conn.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {

@@ -27,18 +27,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 )
 
-// once runs a definition once.
-func once(t *testing.T, d Definition) (string, string) {
+func runOnce(t *testing.T, d Definition) (string, string) {
 	t.Helper()
 	d.Interval = Duration(time.Second)
 	if err := d.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), d.limit())
+	ctx, cancel := context.WithTimeout(t.Context(), d.effectiveTimeout())
 	defer cancel()
 	r := New(Config{OutputMaxSize: 100})
-	p := r.probe(&d)
-	if q := r.quick(&d, p); q != nil {
+	p := r.newProbe(&d)
+	if q := r.newInlineProbe(&d, p); q != nil {
 		status, output, rest := q()
 		if rest == nil {
 			return status, output
@@ -53,7 +52,7 @@ func TestAgentTLS(t *testing.T) {
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "hello %d", len(r.TLS.PeerCertificates))
 	}))
-	srv.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS12} // refuses during the handshake
+	srv.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS12} // rejects the client during the handshake
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
 	srv.StartTLS()
 	defer srv.Close()
@@ -67,7 +66,7 @@ func TestAgentTLS(t *testing.T) {
 	}
 	var probes []probe
 	for i := range definitions {
-		probes = append(probes, r.probe(&definitions[i]))
+		probes = append(probes, r.newProbe(&definitions[i]))
 	}
 	for i, p := range probes {
 		if s, o := p(t.Context()); s != Critical || !strings.Contains(o, "unknown authority") {
@@ -87,14 +86,14 @@ func TestAgentTLS(t *testing.T) {
 		}
 	}
 	other := Definition{HTTP: srv.URL, TLSServerName: "other.test"}
-	if s, o := r.probe(&other)(t.Context()); s != Critical || !strings.Contains(o, "other.test") {
+	if s, o := r.newProbe(&other)(t.Context()); s != Critical || !strings.Contains(o, "other.test") {
 		t.Errorf("a certificate for another name: %s %q", s, o)
 	}
 }
 
-func expect(t *testing.T, d Definition, status, output string) {
+func expectResult(t *testing.T, d Definition, status, output string) {
 	t.Helper()
-	if s, o := once(t, d); s != status || !strings.Contains(o, output) {
+	if s, o := runOnce(t, d); s != status || !strings.Contains(o, output) {
 		t.Errorf("got %s %q, want %s %q", s, o, status, output)
 	}
 }
@@ -119,22 +118,22 @@ func TestHTTP(t *testing.T) {
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
 	srv.StartTLS()
 	t.Cleanup(srv.Close)
-	expect(t, Definition{HTTP: srv.URL, TLSSkipVerify: true}, Passing, "HTTP GET "+srv.URL+": 200 OK Output: hello")
+	expectResult(t, Definition{HTTP: srv.URL, TLSSkipVerify: true}, Passing, "HTTP GET "+srv.URL+": 200 OK Output: hello")
 	if got.UserAgent() != "Consul Health Check" || got.Header.Get("Accept") != "text/plain, text/*, */*" {
 		t.Errorf("headers: %v", got.Header)
 	}
-	expect(t, Definition{HTTP: srv.URL, TLSSkipVerify: true, Method: "PUT", Body: "b", Header: map[string][]string{"Host": {"h"}, "X-A": {"1", "2"}}}, Passing, "HTTP PUT")
+	expectResult(t, Definition{HTTP: srv.URL, TLSSkipVerify: true, Method: "PUT", Body: "b", Header: map[string][]string{"Host": {"h"}, "X-A": {"1", "2"}}}, Passing, "HTTP PUT")
 	if got.Host != "h" || len(got.Header["X-A"]) != 2 || string(body) != "b" {
 		t.Errorf("request: %s %v %q", got.Host, got.Header, body)
 	}
-	expect(t, Definition{HTTP: srv.URL + "/429", TLSSkipVerify: true}, Warning, "429 Too Many Requests")
-	expect(t, Definition{HTTP: srv.URL + "/500", TLSSkipVerify: true}, Critical, "Output: "+strings.Repeat("x", 96)+"end\n")
-	expect(t, Definition{HTTP: srv.URL + "/redirect", TLSSkipVerify: true}, Passing, "hello")
-	expect(t, Definition{HTTP: srv.URL + "/redirect", TLSSkipVerify: true, DisableRedirects: true}, Critical, "302 Found")
-	expect(t, Definition{HTTP: srv.URL}, Critical, "certificate")
-	expect(t, Definition{TCP: strings.TrimPrefix(srv.URL, "https://"), TCPUseTLS: true, TLSSkipVerify: true}, Passing, "Success")
-	expect(t, Definition{TCP: strings.TrimPrefix(srv.URL, "https://"), TCPUseTLS: true}, Critical, "certificate")
-	expect(t, Definition{HTTP: "http://127.0.0.1:1"}, Critical, "refused")
+	expectResult(t, Definition{HTTP: srv.URL + "/429", TLSSkipVerify: true}, Warning, "429 Too Many Requests")
+	expectResult(t, Definition{HTTP: srv.URL + "/500", TLSSkipVerify: true}, Critical, "Output: "+strings.Repeat("x", 96)+"end\n")
+	expectResult(t, Definition{HTTP: srv.URL + "/redirect", TLSSkipVerify: true}, Passing, "hello")
+	expectResult(t, Definition{HTTP: srv.URL + "/redirect", TLSSkipVerify: true, DisableRedirects: true}, Critical, "302 Found")
+	expectResult(t, Definition{HTTP: srv.URL}, Critical, "certificate")
+	expectResult(t, Definition{TCP: strings.TrimPrefix(srv.URL, "https://"), TCPUseTLS: true, TLSSkipVerify: true}, Passing, "Success")
+	expectResult(t, Definition{TCP: strings.TrimPrefix(srv.URL, "https://"), TCPUseTLS: true}, Critical, "certificate")
+	expectResult(t, Definition{HTTP: "http://127.0.0.1:1"}, Critical, "refused")
 }
 
 // TestRedirects has a service that redirects, and another one on the same host.
@@ -165,7 +164,7 @@ func TestRedirects(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := Definition{HTTP: srv.URL + "/?to=" + url.QueryEscape(c.to)}
-			status, output := New(Config{FollowAnywhere: c.anywhere}).probe(&d)(t.Context())
+			status, output := New(Config{AllowCrossHostRedirects: c.anywhere}).newProbe(&d)(t.Context())
 			if status != c.status || !strings.Contains(output, c.output) || !c.anywhere && strings.Contains(output, "secret") {
 				t.Errorf("got %s %q, want %s %q", status, output, c.status, c.output)
 			}
@@ -185,14 +184,14 @@ func TestAllowedNetworks(t *testing.T) {
 		{HTTP: srv.URL}, {HTTP: "http://localhost:" + port}, {HTTP: srv.URL, TLSSkipVerify: true}, {TCP: addr}, {TCP: addr, TCPUseTLS: true},
 		{UDP: addr, Timeout: 1}, {GRPC: addr}, {H2PING: addr, H2PingUseTLS: &plain},
 	} {
-		for network, refused := range map[string]bool{"10.0.0.0/8": true, "127.0.0.0/8": false} {
+		for network, denied := range map[string]bool{"10.0.0.0/8": true, "127.0.0.0/8": false} {
 			r := New(Config{AllowedNetworks: []netip.Prefix{netip.MustParsePrefix(network)}})
-			if r.quick(&d, r.probe(&d)) != nil {
+			if r.newInlineProbe(&d, r.newProbe(&d)) != nil {
 				t.Errorf("%s %s: looked without asking what is allowed", d.Kind(), network)
 			}
-			status, output := r.probe(&d)(t.Context())
-			if got := strings.Contains(output, "check_allowed_cidrs"); got != refused || refused && status != Critical {
-				t.Errorf("%s with %s allowed: %s %q, want it refused: %t", d.Kind(), network, status, output, refused)
+			status, output := r.newProbe(&d)(t.Context())
+			if got := strings.Contains(output, "check_allowed_cidrs"); got != denied || denied && status != Critical {
+				t.Errorf("%s with %s allowed: %s %q, want it refused: %t", d.Kind(), network, status, output, denied)
 			}
 		}
 	}
@@ -204,24 +203,24 @@ func TestTCPAndUDP(t *testing.T) {
 		t.Fatal(err)
 	}
 	addr := ln.Addr().String()
-	expect(t, Definition{TCP: addr}, Passing, "TCP connect "+addr+": Success")
+	expectResult(t, Definition{TCP: addr}, Passing, "TCP connect "+addr+": Success")
 	if err := ln.Close(); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, Definition{TCP: addr}, Critical, "refused")
+	expectResult(t, Definition{TCP: addr}, Critical, "refused")
 	pc, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	addr = pc.LocalAddr().String()
-	silent := Definition{UDP: addr, Timeout: 1} // ends before anything can be sent
-	if s, o := New(Config{}).probe(&silent)(t.Context()); s != Passing || o != "UDP connect "+addr+": Success" {
+	silent := Definition{UDP: addr, Timeout: 1} // expires before anything can be sent
+	if s, o := New(Config{}).newProbe(&silent)(t.Context()); s != Passing || o != "UDP connect "+addr+": Success" {
 		t.Errorf("silence: got %s %q", s, o)
 	}
 	if err := pc.Close(); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, Definition{UDP: addr}, Critical, "refused")
+	expectResult(t, Definition{UDP: addr}, Critical, "refused")
 }
 
 func TestGRPCAndH2Ping(t *testing.T) {
@@ -236,35 +235,35 @@ func TestGRPCAndH2Ping(t *testing.T) {
 	go func() { done <- srv.Serve(ln) }()
 	addr := ln.Addr().String()
 	plain := false
-	expect(t, Definition{GRPC: addr}, Passing, "gRPC check "+addr+": success")
-	expect(t, Definition{GRPC: addr + "/down"}, Critical, "NOT_SERVING")
-	expect(t, Definition{GRPC: addr + "/unknown"}, Critical, "unknown service")
-	expect(t, Definition{H2PING: addr, H2PingUseTLS: &plain}, Passing, "HTTP2 ping was successful")
-	expect(t, Definition{H2PING: addr}, Critical, "tls")
+	expectResult(t, Definition{GRPC: addr}, Passing, "gRPC check "+addr+": success")
+	expectResult(t, Definition{GRPC: addr + "/down"}, Critical, "NOT_SERVING")
+	expectResult(t, Definition{GRPC: addr + "/unknown"}, Critical, "unknown service")
+	expectResult(t, Definition{H2PING: addr, H2PingUseTLS: &plain}, Passing, "HTTP2 ping was successful")
+	expectResult(t, Definition{H2PING: addr}, Critical, "tls")
 	srv.Stop()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	expect(t, Definition{GRPC: addr, Timeout: Duration(time.Second)}, Critical, "refused")
-	expect(t, Definition{H2PING: addr, H2PingUseTLS: &plain}, Critical, "refused")
+	expectResult(t, Definition{GRPC: addr, Timeout: Duration(time.Second)}, Critical, "refused")
+	expectResult(t, Definition{H2PING: addr, H2PingUseTLS: &plain}, Critical, "refused")
 	h1 := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(h1.Close)
-	expect(t, Definition{H2PING: strings.TrimPrefix(h1.URL, "http://"), H2PingUseTLS: &plain}, Critical, "HTTP2 ping")
+	expectResult(t, Definition{H2PING: strings.TrimPrefix(h1.URL, "http://"), H2PingUseTLS: &plain}, Critical, "HTTP2 ping")
 }
 
-// TestDocker has a daemon on a unix socket that runs programs.
+// TestDocker uses a fake Docker daemon on a Unix socket.
 func TestDocker(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "d.sock")
 	ln, err := net.Listen("unix", path)
 	if err != nil {
 		t.Skip("no unix sockets:", err)
 	}
-	var asked string
+	var requests string
 	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
-		switch asked += r.Method + " " + r.URL.Path + "\n"; r.URL.Path {
+		switch requests += r.Method + " " + r.URL.Path + "\n"; r.URL.Path {
 		case "/v1.24/containers/c1/exec":
-			asked += string(b) + "\n"
+			requests += string(b) + "\n"
 			fmt.Fprint(w, `{"Id":"e1"}`)
 		case "/v1.24/exec/e1/start":
 			fmt.Fprint(w, "\x01\x00\x00\x00\x00\x00\x00\x03out\x02\x00\x00\x00\x00\x00\x00\x03err")
@@ -282,68 +281,68 @@ func TestDocker(t *testing.T) {
 	})
 	run := func(container string) (string, string) {
 		d := Definition{DockerContainerID: container, ScriptArgs: []string{"test -e /ok"}, Interval: Duration(time.Second)}
-		return New(Config{DockerHost: "unix://" + path}).probe(&d)(t.Context())
+		return New(Config{DockerHost: "unix://" + path}).newProbe(&d)(t.Context())
 	}
 	if status, output := run("c1"); status != Warning || output != "outerr" {
 		t.Errorf("got %s %q", status, output)
 	}
-	if !strings.Contains(asked, `"Cmd":["/bin/sh","-c","test -e /ok"]`) {
-		t.Errorf("asked %s", asked)
+	if !strings.Contains(requests, `"Cmd":["/bin/sh","-c","test -e /ok"]`) {
+		t.Errorf("asked %s", requests)
 	}
 	if status, output := run("c2"); status != Critical || !strings.Contains(output, "No such container") {
 		t.Errorf("got %s %q", status, output)
 	}
 }
 
-// servers have a catalog in which the node n2 may have the service web.
-type servers struct {
-	there, web bool
-	asked      []string // requested paths with their index
-	fail       error
+// fakeCatalog is a catalog in which node n2 may have the service web.
+type fakeCatalog struct {
+	hasNode, web bool
+	requests     []string // requested paths with their index
+	fail         error
 }
 
-func (s *servers) Do(_ context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
-	s.asked = append(s.asked, path+" "+cmp.Or(query.Get("index"), "0"))
-	answers := map[string]string{
+func (s *fakeCatalog) Do(_ context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
+	s.requests = append(s.requests, path+" "+cmp.Or(query.Get("index"), "0"))
+	responses := map[string]string{
 		"/v1/health/node/n2": `[{"Name":"node","Status":"passing"},{"Name":"other","Status":"critical","ServiceID":"db"}]`, "/v1/catalog/node/n2": `{"Services":{"db":{}}}`,
 	}
 	switch {
-	case !s.there:
-		answers = map[string]string{"/v1/health/node/n2": `[]`, "/v1/catalog/node/n2": `null`}
+	case !s.hasNode:
+		responses = map[string]string{"/v1/health/node/n2": `[]`, "/v1/catalog/node/n2": `null`}
 	case s.web:
-		answers["/v1/health/node/n2"] = `[{"Name":"mine","Status":"warning","ServiceID":"web"},{"Name":"other","Status":"critical","ServiceID":"db"}]`
-		answers["/v1/catalog/node/n2"] = `{"Services":{"db":{},"web":{}}}`
+		responses["/v1/health/node/n2"] = `[{"Name":"mine","Status":"warning","ServiceID":"web"},{"Name":"other","Status":"critical","ServiceID":"db"}]`
+		responses["/v1/catalog/node/n2"] = `{"Services":{"db":{},"web":{}}}`
 	}
 	index := map[string]string{"/v1/health/node/n2": "7", "/v1/catalog/node/n2": "8"}
-	return 200, http.Header{"X-Consul-Index": {index[path]}}, []byte(answers[path]), s.fail
+	return 200, http.Header{"X-Consul-Index": {index[path]}}, []byte(responses[path]), s.fail
 }
 
 func TestAliasOfAnotherNode(t *testing.T) {
 	const checks, node = "/v1/health/node/n2 ", "/v1/catalog/node/n2 "
-	s := &servers{}
-	p := New(Config{API: client.New(s)}).probe(&Definition{AliasNode: "n2", AliasService: "web"})
+	s := &fakeCatalog{}
+	p := New(Config{API: client.New(s)}).newProbe(&Definition{AliasNode: "n2", AliasService: "web"})
 	for _, step := range []struct {
-		name       string
-		there, web bool
-		fail       error
-		want       string
-		asked      []string // the first request waits for a change if it has an index
+		name         string
+		hasNode, web bool
+		fail         error
+		want         string
+		requests     []string // the first request blocks if it has an index
 	}{
-		{name: "no node", want: "critical Node n2 could not be found", asked: []string{checks + "0", node + "0"}},
-		{name: "no service", there: true, want: "critical Service web could not be found on node n2", asked: []string{node + "8", checks + "0"}},
-		{name: "a service that came", there: true, web: true, want: `warning Aliased check "mine" failing: `, asked: []string{node + "8", checks + "0"}},
-		{name: "a service that stays", there: true, web: true, want: `warning Aliased check "mine" failing: `, asked: []string{checks + "7", node + "0"}},
-		{name: "no answer", fail: errors.New("no leader"), want: `critical Failure checking node "n2": no leader`, asked: []string{checks + "7"}},
-		{name: "a node that went", want: "critical Node n2 could not be found", asked: []string{checks + "0", node + "0"}},
+		{name: "no node", want: "critical Node n2 could not be found", requests: []string{checks + "0", node + "0"}},
+		{name: "no service", hasNode: true, want: "critical Service web could not be found on node n2", requests: []string{node + "8", checks + "0"}},
+		{name: "a service that came", hasNode: true, web: true, want: `warning Aliased check "mine" failing: `, requests: []string{node + "8", checks + "0"}},
+		{name: "a service that stays", hasNode: true, web: true, want: `warning Aliased check "mine" failing: `, requests: []string{checks + "7", node + "0"}},
+		{name: "no answer", fail: errors.New("no leader"), want: `critical Failure checking node "n2": no leader`, requests: []string{checks + "7"}},
+		{name: "a node that went", want: "critical Node n2 could not be found", requests: []string{checks + "0", node + "0"}},
 	} {
-		s.there, s.web, s.fail, s.asked = step.there, step.web, step.fail, nil
-		if status, output := p(t.Context()); status+" "+output != step.want || !slices.Equal(s.asked, step.asked) {
-			t.Errorf("%s: got %s %s, want %s; asked %q, want %q", step.name, status, output, step.want, s.asked, step.asked)
+		s.hasNode, s.web, s.fail, s.requests = step.hasNode, step.web, step.fail, nil
+		if status, output := p(t.Context()); status+" "+output != step.want || !slices.Equal(s.requests, step.requests) {
+			t.Errorf("%s: got %s %s, want %s; asked %q, want %q", step.name, status, output, step.want, s.requests, step.requests)
 		}
 	}
 }
 
-// TestOutputNamesTheTimeout checks a server that accepts connections and does not answer.
+// TestOutputNamesTheTimeout checks a server that accepts connections and never responds.
 func TestOutputNamesTheTimeout(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0") //nolint:noctx // it is open at once
@@ -358,6 +357,6 @@ func TestOutputNamesTheTimeout(t *testing.T) {
 		{GRPC: addr, Timeout: timeout},
 		{H2PING: addr, H2PingUseTLS: &plain, Timeout: timeout},
 	} {
-		expect(t, d, Critical, "(no answer within 50ms)")
+		expectResult(t, d, Critical, "(no answer within 50ms)")
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// osService queries systemd.
-func osService(ctx context.Context, name string) (string, string) {
+// queryOSService queries systemd.
+func queryOSService(ctx context.Context, name string) (string, string) {
 	out, err := exec.CommandContext(ctx, "systemctl", "is-active", "--", name).Output() //nolint:gosec // an argument, not a command
 	state := strings.TrimSpace(string(out))
 	if state == "" && err != nil {

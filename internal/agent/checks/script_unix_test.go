@@ -13,37 +13,39 @@ import (
 	"time"
 )
 
-func script(text string) Definition { return Definition{ScriptArgs: []string{"/bin/sh", "-c", text}} }
+func shellCheck(text string) Definition {
+	return Definition{ScriptArgs: []string{"/bin/sh", "-c", text}}
+}
 
 func TestScript(t *testing.T) {
-	expect(t, script("echo fine; echo well >&2"), Passing, "fine\nwell\n")
-	expect(t, script("exit 1"), Warning, "")
-	expect(t, script("exit 2"), Critical, "")
-	expect(t, script("kill -9 $$"), Critical, "")
-	expect(t, script("yes | head -c 1000"), Passing, "Captured 100 of 1000 bytes")
-	expect(t, Definition{ScriptArgs: []string{"/no/such/program"}}, Critical, "no such file")
+	expectResult(t, shellCheck("echo fine; echo well >&2"), Passing, "fine\nwell\n")
+	expectResult(t, shellCheck("exit 1"), Warning, "")
+	expectResult(t, shellCheck("exit 2"), Critical, "")
+	expectResult(t, shellCheck("kill -9 $$"), Critical, "")
+	expectResult(t, shellCheck("yes | head -c 1000"), Passing, "Captured 100 of 1000 bytes")
+	expectResult(t, Definition{ScriptArgs: []string{"/no/such/program"}}, Critical, "no such file")
 }
 
-// deadline is a context that reaches its deadline when up is closed.
-type deadline struct {
+// manualDeadline is a context that reaches its deadline when expired is closed.
+type manualDeadline struct {
 	context.Context
-	up chan struct{}
+	expired chan struct{}
 }
 
-func (d deadline) Done() <-chan struct{} { return d.up }
+func (d manualDeadline) Done() <-chan struct{} { return d.expired }
 
-func (d deadline) Err() error {
+func (d manualDeadline) Err() error {
 	select {
-	case <-d.up:
+	case <-d.expired:
 		return context.DeadlineExceeded
 	default:
 		return nil
 	}
 }
 
-// TestScriptLeavesNothing has scripts with a child process that would continue to run. The child
-// holds a pipe open, so the end of the pipe shows that the child has ended.
-func TestScriptLeavesNothing(t *testing.T) {
+// TestScriptKillsChildProcesses runs scripts with a child process that would keep running. The child holds a pipe open,
+// so EOF on the pipe shows that it has exited.
+func TestScriptKillsChildProcesses(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name, end, output string
@@ -67,19 +69,19 @@ func TestScriptLeavesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer r.Close()
-			d := script("exec 3> " + pipe + "; echo begun; echo here >&3; sleep 1000 & : > " + begun + "; " + tt.end)
+			d := shellCheck("exec 3> " + pipe + "; echo begun; echo here >&3; sleep 1000 & : > " + begun + "; " + tt.end)
 			d.Interval, d.Timeout = Duration(time.Second), Duration(time.Minute)
-			ctx := deadline{t.Context(), make(chan struct{})}
+			ctx := manualDeadline{t.Context(), make(chan struct{})}
 			var status, output string
 			var wg sync.WaitGroup
-			wg.Go(func() { status, output = New(Config{}).probe(&d)(ctx) })
+			wg.Go(func() { status, output = New(Config{}).newProbe(&d)(ctx) })
 			f, err := os.Open(begun) // blocks until the script opens it
 			if err != nil {
 				t.Fatal(err)
 			}
 			f.Close()
 			if tt.timeUp {
-				close(ctx.up)
+				close(ctx.expired)
 			}
 			wg.Wait()
 			if status != tt.status || output != tt.output {

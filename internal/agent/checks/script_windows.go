@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/windows/svc/mgr"
 )
 
-// osService queries the service control manager.
-func osService(_ context.Context, name string) (string, string) {
+// queryOSService queries the service control manager.
+func queryOSService(_ context.Context, name string) (string, string) {
 	m, err := mgr.Connect()
 	if err != nil {
 		return Critical, err.Error()

@@ -120,7 +120,7 @@ func (r *parser) parseChecks(list []schema.Definition) []locatedCheck {
 			r.addProblem(from.At, keyCheck, err.Error())
 			continue
 		}
-		if def.ID = def.Key(); def.ID == "" {
+		if def.ID = def.EffectiveID(); def.ID == "" {
 			def.ID = def.Name
 		}
 		r.keepFirstCheckType(from.At, keyCheck, def)
@@ -232,7 +232,7 @@ func (r *parser) validateAndAddService(s locatedService) {
 }
 
 func (r *parser) validateAndAddCheck(c locatedCheck) {
-	if c.Runs() && !r.allowScripts {
+	if c.RunsScript() && !r.allowScripts {
 		r.addProblem(c.at, keyCheck, errScriptsDisabled)
 		return
 	}

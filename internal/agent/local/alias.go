@@ -191,10 +191,10 @@ func (r *registry) updateAliases() {
 	if r.aliases.count == 0 {
 		return
 	}
-	now := make(map[string]checks.Seen, r.aliases.count)
+	now := make(map[string]checks.AliasedCheck, r.aliases.count)
 	for id, c := range r.checks {
 		if r.aliases.isComputedAlias(c) {
-			now[id] = checks.Seen{Status: checks.Passing}
+			now[id] = checks.AliasedCheck{Status: checks.Passing}
 		}
 	}
 	for settled := false; !settled; {
@@ -203,7 +203,7 @@ func (r *registry) updateAliases() {
 		for id, old := range now {
 			status, output := r.aliases.aliasStatus(id, now)
 			if status != old.Status || old.Output == "" {
-				next[id] = checks.Seen{Status: status, Output: output}
+				next[id] = checks.AliasedCheck{Status: status, Output: output}
 				settled = settled && status == old.Status
 			}
 		}
@@ -234,22 +234,22 @@ func (a *localAliases) seesTarget(c *check) bool {
 
 // aliasStatus returns the status and output of a local alias, given the status of the other aliases. A target that the
 // alias may not read appears not to exist.
-func (a *localAliases) aliasStatus(id string, aliases map[string]checks.Seen) (status, output string) {
+func (a *localAliases) aliasStatus(id string, aliases map[string]checks.AliasedCheck) (status, output string) {
 	alias := a.checks[id]
 	serviceID := alias.def.AliasService
 	readsNode := !a.isRestricted(alias) || alias.alias.readsNode
 	switch {
 	case serviceID == "" && !readsNode:
-		return checks.Critical, checks.NodeAbsent(a.cfg.Node.Name)
+		return checks.Critical, checks.NodeNotFoundOutput(a.cfg.Node.Name)
 	case serviceID != "" && !a.seesTarget(alias):
-		return checks.Critical, checks.ServiceAbsent(serviceID, a.cfg.Node.Name)
+		return checks.Critical, checks.ServiceNotFoundOutput(serviceID, a.cfg.Node.Name)
 	}
-	var seen []checks.Seen
+	var seen []checks.AliasedCheck
 	for other, c := range a.checksOf(serviceID) {
 		if other == id {
 			continue
 		}
-		state := checks.Seen{Status: c.row.Status, Output: c.row.Output}
+		state := checks.AliasedCheck{Status: c.row.Status, Output: c.row.Output}
 		if computed, ok := aliases[other]; ok {
 			state = computed
 		}
@@ -259,6 +259,6 @@ func (a *localAliases) aliasStatus(id string, aliases map[string]checks.Seen) (s
 		}
 		seen = append(seen, state)
 	}
-	slices.SortFunc(seen, func(a, b checks.Seen) int { return strings.Compare(a.Name, b.Name) })
-	return checks.Mirror(seen)
+	slices.SortFunc(seen, func(a, b checks.AliasedCheck) int { return strings.Compare(a.Name, b.Name) })
+	return checks.AliasStatus(seen)
 }

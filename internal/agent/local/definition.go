@@ -279,7 +279,7 @@ func validateMeta(meta map[string]string) error {
 // which some clients send for a service without a check.
 func (d *ServiceDefinition) AllChecks() []*checks.Definition {
 	var list []*checks.Definition
-	if d.Check != nil && !d.Check.Empty() {
+	if d.Check != nil && !d.Check.IsZero() {
 		list = append(list, d.Check)
 	}
 	for _, c := range d.Checks {
@@ -296,8 +296,8 @@ func (d *ServiceDefinition) CheckIDs() []string {
 	ids := make([]string, len(defs))
 	for n, c := range defs {
 		switch {
-		case c.Key() != "":
-			ids[n] = c.Key()
+		case c.EffectiveID() != "":
+			ids[n] = c.EffectiveID()
 		case len(defs) > 1:
 			ids[n] = fmt.Sprintf("service:%s:%d", d.ID, n+1)
 		default:
@@ -321,13 +321,13 @@ func (d *ServiceDefinition) validateChecks() error {
 		if c.ServiceID != "" && c.ServiceID != d.ID {
 			return fmt.Errorf("Invalid check: it belongs to the service %q, not to %q", c.ServiceID, d.ID) //nolint:staticcheck // Consul's text
 		}
-		if id := c.Key(); id != "" && seen[id] {
+		if id := c.EffectiveID(); id != "" && seen[id] {
 			return fmt.Errorf("Invalid check: the id %q is used twice", id) //nolint:staticcheck // Consul's text
 		}
-		if isReservedCheck(c.Key()) {
-			return errReservedCheck(c.Key())
+		if isReservedCheck(c.EffectiveID()) {
+			return errReservedCheck(c.EffectiveID())
 		}
-		seen[c.Key()] = true
+		seen[c.EffectiveID()] = true
 		if c.Status != "" && !checks.ValidStatus(c.Status) {
 			return errors.New("Status for checks must 'passing', 'warning', 'critical'") //nolint:staticcheck // Consul's text
 		}
@@ -338,7 +338,7 @@ func (d *ServiceDefinition) validateChecks() error {
 // RunsProgram reports whether a check of the service or of its sidecar runs a program.
 func (d *ServiceDefinition) RunsProgram() bool {
 	for _, c := range d.AllChecks() {
-		if c.Runs() {
+		if c.RunsScript() {
 			return true
 		}
 	}

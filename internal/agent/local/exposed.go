@@ -38,7 +38,7 @@ func newExposure(ports PortRange, log *slog.Logger) *exposure {
 // free port, it removes the port from the check.
 func (e *exposure) assign(c *check) {
 	address, exposed := e.addresses[exposedService{id: c.row.ServiceID, name: c.row.ServiceName}]
-	if !exposed || c.def == nil || !c.def.Exposable() {
+	if !exposed || c.def == nil || !c.def.IsExposable() {
 		e.release(c)
 		return
 	}
@@ -80,7 +80,7 @@ func (c *check) setExposed(port int, at string) {
 // client's token, if it is an alias.
 func (c *check) probed() *checks.Definition {
 	if c.def.AliasNode == "" || !c.belongsToClient() {
-		return c.def.Through(c.exposedAt)
+		return c.def.WithProxyAddress(c.exposedAt)
 	}
 	d := *c.def
 	d.Token = c.token
@@ -97,7 +97,7 @@ func ExposedChecks(s *State, proxy string) []ExposePath {
 	var list []ExposePath
 	for _, c := range r.ofService[service.id] {
 		if c.row.ServiceName == service.name && c.row.ExposedPort > 0 {
-			path, port, http2 := c.def.Exposed()
+			path, port, http2 := c.def.ExposedTarget()
 			one := ExposePath{ListenerPort: c.row.ExposedPort, Path: path, LocalPathPort: port, Protocol: "http", ParsedFromCheck: true}
 			if http2 {
 				one.Protocol = "http2"

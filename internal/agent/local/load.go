@@ -118,7 +118,7 @@ func (l *loader) check(id string) bool {
 	if k.Check.ServiceID != "" && l.registry.services[k.Check.ServiceID] == nil {
 		return l.values[keyService+k.Check.ServiceID] != nil // another version may be able to decode the service
 	}
-	if k.ChkType != nil && k.ChkType.Runs() && !l.registry.cfg.AllowScripts {
+	if k.ChkType != nil && k.ChkType.RunsScript() && !l.registry.cfg.AllowScripts {
 		l.disk.log.Warn("a stored check is skipped: it runs a program, which is no longer allowed", logging.KeyCheck, id)
 		return true
 	}

@@ -203,7 +203,7 @@ func (a *API) handleRegisterCheck(ctx context.Context, r *httpapi.Request, state
 		return err
 	}
 	d.Token = a.registrationToken(r, d.Token)
-	if d.Runs() && !a.AllowScripts {
+	if d.RunsScript() && !a.AllowScripts {
 		return cmp.Or(state.AuthorizeCheck(d), errScriptsDisabled)
 	}
 	return state.RegisterCheck(d, local.FromAPI, a.catalogPushFunc(ctx))
