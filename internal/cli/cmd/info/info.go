@@ -1,4 +1,4 @@
-// Package info holds the command that shows an agent's version, role and internal counters.
+// Package info implements the command that shows an agent's version, role and internal counters.
 package info
 
 import (
@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewCommand returns `ctl info`. Its text follows Consul's command line: groups
-// and keys sorted, keys indented by a tab.
+// NewCommand returns `ctl info`. Its text output matches Consul's CLI: groups and keys are sorted, and keys are
+// indented by a tab.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
@@ -34,16 +34,16 @@ ctl info -format json`,
 			if _, err := conn.Client(); err != nil {
 				return err
 			}
-			_, err := cli.ReadDocument(cmd.Context(), watch, view, view.Name, func(q *api.QueryOptions) (cli.Document[number], *api.QueryMeta, error) {
+			_, err := cli.ReadDocument(cmd.Context(), watch, statView, statView.Name, func(q *api.QueryOptions) (cli.Document[stat], *api.QueryMeta, error) {
 				var self map[string]map[string]any
 				if _, err := conn.QueryJSON("/v1/agent/self", q, &self); err != nil {
-					return cli.Document[number]{}, nil, cli.Failf("Error querying agent: %w", err)
+					return cli.Document[stat]{}, nil, cli.Failf("Error querying agent: %w", err)
 				}
 				stats, ok := self["Stats"]
 				if !ok {
-					return cli.Document[number]{}, nil, cli.Failf("Agent response did not contain 'Stats' key")
+					return cli.Document[stat]{}, nil, cli.Failf("Agent response did not contain 'Stats' key")
 				}
-				return cli.Document[number]{JSON: stats, Rows: rows(stats), Text: func(w io.Writer) error { return write(w, stats) }}, nil, nil
+				return cli.Document[stat]{JSON: stats, Rows: flattenStats(stats), Text: func(w io.Writer) error { return writeStats(w, stats) }}, nil, nil
 			})
 			return err
 		},
@@ -54,33 +54,33 @@ ctl info -format json`,
 	return cmd
 }
 
-// number is one of the agent's values.
-type number struct {
+// stat is one value of the agent's Stats.
+type stat struct {
 	Group, Key string
 	Value      any
 }
 
-var view = cli.View[number]{
-	Name: func(n number) string { return n.Group + "." + n.Key },
-	Columns: []cli.Column[number]{
-		{Name: "Group", Value: func(n number) string { return n.Group }},
-		{Name: "Key", Value: func(n number) string { return n.Key }},
-		{Name: "Value", Value: func(n number) string { return fmt.Sprint(n.Value) }},
+var statView = cli.View[stat]{
+	Name: func(n stat) string { return n.Group + "." + n.Key },
+	Columns: []cli.Column[stat]{
+		{Name: "Group", Value: func(n stat) string { return n.Group }},
+		{Name: "Key", Value: func(n stat) string { return n.Key }},
+		{Name: "Value", Value: func(n stat) string { return fmt.Sprint(n.Value) }},
 	},
 }
 
-func rows(stats map[string]any) []number {
-	var list []number
+func flattenStats(stats map[string]any) []stat {
+	var list []stat
 	for _, group := range slices.Sorted(maps.Keys(stats)) {
 		values, _ := stats[group].(map[string]any)
 		for _, key := range slices.Sorted(maps.Keys(values)) {
-			list = append(list, number{group, key, values[key]})
+			list = append(list, stat{group, key, values[key]})
 		}
 	}
 	return list
 }
 
-func write(w io.Writer, stats map[string]any) error {
+func writeStats(w io.Writer, stats map[string]any) error {
 	for _, group := range slices.Sorted(maps.Keys(stats)) {
 		fmt.Fprintf(w, "%s:\n", group)
 		values, ok := stats[group].(map[string]any)

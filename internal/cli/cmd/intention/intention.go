@@ -1,4 +1,4 @@
-// Package intention holds the commands for intentions, the rules about who may call whom.
+// Package intention implements the commands that manage service mesh intentions.
 package intention
 
 import (
@@ -25,47 +25,47 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		`ctl intention create web db
 ctl intention create -deny '*' db
 ctl intention check web db`,
-		newCreate(f), newList(f), newGet(f), newCheck(f), newMatch(f), newDelete(f))
+		newCreateCommand(f), newListCommand(f), newGetCommand(f), newCheckCommand(f), newMatchCommand(f), newDeleteCommand(f))
 }
 
-var view = cli.View[*api.Intention]{
+var intentionView = cli.View[*api.Intention]{
 	Empty: "There are no intentions.",
 	Columns: []cli.Column[*api.Intention]{
 		{Name: "ID", Value: func(i *api.Intention) string { return i.ID }},
-		{Name: "Source", Value: source},
-		{Name: "Action", Value: action},
+		{Name: "Source", Value: formatSource},
+		{Name: "Action", Value: formatAction},
 		{Name: "Destination", Value: (*api.Intention).DestinationString},
 		{Name: "Precedence", Value: func(i *api.Intention) string { return strconv.Itoa(i.Precedence) }},
 		{Name: "Description", Wide: true, Value: func(i *api.Intention) string { return i.Description }},
 	},
-	Name: key,
+	Name: intentionKey,
 }
 
-// source returns the calling service, as CLUSTER/SERVICE if it belongs to another cluster.
-func source(i *api.Intention) string {
+// formatSource returns the source service, as CLUSTER/SERVICE if it belongs to a peer.
+func formatSource(i *api.Intention) string {
 	if i.SourcePeer != "" {
 		return i.SourcePeer + "/" + i.SourceString()
 	}
 	return i.SourceString()
 }
 
-// key returns the source and the destination, which identify an intention.
-func key(i *api.Intention) string { return source(i) + " => " + i.DestinationString() }
+// intentionKey returns "source => destination", which identifies an intention.
+func intentionKey(i *api.Intention) string { return formatSource(i) + " => " + i.DestinationString() }
 
-// action returns what an intention does.
-func action(i *api.Intention) string {
+// formatAction returns the intention's action, or the number of its permissions if it has any.
+func formatAction(i *api.Intention) string {
 	if n := len(i.Permissions); n > 0 {
 		return strings.TrimSuffix(strings.TrimPrefix(i.String(), i.SourceString()+" => "+i.DestinationString()+" ("), ")")
 	}
 	return string(i.Action)
 }
 
-// failed ends a command that only reads. Exit code 1 is the answer of check, so errors of these commands have 2.
-func failed(format string, args ...any) error {
+// readErrorf returns the error of a read-only command. It exits with 2, because check uses 1 for "denied".
+func readErrorf(format string, args ...any) error {
 	return cli.ExitAs(cli.ExitNoMatch, cli.Failf(format, args...))
 }
 
-func newList(f *cli.Factory) *cobra.Command {
+func newListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [options]", Short: "List all intentions", Args: cli.NoArguments,
 		Long:    "List all intentions, in the order of their precedence. The exit code is 2 if there are none.",
@@ -78,10 +78,10 @@ func newList(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		found, err := cli.Read(cmd.Context(), watch, view, key, func(q *api.QueryOptions) ([]*api.Intention, *api.QueryMeta, error) {
+		found, err := cli.Read(cmd.Context(), watch, intentionView, intentionKey, func(q *api.QueryOptions) ([]*api.Intention, *api.QueryMeta, error) {
 			list, meta, err := client.Connect().Intentions(q)
 			if err != nil {
-				err = failed("Failed to retrieve the intentions list: %w", err)
+				err = readErrorf("Failed to retrieve the intentions list: %w", err)
 			}
 			return list, meta, err
 		})
@@ -93,7 +93,7 @@ func newList(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-func newMatch(f *cli.Factory) *cobra.Command {
+func newMatchCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "match [options] SERVICE", Short: "List the intentions that may apply to a service",
 		Long:    `List the intentions for calls to a service, or with -source for calls from it. The first one that fits a call decides.`,
@@ -119,15 +119,15 @@ func newMatch(f *cli.Factory) *cobra.Command {
 		if *source {
 			by = api.IntentionMatchSource
 		}
-		_, err = cli.ReadDocument(cmd.Context(), watch, view, key, func(q *api.QueryOptions) (cli.Document[*api.Intention], *api.QueryMeta, error) {
+		_, err = cli.ReadDocument(cmd.Context(), watch, intentionView, intentionKey, func(q *api.QueryOptions) (cli.Document[*api.Intention], *api.QueryMeta, error) {
 			found, meta, err := client.Connect().IntentionMatch(&api.IntentionMatch{By: by, Names: args}, q)
 			if err != nil {
-				return cli.Document[*api.Intention]{}, nil, failed("Error matching the connection: %w", err)
+				return cli.Document[*api.Intention]{}, nil, readErrorf("Error matching the connection: %w", err)
 			}
 			list := found[args[0]]
 			return cli.Document[*api.Intention]{JSON: list, Rows: list, Text: func(w io.Writer) error {
 				for _, i := range list {
-					fmt.Fprintf(w, "%s (%s)\n", key(i), action(i))
+					fmt.Fprintf(w, "%s (%s)\n", intentionKey(i), formatAction(i))
 				}
 				return nil
 			}}, meta, nil
@@ -137,8 +137,8 @@ func newMatch(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-// explanation is the answer to a check. Agents of Consul answer only with Allowed.
-type explanation struct {
+// checkResult is the response to an intention check. Consul agents set only Allowed.
+type checkResult struct {
 	Allowed    bool
 	Reason     string
 	Problem    string         `json:",omitempty"`
@@ -146,7 +146,7 @@ type explanation struct {
 	Permission int            `json:",omitempty"`
 }
 
-func newCheck(f *cli.Factory) *cobra.Command {
+func newCheckCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check [options] SRC DST", Short: "Show whether a service may call another, and why",
 		Long: `Show whether the service SRC may connect to DST, and which intention decides. The exit code is
@@ -165,25 +165,25 @@ as such. With -path, the command checks a request.`,
 		if len(args) != 2 {
 			return cli.Usagef(cmd, "Error: command requires exactly two arguments: src and dst")
 		}
-		request := cmd.Flags().Changed("path")
-		if !request && (cmd.Flags().Changed("method") || len(*headers) > 0) {
+		isHTTPRequest := cmd.Flags().Changed("path")
+		if !isHTTPRequest && (cmd.Flags().Changed("method") || len(*headers) > 0) {
 			return cli.Usagef(cmd, "-method and -header describe a request, which needs -path")
 		}
 		if _, err := conn.Client(); err != nil {
 			return err
 		}
 		query := url.Values{"source": {args[0]}, "destination": {args[1]}, "explain": {""}}
-		if request {
+		if isHTTPRequest {
 			query["path"], query["method"], query["header"] = []string{*path}, []string{*method}, *headers
 		}
-		answer, err := ask(cmd, conn, query)
+		result, err := fetchCheckResult(cmd, conn, query)
 		if err != nil {
-			return failed("Error checking the connection: %w", err)
+			return readErrorf("Error checking the connection: %w", err)
 		}
-		if request && answer.Reason == "" {
-			return failed("Error checking the connection: this agent knows no requests, only connections. Leave out -path")
+		if isHTTPRequest && result.Reason == "" {
+			return readErrorf("Error checking the connection: this agent knows no requests, only connections. Leave out -path")
 		}
-		if err := showCheck(out, answer, request); err != nil || answer.Allowed {
+		if err := showCheckResult(out, result, isHTTPRequest); err != nil || result.Allowed {
 			return err
 		}
 		return cli.ExitAs(cli.ExitError, nil)
@@ -191,17 +191,18 @@ as such. With -path, the command checks a request.`,
 	return cmd
 }
 
-func ask(cmd *cobra.Command, conn *cli.Conn, query url.Values) (answer explanation, err error) {
+func fetchCheckResult(cmd *cobra.Command, conn *cli.Conn, query url.Values) (result checkResult, err error) {
 	resp, err := conn.Get(cmd.Context(), "/v1/connect/intentions/check", query)
 	if err != nil {
-		return answer, err
+		return result, err
 	}
 	defer resp.Body.Close()
-	return answer, json.NewDecoder(resp.Body).Decode(&answer)
+	return result, json.NewDecoder(resp.Body).Decode(&result)
 }
 
-// reason returns what decided. For the default it replaces the agent's text, which always names access control.
-func (e explanation) reason() string {
+// displayReason returns the reason for the decision. For the default policy it replaces the agent's text, which always
+// mentions ACLs.
+func (e checkResult) displayReason() string {
 	switch {
 	case e.Reason == "" || e.Intention != nil:
 		return e.Reason
@@ -212,30 +213,30 @@ func (e explanation) reason() string {
 	}
 }
 
-func showCheck(out *cli.Output, answer explanation, request bool) error {
-	word := "Denied"
-	if answer.Allowed {
-		word = "Allowed"
+func showCheckResult(out *cli.Output, result checkResult, isHTTPRequest bool) error {
+	verdict := "Denied"
+	if result.Allowed {
+		verdict = "Allowed"
 	}
-	columns := cli.View[explanation]{Columns: []cli.Column[explanation]{
-		{Name: "Result", Value: func(explanation) string { return word }},
-		{Name: "Reason", Value: explanation.reason},
-		{Name: "Permission", Value: func(e explanation) string { return strconv.Itoa(e.Permission) }},
+	columns := cli.View[checkResult]{Columns: []cli.Column[checkResult]{
+		{Name: "Result", Value: func(checkResult) string { return verdict }},
+		{Name: "Reason", Value: checkResult.displayReason},
+		{Name: "Permission", Value: func(e checkResult) string { return strconv.Itoa(e.Permission) }},
 	}}
-	return cli.ShowDocument(out, columns, answer, []explanation{answer}, func(w io.Writer) error {
-		fmt.Fprintln(w, word)
-		if reason := answer.reason(); reason != "" {
+	return cli.ShowDocument(out, columns, result, []checkResult{result}, func(w io.Writer) error {
+		fmt.Fprintln(w, verdict)
+		if reason := result.displayReason(); reason != "" {
 			fmt.Fprintln(w, reason)
 		}
 		switch {
-		case answer.Problem != "":
-			fmt.Fprintf(w, "The request is refused: %s\n", answer.Problem)
-		case answer.Permission > 0:
-			fmt.Fprintf(w, "Permission %d decides\n", answer.Permission)
-		case answer.Intention == nil || len(answer.Intention.Permissions) == 0:
-		case !request:
+		case result.Problem != "":
+			fmt.Fprintf(w, "The request is refused: %s\n", result.Problem)
+		case result.Permission > 0:
+			fmt.Fprintf(w, "Permission %d decides\n", result.Permission)
+		case result.Intention == nil || len(result.Intention.Permissions) == 0:
+		case !isHTTPRequest:
 			fmt.Fprintln(w, "Its permissions decide about each HTTP request: -path checks one")
-		case answer.Allowed:
+		case result.Allowed:
 			fmt.Fprintln(w, "No permission matches: the default decides (allow)")
 		default:
 			fmt.Fprintln(w, "No permission matches: the default decides (deny)")
@@ -244,8 +245,8 @@ func showCheck(out *cli.Output, answer explanation, request bool) error {
 	})
 }
 
-// find returns the intention with a source and a destination, or with an ID.
-func find(cmd *cobra.Command, conn *cli.Conn, args []string) (*api.Intention, error) {
+// findIntention looks up an intention by source and destination, or by ID.
+func findIntention(cmd *cobra.Command, conn *cli.Conn, args []string) (*api.Intention, error) {
 	if len(args) != 1 && len(args) != 2 {
 		return nil, cli.Usagef(cmd, "Error: command requires exactly 1 or 2 arguments: an ID, or a source and a destination")
 	}
@@ -268,7 +269,7 @@ func find(cmd *cobra.Command, conn *cli.Conn, args []string) (*api.Intention, er
 	return found, nil
 }
 
-func newGet(f *cli.Factory) *cobra.Command {
+func newGetCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "get [options] SRC DST|ID", Short: "Show an intention",
 		Example: "ctl intention get web db",
@@ -276,23 +277,23 @@ func newGet(f *cli.Factory) *cobra.Command {
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveServices, 2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		i, err := find(cmd, conn, args)
+		i, err := findIntention(cmd, conn, args)
 		if err != nil {
 			return err
 		}
-		return cli.ShowDocument(out, view, i, []*api.Intention{i}, func(w io.Writer) error { return write(w, i) })
+		return cli.ShowDocument(out, intentionView, i, []*api.Intention{i}, func(w io.Writer) error { return writeIntentionDetails(w, i) })
 	}
 	return cmd
 }
 
-// write writes the members that are set, a line each.
-func write(w io.Writer, i *api.Intention) error {
+// writeIntentionDetails writes the non-empty fields, one per line.
+func writeIntentionDetails(w io.Writer, i *api.Intention) error {
 	line := func(name, value string) {
 		if value != "" {
 			fmt.Fprintf(w, "%-14s %s\n", name+":", value)
 		}
 	}
-	line("Source", source(i))
+	line("Source", formatSource(i))
 	line("Destination", i.DestinationString())
 	line("Action", string(i.Action))
 	line("ID", i.ID)
@@ -310,7 +311,7 @@ func write(w io.Writer, i *api.Intention) error {
 	return nil
 }
 
-func newDelete(f *cli.Factory) *cobra.Command {
+func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete [options] SRC DST|ID", Short: "Delete an intention",
 		Example: "ctl intention delete web db",
@@ -319,11 +320,11 @@ func newDelete(f *cli.Factory) *cobra.Command {
 	cmd.ValidArgsFunction = conn.Complete(agentconn.LiveServices, 2)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		i, err := find(cmd, conn, args)
+		i, err := findIntention(cmd, conn, args)
 		if err != nil {
 			return err
 		}
-		if ok, err := change.Begin("delete the intention %s", key(i)); !ok || err != nil {
+		if ok, err := change.Begin("delete the intention %s", intentionKey(i)); !ok || err != nil {
 			return err
 		}
 		client, err := conn.Client()
@@ -333,14 +334,13 @@ func newDelete(f *cli.Factory) *cobra.Command {
 		if _, err := client.Connect().IntentionDeleteExact(i.SourceString(), i.DestinationString(), conn.Write(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting the intention: %w", err)
 		}
-		return change.Made(key(i), "Intention deleted.")
+		return change.Made(intentionKey(i), "Intention deleted.")
 	}
 	change = f.Change(cmd, conn)
 	return cmd
 }
 
-// created contains the flags of create.
-type created struct {
+type createOptions struct {
 	f                    *cli.Factory
 	allow, deny, replace bool
 	files                bool
@@ -350,8 +350,8 @@ type created struct {
 	change               *cli.Change
 }
 
-func newCreate(f *cli.Factory) *cobra.Command {
-	c := &created{f: f}
+func newCreateCommand(f *cli.Factory) *cobra.Command {
+	c := &createOptions{f: f}
 	cmd := &cobra.Command{
 		Use: "create [options] SRC DST | -file FILE...", Short: "Create intentions",
 		Long: `Create an intention for calls from the service SRC to DST; '*' stands for all services. It allows
@@ -370,16 +370,16 @@ can contain permissions for HTTP requests.`,
 	flags.StringToStringVar(&c.meta, "meta", nil, "`KEY=VALUE` to store with the intention, which then has an ID; may be repeated")
 	c.conn = f.ConnectServer(cmd)
 	cmd.ValidArgsFunction = c.conn.Complete(agentconn.LiveServices, 2)
-	cmd.RunE = c.run
+	cmd.RunE = c.runCreate
 	c.change = f.Change(cmd, c.conn)
 	return cmd
 }
 
-func (c *created) run(cmd *cobra.Command, args []string) error {
+func (c *createOptions) runCreate(cmd *cobra.Command, args []string) error {
 	if c.allow && c.deny {
 		return cli.Usagef(cmd, "Only one of -allow or -deny may be specified.")
 	}
-	list, err := c.intentions(cmd, args)
+	list, err := c.parseIntentions(cmd, args)
 	if err != nil {
 		return err
 	}
@@ -393,27 +393,27 @@ func (c *created) run(cmd *cobra.Command, args []string) error {
 		} else if !ok {
 			continue
 		}
-		if err := c.write(cmd, client.Connect(), i); err != nil {
+		if err := c.saveIntention(cmd, client.Connect(), i); err != nil {
 			return cli.Failf("Error creating intention %q: %w", i, err)
 		}
-		if err := c.change.Made(key(i), "Created: %s", i); err != nil {
+		if err := c.change.Made(intentionKey(i), "Created: %s", i); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// intentions returns the intentions that the arguments describe.
-func (c *created) intentions(cmd *cobra.Command, args []string) (list []*api.Intention, err error) {
-	act := api.IntentionActionAllow
+// parseIntentions returns the intentions given by the arguments, or by the files they name.
+func (c *createOptions) parseIntentions(cmd *cobra.Command, args []string) (list []*api.Intention, err error) {
+	action := api.IntentionActionAllow
 	if c.deny {
-		act = api.IntentionActionDeny
+		action = api.IntentionActionDeny
 	}
 	if !c.files {
 		if len(args) != 2 {
 			return nil, cli.Usagef(cmd, "Must specify two arguments: source and destination")
 		}
-		return []*api.Intention{{SourceName: args[0], DestinationName: args[1], SourceType: api.IntentionSourceConsul, Action: act, Description: c.description, Meta: c.meta}}, nil
+		return []*api.Intention{{SourceName: args[0], DestinationName: args[1], SourceType: api.IntentionSourceConsul, Action: action, Description: c.description, Meta: c.meta}}, nil
 	}
 	if len(args) == 0 {
 		return nil, cli.Usagef(cmd, "Must specify at least one file")
@@ -439,20 +439,20 @@ func (c *created) intentions(cmd *cobra.Command, args []string) (list []*api.Int
 			return nil, cli.Failf("%s has no SourceName or no DestinationName", name)
 		}
 		if len(i.Permissions) == 0 {
-			i.Action = cmp.Or(i.Action, act)
+			i.Action = cmp.Or(i.Action, action)
 		}
 		list = append(list, i)
 	}
 	return list, nil
 }
 
-func (c *created) write(cmd *cobra.Command, connect *api.Connect, i *api.Intention) error {
+func (c *createOptions) saveIntention(cmd *cobra.Command, connect *api.Connect, i *api.Intention) error {
 	old, _, err := connect.IntentionGetExact(i.SourceString(), i.DestinationString(), c.conn.Query(cmd.Context()))
 	if err != nil {
 		return err
 	}
 	if old != nil && !c.replace {
-		return fmt.Errorf("there is already one for %s; -replace replaces it", key(i))
+		return fmt.Errorf("there is already one for %s; -replace replaces it", intentionKey(i))
 	}
 	if len(i.Meta) == 0 {
 		_, err = connect.IntentionUpsert(i, c.conn.Write(cmd.Context()))

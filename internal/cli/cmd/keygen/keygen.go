@@ -1,4 +1,4 @@
-// Package keygen holds the command that generates a key for gossip encryption.
+// Package keygen implements the command that generates a gossip encryption key.
 package keygen
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// KeyBytes is the length of a key: AES-256.
+// KeyBytes is the length of an AES-256 key.
 const KeyBytes = 32
 
 // NewCommand returns `ctl keygen`. It does not connect to an agent.
@@ -25,7 +25,7 @@ ctl agent -encrypt "$(ctl keygen)" -config-dir /etc/ctl.d`,
 		Args: cli.NoArguments,
 		RunE: func(*cobra.Command, []string) error {
 			key := make([]byte, KeyBytes)
-			rand.Read(key) // never fails: on an error it terminates the process
+			rand.Read(key) // never fails: it terminates the process on error
 			_, err := fmt.Fprintln(f.Streams.Out, base64.StdEncoding.EncodeToString(key))
 			return err
 		},

@@ -1,7 +1,7 @@
-// Package keyring holds the commands for the keys that encrypt gossip: keyring install, use, list
-// and remove, and the same operations as options.
+// Package keyring implements the commands that manage gossip encryption keys: keyring install, use, list and remove,
+// and the same operations as flags.
 //
-// Texts and exit codes follow Consul's command line, which has only the options.
+// Output and exit codes match Consul's CLI, which has only the flags.
 package keyring
 
 import (
@@ -18,21 +18,21 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// command holds the connection and the options that the commands share.
-type command struct {
-	f      *cli.Factory
-	conn   *cli.Conn
-	change *cli.Change // nil for list
-	relay  int
-	local  bool
+// keyringOptions holds the connection and the flags that the subcommands share.
+type keyringOptions struct {
+	f           *cli.Factory
+	conn        *cli.Conn
+	change      *cli.Change // nil for list
+	relayFactor int
+	localOnly   bool
 }
 
-// maxRelay is the maximum relay factor that members accept.
-const maxRelay = 5
+// maxRelayFactor is the highest relay factor that members accept.
+const maxRelayFactor = 5
 
-// NewCommand returns `ctl keyring` with its commands.
+// NewCommand returns `ctl keyring` with its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	c := &command{f: f}
+	c := &keyringOptions{f: f}
 	var (
 		list, primary        bool
 		install, use, remove string
@@ -52,25 +52,25 @@ ctl keyring -remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=`,
 			if len(args) > 0 {
 				return cli.Usagef(cmd, "Unknown command %q for %q: install, use, list or remove.", args[0], cmd.CommandPath())
 			}
-			var todo []func() error
+			var actions []func() error
 			for _, a := range []struct {
 				given bool
 				do    func() error
 			}{
-				{list, func() error { return c.list(cmd, c.change.List(), false) }},
-				{primary, func() error { return c.list(cmd, c.change.List(), true) }},
-				{install != "", func() error { return c.do(cmd, installing, install) }},
-				{use != "", func() error { return c.do(cmd, using, use) }},
-				{remove != "", func() error { return c.do(cmd, removing, remove) }},
+				{list, func() error { return c.runList(cmd, c.change.List(), false) }},
+				{primary, func() error { return c.runList(cmd, c.change.List(), true) }},
+				{install != "", func() error { return c.runRotationStep(cmd, installStep, install) }},
+				{use != "", func() error { return c.runRotationStep(cmd, useStep, use) }},
+				{remove != "", func() error { return c.runRotationStep(cmd, removeStep, remove) }},
 			} {
 				if a.given {
-					todo = append(todo, a.do)
+					actions = append(actions, a.do)
 				}
 			}
-			if len(todo) != 1 {
+			if len(actions) != 1 {
 				return cli.Usagef(cmd, "Give exactly one of -list, -list-primary, -install, -use and -remove, or one of the commands.")
 			}
-			return todo[0]()
+			return actions[0]()
 		},
 	}
 	flags := cmd.Flags()
@@ -79,42 +79,41 @@ ctl keyring -remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=`,
 	flags.StringVar(&install, "install", "", "install a new `KEY`")
 	flags.StringVar(&use, "use", "", "encrypt with an installed `KEY`")
 	flags.StringVar(&remove, "remove", "", "remove a `KEY` that is no longer in use")
-	c.shared(cmd, true)
+	c.addSharedFlags(cmd, true)
 	c.change = f.Change(cmd, c.conn)
-	cmd.AddCommand(newChange(f, installing), newChange(f, using), newList(f), newChange(f, removing))
+	cmd.AddCommand(newRotationStepCommand(f, installStep), newRotationStepCommand(f, useStep), newListCommand(f), newRotationStepCommand(f, removeStep))
 	return cmd
 }
 
-// shared adds the options that all commands have.
-func (c *command) shared(cmd *cobra.Command, lists bool) {
-	cmd.Flags().IntVar(&c.relay, "relay-factor", 0, "have members also relay their answers through `N` others, 0 to 5, in case packets are lost")
-	if lists {
-		cmd.Flags().BoolVar(&c.local, "local-only", false, "list the keys of the LAN pool only")
+func (c *keyringOptions) addSharedFlags(cmd *cobra.Command, canList bool) {
+	cmd.Flags().IntVar(&c.relayFactor, "relay-factor", 0, "have members also relay their answers through `N` others, 0 to 5, in case packets are lost")
+	if canList {
+		cmd.Flags().BoolVar(&c.localOnly, "local-only", false, "list the keys of the LAN pool only")
 	}
 	c.conn = c.f.Connect(cmd)
 }
 
-// step is one of the three steps of a rotation.
-type step struct {
+// rotationStep is one of the three steps of a key rotation.
+type rotationStep struct {
 	name, short, long, example string
 	progress, action           string
 	run                        func(o *api.Operator, key string, w *api.WriteOptions) error
 }
 
 var (
-	installing = step{
+	installStep = rotationStep{
 		name: "install", short: "Install a new key without using it yet",
 		long:    "Install a key on every member, for decryption. Members keep encrypting with the\ncurrent key until \"ctl keyring use\" selects the new one.",
 		example: "ctl keygen | tee new.key | ctl keyring install -\nctl keyring install @new.key", progress: "==> Installing new gossip encryption key...", action: "install a gossip key on all members",
 		run: (*api.Operator).KeyringInstall,
 	}
-	using = step{
+	useStep = rotationStep{
 		name: "use", short: "Make an installed key the one that members encrypt with",
 		long:    "Make every member encrypt with an installed key. If a member lacks the key, nothing\nis changed and these members are listed.",
 		example: "ctl keyring use pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=", progress: "==> Changing primary gossip encryption key...", action: "make all members encrypt with another gossip key",
 		run: (*api.Operator).KeyringUse,
 	}
-	removing = step{
+	removeStep = rotationStep{
 		name: "remove", short: "Remove a key that is no longer in use",
 		long: `Remove a key from every member. If a member still encrypts with it, or does not
 answer and may need it when it returns, nothing is changed and these members are
@@ -124,8 +123,8 @@ listed.`,
 	}
 )
 
-func newChange(f *cli.Factory, s step) *cobra.Command {
-	c := &command{f: f}
+func newRotationStepCommand(f *cli.Factory, s rotationStep) *cobra.Command {
+	c := &keyringOptions{f: f}
 	cmd := &cobra.Command{
 		Use:     s.name + " [options] KEY",
 		Short:   s.short,
@@ -135,16 +134,16 @@ func newChange(f *cli.Factory, s step) *cobra.Command {
 			if len(args) != 1 {
 				return cli.Usagef(cmd, "One key must be specified (got %d).", len(args))
 			}
-			return c.do(cmd, s, args[0])
+			return c.runRotationStep(cmd, s, args[0])
 		},
 	}
-	c.shared(cmd, false)
+	c.addSharedFlags(cmd, false)
 	c.change = f.Change(cmd, c.conn)
 	return cmd
 }
 
-func newList(f *cli.Factory) *cobra.Command {
-	c := &command{f: f}
+func newListCommand(f *cli.Factory) *cobra.Command {
+	c := &keyringOptions{f: f}
 	var (
 		primary bool
 		out     *cli.Output
@@ -157,27 +156,26 @@ func newList(f *cli.Factory) *cobra.Command {
 ctl keyring list -primary
 ctl keyring list -o json`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return c.list(cmd, out, primary) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.runList(cmd, out, primary) },
 	}
 	cmd.Flags().BoolVar(&primary, "primary", false, "only the keys that members encrypt with")
 	out = f.Output(cmd)
-	c.shared(cmd, true)
+	c.addSharedFlags(cmd, true)
 	return cmd
 }
 
-func (c *command) checkRelay(cmd *cobra.Command) error {
-	if c.relay < 0 || c.relay > maxRelay {
-		return cli.Usagef(cmd, "-relay-factor %d is not from 0 to %d.", c.relay, maxRelay)
+func (c *keyringOptions) validateRelayFactor(cmd *cobra.Command) error {
+	if c.relayFactor < 0 || c.relayFactor > maxRelayFactor {
+		return cli.Usagef(cmd, "-relay-factor %d is not from 0 to %d.", c.relayFactor, maxRelayFactor)
 	}
 	return nil
 }
 
-// do performs one step of a rotation.
-func (c *command) do(cmd *cobra.Command, s step, key string) error {
-	if err := c.checkRelay(cmd); err != nil {
+func (c *keyringOptions) runRotationStep(cmd *cobra.Command, s rotationStep, key string) error {
+	if err := c.validateRelayFactor(cmd); err != nil {
 		return err
 	}
-	if c.local {
+	if c.localOnly {
 		return cli.Usagef(cmd, "-local-only is for listing keys: a change must reach all members.")
 	}
 	data, err := c.f.ReadData(key)
@@ -195,15 +193,15 @@ func (c *command) do(cmd *cobra.Command, s step, key string) error {
 		return err
 	}
 	w := c.conn.Write(cmd.Context())
-	w.RelayFactor = uint8(c.relay)
+	w.RelayFactor = uint8(c.relayFactor)
 	if err := s.run(client.Operator(), strings.TrimSpace(string(data)), w); err != nil {
 		return cli.Failf("error: %w", err)
 	}
 	return nil
 }
 
-func (c *command) list(cmd *cobra.Command, out *cli.Output, primary bool) error {
-	if err := c.checkRelay(cmd); err != nil {
+func (c *keyringOptions) runList(cmd *cobra.Command, out *cli.Output, primaryOnly bool) error {
+	if err := c.validateRelayFactor(cmd); err != nil {
 		return err
 	}
 	client, err := c.conn.Client()
@@ -215,55 +213,55 @@ func (c *command) list(cmd *cobra.Command, out *cli.Output, primary bool) error 
 			return err
 		}
 	}
-	pools, err := c.pools(cmd.Context(), client)
+	pools, err := c.fetchKeyrings(cmd.Context(), client)
 	if err != nil {
 		return cli.Failf("error: %w", err)
 	}
-	return cli.ShowDocument(out, view, pools, rowsOf(pools, primary), func(w io.Writer) error { return writePools(w, pools, primary) })
+	return cli.ShowDocument(out, keyView, pools, keyRows(pools, primaryOnly), func(w io.Writer) error { return writePools(w, pools, primaryOnly) })
 }
 
-func (c *command) pools(ctx context.Context, client *api.Client) ([]*api.KeyringResponse, error) {
+func (c *keyringOptions) fetchKeyrings(ctx context.Context, client *api.Client) ([]*api.KeyringResponse, error) {
 	q := c.conn.Query(ctx)
-	q.RelayFactor, q.LocalOnly = uint8(c.relay), c.local
+	q.RelayFactor, q.LocalOnly = uint8(c.relayFactor), c.localOnly
 	pools, err := client.Operator().KeyringList(q)
 	return append([]*api.KeyringResponse{}, pools...), err
 }
 
-// row is a key of a gossip pool.
-type row struct {
+// keyRow is one key of a gossip pool.
+type keyRow struct {
 	pool, key      string
 	count, primary int
-	of             int
+	total          int
 }
 
-var view = cli.View[row]{
-	Columns: []cli.Column[row]{
-		{Name: "Pool", Value: func(r row) string { return r.pool }},
-		{Name: "Key", Value: func(r row) string { return r.key }},
-		{Name: "Members", Value: func(r row) string { return strconv.Itoa(r.count) + "/" + strconv.Itoa(r.of) }},
-		{Name: "Encrypting", Value: func(r row) string { return strconv.Itoa(r.primary) + "/" + strconv.Itoa(r.of) }},
+var keyView = cli.View[keyRow]{
+	Columns: []cli.Column[keyRow]{
+		{Name: "Pool", Value: func(r keyRow) string { return r.pool }},
+		{Name: "Key", Value: func(r keyRow) string { return r.key }},
+		{Name: "Members", Value: func(r keyRow) string { return strconv.Itoa(r.count) + "/" + strconv.Itoa(r.total) }},
+		{Name: "Encrypting", Value: func(r keyRow) string { return strconv.Itoa(r.primary) + "/" + strconv.Itoa(r.total) }},
 	},
-	Name: func(r row) string { return r.key },
+	Name: func(r keyRow) string { return r.key },
 }
 
-func rowsOf(pools []*api.KeyringResponse, primary bool) []row {
-	var rows []row
+func keyRows(pools []*api.KeyringResponse, primaryOnly bool) []keyRow {
+	var rows []keyRow
 	for _, p := range pools {
-		for _, key := range keysOf(p, primary) {
-			rows = append(rows, row{poolName(p), key, p.Keys[key], p.PrimaryKeys[key], p.NumNodes})
+		for _, key := range sortedKeys(p, primaryOnly) {
+			rows = append(rows, keyRow{poolName(p), key, p.Keys[key], p.PrimaryKeys[key], p.NumNodes})
 		}
 	}
 	return rows
 }
 
-func keysOf(p *api.KeyringResponse, primary bool) []string {
-	if primary {
+func sortedKeys(p *api.KeyringResponse, primaryOnly bool) []string {
+	if primaryOnly {
 		return slices.Sorted(maps.Keys(p.PrimaryKeys))
 	}
 	return slices.Sorted(maps.Keys(p.Keys))
 }
 
-// poolName returns the name of a pool as it is shown.
+// poolName returns a gossip pool's display name.
 func poolName(p *api.KeyringResponse) string {
 	switch {
 	case p.WAN:
@@ -275,7 +273,7 @@ func poolName(p *api.KeyringResponse) string {
 	}
 }
 
-func writePools(w io.Writer, pools []*api.KeyringResponse, primary bool) error {
+func writePools(w io.Writer, pools []*api.KeyringResponse, primaryOnly bool) error {
 	var b strings.Builder
 	for _, p := range pools {
 		fmt.Fprintf(&b, "\n%s:\n", poolName(p))
@@ -283,10 +281,10 @@ func writePools(w io.Writer, pools []*api.KeyringResponse, primary bool) error {
 			fmt.Fprintf(&b, "  ===> %s: %s\n", name, p.Messages[name])
 		}
 		counts := p.Keys
-		if primary {
+		if primaryOnly {
 			counts = p.PrimaryKeys
 		}
-		for _, key := range keysOf(p, primary) {
+		for _, key := range sortedKeys(p, primaryOnly) {
 			fmt.Fprintf(&b, "  %s [%d/%d]\n", key, counts[key], p.NumNodes)
 		}
 	}

@@ -7,11 +7,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-type answers = map[string]clitest.Answer
+type responses = map[string]clitest.Answer
 
 const url = "/v1/operator/keyring"
 
-const listed = `[{"WAN":true,"Datacenter":"dc1","Segment":"","Keys":{"bbb=":3,"aaa=":2},"PrimaryKeys":{"bbb=":3},"NumNodes":3},` +
+const listResponse = `[{"WAN":true,"Datacenter":"dc1","Segment":"","Keys":{"bbb=":3,"aaa=":2},"PrimaryKeys":{"bbb=":3},"NumNodes":3},` +
 	`{"WAN":false,"Datacenter":"dc1","Segment":"","Messages":{"db3":"its keys are unknown: it is failed"},"Keys":{"bbb=":4},"PrimaryKeys":{"bbb=":4},"NumNodes":4}]`
 
 func TestList(t *testing.T) {
@@ -20,7 +20,7 @@ func TestList(t *testing.T) {
 		all       = gathering + "\nWAN:\n  aaa= [2/3]\n  bbb= [3/3]\n\ndc1 (LAN):\n  ===> db3: its keys are unknown: it is failed\n  bbb= [4/4]\n"
 		primaries = gathering + "\nWAN:\n  bbb= [3/3]\n\ndc1 (LAN):\n  ===> db3: its keys are unknown: it is failed\n  bbb= [4/4]\n"
 	)
-	a := answers{"GET " + url: {Body: listed}, "GET " + url + "?local-only=true": {Body: listed}, "GET " + url + "?relay-factor=5": {Body: listed}}
+	a := responses{"GET " + url: {Body: listResponse}, "GET " + url + "?local-only=true": {Body: listResponse}, "GET " + url + "?relay-factor=5": {Body: listResponse}}
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "by option", Args: "keyring -list", Answers: a, Out: all},
 		{Name: "by command", Args: "keyring list", Answers: a, Out: all},
@@ -33,9 +33,9 @@ func TestList(t *testing.T) {
 			Out: "Pool       Key   Members  Encrypting\nWAN        aaa=  2/3      0/3\nWAN        bbb=  3/3      3/3\ndc1 (LAN)  bbb=  4/4      4/4\n",
 		},
 		{Name: "names by option", Args: "keyring -list -o name", Answers: a, Out: "aaa=\nbbb=\nbbb=\n"},
-		{Name: "JSON of nothing", Args: "keyring -list -o json", Answers: answers{"GET " + url: {Body: `[]`}}, Out: "[]\n"},
+		{Name: "JSON of nothing", Args: "keyring -list -o json", Answers: responses{"GET " + url: {Body: `[]`}}, Out: "[]\n"},
 		{
-			Name: "without encryption", Args: "keyring -list", Code: 1, Answers: answers{"GET " + url: {Status: 500, Body: "Keyring is empty (encryption not enabled)"}},
+			Name: "without encryption", Args: "keyring -list", Code: 1, Answers: responses{"GET " + url: {Status: 500, Body: "Keyring is empty (encryption not enabled)"}},
 			Out: gathering, Err: "error: Unexpected response code: 500 (Keyring is empty (encryption not enabled))\n",
 		},
 	})
@@ -47,13 +47,13 @@ func TestChange(t *testing.T) {
 		{"use", "PUT", "==> Changing primary gossip encryption key...\n"},
 		{"remove", "DELETE", "==> Removing gossip encryption key...\n"},
 	} {
-		a := answers{c.method + " " + url: {}, c.method + " " + url + "?relay-factor=3": {}}
-		refused := answers{c.method + " " + url: {Status: 500, Body: "the key is not removed: db3"}}
+		a := responses{c.method + " " + url: {}, c.method + " " + url + "?relay-factor=3": {}}
+		rejected := responses{c.method + " " + url: {Status: 500, Body: "the key is not removed: db3"}}
 		clitest.Check(t, NewCommand, []clitest.Case{
 			{Name: c.name + " by option", Args: "keyring -" + c.name + "=key", Answers: a, Out: c.text, Asked: []string{c.method + " " + url}},
 			{Name: c.name + " by command", Args: "keyring " + c.name + " key", Answers: a, Out: c.text, Asked: []string{c.method + " " + url}},
 			{Name: c.name + " with relays", Args: "keyring " + c.name + " -relay-factor 3 key", Answers: a, Out: c.text, Asked: []string{c.method + " " + url + "?relay-factor=3"}},
-			{Name: c.name + " refused", Args: "keyring " + c.name + " key", Answers: refused, Code: 1, Out: c.text, Err: "error: Unexpected response code: 500 (the key is not removed: db3)\n"},
+			{Name: c.name + " refused", Args: "keyring " + c.name + " key", Answers: rejected, Code: 1, Out: c.text, Err: "error: Unexpected response code: 500 (the key is not removed: db3)\n"},
 			{Name: c.name + " without a key", Args: "keyring " + c.name, Code: 1, Err: "One key must be specified (got 0).\n"},
 			{Name: c.name + " of the LAN only", Args: "keyring -local-only -" + c.name + "=key", Code: 1, Err: "-local-only is for listing keys"},
 			{Name: c.name + " with too many relays", Args: "keyring " + c.name + " -relay-factor 6 key", Code: 1, Err: "-relay-factor 6 is not from 0 to 5.\n"},
@@ -77,7 +77,7 @@ func TestChange(t *testing.T) {
 	}
 }
 
-func TestOneThingAtATime(t *testing.T) {
+func TestRequiresExactlyOneAction(t *testing.T) {
 	const one = "Give exactly one of -list, -list-primary, -install, -use and -remove, or one of the commands.\n"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "nothing", Args: "keyring", Code: 1, Err: one},

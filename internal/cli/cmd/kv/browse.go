@@ -17,12 +17,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// separator separates the levels of keys.
+// separator separates the levels of a key path.
 const separator = "/"
 
-// folder returns the prefix of all keys below path; for "" and "/" it is "".
-func folder(path string) string {
-	if path = trimKey(path); path == "" || strings.HasSuffix(path, separator) {
+// dirPrefix returns the prefix of all keys under path; for "" and "/" it is "".
+func dirPrefix(path string) string {
+	if path = trimLeadingSlash(path); path == "" || strings.HasSuffix(path, separator) {
 		return path
 	}
 	return path + separator
@@ -36,7 +36,7 @@ type lsOptions struct {
 	long     bool
 }
 
-func newLs(f *cli.Factory) *cobra.Command {
+func newLsCommand(f *cli.Factory) *cobra.Command {
 	o := &lsOptions{}
 	cmd := &cobra.Command{
 		Use:        "ls [options] [PATH]",
@@ -49,11 +49,11 @@ highest index of each, which reads all values. -o name prints full key names.`,
 ctl kv ls config
 ctl kv ls -l config`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			path, err := oneKey(cmd, args)
+			path, err := optionalKeyArg(cmd, args)
 			if err != nil {
 				return err
 			}
-			return o.run(cmd.Context(), folder(path))
+			return o.runLs(cmd.Context(), dirPrefix(path))
 		},
 	}
 	cmd.Flags().BoolVarP(&o.long, "long", "l", false, "show numbers of keys and bytes, and the highest index")
@@ -66,8 +66,8 @@ ctl kv ls -l config`,
 	return cmd
 }
 
-// child is a name on one level: a key, or a prefix with keys below it.
-type child struct {
+// dirEntry is a name on one level: a key, or a prefix with keys under it.
+type dirEntry struct {
 	Name        string // on this level, with a trailing slash if there are keys below it
 	Key         string // full key or prefix
 	Keys        int    `json:",omitempty"`
@@ -75,88 +75,88 @@ type child struct {
 	ModifyIndex uint64 `json:",omitempty"` // highest of all keys
 }
 
-func (o *lsOptions) run(ctx context.Context, prefix string) error {
+func (o *lsOptions) runLs(ctx context.Context, prefix string) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
-	view := cli.View[child]{
-		Name:     func(c child) string { return c.Key },
+	view := cli.View[dirEntry]{
+		Name:     func(c dirEntry) string { return c.Key },
 		NoHeader: !o.long,
-		Columns:  []cli.Column[child]{{Name: "Name", Value: func(c child) string { return c.Name }}},
+		Columns:  []cli.Column[dirEntry]{{Name: "Name", Value: func(c dirEntry) string { return c.Name }}},
 	}
 	if o.long {
 		view.Columns = append(view.Columns,
-			cli.Column[child]{Name: "Keys", Value: func(c child) string { return strconv.Itoa(c.Keys) }},
-			cli.Column[child]{Name: "Bytes", Value: func(c child) string { return strconv.Itoa(c.Bytes) }},
-			cli.Column[child]{Name: "ModifyIndex", Value: func(c child) string { return strconv.FormatUint(c.ModifyIndex, 10) }})
+			cli.Column[dirEntry]{Name: "Keys", Value: func(c dirEntry) string { return strconv.Itoa(c.Keys) }},
+			cli.Column[dirEntry]{Name: "Bytes", Value: func(c dirEntry) string { return strconv.Itoa(c.Bytes) }},
+			cli.Column[dirEntry]{Name: "ModifyIndex", Value: func(c dirEntry) string { return strconv.FormatUint(c.ModifyIndex, 10) }})
 	}
 	if !o.long && !o.watch.On() {
-		return o.list(ctx, prefix, view)
+		return o.printDirEntries(ctx, prefix, view)
 	}
-	key := func(c child) string { return c.Key }
-	_, err = cli.Read(ctx, o.watch, view, key, func(q *api.QueryOptions) ([]child, *api.QueryMeta, error) {
-		list, meta, err := o.names(client.KV(), prefix, q)
+	key := func(c dirEntry) string { return c.Key }
+	_, err = cli.Read(ctx, o.watch, view, key, func(q *api.QueryOptions) ([]dirEntry, *api.QueryMeta, error) {
+		list, meta, err := o.fetchDirEntries(client.KV(), prefix, q)
 		if err == nil && o.long {
-			list, err = o.measure(q.Context(), prefix)
+			list, err = o.fetchDirEntriesWithSizes(q.Context(), prefix)
 		}
 		if err == nil && len(list) == 0 && prefix != "" && !o.watch.On() {
-			err = nothingBelow(prefix)
+			err = emptyPrefixError(prefix)
 		}
 		return list, meta, err
 	})
 	return err
 }
 
-// list shows names as they arrive.
-func (o *lsOptions) list(ctx context.Context, prefix string, view cli.View[child]) error {
+// printDirEntries prints names as they arrive.
+func (o *lsOptions) printDirEntries(ctx context.Context, prefix string, view cli.View[dirEntry]) error {
 	ctx, cancel, err := o.watch.Bound(ctx)
 	if err != nil {
 		return err
 	}
 	defer cancel()
 	sink, found := cli.NewSink(o.out, view), false
-	err = streamNames(ctx, o.conn, prefix, separator, func(key string) error {
+	err = streamKeyNames(ctx, o.conn, prefix, separator, func(key string) error {
 		if key == prefix { // the key that equals the prefix itself
 			return nil
 		}
 		found = true
-		return sink.Add(child{Name: strings.TrimPrefix(key, prefix), Key: key})
+		return sink.Add(dirEntry{Name: strings.TrimPrefix(key, prefix), Key: key})
 	})
 	switch {
 	case err != nil:
 		return errors.Join(err, sink.Flush())
 	case !found && prefix != "":
-		return nothingBelow(prefix)
+		return emptyPrefixError(prefix)
 	}
 	return sink.Close()
 }
 
-func nothingBelow(prefix string) error {
+func emptyPrefixError(prefix string) error {
 	return cli.Fail(failure.NotFound, "No keys exist below %s. `ctl kv get -keys %s` lists keys that begin with this prefix.",
 		prefix, strings.TrimSuffix(prefix, separator))
 }
 
-func (o *lsOptions) names(kv *api.KV, prefix string, q *api.QueryOptions) ([]child, *api.QueryMeta, error) {
+func (o *lsOptions) fetchDirEntries(kv *api.KV, prefix string, q *api.QueryOptions) ([]dirEntry, *api.QueryMeta, error) {
 	keys, meta, err := kv.Keys(prefix, separator, q)
 	if err != nil {
 		return nil, nil, cli.Failf("Error listing keys: %w", err)
 	}
-	var list []child
+	var list []dirEntry
 	for _, k := range keys {
 		if k != prefix { // skip the key that equals the prefix itself
-			list = append(list, child{Name: strings.TrimPrefix(k, prefix), Key: k})
+			list = append(list, dirEntry{Name: strings.TrimPrefix(k, prefix), Key: k})
 		}
 	}
 	return list, meta, nil
 }
 
-// measure counts the keys below prefix. It needs memory for one level only.
-func (o *lsOptions) measure(ctx context.Context, prefix string) ([]child, error) {
+// fetchDirEntriesWithSizes counts the keys and bytes of each entry under prefix. It keeps only one level in memory.
+func (o *lsOptions) fetchDirEntriesWithSizes(ctx context.Context, prefix string) ([]dirEntry, error) {
 	bar := o.progress.Start(cli.Work{What: "Reading", Unit: "keys"})
 	defer bar.End()
-	var list []child
-	err := stream(ctx, o.conn, prefix, bar, func(e *entry) error {
+	var list []dirEntry
+	err := streamEntries(ctx, o.conn, prefix, bar, func(e *entry) error {
 		name := strings.TrimPrefix(e.Key, prefix)
 		if i := strings.Index(name, separator); i >= 0 {
 			name = name[:i+1]
@@ -165,7 +165,7 @@ func (o *lsOptions) measure(ctx context.Context, prefix string) ([]child, error)
 			return nil
 		}
 		if len(list) == 0 || list[len(list)-1].Name != name { // keys arrive sorted
-			list = append(list, child{Name: name, Key: prefix + name})
+			list = append(list, dirEntry{Name: name, Key: prefix + name})
 		}
 		last := &list[len(list)-1]
 		last.Keys++
@@ -184,7 +184,7 @@ type treeOptions struct {
 	depth int
 }
 
-func newTree(f *cli.Factory) *cobra.Command {
+func newTreeCommand(f *cli.Factory) *cobra.Command {
 	o := &treeOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "tree [options] [PATH]",
@@ -195,14 +195,14 @@ shown; keys below are only counted. Values are not read.`,
 ctl kv tree -depth 1
 ctl kv tree config`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			path, err := oneKey(cmd, args)
+			path, err := optionalKeyArg(cmd, args)
 			if err != nil {
 				return err
 			}
 			if o.depth < 0 {
 				return cli.Usagef(cmd, "-depth %d is negative; 0 shows all levels", o.depth)
 			}
-			return o.run(cmd.Context(), folder(path))
+			return o.runTree(cmd.Context(), dirPrefix(path))
 		},
 	}
 	cmd.Flags().IntVar(&o.depth, "depth", 0, "show only `N` levels; 0 is all")
@@ -214,122 +214,120 @@ ctl kv tree config`,
 	return cmd
 }
 
-// branch is one line of a tree.
-type branch struct {
+// treeNode is one line of a key tree.
+type treeNode struct {
 	Key   string // full key, or a prefix with the slash
 	Depth int    // 1 is the first level
 	Keys  int    // number of keys at and below it
 
 	name     string
 	isKey    bool
-	children []*branch
+	children []*treeNode
 }
 
-var branches = cli.View[*branch]{
-	JSON: func(b *branch) any {
+var treeNodeView = cli.View[*treeNode]{
+	JSON: func(b *treeNode) any {
 		return struct {
 			Key         string
 			Depth, Keys int
 		}{b.Key, b.Depth, b.Keys}
 	},
-	Columns: []cli.Column[*branch]{
-		{Name: "Key", Value: func(b *branch) string { return b.Key }},
-		{Name: "Depth", Value: func(b *branch) string { return strconv.Itoa(b.Depth) }},
-		{Name: "Keys", Value: func(b *branch) string { return strconv.Itoa(b.Keys) }},
+	Columns: []cli.Column[*treeNode]{
+		{Name: "Key", Value: func(b *treeNode) string { return b.Key }},
+		{Name: "Depth", Value: func(b *treeNode) string { return strconv.Itoa(b.Depth) }},
+		{Name: "Keys", Value: func(b *treeNode) string { return strconv.Itoa(b.Keys) }},
 	},
 }
 
-func (o *treeOptions) run(ctx context.Context, prefix string) error {
+func (o *treeOptions) runTree(ctx context.Context, prefix string) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
 	}
-	key := func(b *branch) string { return b.Key }
-	_, err = cli.ReadDocument(ctx, o.watch, branches, key, func(q *api.QueryOptions) (cli.Document[*branch], *api.QueryMeta, error) {
+	key := func(b *treeNode) string { return b.Key }
+	_, err = cli.ReadDocument(ctx, o.watch, treeNodeView, key, func(q *api.QueryOptions) (cli.Document[*treeNode], *api.QueryMeta, error) {
 		keys, meta, err := client.KV().Keys(prefix, "", q)
 		if err != nil {
-			return cli.Document[*branch]{}, nil, cli.Failf("Error listing keys: %w", err)
+			return cli.Document[*treeNode]{}, nil, cli.Failf("Error listing keys: %w", err)
 		}
 		if len(keys) == 0 && prefix != "" && !o.watch.On() {
-			return cli.Document[*branch]{}, nil, nothingBelow(prefix)
+			return cli.Document[*treeNode]{}, nil, emptyPrefixError(prefix)
 		}
-		return o.document(prefix, grow(prefix, keys)), meta, nil
+		return o.renderTree(prefix, buildKeyTree(prefix, keys)), meta, nil
 	})
 	return err
 }
 
-func (o *treeOptions) document(prefix string, root *branch) cli.Document[*branch] {
-	rows := root.rows(o.depth, []*branch{})
-	return cli.Document[*branch]{JSON: rows, Rows: rows, Text: func(w io.Writer) error {
+func (o *treeOptions) renderTree(prefix string, root *treeNode) cli.Document[*treeNode] {
+	rows := root.appendDescendants(o.depth, []*treeNode{})
+	return cli.Document[*treeNode]{JSON: rows, Rows: rows, Text: func(w io.Writer) error {
 		name := prefix
 		if name == "" {
 			name = separator
 		}
 		fmt.Fprintln(w, name)
-		root.draw(w, "", o.depth)
+		root.drawChildren(w, "", o.depth)
 		_, err := fmt.Fprintf(w, "\n%d keys\n", root.Keys)
 		return err
 	}}
 }
 
-// grow builds the tree of keys, which all begin with prefix.
-func grow(prefix string, keys []string) *branch {
+// buildKeyTree builds the tree of keys, which must all begin with prefix.
+func buildKeyTree(prefix string, keys []string) *treeNode {
 	slices.Sort(keys)
-	root := &branch{Key: prefix}
+	root := &treeNode{Key: prefix}
 	for _, key := range keys {
-		at := root
-		at.Keys++
+		node := root
+		node.Keys++
 		for rest := strings.TrimPrefix(key, prefix); rest != ""; {
 			name := rest
 			if i := strings.Index(rest, separator); i >= 0 {
 				name = rest[:i+1]
 			}
 			rest = rest[len(name):]
-			at = at.child(name)
-			at.Keys++
+			node = node.getOrAddChild(name)
+			node.Keys++
 		}
-		at.isKey = true
+		node.isKey = true
 	}
 	return root
 }
 
-// child returns the branch with that name. Keys are sorted, so it is the last one or does not exist
-// yet.
-func (b *branch) child(name string) *branch {
+// getOrAddChild returns the child with that name. Keys are sorted, so it is either the last child or new.
+func (b *treeNode) getOrAddChild(name string) *treeNode {
 	if n := len(b.children); n > 0 && b.children[n-1].name == name {
 		return b.children[n-1]
 	}
-	c := &branch{Key: b.Key + name, Depth: b.Depth + 1, name: name}
+	c := &treeNode{Key: b.Key + name, Depth: b.Depth + 1, name: name}
 	b.children = append(b.children, c)
 	return c
 }
 
-func (b *branch) rows(depth int, list []*branch) []*branch {
+func (b *treeNode) appendDescendants(maxDepth int, list []*treeNode) []*treeNode {
 	for _, c := range b.children {
 		list = append(list, c)
-		if depth == 0 || c.Depth < depth {
-			list = c.rows(depth, list)
+		if maxDepth == 0 || c.Depth < maxDepth {
+			list = c.appendDescendants(maxDepth, list)
 		}
 	}
 	return list
 }
 
-// draw writes the branches below b, with indent before every line. Write errors are kept by w,
-// which is buffered.
-func (b *branch) draw(w io.Writer, indent string, depth int) {
+// drawChildren writes the subtree under b, with indent before every line. w is buffered and retains write errors.
+func (b *treeNode) drawChildren(w io.Writer, indent string, maxDepth int) {
 	for i, c := range b.children {
-		edge, below := "├── ", "│   "
+		connector, childIndent := "├── ", "│   "
 		if i == len(b.children)-1 {
-			edge, below = "└── ", "    "
+			connector, childIndent = "└── ", "    "
 		}
-		cut := depth != 0 && c.Depth >= depth && len(c.children) > 0
-		fmt.Fprint(w, indent, edge, iostreams.EscapeLine(c.name))
-		if cut {
+		collapsed := maxDepth != 0 && c.Depth >= maxDepth && len(c.children) > 0
+		fmt.Fprint(w, indent, connector, iostreams.EscapeLine(c.name))
+		if collapsed {
 			fmt.Fprintf(w, " (%d keys)", c.Keys)
 		}
 		fmt.Fprintln(w)
-		if !cut {
-			c.draw(w, indent+below, depth)
+		if !collapsed {
+			c.drawChildren(w, indent+childIndent, maxDepth)
 		}
 	}
 }

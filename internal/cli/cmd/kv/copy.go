@@ -24,45 +24,45 @@ type copyOptions struct {
 	force    bool
 }
 
-func newCp(f *cli.Factory) *cobra.Command {
-	return newCopy(f, &copyOptions{}, &cobra.Command{
+func newCpCommand(f *cli.Factory) *cobra.Command {
+	return configureCopyCommand(f, &copyOptions{}, &cobra.Command{
 		Use:        "cp [options] FROM TO",
 		SuggestFor: []string{"copy"},
 		Short:      "Copy a key, or all below a prefix",
 		Long: `Copy a key with its flags. With --recurse, all keys that begin with the prefix
-FROM, which is replaced by TO.` + copyRules,
+FROM, which is replaced by TO.` + copyHelpSuffix,
 		Example: `ctl kv cp config/limit config/limit.old
 ctl kv cp -recurse config/ backup/
 ctl kv cp -recurse -dry-run config/ backup/`,
 	})
 }
 
-func newMv(f *cli.Factory) *cobra.Command {
-	return newCopy(f, &copyOptions{move: true}, &cobra.Command{
+func newMvCommand(f *cli.Factory) *cobra.Command {
+	return configureCopyCommand(f, &copyOptions{move: true}, &cobra.Command{
 		Use:        "mv [options] FROM TO",
 		SuggestFor: []string{"rename", "move"},
 		Short:      "Rename a key, or all below a prefix",
 		Long: `Rename a key. With --recurse, all keys that begin with the prefix FROM, which is
-replaced by TO. Each key is copied, then deleted if it has not been changed since.` + copyRules,
+replaced by TO. Each key is copied, then deleted if it has not been changed since.` + copyHelpSuffix,
 		Example: `ctl kv mv config/limit config/max
 ctl kv mv -recurse config/ settings/
 ctl kv mv -recurse -dry-run config/ settings/`,
 	})
 }
 
-const copyRules = `
+const copyHelpSuffix = `
 
 All keys are checked before the first write: an existing key with another value is
 overwritten only with --force, which asks for confirmation. Keys are written one by
 one, each only if it has not been changed since the check. If one has, the command
 stops, reports which keys are done and exits 14. Run it again to continue.`
 
-func newCopy(f *cli.Factory, o *copyOptions, cmd *cobra.Command) *cobra.Command {
+func configureCopyCommand(f *cli.Factory, o *copyOptions, cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 2 {
 			return cli.Usagef(cmd, "FROM and TO are required, %d arguments were given", len(args))
 		}
-		return o.run(cmd, trimKey(args[0]), trimKey(args[1]))
+		return o.runCopy(cmd, trimLeadingSlash(args[0]), trimLeadingSlash(args[1]))
 	}
 	cmd.Flags().BoolVar(&o.recurse, "recurse", false, "include all keys that begin with FROM")
 	cmd.Flags().BoolVar(&o.force, "force", false, "overwrite keys that have another value")
@@ -75,14 +75,14 @@ func newCopy(f *cli.Factory, o *copyOptions, cmd *cobra.Command) *cobra.Command 
 	return cmd
 }
 
-// step is one key to copy or move.
-type step struct {
+// copyStep is one key to copy or move.
+type copyStep struct {
 	From, To string
 	// Action is copy, move, overwrite or, if the target already has the value, none.
 	Action string
 
-	source *api.KVPair
-	index  uint64 // of the target; 0 if it must not exist
+	source      *api.KVPair
+	targetIndex uint64 // of the target; 0 if it must not exist
 }
 
 const (
@@ -92,24 +92,24 @@ const (
 	actionNone      = "none"
 )
 
-var steps = cli.View[*step]{
-	Name:  func(s *step) string { return s.To },
+var copyStepView = cli.View[*copyStep]{
+	Name:  func(s *copyStep) string { return s.To },
 	Empty: "No changes are needed.",
-	Line: func(w io.Writer, _ int, s *step) {
+	Line: func(w io.Writer, _ int, s *copyStep) {
 		if s.Action == actionNone {
 			fmt.Fprintf(w, "%s is at %s already\n", s.From, s.To)
 			return
 		}
 		fmt.Fprintf(w, "%s %s -> %s\n", s.Action, s.From, s.To)
 	},
-	Columns: []cli.Column[*step]{
-		{Name: "Action", Value: func(s *step) string { return s.Action }},
-		{Name: "From", Value: func(s *step) string { return s.From }},
-		{Name: "To", Value: func(s *step) string { return s.To }},
+	Columns: []cli.Column[*copyStep]{
+		{Name: "Action", Value: func(s *copyStep) string { return s.Action }},
+		{Name: "From", Value: func(s *copyStep) string { return s.From }},
+		{Name: "To", Value: func(s *copyStep) string { return s.To }},
 	},
 }
 
-func (o *copyOptions) run(cmd *cobra.Command, from, to string) error {
+func (o *copyOptions) runCopy(cmd *cobra.Command, from, to string) error {
 	switch {
 	case from == to:
 		return cli.Usagef(cmd, "FROM and TO are the same")
@@ -122,47 +122,46 @@ func (o *copyOptions) run(cmd *cobra.Command, from, to string) error {
 	if err != nil {
 		return err
 	}
-	plan, err := o.plan(cmd.Context(), client.KV(), from, to)
+	plan, err := o.planSteps(cmd.Context(), client.KV(), from, to)
 	if err != nil {
 		return err
 	}
 	if o.change.DryRun() {
-		return cli.Show(o.change.List(), steps, plan)
+		return cli.Show(o.change.List(), copyStepView, plan)
 	}
-	verb, doing, overwritten := "copy", "Copying", 0
+	verb, progressLabel, overwritten := "copy", "Copying", 0
 	if o.move {
-		verb, doing = "move", "Moving"
+		verb, progressLabel = "move", "Moving"
 	}
 	for _, s := range plan {
 		if s.Action == actionOverwrite {
 			overwritten++
 		}
 	}
-	what := fmt.Sprintf("%s %d keys from %s to %s", verb, len(plan), from, to)
+	action := fmt.Sprintf("%s %d keys from %s to %s", verb, len(plan), from, to)
 	if overwritten > 0 {
-		what += fmt.Sprintf(", and overwrite %d of them", overwritten)
+		action += fmt.Sprintf(", and overwrite %d of them", overwritten)
 		o.change.Ask()
 	}
-	if ok, err := o.change.Begin("%s", what); !ok {
+	if ok, err := o.change.Begin("%s", action); !ok {
 		return err
 	}
-	bar := o.progress.Start(cli.Work{What: doing, Unit: "keys", Items: int64(len(plan))})
+	bar := o.progress.Start(cli.Work{What: progressLabel, Unit: "keys", Items: int64(len(plan))})
 	defer bar.End()
 	for i, s := range plan {
-		if err := o.apply(cmd.Context(), client.KV(), s); err != nil {
+		if err := o.applyStep(cmd.Context(), client.KV(), s); err != nil {
 			return fmt.Errorf("%w. Before that, %d of %d keys were processed; the %d after it were not changed. Run the same command again to continue",
 				err, i, len(plan), len(plan)-i-1)
 		}
 		bar.Add(1, 0)
-		if err := o.report(s); err != nil {
+		if err := o.printStepResult(s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// report prints the change of one key.
-func (o *copyOptions) report(s *step) error {
+func (o *copyOptions) printStepResult(s *copyStep) error {
 	switch {
 	case o.move:
 		return o.change.Printf("Moved: %s -> %s", s.From, s.To)
@@ -173,31 +172,31 @@ func (o *copyOptions) report(s *step) error {
 	}
 }
 
-// plan reads the keys, checks them and returns the steps.
-func (o *copyOptions) plan(ctx context.Context, kv *api.KV, from, to string) ([]*step, error) {
-	sources, err := o.read(ctx, kv, from)
+// planSteps reads the source and target keys, checks for conflicts and returns the steps.
+func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string) ([]*copyStep, error) {
+	sources, err := o.readFromLeader(ctx, kv, from)
 	if err != nil {
 		return nil, err
 	}
 	if len(sources) == 0 {
 		hint := ""
 		if !o.recurse {
-			hint = keysBelow(ctx, kv, from, "-recurse includes them.", o.conn.Query(ctx))
+			hint = childKeysHint(ctx, kv, from, "-recurse includes them.", o.conn.Query(ctx))
 		}
-		return nil, cli.Fail(failure.NotFound, "No key %s exists. Nothing was changed.%s", o.named(from), hint)
+		return nil, cli.Fail(failure.NotFound, "No key %s exists. Nothing was changed.%s", o.describeSource(from), hint)
 	}
-	there, err := o.read(ctx, kv, to)
+	existing, err := o.readFromLeader(ctx, kv, to)
 	if err != nil {
 		return nil, err
 	}
-	targets := make(map[string]*api.KVPair, len(there))
-	for _, t := range there {
+	targets := make(map[string]*api.KVPair, len(existing))
+	for _, t := range existing {
 		targets[t.Key] = t
 	}
-	var plan []*step
-	var taken, locked []string
+	var plan []*copyStep
+	var conflicting, locked []string
 	for _, source := range sources {
-		s := &step{From: source.Key, To: to + strings.TrimPrefix(source.Key, from), Action: actionCopy, source: source}
+		s := &copyStep{From: source.Key, To: to + strings.TrimPrefix(source.Key, from), Action: actionCopy, source: source}
 		if s.To == "" {
 			return nil, cli.Failf("The new name of key %s would be empty. Nothing was changed.", s.From)
 		}
@@ -208,11 +207,11 @@ func (o *copyOptions) plan(ctx context.Context, kv *api.KV, from, to string) ([]
 			locked = append(locked, s.From)
 		}
 		if t := targets[s.To]; t != nil {
-			s.index = t.ModifyIndex
+			s.targetIndex = t.ModifyIndex
 			switch {
 			case !bytes.Equal(t.Value, source.Value) || t.Flags != source.Flags:
 				s.Action = actionOverwrite
-				taken = append(taken, s.To)
+				conflicting = append(conflicting, s.To)
 			case !o.move:
 				s.Action = actionNone
 			}
@@ -220,32 +219,32 @@ func (o *copyOptions) plan(ctx context.Context, kv *api.KV, from, to string) ([]
 		plan = append(plan, s)
 	}
 	switch {
-	case len(taken) > 0 && !o.force:
-		return nil, cli.Fail(failure.Conflict, "Already exists with another value: %s. Nothing was changed; -force overwrites.", few(taken))
+	case len(conflicting) > 0 && !o.force:
+		return nil, cli.Fail(failure.Conflict, "Already exists with another value: %s. Nothing was changed; -force overwrites.", abbreviateKeyList(conflicting))
 	case len(locked) > 0 && !o.force:
-		return nil, cli.Fail(failure.Conflict, "Locked by a session, which would lose the lock: %s. Nothing was changed; -force moves it anyway.", few(locked))
+		return nil, cli.Fail(failure.Conflict, "Locked by a session, which would lose the lock: %s. Nothing was changed; -force moves it anyway.", abbreviateKeyList(locked))
 	}
 	return plan, nil
 }
 
-func (o *copyOptions) named(from string) string {
+func (o *copyOptions) describeSource(from string) string {
 	if o.recurse {
 		return "that begins with " + from
 	}
 	return from
 }
 
-// few lists at most five keys.
-func few(keys []string) string {
+// abbreviateKeyList lists at most five keys.
+func abbreviateKeyList(keys []string) string {
 	if n := len(keys); n > 5 {
 		return fmt.Sprintf("%s and %d more", strings.Join(keys[:5], ", "), n-5)
 	}
 	return strings.Join(keys, ", ")
 }
 
-// read returns the key, or all keys that begin with it. It reads from the leader, because a plan
-// based on stale data would fail at its check-and-set.
-func (o *copyOptions) read(ctx context.Context, kv *api.KV, key string) (api.KVPairs, error) {
+// readFromLeader returns the key or, with --recurse, all keys with that prefix. A plan based on a stale read would fail
+// its check-and-set.
+func (o *copyOptions) readFromLeader(ctx context.Context, kv *api.KV, key string) (api.KVPairs, error) {
 	q := o.conn.Query(ctx)
 	q.AllowStale = false
 	if o.recurse {
@@ -266,10 +265,10 @@ func (o *copyOptions) read(ctx context.Context, kv *api.KV, key string) (api.KVP
 	}
 }
 
-func (o *copyOptions) apply(ctx context.Context, kv *api.KV, s *step) error {
-	same := o.move && s.Action == actionMove && s.index != 0 // a previous run has copied it; only the deletion remains
-	if s.Action != actionNone && !same {
-		pair := &api.KVPair{Key: s.To, Flags: s.source.Flags, Value: s.source.Value, ModifyIndex: s.index}
+func (o *copyOptions) applyStep(ctx context.Context, kv *api.KV, s *copyStep) error {
+	alreadyCopied := o.move && s.Action == actionMove && s.targetIndex != 0 // a previous run has copied it; only the deletion remains
+	if s.Action != actionNone && !alreadyCopied {
+		pair := &api.KVPair{Key: s.To, Flags: s.source.Flags, Value: s.source.Value, ModifyIndex: s.targetIndex}
 		ok, _, err := kv.CAS(pair, o.conn.Write(ctx))
 		if err != nil {
 			return cli.Failf("Error writing key %s: %w", s.To, err)

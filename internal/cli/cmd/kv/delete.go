@@ -19,7 +19,7 @@ type deleteOptions struct {
 	recurse     bool
 }
 
-func newDelete(f *cli.Factory) *cobra.Command {
+func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	o := &deleteOptions{}
 	cmd := &cobra.Command{
 		Use:        "delete [options] KEY or PREFIX",
@@ -30,7 +30,7 @@ does not exist counts as deleted.`,
 		Example: `ctl kv delete config/limit
 ctl kv delete -recurse config/
 ctl kv delete -cas -modify-index=123 config/limit`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runDelete(cmd, args) },
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.cas, "cas", false, "delete only if the key's index is still --modify-index")
@@ -43,8 +43,8 @@ ctl kv delete -cas -modify-index=123 config/limit`,
 	return cmd
 }
 
-func (o *deleteOptions) run(cmd *cobra.Command, args []string) error {
-	key, err := oneKey(cmd, args)
+func (o *deleteOptions) runDelete(cmd *cobra.Command, args []string) error {
+	key, err := optionalKeyArg(cmd, args)
 	if err != nil {
 		return err
 	}
@@ -62,11 +62,11 @@ func (o *deleteOptions) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	what := "delete key " + key
+	action := "delete key " + key
 	if o.recurse {
-		what = fmt.Sprintf("delete all keys that begin with %q", key)
+		action = fmt.Sprintf("delete all keys that begin with %q", key)
 	}
-	if ok, err := o.change.Begin("%s", what); !ok {
+	if ok, err := o.change.Begin("%s", action); !ok {
 		return err
 	}
 	kv, write := client.KV(), o.conn.Write(cmd.Context())

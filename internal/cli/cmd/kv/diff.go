@@ -28,7 +28,7 @@ type diffOptions struct {
 	values   bool
 }
 
-func newDiff(f *cli.Factory) *cobra.Command {
+func newDiffCommand(f *cli.Factory) *cobra.Command {
 	o := &diffOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "diff [options] PREFIX [OTHER]",
@@ -53,13 +53,13 @@ ctl kv diff -o jsonl config/ backup/`,
 			case len(args) == 1 && o.context == "" && o.dc == "":
 				return cli.Usagef(cmd, "give a second prefix, -against-context or -against-datacenter to compare with")
 			}
-			return o.run(cmd.Context(), trimKey(args[0]), trimKey(args[len(args)-1]))
+			return o.runDiff(cmd.Context(), trimLeadingSlash(args[0]), trimLeadingSlash(args[len(args)-1]))
 		},
 	}
 	cmd.Flags().StringVar(&o.context, "against-context", "", "compare with the cluster of the context `NAME`")
 	cmd.Flags().StringVar(&o.dc, "against-datacenter", "", "compare with the datacenter `NAME`, of that cluster or of this one")
 	cmd.Flags().BoolVar(&o.values, "values", false, "show the lines of values that differ; they may be secrets")
-	// Names are fixed; this fails only for a flag that does not exist.
+	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("against-context", f.CompleteContexts(-1))
 	o.out = f.Output(cmd)
 	o.progress = f.Progress(cmd)
@@ -70,8 +70,8 @@ ctl kv diff -o jsonl config/ backup/`,
 	return cmd
 }
 
-// side is the data of one key that is compared.
-type side struct {
+// valueSummary describes a key on one side of a comparison.
+type valueSummary struct {
 	Bytes int
 	Flags uint64
 	Value []byte `json:",omitempty"` // only with --values
@@ -79,12 +79,12 @@ type side struct {
 	digest [sha256.Size]byte
 }
 
-// difference is a key that differs between the two sides.
-type difference struct {
-	Change string // removed: exists only here; added: only there; changed: differs
-	Key    string // without the prefix
-	Here   *side  // nil if it does not exist here
-	There  *side
+// keyDiff is a key that differs between the two sides.
+type keyDiff struct {
+	Change string        // removed: exists only here; added: only there; changed: differs
+	Key    string        // without the prefix
+	Here   *valueSummary // nil if it does not exist here
+	There  *valueSummary
 }
 
 const (
@@ -93,7 +93,7 @@ const (
 	changeChanged = "changed"
 )
 
-func (d difference) mark() string {
+func (d keyDiff) changeSymbol() string {
 	switch d.Change {
 	case changeRemoved:
 		return "-"
@@ -104,7 +104,7 @@ func (d difference) mark() string {
 	}
 }
 
-func size(s *side) string {
+func formatSizeAndFlags(s *valueSummary) string {
 	if s == nil {
 		return ""
 	}
@@ -118,32 +118,32 @@ func size(s *side) string {
 	return text
 }
 
-var differences = cli.View[difference]{
-	Name:  func(d difference) string { return d.Key },
+var keyDiffView = cli.View[keyDiff]{
+	Name:  func(d keyDiff) string { return d.Key },
 	Empty: "No difference.",
-	Line: func(w io.Writer, _ int, d difference) {
-		text := size(d.Here) + size(d.There)
+	Line: func(w io.Writer, _ int, d keyDiff) {
+		text := formatSizeAndFlags(d.Here) + formatSizeAndFlags(d.There)
 		if d.Here != nil && d.There != nil {
-			text = size(d.Here) + " -> " + size(d.There)
+			text = formatSizeAndFlags(d.Here) + " -> " + formatSizeAndFlags(d.There)
 		}
-		fmt.Fprintf(w, "%s %s (%s)\n", d.mark(), d.Key, text)
-		writeValues(w, d)
+		fmt.Fprintf(w, "%s %s (%s)\n", d.changeSymbol(), d.Key, text)
+		writeValueDiff(w, d)
 	},
-	Columns: []cli.Column[difference]{
-		{Name: "Change", Value: func(d difference) string { return d.Change }, Tone: func(d difference) iostreams.Tone {
+	Columns: []cli.Column[keyDiff]{
+		{Name: "Change", Value: func(d keyDiff) string { return d.Change }, Tone: func(d keyDiff) iostreams.Tone {
 			return map[string]iostreams.Tone{changeRemoved: iostreams.Bad, changeAdded: iostreams.Good, changeChanged: iostreams.Warn}[d.Change]
 		}},
-		{Name: "Key", Value: func(d difference) string { return d.Key }},
-		{Name: "Here", Value: func(d difference) string { return size(d.Here) }},
-		{Name: "There", Value: func(d difference) string { return size(d.There) }},
+		{Name: "Key", Value: func(d keyDiff) string { return d.Key }},
+		{Name: "Here", Value: func(d keyDiff) string { return formatSizeAndFlags(d.Here) }},
+		{Name: "There", Value: func(d keyDiff) string { return formatSizeAndFlags(d.There) }},
 	},
 }
 
-// writeValues writes the lines that differ, if the values were kept. Values that would confuse a
-// terminal are not shown. Write errors are kept by w, which is buffered.
-func writeValues(w io.Writer, d difference) {
+// writeValueDiff writes the lines that differ, if the values were kept. Non-text values are not shown. w is buffered
+// and retains write errors.
+func writeValueDiff(w io.Writer, d keyDiff) {
 	var values [2]string
-	for i, s := range []*side{d.Here, d.There} {
+	for i, s := range []*valueSummary{d.Here, d.There} {
 		if s == nil {
 			continue
 		}
@@ -161,65 +161,65 @@ func isText(value string) bool {
 	return utf8.ValidString(value) && !strings.ContainsFunc(value, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
 }
 
-func (o *diffOptions) run(ctx context.Context, prefix, other string) error {
+func (o *diffOptions) runDiff(ctx context.Context, prefix, otherPrefix string) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	there := o.conn
+	otherConn := o.conn
 	if o.context != "" {
 		var err error
-		if there, err = o.f.ConnTo(o.context); err != nil {
+		if otherConn, err = o.f.ConnTo(o.context); err != nil {
 			return cli.Failf("-against-context %s: %w", o.context, err)
 		}
 	}
 	if o.dc != "" {
-		there = there.In(o.dc)
+		otherConn = otherConn.In(o.dc)
 	}
 	bar := o.progress.Start(cli.Work{What: "Comparing", Unit: "keys"})
-	list, err := o.compare(ctx, bar, prefix, there, other)
+	list, err := o.diffPrefixes(ctx, bar, prefix, otherConn, otherPrefix)
 	bar.End()
 	if err != nil {
 		return err
 	}
-	if err := cli.Show(o.out, differences, list); err != nil || len(list) == 0 {
+	if err := cli.Show(o.out, keyDiffView, list); err != nil || len(list) == 0 {
 		return err
 	}
 	return cli.ErrReported
 }
 
-// compare stores a digest of every key of one side, and compares the other side while reading it.
-func (o *diffOptions) compare(ctx context.Context, bar *cli.Bar, prefix string, there *cli.Conn, other string) ([]difference, error) {
-	known := map[string]*side{}
-	if err := stream(ctx, o.conn, prefix, bar, func(e *entry) error {
-		known[strings.TrimPrefix(e.Key, prefix)] = o.side(e)
+// diffPrefixes stores a digest of every key on one side, and compares the other side while streaming it.
+func (o *diffOptions) diffPrefixes(ctx context.Context, bar *cli.Bar, prefix string, otherConn *cli.Conn, otherPrefix string) ([]keyDiff, error) {
+	unmatched := map[string]*valueSummary{}
+	if err := streamEntries(ctx, o.conn, prefix, bar, func(e *entry) error {
+		unmatched[strings.TrimPrefix(e.Key, prefix)] = o.summarizeValue(e)
 		return nil
 	}); err != nil {
 		return nil, err
 	}
-	list := []difference{}
-	if err := stream(ctx, there, other, bar, func(e *entry) error {
-		key, now := strings.TrimPrefix(e.Key, other), o.side(e)
-		was := known[key]
-		delete(known, key)
+	list := []keyDiff{}
+	if err := streamEntries(ctx, otherConn, otherPrefix, bar, func(e *entry) error {
+		key, right := strings.TrimPrefix(e.Key, otherPrefix), o.summarizeValue(e)
+		left := unmatched[key]
+		delete(unmatched, key)
 		switch {
-		case was == nil:
-			list = append(list, difference{changeAdded, key, nil, now})
-		case was.digest != now.digest || was.Flags != now.Flags:
-			list = append(list, difference{changeChanged, key, was, now})
+		case left == nil:
+			list = append(list, keyDiff{changeAdded, key, nil, right})
+		case left.digest != right.digest || left.Flags != right.Flags:
+			list = append(list, keyDiff{changeChanged, key, left, right})
 		}
 		return nil
 	}); err != nil {
 		return nil, fmt.Errorf("on the other side: %w", err)
 	}
-	for key, was := range known {
-		list = append(list, difference{changeRemoved, key, was, nil})
+	for key, left := range unmatched {
+		list = append(list, keyDiff{changeRemoved, key, left, nil})
 	}
-	slices.SortFunc(list, func(a, b difference) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(list, func(a, b keyDiff) int { return strings.Compare(a.Key, b.Key) })
 	return list, nil
 }
 
-func (o *diffOptions) side(e *entry) *side {
-	s := &side{Bytes: len(e.Value), Flags: e.Flags, digest: sha256.Sum256(e.Value)}
+func (o *diffOptions) summarizeValue(e *entry) *valueSummary {
+	s := &valueSummary{Bytes: len(e.Value), Flags: e.Flags, digest: sha256.Sum256(e.Value)}
 	if o.values {
 		s.Value = e.Value
 	}

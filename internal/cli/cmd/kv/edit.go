@@ -22,13 +22,13 @@ import (
 )
 
 type editOptions struct {
-	f      *cli.Factory
-	conn   *cli.Conn
-	change *cli.Change
-	draft  string
+	f         *cli.Factory
+	conn      *cli.Conn
+	change    *cli.Change
+	draftPath string
 }
 
-func newEdit(f *cli.Factory) *cobra.Command {
+func newEditCommand(f *cli.Factory) *cobra.Command {
 	o := &editOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "edit [options] KEY",
@@ -45,17 +45,17 @@ read: continue with -draft FILE.`,
 EDITOR="code --wait" ctl kv edit config/nginx
 ctl kv edit -draft /tmp/ctl-edit-1/limit config/limit`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			key, err := oneKey(cmd, args)
+			key, err := optionalKeyArg(cmd, args)
 			if err != nil {
 				return err
 			}
 			if key == "" {
 				return cli.Usagef(cmd, "give the KEY to edit")
 			}
-			return o.run(cmd.Context(), key)
+			return o.runEdit(cmd.Context(), key)
 		},
 	}
-	cmd.Flags().StringVar(&o.draft, "draft", "", "start with the text in `FILE` instead of the stored value")
+	cmd.Flags().StringVar(&o.draftPath, "draft", "", "start with the text in `FILE` instead of the stored value")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.LiveKeys, 1)
@@ -63,7 +63,7 @@ ctl kv edit -draft /tmp/ctl-edit-1/limit config/limit`,
 	return cmd
 }
 
-func (o *editOptions) run(ctx context.Context, key string) error {
+func (o *editOptions) runEdit(ctx context.Context, key string) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
@@ -71,28 +71,28 @@ func (o *editOptions) run(ctx context.Context, key string) error {
 	if ok, err := o.change.Begin("edit key %s", key); !ok {
 		return err
 	}
-	editor := o.editor()
-	if s := o.f.Streams; !s.InTerminal && !s.ErrTerminal && ofScreen(editor) {
+	editor := o.editorCommandLine()
+	if s := o.f.Streams; !s.InTerminal && !s.ErrTerminal && editorNeedsTerminal(editor) {
 		return cli.Failf("The editor %q needs a terminal, and there is none. In a script use `ctl kv put`, or set EDITOR to a program that works without a terminal. Nothing was changed.", editor)
 	}
-	pair, err := o.read(ctx, client.KV(), key)
+	pair, err := o.readFromLeader(ctx, client.KV(), key)
 	if err != nil {
 		return err
 	}
 	if !utf8.Valid(pair.Value) {
 		return cli.Failf("The value of %s is not text. Use `ctl kv get` and `ctl kv put` with a file. Nothing was changed.", key)
 	}
-	begin := pair.Value
-	if o.draft != "" {
-		if begin, err = os.ReadFile(o.draft); err != nil {
+	initial := pair.Value
+	if o.draftPath != "" {
+		if initial, err = os.ReadFile(o.draftPath); err != nil {
 			return cli.Failf("Error reading the draft: %w", err)
 		}
 	}
-	path, err := newDraft(key, begin)
+	path, err := createDraftFile(key, initial)
 	if err != nil {
 		return cli.Failf("Error creating a file for the editor: %w", err)
 	}
-	value, err := o.edit(ctx, editor, path)
+	value, err := o.launchEditor(ctx, editor, path)
 	if err != nil {
 		return cli.Failf("%w. Nothing was changed; your text is in %s", err, path)
 	}
@@ -103,11 +103,11 @@ func (o *editOptions) run(ctx context.Context, key string) error {
 		removeDraft(path)
 		return o.change.Printf("Not changed: %s", key)
 	}
-	return o.write(ctx, client.KV(), pair, value, path)
+	return o.saveIfUnchanged(ctx, client.KV(), pair, value, path)
 }
 
-// read returns the key from the leader. A key that does not exist has index 0 and no value.
-func (o *editOptions) read(ctx context.Context, kv *api.KV, key string) (*api.KVPair, error) {
+// readFromLeader returns the key. A key that does not exist has index 0 and no value.
+func (o *editOptions) readFromLeader(ctx context.Context, kv *api.KV, key string) (*api.KVPair, error) {
 	q := o.conn.Query(ctx)
 	q.AllowStale = false
 	pair, _, err := kv.Get(key, q)
@@ -120,10 +120,9 @@ func (o *editOptions) read(ctx context.Context, kv *api.KV, key string) (*api.KV
 	return pair, nil
 }
 
-// newDraft writes text to a private file, in a directory of its own, where editors may create their
-// own files. The file has the last part of the key as its name, so that editors recognise the file
-// type.
-func newDraft(key string, text []byte) (string, error) {
+// createDraftFile writes text to a private file in a new directory, where editors can create their own files. The file
+// is named after the key's last segment, so that editors recognize the file type.
+func createDraftFile(key string, text []byte) (string, error) {
 	dir, err := os.MkdirTemp("", "ctl-edit-")
 	if err != nil {
 		return "", err
@@ -149,12 +148,12 @@ func newDraft(key string, text []byte) (string, error) {
 	return path, nil
 }
 
-// removeDraft removes the files of newDraft. Errors are ignored: the system cleans its temporary
+// removeDraft removes the directory that createDraftFile made. Errors are ignored: the OS cleans its temporary
 // directory.
 func removeDraft(path string) { _ = os.RemoveAll(filepath.Dir(path)) }
 
-// editor returns the command line of the operator's editor.
-func (o *editOptions) editor() string {
+// editorCommandLine returns $VISUAL, $EDITOR or the platform's default editor.
+func (o *editOptions) editorCommandLine() string {
 	editor := "vi"
 	if runtime.GOOS == "windows" {
 		editor = "notepad"
@@ -167,26 +166,25 @@ func (o *editOptions) editor() string {
 	return editor
 }
 
-// ofScreen reports whether an editor is known to need a terminal. Without one it would wait for
-// input forever.
-func ofScreen(editor string) bool {
-	program := filepath.Base(strings.Fields(editor)[0])
-	return slices.Contains([]string{"vi", "vim", "nvim", "nano", "pico", "micro", "joe", "hx", "mcedit"}, program)
+// editorNeedsTerminal reports whether an editor is known to need a terminal. Without one it would hang waiting for
+// input.
+func editorNeedsTerminal(editor string) bool {
+	binary := filepath.Base(strings.Fields(editor)[0])
+	return slices.Contains([]string{"vi", "vim", "nvim", "nano", "pico", "micro", "joe", "hx", "mcedit"}, binary)
 }
 
-// edit runs the editor on path and returns the edited content.
-func (o *editOptions) edit(ctx context.Context, editor, path string) ([]byte, error) {
+// launchEditor runs the editor on path and returns the edited content.
+func (o *editOptions) launchEditor(ctx context.Context, editor, path string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", editor+` "$@"`, "sh", path)
 	if runtime.GOOS == "windows" {
 		cmd = exec.CommandContext(ctx, "cmd", "/C", editor, path)
 	}
-	// The editor needs the terminal itself, even if the results of this command are written to a
-	// pipe.
+	// The editor needs the terminal, even if this command's output is piped.
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	if !o.f.Streams.OutTerminal {
 		cmd.Stdout = os.Stderr
 	}
-	// Ctrl-C is meant for the editor: this program must keep running to preserve the draft.
+	// Ctrl-C is meant for the editor: this process must keep running to preserve the draft.
 	interrupts := make(chan os.Signal, 1)
 	signal.Notify(interrupts, os.Interrupt)
 	defer signal.Stop(interrupts)
@@ -196,38 +194,38 @@ func (o *editOptions) edit(ctx context.Context, editor, path string) ([]byte, er
 	return os.ReadFile(path)
 }
 
-// write writes value if the key has not been changed since it was read. Otherwise it keeps the
+// saveIfUnchanged writes value if the key has not been changed since it was read. Otherwise it keeps the
 // draft.
-func (o *editOptions) write(ctx context.Context, kv *api.KV, was *api.KVPair, value []byte, path string) error {
-	ok, _, err := kv.CAS(&api.KVPair{Key: was.Key, Flags: was.Flags, Value: value, ModifyIndex: was.ModifyIndex}, o.conn.Write(ctx))
+func (o *editOptions) saveIfUnchanged(ctx context.Context, kv *api.KV, original *api.KVPair, value []byte, path string) error {
+	ok, _, err := kv.CAS(&api.KVPair{Key: original.Key, Flags: original.Flags, Value: value, ModifyIndex: original.ModifyIndex}, o.conn.Write(ctx))
 	switch {
 	case err != nil:
-		return cli.Failf("Error writing key %s: %w. The draft is in %s", was.Key, err, path)
+		return cli.Failf("Error writing key %s: %w. The draft is in %s", original.Key, err, path)
 	case ok:
 		removeDraft(path)
-		return o.change.Printf("Success! Data written to: %s", was.Key)
+		return o.change.Printf("Success! Data written to: %s", original.Key)
 	}
-	now, err := o.read(ctx, kv, was.Key)
+	current, err := o.readFromLeader(ctx, kv, original.Key)
 	if err != nil {
-		return errors.Join(o.lost(was.Key, path), err)
+		return errors.Join(o.conflictError(original.Key, path), err)
 	}
-	stored := now.Value
-	if now.ModifyIndex == 0 {
+	stored := current.Value
+	if current.ModifyIndex == 0 {
 		stored = []byte("(the key no longer exists)")
 	} else if !utf8.Valid(stored) {
 		stored = fmt.Appendf(nil, "(%d bytes that are not text)", len(stored))
 	}
 	fmt.Fprintf(o.f.Streams.Err, "Stored now (index %d, you began at %d):\n%s\nYour draft:\n%s\n",
-		now.ModifyIndex, was.ModifyIndex, indented(stored), indented(value))
-	return o.lost(was.Key, path)
+		current.ModifyIndex, original.ModifyIndex, quoteLines(stored), quoteLines(value))
+	return o.conflictError(original.Key, path)
 }
 
-func (o *editOptions) lost(key, path string) error {
+func (o *editOptions) conflictError(key, path string) error {
 	return cli.Fail(failure.Conflict, "Key %s was changed in the meantime. Nothing was written; the draft is in %s. `ctl kv edit -draft %s %s` continues with it",
 		key, path, path, key)
 }
 
-// indented returns text with a bar before every line.
-func indented(text []byte) string {
+// quoteLines returns text with a bar before every line.
+func quoteLines(text []byte) string {
 	return "  | " + strings.ReplaceAll(strings.TrimSuffix(string(text), "\n"), "\n", "\n  | ")
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// pair returns a key as in the API's response.
-func pair(key, value string, index int) string {
+// pairJSON returns a KV pair as the API encodes it.
+func pairJSON(key, value string, index int) string {
 	return fmt.Sprintf(`{"Key":%q,"Value":%q,"ModifyIndex":%d,"Flags":0}`, key, base64.StdEncoding.EncodeToString([]byte(value)), index)
 }
 
-func list(pairs ...string) clitest.Answer {
+func listResponse(pairs ...string) clitest.Answer {
 	return clitest.Answer{Body: "[" + strings.Join(pairs, ",") + "]"}
 }
 
@@ -37,7 +37,7 @@ func TestBrowse(t *testing.T) {
 		},
 		{
 			Name: "ls -l counts the keys below", Args: "kv ls -l app",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/app/?limit=10000&recurse=": list(pair("app/a", "12", 3), pair("app/b/c", "345", 9), pair("app/b/d/e", "", 7))},
+			Answers: map[string]clitest.Answer{"GET /v1/kv/app/?limit=10000&recurse=": listResponse(pairJSON("app/a", "12", 3), pairJSON("app/b/c", "345", 9), pairJSON("app/b/d/e", "", 7))},
 			Out:     "Name  Keys  Bytes  ModifyIndex\na     1     2      3\nb/    2     3      9\n",
 		},
 		{
@@ -66,33 +66,33 @@ func TestBrowse(t *testing.T) {
 }
 
 func TestDiff(t *testing.T) {
-	answers := map[string]clitest.Answer{
-		"GET /v1/kv/a/?limit=10000&recurse=": list(pair("a/same", "x", 1), pair("a/gone", "12", 2), pair("a/other", "1", 3), pair("a/size", "1", 3)),
-		"GET /v1/kv/b/?limit=10000&recurse=": list(pair("b/same", "x", 9), pair("b/new", "", 8), pair("b/other", "2", 3), pair("b/size", "123", 3)),
+	responses := map[string]clitest.Answer{
+		"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/same", "x", 1), pairJSON("a/gone", "12", 2), pairJSON("a/other", "1", 3), pairJSON("a/size", "1", 3)),
+		"GET /v1/kv/b/?limit=10000&recurse=": listResponse(pairJSON("b/same", "x", 9), pairJSON("b/new", "", 8), pairJSON("b/other", "2", 3), pairJSON("b/size", "123", 3)),
 	}
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
-			Name: "names and sizes, never values", Args: "kv diff a/ b/", Code: 1, Answers: answers,
+			Name: "names and sizes, never values", Args: "kv diff a/ b/", Code: 1, Answers: responses,
 			Out: "- gone (2 bytes)\n+ new (0 bytes)\n~ other (1 byte -> 1 byte)\n~ size (1 byte -> 3 bytes)\n",
 		},
 		{
 			Name: "values", Args: "kv diff -values a/ b/", Code: 1,
 			Answers: map[string]clitest.Answer{
-				"GET /v1/kv/a/?limit=10000&recurse=": list(pair("a/bin", "\x1b[2J", 2), pair("a/gone", "12", 2), pair("a/list", "x\ny\n", 3), pair("a/same", "s", 1)),
-				"GET /v1/kv/b/?limit=10000&recurse=": list(pair("b/bin", "1", 3), pair("b/list", "x\nz\n", 3), pair("b/same", "s", 2)),
+				"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/bin", "\x1b[2J", 2), pairJSON("a/gone", "12", 2), pairJSON("a/list", "x\ny\n", 3), pairJSON("a/same", "s", 1)),
+				"GET /v1/kv/b/?limit=10000&recurse=": listResponse(pairJSON("b/bin", "1", 3), pairJSON("b/list", "x\nz\n", 3), pairJSON("b/same", "s", 2)),
 			},
 			Out: "~ bin (4 bytes -> 1 byte)\n    not text; -o json shows it in base64\n" +
 				"- gone (2 bytes)\n    -12\n~ list (4 bytes -> 4 bytes)\n     x\n    -y\n    +z\n",
 		},
 		{
 			Name: "values as JSON", Args: "kv diff -values -o jsonl a/g b/n", Code: 1,
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a/g?limit=10000&recurse=": list(pair("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
+			Answers: map[string]clitest.Answer{"GET /v1/kv/a/g?limit=10000&recurse=": listResponse(pairJSON("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
 			Out:     `{"Change":"removed","Key":"one","Here":{"Bytes":2,"Flags":0,"Value":"MTI="},"There":null}` + "\n",
 		},
-		{Name: "none", Args: "kv diff a/ a/", Answers: answers, Out: "No difference.\n"},
+		{Name: "none", Args: "kv diff a/ a/", Answers: responses, Out: "No difference.\n"},
 		{
 			Name: "a line of JSON each", Args: "kv diff -o jsonl a/g b/n", Code: 1,
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a/g?limit=10000&recurse=": list(pair("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
+			Answers: map[string]clitest.Answer{"GET /v1/kv/a/g?limit=10000&recurse=": listResponse(pairJSON("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
 			Out:     `{"Change":"removed","Key":"one","Here":{"Bytes":2,"Flags":0},"There":null}` + "\n",
 		},
 		{
@@ -103,16 +103,16 @@ func TestDiff(t *testing.T) {
 		{
 			Name: "the same prefix in another datacenter", Args: "kv diff -against-datacenter west a/", Code: 1,
 			Answers: map[string]clitest.Answer{
-				"GET /v1/kv/a/?limit=10000&recurse=":         list(pair("a/x", "1", 1)),
-				"GET /v1/kv/a/?dc=west&limit=10000&recurse=": list(pair("a/x", "22", 1), pair("a/y", "", 2)),
+				"GET /v1/kv/a/?limit=10000&recurse=":         listResponse(pairJSON("a/x", "1", 1)),
+				"GET /v1/kv/a/?dc=west&limit=10000&recurse=": listResponse(pairJSON("a/x", "22", 1), pairJSON("a/y", "", 2)),
 			},
 			Out: "~ x (1 byte -> 2 bytes)\n+ y (0 bytes)\n",
 		},
 		{
 			Name: "another prefix in another datacenter, from one that is not the agent's own", Args: "kv diff -datacenter east -against-datacenter west a/ b/",
 			Answers: map[string]clitest.Answer{
-				"GET /v1/kv/a/?dc=east&limit=10000&recurse=": list(pair("a/x", "1", 1)),
-				"GET /v1/kv/b/?dc=west&limit=10000&recurse=": list(pair("b/x", "1", 7)),
+				"GET /v1/kv/a/?dc=east&limit=10000&recurse=": listResponse(pairJSON("a/x", "1", 1)),
+				"GET /v1/kv/b/?dc=west&limit=10000&recurse=": listResponse(pairJSON("b/x", "1", 7)),
 			},
 			Out: "No difference.\n", Asked: []string{"GET /v1/kv/a/?dc=east&limit=10000&recurse=", "GET /v1/kv/b/?dc=west&limit=10000&recurse="},
 		},
@@ -129,8 +129,8 @@ func TestDiff(t *testing.T) {
 }
 
 func TestDiffAgainstContext(t *testing.T) {
-	here := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a/?limit=10000&recurse=": list(pair("a/x", "1", 1))})
-	there := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a/?limit=10000&recurse=": list(pair("a/x", "2", 1))})
+	here := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/x", "1", 1))})
+	there := clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/x", "2", 1))})
 	dir := t.TempDir()
 	path := filepath.Join(dir, "ctl", "config.json")
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -145,7 +145,7 @@ func TestDiffAgainstContext(t *testing.T) {
 	if got.Code != 1 || got.Out != "~ x (1 byte -> 1 byte)\n" {
 		t.Errorf("got %+v", got)
 	}
-	there.Answers["GET /v1/kv/a/?dc=west&limit=10000&recurse="] = list(pair("a/x", "1", 1))
+	there.Answers["GET /v1/kv/a/?dc=west&limit=10000&recurse="] = listResponse(pairJSON("a/x", "1", 1))
 	got = clitest.Do(t, NewCommand, clitest.Run{
 		Args: []string{"kv", "diff", "-against-context", "other", "-against-datacenter", "west", "a/"}, Agent: here, Env: map[string]string{"XDG_CONFIG_HOME": dir},
 	})
@@ -155,7 +155,7 @@ func TestDiffAgainstContext(t *testing.T) {
 }
 
 func TestCopy(t *testing.T) {
-	from := list(pair("a/x", "1", 5), pair("a/y/z", "2", 6))
+	from := listResponse(pairJSON("a/x", "1", 5), pairJSON("a/y/z", "2", 6))
 	sources := func(more map[string]clitest.Answer) map[string]clitest.Answer {
 		m := map[string]clitest.Answer{"GET /v1/kv/a/?recurse=": from, "GET /v1/kv/b/?recurse=": {Status: 404}}
 		maps.Copy(m, more)
@@ -165,7 +165,7 @@ func TestCopy(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
 			Name: "one key", Args: "kv cp a b", Out: "Copied: a -> b\n",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": list(pair("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes},
+			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes},
 		},
 		{
 			Name: "all below a prefix", Args: "kv cp -recurse a/ b/", Out: "Copied: a/x -> b/x\nCopied: a/y/z -> b/y/z\n",
@@ -183,25 +183,25 @@ func TestCopy(t *testing.T) {
 		},
 		{
 			Name: "another value is there: nothing is written", Args: "kv cp -recurse a/ b/", Code: 14,
-			Answers: sources(map[string]clitest.Answer{"GET /v1/kv/b/?recurse=": list(pair("b/y/z", "other", 8))}),
+			Answers: sources(map[string]clitest.Answer{"GET /v1/kv/b/?recurse=": listResponse(pairJSON("b/y/z", "other", 8))}),
 			Err:     "Already exists with another value: b/y/z. Nothing was changed; -force overwrites.\n",
 			Asked:   []string{"GET /v1/kv/a/?recurse=", "GET /v1/kv/b/?recurse="},
 		},
 		{
 			Name: "force wants to be sure", Args: "kv cp -force a b", Code: 1, Err: "To copy 1 keys from a to b, and overwrite 1 of them",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": list(pair("a", "1", 5)), "GET /v1/kv/b": list(pair("b", "2", 7))},
+			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "2", 7))},
 		},
 		{
 			Name: "force overwrites the version that it read", Args: "kv cp -force -yes a b", Out: "Copied: a -> b\n",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": list(pair("a", "1", 5)), "GET /v1/kv/b": list(pair("b", "2", 7)), "PUT /v1/kv/b?cas=7": yes},
+			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "2", 7)), "PUT /v1/kv/b?cas=7": yes},
 		},
 		{
 			Name: "the same value is there: it goes on behind it", Args: "kv cp -recurse a/ b/", Out: "There already: a/x -> b/x\nCopied: a/y/z -> b/y/z\n",
-			Answers: sources(map[string]clitest.Answer{"GET /v1/kv/b/?recurse=": list(pair("b/x", "1", 8)), "PUT /v1/kv/b/y/z?cas=0": yes}),
+			Answers: sources(map[string]clitest.Answer{"GET /v1/kv/b/?recurse=": listResponse(pairJSON("b/x", "1", 8)), "PUT /v1/kv/b/y/z?cas=0": yes}),
 		},
 		{
 			Name: "a move that was broken off goes on with the deletion", Args: "kv mv a b", Out: "Moved: a -> b\n",
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": list(pair("a", "1", 5)), "GET /v1/kv/b": list(pair("b", "1", 7)), "DELETE /v1/kv/a?cas=5": yes},
+			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "1", 7)), "DELETE /v1/kv/a?cas=5": yes},
 		},
 		{
 			Name: "a conflict is reported with the completed changes", Args: "kv cp -recurse a/ b/", Code: 14, Out: "Copied: a/x -> b/x\n",
@@ -210,7 +210,7 @@ func TestCopy(t *testing.T) {
 		},
 		{
 			Name: "a source that changed is not deleted", Args: "kv mv a b", Code: 14,
-			Answers: map[string]clitest.Answer{"GET /v1/kv/a": list(pair("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes, "DELETE /v1/kv/a?cas=5": no},
+			Answers: map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes, "DELETE /v1/kv/a?cas=5": no},
 			Err:     "Key a was changed in the meantime and not deleted; its copy b has the old value.",
 		},
 		{
@@ -234,8 +234,8 @@ func TestCopy(t *testing.T) {
 	})
 }
 
-// editing runs kv edit with a shell command as the editor; $1 is the file.
-func editing(t *testing.T, editor string, agent *clitest.Agent, args ...string) clitest.Result {
+// runWithEditor runs kv edit with a shell command as the editor; $1 is the file.
+func runWithEditor(t *testing.T, editor string, agent *clitest.Agent, args ...string) clitest.Result {
 	t.Helper()
 	if runtime.GOOS == "windows" {
 		t.Skip("the editor of this test is a shell's command")
@@ -255,52 +255,52 @@ func TestEdit(t *testing.T) {
 	const get, put = "GET /v1/kv/app/a.json", "PUT /v1/kv/app/a.json?cas=5"
 	yes := clitest.Answer{Body: "true"}
 	tests := []struct {
-		name    string
-		editor  string
-		answers map[string]clitest.Answer
-		args    []string
-		code    int
-		out     string
-		err     []string // parts of standard error
-		wrote   string   // body of the write; "-" for no write
+		name      string
+		editor    string
+		responses map[string]clitest.Answer
+		args      []string
+		code      int
+		out       string
+		err       []string // parts of standard error
+		wrote     string   // body of the write; "-" for no write
 	}{
 		{
 			name: "a change is written by check-and-set without the editor's newline", editor: `test "$(cat "$1")" = old && echo new > "$1"`,
-			answers: map[string]clitest.Answer{get: list(pair("app/a.json", "old", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "new",
+			responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "old", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "new",
 		},
 		{
 			name: "a value's own newline stays", editor: `echo new > "$1"`,
-			answers: map[string]clitest.Answer{get: list(pair("app/a.json", "old\n", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "new\n",
+			responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "old\n", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "new\n",
 		},
 		{
-			name: "nothing changed", editor: `true`, answers: map[string]clitest.Answer{get: list(pair("app/a.json", "old", 5))},
+			name: "nothing changed", editor: `true`, responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "old", 5))},
 			out: "Not changed: app/a.json\n", wrote: "-",
 		},
 		{
 			name: "a key that is not there must stay so until it is written", editor: `printf x > "$1"`,
-			answers: map[string]clitest.Answer{get: {Status: 404}, "PUT /v1/kv/app/a.json?cas=0": yes}, out: "Success! Data written to: app/a.json\n", wrote: "x",
+			responses: map[string]clitest.Answer{get: {Status: 404}, "PUT /v1/kv/app/a.json?cas=0": yes}, out: "Success! Data written to: app/a.json\n", wrote: "x",
 		},
 		{
-			name: "an editor that fails", editor: `echo new > "$1"; exit 3`, answers: map[string]clitest.Answer{get: list(pair("app/a.json", "old", 5))},
+			name: "an editor that fails", editor: `echo new > "$1"; exit 3`, responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "old", 5))},
 			code: 1, err: []string{"exit status 3. Nothing was changed; your text is in "}, wrote: "-",
 		},
 		{
 			name: "the file is the operator's alone and named as the key", editor: `stat -c %a "$1" >> "$1"; basename "$1" >> "$1"`,
-			answers: map[string]clitest.Answer{get: list(pair("app/a.json", "", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "600\na.json",
+			responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "", 5)), put: yes}, out: "Success! Data written to: app/a.json\n", wrote: "600\na.json",
 		},
 		{
-			name: "no text", editor: `echo new > "$1"`, answers: map[string]clitest.Answer{get: list(pair("app/a.json", "\xff\xfe", 5))},
+			name: "no text", editor: `echo new > "$1"`, responses: map[string]clitest.Answer{get: listResponse(pairJSON("app/a.json", "\xff\xfe", 5))},
 			code: 1, err: []string{"The value of app/a.json is not text."}, wrote: "-",
 		},
 		{
-			name: "a dry run opens no editor", editor: `exit 9`, args: []string{"-dry-run"}, answers: nil,
+			name: "a dry run opens no editor", editor: `exit 9`, args: []string{"-dry-run"}, responses: nil,
 			out: "", wrote: "-",
 		},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			agent := clitest.NewAgent(t, test.answers)
-			got := editing(t, test.editor, agent, append(test.args, "app/a.json")...)
+			agent := clitest.NewAgent(t, test.responses)
+			got := runWithEditor(t, test.editor, agent, append(test.args, "app/a.json")...)
 			if test.args != nil {
 				test.out = got.Out
 				if !strings.HasPrefix(got.Out, "Dry run, nothing was changed. Would edit key app/a.json, at ") {
@@ -331,9 +331,9 @@ func TestEdit(t *testing.T) {
 func TestEditConflictKeepsTheDraft(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	agent := clitest.NewAgent(t, map[string]clitest.Answer{
-		"GET /v1/kv/a": list(pair("a", "theirs", 5)), "PUT /v1/kv/a?cas=5": {Body: "false"},
+		"GET /v1/kv/a": listResponse(pairJSON("a", "theirs", 5)), "PUT /v1/kv/a?cas=5": {Body: "false"},
 	})
-	got := editing(t, `echo mine > "$1"`, agent, "a")
+	got := runWithEditor(t, `echo mine > "$1"`, agent, "a")
 	if got.Code != 14 {
 		t.Errorf("exit code %d, want 14", got.Code)
 	}
@@ -348,8 +348,8 @@ func TestEditConflictKeepsTheDraft(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("draft %q: %v %v", path, info, err)
 	}
-	agent = clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a": list(pair("a", "theirs", 8)), "PUT /v1/kv/a?cas=8": {Body: "true"}})
-	if got := editing(t, `true`, agent, "-draft", path, "a"); got.Code != 0 {
+	agent = clitest.NewAgent(t, map[string]clitest.Answer{"GET /v1/kv/a": listResponse(pairJSON("a", "theirs", 8)), "PUT /v1/kv/a?cas=8": {Body: "true"}})
+	if got := runWithEditor(t, `true`, agent, "-draft", path, "a"); got.Code != 0 {
 		t.Errorf("going on with the draft: %+v", got)
 	}
 	requests := agent.Requests()
@@ -364,7 +364,7 @@ func TestDraftNames(t *testing.T) {
 		"a/b.json": "b.json", "a/": "a_", "-x": "_-x", "..": "_..", "a/..": "_..", "c\n:d": "c__d", "a//": "_",
 		strings.Repeat("x", 200): strings.Repeat("x", 100),
 	} {
-		path, err := newDraft(key, nil)
+		path, err := createDraftFile(key, nil)
 		if err != nil || filepath.Base(path) != want {
 			t.Errorf("%q: got %q, %v; want the name %q", key, path, err, want)
 		}

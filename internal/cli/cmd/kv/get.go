@@ -28,10 +28,10 @@ type getOptions struct {
 	keys      bool
 	recurse   bool
 	separator string
-	at        uint64
+	atIndex   uint64
 }
 
-func newGet(f *cli.Factory) *cobra.Command {
+func newGetCommand(f *cli.Factory) *cobra.Command {
 	o := &getOptions{f: f}
 	cmd := &cobra.Command{
 		Use:        "get [options] [KEY or PREFIX]",
@@ -45,7 +45,7 @@ ctl kv get -recurse config/
 ctl kv get -keys -separator "" config/
 ctl kv get -stale config/limit
 ctl kv get -watch -once -timeout 10m config/limit`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runGet(cmd, args) },
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.base64, "base64", false, "show values in base64")
@@ -53,7 +53,7 @@ ctl kv get -watch -once -timeout 10m config/limit`,
 	flags.BoolVar(&o.keys, "keys", false, "list key names, not values")
 	flags.BoolVar(&o.recurse, "recurse", false, "read all keys that begin with the prefix")
 	flags.StringVar(&o.separator, "separator", "/", "with --keys, group names up to this `STRING`")
-	flags.Uint64Var(&o.at, "at", 0, "show the value that the key had at this `INDEX`, if it is still kept")
+	flags.Uint64Var(&o.atIndex, "at", 0, "show the value that the key had at this `INDEX`, if it is still kept")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
@@ -62,8 +62,8 @@ ctl kv get -watch -once -timeout 10m config/limit`,
 	return cmd
 }
 
-func (o *getOptions) run(cmd *cobra.Command, args []string) error {
-	key, err := oneKey(cmd, args)
+func (o *getOptions) runGet(cmd *cobra.Command, args []string) error {
+	key, err := optionalKeyArg(cmd, args)
 	if err != nil {
 		return err
 	}
@@ -76,44 +76,43 @@ func (o *getOptions) run(cmd *cobra.Command, args []string) error {
 	}
 	ctx := cmd.Context()
 	switch {
-	case o.at != 0 && (o.keys || o.recurse || o.detailed || o.watch.On()):
+	case o.atIndex != 0 && (o.keys || o.recurse || o.detailed || o.watch.On()):
 		return cli.Failf("Error! -at shows the value of one key; it cannot be used with -keys, -recurse, -detailed and -watch")
-	case o.at != 0:
-		return o.earlier(ctx, key)
+	case o.atIndex != 0:
+		return o.printValueAtIndex(ctx, key)
 	case o.keys && !o.detailed:
-		return o.names(ctx, key)
+		return o.printKeyNames(ctx, key)
 	case o.recurse || o.keys:
-		return o.prefix(ctx, key)
+		return o.printEntriesWithPrefix(ctx, key)
 	default:
-		return o.single(ctx, client.KV(), key)
+		return o.printSingleKey(ctx, client.KV(), key)
 	}
 }
 
-// earlier shows the value that a key had at an index.
-func (o *getOptions) earlier(ctx context.Context, key string) error {
-	all, _, err := past(o.conn, o.conn.Query(ctx), key, url.Values{"at": {strconv.FormatUint(o.at, 10)}})
+func (o *getOptions) printValueAtIndex(ctx context.Context, key string) error {
+	versions, _, err := fetchVersions(o.conn, o.conn.Query(ctx), key, url.Values{"at": {strconv.FormatUint(o.atIndex, 10)}})
 	if err != nil {
 		return err
 	}
-	return cli.ShowDocument(o.out, versions, all[0], all, func(w io.Writer) error {
-		value := string(all[0].Value)
+	return cli.ShowDocument(o.out, keyVersionView, versions[0], versions, func(w io.Writer) error {
+		value := string(versions[0].Value)
 		if o.base64 {
-			value = base64.StdEncoding.EncodeToString(all[0].Value)
+			value = base64.StdEncoding.EncodeToString(versions[0].Value)
 		}
 		_, err := fmt.Fprintln(w, value)
 		return err
 	})
 }
 
-// names shows names as they arrive. A watch keeps them all in memory to compare them.
-func (o *getOptions) names(ctx context.Context, prefix string) error {
+// printKeyNames prints names as they arrive. A watch keeps them all in memory to compare them.
+func (o *getOptions) printKeyNames(ctx context.Context, prefix string) error {
 	separator := o.separator
 	if o.recurse {
 		separator = ""
 	}
 	if o.watch.On() {
 		name := func(name string) string { return name }
-		_, err := cli.Read(ctx, o.watch, keyNames, name, func(q *api.QueryOptions) ([]string, *api.QueryMeta, error) {
+		_, err := cli.Read(ctx, o.watch, keyNameView, name, func(q *api.QueryOptions) ([]string, *api.QueryMeta, error) {
 			client, err := o.conn.Client()
 			if err != nil {
 				return nil, nil, err
@@ -131,25 +130,25 @@ func (o *getOptions) names(ctx context.Context, prefix string) error {
 		return err
 	}
 	defer cancel()
-	sink := cli.NewSink(o.out, keyNames)
-	if err := streamNames(ctx, o.conn, prefix, separator, sink.Add); err != nil {
+	sink := cli.NewSink(o.out, keyNameView)
+	if err := streamKeyNames(ctx, o.conn, prefix, separator, sink.Add); err != nil {
 		return errors.Join(err, sink.Flush())
 	}
 	return sink.Close()
 }
 
-var keyNames = cli.View[string]{
+var keyNameView = cli.View[string]{
 	NoHeader: true,
 	Columns:  []cli.Column[string]{{Name: "Key", Value: func(name string) string { return name }}},
 	Line:     func(w io.Writer, _ int, name string) { fmt.Fprintln(w, name) },
 }
 
-// prefix shows keys as they arrive. A watch keeps them all in memory to compare them.
-func (o *getOptions) prefix(ctx context.Context, prefix string) error {
-	view := o.pairs()
+// printEntriesWithPrefix prints entries as they arrive. A watch keeps them all in memory to compare them.
+func (o *getOptions) printEntriesWithPrefix(ctx context.Context, prefix string) error {
+	view := o.entryView()
 	view.Line = func(w io.Writer, i int, e *entry) {
 		if !o.detailed {
-			fmt.Fprintf(w, "%s:%s\n", e.Key, o.value(e))
+			fmt.Fprintf(w, "%s:%s\n", e.Key, o.displayValue(e))
 			return
 		}
 		if i > 0 {
@@ -159,7 +158,7 @@ func (o *getOptions) prefix(ctx context.Context, prefix string) error {
 	}
 	if o.watch.On() {
 		_, err := cli.Read(ctx, o.watch, view, entryKey, func(q *api.QueryOptions) ([]*entry, *api.QueryMeta, error) {
-			return read(o.conn, q, prefix, url.Values{"recurse": {""}})
+			return fetchEntries(o.conn, q, prefix, url.Values{"recurse": {""}})
 		})
 		return err
 	}
@@ -171,7 +170,7 @@ func (o *getOptions) prefix(ctx context.Context, prefix string) error {
 	bar := o.progress.Start(cli.Work{What: "Reading", Unit: "keys", Listed: true})
 	defer bar.End()
 	sink := cli.NewSink(o.out, view)
-	if err := stream(ctx, o.conn, prefix, bar, sink.Add); err != nil {
+	if err := streamEntries(ctx, o.conn, prefix, bar, sink.Add); err != nil {
 		// Keys received before the error are shown. The JSON array is left unterminated, to show
 		// that it is incomplete.
 		return errors.Join(err, sink.Flush())
@@ -179,29 +178,28 @@ func (o *getOptions) prefix(ctx context.Context, prefix string) error {
 	return sink.Close()
 }
 
-func (o *getOptions) single(ctx context.Context, kv *api.KV, key string) error {
-	view := o.pairs()
+func (o *getOptions) printSingleKey(ctx context.Context, kv *api.KV, key string) error {
+	view := o.entryView()
 	view.Line = func(w io.Writer, _ int, e *entry) {
 		if o.detailed {
 			o.writeDetails(w, e)
 			return
 		}
-		fmt.Fprintf(w, "%s\n", o.value(e))
+		fmt.Fprintf(w, "%s\n", o.displayValue(e))
 	}
 	_, err := cli.Read(ctx, o.watch, view, entryKey, func(q *api.QueryOptions) ([]*entry, *api.QueryMeta, error) {
-		entries, meta, err := read(o.conn, q, key, url.Values{})
+		entries, meta, err := fetchEntries(o.conn, q, key, url.Values{})
 		if err != nil || len(entries) > 0 || o.watch.On() { // a watch may wait for the key to be created
 			return entries, meta, err
 		}
-		return nil, nil, cli.Fail(failure.NotFound, "Error! No key exists at: %s%s", key, keysBelow(ctx, kv, key, "`ctl kv get -recurse PREFIX` reads them, `ctl kv ls PREFIX` lists them.", q))
+		return nil, nil, cli.Fail(failure.NotFound, "Error! No key exists at: %s%s", key, childKeysHint(ctx, kv, key, "`ctl kv get -recurse PREFIX` reads them, `ctl kv ls PREFIX` lists them.", q))
 	})
 	return err
 }
 
-// keysBelow returns a line with the number of keys below key and a hint, or "" if there are none. The hint
-// names the commands for them, with PREFIX for their prefix. An error is ignored, because the
-// missing key is reported anyway.
-func keysBelow(ctx context.Context, kv *api.KV, key, hint string, q *api.QueryOptions) string {
+// childKeysHint returns a line with the number of keys under key and the hint, or "" if there are none. PREFIX in hint
+// is replaced by their prefix. Errors are ignored, because the missing key is reported anyway.
+func childKeysHint(ctx context.Context, kv *api.KV, key, hint string, q *api.QueryOptions) string {
 	prefix := strings.TrimSuffix(key, "/") + "/"
 	names, _, err := kv.Keys(prefix, "", q.WithContext(ctx))
 	if err != nil || len(names) == 0 {
@@ -212,18 +210,18 @@ func keysBelow(ctx context.Context, kv *api.KV, key, hint string, q *api.QueryOp
 
 func entryKey(e *entry) string { return e.Key }
 
-// maxCell is the length of a value shown in a table.
-const maxCell = 60
+// maxCellLength is the maximum length of a value in a table.
+const maxCellLength = 60
 
-// pairs returns the view of entries; the caller decides how they are shown as text.
-func (o *getOptions) pairs() cli.View[*entry] {
+// entryView returns the table view of entries; the caller sets their text format.
+func (o *getOptions) entryView() cli.View[*entry] {
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
 	return cli.View[*entry]{Columns: []cli.Column[*entry]{
 		{Name: "Key", Value: func(e *entry) string { return e.Key }},
 		{Name: "Value", Value: func(e *entry) string {
-			text := []rune(string(o.value(e)))
-			if len(text) > maxCell {
-				return fmt.Sprintf("%s... (%d bytes)", string(text[:maxCell]), len(e.Value))
+			text := []rune(string(o.displayValue(e)))
+			if len(text) > maxCellLength {
+				return fmt.Sprintf("%s... (%d bytes)", string(text[:maxCellLength]), len(e.Value))
 			}
 			return string(text)
 		}},
@@ -232,19 +230,18 @@ func (o *getOptions) pairs() cli.View[*entry] {
 		{Name: "ModifyIndex", Wide: true, Value: func(e *entry) string { return number(e.ModifyIndex) }},
 		{Name: "LockIndex", Wide: true, Value: func(e *entry) string { return number(e.LockIndex) }},
 		{Name: "Session", Wide: true, Value: func(e *entry) string { return e.Session }},
-		{Name: "Expires", Wide: true, Value: (*entry).expires},
+		{Name: "Expires", Wide: true, Value: (*entry).formatExpiry},
 	}}
 }
 
-func (o *getOptions) value(e *entry) []byte {
+func (o *getOptions) displayValue(e *entry) []byte {
 	if !o.base64 {
 		return e.Value
 	}
 	return []byte(base64.StdEncoding.EncodeToString(e.Value))
 }
 
-// writeDetails writes the labelled lines of one entry. Write errors are kept by w, which is
-// buffered and flushed at the end.
+// writeDetails writes one entry as labeled lines. w is buffered, retains write errors and is flushed at the end.
 func (o *getOptions) writeDetails(w io.Writer, e *entry) {
 	session := e.Session
 	if session == "" {
@@ -255,16 +252,16 @@ func (o *getOptions) writeDetails(w io.Writer, e *entry) {
 		value any
 	}{
 		{"CreateIndex", e.CreateIndex},
-		{"Expires", e.expires()},
+		{"Expires", e.formatExpiry()},
 		{"Flags", e.Flags},
 		{"Key", e.Key},
 		{"LockIndex", e.LockIndex},
 		{"ModifyIndex", e.ModifyIndex},
 		{"Session", session},
 	} {
-		if line.value != "" { // keys without an end have no such line
+		if line.value != "" { // keys without a TTL have no Expires line
 			fmt.Fprintf(w, "%-17s%v\n", line.label, line.value)
 		}
 	}
-	fmt.Fprintf(w, "%-17s%s\n", "Value", o.value(e))
+	fmt.Fprintf(w, "%-17s%s\n", "Value", o.displayValue(e))
 }

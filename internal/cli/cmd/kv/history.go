@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// version is a version of a key in a response with ?history or ?at.
-type version struct {
+// keyVersion is a version of a key in a response with ?history or ?at.
+type keyVersion struct {
 	ModifyIndex uint64
 	Time        string `json:",omitempty"`
 	Flags       uint64
@@ -25,8 +25,8 @@ type version struct {
 	Deleted     bool `json:",omitempty"`
 }
 
-// past reads versions of a key. query selects them; the official client has no parameters for that.
-func past(conn *cli.Conn, q *api.QueryOptions, key string, query url.Values) ([]version, *api.QueryMeta, error) {
+// fetchVersions reads the versions of a key that query selects. The official client has no parameters for that.
+func fetchVersions(conn *cli.Conn, q *api.QueryOptions, key string, query url.Values) ([]keyVersion, *api.QueryMeta, error) {
 	if q.WaitIndex > 0 {
 		query.Set("index", strconv.FormatUint(q.WaitIndex, 10))
 	}
@@ -41,15 +41,15 @@ func past(conn *cli.Conn, q *api.QueryOptions, key string, query url.Values) ([]
 		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
 	}
 	defer resp.Body.Close()
-	var all []version
-	if err := json.NewDecoder(resp.Body).Decode(&all); err != nil {
+	var versions []keyVersion
+	if err := json.NewDecoder(resp.Body).Decode(&versions); err != nil {
 		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
 	}
 	index, err := strconv.ParseUint(resp.Header.Get("X-Consul-Index"), 10, 64)
-	return all, &api.QueryMeta{LastIndex: index}, err
+	return versions, &api.QueryMeta{LastIndex: index}, err
 }
 
-func newHistory(f *cli.Factory) *cobra.Command {
+func newHistoryCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -66,7 +66,7 @@ ctl kv history -diff config/nginx
 ctl kv get -at 4711 config/limit
 ctl kv rollback config/limit 4711`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			key, err := oneKey(cmd, args)
+			key, err := optionalKeyArg(cmd, args)
 			if err != nil {
 				return err
 			}
@@ -77,15 +77,15 @@ ctl kv rollback config/limit 4711`,
 				return err
 			}
 			if diff {
-				all, _, err := past(conn, conn.Query(cmd.Context()), key, url.Values{"history": {""}})
+				versions, _, err := fetchVersions(conn, conn.Query(cmd.Context()), key, url.Values{"history": {""}})
 				if err != nil {
 					return err
 				}
-				return writeDiffs(f.Streams.Out, all)
+				return writeVersionDiffs(f.Streams.Out, versions)
 			}
-			index := func(v version) string { return strconv.FormatUint(v.ModifyIndex, 10) }
-			_, err = cli.Read(cmd.Context(), watch, versions, index, func(q *api.QueryOptions) ([]version, *api.QueryMeta, error) {
-				return past(conn, q, key, url.Values{"history": {""}})
+			index := func(v keyVersion) string { return strconv.FormatUint(v.ModifyIndex, 10) }
+			_, err = cli.Read(cmd.Context(), watch, keyVersionView, index, func(q *api.QueryOptions) ([]keyVersion, *api.QueryMeta, error) {
+				return fetchVersions(conn, q, key, url.Values{"history": {""}})
 			})
 			return err
 		},
@@ -98,17 +98,17 @@ ctl kv rollback config/limit 4711`,
 	return cmd
 }
 
-var versions = cli.View[version]{
-	Columns: []cli.Column[version]{
-		{Name: "Index", Value: func(v version) string { return strconv.FormatUint(v.ModifyIndex, 10) }},
-		{Name: "Time", Value: func(v version) string { return v.Time }},
-		{Name: "Bytes", Value: func(v version) string {
+var keyVersionView = cli.View[keyVersion]{
+	Columns: []cli.Column[keyVersion]{
+		{Name: "Index", Value: func(v keyVersion) string { return strconv.FormatUint(v.ModifyIndex, 10) }},
+		{Name: "Time", Value: func(v keyVersion) string { return v.Time }},
+		{Name: "Bytes", Value: func(v keyVersion) string {
 			if v.Deleted {
 				return "-"
 			}
 			return strconv.Itoa(len(v.Value))
 		}},
-		{Name: "Value", Fit: true, Value: func(v version) string {
+		{Name: "Value", Fit: true, Value: func(v keyVersion) string {
 			if v.Deleted {
 				return "(deleted)"
 			}
@@ -121,19 +121,19 @@ var versions = cli.View[version]{
 	},
 }
 
-// writeDiffs writes the differences between versions, the newest first.
-func writeDiffs(w io.Writer, all []version) error {
-	for i, v := range all {
-		what := "written"
+// writeVersionDiffs writes the differences between versions, newest first.
+func writeVersionDiffs(w io.Writer, versions []keyVersion) error {
+	for i, v := range versions {
+		event := "written"
 		if v.Deleted {
-			what = "deleted"
+			event = "deleted"
 		}
-		if _, err := fmt.Fprintf(w, "%d %s %s\n", v.ModifyIndex, v.Time, what); err != nil {
+		if _, err := fmt.Fprintf(w, "%d %s %s\n", v.ModifyIndex, v.Time, event); err != nil {
 			return err
 		}
 		before := ""
-		if i+1 < len(all) {
-			before = string(all[i+1].Value)
+		if i+1 < len(versions) {
+			before = string(versions[i+1].Value)
 		}
 		if err := linediff.Write(w, "  ", before, string(v.Value)); err != nil {
 			return err
@@ -142,7 +142,7 @@ func writeDiffs(w io.Writer, all []version) error {
 	return nil
 }
 
-func newRollback(f *cli.Factory) *cobra.Command {
+func newRollbackCommand(f *cli.Factory) *cobra.Command {
 	var conn *cli.Conn
 	var change *cli.Change
 	cmd := &cobra.Command{
@@ -157,34 +157,34 @@ ctl kv rollback config/limit 4711`,
 			if len(args) < 1 || len(args) > 2 {
 				return cli.Usagef(cmd, "This command takes a key and an index (got %d arguments)", len(args))
 			}
-			key := trimKey(args[0])
+			key := trimLeadingSlash(args[0])
 			client, err := conn.Client()
 			if err != nil {
 				return err
 			}
-			all, _, err := past(conn, conn.Query(cmd.Context()), key, url.Values{"history": {""}})
+			versions, _, err := fetchVersions(conn, conn.Query(cmd.Context()), key, url.Values{"history": {""}})
 			if err != nil {
 				return err
 			}
-			to, err := earlier(all, args[1:])
+			target, err := selectRollbackVersion(versions, args[1:])
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("write the version of index %d to key %s", to.ModifyIndex, key); !ok || err != nil {
+			if ok, err := change.Begin("write the version of index %d to key %s", target.ModifyIndex, key); !ok || err != nil {
 				return err
 			}
-			now := &api.KVPair{Key: key, Value: to.Value, Flags: to.Flags}
-			if !all[0].Deleted {
-				now.ModifyIndex = all[0].ModifyIndex
+			pair := &api.KVPair{Key: key, Value: target.Value, Flags: target.Flags}
+			if !versions[0].Deleted {
+				pair.ModifyIndex = versions[0].ModifyIndex
 			}
-			done, _, err := client.KV().CAS(now, conn.Write(cmd.Context()))
+			done, _, err := client.KV().CAS(pair, conn.Write(cmd.Context()))
 			switch {
 			case err != nil:
 				return cli.Failf("Error! Failed writing data: %w", err)
 			case !done:
 				return cli.Fail(failure.Conflict, "Error! %s was changed meanwhile; nothing was written", key)
 			}
-			return change.Made(key, "Success! %s has the value of index %d again", key, to.ModifyIndex)
+			return change.Made(key, "Success! %s has the value of index %d again", key, target.ModifyIndex)
 		},
 	}
 	conn = f.ConnectServer(cmd)
@@ -193,7 +193,7 @@ ctl kv rollback config/limit 4711`,
 	return cmd
 }
 
-func newPurge(f *cli.Factory) *cobra.Command {
+func newPurgeCommand(f *cli.Factory) *cobra.Command {
 	var conn *cli.Conn
 	var change *cli.Change
 	cmd := &cobra.Command{
@@ -205,7 +205,7 @@ saved before still contain the versions.`,
 		Example: `ctl kv delete config/password
 ctl kv purge config/password`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			key, err := oneKey(cmd, args)
+			key, err := optionalKeyArg(cmd, args)
 			if err != nil {
 				return err
 			}
@@ -231,12 +231,12 @@ ctl kv purge config/password`,
 	return cmd
 }
 
-// earlier returns the version at an index, or without one the last version before the current one.
-func earlier(all []version, args []string) (*version, error) {
+// selectRollbackVersion returns the version at the index in args or, if args is empty, the previous version.
+func selectRollbackVersion(versions []keyVersion, args []string) (*keyVersion, error) {
 	if len(args) == 0 {
-		for i := range all {
-			if i > 0 && !all[i].Deleted {
-				return &all[i], nil
+		for i := range versions {
+			if i > 0 && !versions[i].Deleted {
+				return &versions[i], nil
 			}
 		}
 		return nil, cli.Fail(failure.NotFound, "Error! There is no earlier version")
@@ -245,14 +245,14 @@ func earlier(all []version, args []string) (*version, error) {
 	if err != nil {
 		return nil, cli.Failf("Error! %q is not an index; ctl kv history shows them", args[0])
 	}
-	for i := range all {
-		if all[i].ModifyIndex > index {
+	for i := range versions {
+		if versions[i].ModifyIndex > index {
 			continue
 		}
-		if all[i].Deleted {
+		if versions[i].Deleted {
 			return nil, cli.Fail(failure.NotFound, "Error! The key did not exist at index %d", index)
 		}
-		return &all[i], nil
+		return &versions[i], nil
 	}
 	return nil, cli.Fail(failure.NotFound, "Error! No version at index %d is kept; ctl kv history shows those that are", index)
 }

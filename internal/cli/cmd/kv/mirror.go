@@ -26,7 +26,7 @@ type mirrorOptions struct {
 	once   bool
 }
 
-func newMirror(f *cli.Factory) *cobra.Command {
+func newMirrorCommand(f *cli.Factory) *cobra.Command {
 	o := &mirrorOptions{}
 	cmd := &cobra.Command{
 		Use:   "mirror [options] [PREFIX [TARGET]]",
@@ -47,14 +47,14 @@ ctl kv mirror -from dc2 config/ dc2/config/`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case len(args) == 0 && o.from == "":
-				return o.list(cmd.Context())
-			case len(args) == 0 || len(args) > 2 || trimKey(args[0]) == "":
+				return o.listMirrors(cmd.Context())
+			case len(args) == 0 || len(args) > 2 || trimLeadingSlash(args[0]) == "":
 				return cli.Usagef(cmd, "-from needs the beginning of the keys to copy, such as config/, and at most one other for the copies")
 			case o.from == "":
 				return cli.Usagef(cmd, "name the datacenter to copy from with -from")
 			}
-			prefix := trimKey(args[0])
-			return o.run(cmd.Context(), kvmirror.Spec{Datacenter: o.from, Prefix: prefix, Target: cmp.Or(trimKey(args[len(args)-1]), prefix)})
+			prefix := trimLeadingSlash(args[0])
+			return o.runMirror(cmd.Context(), kvmirror.Spec{Datacenter: o.from, Prefix: prefix, Target: cmp.Or(trimLeadingSlash(args[len(args)-1]), prefix)})
 		},
 	}
 	cmd.Flags().StringVar(&o.from, "from", "", "copy from the datacenter `NAME`")
@@ -66,8 +66,8 @@ ctl kv mirror -from dc2 config/ dc2/config/`,
 	return cmd
 }
 
-// mirror is the state of a mirror in the response of the leader.
-type mirror struct {
+// mirrorStatus is a mirror's state as reported by the leader.
+type mirrorStatus struct {
 	Datacenter, Prefix, TargetPrefix string
 	Keys                             int
 	Lag                              float64 // in seconds
@@ -75,71 +75,70 @@ type mirror struct {
 	Error                            string
 }
 
-// lag returns the lag as text.
-func (m mirror) lag() string {
+func (m mirrorStatus) formatLag() string {
 	if m.Lag == 0 {
 		return "none"
 	}
 	return time.Duration(m.Lag * float64(time.Second)).Round(time.Second).String()
 }
 
-var mirrors = cli.View[mirror]{
-	Name:  func(m mirror) string { return m.TargetPrefix },
+var mirrorStatusView = cli.View[mirrorStatus]{
+	Name:  func(m mirrorStatus) string { return m.TargetPrefix },
 	Empty: "No mirrors. kv_mirrors in the configuration of the servers defines them.",
-	Columns: []cli.Column[mirror]{
-		{Name: "From", Value: func(m mirror) string { return m.Datacenter }},
-		{Name: "Prefix", Value: func(m mirror) string { return m.Prefix }},
-		{Name: "Target", Value: func(m mirror) string { return m.TargetPrefix }},
-		{Name: "Keys", Value: func(m mirror) string { return strconv.Itoa(m.Keys) }},
-		{Name: "Lag", Value: mirror.lag, Tone: func(m mirror) iostreams.Tone {
+	Columns: []cli.Column[mirrorStatus]{
+		{Name: "From", Value: func(m mirrorStatus) string { return m.Datacenter }},
+		{Name: "Prefix", Value: func(m mirrorStatus) string { return m.Prefix }},
+		{Name: "Target", Value: func(m mirrorStatus) string { return m.TargetPrefix }},
+		{Name: "Keys", Value: func(m mirrorStatus) string { return strconv.Itoa(m.Keys) }},
+		{Name: "Lag", Value: mirrorStatus.formatLag, Tone: func(m mirrorStatus) iostreams.Tone {
 			if m.Lag > 0 {
 				return iostreams.Warn
 			}
 			return iostreams.Good
 		}},
-		{Name: "Error", Value: func(m mirror) string { return m.Error }, Tone: func(mirror) iostreams.Tone { return iostreams.Bad }},
+		{Name: "Error", Value: func(m mirrorStatus) string { return m.Error }, Tone: func(mirrorStatus) iostreams.Tone { return iostreams.Bad }},
 	},
 }
 
-func (o *mirrorOptions) list(ctx context.Context) error {
+func (o *mirrorOptions) listMirrors(ctx context.Context) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	var list []mirror
+	var list []mirrorStatus
 	if _, err := o.conn.QueryJSON("/v1/ctl/kv-mirrors", o.conn.Query(ctx), &list); err != nil {
 		return cli.Failf("Error reading the mirrors: %w", err)
 	}
-	return cli.Show(o.change.List(), mirrors, list)
+	return cli.Show(o.change.List(), mirrorStatusView, list)
 }
 
-// run runs a mirror. It first counts the changes, because the target may have other keys.
-func (o *mirrorOptions) run(ctx context.Context, spec kvmirror.Spec) error {
+// runMirror runs a mirror. It first counts the changes in a dry run, because the target may have other keys.
+func (o *mirrorOptions) runMirror(ctx context.Context, spec kvmirror.Spec) error {
 	if _, err := o.conn.Client(); err != nil {
 		return err
 	}
-	if err := o.checkNested(ctx, spec); err != nil {
+	if err := o.checkPrefixOverlap(ctx, spec); err != nil {
 		return err
 	}
 	log := slog.New(slog.DiscardHandler)
 	client := client.New(lineageapi.NewGuard(lineageapi.GuardConfig{Logger: log}).PinningTransport(cli.Transport{Conn: o.conn}))
 	plan := kvmirror.New(spec, client, true, log)
 	if err := plan.Sync(ctx); err != nil {
-		return failed(spec, err)
+		return mirrorError(spec, err)
 	}
 	s, _ := plan.State()
-	what := fmt.Sprintf("write %d keys that begin with %s from those in %s", s.Written, spec.Target, spec.Datacenter)
+	action := fmt.Sprintf("write %d keys that begin with %s from those in %s", s.Written, spec.Target, spec.Datacenter)
 	if s.Deleted > 0 {
-		what += fmt.Sprintf(", and delete %d that do not exist there", s.Deleted)
+		action += fmt.Sprintf(", and delete %d that do not exist there", s.Deleted)
 		o.change.Ask()
 	}
-	if ok, err := o.change.Begin("%s", what); !ok {
+	if ok, err := o.change.Begin("%s", action); !ok {
 		return err
 	}
 	m := kvmirror.New(spec, client, false, log)
 	if err := m.Sync(ctx); err != nil {
-		return failed(spec, err)
+		return mirrorError(spec, err)
 	}
-	if err := o.report(m); err != nil || o.once {
+	if err := o.printSyncStatus(m); err != nil || o.once {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -147,40 +146,41 @@ func (o *mirrorOptions) run(ctx context.Context, spec kvmirror.Spec) error {
 	running.Go(func() { m.Run(ctx) })
 	defer running.Wait()
 	defer stop()
-	return o.follow(ctx, m)
+	return o.watchSyncStatus(ctx, m)
 }
 
-// checkNested fails if a mirror would copy its own copies, or delete its source, because both are in one datacenter.
-func (o *mirrorOptions) checkNested(ctx context.Context, spec kvmirror.Spec) error {
+// checkPrefixOverlap fails if source and target overlap in the same datacenter, so that the mirror would replicate its
+// own writes or delete its source.
+func (o *mirrorOptions) checkPrefixOverlap(ctx context.Context, spec kvmirror.Spec) error {
 	if spec.Target == spec.Prefix || !strings.HasPrefix(spec.Target, spec.Prefix) && !strings.HasPrefix(spec.Prefix, spec.Target) {
 		return nil
 	}
-	here := o.conn.Query(ctx).Datacenter
-	if here == "" {
+	localDC := o.conn.Query(ctx).Datacenter
+	if localDC == "" {
 		var self struct{ Config struct{ Datacenter string } }
 		if _, err := o.conn.QueryJSON("/v1/agent/self", o.conn.Query(ctx), &self); err != nil {
 			return cli.Failf("Error reading the name of this datacenter: %w", err)
 		}
-		here = self.Config.Datacenter
+		localDC = self.Config.Datacenter
 	}
-	if !strings.EqualFold(here, spec.Datacenter) {
+	if !strings.EqualFold(localDC, spec.Datacenter) {
 		return nil
 	}
 	return cli.Failf("Error: %s is the datacenter of the copies, too. %s and %s overlap, so the mirror would change its own source; choose another prefix for the copies",
 		spec.Datacenter, spec.Prefix, spec.Target)
 }
 
-func failed(spec kvmirror.Spec, err error) error {
+func mirrorError(spec kvmirror.Spec, err error) error {
 	return cli.Failf("Error copying the keys that begin with %s from %s: %w", spec.Prefix, spec.Datacenter, err)
 }
 
-func (o *mirrorOptions) report(m *kvmirror.Mirror) error {
+func (o *mirrorOptions) printSyncStatus(m *kvmirror.Mirror) error {
 	s, _ := m.State()
 	return o.change.Printf("Up to date: %d keys. Written: %d, deleted: %d", s.Keys, s.Written, s.Deleted)
 }
 
-// follow reports changes and failures until ctx ends.
-func (o *mirrorOptions) follow(ctx context.Context, m *kvmirror.Mirror) error {
+// watchSyncStatus prints changes and failures until ctx is done.
+func (o *mirrorOptions) watchSyncStatus(ctx context.Context, m *kvmirror.Mirror) error {
 	last, _ := m.State()
 	for {
 		s, changed := m.State()
@@ -190,7 +190,7 @@ func (o *mirrorOptions) follow(ctx context.Context, m *kvmirror.Mirror) error {
 			err = o.change.Printf("Will retry: %v", s.Err)
 			last = s
 		case s.Err == nil && s.Behind.IsZero() && (last.Err != nil || s.Written != last.Written || s.Deleted != last.Deleted):
-			err = o.report(m)
+			err = o.printSyncStatus(m)
 			last = s
 		}
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 // the totals.
 func TestProgress(t *testing.T) {
 	const two = `[{"Key":"a/1","Value":"MTI="},{"Key":"a/2","Value":"MzQ="}]`
-	answers := map[string]clitest.Answer{
+	responses := map[string]clitest.Answer{
 		"GET /v1/kv/a/?recurse=": {Body: two}, "GET /v1/kv/a/?limit=10000&recurse=": {Body: two}, "GET /v1/kv/b/?limit=10000&recurse=": {Body: two},
 		"PUT /v1/kv/a/1": {Body: "true"}, "PUT /v1/kv/a/2": {Body: "true"}, "DELETE /v1/kv/a/?recurse=": {Body: "true"},
 		"GET /v1/kv/c/?recurse=": {Status: 404}, "PUT /v1/kv/c/1?cas=0&flags=0": {Body: "true"}, "PUT /v1/kv/c/2?cas=0&flags=0": {Body: "true"},
@@ -33,7 +33,7 @@ func TestProgress(t *testing.T) {
 	} {
 		t.Run(c.args, func(t *testing.T) {
 			t.Parallel()
-			agent := clitest.NewAgent(t, answers)
+			agent := clitest.NewAgent(t, responses)
 			got := clitest.Do(t, NewCommand, clitest.Run{Args: append(strings.Fields("kv "+c.args), "-progress=json"), Agent: agent})
 			lines := strings.Split(strings.TrimSpace(got.Err), "\n")
 			var last struct{ Progress map[string]any }

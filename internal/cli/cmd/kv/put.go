@@ -29,7 +29,7 @@ type putOptions struct {
 	ttl         time.Duration
 }
 
-func newPut(f *cli.Factory) *cobra.Command {
+func newPutCommand(f *cli.Factory) *cobra.Command {
 	o := &putOptions{f: f}
 	cmd := &cobra.Command{
 		Use:        "put [options] KEY [DATA]",
@@ -44,7 +44,7 @@ tar c site | ctl kv put backup/site -
 ctl kv put -ttl 12h notice "back at 8"
 ctl kv put -cas -modify-index=123 config/limit 20
 ctl kv put -cas -modify-index=0 config/once "only if it does not exist"`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runPut(cmd, args) },
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.cas, "cas", false, "write only if the key's index is still --modify-index")
@@ -62,8 +62,8 @@ ctl kv put -cas -modify-index=0 config/once "only if it does not exist"`,
 	return cmd
 }
 
-func (o *putOptions) run(cmd *cobra.Command, args []string) error {
-	entry, err := o.entry(cmd, args)
+func (o *putOptions) runPut(cmd *cobra.Command, args []string) error {
+	entry, err := o.buildKVPair(cmd, args)
 	if err != nil {
 		return err
 	}
@@ -77,29 +77,29 @@ func (o *putOptions) run(cmd *cobra.Command, args []string) error {
 	kv, write := client.KV(), o.conn.Write(cmd.Context())
 	switch {
 	case o.ttl != 0:
-		return o.expiring(cmd.Context(), entry)
+		return o.putWithTTL(cmd.Context(), entry)
 	case o.cas:
 		return o.compareAndSet(kv, entry, write)
 	case o.acquire:
-		return o.lock(kv.Acquire, "acquire", "acquired on", entry, write)
+		return o.runLockOperation(kv.Acquire, "acquire", "acquired on", entry, write)
 	case o.release:
-		return o.lock(kv.Release, "release", "released on", entry, write)
+		return o.runLockOperation(kv.Release, "release", "released on", entry, write)
 	}
 	if _, err := kv.Put(entry, write); err != nil {
 		return cli.Failf("Error! Failed writing data: %w", err)
 	}
-	return o.success("Success! Data written to: %s\n", entry.Key)
+	return o.printSuccess("Success! Data written to: %s\n", entry.Key)
 }
 
-// entry validates flags and arguments and reads the data, before any request is sent.
-func (o *putOptions) entry(cmd *cobra.Command, args []string) (*api.KVPair, error) {
+// buildKVPair validates flags and arguments and reads the data, before any request is sent.
+func (o *putOptions) buildKVPair(cmd *cobra.Command, args []string) (*api.KVPair, error) {
 	key, data := "", ""
 	switch len(args) {
 	case 0:
 	case 1:
-		key = trimKey(args[0])
+		key = trimLeadingSlash(args[0])
 	case 2:
-		key, data = trimKey(args[0]), args[1]
+		key, data = trimLeadingSlash(args[0]), args[1]
 	default:
 		return nil, cli.Usagef(cmd, "Too many arguments (expected at most 2, got %d)", len(args))
 	}
@@ -131,20 +131,20 @@ func (o *putOptions) entry(cmd *cobra.Command, args []string) (*api.KVPair, erro
 	return &api.KVPair{Key: key, ModifyIndex: o.modifyIndex, Flags: o.flags, Value: value, Session: o.session}, nil
 }
 
-// expiring writes a key with a TTL, for which the official client has no parameter.
-func (o *putOptions) expiring(ctx context.Context, entry *api.KVPair) error {
+// putWithTTL writes a key with a TTL, for which the official client has no parameter.
+func (o *putOptions) putWithTTL(ctx context.Context, entry *api.KVPair) error {
 	query := url.Values{"ttl": {o.ttl.String()}, "flags": {strconv.FormatUint(entry.Flags, 10)}}
 	if o.cas {
 		query.Set("cas", strconv.FormatUint(entry.ModifyIndex, 10))
 	}
-	answer, err := o.conn.Put(ctx, "/v1/kv/"+entry.Key, query, entry.Value)
+	resp, err := o.conn.Put(ctx, "/v1/kv/"+entry.Key, query, entry.Value)
 	switch {
 	case err != nil:
 		return cli.Failf("Error! Failed writing data: %w", err)
-	case answer != "true":
+	case resp != "true":
 		return cli.Fail(failure.Conflict, "Error! Did not write to %s: CAS failed", entry.Key)
 	}
-	return o.success("Success! Data written to: %s\n", entry.Key)
+	return o.printSuccess("Success! Data written to: %s\n", entry.Key)
 }
 
 func (o *putOptions) compareAndSet(kv *api.KV, entry *api.KVPair, write *api.WriteOptions) error {
@@ -157,11 +157,11 @@ func (o *putOptions) compareAndSet(kv *api.KV, entry *api.KVPair, write *api.Wri
 	case !ok:
 		return cli.Fail(failure.Conflict, "Error! Did not write to %s: CAS failed", entry.Key)
 	}
-	return o.success("Success! Data written to: %s\n", entry.Key)
+	return o.printSuccess("Success! Data written to: %s\n", entry.Key)
 }
 
-func (o *putOptions) lock(do func(*api.KVPair, *api.WriteOptions) (bool, *api.WriteMeta, error),
-	verb, done string, entry *api.KVPair, write *api.WriteOptions) error {
+func (o *putOptions) runLockOperation(do func(*api.KVPair, *api.WriteOptions) (bool, *api.WriteMeta, error),
+	verb, successText string, entry *api.KVPair, write *api.WriteOptions) error {
 	ok, _, err := do(entry, write)
 	if err != nil {
 		return cli.Failf("Error! Failed writing data: %w", err)
@@ -169,9 +169,9 @@ func (o *putOptions) lock(do func(*api.KVPair, *api.WriteOptions) (bool, *api.Wr
 	if !ok {
 		return cli.Fail(failure.Conflict, "Error! Did not %s lock", verb)
 	}
-	return o.success("Success! Lock "+done+": %s\n", entry.Key)
+	return o.printSuccess("Success! Lock "+successText+": %s\n", entry.Key)
 }
 
-func (o *putOptions) success(format, key string) error {
+func (o *putOptions) printSuccess(format, key string) error {
 	return o.change.Printf(format, key)
 }

@@ -20,8 +20,8 @@ import (
 // manyKeys is the number of keys that the streaming tests read. Their JSON alone has 6 MB.
 const manyKeys = 60_000
 
-// keysServer answers every request with n keys, which it generates while writing.
-func keysServer(t *testing.T, n int) *httptest.Server {
+// newKeysServer returns a server that responds to every request with n keys, generated on the fly.
+func newKeysServer(t *testing.T, n int) *httptest.Server {
 	t.Helper()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		b := bufio.NewWriterSize(w, 64<<10)
@@ -39,14 +39,14 @@ func keysServer(t *testing.T, n int) *httptest.Server {
 	return srv
 }
 
-// counting counts lines and records the memory in use after a garbage collection, because garbage
-// that is not collected yet depends on the machine.
-type counting struct {
+// heapSamplingWriter counts lines and records the peak heap size after a GC, because the amount of uncollected garbage
+// depends on the host.
+type heapSamplingWriter struct {
 	lines, writes int
 	heap          uint64
 }
 
-func (c *counting) Write(p []byte) (int, error) {
+func (c *heapSamplingWriter) Write(p []byte) (int, error) {
 	c.lines += strings.Count(string(p), "\n")
 	if c.writes++; c.writes%4 == 0 {
 		var m runtime.MemStats
@@ -61,8 +61,7 @@ func (c *counting) Write(p []byte) (int, error) {
 // heap to a few megabytes.
 func TestReadsAreConstantInMemory(t *testing.T) {
 	const limit = 4 << 20
-	// On a busy machine, garbage that is not collected yet would count as memory of the command, so
-	// collect early.
+	// On a busy host, uncollected garbage would count as the command's memory, so run the GC early.
 	defer debug.SetGCPercent(debug.SetGCPercent(25))
 	for _, c := range []struct {
 		args  string
@@ -74,8 +73,8 @@ func TestReadsAreConstantInMemory(t *testing.T) {
 		{"kv export k/", 5*manyKeys + 2},
 	} {
 		t.Run(c.args, func(t *testing.T) {
-			srv := keysServer(t, manyKeys)
-			var out counting
+			srv := newKeysServer(t, manyKeys)
+			var out heapSamplingWriter
 			streams, _, errOut := iostreams.NewForTest("")
 			streams.Out = iostreams.NewWriter(&out)
 			f := &cli.Factory{Streams: streams, LookupEnv: func(name string) (string, bool) { return srv.URL, name == "CTL_HTTP_ADDR" }}
@@ -97,8 +96,8 @@ func TestReadsAreConstantInMemory(t *testing.T) {
 	}
 }
 
-// TestBrokenAnswers checks that a truncated response is not mistaken for a complete one.
-func TestBrokenAnswers(t *testing.T) {
+// TestTruncatedResponses checks that a truncated response is not mistaken for a complete one.
+func TestTruncatedResponses(t *testing.T) {
 	for _, c := range []struct{ name, args, body, out, err string }{
 		{"in a key", "kv get -recurse a", `[{"Key":"a","Value":"MQ=="},{"Key":`, "a:1\n", "Error querying Consul agent: the response ended after 1 keys: unexpected EOF\n"},
 		{"behind a key", "kv get -recurse a", `[{"Key":"a","Value":"MQ=="}`, "a:1\n", "Error querying Consul agent: the response ended after 1 keys: "},

@@ -13,15 +13,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// exported is a key in the file that export writes and import reads. The format is Consul's, so
-// files can be exchanged with it.
-type exported struct {
+// exportedEntry is a key in the file that export writes and import reads. The format is compatible with Consul's.
+type exportedEntry struct {
 	Key   string `json:"key"`
 	Flags uint64 `json:"flags"`
 	Value string `json:"value"` // base64
 }
 
-func newExport(f *cli.Factory) *cobra.Command {
+func newExportCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn     *cli.Conn
 		out      *cli.Output
@@ -36,7 +35,7 @@ parts, one after the other; "ctl snapshot save" copies everything as of one mome
 		Example: `ctl kv export > keys.json
 ctl kv export config/ > config.json`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			prefix, err := oneKey(cmd, args)
+			prefix, err := optionalKeyArg(cmd, args)
 			if err != nil {
 				return err
 			}
@@ -45,9 +44,9 @@ ctl kv export config/ > config.json`,
 			}
 			bar := progress.Start(cli.Work{What: "Exporting", Unit: "keys", Listed: true})
 			defer bar.End()
-			sink := cli.NewSink(out, exports)
-			if err := stream(cmd.Context(), conn, prefix, bar, func(e *entry) error {
-				return sink.Add(exported{e.Key, e.Flags, base64.StdEncoding.EncodeToString(e.Value)})
+			sink := cli.NewSink(out, exportView)
+			if err := streamEntries(cmd.Context(), conn, prefix, bar, func(e *entry) error {
+				return sink.Add(exportedEntry{e.Key, e.Flags, base64.StdEncoding.EncodeToString(e.Value)})
 			}); err != nil {
 				// The array is left unterminated, so that the file is not mistaken for a complete
 				// one.
@@ -66,14 +65,14 @@ ctl kv export config/ > config.json`,
 	return cmd
 }
 
-// exports is the view of the export file, whose text is also JSON.
-var exports = cli.View[exported]{
+// exportView formats the export file; its text format is also JSON.
+var exportView = cli.View[exportedEntry]{
 	Document: true,
 	Indent:   "\t",
-	Columns: []cli.Column[exported]{
-		{Name: "Key", Value: func(e exported) string { return e.Key }},
-		{Name: "Flags", Value: func(e exported) string { return strconv.FormatUint(e.Flags, 10) }},
-		{Name: "Value", Value: func(e exported) string { return e.Value }},
+	Columns: []cli.Column[exportedEntry]{
+		{Name: "Key", Value: func(e exportedEntry) string { return e.Key }},
+		{Name: "Flags", Value: func(e exportedEntry) string { return strconv.FormatUint(e.Flags, 10) }},
+		{Name: "Value", Value: func(e exportedEntry) string { return e.Value }},
 	},
 }
 
@@ -85,7 +84,7 @@ type importOptions struct {
 	prefix   string
 }
 
-func newImport(f *cli.Factory) *cobra.Command {
+func newImportCommand(f *cli.Factory) *cobra.Command {
 	o := &importOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "import [options] DATA",
@@ -96,7 +95,7 @@ written; existing keys are overwritten.`,
 		Example: `ctl kv import @keys.json
 ctl kv export config/ | ctl kv import -http-addr other:8500 -
 ctl kv import -prefix copy/ @keys.json`,
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return o.runImport(cmd, args) },
 	}
 	cmd.Flags().StringVar(&o.prefix, "prefix", "", "`PREFIX` to put before every key; a / between is added if missing")
 	o.conn = f.ConnectServer(cmd)
@@ -106,7 +105,7 @@ ctl kv import -prefix copy/ @keys.json`,
 	return cmd
 }
 
-func (o *importOptions) run(cmd *cobra.Command, args []string) error {
+func (o *importOptions) runImport(cmd *cobra.Command, args []string) error {
 	switch {
 	case len(args) == 0:
 		return cli.Failf("Error! Missing DATA argument")
@@ -117,7 +116,7 @@ func (o *importOptions) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return cli.Failf("Error! Failed reading data: %w", err)
 	}
-	pairs, err := decode(data, o.prefix)
+	pairs, err := decodeExport(data, o.prefix)
 	if err != nil {
 		return err
 	}
@@ -146,13 +145,13 @@ func (o *importOptions) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// decode reads the whole export, so that errors are found before anything is written.
-func decode(data []byte, prefix string) ([]*api.KVPair, error) {
-	var list []exported
+// decodeExport parses the whole export, so that errors are found before anything is written.
+func decodeExport(data []byte, prefix string) ([]*api.KVPair, error) {
+	var list []exportedEntry
 	if err := json.Unmarshal(data, &list); err != nil {
 		return nil, cli.Failf("Cannot unmarshal data: %w", err)
 	}
-	if prefix = trimKey(prefix); prefix != "" && !strings.HasSuffix(prefix, "/") {
+	if prefix = trimLeadingSlash(prefix); prefix != "" && !strings.HasSuffix(prefix, "/") {
 		prefix += "/"
 	}
 	pairs := make([]*api.KVPair, len(list))
@@ -161,7 +160,7 @@ func decode(data []byte, prefix string) ([]*api.KVPair, error) {
 		if err != nil {
 			return nil, cli.Failf("Error! Failed decoding value for key %s: %w; nothing was written", e.Key, err)
 		}
-		key := prefix + trimKey(e.Key)
+		key := prefix + trimLeadingSlash(e.Key)
 		if key == "" {
 			return nil, cli.Failf("Error! Entry %d has no key; nothing was written", i+1)
 		}
